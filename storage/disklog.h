@@ -75,6 +75,7 @@ struct disklog {
     struct log_plan plan;
     struct log_reader own;
     bool is_open;
+    bool is_read_only;
     /* For disklog_is_old(), entries in LMDB count as written at this journal place. */
     _Atomic uint64_t rows_place;
     _Atomic uint64_t commits; /* Since open. */
@@ -90,6 +91,7 @@ struct disklog_options {
     uint64_t nonce_seed;
     uint32_t groups_max;
     struct ballast *ballast;
+    bool is_read_only; /* For disklog_inspect(). */
 };
 
 /* ---- open and close ---- */
@@ -99,6 +101,10 @@ struct disklog_options {
  * vote may be lost), KV_ELOST, KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int disklog_open(struct disklog *l, const struct disklog_options *o,
                                const char **out_reason);
+
+/* Opens an existing log only to read it: no file changes. Errors as disklog_open(). */
+KV_MUST_CHECK int disklog_inspect(struct disklog *l, const struct disklog_options *o,
+                                  const char **out_reason);
 
 /* Also safe after a failed open and on a zeroed struct. */
 void disklog_close(struct disklog *l);

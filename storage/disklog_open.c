@@ -51,6 +51,7 @@ static int rows_open(struct log_rows *r, const struct disklog_options *o,
         .quota_bytes = o->quota_bytes,
         .ballast = o->ballast,
         .groups_max = o->groups_max,
+        .is_read_only = o->is_read_only,
     };
 
     if (snprintf(path, sizeof path, "%s/%s", o->dir, name) >= (int)sizeof path) {
@@ -249,7 +250,10 @@ static int journal_replay(struct disklog *l, struct log_scan *s,
             "the journal is older than data.mdb: one of them was replaced by a copy";
         rc = KV_ELOST;
     }
-    return rc != 0 ? rc : journal_file_replay_end(&l->journal, newest);
+    if (rc != 0 || l->is_read_only) {
+        return rc;
+    }
+    return journal_file_replay_end(&l->journal, newest);
 }
 
 static int scan_begin(struct disklog *l, struct log_scan *s,
@@ -322,7 +326,10 @@ static int journal_open(struct disklog *l, int log_fd, const struct log_edge *ed
         *out_reason = "the journal is truncated or has the wrong size";
     }
     l->rows.env.quota_bytes -= KV_MIN(l->rows.env.quota_bytes, form.bytes);
-    return rc != 0 ? rc : journal_file_clear(log_fd, form.bytes != 0 ? form.nonce : 0);
+    if (rc != 0 || l->is_read_only) {
+        return rc;
+    }
+    return journal_file_clear(log_fd, form.bytes != 0 ? form.nonce : 0);
 }
 
 /* Reserves each reader's slot in LMDB's reader table. */
@@ -346,7 +353,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
     struct log_edge edge = {0};
     int rc = 0;
 
-    if (faccessat(log_fd, "data.mdb", F_OK, 0) != 0) {
+    if (!l->is_read_only && faccessat(log_fd, "data.mdb", F_OK, 0) != 0) {
         if (faccessat(log_fd, "next", F_OK, 0) != 0 && journal_file_any(log_fd) &&
             !log_v1_any(log_fd)) {
             *out_reason = "data.mdb is missing, but the journal exists";
@@ -354,7 +361,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         }
         rc = log_make(o, log_fd, out_reason);
     }
-    if (rc == 0) {
+    if (rc == 0 && !l->is_read_only) {
         rc = next_clear(log_fd); /* A crash may have left it empty. */
     }
     if (rc == 0) {
@@ -394,13 +401,14 @@ static int parts_open(struct disklog *l, const struct disklog_options *o, int lo
 {
     int rc;
 
-    *l = (struct disklog){.ballast = o->ballast};
+    *l = (struct disklog){.ballast = o->ballast, .is_read_only = o->is_read_only};
     rc = log_index_open(&l->index, o->groups_max);
     if (rc != 0) {
         return rc;
     }
     l->is_open = true;
     l->side.on_disk = true;
+    l->loop.on_disk = o->is_read_only; /* journal_file_replay_end() starts the cache. */
     pthread_mutex_init(&l->writer, NULL);
     rc = log_mover_open(l);
     l->plan.newest = kv_mem_zalloc(o->groups_max * sizeof *l->plan.newest);
@@ -471,6 +479,22 @@ int disklog_open(struct disklog *l, const struct disklog_options *o,
     if (log_fd >= 0) {
         (void)close(log_fd);
     }
+    return rc;
+}
+
+int disklog_inspect(struct disklog *l, const struct disklog_options *o,
+                    const char **out_reason)
+{
+    struct stored_form stored = {0};
+    int log_fd = openat(o->dir_fd, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int rc;
+
+    KV_ASSERT(o->is_read_only);
+    if (log_fd < 0) {
+        return KV_EIO;
+    }
+    rc = parts_open(l, o, log_fd, &stored, out_reason);
+    (void)close(log_fd);
     return rc;
 }
 

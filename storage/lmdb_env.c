@@ -33,40 +33,18 @@ enum {
 /* Behind every row: no group has this number. */
 static const uint8_t mark_key[8] = {0xff, 0xff, 0xff, 0xff, 'm', 'a', 'r', 'k'};
 
-int lmdb_error(int rc)
-{
-    if (rc >= KV_ERR_FIRST && rc <= KV_ERR_LAST) {
-        return rc;
-    }
-    switch (rc) {
-    case 0:
-        return 0;
-    case MDB_NOTFOUND:
-        return KV_ENOTFOUND;
-    case MDB_MAP_FULL:
-    case ENOSPC:
-    case EDQUOT:
-        return KV_ENOSPACE;
-    case MDB_CORRUPTED:
-    case MDB_PAGE_NOTFOUND:
-    case MDB_INVALID:
-    case MDB_BAD_TXN: /* LMDB keeps a damaged root to itself until the next call. */
-        return KV_EDAMAGED;
-    case MDB_VERSION_MISMATCH:
-    case MDB_INCOMPATIBLE:
-        return KV_EFORMAT;
-    case ENOMEM:
-        return KV_ENOMEM;
-    default:
-        return rc > 0 ? file_error(rc) : KV_EIO;
-    }
-}
-
 /* ---- marks ---- */
 
 bool lmdb_key_is_mark(const MDB_val *key)
 {
     return kv_bytes_equal(lmdb_bytes(key), kv_bytes(mark_key, sizeof mark_key));
+}
+
+bool lmdb_mark_matches(struct kv_bytes value, uint64_t txn_id)
+{
+    return value.len == ENV_MARK_BYTES &&
+           kv_get_u32le(value.data) == kv_crc32c(0, value.data + 4, 8) &&
+           kv_get_u64le(value.data + 4) == txn_id;
 }
 
 static int marks_put(struct lmdb_env *e, MDB_txn *txn)
@@ -91,16 +69,12 @@ static int marks_check(struct lmdb_env *e, MDB_txn *txn, const char **out_reason
 
     for (uint32_t i = 0; i < e->marked_count; i++) {
         MDB_val value;
-        const uint8_t *p;
         int rc = mdb_get(txn, e->dbis[i], &key, &value);
 
         if (rc != 0 && rc != MDB_NOTFOUND) {
             return lmdb_error(rc);
         }
-        p = value.mv_data;
-        if (rc != 0 || value.mv_size != ENV_MARK_BYTES ||
-            kv_get_u32le(p) != kv_crc32c(0, p + 4, 8) ||
-            kv_get_u64le(p + 4) != (uint64_t)mdb_txn_id(txn)) {
+        if (rc != 0 || !lmdb_mark_matches(lmdb_bytes(&value), mdb_txn_id(txn))) {
             *out_reason = "LMDB's meta page does not match the newest commit";
             return KV_EDAMAGED;
         }
@@ -164,8 +138,21 @@ static int pages_used(struct lmdb_env *e, MDB_txn *txn, uint64_t *out,
     return 0;
 }
 
-/* Pages on the free list; 0 as soon as it makes no sense. Needs a read transaction. */
-static int pages_free(MDB_txn *txn, uint64_t *out)
+/* A row of the free list is a count at index 0, and then its pages. */
+static uint64_t free_number(const MDB_val *value, uint64_t index)
+{
+    return kv_get_u64le((const uint8_t *)value->mv_data + index * sizeof(uint64_t));
+}
+
+/* A commit believes the count of such a row, and would allocate and sort that much. */
+static bool free_count_fits(const MDB_val *value)
+{
+    return value->mv_size >= sizeof(uint64_t) &&
+           free_number(value, 0) < value->mv_size / sizeof(uint64_t);
+}
+
+/* Counts and validates the pages on the free list. Needs a read transaction. */
+static int pages_free(MDB_txn *txn, uint64_t last, uint64_t *out)
 {
     MDB_cursor *cursor;
     MDB_val key;
@@ -176,15 +163,13 @@ static int pages_free(MDB_txn *txn, uint64_t *out)
     if (rc != 0) {
         return rc;
     }
-    while ((rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) == 0) {
-        size_t count;
-
-        if (value.mv_size < sizeof count) {
-            rc = MDB_CORRUPTED;
-            break;
+    while (rc == 0 && (rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) == 0) {
+        rc = free_count_fits(&value) ? 0 : MDB_CORRUPTED;
+        for (uint64_t i = 1; rc == 0 && i <= free_number(&value, 0); i++, pages++) {
+            if (free_number(&value, i) < 2 || free_number(&value, i) > last) {
+                rc = MDB_CORRUPTED;
+            }
         }
-        memcpy(&count, value.mv_data, sizeof count);
-        pages += count;
     }
     mdb_cursor_close(cursor);
     *out = pages;
@@ -357,17 +342,16 @@ static uint64_t bytes_inside(struct lmdb_env *e, uint64_t enough)
     if (mdb_cursor_open(e->free_reader.txn, 0, &cursor) == 0) {
         while (bytes < enough && mdb_cursor_get(cursor, &key, &value, MDB_NEXT) == 0) {
             size_t commit;
-            size_t pages;
 
-            if (key.mv_size != sizeof commit || value.mv_size < sizeof pages) {
+            if (key.mv_size != sizeof commit || !free_count_fits(&value)) {
+                suspicion_exit(e->file, "the freelist has an invalid row");
                 break;
             }
             memcpy(&commit, key.mv_data, sizeof commit);
-            memcpy(&pages, value.mv_data, sizeof pages);
             if (commit >= oldest) {
                 break;
             }
-            bytes += (uint64_t)pages * e->pages.bytes;
+            bytes += free_number(&value, 0) * e->pages.bytes;
         }
         mdb_cursor_close(cursor);
     }
@@ -422,6 +406,8 @@ static int space_make(struct lmdb_env *e, const struct lmdb_demand *d, uint64_t 
 
 /* ---- writing ---- */
 
+static int write_end(struct lmdb_env *e, MDB_txn *txn, int rc);
+
 /* Commits the marks alone: what the newest commit has freed can be used by the one
  * after the next. */
 static int marks_commit(struct lmdb_env *e)
@@ -438,10 +424,10 @@ static int marks_commit(struct lmdb_env *e)
         mdb_txn_abort(txn);
         return rc;
     }
-    return lmdb_write_end(e, txn, 0);
+    return write_end(e, txn, 0);
 }
 
-int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn **out)
+static int write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn **out)
 {
     MDB_txn *txn = NULL;
     uint64_t need;
@@ -490,6 +476,19 @@ int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn **
     }
     *out = txn;
     return 0;
+}
+
+int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn **out)
+{
+    struct suspicion_thread *thread = suspicion_enter(e->file);
+    int rc = write_begin(e, d, out);
+
+    if (rc != 0) {
+        suspicion_leave(thread, e->file);
+    } else {
+        e->writer = thread;
+    }
+    return rc;
 }
 
 /* After a commit that met a full disk: LMDB says by its next transaction whether the
@@ -552,7 +551,7 @@ static int commit(struct lmdb_env *e, MDB_txn *txn)
     return 0;
 }
 
-int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc)
+static int write_end(struct lmdb_env *e, MDB_txn *txn, int rc)
 {
     bool ours = rc != 0 && lmdb_error(rc) == rc;
 
@@ -560,6 +559,15 @@ int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc)
         mdb_txn_abort(txn);
     } else {
         rc = commit(e, txn);
+    }
+    /* On a sound file, a write fails only with MDB_MAP_FULL or an errno. */
+    if (rc >= MDB_KEYEXIST && rc <= MDB_LAST_ERRCODE && rc != MDB_MAP_FULL &&
+        e->is_watched) {
+        suspicion_exit(e->file, mdb_strerror(rc));
+    }
+    /* A damaged freelist makes a commit ask for too much memory, or write far away. */
+    if (rc == ENOMEM || rc == EFBIG || rc == EINVAL) {
+        suspicion_record(e->file);
     }
     rc = lmdb_error(rc);
     if (rc == KV_ENOSPACE) {
@@ -571,67 +579,22 @@ int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc)
     return rc;
 }
 
-/* ---- reading ---- */
-
-int lmdb_read_begin(struct lmdb_env *e, struct lmdb_reader *r)
+int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc)
 {
-    int rc;
+    struct suspicion_thread *thread = e->writer; /* The next writer replaces it. */
 
-    KV_ASSERT(!r->is_reading);
-    pthread_mutex_lock(&e->readers_lock);
-    if (r->env == NULL) {
-        r->env = e;
-        r->next = e->readers;
-        e->readers = r;
-    }
-    atomic_fetch_add(&e->reading_count, 1);
-    pthread_mutex_unlock(&e->readers_lock);
-    rc = r->txn == NULL ? mdb_txn_begin(e->env, NULL, MDB_RDONLY, &r->txn)
-                        : mdb_txn_renew(r->txn);
-    r->is_reading = rc == 0;
-    if (rc != 0) {
-        atomic_fetch_sub(&e->reading_count, 1);
-    }
-    return lmdb_error(rc);
+    rc = write_end(e, txn, rc);
+    suspicion_leave(thread, e->file);
+    return rc;
 }
 
-void lmdb_read_end(struct lmdb_reader *r)
+void lmdb_write_abort(struct lmdb_env *e, MDB_txn *txn)
 {
-    if (r->is_reading) {
-        mdb_txn_reset(r->txn);
-        r->is_reading = false;
-        atomic_fetch_sub(&r->env->reading_count, 1);
-    }
+    suspicion_leave(e->writer, e->file);
+    mdb_txn_abort(txn);
 }
 
-const struct lmdb_pages *lmdb_cursor_pages(MDB_cursor *cursor)
-{
-    return mdb_env_get_userctx(mdb_txn_env(mdb_cursor_txn(cursor)));
-}
-
-void lmdb_reader_close(struct lmdb_reader *r)
-{
-    struct lmdb_env *e = r->env;
-    struct lmdb_reader **link;
-
-    if (e == NULL) {
-        return;
-    }
-    pthread_mutex_lock(&e->readers_lock);
-    for (link = &e->readers; *link != r; link = &(*link)->next) {
-        KV_ASSERT(*link != NULL);
-    }
-    *link = r->next;
-    if (!r->is_reading) {
-        atomic_fetch_add(&e->reading_count, 1); /* No swap before the abort. */
-    }
-    pthread_mutex_unlock(&e->readers_lock);
-    if (r->txn != NULL) {
-        mdb_txn_abort(r->txn);
-    }
-    atomic_fetch_sub(&e->reading_count, 1);
-    *r = (struct lmdb_reader){0};
-}
+/* ---- replacing the files ---- */
 
 /* Exchanges everything that belongs to the open files. */
 static void files_swap(struct lmdb_env *a, struct lmdb_env *b)
@@ -819,7 +782,9 @@ static int env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
         rc = mdb_env_set_maxreaders(e->env, LMDB_READERS_MAX);
     }
     if (rc == 0) {
-        rc = files_open(e, o);
+        rc = (o->flags & MDB_RDONLY) != 0
+                 ? mdb_env_open(e->env, o->path, MDB_NOTLS | MDB_NOLOCK | o->flags, 0)
+                 : files_open(e, o);
     }
     if (rc != 0) {
         mdb_env_close(e->env);
@@ -875,20 +840,14 @@ static int folder_sync(const struct lmdb_env_options *o)
     return rc;
 }
 
-int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
-                  const char **out_reason)
+static int parts_open(struct lmdb_env *e, const struct lmdb_env_options *o,
+                      const char **out_reason)
 {
+    const bool writes = (o->flags & MDB_RDONLY) == 0;
     int version[3];
     int dead = 0;
-    int rc = folder_make(o);
+    int rc = writes ? folder_make(o) : 0;
 
-    *e = (struct lmdb_env){.ballast = o->ballast,
-                           .map_bytes = o->map_bytes,
-                           .quota_bytes = o->quota_bytes,
-                           .options = *o,
-                           .readers_lock = PTHREAD_MUTEX_INITIALIZER};
-    (void)snprintf(e->path, sizeof e->path, "%s", o->path);
-    e->options.path = e->path;
     *out_reason = "";
     (void)mdb_version(&version[0], &version[1], &version[2]);
     if (version[0] != MDB_VERSION_MAJOR || version[1] != MDB_VERSION_MINOR) {
@@ -897,7 +856,7 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
             "0.9 (Debian: liblmdb0)";
         return KV_EINVAL;
     }
-    if (rc == 0) {
+    if (rc == 0 && writes) {
         rc = readers_reserve(o);
     }
     if (rc == 0) {
@@ -917,7 +876,7 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
     }
     (void)mdb_env_get_fd(e->env, &e->fd);
     (void)mdb_reader_check(e->env, &dead);
-    rc = folder_sync(o);
+    rc = writes ? folder_sync(o) : 0;
     if (rc == 0) {
         rc = page_size_read(e, out_reason);
     }
@@ -940,6 +899,31 @@ int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
     return lmdb_error(rc);
 }
 
+int lmdb_env_open(struct lmdb_env *e, const struct lmdb_env_options *o,
+                  const char **out_reason)
+{
+    struct suspicion_thread *thread;
+    int rc;
+
+    *e = (struct lmdb_env){.ballast = o->ballast,
+                           .map_bytes = o->map_bytes,
+                           .quota_bytes = o->quota_bytes,
+                           .options = *o,
+                           .file = strncmp(o->name, "log", 3) == 0 ? SUSPICION_LOG
+                                                                   : SUSPICION_STATE,
+                           .readers_lock = PTHREAD_MUTEX_INITIALIZER};
+    (void)snprintf(e->path, sizeof e->path, "%s", o->path);
+    e->options.path = e->path;
+    thread = suspicion_enter(e->file);
+    rc = parts_open(e, o, out_reason);
+    suspicion_leave(thread, e->file);
+    /* An environment in a subdirectory is a copy under construction. */
+    if (rc == 0 && strchr(o->name, '/') == NULL) {
+        suspicion_watch_add(e);
+    }
+    return rc;
+}
+
 int lmdb_env_verify(struct lmdb_env *e, const char **out_reason)
 {
     struct lmdb_reader r = {0};
@@ -959,7 +943,7 @@ int lmdb_env_verify(struct lmdb_env *e, const char **out_reason)
         rc = pages_used(e, r.txn, &used, &tree);
     }
     if (rc == 0) {
-        rc = pages_free(r.txn, &unused);
+        rc = pages_free(r.txn, last_page(e), &unused);
     }
     if (rc == 0 && used + unused > last_page(e) + 1) {
         *out_reason = "more pages are in use than LMDB's meta page records";
@@ -975,6 +959,7 @@ int lmdb_env_verify(struct lmdb_env *e, const char **out_reason)
 void lmdb_env_close(struct lmdb_env *e)
 {
     if (e->env != NULL) {
+        suspicion_watch_remove(e);
         lmdb_reader_close(&e->free_reader);
         mdb_env_close(e->env);
         e->env = NULL;

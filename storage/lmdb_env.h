@@ -9,6 +9,8 @@
  * checksums, and one flipped bit there would otherwise silently bring back an older
  * tree.
  *
+ * Each transaction is reported to storage/suspicion.h, which handles a crash inside it.
+ *
  * Threads:  write brackets: one at a time (LMDB's own lock); each reader: one thread;
  *           the numbers in `shared`: any.
  */
@@ -25,6 +27,7 @@
 #include "common/base/check.h"
 #include "storage/ballast.h"
 #include "storage/lmdb_page.h"
+#include "storage/suspicion_internal.h"
 
 #if MDB_VERSION_MAJOR != 0 || MDB_VERSION_MINOR != 9
 #error "kvd needs LMDB 0.9: other versions have another file format"
@@ -54,7 +57,8 @@ struct lmdb_shared {
 struct lmdb_reader {
     MDB_txn *txn;         /* NULL before its first use, and after lmdb_env_swap(). */
     struct lmdb_env *env; /* That lists this reader; NULL before its first use. */
-    struct lmdb_reader *next; /* In that list. */
+    struct lmdb_reader *next;        /* In that list. */
+    struct suspicion_thread *thread; /* That is reading. */
     bool is_reading;
 };
 
@@ -62,7 +66,7 @@ struct lmdb_env_options {
     int dir_fd;       /* Of the folder that has the environment's folder. */
     const char *path; /* The environment's folder. */
     const char *name; /* The same, below dir_fd. */
-    unsigned flags;   /* MDB_NORDAHEAD or 0. */
+    unsigned flags;   /* MDB_NORDAHEAD; MDB_RDONLY changes no file and takes no lock. */
     uint64_t map_bytes;
     uint64_t quota_bytes;
     const char *const *databases; /* Names; the marked ones first. */
@@ -94,6 +98,9 @@ struct lmdb_env {
     MDB_dbi dbis[LMDB_DATABASES_MAX];
     uint32_t dbis_count;
     uint32_t marked_count; /* The first so many databases carry marks. */
+    enum suspicion_file file;
+    struct suspicion_thread *writer; /* Of the open write transaction. */
+    bool is_watched;                 /* See suspicion_watch_add(). */
     struct lmdb_shared shared;
     struct lmdb_env_options options; /* As opened; their path is this copy: */
     char path[LMDB_PATH_BYTES];
@@ -154,6 +161,9 @@ KV_MUST_CHECK int lmdb_write_begin(struct lmdb_env *e, const struct lmdb_demand 
  * environment takes no further writes. */
 KV_MUST_CHECK int lmdb_write_end(struct lmdb_env *e, MDB_txn *txn, int rc);
 
+/* Ends it without any change. */
+void lmdb_write_abort(struct lmdb_env *e, MDB_txn *txn);
+
 /* ---- returning space; no write may be in progress ---- */
 
 /* Measures the file system's available space again, for `shared` and the ballast. */
@@ -171,6 +181,9 @@ bool lmdb_env_swap(struct lmdb_env *e, struct lmdb_env *copy,
 
 /* Is this the key of a commit mark? */
 bool lmdb_key_is_mark(const MDB_val *key);
+
+/* Is this the value of the mark of that transaction? */
+bool lmdb_mark_matches(struct kv_bytes value, uint64_t txn_id);
 
 /* ---- codes ---- */
 

@@ -10,8 +10,7 @@
 #include "storage/lmdb_page.h"
 #include "storage/lmdb_store.h"
 #include "storage/meta.h"
-
-#define VERIFY_BYTES_MAX (1ULL << 28) /* A third of a second. */
+#include "storage/store_verify.h"
 
 /* ---- the table of groups ---- */
 

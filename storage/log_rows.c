@@ -116,7 +116,7 @@ int log_rows_open(struct log_rows *r, const struct log_rows_options *o,
         .dir_fd = o->dir_fd,
         .path = o->path,
         .name = o->name,
-        .flags = MDB_NORDAHEAD,
+        .flags = o->is_read_only ? MDB_RDONLY : MDB_NORDAHEAD,
         .map_bytes = o->map_bytes,
         .quota_bytes = o->quota_bytes,
         .databases = names,
@@ -514,7 +514,7 @@ int log_rows_probe(struct log_rows *r, uint64_t bytes)
     int rc = lmdb_write_begin(&r->env, &d, &txn);
 
     if (rc == 0) {
-        mdb_txn_abort(txn);
+        lmdb_write_abort(&r->env, txn);
     }
     return rc;
 }

@@ -50,6 +50,7 @@ struct log_rows_options {
     uint64_t quota_bytes;
     struct ballast *ballast;
     uint32_t groups_max;
+    bool is_read_only;
 };
 
 /* ---- open and close ---- */

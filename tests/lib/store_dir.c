@@ -180,6 +180,7 @@ static const char *const may_hold[] = {
     "LOCK",
     "PLACE",
     "STOPPED",
+    "SUSPECT[.](log|state)",
     "audit/(admin-)?[0-9]+[.]jsonl",
     "ballast",
     "discarded/node[0-9]+-group[0-9]+-[0-9a-f]{16}(-then|-else)?[.]jsonl",

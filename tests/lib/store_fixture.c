@@ -22,7 +22,9 @@ int fixture_reopen(struct fixture *f)
 
 void fixture_close(struct fixture *f)
 {
-    f->s->ops->close(f->s);
+    if (f->s != NULL) {
+        f->s->ops->close(f->s);
+    }
     if (f->disk != NULL) {
         mem_store_free(f->disk);
     } else {

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "storage/lmdb_store.h"
+#include "storage/store_verify.h"
 #include "tests/lib/store_dir.h"
 #include "tests/lib/store_model.h"
 
@@ -80,6 +81,7 @@ static void store_works(long kernel_bytes, size_t lmdb_bytes, uint64_t journal_b
     char dir[STORE_DIR_BYTES];
     struct store_model m;
     struct store_stats stats;
+    struct verify_report report;
     struct store *s;
 
     kernel_page_bytes = kernel_bytes;
@@ -94,6 +96,9 @@ static void store_works(long kernel_bytes, size_t lmdb_bytes, uint64_t journal_b
         model_check(&m);
         assert_int_equal(store_seal(s), 0);
         s->ops->close(s);
+        assert_int_equal(store_verify_all(dir, STORE_DIR_GROUPS, &report), 0);
+        assert_string_equal(report.log.text, "");
+        assert_string_equal(report.state.text, "");
         kernel_page_bytes = 4096; /* The directory moves to another machine. */
         assert_int_equal(store_dir_open(dir, &s), 0);
         model_reopened(&m, s);
