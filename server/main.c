@@ -20,6 +20,7 @@
 #include "server/admin/reach_log.h"
 #include "server/cluster/rescue_report.h"
 #include "server/admin/service.h"
+#include "server/admin/verdict.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/standalone.h"
 #include "server/cluster/rescue.h"
@@ -31,8 +32,10 @@
 #include "server/uv/uv_log.h"
 #include "server/uv/uv_machine.h"
 #include "server/uv/uv_monitor.h"
+#include "server/uv/uv_store.h"
 #include "storage/failpoint.h"
 #include "storage/store.h"
+#include "storage/suspicion.h"
 
 enum {
     EXIT_USAGE = 2,
@@ -54,6 +57,7 @@ struct kvd {
     struct log_sink log;
     struct uv_log log_writer;
     struct uv_env env;
+    struct uv_store opener;
     struct store *store;
     struct node *node;
     uv_signal_t terminate, interrupt, hangup;
@@ -62,25 +66,11 @@ struct kvd {
     bool shown_once;
     struct reach_log reach;
     struct service service;
-    uint64_t files_short; /* The limit of open files, if it is too low; else 0. */
+    uint64_t damages_seen; /* Of node.damages_found. */
+    uint64_t files_short;  /* The limit of open files, if it is too low; else 0. */
 };
 
 /* ---- signals ---- */
-
-/* A page of LMDB's map that the disk could not deliver. Only write(2) and _exit(2) are
- * allowed here. */
-static void on_sigbus(int number)
-{
-    static const char text[] =
-        "kvd: SIGBUS: a page of the database could not be read; a data file was "
-        "truncated or overwritten, or the disk is damaged; repair it, then restart "
-        "this node\n";
-    ssize_t wrote = write(STDERR_FILENO, text, sizeof text - 1);
-
-    (void)wrote;
-    (void)number;
-    _exit(UV_ENV_EXIT_DATA);
-}
 
 static void on_early_signal(int number)
 {
@@ -101,10 +91,8 @@ static void signals_prepare_early(void)
 static void signals_prepare(void)
 {
     struct sigaction ignore = {.sa_handler = SIG_IGN};
-    struct sigaction bus = {.sa_handler = on_sigbus};
 
     sigaction(SIGPIPE, &ignore, NULL);
-    sigaction(SIGBUS, &bus, NULL);
 }
 
 static void on_terminate(uv_signal_t *handle, int number)
@@ -221,6 +209,11 @@ static void on_status(uv_timer_t *timer)
     if (k->env.stopping) {
         return;
     }
+    /* A snapshot repairs damaged rows, but not the pages around them. */
+    if (k->damages_seen != k->node->damages_found) {
+        k->damages_seen = k->node->damages_found;
+        suspicion_doubt_state();
+    }
     if (k->node->map_known) {
         uv_monitor_level_set(k->env.monitor, k->node->map.level);
     }
@@ -248,59 +241,6 @@ static int complain(const char *text)
 {
     fprintf(stderr, "%skvd: %s\n", mark(LOG_ERROR), text);
     return -1;
-}
-
-/* Returns the remedy to append to the store's error `text`. The store puts its own
- * remedy, if it has one, after a semicolon. */
-static const char *store_advice(int code, const char *text)
-{
-    switch (code) {
-    case KV_EEXIST:
-        return "; stop that process, or give this node another --data-dir";
-    case KV_EFORMAT:
-        return "; another version of kvd wrote it: run kvctl export with that version, "
-               "then kvctl import into a new cluster";
-    case KV_ELOST:
-    case KV_EDAMAGED:
-        return strchr(text, ';') != NULL
-                   ? ""
-                   : "; restore the original files, or start with an empty --data-dir "
-                     "and run kvctl node replace (docs/recovery.md)";
-    default:
-        return "";
-    }
-}
-
-/* Opens the data directory. 0 or an exit status. */
-static int kvd_store_open(struct kvd *k)
-{
-    struct store_options o = {
-        .dir = k->config.data_dir,
-        .map_bytes = k->config.map_bytes,
-        .quota_bytes = k->config.quota_bytes,
-        .journal_bytes = k->config.journal_bytes,
-        .reserve_bytes = k->config.reserve_bytes,
-        .groups_max = KV_GROUPS_MAX,
-        .network_disk = k->config.network_disk,
-        .discarded_dir = k->config.discarded_dir,
-        .incarnation_seed = k->env.env.ops->random(&k->env.env),
-    };
-    char text[4 * CONFIG_ERROR_BYTES] = "cannot be opened"; /* Has the path in it. */
-    char *rest = text;
-    char *warning;
-    int rc = store_open(&o, &k->store, text, sizeof text);
-
-    if (rc != 0) {
-        fprintf(stderr, "%skvd: --data-dir: %s%s\n", mark(LOG_ERROR), text,
-                store_advice(rc, text));
-        return UV_ENV_EXIT_DATA;
-    }
-    while ((warning = strsep(&rest, "\n")) != NULL) {
-        if (warning[0] != 0) {
-            uv_env_log(&k->env, LOG_WARN, "data_dir=odd why=\"%s\"", warning);
-        }
-    }
-    return 0;
 }
 
 /* Listens on all three ports. 0 or an exit status. */
@@ -339,7 +279,7 @@ static int kvd_store_open_old(struct kvd *k)
                 log, strerror(errno));
         return UV_ENV_EXIT_DATA;
     }
-    return kvd_store_open(k);
+    return uv_store_open(&k->opener, &k->store);
 }
 
 /* The cluster's feature level, as far as this directory knows. A map that cannot be
@@ -583,7 +523,7 @@ static int kvd_open(struct kvd *k)
     int rc = kvd_tls_open(k);
 
     if (rc == 0) {
-        rc = kvd_store_open(k);
+        rc = uv_store_open(&k->opener, &k->store);
     }
     if (rc != 0) {
         return rc;
@@ -598,6 +538,9 @@ static int kvd_open(struct kvd *k)
         (void)fprintf(stderr, "%skvd: --data-dir %s %s\n", mark(LOG_ERROR),
                       k->config.data_dir, error);
         return UV_ENV_EXIT_DATA;
+    }
+    if (rc == KV_EDAMAGED) {
+        suspicion_record(SUSPICION_STATE);
     }
     if (rc != 0) {
         complain(error);
@@ -662,6 +605,7 @@ static void kvd_close(struct kvd *k, bool is_clean)
         }
         k->store->ops->close(k->store);
     }
+    suspicion_watch_stop();
     (void)KV_FAILPOINT(stop_done);
 }
 
@@ -722,6 +666,9 @@ static int kvd_run(struct kvd *k)
             &k->env); /* A clean stop must not write into a restored copy. */
         status = k->env.halt_code == KV_ELOST ? UV_ENV_EXIT_DATA : 0;
     }
+    if (k->env.halt_code == KV_EDAMAGED || k->env.halt_code == KV_EFORMAT) {
+        suspicion_record(SUSPICION_STATE);
+    }
     if (status != 0) {
         uv_log_drain(&k->log_writer, LOG_DRAIN_MS);
         _exit(status); /* Nothing in memory may be believed any more. */
@@ -735,6 +682,7 @@ static int kvd_run(struct kvd *k)
 /* --check: what a start would meet. 0, or the status that it would end with. */
 static int kvd_check(struct kvd *k)
 {
+    const struct verify_finding *finding;
     struct preflight p;
     int status = kvd_tls_open(k);
 
@@ -744,9 +692,16 @@ static int kvd_check(struct kvd *k)
     preflight_probe(&k->config, &p);
     uv_machine_diag(p.dir, &p.machine);
     p.files_short = k->files_short;
+    if (!p.is_in_use && p.error == 0) {
+        suspicion_predict(k->config.data_dir, KV_GROUPS_MAX, &p.stored);
+    }
     status = p.is_in_use ? 0 : kvd_listen(k);
     p.is_deaf = status != 0;
-    return preflight_print(&k->config, &p, stdout) ? status : UV_ENV_EXIT_DATA;
+    if (preflight_print(&k->config, &p, stdout)) {
+        return status;
+    }
+    return verdict_of(&p.stored, &finding) == VERDICT_REPLACE ? UV_ENV_EXIT_REPLACE
+                                                              : UV_ENV_EXIT_DATA;
 }
 
 static int kvd_do(struct kvd *k, enum config_action action)
@@ -756,6 +711,8 @@ static int kvd_do(struct kvd *k, enum config_action action)
     switch (action) {
     case CONFIG_CHECK:
         return kvd_check(k);
+    case CONFIG_VERIFY:
+        return uv_store_verify(&k->opener);
     case CONFIG_BACK:
         return kvd_go_back(k);
     case CONFIG_REPORT:
@@ -796,7 +753,11 @@ static int kvd_main(struct kvd *k, enum config_action action)
     signals_prepare();
     log_sink_init(&k->log, STDERR_FILENO, k->config.log_level);
     k->log.is_journal = service_is_journal(getenv("JOURNAL_STREAM"), STDERR_FILENO);
-    if (uv_env_init(&k->env, &o) != 0) {
+    k->opener = (struct uv_store){.config = &k->config,
+                                  .env = &k->env,
+                                  .prefix = mark(LOG_ERROR),
+                                  .is_offline = action != CONFIG_RUN};
+    if (uv_env_init(&k->env, &o) != 0 || uv_store_guard(&k->opener) != 0) {
         complain("cannot start: out of memory or threads");
         return UV_ENV_EXIT_BROKEN;
     }

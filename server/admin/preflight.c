@@ -14,6 +14,7 @@
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
 #include "rpc/feature_level.h"
+#include "server/admin/verdict.h"
 
 enum {
     SYNCS = 3,
@@ -103,12 +104,16 @@ uint32_t preflight_level_read(const char *dir)
 {
     FILE *file = level_open(dir, "re");
     char text[8] = "";
+    unsigned long level;
+    char *end;
 
     if (file != NULL) {
         text[fread(text, 1, sizeof text - 1, file)] = '\0';
         (void)fclose(file);
     }
-    return (uint32_t)strtoul(text, NULL, 10);
+    level = strtoul(text, &end, 10);
+    /* A power failure can leave any bytes, because the file is not synced. */
+    return strcmp(end, "\n") == 0 ? (uint32_t)level : 0;
 }
 
 void preflight_level_write(const char *dir, uint32_t level)
@@ -223,6 +228,37 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
     return true;
 }
 
+static enum verdict stored_print(const struct config *c, const struct preflight *p,
+                                 FILE *to)
+{
+    const struct verify_finding *finding;
+    enum verdict v = verdict_of(&p->stored, &finding);
+    char advice[VERDICT_ADVICE_BYTES];
+
+    if (v >= VERDICT_REBUILD) {
+        line_print(to, v == VERDICT_REBUILD ? "!" : "NO", "data: %s; %s", finding->text,
+                   verdict_advice(v, c->node.id, advice));
+    } else if (v == VERDICT_UNKNOWN) {
+        line_print(to, "!", "data: not checked for damage: %s", finding->text);
+    }
+    return v;
+}
+
+static const char *conclusion(const struct preflight *p, bool is_usable,
+                              enum verdict stored)
+{
+    if (!is_usable || p->is_deaf) {
+        return "This node cannot start.\n";
+    }
+    if (p->is_in_use) {
+        return "A node is running on this data directory; this node can start after it "
+               "stops.\n";
+    }
+    return stored == VERDICT_REBUILD
+               ? "This node needs other replicas to rebuild its state.\n"
+               : "This node can start.\n";
+}
+
 static void memory_print(const struct node_config *c, FILE *to)
 {
     const char *remedy = diag_memory_remedy(c->memory_limit_bytes, c->memory_bytes_max);
@@ -239,6 +275,7 @@ static void memory_print(const struct node_config *c, FILE *to)
 bool preflight_print(const struct config *c, const struct preflight *p, FILE *to)
 {
     char listen[ADDRESS_TEXT_BYTES], peer[ADDRESS_TEXT_BYTES], http[ADDRESS_TEXT_BYTES];
+    enum verdict stored;
     bool is_usable;
 
     line_print(to, c->insecure ? "!" : "ok", "settings: node %u, %s", c->node.id,
@@ -247,6 +284,8 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
                : c->tls_dir[0] != '\0' ? "certificates loaded"
                                        : "listening on loopback only");
     is_usable = dir_print(c, p, to);
+    stored = stored_print(c, p, to);
+    is_usable = is_usable && stored < VERDICT_LOST;
     line_print(to, p->is_deaf ? "NO" : "ok", "ports: %s %s %s%s",
                address_print(c->listen.host, c->listen.port, listen),
                address_print(c->peer.host, c->peer.port, peer),
@@ -264,12 +303,6 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
             ? "not synchronized; certificates and backups depend on it, so run chrony "
               "or systemd-timesyncd"
             : "synchronized");
-    fputs(
-        !is_usable || p->is_deaf ? "This node cannot start.\n"
-        : p->is_in_use
-            ? "A node is running on this data directory; this node can start after it "
-              "stops.\n"
-            : "This node can start.\n",
-        to);
+    fputs(conclusion(p, is_usable, stored), to);
     return is_usable;
 }

@@ -2,7 +2,7 @@
  * machine.
  *
  * The check leaves no files, takes no lock and does not open the store, so it may run
- * while the node is running. It does not detect damage inside the data directory.
+ * while the node is running. The caller checks the stored data of a stopped node.
  *
  * Threads:  any; preflight_probe() blocks. */
 #ifndef KV_SERVER_ADMIN_PREFLIGHT_H
@@ -10,6 +10,7 @@
 
 #include "rpc/admin/diagnostics.h"
 #include "server/config/config.h"
+#include "storage/store_verify.h"
 
 struct preflight {
     /* The data directory, or its parent if it is missing. */
@@ -23,7 +24,8 @@ struct preflight {
     /* Set by the caller: */
     uint64_t files_short; /* The open file limit if it is too low, else 0. */
     bool is_deaf;         /* A port cannot be opened; the error was already printed. */
-    struct diag machine;  /* The clock, open files and the file system of `dir`. */
+    struct verify_report stored; /* All zero if it was not checked. */
+    struct diag machine; /* The clock, open files and the file system of `dir`. */
 };
 
 /* A node copies its feature level into a file, because its store cannot be opened while

@@ -22,6 +22,7 @@ enum {
     OPTION_TRUSTED,
     OPTION_CLONE,
     OPTION_STANDALONE,
+    OPTION_VERIFY,
     OPTION_CHECK,
     OPTION_MAN,
     OPTION_MAN_FILE,
@@ -40,6 +41,7 @@ static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
     {"trusted", no_argument, NULL, OPTION_TRUSTED},
     {"clone", required_argument, NULL, OPTION_CLONE},
     {"standalone", no_argument, NULL, OPTION_STANDALONE},
+    {"verify", no_argument, NULL, OPTION_VERIFY},
     {"check", no_argument, NULL, OPTION_CHECK},
     {"man", no_argument, NULL, OPTION_MAN},
     {"man-conf", no_argument, NULL, OPTION_MAN_FILE},
@@ -64,7 +66,7 @@ static const char *const offline_usages[] = {
     [CONFIG_BACK] = "--back-to-0.1",      [CONFIG_REPORT] = "--report",
     [CONFIG_RESCUE] = "--rescue PLAN",    [CONFIG_RESTORED] = "--restored",
     [CONFIG_TRUSTED] = "--trusted",       [CONFIG_CLONE] = "--clone NAME",
-    [CONFIG_STANDALONE] = "--standalone",
+    [CONFIG_STANDALONE] = "--standalone", [CONFIG_VERIFY] = "--verify",
 };
 
 /* Reads one of those options; `value` is its argument, or "". */
@@ -98,7 +100,7 @@ static int offline_read(int option, const char *value, struct config *c,
     return 0;
 }
 
-_Static_assert(OPTION_STANDALONE - OPTION_BACK == CONFIG_STANDALONE - CONFIG_BACK,
+_Static_assert(OPTION_VERIFY - OPTION_BACK == CONFIG_VERIFY - CONFIG_BACK,
                "options and actions have the same order");
 
 /* Sets a key. The last of several values wins, but for a list that would silently drop
@@ -148,7 +150,7 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
             *action = option == OPTION_MAN ? CONFIG_MAN : CONFIG_MAN_FILE;
         } else if (option == OPTION_CHECK) {
             c->is_check = true;
-        } else if (option >= OPTION_BACK && option <= OPTION_STANDALONE) {
+        } else if (option >= OPTION_BACK && option <= OPTION_VERIFY) {
             rc = offline_read(option, optarg == NULL ? "" : optarg, c, action, error,
                               error_bytes);
         } else if (option == OPTION_CONFIG) {

@@ -81,6 +81,7 @@ enum config_action {
     CONFIG_TRUSTED,    /* --trusted: do not wait for absent nodes. */
     CONFIG_CLONE,      /* --clone NAME: as --restored, with a new cluster id. */
     CONFIG_STANDALONE, /* --standalone: see server/cluster/standalone.h. */
+    CONFIG_VERIFY,     /* --verify: see storage/store_verify.h. */
 };
 
 /* Reads the command line, the file that it may name, fills in defaults, checks all.

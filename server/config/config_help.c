@@ -49,6 +49,11 @@ static const struct {
      "check the settings, certificates, data directory, limits, ports, clock and disk "
      "without changing anything; exit with 0, or with the status that a start would "
      "fail with"},
+    {"verify", "",
+     "read all stored data of a stopped node without changing it, print any damage and "
+     "its remedy, and exit: with 0 if there is none, 1 if the node repairs it when "
+     "started, 8 if the node must be replaced, or 7 if files are missing or cannot be "
+     "checked"},
     {"back-to-0.1", "",
      "convert the data directory of a stopped node to the format of kvd 0.1.0, and "
      "exit"},
@@ -76,8 +81,11 @@ static const struct {
 };
 
 static const struct roff_row statuses[] = {
-    {"0", "clean shutdown"},          {"2", "invalid settings"},
-    {"3", "cannot listen on a port"}, {"7", "data or I/O error"},
+    {"0", "clean shutdown"},
+    {"2", "invalid settings"},
+    {"3", "cannot listen on a port"},
+    {"7", "data or I/O error"},
+    {"8", "damaged data that a restart cannot repair"},
     {"70", "internal error"},
 };
 

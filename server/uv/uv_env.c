@@ -167,6 +167,9 @@ static const char *halt_advice(int code)
     case KV_ELOST:
         return "restore this node's current data directory, unless the node was "
                "replaced or the cluster restored";
+    case KV_EDAMAGED:
+        return "restart this node, which checks its stored data; if it halts again, "
+               "run kvd --data-dir DIR --verify and follow its advice";
     default:
         return "leave the data directory untouched and report this as a bug";
     }

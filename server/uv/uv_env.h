@@ -37,6 +37,7 @@ enum {
     UV_ENV_STOP_MS = 5000,        /* Patience with node_stop(). */
     UV_ENV_MAGIC = 0x55564e56,
     UV_ENV_EXIT_DATA = 7,    /* Exit status after halt: data or I/O error. */
+    UV_ENV_EXIT_REPLACE = 8, /* Damage that a restart cannot repair. */
     UV_ENV_EXIT_BROKEN = 70, /* And: a broken invariant. */
 };
 

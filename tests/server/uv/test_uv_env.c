@@ -259,7 +259,9 @@ static void a_halt_says_why_and_what_to_do_and_has_its_status(void **state)
         {KV_ELOST, 7,
          "restore this node's current data directory, unless the node was replaced or "
          "the cluster restored"},
-        {KV_EDAMAGED, 7, keep},
+        {KV_EDAMAGED, 7,
+         "restart this node, which checks its stored data; if it halts again, "
+         "run kvd --data-dir DIR --verify and follow its advice"},
         {KV_EFORMAT, 7, keep},
         {KV_ENOMEM, 70, keep},
         {KV_ECLOSED, 0, NULL},
