@@ -22,6 +22,8 @@ restart() { cluster stop "$1" && KVD_ARGS="$KVD_ARGS ${*:2}" cluster start "$1";
 report() { offline "$1" --report > "$work/n$1.json"; }
 plan_write() { "$BIN/kvctl" rescue plan --lost 2,3,4,5 "$work"/n[167].json > "$work/plan"; }
 has_key() { [ "$(ctl_at "$1" get --level stale "$2")" = "$3" ]; }
+term() { curl -s --noproxy '*' -m 60 "http://127.0.0.1:$(http_port 1)/metrics" | sed -n 's/^kvd_group_term{.*group="1".*} //p'; }
+second_start() { for i in 1 2 3 4 5; do cluster start "$i" || return; done && within 60 ctl put other 0; }
 
 export KVD_ARGS="${KVD_ARGS:-} --log-window 16 --replicas 7"
 NGROUPS=1 REPLICAS=7 must up 7
@@ -29,11 +31,17 @@ must cluster down
 for i in 1 2 3 4 5; do must cp -a "$CLUSTER_DIR/n$i/data" "$work/n$i"; done
 must up 7
 must ctl put --w 7 lost 1
+first_term=$(term)
 must cluster down
 
 # Like a disk snapshot, this keeps the inodes, so the nodes begin a second history.
 for i in 1 2 3 4 5; do must cp -r "$work/n$i/log" "$work/n$i/state" "$CLUSTER_DIR/n$i/data/"; done
-for i in 1 2 3 4 5; do must cluster start "$i"; done
+must second_start
+# The rescue selects the log with the higher term. Stopping nodes may have raised the first one by a handover each.
+while [ "$(term)" -le $((first_term + 7)) ]; do
+  must cluster down
+  must second_start
+done
 for i in {1..100}; do must within 60 ctl put other "$i"; done
 must within 60 has_key 1 other 100
 must cluster down
