@@ -571,16 +571,29 @@ int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
 int tls_make_cluster(const char *dir, const char *cluster, const char *const *hosts,
                      uint32_t count, uint64_t now_ms, char why[TLS_WHY_BYTES])
 {
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && hosts != NULL && i < count; i++) {
+        rc = strlen(hosts[i]) < TLS_HOSTS_BYTES
+                 ? hosts_check(hosts[i], why)
+                 : fail(why, KV_EINVAL, "node %u has too many hosts", i + 1);
+    }
+    if (rc == 0) {
+        rc = tls_make_authority(dir, TLS_CA_KEY, cluster, now_ms, why);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    return tls_make_members(dir, hosts, count, now_ms, why);
+}
+
+int tls_make_members(const char *dir, const char *const *hosts, uint32_t count,
+                     uint64_t now_ms, char why[TLS_WHY_BYTES])
+{
     struct tls_cert_params order = {.name = {.kind = TLS_NODE, .from_ms = now_ms}};
     char path[PATH_MAX + 1], name[32];
     int rc = 0;
 
-    for (uint32_t i = 0; rc == 0 && hosts != NULL && i < count; i++) {
-        rc = strlen(hosts[i]) < sizeof order.hosts
-                 ? hosts_check(hosts[i], why)
-                 : fail(why, KV_EINVAL, "node %u has too many hosts", i + 1);
-    }
-    rc = rc != 0 ? rc : tls_make_authority(dir, TLS_CA_KEY, cluster, now_ms, why);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         order.name.node = i + 1;
         (void)snprintf(order.hosts, sizeof order.hosts, "%s",

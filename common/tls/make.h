@@ -52,6 +52,11 @@ KV_MUST_CHECK int tls_make_cluster(const char *dir, const char *cluster,
                                    const char *const *hosts, uint32_t count,
                                    uint64_t now_ms, char why[TLS_WHY_BYTES]);
 
+/* The same with the CA that `dir` already has. Existing keys are kept. */
+KV_MUST_CHECK int tls_make_members(const char *dir, const char *const *hosts,
+                                   uint32_t count, uint64_t now_ms,
+                                   char why[TLS_WHY_BYTES]);
+
 /* Creates a CA: writes dir/key_file, which must not exist, and extends dir/ca.crt. */
 KV_MUST_CHECK int tls_make_authority(const char *dir, const char *key_file,
                                      const char *cluster, uint64_t now_ms,

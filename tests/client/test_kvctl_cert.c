@@ -248,7 +248,7 @@ static void create_wants_a_dir_that_is_new_or_empty(void **state)
         "HOST...\n"
         "= 2\n");
     says(box, "cert create file a --context none",
-         "! kvctl: cannot write file/.gitignore: Not a directory\n"
+         "! kvctl: cannot write file/.unfinished: Not a directory\n"
          "= 7\n");
     says(box, "cert create prod",
          "! kvctl: an argument is missing; usage: kvctl cert create DIR HOST...\n"
@@ -285,6 +285,66 @@ static void create_wants_a_dir_that_is_new_or_empty(void **state)
          "XDG_CONFIG_HOME to store contexts elsewhere\n"
          "= 7\n");
     assert_int_equal(access("prod", F_OK), -1);
+}
+
+/* Returns the hash of the only CA in `dir`, whose key is `key_file` unless NULL. */
+static uint64_t ca_of(const char *dir, const char *key_file)
+{
+    char why[TLS_WHY_BYTES];
+    struct tls_signers signers;
+
+    assert_int_equal(tls_signers_read(dir, key_file, &signers, why), 0);
+    assert_int_equal(signers.count, 1);
+    return kv_get_u64le(signers.all[0].hash);
+}
+
+static void create_finishes_what_a_crash_has_left(void **state)
+{
+    /* In reverse order of writing. A crash leaves the files from some row on. */
+    static const char *const files[] = {
+        "config/kvctl/.current", "config/kvctl/prod/tls.key",
+        "config/kvctl/prod",     "prod/url",
+        "prod/root/tls.crt",     "prod/root",
+        "prod/node1/tls.crt",    "prod/node1",
+        "prod/ca.key",           "prod/ca.crt",
+    };
+    static const char finished[] =
+        "| prod/ca.key    signs all certificates: keep it off the nodes, and keep a "
+        "copy\n"
+        "| prod/node1/    for this machine, until 2035-03-17\n"
+        "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
+        "kvctl cert root prod\n"
+        "| Next, for each node:\n"
+        "|   kvd --id 1 --data-dir data1 --tls prod/node1 --initial-cluster "
+        "1=localhost:7410:7411\n"
+        "| kvctl now uses the context \"prod\", as root\n";
+    struct box *box = *state;
+
+    transcript_has_files = false;
+    says(box, "cert create prod localhost", finished);
+    for (size_t missing = 0; missing <= KV_ARRAY_COUNT(files); missing++) {
+        uint64_t ca = ca_of("prod", TLS_CA_KEY);
+        bool has_key;
+
+        for (size_t i = 0; i < missing; i++) {
+            tree_remove(files[i]);
+        }
+        file_create("prod/.unfinished", "");
+        has_key = access("prod/ca.key", F_OK) == 0;
+        says(box, "cert create prod localhost", finished);
+        assert_int_equal(ca_of("prod", TLS_CA_KEY) == ca, has_key);
+        assert_true(ca_of("config/kvctl/prod", NULL) == ca_of("prod", NULL));
+        assert_int_equal(access("prod/.unfinished", F_OK), -1);
+    }
+    /* A CA that has signed something stays, even if its key was moved away. */
+    file_create("prod/.unfinished", "");
+    tree_remove("prod/ca.key");
+    says(
+        box, "cert create prod localhost",
+        "! kvctl: prod/ already has a CA, and kvctl does not overwrite its key. To add "
+        "a node: kvctl cert node prod NODE HOST. For another cluster, use another "
+        "directory\n"
+        "= 2\n");
 }
 
 static void a_node_gets_a_dir_or_other_names(void **state)
@@ -620,6 +680,7 @@ static const struct CMUnitTest tests[] = {
     WITH_TRANSCRIPT(rejects_invalid_hosts),
     WITH_TRANSCRIPT(a_cluster_has_64_nodes_and_its_url_names_32),
     WITH_TRANSCRIPT(create_wants_a_dir_that_is_new_or_empty),
+    WITH_TRANSCRIPT(create_finishes_what_a_crash_has_left),
     WITH_TRANSCRIPT(a_node_gets_a_dir_or_other_names),
     WITH_TRANSCRIPT(users_and_root_get_dirs_with_the_url),
     WITH_TRANSCRIPT(rejects_invalid_names_and_durations),

@@ -259,6 +259,16 @@ static bool signers_meet(const struct tls_signers *a, const struct tls_signers *
     return meet;
 }
 
+bool cert_is_trusted_by(const struct cert *c, const char *directory)
+{
+    char why[TLS_WHY_BYTES];
+    struct tls_signers ours, theirs;
+
+    return tls_signers_read(c->dir, NULL, &ours, why) == 0 &&
+           tls_signers_read(directory, NULL, &theirs, why) == 0 &&
+           signers_meet(&ours, &theirs);
+}
+
 static int context_refresh(struct cert *c, const char *directory)
 {
     char why[TLS_WHY_BYTES];

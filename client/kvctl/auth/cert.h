@@ -66,4 +66,7 @@ const char *cert_host_text(struct ctl *ctl, const char *host);
 /* rotate.c */
 int cert_rotate(struct ctl *ctl);
 
+/* Returns true if the ca.crt in `directory` has one of the CAs of c->dir. */
+bool cert_is_trusted_by(const struct cert *c, const char *directory);
+
 #endif

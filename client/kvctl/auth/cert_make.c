@@ -7,6 +7,9 @@
 #include "client/kvctl/auth/commands.h"
 #include "common/util/parse.h"
 
+/* Exists while `cert create` runs, so that the command can be repeated after a crash. */
+#define UNFINISHED ".unfinished"
+
 enum {
     NODES_MAX = 64,
     CLIENT_PORT = 7410,
@@ -127,6 +130,28 @@ static void starts_print(struct cert *c, const struct place *places, uint32_t co
     }
 }
 
+/* Returns true if an earlier `cert create` has not finished the directory. Its CA must
+ * have its key, or have signed nothing. */
+static bool is_unfinished(const struct cert *c)
+{
+    return file_exists(c->ctl, c->dir, UNFINISHED) &&
+           (file_exists(c->ctl, c->dir, TLS_CA_KEY) || cert_dirs(c)[0] == NULL);
+}
+
+/* Returns true if that command has begun to write the context `name`. */
+static bool context_is_unfinished(const struct cert *c, const char *name)
+{
+    const char *home = context_home(c->ctl);
+    const char *directory;
+
+    if (!is_unfinished(c) || home == NULL) {
+        return false;
+    }
+    directory = strchr(name, '/') != NULL ? file_path(c->ctl, name)
+                                          : ctl_text(c->ctl, "%s/%s", home, name);
+    return file_names(c->ctl, directory)[0] == NULL || cert_is_trusted_by(c, directory);
+}
+
 /* Chooses root's context. *out_dir stays NULL with --context none. */
 static int context_choose(struct cert *c, const char **out_name, const char **out_dir)
 {
@@ -137,9 +162,14 @@ static int context_choose(struct cert *c, const char **out_name, const char **ou
     if (given != NULL && strcmp(given, CONTEXT_NONE) == 0) {
         return CTL_OK;
     }
-    *out_name = given != NULL ? given : context_free_name(ctl, c->cluster);
+    *out_name = given != NULL ? given : c->cluster;
+    if (given == NULL && (strcmp(c->cluster, CONTEXT_NONE) == 0 ||
+                          !context_is_unfinished(c, c->cluster))) {
+        *out_name = context_free_name(ctl, c->cluster);
+    }
     status = context_dir(ctl, *out_name, out_dir);
-    if (status == CTL_OK && access(*out_dir, F_OK) == 0) {
+    if (status == CTL_OK && access(*out_dir, F_OK) == 0 &&
+        !context_is_unfinished(c, *out_name)) {
         return ctl_fail(
             CTL_USAGE,
             "context %s already exists; choose another name, or delete it: kvctl "
@@ -167,6 +197,8 @@ static int context_write(struct cert *c, const char *name, const char *directory
 
 static int create_check(const struct cert *c, uint32_t count)
 {
+    bool resumes = is_unfinished(c);
+
     if (c->cluster[0] == '\0') {
         return ctl_fail(CTL_USAGE,
                         "\"%s\": the directory's name becomes the cluster's name and "
@@ -174,8 +206,8 @@ static int create_check(const struct cert *c, uint32_t count)
                         "; for example: kvctl cert create prod HOST...",
                         c->dir);
     }
-    if (file_exists(c->ctl, c->dir, "ca.crt") ||
-        file_exists(c->ctl, c->dir, TLS_CA_KEY)) {
+    if (!resumes && (file_exists(c->ctl, c->dir, "ca.crt") ||
+                     file_exists(c->ctl, c->dir, TLS_CA_KEY))) {
         return ctl_fail(
             CTL_USAGE,
             "%s/ already has a CA, and kvctl does not overwrite its key. To add a "
@@ -183,7 +215,7 @@ static int create_check(const struct cert *c, uint32_t count)
             "directory",
             c->dir, c->typed);
     }
-    if (file_names(c->ctl, c->dir)[0] != NULL) {
+    if (!resumes && file_names(c->ctl, c->dir)[0] != NULL) {
         return ctl_fail(CTL_USAGE, "%s/ is not empty; name a new or empty directory",
                         c->dir);
     }
@@ -199,12 +231,29 @@ static int create_check(const struct cert *c, uint32_t count)
                : ctl_fail(CTL_USAGE, "a cluster can have at most %d nodes", NODES_MAX);
 }
 
+/* Writes the CA, unless an interrupted run has done so, and all certificates. */
+static int certificates_write(struct cert *c, const char *const *hosts, uint32_t count)
+{
+    char why[TLS_WHY_BYTES];
+    int rc = tls_make_file(c->dir, UNFINISHED, kv_bytes_str(""), false, why);
+
+    if (rc != 0) {
+        return cert_status(rc, why);
+    }
+    if (file_exists(c->ctl, c->dir, TLS_CA_KEY)) {
+        rc = tls_make_members(c->dir, hosts, count, ctl_clock_ms(), why);
+    } else {
+        (void)unlink(cert_path(c, "ca.crt")); /* Its key was never written. */
+        rc = tls_make_cluster(c->dir, c->cluster, hosts, count, ctl_clock_ms(), why);
+    }
+    return cert_status(rc, why);
+}
+
 static int create_write(struct cert *c, const struct place *places, uint32_t count)
 {
     struct ctl *ctl = c->ctl;
     const char *hosts[NODES_MAX];
     const char *url = "kvds://";
-    char why[TLS_WHY_BYTES];
     int status;
 
     for (uint32_t i = 0; i < count; i++) {
@@ -215,8 +264,7 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
                                                 (unsigned)places[i].client_port);
     }
     (void)chmod(cert_path(c, "."), 0700); /* The directory may already exist. */
-    status = cert_status(
-        tls_make_cluster(c->dir, c->cluster, hosts, count, ctl_clock_ms(), why), why);
+    status = certificates_write(c, hosts, count);
     status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);
     if (status == CTL_OK) {
         cert_print(
@@ -248,6 +296,9 @@ static int create(struct ctl *ctl)
     if (status == CTL_OK) {
         starts_print(&c, places, count);
         status = directory != NULL ? context_write(&c, context, directory) : CTL_OK;
+    }
+    if (status == CTL_OK) {
+        (void)unlink(cert_path(&c, UNFINISHED));
     }
     return cert_end(&c, status);
 }
