@@ -184,20 +184,21 @@ static bool is_filled_with(const uint8_t *head, size_t len, size_t period)
     return true;
 }
 
-static bool is_lock(const uint8_t *head, size_t len)
-{
-    for (size_t i = 0; i < len; i++) {
-        if ((head[i] < '0' || head[i] > '9') && head[i] != '\n') {
-            return false;
-        }
-    }
-    return len < DIR_LOCK_BYTES;
-}
-
 /* The ballast is never written, so it holds only zeros. */
 static bool is_ballast(const uint8_t *head, size_t len)
 {
     return len == 0 || (head[0] == 0 && is_filled_with(head, len, 1));
+}
+
+/* After a power cut, the file may have its size but not its bytes. */
+static bool is_lock(const uint8_t *head, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        if ((head[i] < '0' || head[i] > '9') && head[i] != '\n' && head[i] != 0) {
+            return false;
+        }
+    }
+    return len < DIR_LOCK_BYTES;
 }
 
 /* Also accepts the prefix that an interrupted copy leaves. */
@@ -254,6 +255,28 @@ static int access_check(const struct opening *op, const char *name, bool is_dir)
         (unsigned long)geteuid(), (unsigned long)geteuid(), op->o->dir);
 }
 
+/* Returns true if `name` is kvd's whatever it contains: kvd has created it together with
+ * the log, so other contents are damage. A link may lead to anyone's file. */
+static bool is_beside_log(int dir, const char *name)
+{
+    struct stat st;
+    int log_fd;
+    bool has_log;
+
+    if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) != 0 || S_ISLNK(st.st_mode)) {
+        return false;
+    }
+    log_fd = openat(dir, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (log_fd < 0) {
+        return false;
+    }
+    has_log =
+        journal_file_any(log_fd) || (faccessat(log_fd, "data.mdb", F_OK, 0) == 0 &&
+                                     faccessat(dir, "state", F_OK, 0) == 0);
+    (void)close(log_fd);
+    return has_log;
+}
+
 static int part_check(const struct opening *op, const struct part *p)
 {
     int dir = op->ls->dir_fd;
@@ -284,7 +307,7 @@ static int part_check(const struct opening *op, const struct part *p)
             op->o->dir, p->name, p->is_dir ? "directory" : "regular file");
     }
     rc = access_check(op, p->name, p->is_dir);
-    if (rc != 0 || p->is_ours == NULL) {
+    if (rc != 0 || p->is_ours == NULL || is_beside_log(dir, p->name)) {
         return rc;
     }
     fd = openat(dir, p->name, O_RDONLY | O_CLOEXEC);
@@ -329,7 +352,8 @@ static int log_list(const struct opening *op, struct log_listing *out)
             rc = part_check(op, &(struct part){path, false, NULL});
             out->has_log = true;
         } else if (name[0] != '.' && strcmp(name, "next") != 0 &&
-                   strcmp(name, "lost+found") != 0 && strstr(name, ".mdb") == NULL) {
+                   strcmp(name, "lost+found") != 0 && strstr(name, ".mdb") == NULL &&
+                   strcmp(name, "notes") != 0 && strcmp(name, "notes.tmp") != 0) {
             (void)snprintf(out->other, sizeof out->other, "%s", name);
         }
     }
@@ -454,7 +478,7 @@ static int in_use(const struct opening *op, const char *where)
         (void)close(fd);
     }
     pid[len > 0 ? len : 0] = 0;
-    pid[strcspn(pid, "\n")] = 0;
+    pid[strspn(pid, "0123456789")] = 0;
     return open_failed(op, KV_EEXIST, "%s is in use by another process%s%s%s",
                        op->o->dir, where, pid[0] == 0 ? "" : ", pid ", pid);
 }
