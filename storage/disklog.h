@@ -76,6 +76,8 @@ struct disklog {
     struct log_reader own;
     bool is_open;
     bool is_read_only;
+    char file_read[JOURNAL_NAME_BYTES]; /* The file that opening read last, or "". */
+    char reason[160];                   /* Why opening failed, with that file. */
     /* For disklog_is_old(), entries in LMDB count as written at this journal place. */
     _Atomic uint64_t rows_place;
     _Atomic uint64_t commits; /* Since open. */
@@ -97,8 +99,9 @@ struct disklog_options {
 /* ---- open and close ---- */
 
 /* Opens or creates log/, and migrates a log of format 1 (storage/log_v1.h). On failure,
- * *out_reason is a static string, possibly empty. Returns 0, KV_EDAMAGED (a term or
- * vote may be lost), KV_ELOST, KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
+ * *out_reason is a string, possibly empty, that lives as long as `l`. Returns 0,
+ * KV_EDAMAGED (a term or vote may be lost; the reason names the file), KV_ELOST,
+ * KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int disklog_open(struct disklog *l, const struct disklog_options *o,
                                const char **out_reason);
 

@@ -61,6 +61,11 @@ static int rows_open(struct log_rows *r, const struct disklog_options *o,
     return log_rows_open(r, &rows, out_reason);
 }
 
+static void rows_blame(struct disklog *l)
+{
+    (void)snprintf(l->file_read, sizeof l->file_read, "data.mdb");
+}
+
 /* ---- a new log ---- */
 
 static uint64_t journal_bytes_of(const struct disklog_options *o)
@@ -273,6 +278,7 @@ static int scan_begin(struct disklog *l, struct log_scan *s,
         log_scan_identity(s, kv_bytes(identity, identity_bytes));
         s->number = edge->from.number - 1;
         s->promised = edge->heads_hash;
+        s->is_consecutive = true;
     }
     return rc;
 }
@@ -291,9 +297,13 @@ static int index_build(struct disklog *l, const struct log_edge *edge, bool is_c
         rc = scan_begin(l, &s, edge);
     }
     if (rc == 0 && l->journal.form.bytes != 0) {
+        journal_file_name(l->journal.form.nonce, l->file_read);
         rc = journal_replay(l, &s, edge, is_clean, out_reason);
     }
     if (rc == 0) {
+        if (s.bads_count == 0) { /* Then a missing head was in LMDB. */
+            rows_blame(l);
+        }
         rc = log_scan_end(&s, out_reason);
     }
     log_scan_close(&s);
@@ -323,6 +333,7 @@ static int journal_open(struct disklog *l, int log_fd, const struct log_edge *ed
         return KV_ELOST;
     }
     if (rc == KV_EDAMAGED) {
+        journal_file_name(form.nonce, l->file_read);
         *out_reason = "the journal is truncated or has the wrong size";
     }
     l->rows.env.quota_bytes -= KV_MIN(l->rows.env.quota_bytes, form.bytes);
@@ -365,12 +376,13 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         rc = next_clear(log_fd); /* A crash may have left it empty. */
     }
     if (rc == 0) {
+        rows_blame(l);
         rc = rows_open(&l->rows, o, "log", out_reason);
     }
     if (rc == 0) {
         rc = log_rows_edge(&l->rows, &edge);
         if (rc != 0) {
-            *out_reason = "the record of the journal's start in data.mdb is unreadable";
+            *out_reason = "the record of the journal's start is unreadable";
             rc = rc == KV_ENOTFOUND ? KV_EDAMAGED : rc;
         }
     }
@@ -454,6 +466,7 @@ int disklog_open(struct disklog *l, const struct disklog_options *o,
                  const char **out_reason)
 {
     struct stored_form stored = {0};
+    bool is_changed = false;
     int log_fd = -1;
     int rc = log_dir_open(o, &log_fd);
 
@@ -470,11 +483,21 @@ int disklog_open(struct disklog *l, const struct disklog_options *o,
         }
     }
     if (rc == KV_EAGAIN) {
+        is_changed = true;
         disklog_close(l);
         rc = parts_open(l, o, log_fd, &stored, out_reason);
     }
-    if (rc == 0 && stored.is_clean) {
+    /* After a change of the journal, LMDB's older meta page may still have the mark and
+     * name the old journal. If the disk lost the newer one, the next start would take
+     * the old journal for deleted, and discard the new one. */
+    if (rc == 0 && (stored.is_clean || is_changed)) {
+        rows_blame(l);
         rc = disklog_unseal(l);
+    }
+    if (rc == KV_EDAMAGED && l->file_read[0] != 0) {
+        (void)snprintf(l->reason, sizeof l->reason, "%s: %s", l->file_read,
+                       **out_reason != 0 ? *out_reason : kv_err_text(rc));
+        *out_reason = l->reason;
     }
     if (log_fd >= 0) {
         (void)close(log_fd);

@@ -72,6 +72,27 @@ static int edge_get(const MDB_val *value, struct log_edge *out)
 
 /* ---- open and close ---- */
 
+/* Finds the group's last entry. Returns an LMDB code. */
+static int span_end_read(MDB_cursor *cursor, group_id group, raft_index *out_end)
+{
+    uint8_t buffer[LOG_ROWS_KEY_BYTES];
+    MDB_val key = entry_key(group + 1, 0, buffer);
+    MDB_val value;
+    int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
+
+    if (rc == 0) {
+        rc = mdb_cursor_get(cursor, &key, &value, MDB_PREV);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if (key.mv_size != LOG_ROWS_KEY_BYTES || kv_get_u32be(key.mv_data) != group) {
+        return MDB_CORRUPTED;
+    }
+    *out_end = kv_get_u64be((const uint8_t *)key.mv_data + 4) + 1;
+    return 0;
+}
+
 /* Finds the index range of each group's stored entries. */
 static int spans_read(struct log_rows *r, MDB_txn *txn)
 {
@@ -83,7 +104,6 @@ static int spans_read(struct log_rows *r, MDB_txn *txn)
         return rc;
     }
     for (group_id g = 0; rc == 0 && g < r->groups_max; g++) {
-        struct log_rows_bounds *span;
         uint8_t buffer[LOG_ROWS_KEY_BYTES];
         MDB_val key = entry_key(g, 0, buffer);
 
@@ -91,18 +111,16 @@ static int spans_read(struct log_rows *r, MDB_txn *txn)
         if (rc != 0 || key.mv_size != LOG_ROWS_KEY_BYTES) {
             break; /* The transaction mark sorts after all entries. */
         }
+        if (kv_get_u32be(key.mv_data) < g) {
+            rc = MDB_CORRUPTED; /* A stale page; following it would never end. */
+            break;
+        }
         g = kv_get_u32be(key.mv_data);
         if (g >= r->groups_max) {
             break;
         }
-        span = &r->spans[g];
-        span->begin = kv_get_u64be((const uint8_t *)key.mv_data + 4);
-        key = entry_key(g + 1, 0, buffer);
-        rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
-        rc = rc == 0 ? mdb_cursor_get(cursor, &key, &value, MDB_PREV) : rc;
-        if (rc == 0) {
-            span->end = kv_get_u64be((const uint8_t *)key.mv_data + 4) + 1;
-        }
+        r->spans[g].begin = kv_get_u64be((const uint8_t *)key.mv_data + 4);
+        rc = span_end_read(cursor, g, &r->spans[g].end);
     }
     mdb_cursor_close(cursor);
     return rc == MDB_NOTFOUND ? 0 : rc;
@@ -142,6 +160,9 @@ int log_rows_open(struct log_rows *r, const struct log_rows_options *o,
     }
     if (rc == 0) {
         rc = lmdb_error(spans_read(r, reader.txn));
+        if (rc == KV_EDAMAGED) {
+            *out_reason = "a page of the log's entries is damaged or outdated";
+        }
     }
     lmdb_reader_close(&reader);
     return rc;
@@ -203,6 +224,7 @@ int log_rows_heads(struct log_rows *r, struct log_head *heads)
     MDB_cursor *cursor;
     MDB_val key;
     MDB_val value;
+    uint64_t least = 0; /* Of the groups that may follow. */
     int rc = lmdb_read_begin(&r->env, &reader);
 
     if (rc == 0) {
@@ -217,15 +239,22 @@ int log_rows_heads(struct log_rows *r, struct log_head *heads)
         group_id g = kv_get_u32be(key.mv_data);
         struct log_head head = {.group = g};
 
+        if (g < least) {
+            rc = KV_EDAMAGED; /* Pages that lead back could be visited without end. */
+            break;
+        }
+        least = (uint64_t)g + 1;
+        /* The checksum covers the group, so a damaged key is not a newer format. */
+        if (meta_log_decode(g, lmdb_bytes(&value), &head.state) != 0) {
+            continue;
+        }
         if (g >= r->groups_max) {
             rc = KV_EFORMAT;
             break;
         }
-        if (meta_log_decode(g, lmdb_bytes(&value), &head.state) == 0) {
-            head.hash = log_head_hash(value.mv_data);
-            heads[g] = head;
-            r->heads[g] = head.hash;
-        }
+        head.hash = log_head_hash(value.mv_data);
+        heads[g] = head;
+        r->heads[g] = head.hash;
     }
     mdb_cursor_close(cursor);
     lmdb_reader_close(&reader);

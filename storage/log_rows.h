@@ -68,7 +68,7 @@ void log_rows_close(struct log_rows *r);
 KV_MUST_CHECK int log_rows_edge(struct log_rows *r, struct log_edge *out);
 
 /* Reads each head into heads[group], skipping damaged ones. Returns 0, KV_EFORMAT (a
- * group is not below groups_max) or KV_EIO. */
+ * group is not below groups_max), KV_EDAMAGED or KV_EIO. */
 KV_MUST_CHECK int log_rows_heads(struct log_rows *r, struct log_head *heads);
 
 /* Copies the identity; *out_bytes is 0 if there is none. Returns 0 or KV_EIO. */

@@ -121,6 +121,13 @@ int log_scan_frame(struct log_scan *s, uint64_t place, const char **out_reason)
     if (rc != 0) {
         return rc;
     }
+    /* A direct commit has no frame, and LMDB may have lost it. */
+    if (s->is_consecutive && f.number > s->number + 1 && !log_scan_is_last_bad(s)) {
+        rc = bad_add(s, place - 1);
+        if (rc != 0) {
+            return rc;
+        }
+    }
     s->number = f.number;
     s->promised = f.number > s->known ? f.heads_hash : s->promised;
     if (!frame_is_listed(at, &f)) {

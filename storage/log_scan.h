@@ -42,6 +42,7 @@ struct log_scan {
     raft_index *hints;      /* [groups_max] commit hints so far. */
     uint64_t known;         /* The initial heads reflect commits up to this. */
     uint64_t number;        /* Number of the last frame. */
+    bool is_consecutive;    /* A skipped number counts as an unreadable frame. */
     uint64_t heads_hash;    /* Computed over the heads and identity so far. */
     uint64_t promised;      /* The value that the last frame records for it. */
     uint8_t identity[META_IDENTITY_BYTES_MAX];

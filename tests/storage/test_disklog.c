@@ -523,6 +523,61 @@ static void a_lost_write_is_a_hole_or_stops_the_node(void **state)
     }
 }
 
+/* Reads LMDB's two meta pages of the log. */
+static void metas_get(struct fixture *b, uint8_t out[2 * LMDB_PAGE])
+{
+    assert_int_equal(pread(lmdb_store_of(b->s)->log.rows.env.fd, out, 2 * LMDB_PAGE, 0),
+                     2 * LMDB_PAGE);
+}
+
+/* Gives the newer meta page its bytes from `before`. */
+static void meta_write_lose(struct fixture *b, const uint8_t before[2 * LMDB_PAGE])
+{
+    struct lmdb_env *e = &lmdb_store_of(b->s)->log.rows.env;
+    off_t at = (off_t)(atomic_load(&e->shared.txn_id) % 2 * LMDB_PAGE);
+
+    assert_int_equal(pwrite(e->fd, before + at, LMDB_PAGE, at), LMDB_PAGE);
+}
+
+static void a_lost_direct_commit_does_not_revive_replaced_entries(void **state)
+{
+    struct fixture *b = *state;
+    struct raft_meta none = {0}, first, old, new;
+    uint8_t before[2 * LMDB_PAGE];
+    bool has_more = true;
+
+    entry_write(b, IDLE, &none, 1, 10, &first);
+    entry_write(b, IDLE, &first, 1, 10, &old);
+    while (has_more) {
+        assert_int_equal(b->s->ops->log_flush(b->s, &has_more), 0);
+    }
+    metas_get(b, before);
+    entry_write(b, IDLE, &first, 2, STORE_DIR_JOURNAL_BYTES / 2, &new);
+    entry_write(b, IDLE, &new, 2, 10, &new);
+    meta_write_lose(b, before);
+    assert_int_equal(fixture_reopen(b), 0);
+    assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 2, &old), KV_EDAMAGED);
+    assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 3, &new), 0);
+}
+
+/* The start after a clean stop keeps the journal, or creates a missing one. */
+static void a_lost_meta_page_does_not_revive_the_clean_mark(void **state)
+{
+    struct fixture *b = *state;
+    uint8_t before[2 * LMDB_PAGE];
+
+    for (raft_index i = 1; i <= 2; i++) {
+        assert_int_equal(store_seal(b->s), 0);
+        metas_get(b, before);
+        assert_true(i == 1 || store_dir_journals_remove(b->dir) == 1);
+        assert_int_equal(fixture_reopen(b), 0);
+        append(b, IDLE, 1);
+        meta_write_lose(b, before);
+        assert_int_equal(fixture_reopen(b), 0);
+        entries_check(b, IDLE, i);
+    }
+}
+
 enum {
     MANY = 40 /* So many entries that their directory fills a sector. */
 };
@@ -709,6 +764,8 @@ int main(int argc, char **argv)
         ON_LMDB(entries_replaced_by_a_lost_commit_do_not_reappear),
         ON_LMDB(a_damaged_entry_of_the_newest_commit_is_one_hole),
         ON_LMDB(a_lost_commit_affects_no_other_group),
+        ON_LMDB(a_lost_direct_commit_does_not_revive_replaced_entries),
+        ON_LMDB(a_lost_meta_page_does_not_revive_the_clean_mark),
         ON_LMDB(a_lost_write_is_a_hole_or_stops_the_node),
         ON_LMDB(a_flipped_bit_affects_only_its_sector),
         ON_LMDB(moving_an_entry_preserves_damage_or_repair),

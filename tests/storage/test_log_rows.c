@@ -25,7 +25,7 @@ struct context {
     bool has[GROUPS][INDEXES];
 };
 
-static void context_reopen(struct context *l, uint32_t groups)
+static int context_try(struct context *l, uint32_t groups)
 {
     char path[STORE_DIR_BYTES + 8];
     const struct log_rows_options o = {.dir_fd = l->tmp.fd,
@@ -40,7 +40,12 @@ static void context_reopen(struct context *l, uint32_t groups)
     (void)snprintf(path, sizeof path, "%s/log", l->tmp.dir);
     log_rows_close(&l->rows);
     log_rows_close(&l->rows);
-    assert_int_equal(log_rows_open(&l->rows, &o, &reason), 0);
+    return log_rows_open(&l->rows, &o, &reason);
+}
+
+static void context_reopen(struct context *l, uint32_t groups)
+{
+    assert_int_equal(context_try(l, groups), 0);
 }
 
 static int setup(void **state)
@@ -292,6 +297,34 @@ static void a_commit_needs_quota_for_the_pages_that_it_may_dirty(void **state)
     }
 }
 
+/* The branch page leads to leaves of an earlier group, as after a lost write. */
+static void keys_that_go_back_are_damage(void **state)
+{
+    static const uint8_t value[LMDB_PAGE / 3];
+    static const uint8_t group_2[LOG_ROWS_KEY_BYTES - 1] = {0, 0, 0, 2};
+    struct context *l = *state;
+    uint8_t page[LMDB_PAGE];
+
+    for (uint32_t i = 0; i < 16; i++) {
+        assert_int_equal(
+            log_rows_add(&l->write, 1 + i / 8, 1 + i, kv_bytes(value, sizeof value)),
+            0);
+    }
+    assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
+    for (off_t at = 2 * LMDB_PAGE; pread(l->rows.env.fd, page, sizeof page, at) > 0;
+         at += LMDB_PAGE) {
+        bool is_leaf = page[10] == 2; /* The page's flags. */
+
+        for (size_t i = 0; is_leaf && i + LOG_ROWS_KEY_BYTES < sizeof page; i++) {
+            if (memcmp(page + i, group_2, sizeof group_2) == 0 &&
+                page[i + sizeof group_2] != 0) {
+                write_at(l->tmp.fd, "log/data.mdb", at + (off_t)i + 3, "", 1);
+            }
+        }
+    }
+    assert_int_equal(context_try(l, GROUPS), KV_EDAMAGED);
+}
+
 #define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
 int main(int argc, char **argv)
@@ -300,6 +333,7 @@ int main(int argc, char **argv)
         CASE(compacted_entries_are_deleted_in_batches),
         CASE(spans_are_as_wide_as_what_was_written),
         CASE(the_edge_record_has_the_documented_encoding),
+        CASE(keys_that_go_back_are_damage),
         CASE(heads_are_known_once_they_are_stored),
         CASE(an_identity_of_any_size_is_kept),
         CASE(a_commit_needs_quota_for_the_pages_that_it_may_dirty),

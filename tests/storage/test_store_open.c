@@ -338,6 +338,7 @@ static void own_files_are_recognized_by_content(void **state)
     } rows[] = {
         {"LOCK", "0123456789012345678901\n", 23, true},
         {"LOCK", "01234567890123456789012\n", 24, false},
+        {"LOCK", "\0\0\0\0", 4, true},
         {"LOCK", "/", 1, false},
         {"LOCK", "12:", 3, false},
         {"PLACE", "", 0, true},
@@ -370,6 +371,24 @@ static void own_files_are_recognized_by_content(void **state)
                              snprintf(text, sizeof text, "%d\n", getpid()));
         }
     }
+}
+
+static void files_without_data_may_hold_anything_beside_a_log(void **state)
+{
+    static const char *const names[] = {"d/LOCK", "d/PLACE", "d/ballast"};
+    static const char garbage[] = "neither a pid, nor zeros, nor kvd's text";
+    struct context *l = *state;
+
+    assert_int_equal(context_open(l), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        write_at(l->top.fd, names[i], 0, garbage, sizeof garbage);
+        assert_int_equal(context_open(l), 0);
+    }
+    write_at(l->top.fd, "letter", 0, garbage, sizeof garbage);
+    assert_int_equal(unlinkat(l->top.fd, "d/LOCK", 0), 0);
+    assert_int_equal(symlinkat("../letter", l->top.fd, "d/LOCK"), 0);
+    assert_int_equal(context_open(l), KV_EINVAL);
+    assert_int_equal(size_at(l->top.fd, "letter"), sizeof garbage);
 }
 
 /* ---- parts that were lost or replaced ---- */
@@ -410,6 +429,15 @@ static const char *journal_in(struct context *l)
     return name;
 }
 
+static void journal_refused(struct context *l, const char *reason)
+{
+    char text[160];
+
+    (void)snprintf(text, sizeof text, "D/log: %s: %s",
+                   store_dir_journal(l->dir) + strlen("log/"), reason);
+    refused(l, KV_EDAMAGED, text);
+}
+
 static void each_loss_of_the_log_has_its_message(void **state)
 {
     struct kv_bytes edge = kv_bytes_str("edge");
@@ -430,7 +458,7 @@ static void each_loss_of_the_log_has_its_message(void **state)
             "D/log: the journal is older than data.mdb: one of them was replaced by a "
             "copy");
     truncate_at(l->top.fd, journal_in(l), JOURNAL_BYTES_MIN - 1);
-    refused(l, KV_EDAMAGED, "D/log: the journal is truncated or has the wrong size");
+    journal_refused(l, "the journal is truncated or has the wrong size");
     assert_int_equal(unlinkat(l->top.fd, journal_in(l), 0), 0);
     refused(
         l, KV_ELOST,
@@ -439,14 +467,14 @@ static void each_loss_of_the_log_has_its_message(void **state)
     for (uint64_t at = 0; at <= FRAME_HEAD_BYTES; at += FRAME_HEAD_BYTES) {
         started(l);
         log_damage_newest(l->s, at + 8);
-        refused(l, KV_EDAMAGED, "D/log: the last commit is damaged");
+        journal_refused(l, "the last commit is damaged");
     }
     assert_int_equal(unlinkat(l->top.fd, "d/log/data.mdb", 0), 0);
     refused(l, KV_ELOST, "D/log: data.mdb is missing, but the journal exists");
     started(l);
     table_put(&lmdb_store_of(l->s)->log.rows.env, 2, edge, kv_bytes(NULL, 0));
     refused(l, KV_EDAMAGED,
-            "D/log: the record of the journal's start in data.mdb is unreadable");
+            "D/log: data.mdb: the record of the journal's start is unreadable");
 }
 
 static void each_loss_of_the_state_has_its_message(void **state)
@@ -709,6 +737,7 @@ int main(int argc, char **argv)
         CASE(copy_detection_ignores_only_the_inodes_of_gvisor),
         CASE(a_journal_is_resized_only_if_it_fits),
         CASE(own_files_are_recognized_by_content),
+        CASE(files_without_data_may_hold_anything_beside_a_log),
         CASE(each_loss_of_the_log_has_its_message),
         CASE(each_loss_of_the_state_has_its_message),
         CASE(a_journal_is_a_sixteenth_of_quota_and_disk),
