@@ -255,8 +255,8 @@ static int access_check(const struct opening *op, const char *name, bool is_dir)
         (unsigned long)geteuid(), (unsigned long)geteuid(), op->o->dir);
 }
 
-/* Returns true if `name` is kvd's whatever it contains: kvd has created it together with
- * the log, so other contents are damage. A link may lead to anyone's file. */
+/* Returns true if `name` is kvd's whatever it contains: kvd has created it with the
+ * log, so other contents are damage. A link may lead to anyone's file. */
 static bool is_beside_log(int dir, const char *name)
 {
     struct stat st;

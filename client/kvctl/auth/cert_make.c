@@ -7,7 +7,7 @@
 #include "client/kvctl/auth/commands.h"
 #include "common/util/parse.h"
 
-/* Exists while `cert create` runs, so that the command can be repeated after a crash. */
+/* Exists while `cert create` runs, so that it can be repeated after a crash. */
 #define UNFINISHED ".unfinished"
 
 enum {
