@@ -20,6 +20,11 @@ int journal_disk_open(struct journal_disk *d, int dir_fd, const char *name,
 {
     *d = (struct journal_disk){.bytes = bytes, .direct_fd = -1};
     d->fd = openat(dir_fd, name, O_RDWR | O_CLOEXEC);
+    /* A failing disk is often mounted read-only. A start has refused that already, but
+     * disklog_inspect() only reads. */
+    if (d->fd < 0 && (errno == EROFS || errno == EACCES)) {
+        d->fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC);
+    }
     if (d->fd < 0) {
         return errno == ENOENT ? KV_ENOTFOUND : KV_EIO;
     }

@@ -9,6 +9,7 @@
 
 enum {
     LOOK_MS = 250,
+    TOLERANCE_FACTOR = 20,
     PAUSE_FACTOR = 9, /* A check is followed by a pause so many times as long. */
 };
 
@@ -52,7 +53,10 @@ static void thread_look(const struct suspicion_thread *t, struct sighting *s)
     }
     cpu_ms = clock_ms(t->clock);
     if (begun != s->begun) {
-        *s = (struct sighting){begun, cpu_ms, watch.cpu_ms_max};
+        /* In a tolerated state, each check finds damage and ends a long job too. */
+        uint64_t factor = suspicion_is_state_tolerated() ? TOLERANCE_FACTOR : 1;
+
+        *s = (struct sighting){begun, cpu_ms, factor * watch.cpu_ms_max};
     }
     if (cpu_ms <= s->cpu_ms + s->cpu_ms_max) {
         return;

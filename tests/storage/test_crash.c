@@ -7,6 +7,7 @@
  * under way.
  * Tier: ci
  */
+#include "storage/suspicion.h"
 #include "tests/lib/fault_interpose.h"
 
 #include <setjmp.h>
@@ -271,6 +272,10 @@ static int folder_read(const char *dir, struct prints *out, uint64_t *out_incarn
 
     fault_io_begin(dir);
     fault_io_skip_syncs(true);
+    /* A start would rebuild a state that its check finds damaged. */
+    if (suspicion_confirm(dir, STORE_DIR_GROUPS, false, &(struct verify_report){0})) {
+        return KV_EDAMAGED;
+    }
     rc = store_dir_open(dir, &s);
     if (rc == 0) {
         *out = prints_of(s);

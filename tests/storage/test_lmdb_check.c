@@ -78,6 +78,45 @@ static void accepts_the_file_after_each_commit(void **state)
     lmdb_reader_close(&reader);
 }
 
+struct writer {
+    struct lmdb_env *env;
+    struct prng prng;
+    uint32_t rows, commits;
+};
+
+static bool commit_now_and_then(void *ctx, uint32_t database, struct kv_bytes key,
+                                struct kv_bytes value)
+{
+    struct writer *w = ctx;
+
+    (void)database, (void)key, (void)value;
+    if (w->rows++ % 40 == 0) {
+        rows_change(w->env, &w->prng, ROWS / 4, 50);
+        w->commits++;
+    }
+    return true;
+}
+
+static void accepts_a_file_that_changes_during_the_check(void **state)
+{
+    struct writer w = {.env = env_of(*state)};
+    struct lmdb_check c = {.fd = w.env->fd,
+                           .databases = {"groups", "rows", "node"},
+                           .is_live = true,
+                           .visit = commit_now_and_then,
+                           .ctx = &w};
+    struct lmdb_reader reader = {0};
+
+    prng_init(&w.prng, 4);
+    rows_change(w.env, &w.prng, ROWS, 0);
+    assert_int_equal(lmdb_read_begin(w.env, &reader), 0);
+    rows_change(w.env, &w.prng, ROWS,
+                10); /* The check sees a later commit than the reader. */
+    assert_int_equal(lmdb_check_file(&c), 0);
+    assert_true(w.commits > 3);
+    lmdb_reader_close(&reader);
+}
+
 /* ---- damage ---- */
 
 enum page_use {
@@ -284,6 +323,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         ON_LMDB(accepts_the_file_after_each_commit),
+        ON_LMDB(accepts_a_file_that_changes_during_the_check),
         ON_LMDB(finds_each_zeroed_or_misdirected_page_of_the_structure),
         ON_LMDB(finds_each_page_that_belongs_to_another_place),
         ON_LMDB(finds_a_freelist_that_is_too_long_or_lists_a_page_in_use),
