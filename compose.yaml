@@ -11,6 +11,8 @@ x-node: &node
   - --http=0.0.0.0:7412
   - --allowed-hosts=host.docker.internal
   - --insecure
+  # A node exits to have a suspected file checked. Docker doubles the pause, up to a minute.
+  restart: on-failure
   stop_grace_period: 2m
   healthcheck:
     # The image has no curl.

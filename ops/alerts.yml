@@ -96,6 +96,14 @@ groups:
       summary: "{{ $labels.instance }} found corrupt data or diverging replicas"
       action: "kvctl check"
 
+  # Fires until the disk is replaced, or REPAIRED is deleted from the data directory.
+  - alert: KvdStateRepaired
+    expr: (kvd_state_repairs > 0) * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+    labels: {severity: ticket}
+    annotations:
+      summary: "{{ $labels.instance }} has set aside a damaged state file; replace its disk"
+      action: "kvctl check"
+
   - alert: KvdNodeDown
     expr: |
       max by (cluster, exported_cluster, node) (label_replace(kvd_hears, "node", "$1", "exported_node", "(.+)")) == 0

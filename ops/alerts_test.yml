@@ -134,6 +134,22 @@ tests:
         summary: "n3 found corrupt data or diverging replicas"
         action: "kvctl check"
 
+- name: a repair is reported until it is cleared
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x200'}
+  - {series: 'kvd_state_repairs{instance="n1"}', values: '0x9 1x170 0x20'}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: KvdStateRepaired, exp_alerts: []}
+  - eval_time: 170m
+    alertname: KvdStateRepaired
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "n1 has set aside a damaged state file; replace its disk"
+        action: "kvctl check"
+  - {eval_time: 190m, alertname: KvdStateRepaired, exp_alerts: []}
+
 - name: one link is broken, then the node is down
   interval: 1m
   input_series:

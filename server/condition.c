@@ -99,7 +99,7 @@ bool condition_tick(struct node *n)
         n->was_sick = is_sick;
         peers_tell_state(n);
     }
-    if (n->has_caught_up || !n->map_known || behind_count(n) > 0) {
+    if (n->has_caught_up || !n->map_known || n->awaits_rebuild || behind_count(n) > 0) {
         return false;
     }
     n->has_caught_up = true;

@@ -58,7 +58,9 @@ enum disk_lane {
     X(DISK_HISTORY_READ, DISK_LANE_SCAN, "history_read")    \
     X(DISK_LOG_SWEEP, DISK_LANE_SWEEP, "log_sweep")         \
     X(DISK_CLEAR, DISK_LANE_STATE, "clear")                 \
-    X(DISK_SAVE, DISK_LANE_STATE, "save")
+    X(DISK_SAVE, DISK_LANE_STATE, "save")                   \
+    X(DISK_SET_ASIDE, DISK_LANE_STATE, "set_aside")         \
+    X(DISK_REBUILT, DISK_LANE_STATE, "rebuilt")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,
@@ -125,6 +127,7 @@ struct disk_job {
             struct store_span *spans; /* A list; NULL: test the whole state. */
             bool all;                 /* Out: all of it is in the page cache. */
         } warm;
+        uint64_t wall_ms; /* SET_ASIDE: Unix time. */
         struct disk_hash *hash;
         struct audit_writer *audit;
         struct {

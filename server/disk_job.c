@@ -117,6 +117,10 @@ static int job_run(struct disk_job *job)
         return ops->state_drop(s, job->group);
     case DISK_CLEAR:
         return recover_clear(s, job->group);
+    case DISK_SET_ASIDE:
+        return ops->rebuild_set_aside(s, job->u.wall_ms);
+    case DISK_REBUILT:
+        return ops->rebuild_finish(s);
     case DISK_WARM:
     case DISK_WARM_SCAN:
         if (job->u.warm.spans != NULL) {

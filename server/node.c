@@ -26,6 +26,7 @@
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
+#include "server/cluster/rebuild.h"
 #include "server/cluster/recovery_point.h"
 #include "server/cluster/replica_gc.h"
 #include "server/cluster/replica_save.h"
@@ -298,6 +299,7 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
         rc = parts_new(n);
     }
     if (rc == 0) {
+        rebuild_init(n);
         recovery_point_load(n);
         rc = generation_new(n, &n->generations);
         snprintf(error_text, error_bytes, "the node's generation cannot be read: %s",
@@ -470,6 +472,9 @@ static void node_on_job(struct node *n, struct disk_job *job)
         replica_gc_on_job(n, job);
     } else if (job->kind == DISK_SAVE) {
         replica_save_on_job(n);
+    } else if (job->kind == DISK_SET_ASIDE || job->kind == DISK_REBUILT ||
+               job->kind == DISK_CHUNK_STORE || job->kind == DISK_INSTALL) {
+        rebuild_on_job(n, job);
     } else if (job->kind == DISK_HASH) {
         auth_on_job(n, job);
     } else if (job->kind == DISK_AUDIT) {

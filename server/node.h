@@ -274,7 +274,8 @@ struct node {
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
     struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
     struct generations *generations;         /* cluster/generation.c */
-    bool is_held; /* It takes no part in Raft until it has a generation. */
+    bool is_held;        /* It takes no part in Raft until it has a generation. */
+    bool awaits_rebuild; /* Its state is provisional, so it opens no group. */
     /* Releases without generations adopt the map with the higher epoch, so a restored
      * cluster that may have such nodes raises its epoch to this. Otherwise 0. */
     uint64_t epoch_min;

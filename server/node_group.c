@@ -255,6 +255,9 @@ int node_meta_open(struct node *n)
     struct raft_config initial;
     struct log_state log;
 
+    if (n->awaits_rebuild) {
+        return 0;
+    }
     config_initial(n, NODE_META_GROUP, node_own_replica(n, NODE_META_GROUP), &initial);
     if (initial.voters_count == 0 &&
         n->store->ops->log_load(n->store, NODE_META_GROUP, &log) == 0 &&
@@ -308,6 +311,9 @@ int node_groups_open(struct node *n, bool is_start)
 {
     int rc = 0;
 
+    if (n->awaits_rebuild) {
+        return 0;
+    }
     if (n->map_known && n->groups[NODE_META_GROUP] == NULL &&
         !replica_gc_is_deleting(n, NODE_META_GROUP) &&
         node_is_in_meta(n, n->config.id)) {

@@ -47,6 +47,7 @@
     X(replica_save,     YES,  YES,      YES)      \
     X(reshard,          YES,  YES,      YES)      \
     X(rescue,           YES,  YES,      NO)       \
+    X(rebuild,          YES,  YES,      YES)      \
     X(recovery_point,   YES,  YES,      YES)      \
     X(upkeep,           YES,  YES,      NO)       \
     X(leader_cache,     NO,   YES,      NO)       \

@@ -89,6 +89,15 @@ bool ballast_give(struct ballast *b, uint64_t bytes)
     return given;
 }
 
+void ballast_take_back(struct ballast *b, uint64_t held_bytes)
+{
+    pthread_mutex_lock(&b->lock);
+    if (b->held_bytes < held_bytes) {
+        (void)grow(b, held_bytes - b->held_bytes);
+    }
+    pthread_mutex_unlock(&b->lock);
+}
+
 bool ballast_restore(struct ballast *b)
 {
     bool full;

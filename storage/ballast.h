@@ -49,6 +49,9 @@ void ballast_close(struct ballast *b);
 /* Gives up at least `bytes`, or all that is left. False when nothing was left. */
 bool ballast_give(struct ballast *b, uint64_t bytes);
 
+/* Grows it back to `held_bytes`, if the disk has that space. */
+void ballast_take_back(struct ballast *b, uint64_t held_bytes);
+
 /* Fills it up again if the disk has room for that. Returns true if the reserve is
  * complete now, that is, if ballast_missing_bytes() is 0. */
 bool ballast_restore(struct ballast *b);

@@ -43,12 +43,14 @@ static bool is_shorter(int fd, uint64_t bytes)
     return fstat(fd, &st) == 0 && (uint64_t)st.st_size < bytes;
 }
 
-static const char *lmdb_check(struct lmdb_store *ls, const char *name,
-                              struct lmdb_env *e)
+/* Sets `name` to the name that the environment's file should have. */
+static const char *lmdb_check(struct lmdb_store *ls, struct lmdb_env *e, char *name,
+                              size_t name_bytes)
 {
     const char *change;
 
     pthread_mutex_lock(&ls->replace_lock);
+    (void)snprintf(name, name_bytes, "%s/data.mdb", e->options.name);
     change = name_check(ls->dir_fd, name, e->fd);
     /* The size comes first: reading the map of a truncated file raises SIGBUS. */
     if (change == NULL && (is_shorter(e->fd, atomic_load(&e->shared.used_bytes)) ||
@@ -77,16 +79,15 @@ int store_check_files(struct store *s, const char *dir, char *out_text, size_t b
     const char *dir_change = name_check(AT_FDCWD, dir, ls->dir_fd);
     const char *change = dir_change == replaced ? replaced : NULL;
     char journal[JOURNAL_NAME_BYTES];
-    char path[sizeof "log/" + JOURNAL_NAME_BYTES];
+    char path[sizeof STATE_PROVISIONAL_DIR "/data.mdb" + JOURNAL_NAME_BYTES];
     const char *name = "";
 
     if (change == NULL) {
-        name = "state/data.mdb";
-        change = lmdb_check(ls, name, &ls->state);
+        change = lmdb_check(ls, &ls->state, path, sizeof path);
+        name = path;
     }
     if (change == NULL) {
-        name = "log/data.mdb";
-        change = lmdb_check(ls, name, &ls->log.rows.env);
+        change = lmdb_check(ls, &ls->log.rows.env, path, sizeof path);
     }
     if (change == NULL && ls->log.journal.form.bytes != 0) {
         journal_file_name(ls->log.journal.form.nonce, journal);

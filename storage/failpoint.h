@@ -56,6 +56,19 @@
       "the next start clears the mark")                                                \
     X(open_done, PLAIN, "store.c: the store is open", "nothing is lost")               \
     X(node_start, PLAIN, "node.c: groups loaded, no port open", "nothing is lost")     \
+    /* The copy of the notes, and the rebuild of a damaged state. */                   \
+    X(notes_staged, PLAIN, "notes_copy.c: before the rename", "the old notes")         \
+    X(notes_copied, PLAIN, "notes_copy.c: after the rename", "the new notes")          \
+    X(rebuild_reported, PLAIN, "state_rebuild.c: REPAIRED is written",                 \
+      "the damaged state")                                                             \
+    X(rebuild_linked, PLAIN, "state_rebuild.c: the damaged file has two names",        \
+      "the damaged state")                                                             \
+    X(rebuild_renamed, PLAIN, "state_rebuild.c: renamed, before fsync",                \
+      "either state")                                                                  \
+    X(rebuild_set_aside, PLAIN, "state_rebuild.c: the rename is durable",              \
+      "the new state")                                                                 \
+    X(rebuild_finish, PLAIN, "state_rebuild.c: before deleting damaged files",         \
+      "the next start deletes them")                                                   \
     /* Either environment. */                                                          \
     X(env_grow, ERROR, "lmdb_env.c: before extending the file", "the old size")        \
     X(env_grown, PLAIN, "lmdb_env.c: after extending the file", "unused space")        \

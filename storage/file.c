@@ -89,3 +89,18 @@ void file_read_ahead(int fd, uint64_t offset, uint64_t bytes)
                             POSIX_FADV_WILLNEED);
     }
 }
+
+int file_sync_dir(int dir_fd, const char *name)
+{
+    int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int os_error = 0;
+
+    if (fd < 0) {
+        return file_error(errno);
+    }
+    if (fsync(fd) != 0) {
+        os_error = errno;
+    }
+    (void)close(fd);
+    return os_error == 0 ? 0 : file_error(os_error);
+}

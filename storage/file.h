@@ -16,6 +16,9 @@ int file_error(int code);
 /* Deletes a file if it exists. Keeps errno, for cleanup after a failure. */
 void file_discard(int dir_fd, const char *name);
 
+/* Makes the entries of the directory `name` durable. Returns 0 or as file_error(). */
+KV_MUST_CHECK int file_sync_dir(int dir_fd, const char *name);
+
 /* Calls fallocate(). Returns 0 or an errno value. */
 KV_MUST_CHECK int file_allocate(int fd, int mode, uint64_t offset, uint64_t len);
 

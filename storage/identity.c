@@ -25,9 +25,20 @@ static int log_read(struct lmdb_store *ls, struct store_identity *out)
 static int log_store(struct lmdb_store *ls, const struct store_identity *id)
 {
     uint8_t record[META_IDENTITY_BYTES_MAX];
+    size_t bytes = meta_identity_encode(id, record);
 
-    return disklog_identity_save(&ls->log,
-                                 kv_bytes(record, meta_identity_encode(id, record)));
+    if (id->boots > 0) { /* Before the first boot, log/notes is not written yet. */
+        meta_identity_flag_set(record, bytes);
+    }
+    return disklog_identity_save(&ls->log, kv_bytes(record, bytes));
+}
+
+static bool log_has_flag(struct lmdb_store *ls)
+{
+    uint8_t record[META_IDENTITY_BYTES_MAX];
+    uint32_t bytes = log_index_identity(&ls->log.index, record);
+
+    return meta_identity_has_flag(kv_bytes(record, bytes));
 }
 
 /* The same of the copy. */
@@ -73,6 +84,7 @@ int identity_open(struct lmdb_store *ls, uint64_t incarnation, const char **out_
 {
     struct store_identity id = {0};
     struct store_identity copy = {0};
+    bool is_provisional = ls->rebuild.is_provisional;
     int rc = log_read(ls, &id);
     int rc_copy = copy_read(ls, &copy);
 
@@ -80,11 +92,11 @@ int identity_open(struct lmdb_store *ls, uint64_t incarnation, const char **out_
         *out_reason = "the node's identity record is unreadable";
         return rc != 0 && rc != KV_ENOTFOUND ? rc : rc_copy;
     }
-    if (rc == KV_ENOTFOUND && rc_copy == 0) {
+    if (rc == KV_ENOTFOUND && (rc_copy == 0 || is_provisional)) {
         *out_reason = "the log is missing, but the state exists";
         return KV_ELOST;
     }
-    if (rc == 0 && id.boots > 0 && rc_copy == KV_ENOTFOUND) {
+    if (rc == 0 && id.boots > 0 && rc_copy == KV_ENOTFOUND && !is_provisional) {
         *out_reason = "the state is missing, but the log exists";
         return KV_ELOST;
     }
@@ -101,6 +113,10 @@ int identity_open(struct lmdb_store *ls, uint64_t incarnation, const char **out_
         copy.incarnation = id.incarnation;
         rc = copy_write(ls, &copy);
         (void)KV_FAILPOINT(open_identity_state);
+    }
+    if (rc == 0) { /* Before counting the boot sets the flag. */
+        rc = notes_copy_open(ls, id.incarnation, log_has_flag(ls));
+        ls->rebuild.notes_are_lost = ls->notes.is_partial;
     }
     if (rc == 0) { /* Before this start counts: log_v1_is_newer() compares that. */
         rc = log_v1_delete(ls->dir_fd);

@@ -128,7 +128,9 @@ static int defrag_step(struct target *t, uint64_t now_ms, struct store_reclaim *
     out->old_bytes = t->env->file_bytes;
     if (t->env->defrag == NULL) {
         rc = lmdb_defrag_begin(t->env);
-        rc = rc == 0 && is_state(t) ? note_place_keep(t->ls) : rc;
+        if (rc == 0 && is_state(t)) {
+            rc = note_place_keep(t->ls, "state/defrag/data.mdb");
+        }
     }
     rc = rc != 0 ? rc : lmdb_defrag_step(t->env, step_bytes);
     rc = rc != 0 ? rc : defrag_switch(t);
@@ -224,9 +226,13 @@ int lmdb_reclaim(struct store *s, uint64_t now_ms, struct store_reclaim *out)
     for (size_t i = 0; i < 2; i++) {
         next = targets[i].env->defrag != NULL ? &targets[i] : next;
     }
+    if (ls->rebuild.is_provisional) {
+        return 0; /* Nothing grows or shrinks, and the state is not state/data.mdb. */
+    }
     if (next == NULL && now_ms >= ls->reclaim.look_ms) {
         bool is_full = space_return(ls, targets, now_ms);
 
+        state_rebuild_poll(ls);
         ls->reclaim.look_ms = now_ms + RECLAIM_CHECK_MS;
         for (size_t i = 0; i < 2; i++) {
             if (defrag_check(&targets[i], now_ms, is_full) && next == NULL &&

@@ -109,6 +109,7 @@ int lmdb_state_load(struct store *s, group_id group, struct state_meta *out)
     } else {
         atomic_store(&ls->generations[group], generation);
         if (generation != 0 && generation == atomic_load(&ls->damaged[group])) {
+            state_rebuild_meta_report(out);
             rc = KV_EDAMAGED;
         }
     }

@@ -16,7 +16,9 @@
 #include "storage/hash_index.h"
 #include "storage/lmdb_env.h"
 #include "storage/lmdb_warm.h"
+#include "storage/notes_copy.h"
 #include "storage/row.h"
+#include "storage/state_rebuild.h"
 #include "storage/store.h"
 
 enum {
@@ -25,6 +27,7 @@ enum {
     STATE_NODE = 2,
     STATE_KEY_HEAD_BYTES = 9,
     STATE_KEY_BYTES_MAX = STATE_KEY_HEAD_BYTES + ROW_BEGIN_BYTES_MAX,
+    NOTE_RECORD_BYTES_MAX = 4 + STORE_NOTE_BYTES_MAX, /* With its checksum. */
     SWEEP_STEP = 1024, /* Rows that one commit deletes behind the scenes. */
 };
 _Static_assert(STATE_KEY_HEAD_BYTES <= 31, "a key of 480 bytes fits behind it");
@@ -108,6 +111,8 @@ struct lmdb_store {
     struct scrub_place check;    /* Of rows_check. */
     struct lmdb_reclaim reclaim; /* Checkpoint thread. */
     struct discarded_files discarded;
+    struct notes_copy notes;
+    struct state_rebuild rebuild;
     uint64_t files_place; /* The inodes' share of note_place(), as of open. */
     uint64_t place;       /* Of note_place(), as of open. */
 };
@@ -270,9 +275,14 @@ uint64_t note_place(struct store *s);
 void note_place_make(struct lmdb_store *ls);
 /* At a clean stop: lets the next start tell changed permissions from a copy. */
 void note_place_seal(struct lmdb_store *ls);
-/* Records durably that note_place() keeps its value when state/defrag/data.mdb replaces
- * the state's file. Errors as note_save(). */
-KV_MUST_CHECK int note_place_keep(struct lmdb_store *ls);
+/* Records durably that note_place() keeps its value when `next_file` replaces the
+ * state's file. Errors as note_save(). */
+KV_MUST_CHECK int note_place_keep(struct lmdb_store *ls, const char *next_file);
+/* Before note_place_make(): durably gives the directory another place, as a copy has.
+ * Returns 0 or KV_EIO. */
+KV_MUST_CHECK int note_place_forget(struct lmdb_store *ls);
+/* Returns true if a note's row has the right checksum. */
+bool note_is_intact(const char *name, struct kv_bytes record);
 
 /* A row of the database "node" as it lies there. 0, KV_ENOTFOUND, KV_EDAMAGED (longer
  * than `room`), KV_EIO; put: KV_ENOSPACE, fatal ones. */
@@ -280,6 +290,13 @@ KV_MUST_CHECK int node_row_get(struct lmdb_store *ls, const char *name, uint8_t 
                                size_t room, size_t *out_bytes);
 KV_MUST_CHECK int node_row_put(struct lmdb_store *ls, const char *name,
                                struct kv_bytes value);
+
+/* ---- storage/store.c ---- */
+
+/* Creates or overwrites a small file and syncs its contents, using the reserve if the
+ * disk is full. Returns 0, or KV_ENOSPACE or KV_EIO after deleting the file. */
+KV_MUST_CHECK int urgent_file_write(struct lmdb_store *ls, const char *name,
+                                    struct kv_bytes bytes);
 
 /* ---- storage/lmdb_key_counts.c ---- */
 

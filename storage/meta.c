@@ -227,3 +227,14 @@ int meta_identity_decode(struct kv_bytes in, struct store_identity *out)
     *out = id;
     return 0;
 }
+
+void meta_identity_flag_set(uint8_t *record, size_t bytes)
+{
+    record[5] = 1;
+    kv_put_u32le(record, meta_crc(META_RECORD_IDENTITY, 0, record, bytes));
+}
+
+bool meta_identity_has_flag(struct kv_bytes record)
+{
+    return record.len >= META_IDENTITY_BYTES && record.data[5] != 0;
+}

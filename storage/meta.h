@@ -16,7 +16,7 @@
  *                    changes, 88 configuration
  * keys of a group:   0 u32 CRC, 4 u8 version (2), 5 u8[3] 0, 8 u64 state hash,
  *                    16 u64 rows, 24 u64[16] keys per database
- * identity:          0 u32 CRC, 4 u8 version (2), 5 u8[3] 0, 8 u64 cluster,
+ * identity:          0 u32 CRC, 4 u8 version (2), 5 u8 flag, 6 u16 0, 8 u64 cluster,
  *                    16 u32 node, 20 u32 peers, 24 u64 incarnation, 32 u64 boots,
  *                    then per peer u32 node, u64 incarnation
  *
@@ -67,5 +67,10 @@ size_t meta_identity_encode(const struct store_identity *id, uint8_t *out);
 
 /* 0, KV_EDAMAGED, KV_EFORMAT. */
 KV_MUST_CHECK int meta_identity_decode(struct kv_bytes in, struct store_identity *out);
+
+/* Sets and tests the flag of an encoded identity: its writer keeps log/notes
+ * (notes_copy.h). Releases before 0.7.0 ignore the flag, and write 0. */
+void meta_identity_flag_set(uint8_t *record, size_t bytes);
+bool meta_identity_has_flag(struct kv_bytes record);
 
 #endif

@@ -1,7 +1,8 @@
 /* storage/notes.c - notes: small named records in the state's "node" database.
  *
  * Versions of kvd ignore names that they do not know, so optional node-local data can
- * be added without a format change. */
+ * be added without a format change. Most notes have a second copy (notes_copy.h). */
+#include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <sys/stat.h>
@@ -16,7 +17,8 @@
 enum {
     NOTE_HEAD_BYTES = 4, /* u32 CRC32C over the name and the value. */
     /* The note "files": u64 files_place, then the two u64 hashes that map to it: with
-     * the state file from before the last defragmentation, and with its copy. */
+     * the state file from before the last defragmentation or rebuild, and with its
+     * successor. */
     NOTE_FILES_BYTES = 24,
     /* The note "place": u64 place, u64 place_now() that stands for it, and u64
      * stop_hash() at the last clean stop, or 0. */
@@ -67,19 +69,25 @@ static uint32_t note_crc(const char *name, const uint8_t *value, size_t bytes)
     return kv_crc32c(kv_crc32c(0, name, strlen(name)), value, bytes);
 }
 
+bool note_is_intact(const char *name, struct kv_bytes record)
+{
+    return record.len >= NOTE_HEAD_BYTES &&
+           kv_get_u32le(record.data) == note_crc(name, record.data + NOTE_HEAD_BYTES,
+                                                 record.len - NOTE_HEAD_BYTES);
+}
+
 int note_load(struct store *s, const char *name, uint8_t *out, size_t capacity,
               size_t *out_bytes)
 {
-    uint8_t record[NOTE_HEAD_BYTES + STORE_NOTE_BYTES_MAX];
+    uint8_t record[NOTE_RECORD_BYTES_MAX];
     size_t bytes;
     int rc = node_row_get(lmdb_store_of(s), name, record, sizeof record, &bytes);
 
     if (rc != 0) {
         return rc;
     }
-    if (bytes < NOTE_HEAD_BYTES || bytes - NOTE_HEAD_BYTES > capacity ||
-        kv_get_u32le(record) !=
-            note_crc(name, record + NOTE_HEAD_BYTES, bytes - NOTE_HEAD_BYTES)) {
+    if (!note_is_intact(name, kv_bytes(record, bytes)) ||
+        bytes - NOTE_HEAD_BYTES > capacity) {
         return KV_EDAMAGED;
     }
     memcpy(out, record + NOTE_HEAD_BYTES, bytes - NOTE_HEAD_BYTES);
@@ -89,13 +97,13 @@ int note_load(struct store *s, const char *name, uint8_t *out, size_t capacity,
 
 int note_save(struct store *s, const char *name, struct kv_bytes value)
 {
-    uint8_t record[NOTE_HEAD_BYTES + STORE_NOTE_BYTES_MAX];
+    uint8_t record[NOTE_RECORD_BYTES_MAX];
 
     KV_ASSERT(value.len <= STORE_NOTE_BYTES_MAX);
     kv_put_u32le(record, note_crc(name, value.data, value.len));
     memcpy(record + NOTE_HEAD_BYTES, value.data, value.len);
-    return node_row_put(lmdb_store_of(s), name,
-                        kv_bytes(record, NOTE_HEAD_BYTES + value.len));
+    return notes_copy_put(lmdb_store_of(s), name,
+                          kv_bytes(record, NOTE_HEAD_BYTES + value.len));
 }
 
 /* ---- detecting a copied directory ---- */
@@ -248,13 +256,23 @@ void note_place_make(struct lmdb_store *ls)
     place_load(ls);
 }
 
-int note_place_keep(struct lmdb_store *ls)
+int note_place_forget(struct lmdb_store *ls)
+{
+    if ((unlinkat(ls->dir_fd, "STOPPED", 0) != 0 && errno != ENOENT) ||
+        (unlinkat(ls->dir_fd, "PLACE", 0) != 0 && errno != ENOENT) ||
+        fsync(ls->dir_fd) != 0) {
+        return KV_EIO;
+    }
+    return 0;
+}
+
+int note_place_keep(struct lmdb_store *ls, const char *next_file)
 {
     uint8_t note[NOTE_FILES_BYTES];
 
     kv_put_u64le(note, ls->files_place);
     kv_put_u64le(note + 8, files_hash(ls->dir_fd, "state/data.mdb"));
-    kv_put_u64le(note + 16, files_hash(ls->dir_fd, "state/defrag/data.mdb"));
+    kv_put_u64le(note + 16, files_hash(ls->dir_fd, next_file));
     return note_save(&ls->base, "files", kv_bytes(note, sizeof note));
 }
 

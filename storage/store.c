@@ -37,6 +37,40 @@ enum {
     STORE_STEP_BYTES = 8 * 1024 * 1024,
 };
 
+/* ---- small files ---- */
+
+static int small_file_write(int dir, const char *name, struct kv_bytes bytes)
+{
+    int fd = openat(dir, name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    int rc;
+
+    if (fd < 0) {
+        return file_error(errno);
+    }
+    rc = file_write(fd, bytes.data, bytes.len, 0);
+    if (rc == 0 && fsync(fd) != 0) {
+        rc = file_error(errno);
+    }
+    (void)close(fd);
+    if (rc != 0) {
+        file_discard(dir, name);
+    }
+    return rc;
+}
+
+int urgent_file_write(struct lmdb_store *ls, const char *name, struct kv_bytes bytes)
+{
+    int rc = small_file_write(ls->dir_fd, name, bytes);
+
+    if (rc == KV_ENOSPACE && history_files_drop(ls->dir_fd)) {
+        rc = small_file_write(ls->dir_fd, name, bytes);
+    }
+    if (rc == KV_ENOSPACE && ballast_give(&ls->ballast, 2 * bytes.len)) {
+        rc = small_file_write(ls->dir_fd, name, bytes);
+    }
+    return rc;
+}
+
 /* ---- verbs of the whole store ---- */
 
 /* After a lack of space, the next attempt has the space of the watch history. */
@@ -123,6 +157,7 @@ static void store_free(struct lmdb_store *ls)
     lmdb_warm_close(&ls->state_warm);
     lmdb_warm_close(&ls->log_warm);
     hash_index_close(&ls->found);
+    notes_copy_close(&ls->notes);
     disklog_close(&ls->log);
     lmdb_env_close(&ls->state);
     if (ls->files != NULL) {
@@ -192,6 +227,9 @@ static const struct store_ops lmdb_ops = {
     .mark_clear = lmdb_state_mark_clear,
     .state_clear = lmdb_state_clear,
     .state_drop = lmdb_state_drop,
+    .rebuild_get = state_rebuild_get,
+    .rebuild_set_aside = state_rebuild_set_aside,
+    .rebuild_finish = state_rebuild_finish,
     .sweep = lmdb_state_sweep,
     .reclaim = lmdb_reclaim,
     .scrub = lmdb_scrub,
@@ -247,7 +285,7 @@ static int state_env_open(const struct opening *op)
     struct lmdb_env_options o = {
         .dir_fd = op->ls->dir_fd,
         .path = path,
-        .name = "state",
+        .name = op->ls->rebuild.is_provisional ? STATE_PROVISIONAL_DIR : "state",
         .flags = MDB_NORDAHEAD,
         .map_bytes = map_bytes_of(op->o),
         .quota_bytes = quota_bytes_of(op->o),
@@ -260,7 +298,7 @@ static int state_env_open(const struct opening *op)
     int rc;
 
     _Static_assert(KV_ARRAY_COUNT(names) == STATE_NODE + 1, "all databases");
-    if (snprintf(path, sizeof path, "%s/state", op->o->dir) >= (int)sizeof path) {
+    if (snprintf(path, sizeof path, "%s/%s", op->o->dir, o.name) >= (int)sizeof path) {
         return open_failed(op, KV_EINVAL, "the path of the data directory is too long");
     }
     rc = lmdb_env_open(e, &o, &reason);
@@ -312,6 +350,22 @@ static int tables_make(const struct opening *op)
                : KV_ENOMEM;
 }
 
+static int state_parts_open(const struct opening *op)
+{
+    struct lmdb_store *ls = op->ls;
+    int rc;
+
+    state_rebuild_open(ls, op->o->state_is_damaged);
+    rc = state_env_open(op);
+    if (rc == 0) {
+        rc = store_warm_open(ls);
+    }
+    if (rc == 0) {
+        rc = hash_index_open(&ls->found, ls->state.map, ls->state.pages);
+    }
+    return rc;
+}
+
 static int open_parts(const struct opening *op)
 {
     const char *reason = "";
@@ -332,13 +386,7 @@ static int open_parts(const struct opening *op)
         rc = datadir_clear(op);
     }
     if (rc == 0) {
-        rc = state_env_open(op);
-    }
-    if (rc == 0) {
-        rc = store_warm_open(op->ls);
-    }
-    if (rc == 0) {
-        rc = hash_index_open(&op->ls->found, op->ls->state.map, op->ls->state.pages);
+        rc = state_parts_open(op);
     }
     if (rc == 0) {
         rc = identity_open(op->ls, op->o->incarnation_seed, &reason);
@@ -352,6 +400,9 @@ static int open_parts(const struct opening *op)
     if (rc == 0) {
         note_place_make(op->ls);
         rc = lmdb_snapshot_open(op->ls);
+    }
+    if (rc == 0 && (op->ls->rebuild.is_provisional || op->o->state_may_be_old)) {
+        rc = state_rebuild_mark_lost(op->ls);
     }
     if (rc == 0) {
         (void)KV_FAILPOINT(open_snapshots);
@@ -428,6 +479,7 @@ static int log_delete(int log_fd)
     int rc = unlinkat(log_fd, "data.mdb", 0) == 0 && fsync(log_fd) == 0 ? 0 : KV_EIO;
 
     (void)unlinkat(log_fd, "lock.mdb", 0);
+    (void)unlinkat(log_fd, NOTES_COPY_NAME, 0);
     return rc == 0 ? journal_file_clear(log_fd, 0) : rc;
 }
 

@@ -11,7 +11,7 @@
  *   log_write                          one thread at a time: the disk thread
  *   checkpoint, install, mark_clear,
  *   snapshot_make, chunk_store, sweep, state_drop, state_clear,
- *   scrub, rows_check,
+ *   scrub, rows_check, rebuild_set_aside, rebuild_finish,
  *   note_save, reclaim                 one thread at a time: the checkpoint thread
  *   log_sweep, log_flush               one thread at a time: the sweep thread
  *   spans_warm, all_is_warm            any thread
@@ -200,6 +200,21 @@ struct store_reclaim {
     uint64_t new_bytes; /* Unless result is 0: what the copy would need at most. */
 };
 
+enum {
+    STORE_REPAIRS_KEPT = 3,
+};
+
+/* Where the rebuild of a damaged state stands (storage/state_rebuild.h). */
+struct store_rebuild {
+    /* The damaged file is still in place. Only notes may be written. */
+    bool is_provisional;
+    bool notes_are_lost;    /* At open, notes may have been missing or outdated. */
+    uint32_t damaged_files; /* Set aside, and not deleted yet. */
+    uint32_t repairs;       /* Files set aside since the operator cleared the report. */
+    /* The Unix times of the last ones before this open, newest first; else 0. */
+    uint64_t repaired_at_ms[STORE_REPAIRS_KEPT];
+};
+
 /* A finding of the scrubber. */
 struct store_damage {
     group_id group;
@@ -259,7 +274,8 @@ struct store_ops {
     int (*identity_load)(struct store *s, struct store_identity *out);
     int (*identity_save)(struct store *s, const struct store_identity *id);
 
-    /* Notes: what a node remembers for its own use, under a name, and can do without.
+    /* Notes: what a node remembers for its own use, under a name. Those that it
+     * cannot fetch again must be listed in notes_copy.c, which survives the state.
      * Versions that do not know a name pass over it. load copies at most `room` bytes.
      * 0; KV_ENOTFOUND; KV_EDAMAGED, also if it is longer than `room`; KV_EIO. save is
      * durable: 0, KV_ENOSPACE, fatal ones. */
@@ -367,6 +383,12 @@ struct store_ops {
      * after an install, and may call log_write for that beside the disk thread. The
      * group must be closed. 0, KV_ENOSPACE, fatal. */
     int (*state_clear)(struct store *s, group_id group);
+    /* The rebuild of a damaged state; all NULL if the store has no files. set_aside
+     * durably makes the provisional state the real one, and keeps the damaged file: 0,
+     * KV_ENOSPACE (call it again), fatal. finish deletes the damaged files: 0. */
+    void (*rebuild_get)(struct store *s, struct store_rebuild *out);
+    int (*rebuild_set_aside)(struct store *s, uint64_t wall_ms);
+    int (*rebuild_finish)(struct store *s);
     /* Deletes rows of old generations in one bounded step. *out_more: call again. */
     int (*sweep)(struct store *s, bool *out_more);
     /* Returns unused space to the file system in one bounded step. To be called about
@@ -425,6 +447,16 @@ struct store {
     const struct store_ops *ops;
 };
 
+static inline struct store_rebuild store_rebuild_get(struct store *s)
+{
+    struct store_rebuild r = {0};
+
+    if (s->ops->rebuild_get != NULL) {
+        s->ops->rebuild_get(s, &r);
+    }
+    return r;
+}
+
 /* ---- opening the LMDB store ---- */
 
 #define STORE_JOURNAL_NONE   UINT64_MAX /* journal_bytes: commit directly to LMDB. */
@@ -441,6 +473,13 @@ struct store_options {
     bool network_disk;      /* A new directory may be on a network file system. */
     uint64_t incarnation_seed; /* Random bits for a new directory's incarnation. */
     const char *discarded_dir; /* NULL or "": discarded/ in `dir`. */
+    /* state/data.mdb is not opened; a provisional state without rows takes its place.
+     * For a group whose log is compacted, state_load then returns KV_EDAMAGED and an
+     * all-zero meta, until a snapshot is installed. */
+    bool state_is_damaged;
+    /* The operator may have put back a file that was set aside. A group whose log has
+     * been compacted past it is then as above, instead of KV_ELOST. */
+    bool state_may_be_old;
 };
 
 /* Opens or makes a data directory, takes its lock, counts the boot, and finishes what a

@@ -158,8 +158,10 @@ struct diag {
     uint64_t sync_slow_ms;   /* How long sync_p99_us has exceeded DIAG_SYNC_SLOW_US. */
     bool is_uring_off;
     uint64_t scrub_bytes_per_s, scrub_rounds, damages; /* Counts are since startup. */
-    uint64_t differing;         /* Groups whose replicas hold different data. */
-    uint64_t discarded_files;   /* With the keys of discarded replicas. */
+    uint64_t repairs;         /* Rebuilds of its state, until the report is cleared. */
+    bool rebuild_lacks_space; /* Beside the damaged file. */
+    uint64_t differing;       /* Groups whose replicas hold different data. */
+    uint64_t discarded_files; /* With the keys of discarded replicas. */
     const char *discarded_file; /* The path of the first. */
     const char *save_failure;   /* Why such a file cannot be written. */
 

@@ -174,6 +174,20 @@ static void of_damage(struct checker *j, const struct diag_node *n)
                    " damaged record%s since startup",
                    n->id, f->damages, f->damages == 1 ? "" : "s");
     }
+    if (f->repairs > 0) {
+        health_add(j, (struct topic){HEALTH_WARN, "damage-found", n->id},
+                   "replace its disk; to clear this report, delete REPAIRED in its "
+                   "data directory",
+                   "node %" PRIu64 " has set aside a damaged state file %" PRIu64
+                   " time%s",
+                   n->id, f->repairs, f->repairs == 1 ? "" : "s");
+    }
+    if (f->rebuild_lacks_space && !diag_is_waiting(f)) {
+        health_add(j, (struct topic){HEALTH_BAD, "disk-full", n->id},
+                   "add space; if the other replicas are healthy, you may delete "
+                   "state/damaged-*.mdb in its data directory",
+                   "node %" PRIu64 " lacks the space to rebuild its state", n->id);
+    }
     if (f->scrub_bytes_per_s > 0 && f->scrub_rounds == 0 &&
         f->uptime_ms > HEALTH_DAY_MS &&
         (double)f->uptime_ms > (double)SCRUB_TIMES * round_ms) {

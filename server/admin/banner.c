@@ -27,7 +27,7 @@ void banner_state_get(const struct node *n, struct banner_state *out)
     s.nodes = n->map_known ? n->map.nodes_count : 0;
     s.behind = condition_get(n).behind;
     s.ready = n->phase == NODE_RUNNING && n->map_known && !n->is_displaced &&
-              s.leaderless == 0 && s.behind == 0;
+              !n->awaits_rebuild && s.leaderless == 0 && s.behind == 0;
     *out = s;
 }
 

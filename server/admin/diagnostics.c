@@ -11,6 +11,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/standalone.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/rebuild.h"
 #include "server/cluster/recovery_point.h"
 #include "server/reshard/reshard_status.h"
 #include "server/condition.h"
@@ -218,6 +219,8 @@ static void disk_fill(struct node *n, struct diag *f)
     f->scrub_bytes_per_s = n->config.scrub_bytes_per_s;
     f->scrub_rounds = upkeep.scrub_rounds;
     f->damages = n->damages_found;
+    f->repairs = store_rebuild_get(n->store).repairs;
+    f->rebuild_lacks_space = rebuild_lacks_space(n);
     f->differing = hash_check_disputed(n);
     replica_save_diag(n, f);
 }

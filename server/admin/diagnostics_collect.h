@@ -1,5 +1,5 @@
 /* server/admin/diagnostics_collect.h - collects the diagnostics of all nodes, for
- * cluster.facts and the HTTP port.
+ * cluster.facts, the HTTP port and the rebuild of a damaged state.
  *
  * A round queries every connected node. It produces a report when all of them have
  * replied, or after DIAG_COLLECT_ROUND_MS. Only one round runs at a time, and requests
@@ -21,6 +21,7 @@ enum {
 /* X(name, interval between rounds in ms, duration of polling after the last use) */
 #define DIAG_COLLECT_CONSUMER_MAP(X)     \
     X(DIAG_COLLECT_PAGE, 1000, 5 * 1000) \
+    X(DIAG_COLLECT_REBUILD, 250, 1000)   \
     X(DIAG_COLLECT_METRICS, 15 * 1000, 5 * 60 * 1000)
 
 enum diag_collect_consumer {

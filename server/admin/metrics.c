@@ -370,6 +370,9 @@ static void write_condition(struct node *n, struct buf *b)
           "1 if a Raft log commit has not completed within 5 seconds.");
     counter(b, "damages_found_total", n->damages_found,
             "Damaged log entries and states that this node found.");
+    gauge(b, "state_repairs", store_rebuild_get(n->store).repairs,
+          "Damaged state files that this node has set aside. Deleting REPAIRED in the "
+          "data directory resets it.");
     gauge(b, "replicas_damaged", c.damaged,
           "Replicas on this node that are damaged and not yet repaired.");
     gauge(b, "rollback_suspected", rollback_detect_is_suspected(n),

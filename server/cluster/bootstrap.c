@@ -36,12 +36,13 @@ struct bootstrap {
     bool wanted_dirty;
     bool job_running;
     struct disk_job job;
-    raft_id replica; /* Replica id in `meta`; 0 for an initial node. */
-    uint64_t epoch;  /* Of the map that admitted this node. */
-    bool replaces;   /* A blank node that waits to be admitted. */
-    bool is_taken;   /* The cluster exists already; never bootstrap another. */
-    bool is_awaited; /* See bootstrap_is_awaited(). */
-    bool joining;    /* `joins` is stored once the note is durable. */
+    raft_id replica;   /* Replica id in `meta`; 0 for an initial node. */
+    uint64_t epoch;    /* Of the map that admitted this node. */
+    bool replaces;     /* A blank node that waits to be admitted. */
+    bool is_taken;     /* The cluster exists already; never bootstrap another. */
+    bool is_awaited;   /* See bootstrap_is_awaited(). */
+    bool joining;      /* `joins` is stored once the note is durable. */
+    bool is_restoring; /* A lost note is being written again. */
     struct store_identity joins;
     uint8_t note[BOOTSTRAP_NOTE_BYTES];
     struct disk_job note_job;
@@ -318,6 +319,48 @@ static void note_done(struct node *n, struct disk_job *job)
     }
 }
 
+static void note_write(struct node *n, raft_id replica, uint64_t epoch,
+                       void (*done)(struct node *n, struct disk_job *job))
+{
+    struct bootstrap *f = n->bootstrap;
+
+    f->note[0] = BOOTSTRAP_NOTE_VERSION;
+    kv_put_u32le(f->note + 1, replica);
+    kv_put_u64le(f->note + 5, epoch);
+    f->note_job =
+        disk_note_job(n->store, note_name, kv_bytes(f->note, sizeof f->note), done);
+    disk_submit(n->disk, &f->note_job);
+}
+
+static void note_restored(struct node *n, struct disk_job *job)
+{
+    struct bootstrap *f = n->bootstrap;
+
+    f->is_restoring = false;
+    if (job->result == 0) {
+        f->replica = kv_get_u32le(f->note + 1);
+        f->epoch = kv_get_u64le(f->note + 5);
+    } else if (job->result != KV_ENOSPACE) {
+        node_halt(n, job->result, "cannot store node metadata: %s",
+                  kv_err_text(job->result));
+    }
+}
+
+bool bootstrap_replica_ensure(struct node *n)
+{
+    raft_id replica = node_own_replica(n, NODE_META_GROUP);
+    struct bootstrap *f = n->bootstrap;
+
+    if (f->replica != 0 || replica == n->config.id) {
+        return true;
+    }
+    if (!f->is_restoring) {
+        f->is_restoring = true;
+        note_write(n, replica, n->map.epoch, note_restored);
+    }
+    return false;
+}
+
 /* The other nodes have completed the bootstrap with this data directory, and may since
  * have removed a node that it still waits for. */
 static void removed_record(struct node *n, const struct map *map)
@@ -374,12 +417,7 @@ bool bootstrap_join(struct node *n, const struct map *map)
     }
     /* Store the note first: with only the cluster id, a restart would open `meta` under
      * the replica id of the lost data directory. */
-    f->note[0] = BOOTSTRAP_NOTE_VERSION;
-    kv_put_u32le(f->note + 1, f->replica);
-    kv_put_u64le(f->note + 5, f->epoch);
-    f->note_job = disk_note_job(n->store, note_name, kv_bytes(f->note, sizeof f->note),
-                                note_done);
-    disk_submit(n->disk, &f->note_job);
+    note_write(n, f->replica, f->epoch, note_done);
     return true;
 }
 

@@ -68,6 +68,9 @@ void bootstrap_refused(struct node *n, uint32_t by);
 /* Returns this node's replica id in `meta` if it was admitted later, or 0 for an
  * initial node. */
 raft_id bootstrap_replica(const struct node *n);
+/* After the node's notes were lost: takes that id from the map, which must be known.
+ * Returns true once it is durable. */
+bool bootstrap_replica_ensure(struct node *n);
 /* Returns true if a map has listed this blank node as joining. Other nodes may then
  * receive the map that admits it before it does. */
 bool bootstrap_is_awaited(const struct node *n);

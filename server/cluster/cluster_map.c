@@ -105,7 +105,7 @@ void cluster_map_free(struct cluster_map *m)
     }
 }
 
-/* ---- the note, stored outside `meta`, during a restore, and with resharding ---- */
+/* ---- the note, for a start at which `meta` lags, is damaged or is absent ---- */
 
 static void note_failed(struct node *n)
 {
@@ -188,7 +188,6 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
 {
     struct map *fresh = kv_mem_zalloc(sizeof(*fresh));
     struct arena scratch;
-    bool is_noted;
     int rc;
 
     if (fresh == NULL) {
@@ -206,9 +205,6 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
                 node_group_touch(n, id);
             }
         }
-        /* A node that restarts during a restore must know of it before `meta` has a
-         * leader, and a rescue must know of every move that has begun. */
-        is_noted = fresh->closed != 0 || n->map.closed != 0 || fresh->last_group != 0;
         n->cluster_map->is_new_layout |=
             n->map_known && (fresh->layout != n->map.layout ||
                              fresh->groups_count != n->map.groups_count ||
@@ -220,7 +216,10 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
             address_renew(n, &n->map.nodes[i]);
         }
         n->map_known = true;
-        n->cluster_map->is_note_due = is_noted || !node_is_in_meta(n, n->config.id);
+        /* A node that restarts during a restore must know of it before `meta` has a
+         * leader, a rescue must know of every move that has begun, and a node that has
+         * lost its state must find its peers. */
+        n->cluster_map->is_note_due = true;
         node_log(n, LOG_INFO, "map epoch=%llu nodes=%u groups=%u adopted=yes",
                  (unsigned long long)n->map.epoch, n->map.nodes_count,
                  n->map.groups_count);
@@ -348,7 +347,7 @@ bool cluster_map_flush(struct node *n)
         peers_map_changed(n);
         groups_tell(n);
     }
-    if (!n->is_displaced) {
+    if (!n->is_displaced && !n->awaits_rebuild) {
         n->waiting_for[0] = '\0';
     }
     router_wake_all(n);
@@ -390,7 +389,7 @@ static int note_load(struct node *n)
 
     arena_init(&arena, 64 * 1024, 0);
     rc = rescue_note_read(n->store, &arena, &noted);
-    if (rc == 0) {
+    if (rc == 0 && !n->map_known) { /* Else it was read before a rebuild. */
         rc = map_adopt(n, noted);
         n->cluster_map->is_note_due = false;
         n->cluster_map->stored_epoch = n->map_known ? n->map.epoch : 0;
@@ -418,7 +417,9 @@ int cluster_map_start(struct node *n)
     if (rc != 0 || !n->map_known || is_replaced(n)) {
         return rc;
     }
-    n->waiting_for[0] = '\0';
+    if (!n->awaits_rebuild) {
+        n->waiting_for[0] = '\0';
+    }
     reconcile_map_changed(n);
     replica_gc_map_changed(n);
     return node_groups_open(n, true);

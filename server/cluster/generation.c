@@ -417,7 +417,7 @@ static void next_use(struct node *n)
     }
     kv_mem_free(s->map);
     s->map = NULL;
-    if (n->phase != NODE_FORMING) {
+    if (n->phase != NODE_FORMING && !n->awaits_rebuild) {
         (void)snprintf(n->waiting_for, sizeof n->waiting_for, "%s",
                        n->map_known ? "" : CLUSTER_MAP_WAITING);
     }
@@ -752,7 +752,7 @@ static bool own_refresh(struct node *n)
     struct generation_report *own = &n->generations->own;
 
     n->generations->has_news = true;
-    if (!n->map_known) { /* Its groups are not open. */
+    if (!n->map_known || n->awaits_rebuild) { /* Its groups are not open. */
         struct map *map = kv_mem_zalloc(sizeof *map);
         bool is_read =
             map != NULL && generation_store_read(n->store, &n->identity, own, map) == 0;

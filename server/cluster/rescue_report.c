@@ -206,11 +206,16 @@ int rescue_report_map_read(struct store *s, bool with_note, struct map *out)
     rc = s->ops->state_get(s, 0, ROW_META, kv_bytes_str(APPLY_MAP_KEY), &arena, &row);
     rc = rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : map_take(row.value, &arena, out);
     rc = rc != 0 ? rc : maps_follow(s, &arena, out);
-    if (rc == 0 && with_note) {
+    if ((rc == 0 || rc == KV_EDAMAGED) && with_note) {
         struct kv_bytes noted;
+        int note_rc = rescue_note_read(s, &arena, &noted);
 
-        rc = rescue_note_read(s, &arena, &noted);
-        rc = rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : map_take(noted, &arena, out);
+        /* The note also stands in for a damaged `meta`. */
+        if (note_rc == 0) {
+            rc = map_take(noted, &arena, out);
+        } else if (note_rc != KV_ENOTFOUND) {
+            rc = note_rc;
+        }
     }
     arena_close(&arena);
     if (rc == 0 && s->ops->identity_load(s, &id) == 0 && id.cluster != 0) {

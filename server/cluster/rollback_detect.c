@@ -102,7 +102,8 @@ static void note_write(struct node *n)
 }
 
 /* Loads the note and compares the location. A data directory without a note is trusted:
- * it is new, or was written by an older kvd. */
+ * it is new, or was written by an older kvd. That does not hold if a damaged state may
+ * have taken the note with it. */
 static void note_read(struct store *s, struct rollback_detect *f)
 {
     const struct store_ops *ops = s->ops;
@@ -122,7 +123,8 @@ static void note_read(struct store *s, struct rollback_detect *f)
         f->starts[f->starts_count] =
             (struct dir_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
     }
-    f->is_suspected = rc != KV_ENOTFOUND && (!is_same || (flags & NOTE_SUSPECTED) != 0);
+    f->is_suspected = rc == KV_ENOTFOUND ? store_rebuild_get(s).notes_are_lost
+                                         : !is_same || (flags & NOTE_SUSPECTED) != 0;
     f->claim = (flags & NOTE_CERTAIN) != 0 ? ROLLBACK_CERTAIN
                : f->is_suspected           ? ROLLBACK_SUSPECTED
                                            : ROLLBACK_NONE;
@@ -403,10 +405,12 @@ void rollback_detect_review(struct node *n)
 void rollback_detect_tick(struct node *n)
 {
     struct rollback_detect *f = n->rollback_detect;
+    /* Only open replicas can tell that they have caught up. */
+    bool has_groups = n->map_known && !n->is_held && !n->awaits_rebuild;
     uint32_t groups;
 
     rollback_detect_review(n);
-    if (f->is_suspected && n->map_known && !n->is_held) {
+    if (f->is_suspected && has_groups) {
         groups = groups_suspected(n);
         /* Peers report the rollback until they hear that it is stored. */
         if (groups == 0 && f->rollback_stored) {
@@ -418,7 +422,7 @@ void rollback_detect_tick(struct node *n)
             f->log_ms = n->now_ms + ROLLBACK_LOG_MS;
         }
     }
-    if (f->claim != ROLLBACK_NONE && !f->is_suspected && n->map_known && !n->is_held &&
+    if (f->claim != ROLLBACK_NONE && !f->is_suspected && has_groups &&
         revision_jump_settle(n)) {
         claim_set(n, f, ROLLBACK_NONE);
         f->dirty = true;

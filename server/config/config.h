@@ -45,12 +45,13 @@ struct config {
     bool
         insecure; /* Plain connections are wanted, also from elsewhere than loopback. */
     enum log_level log_level;
-    bool network_disk;      /* The data folder may be made on a network file system. */
-    uint64_t quota_bytes;   /* Of each LMDB environment; 0: 7/8 of the map. */
-    uint64_t map_bytes;     /* Of each LMDB environment; 0: the store's default. */
-    uint64_t journal_bytes; /* As in struct store_options. */
-    uint64_t reserve_bytes; /* For urgent writes; 0: the store's default. */
-    uint32_t slow_ms;       /* A peer of a socket that stops in the middle of something
+    bool keep_damaged_state; /* Never rebuild it. */
+    bool network_disk;       /* The data folder may be made on a network file system. */
+    uint64_t quota_bytes;    /* Of each LMDB environment; 0: 7/8 of the map. */
+    uint64_t map_bytes;      /* Of each LMDB environment; 0: the store's default. */
+    uint64_t journal_bytes;  /* As in struct store_options. */
+    uint64_t reserve_bytes;  /* For urgent writes; 0: the store's default. */
+    uint32_t slow_ms;        /* A peer of a socket that stops in the middle of something
                              * for that long is disconnected; default 30,000. */
     /* As text, before it is split into node.nodes. */
     char cluster[CONFIG_CLUSTER_BYTES];

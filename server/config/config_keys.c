@@ -152,6 +152,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"trust-data", CONFIG_SWITCH, AT(node.trust_data), 0, 0, "",
      "apply --trusted at each start that suspects a rollback, which can give up the "
      "writes of absent nodes; use the command --trusted instead; default off"},
+    {"keep-damaged-state", CONFIG_SWITCH, AT(keep_damaged_state), 0, 0, "",
+     "use a damaged state file as far as it is readable, if the other replicas are "
+     "lost too; default: the state is rebuilt from the other replicas"},
     {"discarded-dir", CONFIG_PATH, AT(discarded_dir), 1, CONFIG_PATH_BYTES - 1,
      "DIR|none",
      "where recovery saves the keys of a replica before it discards that replica; none "

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "server/admin/verdict.h"
+#include "server/cluster/rebuild.h"
 #include "server/config/config.h"
 #include "server/uv/uv_env.h"
 #include "storage/store.h"
@@ -15,6 +16,7 @@ enum {
     EXIT_REPAIRABLE = 1, /* Of --verify. */
     /* A transaction that computes for so long has its file checked. */
     TRANSACTION_CPU_MS = 3000,
+    TEXT_BYTES = 4 * CONFIG_ERROR_BYTES, /* Has the path in it. */
 };
 
 /* Returns the remedy for the store's error `text`, or "". The store puts its own
@@ -71,15 +73,43 @@ static int confirm(const struct uv_store *u, bool has_open_failed, bool *out_is_
     return 0;
 }
 
-/* Arguments and results as store_open(). */
-static int store_try(struct store_options *o, bool state_is_damaged, struct store **out,
-                     char *text, size_t text_bytes)
+/* As store_open(), for a state whose damage is confirmed. Sets `out_advice` if a
+ * restart cannot help after a failure. */
+static int damaged_open(const struct uv_store *u, struct store_options o,
+                        struct store **out, char text[TEXT_BYTES],
+                        char out_advice[REBUILD_ADVICE_BYTES])
 {
-    if (state_is_damaged) {
-        suspicion_tolerate_state(UV_ENV_EXIT_REPLACE,
-                                 "replace the disk, and see docs/recovery.md");
+    enum rebuild_start start = REBUILD_START_KEEP;
+    struct store *s = NULL;
+    int rc;
+
+    if (u->config->keep_damaged_state) {
+        (void)snprintf(out_advice, REBUILD_ADVICE_BYTES,
+                       "remove --keep-damaged-state to rebuild the state from other "
+                       "replicas, or restore a backup");
+    } else {
+        o.state_is_damaged = true;
+        rc = store_open(&o, &s, text, TEXT_BYTES);
+        if (rc != 0) {
+            return rc;
+        }
+        start =
+            rebuild_start_check(s, u->env->env.ops->wall_ms(&u->env->env), out_advice);
+        if (start == REBUILD_START_RUN) {
+            *out = s;
+            return 0;
+        }
+        s->ops->close(s);
     }
-    return store_open(o, out, text, text_bytes);
+    if (start == REBUILD_START_STOP) {
+        (void)snprintf(text, TEXT_BYTES, "%s", o.dir);
+        return KV_EDAMAGED;
+    }
+    uv_env_log(u->env, LOG_ERROR, "state=damaged rebuild=no next=\"%s\"", out_advice);
+    suspicion_tolerate_state(UV_ENV_EXIT_REPLACE,
+                             "restore a backup on another disk (docs/recovery.md)");
+    o.state_is_damaged = false;
+    return store_open(&o, out, text, TEXT_BYTES);
 }
 
 int uv_store_open(const struct uv_store *u, struct store **out)
@@ -93,9 +123,11 @@ int uv_store_open(const struct uv_store *u, struct store **out)
         .groups_max = KV_GROUPS_MAX,
         .network_disk = u->config->network_disk,
         .discarded_dir = u->config->discarded_dir,
+        .state_may_be_old = u->config->keep_damaged_state,
         .incarnation_seed = u->env->env.ops->random(&u->env->env),
     };
-    char text[4 * CONFIG_ERROR_BYTES] = "cannot be opened"; /* Has the path in it. */
+    char text[TEXT_BYTES] = "cannot be opened";
+    char final_advice[REBUILD_ADVICE_BYTES] = "";
     char *rest = text;
     char *warning;
     char room[VERDICT_ADVICE_BYTES];
@@ -107,7 +139,7 @@ int uv_store_open(const struct uv_store *u, struct store **out)
     if (status != 0) {
         return status;
     }
-    rc = store_try(&o, is_damaged, out, text, sizeof text);
+    rc = is_damaged ? KV_EDAMAGED : store_open(&o, out, text, sizeof text);
     /* Damage also shows as an unknown format, or as a size that does not fit. */
     if (rc != 0 && rc != KV_EEXIST && rc != KV_EINVAL && rc != KV_ENOSPACE &&
         !is_damaged) {
@@ -115,9 +147,14 @@ int uv_store_open(const struct uv_store *u, struct store **out)
         if (status != 0) {
             return status;
         }
-        if (is_damaged) {
-            rc = store_try(&o, true, out, text, sizeof text);
-        }
+    }
+    if (is_damaged) {
+        rc = damaged_open(u, o, out, text, final_advice);
+    }
+    if (final_advice[0] != 0 &&
+        (rc == KV_EDAMAGED || rc == KV_ELOST || rc == KV_EFORMAT)) {
+        fprintf(stderr, "%skvd: --data-dir: %s: %s\n", u->prefix, text, final_advice);
+        return UV_ENV_EXIT_REPLACE;
     }
     if (rc != 0) {
         const char *advice = store_advice(rc, text, u->config->node.id, room);

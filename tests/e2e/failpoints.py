@@ -44,8 +44,8 @@ MARK = b"this-value-is-going-to-be-damaged"
 SITUATIONS = {
     "full": "ballast_give ballast_given",
     "fresh": "ballast_fill open_new log_grow log_grown log_journal log_next log_taken "
-             "open_log open_state open_identity_log open_identity_state open_new_gone "
-             "identity_save identity_saved",
+             "open_log open_state open_identity_log open_identity_state notes_staged "
+             "notes_copied open_new_gone identity_save identity_saved",
     "round": "log_sweep log_swept",
     "start": "open_lock open_boot open_snapshots open_verified open_done node_start "
              "hello_send hello_accept",
@@ -71,10 +71,12 @@ SITUATIONS = {
     "recover": "open_recover open_recovered",
     "truncate": "log_truncate",
     "repair": "log_repair log_repaired",
+    "rebuild": "rebuild_reported rebuild_linked rebuild_renamed rebuild_set_aside "
+               "rebuild_finish",
 }
 LOADED = ("full", "fresh", "load", "cross", "round", "start", "election", "stop", "make",
           "install", "recover", "defrag", "grow")
-QUIET = ("truncate", "repair")  # Nobody writes but the situation itself.
+QUIET = ("truncate", "repair", "rebuild")  # Nobody writes but the situation itself.
 
 numbers = iter(range(1, 10000))
 failed = False
@@ -511,6 +513,25 @@ class Cluster:
         return node.dies(name, 15)
 
     # ---- one point, and the end ----
+
+    def rebuild(self, name, how="panic"):
+        """A node loses LMDB's meta pages, and completes one rebuild despite the crash."""
+        node = self.next()
+        node.kill()
+        with open(node.dir + "/state/data.mdb", "r+b") as f:
+            f.write(bytes(2 * os.sysconf("SC_PAGE_SIZE")))
+        node.start(f"{name}={how}")
+        if not node.dies(name, HANG_S):
+            return False
+        node.start()
+        self.wait_ready()
+        if not until(HANG_S, lambda: not glob.glob(node.dir + "/state/damaged-*")):
+            raise RuntimeError(f"the damaged file remains:\n{node.tail()}")
+        with open(node.dir + "/REPAIRED") as f:
+            if len(f.readlines()) != 1:
+                raise RuntimeError("the rebuild does not count once")
+        os.remove(node.dir + "/REPAIRED")
+        return True
 
     def point(self, name, situation, how="panic"):
         sentence = f"{name}: a node {WHAT[how]}"

@@ -111,8 +111,9 @@ static void name_change(struct names *n, const struct fault_op *op, int inode)
         name_make(n, op->path)->is_there = false;
         break;
     case FAULT_RENAME:
+    case FAULT_LINK:
         to = name_make(n, op->path);
-        to->is_there = false;
+        to->is_there = op->kind == FAULT_LINK;
         from = *to;
         to = name_make(n, op->path2);
         to->is_there = true;

@@ -104,6 +104,11 @@ int renameat(int dir, const char *path, int dir2, const char *path2)
     return fault_io_renameat(dir, path, dir2, path2);
 }
 
+int linkat(int dir, const char *path, int dir2, const char *path2, int flags)
+{
+    return fault_io_linkat(dir, path, dir2, path2, flags);
+}
+
 int unlinkat(int dir, const char *path, int flags)
 {
     return fault_io_unlinkat(dir, path, flags);

@@ -534,8 +534,11 @@ int fault_io_open(const char *path, int flags, mode_t mode)
     return fault_io_openat(AT_FDCWD, path, flags, mode);
 }
 
-int fault_io_renameat(int dir, const char *path, int dir2, const char *path2)
+/* renameat2() and linkat() have the same arguments. */
+static int name_give(enum fault_op_kind kind, int dir, const char *path, int dir2,
+                     const char *path2, int flags)
 {
+    bool is_link = kind == FAULT_LINK;
     char room[PATH_MAX];
     char room2[PATH_MAX];
     const char *from = path_at(dir, path, room);
@@ -543,16 +546,27 @@ int fault_io_renameat(int dir, const char *path, int dir2, const char *path2)
     struct fault_op *op;
     int rc;
 
-    if (fails("renameat", from)) {
+    if (fails(is_link ? "linkat" : "renameat", from)) {
         return -1;
     }
-    rc = (int)syscall(SYS_renameat2, dir, path, dir2, path2, 0);
-    op = rc == 0 && to != NULL ? note(FAULT_RENAME, from) : NULL;
+    rc = (int)syscall(is_link ? SYS_linkat : SYS_renameat2, dir, path, dir2, path2,
+                      flags);
+    op = rc == 0 && to != NULL ? note(kind, from) : NULL;
     if (op != NULL) {
         KV_ASSERT(strlen(to) < sizeof op->path2);
         memcpy(op->path2, to, strlen(to) + 1);
     }
     return rc;
+}
+
+int fault_io_renameat(int dir, const char *path, int dir2, const char *path2)
+{
+    return name_give(FAULT_RENAME, dir, path, dir2, path2, 0);
+}
+
+int fault_io_linkat(int dir, const char *path, int dir2, const char *path2, int flags)
+{
+    return name_give(FAULT_LINK, dir, path, dir2, path2, flags);
 }
 
 int fault_io_unlinkat(int dir, const char *path, int flags)

@@ -68,6 +68,7 @@ enum fault_op_kind {
     FAULT_CREATE, /* A file. */
     FAULT_MKDIR,  /* A folder. */
     FAULT_RENAME, /* path to path2 */
+    FAULT_LINK,   /* path gets the second name path2 */
     FAULT_UNLINK, /* A file. */
     FAULT_ACK,    /* fault_io_ack(): what came before was acknowledged. */
 };
@@ -117,6 +118,7 @@ int fault_io_posix_fallocate(int fd, off_t offset, off_t len);
 int fault_io_open(const char *path, int flags, mode_t mode);
 int fault_io_openat(int dir, const char *path, int flags, mode_t mode);
 int fault_io_renameat(int dir, const char *path, int dir2, const char *path2);
+int fault_io_linkat(int dir, const char *path, int dir2, const char *path2, int flags);
 int fault_io_unlinkat(int dir, const char *path, int flags);
 int fault_io_mkdir(const char *path, mode_t mode);
 int fault_io_mkdirat(int dir, const char *path, mode_t mode);

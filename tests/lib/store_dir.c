@@ -179,6 +179,7 @@ void store_dir_copy(const char *from, const char *to)
 static const char *const may_hold[] = {
     "LOCK",
     "PLACE",
+    "REPAIRED",
     "STOPPED",
     "SUSPECT[.](log|state)",
     "audit/(admin-)?[0-9]+[.]jsonl",
@@ -187,7 +188,9 @@ static const char *const may_hold[] = {
     "history/[0-9a-f]{15}[.]changes",
     "kvd[.]level",
     "log/[0-9a-f]{16}[.]journal",
-    "(log|state)/(data|lock)[.]mdb",
+    "log/notes",
+    "(log|state|state/provisional)/(data|lock)[.]mdb",
+    "state/damaged-[0-9]+[.]mdb",
     "snap/[0-9]+-[0-9a-f]{16}[.](snap|recv)",
 };
 
@@ -196,7 +199,7 @@ static bool is_allowed(const char *name)
 {
     static regex_t re;
     static bool is_compiled;
-    char all[512] = "^(";
+    char all[1024] = "^(";
     size_t len = 2;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(may_hold) && !is_compiled; i++) {

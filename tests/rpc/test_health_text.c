@@ -541,6 +541,16 @@ static void describes_damage_and_scrubber_findings(void **state)
     world_diag(3)->damages = 5;
     FINDS("damage-found", "warn 2 node 2 has found 1 damaged record" TEST_IT
                           "warn 3 node 3 has found 5 damaged records" TEST_IT);
+    f->damages = world_diag(3)->damages = 0;
+    f->repairs = 2;
+    FINDS("damage-found", "warn 2 node 2 has set aside a damaged state file 2 times -> "
+                          "replace its disk; to clear this report, delete REPAIRED in "
+                          "its data directory\n");
+    f->rebuild_lacks_space = true;
+    FINDS("disk-full",
+          "bad 2 node 2 lacks the space to rebuild its state -> add space; "
+          "if the other replicas are healthy, you may delete "
+          "state/damaged-*.mdb in its data directory\n");
     f->differing = 1;
     FINDS("differing", "bad 2 node 2: replicas of a group hold different data -> "
                        "search the logs for state=differs\n");

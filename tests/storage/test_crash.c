@@ -654,6 +654,102 @@ static void a_left_out_sync_is_caught(void **unused)
     crash_close(c);
 }
 
+/* ---- the rebuild of a damaged state ---- */
+
+static int damaged_open(const char *dir, bool is_damaged, struct store **out)
+{
+    const struct store_options o = {.dir = dir,
+                                    .map_bytes = 64 * 1024 * 1024,
+                                    .reserve_bytes = 64 * 1024,
+                                    .journal_bytes = STORE_JOURNAL_NONE,
+                                    .groups_max = STORE_DIR_GROUPS,
+                                    .state_is_damaged = is_damaged};
+    char text[400];
+
+    return store_dir_open_as(&o, out, text, sizeof text);
+}
+
+static uint8_t generation_of(struct store *s)
+{
+    uint8_t note = 0;
+    size_t bytes;
+
+    (void)s->ops->note_load(s, "generation", &note, 1, &bytes);
+    return note;
+}
+
+static void generation_ack(struct crash *c, uint8_t generation)
+{
+    assert_int_equal(c->s->ops->note_save(c->s, "generation", kv_bytes(&generation, 1)),
+                     0);
+    fault_io_ack();
+}
+
+/* Acknowledgement N stores generation N, and the third follows the exchange. Every
+ * image is opened as it is, and then as if its state were damaged. */
+static bool rebuild_is_right(void *ctx, const char *dir, uint32_t acks)
+{
+    struct store_rebuild r;
+    struct state_meta meta;
+    struct store *s = NULL;
+    uint8_t generation;
+    bool is_right;
+    bool is_old;
+
+    (void)ctx;
+    if (acks == 0) {
+        return true;
+    }
+    assert_int_equal(damaged_open(dir, false, &s), 0);
+    r = store_rebuild_get(s);
+    is_old = s->ops->state_load(s, CRASH_GROUP, &meta) == 0;
+    generation = generation_of(s);
+    is_right = is_old ? meta.applied.pos.index == 1 && acks < 3
+                      : r.damaged_files == 1 && r.repairs == 1;
+    s->ops->close(s);
+    assert_int_equal(damaged_open(dir, true, &s), 0);
+    is_right = is_right && generation >= acks && generation_of(s) == generation &&
+               !store_rebuild_get(s).notes_are_lost;
+    s->ops->close(s);
+    return is_right;
+}
+
+static void no_crash_in_a_rebuild_loses_a_note_or_the_old_file(void **unused)
+{
+    struct crash *c = crash_new();
+    struct log_write w = {.group = CRASH_GROUP};
+    struct state_meta meta = {0};
+    struct fault_image_result r;
+    struct log_state head;
+
+    (void)unused;
+    store_dir_make_fast(c->dir);
+    store_dir_make_fast(c->image);
+    fault_io_begin(c->dir);
+    fault_io_skip_syncs(true);
+    fault_io_record(&c->recording);
+    assert_int_equal(damaged_open(c->dir, false, &c->s), 0);
+    assert_int_equal(entry_write(c, 10), 0);
+    assert_int_equal(c->s->ops->log_load(c->s, CRASH_GROUP, &head), 0);
+    meta.applied = (struct raft_base){head.last.pos, head.last.hash, head.last.time_ms};
+    assert_int_equal(c->s->ops->checkpoint(c->s, CRASH_GROUP, &meta, NULL, 0), 0);
+    w.compact_to = &meta.applied;
+    assert_int_equal(c->s->ops->log_write(c->s, &w, 1), 0);
+    generation_ack(c, 1);
+    c->s->ops->close(c->s);
+    assert_int_equal(damaged_open(c->dir, true, &c->s), 0);
+    generation_ack(c, 2);
+    assert_int_equal(c->s->ops->rebuild_set_aside(c->s, 1000), 0);
+    generation_ack(c, 3);
+    fault_io_record_end();
+    c->s->ops->close(c->s);
+    fault_io_begin("");
+    fault_image_all(&c->recording, c->image, 1, 1, rebuild_is_right, c, &r);
+    assert_int_equal(r.bad, 0);
+    print_message("%llu images\n", (unsigned long long)r.images);
+    crash_close(c);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -661,6 +757,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(no_crash_in_a_flush_stop_or_switch_loses_a_commit),
         cmocka_unit_test(a_saved_file_is_whole_and_survives_a_crash),
         cmocka_unit_test(no_crash_in_a_defragmentation_loses_a_commit),
+        cmocka_unit_test(no_crash_in_a_rebuild_loses_a_note_or_the_old_file),
         cmocka_unit_test(a_start_believes_only_what_is_on_the_disk),
         cmocka_unit_test(a_left_out_sync_is_caught),
     };

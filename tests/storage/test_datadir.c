@@ -551,7 +551,7 @@ static void a_long_log_has_as_many_files_as_a_short_one(void **state)
             assert_int_equal(after, before);
         }
         close_it(f);
-        assert_int_equal(files_of(f, "log"), 3);
+        assert_int_equal(files_of(f, "log"), 4);
     }
 }
 

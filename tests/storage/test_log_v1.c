@@ -109,17 +109,17 @@ static void a_newer_format_1_log_is_not_deleted(void **state)
         log = model_print_log(s);
         s->ops->close(s);
         store_dir_copy(from, to);
-        assert_int_equal(files_in(dir), 4);
+        assert_int_equal(files_in(dir), 5);
         assert_int_equal(store_dir_open_as(&o, &s, text, sizeof text),
                          went_on ? KV_ELOST : 0);
         if (!went_on) {
             assert_true(log == model_print_log(s));
             s->ops->close(s);
-            assert_int_equal(files_in(dir), 3);
+            assert_int_equal(files_in(dir), 4);
         }
     }
     assert_non_null(strstr(text, "move data.mdb away"));
-    assert_int_equal(files_in(dir), 4);
+    assert_int_equal(files_in(dir), 5);
     snprintf(from, sizeof from, "%s/log/data.mdb", dir);
     assert_int_equal(unlink(from), 0);
     assert_int_equal(store_dir_open(old_dir, &s), 0);

@@ -77,6 +77,15 @@ static bool is_installed(struct net *net, void *ctx)
     return job != NULL && job->kind == DISK_MARK_CLEAR;
 }
 
+static bool has_installed_twice(struct net *net, void *ctx)
+{
+    struct group_stats stats;
+
+    (void)ctx;
+    group_stats_get(node_group(net->nodes[3].node, NODE_META_GROUP), &stats);
+    return stats.snapshots_installed == 2;
+}
+
 /* A map that came with a snapshot and is unreadable is repaired by another snapshot. */
 static void a_map_damaged_right_after_an_install_is_fetched_again(void **state)
 {
@@ -90,9 +99,10 @@ static void a_map_damaged_right_after_an_install_is_fetched_again(void **state)
     assert_true(map_damage(net, 3));
     net->nodes[3].config.scrub_bytes_per_s = 0; /* The scrubber must not find it. */
     assert_int_equal(net_start(net, 3), 0);
-    assert_false(net->nodes[3].node->map_known);
+    assert_true(net->nodes[3].node->map_known); /* From its note. */
     assert_true(net_run_until(net, is_installed, NULL, 5000));
     assert_true(map_damage(net, 3));
+    assert_true(net_run_until(net, has_installed_twice, NULL, 10000));
     assert_true(net_run_until(net, net_is_ready, NULL, 10000));
     assert_int_equal(net_put(net, 3, "a", "1"), 0);
     net_free(net);
