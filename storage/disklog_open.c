@@ -462,6 +462,16 @@ static uint64_t journal_wanted(const struct disklog_options *o, uint64_t stored_
                : o->journal_bytes / JOURNAL_BYTES_MIN * JOURNAL_BYTES_MIN;
 }
 
+/* Puts the name of the damaged file before the reason. */
+static void reason_name_file(struct disklog *l, int rc, const char **io_reason)
+{
+    if (rc == KV_EDAMAGED && l->file_read[0] != 0) {
+        (void)snprintf(l->reason, sizeof l->reason, "%s: %s", l->file_read,
+                       **io_reason != 0 ? *io_reason : kv_err_text(rc));
+        *io_reason = l->reason;
+    }
+}
+
 int disklog_open(struct disklog *l, const struct disklog_options *o,
                  const char **out_reason)
 {
@@ -494,11 +504,7 @@ int disklog_open(struct disklog *l, const struct disklog_options *o,
         rows_blame(l);
         rc = disklog_unseal(l);
     }
-    if (rc == KV_EDAMAGED && l->file_read[0] != 0) {
-        (void)snprintf(l->reason, sizeof l->reason, "%s: %s", l->file_read,
-                       **out_reason != 0 ? *out_reason : kv_err_text(rc));
-        *out_reason = l->reason;
-    }
+    reason_name_file(l, rc, out_reason);
     if (log_fd >= 0) {
         (void)close(log_fd);
     }
@@ -517,6 +523,7 @@ int disklog_inspect(struct disklog *l, const struct disklog_options *o,
         return KV_EIO;
     }
     rc = parts_open(l, o, log_fd, &stored, out_reason);
+    reason_name_file(l, rc, out_reason);
     (void)close(log_fd);
     return rc;
 }

@@ -37,5 +37,5 @@ must cluster kill 3
 zeroed "$data"/log/*.journal
 cluster start 3 > /dev/null 2>&1
 ok "a zeroed journal stops the node with the file and the remedy" \
-  within 5 grep -q '[0-9a-f]\.journal: .*kvctl node replace' "$CLUSTER_DIR/n3/log"
+  within 5 grep -q '[0-9a-f]\.journal: .*kvctl node replace 3' "$CLUSTER_DIR/n3/log"
 done_testing
