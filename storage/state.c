@@ -125,6 +125,16 @@ bool state_is_gathering(const struct state *st)
     return st->is_gathering;
 }
 
+void state_digest_set(struct state *st, uint64_t *io_digest)
+{
+    st->digest = io_digest;
+}
+
+uint64_t state_store_reads(const struct state *st)
+{
+    return st->store_reads;
+}
+
 static bool gate_refuses_row(struct state *st, uint8_t kind, struct kv_bytes key)
 {
     struct store_span span = {.group = st->group,
@@ -212,13 +222,20 @@ static int row_get(struct state *st, uint8_t kind, struct kv_bytes key, bool kee
         if (row->row.deleted) {
             return KV_ENOTFOUND;
         }
+        if (st->digest != NULL) {
+            *st->digest += row->hash;
+        }
         *out = row->row;
         return 0;
     }
     if (gate_refuses_row(st, kind, key)) {
         return st->is_gathering ? KV_ENOTFOUND : KV_ECOLD;
     }
+    st->store_reads += st->waits;
     rc = st->store->ops->state_get(st->store, st->group, kind, key, arena, out);
+    if (rc == 0 && st->digest != NULL) {
+        *st->digest += row_hash(out);
+    }
     if (keeps_look && (rc == 0 || rc == KV_ENOTFOUND)) {
         look_keep(st, kind, key, rc == 0 ? out : NULL);
     }
@@ -288,6 +305,8 @@ static int old_row_read(struct state *st, uint8_t kind, struct kv_bytes key,
     if (old_row_known(st, kind, key, out)) {
         return 0;
     }
+    /* Only a deletion depends on the old row: without one, it is no change. */
+    st->store_reads += deleting;
     look = look_find(st, kind, key);
     if (look != NULL && !(look->exists && is_shown(st, kind, deleting))) {
         out->exists = look->exists;
@@ -316,11 +335,15 @@ static int old_row_read(struct state *st, uint8_t kind, struct kv_bytes key,
     return rc;
 }
 
+/* A stale row of the store may be more than the sums have left. */
+static bool meta_covers(const struct state_meta *m, const struct old_row *old)
+{
+    return !old->exists || (m->rows_count > 0 && m->rows_bytes >= old->bytes);
+}
+
 static void meta_without(struct state_meta *m, const struct old_row *old)
 {
     if (old->exists) {
-        KV_ASSERT(m->rows_count > 0);
-        KV_ASSERT(m->rows_bytes >= old->bytes);
         m->state_hash -= old->hash;
         m->rows_count--;
         m->rows_bytes -= old->bytes;
@@ -363,6 +386,9 @@ static int change(struct state *st, const struct row *r, uint64_t hash,
     uint8_t bytes[8];
     int rc;
 
+    if (!meta_covers(&st->meta, old)) {
+        return KV_EDAMAGED;
+    }
     row.blind = old->blind;
     rc = old->active != NULL
              ? delta_overwrite(active_of(st), old->active, &row, r->deleted ? 0 : hash)

@@ -60,6 +60,16 @@ bool state_is_gathering(const struct state *st);
 /* Shows the gate a row that will be read, unless a delta has it. */
 void state_prefetch(struct state *st, uint8_t kind, struct kv_bytes key);
 
+/* ---- what entries read ---- */
+
+/* Adds the hash of each row that a read returns, and each result of state_count(), to
+ * *io_digest [borrowed]. NULL ends that. Where a row is kept makes no difference. */
+void state_digest_set(struct state *st, uint64_t *io_digest);
+
+/* Grows whenever a deletion, or a read during state_wait(), depends on the store. Only
+ * the store can return a stale row, or miss a row. */
+uint64_t state_store_reads(const struct state *st);
+
 /* ---- rows; all reads may also return KV_ECOLD ---- */
 
 /* Finds a row. The result is a view: into a delta (valid until the next change of

@@ -48,7 +48,9 @@ struct state {
     uint32_t deletes_dropped; /* By this pass. */
     bool has_gathered;        /* The gate has refused a read of this pass. */
     struct store_look looks[STATE_LOOKS];
-    uint32_t look_next; /* The one to be replaced. */
+    uint64_t store_reads; /* See state_store_reads(). */
+    uint64_t *digest;     /* Borrowed; NULL: none. */
+    uint32_t look_next;   /* The one to be replaced. */
 };
 
 static inline struct delta *active_of(struct state *st)
@@ -62,7 +64,7 @@ static inline struct delta *frozen_of(struct state *st)
 }
 
 static inline bool gate_refuses(struct state *st, const struct store_span *span,
-                         const struct store_span *ahead)
+                                const struct store_span *ahead)
 {
     if (st->gate == NULL || st->waits || st->gate(st->gate_ctx, span, ahead)) {
         return false;

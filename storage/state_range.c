@@ -126,6 +126,7 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
         m->batch_last = true;
         return m->st->is_gathering ? 0 : KV_ECOLD;
     }
+    m->st->store_reads += m->st->waits;
     rc = s->ops->state_range(s, &span, &m->st->scratch, &m->batch, &m->batch_count);
     m->batch_last = rc != 0 || !batch_is_cut(m, &span);
     return rc;
@@ -269,6 +270,9 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
                        m.keys_only ? &(struct row){.kind = m.kind, .key = r->key} : r);
     }
     arena_reset(&st->scratch);
+    for (uint32_t i = 0; st->digest != NULL && i < o.count; i++) {
+        *st->digest += row_hash(&o.rows[i]);
+    }
     if (rc == 0) {
         *out_rows = o.rows;
         *out_count = o.count;
@@ -337,6 +341,9 @@ int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,
         count++;
     }
     arena_reset(&st->scratch);
+    if (st->digest != NULL) {
+        *st->digest += count;
+    }
     if (rc == 0) {
         *out_count = count;
         *out_next = next.key;

@@ -41,6 +41,7 @@
  *                      peer_read_index.h; to nodes that support LEVEL_PROGRESS
  *   TUNNEL             peer_tunnel.h
  *   TIME               peer_time.h; to nodes that support LEVEL_AGE
+ *   WITNESS            peer_witness.h; from LEVEL_AGE on
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -87,6 +88,7 @@ enum peer_kind {
     PEER_READ_INDEX_REPLY,
     PEER_TUNNEL,
     PEER_TIME,
+    PEER_WITNESS,
     PEER_KINDS_END,
 };
 

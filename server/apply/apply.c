@@ -2,6 +2,7 @@
 #include "server/apply/apply.h"
 
 #include "common/base/err.h"
+#include "common/base/hash.h"
 #include "raft/record.h"
 #include "server/apply/apply_binding.h"
 #include "server/apply/apply_parts.h"
@@ -376,6 +377,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return apply_end(a, c, keep, out);
     case COMMAND_TXN_FORGET:
         return apply_forget(a, c);
+    case COMMAND_TXN_ASK:
+        return apply_ask(a, c, out);
     case COMMAND_RUN:
     case COMMAND_RUN_FREES:
         return apply_run(a, c, out);
@@ -539,12 +542,14 @@ static int do_command(struct apply *a, const struct command *c, struct arena *ke
 
 /* The command runs on a copy that has no history. The copy shares the prepared parts,
  * so the code that adds or removes one tests state_is_gathering(). */
-int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena *keep)
+static int rehearse(struct apply *a, const struct raft_entry *entry, struct arena *keep,
+                    struct apply_result *out)
 {
-    struct apply_result result = {0};
     struct command command;
     struct apply copy;
+    int rc;
 
+    *out = (struct apply_result){0};
     if (entry->type != RAFT_ENTRY_COMMAND ||
         command_decode(entry->payload, &command) != 0) {
         return 0;
@@ -555,11 +560,45 @@ int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena
     memcpy(&copy, a, offsetof(struct apply, changed));
     copy.history = NULL;
     copy.locks.is_shared = true;
-    entry_begin(&copy, entry, &result);
-    state_gather_begin(a->st);
-    (void)do_command(&copy, &command, keep, &result);
+    entry_begin(&copy, entry, out);
+    rc = do_command(&copy, &command, keep, out);
     a->scratch = copy.scratch;
+    return rc;
+}
+
+int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena *keep)
+{
+    struct apply_result result;
+
+    state_gather_begin(a->st);
+    (void)rehearse(a, entry, keep, &result);
     return state_gather_end(a->st, 0);
+}
+
+uint32_t apply_digest(struct apply *a, const struct raft_entry *entry)
+{
+    uint64_t sum = state_meta_get(a->st)->changes_hash;
+    struct apply_result result;
+    struct arena keep;
+    uint8_t bytes[8];
+    bool waited;
+    int rc;
+
+    /* Some rows are read only for a result, such as those of a vote. */
+    arena_init(&keep, APPLY_SCRATCH_BLOCK_BYTES, 0);
+    waited = state_wait(a->st, true);
+    state_digest_set(a->st, &sum);
+    state_gather_begin(a->st);
+    rc = state_gather_end(a->st, rehearse(a, entry, &keep, &result));
+    state_digest_set(a->st, NULL);
+    (void)state_wait(a->st, waited);
+    arena_close(&keep);
+    if (rc != 0) {
+        return 0;
+    }
+    /* The code also depends on the rows that `a` keeps decoded. */
+    kv_put_u64le(bytes, sum);
+    return (uint32_t)kv_hash64_seed(bytes, sizeof bytes, (uint64_t)-result.code) | 1;
 }
 
 int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *keep,

@@ -90,7 +90,8 @@ struct apply_user {
 /* What came of an entry. */
 struct apply_result {
     /* 0, or why nothing was changed: KV_EBADREQUEST (not a number), KV_EOVERFLOW,
-     * KV_ENOTFOUND (the group does not own the slot, or a key is locked), KV_ENOSPACE
+     * KV_ENOTFOUND (the group does not own the slot, a key is locked, or the leader
+     * read other rows), KV_ENOSPACE
      * (too many parts are prepared), KV_EEXIST (another map or slots
      * were there first; a write: its number or key was used for another request),
      * KV_ESESSION, KV_EBUSY and KV_EAGAIN (apply_receipt_begin()), KV_ETOOLARGE (a txn
@@ -159,6 +160,12 @@ KV_MUST_CHECK int apply_entry(struct apply *a, const struct raft_entry *entry,
  * any later one. Returns KV_ECOLD if the state's gate refused a read, or else 0. */
 KV_MUST_CHECK int apply_rehearse(struct apply *a, const struct raft_entry *entry,
                                  struct arena *keep);
+
+/* Rehearses the next entry, waiting for the disk if necessary. Returns a digest of the
+ * rows that it reads and of all earlier changes, or 0 if apply_entry() would fail.
+ * Replicas compare digests, so reading other rows for an existing kind of entry needs a
+ * feature level. */
+uint32_t apply_digest(struct apply *a, const struct raft_entry *entry);
 
 /* apply_lock.c: carries out LOCK_*. 0, or what apply_entry() returns for rows. */
 KV_MUST_CHECK int apply_lock(struct apply *a, const struct command *c,

@@ -378,6 +378,16 @@ int apply_forget(struct apply *a, const struct command *c)
     return rc;
 }
 
+int apply_ask(struct apply *a, const struct command *c, struct apply_result *out)
+{
+    struct part ask = part_of(c->value);
+    bool is_named;
+    int rc = apply_decision_names(a, &ask, &a->scratch, &is_named);
+
+    out->vote.word = is_named ? VOTE_DONE : VOTE_VOID;
+    return rc;
+}
+
 /* ---- reads ---- */
 
 bool apply_has_changed(const struct apply *a, const struct claims *claims, uint64_t rev)

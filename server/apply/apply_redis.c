@@ -1,13 +1,14 @@
 /* server/apply/apply_redis.c - applies the effects of a Redis command batch.
  *
- * Effects are written unconditionally. The leader has already evaluated later batches
- * on top of them (server/feature/group_eval.c), so skipping one would invalidate
- * those. */
+ * The leader has already evaluated later batches on top of them
+ * (server/feature/group_eval.c). Effects therefore have only one condition, which those
+ * batches check as well: that the leader has read the right rows (read_set.h). */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/effect.h"
 #include "server/apply/history.h"
+#include "server/apply/read_set.h"
 
 static int value_of(struct apply *a, const struct effect *e, struct kv_bytes *out)
 {
@@ -62,8 +63,16 @@ int apply_run(struct apply *a, const struct command *c, struct apply_result *out
 {
     struct kv_bytes rest = c->effects;
     struct effect e;
-    int rc = 0;
+    bool is_same = true;
+    int rc = c->reads.len > 0 ? read_set_compare(a, c->reads, &is_same) : 0;
 
+    if (rc != 0) {
+        return rc;
+    }
+    if (!is_same) {
+        out->code = KV_ENOTFOUND; /* The leader evaluates the batch again. */
+        return 0;
+    }
     if (a->history != NULL) {
         a->history->is_distinct = true;
     }

@@ -7,6 +7,7 @@
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"
 #include "server/apply/move_step.h"
+#include "server/apply/read_set.h"
 #include "server/apply/txn_message.h"
 
 enum {
@@ -28,7 +29,10 @@ enum {
     COMMAND_PREFIX_LEASE = 1024,
     COMMAND_PREFIX_EXACT = 2048,
     COMMAND_PREFIX_CONFIRMED = 4096,
-    COMMAND_PREFIXES_KNOWN = 8191,
+    COMMAND_PREFIX_READS = 8192,
+    COMMAND_PREFIXES_KNOWN = 16383,
+    COMMAND_PREFIXES_CONDITIONAL = COMMAND_PREFIX_FENCE | COMMAND_PREFIX_IF_REV |
+                                   COMMAND_PREFIX_LEASE | COMMAND_PREFIX_READS,
     COMMAND_SESSION_BYTES = 4 * 8,
     COMMAND_IDEM_BYTES = 8 + 4 + 2,
     COMMAND_FENCE_BYTES = 8 + 2,
@@ -39,6 +43,7 @@ enum {
     COMMAND_OUTER_BYTES = 2,
     COMMAND_ATTEMPT_BYTES = 8 + 1,
     COMMAND_CONFIRMED_BYTES = 8,
+    COMMAND_READS_BYTES = 4,
 
     COMMAND_LOCK_WAIT = 1,
     COMMAND_LOCK_GIVE_BACK = 1,
@@ -64,6 +69,7 @@ static uint32_t prefix_mask(const struct command *c)
 {
     return (uint32_t)((c->attempt != 0 ? COMMAND_PREFIX_ATTEMPT : 0) |
                       (c->lease_lock.len > 0 ? COMMAND_PREFIX_LEASE : 0) |
+                      (c->reads.len > 0 ? COMMAND_PREFIX_READS : 0) |
                       (c->idem.is_wide ? COMMAND_PREFIX_WIDE_IDEM : 0) |
                       (c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
                       (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
@@ -97,6 +103,8 @@ static bool prefixes_fit(enum command_kind kind, uint32_t mask)
                mask == (COMMAND_PREFIX_EXACT | COMMAND_PREFIX_CONFIRMED);
     }
     return command_is(kind, COMMAND_SLOT) && (mask & COMMAND_PREFIX_CONFIRMED) == 0 &&
+           ((mask & COMMAND_PREFIX_READS) == 0 ||
+            command_traits(kind)->keys == COMMAND_KEYS_RUN) &&
            ((mask & COMMAND_PREFIX_ATTEMPT) == 0 ||
             command_is(kind, COMMAND_ATTEMPT)) &&
            ((mask & COMMAND_PREFIX_LEASE) == 0 ||
@@ -149,6 +157,9 @@ static size_t prefix_bytes(const struct command *c, uint32_t mask)
     if ((mask & COMMAND_PREFIX_CONFIRMED) != 0) {
         bytes += COMMAND_CONFIRMED_BYTES;
     }
+    if ((mask & COMMAND_PREFIX_READS) != 0) {
+        bytes += COMMAND_READS_BYTES + c->reads.len;
+    }
     return bytes;
 }
 
@@ -185,6 +196,7 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_TXN_END:
         return c->part.len;
     case COMMAND_TXN_FORGET:
+    case COMMAND_TXN_ASK:
         return c->value.len;
     case COMMAND_RUN:
     case COMMAND_RUN_FREES:
@@ -353,6 +365,7 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_TXN_END:
         return fields_put_bytes(p, c->part);
     case COMMAND_TXN_FORGET:
+    case COMMAND_TXN_ASK:
         return fields_put_bytes(p, c->value);
     case COMMAND_RUN:
     case COMMAND_RUN_FREES:
@@ -440,6 +453,9 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c, uint32_t mas
     }
     if ((mask & COMMAND_PREFIX_CONFIRMED) != 0) {
         p = fields_put_u64(p, c->fence.confirmed_rev);
+    }
+    if ((mask & COMMAND_PREFIX_READS) != 0) {
+        p = fields_put_bytes(fields_put_u32(p, c->reads.len), c->reads);
     }
     return p;
 }
@@ -646,6 +662,9 @@ static void read_txn(struct fields *r, struct command *c)
     } else if (c->kind == COMMAND_TXN_FORGET) {
         c->value = rest;
         r->bad = r->bad || rest.len == 0 || rest.len % PART_ID_BYTES != 0;
+    } else if (c->kind == COMMAND_TXN_ASK) {
+        c->value = rest;
+        r->bad = r->bad || !part_decode(rest, &p);
     } else if (part_decode(rest, &p) &&
                (p.txn.len == 0) == (c->kind == COMMAND_TXN_END)) {
         c->part = rest;
@@ -695,6 +714,7 @@ static int read_body(struct fields *r, struct command *c)
     case COMMAND_TXN_DECIDE:
     case COMMAND_TXN_END:
     case COMMAND_TXN_FORGET:
+    case COMMAND_TXN_ASK:
         read_txn(r, c);
         return 0;
     case COMMAND_RUN:
@@ -834,6 +854,10 @@ static int read_prefixes(struct fields *r, uint8_t version, struct command *c)
         c->fence.confirmed_rev = fields_u64(r);
         r->bad = r->bad || c->fence.confirmed_rev == 0;
     }
+    if ((mask & COMMAND_PREFIX_READS) != 0) {
+        c->reads = fields_bytes(r, fields_u32(r), 1, RAFT_RECORD_PAYLOAD_MAX);
+        r->bad = r->bad || !read_set_is_valid(c->reads);
+    }
     c->fence.is_exact = (mask & COMMAND_PREFIX_EXACT) != 0;
     c->idem.is_wide = (mask & COMMAND_PREFIX_WIDE_IDEM) != 0;
     r->bad = r->bad || version != version_of(mask) || !prefixes_fit(c->kind, mask) ||
@@ -897,4 +921,19 @@ int command_decode(struct kv_bytes payload, struct command *out)
         *out = c;
     }
     return rc;
+}
+
+bool command_is_conditional(struct kv_bytes payload)
+{
+    struct fields r = fields_of(payload);
+    uint8_t version = fields_u8(&r);
+    enum command_kind kind = (enum command_kind)fields_u8(&r);
+    uint32_t mask = 0;
+
+    (void)fields_u16(&r);
+    if (version != COMMAND_VERSION) {
+        mask = version == COMMAND_VERSION_PREFIXED ? fields_u8(&r) : fields_u32(&r);
+    }
+    return command_is(kind, COMMAND_CONDITIONAL) ||
+           (mask & COMMAND_PREFIXES_CONDITIONAL) != 0;
 }

@@ -30,6 +30,8 @@
  *   2048 EXACT  no bytes: command_fence.is_exact; of FENCE or FENCE_MARK. From
  *               LEVEL_AGE on
  *   4096 CONFIRMED  u64 command_fence.confirmed_rev; only of FENCE_MARK, with EXACT
+ *   8192 READS  u32 bytes, and that many of server/apply/read_set.h; only of RUN and
+ *               RUN_FREES. From LEVEL_AGE on
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -53,6 +55,7 @@
  *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h. From LEVEL_PROGRESS on, the byte
  *              255, with which no body begins, may precede it: `keeps_results`
  *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/txn_message.h
+ *   TXN_ASK    the part of a txn.ask
  *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
  *   KV_DELRANGE  u16 keys at most, u16 begin bytes, u16 end bytes, begin, end. Its slot
  *              is any one of the group's: there its result is kept
@@ -113,75 +116,92 @@ enum {
     /* It frees space or keeps the cluster working: it may use the disk's reserve. */
     COMMAND_URGENT = 16,
     COMMAND_ATTEMPT = 32, /* It may have the prefix ATTEMPT. */
+    /* Its result depends on rows even without a prefix (command_is_conditional()). */
+    COMMAND_CONDITIONAL = 64,
 };
 
 /* X(name, number, feature level since which it exists, keys, what else). Numbers are
  * never used again. tests/server/apply/test_command.c applies one of each kind. */
-#define COMMAND_KINDS(X)                                                               \
-    X(COMMAND_KV_PUT, 1, 1, COMMAND_KEYS_ONE,                                          \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_BLIND)                     \
-    X(COMMAND_KV_DEL, 2, 1, COMMAND_KEYS_ONE,                                          \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_URGENT)                                  \
-    X(COMMAND_KV_CAS, 3, 1, COMMAND_KEYS_ONE, COMMAND_SLOT)                            \
-    X(COMMAND_KV_INCR, 4, 1, COMMAND_KEYS_ONE, COMMAND_SLOT)                           \
-    X(COMMAND_KV_TXN, 5, 1, COMMAND_KEYS_TXN, COMMAND_SLOT)                            \
-    X(COMMAND_KV_GETSET, 6, 1, COMMAND_KEYS_ONE,                                       \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL)                                     \
-    /* The first keys of a range, in all slots of the group. */                        \
-    X(COMMAND_KV_DELRANGE, 7, 1, COMMAND_KEYS_ALL, COMMAND_SLOT | COMMAND_URGENT)      \
-    X(COMMAND_LOCK_ACQUIRE, 8, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_ATTEMPT)   \
-    /* By the holder. */                                                               \
-    X(COMMAND_LOCK_RELEASE, 9, 1, COMMAND_KEYS_NONE,                                   \
-      COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT)                                 \
-    /* By the leader: the lease has run out. */                                        \
-    X(COMMAND_LOCK_EXPIRE, 10, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
-    /* By the leader: what a new leader gives a long lease (lease_rule.h). */          \
-    X(COMMAND_LOCK_REMAINDER, 54, LEVEL_AGE, COMMAND_KEYS_NONE,                        \
-      COMMAND_SLOT | COMMAND_URGENT)                                                   \
-    /* A waiter gives up, or is gone. */                                               \
-    X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE,                                   \
-      COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT)                                 \
-    /* A read that brings a higher token of a lock, whose slot is another group's. */  \
-    X(COMMAND_FENCE_MARK, 12, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                    \
-    /* A transaction of several slots of this group. */                                \
-    X(COMMAND_TXN_WIDE, 13, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)              \
-    /* What Redis commands have done at the leader; the first only deletes. */         \
-    X(COMMAND_RUN_FREES, 14, LEVEL_REDIS, COMMAND_KEYS_RUN,                            \
-      COMMAND_SLOT | COMMAND_URGENT)                                                   \
-    X(COMMAND_RUN, 15, LEVEL_REDIS, COMMAND_KEYS_RUN, COMMAND_SLOT)                    \
-    /* Results of writes whose time has passed are forgotten. */                       \
-    X(COMMAND_RECEIPT_SWEEP, 16, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                 \
-    /* A key gets another time to live, or none; its value and revision stay. */       \
-    X(COMMAND_KV_TOUCH, 17, LEVEL_PATTERNS, COMMAND_KEYS_ONE,                          \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_URGENT)                    \
-    /* Keys whose time to live has ended are deleted. */                               \
-    X(COMMAND_EXPIRE, 20, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                         \
-    /* A transaction over groups (apply_cross.c). */                                   \
-    X(COMMAND_TXN_PREPARE, 24, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_SLOT)           \
-    X(COMMAND_TXN_DECIDE, 25, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)            \
-    X(COMMAND_TXN_END, 26, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_URGENT)             \
-    X(COMMAND_TXN_FORGET, 27, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_URGENT)          \
-    /* Group meta: the whole cluster map. */                                           \
-    X(COMMAND_MAP_SET, 32, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                        \
-    /* Data groups: which slots they own, once. */                                     \
-    X(COMMAND_OWN_SLOTS, 33, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                      \
-    /* Data groups: slots move to or from another group (move_rule.h). */              \
-    X(COMMAND_MOVE_BEGIN, 34, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)        \
-    X(COMMAND_MOVE_IMPORT, 35, LEVEL_RESHARD, COMMAND_KEYS_NONE, 0)                    \
-    X(COMMAND_MOVE_RELEASE, 36, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)       \
-    X(COMMAND_MOVE_ACQUIRE, 37, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)       \
-    X(COMMAND_MOVE_ABORT, 38, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)        \
-    X(COMMAND_MOVE_PURGE, 39, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)        \
-    X(COMMAND_MOVE_ADOPT, 40, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)         \
-    /* Data groups whose majority was lost: revisions go on from higher up. */         \
-    X(COMMAND_RESCUE, 44, LEVEL_INITIAL_REV, COMMAND_KEYS_ALL, COMMAND_URGENT)         \
-    /* Group meta. Urgent: a full disk must not keep rights alive. */                  \
-    X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE, COMMAND_URGENT)            \
-    /* Group meta: where a node's audit log stands. */                                 \
-    X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)                       \
-    /* As KV_CAS and KV_INCR, but they set or keep a TTL. */                           \
-    X(COMMAND_KV_CAS_TTL, 52, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL) \
-    X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL)
+#define COMMAND_KINDS(X)                                                              \
+    X(COMMAND_KV_PUT, 1, 1, COMMAND_KEYS_ONE,                                         \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_BLIND)                    \
+    X(COMMAND_KV_DEL, 2, 1, COMMAND_KEYS_ONE,                                         \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_URGENT)                                 \
+    X(COMMAND_KV_CAS, 3, 1, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_CONDITIONAL)     \
+    X(COMMAND_KV_INCR, 4, 1, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_CONDITIONAL)    \
+    X(COMMAND_KV_TXN, 5, 1, COMMAND_KEYS_TXN, COMMAND_SLOT | COMMAND_CONDITIONAL)     \
+    X(COMMAND_KV_GETSET, 6, 1, COMMAND_KEYS_ONE,                                      \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_CONDITIONAL)              \
+    /* The first keys of a range, in all slots of the group. */                       \
+    X(COMMAND_KV_DELRANGE, 7, 1, COMMAND_KEYS_ALL,                                    \
+      COMMAND_SLOT | COMMAND_URGENT | COMMAND_CONDITIONAL)                            \
+    X(COMMAND_LOCK_ACQUIRE, 8, 1, COMMAND_KEYS_NONE,                                  \
+      COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_CONDITIONAL)                           \
+    /* By the holder. */                                                              \
+    X(COMMAND_LOCK_RELEASE, 9, 1, COMMAND_KEYS_NONE,                                  \
+      COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT | COMMAND_CONDITIONAL)          \
+    /* By the leader: the lease has run out. */                                       \
+    X(COMMAND_LOCK_EXPIRE, 10, 1, COMMAND_KEYS_NONE,                                  \
+      COMMAND_SLOT | COMMAND_URGENT | COMMAND_CONDITIONAL)                            \
+    /* By the leader: what a new leader gives a long lease (lease_rule.h). */         \
+    X(COMMAND_LOCK_REMAINDER, 54, LEVEL_AGE, COMMAND_KEYS_NONE,                       \
+      COMMAND_SLOT | COMMAND_URGENT)                                                  \
+    /* A waiter gives up, or is gone. */                                              \
+    X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE,                                  \
+      COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT | COMMAND_CONDITIONAL)          \
+    /* A read that brings a higher token of a lock, whose slot is another group's. */ \
+    X(COMMAND_FENCE_MARK, 12, 1, COMMAND_KEYS_NONE,                                   \
+      COMMAND_URGENT | COMMAND_CONDITIONAL)                                           \
+    /* A transaction of several slots of this group. */                               \
+    X(COMMAND_TXN_WIDE, 13, LEVEL_CROSS, COMMAND_KEYS_WIDE,                           \
+      COMMAND_SLOT | COMMAND_CONDITIONAL)                                             \
+    /* What Redis commands have done at the leader; the first only deletes. */        \
+    X(COMMAND_RUN_FREES, 14, LEVEL_REDIS, COMMAND_KEYS_RUN,                           \
+      COMMAND_SLOT | COMMAND_URGENT)                                                  \
+    X(COMMAND_RUN, 15, LEVEL_REDIS, COMMAND_KEYS_RUN, COMMAND_SLOT)                   \
+    /* Results of writes whose time has passed are forgotten. */                      \
+    X(COMMAND_RECEIPT_SWEEP, 16, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                \
+    /* A key gets another time to live, or none; its value and revision stay. */      \
+    X(COMMAND_KV_TOUCH, 17, LEVEL_PATTERNS, COMMAND_KEYS_ONE,                         \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_URGENT |                  \
+          COMMAND_CONDITIONAL)                                                        \
+    /* Keys whose time to live has ended are deleted. */                              \
+    X(COMMAND_EXPIRE, 20, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                        \
+    /* A transaction over groups (apply_cross.c). */                                  \
+    X(COMMAND_TXN_PREPARE, 24, LEVEL_CROSS, COMMAND_KEYS_NONE,                        \
+      COMMAND_SLOT | COMMAND_CONDITIONAL)                                             \
+    X(COMMAND_TXN_DECIDE, 25, LEVEL_CROSS, COMMAND_KEYS_WIDE,                         \
+      COMMAND_SLOT | COMMAND_CONDITIONAL)                                             \
+    X(COMMAND_TXN_END, 26, LEVEL_CROSS, COMMAND_KEYS_WIDE,                            \
+      COMMAND_URGENT | COMMAND_CONDITIONAL)                                           \
+    X(COMMAND_TXN_FORGET, 27, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_URGENT)         \
+    /* Changes nothing. Its result says whether a decision names a participant. */    \
+    X(COMMAND_TXN_ASK, 28, LEVEL_AGE, COMMAND_KEYS_NONE,                              \
+      COMMAND_URGENT | COMMAND_CONDITIONAL)                                           \
+    /* Group meta: the whole cluster map. */                                          \
+    X(COMMAND_MAP_SET, 32, 1, COMMAND_KEYS_ALL, COMMAND_URGENT | COMMAND_CONDITIONAL) \
+    /* Data groups: which slots they own, once. */                                    \
+    X(COMMAND_OWN_SLOTS, 33, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                     \
+    /* Data groups: slots move to or from another group (move_rule.h). */             \
+    X(COMMAND_MOVE_BEGIN, 34, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_IMPORT, 35, LEVEL_RESHARD, COMMAND_KEYS_NONE, 0)                   \
+    X(COMMAND_MOVE_RELEASE, 36, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)      \
+    X(COMMAND_MOVE_ACQUIRE, 37, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)      \
+    X(COMMAND_MOVE_ABORT, 38, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_PURGE, 39, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_ADOPT, 40, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)        \
+    /* Data groups whose majority was lost: revisions go on from higher up. */        \
+    X(COMMAND_RESCUE, 44, LEVEL_INITIAL_REV, COMMAND_KEYS_ALL, COMMAND_URGENT)        \
+    /* Group meta. Urgent: a full disk must not keep rights alive. */                 \
+    X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE,                           \
+      COMMAND_URGENT | COMMAND_CONDITIONAL)                                           \
+    /* Group meta: where a node's audit log stands. */                                \
+    X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)                      \
+    /* As KV_CAS and KV_INCR, but they set or keep a TTL. */                          \
+    X(COMMAND_KV_CAS_TTL, 52, LEVEL_API, COMMAND_KEYS_ONE,                            \
+      COMMAND_SLOT | COMMAND_TTL | COMMAND_CONDITIONAL)                               \
+    X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE,                           \
+      COMMAND_SLOT | COMMAND_TTL | COMMAND_CONDITIONAL)
 
 enum command_kind {
 #define COMMAND_ENUM(name, number, since, keys, flags) name = (number),
@@ -248,7 +268,7 @@ struct command {
     bool has_replacement; /* CAS: false: the key is deleted. */
     struct kv_bytes
         key; /* 1..KV_KEY_BYTES_MAX bytes; a lock's name; SWEEP: of a row. */
-    struct kv_bytes value;       /* PUT; LOCK_ACQUIRE: what info shows; FORGET. */
+    struct kv_bytes value;       /* PUT; LOCK_ACQUIRE: what info shows; FORGET, ASK. */
     struct kv_bytes expected;    /* CAS. */
     struct kv_bytes replacement; /* CAS. */
     int64_t delta;               /* INCR. */
@@ -266,6 +286,7 @@ struct command {
     struct kv_bytes txn;         /* TXN: a valid body (server/apply/txn.h). */
     struct kv_bytes part;        /* PREPARE, DECIDE, END; `txn` is a view into it. */
     struct kv_bytes effects;     /* RUN: a valid body (server/apply/effect.h). */
+    struct kv_bytes reads;       /* RUN: the prefix READS; or empty. */
     uint16_t rows_max;           /* RECEIPT_SWEEP, DELRANGE, EXPIRE; >= 1. */
     struct kv_bytes begin;       /* DELRANGE; included; empty: from the first key. */
     struct kv_bytes end;         /* DELRANGE; excluded; empty: to the last key. */
@@ -303,6 +324,10 @@ void command_encode(const struct command *c, uint8_t *out);
 /* Reads a payload. Returns 0; KV_EFORMAT (unknown version, kind or prefix); KV_ECORRUPT
  * (lengths or values that no encoder writes). */
 KV_MUST_CHECK int command_decode(struct kv_bytes payload, struct command *out);
+
+/* True if what a client or a coordinator is told of this encoded command may depend on
+ * the rows that it meets. Plain puts and deletes take effect in any case. */
+bool command_is_conditional(struct kv_bytes payload);
 
 const struct command_traits *command_traits(enum command_kind kind);
 

@@ -7,7 +7,9 @@
  * The leader evaluates a writing batch in the event loop iteration that appends its
  * entry, on the state as it will be at that position of the log. If the entry is ever
  * applied, the preceding entries are the ones that this leader had (Log Matching,
- * §5.3). The effects therefore need no validation at apply time and no retry.
+ * §5.3). The effects therefore conflict with no other entry. They are skipped only if
+ * a replica finds other rows than the leader read (server/apply/read_set.h), as after a
+ * lost disk write.
  *
  * Five rules give the evaluation that future state.
  * tests/server/redis/eval/test_eval_model.c shows that they are sufficient and that
@@ -36,7 +38,9 @@
 
 #include "common/base/hash.h"
 #include "common/base/step_size.h"
+#include "raft/record.h"
 #include "rpc/slot.h"
+#include "server/apply/read_set.h"
 #include "server/feature/fill.h"
 #include "server/feature/group_time.h"
 #include "server/lock/group_fence.h"
@@ -47,6 +51,10 @@
 
 enum {
     GROUP_OVERLAY_BYTES_MAX = 4 * 1024 * 1024, /* Above it, batches wait for apply. */
+    /* What a log entry can hold beside the effects and the fences. */
+    GROUP_READS_BYTES_MAX =
+        RAFT_RECORD_PAYLOAD_MAX - EVAL_EFFECTS_BYTES_MAX - 128 * 1024,
+    GROUP_READS_BYTES_KEPT = 4096, /* Of the buffer, between batches. */
 };
 
 GROUP_FEATURE_STATE(eval);
@@ -57,6 +65,8 @@ struct view {
     struct request *req;
     bool writes;
     raft_index before; /* If `writes`: the index that precedes the batch's entry. */
+    struct buf *reads; /* The entry's read set; NULL: it has none. */
+    uint64_t time_ms;  /* With `reads`: that of the entry. */
 };
 
 /* ---- the evaluator's view of the state ---- */
@@ -106,6 +116,22 @@ static int lease_check(const struct view *s, struct kv_bytes key,
                : 0;
 }
 
+/* Adds a row to the entry's read set. `row` is NULL if there is none. */
+static void read_note(const struct view *s, uint8_t kind, struct kv_bytes key,
+                      const struct eval_row *row)
+{
+    uint64_t version = 0;
+
+    if (s->reads == NULL) {
+        return;
+    }
+    if (row != NULL) {
+        version =
+            read_set_version(row->rev, kind == ROW_KV ? row->until_ms : 0, s->time_ms);
+    }
+    read_set_add_row(s->reads, kind, key, version);
+}
+
 static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
                     struct eval_row *out)
 {
@@ -135,19 +161,23 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
     }
     if (ahead != NULL) {
         *out = ahead->row;
+        read_note(s, kind, key, ahead->exists ? out : NULL);
         return ahead->exists ? lease_check(s, key, out) : KV_ENOTFOUND;
     }
     rc = state_get(g->st, kind, key, arena, &row);
     if (rc == 0 && kind == ROW_KV) {
         rc = apply_ttl_find(&g->apply, key, arena, &ttl);
-    } else if (rc == 0 && kind == ROW_BLOOM && is_hidden_filter(g, key, row.value)) {
-        rc = KV_ENOTFOUND;
     }
-    if (rc == 0) {
-        *out =
-            (struct eval_row){row.value, row.rev, ttl_until_shown(&ttl), ttl.unix_ms};
+    if (rc != 0) {
+        read_note(s, kind, key, NULL);
+        return rc;
     }
-    return rc != 0 ? rc : lease_check(s, key, out);
+    *out = (struct eval_row){row.value, row.rev, ttl_until_shown(&ttl), ttl.unix_ms};
+    read_note(s, kind, key, out);
+    if (kind == ROW_BLOOM && is_hidden_filter(g, key, row.value)) {
+        return KV_ENOTFOUND;
+    }
+    return lease_check(s, key, out);
 }
 
 static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
@@ -177,6 +207,9 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     range.begin = bounds.begin;
     range.end = bounds.end;
     rc = apply_range(&s->g->apply, &range, arena);
+    if (rc == 0 && s->reads != NULL) {
+        read_set_add_range(s->reads, &range);
+    }
     if (rc == 0) {
         io->rows = range.rows;
         io->count = range.count;
@@ -405,6 +438,38 @@ static int fence_check(struct group *g, const struct request *req, struct comman
     return verdict == FENCE_FORGOTTEN ? KV_ELOST : rc;
 }
 
+/* Makes the view note its reads, if the cluster can store them. */
+static void reads_begin(struct view *s, uint64_t time_ms)
+{
+    struct buf *reads = &s->g->eval_state->reads;
+
+    if (s->g->node->map.level < LEVEL_AGE) {
+        return;
+    }
+    if (reads->data == NULL) {
+        buf_init(reads, GROUP_READS_BYTES_MAX);
+    }
+    buf_reset(reads);
+    s->reads = reads;
+    s->time_ms = time_ms;
+}
+
+/* Copies the read set into the command. Reads that did not fit are not checked, so they
+ * must not depend on an entry that may yet be skipped. */
+static int reads_keep(const struct view *s, struct command *c)
+{
+    if (s->reads == NULL) {
+        return 0;
+    }
+    if (s->reads->error != 0 && s->reads->is_starved) {
+        return KV_ENOMEM;
+    }
+    if (s->reads->error != 0 && group_applied(s->g) < s->before) {
+        return KV_EAGAIN;
+    }
+    return arena_copy(&s->g->batch, buf_bytes(s->reads), &c->reads);
+}
+
 /* Copies the replies and effects out of the evaluator, and adds the changed rows to the
  * overlay. */
 static int keep(struct group *g, struct request *req, const struct eval_result *result,
@@ -475,7 +540,9 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     if (rc == 0) {
         uint64_t begin_us = is_costly ? node_clock_us(n) : 0;
 
+        reads_begin(&s, w.gone_ms);
         rc = evaluate(g, req, &w, &result);
+        rc = rc != 0 ? rc : reads_keep(&s, out);
         rc = rc != 0 ? rc : keep(g, req, &result, before + 1, out);
         eval_result_release(n->run);
         if (is_costly) {
@@ -506,6 +573,9 @@ void group_eval_flush(struct group *g)
         group_eval_forget(g);
     }
     write_overlay_drop(&g->eval_state->ahead, group_applied(g));
+    if (g->eval_state->reads.cap > GROUP_READS_BYTES_KEPT) {
+        buf_close(&g->eval_state->reads);
+    }
 }
 
 void group_eval_slots_changed(struct group *g)
@@ -516,4 +586,7 @@ void group_eval_slots_changed(struct group *g)
 void group_eval_close(struct group *g)
 {
     write_overlay_close(&g->eval_state->ahead);
+    if (g->eval_state->reads.data != NULL) {
+        buf_close(&g->eval_state->reads);
+    }
 }

@@ -12,6 +12,7 @@ struct group_eval {
     raft_index wait_for; /* None is evaluated before this is applied. */
     uint64_t count;      /* Batches evaluated; varies the random seed. */
     struct write_overlay ahead;
+    struct buf reads; /* The read set of the last batch. */
 };
 
 /* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */

@@ -10,6 +10,7 @@
 #include "server/feature/fill.h"
 #include "server/feature/group_pace.h"
 #include "server/feature/group_replica_wait.h"
+#include "server/feature/group_witness.h"
 #include "server/group/group_internal.h"
 #include "server/group/group_store.h"
 #include "server/lock/group_fence.h"
@@ -227,6 +228,10 @@ static void reply_done(struct group *g, struct done *d)
     struct reply_result reply = reply_of(g, r);
 
     at_fill(&reply.at, d->req, r);
+    if (d->req->rpc.method == RPC_TXN_ASK) {
+        group_txn_reply(g, d->req, r->vote.word);
+        return;
+    }
     if (!d->req->is_write) {
         group_fence_marked(g, d->req, r->code);
         return;
@@ -270,7 +275,7 @@ static void reply_done(struct group *g, struct done *d)
         reply_error(d->req, r->code,
                     "the result would overflow a 64-bit integer; nothing was changed");
         return;
-    case KV_ENOTFOUND: /* The map is not right yet, or a key was locked meanwhile. */
+    case KV_ENOTFOUND: /* A slot has moved, or a key was locked or has changed. */
         g->stats.not_done++;
         group_reroute(g, d->req, true);
         return;
@@ -481,6 +486,25 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
     return true;
 }
 
+/* As apply_one(), but a conditional entry may first have to wait for a witness. */
+static bool apply_confirmed(struct group *g, const struct raft_entry *entry,
+                            struct done *out, size_t *io_bytes)
+{
+    bool is_conditional =
+        entry->type == RAFT_ENTRY_COMMAND && command_is_conditional(entry->payload);
+
+    if (is_conditional && group_witness_delays(g, entry)) {
+        return false;
+    }
+    if (!apply_one(g, entry->pos.index, *entry, out, io_bytes)) {
+        return false;
+    }
+    if (is_conditional) {
+        group_witness_applied(g);
+    }
+    return true;
+}
+
 /* Returns false if the entry cannot be applied in this turn. */
 static bool apply_next(struct group *g, raft_index index, struct done *out,
                        size_t *io_bytes)
@@ -500,7 +524,7 @@ static bool apply_next(struct group *g, raft_index index, struct done *out,
         begin_us = node_clock_us(g->node);
     }
     is_applied =
-        !group_cold_delays(g, &entry) && apply_one(g, index, entry, out, io_bytes);
+        !group_cold_delays(g, &entry) && apply_confirmed(g, &entry, out, io_bytes);
     if (is_charged) {
         work_budget_charge(&g->node->apply_budget, begin_us, node_clock_us(g->node));
     }

@@ -144,6 +144,11 @@ void group_command_of(const struct group *g, const struct request *req,
     const struct rpc_request *q = &req->rpc;
 
     *out = (struct command){0};
+    if (q->method == RPC_TXN_ASK) {
+        out->kind = COMMAND_TXN_ASK;
+        out->value = q->value;
+        return;
+    }
     out->slot = req->slot;
     out->key = q->key;
     prefixes_of(g, req, out);

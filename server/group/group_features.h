@@ -60,6 +60,7 @@
     X(bloom,        BEFORE, YES,   NO,       YES,   NO)      \
     X(binding,      AFTER,  NO,    YES,      NO,    NO)      \
     X(lock,         AFTER,  YES,   YES,      YES,   YES)     \
+    X(witness,      AFTER,  YES,   NO,       NO,    YES)     \
     X(store,        AFTER,  YES,   NO,       NO,    YES)     \
     X(snapshot,     AFTER,  YES,   NO,       NO,    YES)
 /* clang-format on */

@@ -313,6 +313,10 @@ void group_write_flush(struct group *g);
 KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
 /* Ends what waits for indexes up to `index`, whose terms are not known any more. */
 void group_write_lost(struct group *g, raft_index index);
+/* Queues a read that has been served, but whose answer needs an entry. */
+void group_write_queue_read(struct group *g, struct request *req);
+/* True if a request was proposed at `index`, and still waits. */
+bool group_write_is_waiting(const struct group *g, raft_index index);
 /* Requests proposed at `index`, chained by `next`, taken out; NULL when none. */
 struct request *group_write_take(struct group *g, raft_index index);
 /* The writes at (after, upto] wait no more for the disk, or for anybody: they are in
@@ -387,7 +391,7 @@ void group_local_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* ---- group_command.c ---- */
 
-/* The command of a write, or the mark of a read's fence; views into the message. */
+/* The command of a write or txn.ask, or a read's fence mark; views into the message. */
 void group_command_of(const struct group *g, const struct request *req,
                       struct command *out);
 /* Command handlers (server/handlers.h). */

@@ -221,6 +221,15 @@ void group_submit(struct group *g, struct request *req)
     group_wake(g);
 }
 
+void group_write_queue_read(struct group *g, struct request *req)
+{
+    request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
+    request_list_push_write(&g->queued, req);
+    group_note_deadline(g, req);
+    group_wake(g);
+}
+
 /* ---- back to the router ---- */
 
 void group_reroute(struct group *g, struct request *req, bool later)
@@ -293,6 +302,12 @@ static void ring_put(struct group *g, struct request *req, struct raft_pos pos)
     req->next = *slot; /* An older term's request may still be undecided there. */
     *slot = req;
     g->proposed_count++;
+}
+
+bool group_write_is_waiting(const struct group *g, raft_index index)
+{
+    return g->proposed_count > 0 && index >= g->ring_begin && index < g->ring_end &&
+           g->ring[index % g->options.limits.ring_max] != NULL;
 }
 
 struct request *group_write_take(struct group *g, raft_index index)

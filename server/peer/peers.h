@@ -153,6 +153,11 @@ void peers_partition_set(struct node *n, const struct node_partition *partition)
 bool peers_is_partitioned(const struct node *n, uint32_t node);
 /* Returns true if the node has no link, and its port refused the last connection. */
 bool peers_is_port_closed(const struct node *n, uint32_t node);
+/* Sends a WITNESS frame, or drops it if the link is down or full. */
+struct peer_witness;
+void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w);
+/* False if the node is known not to support that frame. */
+bool peers_may_witness(const struct node *n, uint32_t node);
 /* A link with a valid HELLO is up. */
 bool peers_is_up(const struct node *n, uint32_t node);
 /* And something came through it lately: worth sending a request to. */

@@ -360,6 +360,8 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
         return state_take(n, p, f);
     case PEER_TIME:
         return time_take(n, p, f->body);
+    case PEER_WITNESS:
+        return witness_take(n, p, f->body);
     case PEER_QUORUM_ASK:
         return quorum_ask_take(n, p, f->body);
     case PEER_QUORUM_ANSWER:

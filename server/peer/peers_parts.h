@@ -410,6 +410,7 @@ KV_MUST_CHECK int forward_reply_take(struct node *n, struct peer *p,
 KV_MUST_CHECK int fetch_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int fetch_reply_take(struct node *n, struct peer *p,
                                    struct kv_bytes body);
+KV_MUST_CHECK int witness_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int read_index_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int read_index_reply_take(struct node *n, struct peer *p,
                                         struct kv_bytes body);

@@ -125,8 +125,14 @@ static void serve_ask(struct group *g, struct request *req)
     rc = apply_decision_names(&g->apply, &p, &req->arena, &asked.is_named);
     if (rc != 0) {
         group_read_fail(g, req, RPC_CLAIMS_TXN, rc);
+    } else if (!txn_rule_is_void(&asked)) {
+        group_txn_reply(g, req, VOTE_DONE);
+    } else if (g->node->map.level < LEVEL_AGE) {
+        group_txn_reply(g, req, VOTE_VOID);
     } else {
-        group_txn_reply(g, req, txn_rule_is_void(&asked) ? VOTE_VOID : VOTE_DONE);
+        /* A stale page may lack the decision. An entry repeats the lookup, so that a
+         * second replica confirms it (group_witness.h). */
+        group_write_queue_read(g, req);
     }
 }
 

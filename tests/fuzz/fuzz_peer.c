@@ -12,6 +12,7 @@
 #include "rpc/peer/peer_read_index.h"
 #include "rpc/peer/peer_time.h"
 #include "rpc/peer/peer_tunnel.h"
+#include "rpc/peer/peer_witness.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -122,6 +123,9 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
         break;
     case PEER_TUNNEL:
         (void)!peer_tunnel_decode(d, frame->body, &(struct peer_tunnel){0});
+        break;
+    case PEER_WITNESS:
+        (void)!peer_witness_decode(d, frame->body, &(struct peer_witness){0});
         break;
     case PEER_TIME:
         (void)!peer_time_decode(d, frame->body, arena, &(struct peer_time){0});

@@ -578,6 +578,20 @@ bool peers_is_responsive(const struct node *n, uint32_t node)
     return false;
 }
 
+bool peers_may_witness(const struct node *n, uint32_t node)
+{
+    (void)n;
+    (void)node;
+    return false;
+}
+
+void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w)
+{
+    (void)n;
+    (void)node;
+    (void)w;
+}
+
 void peers_time_ask(struct node *n)
 {
     (void)n;

@@ -13,6 +13,7 @@
 #include "rpc/pack.h"
 #include "rpc/peer/peer_read_index.h"
 #include "rpc/peer/peer_time.h"
+#include "rpc/peer/peer_witness.h"
 #include "rpc/scan.h"
 #include "tests/lib/replies.h"
 
@@ -400,6 +401,9 @@ static void peer_seeds(void **state)
         &b, &(struct peer_time){1, 2, true, 1,
                                 &(struct peer_time_group){1, 9, 2, {7, 3}, true}});
     peer_seed("time", PEER_TIME, &b);
+    peer_witness_encode(
+        &b, &(struct peer_witness){1, PEER_WITNESS_REPORT, 7, 1, kv_bytes_str("abcd")});
+    peer_seed("witness", PEER_WITNESS, &b);
     raft_seeds(&b);
     mark = peer_frame_begin(&b, &head);
     peer_state_encode(&b, &state_of, 1);

@@ -595,7 +595,8 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
     case PEER_READ_INDEX:
     case PEER_READ_INDEX_REPLY:
         return read_index_of(b, kind == PEER_READ_INDEX_REPLY, more);
-    case PEER_TIME: /* test_peer_time.c */
+    case PEER_TIME:    /* test_peer_time.c */
+    case PEER_WITNESS: /* test_peer_witness.c */
     case PEER_KINDS_END:
         break;
     }
@@ -613,7 +614,7 @@ static void each_kind_of_body_has_its_limits(void **state)
     memset(b->bytes, 'x', sizeof b->bytes);
     memcpy(b->bytes, "\xc0\xc6", 2); /* nil and bin: the tail of a reply. */
     for (int kind = PEER_HELLO; kind < PEER_KINDS_END; kind++) {
-        if (kind == PEER_TIME) {
+        if (kind == PEER_TIME || kind == PEER_WITNESS) {
             continue;
         }
         assert_int_equal(body_of(b, (enum peer_kind)kind, 0), 0);
@@ -834,7 +835,8 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
                                             &(struct peer_read_index_reply){0});
     case PEER_RAFT: /* test_peer_raft.c */
     case PEER_CHANNELS:
-    case PEER_TIME: /* test_peer_time.c */
+    case PEER_TIME:    /* test_peer_time.c */
+    case PEER_WITNESS: /* test_peer_witness.c */
     case PEER_KINDS_END:
         break;
     }
@@ -855,7 +857,7 @@ static void a_body_with_one_wrong_type_is_refused(void **state)
     memset(b->bytes, 'x', sizeof b->bytes);
     memcpy(b->bytes, "\xc0\xc6", 2); /* nil and bin: the tail of a reply. */
     for (int kind = PEER_HELLO; kind < PEER_KINDS_END; kind++) {
-        if (kind == PEER_TIME) {
+        if (kind == PEER_TIME || kind == PEER_WITNESS) {
             continue;
         }
         buf_reset(&whole);

@@ -13,6 +13,7 @@ static const struct exception {
 } exceptions[] = {
     {"count", "keys_undecided", "the search for an order is bounded"},
     {"count", "halts", "a node that halts unexpectedly fails the run"},
+    {"count", "stale_rows", "only with --kinds stale"},
     {"count", "disk_calls", "only with --store lmdb"},
     {"count", "disk_cuts", "only with --store lmdb"},
     {"count", "disk_open_cuts", "only with --store lmdb"},
@@ -171,6 +172,7 @@ static const char *frame_name(uint32_t kind)
         [PEER_READ_INDEX_REPLY] = "read_index_reply",
         [PEER_TUNNEL] = "tunnel",
         [PEER_TIME] = "time",
+        [PEER_WITNESS] = "witness",
     };
 
     return names[kind] == NULL ? "?" : names[kind];

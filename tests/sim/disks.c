@@ -399,7 +399,7 @@ void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind)
         if (KV_MIN(n->config.level_max, s->nodes[to].node->config.level_max) <
             (kind == PEER_PING     ? LEVEL_WAN
              : kind == PEER_TUNNEL ? LEVEL_COALESCE
-             : kind == PEER_TIME   ? LEVEL_AGE
+             : kind >= PEER_TIME   ? LEVEL_AGE
                                    : LEVEL_PROGRESS)) {
             judge_fail(
                 &s->judge, JUDGE_LEVEL,

@@ -196,6 +196,7 @@ struct sim_strengths {
     X(jobs_lost)               \
     X(restarts)                \
     X(rot_entry)               \
+    X(stale_rows)              \
     X(rot_row)                 \
     X(rot_made_file)           \
     X(rot_received_file)       \
@@ -320,6 +321,8 @@ bool faults_may_lose(struct sim *s, uint32_t node);
 /* Returns true if no disk is lost, rolled back or damaged. */
 bool faults_replicas_are_whole(const struct sim *s);
 void faults_rot_entry(struct sim *s, uint32_t node);
+/* May this replica be damaged, so that the group can repair it or do without it? */
+bool faults_may_harm(struct sim *s, uint32_t node, uint32_t group);
 void faults_rot_row(struct sim *s, uint32_t node);
 void faults_rot_file(struct sim *s, uint32_t node);
 void faults_lose_node(struct sim *s, uint32_t node);

@@ -121,14 +121,18 @@ static bool is_formed(const struct sim *s)
 
 /* ---- bit rot ---- */
 
+bool faults_may_harm(struct sim *s, uint32_t node, uint32_t group)
+{
+    const struct raft_config *c = config_of(s, group);
+
+    return c != NULL && is_formed(s) && hosts(s, c, node) && may_harm(s, node, group);
+}
+
 /* A group that may be harmed on this node; false when the one drawn may not. */
 static bool pick_group(struct sim *s, uint32_t node, group_id *out)
 {
-    const struct raft_config *c;
-
     *out = faults_draw_between(s, 0, s->last_group);
-    c = config_of(s, *out);
-    return c != NULL && is_formed(s) && hosts(s, c, node) && may_harm(s, node, *out);
+    return faults_may_harm(s, node, *out);
 }
 
 /* A tail that is not committed and cannot be read, from its first entry to its last,

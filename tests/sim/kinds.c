@@ -109,6 +109,9 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
     if (s->swarm.is_partition) {
         return &kind_partition;
     }
+    if ((s->swarm.kinds & 1u << KINDS_stale) != 0) {
+        return &kind_stale; /* Other clients read, and would meet the stale replicas. */
+    }
     if (s->swarm.is_steady) {
         return &kind_steady;
     }

@@ -63,7 +63,8 @@ struct client_kind {
     X(flood, kind_flood)           \
     X(fill, kind_fill)             \
     X(cross, kind_cross)           \
-    X(large, kind_large)
+    X(large, kind_large)           \
+    X(stale, kind_stale)
 
 enum kinds_number {
 #define KINDS_ENUM(name, table) KINDS_##name,

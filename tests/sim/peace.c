@@ -33,7 +33,8 @@ bool peace_disks_are_whole(const struct sim *s)
 
     return f->rot_entry_every_ms == 0 && f->rot_row_every_ms == 0 &&
            f->rot_file_every_ms == 0 && f->lose_node_every_ms == 0 &&
-           f->misread_every_ms == 0 && f->copy_every_ms == 0 && f->trust == 0;
+           f->misread_every_ms == 0 && f->copy_every_ms == 0 && f->trust == 0 &&
+           (s->swarm.kinds & 1u << KINDS_stale) == 0;
 }
 
 static bool is_formed(struct sim *s)

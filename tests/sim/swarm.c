@@ -217,6 +217,10 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
         w->f.rot_row_every_ms == 0 && w->f.misread_every_ms == 0) {
         w->f.copy_every_ms = seldom(s, 6, 300, 4000);
     }
+    if ((w->kinds & 1u << KINDS_stale) != 0) {
+        /* A replica must not become the only one that counts while it is stale. */
+        w->f.config_every_ms = w->f.copy_every_ms = 0;
+    }
     trust_swarm(s, fixed);
     w->f.replace_every_ms =
         w->f.lose_node_every_ms != 0 && draw(s, 1, 4) != 1 ? draw(s, 200, 4000) : 0;

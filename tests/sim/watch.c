@@ -8,6 +8,7 @@
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/stale.h"
 
 /* ---- the judge's eyes ---- */
 
@@ -255,7 +256,8 @@ void watch_stepped(struct env *e, const struct env_step *step)
     }
     v.applied = state->applied;
     v.state_hash = state->changes_hash;
-    v.state_is_broken = !group_state_is_whole(step->group);
+    v.state_is_broken =
+        !group_state_is_whole(step->group) || stale_has_rows(s, n->id, v.group);
     KV_ASSERT(v.group < JUDGE_GROUPS_MAX);
     if (s->judge.groups[v.group].last != NULL) {
         p = &s->judge.groups[v.group].last[v.node];

@@ -229,12 +229,19 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b3 b2 h9 w1024 q5 h1 'k h1 'k",
         "b3 b2 h9 w2048 h1 'k",
         "b3 b2 h9 w6148 q5 h1 'l q9 h1 'k",
+        "b3 b2 h9 w8192 w12 b1 h1 'k q0 h1 'k",
+        "b3 b15 h9 w8192 w0",
+        "b3 b15 h9 w8192 w11 b1 h0 q0",
+        "b3 b15 h9 w8192 w12 b99 h1 'k q0",
+        "b3 b15 h9 w8192 w11 b1 h1 'k z7",
+        "b3 b15 h9 w8192 w18 b0 b1 w0 h0 h0 q0",
+        "b1 b28 h0 z19",
         "b3 b12 h0 w4096 q9 q5 h1 'l",
         "b3 b12 h0 w6144 q0 q5 h1 'l",
         "b3 b12 h0 w6176 q4 q9 q5 h1 'l",
     };
     static const char *const later[] = {
-        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w8192 h1 'k",
+        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w16384 h1 'k",
         "b1 b0 h9",       "b1 b255 h9",
     };
     struct command c;

@@ -488,6 +488,9 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
     if (kind == COMMAND_TXN_FORGET) {
         c.value = kv_bytes(c.part.data, PART_ID_BYTES);
     }
+    if (kind == COMMAND_TXN_ASK) {
+        c.value = c.part;
+    }
     c.step = step_of_kind(kind, arena);
     return c;
 }

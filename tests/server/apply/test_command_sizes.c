@@ -70,16 +70,17 @@ static bool is_lock(enum command_kind kind)
 {
     return command_traits(kind)->keys == COMMAND_KEYS_NONE &&
            kind != COMMAND_RECEIPT_SWEEP && kind != COMMAND_TXN_PREPARE &&
-           kind != COMMAND_TXN_FORGET;
+           kind != COMMAND_TXN_FORGET && kind != COMMAND_TXN_ASK;
 }
 
 static struct kv_bytes part_of_kind(struct fixture *f, const struct command *c)
 {
     static const uint8_t member[PART_MEMBER_BYTES] = {2, 0, 9};
+    bool has_txn = c->kind != COMMAND_TXN_END && c->kind != COMMAND_TXN_ASK;
     struct part p = {.id = {1, 2, 3},
                      .list = RPC_TXN_THEN,
                      .members = kv_bytes(member, sizeof member),
-                     .txn = c->kind == COMMAND_TXN_END ? kv_bytes(NULL, 0) : c->txn};
+                     .txn = has_txn ? c->txn : kv_bytes(NULL, 0)};
 
     return part_encode(&p, arena_alloc(&f->m->keep, part_bytes(&p)));
 }
@@ -140,6 +141,9 @@ static struct command command_of_kind(struct fixture *f, enum command_kind kind)
     c.part = part_of_kind(f, &c);
     if (kind == COMMAND_TXN_FORGET) {
         c.value = kv_bytes(c.part.data, PART_ID_BYTES);
+    }
+    if (kind == COMMAND_TXN_ASK) {
+        c.value = c.part;
     }
     if (is_move(kind)) {
         c.step = step_of_kind(f, kind);
@@ -218,7 +222,8 @@ static void each_field_of_each_kind_has_its_limits(void **state)
             const struct field *field = &bytes_fields[i];
             uint32_t most = is_lock(c.kind) ? field->lock_most : field->most;
 
-            if ((c.kind == COMMAND_USER_SET || c.kind == COMMAND_TXN_FORGET) &&
+            if ((c.kind == COMMAND_USER_SET || c.kind == COMMAND_TXN_FORGET ||
+                 c.kind == COMMAND_TXN_ASK) &&
                 strcmp(field->name, "value") == 0) {
                 continue; /* A row: tests/rpc/test_user.c; ids: below. */
             }

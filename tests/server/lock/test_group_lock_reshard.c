@@ -1,6 +1,7 @@
 /* tests/server/lock/test_group_lock_reshard.c - leases, fences and deadlock detection
  * while slots move between groups, on whole nodes.
  * Tier: ci */
+#include "server/cluster/balance.h"
 #include "rpc/waits.h"
 #include "tests/lib/node_lock_fixture.h"
 #include "tests/lib/node_reshard_fixture.h"
@@ -172,6 +173,9 @@ static void a_moved_lock_gets_a_full_lease_and_keeps_its_queue(void **state)
     job_start(f, "1-5");
     assert_true(net_run_until(f->net, is_in_added, lock.text, LEASE_MS - 2000));
     moved_ms = now_ms(f);
+    for (uint32_t id = 1; id <= f->net->nodes_count; id++) {
+        balance_enable(f->net->nodes[id].node, false); /* A transfer renews leases. */
+    }
 
     assert_true(net_run_until(f->net, net_has_reply, first, LEASE_MS + 500));
     assert_true(now_ms(f) - moved_ms >= LEASE_MS - 100);

@@ -132,14 +132,16 @@ static void a_try_is_void_unless_it_is_open_or_decided(void **state)
     expect("1004 TXN_DECIDE\n"
            "#1 at 1004 done succeeded [1004]\n"
            "#2 at 1004 done\n"
-           "#3 at 1004 void\n"
-           "= proposals+1 reads+2 txn_decisions:1");
+           "1005 TXN_ASK\n"
+           "#3 at 1005 void\n"
+           "= proposals+2 reads+2 txn_decisions:1");
     stubs.is_open = true;
     submit(status_query(own_try(2)));
     submit(status_query((struct try_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
-    expect("#4 at 1004 done\n"
-           "#5 at 1004 void\n"
-           "= reads+2 txn_decisions:1");
+    expect("#4 at 1005 done\n"
+           "1006 TXN_ASK\n"
+           "#5 at 1006 void\n"
+           "= proposals+1 reads+2 txn_decisions:1");
 }
 
 static void no_try_is_void_while_a_decision_is_in_doubt(void **state)
@@ -156,8 +158,9 @@ static void no_try_is_void_while_a_decision_is_in_doubt(void **state)
            "1004 TXN_DECIDE\n"
            "#2 at 1004 done succeeded [1004]\n"
            "resumes decision 1\n"
-           "#3 at 1004 void\n"
-           "= reads+2 txn_decisions:1");
+           "1005 TXN_ASK\n"
+           "#3 at 1005 void\n"
+           "= proposals+1 reads+2 txn_decisions:1");
 }
 
 static void a_prepared_part_polls_the_coordinator_until_it_is_aborted(void **state)

@@ -1,0 +1,515 @@
+/* server/feature/group_witness.c - computes, exchanges and compares the digests of
+ * conditional entries. */
+#include "server/feature/group_witness.h"
+
+#include "server/cluster/desired_config.h"
+#include "server/feature/witness_rule.h"
+#include "server/group/group_internal.h"
+#include "server/peer/peers.h"
+#include "server/request/quorum_rule.h"
+
+enum {
+    /* The digests that a replica keeps. A leader's requests wait for no older entry. */
+    WITNESS_KEPT = PEER_WITNESS_ENTRIES_MAX,
+    WITNESS_RETRY_MS = 50, /* Beside two round trips. */
+    WITNESS_VOTERS_MAX = 2 * RAFT_REPLICAS_MAX,
+};
+
+_Static_assert((int)WITNESS_KEPT >= (int)GROUP_RING_CAP, "see WITNESS_KEPT");
+
+/* The digests of the entries in [begin, end). The digest 0 means that there is none. */
+struct digests {
+    raft_index begin, end;
+    uint32_t *items; /* Of index i at i % WITNESS_KEPT; NULL at first. */
+};
+
+/* The exchange with one node. It exists while either side waits for the other. */
+struct witness_peer {
+    struct witness_peer *next;
+    uint32_t node;
+    raft_index asked_end;            /* We have asked for the entries before it. */
+    raft_index owed_begin, owed_end; /* It has asked for these entries. */
+    bool is_overruled; /* It abstains until it agrees, because our rows are sound. */
+    struct digests reported;
+};
+
+struct group_witness {
+    struct digests own;
+    struct witness_peer *peers;
+    uint64_t confirmed_reads; /* state_store_reads() after the last confirmed entry. */
+    /* The last entry that was rehearsed. */
+    raft_index index;
+    uint32_t digest;
+    bool is_confirmed;
+    uint64_t retry_ms;    /* 0: the entry does not wait. */
+    uint64_t disputed_ms; /* When our rows were first suspected for it; 0: never. */
+};
+
+GROUP_FEATURE_STATE(witness);
+
+/* ---- digests ---- */
+
+static bool digests_have(const struct digests *d, raft_index index)
+{
+    return index >= d->begin && index < d->end;
+}
+
+static uint32_t digests_get(const struct digests *d, raft_index index)
+{
+    return digests_have(d, index) ? d->items[index % WITNESS_KEPT] : 0;
+}
+
+/* Forgets the other digests unless `index` is among them or follows them. Without
+ * memory, nothing is stored. */
+static void digests_put(struct digests *d, raft_index index, uint32_t digest)
+{
+    if (d->items == NULL) {
+        d->items = kv_mem_realloc(NULL, WITNESS_KEPT * sizeof *d->items);
+    }
+    if (d->items == NULL) {
+        return;
+    }
+    if (index < d->begin || index > d->end) {
+        d->begin = d->end = index;
+    }
+    d->items[index % WITNESS_KEPT] = digest;
+    d->end = KV_MAX(d->end, index + 1);
+    if (d->end - d->begin > WITNESS_KEPT) {
+        d->begin++;
+    }
+}
+
+static void digests_close(struct digests *d)
+{
+    kv_mem_free(d->items);
+    *d = (struct digests){0};
+}
+
+static void rehearse(struct group *g, const struct raft_entry *entry)
+{
+    struct group_witness *w = g->witness_state;
+    uint32_t digest = apply_digest(&g->apply, entry);
+
+    if (w->index != entry->pos.index || w->digest != digest) {
+        w->retry_ms = w->disputed_ms = 0;
+    }
+    w->index = entry->pos.index;
+    w->digest = digest;
+    w->is_confirmed = false;
+    if (w->index - w->own.end < WITNESS_KEPT) {
+        for (raft_index i = w->own.end; i < w->index; i++) {
+            digests_put(&w->own, i, 0); /* An entry that is not conditional. */
+        }
+    }
+    digests_put(&w->own, w->index, w->digest);
+}
+
+/* ---- peers ---- */
+
+static struct witness_peer *peer_find(const struct group *g, uint32_t node)
+{
+    struct witness_peer *p = g->witness_state->peers;
+
+    while (p != NULL && p->node != node) {
+        p = p->next;
+    }
+    return p;
+}
+
+/* Returns NULL if out of memory, which is like the loss of a frame. */
+static struct witness_peer *peer_get(struct group *g, uint32_t node)
+{
+    struct witness_peer *p = peer_find(g, node);
+
+    if (p != NULL) {
+        return p;
+    }
+    p = kv_mem_zalloc(sizeof *p);
+    if (p != NULL) {
+        *p = (struct witness_peer){.next = g->witness_state->peers, .node = node};
+        g->witness_state->peers = p;
+    }
+    return p;
+}
+
+static void peer_remove(struct witness_peer **link)
+{
+    struct witness_peer *p = *link;
+
+    *link = p->next;
+    digests_close(&p->reported);
+    kv_mem_free(p);
+}
+
+/* Lists the other voters, during a change those of both configurations. */
+static uint32_t voters_list(const struct group *g, raft_id out[WITNESS_VOTERS_MAX])
+{
+    const struct raft_config *c = group_config(g);
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < c->voters_count + c->voters_old_count; i++) {
+        raft_id id =
+            i < c->voters_count ? c->voters[i] : c->voters_old[i - c->voters_count];
+
+        if (id != g->self && !members_list_has(out, count, id)) {
+            out[count++] = id;
+        }
+    }
+    return count;
+}
+
+/* ---- the verdict ---- */
+
+/* So many voters, this one included, are up whenever the group commits and elects. */
+static uint32_t quorum_of(const struct raft_config *c)
+{
+    uint32_t quorum =
+        KV_MIN(quorum_w_of(c->voters_count, c->w), c->voters_count / 2 + 1);
+
+    if (c->voters_old_count > 0) {
+        quorum = KV_MIN(quorum, quorum_w_of(c->voters_old_count, c->w_old));
+        quorum = KV_MIN(quorum, c->voters_old_count / 2 + 1);
+    }
+    return quorum;
+}
+
+/* Counts those of the silent voters that store the entry, have a state and are up. */
+static uint32_t expected_count(const struct group *g, const raft_id *silent,
+                               uint32_t silent_count)
+{
+    struct raft_status s;
+    uint32_t count = 0;
+
+    raft_status_get(g->raft, &s);
+    for (uint32_t i = 0; i < s.peers_count; i++) {
+        const struct raft_peer_status *p = &s.peers[i];
+
+        count += members_list_has(silent, silent_count, p->id) && p->has_state &&
+                 p->match >= g->witness_state->index &&
+                 peers_is_responsive(g->node, node_of_replica(g->node, g->id, p->id));
+    }
+    return count;
+}
+
+/* Counts a dissenting digest. `others` holds those that were counted before it. */
+static void dissent_add(struct witness_tally *t, uint32_t *others, uint32_t digest)
+{
+    uint32_t same = 1;
+
+    for (uint32_t i = 0; i < t->dissenting; i++) {
+        same += others[i] == digest;
+    }
+    others[t->dissenting++] = digest;
+    t->opposing = KV_MAX(t->opposing, same);
+}
+
+static struct witness_tally tally(struct group *g, uint32_t quorum)
+{
+    const struct group_witness *w = g->witness_state;
+    raft_id voters[WITNESS_VOTERS_MAX], silent[WITNESS_VOTERS_MAX];
+    uint32_t others[WITNESS_VOTERS_MAX];
+    uint32_t count = voters_list(g, voters), silent_count = 0;
+    struct witness_tally t = {
+        .quorum = quorum,
+        .majority = (count + 1) / 2 + 1,
+        .is_sound = w->disputed_ms != 0 && group_check_passed_ms(g) > w->disputed_ms,
+    };
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t node = node_of_replica(g->node, g->id, voters[i]);
+        struct witness_peer *p = peer_find(g, node);
+        uint32_t digest;
+
+        if (p == NULL || !digests_have(&p->reported, w->index)) {
+            if (peers_may_witness(g->node, node)) {
+                silent[silent_count++] = voters[i];
+            } else {
+                t.abstaining++;
+            }
+            continue;
+        }
+        digest = digests_get(&p->reported, w->index);
+        if (digest == w->digest) {
+            p->is_overruled = false;
+            t.agreeing++;
+        } else if (digest == 0 || p->is_overruled) {
+            t.abstaining++;
+        } else {
+            dissent_add(&t, others, digest);
+        }
+    }
+    if (t.agreeing == 0 && t.abstaining > 0) { /* Nothing else depends on it. */
+        t.expected = expected_count(g, silent, silent_count);
+    }
+    return t;
+}
+
+static bool dissents(const struct group_witness *w, const struct witness_peer *p)
+{
+    uint32_t digest = digests_get(&p->reported, w->index);
+
+    return digest != 0 && digest != w->digest;
+}
+
+/* Without this, each further entry would wait for another check of all rows. */
+static void dissenters_overrule(struct group_witness *w)
+{
+    for (struct witness_peer *p = w->peers; p != NULL; p = p->next) {
+        p->is_overruled = p->is_overruled || dissents(w, p);
+    }
+}
+
+/* ---- asking ---- */
+
+/* Asks for all committed entries, so that they share the round trip. `is_retry` repeats
+ * the question, because a frame may be lost, or a dissenter may have lost its state. */
+static void voters_ask(struct group *g, bool is_retry)
+{
+    const struct group_witness *w = g->witness_state;
+    raft_index end = KV_MIN(g->commit + 1, w->index + WITNESS_KEPT);
+    raft_id voters[WITNESS_VOTERS_MAX];
+    uint32_t count = voters_list(g, voters);
+
+    for (uint32_t i = 0; i < count; i++) {
+        struct witness_peer *p =
+            peer_get(g, node_of_replica(g->node, g->id, voters[i]));
+        struct peer_witness ask = {.group = g->id, .first = w->index};
+
+        if (p == NULL) {
+            continue;
+        }
+        if (!is_retry) {
+            ask.first = KV_MAX(ask.first, p->asked_end);
+        }
+        if (ask.first < end) {
+            ask.verb =
+                is_retry && dissents(w, p) ? PEER_WITNESS_DISPUTE : PEER_WITNESS_ASK;
+            ask.count = (uint32_t)(end - ask.first);
+            p->asked_end = end;
+            peers_send_witness(g->node, p->node, &ask);
+        }
+    }
+}
+
+/* A dispute starts the checks only at a retry, since another voter usually confirms the
+ * entry before that. */
+static void wait_for_reports(struct group *g, bool is_disputed)
+{
+    struct group_witness *w = g->witness_state;
+    bool is_retry = w->retry_ms != 0 && g->now_ms >= w->retry_ms;
+
+    if (w->retry_ms == 0 || is_retry) {
+        w->retry_ms = g->now_ms + WITNESS_RETRY_MS + 2 * g->node->timing.trip_ms;
+    }
+    if (is_retry && is_disputed) {
+        w->disputed_ms = w->disputed_ms != 0 ? w->disputed_ms : g->now_ms;
+        group_check_suspect(g);
+    }
+    voters_ask(g, is_retry);
+}
+
+/* True if this replica tells anybody the outcome of the entry. A leader also tells the
+ * waiters of a lock, and a former leader may still have the entry's request. */
+static bool answers_for(const struct group *g, const struct raft_entry *entry)
+{
+    return (group_leads(g) && entry->pos.term == g->term) ||
+           group_write_is_waiting(g, entry->pos.index);
+}
+
+static bool must_wait(struct group *g, uint32_t quorum)
+{
+    struct group_witness *w = g->witness_state;
+    bool has_unconfirmed_reads = state_store_reads(g->st) != w->confirmed_reads;
+    struct witness_tally t;
+
+    /* Without a digest, apply meets the same error as the rehearsal. */
+    if (w->digest == 0 || !witness_rule_is_needed(quorum, has_unconfirmed_reads)) {
+        return false;
+    }
+    t = tally(g, quorum);
+    switch (witness_rule_decide(&t)) {
+    case WITNESS_CONFIRMED:
+        w->is_confirmed = true;
+        return false;
+    case WITNESS_WAIVED:
+        dissenters_overrule(w);
+        return false;
+    case WITNESS_OUTVOTED:
+        group_log(g, LOG_ERROR,
+                  "state=differs index=%llu text=\"this replica reads other rows than "
+                  "the majority; replacing its state with a snapshot\"",
+                  (unsigned long long)w->index);
+        group_state_damaged(g);
+        return true;
+    case WITNESS_DISPUTED:
+        wait_for_reports(g, true);
+        return true;
+    case WITNESS_WAIT:
+        wait_for_reports(g, false);
+        return true;
+    }
+    KV_UNREACHABLE();
+}
+
+bool group_witness_delays(struct group *g, const struct raft_entry *entry)
+{
+    struct group_witness *w = g->witness_state;
+    uint32_t quorum = quorum_of(group_config(g));
+    bool is_answered_here = answers_for(g, entry);
+
+    /* Nobody asks for the digest: also not of a replica that is far behind. */
+    if (g->node->map.level < LEVEL_AGE || !witness_rule_is_needed(quorum, true) ||
+        (!is_answered_here && g->commit - entry->pos.index >= 2 * WITNESS_KEPT)) {
+        return false;
+    }
+    if (w->index != entry->pos.index) {
+        rehearse(g, entry);
+    }
+    if (!is_answered_here) {
+        return false;
+    }
+    if (must_wait(g, quorum)) {
+        return true;
+    }
+    if (w->retry_ms == 0) {
+        return false;
+    }
+    /* During the wait, a checkpoint may have moved the rows to a page that is lost. */
+    rehearse(g, entry);
+    return must_wait(g, quorum);
+}
+
+void group_witness_applied(struct group *g)
+{
+    struct group_witness *w = g->witness_state;
+
+    if (w->is_confirmed) {
+        w->confirmed_reads = state_store_reads(g->st);
+    }
+    w->is_confirmed = false;
+    w->retry_ms = 0;
+}
+
+/* ---- reporting ---- */
+
+static bool has_state(const struct group *g)
+{
+    return g->halted == 0 && !g->lost.is_lost && g->install_phase == GROUP_INSTALL_NONE;
+}
+
+/* True if applying waits for a repair or for the operator. Being slow is no reason. */
+static bool abstains(const struct group *g)
+{
+    return !has_state(g) || g->damage.index == group_applied(g) + 1 ||
+           (disk_no_space(g->node->disk) && !state_has_room(g->st));
+}
+
+/* Sends those of the owed digests that are known. */
+static void report(struct group *g, struct witness_peer *p)
+{
+    const struct group_witness *w = g->witness_state;
+    raft_index known_end = KV_MAX(group_applied(g), w->index) + 1;
+    raft_index end = abstains(g) ? p->owed_end : KV_MIN(p->owed_end, known_end);
+    struct peer_witness r = {
+        .group = g->id, .verb = PEER_WITNESS_REPORT, .first = p->owed_begin};
+    uint8_t bytes[WITNESS_KEPT * PEER_WITNESS_DIGEST_BYTES];
+
+    if (end <= r.first) {
+        return;
+    }
+    r.count = (uint32_t)(end - r.first);
+    r.digests = kv_bytes(bytes, (size_t)r.count * PEER_WITNESS_DIGEST_BYTES);
+    for (uint32_t i = 0; i < r.count; i++) {
+        kv_put_u32le(bytes + (size_t)i * PEER_WITNESS_DIGEST_BYTES,
+                     has_state(g) ? digests_get(&w->own, r.first + i) : 0);
+    }
+    p->owed_begin = end;
+    peers_send_witness(g->node, p->node, &r);
+}
+
+static void question_take(struct group *g, uint32_t node, const struct peer_witness *q)
+{
+    struct witness_peer *p = peer_get(g, node);
+
+    if (p == NULL) {
+        return;
+    }
+    if (p->owed_begin == p->owed_end || q->first != p->owed_end) {
+        p->owed_begin = q->first;
+    }
+    p->owed_end = q->first + q->count;
+    if (p->owed_end - p->owed_begin > WITNESS_KEPT) {
+        p->owed_begin = p->owed_end - WITNESS_KEPT; /* The asker is past the others. */
+    }
+    if (g->halted != 0) {
+        report(g, p); /* No flush follows. */
+    } else if (q->verb == PEER_WITNESS_DISPUTE) {
+        group_check_suspect(g);
+    }
+}
+
+static void report_take(struct group *g, uint32_t node, const struct peer_witness *r)
+{
+    struct witness_peer *p = peer_find(g, node);
+
+    for (uint32_t i = 0; p != NULL && i < r->count; i++) {
+        const uint8_t *digest = r->digests.data + (size_t)i * PEER_WITNESS_DIGEST_BYTES;
+
+        if (r->first + i > group_applied(g)) {
+            digests_put(&p->reported, r->first + i, kv_get_u32le(digest));
+        }
+    }
+}
+
+void group_witness_take(struct group *g, uint32_t node, const struct peer_witness *w)
+{
+    if (w->verb == PEER_WITNESS_REPORT) {
+        report_take(g, node, w);
+    } else {
+        question_take(g, node, w);
+    }
+    group_wake(g);
+}
+
+/* ---- events ---- */
+
+void group_witness_flush(struct group *g)
+{
+    struct group_witness *w = g->witness_state;
+    struct witness_peer **link = &w->peers;
+
+    if (!has_state(g)) { /* The next state may apply the same entries again. */
+        digests_close(&w->own);
+        w->index = 0;
+        w->retry_ms = 0;
+    } else if (w->retry_ms != 0 && w->retry_ms <= g->now_ms) {
+        /* Something else has kept the entry from being looked at. */
+        w->retry_ms = g->now_ms + WITNESS_RETRY_MS;
+    }
+    while (*link != NULL) {
+        struct witness_peer *p = *link;
+
+        report(g, p);
+        if (p->owed_begin == p->owed_end && p->asked_end <= group_applied(g) + 1 &&
+            !(p->is_overruled && group_leads(g))) {
+            peer_remove(link);
+        } else {
+            link = &p->next;
+        }
+    }
+}
+
+uint64_t group_witness_deadline_ms(const struct group *g)
+{
+    return g->witness_state->retry_ms != 0 ? g->witness_state->retry_ms : UINT64_MAX;
+}
+
+void group_witness_close(struct group *g)
+{
+    struct group_witness *w = g->witness_state;
+
+    digests_close(&w->own);
+    while (w->peers != NULL) {
+        peer_remove(&w->peers);
+    }
+}

@@ -1,0 +1,47 @@
+/* server/peer/peers_witness.c - sends and receives WITNESS. */
+#include "rpc/feature_level.h"
+#include "server/feature/group_witness.h"
+#include "server/peer/peers_parts.h"
+
+bool peers_may_witness(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peers_find(n->peers, node);
+
+    return p == NULL || p->up_since_ms == 0 || p->hello.level_max >= LEVEL_AGE;
+}
+
+void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w)
+{
+    struct peer *p = peers_find(n->peers, node);
+    struct peer_head head;
+    size_t mark;
+
+    if (p == NULL || p->up_since_ms == 0 || !peers_may_witness(n, node) ||
+        n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len >
+            PEERS_APPEND_QUEUE_BYTES_MAX) {
+        return;
+    }
+    head = peers_head(n, node, PEER_WITNESS);
+    mark = peer_frame_begin(&p->out.frames, &head);
+    peer_witness_encode(&p->out.frames, w);
+    if (peer_frame_end(&p->out.frames, mark) == 0) {
+        n->peers->stats.frames_out++;
+    }
+}
+
+int witness_take(struct node *n, struct peer *p, struct kv_bytes body)
+{
+    struct peer_witness w;
+    struct group *g;
+    int rc = peer_witness_decode(&n->peers->decoder, body, &w);
+
+    if (rc != 0) {
+        return rc;
+    }
+    g = node_group(n, w.group);
+    if (g != NULL) {
+        node_group_touch(n, w.group);
+        group_witness_take(g, p->node, &w);
+    }
+    return 0;
+}

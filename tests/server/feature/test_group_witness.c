@@ -1,0 +1,301 @@
+/* tests/server/feature/test_group_witness.c - a stale row of one replica changes
+ * neither the other replicas nor what a client is told. */
+#include "server/feature/group_witness.h"
+#include "storage/row.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_txn.h"
+
+#define PAY "if A1 = 100 then put A1 paid put B1 paid else get A1"
+
+static uint32_t questions;
+
+static bool are_checkpointed(struct net *net, void *ctx)
+{
+    (void)ctx;
+    for (uint32_t id = 1; id <= NODES; id++) {
+        for (group_id i = 1; net->nodes[id].up && i <= GROUPS; i++) {
+            const struct group *g = node_group(net->nodes[id].node, i);
+
+            if (state_delta_bytes(g->st) > 0 || !group_is_idle(g)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+static void checkpoint(void)
+{
+    net_run_ms(the_net, 10);
+    assert_true(net_run_until(the_net, are_checkpointed, NULL, 4 * PATIENCE_MS));
+}
+
+/* Has the node's store return `value` for the row, or no row if `value` is NULL. */
+static void stale(uint32_t node, uint8_t kind, const char *name, const char *value)
+{
+    struct row row = {.kind = kind, .rev = 1, .deleted = value == NULL};
+
+    checkpoint();
+    row.key = kv_bytes_str(key(name));
+    row.slot = slot_of(row.key);
+    row.value = kv_bytes_str(value != NULL ? value : "");
+    mem_store_stale_row(the_net->nodes[node].store, group_named(name), &row);
+}
+
+static bool has_damage(struct net *net, void *ctx)
+{
+    return net->nodes[*(uint32_t *)ctx].node->damages_found > 0;
+}
+
+static void assert_only_damaged(uint32_t node)
+{
+    assert_true(node == 0 || net_run_until(the_net, has_damage, &node, 5000));
+    for (uint32_t id = 1; id <= NODES; id++) {
+        assert_true(id == node || !the_net->nodes[id].up || !has_damage(the_net, &id));
+    }
+}
+
+/* The outcome is unknown, and the retry gets that of the healthy replicas. */
+static void assert_retry_gets(struct rpc_request q, const char *want)
+{
+    q = once("retry", q);
+    assert_has(run(1, q), "UNKNOWN");
+    assert_only_damaged(1);
+    assert_string_equal(run(2, q), want);
+}
+
+static bool count_questions(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    questions += f->head.kind == PEER_WITNESS && f->head.from == 1 && f->head.to == 2;
+    return false;
+}
+
+static bool hold_reports(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.kind == PEER_WITNESS && f->head.to == 1;
+}
+
+static void an_incr_is_not_answered_from_a_stale_row(void **state)
+{
+    (void)state;
+    stale(1, ROW_KV, "A1", "7");
+    assert_retry_gets(on(RPC_KV_INCR, "A1", ""), "101");
+}
+
+static void a_transaction_does_not_miss_a_row(void **state)
+{
+    (void)state;
+    stale(1, ROW_KV, "A1", NULL);
+    assert_retry_gets(txn("if A1 = 100 then incr A2 5 else incr A2 9"),
+                      "then repeated 5");
+}
+
+static void a_stale_decider_tears_no_transaction(void **state)
+{
+    (void)state;
+    assert_txn(1, "put A1 0", "then ok");
+    stale(1, ROW_KV, "A1", "100");
+    assert_string_not_equal(run(1, txn(PAY)), "then ok ok");
+    assert_only_damaged(1);
+    assert_txn(3, "get A1 get B1", "then 0 50");
+}
+
+static void a_stale_vote_decides_nothing(void **state)
+{
+    (void)state;
+    stale(2, ROW_KV, "B1", "7");
+    (void)run(1, txn("put A1 paid if B1 = 7 then put B1 paid"));
+    assert_only_damaged(2);
+    assert_txn(3, "get A1 get B1", "then 100 50");
+}
+
+static bool hold_recovery(struct net *net, const struct peer_frame *f)
+{
+    return hold_ends(net, f) || is_method(f, "txn.ask");
+}
+
+static void a_missing_decision_aborts_no_participant(void **state)
+{
+    struct net *net = *state;
+    struct row *rows;
+    struct arena arena;
+    uint32_t count;
+    bool more;
+
+    assert_has(end(stop_at(hold_recovery, within(50, txn(PAY)))), "UNKNOWN");
+    checkpoint();
+    arena_init(&arena, 1024, 0);
+    assert_int_equal(state_range(replica(1, "A")->st, ROW_TXN, kv_bytes_str("d"),
+                                 kv_bytes_str("e"), 9, 999, &arena, &rows, &count,
+                                 &more),
+                     0);
+    assert_int_equal(count, 1);
+    rows[0].deleted = true;
+    mem_store_stale_row(net->nodes[1].store, group_named("A"), &rows[0]);
+    arena_close(&arena);
+    net->hold = hold_ends;
+    net_run_ms(net, 2 * PATIENCE_MS);
+    assert_only_damaged(1);
+    net_release(net);
+    assert_txn(3, "get A1 get B1", "then paid paid");
+}
+
+static void a_held_lock_is_not_granted_again(void **state)
+{
+    struct rpc_request q = on(RPC_LOCK_ACQUIRE, "A9", "");
+
+    (void)state;
+    q.permits = 1;
+    OPTION(q, ttl_ms, 600000);
+    OPTION(q, owner, kv_bytes_str("first"));
+    assert_string_equal(run(1, q), "ok");
+    assert_true(last.reply.acquired);
+    stale(1, ROW_LOCK, "A9", NULL);
+    q.key = kv_bytes_str(key("A9"));
+    OPTION(q, owner, kv_bytes_str("second"));
+    assert_has(run(1, q), "UNKNOWN");
+    assert_only_damaged(1);
+    assert_string_equal(run(2, q), "ok");
+    assert_false(last.reply.acquired);
+}
+
+static void redis_effects_of_a_stale_row_are_skipped(void **state)
+{
+    struct net *net = *state;
+    struct net_client *first = net_connect(net, 1), *second = net_connect(net, 1);
+
+    stale(1, ROW_KV, "A1", "7");
+    say(net, first, "INCR %s\n", key("A1"));
+    say(net, second, "INCR %s\n", key("A1")); /* It builds on the first one. */
+    assert_has(hear(net, first, 1), "UNKNOWN");
+    assert_has(hear(net, second, 1), "UNKNOWN");
+    assert_only_damaged(1);
+    assert_get(2, "A1", "100");
+}
+
+static void a_flush_does_not_trust_a_stale_range(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    stale(1, ROW_KV, "A1", NULL);
+    say(net, c, "FLUSHALL\n");
+    if (strcmp(hear(net, c, 1), "+OK") == 0) {
+        assert_get(2, "A1", "-");
+    }
+    assert_only_damaged(1);
+}
+
+/* A delete leaves the stale row, and the next write reads only the delta. */
+static void a_wrong_delta_is_noticed_by_the_next_hot_write(void **state)
+{
+    (void)state;
+    stale(1, ROW_KV, "A1", NULL);
+    assert_txn(1, "put A2 1", "then ok");
+    assert_string_equal(run(1, on(RPC_KV_DEL, "A1", "")), "ok");
+    assert_has(run(1, on(RPC_KV_INCR, "A2", "")), "UNKNOWN");
+    assert_only_damaged(1);
+}
+
+static void a_stale_follower_delays_nothing(void **state)
+{
+    uint64_t begin_ms;
+
+    (void)state;
+    stale(2, ROW_KV, "A1", "7");
+    begin_ms = now_ms();
+    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "101");
+    assert_in_range(now_ms() - begin_ms, 0, 10);
+    assert_only_damaged(2);
+}
+
+static void two_replicas_settle_it_by_their_sums(void **state)
+{
+    stale(2, ROW_KV, "A1", "7");
+    net_kill(*state, 3);
+    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "101");
+    assert_only_damaged(2);
+}
+
+static void a_stale_leader_of_two_replicas_gives_way(void **state)
+{
+    stale(1, ROW_KV, "A1", "7");
+    net_kill(*state, 3);
+    assert_retry_gets(on(RPC_KV_INCR, "A1", ""), "101");
+}
+
+static void silence_releases_no_result(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    checkpoint();
+    net->hold = hold_reports;
+    c = begin(1, within(60000, on(RPC_KV_INCR, "A1", "")));
+    assert_waits(c, 10000);
+    net->hold = NULL; /* The held reports are as good as lost. */
+    assert_ends(c, "101");
+    assert_only_damaged(0);
+}
+
+static void a_row_that_turns_stale_during_the_wait_is_noticed(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    checkpoint();
+    c = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
+    stale(1, ROW_KV, "A1", "7");
+    net_release(net);
+    assert_has(end(c), "UNKNOWN");
+    assert_get(2, "A1", "101");
+}
+
+static void a_former_leader_waits_too(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    stale(1, ROW_KV, "A1", "7");
+    c = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
+    node_group_touch(net->nodes[1].node, group_named("A"));
+    assert_int_equal(group_transfer(replica(1, "A"), 2), 0);
+    assert_waits(c, 20);
+    assert_false(group_leads(replica(1, "A")));
+    net_release(net);
+    assert_has(end(c), "UNKNOWN");
+}
+
+static void only_conditional_writes_of_stored_rows_ask(void **state)
+{
+    struct net *net = *state;
+
+    checkpoint();
+    net->hold = count_questions;
+    questions = 0;
+    assert_string_equal(run(1, on(RPC_KV_PUT, "A2", "x")), "ok");
+    assert_int_equal(questions, 0);
+    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "101");
+    assert_int_equal(questions, 1);
+    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "102");
+    assert_int_equal(questions, 1);
+}
+
+REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
+                 CROSS_TEST(a_transaction_does_not_miss_a_row),
+                 CROSS_TEST(a_stale_decider_tears_no_transaction),
+                 CROSS_TEST(a_stale_vote_decides_nothing),
+                 CROSS_TEST(a_missing_decision_aborts_no_participant),
+                 CROSS_TEST(a_held_lock_is_not_granted_again),
+                 CROSS_TEST(redis_effects_of_a_stale_row_are_skipped),
+                 CROSS_TEST(a_flush_does_not_trust_a_stale_range),
+                 CROSS_TEST(a_wrong_delta_is_noticed_by_the_next_hot_write),
+                 CROSS_TEST(a_stale_follower_delays_nothing),
+                 CROSS_TEST(two_replicas_settle_it_by_their_sums),
+                 CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
+                 CROSS_TEST(silence_releases_no_result),
+                 CROSS_TEST(a_row_that_turns_stale_during_the_wait_is_noticed),
+                 CROSS_TEST(a_former_leader_waits_too),
+                 CROSS_TEST(only_conditional_writes_of_stored_rows_ask))
