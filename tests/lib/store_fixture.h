@@ -138,6 +138,9 @@ struct damage_reads {
 struct damage {
     char whole[STORE_DIR_BYTES]; /* The intact store. */
     char dir[STORE_DIR_BYTES];   /* The copy to damage. */
+    /* After damage_open_tracked(): a directory whose files journal, log and state have
+     * the bytes that each block had before its last change. */
+    char previous[STORE_DIR_BYTES];
     struct damage_reads want;
     const char *later; /* If set, this file is damaged after the store is opened. */
     off_t later_block;
@@ -150,6 +153,8 @@ struct damage {
 /* Builds the intact store. The `commits` term changes at its end push earlier entries
  * out of the journal if there are enough of them. */
 void damage_open(struct damage *d, uint32_t commits);
+/* The same, and fills d->previous. */
+void damage_open_tracked(struct damage *d, uint32_t commits);
 void damage_close(struct damage *d);
 /* Replaces d->dir by a fresh copy of the intact store. */
 void damage_restore(struct damage *d);
@@ -163,5 +168,8 @@ off_t damage_blocks(const struct damage *d, const char *name);
 bool damage_block_is_zero(const struct damage *d, const char *name, off_t block);
 /* Flips one bit of a block, or zeroes the block if `bit` is UINT64_MAX. */
 void damage_block(const struct damage *d, const char *name, off_t block, uint64_t bit);
+/* Gives a block its previous bytes. Returns false, and changes nothing, if that would
+ * equal zeroing it, or undo the file's last commit, which nothing can reveal. */
+bool damage_block_revert(const struct damage *d, const char *name, off_t block);
 
 #endif

@@ -6,10 +6,13 @@
 #include <sys/wait.h>
 
 #include "common/base/hash.h"
+#include "storage/journal.h"
 #include "tests/lib/fault_script.h"
 
 enum {
     DAMAGE_KEYS = 700,
+    META_TXN_AT = 144,  /* In LMDB's meta page. */
+    TRACK_COMMITS = 64, /* So few change no block twice. */
     CHILD_RIGHT = 0,    /* Every read returned the right data. */
     CHILD_ERROR = 10,   /* Some reads failed; none returned wrong data. */
     CHILD_REFUSED = 11, /* The store did not open. */
@@ -245,7 +248,105 @@ void damage_restore(struct damage *d)
     store_dir_copy(d->whole, d->dir);
 }
 
-static void terms_write(struct store *s, uint32_t commits)
+/* ---- previous bytes ---- */
+
+/* `version` is "" for the previous bytes of a file's blocks, or ".now". */
+static int history_open(const struct damage *d, const char *name, const char *version)
+{
+    char path[2 * STORE_DIR_BYTES];
+    const char *file = strncmp(name, "log/", 4) == 0 ? "log" : "state";
+    int fd;
+
+    snprintf(path, sizeof path, "%s/%s%s", d->previous,
+             strstr(name, ".journal") != NULL ? "journal" : file, version);
+    fd = open(path, O_RDWR | O_CREAT, 0600);
+    assert_true(fd >= 0);
+    return fd;
+}
+
+/* Returns false, with zeros, beyond the end of the file. */
+static bool block_read(int fd, off_t block, uint8_t out[DAMAGE_BLOCK_BYTES])
+{
+    memset(out, 0, DAMAGE_BLOCK_BYTES);
+    return pread(fd, out, DAMAGE_BLOCK_BYTES, block * DAMAGE_BLOCK_BYTES) > 0;
+}
+
+static void block_write(int fd, off_t block, const uint8_t *data)
+{
+    assert_int_equal(pwrite(fd, data, DAMAGE_BLOCK_BYTES, block * DAMAGE_BLOCK_BYTES),
+                     DAMAGE_BLOCK_BYTES);
+}
+
+static void file_track(const struct damage *d, const char *name)
+{
+    uint8_t data[DAMAGE_BLOCK_BYTES], known[DAMAGE_BLOCK_BYTES];
+    char path[2 * STORE_DIR_BYTES];
+    int previous = history_open(d, name, ""), now = history_open(d, name, ".now");
+    int fd;
+
+    snprintf(path, sizeof path, "%s/%s", d->whole, name);
+    fd = open(path, O_RDONLY);
+    assert_true(fd >= 0);
+    for (off_t block = 0; block_read(fd, block, data); block++) {
+        (void)block_read(now, block, known);
+        if (memcmp(data, known, sizeof data) != 0) {
+            block_write(previous, block, known);
+            block_write(now, block, data);
+        }
+    }
+    close(fd);
+    close(now);
+    close(previous);
+}
+
+static void changes_track(const struct damage *d)
+{
+    if (d->previous[0] != 0) {
+        file_track(d, store_dir_journal(d->whole));
+        file_track(d, "log/data.mdb");
+        file_track(d, "state/data.mdb");
+    }
+}
+
+/* Is this a block of the journal's last commit, or the newer meta page of LMDB? */
+static bool is_last_commit(int fd, const char *name, off_t block)
+{
+    const bool is_journal = strstr(name, ".journal") != NULL;
+    const size_t at = is_journal ? JOURNAL_BODY_BYTES : META_TXN_AT;
+    uint8_t data[DAMAGE_BLOCK_BYTES];
+    uint64_t own;
+
+    (void)block_read(fd, block, data);
+    own = kv_get_u64le(data + at);
+    for (off_t i = 0; (is_journal || i < 2) && block_read(fd, i, data); i++) {
+        if (kv_get_u64le(data + at) > own) {
+            return false;
+        }
+    }
+    return is_journal || block < 2;
+}
+
+bool damage_block_revert(const struct damage *d, const char *name, off_t block)
+{
+    static const uint8_t zeros[DAMAGE_BLOCK_BYTES];
+    uint8_t data[DAMAGE_BLOCK_BYTES];
+    int previous = history_open(d, name, ""), fd = damage_file_open(d, name);
+    bool is_reverted;
+
+    (void)block_read(previous, block, data);
+    is_reverted =
+        memcmp(data, zeros, sizeof data) != 0 && !is_last_commit(fd, name, block);
+    if (is_reverted) {
+        block_write(fd, block, data);
+    }
+    close(fd);
+    close(previous);
+    return is_reverted;
+}
+
+/* ---- the intact store ---- */
+
+static void terms_write(const struct damage *d, struct store *s, uint32_t commits)
 {
     struct log_write w = {.group = 2, .store_hard = true, .urgent = true};
     struct log_state head = head_of(s, w.group);
@@ -253,11 +354,16 @@ static void terms_write(struct store *s, uint32_t commits)
     for (uint32_t i = 1; i <= commits; i++) {
         w.term = head.term + i;
         assert_int_equal(s->ops->log_write(s, &w, 1), 0);
+        if (i % TRACK_COMMITS == 0) {
+            changes_track(d);
+        }
     }
+    changes_track(d);
     sweep_all(s);
+    changes_track(d);
 }
 
-void damage_open(struct damage *d, uint32_t commits)
+static void whole_build(struct damage *d, uint32_t commits)
 {
     struct store_options o = {.dir = d->whole,
                               .map_bytes = 64 * 1024 * 1024,
@@ -269,16 +375,17 @@ void damage_open(struct damage *d, uint32_t commits)
     struct store *s;
     char text[300];
 
-    *d = (struct damage){0};
     store_dir_make_fast(d->whole);
     store_dir_make_fast(d->dir);
     fault_script_open(&script);
     assert_int_equal(store_dir_open_as(&o, &s, text, sizeof text), 0);
     for (uint32_t i = 0; i < script.steps; i++) {
         assert_int_equal(fault_script_step(&script, s, i), 0);
+        changes_track(d);
     }
     assert_int_equal(fault_script_fill(s, 2, 3, DAMAGE_KEYS - 20), 0);
-    terms_write(s, commits);
+    changes_track(d);
+    terms_write(d, s, commits);
     for (group_id g = 0; g < DAMAGE_GROUPS; g++) {
         d->want.heads[g] = head_of(s, g);
     }
@@ -287,8 +394,24 @@ void damage_open(struct damage *d, uint32_t commits)
     fault_script_close(&script);
 }
 
+void damage_open(struct damage *d, uint32_t commits)
+{
+    *d = (struct damage){0};
+    whole_build(d, commits);
+}
+
+void damage_open_tracked(struct damage *d, uint32_t commits)
+{
+    *d = (struct damage){0};
+    store_dir_make_fast(d->previous);
+    whole_build(d, commits);
+}
+
 void damage_close(struct damage *d)
 {
+    if (d->previous[0] != 0) {
+        store_dir_remove(d->previous);
+    }
     store_dir_remove(d->whole);
     store_dir_remove(d->dir);
 }

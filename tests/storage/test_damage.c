@@ -1,22 +1,50 @@
-/* tests/storage/test_damage.c - flipped bits, zeroed blocks, lost and cut files.
+/* tests/storage/test_damage.c - damaged and lost blocks, lost and cut files.
  *
  * A small store is damaged in one place at a time, then opened and read by a child
  * process. Each answer must be the right one or an error; a process that dies inside
  * LMDB counts as stopped. A wrong answer without an error fails the test.
+ * tests/e2e/512_bad_blocks.sh follows such faults to their repair in a cluster.
  */
 #include "tests/lib/store_fixture.h"
 
 #include "common/base/prng.h"
+#include "storage/suspicion.h"
 #include "tests/lib/fault_sample.h"
 #include "tests/lib/fault_script.h"
 
 #define DAMAGE_FLIPS (STORE_DIR_SLOW ? 1 : 3) /* Per block. */
 
-/* flips: of bits in each block, besides zeroing it. */
+/* If the store is refused or kills its reader, the next start must confirm damage in
+ * that file alone: a damaged state is then rebuilt, and a damaged log ends in advice.
+ * Otherwise the node would restart forever. */
+static void outcome_judge(struct damage *b, const char *name, const char *what)
+{
+    const bool is_state = strcmp(name, "state/data.mdb") == 0;
+    const uint64_t stops = b->refused + b->died;
+    struct verify_report report = {0};
+
+    damage_check(b, what);
+    if (b->refused + b->died > stops) {
+        assert_true(suspicion_confirm(b->dir, STORE_DIR_GROUPS, true, &report));
+        if (is_state ? report.state.result != VERIFY_DAMAGED
+                     : report.log.result < VERIFY_DAMAGED) {
+            fail_msg("%s: the damage is not confirmed: %s %s", what, report.log.text,
+                     report.state.text);
+        }
+        if ((is_state ? report.log.result : report.state.result) > VERIFY_REPAIRABLE) {
+            fail_msg("%s: the other file is blamed: %s %s", what, report.log.text,
+                     report.state.text);
+        }
+    }
+    damage_restore(b);
+}
+
+/* flips: of bits in each block, besides zeroing it and losing its last write. */
 static void damage_every_block(struct damage *b, const char *name, int flips)
 {
     const char *more = getenv("KV_TEST_FLIPS"); /* For a long run by hand. */
-    uint64_t point = 0;
+    uint64_t point = 0, reverted = 0;
+    char what[100];
     struct prng p;
 
     flips = more != NULL ? (int)strtol(more, NULL, 10) : flips;
@@ -31,7 +59,6 @@ static void damage_every_block(struct damage *b, const char *name, int flips)
             /* The first flips hit the page's head and its list of places. */
             uint64_t bits = kind <= flips / 2 ? 64 * 8 : DAMAGE_BLOCK_BYTES * 8;
             uint64_t bit = kind == 0 ? UINT64_MAX : prng_below(&p, bits);
-            char what[100];
 
             if (!fault_sample_has(point + (uint64_t)kind * 1000003)) {
                 continue; /* Each kind of damage has its own sample of the blocks. */
@@ -39,8 +66,13 @@ static void damage_every_block(struct damage *b, const char *name, int flips)
             snprintf(what, sizeof what, "%s block %lld bit %lld", name,
                      (long long)block, (long long)bit);
             damage_block(b, name, block, bit);
-            damage_check(b, what);
-            damage_restore(b);
+            outcome_judge(b, name, what);
+        }
+        if (fault_sample_has(point + 500009) && damage_block_revert(b, name, block)) {
+            snprintf(what, sizeof what, "%s block %lld with its previous bytes", name,
+                     (long long)block);
+            outcome_judge(b, name, what);
+            reverted++;
         }
         point++;
     }
@@ -49,6 +81,7 @@ static void damage_every_block(struct damage *b, const char *name, int flips)
         name, (unsigned long long)b->right, (unsigned long long)b->errors,
         (unsigned long long)b->refused, (unsigned long long)b->died,
         (unsigned long long)b->wrong);
+    assert_true(reverted > 0 || fault_sample_ratio() > 1 || STORE_DIR_STRIDE > 1);
     if (b->wrong > 0) {
         fail_msg("%llu wrong answers, first with %s", (unsigned long long)b->wrong,
                  b->note);
@@ -67,7 +100,7 @@ static void no_block_of_the_log_gives_wrong_answers(void **unused)
     struct damage b;
 
     (void)unused;
-    damage_open(&b, 1);
+    damage_open_tracked(&b, 1);
     damage_restore(&b);
     damage_check(&b, "nothing");
     assert_int_equal(b.right, 1);
@@ -82,7 +115,7 @@ static void no_block_of_the_old_log_gives_wrong_answers(void **unused)
     struct damage b;
 
     (void)unused;
-    damage_open(&b, 600);
+    damage_open_tracked(&b, 600);
     damage_every_block(&b, "log/data.mdb", 1);
     assert_damage_noticed(&b, 11);
     damage_close(&b);
@@ -93,7 +126,7 @@ static void no_block_of_the_state_gives_wrong_answers(void **unused)
     struct damage b;
 
     (void)unused;
-    damage_open(&b, 1);
+    damage_open_tracked(&b, 1);
     damage_every_block(&b, "state/data.mdb", DAMAGE_FLIPS);
     assert_damage_noticed(&b, 11);
     damage_close(&b);
