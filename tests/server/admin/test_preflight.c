@@ -177,6 +177,21 @@ static void prints_one_line_for_each_check(void **state)
     assert_null(strstr(printed(&c, &p, true), "/\n"));
 }
 
+static void damage_decides_whether_the_node_can_start(void **state)
+{
+    struct preflight p = well;
+
+    (void)state;
+    p.stored.state = (struct verify_finding){VERIFY_UNKNOWN, "state: killed"};
+    expect_verdict(&p, true, "!  data: not checked for damage: state: killed");
+    p.stored.state.result = VERIFY_DAMAGED;
+    assert_null(strstr(printed(&config, &p, true), "can start"));
+    p.stored.state.result = VERIFY_LOST;
+    expect_verdict(&p, false, "NO data: state: killed; restore");
+    p.stored.log = (struct verify_finding){VERIFY_DAMAGED, "log: page 5"};
+    expect_verdict(&p, false, "NO data: log: page 5; replace the disk");
+}
+
 /* ---- probing ---- */
 
 /* A disk with set fsync durations, and a clock that only fsync advances. */
@@ -337,6 +352,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(data_of_a_later_feature_level_prevents_a_start),
         cmocka_unit_test(a_node_with_data_starts_where_a_new_one_does_not),
         cmocka_unit_test(prints_one_line_for_each_check),
+        cmocka_unit_test(damage_decides_whether_the_node_can_start),
         cmocka_unit_test(probes_the_data_directory_or_its_parent),
         cmocka_unit_test(the_lock_of_a_node_is_seen),
         cmocka_unit_test(the_slowest_fsync_counts_but_not_the_first),
