@@ -151,12 +151,32 @@ int raft_config_propose(struct raft *r, const struct raft_config *target)
     return 0;
 }
 
+/* Returns true if one of the new voters is known to have a state. */
+static bool new_voters_have_state(struct raft *r)
+{
+    const struct raft_config *c = &r->configs.now;
+
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        const struct raft_progress *p = raft_replication_find(r, c->voters[i]);
+
+        if (c->voters[i] == r->o.id || p->has_state) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void raft_config_leave_joint(struct raft *r)
 {
     struct raft_config next;
 
     if (!raft_leads_surely(r) || r->configs.now_index > r->commit ||
         !raft_config_joint(&r->configs.now) || raft_update_entry_room(r) == 0) {
+        return;
+    }
+    /* Replicas without a state acknowledge too. A leader that left only them behind
+     * would take the last state out of the group. */
+    if (!new_voters_have_state(r)) {
         return;
     }
     next = r->configs.now;

@@ -51,7 +51,8 @@ KV_MUST_CHECK int raft_config_propose(struct raft *r, const struct raft_config *
 /* Appends a configuration as leader; there must be room. */
 void raft_config_append(struct raft *r, const struct raft_config *c);
 
-/* Appends the final configuration once the joint one is committed. */
+/* Appends the final configuration once the joint one is committed, and one of its
+ * voters has a state. */
 void raft_config_leave_joint(struct raft *r);
 
 /* Ends our leadership once a configuration without us is committed. */

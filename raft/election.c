@@ -230,6 +230,7 @@ static void pre_campaign(struct raft *r)
 {
     r->role = RAFT_PRE_CANDIDATE;
     r->leader = 0;
+    r->pull.source = 0;
     tally_start(r, &r->pre_votes);
     raft_election_timer_reset(r);
     if (r->hint) {
@@ -268,7 +269,7 @@ void raft_election_tick(struct raft *r)
         raft_election_timer_reset(r); /* Another term would begin at the disk again. */
         return;
     }
-    if (raft_election_may_campaign(r) && raft_hard_is_durable(r)) {
+    if (raft_election_may_campaign(r) && raft_hard_is_durable(r) && !r->pull.is_due) {
         pre_campaign(r);
         return;
     }

@@ -207,6 +207,7 @@ static int step_event(struct raft *r, const struct raft_event *ev)
 static void step_settle(struct raft *r, bool persisted)
 {
     raft_rollback_settle(r);
+    raft_pull_settle(r);
     if (raft_leads(r)) {
         raft_replication_tick(r);
     } else {

@@ -60,7 +60,7 @@ enum raft_event_kind {
      * (_INSTALLED), which must not end before u.index, a committed entry. If it ends
      * before what is applied, applied goes back to its end; log and commit index stay.
      * The replica goes on to vote and to ack: both are promises about term, vote and
-     * log, which are whole. */
+     * log, which are whole. It also supplies entries to a candidate (raft/pull.h). */
     RAFT_EV_STATE_LOST,
     /* The disk turned out to be an older copy: as raft_restore.doubtful. */
     RAFT_EV_ROLLBACK_SUSPECTED,

@@ -19,6 +19,8 @@ static recv_fn *const recv_fns[RAFT_MSG_TYPES_COUNT] = {
     [RAFT_MSG_SNAPSHOT] = raft_recv_snapshot,
     [RAFT_MSG_SNAPSHOT_REPLY] = raft_recv_snapshot_reply,
     [RAFT_MSG_TIMEOUT_NOW] = raft_recv_timeout_now,
+    [RAFT_MSG_PULL] = raft_recv_pull,
+    [RAFT_MSG_PULL_REPLY] = raft_recv_pull_reply,
 };
 
 /* Terms and indexes grow by one: what lies beyond was never reached by counting. */

@@ -29,8 +29,15 @@ KV_MUST_CHECK int raft_recv_heartbeat_reply(struct raft *r, const struct raft_ms
 KV_MUST_CHECK int raft_recv_snapshot(struct raft *r, const struct raft_msg *m);
 KV_MUST_CHECK int raft_recv_snapshot_reply(struct raft *r, const struct raft_msg *m);
 KV_MUST_CHECK int raft_recv_timeout_now(struct raft *r, const struct raft_msg *m);
+/* In pull.c. */
+KV_MUST_CHECK int raft_recv_pull(struct raft *r, const struct raft_msg *m);
+KV_MUST_CHECK int raft_recv_pull_reply(struct raft *r, const struct raft_msg *m);
 
 /* ---- shared ---- */
+
+/* Checks that the entries of a message follow its `prev` and each other. Returns 0,
+ * KV_EPROTO or KV_EFORMAT. */
+KV_MUST_CHECK int raft_recv_check_entries(const struct raft_msg *m);
 
 /* Two leaders in one term: no correct peer does that. */
 bool raft_recv_rival(const struct raft *r, const struct raft_msg *m);

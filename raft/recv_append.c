@@ -37,7 +37,7 @@ static int check_entry(const struct raft_msg *m, uint32_t i, uint64_t prev_hash)
     return 0;
 }
 
-static int check_message(const struct raft_msg *m)
+int raft_recv_check_entries(const struct raft_msg *m)
 {
     uint64_t hash = m->prev_hash;
 
@@ -174,7 +174,7 @@ static int make_plan(const struct raft *r, const struct raft_msg *m,
                      struct append_plan *out_plan)
 {
     struct append_plan plan = {0};
-    int rc = check_message(m);
+    int rc = raft_recv_check_entries(m);
 
     if (rc == 0 && !raft_installing(r)) {
         rc = plan_prev(r, m, &plan);

@@ -53,6 +53,7 @@ int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
     reply = raft_update_message(r, RAFT_MSG_PRE_VOTE_REPLY, m->from);
     if (reply != NULL) {
         reply->granted = granted;
+        reply->rejected = raft_pull_offers(r, m->last);
         /* A yes names the term asked for, a no our own. */
         reply->term = granted ? m->term : r->term;
     }
@@ -77,6 +78,9 @@ int raft_recv_pre_vote_reply(struct raft *r, const struct raft_msg *m)
         raft_election_follow(r, m->term, 0);
     }
     raft_rollback_on_term(r, m->from);
+    if (m->rejected && m->term > 0) {
+        raft_pull_on_offer(r, m->from);
+    }
     return 0;
 }
 

@@ -228,16 +228,15 @@ void raft_replication_commit(struct raft *r)
 
 /* ---- sending ---- */
 
-/* How many entries from p->next on go into one message. */
-static int batch_of(const struct raft *r, const struct raft_progress *p,
-                    uint32_t *out_count, uint32_t *out_bytes)
+int raft_replication_batch(const struct raft *r, raft_index next, uint32_t *out_count,
+                           uint32_t *out_bytes)
 {
     uint64_t bytes = 0;
     uint32_t count = 0;
 
-    while (count < r->o.append_entries_max && p->next + count <= r->log.last.index) {
+    while (count < r->o.append_entries_max && next + count <= r->log.last.index) {
         struct raft_meta meta;
-        int rc = raft_log_meta(&r->log, p->next + count, &meta);
+        int rc = raft_log_meta(&r->log, next + count, &meta);
 
         if (rc != 0) {
             return rc;
@@ -270,7 +269,7 @@ static bool send_append(struct raft *r, struct raft_progress *p)
     }
     rc = raft_log_meta(&r->log, p->next - 1, &prev);
     if (rc == 0 && !p->check_due) {
-        rc = batch_of(r, p, &count, &bytes);
+        rc = raft_replication_batch(r, p->next, &count, &bytes);
     }
     if (rc == KV_ECOMPACTED) {
         raft_progress_snapshot(p, r->now_ms);

@@ -167,7 +167,11 @@ static void answer(struct raft *r, uint64_t id, uint64_t offset, bool done, bool
 
 raft_index raft_snapshot_least(const struct raft *r)
 {
-    return KV_MAX(r->state_least, r->log.base.pos.index);
+    raft_index least = KV_MAX(r->state_least, r->log.base.pos.index);
+
+    /* A leader sends no entries while it makes a snapshot. It cannot make one before it
+     * has committed an entry, for which it may need our acknowledgment. */
+    return KV_MAX(least, (raft_index)1);
 }
 
 bool raft_snapshot_late(const struct raft *r, const struct raft_snapshot *s)

@@ -14,6 +14,7 @@
 #include "raft/fresh.h"
 #include "raft/log.h"
 #include "raft/progress.h"
+#include "raft/pull.h"
 #include "raft/quorum.h"
 #include "raft/raft.h"
 #include "raft/record.h"
@@ -144,6 +145,9 @@ struct raft {
     /* A disk that may be older than what was promised (rollback.c). */
     struct raft_rollback rollback;
     struct raft_floor floor;
+
+    /* Entries from a replica without a state (pull.c). */
+    struct raft_pull pull;
 
     /* Candidates (election.c). */
     struct raft_tally pre_votes;

@@ -105,6 +105,16 @@ static void put_body(struct line *l, const struct raft_msg *m)
     case RAFT_MSG_PRE_VOTE_REPLY:
     case RAFT_MSG_VOTE_REPLY:
         put_text(l, m->granted ? " granted" : " refused");
+        put_flag(l, " offer", m->rejected);
+        break;
+    case RAFT_MSG_PULL:
+        put_field(l, " after=", m->prev.index);
+        break;
+    case RAFT_MSG_PULL_REPLY:
+        put_pos(l, " prev=", m->prev);
+        put_field(l, " entries=", m->entries_count);
+        put_field(l, " commit=", m->commit);
+        put_pos(l, " last=", m->last);
         break;
     case RAFT_MSG_APPEND:
         put_pos(l, " prev=", m->prev);

@@ -148,7 +148,7 @@ enum raft_role {
 /* X(name, text). What each type uses besides type, from, to and term:
  *   pre_vote, vote     last, transfer (vote), hint
  *   ..._reply of both  granted; a granted pre-vote repeats the term asked for, every
- *                      other reply names the voter's own
+ *                      other reply names the voter's own; rejected (pre-vote)
  *   append             prev, prev_hash, commit, round, entries_count, entries
  *   append_reply       match, hash, round; a rejection also prev, conflict, rejected
  *   heartbeat          commit, round, stamp, fresh
@@ -158,7 +158,10 @@ enum raft_role {
  *   snapshot_reply     chunk.snapshot_id, .offset, .done; rejected (a gap, or from the
  *                      beginning: go on at offset)
  *   timeout_now        nothing (leader transfer, diss. §3.10)
- * A reply to a sender from an older term says nothing but the newer term. */
+ *   pull               prev.index (raft/pull.h)
+ *   pull_reply         prev, prev_hash, commit, entries_count, entries, last
+ * A reply to a sender from an older term says nothing but the newer term. A pull is
+ * answered whatever the terms are. */
 #define RAFT_MSG_MAP(X)                            \
     X(RAFT_MSG_PRE_VOTE, "pre_vote")               \
     X(RAFT_MSG_PRE_VOTE_REPLY, "pre_vote_reply")   \
@@ -170,7 +173,9 @@ enum raft_role {
     X(RAFT_MSG_HEARTBEAT_REPLY, "heartbeat_reply") \
     X(RAFT_MSG_SNAPSHOT, "snapshot")               \
     X(RAFT_MSG_SNAPSHOT_REPLY, "snapshot_reply")   \
-    X(RAFT_MSG_TIMEOUT_NOW, "timeout_now")
+    X(RAFT_MSG_TIMEOUT_NOW, "timeout_now")         \
+    X(RAFT_MSG_PULL, "pull")                       \
+    X(RAFT_MSG_PULL_REPLY, "pull_reply")
 
 enum raft_msg_type {
     RAFT_MSG_NONE = 0,
@@ -187,7 +192,7 @@ struct raft_msg {
     raft_id to;
     /* The sender's; of a pre-vote and its grant: the one asked for. */
     raft_term term;
-    /* PRE_VOTE, VOTE: end of the candidate's log. */
+    /* PRE_VOTE, VOTE: end of the candidate's log. PULL_REPLY: of the sender's. */
     struct raft_pos last;
     /* APPEND: position before the first entry. A rejection repeats it: the follower's
      * log does not hold it. */
@@ -217,15 +222,16 @@ struct raft_msg {
     /* Vote replies. */
     bool granted;
     /* APPEND_REPLY: no such entry at prev. SNAPSHOT_REPLY: a gap. HEARTBEAT_REPLY: the
-     * state is lost, a snapshot is needed. */
+     * state is lost, a snapshot is needed. PRE_VOTE_REPLY: the state is lost, and the
+     * sender offers its newer log. */
     bool rejected;
     /* VOTE: the old leader asked for it; leases do not refuse it. */
     bool transfer;
     /* PRE_VOTE, VOTE: the sender knows that its leader's process died. For the record
      * only: a voter trusts its own hint, since only the sender's link may be bad. */
     bool hint;
-    /* APPEND. Incoming entries are borrowed for the call. Outgoing: NULL; the caller
-     * fills in the entries (prev.index, prev.index + entries_count]. */
+    /* APPEND, PULL_REPLY. Incoming entries are borrowed for the call. Outgoing: NULL;
+     * the caller fills in the entries (prev.index, prev.index + entries_count]. */
     uint32_t entries_count;
     const struct raft_entry *entries;
     /* SNAPSHOT. */

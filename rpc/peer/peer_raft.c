@@ -285,7 +285,8 @@ static bool decode_head(const msgpack_object *o, struct peer_raft *p,
 /* What belongs to one type only. */
 static bool mask_fits(uint32_t mask, enum raft_msg_type type)
 {
-    return ((mask & HAS_ENTRIES) == 0 || type == RAFT_MSG_APPEND) &&
+    return ((mask & HAS_ENTRIES) == 0 || type == RAFT_MSG_APPEND ||
+            type == RAFT_MSG_PULL_REPLY) &&
            ((mask & HAS_SNAPSHOT) != 0) == (type == RAFT_MSG_SNAPSHOT) &&
            ((mask & (HAS_CHUNK | IS_CHUNK_DONE)) == 0 || type == RAFT_MSG_SNAPSHOT ||
             type == RAFT_MSG_SNAPSHOT_REPLY);

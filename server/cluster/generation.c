@@ -284,7 +284,7 @@ static bool may_overwrite(const struct node *n, group_id group,
     raft_index last = entered_index(n, group);
     const struct raft_entry *e;
 
-    if (msg->type != RAFT_MSG_APPEND) {
+    if (msg->type != RAFT_MSG_APPEND && msg->type != RAFT_MSG_PULL_REPLY) {
         return msg->type == RAFT_MSG_SNAPSHOT;
     }
     if (msg->entries_count == 0 || msg->prev.index >= last) {

@@ -340,8 +340,8 @@ static void fetch(struct group *g)
     if (is_alone(g)) {
         group_halt(
             g, KV_EDAMAGED,
-            "a log entry failed its checksum and there is no other replica; the group "
-            "cannot continue");
+            "an entry in log/ failed its checksum and there is no other replica; the "
+            "group cannot continue; restore a backup");
         return;
     }
     if (raft_meta_get(g->raft, index, &meta) != 0) {

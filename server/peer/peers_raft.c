@@ -2,6 +2,7 @@
  * frame. */
 #include "common/base/err.h"
 #include "common/base/step_size.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/generation.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -61,8 +62,7 @@ uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to)
 static bool is_too_much(const struct node *n, const struct peer *p,
                         const struct raft_msg *msg)
 {
-    return (msg->type == RAFT_MSG_SNAPSHOT ||
-            (msg->type == RAFT_MSG_APPEND && msg->entries_count > 0)) &&
+    return (msg->type == RAFT_MSG_SNAPSHOT || msg->entries_count > 0) &&
            queued_bytes(n, p) > PEERS_APPEND_QUEUE_BYTES_MAX;
 }
 
@@ -152,6 +152,8 @@ static void send_reach(const struct raft_msg *msg)
         [RAFT_MSG_SNAPSHOT] = FAILPOINT_AT_send_snapshot,
         [RAFT_MSG_SNAPSHOT_REPLY] = FAILPOINT_AT_send_snapshot_reply,
         [RAFT_MSG_TIMEOUT_NOW] = FAILPOINT_AT_send_timeout_now,
+        [RAFT_MSG_PULL] = FAILPOINT_AT_send_append_reply,
+        [RAFT_MSG_PULL_REPLY] = FAILPOINT_AT_send_append,
     };
 
     (void)failpoint_hit(points[msg->type]);
@@ -171,8 +173,11 @@ void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg
         n->peers->stats.messages_dropped++;
         return;
     }
+    if (msg->type == RAFT_MSG_PULL && n->map.level < LEVEL_AGE) {
+        return; /* An older node would close the link. */
+    }
     send_reach(msg);
-    if (msg->type == RAFT_MSG_APPEND && msg->entries_count > 0) {
+    if (msg->entries_count > 0) {
         append_send(n, p, g, &m);
     } else if (msg->type == RAFT_MSG_SNAPSHOT) {
         snapshot_send(n, p, g, &m);

@@ -404,7 +404,7 @@ void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg
 
     assert_non_null(m);
     m->msg = *msg;
-    if (msg->type == RAFT_MSG_APPEND && msg->entries_count > 0) {
+    if (msg->entries_count > 0) {
         m->msg.entries_count =
             group_records(g, msg->prev.index, msg->entries_count, records);
         for (uint32_t i = 0; i < m->msg.entries_count; i++) {

@@ -86,6 +86,7 @@ void raft_cluster_start(struct raft_cluster *c, raft_id id)
         .last = d->log.last,
         .applied = d->applied,
         .impaired = d->damaged > d->applied,
+        .state_lost = d->has_no_state,
         .commit_hint = d->commit_hint,
         .config = d->config,
         .config_index = d->config_index,
@@ -108,7 +109,7 @@ void raft_cluster_start(struct raft_cluster *c, raft_id id)
     raft_disk_log_copy(&n->view, &c->arena, &d->log);
     raft_status_get(n->raft, &s);
     n->applied = d->applied;
-    n->lost = false;
+    n->lost = d->has_no_state;
     n->commit = s.commit;
     (void)raft_judge_commit(c->judge, &n->view, 0, n->commit);
     n->role = s.role;
@@ -189,7 +190,7 @@ static void do_message(struct raft_cluster *c, struct raft_cluster_node *n,
     q = &c->queue[c->queue_count++];
     q->m = *m;
     q->number = ++c->messages_sent;
-    if (m->type == RAFT_MSG_APPEND && m->entries_count > 0) {
+    if (m->entries_count > 0) {
         const struct raft_entry *first = raft_disk_log_get(&n->view, m->prev.index + 1);
 
         KV_ASSERT(first != NULL && m->prev.index + m->entries_count <= n->view.last);
@@ -359,6 +360,7 @@ static void do_role(struct raft_cluster *c, struct raft_cluster_node *n,
               up->term, up->leader);
     }
     if (up->role == RAFT_LEADER && (n->role != RAFT_LEADER || n->term != up->term)) {
+        KV_ASSERT(!n->lost);
         raft_judge_leader(c->judge, n->id, up->term, &n->view);
     }
     n->role = up->role;
@@ -431,6 +433,7 @@ int raft_cluster_step(struct raft_cluster *c, raft_id id, struct raft_event *ev)
     check_config(n, &config, config_index, up.config_changed);
     do_role(c, n, &up);
     do_store(c, n, &up);
+    c->pulls += up.entries_count > 0 && up.leader == 0;
     if (up.config_changed) {
         do_config(c, n);
     }
@@ -594,6 +597,21 @@ void raft_cluster_lose(struct raft_cluster *c, raft_id id)
 
     n->lost = true;
     (void)raft_cluster_step(c, id, &ev);
+}
+
+void raft_cluster_wipe_state(struct raft_cluster *c, raft_id id)
+{
+    struct raft_disk *d = &c->nodes[id].disk;
+
+    if (c->nodes[id].up) {
+        raft_cluster_crash(c, id, 0);
+    }
+    d->has_no_state = true;
+    d->applied = d->log.base.pos.index;
+    d->config = (struct raft_config){0};
+    d->config_index = 0;
+    trace(c, "  %u has no state", id);
+    raft_cluster_start(c, id);
 }
 
 /* The configuration in force at an applied index. */

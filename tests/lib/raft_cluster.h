@@ -72,6 +72,7 @@ struct raft_cluster {
     uint64_t steps;
     uint64_t truncations;
     uint64_t installs;
+    uint64_t pulls; /* Steps that stored entries without a leader. */
     uint64_t configs;
     bool auto_snapshot; /* Make a snapshot as soon as one is wanted. */
     bool auto_apply;    /* Feed APPLIED as soon as something is committed. */
@@ -125,6 +126,9 @@ uint32_t raft_cluster_persist(struct raft_cluster *c, raft_id id, uint32_t jobs,
 
 /* Its state is damaged; snapshots that end before its checkpoint are of no use. */
 void raft_cluster_lose(struct raft_cluster *c, raft_id id);
+
+/* Restarts the replica with its log, term and vote, but without any state. */
+void raft_cluster_wipe_state(struct raft_cluster *c, raft_id id);
 
 /* Writes the applied state to disk, as far as the durable log reaches. */
 void raft_cluster_checkpoint(struct raft_cluster *c, raft_id id);

@@ -131,6 +131,7 @@ static void install(struct raft_disk *d, const struct raft_snapshot *s)
         log_grow(&d->log, d->arena, d->log.last + 1);
     }
     d->applied = s->last.pos.index;
+    d->has_no_state = false;
     d->config = s->config;
     d->config_index = s->config_index;
 }

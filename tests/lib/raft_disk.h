@@ -54,6 +54,7 @@ struct raft_disk {
     raft_index applied; /* The checkpointed state holds up to here. */
     struct raft_config config;
     raft_index config_index;
+    bool has_no_state; /* `applied` is the log's base, and `config` is empty. */
     struct raft_disk_log log;
     raft_index damaged;     /* This entry cannot be read; 0: all can. */
     raft_index damaged_end; /* Nor can those up to here; 0: only that one. */

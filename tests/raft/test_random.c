@@ -5,7 +5,9 @@
  * lose what was not durable, links are cut, voters come and go. The judge and
  * raft_check() look at every step. Then everything is healed and the cluster has to
  * elect, commit and converge. In each fourth cluster, whose voters stay, disks are put
- * back to older copies of themselves, one at a time.
+ * back to older copies of themselves, one at a time. In another fourth, all replicas
+ * but one may lose their rows or their whole state; the cluster may then wait only for
+ * entries that no log has.
  *
  * Replay: SEED=123 test_random; SEEDS=n and EVENTS=n say how much, TRACE=1 prints every
  * line.
@@ -48,6 +50,8 @@ struct totals {
     uint64_t installs;
     uint64_t configs;
     uint64_t steps;
+    uint64_t pulls;
+    uint64_t waits;
 };
 
 struct world {
@@ -56,6 +60,7 @@ struct world {
     struct weather weather;
     uint64_t lag[NODES + 1]; /* How fast the clock of a replica runs, in percent. */
     bool rolls;              /* Disks are put back to older copies. */
+    raft_id keeper; /* Always votes and has its state, which all others may lose. */
 };
 
 static uint64_t chance(struct world *w, uint64_t bound)
@@ -76,6 +81,8 @@ static struct raft_config random_config(struct world *w, uint32_t voters)
     struct raft_config config = {0};
     bool chosen[NODES + 1] = {false};
 
+    chosen[w->keeper] = true;
+    config.voters_count = w->keeper != 0;
     while (config.voters_count < voters) {
         raft_id id = any_node(w);
 
@@ -107,6 +114,7 @@ static void make_world(struct world *w, uint64_t seed)
 
     prng_init(&w->prng, seed);
     w->rolls = seed % 4 == 0;
+    w->keeper = seed % 4 == 2 ? any_node(w) : 0;
     w->c = raft_cluster_new(seed);
     config = random_config(w, w->rolls ? 3 + 2 * (uint32_t)chance(w, 2)
                                        : sizes[chance(w, KV_ARRAY_COUNT(sizes))]);
@@ -287,18 +295,31 @@ static void do_storage(struct world *w, raft_id id)
     }
 }
 
-/* One at a time: another replica has to have a good copy. */
+/* Without a keeper one at a time: another replica has to have a good copy. */
 static void do_lose(struct world *w, raft_id id)
 {
-    if (w->c->nodes[id].disk.applied == 0) {
+    if (w->c->nodes[id].disk.applied == 0 || id == w->keeper) {
         return; /* No rows, no damage. */
     }
-    for (raft_id other = 1; other <= NODES; other++) {
+    for (raft_id other = 1; other <= NODES && w->keeper == 0; other++) {
         if (w->c->nodes[other].lost) {
             return;
         }
     }
     raft_cluster_lose(w->c, id);
+}
+
+static void do_lose_all_but_one(struct world *w)
+{
+    for (raft_id id = 1; id <= NODES; id++) {
+        struct raft_cluster_node *n = &w->c->nodes[id];
+
+        if (n->up && chance(w, 3) == 0) {
+            do_lose(w, id);
+        } else if (id != w->keeper && n->disk.log.last > 0) {
+            raft_cluster_wipe_state(w->c, id);
+        }
+    }
 }
 
 static void do_odd(struct world *w, raft_id id)
@@ -434,6 +455,8 @@ static void random_event(struct world *w)
 
     if (w->rolls && chance(w, 250) == 0) {
         do_roll_back(w, id);
+    } else if (w->keeper != 0 && chance(w, 1500) == 0) {
+        do_lose_all_but_one(w);
     } else if (falls(&dice, w->weather.crash) ||
                (!w->c->nodes[id].up && chance(w, 50) == 0)) {
         do_crash(w, id);
@@ -507,8 +530,34 @@ static void restart_lost(struct raft_cluster *c)
     }
 }
 
-/* 13: a healthy cluster elects, commits and converges, and answers what is pending. */
-static void heal(struct world *w)
+/* Returns true if the keeper lacks a committed entry, and none of its voters with a
+ * newer log still has that entry. */
+static bool keeper_has_gap(const struct world *w)
+{
+    const struct raft_cluster *c = w->c;
+    const struct raft_cluster_node *keeper = &c->nodes[w->keeper];
+    raft_index next = keeper->commit + 1;
+
+    while (next <= c->judge->commit_max &&
+           raft_disk_log_has(&keeper->view, next, c->judge->committed[next])) {
+        next++;
+    }
+    for (raft_id id = 1; id <= NODES && next <= c->judge->commit_max; id++) {
+        const struct raft_entry *e = raft_disk_log_get(&c->nodes[id].view, next);
+
+        if (raft_quorum_votes(raft_config_get(keeper->raft, NULL), id) && e != NULL &&
+            e->hash == c->judge->committed[next] &&
+            raft_pos_is_newer(raft_last(c->nodes[id].raft).pos,
+                              raft_last(keeper->raft).pos)) {
+            return false;
+        }
+    }
+    return next <= c->judge->commit_max;
+}
+
+/* 13: a healthy cluster elects, commits and converges, and answers what is pending.
+ * Returns false if it waits for entries that are gone. */
+static bool heal(struct world *w)
 {
     struct raft_cluster *c = w->c;
     bool proposed = false;
@@ -527,7 +576,7 @@ static void heal(struct world *w)
     }
     for (uint32_t round = 0; round < 600; round++) {
         raft_cluster_settle(c);
-        if (round == 200 && !leads_surely(c)) {
+        if (round == 200 && !leads_surely(c) && w->keeper == 0) {
             restart_lost(c);
         }
         if (proposed && all_converged(c)) {
@@ -543,11 +592,15 @@ static void heal(struct world *w)
             }
         }
     }
+    if (!proposed && w->keeper != 0 && keeper_has_gap(w)) {
+        return false;
+    }
     assert_true(proposed);
     assert_true(all_converged(c));
     for (uint32_t i = 0; i < c->reads_count; i++) {
         assert_true(c->reads[i].done);
     }
+    return true;
 }
 
 /* ---- running ---- */
@@ -571,6 +624,7 @@ static void count_up(struct totals *totals, const struct raft_cluster *c)
     totals->committed += c->judge->commit_max;
     totals->steps += c->steps;
     totals->installs += c->installs;
+    totals->pulls += c->pulls;
     totals->truncations += c->truncations;
     totals->configs += c->configs;
     for (raft_term term = 0; term < RAFT_JUDGE_TERMS_MAX; term++) {
@@ -597,7 +651,10 @@ static void run_seed(uint64_t seed, uint64_t events, struct totals *totals)
         }
         random_event(&w);
     }
-    heal(&w);
+    if (w.keeper != 0) {
+        do_lose_all_but_one(&w);
+    }
+    totals->waits += !heal(&w);
     count_up(totals, w.c);
     raft_cluster_free(w.c);
 }
@@ -619,9 +676,9 @@ static void every_seed_is_safe_and_recovers(void **state)
     fprintf(stderr, "\r");
     printf("%lu seeds from %lu, %lu events each: %lu steps, %lu entries committed, "
            "%lu leaders, %lu reads, %lu truncations, %lu snapshots installed, "
-           "%lu configurations\n",
+           "%lu configurations, %lu pulls, %lu clusters that wait\n",
            count, first, events, t.steps, t.committed, t.leaders, t.reads,
-           t.truncations, t.installs, t.configs);
+           t.truncations, t.installs, t.configs, t.pulls, t.waits);
     assert_true(t.committed > 0);
 }
 

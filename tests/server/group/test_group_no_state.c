@@ -126,6 +126,23 @@ static void two_of_them_elect_the_third_and_are_repaired(void **state)
     fake_get_is(fake_leader(w), "a", "1");
 }
 
+static void the_third_first_pulls_the_entries_that_it_lacks(void **state)
+{
+    struct fake_world *w = *state;
+    uint32_t leader = id_of(fake_leader(w)), keeper = leader % 3 + 1;
+
+    w->dropped_from = keeper;
+    fake_put_ok(&w->nodes[leader], "a", "2");
+    lose_state(&w->nodes[leader]);
+    lose_state(&w->nodes[keeper % 3 + 1]);
+    drop_network(w);
+    assert_true(status_of(&w->nodes[keeper]).last.index <
+                status_of(&w->nodes[leader]).last.index);
+    w->dropped_from = 0;
+    assert_repaired(w);
+    fake_get_is(fake_leader(w), "a", "2");
+}
+
 /* The core reads the configurations again after the repair, from the base on. */
 static void a_damaged_entry_is_repaired_without_a_state(void **state)
 {
@@ -164,4 +181,5 @@ GROUP_TESTS_MAIN("server/group_no_state",
                  META_TEST(it_keeps_its_log_and_takes_a_snapshot),
                  DATA_TEST(it_is_not_an_initial_replica_and_shows_nothing),
                  DATA_TEST(two_of_them_elect_the_third_and_are_repaired),
+                 DATA_TEST(the_third_first_pulls_the_entries_that_it_lacks),
                  DATA_TEST(a_damaged_entry_is_repaired_without_a_state))
