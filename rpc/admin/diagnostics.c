@@ -140,7 +140,9 @@ SHAPE(replica_shape, diag_replica, true,
       PLAIN(diag_replica, overdue_ms, NUMBER),
       PLAIN(diag_replica, awaited_node, NUMBER),
       PLAIN(diag_replica, has_conflict, FLAG),
-      PLAIN(diag_replica, is_unsaved, FLAG));
+      PLAIN(diag_replica, is_unsaved, FLAG),
+      PLAIN(diag_replica, is_stateless, FLAG),
+      PLAIN(diag_replica, base, NUMBER));
 
 SHAPE(ignored_shape, diag_ignored, false,
       PLAIN(diag_ignored, name, TEXT),

@@ -109,6 +109,8 @@ struct diag_replica {
     bool has_conflict; /* It has halted, because its log contradicts another. */
     bool is_unsaved;   /* Recovery replaces it once its keys are in a file. */
     bool is_damaged;   /* The replica is impaired or has lost its state. */
+    bool is_stateless; /* It cannot lead until it has received a snapshot. */
+    uint64_t base;     /* is_stateless: its log has the entries after this index. */
     bool is_rollback_suspected; /* The replica does not vote until this clears. */
     uint64_t bytes;             /* Total size of keys and values. */
     uint64_t overdue_ms;        /* On the leader: the age of the oldest overdue key. */

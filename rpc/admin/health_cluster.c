@@ -28,6 +28,7 @@ static const char conflict_advice[] =
 static const char see_waiting[] = "follow the advice for the waiting nodes";
 static const char see_conflict[] = "follow the advice for the conflicting logs";
 static const char see_newest_copy[] = "follow the advice for the newest restored copy";
+static const char see_no_state[] = "follow the advice for the groups that wait";
 
 /* Returns the severity of a condition that normally clears by itself. */
 static enum health_severity transient_severity(const struct checker *j)
@@ -288,6 +289,136 @@ static bool of_newest_copies(struct checker *j)
     return first != 0;
 }
 
+static bool is_intact_majority(const struct checker *j, uint64_t group,
+                               struct diag_ids voters)
+{
+    uint32_t intact = 0;
+
+    for (uint32_t i = 0; i < voters.count; i++) {
+        const struct diag_node *n = diag_node_find(j->r, voters.ids[i]);
+        const struct diag_replica *x =
+            n != NULL ? diag_replica_find(&n->diag, group) : NULL;
+
+        intact += x != NULL && !x->is_rollback_suspected && !x->is_damaged &&
+                  !diag_is_waiting(&n->diag);
+    }
+    return intact > voters.count / 2;
+}
+
+static bool has_intact_quorum(const struct checker *j, uint32_t at)
+{
+    const struct diag_group *g = &j->r->groups[at];
+    const struct diag_replica *view = j->views[at];
+
+    if (view == NULL) {
+        return is_intact_majority(j, g->id, g->wanted);
+    }
+    return is_intact_majority(j, g->id, view->voters) &&
+           (view->voters_old.count == 0 ||
+            is_intact_majority(j, g->id, view->voters_old));
+}
+
+/* How far the running replicas of a group can bring a state (raft/pull.h). */
+struct coverage {
+    uint64_t node;      /* Has the undamaged replica with the longest log; 0: none. */
+    uint64_t last;      /* The last entry that this replica has or can pull. */
+    uint64_t gap_last;  /* The entries after `last` up to here are gone; 0: none. */
+    uint32_t stateless; /* The number of replicas without a state. */
+};
+
+static struct coverage coverage_of(const struct diag_report *r, uint64_t group)
+{
+    struct coverage c = {0};
+    uint64_t before;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct diag_replica *x = diag_replica_find(&r->nodes[i].diag, group);
+
+        c.stateless += x != NULL && x->is_stateless;
+        if (x != NULL && !x->is_damaged && (c.node == 0 || x->last > c.last)) {
+            c.node = r->nodes[i].id;
+            c.last = x->last;
+        }
+    }
+    do { /* One log may lead to the beginning of another. */
+        before = c.last;
+        c.gap_last = 0;
+        for (uint32_t i = 0; i < r->nodes_count; i++) {
+            const struct diag_replica *x = diag_replica_find(&r->nodes[i].diag, group);
+
+            if (x == NULL || !x->is_stateless) {
+                continue;
+            }
+            if (x->base <= c.last) {
+                c.last = KV_MAX(c.last, x->last);
+            } else if (c.gap_last == 0 || x->base < c.gap_last) {
+                c.gap_last = x->base;
+            }
+        }
+    } while (c.last > before);
+    return c;
+}
+
+/* Returns true if lost states keep this group from electing a leader. */
+static bool waits_for_state(const struct checker *j, uint32_t at)
+{
+    const struct diag_group *g = &j->r->groups[at];
+
+    return j->leaders[at] == 0 && coverage_of(j->r, g->id).stateless > 0 &&
+           !has_intact_quorum(j, at) && !is_hidden(j, g) &&
+           !diag_group_is_transient(j->r, g);
+}
+
+static void of_lost_state(struct checker *j, uint64_t group)
+{
+    struct coverage c = coverage_of(j->r, group);
+    struct topic topic = {HEALTH_BAD, "no-state", 0};
+    const char *name = health_groups(j, &(struct health_list){{group}, 1});
+
+    if (c.node == 0) {
+        health_add(j, topic,
+                   "start all stopped nodes; if none has the state: kvctl help restore",
+                   "%s waits: no running replica has an undamaged state", name);
+    } else if (c.gap_last != 0) {
+        health_add(
+            j, topic,
+            "start all stopped nodes; if none has these entries, restore a backup, "
+            "or give up the later writes: kvctl help rescue",
+            "%s waits: node %" PRIu64 " has a state, but entries %" PRIu64
+            " to %" PRIu64 " are missing from the logs that could update it",
+            name, c.node, c.last + 1, c.gap_last);
+    } else if (j->r->level < LEVEL_AGE) {
+        health_add(
+            j, topic,
+            "start all stopped nodes; if no leader is elected: kvctl help rescue",
+            "%s waits: node %" PRIu64 " has a state, but cannot fetch entries "
+            "from replicas without one below feature level %d",
+            name, c.node, LEVEL_AGE);
+    } else {
+        health_add(j, topic,
+                   "start all stopped nodes, and wait; if no leader is elected: kvctl "
+                   "help rescue",
+                   "%s waits: node %" PRIu64
+                   " has a state, and can be elected only as a "
+                   "voter that has fetched the newest entries",
+                   name, c.node);
+    }
+}
+
+/* Returns true if it has added a finding. */
+static bool of_lost_states(struct checker *j)
+{
+    bool any = false;
+
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        if (waits_for_state(j, i)) {
+            of_lost_state(j, j->r->groups[i].id);
+            any = true;
+        }
+    }
+    return any;
+}
+
 static bool is_majority_unreachable(const struct checker *j, uint32_t at)
 {
     struct diag_ids voters =
@@ -305,6 +436,7 @@ static void of_leaders(struct checker *j)
 {
     struct health_list without = {0};
     bool lacks_copy = of_newest_copies(j);
+    bool lacks_state = !lacks_copy && of_lost_states(j);
     /* If all groups have a majority, an election is merely in progress. */
     bool lacks_majority = j->out->down > 0 && !all_have_majorities(j);
     uint32_t led = 0;
@@ -324,7 +456,8 @@ static void of_leaders(struct checker *j)
         j->out->may_settle = j->out->down == 0 && !j->has_waiting;
         health_add(
             j, (struct topic){HEALTH_BAD, "no-leader", 0},
-            lacks_copy ? see_newest_copy
+            lacks_copy    ? see_newest_copy
+            : lacks_state ? see_no_state
             : j->has_waiting && lacks_majority
                 ? "follow the advice for the waiting nodes; if most disks are lost: "
                   "kvctl help rescue"
@@ -372,6 +505,14 @@ static bool has_source(const struct diag_report *r, uint64_t group)
     return has;
 }
 
+/* Returns true if an undamaged replica runs, but cannot be brought up to date. */
+static bool lacks_entries(const struct checker *j, uint64_t group)
+{
+    struct coverage c = coverage_of(j->r, group);
+
+    return c.node != 0 && c.gap_last != 0 && fault_tolerance_leader(j->r, group) == 0;
+}
+
 /* A node whose replica of `meta` is damaged may know no groups. */
 static void of_unsaved(struct checker *j, const struct diag_node *n,
                        const struct health_list *groups)
@@ -396,7 +537,7 @@ static void of_unsaved(struct checker *j, const struct diag_node *n,
 static void of_damaged(struct checker *j, const struct diag_node *n)
 {
     struct health_list damaged = {0}, conflicts = {0}, unsaved = {0};
-    bool is_repairable = true, is_awaited = false;
+    bool is_repairable = true, is_awaited = false, has_gap = false;
 
     for (uint32_t i = 0; i < n->diag.replicas_count; i++) {
         const struct diag_replica *x = &n->diag.replicas[i];
@@ -412,6 +553,7 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         } else if (x->is_damaged && is_listed) {
             health_list_add(&damaged, x->group);
             is_repairable = is_repairable && has_source(j->r, x->group);
+            has_gap = has_gap || lacks_entries(j, x->group);
             is_awaited = is_awaited || awaited_node(j->r, x->group) == n->id;
         }
     }
@@ -430,6 +572,7 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         health_add(
             j, (struct topic){HEALTH_BAD, "damaged", n->id},
             is_awaited ? see_newest_copy
+            : has_gap  ? see_no_state
             : is_repairable
                 ? "running replicas repair it; check the node's log and test its disk"
                 : "no undamaged replica is running: start one, or see: kvctl help "
@@ -437,35 +580,6 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
             "node %" PRIu64 " has damaged data in %s", n->id,
             health_groups(j, &damaged));
     }
-}
-
-static bool is_intact_majority(const struct checker *j, uint64_t group,
-                               struct diag_ids voters)
-{
-    uint32_t intact = 0;
-
-    for (uint32_t i = 0; i < voters.count; i++) {
-        const struct diag_node *n = diag_node_find(j->r, voters.ids[i]);
-        const struct diag_replica *x =
-            n != NULL ? diag_replica_find(&n->diag, group) : NULL;
-
-        intact += x != NULL && !x->is_rollback_suspected && !x->is_damaged &&
-                  !diag_is_waiting(&n->diag);
-    }
-    return intact > voters.count / 2;
-}
-
-static bool has_intact_quorum(const struct checker *j, uint32_t at)
-{
-    const struct diag_group *g = &j->r->groups[at];
-    const struct diag_replica *view = j->views[at];
-
-    if (view == NULL) {
-        return is_intact_majority(j, g->id, g->wanted);
-    }
-    return is_intact_majority(j, g->id, view->voters) &&
-           (view->voters_old.count == 0 ||
-            is_intact_majority(j, g->id, view->voters_old));
 }
 
 static bool has_conflict(const struct diag_report *r)

@@ -2,6 +2,7 @@
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "rpc/admin/health.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 
 static struct arena arena;
@@ -578,6 +579,47 @@ static void a_new_group_needs_no_leader_unless_the_job_is_stuck(void **state)
     assert_string_equal(health.findings[2].what, "resharding is stuck: node 4 is full");
 }
 
+/* Returns the first finding with this id, or NULL. */
+static const struct health_finding *finding(const char *id)
+{
+    (void)found();
+    for (uint32_t i = 0; i < health.count; i++) {
+        if (strcmp(health.findings[i].id, id) == 0) {
+            return &health.findings[i];
+        }
+    }
+    return NULL;
+}
+
+static void says_why_a_group_with_lost_states_waits(void **state)
+{
+    (void)state;
+    world.r.level = LEVEL_AGE;
+    for (uint32_t id = 1; id <= 2; id++) {
+        struct diag_replica *x = world_replica(id, 1);
+
+        x->is_damaged = x->is_stateless = true;
+        x->base = id == 1 ? 90 : 50;
+        x->last = id == 1 ? 100 : 80;
+    }
+    world_replica(3, 1)->last = 50;
+    assert_null(finding("no-state")); /* Its leader sends snapshots. */
+    for (uint32_t id = 1; id <= 3; id++) {
+        world_replica(id, 1)->leader = 0;
+    }
+    assert_int_equal(finding("no-state")->severity, HEALTH_BAD);
+    assert_non_null(strstr(finding("no-state")->what,
+                           "group 1 waits: node 3 has a state, but entries 81 to 90"));
+    assert_non_null(strstr(finding("damaged")->command, "follow the advice"));
+    assert_non_null(strstr(finding("no-leader")->command, "follow the advice"));
+    world_replica(2, 1)->last = 90;
+    assert_non_null(strstr(finding("no-state")->what, "has fetched the newest"));
+    world.r.level = LEVEL_AGE - 1;
+    assert_non_null(strstr(finding("no-state")->what, "below feature level 18"));
+    world_kill(3, 65000);
+    assert_non_null(strstr(finding("no-state")->what, "no running replica"));
+}
+
 static void many_of_one_kind_are_counted(void **state)
 {
     (void)state;
@@ -652,6 +694,7 @@ static const struct CMUnitTest tests[] = {
     CASE(reports_a_scrubber_that_completes_no_pass),
     CASE(reports_moves_and_a_restore_in_progress),
     CASE(a_new_group_needs_no_leader_unless_the_job_is_stuck),
+    CASE(says_why_a_group_with_lost_states_waits),
     CASE(many_of_one_kind_are_counted),
     CASE(a_node_may_stop_only_in_a_healthy_cluster),
 };
