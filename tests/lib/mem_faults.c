@@ -142,7 +142,7 @@ void mem_store_lose_state(struct mem_store *m, group_id group)
     mem_rows_drop(&g->rows);
     g->rows = (struct mem_rows){0};
     g->meta = (struct state_meta){0};
-    g->was_state_lost = g->log.head.last.pos.index > 0;
+    g->was_state_lost = g->log.head.base.pos.index > 0;
 }
 
 bool mem_store_lacks_state(struct mem_store *m, group_id group)

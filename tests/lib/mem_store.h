@@ -131,8 +131,8 @@ bool mem_store_flip_history(struct mem_store *m, uint64_t chance);
 void mem_store_tear_history(struct mem_store *m, size_t bytes);
 uint64_t mem_store_history_bytes(const struct mem_store *m);
 
-/* The node, which is down, has a fresh state file. If the group has a log, state_load
- * returns KV_EDAMAGED and a zero meta until a snapshot is installed. */
+/* The node, which is down, has a fresh state file. If the group's log is compacted,
+ * state_load returns KV_EDAMAGED and a zero meta until a snapshot is installed. */
 void mem_store_lose_state(struct mem_store *m, group_id group);
 bool mem_store_lacks_state(struct mem_store *m, group_id group);
 

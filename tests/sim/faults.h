@@ -45,7 +45,8 @@ struct sim_swarm;
     X(replace_every_ms, disks_replace)          \
     X(upgrade_every_ms, disks_upgrade)          \
     X(member_every_ms, disks_member)            \
-    X(heal_every_ms, disks_heal)
+    X(heal_every_ms, disks_heal)                \
+    X(lose_state_every_ms, faults_lose_state)
 
 /* Each kind of fault has its own chance: without one of them the others come at the
  * same times and places. */
@@ -201,6 +202,9 @@ struct sim_strengths {
     X(rot_made_file)           \
     X(rot_received_file)       \
     X(rot_history)             \
+    X(lost_state_files)        \
+    X(lost_states_but_one)     \
+    X(lost_states_but_oldest)  \
     X(rot_hard)                \
     X(ruined)                  \
     X(ruined_halted)           \
@@ -326,6 +330,8 @@ bool faults_may_harm(struct sim *s, uint32_t node, uint32_t group);
 void faults_rot_row(struct sim *s, uint32_t node);
 void faults_rot_file(struct sim *s, uint32_t node);
 void faults_lose_node(struct sim *s, uint32_t node);
+/* A node, or in some groups all voters but one, restart without a state. */
+void faults_lose_state(struct sim *s, uint32_t node);
 void faults_ruin(struct sim *s, uint32_t node);
 void faults_write_error(struct sim *s, uint32_t node);
 void faults_misread(struct sim *s, uint32_t node);

@@ -3,11 +3,13 @@
  * The atlas: a fault that takes something away is placed only where the rest of the
  * group can give it back. In each group a minority of the voters may be harmed at a
  * time: by a lost node, a damaged entry or row, a state that is not whole yet. Then
- * some whole replica holds each committed entry, and a majority can elect it.
+ * some whole replica holds each committed entry, and a majority can elect it. Only
+ * states may be lost on all voters but one, whose log must then reach the others' logs.
  */
 #include "common/base/err.h"
 #include "tests/lib/mem_store.h"
 #include "raft/quorum.h"
+#include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/rescue.h"
@@ -252,6 +254,127 @@ void faults_lose_node(struct sim *s, uint32_t node)
         sim_note(s, node, "bit rot: term and vote");
         faults_node_died(s, node);
         mem_store_flip_hard(n->disk, faults_draw_between(s, 0, s->last_group));
+    }
+}
+
+/* ---- lost states ---- */
+
+/* The replica must be whole. */
+static struct log_state log_of(const struct sim *s, uint32_t node, group_id group)
+{
+    struct store *store = mem_store_base(s->nodes[node].disk);
+    struct log_state log;
+    int rc = store->ops->log_load(store, group, &log);
+
+    KV_ASSERT(rc == 0);
+    return log;
+}
+
+static bool has_committed(struct sim *s, uint32_t node, group_id group,
+                          raft_index index)
+{
+    struct store *store = mem_store_base(s->nodes[node].disk);
+    struct raft_meta meta;
+
+    return index <= log_of(s, node, group).base.pos.index ||
+           (store->ops->log_meta(store, group, index, &meta) == 0 &&
+            meta.hash == judge_committed(&s->judge, group, index));
+}
+
+/* Returns the node of the voter with the oldest log, or 0 unless all are whole. */
+static uint32_t oldest_voter(const struct sim *s, group_id group)
+{
+    const struct raft_config *c = config_of(s, group);
+    uint32_t oldest = 0;
+
+    for (uint32_t i = 0; c != NULL && c->voters_old_count == 0 && i < c->voters_count;
+         i++) {
+        uint32_t node = disks_node(s, c->voters[i]);
+
+        if (node == 0 || !replica_is_whole(s, node, group)) {
+            return 0;
+        }
+        if (oldest == 0 || raft_pos_is_newer(log_of(s, oldest, group).last.pos,
+                                             log_of(s, node, group).last.pos)) {
+            oldest = node;
+        }
+    }
+    return oldest;
+}
+
+/* Takes the state from all other voters, which must be down, provided that `keeper`
+ * knows that it votes and can pull the entries that it lacks. */
+static void lose_states_but(struct sim *s, uint32_t keeper, group_id group)
+{
+    const struct raft_config *c = &s->judge.groups[group].config;
+    raft_index needed = s->judge.groups[group].config_index;
+    uint32_t lost = 0, newer = 0;
+
+    if (oldest_voter(s, group) == 0 || !hosts(s, c, keeper) ||
+        shards_is_retired(s, group)) {
+        return;
+    }
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        needed = KV_MAX(needed,
+                        log_of(s, disks_node(s, c->voters[i]), group).base.pos.index);
+    }
+    if (!has_committed(s, keeper, group, needed)) {
+        return;
+    }
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        uint32_t node = disks_node(s, c->voters[i]);
+
+        if (node == keeper) {
+            continue;
+        }
+        mem_store_lose_state(s->nodes[node].disk, group);
+        if (mem_store_lacks_state(s->nodes[node].disk, group)) {
+            lost++;
+            newer += raft_pos_is_newer(log_of(s, node, group).last.pos,
+                                       log_of(s, keeper, group).last.pos);
+        }
+    }
+    s->counts.lost_states_but_one += lost > c->voters_count / 2;
+    s->counts.lost_states_but_oldest += newer > c->voters_count / 2;
+}
+
+static void lose_most_states(struct sim *s)
+{
+    uint32_t keeper = oldest_voter(s, faults_draw_between(s, 0, s->last_group));
+
+    if (keeper == 0 || disks_newest_map(s)->level < LEVEL_AGE) {
+        return;
+    }
+    sim_note(s, keeper, "the other nodes lose states");
+    for (uint32_t node = 1; node <= s->swarm.nodes; node++) {
+        if (node != keeper && world_is_up(s, node)) {
+            faults_node_died(s, node);
+        }
+    }
+    for (group_id group = 0; group <= s->last_group; group++) {
+        lose_states_but(s, keeper, group);
+    }
+}
+
+void faults_lose_state(struct sim *s, uint32_t node)
+{
+    if (!is_formed(s)) {
+        return;
+    }
+    if (faults_coin(s)) {
+        lose_most_states(s);
+        return;
+    }
+    if (s->nodes[node].is_lost || !may_harm_node(s, node)) {
+        return;
+    }
+    s->counts.lost_state_files++;
+    sim_note(s, node, "its state file is lost");
+    if (world_is_up(s, node)) {
+        faults_node_died(s, node);
+    }
+    for (group_id group = 0; group <= s->last_group; group++) {
+        mem_store_lose_state(s->nodes[node].disk, group);
     }
 }
 

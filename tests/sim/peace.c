@@ -3,6 +3,7 @@
 #include "server/cluster/reconcile.h"
 #include "server/group/group_internal.h"
 #include "server/reshard/group_move.h"
+#include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 
@@ -33,7 +34,8 @@ bool peace_disks_are_whole(const struct sim *s)
 
     return f->rot_entry_every_ms == 0 && f->rot_row_every_ms == 0 &&
            f->rot_file_every_ms == 0 && f->lose_node_every_ms == 0 &&
-           f->misread_every_ms == 0 && f->copy_every_ms == 0 && f->trust == 0 &&
+           f->lose_state_every_ms == 0 && f->misread_every_ms == 0 &&
+           f->copy_every_ms == 0 && f->trust == 0 &&
            (s->swarm.kinds & 1u << KINDS_stale) == 0;
 }
 
@@ -186,8 +188,15 @@ static bool is_harmed(const struct sim *s, uint32_t node, uint32_t group)
 static bool can_vote(const struct sim *s, const struct peace *p, uint32_t node,
                      uint32_t group)
 {
-    return node != 0 && p->core[node] && s->nodes[node].node != NULL &&
-           s->nodes[node].node->map_known && !is_harmed(s, node, group);
+    if (node == 0 || !p->core[node] || s->nodes[node].node == NULL) {
+        return false;
+    }
+    /* The fault lose_state leaves a state from which the others must be repaired. */
+    if (s->nodes[node].disk != NULL &&
+        mem_store_lacks_state(s->nodes[node].disk, group)) {
+        return true;
+    }
+    return s->nodes[node].node->map_known && !is_harmed(s, node, group);
 }
 
 static uint32_t voters_in(const struct sim *s, const struct peace *p, uint32_t group,

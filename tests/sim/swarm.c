@@ -222,6 +222,11 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
         w->f.config_every_ms = w->f.copy_every_ms = 0;
     }
     trust_swarm(s, fixed);
+    /* In seeds that harm disks anyway, because other faults need whole ones. */
+    if (!peace_disks_are_whole(s) && w->f.copy_every_ms == 0 && w->f.trust == 0 &&
+        (w->kinds & 1u << KINDS_stale) == 0) {
+        w->f.lose_state_every_ms = seldom(s, 2, 1000, 8000);
+    }
     w->f.replace_every_ms =
         w->f.lose_node_every_ms != 0 && draw(s, 1, 4) != 1 ? draw(s, 200, 4000) : 0;
     w->f.upgrade_every_ms = seldom(s, 4, 500, 8000);

@@ -226,6 +226,12 @@ static void say_msg(struct words *w, const struct trace_msg *m)
             m->rejected ? "go on with the snapshot at" : "I have the snapshot up to",
             (ull)m->number, m->done ? ", all of it" : "");
         break;
+    case RAFT_MSG_PULL:
+        say(w, "send me your entries after %llu", (ull)m->pos.index);
+        break;
+    case RAFT_MSG_PULL_REPLY:
+        say(w, "from my log: %u entries after %llu", m->count, (ull)m->pos.index);
+        break;
     case RAFT_MSG_TIMEOUT_NOW:
         say(w, "lead in my place, begin now");
         break;

@@ -392,10 +392,15 @@ static void a_replica_without_a_state_is_reported_as_damaged(void **state)
 {
     struct rescue_report_log log;
     struct log_state head;
+    struct raft_base base;
 
     (void)state;
     store->ops = real;
     assert_int_equal(real->log_load(store, 1, &head), 0);
+    base = (struct raft_base){head.last.pos, head.last.hash, head.last.time_ms};
+    assert_int_equal(
+        real->log_write(store, &(struct log_write){.group = 1, .reset_to = &base}, 1),
+        0);
     mem_store_lose_state(net->nodes[2].store, 1);
     assert_int_equal(rescue_report_log_read(store, 1, &log), 0);
     assert_true(log.is_damaged);
