@@ -17,6 +17,7 @@
 #include "server/cluster/generation.h"
 #include "server/cluster/handover.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/rebuild.h"
 #include "server/cluster/recovery_point.h"
 #include "server/cluster/replica_save.h"
 #include "server/cluster/status_broadcast.h"
@@ -137,6 +138,7 @@ RETURNS(bool, replica_save_is_pending(const struct node *n, group_id group), fal
 RETURNS(uint64_t, recovery_point_at_ms(const struct node *n), parts.point.at_ms)
 RETURNS(uint32_t, recovery_point_every_ms(const struct node *n), parts.point.every_ms)
 RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)
+RETURNS(bool, rebuild_lacks_space(const struct node *n), false)
 RETURNS(uint32_t, balance_leading(const struct node *n), 202)
 RETURNS(uint64_t, balance_transfers(const struct node *n), 203)
 RETURNS(uint64_t, moves_bytes_copied(const struct node *n), 204)
