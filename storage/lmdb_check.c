@@ -468,9 +468,11 @@ static int trees_check(struct walk *w)
     int rc = tree_check(w, TREE_NAMES);
 
     for (uint32_t i = 0; rc == 0 && i < LMDB_CHECK_DATABASES; i++) {
-        rc = tree_check(w, i);
+        if (i != LMDB_BULK || !w->c->is_brief) {
+            rc = tree_check(w, i);
+        }
     }
-    if (rc == 0) {
+    if (rc == 0 && !w->c->is_brief) {
         rc = tree_check(w, TREE_FREE);
     }
     if (rc == 0 && META_PAGES + w->counted > w->last_page + 1) {

@@ -29,6 +29,7 @@ struct lmdb_check {
     /* Commits may run meanwhile. The caller holds a read transaction, so that they
      * reuse no page. */
     bool is_live;
+    bool is_brief; /* Skips the second database, which is large, and the freelist. */
     const atomic_bool *is_canceled; /* May be NULL. */
     /* If not NULL, receives each row except the marks, by database and in key order. A
      * value of 2 MiB or more is passed as empty. Returns false if no such row can be in

@@ -16,7 +16,9 @@
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
+#include "storage/lmdb_check.h"
 #include "storage/lmdb_store.h"
+#include "storage/meta.h"
 
 enum {
     COPY_VERSION = 1,
@@ -167,6 +169,66 @@ static int copy_write(struct lmdb_store *ls)
     return rc != 0 ? rc : copy_commit(ls->dir_fd);
 }
 
+/* ---- reading the notes from a damaged state ---- */
+
+struct salvage {
+    struct notes_copy copy;
+    bool is_own; /* The state has the incarnation of the log. */
+};
+
+static bool salvage_visit(void *ctx, uint32_t database, struct kv_bytes key,
+                          struct kv_bytes value)
+{
+    struct salvage *s = ctx;
+    struct store_identity id;
+
+    if (database != STATE_NODE) {
+        return true;
+    }
+    if (kv_bytes_equal(key, kv_bytes_str("identity"))) {
+        s->is_own = meta_identity_decode(value, &id) == 0 &&
+                    id.incarnation == s->copy.incarnation;
+    }
+    for (size_t i = 0; i < NOTES_COPY_COUNT; i++) {
+        if (kv_bytes_equal(key, kv_bytes_str(names[i]))) {
+            return note_is_intact(names[i], value) &&
+                   record_set(&s->copy.records[i], value) == 0;
+        }
+    }
+    return true;
+}
+
+/* Replaces the records by those of state/data.mdb and returns true, if the damage lies
+ * in that file's rows or freelist. A file without damaged pages is rebuilt because it
+ * is an older version, and its notes are older too. */
+static bool notes_salvage(struct lmdb_store *ls)
+{
+    struct salvage s = {
+        .copy = {.is_kept = true, .incarnation = ls->notes.incarnation}};
+    struct lmdb_check whole = {
+        .fd = openat(ls->dir_fd, "state/data.mdb", O_RDONLY | O_CLOEXEC),
+        .databases = {"groups", "rows", "node"}};
+    struct lmdb_check brief = whole;
+    bool is_saved;
+
+    if (whole.fd < 0) {
+        return false;
+    }
+    brief.is_brief = true;
+    brief.visit = salvage_visit;
+    brief.ctx = &s;
+    is_saved = lmdb_check_file(&brief) == 0 && s.is_own &&
+               lmdb_check_file(&whole) == KV_EDAMAGED;
+    (void)close(whole.fd);
+    if (!is_saved) {
+        notes_copy_close(&s.copy);
+        return false;
+    }
+    notes_copy_close(&ls->notes);
+    ls->notes = s.copy;
+    return true;
+}
+
 /* ---- opening ---- */
 
 /* Writes the copy's record into the state, unless the state has it. If the copy has
@@ -237,12 +299,12 @@ int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag)
     }
     must_write = rc != 0 || !has_flag || (c->is_partial && !is_provisional);
     rc = 0;
-    if (must_write && is_provisional) {
-        c->is_partial = true;
-        rc = note_place_forget(ls);
-    } else if (must_write) {
+    if (must_write && !is_provisional) {
         c->is_partial = false;
         notes_copy_close(c);
+    } else if (must_write && !notes_salvage(ls)) {
+        c->is_partial = true;
+        rc = note_place_forget(ls);
     }
     if (rc == 0) {
         rc = notes_reconcile(ls, &must_write);

@@ -7,7 +7,8 @@
  *
  *   the copy is       the state is state/data.mdb      the state is provisional
  *   current           the copy's notes are used        the same
- *   anything else     the state's notes are used       the copy becomes *partial*
+ *   anything else     the state's notes are used       the same if they are readable;
+ *                                                      else the copy is *partial*
  *
  * A partial copy may lack notes or have older ones, so the directory counts as copied.
  * It fills provisional states, and is never preferred to state/data.mdb.

@@ -280,6 +280,29 @@ static void an_outdated_copy_makes_the_directory_a_copy(void **state)
     assert_int_not_equal(f->s->ops->place(f->s), place);
 }
 
+static void notes_without_a_copy_are_read_from_the_damaged_file(void **state)
+{
+    struct fixture *f = *state;
+    struct lmdb_store *ls = lmdb_store_of(f->s);
+    uint64_t place = f->s->ops->place(f->s);
+    MDB_val key, value;
+    int64_t leaf;
+
+    groups_fill(f);
+    older_release_run(f, "generation", "new");
+    key = lmdb_val(fixture_row_key(&f->arena, COMPACTED, 1, 2));
+    assert_int_equal(lmdb_read_begin(&ls->state, &ls->state_reader), 0);
+    assert_int_equal(
+        mdb_get(ls->state_reader.txn, ls->state.dbis[STATE_ROWS], &key, &value), 0);
+    leaf = (int64_t)kv_get_u64le(lmdb_page_of(&ls->state.pages, value.mv_data));
+    lmdb_read_end(&ls->state_reader);
+    write_at(dir_of(f), "state/data.mdb", leaf * LMDB_PAGE, (uint8_t[16]){0}, 16);
+    reopen(f, true);
+    assert_false(store_rebuild_get(f->s).notes_are_lost);
+    assert_string_equal(note_of(f, "generation"), "new");
+    assert_int_equal(f->s->ops->place(f->s), place);
+}
+
 static void either_copy_repairs_the_other(void **state)
 {
     struct fixture *f = *state;
@@ -308,6 +331,7 @@ int main(int argc, char **argv)
         ON_LMDB(the_notes_and_the_place_survive_a_rebuild),
         ON_LMDB(the_notes_of_an_older_release_replace_the_copy),
         ON_LMDB(an_outdated_copy_makes_the_directory_a_copy),
+        ON_LMDB(notes_without_a_copy_are_read_from_the_damaged_file),
         ON_LMDB(either_copy_repairs_the_other),
     };
 
