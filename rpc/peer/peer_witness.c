@@ -27,13 +27,15 @@ int peer_witness_decode(struct rpc_decoder *d, struct kv_bytes body,
         return rc;
     }
     if (!unpack_u32(&items[0], KV_GROUPS_MAX - 1, &w.group) ||
-        !unpack_u32(&items[1], PEER_WITNESS_REPORT, &w.verb) ||
+        !unpack_u32(&items[1], PEER_WITNESS_EARLY_REPORT, &w.verb) ||
         !unpack_uint(&items[2], INT64_MAX, &w.first) ||
         !unpack_u32(&items[3], PEER_WITNESS_ENTRIES_MAX, &w.count) ||
         !unpack_bytes(&items[4], &w.digests)) {
         return KV_EPROTO;
     }
-    digests_count = w.verb == PEER_WITNESS_REPORT ? w.count : 0;
+    digests_count = w.verb == PEER_WITNESS_REPORT || w.verb == PEER_WITNESS_EARLY_REPORT
+                        ? w.count
+                        : 0;
     if (w.first == 0 || w.count == 0 ||
         w.digests.len != digests_count * PEER_WITNESS_DIGEST_BYTES) {
         return KV_EPROTO;

@@ -1,5 +1,5 @@
 /* rpc/peer/peer_witness.h - the body of WITNESS, by which replicas compare what their
- * committed entries read (server/feature/group_witness.h).
+ * entries read (server/feature/group_witness.h).
  *
  *   WITNESS  [group, verb, first index, count, digests (bin)]
  *
@@ -22,6 +22,9 @@ enum peer_witness_verb {
     PEER_WITNESS_ASK,     /* Report these entries as you reach them. */
     PEER_WITNESS_DISPUTE, /* The same; and check your rows, since our digests differ. */
     PEER_WITNESS_REPORT,
+    /* The same for one entry that is not committed yet, and may be replaced. */
+    PEER_WITNESS_EARLY_ASK,
+    PEER_WITNESS_EARLY_REPORT,
 };
 
 struct peer_witness {

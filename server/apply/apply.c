@@ -577,7 +577,7 @@ int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena
 
 uint32_t apply_digest(struct apply *a, const struct raft_entry *entry)
 {
-    uint64_t sum = state_meta_get(a->st)->changes_hash;
+    uint64_t sum = state_meta_get(a->st)->changes_hash + entry->hash;
     struct apply_result result;
     struct arena keep;
     uint8_t bytes[8];

@@ -2,6 +2,7 @@
  * conditional entries. */
 #include "server/feature/group_witness.h"
 
+#include "raft/record.h"
 #include "server/cluster/desired_config.h"
 #include "server/feature/witness_rule.h"
 #include "server/group/group_internal.h"
@@ -31,13 +32,16 @@ struct witness_peer {
     raft_index owed_begin, owed_end; /* It has asked for these entries. */
     bool is_overruled; /* It abstains until it agrees, because our rows are sound. */
     struct digests reported;
+    raft_index early_asked, early_owed; /* Uncommitted entries; 0: none. */
+    uint32_t early_digest;              /* Of `early_asked`; 0: not reported. */
 };
 
 struct group_witness {
     struct digests own;
     struct witness_peer *peers;
     uint64_t confirmed_reads; /* state_store_reads() after the last confirmed entry. */
-    /* The last entry that was rehearsed. */
+    raft_index early_index; /* The last entry that was considered before its commit. */
+    /* The last committed entry that was rehearsed. */
     raft_index index;
     uint32_t digest;
     bool is_confirmed;
@@ -220,6 +224,11 @@ static struct witness_tally tally(struct group *g, uint32_t quorum)
         struct witness_peer *p = peer_find(g, node);
         uint32_t digest;
 
+        /* An early digest can only agree: it may be of an entry that was replaced. */
+        if (p != NULL && p->early_asked == w->index && p->early_digest == w->digest) {
+            t.agreeing++;
+            continue;
+        }
         if (p == NULL || !digests_have(&p->reported, w->index)) {
             if (peers_may_witness(g->node, node)) {
                 silent[silent_count++] = voters[i];
@@ -461,17 +470,109 @@ static void report_take(struct group *g, uint32_t node, const struct peer_witnes
     }
 }
 
+/* ---- before the commit ---- */
+
+/* Finds the entry after the applied one, if it is conditional and not committed. */
+static bool early_entry_find(struct group *g, struct raft_entry *out)
+{
+    struct kv_bytes record;
+
+    return group_applied(g) == g->commit && g->commit < g->last.index &&
+           group_apply_peek(g, g->commit + 1, &record) &&
+           raft_record_decode(record, out) == 0 && out->type == RAFT_ENTRY_COMMAND &&
+           command_is_conditional(out->payload);
+}
+
+/* Returns 0 if the rehearsal would wait for the disk. */
+static uint32_t early_digest(struct group *g, const struct raft_entry *entry)
+{
+    if (!warm_is_done(g->node, g->cold.apply.ticket) || group_cold_delays(g, entry)) {
+        return 0;
+    }
+    return apply_digest(&g->apply, entry);
+}
+
+/* The question travels with the entry, so that the report is there at the commit. */
+static void early_ask(struct group *g)
+{
+    struct group_witness *w = g->witness_state;
+    struct peer_witness ask = {.group = g->id,
+                               .verb = PEER_WITNESS_EARLY_ASK,
+                               .first = g->commit + 1,
+                               .count = 1};
+    raft_id voters[WITNESS_VOTERS_MAX];
+    struct raft_entry entry;
+    uint32_t count;
+
+    if (w->early_index == ask.first || g->node->map.level < LEVEL_AGE ||
+        !witness_rule_is_needed(quorum_of(group_config(g)), true) ||
+        !early_entry_find(g, &entry)) {
+        return;
+    }
+    w->early_index = ask.first;
+    if (state_store_reads(g->st) == w->confirmed_reads &&
+        early_digest(g, &entry) != 0 &&
+        state_store_reads(g->st) == w->confirmed_reads) {
+        return; /* It reads only from the delta. */
+    }
+    count = voters_list(g, voters);
+    for (uint32_t i = 0; i < count; i++) {
+        struct witness_peer *p =
+            peer_get(g, node_of_replica(g->node, g->id, voters[i]));
+
+        if (p != NULL) {
+            p->early_asked = ask.first;
+            p->early_digest = 0;
+            peers_send_witness(g->node, p->node, &ask);
+        }
+    }
+}
+
+/* If this is not possible before the commit, the leader asks again after it. */
+static void early_report(struct group *g, struct witness_peer *p)
+{
+    uint8_t bytes[PEER_WITNESS_DIGEST_BYTES];
+    struct peer_witness r = {g->id, PEER_WITNESS_EARLY_REPORT, p->early_owed, 1,
+                             kv_bytes(bytes, sizeof bytes)};
+    struct raft_entry entry;
+    uint32_t digest;
+
+    if (p->early_owed != g->commit + 1 || !has_state(g) ||
+        !early_entry_find(g, &entry)) {
+        return;
+    }
+    digest = early_digest(g, &entry);
+    if (digest != 0) {
+        kv_put_u32le(bytes, digest);
+        p->early_owed = 0;
+        peers_send_witness(g->node, p->node, &r);
+    }
+}
+
+static void early_take(struct group *g, uint32_t node, const struct peer_witness *w)
+{
+    struct witness_peer *p = peer_get(g, node);
+
+    if (p != NULL && w->verb == PEER_WITNESS_EARLY_ASK) {
+        p->early_owed = w->first;
+    } else if (p != NULL && w->first == p->early_asked) {
+        p->early_digest = kv_get_u32le(w->digests.data);
+    }
+}
+
+/* ---- events ---- */
+
 void group_witness_take(struct group *g, uint32_t node, const struct peer_witness *w)
 {
     if (w->verb == PEER_WITNESS_REPORT) {
         report_take(g, node, w);
-    } else {
+    } else if (w->verb == PEER_WITNESS_ASK || w->verb == PEER_WITNESS_DISPUTE) {
         question_take(g, node, w);
+    } else {
+        early_take(g, node, w);
     }
     group_wake(g);
 }
-
-/* ---- events ---- */
 
 void group_witness_flush(struct group *g)
 {
@@ -486,11 +587,17 @@ void group_witness_flush(struct group *g)
         /* Something else has kept the entry from being looked at. */
         w->retry_ms = g->now_ms + WITNESS_RETRY_MS;
     }
+    if (group_leads(g) && g->commit < g->last.index && has_state(g)) {
+        early_ask(g);
+    }
     while (*link != NULL) {
         struct witness_peer *p = *link;
 
         report(g, p);
-        if (p->owed_begin == p->owed_end && p->asked_end <= group_applied(g) + 1 &&
+        early_report(g, p);
+        if (p->owed_begin == p->owed_end &&
+            KV_MAX(p->early_asked, p->early_owed) <= group_applied(g) &&
+            p->asked_end <= group_applied(g) + 1 &&
             !(p->is_overruled && group_leads(g))) {
             peer_remove(link);
         } else {

@@ -25,8 +25,8 @@ enum {
     STEADY_QUEUES_US = 50000, /* Added to a round trip on saturated links. */
     STEADY_TXN_GROUPS = 3,
     /* To the coordinator, the prepare and its commit, the decision, the end and its
-     * commit. */
-    STEADY_TXN_TRIPS = 6,
+     * commit; and a witness for each of these entries that follows another closely. */
+    STEADY_TXN_TRIPS = 6 + 3,
     STEADY_WIRE_PERCENT = 150, /* Of the bytes of values that have to cross a link. */
     STEADY_ELECT_MS = 10000,   /* Until all groups have leaders, */
     STEADY_ELECT_TRIPS = 40,   /* plus this many round trips. */

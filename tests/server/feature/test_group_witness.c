@@ -268,6 +268,20 @@ static void a_former_leader_waits_too(void **state)
     assert_has(end(c), "UNKNOWN");
 }
 
+static void a_lone_write_needs_no_further_round_trip(void **state)
+{
+    struct net *net = *state;
+    uint64_t begin_ms, put_ms;
+
+    checkpoint();
+    net->delay_us = 10000;
+    begin_ms = now_ms();
+    assert_string_equal(run(1, on(RPC_KV_PUT, "A2", "x")), "ok");
+    put_ms = now_ms() - begin_ms;
+    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "101");
+    assert_true(now_ms() - begin_ms < 2 * put_ms + 10);
+}
+
 static void only_conditional_writes_of_stored_rows_ask(void **state)
 {
     struct net *net = *state;
@@ -298,4 +312,5 @@ REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
                  CROSS_TEST(silence_releases_no_result),
                  CROSS_TEST(a_row_that_turns_stale_during_the_wait_is_noticed),
                  CROSS_TEST(a_former_leader_waits_too),
+                 CROSS_TEST(a_lone_write_needs_no_further_round_trip),
                  CROSS_TEST(only_conditional_writes_of_stored_rows_ask))
