@@ -94,6 +94,9 @@ static void judge_nemesis(struct run *r)
     if (s->wrongs > 0) {
         anomaly(v, "not-refused", "%u times: %s", s->wrongs, s->wrong);
     }
+    if (s->replacements > 0) {
+        verdict_fact(v, "replacements", s->replacements);
+    }
     if (s->points > 0) {
         verdict_fact(v, "failpoints", s->points);
     }
@@ -176,7 +179,8 @@ static void judge_nodes(struct run *r)
         const struct cluster_node_info *n = &r->nodes[i];
 
         starts += n->starts;
-        if (n->deaths > 0 && (r->damaged & CLUSTER_BIT(i + 1)) == 0) {
+        if (n->deaths > r->nemesis.supervised_exits[i] &&
+            (r->damaged & CLUSTER_BIT(i + 1)) == 0) {
             anomaly(
                 v, "died",
                 "node %u exited unexpectedly or crashed during shutdown %u times; see "

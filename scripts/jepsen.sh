@@ -8,6 +8,8 @@
 #                               each, as TAP; KVD (BIN/debug/kvd) is that build
 #   jepsen.sh reshard [PATTERN] every workload under the nemesis groups, CELL_SECONDS (24)
 #                               each and CELL_JOBS (2) at a time; one line per cell
+#   jepsen.sh disks [PATTERN]   bad blocks during transactions and resharding, CELL_SECONDS (60)
+#                               each, as TAP
 #   jepsen.sh points [STORE]    the failpoints at which a node ended, over all runs
 #   jepsen.sh long HOURS        random workloads under a swarm until the time is over (1)
 #   jepsen.sh table [STORE]     the newest run of each cell of a store, as a table
@@ -253,6 +255,27 @@ reshard() {
   SEED=$SEED xargs -L 1 -P "${CELL_JOBS:-2}" scripts/jepsen.sh reshard-cell <<< "$list" || return 1
 }
 
+# A small log window makes snapshots necessary: a node cannot just replay its whole log.
+disk_matrix() {
+  cat << 'END'
+disks-zero bank-groups corrupt:zero 3
+disks-lost-write txn-groups corrupt:lost-write 3
+disks-lost-commit set corrupt:lost-commit 3
+disks-stale-leaf bank-groups corrupt:stale-leaf 3
+disks-two-states txn-groups corrupt:two-states 3
+disks-reshard-zero txn-groups corrupt:zero,groups 3
+disks-reshard-lost-write bank-groups corrupt:lost-write,groups 3
+disks-reshard-stale-leaf txn-groups corrupt:stale-leaf,groups 3
+disks-five bank-groups corrupt,groups 5 --replicas 3
+disks-power txn-groups corrupt,power:one 3 --interval 5
+END
+}
+
+disks() {
+  cells disk_matrix "$1" --time "${CELL_SECONDS:-60}" --clean 2 --interval 2 --quiet 2 \
+    --rate 100 --rate-min 1 --kvd-args '--log-window 256'
+}
+
 # Small deltas and windows, so that checkpoints, compaction and snapshots are common.
 panic_matrix() {
   cat << 'END'
@@ -444,6 +467,7 @@ case ${1:-} in
   cells) cells matrix "${2:-}" --time "${CELL_SECONDS:-13}" --clean 3 --interval 2 --quiet 2 --rate-min 1 ;;
   names) matrix | awk -v pattern="${2:-}" '$1 ~ pattern { print $1 }' ;;
   wide) cells wide_matrix "${2:-}" --time "${CELL_SECONDS:-40}" --clean 5 --interval 4 ;;
+  disks) disks "${2:-}" ;;
   panics) panics "${2:-}" ;;
   reshard) reshard "${2:-}" ;;
   reshard-cell) shift && reshard_cell "$@" ;;
@@ -453,7 +477,7 @@ case ${1:-} in
   table) table "${2:-}" ;;
   recovery) recovery "${2:-}" ;;
   *)
-    echo "usage: jepsen.sh cells|names|wide|panics|reshard [PATTERN] | long HOURS | cuts [SHAPE...] |" \
+    echo "usage: jepsen.sh cells|names|wide|panics|reshard|disks [PATTERN] | long HOURS | cuts [SHAPE...] |" \
       "table|recovery|points [STORE]" >&2
     exit 2
     ;;

@@ -146,6 +146,10 @@ tier_long() {
   if part failover; then
     stage failover - e2e T=262 ROWS=.
   fi
+  if part disks; then
+    stage bad-blocks - e2e T=512 BLOCKS=3
+    stage jepsen-disks - jepsen-disks
+  fi
   if part jepsen; then
     stage build-released - released KV_TEST_RELEASES="0.1.0 0.5.0 ${releases##* }"
     stage jepsen - jepsen

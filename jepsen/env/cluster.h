@@ -76,14 +76,15 @@ enum cluster_node_state {
 
 /* How a node is started, and how it may end. All 0: as one of the first nodes. */
 struct cluster_role {
-    bool held;       /* cluster_start() passes it over. */
-    bool old;        /* It runs kvd_old. */
-    bool leaving;    /* It may end unasked with status 0: see `leaves`. */
-    bool is_refused; /* It may exit unasked with any status. */
-    bool uses_names; /* Its flags list host names; all nodes must agree. */
-    bool leads_long; /* It gets --lead and a long election timeout. */
-    bool is_eager;   /* It checkpoints and scrubs about once a second. */
-    uint32_t secret; /* Not 0: it is started with --join, and this secret. */
+    bool held;              /* cluster_start() passes it over. */
+    bool old;               /* It runs kvd_old. */
+    bool leaving;           /* It may end unasked with status 0: see `leaves`. */
+    bool is_refused;        /* It may exit unasked with any status. */
+    bool uses_names;        /* Its flags list host names; all nodes must agree. */
+    bool leads_long;        /* It gets --lead and a long election timeout. */
+    bool is_eager;          /* It checkpoints and scrubs about once a second. */
+    bool checkpoints_often; /* Like is_eager, but the scrubber keeps its pause. */
+    uint32_t secret;        /* Not 0: it is started with --join, and this secret. */
 };
 
 struct cluster_node_info {

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -148,6 +149,28 @@ int fault_disk_seen(struct cluster *c, uint32_t node, struct fault_disk_seen *ou
     return 0;
 }
 
+/* kvd never syncs LOCK, so the disk layer could never empty its log if it followed that
+ * file. Successive power failures instead leave the file's size without its bytes, an
+ * empty file, and an intact one. */
+static int lock_tear(struct cluster *c, uint32_t node)
+{
+    const uint64_t turn = (c->powers - 1) % 3;
+    char path[CLUSTER_PATH_BYTES];
+    struct stat st;
+
+    cluster_path(c, node, "data/LOCK", path);
+    if (turn == 2 || stat(path, &st) != 0) {
+        return 0;
+    }
+    if (truncate(path, 0) != 0) {
+        return KV_EIO;
+    }
+    if (turn == 0 && truncate(path, st.st_size) != 0) {
+        return KV_EIO;
+    }
+    return 0;
+}
+
 int fault_power(struct cluster *c, uint32_t mask, uint32_t keep_ppm,
                 uint64_t *out_lost_bytes)
 {
@@ -173,6 +196,9 @@ int fault_power(struct cluster *c, uint32_t mask, uint32_t keep_ppm,
         rc = atomic_load(&c->layers[i]->broken) != 0
                  ? KV_ECORRUPT
                  : power_fail(data, state, keep_ppm, c->seed + ++c->powers, &lost);
+        if (rc == 0) {
+            rc = lock_tear(c, i);
+        }
         if (rc != 0) {
             return cluster_fail(c, rc, "node %u: cannot apply the undo log: %s", i,
                                 kv_err_text(rc));

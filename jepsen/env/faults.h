@@ -9,6 +9,7 @@
 #ifndef KV_JEPSEN_ENV_FAULTS_H
 #define KV_JEPSEN_ENV_FAULTS_H
 
+#include "jepsen/env/blocks.h"
 #include "jepsen/env/cluster.h"
 
 /* ---- links ---- */
@@ -136,6 +137,11 @@ struct fault_damage_how {
  * KV_EINVAL: the node is up; KV_ENOTFOUND: no such file; KV_EIO. */
 KV_MUST_CHECK int fault_damage(struct cluster *c, uint32_t node, uint32_t which,
                                const struct fault_damage_how *how, char *out_file);
+
+/* Overwrites one block of a file of the node. 0, KV_EINVAL, KV_EIO. */
+KV_MUST_CHECK int fault_block(struct cluster *c, uint32_t node,
+                              const struct blocks *file, size_t number,
+                              const uint8_t *bytes);
 
 /* Copies the node's data folder aside, and back; one copy per node, the last one.
  * A node that is up is paused while it is copied. 0, KV_EIO, KV_ENOTFOUND. */

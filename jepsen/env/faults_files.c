@@ -296,6 +296,21 @@ bool fault_row(struct cluster *c, uint32_t node, const char *value, bool overwri
     return is_found;
 }
 
+int fault_block(struct cluster *c, uint32_t node, const struct blocks *file,
+                size_t number, const uint8_t *bytes)
+{
+    char data[CLUSTER_PATH_BYTES];
+    int rc = data_of(c, node, data);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (!blocks_write(file, number, bytes)) {
+        return cluster_fail(c, KV_EIO, "%.100s: %s", file->path, strerror(errno));
+    }
+    return 0;
+}
+
 struct candidate {
     char path[CLUSTER_PATH_BYTES];
     off_t bytes;

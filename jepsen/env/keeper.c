@@ -185,8 +185,10 @@ static void args_finish(const struct keeper *s, uint32_t node, const char **argv
     if (role->leads_long) {
         argv[count++] = "--election-timeout-ms=5000";
     }
-    if (role->is_eager) {
+    if (role->is_eager || role->checkpoints_often) {
         argv[count++] = "--checkpoint-ms=300";
+    }
+    if (role->is_eager) {
         argv[count++] = "--scrub-pause-s=1";
     }
     if (s->k->direct_only && version >= RELEASE_INDIRECT) {

@@ -1,4 +1,4 @@
-/* jepsen/nemesis/files.c - corrupt, wipe, clone: a node's files. */
+/* jepsen/nemesis/files.c - wipe, clone: a node without its own files. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,8 +11,6 @@
 enum {
     REFUSE_MS = 10000, /* For a node to find out and say so. */
     LOOK_MS = 50,
-    SETTLE_MS = 1500, /* A damaged node that has not ended by then goes on. */
-    DAMAGE_FILES = 3, /* The journal, the log's rows, the state: the largest. */
     LOG_BYTES = 65536,
 };
 
@@ -65,75 +63,6 @@ static bool log_says(struct nemesis *n, uint32_t node, off_t from, const char *w
     return strstr(text, what) != NULL;
 }
 
-/* ---- corrupt ---- */
-
-static bool corrupt_begin(struct nemesis *n, struct nemesis_fault *f,
-                          struct nemesis_outcome *out)
-{
-    struct fault_damage_how how = {.kind = FAULT_BITFLIP, .seed = prng_next(&f->prng)};
-    char file[CLUSTER_PATH_BYTES];
-    const char *name;
-    uint32_t node;
-    bool up;
-
-    if (!victim_draw(n, f, out)) {
-        return false;
-    }
-    node = node_of(f);
-    how.amount = prng_between(&f->prng, 1, 64);
-    if (strcmp(f->word, "truncate") == 0) {
-        how.kind = FAULT_TRUNCATE;
-        how.amount *= 4096;
-    } else if (strcmp(f->word, "copy") == 0) {
-        how.kind = FAULT_COPY;
-    }
-    cluster_kill(n->c, f->mask);
-    if (fault_save(n->c, node) != 0 ||
-        fault_damage(n->c, node, (uint32_t)prng_below(&f->prng, DAMAGE_FILES), &how,
-                     file) != 0) {
-        return nemesis_blame(out, "%s", cluster_error(n->c));
-    }
-    start_anyway(n, f);
-    nemesis_sleep_ms(SETTLE_MS);
-    up = (cluster_up(n->c) & f->mask) != 0;
-    name = strstr(file, "/data/");
-    nemesis_say(out, "{:node %u, :file \"%.80s\", :%s %llu, :then :%s}", node,
-                name != NULL ? name + 6 : file, f->word, (unsigned long long)how.amount,
-                up ? "runs" : "refused");
-    return true;
-}
-
-/* A node that refused gets its files back as they were before the damage: as if it
- * had been down all the time. One that runs has healed, or has still to notice. */
-static bool corrupt_end(struct nemesis *n, struct nemesis_fault *f,
-                        struct nemesis_outcome *out)
-{
-    bool up;
-
-    if (f->mask == 0) {
-        return nemesis_blame(out, "the fault never started");
-    }
-    up = (cluster_up(n->c) & f->mask) != 0;
-    nemesis_say(out, "{:node %u, :%s true}", node_of(f), up ? "runs" : "restored");
-    if (up) {
-        return true;
-    }
-    if (fault_restore(n->c, node_of(f)) != 0) {
-        return nemesis_blame(out, "%s", cluster_error(n->c));
-    }
-    return nemesis_start(n, f->mask, out);
-}
-
-const struct nemesis_action nemesis_corrupt = {
-    .kind = {"corrupt", "bitflip truncate copy",
-             "damage a file of a stopped node, always within the same minority", false,
-             false, false},
-    .f_begin = "corrupt",
-    .f_end = "restore",
-    .begin = corrupt_begin,
-    .end = corrupt_end,
-};
-
 /* ---- wipe, clone: must take no part ---- */
 
 /* Starts the node and waits until its log says why it takes no part, and, if it has to,
@@ -156,8 +85,8 @@ static bool refusal_wait(struct nemesis *n, struct nemesis_fault *f, const char 
 }
 
 /* The node gets its own files back, whatever it does now. */
-static bool own_corrupt_end(struct nemesis *n, struct nemesis_fault *f,
-                            struct nemesis_outcome *out)
+static bool files_restore(struct nemesis *n, struct nemesis_fault *f,
+                          struct nemesis_outcome *out)
 {
     if (f->mask == 0) {
         return nemesis_blame(out, "the fault never started");
@@ -194,7 +123,7 @@ const struct nemesis_action nemesis_wipe = {
     .f_begin = "wipe",
     .f_end = "restore",
     .begin = wipe_begin,
-    .end = own_corrupt_end,
+    .end = files_restore,
 };
 
 static bool clone_begin(struct nemesis *n, struct nemesis_fault *f,
@@ -235,5 +164,5 @@ const struct nemesis_action nemesis_clone = {
     .f_begin = "clone",
     .f_end = "restore",
     .begin = clone_begin,
-    .end = own_corrupt_end,
+    .end = files_restore,
 };

@@ -40,7 +40,7 @@ static bool disk_admit(struct nemesis *n, struct task *t)
     return is_in;
 }
 
-static const struct task_stage replace_stages[] = {
+const struct task_stage member_replace_stages[] = {
     {"counted", task_count},  {"disk-lost", disk_lose}, {"due", task_is_over},
     {"replaced", disk_admit}, {"settled", task_settle}, {NULL, NULL},
 };
@@ -166,9 +166,10 @@ static bool member_begin(struct nemesis *n, struct nemesis_fault *f,
     if (strcmp(f->word, "replicas") == 0) {
         return task_begin_move(n, f, replicas_stages, out);
     }
-    return task_begin_move(
-        n, f, strstr(f->word, "remove") != NULL ? member_remove_stages : replace_stages,
-        out);
+    return task_begin_move(n, f,
+                           strstr(f->word, "remove") != NULL ? member_remove_stages
+                                                             : member_replace_stages,
+                           out);
 }
 
 const struct nemesis_action nemesis_member = {

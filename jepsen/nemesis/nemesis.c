@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -12,6 +13,10 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "rpc/map.h"
+
+enum {
+    METRICS_MS = 1000,
+};
 
 static const struct nemesis_action *const actions[] = {
     &nemesis_partition, &nemesis_kill,      &nemesis_term,      &nemesis_pause,
@@ -118,6 +123,19 @@ void nemesis_sleep_ms(uint32_t ms)
     }
 }
 
+uint64_t nemesis_metric(struct nemesis *n, uint32_t node, const char *name)
+{
+    const char *line = NULL;
+    char head[64];
+
+    snprintf(head, sizeof head, "\n%s ", name);
+    if (cluster_http(n->c, node, "/metrics", n->report, sizeof n->report, METRICS_MS) ==
+        200) {
+        line = strstr(n->report, head);
+    }
+    return line == NULL ? 0 : strtoull(line + strlen(head), NULL, 10);
+}
+
 /* ---- life ---- */
 
 /* Can the cluster's environment do what the text asks for? */
@@ -183,6 +201,10 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
 
 void nemesis_close(struct nemesis *n)
 {
+    if (n != NULL) {
+        blocks_close(&n->corrupt.before);
+        blocks_close(&n->corrupt.now);
+    }
     kv_mem_free(n);
 }
 

@@ -6,9 +6,10 @@
  * that begins a fault ends with a probe: an outcome without effect says so, and a run
  * in which a nemesis had none is 'unknown'.
  *
- * member, heal, upgrade and groups are *tasks*: an operator's work of many stages,
- * which goes on between the steps of other faults. While there is one, the runner calls
- * nemesis_work() often. A task counts as effective when its last stage is done.
+ * member, heal, upgrade, groups and corrupt are *tasks*: an operator's work of many
+ * stages, which goes on between the steps of other faults. While there is one, the
+ * runner calls nemesis_work() often. A task counts as effective when its last stage is
+ * done.
  *
  * The plan depends on text, seed and number of nodes only; `leaders` are looked up
  * when the step is carried out.
@@ -84,6 +85,10 @@ struct nemesis_summary {
     uint32_t kinds;     /* Kinds asked for, and of these, how many were never proven: */
     uint32_t kinds_unproven;
     uint32_t points; /* Different failpoints at which a node ended. */
+    /* corrupt: nodes that were replaced on their own advice, and [node - 1]: the exits
+     * that the supervisor has judged. */
+    uint32_t replacements;
+    uint32_t supervised_exits[CLUSTER_NODES_MAX];
     uint32_t wrongs; /* Outcomes that were wrong, and the first's why. */
     char wrong[NEMESIS_WHY_BYTES];
     uint32_t reports, misreports; /* Health reports that were checked; wrong ones. */
@@ -132,7 +137,7 @@ void nemesis_summary(const struct nemesis *n, struct nemesis_summary *out);
  * that is unknown. Blocks while it asks a node for the map. */
 uint32_t nemesis_tolerated(struct nemesis *n);
 
-/* Mask of nodes whose files were damaged or replaced on purpose: their logs may
+/* Mask of nodes whose data directory was exchanged on purpose: their logs may
  * complain, and they may have ended on their own. */
 uint32_t nemesis_damaged(const struct nemesis *n);
 

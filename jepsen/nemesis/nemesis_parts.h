@@ -6,7 +6,9 @@
 #define KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 
 #include "jepsen/env/auth.h"
+#include "jepsen/nemesis/fillers.h"
 #include "jepsen/nemesis/plan.h"
+#include "jepsen/nemesis/supervisor.h"
 #include "jepsen/nemesis/targets.h"
 #include "jepsen/nemesis/task.h"
 
@@ -46,6 +48,17 @@ struct nemesis_action {
     void (*last)(struct nemesis *n);
 };
 
+/* The nemesis corrupt. */
+struct corrupt {
+    char word[PLAN_WORD_BYTES]; /* Of the current task, as are the next two. */
+    enum blocks_file file;
+    enum block_kind kind;
+    struct blocks before, now;   /* That file before and after the last writes. */
+    uint32_t zeros, lost_writes; /* Faults with these words so far. */
+    struct fillers fillers;
+    uint64_t written_ms; /* When they were last written. */
+};
+
 struct nemesis {
     struct cluster *c;
     uint32_t nodes;
@@ -67,6 +80,8 @@ struct nemesis {
     uint32_t rolls;    /* Of all nodes to the other kvd; odd: they run the new one. */
     uint64_t late_ms;  /* See nemesis_options. */
     bool has_indirect; /* See nemesis_options. */
+    struct corrupt corrupt;
+    struct supervisor supervisor;
     char baseline[NEMESIS_REPORT_BYTES]; /* /v1/cluster before the fault, */
     char report[NEMESIS_REPORT_BYTES];   /* and now. */
 };
@@ -126,6 +141,10 @@ bool nemesis_start(struct nemesis *n, uint32_t mask, struct nemesis_outcome *out
 
 void nemesis_sleep_ms(uint32_t ms);
 
+/* Returns a metric without labels, or 0 if the node does not answer. Leaves all its
+ * metrics in n->report. */
+uint64_t nemesis_metric(struct nemesis *n, uint32_t node, const char *name);
+
 /* ---- links.c ---- */
 
 /* Replaces the current partition with `g`, and probes its links. */
@@ -134,8 +153,9 @@ bool partition_cut(struct nemesis *n, struct nemesis_fault *f,
 bool partition_end(struct nemesis *n, struct nemesis_fault *f,
                    struct nemesis_outcome *out);
 
-/* ---- members.c: stages that remove the task's node and add it again ---- */
+/* ---- members.c: stages that replace the task's node, or remove and add it ---- */
 
+extern const struct task_stage member_replace_stages[];
 extern const struct task_stage member_remove_stages[];
 
 bool member_mark_leaving(struct nemesis *n, struct task *t);

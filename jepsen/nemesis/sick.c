@@ -1,7 +1,6 @@
 /* jepsen/nemesis/sick.c - the nemeses sick and slow-dns: one node keeps running, but
  * its disk or its name server is faulty. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
@@ -9,7 +8,6 @@
 enum {
     EFFECT_MS = 10000, /* For a probe to see the fault. */
     POLL_MS = 100,
-    ASK_MS = 1000,
     FILLER_BYTES = 1000 * 1000,
     FILLERS_MAX = 200,
     FULL_MS = 2000,
@@ -21,20 +19,6 @@ enum {
 static uint32_t victim_of(const struct nemesis_fault *f)
 {
     return (uint32_t)__builtin_ctz(f->mask) + 1;
-}
-
-/* Returns a metric without labels, or 0 if the node does not answer. */
-static uint64_t metric_of(struct nemesis *n, uint32_t node, const char *name)
-{
-    const char *line = NULL;
-    char head[64];
-
-    snprintf(head, sizeof head, "\n%s ", name);
-    if (cluster_http(n->c, node, "/metrics", n->report, sizeof n->report, ASK_MS) ==
-        200) {
-        line = strstr(n->report, head);
-    }
-    return line == NULL ? 0 : strtoull(line + strlen(head), NULL, 10);
 }
 
 static uint64_t held_calls(struct nemesis *n, uint32_t node)
@@ -76,7 +60,7 @@ static bool disk_fill(struct nemesis *n, uint32_t node, struct kv_client *client
     for (uint32_t i = 0; i < FILLERS_MAX && full_ms < FULL_MS;) {
         char key[32];
 
-        if (metric_of(n, node, "kvd_disk_no_space") == 1) {
+        if (nemesis_metric(n, node, "kvd_disk_no_space") == 1) {
             nemesis_sleep_ms(POLL_MS);
             full_ms += POLL_MS;
         } else {
@@ -128,7 +112,7 @@ static bool write_lose(struct nemesis *n, struct nemesis_fault *f,
                        struct kv_client *client)
 {
     const uint32_t node = victim_of(f);
-    const uint64_t damages = metric_of(n, node, "kvd_damages_found_total");
+    const uint64_t damages = nemesis_metric(n, node, "kvd_damages_found_total");
     char key[32], old[FAULT_ROW_VALUE_BYTES + 1], new[FAULT_ROW_VALUE_BYTES + 1];
     uint8_t old_row[FAULT_ROW_BYTES], new_row[FAULT_ROW_BYTES];
 
@@ -143,7 +127,7 @@ static bool write_lose(struct nemesis *n, struct nemesis_fault *f,
         (void)fault_row(n->c, node, new, true, old_row);
         nemesis_sleep_ms(POLL_MS);
         if (serves(client, key, old) ||
-            metric_of(n, node, "kvd_damages_found_total") > damages) {
+            nemesis_metric(n, node, "kvd_damages_found_total") > damages) {
             return true;
         }
     }

@@ -35,8 +35,9 @@ void task_step(struct nemesis *n, struct task *t, struct nemesis_outcome *out)
     if (!stage->step(n, t)) {
         return;
     }
-    nemesis_say(out, "{:kind :%s, :node %u, :is :%s}", t->action->kind.name, t->node,
-                stage->name);
+    nemesis_say(out, "{:kind :%s, :node %u, :is :%s%s}", t->action->kind.name, t->node,
+                stage->name, t->detail);
+    t->detail[0] = '\0';
     t->seen = 0;
     t->why[0] = '\0';
     if (!t->again) {
@@ -47,13 +48,17 @@ void task_step(struct nemesis *n, struct task *t, struct nemesis_outcome *out)
 
 uint32_t task_excused(struct nemesis *n)
 {
+    uint32_t mask = n->supervisor.mask;
     struct cluster_role role;
 
     if (n->task.stage == NULL || n->task.node == 0) {
-        return 0;
+        return mask;
     }
     role = role_of(n, n->task.node);
-    return role.held || role.leaving || role.is_refused ? CLUSTER_BIT(n->task.node) : 0;
+    if (role.held || role.leaving || role.is_refused) {
+        mask |= CLUSTER_BIT(n->task.node);
+    }
+    return mask;
 }
 
 /* ---- for the actions ---- */
@@ -64,8 +69,11 @@ bool task_begin(struct nemesis *n, struct nemesis_fault *f,
     if (n->task.stage != NULL) {
         return nemesis_blame(out, "the previous task is still in progress");
     }
-    n->task = (struct task){
-        .stage = stages, .action = f->action, .number = f->number, .prng = f->prng};
+    n->task = (struct task){.stage = stages,
+                            .first_stage = stages,
+                            .action = f->action,
+                            .number = f->number,
+                            .prng = f->prng};
     out->pending = true;
     (void)nemesis_blame(out, "the task did not finish");
     return true;

@@ -25,6 +25,7 @@ struct task_stage {
 
 struct task {
     const struct task_stage *stage; /* The next stage, or NULL if no task is active. */
+    const struct task_stage *first_stage; /* For a stage that starts the task over. */
     const struct nemesis_action *action;
     uint32_t number;  /* The fault's number, or 0 if it is not in the plan. */
     struct prng prng; /* For the task's random choices. */
@@ -32,20 +33,21 @@ struct task {
     bool again;       /* Set by a completed stage to run it again. */
     bool broken;      /* The task has failed permanently. */
     char why[NEMESIS_WHY_BYTES]; /* Why the stage is waiting or has failed. */
-    uint32_t node;               /* The target node; 0 means all nodes. */
-    uint32_t seen;               /* The nodes that the current stage has finished. */
-    uint64_t epoch;              /* The newest map epoch seen. */
-    uint64_t before;             /* The map epoch before the disk was lost. */
-    uint32_t copies;             /* The replication factor at the start. */
-    uint32_t wanted;             /* The replication factor during the task. */
-    bool skips_settle;           /* Do not wait for the groups to reach `wanted`. */
-    uint32_t secret;             /* The node's join secret. */
-    uint32_t leaves;             /* The node's count of clean exits before removal. */
-    uint32_t first;              /* upgrade: the nodes that are rolled first. */
-    bool swapped;    /* upgrade: the node has the other binary but is not ready. */
-    uint64_t layout; /* groups: the newest layout seen. */
-    uint32_t groups; /* groups: how many the map had then. */
-    uint32_t moves;  /* groups: the most moves that the job had left. */
+    char detail[128];  /* More EDN pairs for the row of a completed stage: ", :a 1". */
+    uint32_t node;     /* The target node; 0 means all nodes. */
+    uint32_t seen;     /* The nodes that the current stage has finished. */
+    uint64_t epoch;    /* The newest map epoch seen. */
+    uint64_t before;   /* The map epoch before the disk was lost. */
+    uint32_t copies;   /* The replication factor at the start. */
+    uint32_t wanted;   /* The replication factor during the task. */
+    bool skips_settle; /* Do not wait for the groups to reach `wanted`. */
+    uint32_t secret;   /* The node's join secret. */
+    uint32_t leaves;   /* The node's count of clean exits before removal. */
+    uint32_t first;    /* upgrade: the nodes that are rolled first. */
+    bool swapped;      /* upgrade: the node has the other binary but is not ready. */
+    uint64_t layout;   /* groups: the newest layout seen. */
+    uint32_t groups;   /* groups: how many the map had then. */
+    uint32_t moves;    /* groups: the most moves that the job had left. */
     uint32_t cancel_percent; /* groups: the share of them left when it is canceled. */
     bool adds;         /* groups: the job adds groups; otherwise it removes some. */
     bool retires;      /* groups: the job ends by retiring groups. */
@@ -60,7 +62,8 @@ struct task {
 /* Tries the next stage. If it completes, out->value records that. */
 void task_step(struct nemesis *n, struct task *t, struct nemesis_outcome *out);
 
-/* Returns the nodes that may be down after a start: those held down or removed. */
+/* Returns the nodes that may be down after a start: those held down, removed or
+ * damaged. */
 uint32_t task_excused(struct nemesis *n);
 
 uint64_t task_now_ms(void);

@@ -248,7 +248,7 @@ partition-test: ## build kvjepsen and run a one-minute partition test on five no
 	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress \
 	  $(PARTITION_CLUSTER) $(PARTITION_ARGS)
 
-.PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
+.PHONY: jepsen jepsen-long jepsen-panic jepsen-disks jepsen-bugs
 jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)
 	@BIN='$(O)' $(RUNG) -n $(call in_mode,jepsen) \
 	  $(foreach c,$(shell scripts/jepsen.sh names '$(T)'),'scripts/jepsen.sh cells ^$(c)$$')
@@ -259,6 +259,9 @@ jepsen-long: all ## run random combinations of faults for HOURS=1
 jepsen-panic: all ## crash the nodes of a debug build at failpoints while clients run
 	+@$(SUB) MODE=debug server
 	@BIN='$(O)' KVD='$(BUILD)/debug/kvd' scripts/jepsen.sh panics '$(T)'
+
+jepsen-disks: all ## damage blocks of running clusters during transactions and resharding
+	@BIN='$(O)' scripts/jepsen.sh disks '$(T)'
 
 jepsen-bugs: all ## check that kvjepsen detects planted bugs (T=NAME selects one)
 	+@$(SUB) MODE=mutants server

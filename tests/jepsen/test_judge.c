@@ -166,6 +166,21 @@ static void a_damaged_node_may_die(void **state)
     assert_int_equal(valid_of("nodes"), VERDICT_VALID);
 }
 
+static void a_supervised_node_may_die_only_as_often_as_was_judged(void **state)
+{
+    (void)state;
+    run.nodes[0].deaths = 3;
+    run.nemesis.supervised_exits[0] = 2;
+    assert_int_equal(valid_of("nodes"), VERDICT_INVALID);
+}
+
+static void a_supervised_node_may_die(void **state)
+{
+    (void)state;
+    run.nodes[0].deaths = run.nemesis.supervised_exits[0] = 2;
+    assert_int_equal(valid_of("nodes"), VERDICT_VALID);
+}
+
 static void a_final_read_that_never_succeeds_is_invalid(void **state)
 {
     (void)state;
@@ -295,6 +310,8 @@ int main(int argc, char **argv)
         CASE(a_node_that_died_by_itself_is_invalid),
         CASE(a_workload_beside_contributes_its_worst_verdict),
         CASE(a_damaged_node_may_die),
+        CASE(a_supervised_node_may_die),
+        CASE(a_supervised_node_may_die_only_as_often_as_was_judged),
         CASE(a_final_read_that_never_succeeds_is_invalid),
         CASE(a_cluster_that_does_not_come_back_is_invalid),
         CASE(a_node_that_ignores_sigterm_is_invalid),

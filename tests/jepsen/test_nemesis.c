@@ -15,6 +15,8 @@ KIND_TEST(clocks_step_and_strobe, CLUSTER_AUTO, 3, "clock:bump", "clock:strobe",
           "clock:bump")
 KIND_TEST(damaged_files_are_refused_or_healed, CLUSTER_AUTO, 3, "corrupt:bitflip",
           "corrupt:truncate", "corrupt:copy")
+KIND_TEST(bad_blocks_are_repaired, CLUSTER_AUTO, 3, "corrupt:lost-write",
+          "corrupt:lost-commit", "corrupt:two-states")
 KIND_TEST(an_older_copy_costs_nothing, CLUSTER_AUTO, 3, "rollback:one",
           "rollback:holders-down", "rollback:holders-down")
 KIND_TEST(lost_disks_are_replaced, CLUSTER_AUTO, 3, "member:one", "member:leaders",
@@ -149,6 +151,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(disks_are_slow_and_full),
         cmocka_unit_test(clocks_step_and_strobe),
         cmocka_unit_test(damaged_files_are_refused_or_healed),
+        cmocka_unit_test(bad_blocks_are_repaired),
         cmocka_unit_test(an_older_copy_costs_nothing),
         cmocka_unit_test(lost_disks_are_replaced),
         cmocka_unit_test(nodes_leave_and_join_and_replicas_change),
