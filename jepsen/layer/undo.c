@@ -117,7 +117,8 @@ static void undo_empty(void)
 uint64_t undo_content(const struct followed *f, enum layer_kind kind, off_t offset,
                       off_t length)
 {
-    static uint8_t old[LAYER_COPY_BYTES]; /* Behind the lock. */
+    /* Behind the lock. Aligned, because read_fd may have O_DIRECT. */
+    static _Alignas(LAYER_PAGE_BYTES) uint8_t old[LAYER_COPY_BYTES];
     struct stat st;
     off_t end = offset + length;
 
