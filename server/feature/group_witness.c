@@ -30,7 +30,7 @@ struct witness_peer {
     uint32_t node;
     raft_index asked_end;            /* We have asked for the entries before it. */
     raft_index owed_begin, owed_end; /* It has asked for these entries. */
-    bool is_overruled; /* It abstains until it agrees, because our rows are sound. */
+    raft_index overruled_end;        /* Its dissent does not count before this entry. */
     struct digests reported;
     raft_index early_asked, early_owed; /* Uncommitted entries; 0: none. */
     uint32_t early_digest;              /* Of `early_asked`; 0: not reported. */
@@ -239,9 +239,8 @@ static struct witness_tally tally(struct group *g, uint32_t quorum)
         }
         digest = digests_get(&p->reported, w->index);
         if (digest == w->digest) {
-            p->is_overruled = false;
             t.agreeing++;
-        } else if (digest == 0 || p->is_overruled) {
+        } else if (digest == 0 || w->index < p->overruled_end) {
             t.abstaining++;
         } else {
             dissent_add(&t, others, digest);
@@ -260,11 +259,16 @@ static bool dissents(const struct group_witness *w, const struct witness_peer *p
     return digest != 0 && digest != w->digest;
 }
 
-/* Without this, each further entry would wait for another check of all rows. */
-static void dissenters_overrule(struct group_witness *w)
+/* The entries that have waited share one check of our rows. Later ones need another,
+ * because the dissenter may be repaired by then, and our own disk may lose a write. */
+static void dissenters_overrule(struct group *g)
 {
+    struct group_witness *w = g->witness_state;
+
     for (struct witness_peer *p = w->peers; p != NULL; p = p->next) {
-        p->is_overruled = p->is_overruled || dissents(w, p);
+        if (dissents(w, p) && w->index >= p->overruled_end) {
+            p->overruled_end = g->commit + 1;
+        }
     }
 }
 
@@ -341,7 +345,7 @@ static bool must_wait(struct group *g, uint32_t quorum)
         w->is_confirmed = true;
         return false;
     case WITNESS_WAIVED:
-        dissenters_overrule(w);
+        dissenters_overrule(g);
         return false;
     case WITNESS_OUTVOTED:
         group_log(g, LOG_ERROR,
@@ -597,8 +601,7 @@ void group_witness_flush(struct group *g)
         early_report(g, p);
         if (p->owed_begin == p->owed_end &&
             KV_MAX(p->early_asked, p->early_owed) <= group_applied(g) &&
-            p->asked_end <= group_applied(g) + 1 &&
-            !(p->is_overruled && group_leads(g))) {
+            p->asked_end <= group_applied(g) + 1) {
             peer_remove(link);
         } else {
             link = &p->next;
