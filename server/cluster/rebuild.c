@@ -248,7 +248,8 @@ static void waiting_describe(struct node *n, uint32_t missing, group_id first)
             n->waiting_for, sizeof n->waiting_for,
             "its state is damaged, and no running node has a usable copy of group "
             "%s%s; start the other nodes. If their copies are lost too, restore a "
-            "backup, or start this node with --keep-damaged-state to use what is readable",
+            "backup, or start this node with --keep-damaged-state to use what is "
+            "readable",
             group_name(first, name), missing > 1 ? " and others" : "");
     }
     /* The first reports take a moment, which is not worth a warning. */

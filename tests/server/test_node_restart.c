@@ -30,7 +30,7 @@ static void a_member_starts_with_its_stored_map(void **state)
     assert_int_equal(bootstrap_met(self, 9, 0xd9), BOOTSTRAP_FOREIGN);
 }
 
-static void the_map_of_a_closed_cluster_is_stored(void **state)
+static void every_map_is_stored(void **state)
 {
     (void)state;
     start_linked();
@@ -47,7 +47,7 @@ static void the_map_of_a_closed_cluster_is_stored(void **state)
                  "2000 ms, notes map\n"
                  "4000 ms, notes map\n");
     fx.map.epoch++;
-    fx.map.closed = 0; /* The map that reopens the cluster is stored too. */
+    fx.map.closed = 0;
     receive_map(1);
     advance(0);
     fx.map.epoch++;
@@ -55,7 +55,8 @@ static void the_map_of_a_closed_cluster_is_stored(void **state)
     advance(0);
     assert_trace("info: map epoch=22 nodes=3 groups=3 adopted=yes\n"
                  "4500 ms, notes map\n"
-                 "info: map epoch=23 nodes=3 groups=3 adopted=yes\n");
+                 "info: map epoch=23 nodes=3 groups=3 adopted=yes\n"
+                 "4500 ms, notes map\n");
     fx.map.epoch++;
     fx.map.closed = 6;
     fx.store_error = KV_EIO;
@@ -236,7 +237,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         PEER_TEST(a_member_starts_with_its_stored_map),
-        PEER_TEST(the_map_of_a_closed_cluster_is_stored),
+        PEER_TEST(every_map_is_stored),
         PEER_TEST(a_node_missing_from_the_map_halts),
         PEER_TEST(starts_of_others_are_known_after_a_restart),
         PEER_TEST(the_highest_group_id_is_not_skipped),

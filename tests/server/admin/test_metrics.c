@@ -323,7 +323,7 @@ static const struct figure {
     {"state_jobs_total{kind=\"checkpoint\"}", 2, 2},
     {"state_jobs_total{kind=\"sweep\"}", 1, 50},
     {"state_jobs_total{kind=\"scrub\"}", 1, 500},
-    {"state_jobs_total{kind=\"note\"}", 1, 1},
+    {"state_jobs_total{kind=\"note\"}", 2, 2},
     {"scrubbed_bytes_total", 1000, 1000000},
     {"scrub_rounds_total", 1, 500},
     {"connections_limit", 6, 6},

@@ -532,6 +532,7 @@ static void a_new_map_closes_links_to_removed_and_replaced_nodes(void **state)
     (void)complete_dial();
     advance(PEERS_REFUSED_MS);
     assert_trace("link 102 closed\n"
+                 "0 ms, notes map\n"
                  "0 ms, notes folder\n"
                  "5 ms, link 103 dials h3:301\n"
                  "375 ms, link 104 dials h3:301\n"
@@ -736,6 +737,7 @@ static void a_link_that_is_not_up_ends_with_its_node(void **state)
     assert_trace("info: node=2 peer=1 is=gone\n"
                  "link 101 closed\n"
                  "info: map epoch=21 nodes=2 groups=3 adopted=yes\n"
+                 "0 ms, notes map\n"
                  "0 ms, notes folder\n");
 }
 
