@@ -374,7 +374,7 @@ static void observe(struct state *st, const struct old_row *old,
                               after);
     }
     if (st->tracker != NULL) {
-        st->tracker(st->tracker_ctx, after->kind, after->key);
+        st->tracker(st->tracker_ctx, after);
     }
 }
 

@@ -135,9 +135,9 @@ void state_observe(struct state *st, const struct state_observer *observer);
  * (false, as at the beginning) only those that are at hand. */
 void state_observe_before(struct state *st, bool on);
 
-/* Calls `changed` with the key of every row, of any kind, that is put or deleted from
- * now on. NULL ends that. The callback must not touch the state. */
-typedef void state_tracker(void *ctx, uint8_t kind, struct kv_bytes key);
+/* Calls `changed` with every row, of any kind, that is put or deleted from now on.
+ * NULL ends that. The callback must not touch the state. */
+typedef void state_tracker(void *ctx, const struct row *after);
 void state_track(struct state *st, state_tracker *changed, void *ctx);
 
 /* ---- where it stands ---- */

@@ -3,6 +3,7 @@
 
 #include "common/base/step_size.h"
 #include "rpc/slot.h"
+#include "server/upkeep.h"
 #include "server/warm.h"
 
 enum {
@@ -15,6 +16,10 @@ enum {
 struct move_dirty {
     struct named named;
     struct move_dirty *next;
+    /* What the changes left, to be compared with what is read later. */
+    bool has_hash;    /* False if only the key's TTL has changed. */
+    uint64_t hash;    /* See row_digest(). */
+    uint64_t ttl_rev; /* Of the key's ROW_TTL; 0: there is none. */
     uint8_t key[];
 };
 
@@ -56,26 +61,30 @@ static size_t dirty_size(struct kv_bytes key)
     return sizeof(struct move_dirty) + key.len;
 }
 
-static void row_changed(void *ctx, uint8_t kind, struct kv_bytes key)
+/* Returns a hash of the row that is never 0, or 0 if there is no row. */
+static uint64_t row_digest(const struct row *r)
 {
-    struct move_copy *c = ctx;
+    return r == NULL || r->deleted ? 0 : row_hash(r) | 1;
+}
+
+static bool dirty_matches(const struct move_dirty *d, const struct row *r,
+                          const struct ttl *ttl)
+{
+    return d->ttl_rev == ttl->rev && (!d->has_hash || d->hash == row_digest(r));
+}
+
+/* Returns NULL if the set has no room. */
+static struct move_dirty *dirty_add(struct move_copy *c, uint8_t kind,
+                                    struct kv_bytes key)
+{
     struct move_dirty *d;
 
-    kind = kind == ROW_TTL ? ROW_KV : kind;
-    if (c->is_broken || !may_move(c, kind, key) ||
-        (c->scan.kind != 0 &&
-         (kind != c->scan.kind
-              ? kind > c->scan.kind
-              : kv_bytes_compare(key, move_cursor_key(&c->scan)) >= 0)) ||
-        name_table_find(&c->dirty, kind, key) != NULL) {
-        return;
+    if (c->dirty_bytes >> 20 >= step_size(MOVE_DIRTY_BYTES_MAX >> 20)) {
+        return NULL;
     }
-    d = c->dirty_bytes >> 20 < step_size(MOVE_DIRTY_BYTES_MAX >> 20)
-            ? kv_mem_zalloc(dirty_size(key))
-            : NULL;
+    d = kv_mem_zalloc(dirty_size(key));
     if (d == NULL) {
-        c->is_broken = true;
-        return;
+        return NULL;
     }
     memcpy(d->key, key.data, key.len);
     d->named = (struct named){.kind = kind, .name = kv_bytes(d->key, key.len)};
@@ -83,6 +92,41 @@ static void row_changed(void *ctx, uint8_t kind, struct kv_bytes key)
     *(c->oldest == NULL ? &c->oldest : &c->newest->next) = d;
     c->newest = d;
     c->dirty_bytes += dirty_size(key);
+    return d;
+}
+
+static bool scan_has_passed(const struct move_copy *c, uint8_t kind,
+                            struct kv_bytes key)
+{
+    if (kind != c->scan.kind) {
+        return c->scan.kind == 0 || kind < c->scan.kind;
+    }
+    return kv_bytes_compare(key, move_cursor_key(&c->scan)) < 0;
+}
+
+static void row_changed(void *ctx, const struct row *after)
+{
+    struct move_copy *c = ctx;
+    uint8_t kind = after->kind == ROW_TTL ? ROW_KV : after->kind;
+    struct move_dirty *d;
+
+    if (c->is_broken || !may_move(c, kind, after->key) ||
+        !scan_has_passed(c, kind, after->key)) {
+        return;
+    }
+    d = (struct move_dirty *)name_table_find(&c->dirty, kind, after->key);
+    if (d == NULL) {
+        d = dirty_add(c, kind, after->key);
+    }
+    if (d == NULL) {
+        c->is_broken = true;
+    } else if (after->kind == ROW_TTL) {
+        d->ttl_rev = after->deleted ? 0 : after->rev;
+    } else {
+        /* A key has no ROW_TTL when it changes: apply_ttl.c writes that afterwards. */
+        d->has_hash = true;
+        d->hash = row_digest(after);
+    }
 }
 
 static void dirty_pop(struct move_copy *c)
@@ -165,8 +209,10 @@ static void receipt_add(struct batch *b, struct move_row row)
     }
 }
 
-/* Appends the row's current value or its absence, unless that sets b->is_full. */
-static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
+/* Appends the row's current value or its absence, unless that sets b->is_full. Returns
+ * KV_EDAMAGED if the row is not as `expected`, which is NULL for the scan. */
+static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
+                   const struct move_dirty *expected)
 {
     struct group *g = b->c->g;
     struct move_row out = {.kind = kind, .key = key};
@@ -185,6 +231,10 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
         return rc;
     }
     out.is_deleted = rc != 0;
+    if (expected != NULL &&
+        !dirty_matches(expected, out.is_deleted ? NULL : &row, &ttl)) {
+        return KV_EDAMAGED;
+    }
     if (!out.is_deleted) {
         out.rev = row.rev;
         out.value = row.value;
@@ -250,7 +300,7 @@ static int scan(struct batch *b)
                         &more);
         for (uint32_t i = 0; rc == 0 && i < count && !b->is_full; i++) {
             if (may_move(c, at->kind, rows[i].key)) {
-                rc = row_add(b, at->kind, rows[i].key);
+                rc = row_add(b, at->kind, rows[i].key, NULL);
             }
             if (rc == KV_ECOLD) {
                 rows_prefetch(c, rows + i, count - i);
@@ -261,6 +311,7 @@ static int scan(struct batch *b)
         seen += count;
         if (rc == 0 && !more && !b->is_full) {
             *at = (struct move_cursor){.kind = move_row_kind_after(at->kind)};
+            c->scanned_ms = c->g->node->now_ms;
         }
     }
     return rc;
@@ -276,7 +327,7 @@ static int dirty_drain(struct batch *b)
     for (uint32_t seen = 0; rc == 0 && !move_copy_is_scanning(c) && c->oldest != NULL &&
                             !b->is_full && seen < 8 * step_size(SCAN_KEYS_MAX / 8);
          seen++) {
-        rc = row_add(b, c->oldest->named.kind, c->oldest->named.name);
+        rc = row_add(b, c->oldest->named.kind, c->oldest->named.name, c->oldest);
         if (rc != KV_ECOLD && !b->is_full) {
             dirty_pop(c);
         }
@@ -305,4 +356,9 @@ int move_copy_next(struct move_copy *c, struct buf *out)
         return 0;
     }
     return rc == KV_ECOLD ? KV_EAGAIN : rc;
+}
+
+bool move_copy_verify(struct move_copy *c)
+{
+    return c->scan.kind == 0 && upkeep_check(c->g->node, c->g->id, c->scanned_ms);
 }

@@ -5,6 +5,11 @@
  * complete and the set is empty, the batches so far equal the state. All of this is in
  * the leader's memory; a new leader starts over.
  *
+ * A lost disk write leaves stale rows with valid checksums. They show once the page has
+ * left the page cache, and from then on. The scan therefore counts only if the group's
+ * rows add up to its sums in a check that begins after the scan. Rows of the dirty set
+ * may be read later than that, so each is compared with a hash of its last change.
+ *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_RESHARD_MOVE_COPY_H
 #define KV_SERVER_RESHARD_MOVE_COPY_H
@@ -22,6 +27,7 @@ struct move_copy {
     struct group *g; /* NULL: it is not open. */
     uint8_t slots[COMMAND_SLOTS_BYTES];
     struct move_cursor scan;
+    uint64_t scanned_ms; /* When the scan ended. */
     struct warm_wait warm;
     struct name_table dirty;
     struct move_dirty *oldest, *newest;
@@ -49,5 +55,9 @@ static inline bool move_copy_is_scanning(const struct move_copy *c)
  * until the rows are in memory. After KV_ENOMEM or an error of the state, the copy is
  * of no further use. */
 KV_MUST_CHECK int move_copy_next(struct move_copy *c, struct buf *b);
+
+/* Returns true once the scanned rows have passed their check, which it starts when the
+ * scan has ended. If the check fails, the replica's state is lost. */
+bool move_copy_verify(struct move_copy *c);
 
 #endif

@@ -13,6 +13,9 @@
  * continue the log of any voter. The exception is the time from RELEASE to the switch,
  * in which the slots are unavailable: it needs only quorums.
  *
+ * RELEASE waits for a check of the source's rows (move_copy.h). If that fails, this
+ * replica stops leading, and the next leader starts over.
+ *
  * The pause first holds back new PREPAREs until no part is prepared, and then all
  * proposals. Reads and keepalives continue. It ends after PAUSE_MS_MIN, or twice as
  * long as the time before, whether or not the copy is complete. It also throttles
@@ -516,11 +519,27 @@ static bool release(struct move_driver *d)
     return propose(d, step, STAGE_COPY);
 }
 
+static bool check_await(struct move_driver *d, bool is_complete)
+{
+    pause_end(d);
+    progress(d);
+    d->dirty_least = UINT32_MAX;
+    d->stalls = 0;
+    d->next_ms = d->g->now_ms + MOVE_RETRY_MS / 4;
+    return is_complete || batch_send(d);
+}
+
 static bool copy(struct move_driver *d)
 {
     struct group *g = d->g;
     bool is_complete = move_copy_is_complete(&d->copy);
+    bool is_verified = move_copy_verify(&d->copy);
 
+    /* Writes continue during the check. A pause then serves only to throttle them. */
+    if (!is_verified &&
+        (is_complete || (d->was_complete && !g->move_state->is_draining))) {
+        return check_await(d, is_complete);
+    }
     if (is_released(d) && is_complete) {
         d->stage = STAGE_ACQUIRE;
         return true;

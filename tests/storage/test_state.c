@@ -549,12 +549,12 @@ static void lists_keys_of_store_and_delta_without_values(void **state)
     keys_are(f, "b", "c", 3, "", false);
 }
 
-static void track(void *ctx, uint8_t kind, struct kv_bytes key)
+static void track(void *ctx, const struct row *after)
 {
     char *seen = ctx;
 
-    (void)snprintf(seen + strlen(seen), 8, "%s%.*s ", kind == ROW_KV ? "" : "#",
-                   (int)key.len, (const char *)key.data);
+    (void)snprintf(seen + strlen(seen), 8, "%s%.*s ", after->kind == ROW_KV ? "" : "#",
+                   (int)after->key.len, (const char *)after->key.data);
 }
 
 static void tracks_puts_and_deletes_of_every_kind(void **state)

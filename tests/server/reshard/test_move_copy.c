@@ -1,6 +1,7 @@
 /* tests/server/reshard/test_move_copy.c - which changes during a copy reach the
  * destination. */
 #include "rpc/slot.h"
+#include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"
 #include "server/group/group_internal.h"
 #include "server/reshard/move_copy.h"
@@ -64,5 +65,39 @@ static void the_deletion_of_a_redis_receipt_is_not_sent(void **state)
                           kv_bytes(key, sizeof key), "0 0");
 }
 
+/* A change that the copy does not see stands for a checkpoint's lost write. */
+static void a_dirty_row_must_be_as_its_change_left_it(void **state)
+{
+    struct group *g = fake_leader(*state)->group;
+    uint8_t slots[COMMAND_SLOTS_BYTES] = {0};
+
+    command_slot_set(slots, slot_of(kv_bytes_str("{go}")));
+    for (int flaw = 0; flaw < 3; flaw++) {
+        struct row row = {.kind = ROW_KV, .rev = 2, .key = kv_bytes_str("{go}k")};
+        struct ttl ttl = {.rev = 2, .until_ms = KV_LONG_TTL_MS_MAX};
+        struct move_copy c = {0};
+        struct buf b;
+        bool existed;
+
+        move_copy_open(&c, g, slots);
+        (void)rows_sent(&c);
+        assert_int_equal(apply_key_put(&g->apply, &row, &ttl), 0);
+        state_track(g->st, NULL, NULL);
+        if (flaw == 0) {
+            row.rev = 1;
+            assert_int_equal(state_put(g->st, &row), 0);
+        } else {
+            assert_int_equal(
+                state_del(g->st, flaw == 1 ? ROW_KV : ROW_TTL, row.key, &existed), 0);
+        }
+        buf_init(&b, MOVE_STEP_BYTES_MAX);
+        assert_int_equal(move_copy_next(&c, &b), KV_EDAMAGED);
+        buf_close(&b);
+        move_copy_close(&c);
+    }
+    group_wake(g); /* The flush frees the rows that were read. */
+}
+
 GROUP_TESTS_MAIN("server/move_copy", GROUP_TEST(the_deletion_of_a_key_is_sent),
+                 GROUP_TEST(a_dirty_row_must_be_as_its_change_left_it),
                  GROUP_TEST(the_deletion_of_a_redis_receipt_is_not_sent))

@@ -3,6 +3,7 @@
 #include "common/base/step_size.h"
 #include "raft/state.h"
 #include "rpc/peer/peer.h"
+#include "rpc/slot.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_reshard_fixture.h"
@@ -267,6 +268,79 @@ static void a_node_that_restarts_deletes_retired_replicas(void **state)
     net_free(net);
 }
 
+/* Puts an older row of the key into the store of group 1 on `node`, removes its row, or
+ * brings back a deleted one. */
+static void write_lose(struct net *net, uint32_t node, const char *key, bool is_missing)
+{
+    struct row old = {.kind = ROW_KV,
+                      .deleted = is_missing,
+                      .slot = slot_of(kv_bytes_str(key)),
+                      .rev = 1,
+                      .key = kv_bytes_str(key),
+                      .value = kv_bytes_str("old")};
+
+    mem_store_stale_row(net->nodes[node].store, 1, &old);
+}
+
+static void the_stale_rows_of_a_leader_do_not_move(void **state)
+{
+    (void)state;
+    for (int kind = 0; kind < 3; kind++) {
+        struct net *net =
+            net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+        char key[RESHARD_KEY_BYTES], value[64];
+        uint32_t leader;
+        bool found;
+
+        for (uint32_t id = 1; id <= 3; id++) {
+            net->nodes[id].config.scrub_bytes_per_s = 0;
+        }
+        net_start_ready(net);
+        keys_put(net, "one");
+        net_run_ms(net, 5000);
+        leader = net_leader(net, 1);
+        reshard_key(net, kind == 2 ? "deleted" : "key", 0, 1, 2, 2, key);
+        write_lose(net, leader, key, kind == 1);
+        reshard_to(net, "1-2");
+        keys_assert(net, "one");
+        assert_int_equal(net_get(net, 1, key, &found, value), 0);
+        assert_int_equal(found, kind != 2);
+        for (uint32_t id = 1; id <= 3; id++) {
+            assert_int_equal(net->nodes[id].node->damages_found, id == leader);
+        }
+        assert_clean(net);
+        net_free(net);
+    }
+}
+
+static bool source_has_begun(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return group_move_state(node_group(net->nodes[1].node, 1))->rule.move != 0;
+}
+
+static void writes_continue_while_the_source_checks_its_rows(void **state)
+{
+    struct net *net = net_with_keys(1);
+    group_id to = 2;
+
+    (void)state;
+    reshard_start(net, "1-2");
+    reshard_run_until(net, source_has_begun, NULL);
+    net_hang_states(net, true);
+    reshard_run_until(net, reshard_has_imported, &to);
+    keys_put(net, "two");
+    net_run_ms(net, 2000);
+    assert_false(reshard_has_handed_off(net, &to));
+    for (uint32_t id = 1; id <= 3; id++) {
+        assert_int_equal(net->nodes[id].node->move_stats.pauses, 0);
+    }
+    net_hang_states(net, false);
+    reshard_finish(net);
+    keys_assert(net, "two");
+    net_free(net);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -278,6 +352,8 @@ int main(void)
         cmocka_unit_test(a_purge_waits_for_a_follower_that_applies_slowly),
         cmocka_unit_test(cancel_restores_the_former_groups),
         cmocka_unit_test(a_node_that_restarts_deletes_retired_replicas),
+        cmocka_unit_test(the_stale_rows_of_a_leader_do_not_move),
+        cmocka_unit_test(writes_continue_while_the_source_checks_its_rows),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
