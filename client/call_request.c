@@ -145,6 +145,9 @@ static void backup_fill(struct kv_call *call, const struct kv_request *from)
     o->hashes = from->with_hashes;
     o->has |= takes & ((o->restore != 0 ? RPC_OPT_BIT(RPC_OPT_restore) : 0) |
                        (o->hashes ? RPC_OPT_BIT(RPC_OPT_hashes) : 0));
+    if (from->op == KV_OP_CHECK_ROWS) {
+        call->request.node = from->node;
+    }
     if (from->op == KV_OP_MOMENT && from->lock_token != 0) {
         o->layout = from->lock_token;
         o->has |= RPC_OPT_BIT(RPC_OPT_layout);

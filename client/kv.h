@@ -195,6 +195,9 @@ enum kv_op {
     /* Reports a recovery point of a continuous backup at `lock_token` (Unix ms).
      * `delta` is the interval between points in ms; 0 ends their monitoring. */
     KV_OP_POINT,
+    /* Has `node` verify its stored rows of the groups in the bitmap `value`. Repeat
+     * it with the result's rev as `lock_token` until that is 0 (docs/protocol.md). */
+    KV_OP_CHECK_ROWS,
 };
 
 /* Flags for kv_request.change. */

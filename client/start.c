@@ -62,6 +62,7 @@ static const struct start_row {
     [KV_OP_SET_GROUPS] = {RPC_CLUSTER_SET_GROUPS, false, true},
     [KV_OP_CANCEL_GROUPS] = {RPC_CLUSTER_CANCEL_GROUPS, false, false},
     [KV_OP_POINT] = {RPC_CLUSTER_POINT, false, false},
+    [KV_OP_CHECK_ROWS] = {RPC_CLUSTER_CHECK_ROWS, false, true},
 };
 
 /* Notes a text and returns its error. */

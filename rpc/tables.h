@@ -460,7 +460,9 @@
     X(RPC_MOVE_REPORT, "move.report", GROUP, MAP | IDEMPOTENT, NONE, NONE,             \
       ANY, NODE, 0, change, P(RUN, body))                                              \
     X(RPC_CLUSTER_POINT, "cluster.point", NODE, 0, NONE, NONE,                         \
-      NODE, ADMIN, LEVEL_PROGRESS, change, P(TOKEN, ms), P(COUNT, every_ms))
+      NODE, ADMIN, LEVEL_PROGRESS, change, P(TOKEN, ms), P(COUNT, every_ms))           \
+    X(RPC_CLUSTER_CHECK_ROWS, "cluster.check_rows", GROUP, 0, NONE, NONE,              \
+      ANY, ADMIN, LEVEL_AGE, get, P(NODE, node), P(VALUE, groups), P(TOKEN, ticket))
 
 /* clang-format on */
 

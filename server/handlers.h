@@ -160,6 +160,7 @@ enum handler_flag {
       group_seal_request, NULL, group_seal_command)                                    \
     X(RPC_AUDIT_SEALS, URGENT, router_submit, NULL, group_seals_serve, NULL)           \
     X(RPC_CLUSTER_POINT, URGENT, node_cluster_point, NULL, NULL, NULL)                 \
+    X(RPC_CLUSTER_CHECK_ROWS, URGENT, backup_check_submit, NULL, NULL, NULL)           \
     X(RPC_CLUSTER_MOMENT, URGENT, backup_barrier_submit, NULL, NULL, NULL)             \
     X(RPC_MOMENT_HOLD, URGENT | ANY_GROUP, router_submit,                              \
       NULL, group_barrier_serve, NULL)                                                 \

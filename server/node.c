@@ -500,6 +500,10 @@ void node_disk_done(struct node *n, struct disk_job *job)
     } else if (job->group < n->groups_cap) {
         node_group_touch(n, job->group);
     }
+    if (job->kind == DISK_INSTALL || job->kind == DISK_DROP ||
+        job->kind == DISK_CLEAR) {
+        upkeep_rows_replaced(n, job->group);
+    }
     disk_done(n->disk, job);
     if (n->phase != NODE_HALTED) {
         node_on_job(n, job);

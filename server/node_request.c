@@ -4,6 +4,7 @@
 #include "rpc/token.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/feature/backup_barrier.h"
+#include "server/feature/backup_check.h"
 #include "server/handlers.h"
 #include "server/lock/group_fence_outer.h"
 #include "server/request/count.h"

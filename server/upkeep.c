@@ -22,12 +22,14 @@ struct task {
 struct group_checks {
     uint64_t wanted_ms; /* One must begin at this time or later. */
     uint64_t begun_ms, passed_ms;
+    uint64_t replaced_ms; /* A check says nothing about the rows before this time. */
 };
 
 struct upkeep {
     struct task log_sweep, sweep, scrub, check;
     bool is_checking; /* A check of check.job.group has begun and not ended. */
     struct group_checks checks[KV_GROUPS_MAX];
+    uint64_t start_ms;
     uint64_t limit_ms; /* When the limits may be updated next. */
     size_t scrub_step_bytes;
     /* The interval over which log load is measured, and the counters at its start. */
@@ -86,6 +88,7 @@ int upkeep_new(struct node *n, struct upkeep **out)
         (size_t)KV_MAX(n->config.scrub_bytes_per_s / (1000 / UPKEEP_SCRUB_MS), 1);
     u->log_sweep.next_ms = u->sweep.next_ms = n->now_ms + UPKEEP_SWEEP_MS;
     u->interval_ms = n->now_ms;
+    u->start_ms = n->now_ms;
     u->check.next_ms = UINT64_MAX;
     u->scrub.next_ms =
         n->config.scrub_bytes_per_s > 0 ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
@@ -149,6 +152,16 @@ bool upkeep_check(struct node *n, group_id group, uint64_t since_ms)
 uint64_t upkeep_check_passed_ms(const struct node *n, group_id group)
 {
     return n->upkeep->checks[group].passed_ms;
+}
+
+void upkeep_rows_replaced(struct node *n, group_id group)
+{
+    n->upkeep->checks[group].replaced_ms = n->now_ms;
+}
+
+uint64_t upkeep_rows_since_ms(const struct node *n, group_id group)
+{
+    return KV_MAX(n->upkeep->start_ms, n->upkeep->checks[group].replaced_ms);
 }
 
 /* Starts the next step of the current check, or the first of the next group's. */

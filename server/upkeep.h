@@ -47,6 +47,11 @@ bool upkeep_check(struct node *n, group_id group, uint64_t since_ms);
 /* Returns when the group's latest successful check began, or 0. */
 uint64_t upkeep_check_passed_ms(const struct node *n, group_id group);
 
+/* Reports a disk job that may have replaced or deleted the group's rows. */
+void upkeep_rows_replaced(struct node *n, group_id group);
+/* Returns the time of the last such job, or else of the node's start. */
+uint64_t upkeep_rows_since_ms(const struct node *n, group_id group);
+
 struct upkeep_stats {
     uint64_t sweeps, scrubs, scrub_bytes, scrub_rounds;
     uint64_t defrags; /* Files that were replaced by a defragmented copy. */

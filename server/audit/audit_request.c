@@ -225,6 +225,8 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
                        (unsigned long long)q->token, dry);
     } else if (q->method == RPC_CLUSTER_POINT) {
         (void)snprintf(out, WHAT_BYTES, "end of monitoring");
+    } else if (q->method == RPC_CLUSTER_CHECK_ROWS) {
+        (void)snprintf(out, WHAT_BYTES, "node %u", q->node);
     } else if (q->method == RPC_BF_DUMP) {
         (void)snprintf(out, WHAT_BYTES, "a filter's bits");
     } else if (q->method == RPC_CLUSTER_SET_HEAL) {
@@ -256,6 +258,8 @@ void audit_request(struct request *req, int code, struct kv_bytes denied)
         refusal_count(audit_of(req), &who, did, denied, code);
     } else if (q->method == RPC_CLUSTER_POINT && q->count != 0) {
         return; /* A continuous backup reports a point every few seconds. */
+    } else if (q->method == RPC_CLUSTER_CHECK_ROWS && q->token != 0) {
+        return; /* It polls for the result of a request that was recorded. */
     } else if (rpc_method_needs(q->method) == RPC_NEEDS_ADMIN) {
         char *what = arena_alloc(&req->arena, WHAT_BYTES);
 

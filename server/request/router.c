@@ -411,12 +411,30 @@ static bool route_local(struct node *n, struct request *req, struct group *g)
     return true;
 }
 
+/* A request for the replicas of the node that it names, which is not this one. */
+static void route_to_node(struct node *n, struct request *req)
+{
+    if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
+        router_send_to(n, req, req->rpc.node);
+    } else if (req->retry_ms > n->now_ms || !peers_is_responsive(n, req->rpc.node)) {
+        if (!cut_off_refuses(n, req, req->group)) {
+            wait_push(n, req, req->group);
+        }
+    } else {
+        forward(n, req, req->rpc.node);
+    }
+}
+
 /* Where a request goes now. It is in no list. */
 static void route(struct node *n, struct request *req)
 {
     struct group *g = node_group(n, req->group);
     uint32_t leader;
 
+    if (req->rpc.method == RPC_CLUSTER_CHECK_ROWS) {
+        route_to_node(n, req);
+        return;
+    }
     if (router_refuses_closed(n, req) || route_local(n, req, g)) {
         return;
     }

@@ -592,6 +592,10 @@ static void model_answer(struct buf *b, const struct rpc_request *q)
         found.value = model_token(model.cluster, model.grown != 0);
         rpc_reply_get(b, q->msgid, &at, model.moving != 0 ? NULL : &found);
         break;
+    case RPC_CLUSTER_CHECK_ROWS: /* They have passed, and were kept for years. */
+        found.value = kv_bytes("\0\0\0\0\0\1\0\0", 8);
+        rpc_reply_get(b, q->msgid, &at, &found);
+        break;
     case RPC_AUDIT_SEALS:
         found.value = model_copy(buf_bytes(&model.seals));
         rpc_reply_get(b, q->msgid, &at, &found);

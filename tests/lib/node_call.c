@@ -188,6 +188,9 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
     if (rpc_method_kind(method) == RPC_KIND_RUN) {
         filter_request(q);
     }
+    if (method == RPC_CLUSTER_CHECK_ROWS) {
+        q->node = 1;
+    }
     if (method == RPC_KV_ADD) {
         q->key = kv_bytes_str("{a}");
     }

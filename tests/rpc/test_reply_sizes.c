@@ -480,6 +480,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_LOCK_WAITS:
     case RPC_CLUSTER_WAITS:
     case RPC_CLUSTER_MOMENT:
+    case RPC_CLUSTER_CHECK_ROWS:
     case RPC_MOMENT_HOLD:
     case RPC_MOVE_STEP:
     case RPC_CLUSTER_FACTS:

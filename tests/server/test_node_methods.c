@@ -110,6 +110,9 @@ static void each_method_keeps_the_deadline(void **state)
                 continue;
             }
             net_request_of(&q, (enum rpc_method)method);
+            if (method == RPC_CLUSTER_CHECK_ROWS) {
+                q.node = 2; /* Node 1 would answer it by itself. */
+            }
             q.options.deadline_ms = rows[i].asked_ms;
             q.options.has |=
                 rows[i].asked_ms == 0 ? 0 : RPC_OPT_BIT(RPC_OPT_deadline_ms);

@@ -223,6 +223,7 @@ static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes hea
         if (status != CTL_OK) {
             break;
         }
+        backup_sources_note(b, r, began_us);
         next = parts_write(b, key, rows, r->value);
         members += r->value.len / (4 + BACKUP_ROW_BYTES);
         more = r->value.len > 0 && next > kv_get_u32be(asked);

@@ -10,6 +10,7 @@
 
 enum {
     TAKE_TRIES = 3,
+    TAKE_UNVERIFIED_TRIES = 8, /* Enough for a rolling restart of seven nodes. */
     TAKE_PAGE = 1000,
     TAKE_HELD_BYTES = 256 * 1024 * 1024,
 };
@@ -111,6 +112,7 @@ int backup_page_take(struct backup *b)
     struct kv_bytes from = backup_merge_page_begin(&b->merge, &token);
     struct kv_request request = kv_range(kv_mem(from.data, from.len), kv_str(""));
     struct kv_extension extension = {.leased = b->head.level >= LEVEL_ATTEMPTS};
+    uint64_t began_us = backup_now_us();
     const struct kv_result *r;
     uint64_t now_ms;
     int status;
@@ -127,6 +129,7 @@ int backup_page_take(struct backup *b)
     if (status != CTL_OK) {
         return status;
     }
+    backup_sources_note(b, r, began_us);
     now_ms = backup_clock_ms(&b->out.clock);
     for (size_t i = 0; i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
@@ -265,6 +268,8 @@ static int try_once(struct backup *b)
     backup_merge_init(&b->merge, TAKE_HELD_BYTES, backup_change_write, b);
     b->filters = json_object();
     b->is_starved = b->filters == NULL;
+    b->sources_count = 0;
+    b->is_unverified = false;
     status = backup_map_take(b);
     status = status == CTL_OK ? watch_begin(b) : status;
     status = status == CTL_OK ? scan(b) : status;
@@ -276,6 +281,7 @@ static int try_once(struct backup *b)
     b->watch_error = 0;
     status = status == CTL_OK ? backup_errors_check(b) : status;
     status = status == CTL_OK ? backup_filters_take(b) : status;
+    status = status == CTL_OK ? backup_sources_verify(b) : status;
     backup_merge_close(&b->merge);
     json_decref(b->filters);
     return status;
@@ -305,11 +311,19 @@ int backup_take(struct backup *b)
     b->has_started = true;
     backup_write_head(&b->writer, &b->out.text, &b->head);
     status = try_once(b);
-    for (int failures = 0; status == BACKUP_RESTART;) {
+    for (int failures = 0, unverified = 0; status == BACKUP_RESTART;) {
         bool has_moved = false;
 
+        unverified += b->is_unverified;
+        if (unverified == TAKE_UNVERIFIED_TRIES) {
+            return ctl_fail(
+                CTL_REFUSED,
+                "the backup failed %d times; in the last attempt, %s. See: kvctl check",
+                unverified, b->watch_why);
+        }
         status = backup_map_has_changed(b, &has_moved);
-        failures += !has_moved; /* A job has a limited number of handoffs. */
+        /* A job has a limited number of handoffs. */
+        failures += !has_moved && !b->is_unverified;
         if (status == CTL_OK && failures == TAKE_TRIES) {
             status = BACKUP_RESTART;
             break;

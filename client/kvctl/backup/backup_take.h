@@ -15,9 +15,19 @@ enum {
     BACKUP_RESTART = -1, /* Instead of a status: repeat the attempt. */
     BACKUP_RETRY = -3,   /* Instead of a status: a request failed; see `stall`. */
     BACKUP_WHY_BYTES = 512,
+    BACKUP_POLL_US = 20 * 1000, /* Between calls of backup_sources_poll(). */
 };
 
 #define BACKUP_MOVED "slots have moved between groups" /* A reason to restart. */
+
+/* A node whose replicas have supplied rows that are not verified yet. */
+struct backup_source {
+    uint32_t node;
+    uint8_t groups[KV_GROUPS_MAX / 8]; /* A bitmap. */
+    uint64_t first_us;                 /* When the first request for them was sent. */
+    uint64_t ticket;                   /* Of the node's check; 0 before that. */
+    uint64_t silent_us;                /* Since when it has not answered; 0: it has. */
+};
 
 struct backup {
     struct ctl *ctl;
@@ -37,6 +47,9 @@ struct backup {
     char watch_why[BACKUP_WHY_BYTES]; /* The error text, or what the watch waits for. */
     json_t *filters; /* Key -> head, if the key's last line is a Bloom filter. */
     uint32_t filters_lost;
+    struct backup_source sources[KV_NODES_MAX];
+    uint32_t sources_count;
+    bool is_unverified; /* That is the reason for BACKUP_RESTART. */
     bool is_starved;
     bool has_capped_ttl; /* See backup_ttl_is_capped(). */
     /* Only in a continuous backup: BACKUP_WHY_BYTES for the reason of BACKUP_RETRY. */
@@ -125,6 +138,18 @@ int backup_map_has_changed(struct backup *b, bool *out);
 /* After the last page, passes the barrier's revisions to the merge and fills in
  * b->end. */
 int backup_barrier_take(struct backup *b);
+
+/* ---- backup_sources.c ---- */
+
+/* Notes the replicas that have answered a request which was sent at `began_us`. */
+void backup_sources_note(struct backup *b, const struct kv_result *r,
+                         uint64_t began_us);
+/* Asks each source once for a check of its rows, and removes those that have passed. No
+ * row may be read until all have. Returns BACKUP_RESTART, with the reason in
+ * b->watch_why, if one cannot confirm what it has supplied. */
+int backup_sources_poll(struct backup *b);
+/* Polls until no source is left. */
+int backup_sources_verify(struct backup *b);
 
 /* ---- backup_filter.c ---- */
 

@@ -90,9 +90,12 @@ static void stall_report(struct follow *f)
 
 /* ---- the steps ---- */
 
+/* True until the base has all pages, and their sources are verified. */
 static bool is_scanning(const struct follow *f)
 {
-    return f->base.is_open && f->base.backup.merge.phase != BACKUP_MOMENT;
+    const struct backup *b = &f->base.backup;
+
+    return f->base.is_open && (b->merge.phase != BACKUP_MOMENT || b->sources_count > 0);
 }
 
 /* Returns when to ask for the next mark. */
@@ -151,9 +154,15 @@ static int page_take(struct follow *f)
 {
     struct backup *b = &f->base.backup;
     uint64_t began_us = backup_now_us();
-    int status = backup_page_take(b);
+    int status;
 
-    f->page_at_us = backup_now_us() + backup_pause_us(b, began_us);
+    if (b->merge.phase != BACKUP_MOMENT) {
+        status = backup_page_take(b);
+        f->page_at_us = backup_now_us() + backup_pause_us(b, began_us);
+    } else {
+        status = follow_base_reject(f, backup_sources_poll(b));
+        f->page_at_us = backup_now_us() + BACKUP_POLL_US;
+    }
     if (status == CTL_OK && !f->changes.is_open) {
         f->progress_us = backup_now_us();
     }

@@ -10,9 +10,9 @@
  *
  * A base reads its pages at level linearizable, so a page includes every change that
  * was received before it was requested. Changes to keys that the scan has passed are
- * appended, as in backup_merge.h. The first mark that is requested after the last page
- * ends the base. No step depends on the group of a key, so resharding needs no special
- * case.
+ * appended, as in backup_merge.h. After the last page, the replicas that have supplied
+ * pages are verified, and the first mark that is requested after that ends the base. No
+ * step depends on the group of a key, so resharding needs no special case.
  *
  * The chain is the base and the change files from which the last point is restored.
  *
@@ -140,6 +140,9 @@ int follow_resume(struct follow *f, const char *path);
 int follow_base_begin(struct follow *f);
 /* Closes the base, and deletes it if it is incomplete. */
 void follow_base_close(struct follow *f);
+/* Takes the status of verifying the base's sources. For BACKUP_RESTART, closes the base
+ * and returns BACKUP_RETRY: the change files continue, and another base begins. */
+int follow_base_reject(struct follow *f, int status);
 /* True if a base is needed and none is in progress. */
 bool follow_base_is_due(const struct follow *f);
 /* Makes a recovery point of the mark. The queue must be written up to it. It is

@@ -144,6 +144,17 @@ int follow_base_begin(struct follow *f)
     return file_open(f, &f->base, 0);
 }
 
+int follow_base_reject(struct follow *f, int status)
+{
+    if (status != BACKUP_RESTART) {
+        return status;
+    }
+    ctl_say("restarting the base: %s", f->base.backup.watch_why);
+    (void)snprintf(f->stall, sizeof f->stall, "%s", f->base.backup.watch_why);
+    follow_base_close(f);
+    return BACKUP_RETRY;
+}
+
 /* `end` is the point. Its link is 0 unless the change file has the point too. */
 static int base_end(struct follow *f, struct backup_end *end)
 {
@@ -154,6 +165,9 @@ static int base_end(struct follow *f, struct backup_end *end)
     b->end.rev = end->rev;
     status = backup_users_take(b, true);
     status = status == CTL_OK ? backup_filters_take(b) : status;
+    if (status == CTL_OK) {
+        status = follow_base_reject(f, backup_sources_verify(b)); /* Of the filters. */
+    }
     status = status == CTL_OK ? backup_errors_check(b) : status;
     if (status == CTL_OK) {
         end->after = f->last.link;

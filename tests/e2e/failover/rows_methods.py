@@ -320,6 +320,11 @@ def point(t: Trial) -> None:
 
 # ---- others ----
 
+@method("cluster.check_rows", Needs.META, op="CHECK_ROWS")
+def check_rows(t: Trial) -> None:
+    assert t.libkv(node=t.order[-1], value=chr(1 << t.group))["rev"] != 0
+
+
 @method("cluster.moment", Needs.ALL, op="MOMENT", is_alone=True)  # One barrier excludes another.
 def moment(t: Trial) -> None:
     result = t.libkv(delta=2000)

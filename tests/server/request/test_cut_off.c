@@ -42,6 +42,9 @@ static struct rpc_request request_of(enum rpc_method method)
     struct rpc_request q;
 
     net_request_of(&q, method);
+    if (method == RPC_CLUSTER_CHECK_ROWS) {
+        q.node = 2; /* Node 1 would answer it by itself. */
+    }
     q.options.deadline_ms = DEADLINE_MS;
     q.options.has |= RPC_OPT(deadline_ms);
     return q;
