@@ -3,11 +3,11 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"
-#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
 #include "rpc/feature_level.h"
 
 enum {
+    SILENCE_MS = 3000,
     CLOCK_RATE_PART = 1000, /* Clocks may differ by this part of a duration. */
 };
 
@@ -51,7 +51,7 @@ static int source_reject(struct backup *b, const struct backup_source *s,
     return BACKUP_RESTART;
 }
 
-/* A node that stays silent for --timeout is not worth waiting for: if its process has
+/* A node that stays silent for SILENCE_MS is not worth waiting for: if its process has
  * exited, it cannot confirm the rows after its next start either. */
 static int source_fail(struct backup *b, struct backup_source *s,
                        const struct kv_result *failed, uint64_t began_us)
@@ -62,7 +62,7 @@ static int source_fail(struct backup *b, struct backup_source *s,
     if (s->silent_us == 0) {
         s->silent_us = began_us;
     }
-    if (backup_now_us() - s->silent_us >= (uint64_t)b->ctl->timeout_ms * 1000) {
+    if (backup_now_us() - s->silent_us >= (uint64_t)SILENCE_MS * 1000) {
         return source_reject(b, s, "it does not answer");
     }
     return CTL_OK;
@@ -87,7 +87,7 @@ static int source_ask(struct backup *b, struct backup_source *s, bool *out_has_p
     request.node = s->node;
     request.value = kv_mem(s->groups, sizeof s->groups);
     request.lock_token = s->ticket;
-    request.deadline_ms = ctl_node_ms(b->ctl);
+    request.deadline_ms = SILENCE_MS;
     status = ctl_loop_call(b->ctl, request, &r);
     if (status != CTL_OK) {
         return status;
