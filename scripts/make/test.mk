@@ -129,7 +129,7 @@ rewrite: $(SCENARIO_BIN) $(GOLDEN_BIN) ## regenerate the expected output in the 
 sim: $(O)/kvsim ## run the simulator over SIM_SEEDS seeds, and SIM_LMDB_SEEDS with real stores
 	@KVSIM=$(O)/kvsim SIM_FIRST=$(SIM_FIRST) SIM_SEEDS=$(SIM_SEEDS) $(RUNG) -n $(call in_mode,sim) -t 3600 \
 	  scripts/sim.sh 'env SIM_ARGS=--probes SIM_TIME=20s SIM_SEEDS=$(or $(SIM_PROBE_SEEDS),10) scripts/sim.sh' \
-	  'env SIM_ARGS=--kinds=stale SIM_TIME=20s SIM_SEEDS=10 scripts/sim.sh' \
+	  'env SIM_ARGS=--kinds=stale,backup SIM_TIME=20s SIM_SEEDS=10 scripts/sim.sh' \
 	  $(if $(filter release debug,$(MODE)),'env SIM_ARGS=--store=lmdb SIM_TIME=20s SIM_SEEDS=$(SIM_LMDB_SEEDS) scripts/sim.sh')
 
 .PHONY: asan tsan mutants mutants-quick mutants-unit mutate unreached

@@ -58,6 +58,11 @@ struct saver {
     bool uses_barrier;    /* Revisions come from a barrier instead of a range read. */
     bool must_restart;    /* Must restart on another connection. */
     bool is_done;         /* Finished; kvctl's follow-up request is pending. */
+    /* By node: a bit for each group whose pages it has supplied, until it has verified
+     * them; and the ticket of its check. */
+    uint8_t sources[SIM_NODES_MAX + 1][(SIM_GROUPS_MAX + 7) / 8];
+    uint64_t tickets[SIM_NODES_MAX + 1];
+    uint64_t begun_us;
     struct sim *sim;
     /* With the fault `groups`: the slot table when the backup began. */
     uint64_t layout;
@@ -103,6 +108,9 @@ static void saver_begin(struct sim *s, struct sim_client *c)
     memset(v->keys, 0, TRUTH_KEYS * sizeof *v->keys);
     memset(v->watches, 0, sizeof v->watches);
     memset(v->told, 0, sizeof v->told);
+    memset(v->sources, 0, sizeof v->sources);
+    memset(v->tickets, 0, sizeof v->tickets);
+    v->begun_us = s->now_us;
     v->limit = 1 + s->swarm.keys / (uint32_t)prng_between(&c->prng, 1, 8);
     v->moves_of = (uint32_t)prng_between(&c->prng, 3, 30);
     v->uses_barrier = !ask_chance(c, 3);
@@ -198,12 +206,27 @@ static void sum_check(struct sim *s, const struct sim_client *c)
     }
 }
 
+/* Returns a node that has yet to verify its rows, or 0. Seeds without stale rows skip
+ * this, so that their backups also end while nodes crash. */
+static uint32_t source_next(const struct sim *s, const struct saver *v)
+{
+    static const uint8_t none[sizeof v->sources[0]];
+
+    for (uint32_t node = 1; node <= SIM_NODES_MAX && s->counts.stale_rows > 0; node++) {
+        if (memcmp(v->sources[node], none, sizeof none) != 0) {
+            return node;
+        }
+    }
+    return 0;
+}
+
 static void backup_check(struct sim *s, struct sim_client *c)
 {
     struct saver *v = c->own;
     struct truth_key *truth;
 
-    if (v->merge.phase != BACKUP_DONE || v->must_restart || s->is_rescued) {
+    if (v->merge.phase != BACKUP_DONE || v->must_restart || s->is_rescued ||
+        source_next(s, v) != 0) {
         return;
     }
     truth = kv_mem_zalloc(TRUTH_KEYS * sizeof *truth);
@@ -385,6 +408,20 @@ static bool ask_after(struct sim *s, struct sim_client *c, struct buf *b)
     return true;
 }
 
+static bool ask_source(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    struct saver *v = c->own;
+    struct rpc_request q;
+
+    ask_begin(s, c, &q, RPC_CLUSTER_CHECK_ROWS, LINEAR_READ);
+    c->op.key = ASK_OTHER_KEYS;
+    q.node = source_next(s, v);
+    q.value = kv_bytes(v->sources[q.node], sizeof v->sources[0]);
+    q.token = v->tickets[q.node];
+    ask_send(s, c, &q, b);
+    return true;
+}
+
 static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct saver *v = c->own;
@@ -410,6 +447,9 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
         client_hang_up(s, c);
         saver_begin(s, c);
         return false;
+    }
+    if (phase == BACKUP_DONE && source_next(s, v) != 0) {
+        return ask_source(s, c, b);
     }
     for (uint32_t g = v->by_group; g <= (v->by_group ? s->last_group : 0); g++) {
         if (shards_is_retired(s, g)) {
@@ -533,8 +573,34 @@ static void revisions_answer(struct sim *s, struct sim_client *c,
     backup_check(s, c);
 }
 
+static void source_answer(struct sim *s, struct sim_client *c,
+                          const struct rpc_reply *r)
+{
+    struct saver *v = c->own;
+    uint32_t node = source_next(s, v);
+    uint64_t age_ms = (s->now_us - v->begun_us) / 1000;
+
+    /* A simulated clock may be a twentieth fast. */
+    if (r->error != 0 || kv_get_u64le(r->value.data) <= age_ms + age_ms / 16) {
+        v->must_restart = true;
+        return;
+    }
+    v->tickets[node] = r->rev;
+    if (r->rev == 0) {
+        memset(v->sources[node], 0, sizeof v->sources[0]);
+        backup_check(s, c);
+    }
+}
+
 static void page_answer(struct saver *v, const struct rpc_reply *r)
 {
+    for (uint32_t i = 0; i < r->ats.count; i++) {
+        struct rpc_at at;
+
+        rpc_reply_at_get(r, i, &at);
+        KV_ASSERT(at.node <= SIM_NODES_MAX && at.group < SIM_GROUPS_MAX);
+        v->sources[at.node][at.group / 8] |= (uint8_t)(1U << at.group % 8);
+    }
     for (uint32_t i = 0; i < r->items.count; i++) {
         struct rpc_item item;
 
@@ -551,6 +617,8 @@ static void saver_answer(struct sim *s, struct sim_client *c, const struct rpc_r
 
     if (c->method == RPC_KV_WATCH) {
         watch_answer(s, c, r);
+    } else if (c->method == RPC_CLUSTER_CHECK_ROWS) {
+        source_answer(s, c, r);
     } else if (c->method == RPC_BF_DUMP) {
         s->counts.backup_filters += r->error == 0 && r->value.len > 0;
     } else if (c->method == RPC_CLUSTER_MOMENT && r->error == 0 && r->found) {

@@ -110,7 +110,10 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
         return &kind_partition;
     }
     if ((s->swarm.kinds & 1u << KINDS_stale) != 0) {
-        return &kind_stale; /* Other clients read, and would meet the stale replicas. */
+        /* Other clients would read the stale replicas. Only a backup verifies them. */
+        bool saves = c->number == 0 && (s->swarm.kinds & 1u << KINDS_backup) != 0;
+
+        return saves ? &kind_backup : &kind_stale;
     }
     if (s->swarm.is_steady) {
         return &kind_steady;

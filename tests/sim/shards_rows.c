@@ -11,6 +11,7 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/stale.h"
 
 enum {
     TTL_BINDING_AT = 10,       /* In the value of a ROW_TTL. */
@@ -57,7 +58,7 @@ static void rows_free(struct shards_rows *r)
     }
 }
 
-/* Returns NULL if a row is damaged. The reads meet no injected faults. */
+/* Returns NULL if a row is damaged or stale. The reads meet no injected faults. */
 static struct shards_rows *rows_read(struct sim *s, uint32_t node, struct group *g)
 {
     static const uint8_t kinds[] = {ROW_KV, ROW_TTL, ROW_LOCK, ROW_RECEIPT, ROW_BLOOM};
@@ -90,7 +91,7 @@ static struct shards_rows *rows_read(struct sim *s, uint32_t node, struct group 
     if (disk != NULL) {
         mem_store_observe(disk, false);
     }
-    if (rc != 0) {
+    if (rc != 0 || stale_has_rows(s, node, g->id)) {
         rows_free(r);
         return NULL;
     }

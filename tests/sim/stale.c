@@ -64,7 +64,8 @@ static void write_lose(struct sim *s, uint32_t node, struct kv_bytes key)
 static bool stale_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct stale *k = c->own;
-    char name[ASK_NAME_BYTES];
+    uint32_t idle = (uint32_t)prng_below(&c->prng, STALE_COUNTERS);
+    char name[ASK_NAME_BYTES], idle_name[ASK_NAME_BYTES];
     struct rpc_request q;
 
     k->counter = (uint32_t)prng_below(&c->prng, STALE_COUNTERS);
@@ -74,6 +75,11 @@ static bool stale_choose(struct sim *s, struct sim_client *c, struct buf *b)
     q.delta = 1;
     if (!s->healed && k->told[k->counter] > 0 && ask_chance(c, STALE_ONE_IN)) {
         write_lose(s, 1 + (uint32_t)prng_below(&c->prng, s->swarm.nodes), q.key);
+    }
+    /* This row stays stale until a move, a backup or the scrubber meets it. */
+    if (!s->healed && k->told[idle] > 0 && ask_chance(c, STALE_ONE_IN)) {
+        write_lose(s, 1 + (uint32_t)prng_below(&c->prng, s->swarm.nodes),
+                   counter_name(c, idle, idle_name));
     }
     ask_send(s, c, &q, b);
     return true;

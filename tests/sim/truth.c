@@ -10,6 +10,7 @@
 #include "server/apply/history.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/stale.h"
 
 /* ---- taking in ---- */
 
@@ -115,7 +116,8 @@ static bool is_needed(const struct sim *s)
 void truth_changed(struct sim *s, uint32_t node, struct group *g)
 {
     /* After an older snapshot, a process applies a revision for the second time. */
-    if (is_needed(s) && group_id_get(g) != NODE_META_GROUP) {
+    if (is_needed(s) && group_id_get(g) != NODE_META_GROUP &&
+        !stale_has_rows(s, node, group_id_get(g))) {
         group_look(s, node, g, group_rev(g) - 1);
     }
 }
@@ -130,7 +132,8 @@ void truth_look(struct sim *s, uint32_t node)
     for (uint32_t i = 1; i < n->groups_cap && i < SIM_GROUPS_MAX; i++) {
         struct group *g = node_group(n, i);
 
-        if (g != NULL && group_can_show(g) && group_state_is_whole(g)) {
+        if (g != NULL && group_can_show(g) && group_state_is_whole(g) &&
+            !stale_has_rows(s, node, i)) {
             group_look(s, node, g, UINT64_MAX);
         }
     }

@@ -5,6 +5,7 @@
 #include "server/apply/apply.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
+#include "tests/sim/kinds.h"
 #include "tests/sim/age.h"
 #include "tests/sim/auth_sim.h"
 #include "tests/sim/jumps.h"
@@ -427,7 +428,7 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->requests_max = 4096;
     c->vnodes = 32;
     c->scrub_bytes_per_s = 128 * 1024;
-    c->scrub_pause_s = 0;
+    c->scrub_pause_s = (s->swarm.kinds & 1u << KINDS_stale) != 0 ? 5 : 0;
     /* In half of the seeds, the first two to four nodes share a zone, so that `meta`
      * replaces founding voters. */
     if (s->seed / 2 % 2 == 1) {
