@@ -306,32 +306,74 @@ static struct voters voters_of(const struct generation_view *view,
     return v;
 }
 
-/* Returns true if a copy predates a change of the group's voters so that it cannot end
- * its suspicion by itself (raft/rollback.h). Either its own log names a voter that is
- * absent, or it lacks the replica with which it votes in the log of `newest`. */
-static bool has_outdated_copy(const struct generation_view *view,
-                              const struct generation_report *newest, uint32_t group)
+static bool is_voter(const struct generation_report *of, uint32_t group,
+                     struct generation_member m)
 {
-    uint64_t voters = newest->details[group].voters;
+    for (uint32_t i = 0; i < of->members_count; i++) {
+        if (of->members[i].node == m.node) {
+            return of->members[i].incarnation == m.incarnation &&
+                   (of->details[group].voters >> i & 1) != 0;
+        }
+    }
+    return false;
+}
 
+static bool have_same_voters(const struct generation_report *a,
+                             const struct generation_report *b, uint32_t group)
+{
+    for (uint32_t i = 0; i < a->members_count; i++) {
+        if ((a->details[group].voters >> i & 1) != 0 &&
+            !is_voter(b, group, a->members[i])) {
+            return false;
+        }
+    }
+    return __builtin_popcountll(a->details[group].voters) ==
+           __builtin_popcountll(b->details[group].voters);
+}
+
+/* Returns true if a voter in the copy's log has a log with other voters. */
+static bool hears_of_change(const struct generation_view *view,
+                            const struct generation_report *copy, uint32_t group)
+{
     for (uint32_t i = 0; i <= view->count; i++) {
         const struct generation_report *r = report_at(view, i);
 
-        if (r->is_suspected != 0 && names_voters(r, group) &&
-            voters_of(view, r, group).has_absent) {
-            return true;
-        }
-    }
-    for (uint32_t i = 0; i < newest->members_count; i++) {
-        const struct generation_report *r =
-            generation_report_find(view, newest->members[i]);
-
-        if ((voters >> i & 1) != 0 && r != NULL && r->is_suspected != 0 &&
-            r->logs_count > 0 && log_find(r, group) == NULL) {
+        if (is_voter(copy, group,
+                     (struct generation_member){r->node, r->incarnation}) &&
+            names_voters(r, group) && !have_same_voters(r, copy, group)) {
             return true;
         }
     }
     return false;
+}
+
+/* Accounts for the copies that predate a change of the voters in the log of `newest`.
+ * raft/rollback.h asks only the voters that a copy knows of. */
+static void outdated_copies_add(const struct generation_view *view,
+                                const struct generation_report *newest, uint32_t group,
+                                struct voters *io)
+{
+    for (uint32_t i = 0; i <= view->count; i++) {
+        const struct generation_report *r = report_at(view, i);
+        struct generation_member m = {r->node, r->incarnation};
+
+        if (r->is_suspected == 0 || r->logs_count == 0) {
+            continue;
+        }
+        if (!names_voters(r, group)) {
+            /* It votes with a replica that it has forgotten, and needs a leader. */
+            io->has_absent |= io->lacks_intact && is_voter(newest, group, m);
+        } else if (!have_same_voters(r, newest, group)) {
+            struct voters old = voters_of(view, r, group);
+
+            /* Its old voters could elect a leader that lacks the later writes. */
+            if (old.lacks_intact && !old.has_absent &&
+                !hears_of_change(view, r, group)) {
+                io->lacks_intact = true;
+            }
+            io->has_absent |= io->lacks_intact;
+        }
+    }
 }
 
 /* Returns the report with the group's newest log among those that name its voters. */
@@ -400,7 +442,7 @@ static struct voters voters_count(const struct generation_view *view,
         v = voters_of(view, r, id);
         /* A data group can wait for its voters, but only `meta` can admit them. */
         v.lacks_present |= id == 0 && v.is_half;
-        v.has_absent |= v.lacks_intact && has_outdated_copy(view, r, id);
+        outdated_copies_add(view, r, id, &v);
         /* Even an outdated log's voters may have writes that no present node has. */
         all.lacks_present |= v.lacks_present && id < mapped->logs_count;
         if (is_current(view, mapped->shape, id)) {

@@ -21,7 +21,8 @@
  *
  * A generation is needed if a voter is absent and some group has no majority of intact
  * voters. In such a group, a copy that predates a change of the voters counts like an
- * absent one. Unless a generation is needed, the copy runs and catches up, and the
+ * absent one; so it does if its old voters all run, have missed that change and lack an
+ * intact majority. Unless a generation is needed, the copy runs and catches up, and the
  * intact voters keep serving. Otherwise it stays held, even if all voters that it knows
  * of are present: together they may have forgotten that the absent node is a voter.
  *

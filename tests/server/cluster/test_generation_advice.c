@@ -555,6 +555,8 @@ static void the_advice_is_right_where_it_has_lost_data(void **state)
         "three-later-replaced O O I", /* The running node 3 was called lost. */
         "three-grown E I I",          /* Node 1 began a second cluster. */
         "five-3-later-removing restart A A O O L", /* Old voters elected a leader. */
+        "five-3-later-removing A A O L O", /* They did so beside the new voter. */
+        "five-3-later-removing restart L O O M L", /* The new voter was a copy too. */
         "five-3-later-removing I I Ort Rrt L",     /* A new voter lacked its replica. */
         "five-3-later-removing restart A M E M O", /* Half of `meta` founded. */
         "five-3-later-replaced L O O O L",         /* Copies awaited a replaced disk. */
