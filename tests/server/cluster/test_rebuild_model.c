@@ -218,7 +218,7 @@ static void runs_expand(struct search *s, struct model m)
         next.step = NOTE_RENAME;
         visit(s, next);
     }
-    for (uint8_t group = 1; group <= ALL; group <<= 1) { /* A snapshot. */
+    for (uint8_t group = 1; (group & ALL) != 0; group <<= 1) { /* A snapshot. */
         next = m;
         if ((m.peers & group) != 0 && !m.is_provisional) {
             next.state_groups |= group;
@@ -292,7 +292,7 @@ static void faults_expand(struct search *s, struct model m)
         next.copy_note = 0;
         visit(s, next);
     }
-    for (uint8_t group = 1; group <= ALL; group <<= 1) {
+    for (uint8_t group = 1; (group & ALL) != 0; group <<= 1) {
         next = m;
         next.peers ^= group;
         visit(s, next);
