@@ -944,6 +944,10 @@ int lmdb_env_verify(struct lmdb_env *e, const char **out_reason)
     }
     if (rc == 0) {
         rc = pages_free(r.txn, last_page(e), &unused);
+        if (rc == MDB_CORRUPTED) {
+            *out_reason = "LMDB's freelist is damaged, or more pages are in use than "
+                          "LMDB's meta page records";
+        }
     }
     if (rc == 0 && used + unused > last_page(e) + 1) {
         *out_reason = "more pages are in use than LMDB's meta page records";
