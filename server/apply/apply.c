@@ -575,7 +575,7 @@ int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena
     return state_gather_end(a->st, 0);
 }
 
-uint32_t apply_digest(struct apply *a, const struct raft_entry *entry)
+int apply_digest(struct apply *a, const struct raft_entry *entry, uint32_t *out)
 {
     uint64_t sum = state_meta_get(a->st)->changes_hash + entry->hash;
     struct apply_result result;
@@ -594,11 +594,12 @@ uint32_t apply_digest(struct apply *a, const struct raft_entry *entry)
     (void)state_wait(a->st, waited);
     arena_close(&keep);
     if (rc != 0) {
-        return 0;
+        return rc;
     }
     /* The code also depends on the rows that `a` keeps decoded. */
     kv_put_u64le(bytes, sum);
-    return (uint32_t)kv_hash64_seed(bytes, sizeof bytes, (uint64_t)-result.code) | 1;
+    *out = (uint32_t)kv_hash64_seed(bytes, sizeof bytes, (uint64_t)-result.code) | 1;
+    return 0;
 }
 
 int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *keep,

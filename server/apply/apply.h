@@ -161,11 +161,12 @@ KV_MUST_CHECK int apply_entry(struct apply *a, const struct raft_entry *entry,
 KV_MUST_CHECK int apply_rehearse(struct apply *a, const struct raft_entry *entry,
                                  struct arena *keep);
 
-/* Rehearses the next entry, waiting for the disk if necessary. Returns a digest of the
- * rows that it reads and of all earlier changes, or 0 if apply_entry() would fail.
+/* Rehearses the next entry, waiting for the disk if necessary. Computes a digest, never
+ * 0, of the rows that it reads and of all earlier changes. Fails as apply_entry() does.
  * Replicas compare digests, so reading other rows for an existing kind of entry needs a
  * feature level. */
-uint32_t apply_digest(struct apply *a, const struct raft_entry *entry);
+KV_MUST_CHECK int apply_digest(struct apply *a, const struct raft_entry *entry,
+                               uint32_t *out);
 
 /* apply_lock.c: carries out LOCK_*. 0, or what apply_entry() returns for rows. */
 KV_MUST_CHECK int apply_lock(struct apply *a, const struct command *c,

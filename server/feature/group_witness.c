@@ -63,16 +63,18 @@ static uint32_t digests_get(const struct digests *d, raft_index index)
     return digests_have(d, index) ? d->items[index % WITNESS_KEPT] : 0;
 }
 
-/* Forgets the other digests unless `index` is among them or follows them. Without
- * memory, nothing is stored. */
-static void digests_put(struct digests *d, raft_index index, uint32_t digest)
+static int digests_reserve(struct digests *d)
 {
     if (d->items == NULL) {
         d->items = kv_mem_realloc(NULL, WITNESS_KEPT * sizeof *d->items);
     }
-    if (d->items == NULL) {
-        return;
-    }
+    return d->items != NULL ? 0 : KV_ENOMEM;
+}
+
+/* Needs digests_reserve(). Forgets the other digests unless `index` is among them or
+ * follows them. */
+static void digests_put(struct digests *d, raft_index index, uint32_t digest)
+{
     if (index < d->begin || index > d->end) {
         d->begin = d->end = index;
     }
@@ -89,11 +91,21 @@ static void digests_close(struct digests *d)
     *d = (struct digests){0};
 }
 
-static void rehearse(struct group *g, const struct raft_entry *entry)
+/* A failure counts as one of applying, and returns false. If only the rehearsal met the
+ * error, the entry would otherwise pass without a digest to compare. */
+static bool rehearse(struct group *g, const struct raft_entry *entry)
 {
     struct group_witness *w = g->witness_state;
-    uint32_t digest = apply_digest(&g->apply, entry);
+    uint32_t digest = 0;
+    int rc = digests_reserve(&w->own);
 
+    if (rc == 0) {
+        rc = apply_digest(&g->apply, entry, &digest);
+    }
+    if (rc != 0) {
+        group_apply_failed(g, rc, entry->pos.index);
+        return false;
+    }
     if (w->index != entry->pos.index || w->digest != digest) {
         w->retry_ms = w->disputed_ms = 0;
     }
@@ -106,6 +118,7 @@ static void rehearse(struct group *g, const struct raft_entry *entry)
         }
     }
     digests_put(&w->own, w->index, w->digest);
+    return true;
 }
 
 /* ---- peers ---- */
@@ -335,8 +348,7 @@ static bool must_wait(struct group *g, uint32_t quorum)
     bool has_unconfirmed_reads = state_store_reads(g->st) != w->confirmed_reads;
     struct witness_tally t;
 
-    /* Without a digest, apply meets the same error as the rehearsal. */
-    if (w->digest == 0 || !witness_rule_is_needed(quorum, has_unconfirmed_reads)) {
+    if (!witness_rule_is_needed(quorum, has_unconfirmed_reads)) {
         return false;
     }
     t = tally(g, quorum);
@@ -375,8 +387,8 @@ bool group_witness_delays(struct group *g, const struct raft_entry *entry)
         (!is_answered_here && g->commit - entry->pos.index >= 2 * WITNESS_KEPT)) {
         return false;
     }
-    if (w->index != entry->pos.index) {
-        rehearse(g, entry);
+    if (w->index != entry->pos.index && !rehearse(g, entry)) {
+        return true;
     }
     if (!is_answered_here) {
         return false;
@@ -388,7 +400,9 @@ bool group_witness_delays(struct group *g, const struct raft_entry *entry)
         return false;
     }
     /* During the wait, a checkpoint may have moved the rows to a page that is lost. */
-    rehearse(g, entry);
+    if (!rehearse(g, entry)) {
+        return true;
+    }
     return must_wait(g, quorum);
 }
 
@@ -465,7 +479,10 @@ static void report_take(struct group *g, uint32_t node, const struct peer_witnes
 {
     struct witness_peer *p = peer_find(g, node);
 
-    for (uint32_t i = 0; p != NULL && i < r->count; i++) {
+    if (p == NULL || digests_reserve(&p->reported) != 0) {
+        return; /* Like the loss of the frame. */
+    }
+    for (uint32_t i = 0; i < r->count; i++) {
         const uint8_t *digest = r->digests.data + (size_t)i * PEER_WITNESS_DIGEST_BYTES;
 
         if (r->first + i > group_applied(g)) {
@@ -487,13 +504,15 @@ static bool early_entry_find(struct group *g, struct raft_entry *out)
            command_is_conditional(out->payload);
 }
 
-/* Returns 0 if the rehearsal would wait for the disk. */
+/* Returns 0 if the rehearsal fails or would wait for the disk. */
 static uint32_t early_digest(struct group *g, const struct raft_entry *entry)
 {
+    uint32_t digest;
+
     if (!warm_is_done(g->node, g->cold.apply.ticket) || group_cold_delays(g, entry)) {
         return 0;
     }
-    return apply_digest(&g->apply, entry);
+    return apply_digest(&g->apply, entry, &digest) == 0 ? digest : 0;
 }
 
 /* The question travels with the entry, so that the report is there at the commit. */

@@ -316,7 +316,7 @@ static struct request *match(struct group *g, const struct raft_entry *e)
 
 /* ---- applying ---- */
 
-static void apply_failed(struct group *g, int rc, raft_index index)
+void group_apply_failed(struct group *g, int rc, raft_index index)
 {
     switch (rc) {
     case KV_ENOMEM:
@@ -354,7 +354,7 @@ static bool next_entry(struct group *g, raft_index index, struct raft_entry *out
     if (rc == KV_EDAMAGED) {
         group_entry_damaged(g, index);
     } else if (rc != KV_ECOLD) {
-        apply_failed(
+        group_apply_failed(
             g, rc == KV_EFORMAT || rc == KV_EIO || rc == KV_ENOMEM ? rc : KV_ECORRUPT,
             index);
     }
@@ -443,7 +443,7 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
                 "to see whether it was applied",
                 g->id);
         }
-        apply_failed(g, rc, index);
+        group_apply_failed(g, rc, index);
         return false;
     }
     (void)KV_FAILPOINT(applied);

@@ -347,6 +347,8 @@ void group_apply_flush(struct group *g);
 bool group_budget_admit(struct group *g);
 /* Gets an unapplied entry's record if it is in memory. */
 bool group_apply_peek(const struct group *g, raft_index index, struct kv_bytes *out);
+/* Halts or repairs the replica, as the error of apply_entry() at `index` requires. */
+void group_apply_failed(struct group *g, int rc, raft_index index);
 /* Forgets records read ahead: the log changed underneath. */
 void group_apply_forget(struct group *g);
 

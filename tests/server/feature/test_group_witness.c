@@ -253,6 +253,21 @@ static void a_row_that_turns_stale_during_the_wait_is_noticed(void **state)
     assert_get(2, "A1", "101");
 }
 
+static void a_failed_rehearsal_releases_no_result(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    checkpoint();
+    c = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
+    stale(1, ROW_KV, "A1", "7");
+    mem_store_misread(net->nodes[1].store, 1);
+    net_release(net);
+    assert_has(end(c), "UNKNOWN");
+    assert_false(mem_store_will_misread(net->nodes[1].store));
+    assert_get(2, "A1", "101");
+}
+
 static void a_former_leader_waits_too(void **state)
 {
     struct net *net = *state;
@@ -311,6 +326,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
                  CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
                  CROSS_TEST(silence_releases_no_result),
                  CROSS_TEST(a_row_that_turns_stale_during_the_wait_is_noticed),
+                 CROSS_TEST(a_failed_rehearsal_releases_no_result),
                  CROSS_TEST(a_former_leader_waits_too),
                  CROSS_TEST(a_lone_write_needs_no_further_round_trip),
                  CROSS_TEST(only_conditional_writes_of_stored_rows_ask))
