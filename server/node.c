@@ -163,11 +163,19 @@ static void on_peer_lost(struct node *n, uint32_t node)
     watches_on_peer_lost(n, node);
 }
 
+static const struct diag_report *rebuild_report(struct node *n)
+{
+    uint64_t age_ms;
+
+    return diag_collect_newest(n, DIAG_COLLECT_REBUILD, &age_ms);
+}
+
 static const struct node_hooks hooks = {
     .dispatch = node_request,
     .resubmit = once_resubmit,
     .hello_resume = node_hello,
     .monitoring_get = admin_serve,
+    .rebuild_report = rebuild_report,
     .conn_closed = watches_conn_closed,
     .permissions_changed = watches_reauthorize,
     .batch_applied = on_batch_applied,

@@ -123,6 +123,7 @@ enum node_phase {
     NODE_HALTED,   /* A fatal error was reported to the environment. */
 };
 
+struct diag_report;
 struct peers;
 struct router;
 struct conns;
@@ -191,6 +192,9 @@ struct node_hooks {
     /* Produces a resource of the monitoring port; see admin_serve(). */
     int (*monitoring_get)(struct node *n, const char *path, const char *query,
                           struct buf *out_headers, struct buf *out_body);
+
+    /* Returns the newest cluster report for a rebuild; see diag_collect_newest(). */
+    const struct diag_report *(*rebuild_report)(struct node *n);
 
     /* A client's connection has closed. */
     void (*conn_closed)(struct node *n, uint64_t conn);

@@ -5,7 +5,6 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
-#include "server/admin/diagnostics_collect.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/reconcile.h"
@@ -123,9 +122,7 @@ static bool is_retired(const struct node *n, group_id group)
 /* Counts the lost groups that no peer supplies, and gets the first. */
 static uint32_t unsupplied_count(struct node *n, group_id *out_first)
 {
-    uint64_t age_ms;
-    const struct diag_report *report =
-        diag_collect_newest(n, DIAG_COLLECT_REBUILD, &age_ms);
+    const struct diag_report *report = n->hooks->rebuild_report(n);
     uint32_t count = 0;
     struct raft_pos base;
 
@@ -175,9 +172,7 @@ static uint32_t missing_count(const struct node *n)
 /* Below LEVEL_MEMBERS no peer sends the map, and a replica id is the node's id. */
 static bool is_map_sent(struct node *n)
 {
-    uint64_t age_ms;
-    const struct diag_report *report =
-        diag_collect_newest(n, DIAG_COLLECT_REBUILD, &age_ms);
+    const struct diag_report *report = n->hooks->rebuild_report(n);
 
     for (uint32_t i = 0; report != NULL && i < report->nodes_count; i++) {
         const struct diag_node *node = &report->nodes[i];

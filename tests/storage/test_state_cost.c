@@ -281,7 +281,9 @@ static void a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot(void **sta
     load_rc = KV_EIO;
     assert_true(state_open(b->s, GROUP, 1, &st) == KV_EIO && st == NULL);
     load_rc = KV_EDAMAGED;
-    assert_true(state_open(b->s, 0, 1, &none) == KV_EDAMAGED && none == NULL);
+    assert_true(state_open(b->s, 0, 1, &none) == KV_EDAMAGED);
+    assert_int_equal(state_checkpoint_base(none)->pos.index, 0);
+    state_close(none);
     assert_int_equal(state_open(b->s, GROUP, 1, &st), KV_EDAMAGED);
     assert_int_equal(state_checkpoint_base(st)->pos.index, 3);
     assert_int_equal(state_reload(st), KV_EDAMAGED);

@@ -13,10 +13,10 @@
 #define HEAD   " 2026-12-21 \"kvd " KV_VERSION_STRING "\"\n.nh\n.ad l\n.SH NAME\n"
 
 static const char *const flags[][2] = {
-    {"config", "FILE"},      {"check", ""},           {"back-to-0.1", ""},
-    {"report", ""},          {"rescue", "PLAN"},      {"restored", ""},
-    {"trusted", ""},         {"clone", "NAME"},       {"standalone", ""},
-    {"man, --man-conf", ""}, {"help, --version", ""},
+    {"config", "FILE"},  {"check", ""},           {"verify", ""},
+    {"back-to-0.1", ""}, {"report", ""},          {"rescue", "PLAN"},
+    {"restored", ""},    {"trusted", ""},         {"clone", "NAME"},
+    {"standalone", ""},  {"man, --man-conf", ""}, {"help, --version", ""},
 };
 
 static char text[32768];
@@ -129,6 +129,7 @@ static void the_help_has_examples_settings_flags_and_statuses(void **state)
     words_then("\nLogs go to standard error.\n\nExit status:\n");
     assert_string_equal(at, "  0   clean shutdown\n  2   invalid settings\n"
                             "  3   cannot listen on a port\n  7   data or I/O error\n"
+                            "  8   damaged data that a restart cannot repair\n"
                             "  70  internal error\n");
 }
 
@@ -140,12 +141,12 @@ static void item(const char *before, const char *name, const char *arg)
 
 static void the_manual_of_kvd_has_each_section_and_item(void **state)
 {
-    static const char *const lists[][7] = {
+    static const char *const lists[][8] = {
         {"SIGNALS", "SIGTERM, SIGINT", "SIGHUP"},
         {"ENVIRONMENT", "NOTIFY_SOCKET", "JOURNAL_STREAM"},
         {"FILES", "/etc/kvd/kvd.conf", "/etc/kvd/login/", "/var/lib/kvd/",
          "/var/lib/kvd-backup/", "/var/lib/kvd-backup-follow/"},
-        {"EXIT STATUS", "0", "2", "3", "7", "70"},
+        {"EXIT STATUS", "0", "2", "3", "7", "8", "70"},
     };
 
     (void)state;
