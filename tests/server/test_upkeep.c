@@ -128,7 +128,7 @@ static void a_damaged_entry_is_fetched_from_another_node(void **state)
     assert_true(
         mem_store_flip_entry(net->nodes[2].store, 1, status.last.index - 5, 500));
     assert_int_equal(net_start(net, 2), 0);
-    net_run_ms(net, 500);
+    net_run_ms(net, 1000); /* The first request can precede the links. */
     assert_true(mem_store_is_whole(net->nodes[2].store, 1));
     group_raft_status(node_group(net->nodes[2].node, 1), &status);
     assert_false(status.impaired);
