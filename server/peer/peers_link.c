@@ -407,6 +407,10 @@ static bool control_frame(struct node *n, struct link *l, const struct peer_fram
         l->state = LINK_CONTROL;
         rc = raft_take(n, l->peer, f->body);
         arena_reset(&n->peers->arena);
+    } else if (f->head.kind == PEER_WITNESS && hello_matches(n, l, &f->head)) {
+        l->state = LINK_CONTROL;
+        rc = frame_take(n, l->peer, f);
+        arena_reset(&n->peers->arena);
     }
     if (rc == 0 || rc == KV_ENOMEM) {
         return n->phase != NODE_HALTED;

@@ -10,21 +10,30 @@ bool peers_may_witness(const struct node *n, uint32_t node)
     return p == NULL || p->up_since_ms == 0 || p->hello.level_max >= LEVEL_AGE;
 }
 
+/* A group applies nothing while it waits, so the frame must not queue behind data. */
 void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w)
 {
     struct peer *p = peers_find(n->peers, node);
     struct peer_head head;
+    const struct link *link;
+    struct buf *frames;
+    bool has_control;
     size_t mark;
 
-    if (p == NULL || p->up_since_ms == 0 || !peers_may_witness(n, node) ||
-        n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len >
-            PEERS_APPEND_QUEUE_BYTES_MAX) {
+    if (p == NULL || p->up_since_ms == 0 || !peers_may_witness(n, node)) {
+        return;
+    }
+    has_control = p->control != NULL && p->control->state == LINK_CONTROL;
+    link = has_control ? p->control : p->link;
+    frames = has_control ? &p->control_out.frames : &p->out.frames;
+    if (n->env->ops->link_queued(n->env, link->id) + frames->len >
+        PEERS_APPEND_QUEUE_BYTES_MAX) {
         return;
     }
     head = peers_head(n, node, PEER_WITNESS);
-    mark = peer_frame_begin(&p->out.frames, &head);
-    peer_witness_encode(&p->out.frames, w);
-    if (peer_frame_end(&p->out.frames, mark) == 0) {
+    mark = peer_frame_begin(frames, &head);
+    peer_witness_encode(frames, w);
+    if (peer_frame_end(frames, mark) == 0) {
         n->peers->stats.frames_out++;
     }
 }
