@@ -16,7 +16,7 @@ enum {
     CONTENDED_SLOW_ONE_IN = 8, /* and of those of --strain and --wan. */
     CONTENDED_WRITERS = 16,
     CONTENDED_ROUNDS = 3,
-    CONTENDED_COMMITS = 60, /* For one round. */
+    CONTENDED_COMMITS = 90, /* For one round. */
     FAULTS_COUNT = 4,
     STEP_MS = 50,
     SERVE_MS = 5000,        /* From a fault until all requests have succeeded. */

@@ -8,7 +8,7 @@
 
 enum {
     DEADLINE_MS = 500,     /* Of one attempt, */
-    DEADLINE_COMMITS = 20, /* plus this many commits. */
+    DEADLINE_COMMITS = 30, /* plus this many commits. */
 };
 
 #define KEYS_BEGIN kv_bytes_str("part-")
