@@ -36,7 +36,7 @@ enum {
     META_READS_MAX = 100,
     DATA_VERSION = 1,
     KEY_BYTES_MAX = 511,
-    DEPTH_MAX = 32, /* The size of LMDB's cursors. */
+    TREE_DEPTH_MAX = 32, /* The size of LMDB's cursors. */
     VALUE_BYTES = 2 * 1024 * 1024,
     MARKED_DATABASES = 2,
     PAGE_BRANCH = 0x01,
@@ -408,7 +408,7 @@ static struct level child_of(const struct level *l, uint32_t index)
 /* Depth-first search; all leaves are at `depth`. */
 static int pages_walk(struct walk *w, uint64_t root, uint32_t depth)
 {
-    struct level path[DEPTH_MAX] = {{.number = root}};
+    struct level path[TREE_DEPTH_MAX] = {{.number = root}};
     uint32_t count = 1;
     int rc = level_load(w, &path[0], w->pages, depth == 1);
 
@@ -442,7 +442,7 @@ static int tree_check(struct walk *w, uint32_t tree)
     w->rows = 0;
     w->has_mark = false;
     if ((tree == TREE_FREE ? (flags & TREE_FLAGS) != MDB_INTEGERKEY : flags != 0) ||
-        depth > DEPTH_MAX || (root == NO_ROOT) != (depth == 0)) {
+        depth > TREE_DEPTH_MAX || (root == NO_ROOT) != (depth == 0)) {
         return fail(w, KV_EDAMAGED, "the root record of %s is invalid", tree_name(w));
     }
     for (size_t at = 8; at <= 24; at += 8) {
@@ -576,7 +576,7 @@ int lmdb_check_file(struct lmdb_check *c)
         return rc;
     }
     w.seen = kv_mem_zalloc(w.last_page / 8 + 1);
-    w.pages = kv_mem_zalloc(DEPTH_MAX * w.page_bytes);
+    w.pages = kv_mem_zalloc(TREE_DEPTH_MAX * w.page_bytes);
     w.value = kv_mem_zalloc(VALUE_BYTES);
     if (w.seen == NULL || w.pages == NULL || w.value == NULL) {
         rc = fail(&w, KV_ENOMEM, "out of memory");
