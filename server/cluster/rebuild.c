@@ -99,8 +99,8 @@ enum rebuild_start rebuild_start_check(struct store *s, uint64_t wall_ms,
         (void)snprintf(
             out_advice, REBUILD_ADVICE_BYTES,
             "state/data.mdb is damaged and has the only copy of group %s, so "
-            "it cannot be rebuilt; export what is readable, and restore a "
-            "backup on another disk: kvctl help restore",
+            "it cannot be rebuilt; export the keys if the node still serves, and "
+            "restore a backup on another disk: kvctl help restore",
             group_name(group, name));
     } else if (start == REBUILD_START_STOP) {
         (void)snprintf(out_advice, REBUILD_ADVICE_BYTES,
@@ -242,9 +242,9 @@ static void waiting_describe(struct node *n, uint32_t missing, group_id first)
         (void)snprintf(
             n->waiting_for, sizeof n->waiting_for,
             "its state is damaged, and no running node has a usable copy of group "
-            "%s%s; start the other nodes. If their copies are lost too, restore a "
-            "backup, or start this node with --keep-damaged-state to use what is "
-            "readable",
+            "%s%s; start the other nodes. If all run, their copies are damaged too, or "
+            "older than this node's log: try --keep-damaged-state once, and otherwise "
+            "restore a backup, or see: kvctl help rescue",
             group_name(first, name), missing > 1 ? " and others" : "");
     }
     /* The first reports take a moment, which is not worth a warning. */

@@ -85,8 +85,8 @@ static int damaged_open(const struct uv_store *u, struct store_options o,
 
     if (u->config->keep_damaged_state) {
         (void)snprintf(out_advice, REBUILD_ADVICE_BYTES,
-                       "remove --keep-damaged-state to rebuild the state from other "
-                       "replicas, or restore a backup");
+                       "the file is unusable; remove --keep-damaged-state, and if no "
+                       "other replica can supply the state, restore a backup");
     } else {
         o.state_is_damaged = true;
         rc = store_open(&o, &s, text, TEXT_BYTES);
