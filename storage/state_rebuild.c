@@ -3,10 +3,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
@@ -20,6 +19,7 @@ enum {
     REPORT_BYTES_MAX = 4096, /* Beyond that, the oldest lines are dropped. */
     REPORT_LINE_BYTES = 128,
     NAME_BYTES = 64,
+    TIME_BYTES = 24,
 };
 
 /* A lost group is stored as a dropped one at its log's base, which older releases also
@@ -73,7 +73,33 @@ static int damaged_name_get(int dir, char out[NAME_BYTES])
     return 0;
 }
 
-/* ---- REPAIRED: lines of "UNIX_SECONDS text NAME" ---- */
+/* ---- REPAIRED: lines of "UTC_TIME text NAME" ---- */
+
+#define REPORT_TIME_FORMAT "%Y-%m-%dT%H:%M:%SZ"
+
+static void report_time_format(uint64_t wall_ms, char out[TIME_BYTES])
+{
+    time_t seconds = (time_t)(wall_ms / 1000);
+    struct tm tm;
+
+    if (gmtime_r(&seconds, &tm) == NULL ||
+        strftime(out, TIME_BYTES, REPORT_TIME_FORMAT, &tm) == 0) {
+        out[0] = '\0';
+    }
+}
+
+/* Returns 0 for a line that does not begin with a time after 1970. */
+static uint64_t report_time_parse_ms(const char *line)
+{
+    struct tm tm = {0};
+    time_t seconds;
+
+    if (strptime(line, REPORT_TIME_FORMAT, &tm) == NULL) {
+        return 0;
+    }
+    seconds = timegm(&tm);
+    return seconds > 0 ? (uint64_t)seconds * 1000 : 0;
+}
 
 /* An unreadable report counts as an empty one: it never blocks a start. */
 static void report_read(int dir, char out[REPORT_BYTES_MAX + 1])
@@ -108,7 +134,7 @@ static uint32_t report_parse(const char *text, uint64_t at_ms[STORE_REPAIRS_KEPT
 
     for (const char *end; (end = strchr(text, '\n')) != NULL; text = end + 1) {
         memmove(at_ms + 1, at_ms, (STORE_REPAIRS_KEPT - 1) * sizeof *at_ms);
-        at_ms[0] = strtoull(text, NULL, 10) * 1000;
+        at_ms[0] = report_time_parse_ms(text);
         count++;
     }
     return count;
@@ -119,13 +145,14 @@ static int report_add(struct lmdb_store *ls, const char *name, uint64_t wall_ms)
     char text[REPORT_BYTES_MAX + REPORT_LINE_BYTES + 1];
     uint64_t at_ms[STORE_REPAIRS_KEPT] = {0};
     const char *first = text;
+    char when[TIME_BYTES];
     int rc;
 
+    report_time_format(wall_ms, when);
     report_read(ls->dir_fd, text);
     report_forget(text, name);
     (void)snprintf(text + strlen(text), REPORT_LINE_BYTES,
-                   "%" PRIu64 " the state was damaged, and set aside as %s\n",
-                   wall_ms / 1000, name);
+                   "%s the state was damaged, and set aside as %s\n", when, name);
     while (strlen(first) > REPORT_BYTES_MAX) {
         first = strchr(first, '\n') + 1;
     }

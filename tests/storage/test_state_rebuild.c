@@ -201,6 +201,8 @@ static void repairs_are_reported_until_the_report_is_deleted(void **state)
     struct fixture *f = *state;
     struct store_reclaim done;
     struct store_rebuild r;
+    char first[22] = "";
+    int fd;
 
     for (uint64_t i = 1; i <= 4; i++) {
         reopen(f, true);
@@ -213,6 +215,10 @@ static void repairs_are_reported_until_the_report_is_deleted(void **state)
     assert_int_equal(r.damaged_files, 4);
     assert_int_equal(r.repaired_at_ms[0], (AT_S + 4ULL) * 1000);
     assert_int_equal(r.repaired_at_ms[2], (AT_S + 2ULL) * 1000);
+    fd = openat(dir_of(f), "REPAIRED", O_RDONLY);
+    assert_int_equal(read(fd, first, sizeof first - 1), sizeof first - 1);
+    assert_int_equal(close(fd), 0);
+    assert_string_equal(first, "2023-11-14T22:13:21Z ");
     assert_int_equal(unlinkat(dir_of(f), "REPAIRED", 0), 0);
     assert_int_equal(f->s->ops->reclaim(f->s, 1000, &done), 0);
     assert_int_equal(store_rebuild_get(f->s).repairs, 0);
