@@ -215,7 +215,7 @@ void rebuild_init(struct node *n)
     n->awaits_rebuild = store.is_provisional;
     n->rebuild->is_active = store.is_provisional || store.damaged_files > 0;
     if (store.is_provisional) {
-        node_log(n, LOG_ERROR,
+        node_log(n, LOG_WARN,
                  "node=%u state=damaged notes=%s text=\"this node keeps its log and "
                  "votes, and rebuilds its state once the other replicas are reached\"",
                  n->config.id, store.notes_are_lost ? "lost" : "kept");
@@ -234,6 +234,10 @@ static void waiting_describe(struct node *n, uint32_t missing, group_id first)
         (void)snprintf(n->waiting_for, sizeof n->waiting_for,
                        "its state is damaged, and the disk is too full to rebuild it; "
                        "free or add space");
+    } else if (n->hooks->rebuild_report(n) == NULL) {
+        (void)snprintf(n->waiting_for, sizeof n->waiting_for,
+                       "its state is damaged, and it is asking the other nodes for "
+                       "their copies");
     } else if (missing == 0) {
         (void)snprintf(n->waiting_for, sizeof n->waiting_for,
                        "its state is damaged, and it needs the cluster map to rebuild "
@@ -241,10 +245,11 @@ static void waiting_describe(struct node *n, uint32_t missing, group_id first)
     } else {
         (void)snprintf(
             n->waiting_for, sizeof n->waiting_for,
-            "its state is damaged, and no running node has a usable copy of group "
-            "%s%s; start the other nodes. If all run, their copies are damaged too, or "
-            "older than this node's log: try --keep-damaged-state once, and otherwise "
-            "restore a backup, or see: kvctl help rescue",
+            "its state is damaged, and no reachable node has a usable copy of group "
+            "%s%s; start the other nodes, and check the network. If it reaches all of "
+            "them, their copies are damaged too, or older than this node's log: try "
+            "--keep-damaged-state once, and otherwise restore a backup, or see: kvctl "
+            "help rescue",
             group_name(first, name), missing > 1 ? " and others" : "");
     }
     /* The first reports take a moment, which is not worth a warning. */

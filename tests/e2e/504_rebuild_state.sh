@@ -31,7 +31,7 @@ must damage 1 meta
 must cluster stop 3
 before=$(cksum < "$(data 1)/state/data.mdb")
 supervise 1 2
-ok "kvctl check says why the rebuild waits" within 5 check_says "node 1 is waiting: its state is damaged, and no running node has a usable copy"
+ok "kvctl check says why the rebuild waits" within 5 check_says "node 1 is waiting: its state is damaged, and no reachable node has a usable copy"
 is "the damaged file is unchanged" "$before" cksum < "$(data 1)/state/data.mdb"
 must cluster start 3
 ok "both are rebuilt from the third" within 10 is_rebuilt 1 1 2
