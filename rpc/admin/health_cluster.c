@@ -320,7 +320,8 @@ static bool has_intact_quorum(const struct checker *j, uint32_t at)
 
 /* How far the running replicas of a group can bring a state (raft/pull.h). */
 struct coverage {
-    uint64_t node;      /* Has the undamaged replica with the longest log; 0: none. */
+    uint64_t node;      /* Has the undamaged voter with the longest log; 0: none. */
+    uint64_t learner;   /* Has an undamaged replica that cannot be elected; 0: none. */
     uint64_t last;      /* The last entry that this replica has or can pull. */
     uint64_t gap_last;  /* The entries after `last` up to here are gone; 0: none. */
     uint32_t stateless; /* The number of replicas without a state. */
@@ -333,10 +334,17 @@ static struct coverage coverage_of(const struct diag_report *r, uint64_t group)
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         const struct diag_replica *x = diag_replica_find(&r->nodes[i].diag, group);
+        uint64_t id = r->nodes[i].id;
 
         c.stateless += x != NULL && x->is_stateless;
-        if (x != NULL && !x->is_damaged && (c.node == 0 || x->last > c.last)) {
-            c.node = r->nodes[i].id;
+        /* A new replica has neither a configuration nor a state. */
+        if (x == NULL || x->is_damaged || x->voters.count == 0) {
+            continue;
+        }
+        if (!diag_ids_have(x->voters, id) && !diag_ids_have(x->voters_old, id)) {
+            c.learner = id;
+        } else if (c.node == 0 || x->last > c.last) {
+            c.node = id;
             c.last = x->last;
         }
     }
@@ -375,7 +383,14 @@ static void of_lost_state(struct checker *j, uint64_t group)
     struct topic topic = {HEALTH_BAD, "no-state", 0};
     const char *name = health_groups(j, &(struct health_list){{group}, 1});
 
-    if (c.node == 0) {
+    if (c.node == 0 && c.learner != 0) {
+        health_add(j, topic,
+                   "start all stopped nodes; if no voter has a state, rescue the "
+                   "cluster with this group's voters in --lost: kvctl help rescue",
+                   "%s waits: its last state is on node %" PRIu64
+                   ", which does not vote and cannot be elected",
+                   name, c.learner);
+    } else if (c.node == 0) {
         health_add(j, topic,
                    "start all stopped nodes; if none has the state: kvctl help restore",
                    "%s waits: no running replica has an undamaged state", name);
@@ -399,8 +414,8 @@ static void of_lost_state(struct checker *j, uint64_t group)
                    "start all stopped nodes, and wait; if no leader is elected: kvctl "
                    "help rescue",
                    "%s waits: node %" PRIu64
-                   " has a state, and can be elected only as a "
-                   "voter that has fetched the newest entries",
+                   " has a state, and can be elected once it has fetched the newest "
+                   "entries",
                    name, c.node);
     }
 }
@@ -505,12 +520,15 @@ static bool has_source(const struct diag_report *r, uint64_t group)
     return has;
 }
 
-/* Returns true if an undamaged replica runs, but cannot be brought up to date. */
-static bool lacks_entries(const struct checker *j, uint64_t group)
+/* Returns true if an undamaged replica runs, but cannot become the leader. */
+static bool is_source_stuck(const struct checker *j, uint64_t group)
 {
     struct coverage c = coverage_of(j->r, group);
 
-    return c.node != 0 && c.gap_last != 0 && fault_tolerance_leader(j->r, group) == 0;
+    if (c.stateless == 0 || fault_tolerance_leader(j->r, group) != 0) {
+        return false;
+    }
+    return c.node != 0 ? c.gap_last != 0 : c.learner != 0;
 }
 
 /* A node whose replica of `meta` is damaged may know no groups. */
@@ -537,7 +555,7 @@ static void of_unsaved(struct checker *j, const struct diag_node *n,
 static void of_damaged(struct checker *j, const struct diag_node *n)
 {
     struct health_list damaged = {0}, conflicts = {0}, unsaved = {0};
-    bool is_repairable = true, is_awaited = false, has_gap = false;
+    bool is_repairable = true, is_awaited = false, is_stuck = false;
 
     for (uint32_t i = 0; i < n->diag.replicas_count; i++) {
         const struct diag_replica *x = &n->diag.replicas[i];
@@ -553,7 +571,7 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         } else if (x->is_damaged && is_listed) {
             health_list_add(&damaged, x->group);
             is_repairable = is_repairable && has_source(j->r, x->group);
-            has_gap = has_gap || lacks_entries(j, x->group);
+            is_stuck = is_stuck || is_source_stuck(j, x->group);
             is_awaited = is_awaited || awaited_node(j->r, x->group) == n->id;
         }
     }
@@ -572,7 +590,7 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         health_add(
             j, (struct topic){HEALTH_BAD, "damaged", n->id},
             is_awaited ? see_newest_copy
-            : has_gap  ? see_no_state
+            : is_stuck ? see_no_state
             : is_repairable
                 ? "running replicas repair it; check the node's log and test its disk"
                 : "no undamaged replica is running: start one, or see: kvctl help "

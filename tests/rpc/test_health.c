@@ -616,6 +616,11 @@ static void says_why_a_group_with_lost_states_waits(void **state)
     assert_non_null(strstr(finding("no-state")->what, "has fetched the newest"));
     world.r.level = LEVEL_AGE - 1;
     assert_non_null(strstr(finding("no-state")->what, "below feature level 18"));
+    world.r.level = LEVEL_AGE;
+    world_replica(3, 1)->voters = (struct diag_ids){(const uint32_t[]){1, 2}, 2};
+    assert_non_null(strstr(finding("no-state")->what, "node 3, which does not vote"));
+    assert_non_null(strstr(finding("no-state")->command, "voters in --lost"));
+    assert_non_null(strstr(finding("damaged")->command, "follow the advice"));
     world_kill(3, 65000);
     assert_non_null(strstr(finding("no-state")->what, "no running replica"));
 }
