@@ -314,7 +314,7 @@ static int old_row_read(struct state *st, uint8_t kind, struct kv_bytes key,
         out->bytes = look->bytes;
         return 0;
     }
-    if (!deleting && !is_shown(st, kind, deleting)) {
+    if (!deleting && !is_shown(st, kind, deleting) && st->tracker == NULL) {
         out->blind = true;
         return 0;
     }
@@ -374,7 +374,9 @@ static void observe(struct state *st, const struct old_row *old,
                               after);
     }
     if (st->tracker != NULL) {
-        st->tracker(st->tracker_ctx, after);
+        uint64_t hash = after->deleted ? 0 : row_hash(after);
+
+        st->tracker(st->tracker_ctx, after, hash - old->hash);
     }
 }
 

@@ -113,8 +113,8 @@ KV_MUST_CHECK int state_count(struct state *st, uint8_t kind, struct kv_bytes be
                               struct kv_bytes *out_next);
 
 /* Inserts or replaces a row (copied); keeps hashes, counts and sizes. A row that only
- * the store may have is not read for it, unless the observer wants to see it: a blind
- * write (store.h). 0, KV_EDAMAGED (the old row), KV_ENOMEM. */
+ * the store may have is not read for it, unless an observer or tracker needs it: a
+ * blind write (store.h). 0, KV_EDAMAGED (the old row), KV_ENOMEM. */
 KV_MUST_CHECK int state_put(struct state *st, const struct row *r);
 
 /* Deletes a row; *out_existed tells whether there was one. Errors as state_put. */
@@ -136,8 +136,9 @@ void state_observe(struct state *st, const struct state_observer *observer);
 void state_observe_before(struct state *st, bool on);
 
 /* Calls `changed` with every row, of any kind, that is put or deleted from now on.
- * NULL ends that. The callback must not touch the state. */
-typedef void state_tracker(void *ctx, const struct row *after);
+ * NULL ends that. `hash_change` is the new row's hash minus the old one's, so no write
+ * is blind meanwhile. The callback must not touch the state. */
+typedef void state_tracker(void *ctx, const struct row *after, uint64_t hash_change);
 void state_track(struct state *st, state_tracker *changed, void *ctx);
 
 /* ---- where it stands ---- */

@@ -48,6 +48,15 @@ static inline struct kv_bytes move_cursor_key(const struct move_cursor *c)
     return kv_bytes(c->key, c->key_len);
 }
 
+static inline bool move_cursor_has_passed(const struct move_cursor *c, uint8_t kind,
+                                          struct kv_bytes key)
+{
+    if (kind != c->kind) {
+        return c->kind == 0 || kind < c->kind;
+    }
+    return kv_bytes_compare(key, move_cursor_key(c)) < 0;
+}
+
 /* Moves the cursor to the smallest key after `key`. */
 static inline void move_cursor_pass(struct move_cursor *c, struct kv_bytes key)
 {

@@ -7,7 +7,8 @@
 #include "server/group/group_internal.h"
 
 struct group_move {
-    struct move_driver *driver;   /* NULL unless it leads the source of the move. */
+    struct move_driver *driver; /* NULL unless it leads the source of the move. */
+    struct move_sums *sums; /* From its first move as a source to the end of the job. */
     struct request_list steps;    /* move.step requests, until they are answered. */
     struct request_list prepares; /* Held back while transactions drain. */
     raft_index handoff_index; /* Of the last RELEASE or ACQUIRE that was appended. */

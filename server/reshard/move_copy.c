@@ -3,14 +3,12 @@
 
 #include "common/base/step_size.h"
 #include "rpc/slot.h"
-#include "server/upkeep.h"
 #include "server/warm.h"
 
 enum {
     SCAN_KEYS_MAX = 4096, /* Examined for one batch. */
     SCAN_PAGE_KEYS = 512,
-    PREFETCH_ROWS = 128,         /* Whose values are fetched at once. */
-    FILTER_OWNER_BYTES = 1 + 10, /* 'o' and the id; see eval_bloom.c. */
+    PREFETCH_ROWS = 128, /* Whose values are fetched at once. */
 };
 
 struct move_dirty {
@@ -29,16 +27,11 @@ struct batch {
     struct buf *b;
     size_t begin;
     uint32_t rows;
+    size_t skipped_bytes; /* Of rows that were read only for the sum. */
     bool is_full;
 };
 
 /* ---- which rows ---- */
-
-static bool is_local_filter(uint8_t kind, struct kv_bytes key)
-{
-    return kind == ROW_BLOOM && key.len >= FILTER_OWNER_BYTES &&
-           (key.data[0] == 'o' || key.data[0] == 'r');
-}
 
 static bool slot_moves(const struct move_copy *c, uint16_t slot)
 {
@@ -47,11 +40,9 @@ static bool slot_moves(const struct move_copy *c, uint16_t slot)
 
 static bool may_move(const struct move_copy *c, uint8_t kind, struct kv_bytes key)
 {
-    uint16_t slot = move_row_slot(kind, key);
+    uint16_t slot = move_sums_slot(c->g, kind, key);
 
-    return slot == MOVE_SLOT_GROUP || slot_moves(c, slot) ||
-           is_local_filter(kind, key) ||
-           (kind == ROW_RECEIPT && apply_receipt_is_fallback(&c->g->apply, key));
+    return slot == MOVE_SLOT_GROUP || slot_moves(c, slot);
 }
 
 /* ---- the dirty set ---- */
@@ -95,25 +86,17 @@ static struct move_dirty *dirty_add(struct move_copy *c, uint8_t kind,
     return d;
 }
 
-static bool scan_has_passed(const struct move_copy *c, uint8_t kind,
-                            struct kv_bytes key)
-{
-    if (kind != c->scan.kind) {
-        return c->scan.kind == 0 || kind < c->scan.kind;
-    }
-    return kv_bytes_compare(key, move_cursor_key(&c->scan)) < 0;
-}
-
-static void row_changed(void *ctx, const struct row *after)
+static void row_changed(void *ctx, const struct row *after, uint64_t hash_change)
 {
     struct move_copy *c = ctx;
     uint8_t kind = after->kind == ROW_TTL ? ROW_KV : after->kind;
     struct move_dirty *d;
 
     if (c->is_broken || !may_move(c, kind, after->key) ||
-        !scan_has_passed(c, kind, after->key)) {
+        !move_cursor_has_passed(&c->scan, kind, after->key)) {
         return;
     }
+    c->sum += hash_change;
     d = (struct move_dirty *)name_table_find(&c->dirty, kind, after->key);
     if (d == NULL) {
         d = dirty_add(c, kind, after->key);
@@ -139,13 +122,15 @@ static void dirty_pop(struct move_copy *c)
     kv_mem_free(d);
 }
 
-void move_copy_open(struct move_copy *c, struct group *g, const uint8_t *slots)
+void move_copy_open(struct move_copy *c, struct move_sums *sums, const uint8_t *slots)
 {
     KV_ASSERT(c->g == NULL);
-    *c = (struct move_copy){.g = g, .scan.kind = move_row_kind_after(0)};
+    *c = (struct move_copy){
+        .g = sums->g, .sums = sums, .scan.kind = move_row_kind_after(0)};
     memcpy(c->slots, slots, sizeof c->slots);
-    c->dirty.seed = g->node->boot_nonce;
-    state_track(g->st, row_changed, c);
+    c->dirty.seed = c->g->node->boot_nonce;
+    sums->follower = row_changed;
+    sums->follower_ctx = c;
 }
 
 void move_copy_close(struct move_copy *c)
@@ -153,7 +138,7 @@ void move_copy_close(struct move_copy *c)
     if (c->g == NULL) {
         return;
     }
-    state_track(c->g->st, NULL, NULL);
+    c->sums->follower = NULL;
     while (c->oldest != NULL) {
         dirty_pop(c);
     }
@@ -172,9 +157,9 @@ static int filter_rename(struct move_copy *c, struct kv_bytes *io_key, uint8_t *
     uint16_t slot;
     int rc;
 
-    memcpy(room, key.data, FILTER_OWNER_BYTES);
+    memcpy(room, key.data, MOVE_FILTER_OWNER_BYTES);
     room[0] = 'o';
-    rc = state_get(c->g->st, ROW_BLOOM, kv_bytes(room, FILTER_OWNER_BYTES),
+    rc = state_get(c->g->st, ROW_BLOOM, kv_bytes(room, MOVE_FILTER_OWNER_BYTES),
                    &c->g->records_arena, &owner);
     slot = rc == 0 && owner.value.len > 0 ? slot_of(owner.value) : MOVE_SLOT_NONE;
     if (!slot_moves(c, slot) || key.len + 2 > MOVE_KEY_BYTES_MAX) {
@@ -220,13 +205,15 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
     size_t mark = buf_mark(b->b);
     struct ttl ttl = {0};
     struct row row;
-    int rc = is_local_filter(kind, key) ? filter_rename(b->c, &out.key, room) : 0;
+    uint64_t hash = 0;
+    int rc;
 
-    if (rc != 0 || out.key.len == 0) {
-        return rc;
-    }
+    state_digest_set(g->st, &hash);
     rc = kind == ROW_KV ? apply_ttl_find(&g->apply, key, &g->records_arena, &ttl) : 0;
-    rc = rc != 0 ? rc : state_get(g->st, kind, key, &g->records_arena, &row);
+    if (rc == 0) {
+        rc = state_get(g->st, kind, key, &g->records_arena, &row);
+    }
+    state_digest_set(g->st, NULL);
     if (rc != 0 && rc != KV_ENOTFOUND) {
         return rc;
     }
@@ -243,7 +230,13 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
         out.lease_ms = ttl.lease_ms;
         out.binding = ttl.binding;
     }
-    if (kind == ROW_RECEIPT) {
+    rc = move_row_is_local_filter(kind, key) ? filter_rename(b->c, &out.key, room) : 0;
+    if (rc != 0) {
+        return rc;
+    }
+    if (out.key.len == 0) {
+        b->skipped_bytes += out.value.len;
+    } else if (kind == ROW_RECEIPT) {
         receipt_add(b, out);
     } else {
         move_row_encode(b->b, &out);
@@ -251,11 +244,13 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
     if (b->b->error != 0) {
         return KV_ENOMEM;
     }
-    b->is_full =
-        b->rows > 0 && (b->b->len - b->begin > 64 * step_size(MOVE_BATCH_BYTES / 64) ||
-                        b->rows >= step_size(MOVE_BATCH_ROWS_MAX));
+    b->is_full = b->rows > 0 && (b->b->len - b->begin + b->skipped_bytes >
+                                     64 * step_size(MOVE_BATCH_BYTES / 64) ||
+                                 b->rows >= step_size(MOVE_BATCH_ROWS_MAX));
     if (b->is_full) {
         buf_rewind(b->b, mark);
+    } else if (expected == NULL) {
+        b->c->sum += hash;
     }
     b->rows++;
     return 0;
@@ -311,8 +306,10 @@ static int scan(struct batch *b)
         seen += count;
         if (rc == 0 && !more && !b->is_full) {
             *at = (struct move_cursor){.kind = move_row_kind_after(at->kind)};
-            c->scanned_ms = c->g->node->now_ms;
         }
+    }
+    if (at->kind == 0 && c->sum != move_sums_get(c->sums, c->slots)) {
+        return KV_ECORRUPT;
     }
     return rc;
 }
@@ -356,9 +353,4 @@ int move_copy_next(struct move_copy *c, struct buf *out)
         return 0;
     }
     return rc == KV_ECOLD ? KV_EAGAIN : rc;
-}
-
-bool move_copy_verify(struct move_copy *c)
-{
-    return c->scan.kind == 0 && upkeep_check(c->g->node, c->g->id, c->scanned_ms);
 }

@@ -5,17 +5,17 @@
  * complete and the set is empty, the batches so far equal the state. All of this is in
  * the leader's memory; a new leader starts over.
  *
- * A lost disk write leaves stale rows with valid checksums. They show once the page has
- * left the page cache, and from then on. The scan therefore counts only if the group's
- * rows add up to its sums in a check that begins after the scan. Rows of the dirty set
- * may be read later than that, so each is compared with a hash of its last change.
+ * A bad disk can return stale rows with valid checksums. The scan therefore adds up the
+ * rows that it reads and their later changes, and counts only if the result equals the
+ * sums of those slots (move_sums.h). Each row of the dirty set is compared with a hash
+ * of its last change.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_RESHARD_MOVE_COPY_H
 #define KV_SERVER_RESHARD_MOVE_COPY_H
 
 #include "common/util/name_table.h"
-#include "server/group/group_internal.h"
+#include "server/reshard/move_sums.h"
 
 enum {
     MOVE_DIRTY_BYTES_MAX = 64 * 1024 * 1024,
@@ -27,7 +27,8 @@ struct move_copy {
     struct group *g; /* NULL: it is not open. */
     uint8_t slots[COMMAND_SLOTS_BYTES];
     struct move_cursor scan;
-    uint64_t scanned_ms; /* When the scan ended. */
+    struct move_sums *sums;
+    uint64_t sum; /* Of the rows that the scan has passed. */
     struct warm_wait warm;
     struct name_table dirty;
     struct move_dirty *oldest, *newest;
@@ -35,8 +36,9 @@ struct move_copy {
     bool is_broken; /* A change did not fit into the dirty set. */
 };
 
-/* Starts to track the changes of `slots`. The copy must not move in memory. */
-void move_copy_open(struct move_copy *c, struct group *g, const uint8_t *slots);
+/* Starts to track the changes of `slots`. The copy must not move in memory. `sums` is
+ * borrowed until move_copy_close(), and must be prepared before the first batch. */
+void move_copy_open(struct move_copy *c, struct move_sums *sums, const uint8_t *slots);
 /* Also accepts a copy that is not open. */
 void move_copy_close(struct move_copy *c);
 
@@ -52,12 +54,8 @@ static inline bool move_copy_is_scanning(const struct move_copy *c)
 }
 
 /* Appends the rows of the next batch, possibly none, to `b`. Returns 0, or KV_EAGAIN
- * until the rows are in memory. After KV_ENOMEM or an error of the state, the copy is
- * of no further use. */
+ * until the rows are in memory. KV_ECORRUPT means that the scanned rows differ from the
+ * sums. After that, KV_ENOMEM or an error of the state, the copy is useless. */
 KV_MUST_CHECK int move_copy_next(struct move_copy *c, struct buf *b);
-
-/* Returns true once the scanned rows have passed their check, which it starts when the
- * scan has ended. If the check fails, the replica's state is lost. */
-bool move_copy_verify(struct move_copy *c);
 
 #endif

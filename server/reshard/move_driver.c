@@ -13,8 +13,8 @@
  * continue the log of any voter. The exception is the time from RELEASE to the switch,
  * in which the slots are unavailable: it needs only quorums.
  *
- * RELEASE waits for a check of the source's rows (move_copy.h). If that fails, this
- * replica stops leading, and the next leader starts over.
+ * The copy waits for the sums of the source's rows (move_sums.h). If their check fails,
+ * this replica stops leading, and the next leader starts over.
  *
  * The pause first holds back new PREPAREs until no part is prepared, and then all
  * proposals. Reads and keepalives continue. It ends after PAUSE_MS_MIN, or twice as
@@ -399,6 +399,24 @@ static bool start_over(struct move_driver *d, const char *why)
     return true;
 }
 
+static void sums_drop(struct group *g)
+{
+    move_sums_free(g->move_state->sums);
+    g->move_state->sums = NULL;
+}
+
+/* Starts over after an error in reading the rows. */
+static bool read_failed(struct move_driver *d, int rc)
+{
+    if (rc == KV_EDAMAGED) {
+        group_state_damaged(d->g);
+    }
+    (void)start_over(d, kv_err_text(rc));
+    /* Either side may have read the wrong row. New sums come with a new check. */
+    sums_drop(d->g);
+    return true;
+}
+
 static bool begin(struct move_driver *d)
 {
     struct move_step step = step_of(d, MOVE_BEGIN);
@@ -427,7 +445,13 @@ static bool begin_there(struct move_driver *d)
         return false;
     }
     move_copy_close(&d->copy);
-    move_copy_open(&d->copy, g, order_of(d)->slots);
+    if (g->move_state->sums == NULL) {
+        g->move_state->sums = move_sums_new(g);
+    }
+    if (g->move_state->sums == NULL) {
+        return start_over(d, kv_err_text(KV_ENOMEM));
+    }
+    move_copy_open(&d->copy, g->move_state->sums, order_of(d)->slots);
     g->node->move_stats.attempts++;
     d->batch = d->batch_bytes = d->status.copied = d->stalls = 0;
     d->dirty_least = UINT32_MAX;
@@ -455,11 +479,8 @@ static bool batch_send(struct move_driver *d)
         buf_reset(&d->message);
         return false;
     }
-    if (rc == KV_EDAMAGED) {
-        group_state_damaged(g);
-    }
     if (rc != 0 || d->message.error != 0) {
-        return start_over(d, kv_err_text(rc != 0 ? rc : KV_ENOMEM));
+        return read_failed(d, rc != 0 ? rc : KV_ENOMEM);
     }
     d->batch++;
     /* A distant voter would never hold an index that advances with every batch. */
@@ -519,26 +540,19 @@ static bool release(struct move_driver *d)
     return propose(d, step, STAGE_COPY);
 }
 
-static bool check_await(struct move_driver *d, bool is_complete)
-{
-    pause_end(d);
-    progress(d);
-    d->dirty_least = UINT32_MAX;
-    d->stalls = 0;
-    d->next_ms = d->g->now_ms + MOVE_RETRY_MS / 4;
-    return is_complete || batch_send(d);
-}
-
 static bool copy(struct move_driver *d)
 {
     struct group *g = d->g;
     bool is_complete = move_copy_is_complete(&d->copy);
-    bool is_verified = move_copy_verify(&d->copy);
+    int rc = move_sums_prepare(d->copy.sums);
 
-    /* Writes continue during the check. A pause then serves only to throttle them. */
-    if (!is_verified &&
-        (is_complete || (d->was_complete && !g->move_state->is_draining))) {
-        return check_await(d, is_complete);
+    if (rc == KV_EAGAIN) {
+        progress(d);
+        d->next_ms = g->now_ms + 1; /* Clients are served between the parts. */
+        return true;
+    }
+    if (rc != 0) {
+        return read_failed(d, rc);
     }
     if (is_released(d) && is_complete) {
         d->stage = STAGE_ACQUIRE;
@@ -763,7 +777,7 @@ static void drive(struct move_driver *d)
     }
 }
 
-void move_driver_stop(struct group *g)
+static void driver_free(struct group *g)
 {
     struct move_driver *d = g->move_state->driver;
 
@@ -777,13 +791,22 @@ void move_driver_stop(struct group *g)
     }
 }
 
+void move_driver_stop(struct group *g)
+{
+    driver_free(g);
+    sums_drop(g);
+}
+
 void move_driver_flush(struct group *g)
 {
     const struct map_move *order = &g->node->map.move;
     struct move_driver *d = g->move_state->driver;
 
     if (d != NULL && (d->move != order->id || d->term != g->term)) {
-        move_driver_stop(g);
+        driver_free(g);
+    }
+    if (order->id == 0 && g->node->map.job == MAP_JOB_NONE) {
+        sums_drop(g);
     }
     if (order->id == 0 || order->from != g->id) {
         return;

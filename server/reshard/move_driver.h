@@ -39,7 +39,7 @@ void group_move_poll(struct group *g, uint64_t at_ms);
 /* Creates or frees the driver as the map requires, and lets it take its next steps.
  * Only for a leader that has applied an entry of its term. */
 void move_driver_flush(struct group *g);
-/* Frees the driver, if there is one, and ends its pause. */
+/* Frees the driver and the sums, if there are any, and ends the pause. */
 void move_driver_stop(struct group *g);
 
 #endif

@@ -335,6 +335,7 @@
     X(SCAN_IGNORES_LAYOUT, "K184", "SCAN ignores the layout", "")                      \
     X(BARRIER_IGNORES_LAYOUT, "K185", "a backup barrier ignores the layout", "")       \
     X(MOVE_INVALIDATES_SESSIONS, "K186", "ACQUIRE invalidates session tokens", "")     \
+    X(MOVE_SOURCE_UNCHECKED, "", "a move does not check the rows of its source", "")   \
     X(UNSETTLED_GROUP_SERVES, "K187", "an unsettled group serves clients", "")         \
     X(RESCUE_REUSES_REVISIONS, "K188",                                                 \
       "a rescue reuses the revisions of a lost ACQUIRE", "")                           \

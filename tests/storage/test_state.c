@@ -549,10 +549,11 @@ static void lists_keys_of_store_and_delta_without_values(void **state)
     keys_are(f, "b", "c", 3, "", false);
 }
 
-static void track(void *ctx, const struct row *after)
+static void track(void *ctx, const struct row *after, uint64_t hash_change)
 {
     char *seen = ctx;
 
+    (void)hash_change;
     (void)snprintf(seen + strlen(seen), 8, "%s%.*s ", after->kind == ROW_KV ? "" : "#",
                    (int)after->key.len, (const char *)after->key.data);
 }

@@ -29,6 +29,18 @@ static const char *rows_sent(struct move_copy *c)
     return text;
 }
 
+/* Returns complete sums, without their check. */
+static struct move_sums *sums_of(struct group *g)
+{
+    struct move_sums *sums = move_sums_new(g);
+
+    while (sums->next.kind != 0) {
+        assert_int_equal(move_sums_prepare(sums), KV_EAGAIN);
+    }
+    group_wake(g); /* The flush frees the rows that were read. */
+    return sums;
+}
+
 /* Writes and deletes a row while {go} moves, and checks what follows the deletion. */
 static void assert_deletion_sends(struct group *g, uint8_t kind, struct kv_bytes key,
                                   const char *expected)
@@ -38,16 +50,19 @@ static void assert_deletion_sends(struct group *g, uint8_t kind, struct kv_bytes
     struct row row = {
         .kind = kind, .rev = 1, .key = key, .value = kv_bytes(value, sizeof value)};
     struct move_copy c = {0};
+    struct move_sums *sums;
     bool existed;
 
     command_slot_set(slots, slot_of(kv_bytes_str("{go}")));
-    move_copy_open(&c, g, slots);
+    sums = sums_of(g);
+    move_copy_open(&c, sums, slots);
     assert_string_equal(rows_sent(&c), "0 0");
     assert_int_equal(state_put(g->st, &row), 0);
     assert_string_equal(rows_sent(&c), "1 0");
     assert_int_equal(state_del(g->st, kind, key, &existed), 0);
     assert_string_equal(rows_sent(&c), expected);
     move_copy_close(&c);
+    move_sums_free(sums);
 }
 
 static void the_deletion_of_a_key_is_sent(void **state)
@@ -76,10 +91,12 @@ static void a_dirty_row_must_be_as_its_change_left_it(void **state)
         struct row row = {.kind = ROW_KV, .rev = 2, .key = kv_bytes_str("{go}k")};
         struct ttl ttl = {.rev = 2, .until_ms = KV_LONG_TTL_MS_MAX};
         struct move_copy c = {0};
+        struct move_sums *sums;
         struct buf b;
         bool existed;
 
-        move_copy_open(&c, g, slots);
+        sums = sums_of(g);
+        move_copy_open(&c, sums, slots);
         (void)rows_sent(&c);
         assert_int_equal(apply_key_put(&g->apply, &row, &ttl), 0);
         state_track(g->st, NULL, NULL);
@@ -88,14 +105,14 @@ static void a_dirty_row_must_be_as_its_change_left_it(void **state)
             assert_int_equal(state_put(g->st, &row), 0);
         } else {
             assert_int_equal(
-                state_del(g->st, flaw == 1 ? ROW_KV : ROW_TTL, row.key, &existed), 0);
+                state_del(g->st, flaw == 1 ? ROW_TTL : ROW_KV, row.key, &existed), 0);
         }
         buf_init(&b, MOVE_STEP_BYTES_MAX);
         assert_int_equal(move_copy_next(&c, &b), KV_EDAMAGED);
         buf_close(&b);
         move_copy_close(&c);
+        move_sums_free(sums);
     }
-    group_wake(g); /* The flush frees the rows that were read. */
 }
 
 GROUP_TESTS_MAIN("server/move_copy", GROUP_TEST(the_deletion_of_a_key_is_sent),

@@ -6,6 +6,7 @@
 #include "rpc/slot.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group_internal.h"
+#include "server/upkeep.h"
 #include "tests/lib/node_reshard_fixture.h"
 
 enum {
@@ -282,23 +283,30 @@ static void write_lose(struct net *net, uint32_t node, const char *key, bool is_
     mem_store_stale_row(net->nodes[node].store, 1, &old);
 }
 
+/* Returns a cluster whose keys are checkpointed, and where only a move checks rows. */
+static struct net *net_unscrubbed(void)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].config.scrub_bytes_per_s = 0;
+    }
+    net_start_ready(net);
+    keys_put(net, "one");
+    net_run_ms(net, 5000);
+    return net;
+}
+
 static void the_stale_rows_of_a_leader_do_not_move(void **state)
 {
     (void)state;
     for (int kind = 0; kind < 3; kind++) {
-        struct net *net =
-            net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+        struct net *net = net_unscrubbed();
+        uint32_t leader = net_leader(net, 1);
         char key[RESHARD_KEY_BYTES], value[64];
-        uint32_t leader;
         bool found;
 
-        for (uint32_t id = 1; id <= 3; id++) {
-            net->nodes[id].config.scrub_bytes_per_s = 0;
-        }
-        net_start_ready(net);
-        keys_put(net, "one");
-        net_run_ms(net, 5000);
-        leader = net_leader(net, 1);
         reshard_key(net, kind == 2 ? "deleted" : "key", 0, 1, 2, 2, key);
         write_lose(net, leader, key, kind == 1);
         reshard_to(net, "1-2");
@@ -319,6 +327,71 @@ static bool source_has_begun(struct net *net, void *ctx)
     return group_move_state(node_group(net->nodes[1].node, 1))->rule.move != 0;
 }
 
+static bool source_has_checked(struct net *net, void *ctx)
+{
+    return upkeep_check_passed_ms(net->nodes[*(uint32_t *)ctx].node, 1) != 0;
+}
+
+static bool source_starts_over(struct net *net, void *ctx)
+{
+    return net->nodes[*(uint32_t *)ctx].node->move_stats.attempts > 1;
+}
+
+/* The row is stale in the page cache only, and is evicted before a check reads it. */
+static void a_row_that_reads_wrong_once_does_not_move(void **state)
+{
+    (void)state;
+    for (int is_late = 0; is_late < 2; is_late++) {
+        struct net *net = net_unscrubbed();
+        uint32_t leader = net_leader(net, 1);
+        struct state *st = node_group(net->nodes[leader].node, 1)->st;
+        char key[RESHARD_KEY_BYTES];
+        struct arena arena;
+        struct row right;
+
+        reshard_key(net, "key", 0, 1, 2, 2, key);
+        arena_init(&arena, 4096, 0);
+        assert_int_equal(state_read(st, ROW_KV, kv_bytes_str(key), &arena, &right), 0);
+        reshard_start(net, "1-2");
+        if (is_late) {
+            reshard_run_until(net, source_has_checked, &leader);
+            write_lose(net, leader, key, false);
+            reshard_run_until(net, source_starts_over, &leader);
+        } else {
+            write_lose(net, leader, key, false);
+            reshard_run_until(net, source_has_begun, NULL);
+            net_hang_states(net, true);
+            net_run_ms(net, 1000);
+        }
+        mem_store_stale_row(net->nodes[leader].store, 1, &right);
+        net_hang_states(net, false);
+        reshard_finish(net);
+        keys_assert(net, "one");
+        assert_int_equal(net->nodes[leader].node->damages_found, 0);
+        arena_close(&arena);
+        net_free(net);
+    }
+}
+
+static void a_source_is_checked_once_for_all_moves_of_a_job(void **state)
+{
+    struct net *net = net_unscrubbed();
+    uint32_t leader = net_leader(net, 1);
+    const struct node *n = net->nodes[leader].node;
+    uint64_t checked_ms;
+
+    (void)state;
+    reshard_start(net, "1-4");
+    reshard_run_until(net, source_has_checked, &leader);
+    checked_ms = upkeep_check_passed_ms(n, 1);
+    keys_put(net, "two");
+    reshard_finish(net);
+    keys_assert(net, "two");
+    assert_int_equal(n->move_stats.attempts, 3);
+    assert_int_equal(upkeep_check_passed_ms(n, 1), checked_ms);
+    net_free(net);
+}
+
 static void writes_continue_while_the_source_checks_its_rows(void **state)
 {
     struct net *net = net_with_keys(1);
@@ -328,7 +401,6 @@ static void writes_continue_while_the_source_checks_its_rows(void **state)
     reshard_start(net, "1-2");
     reshard_run_until(net, source_has_begun, NULL);
     net_hang_states(net, true);
-    reshard_run_until(net, reshard_has_imported, &to);
     keys_put(net, "two");
     net_run_ms(net, 2000);
     assert_false(reshard_has_handed_off(net, &to));
@@ -353,6 +425,8 @@ int main(void)
         cmocka_unit_test(cancel_restores_the_former_groups),
         cmocka_unit_test(a_node_that_restarts_deletes_retired_replicas),
         cmocka_unit_test(the_stale_rows_of_a_leader_do_not_move),
+        cmocka_unit_test(a_row_that_reads_wrong_once_does_not_move),
+        cmocka_unit_test(a_source_is_checked_once_for_all_moves_of_a_job),
         cmocka_unit_test(writes_continue_while_the_source_checks_its_rows),
     };
 
