@@ -267,6 +267,18 @@ static void bloom_compare(const struct comparison *k, const struct row *row)
     }
 }
 
+/* This needs no rows of the source, whose replica may be the stale one. */
+static void stale_find(const struct comparison *k)
+{
+    const struct table *to = &k->to->tables[TABLE_KV];
+
+    for (uint32_t i = 0; i < to->count; i++) {
+        if (stale_is_row(&to->rows[i])) {
+            differs(k, &to->rows[i], "is a stale row of the source");
+        }
+    }
+}
+
 void shards_rows_compare(struct sim *s, uint32_t node, struct group *g,
                          const struct shards_handoff *h)
 {
@@ -279,6 +291,9 @@ void shards_rows_compare(struct sim *s, uint32_t node, struct group *g,
                    "move %" PRIu64
                    ": group %u accepts stamps whose receipts group %u may have deleted",
                    h->move, h->to, h->from);
+    }
+    if (k.to != NULL && s->counts.stale_rows > 0) {
+        stale_find(&k);
     }
     if (k.from != NULL && k.to != NULL) {
         named_compare(&k, TABLE_KV);

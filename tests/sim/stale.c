@@ -39,6 +39,11 @@ bool stale_has_rows(const struct sim *s, uint32_t node, uint32_t group)
     return s->counts.stale_rows > 0 && disk != NULL && !mem_store_is_whole(disk, group);
 }
 
+bool stale_is_row(const struct row *r)
+{
+    return r->rev == 1 && kv_bytes_equal(r->value, kv_bytes_str("0"));
+}
+
 /* Sets the counter back to 0 in the node's store, if the group can do without it. */
 static void write_lose(struct sim *s, uint32_t node, struct kv_bytes key)
 {

@@ -8,5 +8,7 @@
 
 /* True if the replica may differ from the others until it installs a snapshot. */
 bool stale_has_rows(const struct sim *s, uint32_t node, uint32_t group);
+/* True for a row that a lost write has left. No client writes such a row. */
+bool stale_is_row(const struct row *r);
 
 #endif
