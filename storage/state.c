@@ -128,6 +128,9 @@ bool state_is_gathering(const struct state *st)
 void state_digest_set(struct state *st, uint64_t *io_digest)
 {
     st->digest = io_digest;
+    if (io_digest != NULL) {
+        st->lookups_count = 0; /* A digest shows what the store returns now. */
+    }
 }
 
 uint64_t state_store_reads(const struct state *st)
@@ -149,16 +152,47 @@ static bool gate_refuses_row(struct state *st, uint8_t kind, struct kv_bytes key
 
 /* ---- single rows ---- */
 
-/* The row in the deltas, tombstones included; NULL when they do not know it. */
-static const struct delta_row *delta_row_of(struct state *st, uint8_t kind,
-                                            struct kv_bytes key)
+static struct delta_match deltas_search(struct state *st, uint8_t kind,
+                                        struct kv_bytes key)
 {
     const struct delta_row *row = delta_find(active_of(st), kind, key);
 
     if (row == NULL && st->is_frozen) {
-        row = delta_find(frozen_of(st), kind, key);
+        return (struct delta_match){.row = delta_find(frozen_of(st), kind, key)};
     }
-    return row;
+    return (struct delta_match){.row = row, .is_active = row != NULL};
+}
+
+static struct state_lookup *lookup_find(struct state *st, uint8_t kind,
+                                        struct kv_bytes key)
+{
+    for (uint32_t i = 0; i < st->lookups_count; i++) {
+        struct state_lookup *l = &st->lookups[i];
+
+        if (l->kind == kind && kv_bytes_equal(kv_bytes(l->key, l->key_len), key)) {
+            return l;
+        }
+    }
+    return NULL;
+}
+
+/* Returns NULL if the lookup does not fit, and then the next pass repeats it. */
+static struct state_lookup *lookup_add(struct state *st, uint8_t kind,
+                                       struct kv_bytes key, struct delta_match match)
+{
+    struct state_lookup *l;
+
+    if (st->lookups_count == STATE_LOOKUPS_MAX || key.len == 0 ||
+        key.len > STATE_LOOKUP_KEY_BYTES_MAX) {
+        return NULL;
+    }
+    l = &st->lookups[st->lookups_count++];
+    l->match = match;
+    l->is_absent = false;
+    l->kind = kind;
+    l->key_len = (uint8_t)key.len;
+    memcpy(l->key, key.data, key.len);
+    return l;
 }
 
 static bool is_observed(const struct state *st, uint8_t kind)
@@ -171,6 +205,7 @@ static void looks_forget(struct state *st)
     for (uint32_t i = 0; i < STATE_LOOKS; i++) {
         st->looks[i].key_len = 0;
     }
+    st->lookups_count = 0;
 }
 
 /* Must a row that exists be shown when it changes? */
@@ -215,9 +250,15 @@ static const struct store_look *look_find(const struct state *st, uint8_t kind,
 static int row_get(struct state *st, uint8_t kind, struct kv_bytes key, bool keeps_look,
                    struct arena *arena, struct row *out)
 {
-    const struct delta_row *row = delta_row_of(st, kind, key);
-    int rc;
+    struct state_lookup *lookup = lookup_find(st, kind, key);
+    struct delta_match match =
+        lookup != NULL ? lookup->match : deltas_search(st, kind, key);
+    const struct delta_row *row = match.row;
+    int rc = KV_ENOTFOUND;
 
+    if (st->digest != NULL && lookup == NULL) {
+        lookup = lookup_add(st, kind, key, match);
+    }
     if (row != NULL) {
         if (row->row.deleted) {
             return KV_ENOTFOUND;
@@ -232,7 +273,12 @@ static int row_get(struct state *st, uint8_t kind, struct kv_bytes key, bool kee
         return st->is_gathering ? KV_ENOTFOUND : KV_ECOLD;
     }
     st->store_reads += st->waits;
-    rc = st->store->ops->state_get(st->store, st->group, kind, key, arena, out);
+    if (lookup == NULL || !lookup->is_absent) {
+        rc = st->store->ops->state_get(st->store, st->group, kind, key, arena, out);
+    }
+    if (lookup != NULL && st->digest != NULL) {
+        lookup->is_absent = rc == KV_ENOTFOUND;
+    }
     if (rc == 0 && st->digest != NULL) {
         *st->digest += row_hash(out);
     }
@@ -256,7 +302,7 @@ int state_read(struct state *st, uint8_t kind, struct kv_bytes key, struct arena
 
 void state_prefetch(struct state *st, uint8_t kind, struct kv_bytes key)
 {
-    if (delta_row_of(st, kind, key) == NULL) {
+    if (deltas_search(st, kind, key).row == NULL) {
         (void)gate_refuses_row(st, kind, key);
     }
 }
@@ -275,12 +321,12 @@ struct old_row {
 static bool old_row_known(struct state *st, uint8_t kind, struct kv_bytes key,
                           struct old_row *out)
 {
-    const struct delta_row *known = delta_find(active_of(st), kind, key);
-    const struct delta_row *active = known;
+    const struct state_lookup *lookup = lookup_find(st, kind, key);
+    struct delta_match match =
+        lookup != NULL ? lookup->match : deltas_search(st, kind, key);
+    const struct delta_row *known = match.row;
+    const struct delta_row *active = match.is_active ? known : NULL;
 
-    if (known == NULL && st->is_frozen) {
-        known = delta_find(frozen_of(st), kind, key);
-    }
     if (known != NULL && !known->row.deleted) {
         *out = (struct old_row){.exists = true,
                                 .hash = known->hash,
@@ -384,12 +430,16 @@ static void observe(struct state *st, const struct old_row *old,
 static int change(struct state *st, const struct row *r, uint64_t hash,
                   const struct old_row *old)
 {
+    struct state_lookup *lookup = lookup_find(st, r->kind, r->key);
     struct row row = *r;
     uint8_t bytes[8];
     int rc;
 
     if (!meta_covers(&st->meta, old)) {
         return KV_EDAMAGED;
+    }
+    if (lookup != NULL) {
+        lookup->kind = 0; /* No row has that kind. */
     }
     row.blind = old->blind;
     rc = old->active != NULL
@@ -413,6 +463,9 @@ int state_put(struct state *st, const struct row *r)
 
     KV_ASSERT(row_fits(r));
     KV_ASSERT(!r->deleted);
+    if (st->is_gathering && st->digest != NULL) {
+        return 0; /* No outcome depends on the row that a put replaces. */
+    }
     rc = old_row_read(st, r->kind, r->key, false, &old);
     if (rc != 0 || st->is_gathering) {
         return rc;
@@ -469,6 +522,7 @@ void state_applied(struct state *st, const struct raft_base *applied,
     KV_ASSERT(applied->pos.index >= st->meta.applied.pos.index);
     KV_ASSERT(applied->pos.term >= st->meta.applied.pos.term);
     st->meta.applied = *applied;
+    st->lookups_count = 0;
     if (config != NULL) {
         st->meta.config = *config;
         st->meta.config_index = config_index;
@@ -578,6 +632,7 @@ int state_freeze(struct state *st, struct state_frozen *out)
     st->frozen = out->meta;
     st->is_frozen = true;
     st->active = 1 - st->active;
+    st->lookups_count = 0;
     budget_count(st);
     return 0;
 }

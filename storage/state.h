@@ -63,7 +63,8 @@ void state_prefetch(struct state *st, uint8_t kind, struct kv_bytes key);
 /* ---- what entries read ---- */
 
 /* Adds the hash of each row that a read returns, and each result of state_count(), to
- * *io_digest [borrowed]. NULL ends that. Where a row is kept makes no difference. */
+ * *io_digest [borrowed]. NULL ends that. Where a row is kept makes no difference.
+ * Until the next state_applied(), reads and changes reuse the lookups of that pass. */
 void state_digest_set(struct state *st, uint64_t *io_digest);
 
 /* Grows whenever a deletion, or a read during state_wait(), depends on the store. Only

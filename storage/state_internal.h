@@ -11,6 +11,8 @@
 enum {
     STATE_LOOKS =
         2, /* A write looks at its key and at its record before it changes them. */
+    STATE_LOOKUPS_MAX = 8,
+    STATE_LOOKUP_KEY_BYTES_MAX = 128,
 };
 
 /* What a look into the store found, so that the change that follows need not look
@@ -23,6 +25,22 @@ struct store_look {
     uint8_t kind;
     bool exists;
     uint8_t key[ROW_KEY_BYTES_MAX];
+};
+
+/* What the deltas know of a key. */
+struct delta_match {
+    const struct delta_row *row; /* May be a tombstone. NULL: they do not know it. */
+    bool is_active;              /* The row is in the active delta. */
+};
+
+/* A lookup of the pass that computed the last digest. The same entry is applied next,
+ * and need not search again. */
+struct state_lookup {
+    struct delta_match match;
+    bool is_absent; /* The store was asked too, and has no such row. */
+    uint8_t kind;
+    uint8_t key_len;
+    uint8_t key[STATE_LOOKUP_KEY_BYTES_MAX];
 };
 
 struct state {
@@ -51,6 +69,9 @@ struct state {
     uint64_t store_reads; /* See state_store_reads(). */
     uint64_t *digest;     /* Borrowed; NULL: none. */
     uint32_t look_next;   /* The one to be replaced. */
+    /* These end with the entry, or when rows move between the deltas and the store. */
+    uint32_t lookups_count;
+    struct state_lookup lookups[STATE_LOOKUPS_MAX];
 };
 
 static inline struct delta *active_of(struct state *st)

@@ -455,6 +455,53 @@ static void a_read_finds_what_a_get_finds(void **state)
         KV_ENOTFOUND);
 }
 
+/* Reads one key as an entry's digest pass does. */
+static uint64_t digest_of(struct fixture *f, const char *key)
+{
+    uint64_t digest = 0;
+    struct row row;
+    int rc;
+
+    state_digest_set(f->state, &digest);
+    state_gather_begin(f->state);
+    rc = state_get(f->state, ROW_KV, kv_bytes_str(key), &f->arena, &row);
+    assert_int_equal(state_gather_end(f->state, rc), digest == 0 ? KV_ENOTFOUND : 0);
+    state_digest_set(f->state, NULL);
+    return digest;
+}
+
+static void the_lookups_of_a_digest_hide_no_later_change(void **state)
+{
+    struct fixture *f = *state;
+    struct store *s = mem_store_base(f->disk);
+    struct row row = {.kind = ROW_KV, .key = kv_bytes_str("a"), .rev = 9};
+    struct state_frozen frozen;
+    uint64_t digest;
+
+    put(f, "other", "0");
+    assert_int_equal(digest_of(f, "a"), 0);
+    value_is(f, "a", NULL);
+    row.value = kv_bytes_str("1");
+    assert_int_equal(state_put(f->state, &row), 0);
+    value_is(f, "a", "1");
+
+    /* The row leaves the active delta, so the put must not overwrite it there. */
+    digest = digest_of(f, "a");
+    assert_int_equal(state_freeze(f->state, &frozen), 0);
+    row.value = kv_bytes_str("2");
+    assert_int_equal(state_put(f->state, &row), 0);
+    assert_int_not_equal(digest_of(f, "a"), digest);
+
+    /* The frozen delta, which had this row, is freed. */
+    digest = digest_of(f, "other");
+    assert_int_equal(
+        s->ops->checkpoint(s, 0, &frozen.meta, frozen.rows, frozen.rows_count), 0);
+    state_checkpointed(f->state, &frozen.meta);
+    value_is(f, "other", "0");
+    value_is(f, "a", "2");
+    assert_int_equal(digest_of(f, "other"), digest);
+}
+
 /* What a look found is not true any more once a checkpoint has changed the store. */
 static void a_look_ends_with_a_checkpoint(void **state)
 {
@@ -603,6 +650,8 @@ int main(int argc, char **argv)
                                         teardown),
         cmocka_unit_test_setup_teardown(reports_a_damaged_row, setup, teardown),
         cmocka_unit_test_setup_teardown(a_change_asks_the_store_once_after_a_look,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(the_lookups_of_a_digest_hide_no_later_change,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(a_look_ends_with_a_checkpoint, setup, teardown),
         cmocka_unit_test_setup_teardown(
