@@ -155,6 +155,7 @@ static int copy_commit(int dir)
 
     (void)KV_FAILPOINT(notes_staged);
     if (renameat(dir, next_file, dir, NOTES_COPY_FILE) != 0) {
+        file_discard(dir, next_file);
         return KV_EIO;
     }
     rc = file_sync_dir(dir, "log");
