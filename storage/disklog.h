@@ -25,6 +25,7 @@
 #include "storage/frame.h"
 #include "storage/log_rows.h"
 #include "storage/log_scan.h"
+#include "storage/log_terms.h"
 #include "storage/store.h"
 
 /* The commit being prepared. Its buffers are reused between commits. */
@@ -51,6 +52,10 @@ struct log_reader {
     bool on_disk;   /* Bypass the journal's cache, which could hide damage. */
     uint8_t *bytes; /* Buffer for data read from the journal. */
     size_t cap;
+    /* The proofs hold for this group, until log_index.moves changes. */
+    struct log_terms terms;
+    group_id terms_group;
+    uint64_t terms_moves;
 };
 
 /* State for moving entries from the journal into LMDB. */
@@ -81,6 +86,7 @@ struct disklog {
     /* For disklog_is_old(), entries in LMDB count as written at this journal place. */
     _Atomic uint64_t rows_place;
     _Atomic uint64_t commits; /* Since open. */
+    atomic_bool is_direct;    /* A direct commit holds the mover's lock. */
     atomic_bool is_broken;    /* A write or fsync failed; no write may follow. */
 };
 
@@ -158,7 +164,7 @@ KV_MUST_CHECK int log_reader_entry(struct disklog *l, struct log_reader *r,
 KV_MUST_CHECK int log_reader_frame(struct disklog *l, struct log_reader *r,
                                    uint64_t commit, const uint8_t **out_at,
                                    struct frame *out);
-/* Reads an entry and verifies it against the hash chain. Returns KV_ECOMPACTED or
+/* Reads an entry and verifies that it was not replaced. Returns KV_ECOMPACTED or
  * KV_ENOTFOUND if `index` is outside the log, otherwise as log_reader_entry(). */
 KV_MUST_CHECK int disklog_find(struct disklog *l, struct log_reader *r, group_id group,
                                raft_index index, struct log_found *out);

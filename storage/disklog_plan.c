@@ -244,10 +244,12 @@ int log_plan_commit(struct disklog *l, struct kv_bytes identity, bool is_urgent)
         return rc;
     }
     pthread_mutex_lock(&l->mover.lock);
+    atomic_store(&l->is_direct, true);
     rc = disklog_commit_rows(l, &f, identity, is_urgent);
     if (rc == 0) {
         frame_done(l, &f, identity);
     }
+    atomic_store(&l->is_direct, false);
     pthread_mutex_unlock(&l->mover.lock);
     return rc;
 }

@@ -100,13 +100,85 @@ void log_reader_close(struct log_reader *r)
 {
     lmdb_reader_close(&r->rows);
     kv_mem_free(r->bytes);
+    log_terms_close(&r->terms);
     *r = (struct log_reader){0};
 }
 
-/* ---- hash chain checks ----
+/* ---- replaced entries ----
  *
  * An intact entry may still be a stale one that was replaced. Its hash must follow from
- * its predecessor's, and the last entry's hash must equal the one in the head. */
+ * its predecessor's, and the last entry's hash must equal the one in the head. A row
+ * also needs the proof of storage/log_terms.h. The journal needs none: its sectors name
+ * their commit, and opening has marked what a lost commit may have replaced. */
+
+/* Begins an attempt to read: as log_index_get(). */
+static uint64_t attempt_begin(struct disklog *l, struct log_reader *r, group_id group,
+                              raft_index begin, raft_index end,
+                              struct log_state *out_head, struct log_place *out)
+{
+    uint64_t moves;
+
+    log_reader_end(r);
+    moves = log_index_get(&l->index, group, begin, end, out_head, out);
+    if (r->terms_group != group || r->terms_moves != moves ||
+        r->terms.last.term != out_head->last.pos.term) {
+        log_terms_reset(&r->terms, out_head->last.pos);
+        r->terms_group = group;
+        r->terms_moves = moves;
+    }
+    return moves;
+}
+
+/* Returns true if entries have moved or were replaced during a failed attempt. */
+static bool attempt_was_disturbed(struct disklog *l, struct log_reader *r,
+                                  uint64_t moves)
+{
+    log_reader_end(r);
+    /* A direct commit replaces rows before it updates the index: wait for it. */
+    if (atomic_load(&l->is_direct)) {
+        pthread_mutex_lock(&l->mover.lock);
+        pthread_mutex_unlock(&l->mover.lock);
+    }
+    return moves != log_index_moves(&l->index);
+}
+
+struct proof {
+    struct disklog *l;
+    struct log_reader *r;
+    group_id group;
+};
+
+static int proof_entry(void *ctx, raft_index index, struct raft_entry *out)
+{
+    const struct proof *p = ctx;
+    struct log_place place;
+    struct log_found found;
+    struct log_state h;
+    int rc;
+
+    (void)log_index_get(&p->l->index, p->group, index, index + 1, &h, &place);
+    rc = log_reader_entry(p->l, p->r, p->group, index, &place, &found);
+    if (rc == 0) {
+        *out = found.entry;
+    }
+    return rc == KV_EFORMAT ? KV_EDAMAGED : rc;
+}
+
+/* As log_reader_entry(), within an attempt. An unproven row is damaged. */
+static int entry_proven(struct disklog *l, struct log_reader *r, group_id group,
+                        raft_index index, const struct log_place *place,
+                        struct log_found *out)
+{
+    struct proof proof = {.l = l, .r = r, .group = group};
+    const struct log_terms_source source = {.entry = proof_entry, .ctx = &proof};
+    int rc = log_reader_entry(l, r, group, index, place, out);
+
+    if (rc != 0 || place->commit != LOG_ROW) {
+        return rc;
+    }
+    /* The row lies in LMDB's map, so further reads leave *out valid. */
+    return log_terms_prove(&r->terms, &source, out->entry.pos);
+}
 
 /* Gets the chain hash of entry index - 1, located at `before`. *out_is_known is false
  * if that entry is unreadable. */
@@ -123,7 +195,7 @@ static int hash_before(struct disklog *l, struct log_reader *r, group_id group,
     if (*out_is_known) {
         return 0;
     }
-    rc = log_reader_entry(l, r, group, index - 1, before, &found);
+    rc = entry_proven(l, r, group, index - 1, before, &found);
     if (rc == 0) {
         *out_hash = found.entry.hash;
         *out_is_known = true;
@@ -153,7 +225,7 @@ static int entry_checked(struct disklog *l, struct log_reader *r, group_id group
     int rc = hash_before(l, r, group, h, index, &places[0], &before, &is_known);
 
     if (rc == 0) {
-        rc = log_reader_entry(l, r, group, index, &places[1], out);
+        rc = entry_proven(l, r, group, index, &places[1], out);
     }
     if (rc == 0 && !(is_known ? is_in_chain(h, &out->entry, before)
                               : matches_head(h, &out->entry))) {
@@ -182,13 +254,12 @@ int disklog_find(struct disklog *l, struct log_reader *r, group_id group,
         return KV_ECOMPACTED;
     }
     do { /* Retry if the entry moved between the index lookup and the read. */
-        log_reader_end(r);
-        moves = log_index_get(&l->index, group, index - 1, index + 1, &h, places);
+        moves = attempt_begin(l, r, group, index - 1, index + 1, &h, places);
         rc = place_check(&h, index);
         if (rc == 0) {
             rc = entry_checked(l, r, group, &h, index, places, out);
         }
-    } while (rc == KV_EDAMAGED && moves != log_index_moves(&l->index));
+    } while (rc == KV_EDAMAGED && attempt_was_disturbed(l, r, moves));
     return rc;
 }
 
@@ -203,12 +274,6 @@ int disklog_check(struct disklog *l, group_id group, raft_index index,
     const uint8_t *at;
     int rc = disklog_find(l, &l->side, group, index, &found);
 
-    if (rc == KV_EDAMAGED) {
-        /* A direct commit replaces rows before it updates the index: wait for it. */
-        pthread_mutex_lock(&l->mover.lock);
-        rc = disklog_find(l, &l->side, group, index, &found);
-        pthread_mutex_unlock(&l->mover.lock);
-    }
     *out_bytes = rc == 0 ? found.record.len : 0;
     (void)log_index_get(&l->index, group, index, index + 1, &h, &place);
     if (rc == 0 && place.commit != LOG_ROW && place.commit != l->side_commit) {
@@ -287,7 +352,7 @@ static int range_copy(struct disklog *l, const struct log_state *h, struct log_r
         if (r->count == 0) {
             rc = entry_checked(l, &l->loop, r->group, h, index, places, &found);
         } else {
-            rc = log_reader_entry(l, &l->loop, r->group, index, &places[1], &found);
+            rc = entry_proven(l, &l->loop, r->group, index, &places[1], &found);
             if (rc == 0 && !is_in_chain(h, &found.entry, before)) {
                 rc = KV_EDAMAGED;
             }
@@ -339,14 +404,13 @@ int disklog_read(struct store *s, group_id group, raft_index begin, raft_index e
         return KV_ENOMEM;
     }
     do {
-        log_reader_end(&l->loop);
-        moves = log_index_get(&l->index, group, begin - 1, begin + r.count_max, &h,
+        moves = attempt_begin(l, &l->loop, group, begin - 1, begin + r.count_max, &h,
                               r.places);
         rc = place_check(&h, begin);
         if (rc == 0) {
             rc = r.count_max == 0 ? KV_ENOTFOUND : range_copy(l, &h, &r);
         }
-    } while (rc == KV_EDAMAGED && moves != log_index_moves(&l->index));
+    } while (rc == KV_EDAMAGED && attempt_was_disturbed(l, &l->loop, moves));
     log_reader_end(&l->loop);
     if (rc == 0) {
         *out_records = r.records;

@@ -267,7 +267,7 @@ static void change_apply(struct log_index *ix, const struct log_change *c,
     p->is_reserved = false;
     p->head = c->head;
     p->head_hash = c->head_hash;
-    ix->moves += c->base > 0;
+    ix->moves += c->base > 0 || c->cut < end;
 }
 
 void log_index_commit(struct log_index *ix, const struct log_commit *c)

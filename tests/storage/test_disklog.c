@@ -578,6 +578,70 @@ static void a_lost_meta_page_does_not_revive_the_clean_mark(void **state)
     }
 }
 
+/* Stores entry `index` of `h` as a row, or no row if `h` is NULL. */
+static void row_set(struct fixture *b, const struct history *h, raft_index index)
+{
+    uint8_t room[LOG_ROWS_KEY_BYTES];
+
+    table_put(&lmdb_store_of(b->s)->log.rows.env, LMDB_BULK,
+              log_rows_span(IDLE, index, 1, 1, room).begin,
+              h != NULL ? h->records[index] : kv_bytes(NULL, 0));
+}
+
+/* Entries 1 to `last` read as in `h` or as damaged. Returns the last damaged one. */
+static raft_index damaged_last(struct fixture *b, const struct history *h,
+                               raft_index last)
+{
+    raft_index damaged = 0;
+
+    for (raft_index i = 1; i <= last; i++) {
+        struct kv_bytes *records;
+        uint32_t count = 0;
+        size_t bytes;
+        int rc = b->s->ops->log_read(b->s, IDLE, i, last + 1, 1 << 20, &b->arena,
+                                     &records, &count);
+
+        assert_true(rc == 0 || rc == KV_EDAMAGED);
+        assert_int_equal(disklog_check(&lmdb_store_of(b->s)->log, IDLE, i, &bytes), rc);
+        for (uint32_t k = 0; k < count; k++) {
+            assert_true(kv_bytes_equal(records[k], h->records[i + k]));
+        }
+        damaged = rc != 0 ? i : damaged;
+    }
+    return damaged;
+}
+
+/* A stale leaf has entries 4 to 6 of a deposed leader, and may lack the next ones. */
+static void replaced_entries_in_a_stale_leaf_are_damaged_until_repaired(void **state)
+{
+    for (uint32_t variant = 0; variant < 4; variant++) {
+        const raft_index stale_last = variant % 2 == 0 ? 6 : 8;
+        struct fixture *b = *state;
+        struct history old = {0}, new;
+
+        history_make(&old, &b->arena, 1, 1, 6, 10);
+        history_store(&old, b->s, IDLE, 1, 6);
+        new = old;
+        history_make(&new, &b->arena, 2, 4, 9, 10);
+        history_make(&new, &b->arena, 3, 10, 12, 10);
+        history_store(&new, b->s, IDLE, 4, 12);
+        assert_int_equal(store_dir_flush(b->s), 0);
+        assert_int_equal(damaged_last(b, &new, 12), 0);
+        for (raft_index i = 4; i <= stale_last; i++) {
+            row_set(b, i <= 6 ? &old : NULL, i);
+        }
+        assert_true(variant < 2 || fixture_reopen(b) == 0);
+        for (raft_index i = stale_last; i >= 4; i--) {
+            assert_int_equal(damaged_last(b, &new, 12), i);
+            assert_int_equal(b->s->ops->log_repair(b->s, IDLE, i, new.records[i]), 0);
+            assert_int_equal(store_dir_flush(b->s), 0);
+        }
+        assert_int_equal(damaged_last(b, &new, 12), 0);
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
+    }
+}
+
 enum {
     MANY = 40 /* So many entries that their directory fills a sector. */
 };
@@ -767,6 +831,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_lost_direct_commit_does_not_revive_replaced_entries),
         ON_LMDB(a_lost_meta_page_does_not_revive_the_clean_mark),
         ON_LMDB(a_lost_write_is_a_hole_or_stops_the_node),
+        ON_LMDB(replaced_entries_in_a_stale_leaf_are_damaged_until_repaired),
         ON_LMDB(a_flipped_bit_affects_only_its_sector),
         ON_LMDB(moving_an_entry_preserves_damage_or_repair),
         ON_LMDB(an_old_entry_can_be_repaired),

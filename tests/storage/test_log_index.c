@@ -35,6 +35,7 @@ static void commit_step(struct both *b)
                                     .changes_count = 1,
                                     .places = places};
     uint64_t moves = log_index_moves(&b->index);
+    raft_index last = b->last;
 
     if (prng_below(&b->prng, 16) == 0) { /* Compacted, or reset beyond its end. */
         b->base = c.base = prng_between(&b->prng, b->base + 1, b->last + 2);
@@ -56,7 +57,7 @@ static void commit_step(struct both *b)
     c.head_hash = done.heads_hash;
     assert_int_equal(log_index_reserve(&b->index, GROUP, UINT64_MAX, c.count), 0);
     log_index_commit(&b->index, &done);
-    assert_int_equal(log_index_moves(&b->index), moves + (c.base > 0));
+    assert_int_equal(log_index_moves(&b->index), moves + (c.base > 0 || c.cut <= last));
 }
 
 static void repair_step(struct both *b)
