@@ -66,13 +66,15 @@ struct level {
 
 struct walk {
     struct lmdb_check *c;
+    bool skips_bulk, skips_freelist;
     size_t page_bytes;
     uint64_t file_pages, last_page, txn_id;
     uint8_t trees[TREES_COUNT][TREE_BYTES];
-    uint8_t *seen;    /* One bit per page: it is in use or free. */
-    uint8_t *pages;   /* One page per level. */
-    uint8_t *value;   /* VALUE_BYTES. */
-    uint64_t counted; /* Pages that the trees and the freelist declare. */
+    uint8_t *seen;     /* One bit per page: it is in use or free. */
+    uint8_t *pages;    /* One page per level. */
+    uint8_t *value;    /* VALUE_BYTES. */
+    uint64_t counted;  /* Pages that the trees and the freelist declare. */
+    uint64_t freed_by; /* The newest transaction in the freelist. */
     /* Of the current tree: */
     uint32_t tree;
     uint64_t rows;
@@ -238,7 +240,8 @@ static bool row_take(struct walk *w, struct kv_bytes key, struct kv_bytes value)
     MDB_val mark = lmdb_val(key);
 
     if (w->tree == TREE_FREE) {
-        return w->free_left == 0 && kv_get_u64le(key.data) <= w->txn_id;
+        w->freed_by = kv_get_u64le(key.data);
+        return w->free_left == 0 && w->freed_by <= w->txn_id;
     }
     if (w->tree == TREE_NAMES) {
         return name_take(w, key, value);
@@ -448,6 +451,9 @@ static int tree_check(struct walk *w, uint32_t tree)
     for (size_t at = 8; at <= 24; at += 8) {
         w->counted += KV_MIN(kv_get_u64le(record + at), w->last_page);
     }
+    if (tree == LMDB_BULK && w->skips_bulk) {
+        return 0;
+    }
     rc = root == NO_ROOT ? 0 : pages_walk(w, root, depth);
     if (rc != 0) {
         return rc;
@@ -468,11 +474,9 @@ static int trees_check(struct walk *w)
     int rc = tree_check(w, TREE_NAMES);
 
     for (uint32_t i = 0; rc == 0 && i < LMDB_CHECK_DATABASES; i++) {
-        if (i != LMDB_BULK || !w->c->is_brief) {
-            rc = tree_check(w, i);
-        }
+        rc = tree_check(w, i);
     }
-    if (rc == 0 && !w->c->is_brief) {
+    if (rc == 0 && !w->skips_freelist) {
         rc = tree_check(w, TREE_FREE);
     }
     if (rc == 0 && META_PAGES + w->counted > w->last_page + 1) {
@@ -558,33 +562,50 @@ static int size_check(struct walk *w)
     return fail(w, w->c->is_live ? KV_EIO : KV_EDAMAGED, "the file is truncated");
 }
 
-int lmdb_check_file(struct lmdb_check *c)
+static int file_walk(struct walk *w)
 {
-    struct walk w = {.c = c, .page_bytes = LMDB_PAGE_BYTES_MIN};
     struct stat st;
     int rc;
 
-    c->detail[0] = 0;
-    if (fstat(c->fd, &st) == 0 && st.st_size == 0) {
+    w->page_bytes = LMDB_PAGE_BYTES_MIN;
+    w->c->detail[0] = 0;
+    if (fstat(w->c->fd, &st) == 0 && st.st_size == 0) {
         return 0;
     }
-    rc = metas_check(&w);
+    rc = metas_check(w);
     if (rc == 0) {
-        rc = size_check(&w);
+        rc = size_check(w);
     }
-    if (rc != 0 || w.txn_id == 0) {
+    if (rc != 0 || w->txn_id == 0) {
         return rc;
     }
-    w.seen = kv_mem_zalloc(w.last_page / 8 + 1);
-    w.pages = kv_mem_zalloc(TREE_DEPTH_MAX * w.page_bytes);
-    w.value = kv_mem_zalloc(VALUE_BYTES);
-    if (w.seen == NULL || w.pages == NULL || w.value == NULL) {
-        rc = fail(&w, KV_ENOMEM, "out of memory");
+    w->seen = kv_mem_zalloc(w->last_page / 8 + 1);
+    w->pages = kv_mem_zalloc(TREE_DEPTH_MAX * w->page_bytes);
+    w->value = kv_mem_zalloc(VALUE_BYTES);
+    if (w->seen == NULL || w->pages == NULL || w->value == NULL) {
+        rc = fail(w, KV_ENOMEM, "out of memory");
     } else {
-        rc = trees_check(&w);
+        rc = trees_check(w);
     }
-    kv_mem_free(w.seen);
-    kv_mem_free(w.pages);
-    kv_mem_free(w.value);
+    kv_mem_free(w->seen);
+    kv_mem_free(w->pages);
+    kv_mem_free(w->value);
     return rc;
+}
+
+int lmdb_check_file(struct lmdb_check *c)
+{
+    struct walk w = {.c = c, .skips_bulk = c->is_brief, .skips_freelist = c->is_brief};
+
+    return file_walk(&w);
+}
+
+bool lmdb_check_freelist(struct lmdb_check *c)
+{
+    struct walk w = {.c = c, .skips_bulk = true};
+    int rc = file_walk(&w);
+
+    /* Each commit rewrites the marks, and so frees pages. */
+    return rc == 0 && w.freed_by == w.txn_id &&
+           META_PAGES + w.counted == w.last_page + 1;
 }

@@ -46,4 +46,9 @@ struct lmdb_check {
  * LMDB) and KV_ECLOSED (canceled). An empty file is a new environment. */
 KV_MUST_CHECK int lmdb_check_file(struct lmdb_check *c);
 
+/* Checks all but the second database. Returns true if the freelist is from the newest
+ * commit and has exactly as many pages as the trees leave. False confirms no damage:
+ * only lmdb_check_file() does. */
+bool lmdb_check_freelist(struct lmdb_check *c);
+
 #endif

@@ -405,3 +405,18 @@ bool store_verify_state_fails(int dir_fd)
     state_check(&v);
     return v.report.state.result == VERIFY_DAMAGED;
 }
+
+bool store_verify_state_freelist(int dir_fd)
+{
+    struct lmdb_check c = {
+        .fd = openat(dir_fd, state_file, O_RDONLY | O_NONBLOCK | O_CLOEXEC),
+        .databases = {"groups", "rows", "node"}};
+    bool is_current;
+
+    if (c.fd < 0) {
+        return false;
+    }
+    is_current = lmdb_check_freelist(&c);
+    (void)close(c.fd);
+    return is_current;
+}

@@ -58,4 +58,7 @@ bool store_verify_has_store(int dir_fd);
 /* Returns true if VERIFY_STATE finds damage. Runs in this process. */
 bool store_verify_state_fails(int dir_fd);
 
+/* Returns true if the state's freelist passes lmdb_check_freelist(). */
+bool store_verify_state_freelist(int dir_fd);
+
 #endif

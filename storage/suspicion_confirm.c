@@ -18,6 +18,12 @@ static bool is_large(int dir_fd, const char *name)
            (uint64_t)st.st_size > VERIFY_BYTES_MAX;
 }
 
+/* With a stale freelist, a commit overwrites pages in use, and reads miss their rows. */
+static bool is_state_check_due(int dir_fd)
+{
+    return !is_large(dir_fd, "state/data.mdb") || !store_verify_state_freelist(dir_fd);
+}
+
 static unsigned parts_recorded(const char *dir)
 {
     return (suspicion_is_recorded(dir, SUSPICION_LOG) ? VERIFY_LOG : 0U) |
@@ -34,8 +40,7 @@ static unsigned parts_suspected(const char *dir, int dir_fd, bool has_open_faile
     if (has_open_failed) {
         return ALL_FILES;
     }
-    /* This also finds a stale freelist, before a commit overwrites pages in use. */
-    if ((parts & VERIFY_STATE) == 0 && !is_large(dir_fd, "state/data.mdb") &&
+    if ((parts & VERIFY_STATE) == 0 && is_state_check_due(dir_fd) &&
         store_verify_state_fails(dir_fd)) {
         parts |= VERIFY_STATE;
     }
@@ -78,7 +83,7 @@ void suspicion_predict(const char *dir, uint32_t groups_max, struct verify_repor
     }
     if (store_verify_has_store(dir_fd)) {
         parts |= is_large(dir_fd, "log/data.mdb") ? 0U : VERIFY_LOG | VERIFY_JOURNAL;
-        parts |= is_large(dir_fd, "state/data.mdb") ? 0U : VERIFY_STATE;
+        parts |= is_state_check_due(dir_fd) ? VERIFY_STATE : 0U;
         store_verify(dir, groups_max, parts, out);
     }
     (void)close(dir_fd);

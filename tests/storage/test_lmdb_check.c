@@ -30,6 +30,7 @@ static void expect_sound(struct lmdb_env *e)
 
     assert_string_equal(c.detail, "");
     assert_int_equal(rc, 0);
+    assert_true(lmdb_check_freelist(&c));
 }
 
 /* Puts or deletes `count` rows with keys and values of random sizes. */
@@ -277,6 +278,48 @@ static void finds_a_freelist_that_is_too_long_or_lists_a_page_in_use(void **stat
     image_free(&m);
 }
 
+/* Loses the write of each page that the commit since `old` has changed. Returns how
+ * often that damaged the freelist. */
+static uint32_t lost_writes_check(const struct image *old, const struct image *m)
+{
+    uint32_t count = 0;
+
+    for (size_t i = 2; i < old->pages; i++) {
+        off_t at = (off_t)(i * LMDB_PAGE);
+        struct lmdb_check c;
+
+        if (memcmp(old->bytes + at, m->bytes + at, LMDB_PAGE) == 0) {
+            continue;
+        }
+        assert_int_equal(pwrite(m->fd, old->bytes + at, LMDB_PAGE, at), LMDB_PAGE);
+        if (file_check(m->fd, false, &c) != 0 && strstr(c.detail, "freelist") != NULL) {
+            assert_false(lmdb_check_freelist(&c));
+            count++;
+        }
+        assert_int_equal(pwrite(m->fd, m->bytes + at, LMDB_PAGE, at), LMDB_PAGE);
+    }
+    return count;
+}
+
+static void finds_a_stale_freelist_without_reading_the_rows(void **state)
+{
+    struct image old, m;
+    struct prng prng;
+    uint32_t count = 0;
+
+    image_make(*state, &old);
+    prng_init(&prng, 3);
+    for (uint32_t i = 0; i < 60; i++) {
+        rows_change(env_of(*state), &prng, i < 30 ? 0 : 1, 30);
+        image_take(env_of(*state), &m);
+        count += lost_writes_check(&old, &m);
+        image_free(&old);
+        old = m;
+    }
+    image_free(&old);
+    assert_true(count > 30);
+}
+
 /* check_with() accepts only the two results. */
 static void survives_flipped_bits_in_headers_and_nodes(void **state)
 {
@@ -327,6 +370,7 @@ int main(void)
         ON_LMDB(finds_each_zeroed_or_misdirected_page_of_the_structure),
         ON_LMDB(finds_each_page_that_belongs_to_another_place),
         ON_LMDB(finds_a_freelist_that_is_too_long_or_lists_a_page_in_use),
+        ON_LMDB(finds_a_stale_freelist_without_reading_the_rows),
         ON_LMDB(survives_flipped_bits_in_headers_and_nodes),
         ON_LMDB(only_the_contents_of_the_file_count_as_damage),
     };

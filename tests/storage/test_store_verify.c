@@ -145,6 +145,35 @@ static void a_small_state_is_checked_without_a_record(void **state)
     assert_int_equal(unlinkat(s->dir, "NEW", 0), 0);
 }
 
+/* The disk loses the write of the freelist's only page. */
+static void a_large_state_is_checked_if_its_freelist_is_stale(void **state)
+{
+    struct stopped *s = *state;
+    struct lmdb_env *e = &lmdb_store_of(s->f.s)->state;
+    size_t page_bytes = e->pages.bytes;
+    struct kv_bytes old;
+    struct verify_report r;
+    size_t meta, root;
+
+    for (uint32_t i = 0; i < 10; i++) {
+        table_put(e, STATE_NODE, kv_bytes_str("other"), kv_bytes_str("value"));
+    }
+    old = file_load(s, state_file);
+    table_put(e, STATE_ROWS, fixture_row_key(&s->f.arena, 1, 1, 2),
+              (struct kv_bytes){0});
+    meta = e->shared.txn_id % 2 * page_bytes;
+    root = kv_get_u64le(file_load(s, state_file).data + meta + 80) * page_bytes;
+    store_stop(s);
+    truncate_at(s->dir, state_file, 2 * VERIFY_BYTES_MAX);
+    assert_true(store_verify_state_freelist(s->dir));
+    assert_true(root < old.len);
+    write_at(s->dir, state_file, (int64_t)root, old.data + root, page_bytes);
+    assert_true(suspicion_confirm(s->f.dir, STORE_DIR_GROUPS, false, &r));
+    assert_int_equal(r.state.result, VERIFY_DAMAGED);
+    suspicion_predict(s->f.dir, STORE_DIR_GROUPS, &r);
+    assert_int_equal(r.state.result, VERIFY_DAMAGED);
+}
+
 static void the_record_of_a_damaged_log_stays(void **state)
 {
     struct stopped *s = *state;
@@ -207,6 +236,7 @@ int main(void)
         TEST(a_missing_row_shows_in_the_sums),
         TEST(a_dropped_replica_is_sound),
         TEST(a_small_state_is_checked_without_a_record),
+        TEST(a_large_state_is_checked_if_its_freelist_is_stale),
         TEST(the_record_of_a_damaged_log_stays),
         TEST(a_state_that_is_older_than_its_log_is_damaged),
         TEST(a_missing_or_foreign_state_is_not_damaged),
