@@ -22,6 +22,7 @@
 #include "server/admin/service.h"
 #include "server/admin/verdict.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/rebuild.h"
 #include "server/cluster/standalone.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/rollback_detect.h"
@@ -684,6 +685,7 @@ static int kvd_check(struct kvd *k)
 {
     const struct verify_finding *finding;
     struct preflight p;
+    enum verdict v;
     int status = kvd_tls_open(k);
 
     if (status != 0) {
@@ -694,14 +696,16 @@ static int kvd_check(struct kvd *k)
     p.files_short = k->files_short;
     if (!p.is_in_use && p.error == 0) {
         suspicion_predict(k->config.data_dir, KV_GROUPS_MAX, &p.stored);
+        p.stored.has_only_copy = rebuild_lacks_replica(k->config.data_dir, &p.stored);
     }
     status = p.is_in_use ? 0 : kvd_listen(k);
     p.is_deaf = status != 0;
     if (preflight_print(&k->config, &p, stdout)) {
         return status;
     }
-    return verdict_of(&p.stored, &finding) == VERDICT_REPLACE ? UV_ENV_EXIT_REPLACE
-                                                              : UV_ENV_EXIT_DATA;
+    v = verdict_of(&p.stored, &finding);
+    return v == VERDICT_REPLACE || v == VERDICT_RESTORE ? UV_ENV_EXIT_REPLACE
+                                                        : UV_ENV_EXIT_DATA;
 }
 
 static int kvd_do(struct kvd *k, enum config_action action)

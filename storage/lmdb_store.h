@@ -283,6 +283,7 @@ KV_MUST_CHECK int note_place_keep(struct lmdb_store *ls, const char *next_file);
 KV_MUST_CHECK int note_place_forget(struct lmdb_store *ls);
 /* Returns true if a note's row has the right checksum. */
 bool note_is_intact(const char *name, struct kv_bytes record);
+struct kv_bytes note_value(struct kv_bytes record); /* Of an intact one. */
 
 /* A row of the database "node" as it lies there. 0, KV_ENOTFOUND, KV_EDAMAGED (longer
  * than `room`), KV_EIO; put: KV_ENOSPACE, fatal ones. */

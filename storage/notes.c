@@ -76,6 +76,11 @@ bool note_is_intact(const char *name, struct kv_bytes record)
                                                  record.len - NOTE_HEAD_BYTES);
 }
 
+struct kv_bytes note_value(struct kv_bytes record)
+{
+    return kv_bytes(record.data + NOTE_HEAD_BYTES, record.len - NOTE_HEAD_BYTES);
+}
+
 int note_load(struct store *s, const char *name, uint8_t *out, size_t capacity,
               size_t *out_bytes)
 {

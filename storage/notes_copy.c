@@ -36,6 +36,17 @@ static const char *const names[NOTES_COPY_COUNT] = {
 
 /* ---- in memory ---- */
 
+/* Returns NOTES_COPY_COUNT if the note is not copied. */
+static size_t name_find(const char *name)
+{
+    size_t i = 0;
+
+    while (i < NOTES_COPY_COUNT && strcmp(names[i], name) != 0) {
+        i++;
+    }
+    return i;
+}
+
 static void record_free(struct kv_bytes *record)
 {
     kv_mem_free((void *)(uintptr_t)record->data);
@@ -116,6 +127,24 @@ static int copy_read(int dir, struct notes_copy *io)
     if (rc != 0) {
         notes_copy_close(io);
     }
+    return rc;
+}
+
+int notes_copy_inspect(int dir_fd, uint64_t incarnation, const char *name,
+                       struct arena *arena, struct kv_bytes *out)
+{
+    struct notes_copy c = {.incarnation = incarnation};
+    size_t i = name_find(name);
+    int rc = copy_read(dir_fd, &c);
+
+    KV_ASSERT(i < NOTES_COPY_COUNT);
+    if (rc == 0 && (c.is_partial || !note_is_intact(name, c.records[i]))) {
+        rc = KV_ENOTFOUND;
+    }
+    if (rc == 0) {
+        rc = arena_copy(arena, note_value(c.records[i]), out);
+    }
+    notes_copy_close(&c);
     return rc;
 }
 
@@ -350,12 +379,9 @@ static int both_put(struct lmdb_store *ls, const struct notes_copy *next, size_t
 int notes_copy_put(struct lmdb_store *ls, const char *name, struct kv_bytes record)
 {
     struct notes_copy next = ls->notes;
-    size_t i = 0;
+    size_t i = name_find(name);
     int rc;
 
-    while (i < NOTES_COPY_COUNT && strcmp(names[i], name) != 0) {
-        i++;
-    }
     if (i == NOTES_COPY_COUNT || !next.is_kept) {
         return node_row_put(ls, name, record);
     }

@@ -176,6 +176,7 @@ static void state_check(struct verify *v)
         if (g->is_damaged || (!is_dropped(g) && !row_sums_match(&g->sums, &g->meta))) {
             found(f, VERIFY_REPAIRABLE, "%s: rows of group %u are damaged or outdated",
                   state_file, (unsigned)i);
+            v->report.needs_peer[i] = true;
         }
     }
 }
@@ -185,6 +186,9 @@ static void state_check(struct verify *v)
 static void entries_check(struct verify *v, struct disklog *log, group_id group,
                           const struct log_state *head)
 {
+    bool has_state = v->report.state.result <= VERIFY_REPAIRABLE;
+    raft_index applied = has_state ? v->groups[group].meta.applied.pos.index : 0;
+
     for (raft_index i = head->base.pos.index + 1; i <= head->last.pos.index; i++) {
         size_t bytes;
         int rc = disklog_check(log, group, i, &bytes);
@@ -194,6 +198,10 @@ static void entries_check(struct verify *v, struct disklog *log, group_id group,
                   rc == KV_EDAMAGED ? VERIFY_REPAIRABLE : VERIFY_UNKNOWN,
                   "log: entry %llu of group %u: %s", (unsigned long long)i,
                   (unsigned)group, kv_err_text(rc));
+        }
+        /* An entry that the checkpoint covers is only compacted. */
+        if (rc != 0 && i > applied) {
+            v->report.needs_peer[group] = true;
             return;
         }
     }
@@ -228,11 +236,17 @@ static void identities_check(struct verify *v, struct disklog *log)
     struct store_identity identity;
     int rc = meta_identity_decode(kv_bytes(record, bytes), &identity);
 
-    v->report.node = rc == 0 ? identity.node : 0;
     if (rc != 0) {
         found(&v->report.log, bytes == 0 ? VERIFY_LOST : result_of(rc),
               "log: the node's identity is missing or unreadable");
-    } else if (v->incarnation != 0 && v->incarnation != identity.incarnation) {
+        return;
+    }
+    v->report.node = identity.node;
+    v->report.has_peers = identity.peers_count > 0;
+    if (meta_identity_has_flag(kv_bytes(record, bytes))) {
+        v->report.notes_incarnation = identity.incarnation;
+    }
+    if (v->incarnation != 0 && v->incarnation != identity.incarnation) {
         found(&v->report.state, VERIFY_LOST,
               "%s: it comes from another data directory than the log", state_file);
     }
@@ -268,6 +282,15 @@ static void journal_check(struct verify *v)
         }
         if ((v->parts & VERIFY_RECORDS) != 0) {
             entries_check(v, &log, group, &head);
+        }
+    }
+    /* A damaged state is replayed from the logs that still start at index 1. */
+    for (group_id group = 0; rc == 0 && group < v->groups_max; group++) {
+        struct log_state head;
+
+        (void)log_index_head(&log.index, group, &head);
+        if (v->report.state.result == VERIFY_DAMAGED && head.base.pos.index > 0) {
+            v->report.needs_peer[group] = true;
         }
     }
     disklog_close(&log);
@@ -346,6 +369,7 @@ void store_verify(const char *dir, uint32_t groups_max, unsigned parts,
     pid_t child;
     int fds[2];
 
+    KV_ASSERT(groups_max <= VERIFY_GROUPS_MAX);
     if (pipe2(fds, O_CLOEXEC) != 0) {
         report_unknown(out, strerror(errno));
         return;
@@ -384,6 +408,20 @@ int store_verify_all(const char *dir, uint32_t groups_max, struct verify_report 
     }
     (void)close(dir_fd);
     return rc;
+}
+
+bool store_verify_note_read(const char *dir, const struct verify_report *report,
+                            const char *name, struct arena *arena, struct kv_bytes *out)
+{
+    int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int rc;
+
+    if (dir_fd < 0) {
+        return false;
+    }
+    rc = notes_copy_inspect(dir_fd, report->notes_incarnation, name, arena, out);
+    (void)close(dir_fd);
+    return rc == 0;
 }
 
 bool store_verify_has_store(int dir_fd)

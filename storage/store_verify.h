@@ -10,10 +10,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/base/arena.h"
 #include "common/base/check.h"
 
 /* Up to this size a start reads the whole state, which takes a third of a second. */
 #define VERIFY_BYTES_MAX (1ULL << 28)
+
+enum {
+    VERIFY_GROUPS_MAX = 1024,
+};
 
 enum verify_part {
     VERIFY_LOG = 1,   /* The structure of log/data.mdb. */
@@ -41,6 +46,11 @@ struct verify_finding {
 struct verify_report {
     struct verify_finding log, state; /* The most severe finding of each. */
     uint32_t node;                    /* Its id; 0: not known. */
+    /* With VERIFY_JOURNAL: */
+    bool has_peers;                     /* The node has met another one. */
+    uint64_t notes_incarnation;         /* Of log/notes; 0: that file is not current. */
+    bool needs_peer[VERIFY_GROUPS_MAX]; /* Only another replica can repair the group. */
+    bool has_only_copy; /* Set by the caller: such a group has no other replica. */
 };
 
 /* Checks `parts`, a set of enum verify_part. The caller keeps nodes from starting. */
@@ -51,6 +61,11 @@ void store_verify(const char *dir, uint32_t groups_max, unsigned parts,
  * KV_ENOTFOUND if it has no store. */
 KV_MUST_CHECK int store_verify_all(const char *dir, uint32_t groups_max,
                                    struct verify_report *out);
+
+/* Reads a note from log/notes into `arena`. Returns false if it is not available. */
+bool store_verify_note_read(const char *dir, const struct verify_report *report,
+                            const char *name, struct arena *arena,
+                            struct kv_bytes *out);
 
 /* Returns false if the directory is new, or its first start did not complete. */
 bool store_verify_has_store(int dir_fd);

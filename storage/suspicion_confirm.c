@@ -86,5 +86,9 @@ void suspicion_predict(const char *dir, uint32_t groups_max, struct verify_repor
         parts |= is_state_check_due(dir_fd) ? VERIFY_STATE : 0U;
         store_verify(dir, groups_max, parts, out);
     }
+    /* The log decides whether that state can be rebuilt. */
+    if (out->state.result == VERIFY_DAMAGED && parts != ALL_FILES) {
+        store_verify(dir, groups_max, ALL_FILES, out);
+    }
     (void)close(dir_fd);
 }

@@ -247,6 +247,9 @@ static enum verdict stored_print(const struct config *c, const struct preflight 
 static const char *conclusion(const struct preflight *p, bool is_usable,
                               enum verdict stored)
 {
+    if (stored == VERDICT_RESTORE) {
+        return "This node cannot rebuild its state: it fails, or serves only a part.\n";
+    }
     if (!is_usable || p->is_deaf) {
         return "This node cannot start.\n";
     }
@@ -285,7 +288,7 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
                                        : "listening on loopback only");
     is_usable = dir_print(c, p, to);
     stored = stored_print(c, p, to);
-    is_usable = is_usable && stored < VERDICT_LOST;
+    is_usable = is_usable && stored < VERDICT_RESTORE;
     line_print(to, p->is_deaf ? "NO" : "ok", "ports: %s %s %s%s",
                address_print(c->listen.host, c->listen.port, listen),
                address_print(c->peer.host, c->peer.port, peer),

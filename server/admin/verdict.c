@@ -25,9 +25,13 @@ enum verdict verdict_of(const struct verify_report *r,
 {
     enum verdict log = finding_verdict(&r->log, true);
     enum verdict state = finding_verdict(&r->state, false);
+    enum verdict worst = KV_MAX(log, state);
 
     *out_finding = log >= state ? &r->log : &r->state;
-    return KV_MAX(log, state);
+    if (r->has_only_copy && (worst == VERDICT_REPAIR || worst == VERDICT_REBUILD)) {
+        return VERDICT_RESTORE;
+    }
+    return worst;
 }
 
 const char *verdict_advice(enum verdict v, uint32_t node,
@@ -40,6 +44,10 @@ const char *verdict_advice(enum verdict v, uint32_t node,
         [VERDICT_UNKNOWN] = "remove that cause, and run kvd --verify again",
         [VERDICT_REBUILD] = "start the node: it rebuilds its state if other replicas "
                             "have its groups; then replace the disk",
+        [VERDICT_RESTORE] =
+            "the only copy of a group is damaged: export the keys if the "
+            "node still serves, and restore a backup on another disk: "
+            "kvctl help restore",
         [VERDICT_LOST] =
             "restore the original files, or start with an empty --data-dir",
         [VERDICT_REPLACE] = "replace the disk, start with an empty --data-dir",

@@ -13,6 +13,7 @@ enum verdict {
     VERDICT_REPAIR,  /* The node starts, and fetches entries or rows again. */
     VERDICT_UNKNOWN, /* The check did not finish. */
     VERDICT_REBUILD, /* The node starts, and fetches its whole state again. */
+    VERDICT_RESTORE, /* The only copy of a group is damaged. */
     VERDICT_LOST,    /* A file is missing or foreign. */
     VERDICT_REPLACE, /* The log is damaged. */
 };

@@ -48,18 +48,18 @@ static const char *group_name(group_id group, char out[static 16])
 
 /* ---- before the node starts ---- */
 
-static bool is_only_replica(const struct map *map, const struct store_identity *id,
+static bool is_only_replica(const struct map *map, uint32_t node, bool has_peers,
                             group_id group)
 {
     const struct map_group *g = map_group_find(map, (uint16_t)group);
 
     if (map->epoch == 0) {
-        return id->peers_count == 0;
+        return !has_peers;
     }
     if (group == NODE_META_GROUP) {
         return map->nodes_count == 1;
     }
-    return g != NULL && g->replicas_count == 1 && g->replicas[0].node == id->node;
+    return g != NULL && g->replicas_count == 1 && g->replicas[0].node == node;
 }
 
 /* Without memory it finds none, and the node waits for its peers. */
@@ -77,7 +77,8 @@ static bool only_copy_find(struct store *s, const struct store_identity *id,
         map_init(map, 0);
     }
     for (group_id group = 0; !is_found && group < KV_GROUPS_MAX; group++) {
-        is_found = needs_snapshot(s, group, &base) && is_only_replica(map, id, group);
+        is_found = needs_snapshot(s, group, &base) &&
+                   is_only_replica(map, id->node, id->peers_count > 0, group);
         *out_group = group;
     }
     kv_mem_free(map);
@@ -110,6 +111,32 @@ enum rebuild_start rebuild_start_check(struct store *s, uint64_t wall_ms,
                        store.repairs, id.node);
     }
     return start;
+}
+
+bool rebuild_lacks_replica(const char *dir, const struct verify_report *report)
+{
+    struct map *map = kv_mem_zalloc(sizeof *map);
+    bool is_found = false;
+    struct kv_bytes note;
+    struct arena arena;
+
+    if (map == NULL) {
+        return false;
+    }
+    arena_init(&arena, 64 * 1024, 0);
+    if (!store_verify_note_read(dir, report, CLUSTER_MAP_NOTE, &arena, &note) ||
+        map_decode(note, &arena, map) != 0) {
+        map_init(map, 0);
+    }
+    _Static_assert((int)KV_GROUPS_MAX <= (int)VERIFY_GROUPS_MAX, "needs_peer has all");
+    /* Without a node id, the log was not read. */
+    for (group_id g = 0; report->node != 0 && !is_found && g < KV_GROUPS_MAX; g++) {
+        is_found = report->needs_peer[g] &&
+                   is_only_replica(map, report->node, report->has_peers, g);
+    }
+    arena_close(&arena);
+    kv_mem_free(map);
+    return is_found;
 }
 
 /* ---- facts ---- */

@@ -7,6 +7,7 @@
 
 #include "server/cluster/rebuild_rule.h"
 #include "server/node.h"
+#include "storage/store_verify.h"
 
 enum {
     REBUILD_ADVICE_BYTES = 512,
@@ -16,6 +17,10 @@ enum {
  * result is REBUILD_START_RUN, `out_advice` gets the reason and the remedy. */
 enum rebuild_start rebuild_start_check(struct store *s, uint64_t wall_ms,
                                        char out_advice[REBUILD_ADVICE_BYTES]);
+
+/* Returns true if a check of the stopped node in `dir` has found damage that only
+ * another replica could repair, and there is none. */
+bool rebuild_lacks_replica(const char *dir, const struct verify_report *report);
 
 /* Sets node.awaits_rebuild. Call it before opening any group. */
 void rebuild_init(struct node *n);

@@ -52,8 +52,8 @@ static const struct {
     {"verify", "",
      "read all stored data of a stopped node without changing it, print any damage and "
      "its remedy, and exit: with 0 if there is none, 1 if the node repairs it when "
-     "started, 8 if the node must be replaced, or 7 if files are missing or cannot be "
-     "checked"},
+     "started, 8 if the node must be replaced or a backup restored, or 7 if files are "
+     "missing or cannot be checked"},
     {"back-to-0.1", "",
      "convert the data directory of a stopped node to the format of kvd 0.1.0, and "
      "exit"},

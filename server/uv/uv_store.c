@@ -52,8 +52,11 @@ static int confirm(const struct uv_store *u, bool has_open_failed, bool *out_is_
     if (!suspicion_confirm(dir, KV_GROUPS_MAX, has_open_failed, &r)) {
         return 0;
     }
+    /* A start decides that in damaged_open(). */
+    r.has_only_copy = u->is_offline && rebuild_lacks_replica(dir, &r);
     v = verdict_of(&r, &finding);
-    if (v == VERDICT_REPLACE || (v == VERDICT_REBUILD && u->is_offline)) {
+    if (v == VERDICT_REPLACE || v == VERDICT_RESTORE ||
+        (v == VERDICT_REBUILD && u->is_offline)) {
         fprintf(stderr, "%skvd: --data-dir: %s/%s; %s\n", u->prefix, dir, finding->text,
                 verdict_advice(v, u->config->node.id, advice));
         return v == VERDICT_REPLACE ? UV_ENV_EXIT_REPLACE : UV_ENV_EXIT_DATA;
@@ -178,6 +181,7 @@ int uv_store_verify(const struct uv_store *u)
         [VERDICT_REPAIR] = EXIT_REPAIRABLE,
         [VERDICT_REBUILD] = EXIT_REPAIRABLE,
         [VERDICT_UNKNOWN] = UV_ENV_EXIT_DATA,
+        [VERDICT_RESTORE] = UV_ENV_EXIT_REPLACE,
         [VERDICT_LOST] = UV_ENV_EXIT_DATA,
         [VERDICT_REPLACE] = UV_ENV_EXIT_REPLACE,
     };
@@ -193,6 +197,7 @@ int uv_store_verify(const struct uv_store *u)
                       "directory of a node");
         return UV_ENV_EXIT_DATA;
     }
+    r.has_only_copy = rebuild_lacks_replica(u->config->data_dir, &r);
     verdict_print(&r, r.node != 0 ? r.node : u->config->node.id, stdout);
     return statuses[verdict_of(&r, &finding)];
 }

@@ -2,7 +2,7 @@
 # tests/e2e/502_verify.sh - kvd --verify, --check and --report on sound and damaged data directories.
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
-plan 13
+plan 18
 
 data=$work/data
 node=(--id 1 --data-dir "$data" --listen "127.0.0.1:$(client_port 1)" --reserve-bytes 1M --journal-bytes 1M)
@@ -40,7 +40,7 @@ ok "a directory without data is an error" says 7 "holds no data" --data-dir "$wo
 "$BIN/kvd" "${node[@]}" --groups 1 --checkpoint-ms 100 > "$work/log" 2>&1 &
 pid=$!
 must within 30 ctl_at 1 put key value
-for i in {100..299}; do printf '{"key":"key-%d","value":"%0100d"}\n' "$i" 0; done > "$work/keys.jsonl"
+for i in {100..299}; do printf '{"key":"key-%d","value":"value-%d%0100d"}\n' "$i" "$i" 0; done > "$work/keys.jsonl"
 must ctl_at 1 import "$work/keys.jsonl"
 must within 30 grep -q key-299 "$data/state/data.mdb"
 ok "the directory of a running node is refused" says 7 "stop the node" --data-dir "$data" --verify
@@ -72,6 +72,40 @@ ok "a suspicion of a sound file is dropped" unconfirmed
 must within 30 ctl_at 1 get key
 kill "$pid"
 must wait "$pid"
+
+# The same node with a compacted log, from which it cannot replay its state.
+"$BIN/kvd" "${node[@]}" --checkpoint-ms 100 --log-window 64 > "$work/log" 2>&1 &
+pid=$!
+must within 30 ctl_at 1 put key value
+compacted() {
+  for i in {1..20}; do ctl_at 1 put key "$i" > /dev/null || return; done
+  curl -fsS "http://127.0.0.1:$(http_port 1)/metrics" | grep '^kvd_group_compactions_total{.*group="1".*} [1-9]'
+}
+must within 30 compacted
+kill "$pid"
+must wait "$pid"
+must rm -r "$work/whole"
+must cp -a "$data" "$work/whole"
+must zero state/data.mdb
+ok "--verify tells a single node to restore a backup" says 8 "restore a backup" --data-dir "$data" --verify
+ok "--check says so too" says 8 "restore a backup" "${node[@]}" --check
+ok "and so does the start" says 8 "restore a backup" "${node[@]}"
+
+# flip FILE TEXT: a copy of the stopped node has another last byte in each TEXT of that file.
+flip() {
+  rm -rf "$data" && cp -a "$work/whole" "$data" || return
+  grep -abo "$2" "$data/$1" | while IFS=: read -r offset _; do
+    printf '!' | dd of="$data/$1" bs=1 seek=$((offset + ${#2} - 1)) conv=notrunc status=none
+  done
+}
+must flip state/data.mdb value-150
+ok "a damaged row needs a backup too" says 8 "rows of group 1" --data-dir "$data" --verify
+"$BIN/kvd" "${node[@]}" > "$work/log" 2>&1 &
+pid=$!
+ok "a start halts that group with the same advice" within 30 grep "is=halted.*restore a backup" "$work/log"
+kill "$pid"
+must wait "$pid"
+
 must rm -r "$data/state"
 ok "a missing state is not called damage" says 7 "restore the original files" --data-dir "$data" --verify
 done_testing

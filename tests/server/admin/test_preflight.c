@@ -186,6 +186,8 @@ static void damage_decides_whether_the_node_can_start(void **state)
     expect_verdict(&p, true, "!  data: not checked for damage: state: killed");
     p.stored.state.result = VERIFY_DAMAGED;
     assert_null(strstr(printed(&config, &p, true), "can start"));
+    p.stored.has_only_copy = true;
+    assert_non_null(strstr(printed(&config, &p, false), "restore a backup"));
     p.stored.state.result = VERIFY_LOST;
     expect_verdict(&p, false, "NO data: state: killed; restore");
     p.stored.log = (struct verify_finding){VERIFY_DAMAGED, "log: page 5"};
