@@ -46,8 +46,8 @@ KV_MUST_CHECK int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation,
                                   bool has_flag);
 void notes_copy_close(struct notes_copy *c);
 
-/* Reads a note's value from the copy of a closed store. Returns 0, KV_ENOTFOUND (also if
- * the copy is partial or has another incarnation), KV_ENOMEM or KV_EIO. */
+/* Reads a note's value from the copy of a closed store. Returns 0, KV_ENOTFOUND (also
+ * if the copy is partial or has another incarnation), KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int notes_copy_inspect(int dir_fd, uint64_t incarnation, const char *name,
                                      struct arena *arena, struct kv_bytes *out);
 

@@ -18,7 +18,7 @@ static bool is_large(int dir_fd, const char *name)
            (uint64_t)st.st_size > VERIFY_BYTES_MAX;
 }
 
-/* With a stale freelist, a commit overwrites pages in use, and reads miss their rows. */
+/* With a stale freelist, a commit overwrites pages in use, and reads miss rows. */
 static bool is_state_check_due(int dir_fd)
 {
     return !is_large(dir_fd, "state/data.mdb") || !store_verify_state_freelist(dir_fd);
