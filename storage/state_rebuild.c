@@ -160,8 +160,11 @@ static int report_add(struct lmdb_store *ls, const char *name, uint64_t wall_ms)
     if (rc != 0) {
         return rc;
     }
-    if (renameat(ls->dir_fd, report_next_file, ls->dir_fd, report_file) != 0 ||
-        fsync(ls->dir_fd) != 0) {
+    if (renameat(ls->dir_fd, report_next_file, ls->dir_fd, report_file) != 0) {
+        file_discard(ls->dir_fd, report_next_file);
+        return file_error(errno);
+    }
+    if (fsync(ls->dir_fd) != 0) {
         return file_error(errno);
     }
     ls->rebuild.repairs = report_parse(first, at_ms);
