@@ -359,6 +359,21 @@ static void each_start_has_a_new_run_id(void **state)
 
 /* ---- damage ---- */
 
+/* Reads what the index refers to, without the proof that older releases lack. */
+static int unproven_read(struct fixture *b, group_id group, raft_index index)
+{
+    struct disklog *l = &lmdb_store_of(b->s)->log;
+    struct log_place place;
+    struct log_found found;
+    struct log_state head;
+    int rc;
+
+    (void)log_index_get(&l->index, group, index, index + 1, &head, &place);
+    rc = log_reader_entry(l, &l->loop, group, index, &place, &found);
+    log_reader_end(&l->loop);
+    return rc;
+}
+
 /* A truncating commit is damaged. The entries that it replaced must not reappear, from
  * the journal or from LMDB. */
 static void entries_replaced_by_a_lost_commit_do_not_reappear(void **state)
@@ -382,6 +397,7 @@ static void entries_replaced_by_a_lost_commit_do_not_reappear(void **state)
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 4, &found), 0);
             assert_true(found.hash == new[4].hash);
             assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 3, &found), KV_EDAMAGED);
+            assert_int_equal(unproven_read(b, IDLE, 3), KV_EDAMAGED);
             rounds(b, round);
         }
         (void)fixture_teardown(state);
@@ -557,6 +573,7 @@ static void a_lost_direct_commit_does_not_revive_replaced_entries(void **state)
     meta_write_lose(b, before);
     assert_int_equal(fixture_reopen(b), 0);
     assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 2, &old), KV_EDAMAGED);
+    assert_int_equal(unproven_read(b, IDLE, 2), KV_EDAMAGED);
     assert_int_equal(b->s->ops->log_meta(b->s, IDLE, 3, &new), 0);
 }
 

@@ -320,6 +320,29 @@ static void finds_a_stale_freelist_without_reading_the_rows(void **state)
     assert_true(count > 30);
 }
 
+/* An older freelist may have as many pages as the current one. */
+static void doubts_a_freelist_that_lacks_the_newest_commit(void **state)
+{
+    struct lmdb_check c;
+    struct image m;
+    uint8_t *page;
+    size_t leaf;
+
+    image_make(*state, &m);
+    leaf = free_leaf(&m);
+    page = m.bytes + leaf * LMDB_PAGE;
+    for (size_t at = 16; at < kv_get_u16le(page + 12); at += 2) {
+        uint8_t *key = page + kv_get_u16le(page + at) + 8;
+
+        kv_put_u64le(key, kv_get_u64le(key) - 1);
+    }
+    assert_int_equal(pwrite(m.fd, page, LMDB_PAGE, (off_t)(leaf * LMDB_PAGE)),
+                     LMDB_PAGE);
+    assert_int_equal(file_check(m.fd, false, &c), 0);
+    assert_false(lmdb_check_freelist(&c));
+    image_free(&m);
+}
+
 /* check_with() accepts only the two results. */
 static void survives_flipped_bits_in_headers_and_nodes(void **state)
 {
@@ -371,6 +394,7 @@ int main(void)
         ON_LMDB(finds_each_page_that_belongs_to_another_place),
         ON_LMDB(finds_a_freelist_that_is_too_long_or_lists_a_page_in_use),
         ON_LMDB(finds_a_stale_freelist_without_reading_the_rows),
+        ON_LMDB(doubts_a_freelist_that_lacks_the_newest_commit),
         ON_LMDB(survives_flipped_bits_in_headers_and_nodes),
         ON_LMDB(only_the_contents_of_the_file_count_as_damage),
     };
