@@ -307,7 +307,9 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
             scrub_done(n, job);
         }
     }
-    if (job->result != 0 && job->result != KV_ENOSPACE) {
+    if (job == &u->sweep.job && job->result == KV_EDAMAGED) {
+        node_halt(n, job->result, "state/data.mdb may be damaged: its sweep failed");
+    } else if (job->result != 0 && job->result != KV_ENOSPACE) {
         node_halt(n, job->result, "%s failed: %s", disk_kind_text(job->kind),
                   kv_err_text(job->result));
     }
