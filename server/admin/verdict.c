@@ -59,8 +59,9 @@ const char *verdict_advice(enum verdict v, uint32_t node,
     }
     if (v >= VERDICT_LOST) {
         (void)snprintf(out, VERDICT_ADVICE_BYTES,
-                       "%s and run kvctl node replace %s (docs/recovery.md)", texts[v],
-                       id);
+                       "%s and run kvctl node replace %s, or restore a backup if this "
+                       "is the only node (docs/recovery.md)",
+                       texts[v], id);
     } else {
         (void)snprintf(out, VERDICT_ADVICE_BYTES, "%s", texts[v]);
     }
