@@ -30,10 +30,11 @@ enum {
     DIAG_SLOW_MAX = 32,
     DIAG_NOTES_MAX = 64,
     DIAG_IGNORED_MAX = 16,
-    DIAG_TEXT_MAX = 255,         /* Longer strings are truncated. */
-    DIAG_WAITING_MAX = 767,      /* The limit for `waiting` instead, since 0.7.0. */
-    DIAG_SYNC_SLOW_US = 50000,   /* See sync_slow_ms. */
-    DIAG_ARENA_BYTES = 32 << 20, /* Enough to decode and check the largest report. */
+    DIAG_TEXT_MAX = 255,            /* Longer strings are truncated. */
+    DIAG_WAITING_MAX = 767,         /* The limit for `waiting` instead, since 0.7.0. */
+    DIAG_SYNC_SLOW_US = 50000,      /* See sync_slow_ms. */
+    DIAG_IMPAIRED_SILENT_MS = 5000, /* See struct diag_peer. */
+    DIAG_ARENA_BYTES = 32 << 20,    /* Enough to decode and check the largest report. */
 };
 
 #define DIAG_UNSAVED_REMEDY                                                         \
@@ -89,12 +90,19 @@ struct diag_peer {
     uint64_t via;        /* which one of its two ends knows; 0 at the other. */
     bool is_port_closed; /* Its peer port refuses connections. */
     bool is_partitioned; /* --partition-file makes this node discard its traffic. */
+    /* Instead of `is_heard`, if the link or one of its nodes is impaired. Such a link
+     * is often silent, and counts as up for DIAG_IMPAIRED_SILENT_MS. */
+    bool is_impaired;
+    bool is_node_impaired;  /* With `is_impaired`: that node is impaired. */
+    uint64_t delay_ms;      /* The round trip of the main link, with its backlog. */
+    uint64_t loss_permille; /* The share of recent packets that were retransmitted. */
 };
 
-/* Releases up to 0.5.0 know only `is_heard`, and must not count on an indirect link. */
+/* Older releases count only on `is_heard`, which therefore excludes indirect and
+ * impaired links. */
 static inline bool diag_peer_is_up(const struct diag_peer *p)
 {
-    return p->is_heard || p->is_indirect;
+    return p->is_heard || p->is_indirect || p->is_impaired;
 }
 
 /* A replica on this node. Group 0 is `meta`. */
@@ -186,6 +194,7 @@ struct diag {
 
     bool listens_on_all; /* Listens on a wildcard address. */
     uint64_t lookup_ms;  /* Duration of a recent host name lookup, if it was slow. */
+    bool is_impaired;    /* Most other nodes find their links to this node impaired. */
 
     const struct diag_peer *peers;
     uint32_t peers_count;
@@ -307,6 +316,10 @@ const struct diag_replica *diag_replica_find(const struct diag *f, uint64_t grou
 const struct diag_peer *diag_peer_find(const struct diag *f, uint64_t id);
 /* Returns true if either node reports that their link passes through a third node. */
 bool diag_link_is_indirect(const struct diag_node *a, const struct diag_node *b);
+/* Returns true if either node reports that their link is up, but impaired. */
+bool diag_link_is_impaired(const struct diag_node *a, const struct diag_node *b);
+/* Returns true if the node itself or any other reports that it is impaired. */
+bool diag_node_is_impaired(const struct diag_report *r, const struct diag_node *n);
 const struct diag_target *diag_target_find(const struct diag_report *r, uint64_t group);
 bool diag_ids_have(struct diag_ids ids, uint64_t id);
 

@@ -53,6 +53,26 @@ const struct diag_peer *diag_peer_find(const struct diag *f, uint64_t id)
     return NULL;
 }
 
+bool diag_link_is_impaired(const struct diag_node *a, const struct diag_node *b)
+{
+    const struct diag_peer *there = diag_peer_find(&a->diag, b->id);
+    const struct diag_peer *back = diag_peer_find(&b->diag, a->id);
+
+    return (there != NULL && there->is_impaired) || (back != NULL && back->is_impaired);
+}
+
+bool diag_node_is_impaired(const struct diag_report *r, const struct diag_node *n)
+{
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct diag_peer *p = diag_peer_find(&r->nodes[i].diag, n->id);
+
+        if (p != NULL && p->is_node_impaired) {
+            return true;
+        }
+    }
+    return n->diag.is_impaired;
+}
+
 const struct diag_target *diag_target_find(const struct diag_report *r, uint64_t group)
 {
     for (uint32_t i = 0; i < r->targets_count; i++) {

@@ -15,9 +15,9 @@ struct voter_set {
         *nodes[VOTERS_MAX]; /* NULL: the voter's disk was replaced. */
     uint32_t count;
     uint32_t half[2], need[2];
-    uint32_t healthy;              /* The voters that count toward a quorum. */
-    uint32_t reaches[VOTERS_MAX];  /* Reachable voters, including the voter itself. */
-    uint32_t indirect[VOTERS_MAX]; /* Those reachable only through a third node. */
+    uint32_t healthy;             /* The voters that count toward a quorum. */
+    uint32_t reaches[VOTERS_MAX]; /* Reachable voters, including the voter itself. */
+    uint32_t weak[VOTERS_MAX];    /* Those with an indirect or impaired link instead. */
 };
 
 /* Failure domains: the voters on each node, or in each zone. */
@@ -140,11 +140,11 @@ static bool is_healthy(const struct diag_node *n, const struct diag_replica *vie
 static void link_add(struct voter_set *s, uint32_t i, uint32_t k, uint64_t without)
 {
     const struct diag_node *a = s->nodes[i], *b = s->nodes[k];
-    bool is_direct = !diag_link_is_indirect(a, b);
-    uint32_t *links = is_direct ? s->reaches : s->indirect;
+    bool is_weak = diag_link_is_indirect(a, b) || diag_link_is_impaired(a, b);
+    uint32_t *links = is_weak ? s->weak : s->reaches;
 
     if (reports_link_up(a, b->id) && reports_link_up(b, a->id) &&
-        (is_direct || without == 0)) {
+        (!is_weak || without == 0)) {
         links[i] |= 1u << k;
         links[k] |= 1u << i;
     }
@@ -217,8 +217,7 @@ static bool is_enough(const struct voter_set *s, uint32_t set, uint32_t half)
 static bool is_available(const struct voter_set *s, uint32_t alive)
 {
     for (uint32_t i = 0; i < s->count; i++) {
-        uint32_t set =
-            (s->reaches[i] & alive) | (alive == s->healthy ? s->indirect[i] : 0);
+        uint32_t set = (s->reaches[i] & alive) | (alive == s->healthy ? s->weak[i] : 0);
 
         if (((alive & s->half[0]) >> i & 1) != 0 && is_enough(s, set, 0) &&
             is_enough(s, set, 1)) {

@@ -5,7 +5,8 @@
  * report it up. A replica does not count if its node sent no diagnostics, is full, hung
  * or stopping, or if the replica lags, is damaged or is suspected of a rollback.
  * Missing information therefore lowers the result. An indirect link counts only while
- * no further node fails, because that may be the node which carries it.
+ * no further node fails, because that may be the node which carries it. So does an
+ * impaired link, because requests fail if a quorum depends on it.
  *
  * Threads:  any. */
 #ifndef KV_RPC_ADMIN_FAULT_TOLERANCE_H

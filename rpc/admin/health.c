@@ -231,6 +231,26 @@ int health_check(const struct diag_report *r, struct arena *arena, struct health
     return checker_end(&j, HEALTH_OK);
 }
 
+static const char *verdict_without(struct checker *j, uint32_t node)
+{
+    const struct reach *reach = &j->out->reach;
+    struct reach_node n = reach_of(reach, j->r, diag_node_find(j->r, node));
+
+    if (n.state == REACH_DOWN) {
+        return health_text(j, "Node %u is already down.", node);
+    }
+    if (j->out->worst >= HEALTH_WARN) {
+        return health_text(j, "Do not stop node %u now.", node);
+    }
+    if (!reach_is_normal(n)) {
+        return health_text(j, "The cluster stays available without node %u, which %s.",
+                           node,
+                           n.is_impaired ? "is impaired" : "has an impaired link");
+    }
+    return health_text(j, "The cluster is healthy and stays available without node %u.",
+                       node);
+}
+
 int health_without(const struct diag_report *r, uint32_t node, struct arena *arena,
                    struct health *out)
 {
@@ -241,6 +261,7 @@ int health_without(const struct diag_report *r, uint32_t node, struct arena *are
         return rc;
     }
     j.is_strict = true;
+    j.without = node;
     out->spare = fault_tolerance_find(r, node);
     health_of_cluster(&j);
     health_of_restart(&j, node);
@@ -254,12 +275,7 @@ int health_without(const struct diag_report *r, uint32_t node, struct arena *are
                    health_groups(&j, &(struct health_list){{out->spare.group}, 1}),
                    node);
     }
-    out->verdict =
-        out->worst < HEALTH_WARN
-            ? health_text(&j,
-                          "The cluster is healthy and stays available without node %u.",
-                          node)
-            : health_text(&j, "Do not stop node %u now.", node);
+    out->verdict = verdict_without(&j, node);
     out->worst = out->worst < HEALTH_WARN ? HEALTH_OK : out->worst;
     return checker_end(&j, HEALTH_WARN);
 }

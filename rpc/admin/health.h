@@ -51,8 +51,10 @@ KV_MUST_CHECK int health_check(const struct diag_report *r, struct arena *arena,
 
 /* Checks whether `node` can be stopped temporarily. There are no findings if the
  * cluster is healthy, all groups stay available without the node, and it knows no
- * obstacle to its restart. Skips unrelated checks, such as backup age. `spare` and
- * `verdict` assume that the node is down. */
+ * obstacle to its restart. Skips unrelated checks, such as backup age, and the
+ * impairment of the node or its links. A node that is down has a finding, because
+ * scripts also use this check to wait for its return. `spare` and `verdict` assume that
+ * the node is down. */
 KV_MUST_CHECK int health_without(const struct diag_report *r, uint32_t node,
                                  struct arena *arena, struct health *out);
 

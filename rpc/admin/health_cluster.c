@@ -128,6 +128,9 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
     bool is_new = !j->has_waiting && h.is_reported && h.silent_ms < HEALTH_SILENT_MS &&
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
+    if (health_is_impaired(j, n)) {
+        return;
+    }
     if (state < REACH_UNREACHABLE) {
         health_add(
             j, (struct topic){transient_severity(j), "no-answer", n->id}, "kvctl check",
@@ -651,7 +654,7 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
                           x != NULL ? fault_tolerance_behind(view, x) : view->commit);
         }
     }
-    if (behind.count > 0) {
+    if (behind.count > 0 && !health_is_impaired(j, n)) {
         j->out->may_settle |= j->is_strict && j->out->down == 0;
         health_add(j, (struct topic){HEALTH_WARN, "behind", n->id},
                    "kvctl top; if the node does not catch up, check its disk and log",

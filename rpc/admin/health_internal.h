@@ -29,6 +29,7 @@ struct checker {
      * notes. */
     bool is_trial;
     bool is_strict;   /* For health_without(): transient conditions are warnings. */
+    uint32_t without; /* For health_without(): the node to stop. */
     bool has_waiting; /* A member waits, and its own remedy comes first. */
     bool is_unformed; /* No node has a cluster map. */
     bool may_serve_elsewhere; /* Unreachable nodes may have the missing majorities. */
@@ -69,6 +70,13 @@ static inline const char *text_or_empty(const char *text)
     return text != NULL ? text : "";
 }
 
+/* The finding about an impaired node also explains its lag and its missing answers. */
+static inline bool health_is_impaired(const struct checker *j,
+                                      const struct diag_node *n)
+{
+    return reach_of(&j->out->reach, j->r, n).is_impaired;
+}
+
 /* ---- health.c ---- */
 
 /* These return strings in the arena, or "" if it is exhausted. */
@@ -85,7 +93,7 @@ void health_add(struct checker *j, struct topic t, const char *command,
 void health_ok(struct checker *j, const char *id, const char *format, ...)
     KV_PRINTF(3, 4);
 
-/* ---- health_links.c: partitions, and broken and indirect links ---- */
+/* ---- health_links.c: partitions, and broken, indirect and impaired links ---- */
 
 void health_of_links(struct checker *j);
 

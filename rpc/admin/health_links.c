@@ -1,4 +1,4 @@
-/* rpc/admin/health_links.c - health checks of partitions and of single links. */
+/* rpc/admin/health_links.c - health checks of partitions, links and impaired nodes. */
 #include "rpc/admin/health_internal.h"
 
 static struct health_list list_of(const struct checker *j, uint64_t set)
@@ -38,19 +38,104 @@ static uint64_t via_of(const struct diag_node *a, const struct diag_node *b)
     return p != NULL ? p->via : 0;
 }
 
-static void of_indirect_links(struct checker *j, const struct diag_node *a)
+static const char *via_text(struct checker *j, const struct diag_node *a,
+                            const struct diag_node *b)
 {
-    for (const struct diag_node *b = a + 1; b < j->r->nodes + j->r->nodes_count; b++) {
-        uint64_t via = KV_MAX(via_of(a, b), via_of(b, a));
+    uint64_t via = KV_MAX(via_of(a, b), via_of(b, a));
 
-        if (diag_link_is_indirect(a, b)) {
+    return via != 0 ? health_text(j, "node %" PRIu64, via) : "a third node";
+}
+
+/* ---- impaired nodes and links ---- */
+
+/* The worst figures of some links, as measured at either end. */
+struct figures {
+    uint64_t delay_ms, loss_permille;
+};
+
+static void figures_add(struct figures *f, const struct diag_node *a,
+                        const struct diag_node *b)
+{
+    const struct diag_peer *ends[] = {diag_peer_find(&a->diag, b->id),
+                                      diag_peer_find(&b->diag, a->id)};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(ends); i++) {
+        if (ends[i] != NULL) {
+            f->delay_ms = KV_MAX(f->delay_ms, ends[i]->delay_ms);
+            f->loss_permille = KV_MAX(f->loss_permille, ends[i]->loss_permille);
+        }
+    }
+}
+
+static const char *figures_text(struct checker *j, struct figures f)
+{
+    return health_text(j,
+                       "delay %" PRIu64 " ms, packet loss %" PRIu64 ".%" PRIu64 " %%",
+                       f.delay_ms, f.loss_permille / 10, f.loss_permille % 10);
+}
+
+static void of_impaired_node(struct checker *j, const struct diag_node *n)
+{
+    struct figures worst = {0};
+
+    if (!health_is_impaired(j, n) || n->id == j->without) {
+        return;
+    }
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        figures_add(&worst, n, &j->r->nodes[i]);
+    }
+    health_add(j, (struct topic){HEALTH_WARN, "node-impaired", n->id},
+               health_text(j,
+                           "check the network of %s for packet loss, bandwidth and "
+                           "MTU; before you stop it: kvctl check --without %" PRIu64,
+                           text_or_empty(n->host), n->id),
+               "node %" PRIu64 " is impaired: its links are slow or lossy (%s)", n->id,
+               figures_text(j, worst));
+}
+
+static void of_impaired_link(struct checker *j, const struct diag_node *a,
+                             const struct diag_node *b)
+{
+    struct figures worst = {0};
+    const char *detour = "";
+
+    if (a->id == j->without || b->id == j->without) {
+        return;
+    }
+    figures_add(&worst, a, b);
+    if (diag_link_is_indirect(a, b)) {
+        detour = health_text(j, "; they communicate through %s", via_text(j, a, b));
+    }
+    health_add(j, (struct topic){HEALTH_WARN, "link-impaired", a->id},
+               health_text(j,
+                           "check the network between %s and %s for packet loss, "
+                           "bandwidth and MTU",
+                           text_or_empty(a->host), text_or_empty(b->host)),
+               "the link between nodes %" PRIu64 " and %" PRIu64 " is impaired (%s)%s",
+               a->id, b->id, figures_text(j, worst), detour);
+}
+
+/* ---- indirect and broken links ---- */
+
+/* Reports the impaired and indirect links from node `i` to the nodes after it. */
+static void of_weak_links(struct checker *j, uint32_t i)
+{
+    const struct reach *reach = &j->out->reach;
+
+    for (uint32_t k = i + 1; k < reach->count; k++) {
+        const struct diag_node *a = &j->r->nodes[i], *b = &j->r->nodes[k];
+
+        if (reach->nodes[i].is_impaired || reach->nodes[k].is_impaired) {
+            continue; /* The node's finding covers all its links. */
+        }
+        if ((reach->nodes[i].impaired >> k & 1) != 0) {
+            of_impaired_link(j, a, b);
+        } else if (diag_link_is_indirect(a, b)) {
             health_add(j, (struct topic){HEALTH_WARN, "link-indirect", a->id},
                        network_advice(j),
                        "nodes %" PRIu64 " and %" PRIu64
                        " have lost their direct link, and communicate through %s",
-                       a->id, b->id,
-                       via != 0 ? health_text(j, "node %" PRIu64, via)
-                                : "a third node");
+                       a->id, b->id, via_text(j, a, b));
         }
     }
 }
@@ -75,6 +160,9 @@ static bool reports_link(const struct checker *j, uint32_t i, uint32_t k)
 
     if (reach->nodes[i].state == REACH_CUT_OFF) {
         return (reach->nodes[i].broken >> k & 1) != 0;
+    }
+    if (reach->nodes[i].is_impaired || reach->nodes[k].is_impaired) {
+        return false;
     }
     return reach->nodes[k].state < REACH_CUT_OFF && misses(j, a, b) &&
            (k > i || !misses(j, b, a));
@@ -130,8 +218,9 @@ void health_of_links(struct checker *j)
                    health_nodes(j, &running), running.count == 1 ? "is" : "are");
     }
     for (uint32_t i = 0; i < reach->count; i++) {
+        of_impaired_node(j, &j->r->nodes[i]);
         of_broken_links(j, i);
-        of_indirect_links(j, &j->r->nodes[i]);
+        of_weak_links(j, i);
         asked += j->r->nodes[i].diag.peers_count > 0;
     }
     if (partitioned.count > 0) {

@@ -98,6 +98,7 @@ static void links_find(const struct diag_report *r, struct reach *out, uint32_t 
         } else if (a->diag.peers_count > 0 || b->diag.peers_count > 0) {
             n->direct |= bit(i);
         }
+        n->impaired |= ms == 0 && diag_link_is_impaired(a, b) ? bit(i) : 0;
     }
     n->state = n->broken != 0     ? REACH_PARTIAL
                : n->indirect != 0 ? REACH_INDIRECT
@@ -138,6 +139,10 @@ void reach_find(const struct diag_report *r, struct reach *out)
             cut_off_find(r, view->voters, out);
             cut_off_find(r, view->voters_old, out);
         }
+    }
+    for (uint32_t i = 0; i < out->count; i++) {
+        out->nodes[i].is_impaired = out->nodes[i].state < REACH_CUT_OFF &&
+                                    diag_node_is_impaired(r, &r->nodes[i]);
     }
 }
 
@@ -190,12 +195,29 @@ uint32_t reach_ids(const struct diag_report *r, uint64_t set,
     return count;
 }
 
+/* Returns the phrase for the node's worst condition, and the nodes to list after it. */
+static const char *phrase_of(struct reach_node n, uint64_t *out_nodes)
+{
+    if (n.is_impaired) {
+        *out_nodes = 0;
+        return "up, impaired";
+    }
+    if (n.state == REACH_UP && n.impaired != 0) {
+        *out_nodes = n.impaired;
+        return "up, impaired link to";
+    }
+    *out_nodes = n.broken != 0 ? n.broken : n.indirect;
+    return names[n.state].phrase;
+}
+
 const char *reach_text(const struct diag_report *r, struct reach_node n,
                        char out[REACH_TEXT_BYTES])
 {
     uint32_t ids[KV_NODES_MAX];
-    uint32_t count = reach_ids(r, n.broken != 0 ? n.broken : n.indirect, ids);
-    size_t len = (size_t)snprintf(out, REACH_TEXT_BYTES, "%s", names[n.state].phrase);
+    uint64_t nodes;
+    const char *phrase = phrase_of(n, &nodes);
+    uint32_t count = reach_ids(r, nodes, ids);
+    size_t len = (size_t)snprintf(out, REACH_TEXT_BYTES, "%s", phrase);
 
     for (uint32_t i = 0; i < count && i < IDS_SHOWN; i++) {
         len += (size_t)snprintf(out + len, REACH_TEXT_BYTES - len, " %u", ids[i]);

@@ -31,6 +31,8 @@ struct reach_node {
     enum reach_state state;
     uint64_t direct, indirect; /* The running nodes to which it has such a link, */
     uint64_t broken;           /* and those to which it has lost its link. */
+    uint64_t impaired;         /* Those of `direct` and `indirect` that are impaired. */
+    bool is_impaired;          /* The node is impaired, and not cut off. */
 };
 
 struct reach {
@@ -40,6 +42,12 @@ struct reach {
     uint64_t partitioned; /* They discard traffic because of --partition-file. */
     bool is_minority;     /* The unreachable nodes may be serving as a majority. */
 };
+
+/* Returns true if there is nothing to say about the node but that it is up. */
+static inline bool reach_is_normal(struct reach_node n)
+{
+    return n.state == REACH_UP && n.impaired == 0 && !n.is_impaired;
+}
 
 void reach_find(const struct diag_report *r, struct reach *out);
 
@@ -54,7 +62,7 @@ struct reach_node reach_of(const struct reach *reach, const struct diag_report *
 /* Returns the state's name in JSON and logs, such as "cut-off". */
 const char *reach_word(enum reach_state state);
 
-/* Writes a phrase such as "up, cut off from 2 3". Returns `out`. */
+/* Writes a phrase such as "up, cut off from 2 3" or "up, impaired". Returns `out`. */
 const char *reach_text(const struct diag_report *r, struct reach_node n,
                        char out[REACH_TEXT_BYTES]);
 

@@ -123,6 +123,8 @@ void diag_change(char *rest)
             world.r.point_every_ms = 10000;
         } else if (strcmp(name, "down") == 0) {
             world_kill(node, 120000);
+        } else if (strcmp(name, "impaired") == 0) {
+            world_impair_node(node);
         } else if (strcmp(name, "unheard") == 0) {
             world_mute(node, DIAG_NONE);
         } else if (strcmp(name, "old") == 0) {

@@ -143,6 +143,27 @@ static inline struct diag_peer *world_deafen(uint32_t node, uint32_t to, uint64_
     return p;
 }
 
+/* Makes a node report its link to another as impaired. */
+static inline struct diag_peer *world_impair_link(uint32_t node, uint32_t to)
+{
+    struct diag_peer *p = world_deafen(node, to, 0);
+
+    p->is_impaired = true;
+    return p;
+}
+
+/* Makes all nodes report that one of them is impaired. */
+static inline void world_impair_node(uint32_t node)
+{
+    world_diag(node)->is_impaired = true;
+    for (uint32_t id = 1; id <= world.r.nodes_count; id++) {
+        if (id != node) {
+            world_impair_link(node, id)->is_node_impaired = world_diag(id)->is_impaired;
+            world_impair_link(id, node)->is_node_impaired = true;
+        }
+    }
+}
+
 static inline void world_mute(uint32_t node, enum diag_answer answer)
 {
     world.nodes[node - 1].answer = answer;

@@ -79,6 +79,9 @@ static void lists_of_a_report_round_trip(void **state)
     world_diag(2)->slow = &slow;
     world_diag(2)->slow_count = 1;
     world_deafen(2, 4, 6000)->trouble = "another cluster";
+    world_impair_node(1);
+    world.peers[1][0].delay_ms = 840;
+    world.peers[1][0].loss_permille = 195;
     world.r.moves = &move;
     world.r.moves_count = 1;
     there_and_back();
@@ -89,6 +92,10 @@ static void lists_of_a_report_round_trip(void **state)
     assert_int_equal(f->slow[0].us[DIAG_ANSWER], 5);
     assert_string_equal(f->slow[0].trace, "");
     assert_string_equal(diag_peer_find(f, 4)->trouble, "another cluster");
+    assert_true(got.nodes[0].diag.is_impaired);
+    assert_true(f->peers[0].is_impaired && f->peers[0].is_node_impaired);
+    assert_int_equal(f->peers[0].delay_ms, 840);
+    assert_int_equal(f->peers[0].loss_permille, 195);
     assert_true(diag_ids_have(diag_replica_find(f, 2)->voters_old, 2));
     assert_false(diag_ids_have(diag_replica_find(f, 2)->voters, 2));
     assert_true(diag_ids_have(got.moves[0].to, 3));

@@ -205,6 +205,93 @@ static void reports_an_indirect_link_and_counts_it_as_no_spare(void **state)
     assert_int_equal(fault_tolerance_find(&world.r, 2).nodes, -1);
 }
 
+static const char *reach_says(uint32_t node)
+{
+    static char text[REACH_TEXT_BYTES];
+
+    return reach_text(&world.r, health.reach.nodes[node - 1], text);
+}
+
+static void reports_an_impaired_link_and_does_not_count_on_it(void **state)
+{
+    struct diag_peer *p = world_impair_link(3, 1);
+
+    (void)state;
+    p->delay_ms = 840;
+    world.peers[0][1].loss_permille = 195; /* Node 1 has not marked the link. */
+    FINDS("warn link-impaired, warn no-spare");
+    SAYS(
+        "the link between nodes 1 and 3 is impaired (delay 840 ms, packet loss 19.5 %)");
+    assert_string_equal(reach_says(1), "up, impaired link to 3");
+    assert_string_equal(reach_says(2), "up");
+    p->is_indirect = true;
+    p->via = 2;
+    FINDS("warn link-impaired, warn no-spare");
+    assert_non_null(
+        strstr(health.findings[0].what, "; they communicate through node 2"));
+    assert_string_equal(found_without(2), "warn link-impaired, warn needed");
+    assert_string_equal(found_without(1), "");
+    assert_string_equal(found_without(3), "");
+    (void)world_deafen(1, 3, 5000);
+    p->is_indirect = false;
+    FINDS("warn link-down, warn no-spare");
+}
+
+static void an_impaired_node_has_one_finding_whoever_answers(void **state)
+{
+    (void)state;
+    world_make(5, 5, 5);
+    world_impair_node(2);
+    world.peers[0][0].delay_ms = 1200;
+    world.peers[3][1].loss_permille = 50;
+    world.peers[4][1].is_indirect = true;
+    (void)world_deafen(3, 2, 9000);
+    world_replica(2, 2)->applied -= 20000;
+    world_replica(2, 2)->age_ms = 60000;
+    FINDS("warn node-impaired");
+    SAYS("node 2 is impaired: its links are slow or lossy (delay 1200 ms, packet loss "
+         "5.0 %)");
+    assert_int_equal(health.findings[0].node, 2);
+    assert_int_equal(health.spare.nodes, 1);
+    assert_string_equal(reach_says(2), "up, impaired");
+    world_mute(2, DIAG_NONE);
+    FINDS("warn node-impaired");
+
+    world_make(3, 3, 3); /* Only the node itself has noticed. */
+    world_diag(2)->is_impaired = true;
+    FINDS("warn node-impaired");
+    (void)world_deafen(2, 1, 9000);
+    (void)world_deafen(2, 3, 9000);
+    FINDS("warn link-down, warn no-spare");
+    assert_string_equal(reach_says(2), "up, cut off from 1 3");
+}
+
+static void only_the_impaired_node_may_stop(void **state)
+{
+    (void)state;
+    world_impair_node(1);
+    FINDS("warn node-impaired, warn no-spare");
+    assert_string_equal(found_without(2), "warn node-impaired, warn needed");
+    assert_string_equal(found_without(1), "");
+    assert_string_equal(
+        health.verdict,
+        "The cluster stays available without node 1, which is impaired.");
+    world_mute(1, DIAG_NONE);
+    assert_string_equal(found_without(1), "");
+
+    world_make(3, 9, 3); /* Impaired nodes still vote. */
+    world_impair_node(1);
+    world_kill(2, 9000);
+    FINDS("warn node-down, warn node-impaired, warn no-spare");
+    assert_string_equal(found_without(1), "warn node-down, warn needed");
+    world_make(3, 9, 3);
+    for (uint32_t id = 1; id <= 3; id++) {
+        world_impair_node(id);
+    }
+    assert_string_equal(found_without(1),
+                        "warn node-impaired, warn node-impaired, warn needed");
+}
+
 static void reports_that_no_fault_tolerance_is_left(void **state)
 {
     (void)state;
@@ -648,6 +735,9 @@ static void a_node_may_stop_only_in_a_healthy_cluster(void **state)
     world_kill(3, 1);
     assert_string_equal(found_without(2), "warn node-down, warn needed");
     assert_string_equal(health.verdict, "Do not stop node 2 now.");
+    /* Scripts wait for a node's return until this check passes. */
+    assert_string_equal(found_without(3), "warn node-down");
+    assert_string_equal(health.verdict, "Node 3 is already down.");
     world_make(2, 3, 2);
     assert_string_equal(found_without(2), "warn needed");
     world_make(5, 5, 5); /* All groups would stay available. */
@@ -676,6 +766,9 @@ static const struct CMUnitTest tests[] = {
     CASE(reports_a_node_that_is_down),
     CASE(reports_a_link_that_is_down),
     CASE(reports_an_indirect_link_and_counts_it_as_no_spare),
+    CASE(reports_an_impaired_link_and_does_not_count_on_it),
+    CASE(an_impaired_node_has_one_finding_whoever_answers),
+    CASE(only_the_impaired_node_may_stop),
     CASE(reports_that_no_fault_tolerance_is_left),
     CASE(reports_groups_without_a_leader),
     CASE(reports_a_lagging_replica),

@@ -30,7 +30,8 @@ static inline bool check_is_too_old(const struct kv_result *r)
 /* Returns true if libkv's message, which may be NULL, reports a refused connection. */
 bool check_is_port_closed(const char *error);
 
-/* Adds "reach" to a node's JSON, and the peers "direct", "indirect" and "broken". */
+/* Adds "reach" to a node's JSON, and the peers "direct", "indirect" and "broken". A
+ * node with impaired links also gets "impaired" and "impaired_links". */
 void check_json_reach_add(const struct diag_report *r, struct reach_node n,
                           json_t *out);
 

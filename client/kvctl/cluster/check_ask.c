@@ -252,6 +252,11 @@ void check_json_reach_add(const struct diag_report *r, struct reach_node n, json
     ctl_json_set(out, "direct", ctl_json_ids(ids, reach_ids(r, n.direct, ids)));
     ctl_json_set(out, "indirect", ctl_json_ids(ids, reach_ids(r, n.indirect, ids)));
     ctl_json_set(out, "broken", ctl_json_ids(ids, reach_ids(r, n.broken, ids)));
+    if (n.impaired != 0 || n.is_impaired) {
+        ctl_json_set(out, "impaired", json_boolean(n.is_impaired));
+        ctl_json_set(out, "impaired_links",
+                     ctl_json_ids(ids, reach_ids(r, n.impaired, ids)));
+    }
 }
 
 json_t *check_json_tolerance(const struct fault_tolerance *s)

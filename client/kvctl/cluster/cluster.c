@@ -276,7 +276,8 @@ static const char *state_text(struct ctl *ctl, const struct status *s,
     uint32_t has, wanted;
 
     count_wanted(s, v->node->id, &has, &wanted);
-    if ((v->is_up || v->is_relayed) && (reach.broken | reach.indirect) != 0) {
+    if (reach.is_impaired || ((v->is_up || v->is_relayed) &&
+                              (reach.broken | reach.indirect | reach.impaired) != 0)) {
         return ctl_text(ctl, "%s%s%s", reach_text(report, reach, text),
                         fault != NULL ? ", " : "", fault != NULL ? fault : "");
     }
@@ -513,8 +514,7 @@ static int service_verdict(struct ctl *ctl, const struct diag_report *r,
                     group_name(ctl, tolerance->group), faults);
 }
 
-/* Prints broken links, and the nodes that wait or run twice, to stderr. Returns CTL_NO
- * if there is such a node or one is cut off, and otherwise `status`. */
+/* Prints faulty links, and the nodes that wait, are impaired or run twice, to stderr. Returns CTL_NO if there is such a node or one is cut off, and otherwise `status`. */
 static int findings_print(const struct diag_report *r, const struct health *health,
                           int status)
 {
@@ -527,11 +527,12 @@ static int findings_print(const struct diag_report *r, const struct health *heal
     for (uint32_t i = 0; i < health->count; i++) {
         const struct health_finding *f = &health->findings[i];
 
-        if (strcmp(f->id, "twin") == 0) {
+        if (suggest_one_of(f->id, " twin node-impaired ")) {
             status = ctl_fail(CTL_NO, "%s; %s", f->what, f->command);
         } else if (f->severity >= HEALTH_WARN &&
-                   suggest_one_of(
-                       f->id, " minority link-down link-indirect test-partition ")) {
+                   suggest_one_of(f->id,
+                                  " minority link-down link-impaired link-indirect "
+                                  "test-partition ")) {
             ctl_say("%s. Next: %s", f->what, f->command);
         }
     }

@@ -235,7 +235,7 @@ void top_show(struct ctl *ctl, const struct diag_report *now,
         count++;
     }
     for (uint32_t i = 0; i < reach.count && count < rows_max; i++) {
-        if (reach.nodes[i].state != REACH_UP) {
+        if (!reach_is_normal(reach.nodes[i])) {
             (void)fprintf(notes_stream(), "node %" PRIu64 " is %s\n", now->nodes[i].id,
                           reach_text(now, reach.nodes[i], text));
             count++;
