@@ -220,8 +220,8 @@ static void reports_an_impaired_link_and_does_not_count_on_it(void **state)
     p->delay_ms = 840;
     world.peers[0][1].loss_permille = 195; /* Node 1 has not marked the link. */
     FINDS("warn link-impaired, warn no-spare");
-    SAYS(
-        "the link between nodes 1 and 3 is impaired (delay 840 ms, packet loss 19.5 %)");
+    SAYS("the link between nodes 1 and 3 is impaired (delay 840 ms, packet loss "
+         "19.5 %)");
     assert_string_equal(reach_says(1), "up, impaired link to 3");
     assert_string_equal(reach_says(2), "up");
     p->is_indirect = true;

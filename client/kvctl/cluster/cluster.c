@@ -514,7 +514,8 @@ static int service_verdict(struct ctl *ctl, const struct diag_report *r,
                     group_name(ctl, tolerance->group), faults);
 }
 
-/* Prints faulty links, and the nodes that wait, are impaired or run twice, to stderr. Returns CTL_NO if there is such a node or one is cut off, and otherwise `status`. */
+/* Prints faulty links, and the nodes that wait, are impaired or run twice, to stderr.
+ * Returns CTL_NO if there is such a node or one is cut off, and otherwise `status`. */
 static int findings_print(const struct diag_report *r, const struct health *health,
                           int status)
 {
