@@ -198,6 +198,8 @@ enum kv_op {
     /* Has `node` verify its stored rows of the groups in the bitmap `value`. Repeat
      * it with the result's rev as `lock_token` until that is 0 (docs/protocol.md). */
     KV_OP_CHECK_ROWS,
+    KV_OP_NODE_DRAIN,
+    KV_OP_NODE_UNDRAIN,
 };
 
 /* Flags for kv_request.change. */
@@ -823,6 +825,27 @@ KV_INLINE struct kv_request kv_node_remove(uint32_t node)
     return request;
 }
 
+/* Keeps leaders off a node until kv_node_undrain(). The node still votes and
+ * replicates, and leads a group if no other voter can. Its groups change their leaders
+ * after the call completes; see kv_status(). Safe to repeat. Needs feature level 18.
+ * Result: level, epoch, told, value (a warning, or nil). */
+KV_INLINE struct kv_request kv_node_drain(uint32_t node)
+{
+    struct kv_request request = kv_request_make(KV_OP_NODE_DRAIN, kv_nil());
+
+    request.node = node;
+    return request;
+}
+
+/* Undoes kv_node_drain(). Safe to repeat. Result: level, epoch, told. */
+KV_INLINE struct kv_request kv_node_undrain(uint32_t node)
+{
+    struct kv_request request = kv_request_make(KV_OP_NODE_UNDRAIN, kv_nil());
+
+    request.node = node;
+    return request;
+}
+
 /* Sets the replication factor of every group. Replicas are added or removed in the
  * background. If W was set with kv_set_w(), request.w must give the new W. Result:
  * replicas (the number to build), level, epoch. */
@@ -990,6 +1013,7 @@ struct kv_node {
     uint16_t client_port;
     uint16_t peer_port;
     uint16_t http_port; /* 0 if the node has no HTTP port. */
+    bool is_drained;    /* See kv_node_drain(). */
     const char *zone;   /* "" if the node has no zone. */
 };
 

@@ -265,7 +265,7 @@ static int build_auth(struct kv_client *c, const struct rpc_reply *reply,
 }
 
 static int build_nodes(struct kv_client *c, const struct map *map,
-                       struct kv_cluster *cluster)
+                       const struct rpc_reply *reply, struct kv_cluster *cluster)
 {
     struct kv_node *nodes = arena_zalloc(&c->results, map->nodes_count * sizeof *nodes);
 
@@ -283,6 +283,9 @@ static int build_nodes(struct kv_client *c, const struct map *map,
             .http_port = from->http_port,
             .zone = from->zone,
         };
+        for (uint32_t k = 0; k < reply->drained.count; k++) {
+            nodes[i].is_drained |= rpc_reply_node_get(&reply->drained, k) == from->id;
+        }
     }
     cluster->nodes = nodes;
     cluster->nodes_count = map->nodes_count;
@@ -373,7 +376,7 @@ static int build_map(struct kv_client *c, const struct rpc_reply *reply,
     cluster->node = reply->node;
     cluster->is_cut_off = reply->is_cut_off;
     cluster->slots = map->slots;
-    rc = build_nodes(c, map, cluster);
+    rc = build_nodes(c, map, reply, cluster);
     if (rc == 0) {
         rc = build_groups(c, map, reply, cluster);
     }

@@ -63,6 +63,8 @@ static const struct start_row {
     [KV_OP_CANCEL_GROUPS] = {RPC_CLUSTER_CANCEL_GROUPS, false, false},
     [KV_OP_POINT] = {RPC_CLUSTER_POINT, false, false},
     [KV_OP_CHECK_ROWS] = {RPC_CLUSTER_CHECK_ROWS, false, true},
+    [KV_OP_NODE_DRAIN] = {RPC_CLUSTER_DRAIN, false, false},
+    [KV_OP_NODE_UNDRAIN] = {RPC_CLUSTER_UNDRAIN, false, false},
 };
 
 /* Notes a text and returns its error. */

@@ -31,7 +31,7 @@
     X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")      \
     X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")  \
     X(LEVEL_COALESCE, 17, "watch options coalesce, skip; TUNNEL; checkpoint turns")   \
-    X(LEVEL_AGE, 18, "exact fences; remainders of long leases; the frame TIME")
+    X(LEVEL_AGE, 18, "exact fences; long leases' remainders; TIME; drained nodes")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

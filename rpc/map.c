@@ -63,6 +63,9 @@ static const char *map_check_nodes(const struct map *m)
         if (n->state >= MAP_STATES_COUNT) {
             return "a node's state is unknown";
         }
+        if (n->is_drained && m->level < LEVEL_AGE) {
+            return "draining needs a higher level";
+        }
     }
     return NULL;
 }
@@ -203,6 +206,9 @@ static bool is_listed(const struct map *m, const struct map_node *n, uint32_t fo
 
 static void encode_nodes(struct buf *b, const struct map *m, uint32_t format)
 {
+    uint32_t keys_count = format == MAP_FORMAT           ? 6
+                          : format == MAP_FORMAT_MEMBERS ? 8
+                                                         : 11;
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < m->nodes_count; i++) {
@@ -211,11 +217,13 @@ static void encode_nodes(struct buf *b, const struct map *m, uint32_t format)
     pack_array(b, count);
     for (uint32_t i = 0; i < m->nodes_count; i++) {
         const struct map_node *n = &m->nodes[i];
+        /* Released clients reject a node with a key that they do not know. */
+        bool has_drained = n->is_drained && format != MAP_FORMAT;
 
         if (!is_listed(m, n, format)) {
             continue;
         }
-        pack_map(b, format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 11);
+        pack_map(b, keys_count + has_drained);
         pack_str(b, "id");
         pack_uint(b, n->id);
         pack_str(b, "host");
@@ -241,6 +249,10 @@ static void encode_nodes(struct buf *b, const struct map *m, uint32_t format)
             pack_bool(b, n->is_reader);
             pack_str(b, "gone");
             pack_uint(b, n->gone);
+        }
+        if (has_drained) {
+            pack_str(b, "drained");
+            pack_bool(b, true);
         }
     }
 }
@@ -386,6 +398,13 @@ const struct map_node *map_node_find(const struct map *m, uint32_t id)
         }
     }
     return NULL;
+}
+
+bool map_node_is_drained(const struct map *m, uint32_t id)
+{
+    const struct map_node *n = map_node_find(m, id);
+
+    return n != NULL && n->is_drained;
 }
 
 const struct map_group *map_group_find(const struct map *m, uint16_t id)

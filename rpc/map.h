@@ -20,7 +20,8 @@
  *
  * From level 12 on "v" is 6, and the map has "sharding" (rpc/map_sharding.c), which is
  * nil until the first resharding job. After that, clients get this key too.
- * From level 18 on the map has "unrestored": true while map.is_unrestored is set.
+ * From level 18 on the map has "unrestored": true while map.is_unrestored is set, and
+ * a node has "drained": true while its is_drained is set.
  *
  * Threads:  one owner at a time. */
 #ifndef KV_RPC_MAP_H
@@ -89,6 +90,7 @@ struct map_node {
      * no write waits for it. 0: none. The fields of all nodes together are the set of
      * lost replicas; an entry can be a former replica of any node. */
     raft_id gone;
+    bool is_drained; /* It leads a group only if no other voter can. */
 };
 
 struct map_replica {
@@ -272,6 +274,9 @@ const char *map_note_name(enum map_note note);
 /* NULL when the map has no such node or group. Borrowed from the map. */
 const struct map_node *map_node_find(const struct map *m, uint32_t id);
 const struct map_group *map_group_find(const struct map *m, uint16_t id);
+
+/* False also if the map has no such node. */
+bool map_node_is_drained(const struct map *m, uint32_t id);
 
 /* May voters be placed there? */
 static inline bool map_node_holds(const struct map_node *n)

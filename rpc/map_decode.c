@@ -39,8 +39,10 @@ static bool decode_node(const msgpack_object *o, uint32_t format, struct map_nod
 {
     static const char *const names[] = {"id",    "host",   "client",      "peer",
                                         "http",  "zone",   "incarnation", "meta",
-                                        "state", "reader", "gone"};
+                                        "state", "reader", "gone",        "drained"};
     uint32_t count = format == MAP_FORMAT ? 6 : format == MAP_FORMAT_MEMBERS ? 8 : 11;
+    uint32_t known = count + (format == MAP_FORMAT_RESHARD); /* The last is optional. */
+    uint32_t required = (1u << count) - 1;
     uint32_t seen = 0;
     uint32_t state = 0;
     bool ok = o->type == MSGPACK_OBJECT_MAP;
@@ -48,7 +50,7 @@ static bool decode_node(const msgpack_object *o, uint32_t format, struct map_nod
     for (uint32_t i = 0; ok && i < o->via.map.size; i++) {
         const msgpack_object *value = &o->via.map.ptr[i].val;
 
-        switch (field_of(&o->via.map.ptr[i].key, names, count, false, &seen)) {
+        switch (field_of(&o->via.map.ptr[i].key, names, known, false, &seen)) {
         case 0:
             ok = unpack_u32(value, UINT32_MAX, &n->id);
             break;
@@ -83,11 +85,14 @@ static bool decode_node(const msgpack_object *o, uint32_t format, struct map_nod
         case 10:
             ok = unpack_u32(value, UINT32_MAX, &n->gone);
             break;
+        case 11:
+            ok = unpack_bool(value, &n->is_drained) && n->is_drained;
+            break;
         default:
             ok = false;
         }
     }
-    return ok && seen == (1u << count) - 1;
+    return ok && (seen & required) == required;
 }
 
 static bool decode_bootstrap_nodes(const msgpack_object *o, struct map_group *g)

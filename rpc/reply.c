@@ -527,12 +527,24 @@ static struct result_nodes nodes_of(const struct map *map, enum map_state state,
     return (struct result_nodes){ids, count};
 }
 
+static struct result_nodes drained_of(const struct map *map, uint32_t ids[KV_NODES_MAX])
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < map->nodes_count; i++) {
+        if (map->nodes[i].is_drained) {
+            ids[count++] = map->nodes[i].id;
+        }
+    }
+    return (struct result_nodes){ids, count};
+}
+
 void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct map *map, const struct rpc_cluster *cluster,
                       const struct rpc_group_status *groups, uint32_t groups_count)
 {
     struct result_details d = details_of_map(at, map);
-    uint32_t ids[4][KV_NODES_MAX];
+    uint32_t ids[5][KV_NODES_MAX];
 
     KV_ASSERT(groups_count <= KV_GROUPS_MAX);
     d.cluster = *cluster;
@@ -540,6 +552,7 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     d.leaving = nodes_of(map, MAP_LEAVING, ids[1]);
     d.away = nodes_of(map, MAP_AWAY, ids[2]);
     d.readers = nodes_of(map, MAP_STATES_COUNT, ids[3]);
+    d.drained = drained_of(map, ids[4]);
     d.silent = (struct result_nodes){cluster->silent, cluster->silent_count};
     d.silent_s = (struct result_nodes){cluster->silent_s, cluster->silent_count};
     d.groups = groups;
@@ -551,8 +564,10 @@ void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    const struct map *map, const uint32_t *leaders, bool is_cut_off)
 {
     struct result_details d = details_of_map(at, map);
+    uint32_t drained[KV_NODES_MAX];
 
     d.cluster.is_cut_off = is_cut_off;
+    d.drained = drained_of(map, drained);
     d.leaders = (struct result_nodes){leaders, leaders == NULL ? 0 : map->groups_count};
     result_encode(b, msgid, &result_map, &d);
 }

@@ -373,6 +373,7 @@ struct rpc_reply {
     struct rpc_list silent_s;  /* and for how long. */
     uint32_t heal_ms;          /* status */
     bool is_cut_off;           /* status, map */
+    struct rpc_list drained;   /* status, map */
     struct rpc_list moves;     /* moves (rpc_reply_move_get()) */
     struct rpc_list jobs;      /* moves: at most one (rpc_reply_job_get()) */
     uint64_t bytes;            /* What changes the map, */

@@ -319,6 +319,8 @@ RESULT(unwatch, HEAD, FIELD(ended, BOOL, watch.ended, ended, REQUIRED));
 
 #define IDS(list)   UINT, LIST(uint32_t, list.count)
 #define NODES(list) FIELD(list, IDS(list), list.ids, list, ALWAYS)
+#define DRAINED                                                                        \
+    FIELD(drained, IDS(drained), drained.ids, drained, IF(drained.count))
 RESULT(status, HEAD,
     FIELD(node, UINT, at.node, node, REQUIRED),
     FIELD(cluster, TYPE(HEX64), map.cluster, cluster, REQUIRED),
@@ -336,6 +338,7 @@ RESULT(status, HEAD,
     NODES(silent_s),
     FIELD(heal_ms, UINT, map.heal_ms, heal_ms, ALWAYS),
     FIELD(cut_off, BOOL, cluster.is_cut_off, is_cut_off, IF(cluster.is_cut_off)),
+    DRAINED,
     SKIPPED(nodes, TYPE(MAP_NODES), map.all, ALWAYS),
     SAME(groups, RECORDS(group, rpc_group_status, groups_count), REQUIRED));
 /* Clients read the skipped fields with map_decode_reply(). */
@@ -349,6 +352,7 @@ RESULT(map, HEAD,
     SKIPPED(groups, TYPE(MAP_GROUPS), map.all, REQUIRED),
     SKIPPED(sharding, TYPE(MAP_SHARDING), map.all, IF(map.last_group)),
     FIELD(cut_off, BOOL, cluster.is_cut_off, is_cut_off, IF(cluster.is_cut_off)),
+    DRAINED,
     NODES(leaders));
 RESULT(moves, HEAD,
     SAME(jobs, RECORDS(job, rpc_job, jobs_count), IF(jobs_count)),

@@ -144,7 +144,7 @@ struct result_details {
     struct result_nodes {
         const uint32_t *ids;
         uint32_t count;
-    } joining, leaving, away, readers, silent, silent_s, leaders;
+    } joining, leaving, away, readers, drained, silent, silent_s, leaders;
     const struct rpc_group_status *groups;
     const struct rpc_move *moves;
     const struct rpc_job *jobs;

@@ -462,7 +462,11 @@
     X(RPC_CLUSTER_POINT, "cluster.point", NODE, 0, NONE, NONE,                         \
       NODE, ADMIN, LEVEL_PROGRESS, change, P(TOKEN, ms), P(COUNT, every_ms))           \
     X(RPC_CLUSTER_CHECK_ROWS, "cluster.check_rows", GROUP, 0, NONE, NONE,              \
-      ANY, ADMIN, LEVEL_AGE, get, P(NODE, node), P(VALUE, groups), P(TOKEN, ticket))
+      ANY, ADMIN, LEVEL_AGE, get, P(NODE, node), P(VALUE, groups), P(TOKEN, ticket)) \
+    X(RPC_CLUSTER_DRAIN, "cluster.drain", GROUP, MAP, NONE, NONE,                      \
+      CHANGE, ADMIN, LEVEL_AGE, change, P(NODE, node))                                 \
+    X(RPC_CLUSTER_UNDRAIN, "cluster.undrain", GROUP, MAP, NONE, NONE,                  \
+      CHANGE, ADMIN, LEVEL_AGE, change, P(NODE, node))
 
 /* clang-format on */
 

@@ -132,6 +132,10 @@ enum handler_flag {
       group_write_map_request, NULL, group_command_map)                                \
     X(RPC_CLUSTER_REMOVE, URGENT, router_submit,                                       \
       group_write_map_request, NULL, group_command_map)                                \
+    X(RPC_CLUSTER_DRAIN, URGENT, router_submit,                                        \
+      group_write_map_request, NULL, group_command_map)                                \
+    X(RPC_CLUSTER_UNDRAIN, URGENT, router_submit,                                      \
+      group_write_map_request, NULL, group_command_map)                                \
     X(RPC_CLUSTER_SET_REPLICAS, URGENT, router_submit,                                 \
       group_write_map_request, NULL, group_command_map)                                \
     X(RPC_CLUSTER_SET_HEAL, URGENT, router_submit,                                     \

@@ -357,8 +357,8 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl cluster upgrade --without 3  # node 3 is permanently down\n",
      CTL_BIT(GROUP) | CTL_BIT(DRY_RUN) | CTL_BIT(WITHOUT) | CTL_BIT(WAIT) | CTL_BIT(W),
      1, 2, ctl_cluster},
-    {cluster, "node", "add [NODE] | remove NODE... | replace NODE",
-     "add or remove a node, or replace its lost disk",
+    {cluster, "node", "add [NODE] | remove NODE... | replace|drain|undrain NODE",
+     "add, remove or drain a node, or replace its lost disk",
      "  add [NODE]      Add a node at --listen, with the ID NODE if given, and print\n"
      "                  the kvd command line that starts it.\n"
      "  remove NODE...  Move the node's replicas to other nodes; the node then\n"
@@ -366,10 +366,15 @@ const struct ctl_command ctl_commands[] = {
      "  replace NODE    Admit a node that was restarted with an empty data\n"
      "                  directory. It votes once it has copied its replicas. Its old\n"
      "                  disk is rejected from then on.\n"
+     "  drain NODE      Keep leaders off the node, also after restarts, and wait\n"
+     "                  until it leads no group. It still votes and replicates, and\n"
+     "                  leads a group that no other node can lead.\n"
+     "  undrain NODE    Undo drain. Leaders return within seconds.\n"
      "\n"
      "See docs/membership.md.\n",
      "  kvctl node add --listen 10.0.0.4:7410\n"
      "  kvctl node remove 2 --wait 10m\n"
+     "  kvctl node drain 2\n"
      "  kvctl node replace 3\n"
      "  kvctl node replace 3 --with 10.0.0.9:7410  # on another machine\n",
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(LISTEN) | CTL_BIT(ZONE) |

@@ -91,6 +91,9 @@ static const struct help_option rows[] = {
     {CTL_OPT_WAIT, " cache ", "TIME",
      "maximum wait for another client that is running the command (default: "
      "unlimited)"},
+    {CTL_OPT_WAIT, " node ", "TIME",
+     "wait up to TIME for the change to complete; exit status 5 if it is still in "
+     "progress (default: do not wait; for drain, --timeout)"},
     {CTL_OPT_WAIT, NULL, "TIME",
      "wait up to TIME for the change to complete; exit status 5 if it is still in "
      "progress (default: do not wait)"},

@@ -278,6 +278,9 @@ static enum answer change_by_method(const struct asked *a)
         return change_ask_add(a);
     case RPC_CLUSTER_REMOVE:
         return change_ask_remove(a);
+    case RPC_CLUSTER_DRAIN:
+    case RPC_CLUSTER_UNDRAIN:
+        return change_ask_drain(a);
     case RPC_CLUSTER_SET_HEAL:
         return set_heal(a);
     case RPC_CLUSTER_NOTE:

@@ -60,6 +60,8 @@ uint32_t change_state(struct map *m, uint32_t node, enum map_state state);
 uint32_t change_remove(struct map *m, const uint32_t *nodes, uint32_t count,
                        uint64_t down);
 void change_forget(struct map *m, uint32_t node);
+/* Sets or clears map_node.is_drained. No replica moves. */
+void change_drain(struct map *m, uint32_t node, bool is_drained);
 /* Sets the replication factor and W. An automatic replication factor stays automatic.
  * For `down`, see placement_change(). */
 uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down);

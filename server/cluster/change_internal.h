@@ -43,6 +43,7 @@ struct cost {
 enum answer change_ask_replace(const struct asked *a);
 enum answer change_ask_add(const struct asked *a);
 enum answer change_ask_remove(const struct asked *a);
+enum answer change_ask_drain(const struct asked *a);
 
 /* ---- change_note.c ---- */
 

@@ -172,6 +172,11 @@ void change_forget(struct map *m, uint32_t node)
     m->nodes[m->nodes_count] = (struct map_node){0};
 }
 
+void change_drain(struct map *m, uint32_t node, bool is_drained)
+{
+    node_in(m, node)->is_drained = is_drained;
+}
+
 uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down)
 {
     m->w = w > copies / 2 + 1 ? w : 0;

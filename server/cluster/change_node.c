@@ -1,4 +1,4 @@
-/* server/cluster/change_node.c - validates requests to replace, add and remove
+/* server/cluster/change_node.c - validates requests to replace, add, remove and drain
  * nodes. */
 #include <stdio.h>
 
@@ -611,4 +611,57 @@ enum answer change_ask_remove(const struct asked *a)
     (void)change_remove(a->m, nodes, left,
                         a->m->copies < a->n->map.copies ? change_down(a) : 0);
     return removed(a, who);
+}
+
+/* ---- cluster.drain, .undrain ---- */
+
+/* Warns of the groups that have the node as a voter, and no voter that is not
+ * drained. */
+static void note_all_drained(const struct asked *a, uint32_t node)
+{
+    uint64_t groups[NODE_GROUP_WORDS] = {0};
+    char names[CHANGE_NAMES_BYTES];
+
+    for (uint32_t i = 0; i < a->m->groups_count; i++) {
+        const struct map_group *g = &a->m->groups[i];
+        bool is_all = map_replica_on_node(g, node) != 0;
+
+        for (uint32_t r = 0; r < g->replicas_count; r++) {
+            is_all = is_all && map_node_is_drained(a->m, g->replicas[r].node);
+        }
+        if (is_all) {
+            groups[g->id / 64] |= (uint64_t)1 << (g->id % 64);
+        }
+    }
+    if (change_groups_name(groups, names) > 0) {
+        (void)snprintf(a->out->note, sizeof a->out->note,
+                       "all voters of %s %s drained, so one of them must lead; to "
+                       "choose which, run: kvctl node undrain NODE",
+                       names, a->req->rpc.options.dry_run ? "would be" : "are");
+        a->out->told.note = kv_bytes_str(a->out->note);
+    }
+}
+
+/* Draining is only a preference and costs no quorum, so neither the node's state nor
+ * another change is a reason to refuse it. */
+enum answer change_ask_drain(const struct asked *a)
+{
+    const struct rpc_request *q = &a->req->rpc;
+    bool is_drained = q->method == RPC_CLUSTER_DRAIN;
+    const char *is = q->options.dry_run ? "would be" : "is";
+    enum answer answer = CHANGED;
+
+    if (map_node_find(a->m, q->node) == NULL) {
+        return refuse_unknown_node(a, q->node);
+    }
+    if (map_node_is_drained(a->m, q->node) == is_drained) {
+        answer = NOTHING;
+        is = "is already";
+    }
+    change_drain(a->m, q->node, is_drained);
+    if (!is_drained) {
+        return change_describe(a, answer, "node %u %s allowed to lead", q->node, is);
+    }
+    note_all_drained(a, q->node);
+    return change_describe(a, answer, "node %u %s drained", q->node, is);
 }

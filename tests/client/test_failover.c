@@ -30,6 +30,7 @@ static const char *const classes[] = {
         " cluster.set_w cluster.upgrade cluster.replace cluster.replace_with"
         " cluster.add cluster.remove cluster.set_replicas cluster.set_heal"
         " cluster.cancel cluster.note cluster.close cluster.open cluster.set_groups"
+        " cluster.drain cluster.undrain"
         " cluster.cancel_groups user.set audit.seal lock.revoke bf.reserve bf.add"
         " bf.madd bf.load redis.write ",
     [RPC_REPEAT_LOCAL] = " kv.unwatch ",

@@ -435,6 +435,27 @@ static void leaders_set(struct runner *runner, char *text)
     kv_mem_free(map);
 }
 
+/* Handles `drained DIGITS LEADER...`. */
+static void drained_set(struct runner *runner, char *text)
+{
+    uint32_t leaders[16] = {0};
+    uint32_t groups = 0;
+    struct map *map;
+
+    for (char *at = cut(text); *at != '\0'; groups++) {
+        leaders[groups] = (uint32_t)strtoul(at, &at, 10);
+    }
+    map = fake_server_map(runner->servers, NODES_MAX, groups, 6);
+    map->level = LEVEL_AGE;
+    for (uint32_t i = 0; i < NODES_MAX; i++) {
+        map->nodes[i].is_drained = strchr(text, (int)('1' + i)) != NULL;
+    }
+    for (uint32_t i = 0; i < NODES_MAX; i++) {
+        fake_server_set_map(runner->servers[i], map, leaders);
+    }
+    kv_mem_free(map);
+}
+
 /* Handles `far MS`. The hello also stands for the TCP handshake. */
 static void replies_delay(struct fake_server *server, uint32_t ms)
 {
@@ -612,6 +633,8 @@ static bool prepare_more(struct runner *runner, const char *line, char *rest)
         runner->box->without_endpoints = true;
     } else if (strcmp(line, "leaders") == 0) {
         leaders_set(runner, rest);
+    } else if (strcmp(line, "drained") == 0) {
+        drained_set(runner, rest);
     } else if (strcmp(line, "far") == 0) {
         replies_delay(runner->on, (uint32_t)number_next(&rest));
     } else if (strcmp(line, "world") == 0) {

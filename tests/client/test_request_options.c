@@ -100,6 +100,8 @@ static void each_operation_has_its_method_and_needs(void **state)
         {KV_OP_CANCEL_GROUPS, "cluster.cancel_groups", false, false},
         {KV_OP_POINT, "cluster.point", false, false},
         {KV_OP_CHECK_ROWS, "cluster.check_rows", false, true},
+        {KV_OP_NODE_DRAIN, "cluster.drain", false, false},
+        {KV_OP_NODE_UNDRAIN, "cluster.undrain", false, false},
     };
 
     (void)state;
@@ -119,7 +121,7 @@ static void each_operation_has_its_method_and_needs(void **state)
         }
         assert_string_equal(rpc_method_name(sent_request(q).method), rows[i].method);
     }
-    expect_refused(request_of(KV_OP_CHECK_ROWS + 1, "k", "v"), KV_EINVAL,
+    expect_refused(request_of(KV_OP_NODE_UNDRAIN + 1, "k", "v"), KV_EINVAL,
                    "INVALID: the request has an unknown operation");
 }
 

@@ -178,8 +178,8 @@ static void reply_status(struct fake_server *s, struct buf *b, uint32_t msgid,
 {
     struct rpc_group_status *groups =
         kv_mem_zalloc(s->map->groups_count * sizeof *groups);
-    const struct rpc_cluster levels = {.level = LEVEL_MEMBERS,
-                                       .level_max = LEVEL_MEMBERS};
+    uint32_t level = KV_MAX(s->map->level, (uint32_t)LEVEL_MEMBERS);
+    const struct rpc_cluster levels = {.level = level, .level_max = level};
 
     KV_ASSERT(groups != NULL);
     for (uint32_t i = 0; i < s->map->groups_count; i++) {

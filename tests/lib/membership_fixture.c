@@ -448,10 +448,10 @@ static void trace_node(const struct map_node *m)
 {
     static const char *const states[] = {"here", "joining", "leaving", "away"};
 
-    trace_add("  node %u %s%s %s:%u,%u,%u zone=%s disk=%llx replica=%u gone=%u\n",
-              m->id, states[m->state], m->is_reader ? " reader" : "", m->host,
-              m->client_port, m->peer_port, m->http_port, m->zone, LLU(m->incarnation),
-              m->meta, m->gone);
+    trace_add("  node %u %s%s%s %s:%u,%u,%u zone=%s disk=%llx replica=%u gone=%u\n",
+              m->id, states[m->state], m->is_reader ? " reader" : "",
+              m->is_drained ? " drained" : "", m->host, m->client_port, m->peer_port,
+              m->http_port, m->zone, LLU(m->incarnation), m->meta, m->gone);
 }
 
 void trace_if_changed(const char *name, uint64_t before, uint64_t now)
@@ -496,7 +496,8 @@ void trace_map(struct kv_bytes encoded)
         const struct map_node *o = map_node_find(old, n->id);
 
         if (o == NULL || o->state != n->state || o->meta != n->meta ||
-            o->incarnation != n->incarnation || o->gone != n->gone) {
+            o->incarnation != n->incarnation || o->gone != n->gone ||
+            o->is_drained != n->is_drained) {
             trace_node(n);
         }
     }

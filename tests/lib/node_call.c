@@ -128,10 +128,10 @@ int net_call_once(struct net *net, uint32_t node, struct rpc_request *q,
         KV_ASSERT(rpc_decoder_init(&d) == 0);
         a.error = net_call(net, c, q, &d, &r);
         if (a.error == 0) {
-            KV_ASSERT(r.value.len < sizeof a.value || q->method == RPC_CLUSTER_FACTS ||
-                      q->method == RPC_CLUSTER_ADD ||
-                      q->method == RPC_CLUSTER_REPLACE_WITH ||
-                      q->method == RPC_CLUSTER_SET_GROUPS);
+            KV_ASSERT(
+                r.value.len < sizeof a.value || q->method == RPC_CLUSTER_FACTS ||
+                q->method == RPC_CLUSTER_ADD || q->method == RPC_CLUSTER_REPLACE_WITH ||
+                q->method == RPC_CLUSTER_SET_GROUPS || q->method == RPC_CLUSTER_DRAIN);
             answer_fill(&a, &r);
         }
         rpc_decoder_close(&d);
@@ -188,7 +188,8 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
     if (rpc_method_kind(method) == RPC_KIND_RUN) {
         filter_request(q);
     }
-    if (method == RPC_CLUSTER_CHECK_ROWS) {
+    if (method == RPC_CLUSTER_CHECK_ROWS || method == RPC_CLUSTER_DRAIN ||
+        method == RPC_CLUSTER_UNDRAIN) {
         q->node = 1;
     }
     if (method == RPC_KV_ADD) {

@@ -384,7 +384,8 @@ static void each_field_comes_back_and_must_have_its_type(void **state)
     m.groups[0].since = 29;
     m.groups[0].w = 1;
     m.nodes_count = 2;
-    m.nodes[1] = (struct map_node){7, 3, 4, 5, "i", "z", 11, 12, MAP_AWAY, true, 13};
+    m.nodes[1] =
+        (struct map_node){7, 3, 4, 5, "i", "z", 11, 12, MAP_AWAY, true, 13, true};
     buf_init(&whole, 1 << 20);
     map_encode(&whole, &m);
     buf_append_bytes(&f->b, buf_bytes(&whole));
@@ -393,10 +394,30 @@ static void each_field_comes_back_and_must_have_its_type(void **state)
     map_encode(&f->b, &f->got);
     test_assert_bytes(buf_bytes(&f->b), buf_bytes(&whole));
     assert_true(f->got.nodes[1].is_reader && f->got.nodes[1].gone == 13);
+    assert_true(map_node_is_drained(&f->got, 7) && !f->got.nodes[0].is_drained);
     for (uint32_t n = 0; spoil(buf_bytes(&whole), n, &f->b, field); n++) {
         assert_int_equal(decode(f), KV_EPROTO);
     }
     buf_close(&whole);
+}
+
+static void only_nodes_at_level_18_read_of_a_drained_node(void **state)
+{
+    struct fixture *f = *state;
+    static struct map m;
+
+    fill(&m, LEVEL_AGE - 1);
+    m.copies = 1;
+    map_encode(&f->b, &m);
+    assert_int_equal(decode(f), 0);
+    m.nodes[0].is_drained = true;
+    buf_reset(&f->b);
+    map_encode(&f->b, &m);
+    assert_int_equal(decode(f), KV_EPROTO);
+    buf_reset(&f->b);
+    m.level = LEVEL_AGE;
+    map_encode_nodes(&f->b, &m);
+    assert_null(memmem(f->b.data, f->b.len, "drained", 7));
 }
 
 static const struct CMUnitTest tests[] = {
@@ -411,6 +432,7 @@ static const struct CMUnitTest tests[] = {
     TEST(refuses_every_truncation_and_survives_every_flip),
     TEST(the_format_says_which_keys_are_inside),
     TEST(each_field_comes_back_and_must_have_its_type),
+    TEST(only_nodes_at_level_18_read_of_a_drained_node),
 };
 
 TEST_MAIN("rpc/map_decode", tests)

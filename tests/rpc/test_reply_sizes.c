@@ -19,7 +19,8 @@
     case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
     case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL: case RPC_CLUSTER_NOTE:     \
     case RPC_CLUSTER_CLOSE: case RPC_CLUSTER_OPEN: case RPC_CLUSTER_SET_GROUPS:    \
-    case RPC_CLUSTER_CANCEL_GROUPS: case RPC_MOVE_REPORT: case RPC_CLUSTER_POINT
+    case RPC_CLUSTER_CANCEL_GROUPS: case RPC_MOVE_REPORT: case RPC_CLUSTER_POINT: \
+    case RPC_CLUSTER_DRAIN: case RPC_CLUSTER_UNDRAIN
 /* The same for all of RPC_KIND_RUN. */
 #define RPC_RUNS                                                                   \
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
@@ -691,7 +692,7 @@ static void map_sample(struct map *m)
     m->next = 5;
     m->heal_ms = 20;
     m->nodes_count = m->groups_count = 1;
-    m->nodes[0] = (struct map_node){1, 2, 3, 4, "h", "z", 5, 6, 0, true, 0};
+    m->nodes[0] = (struct map_node){1, 2, 3, 4, "h", "z", 5, 6, 0, true, 0, false};
     m->groups[0] = (struct map_group){
         .id = 1, .w = 2, .replicas_count = 1, .bootstrap_nodes_count = 1};
     m->groups[0].replicas[0] = (struct map_replica){3, 4};
@@ -811,7 +812,7 @@ static void greatest_map(struct map *m)
     for (uint32_t i = 0; i < KV_NODES_MAX; i++) {
         m->nodes[i].host[KV_HOST_BYTES_MAX] = m->nodes[i].zone[KV_ZONE_BYTES_MAX] = 0;
         m->nodes[i].state = MAP_HERE;
-        m->nodes[i].is_reader = true;
+        m->nodes[i].is_reader = m->nodes[i].is_drained = true;
     }
     for (uint32_t i = 0; i < KV_GROUPS_MAX; i++) {
         m->groups[i].replicas_count = KV_REPLICAS_MAX;

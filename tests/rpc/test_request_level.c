@@ -48,6 +48,8 @@ static void takes_the_highest_level_of_method_and_options(void **state)
         {RPC_KV_COUNT, 15, RPC_OPT(partial), "option partial needs"},
         {RPC_CLUSTER_POINT, 16, 0, "cluster.point needs"},
         {RPC_CLUSTER_CHECK_ROWS, 18, 0, "cluster.check_rows needs"},
+        {RPC_CLUSTER_DRAIN, 18, 0, "cluster.drain needs"},
+        {RPC_CLUSTER_UNDRAIN, 18, 0, "cluster.undrain needs"},
     };
     struct rpc_request q;
 

@@ -306,10 +306,15 @@ static void status_tables(struct ctl *ctl, const struct status *s,
                     node_heads, 5);
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         const struct node_view *v = &s->views[i];
+        const char *state;
 
         count_groups(s, v->node->id, &leads, &votes);
-        ctl_table_row(&t, (const char *[]){number(ctl, v->node->id), v->address,
-                                           state_text(ctl, s, v, leads, report, reach),
+        state = state_text(ctl, s, v, leads, report, reach);
+        if (v->node->is_drained) {
+            state =
+                ctl_text(ctl, "drained, %s", state); /* It may end with a command. */
+        }
+        ctl_table_row(&t, (const char *[]){number(ctl, v->node->id), v->address, state,
                                            ctl_text(ctl, "%u of %u", leads, votes),
                                            v->is_up ? number(ctl, v->epoch) : "-"});
     }
@@ -378,6 +383,9 @@ static json_t *json_node_view(const struct status *s, const struct node_view *v)
     ctl_json_set(out, "votes", json_integer(votes));
     ctl_json_set(out, "epoch", json_integer((json_int_t)v->epoch));
     ctl_json_set(out, "zone", json_string(v->node->zone));
+    if (v->node->is_drained) {
+        ctl_json_set(out, "drained", json_true());
+    }
     auth_json_node_add(v, out);
     return out;
 }

@@ -13,6 +13,7 @@ int ctl_ring(struct ctl *ctl);
 int ctl_cluster(struct ctl *ctl);
 int ctl_set_w(struct ctl *ctl);
 int ctl_node(struct ctl *ctl);
+int ctl_node_drain(struct ctl *ctl);
 int ctl_group(struct ctl *ctl);
 int ctl_moves(struct ctl *ctl);
 int ctl_moves_wait(struct ctl *ctl);

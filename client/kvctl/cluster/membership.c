@@ -25,7 +25,7 @@ enum {
     NS_PER_MS = 1000 * 1000,
 };
 
-static int node_take(const char *word, uint32_t *out)
+int membership_node_take(const char *word, uint32_t *out)
 {
     uint64_t number;
 
@@ -226,7 +226,7 @@ static int upgrade(struct ctl *ctl)
     int status = CTL_OK;
 
     if (ctl_has(ctl, CTL_OPT_WITHOUT)) {
-        status = node_take(ctl->values[CTL_OPT_WITHOUT], &request.node);
+        status = membership_node_take(ctl->values[CTL_OPT_WITHOUT], &request.node);
     }
     status = status != CTL_OK ? status : membership_wait_take(ctl, &wait_ms);
     status = status != CTL_OK ? status : cluster_find(ctl, FIND_CHANGE, NULL);
@@ -460,13 +460,14 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
     return status;
 }
 
-/* ---- node add, replace, remove ---- */
+/* ---- node add, replace, remove, undrain ---- */
 
 static int add(struct ctl *ctl)
 {
     struct kv_request request = kv_node_add(0, 0, kv_nil());
-    int status =
-        ctl->words_count > 1 ? node_take(ctl->words[1], &request.node) : CTL_OK;
+    int status = ctl->words_count > 1
+                     ? membership_node_take(ctl->words[1], &request.node)
+                     : CTL_OK;
 
     if (status != CTL_OK) {
         return status;
@@ -520,7 +521,7 @@ static int replace(struct ctl *ctl)
     const char *with = ctl->values[CTL_OPT_WITH];
     struct kv_request request =
         with != NULL ? kv_replace_with(0, 0, kv_nil()) : kv_replace(0);
-    int status = node_take(ctl->words[1], &request.node);
+    int status = membership_node_take(ctl->words[1], &request.node);
 
     status = status != CTL_OK ? status : gone_take(ctl, &request);
     if (status != CTL_OK) {
@@ -536,10 +537,10 @@ static int remove_nodes(struct ctl *ctl)
     const struct view_goal goal = {.removed = nodes,
                                    .removed_count = (uint32_t)ctl->words_count - 1};
     const char *others = "";
-    int status = node_take(ctl->words[1], &nodes[0]);
+    int status = membership_node_take(ctl->words[1], &nodes[0]);
 
     for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
-        status = node_take(ctl->words[i], &nodes[i - 1]);
+        status = membership_node_take(ctl->words[i], &nodes[i - 1]);
         others = ctl_text(ctl, "%s%s%u", others, i > 2 ? "," : "", nodes[i - 1]);
     }
     request.node = nodes[0];
@@ -549,6 +550,14 @@ static int remove_nodes(struct ctl *ctl)
     }
     status = status != CTL_OK ? status : gone_take(ctl, &request);
     return status != CTL_OK ? status : change_toward(ctl, request, goal);
+}
+
+static int undrain(struct ctl *ctl)
+{
+    struct kv_request request = kv_node_undrain(0);
+    int status = membership_node_take(ctl->words[1], &request.node);
+
+    return status != CTL_OK ? status : change(ctl, request);
 }
 
 static const struct ctl_word node_words[] = {
@@ -562,6 +571,8 @@ static const struct ctl_word node_words[] = {
      CTL_BIT(DRY_RUN) | CTL_BIT(WAIT) | CTL_BIT(WITH) | CTL_BIT(ZONE) |
          CTL_BIT(DISK_IS_GONE),
      replace},
+    {"drain", "drain NODE", 2, 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), ctl_node_drain},
+    {"undrain", "undrain NODE", 2, 2, CTL_BIT(DRY_RUN), undrain},
 };
 
 int ctl_node(struct ctl *ctl)

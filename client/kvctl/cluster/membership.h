@@ -7,6 +7,9 @@
 #include "client/kvctl/core/cluster_view.h"
 #include "client/kvctl/core/out.h"
 
+/* Parses a node ID. */
+int membership_node_take(const char *word, uint32_t *out);
+
 /* Returns the result of a change as a JSON object, which the caller releases. */
 json_t *membership_json(const struct kv_result *r);
 

@@ -441,10 +441,7 @@ bool view_is_cut_off(const struct status *s, const struct node_view *v)
 
 /* ---- all nodes ---- */
 
-/* Returns true if the node responds and is not cut off, or if kvctl reaches the cluster
- * only through its endpoints and the other nodes have had recent contact with the
- * node. */
-static bool is_running(const struct status *s, uint32_t node)
+bool view_is_running(const struct status *s, uint32_t node)
 {
     const struct node_view *v = view_node(s, node);
 
@@ -457,7 +454,7 @@ static bool is_running(const struct status *s, uint32_t node)
 static bool misses_a_node(const struct status *s)
 {
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        if (!s->views[i].is_up && is_running(s, s->views[i].node->id)) {
+        if (!s->views[i].is_up && view_is_running(s, s->views[i].node->id)) {
             return true;
         }
     }
@@ -758,11 +755,10 @@ const struct node_view *view_newest(const struct status *s)
     return newest;
 }
 
-/* Waits for all nodes to reach `epoch`. A replaced node keeps its ID, so a node with an
- * older map would mistake the lost voter for its replacement. A cut-off node learns of
- * no change, and counts as one that is down. */
-static const char *pending_epoch(struct ctl *ctl, const struct status *s,
-                                 uint64_t epoch)
+/* A replaced node keeps its ID, so a node with an older map would mistake the lost
+ * voter for its replacement. A cut-off node learns of no change, and counts as one that
+ * is down. */
+const char *view_pending_epoch(struct ctl *ctl, const struct status *s, uint64_t epoch)
 {
     const struct node_view *newest = view_newest(s);
 
@@ -799,7 +795,7 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
         return ctl_text(ctl, "no node reports group %u", wanted->id);
     }
     for (size_t i = 0; i < wanted->nodes_count; i++) {
-        if (!view_has(g, wanted->nodes[i]) && is_running(s, wanted->nodes[i])) {
+        if (!view_has(g, wanted->nodes[i]) && view_is_running(s, wanted->nodes[i])) {
             return ctl_text(ctl, "group %u is being copied to node %u", wanted->id,
                             wanted->nodes[i]);
         }
@@ -853,7 +849,7 @@ int view_pending(struct ctl *ctl, const struct view_goal *goal, const char **out
     }
     *out_is_job = awaits_job && view_has_job(s.sharding);
     *out = *out_is_job ? ctl_text(ctl, "resharding: %s", view_job_left(ctl, s.sharding))
-                       : pending_epoch(ctl, &s, epoch);
+                       : view_pending_epoch(ctl, &s, epoch);
     newest = view_newest(&s);
     staying = (*out)[0] == '\0' ? staying_find(&s, goal) : 0;
     if (staying != 0 && (!newest->is_up || newest->epoch != s.map->epoch)) {

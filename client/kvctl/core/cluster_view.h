@@ -105,6 +105,11 @@ size_t view_leaders_count(const struct kv_group *groups, size_t count);
 /* Returns true if the majority of `meta` does not hear the node. */
 bool view_is_cut_off(const struct status *s, const struct node_view *v);
 
+/* Returns true if the node responds and is not cut off, or if kvctl reaches the cluster
+ * only through its endpoints and the other nodes have had recent contact with the
+ * node. */
+bool view_is_running(const struct status *s, uint32_t node);
+
 /* Requests the cluster's report from a node, or only its own diagnostics if `is_alone`.
  * The caller frees the result. Returns NULL if out of memory. */
 const struct kv_result *view_diagnostics(const struct node_view *v, bool is_alone);
@@ -130,6 +135,9 @@ static inline bool view_has_job(const struct kv_sharding *sharding)
 
 /* Returns "6 moves (1270 slots) to go" for a resharding job. */
 const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding);
+
+/* Returns why not all running nodes are known to have the map of `epoch`, or "". */
+const char *view_pending_epoch(struct ctl *ctl, const struct status *s, uint64_t epoch);
 
 #define VIEW_AWAIT_ALL UINT32_MAX
 #define VIEW_AWAIT_JOB (UINT32_MAX - 1)

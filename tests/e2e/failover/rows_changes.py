@@ -92,6 +92,26 @@ def set_replicas(t: Trial) -> None:
     until("the map has 4 replicas", lambda: {len(group["replicas"]) for group in cluster_map(t)["groups"]} == {4})
 
 
+def await_drained(t: Trial, want: list[int]) -> None:
+    until(f"the drained nodes are {want}", lambda: t.cluster.status().get("drained", []) == want)
+
+
+@rows("node drain", "cluster.drain", "NODE_DRAIN")
+def node_drain(t: Trial) -> None:
+    node = t.order[0]
+    change(t, ["node", "drain", node], ["cluster.drain", node], node=node)
+    await_drained(t, [node])
+
+
+@rows("node undrain", "cluster.undrain", "NODE_UNDRAIN")
+def node_undrain(t: Trial) -> None:
+    node = t.order[0]
+    t.cluster.ask(META, "cluster.drain", node)
+    await_drained(t, [node])
+    change(t, ["node", "undrain", node], ["cluster.undrain", node], node=node)
+    await_drained(t, [])
+
+
 @rows("cluster upgrade", "cluster.upgrade", "UPGRADE")
 def upgrade(t: Trial) -> None:
     output = change(t, ["cluster", "upgrade"], ["cluster.upgrade", 0], ANY_NODE_LOST, node=0)

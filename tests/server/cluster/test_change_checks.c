@@ -45,6 +45,9 @@ static void ask_with(enum rpc_method method, struct words w)
         trace_if_changed("replicas", 0, t->replicas);
         trace_if_changed("bytes", 0, t->bytes);
         trace_add(": %.*s\n", TEXT(t->told));
+        if (method == RPC_CLUSTER_DRAIN && t->note.len > 0) {
+            trace_add("note: %.*s\n", TEXT(t->note));
+        }
     }
     if (goes_on) {
         assert_non_null(req.change);
@@ -271,6 +274,47 @@ static void a_list_that_is_full_ends_with_dots(void **state)
            "10, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
            "100, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23 ...\n"
            "1000, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22 ...\n");
+}
+
+static void draining_changes_only_the_mark_and_can_be_repeated(void **state)
+{
+    (void)state;
+    four_groups();
+    ask(DRAIN, .node = 9);
+    ask(UNDRAIN, .node = 0);
+    ask(UNDRAIN, .node = 2);
+    ask(DRAIN, .node = 2, .dry_run = true);
+    ask(DRAIN, .node = 2);
+    mapped(2)->is_drained = true;
+    ask(DRAIN, .node = 2);
+    ask(UNDRAIN, .node = 2);
+    expect("KV_EBADREQUEST node 9 does not exist; see: kvctl status\n"
+           "KV_EBADREQUEST node 0 does not exist; see: kvctl status\n"
+           "at once, epoch 20 level 18: node 2 is already allowed to lead\n"
+           "at once, epoch 21 level 18: node 2 would be drained\n"
+           "epoch 21 level 18: node 2 is drained\n"
+           "map 21\n"
+           "  node 2 here drained h:200,201,205 zone= disk=d2 replica=12 gone=0\n"
+           "at once, epoch 20 level 18: node 2 is already drained\n"
+           "epoch 21 level 18: node 2 is allowed to lead\n"
+           "map 21\n"
+           "  node 2 here h:200,201,205 zone= disk=d2 replica=12 gone=0\n");
+}
+
+static void draining_warns_of_groups_without_another_voter(void **state)
+{
+    (void)state;
+    four_groups();
+    mapped(1)->is_drained = mapped(2)->is_drained = true;
+    ask(DRAIN, .node = 3, .dry_run = true);
+    mapped(3)->is_drained = mapped(4)->is_drained = true;
+    ask(DRAIN, .node = 4);
+    expect("at once, epoch 21 level 18: node 3 would be drained\n"
+           "note: all voters of group 1 would be drained, so one of them must "
+           "lead; to choose which, run: kvctl node undrain NODE\n"
+           "at once, epoch 20 level 18: node 4 is already drained\n"
+           "note: all voters of groups 2 3 70 are drained, so one of them must "
+           "lead; to choose which, run: kvctl node undrain NODE\n");
 }
 
 static void healing_says_what_it_waits_for(void **state)
@@ -826,6 +870,8 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(the_number_of_replicas_is_set_with_its_w),
         MEMBERSHIP_TEST(groups_with_a_w_by_hand_are_named),
         MEMBERSHIP_TEST(a_list_that_is_full_ends_with_dots),
+        MEMBERSHIP_TEST(draining_changes_only_the_mark_and_can_be_repeated),
+        MEMBERSHIP_TEST(draining_warns_of_groups_without_another_voter),
         MEMBERSHIP_TEST(healing_says_what_it_waits_for),
         MEMBERSHIP_TEST(cancel_keeps_the_current_voters_or_says_why_it_cannot),
         MEMBERSHIP_TEST(cancel_does_not_deny_a_move_that_goes_on),
