@@ -7,20 +7,36 @@
 #include "raft/state.h"
 #include "raft/update.h"
 
+enum {
+    UNFIT_HEARTBEATS = 6, /* Between campaigns against an unfit leader, at most. */
+};
+
 /* ---- timer ---- */
+
+static uint64_t late_ms(const struct raft *r)
+{
+    return r->preference.campaigns_late ? r->o.election_timeout_ms : 0;
+}
+
+static bool has_unfit_leader(const struct raft *r)
+{
+    return r->preference.unfit_count > 0 &&
+           raft_quorum_lists(r->preference.unfit, r->preference.unfit_count, r->leader);
+}
 
 void raft_election_timer_reset(struct raft *r)
 {
     uint64_t shortest = r->o.election_timeout_ms;
 
-    r->election_at_ms = r->now_ms + shortest + prng_below(&r->prng, shortest);
+    r->election_at_ms =
+        r->now_ms + late_ms(r) + shortest + prng_below(&r->prng, shortest);
 }
 
 /* While the leader is known dead, waiting a whole timeout would be a waste. */
 static void timer_set_soon(struct raft *r, uint64_t from_ms)
 {
     r->election_at_ms =
-        from_ms +
+        from_ms + late_ms(r) +
         prng_between(&r->prng, 0, KV_MAX(r->o.heartbeat_ms / 2, 2 * r->trip_ms));
 }
 
@@ -38,6 +54,26 @@ void raft_election_timing(struct raft *r, const struct raft_timing *t)
     r->trip_ms = t->trip_ms;
     r->commit_ms = t->commit_ms;
     r->window_scale = t->window_scale;
+}
+
+/* The election timeout may have grown with the round trip to that very leader. */
+static void timer_limit_for_unfit(struct raft *r)
+{
+    uint64_t span_ms = (uint64_t)UNFIT_HEARTBEATS * r->o.heartbeat_ms;
+    uint64_t from_ms = r->now_ms + (r->preference.campaigns_late ? span_ms : 0);
+
+    if (r->election_at_ms > from_ms + span_ms) {
+        r->election_at_ms = from_ms + prng_between(&r->prng, span_ms / 4, span_ms);
+    }
+}
+
+void raft_election_prefer(struct raft *r, const struct raft_preference *preference)
+{
+    KV_ASSERT(preference->unfit_count <= RAFT_REPLICAS_MAX);
+    r->preference = *preference;
+    if (r->role == RAFT_FOLLOWER && has_unfit_leader(r)) {
+        timer_limit_for_unfit(r);
+    }
 }
 
 /* ---- votes ---- */
@@ -147,7 +183,7 @@ bool raft_election_leased(const struct raft *r)
     if (raft_leads(r)) {
         return true; /* Check-quorum ends that. */
     }
-    return r->leader != 0 && !r->hint &&
+    return r->leader != 0 && !r->hint && !has_unfit_leader(r) &&
            r->now_ms - r->heard_ms < r->o.election_timeout_ms;
 }
 
@@ -286,7 +322,11 @@ void raft_election_heard(struct raft *r)
     KV_ASSERT(r->role == RAFT_FOLLOWER && r->leader != 0);
     r->heard_ms = r->now_ms;
     r->hint = false;
-    raft_election_timer_reset(r);
+    if (has_unfit_leader(r)) {
+        timer_limit_for_unfit(r);
+    } else {
+        raft_election_timer_reset(r);
+    }
 }
 
 void raft_election_pre_vote_granted(struct raft *r, raft_id voter)

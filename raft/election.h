@@ -97,6 +97,9 @@ bool raft_election_up_to_date(const struct raft *r, struct raft_pos last);
 /* Draws a new election timeout. */
 void raft_election_timer_reset(struct raft *r);
 
+/* RAFT_EV_PREFERENCE. */
+void raft_election_prefer(struct raft *r, const struct raft_preference *preference);
+
 /* RAFT_EV_TIMING. Timers that are running keep their deadlines. */
 void raft_election_timing(struct raft *r, const struct raft_timing *t);
 

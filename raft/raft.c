@@ -196,6 +196,9 @@ static int step_event(struct raft *r, const struct raft_event *ev)
     case RAFT_EV_TIMING:
         raft_election_timing(r, &ev->u.timing);
         return 0;
+    case RAFT_EV_PREFERENCE:
+        raft_election_prefer(r, ev->u.preference);
+        return 0;
     case RAFT_EV_IMPAIRED:
         return raft_election_impaired(r, &ev->u.impaired);
     default:

@@ -68,6 +68,17 @@ enum raft_event_kind {
     RAFT_EV_FLOOR,
     /* The measured round-trip time has changed: u.timing. */
     RAFT_EV_TIMING,
+    /* u.preference replaces the previous one. */
+    RAFT_EV_PREFERENCE,
+};
+
+/* Who should not lead. Only the choice of the leader depends on it. */
+struct raft_preference {
+    bool campaigns_late; /* This replica waits one election timeout longer. */
+    /* It follows these replicas, but campaigns and votes as if they were silent. They
+     * lose the leadership once a majority does so. */
+    uint32_t unfit_count;
+    raft_id unfit[RAFT_REPLICAS_MAX];
 };
 
 /* What depends on network and disks. Only liveness and speed depend on it. */
@@ -114,6 +125,7 @@ struct raft_event {
         raft_id peer; /* TRANSFER, PEER_DOWN, PEER_GONE. */
         struct raft_persisted persisted;
         struct raft_timing timing;
+        const struct raft_preference *preference; /* Borrowed for the call. */
         struct {
             struct raft_floor value;
             /* This log was among those compared, so a suspected rollback ends. */

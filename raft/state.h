@@ -141,6 +141,7 @@ struct raft {
     uint64_t heard_ms;       /* When the leader was heard last. */
     /* Of the last RAFT_EV_TIMING; 0 before it. */
     uint32_t trip_ms, window_scale, commit_ms;
+    struct raft_preference preference;
 
     /* A disk that may be older than what was promised (rollback.c). */
     struct raft_rollback rollback;

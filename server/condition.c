@@ -56,6 +56,22 @@ bool condition_may_lead(const struct node *n, uint32_t node)
            !(node == n->config.id ? of_disk(n).is_stuck : peers_is_stuck(n, node));
 }
 
+bool condition_is_avoided(const struct node *n, uint32_t node)
+{
+    return peers_node_is_impaired(n, node);
+}
+
+enum condition_fitness condition_fitness(const struct node *n, uint32_t node)
+{
+    if (!condition_may_lead(n, node)) {
+        return CONDITION_BAD_DISK;
+    }
+    if (peers_node_is_impaired(n, node)) {
+        return CONDITION_IMPAIRED;
+    }
+    return condition_is_avoided(n, node) ? CONDITION_AVOIDED : CONDITION_FIT;
+}
+
 /* Returns true if some of the voters are full, and the others that run are too few. */
 static bool lacks_space(const struct node *n, group_id group, const raft_id *voters,
                         uint32_t count, uint32_t w)

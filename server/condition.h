@@ -7,6 +7,7 @@
  *   disk stuck       hand over                    ready        nothing yet
  *   disk hung        hand over                    not ready    disk-hung
  *   replica damaged  the replica steps down       ready        damaged
+ *   links impaired   hand over, or be deposed
  *   not caught up    receives no leadership       not ready    behind
  *
  * A node tells its peers whether its disk is full or stuck. The leader of a group
@@ -35,6 +36,19 @@ struct condition condition_get(const struct node *n);
 
 /* Returns true unless the disk of this node or peer is known to be full or stuck. */
 bool condition_may_lead(const struct node *n, uint32_t node);
+
+/* Returns true if this node or peer should lead only where no other node can, although
+ * its disk works. */
+bool condition_is_avoided(const struct node *n, uint32_t node);
+
+/* How well a node or peer is suited to lead, from worst to best. */
+enum condition_fitness {
+    CONDITION_BAD_DISK,
+    CONDITION_IMPAIRED,
+    CONDITION_AVOIDED, /* For another reason. */
+    CONDITION_FIT,
+};
+enum condition_fitness condition_fitness(const struct node *n, uint32_t node);
 
 /* Where a write that needs space can be served. */
 enum condition_space {

@@ -68,6 +68,14 @@ struct env_tls {
     bool is_stale; /* The folder has files that were refused. */
 };
 
+/* The kernel's counters of a link, since it was opened. They wrap around. */
+struct env_link_stats {
+    uint32_t packets;      /* Sent with data, including retransmissions. */
+    uint32_t retransmits;  /* Of packets that did not arrive. */
+    uint32_t out_of_order; /* Received behind a missing packet. */
+    uint32_t unread_bytes; /* That have arrived and wait to be read, now. */
+};
+
 enum {
     ENV_JOIN_BYTES_MAX = 256 * 1024, /* The buffers of two joined links. */
 };
@@ -106,6 +114,8 @@ struct env_ops {
     int (*link_send)(struct env *e, uint64_t link, struct kv_bytes frames);
     /* Bytes queued and not yet taken by the kernel. */
     uint64_t (*link_queued)(struct env *e, uint64_t link);
+    /* Returns false if the link is not open, or has no counters. May be NULL. */
+    bool (*link_stats)(struct env *e, uint64_t link, struct env_link_stats *out);
     /* Ends a link; no event of it follows. */
     void (*link_close)(struct env *e, uint64_t link);
 

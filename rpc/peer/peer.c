@@ -321,27 +321,6 @@ int peer_map_decode(struct rpc_decoder *d, struct kv_bytes body, struct kv_bytes
     return out->len > KV_VALUE_BYTES_MAX ? KV_ETOOLARGE : 0;
 }
 
-void peer_ping_encode(struct buf *b, const struct peer_ping *ping)
-{
-    pack_array(b, 2);
-    pack_uint(b, ping->stamp);
-    pack_bool(b, ping->is_reply);
-}
-
-int peer_ping_decode(struct rpc_decoder *d, struct kv_bytes body, struct peer_ping *out)
-{
-    const msgpack_object *items;
-    int rc = peer_unpack_array(d, body, 2, &items);
-
-    if (rc != 0) {
-        return rc;
-    }
-    return unpack_uint(&items[0], UINT64_MAX, &out->stamp) &&
-                   unpack_bool(&items[1], &out->is_reply)
-               ? 0
-               : KV_EPROTO;
-}
-
 void peer_fetch_encode(struct buf *b, const struct peer_fetch *fetch)
 {
     pack_array(b, 4);

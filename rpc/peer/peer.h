@@ -35,7 +35,7 @@
  *                      age_ms, still_ms, [voter...]]...]], from LEVEL_NODES on
  *   CHANNELS           not MessagePack but RESP: server/redis/redis_channels.c; from
  *                      LEVEL_REDIS on
- *   PING               [stamp, is_reply]; to nodes that support LEVEL_WAN
+ *   PING               peer_ping.h; to nodes that support LEVEL_WAN
  *   GENERATION         peer_generation.h; to nodes that support LEVEL_PROGRESS
  *   READ_INDEX and READ_INDEX_REPLY
  *                      peer_read_index.h; to nodes that support LEVEL_PROGRESS
@@ -130,14 +130,6 @@ KV_MUST_CHECK int peer_frame_decode(const uint8_t *data, size_t len,
  * Decoders check everything, take arrays from the arena and leave bytes in the frame.
  * They return 0, KV_EPROTO, KV_ETOOLARGE (more messages or entries than a frame may
  * have) or KV_ENOMEM. */
-
-struct peer_ping {
-    uint64_t stamp; /* Chosen by the sender, and returned unchanged in the reply. */
-    bool is_reply;
-};
-void peer_ping_encode(struct buf *b, const struct peer_ping *ping);
-KV_MUST_CHECK int peer_ping_decode(struct rpc_decoder *d, struct kv_bytes body,
-                                   struct peer_ping *out);
 
 struct peer_hello {
     char host[KV_HOST_BYTES_MAX + 1];

@@ -24,6 +24,8 @@ struct balance {
      * notes the commit index, and a second pass checks whether the target has it. */
     raft_index goals[KV_GROUPS_MAX]; /* 0: none. */
     bool has_goals;
+    uint64_t prefer_ms;   /* When the replicas are next told whom to avoid. */
+    bool has_preferences; /* They were told of an avoided node. */
 };
 
 NODE_SERVICE_STATE(balance);
@@ -60,17 +62,21 @@ static uint64_t flee_deadline_ms(const struct node *n)
 {
     uint64_t stuck_ms = disk_stuck_ms(n->disk);
 
+    if (disk_no_space(n->disk) || condition_is_avoided(n, n->config.id)) {
+        return n->balance->flee_ms;
+    }
     if (stuck_ms != UINT64_MAX) {
         stuck_ms += BALANCE_REPORT_MS + n->timing.trip_ms;
     }
-    return KV_MAX(disk_no_space(n->disk) ? 0 : stuck_ms, n->balance->flee_ms);
+    return KV_MAX(stuck_ms, n->balance->flee_ms);
 }
 
 bool balance_wants_to_lead(const struct node *n)
 {
     uint64_t fled_ms = n->balance->flee_ms;
 
-    return n->config.wants_to_lead && condition_may_lead(n, n->config.id) &&
+    return n->config.wants_to_lead &&
+           condition_fitness(n, n->config.id) == CONDITION_FIT &&
            (fled_ms == 0 || n->now_ms >= fled_ms + BALANCE_AGAIN_MS);
 }
 
@@ -112,7 +118,8 @@ static uint32_t balance_target(struct node *n, group_id group)
     uint32_t i;
 
     if (since == 0 || n->now_ms < since + BALANCE_STABLE_MS ||
-        !peers_is_responsive(n, to) || !condition_may_lead(n, to)) {
+        !peers_is_responsive(n, to) || !peers_is_settled(n, to) ||
+        peers_is_slow(n, to) || condition_fitness(n, to) != CONDITION_FIT) {
         return 0;
     }
     group_raft_status(n->groups[group], &status);
@@ -166,8 +173,20 @@ static uint64_t balance_pace_ms(const struct node *n, const struct balance *b)
     return KV_MIN(KV_MAX(pace, (uint64_t)BALANCE_EVERY_MS_MIN), every_ms);
 }
 
-/* Gives all groups away while the disk is stuck. While it is full, gives away those
- * that another leader can serve. */
+static bool has_better_leader(const struct node *n, const struct group *g)
+{
+    uint32_t successor;
+
+    if (disk_no_space(n->disk)) {
+        return condition_space(n, g) == CONDITION_SPACE_ELSEWHERE;
+    }
+    successor = handover_successor(n, g);
+    return successor != 0 &&
+           condition_fitness(n, successor) > condition_fitness(n, n->config.id);
+}
+
+/* Gives all groups away while the disk is stuck. While it is full, or the node is
+ * avoided, gives away those that another leader can serve better. */
 static void flee(struct node *n)
 {
     struct balance *b = n->balance;
@@ -183,9 +202,60 @@ static void flee(struct node *n)
         node_log(n, LOG_WARN, "disk log=stuck leaders=%u", b->leading_count);
     }
     while (node_bits_next(b->leading, &cursor, &group)) {
-        if (is_stuck ||
-            condition_space(n, n->groups[group]) == CONDITION_SPACE_ELSEWHERE) {
+        if (is_stuck || has_better_leader(n, n->groups[group])) {
             handover_begin(n, n->groups[group]);
+        }
+    }
+}
+
+/* An impaired leader may be unable to hand over, so its followers elect another one if
+ * enough of them are healthy. */
+static struct raft_preference preference_of(const struct node *n, group_id group)
+{
+    const struct raft_config *c = group_config(n->groups[group]);
+    struct raft_preference p = {.campaigns_late =
+                                    condition_is_avoided(n, n->config.id)};
+    uint32_t healthy = 0;
+    bool is_healthy_voter = false;
+
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        uint32_t node = node_of_replica(n, group, c->voters[i]);
+
+        if (peers_node_is_impaired(n, node)) {
+            p.unfit[p.unfit_count++] = c->voters[i];
+        } else if (node == n->config.id) {
+            is_healthy_voter = true;
+            healthy++;
+        } else {
+            healthy += peers_is_responsive(n, node) && !peers_is_stuck(n, node);
+        }
+    }
+    if (!is_healthy_voter || healthy <= c->voters_count / 2) {
+        p.unfit_count = 0;
+    }
+    return p;
+}
+
+static void preferences_tell(struct node *n)
+{
+    struct balance *b = n->balance;
+    bool had_preferences = b->has_preferences;
+
+    if (n->now_ms < b->prefer_ms) {
+        return;
+    }
+    b->prefer_ms = n->now_ms + BALANCE_FLEE_MS;
+    b->has_preferences =
+        peers_knows_impaired_links(n) || condition_is_avoided(n, n->config.id);
+    if (!b->has_preferences && !had_preferences) {
+        return;
+    }
+    for (group_id id = 0; id < n->groups_end && n->phase != NODE_HALTED; id++) {
+        if (n->groups[id] != NULL) {
+            struct raft_preference p = preference_of(n, id);
+
+            node_group_touch(n, id);
+            group_on_preference(n->groups[id], &p);
         }
     }
 }
@@ -199,6 +269,7 @@ void balance_tick(struct node *n)
 
     if (!b->is_off && n->phase == NODE_RUNNING) {
         flee(n);
+        preferences_tell(n);
     }
     if (b->is_off || n->phase != NODE_RUNNING || !n->map_known ||
         b->leading_count == 0 || n->now_ms < KV_MAX(b->next_ms, b->quiet_ms)) {

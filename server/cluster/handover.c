@@ -13,13 +13,13 @@ uint32_t handover_successor(const struct node *n, const struct group *g)
     struct raft_status status;
     raft_index best_match = 0;
     uint32_t best = 0, i, j;
-    bool best_may_lead = false;
+    enum condition_fitness best_fitness = CONDITION_BAD_DISK;
 
     group_raft_status(g, &status);
     for (i = 0; i < status.peers_count; i++) {
         const struct raft_peer_status *p = &status.peers[i];
         uint32_t node = node_of_replica(n, group_id_get(g), p->id);
-        bool may_lead = condition_may_lead(n, node);
+        enum condition_fitness fitness = condition_fitness(n, node);
         bool votes = false;
 
         for (j = 0; j < config->voters_count; j++) {
@@ -28,9 +28,9 @@ uint32_t handover_successor(const struct node *n, const struct group *g)
         if (votes && node != 0 && node != n->config.id &&
             peers_is_responsive(n, node) && !peers_is_stuck(n, node) && !p->amnesiac &&
             !p->in_snapshot && (p->has_state || p->active_ms == 0) &&
-            (best == 0 ||
-             (may_lead != best_may_lead ? may_lead : p->match > best_match))) {
-            best_may_lead = may_lead;
+            (best == 0 || fitness > best_fitness ||
+             (fitness == best_fitness && p->match > best_match))) {
+            best_fitness = fitness;
             best = node;
             best_match = p->match;
         }

@@ -1,5 +1,5 @@
 /* server/cluster/handover.h - leadership transfer (diss. §3.10) away from a node that
- * is stopping or whose disk is stuck or full.
+ * is stopping or avoided, or whose disk is stuck or full.
  *
  * Threads:  loop thread.
  */
@@ -8,8 +8,8 @@
 
 #include "server/node.h"
 
-/* Returns the node of the reachable voter with the longest matching log, or 0. It never
- * has a stuck disk, and a full one only if all candidates do. */
+/* Returns the node of the reachable voter with the best condition_fitness() and then the
+ * longest matching log, or 0. It never has a stuck disk. */
 uint32_t handover_successor(const struct node *n, const struct group *g);
 
 /* Starts a transfer to that node. Does nothing if this replica is not the leader, has

@@ -246,10 +246,12 @@ static bool shares_group(const struct node *n, uint32_t node)
 static void ticket_take(struct node *n, uint32_t from, uint64_t ticket)
 {
     struct checkpoint_turns *turns = &n->checkpoint_turns;
-    struct checkpoint_peer peer = {
-        .node = from,
-        .ticket = ticket != 0 && shares_group(n, from) ? ticket : 0,
-        .until_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS};
+    struct checkpoint_peer peer = {.node = from,
+                                   .ticket = ticket != 0 && shares_group(n, from) &&
+                                                     !peers_is_slow(n, from)
+                                                 ? ticket
+                                                 : 0,
+                                   .until_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS};
 
     checkpoint_turns_heard(turns, node_position(n, from), peer);
     if (checkpoint_turns_ticket(turns) != 0) {

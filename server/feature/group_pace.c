@@ -112,6 +112,7 @@ static bool voters_check(struct group *g)
         struct group_pace_voter *v = voter_at(g, i);
 
         if (c->voters[i] == g->self || !peers_is_responsive(g->node, v->node) ||
+            peers_is_slow(g->node, v->node) ||
             !is_behind(g, &s, c->voters[i], v->applied)) {
             continue;
         }

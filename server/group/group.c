@@ -481,6 +481,12 @@ void group_on_timing(struct group *g)
         g, &(struct raft_event){.kind = RAFT_EV_TIMING, .u.timing = g->node->timing});
 }
 
+void group_on_preference(struct group *g, const struct raft_preference *preference)
+{
+    (void)group_feed(g, &(struct raft_event){.kind = RAFT_EV_PREFERENCE,
+                                             .u.preference = preference});
+}
+
 void group_suspect_rollback(struct group *g)
 {
     (void)group_feed_kind(g, RAFT_EV_ROLLBACK_SUSPECTED);

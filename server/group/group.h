@@ -113,6 +113,8 @@ void group_on_peer_down(struct group *g, uint32_t node);
 void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied);
 /* The node's `timing` has changed. */
 void group_on_timing(struct group *g);
+/* Tells the replica who should not lead. `preference` is borrowed. */
+void group_on_preference(struct group *g, const struct raft_preference *preference);
 /* The node's next ReadIndex round may begin. */
 void group_on_read_round(struct group *g);
 /* An operator vouches that nothing runs as this replica any more

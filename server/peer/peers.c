@@ -40,6 +40,7 @@ static void peer_init(const struct node *n, struct peer *p, uint32_t node)
                        .dials = node != 0 && n->config.id > node,
                        .yield_ms = n->now_ms + PEERS_YIELD_MS,
                        .heard_ms = n->now_ms,
+                       .window_bytes = PEERS_WINDOW_BYTES,
                        .backoff_ms = PEERS_BACKOFF_MS_MIN};
     output_init(&p->out);
     output_init(&p->control_out);
@@ -134,6 +135,7 @@ void peers_node_gone(struct node *n, uint32_t node)
     struct link *l;
 
     p->is_gone = true;
+    impaired_node_gone(n, p);
     while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
         if (l->peer == p) {
             link_part(n, l); /* Moves others in the table: begin anew. */
@@ -219,6 +221,8 @@ void peers_tick(struct node *n)
         }
         links_look(n);
         pings_look(n);
+        probes_look(n);
+        impaired_look(n);
         time_look(n);
         paths_look(n);
     }
@@ -318,6 +322,7 @@ static void peer_flush(struct node *n, struct peer *p)
         status_broadcast_frame(n, p);
     }
     rc = output_send(n, p->link, &p->out);
+    p->probes.flushed_bytes += rc == 0 ? p->out.frames.len : 0;
     peer_reset_out(p);
     if (rc != 0 && unsent != 0) {
         router_forward_unsent(n, p->node, unsent);
@@ -406,7 +411,7 @@ raft_id peers_first_replica(const struct node *n, group_id group)
         uint32_t node = n->nodes[(own + i) % count].id;
         raft_id replica = node_replica_on(n, group, node);
 
-        if (replica != 0 && peers_is_responsive(n, node)) {
+        if (replica != 0 && peers_is_responsive(n, node) && !peers_is_slow(n, node)) {
             uint64_t trip_us = ping_trip_us(peer_get(n, node));
 
             bool is_due = peer_get(n, node)->control_out.msgs_count > 0;

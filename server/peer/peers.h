@@ -23,7 +23,8 @@
 
 enum {
     /* Unsent bytes of a link above which each group has only one message with entries
-     * or a snapshot chunk in flight, and above which such messages are dropped. */
+     * or a snapshot chunk in flight, and above which such messages are dropped. The
+     * window is smaller on a link that cannot send it in half a second. */
     PEERS_WINDOW_BYTES = 2 * 1024 * 1024,
     PEERS_APPEND_QUEUE_BYTES_MAX = 16 * 1024 * 1024,
     PEERS_FOREIGN_MAX = 8, /* Nodes of other clusters that are remembered. */
@@ -162,6 +163,34 @@ bool peers_may_witness(const struct node *n, uint32_t node);
 bool peers_is_up(const struct node *n, uint32_t node);
 /* And something came through it lately: worth sending a request to. */
 bool peers_is_responsive(const struct node *n, uint32_t node);
+/* Returns false if no link of any node is known to be impaired. The next three
+ * functions then return false for all nodes. */
+bool peers_knows_impaired_links(const struct node *n);
+/* Returns true if either end has found the direct path to the peer slow or lossy, and
+ * another link clearly better. A tunnel may have replaced that path. */
+bool peers_link_is_impaired(const struct node *n, uint32_t node);
+/* Returns true if most other nodes have an impaired link to the node, which may be this
+ * one. That lasts while the node is down. */
+bool peers_node_is_impaired(const struct node *n, uint32_t node);
+/* Returns true if the peer is impaired, or the link that is in use. */
+bool peers_is_slow(const struct node *n, uint32_t node);
+
+/* Losses are the retransmitted share of both directions' packets, in thousandths. */
+struct peers_quality {
+    /* The round trip of the last probe on the link in use, behind the queued data. It
+     * excludes the time in which either process was stalled. */
+    uint32_t delay_ms;
+    uint32_t loss; /* Of the direct path, in its last seconds of use. */
+    /* The direct path's last bad values, if this node finds it impaired; else 0. */
+    uint32_t impaired_delay_ms, impaired_loss;
+    uint64_t packets, retransmits; /* Sent to the peer since this node started. */
+};
+/* Returns false if the node is no peer. */
+bool peers_quality(const struct node *n, uint32_t node, struct peers_quality *out);
+
+/* Returns true if the peer's link is up, was not late or lossy lately, and the
+ * hold-down time since its last silence has ended. */
+bool peers_is_settled(const struct node *n, uint32_t node);
 /* The node that a leader asks first, for its reads, whether it still leads. It is the
  * nearest node, and the same for all groups if it can be, so that the questions share a
  * frame. Returns that node's replica, 0: no node answers. */

@@ -306,7 +306,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
     if (l->peer != NULL && l->peer->control == l) {
         ping_control_open(n, l);
     } else if (l->is_test) {
-        path_test_send(n, l);
+        test_send(n, l);
     } else {
         hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
     }
@@ -441,8 +441,7 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
         return false;
     }
     if (l->is_test) {
-        path_test_take(n, l, &f->head);
-        return false;
+        return test_take(n, l, &f->head);
     }
     if (l->proven.kind == TLS_NODE && f->head.from != l->proven.node) {
         if (l->state == LINK_UP || l->state == LINK_CONTROL) {
@@ -533,6 +532,7 @@ void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t 
     }
     KV_ASSERT(l->magic == PEERS_MAGIC_LINK);
     l->heard_ms = n->now_ms;
+    l->received_bytes += len;
     n->peers->stats.bytes_in += len;
     if (l->in.len == 0) {
         taken = link_frames(n, l, data, len);

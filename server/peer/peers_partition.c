@@ -29,7 +29,8 @@ void peers_partition_set(struct node *n, const struct node_partition *partition)
         l->is_cut |= l->discards != 0 && !peers_is_partitioned(n, l->discards);
     }
     for (uint32_t i = 0; i < ps->count; i++) {
-        ps->peers[i].path.return_ms = 0; /* Repeated tests are not a flapping path. */
+        /* Repeated tests are not a flapping path. */
+        ps->peers[i].path.back = ps->peers[i].path.silence = (struct holddown){0};
     }
 }
 

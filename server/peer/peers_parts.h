@@ -6,7 +6,10 @@
 #define KV_SERVER_PEER_PEERS_PARTS_H
 
 #include "common/util/idmap.h"
+#include "rpc/peer/peer_ping.h"
 #include "rpc/peer/peer_tunnel.h"
+#include "server/peer/holddown.h"
+#include "server/peer/link_rule.h"
 #include "server/peer/peers.h"
 
 enum {
@@ -70,7 +73,7 @@ enum {
     /* STATE: its last item is of no group; `applied` is the revision of the users. */
     PEERS_FLAG_USERS = 0x0008,
     PEERS_FLAG_LEAD = 0x0010,    /* STATE: balance_wants_to_lead(). */
-    PEERS_FLAG_STUCK = 0x0020,   /* STATE: the sender's disk is stuck. */
+    PEERS_FLAG_STUCK = 0x0020,   /* STATE: see says_stuck(). */
     PEERS_FLAG_TUNNELS = 0x0040, /* STATE: paths_are_enabled(). */
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
@@ -113,6 +116,7 @@ enum link_state {
 };
 
 struct peer;
+struct peer_test;
 
 struct link {
     uint32_t magic;
@@ -135,8 +139,12 @@ struct link {
     uint64_t heard_ms;      /* Last byte. */
     struct buf in;          /* A frame that did not arrive whole. */
 
+    uint64_t received_bytes;       /* Since the last look. */
+    uint32_t packets, retransmits; /* Of env_link_stats, as last read. */
+    struct peer_test *test;        /* Gets the result if `is_test`; or NULL. */
+
     bool is_denied;     /* It has ended in a refusal, by HELLO or by TLS. */
-    bool is_test;       /* It only tests the direct path (peers_path.c). */
+    bool is_test;       /* It only tests the direct path (peers_test.c). */
     bool is_indirect;   /* It passes through a third node, */
     uint32_t via, turn; /* which is known if this node called tunnel_dial(). */
     bool awaits_tunnel; /* So far it leads only to `via`. */
@@ -163,8 +171,75 @@ struct peer_path {
     uint64_t test_ms;         /* When to test the direct path again. */
     uint32_t tests;           /* Consecutive successes. */
     uint32_t turn;            /* Selects the address that is tested. */
-    uint64_t return_ms;       /* The earliest return to the direct path, */
+    struct holddown back;     /* The earliest return to the direct path, */
     uint64_t needed_until_ms; /* unless another pair needs it for a tunnel. */
+
+    uint64_t silent_nonce;   /* Of the peer's process while it is silent; else 0. */
+    struct holddown silence; /* Runs from the end of that silence. */
+};
+
+/* The measurement of the main link (peers_probe.c). */
+struct peer_probes {
+    uint64_t count; /* Of probes; the last one is described here. */
+    bool is_out;    /* It is unanswered. */
+    uint64_t sent_ms;
+    uint32_t sent_stalled_ms; /* Of both ends until then. */
+    uint32_t delay_ms;
+
+    struct peer_ping_counters own, reported;
+    bool has_reported;
+    uint32_t peer_stalled_ms; /* Wraps around. */
+    uint64_t packets_total, retransmits_total;
+
+    uint64_t queued_bytes;  /* At the last look, */
+    uint64_t flushed_bytes; /* and added since. */
+    uint64_t second_ms;     /* When the current second began. */
+    uint64_t second_in_bytes, second_out_bytes;
+    struct link_second second;
+    struct link_history history; /* Of the direct path. */
+};
+
+/* A test with a time limit (peers_test.c). */
+struct peer_test {
+    struct link *link; /* NULL after its end. */
+    struct link_burst burst;
+    bool forbids_loss;
+    enum {
+        PEER_TEST_NONE,
+        PEER_TEST_PASSED,
+        PEER_TEST_FAILED
+    } result;
+};
+
+enum peer_test_purpose {
+    PEER_TEST_IDLE,
+    PEER_TEST_COMPARE, /* The link has had bad seconds. */
+    PEER_TEST_CONFIRM, /* Another node reports its own link to this peer. */
+    PEER_TEST_RECOVER, /* The link is impaired. */
+};
+
+struct node_impairment {
+    bool is_impaired;
+    uint64_t settled_ms; /* Until then, its impaired links get no tunnels. */
+};
+
+/* The judgment of a peer and of the direct path to it (peers_impaired.c). */
+struct peer_impairment {
+    bool is_impaired;        /* This node finds the path impaired, */
+    bool is_reported;        /* or the peer does. */
+    uint32_t delay_ms, loss; /* See struct peers_quality. */
+    struct link_demand demand;
+    struct holddown hold;  /* No recovery begins before its end, */
+    struct holddown retry; /* and no comparison before the end of this one. */
+    enum peer_test_purpose purpose;
+    struct peer_test test, reference_test;
+    uint32_t count; /* Consecutive failed confirmations, or passed tests of recovery. */
+    uint64_t refuted_until_ms; /* No confirmation is needed before then. */
+
+    uint64_t reported_until_ms; /* The peer's impaired links count until then. */
+    uint32_t reported_count;
+    struct peer_ping_link reported[PEER_PING_LINKS_MAX];
+    struct node_impairment node;
 };
 
 /* Output for one link in this turn. */
@@ -205,6 +280,9 @@ struct peer {
     bool is_stuck;       /* PEERS_FLAG_STUCK */
     bool allows_tunnels; /* PEERS_FLAG_TUNNELS */
     struct peer_path path;
+    struct peer_probes probes;
+    struct peer_impairment impairment;
+    uint32_t window_bytes; /* At most PEERS_WINDOW_BYTES. */
 
     /* The last process that was refused because another one runs as this node. */
     uint64_t twin_nonce;
@@ -243,11 +321,14 @@ struct peers {
     struct idmap links;
     uint32_t strangers;
     struct rpc_decoder decoder;
-    struct arena arena;      /* Of the frame at hand. */
-    struct arena arena_out;  /* Of the frame being written. */
-    uint64_t fetch_id;       /* Of the last FETCH_ENTRY. */
-    uint64_t state_ms;       /* When the next STATE is due. */
-    uint64_t look_ms;        /* When links are looked at. */
+    struct arena arena;     /* Of the frame at hand. */
+    struct arena arena_out; /* Of the frame being written. */
+    uint64_t fetch_id;      /* Of the last FETCH_ENTRY. */
+    uint64_t state_ms;      /* When the next STATE is due. */
+    uint64_t look_ms;       /* When links are looked at. */
+    uint64_t probed_ms;     /* When that was last done. */
+    struct node_impairment own_impairment;
+    bool knows_impaired_links;
     uint32_t stall_ms;       /* The longest recent iteration of the event loop, */
     uint64_t stall_until_ms; /* and until when it counts. */
     uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
@@ -341,20 +422,68 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f);
 bool paths_are_enabled(const struct node *n);
 /* Returns true if the peer, which may be NULL, has a direct link that is up. */
 bool path_is_direct(const struct peer *p);
-/* Returns true if the peer is silent, or its direct links keep ending. */
+/* Returns for how long neither the main link nor the control link has had input. */
+uint64_t path_silent_ms(const struct node *n, const struct peer *p);
+/* Returns a value that is lower for a nearer peer, and random among equally near. */
+uint64_t path_cost(struct node *n, const struct peer *p);
+/* Returns true if the peer is silent, its direct links keep ending, or its link is
+ * impaired and another path may be better. */
 bool path_has_failed(const struct node *n, const struct peer *p);
 /* Asks for offers, and starts the attempts and tests that are due. */
 void paths_look(struct node *n);
 /* Handle a request for a tunnel to `far`, and an offer of one. */
 void path_asked(struct node *n, struct peer *from, struct peer *far, bool is_urgent);
 void path_offered(struct node *n, const struct peer *via, struct peer *far);
-/* Start the test on a link with `is_test`, and handle its reply, which drops the
- * link. */
-void path_test_send(struct node *n, struct link *l);
-void path_test_take(struct node *n, struct link *l, const struct peer_head *h);
+/* The peer has answered the test in p->path.attempt, which is about to be dropped. */
+void path_test_passed(struct peer *p);
 /* p->link has come up; any link of a peer is about to be freed. */
 void path_link_up(struct node *n, struct peer *p, bool has_restarted);
 void path_link_gone(struct node *n, const struct link *l);
+
+/* ---- peers_probe.c ---- */
+
+/* Counts stalls, bytes and packets, and sends the probes that are due. */
+void probes_look(struct node *n);
+void probe_link_up(struct node *n, struct peer *p, bool has_restarted);
+/* Handle the counters in a PING, and then the stamp of any reply. */
+void probe_reported(struct peer *p, const struct peer_ping_counters *c);
+void probe_replied(struct node *n, struct peer *p, uint64_t stamp);
+/* Returns the current value of p->probes.own.stalled_ms. */
+uint32_t probe_stalled_ms(const struct node *n, const struct peer *p);
+/* Returns link_distance_ms() for this peer. */
+uint32_t probe_distance_ms(const struct node *n, const struct peer *p);
+/* As env_ops.link_stats, which may be NULL. */
+bool probe_link_stats(const struct node *n, const struct link *l,
+                      struct env_link_stats *out);
+
+/* ---- peers_test.c ---- */
+
+/* Dials the peer. `t` must stay in place until t->link is NULL. */
+void test_begin(struct node *n, struct peer *p, struct peer_test *t,
+                struct link_demand demand);
+/* Ends the test if its time is over. */
+void test_look(struct node *n, struct peer_test *t);
+/* A link with `is_test` has connected, or has a frame. False: the link is gone. */
+void test_send(struct node *n, struct link *l);
+bool test_take(struct node *n, struct link *l, const struct peer_head *h);
+/* A link with a `test` is about to be freed. */
+void test_link_gone(const struct link *l);
+
+/* ---- peers_impaired.c ---- */
+
+/* Starts and evaluates tests, and judges the nodes. */
+void impaired_look(struct node *n);
+/* Add this node's impaired links to a PING, and take those of a peer. */
+void impaired_report_fill(const struct node *n, struct peer_ping *io_ping);
+void impaired_report_take(struct node *n, struct peer *p, const struct peer_ping *ping);
+/* As peers_link_is_impaired(). */
+bool impaired_path(const struct peer *p);
+/* Returns true if the link in use is impaired, and a tunnel may be better. */
+bool impaired_needs_tunnel(const struct node *n, const struct peer *p);
+/* Returns true if nothing suggests that the link is too poor for a tunnel. */
+bool impaired_allows_leg(const struct node *n, const struct peer *p);
+/* Ends the tests that involve a peer that leaves the table. */
+void impaired_node_gone(struct node *n, struct peer *p);
 
 /* ---- peers_tunnel.c ---- */
 
@@ -384,8 +513,14 @@ bool partition_discard(const struct node *n, struct link *l, const struct peer_h
 void pings_look(struct node *n);
 /* Handles a PING on any link. Returns 0, or an error if the link must be closed. */
 KV_MUST_CHECK int ping_take(struct node *n, struct link *l, const struct peer_frame *f);
-/* Sends at least so many bytes of frames that every release ignores. */
-void ping_pad(struct node *n, const struct link *l, size_t bytes);
+/* Returns true if both nodes support PING. */
+bool ping_is_supported(const struct node *n, const struct peer *p);
+/* Appends a PING that asks for a reply, with at least `pad_bytes` of padding. */
+void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t stamp,
+                 size_t pad_bytes);
+/* Appends at least so many bytes of PINGs, which a peer at LEVEL_AGE returns on a link
+ * without HELLO. Older peers ignore them. */
+void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes);
 /* A control link has connected. */
 void ping_control_open(struct node *n, struct link *l);
 /* The shortest recent round trip; UINT32_MAX if none was measured. */

@@ -22,12 +22,14 @@ enum {
     ASK_MS = 200,     /* Between two requests for offers, */
     ASK_PEER_MS = 10, /* plus this for each node, which bounds their rate. */
     RETRY_MS_MAX = 2000,
-    REFUSED_MS = 3000, /* Longer than the interval between direct dials. */
-    NEARER_US = 10000, /* Offers within one such step are equally near. */
-    TEST_MS = 1000,    /* Between two tests of the direct path. */
-    TEST_BYTES = 9000, /* Fill the largest usual packet. */
-    TESTS_MIN = 4,     /* Consecutive successes after which the path is stable. */
-    RETURN_MS = 60000, /* Between two returns to the direct path. */
+    REFUSED_MS = 3000,     /* Longer than the interval between direct dials. */
+    NEARER_US = 10000,     /* Offers within one such step are equally near. */
+    TEST_MS = 1000,        /* Between two tests of the direct path. */
+    TESTS_MIN = 4,         /* Consecutive successes after which the path is stable. */
+    RETURN_MS_MIN = 60000, /* Between two returns to the direct path. */
+    RETURN_MS_MAX = 480000,
+    SETTLE_MS_MIN = 5000, /* From the end of a silence until the peer gets leaders. */
+    SETTLE_MS_MAX = 80000,
     NEEDED_MS = 3000,
     BRIEF_MS = 8000, /* A link that is replaced sooner was brief. */
     BRIEF_LINKS_MAX = 3,
@@ -54,7 +56,7 @@ static uint64_t trip_ms(const struct node *n, const struct peer *p)
     return KV_MAX(n->timing.trip_ms, p->trips.count > 0 ? ping_trip_us(p) / 1000 : 0);
 }
 
-static uint64_t silent_ms(const struct node *n, const struct peer *p)
+uint64_t path_silent_ms(const struct node *n, const struct peer *p)
 {
     bool has_control = p->control != NULL && p->control->state == LINK_CONTROL;
     uint64_t heard_ms = has_control ? p->control->heard_ms : p->path.heard_ms;
@@ -69,14 +71,43 @@ static bool is_unstable(const struct node *n, const struct peer *p)
            n->now_ms < p->path.link_ms + BRIEF_MS;
 }
 
+static bool is_silent(const struct node *n, const struct peer *p)
+{
+    return path_silent_ms(n, p) >= SILENT_MS + 4 * trip_ms(n, p);
+}
+
 bool path_has_failed(const struct node *n, const struct peer *p)
 {
-    return silent_ms(n, p) >= SILENT_MS + 4 * trip_ms(n, p) || is_unstable(n, p);
+    return is_silent(n, p) || is_unstable(n, p) || impaired_needs_tunnel(n, p);
+}
+
+/* A restart is no failure of the path, so only a silence of the same process counts. */
+static void silence_look(struct node *n, struct peer *p)
+{
+    struct peer_path *path = &p->path;
+
+    if (is_silent(n, p)) {
+        path->silent_nonce = p->nonce;
+        return;
+    }
+    if (path->silent_nonce != 0 && path->silent_nonce == p->nonce) {
+        holddown_begin(&path->silence, n->now_ms, SETTLE_MS_MIN, SETTLE_MS_MAX);
+    }
+    path->silent_nonce = 0;
+}
+
+bool peers_is_settled(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peers_find(n->peers, node);
+
+    return p != NULL && p->up_since_ms != 0 && p->path.silent_nonce == 0 &&
+           n->now_ms >= p->path.silence.until_ms &&
+           (p->link->is_indirect || link_history_is_clean(&p->probes.history));
 }
 
 static bool is_heard(const struct node *n, const struct peer *p)
 {
-    return p->up_since_ms != 0 && silent_ms(n, p) < GAP_MS + 2 * trip_ms(n, p);
+    return p->up_since_ms != 0 && path_silent_ms(n, p) < GAP_MS + 2 * trip_ms(n, p);
 }
 
 static bool is_steady(const struct node *n, const struct peer *p)
@@ -102,8 +133,8 @@ static void op_queue(struct node *n, struct peer *to, enum peer_tunnel_op op,
 static void offers_ask(struct node *n, const struct peer *far)
 {
     struct peers *ps = n->peers;
-    bool is_urgent =
-        silent_ms(n, far) >= SILENT_MS + YIELD_MS + 2 * trip_ms(n, far) * SETUP_TRIPS;
+    bool is_urgent = path_silent_ms(n, far) >=
+                     SILENT_MS + YIELD_MS + 2 * trip_ms(n, far) * SETUP_TRIPS;
 
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         if (p->allows_tunnels && is_heard(n, p)) {
@@ -118,6 +149,10 @@ void path_asked(struct node *n, struct peer *from, struct peer *far, bool is_urg
     if (!tunnel_may_carry(n, from, far) || !is_heard(n, far)) {
         return;
     }
+    /* A poor tunnel is better than silence, but not better than a poor link. */
+    if (!is_urgent && !(impaired_allows_leg(n, from) && impaired_allows_leg(n, far))) {
+        return;
+    }
     if (is_steady(n, from) && is_steady(n, far)) {
         op_queue(n, from, PEER_TUNNEL_OFFER, far->node);
     } else if (is_urgent) {
@@ -125,14 +160,23 @@ void path_asked(struct node *n, struct peer *from, struct peer *far, bool is_urg
     }
 }
 
+uint64_t path_cost(struct node *n, const struct peer *p)
+{
+    uint64_t steps = ping_trip_us(p) / NEARER_US;
+
+    return steps << 32 | (uint32_t)n->env->ops->random(n->env);
+}
+
 /* The random part spreads tunnels over equally near nodes. After a failure it alone
  * decides, because the nearest node may be unable to dial the far end. */
 void path_offered(struct node *n, const struct peer *via, struct peer *far)
 {
     struct peer_path *path = &far->path;
-    uint64_t steps = path->failures == 0 ? ping_trip_us(via) / NEARER_US : 0;
-    uint64_t cost = steps << 32 | (uint32_t)n->env->ops->random(n->env);
+    uint64_t cost = path_cost(n, via);
 
+    if (path->failures > 0) {
+        cost &= UINT32_MAX;
+    }
     if (path->offer == 0 || cost < path->offer_cost) {
         path->offer = via->node;
         path->offer_cost = cost;
@@ -181,11 +225,17 @@ static bool may_return(const struct node *n, const struct peer *p)
     const struct peer_path *path = &p->path;
     uint32_t yield = goes_first(p) ? 0 : TESTS_MIN;
 
+    if (is_silent(n, p)) {
+        return path->tests > 0;
+    }
+    if (impaired_path(p)) {
+        return false;
+    }
     if (path_has_failed(n, p) || n->now_ms < path->needed_until_ms) {
         return path->tests > 0;
     }
     return path->tests >= TESTS_MIN + yield &&
-           n->now_ms >= path->return_ms + (uint64_t)yield * TEST_MS;
+           n->now_ms >= path->back.until_ms + (uint64_t)yield * TEST_MS;
 }
 
 static void direct_seek(struct node *n, struct peer *p)
@@ -204,21 +254,10 @@ static void direct_seek(struct node *n, struct peer *p)
     }
 }
 
-/* A HELLO to node 0 gets a reply, but replaces no link. It shares a write with the
- * padding, so it is lost where large packets are. */
-void path_test_send(struct node *n, struct link *l)
+void path_test_passed(struct peer *p)
 {
-    hello_send(n, l, 0, PEERS_FLAG_ASK);
-    ping_pad(n, l, TEST_BYTES);
-}
-
-void path_test_take(struct node *n, struct link *l, const struct peer_head *h)
-{
-    if ((h->kind == PEER_MAP || h->kind == PEER_GENERATION) && hello_matches(n, l, h)) {
-        l->peer->path.tests++;
-        l->peer->path.attempt = NULL;
-    }
-    link_drop(n, l);
+    p->path.tests++;
+    p->path.attempt = NULL;
 }
 
 /* ---- events ---- */
@@ -241,8 +280,14 @@ void path_link_up(struct node *n, struct peer *p, bool has_restarted)
         .brief_links = was_brief ? path->brief_links + !is_burst : 0,
         .gap_ms = path->gap_ms,
         .heard_ms = n->now_ms,
-        .return_ms = has_returned ? n->now_ms + RETURN_MS : path->return_ms,
+        .back = path->back,
+        .silent_nonce = path->silent_nonce,
+        .silence = path->silence,
     };
+    if (has_returned) {
+        holddown_begin(&path->back, n->now_ms, RETURN_MS_MIN, RETURN_MS_MAX);
+    }
+    probe_link_up(n, p, has_restarted);
     p->allows_tunnels = false; /* Until its STATE arrives. */
     if (p->link->is_indirect) {
         n->peers->stats.indirect_total++;
@@ -262,6 +307,9 @@ void path_link_gone(struct node *n, const struct link *l)
     /* A refusal on an accepted link may concern any process that claims this id. */
     if (l->dialed && (l->is_denied || l->state == LINK_REFUSED)) {
         path->refused_until_ms = n->now_ms + REFUSED_MS;
+    }
+    if (l->test != NULL) {
+        test_link_gone(l);
     }
     if (path->attempt != l) {
         return;
@@ -286,10 +334,11 @@ void paths_look(struct node *n)
         if (p->node == 0) {
             continue;
         }
-        p->path.heard_ms = n->now_ms - silent_ms(n, p);
+        p->path.heard_ms = n->now_ms - path_silent_ms(n, p);
         if (!is_heard(n, p)) {
             p->path.gap_ms = n->now_ms;
         }
+        silence_look(n, p);
         if (!paths_are_enabled(n)) {
             continue;
         }

@@ -34,36 +34,107 @@ enum {
     TRIP_STEP_MS = 5, /* Rounding keeps noise from changing n->timing. */
 };
 
-/* A PING does not wait for the end of the turn, which would add to the round trip. */
-static void ping_send(struct node *n, const struct link *l, struct peer_ping ping)
+/* Stamps that no round trip has. The first PING of a control link has the stamp 0. */
+enum {
+    STAMP_IGNORED = 1,
+    STAMP_ECHO = 2,
+};
+
+static uint32_t common_level(const struct node *n, const struct peer *p)
 {
-    struct peer_head head = peers_head(n, l->peer->node, PEER_PING);
+    return KV_MIN(p->hello.level_max, n->config.level_max);
+}
+
+bool ping_is_supported(const struct node *n, const struct peer *p)
+{
+    return common_level(n, p) >= LEVEL_WAN;
+}
+
+/* An error stays in `b`. */
+static void frame_append(struct node *n, uint32_t to, struct buf *b,
+                         const struct peer_ping *ping)
+{
+    struct peer_head head = peers_head(n, to, PEER_PING);
+    size_t mark = peer_frame_begin(b, &head);
+
+    peer_ping_encode(b, ping);
+    n->peers->stats.frames_out += peer_frame_end(b, mark) == 0;
+}
+
+/* A PING does not wait for the end of the turn, which would add to the round trip. */
+static void frame_send(struct node *n, const struct link *l, uint32_t to,
+                       const struct peer_ping *ping)
+{
+    struct peer_head head = peers_head(n, to, PEER_PING);
     struct buf b;
     size_t mark;
 
-    buf_init(&b, (size_t)2 * PEER_HEAD_BYTES);
+    buf_init(&b, (size_t)2 * PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
-    peer_ping_encode(&b, &ping);
-    if (peer_frame_end(&b, mark) == 0 &&
-        n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
-        n->peers->stats.frames_out++;
-        n->peers->stats.bytes_out += b.len;
-    }
-    buf_close(&b);
+    peer_ping_encode(&b, ping);
+    (void)link_frame_send(n, l, &b, mark);
 }
 
-void ping_pad(struct node *n, const struct link *l, size_t bytes)
+/* Returns a PING with this node's counters and impaired links, if the peer reads them. */
+static struct peer_ping ping_of(const struct node *n, const struct peer *p,
+                                uint64_t stamp, bool is_reply)
 {
-    for (size_t sent = 0; sent < bytes; sent += PEER_HEAD_BYTES) {
-        ping_send(n, l, (struct peer_ping){.stamp = 1, .is_reply = true});
+    struct peer_ping ping = {.stamp = stamp, .is_reply = is_reply};
+
+    if (common_level(n, p) >= LEVEL_AGE) {
+        ping.is_extended = true;
+        ping.counters = p->probes.own;
+        ping.counters.stalled_ms = probe_stalled_ms(n, p);
+        impaired_report_fill(n, &ping);
     }
+    return ping;
+}
+
+static void ping_send(struct node *n, const struct link *l, uint64_t stamp,
+                      bool is_reply)
+{
+    struct peer_ping ping = ping_of(n, l->peer, stamp, is_reply);
+
+    frame_send(n, l, l->peer->node, &ping);
+}
+
+void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes)
+{
+    struct peer_ping ping = {.stamp = STAMP_IGNORED, .is_reply = true};
+
+    if (common_level(n, p) >= LEVEL_AGE) {
+        ping = (struct peer_ping){
+            .stamp = STAMP_ECHO, .is_extended = true, .pad_bytes = (uint32_t)bytes};
+    }
+    for (size_t sent = 0; sent < bytes; sent += PEER_HEAD_BYTES + ping.pad_bytes) {
+        frame_append(n, p->node, b, &ping);
+    }
+}
+
+void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t stamp,
+                 size_t pad_bytes)
+{
+    struct peer_ping ping = ping_of(n, p, stamp, false);
+
+    if (ping.is_extended) {
+        ping.pad_bytes = (uint32_t)pad_bytes;
+    } else {
+        ping_pad(n, p, b, pad_bytes);
+    }
+    frame_append(n, p->node, b, &ping);
+}
+
+static const struct link *ping_link(const struct peer *p)
+{
+    return p->control != NULL && p->control->state == LINK_CONTROL ? p->control
+                                                                   : p->link;
 }
 
 static void trip_begin(struct node *n, struct peer *p, const struct link *l)
 {
     p->trips.sent_us = KV_MAX(node_clock_us(n), (uint64_t)1);
     p->trips.next_ms = n->now_ms + PING_LOST_MS;
-    ping_send(n, l, (struct peer_ping){.stamp = p->trips.sent_us});
+    ping_send(n, l, p->trips.sent_us, false);
 }
 
 static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
@@ -77,6 +148,10 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
             (uint32_t)KV_MIN(us, (uint64_t)PING_LOST_MS * 1000);
         t->next_ms = t->count < PEERS_TRIPS ? n->now_ms
                                             : t->next_ms - PING_LOST_MS + PING_EVERY_MS;
+        /* An older peer reports no stalls, so the delay of its reply stands for them. */
+        if (common_level(n, p) < LEVEL_AGE) {
+            p->probes.peer_stalled_ms += (uint32_t)((us - ping_trip_us(p)) / 1000);
+        }
         t->has_answered = true;
         t->sent_us = 0;
     }
@@ -96,7 +171,7 @@ uint32_t ping_trip_us(const struct peer *p)
 
 void ping_control_open(struct node *n, struct link *l)
 {
-    ping_send(n, l, (struct peer_ping){0});
+    frame_send(n, l, l->peer->node, &(struct peer_ping){0});
 }
 
 /* Makes an accepted link the sender's control link. */
@@ -125,7 +200,12 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
     if (rc != 0) {
         return rc;
     }
-    /* Only the first PING of a control link has the stamp 0. */
+    if (l->peer == NULL && ping.stamp == STAMP_ECHO && !ping.is_reply &&
+        bootstrap_is_ours(n, f->head.cluster)) {
+        ping.is_reply = true;
+        frame_send(n, l, f->head.from, &ping);
+        return 0;
+    }
     if (l->peer == NULL && ping.stamp == 0 && !control_accept(n, l, &f->head)) {
         return KV_ECLOSED; /* The main link was lost meanwhile. */
     }
@@ -138,10 +218,18 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
     if (l->peer->control == l) {
         l->state = LINK_CONTROL;
     }
-    if (ping.is_reply) {
+    if (ping.is_extended) {
+        probe_reported(l->peer, &ping.counters);
+    }
+    /* A report on the main link may have waited behind data, and be out of date. */
+    if (ping.is_extended && l == ping_link(l->peer)) {
+        impaired_report_take(n, l->peer, &ping);
+    }
+    if (!ping.is_reply) {
+        ping_send(n, l, ping.stamp, true);
+    } else if (ping.stamp != STAMP_IGNORED) {
         trip_end(n, l->peer, ping.stamp);
-    } else {
-        ping_send(n, l, (struct peer_ping){.stamp = ping.stamp, .is_reply = true});
+        probe_replied(n, l->peer, ping.stamp);
     }
     return 0;
 }
@@ -212,15 +300,13 @@ void pings_look(struct node *n)
 
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         if (p->up_since_ms == 0 || n->now_ms < p->trips.next_ms ||
-            KV_MIN(p->hello.level_max, n->config.level_max) < LEVEL_WAN) {
+            !ping_is_supported(n, p)) {
             continue;
         }
         if (p->control == NULL && p->link->dialed && p->trips.has_answered) {
             link_dial_control(n, p);
         }
-        trip_begin(n, p,
-                   p->control != NULL && p->control->state == LINK_CONTROL ? p->control
-                                                                           : p->link);
+        trip_begin(n, p, ping_link(p));
     }
     timing_update(n);
 }

@@ -53,8 +53,7 @@ uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to)
     if (p == NULL || p->up_since_ms == 0) {
         return 0;
     }
-    return PEERS_WINDOW_BYTES -
-           KV_MIN(queued_bytes(n, p), (uint64_t)PEERS_WINDOW_BYTES);
+    return p->window_bytes - KV_MIN(queued_bytes(n, p), (uint64_t)p->window_bytes);
 }
 
 /* The limit of a link's queue, which only the first messages of many groups can reach.

@@ -1,12 +1,21 @@
 /* server/peer/peers_state.c - the STATE frame: group leaders, authentication mode and
  * user table revision. */
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
+
+/* An older peer knows no other reason to keep leadership away from a node. */
+static bool says_stuck(const struct node *n, const struct peer *p)
+{
+    return n->now_ms >= disk_stuck_ms(n->disk) ||
+           (p->hello.level_max < LEVEL_AGE && condition_is_avoided(n, n->config.id));
+}
 
 void state_frame(struct node *n, struct peer *p, bool whole)
 {
@@ -38,7 +47,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
         (uint16_t)((n->hooks->wants_prev_values(n) ? PEERS_FLAG_PREV : 0) |
                    (paths_are_enabled(n) ? PEERS_FLAG_TUNNELS : 0) |
                    (balance_wants_to_lead(n) ? PEERS_FLAG_LEAD : 0) |
-                   (n->now_ms >= disk_stuck_ms(n->disk) ? PEERS_FLAG_STUCK : 0) |
+                   (says_stuck(n, p) ? PEERS_FLAG_STUCK : 0) |
                    (n->config.auth != RPC_AUTH_OFF ? PEERS_FLAG_TLS : 0) |
                    (n->config.auth == RPC_AUTH_REQUIRED ? PEERS_FLAG_LOCKED : 0));
     auth_stats_get(n, &auth);

@@ -381,9 +381,9 @@ static void targets_fill(struct node *n, struct quorum *q, const struct map_grou
         for (uint32_t i = 0; i < mg->replicas_count; i++) {
             const struct map_replica *r =
                 &mg->replicas[(i + q->id) % mg->replicas_count];
-            uint32_t wants = r->node == n->config.id           ? 0
-                             : peers_is_responsive(n, r->node) ? 1
-                                                               : 2;
+            bool is_quick =
+                peers_is_responsive(n, r->node) && !peers_is_slow(n, r->node);
+            uint32_t wants = r->node == n->config.id ? 0 : is_quick ? 1 : 2;
 
             if (wants == pass) {
                 q->targets[q->targets_count++] =

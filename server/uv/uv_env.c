@@ -244,6 +244,11 @@ static uint64_t op_link_queued(struct env *env, uint64_t link)
     return uv_sock_queued(&env_of(env)->net, link, false);
 }
 
+static bool op_link_stats(struct env *env, uint64_t link, struct env_link_stats *out)
+{
+    return uv_sock_link_stats(&env_of(env)->net, link, out);
+}
+
 static bool op_link_is_preparing(struct env *env, uint64_t link)
 {
     return uv_sock_is_preparing(&env_of(env)->net, link);
@@ -336,6 +341,7 @@ static const struct env_ops uv_env_ops = {
     .link_send = op_link_send,
     .link_is_preparing = op_link_is_preparing,
     .link_queued = op_link_queued,
+    .link_stats = op_link_stats,
     .link_close = op_link_close,
     .link_dial_plain = op_link_dial_plain,
     .link_join = op_link_join,

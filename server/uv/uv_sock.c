@@ -14,6 +14,7 @@
 #include "server/http/http_response.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
+#include "server/uv/uv_tcp_stats.h"
 #include "server/uv/uv_tunnel.h"
 
 enum {
@@ -21,6 +22,9 @@ enum {
     REPEATS_MIN = 2, /* The first one comes after 200 ms, the second after 600. */
     /* Copying this much costs more than a system call outside the turn's batch. */
     DIRECT_BYTES_MIN = 32 * 1024,
+    /* The kernel takes no more of a link's bytes while it cannot send so many. The rest
+     * of the backlog stays in the queue that the node sees and limits. */
+    LINK_UNSENT_BYTES = 32 * 1024,
 };
 
 #define PHASE_BIT(phase) (1u << (phase))
@@ -394,6 +398,8 @@ void uv_sock_open(struct uv_sock *s)
         s->in_links = true;
         s->links_next = s->net->links;
         s->net->links = s;
+        (void)setsockopt(s->stream.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT,
+                         &(int){LINK_UNSENT_BYTES}, sizeof(int));
     }
     if (s->tls != NULL) {
         /* No message follows the client's last one in a TLS 1.3 handshake. Without this
@@ -682,6 +688,14 @@ uint64_t uv_sock_queued(const struct uv_net *net, uint64_t id, bool client)
     const struct uv_sock *s = sock_find(net, id, client);
 
     return s == NULL ? 0 : unsent(s);
+}
+
+bool uv_sock_link_stats(const struct uv_net *net, uint64_t id,
+                        struct env_link_stats *out)
+{
+    const struct uv_sock *s = sock_find(net, id, false);
+
+    return s != NULL && s->phase == UV_SOCK_OPEN && uv_tcp_stats_get(s->stream.fd, out);
 }
 
 uint64_t uv_sock_abandoned_ms(const struct uv_net *net, uint64_t id)

@@ -179,6 +179,11 @@ void uv_sock_flush_all(struct uv_net *net);
 /* Sends status 503 for the monitoring requests that a halted node left unanswered. */
 void uv_sock_answer_halted(struct uv_net *net);
 
+/* Implements env_ops.link_stats. */
+struct env_link_stats;
+bool uv_sock_link_stats(const struct uv_net *net, uint64_t id,
+                        struct env_link_stats *out);
+
 /* These implement env_ops.conn_abandoned_ms, conn_is_marked and conn_is_drained. */
 uint64_t uv_sock_abandoned_ms(const struct uv_net *net, uint64_t id);
 bool uv_sock_is_marked(const struct uv_net *net, uint64_t id);

@@ -624,15 +624,15 @@ bool relay_parts_lag(const struct watch_relay *r)
 
 /* ---- polling ---- */
 
-/* A replica with a hung disk still answers polls, but shows no changes. Returns true if
- * the part has left such a replica for the leader. */
+/* A replica with a hung disk or a slow link still answers polls, but shows changes late.
+ * Returns true if the part has left such a replica for the leader. */
 static bool part_leave_stalled(struct watches *ws, struct relay_part *p)
 {
     const struct node *n = ws->node;
     const struct group *g = node_group(n, p->group);
     bool is_stalled =
         p->node != n->config.id
-            ? peers_is_stuck(n, p->node)
+            ? peers_is_stuck(n, p->node) || peers_is_slow(n, p->node)
             : g != NULL && group_age_ms(g) > node_timeout_ms(n, RELAY_STALLED_MS, 4);
     uint32_t leader = is_stalled ? leader_cache_find(n, p->group) : 0;
 

@@ -9,6 +9,7 @@
 
 #include "raft/record.h"
 #include "rpc/peer/peer_generation.h"
+#include "rpc/peer/peer_ping.h"
 #include "rpc/peer/peer_read_index.h"
 #include "rpc/peer/peer_time.h"
 #include "rpc/peer/peer_tunnel.h"

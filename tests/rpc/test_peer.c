@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "rpc/pack.h"
 #include "rpc/peer/peer_generation.h"
+#include "rpc/peer/peer_ping.h"
 #include "rpc/peer/peer_read_index.h"
 #include "rpc/peer/peer_tunnel.h"
 

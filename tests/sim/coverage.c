@@ -145,6 +145,7 @@ static const char *event_name(uint32_t event)
         [RAFT_EV_PEER_GONE] = "peer_gone",
         [RAFT_EV_FLOOR] = "floor",
         [RAFT_EV_TIMING] = "timing",
+        [RAFT_EV_PREFERENCE] = "preference",
         [RAFT_EV_IMPAIRED] = "impaired",
         [RAFT_EV_STATE_LOST] = "state_lost",
         [RAFT_EV_ROLLBACK_SUSPECTED] = "doubted",

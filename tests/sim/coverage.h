@@ -18,7 +18,7 @@
 #include "server/disk.h"
 
 enum {
-    COVER_EVENTS = RAFT_EV_TIMING + 1,
+    COVER_EVENTS = RAFT_EV_PREFERENCE + 1,
     COVER_ERRORS = KV_ERR_LAST - KV_ERR_FIRST + 1,
     COVER_ROLES = RAFT_LEADER + 1,
 };

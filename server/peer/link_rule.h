@@ -1,0 +1,70 @@
+/* server/peer/link_rule.h - when a link is suspected of being slow or lossy, and which
+ * test decides that. README.md gives the reasons.
+ *
+ * Threads:  any. */
+#ifndef KV_SERVER_PEER_LINK_RULE_H
+#define KV_SERVER_PEER_LINK_RULE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum {
+    LINK_SECONDS = 8,           /* That a history keeps. */
+    LINK_TEST_BYTES_MIN = 9000, /* Fill the largest usual packet. */
+    LINK_TEST_BYTES_MAX = 4 * 1024 * 1024,
+    LINK_WINDOW_BYTES_MIN = 64 * 1024,
+};
+
+/* What was measured on a link in one second. */
+struct link_second {
+    uint32_t packets, retransmits; /* Of both directions. */
+    uint32_t bytes;                /* Of the busier direction. */
+    bool is_late;                  /* A probe has exceeded link_delay_ms_max(). */
+};
+
+/* The last seconds in which the peer was heard, newest first. */
+struct link_history {
+    struct link_second seconds[LINK_SECONDS];
+};
+
+/* What a link must achieve in a test. */
+struct link_demand {
+    uint32_t bytes_per_s;
+    bool forbids_loss;
+};
+
+/* A test sends `bytes`, and must have them back within `limit_ms`. */
+struct link_burst {
+    uint32_t bytes, limit_ms;
+};
+
+void link_history_add(struct link_history *h, struct link_second s);
+/* Returns true if the link has been late or lossy for some seconds, and still is. */
+bool link_history_is_bad(const struct link_history *h);
+/* Returns true if at most one second was bad, or two were slightly lossy. */
+bool link_history_is_clean(const struct link_history *h);
+/* Returns the retransmitted share of the packets, in thousandths. */
+uint32_t link_history_loss(const struct link_history *h);
+
+/* Returns the round trip that counts as distance rather than as a fault.
+ * `nearest_ms` is the shortest round trip to any other peer, or 0. */
+uint32_t link_distance_ms(uint32_t trip_ms, uint32_t nearest_ms);
+/* Returns the time after which a probe is late. */
+uint32_t link_delay_ms_max(uint32_t distance_ms);
+
+/* Returns a demand that a link with this history fails, and that only a clearly better
+ * link meets. `is_far`: its round trip alone exceeds link_delay_ms_max(). */
+struct link_demand link_demand_of(const struct link_history *h, bool is_far);
+/* Returns false if the rate cannot be proved at this distance with a bounded burst.
+ * *out is then a smaller burst. */
+bool link_burst_of(struct link_demand demand, uint32_t distance_ms,
+                   struct link_burst *out);
+/* Returns true if a test of so many bytes has lost too many packets. */
+bool link_burst_is_lossy(uint32_t bytes, uint32_t lost_packets);
+
+/* Returns the next limit of a link's queue, which approaches what the link sends in
+ * five intervals. `was_full`: the queue was not empty at either end of the last one. */
+uint32_t link_window_next(uint32_t window_bytes, uint32_t window_bytes_max,
+                          uint64_t sent_bytes, bool was_full);
+
+#endif

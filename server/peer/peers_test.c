@@ -1,0 +1,95 @@
+/* server/peer/peers_test.c - tests the direct path to a peer on a connection of its own.
+ *
+ * The node sends padded PINGs, which the peer returns, and then a HELLO to node 0.
+ * Every release answers that HELLO without replacing its link, so the answer shows that
+ * all bytes have crossed. A peer below LEVEL_AGE discards the padding instead of
+ * returning it. */
+#include "server/node_parts.h"
+#include "server/peer/peers_parts.h"
+
+enum {
+    TEST_PAD_BYTES = 1900, /* The frames of a stranger are limited. */
+};
+
+_Static_assert(TEST_PAD_BYTES + 2 * PEER_HEAD_BYTES <= PEERS_HELLO_BYTES_MAX,
+               "see TEST_PAD_BYTES");
+
+void test_begin(struct node *n, struct peer *p, struct peer_test *t,
+                struct link_demand demand)
+{
+    KV_ASSERT(t->link == NULL);
+    *t = (struct peer_test){.result = PEER_TEST_FAILED,
+                            .forbids_loss = demand.forbids_loss};
+    /* The reference link has proved the rate. Over a distance, less must do. */
+    (void)link_burst_of(demand, probe_distance_ms(n, p), &t->burst);
+    t->link = link_connect(n, p, node_address_dial(n, p->node, p->path.turn), false);
+    if (t->link != NULL) {
+        t->result = PEER_TEST_NONE;
+        t->link->is_test = true;
+        t->link->test = t;
+    }
+}
+
+void test_send(struct node *n, struct link *l)
+{
+    size_t bytes = l->test != NULL ? l->test->burst.bytes : LINK_TEST_BYTES_MIN;
+    struct buf b;
+
+    buf_init(&b, (size_t)2 * LINK_TEST_BYTES_MAX);
+    while (b.len < bytes && b.error == 0) {
+        ping_pad(n, l->peer, &b, TEST_PAD_BYTES);
+    }
+    /* After a failure, the test ends by its timeout. */
+    if (b.error == 0 && n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
+        n->peers->stats.bytes_out += b.len;
+        hello_send(n, l, 0, PEERS_FLAG_ASK);
+    }
+    buf_close(&b);
+}
+
+static bool is_overdue(const struct node *n, const struct link *l)
+{
+    return l->state == LINK_HELLO && n->now_ms > l->begin_ms + l->test->burst.limit_ms;
+}
+
+/* A packet that is lost on the way back makes the next one arrive out of order. */
+static bool has_lost_packets(const struct node *n, const struct link *l)
+{
+    struct env_link_stats s;
+
+    return probe_link_stats(n, l, &s) &&
+           link_burst_is_lossy(l->test->burst.bytes, s.retransmits + s.out_of_order);
+}
+
+bool test_take(struct node *n, struct link *l, const struct peer_head *h)
+{
+    bool is_answered =
+        (h->kind == PEER_MAP || h->kind == PEER_GENERATION) && hello_matches(n, l, h);
+
+    if (h->kind == PEER_PING) {
+        return true;
+    }
+    if (is_answered && l->test == NULL) {
+        path_test_passed(l->peer);
+    } else if (is_answered && !is_overdue(n, l) &&
+               !(l->test->forbids_loss && has_lost_packets(n, l))) {
+        l->test->result = PEER_TEST_PASSED;
+    }
+    link_drop(n, l);
+    return false;
+}
+
+void test_look(struct node *n, struct peer_test *t)
+{
+    if (t->link != NULL && is_overdue(n, t->link)) {
+        link_drop(n, t->link);
+    }
+}
+
+void test_link_gone(const struct link *l)
+{
+    if (l->test->result == PEER_TEST_NONE) {
+        l->test->result = PEER_TEST_FAILED;
+    }
+    l->test->link = NULL;
+}
