@@ -55,6 +55,26 @@ groups:
       summary: "a group of cluster {{ or $labels.exported_cluster $labels.cluster }} has too few healthy replicas for writes"
       action: "kvctl check"
 
+  # Counts the errors that are the cluster's, if there are at least 10 in 5 minutes. A user's
+  # rate limit also yields BUSY, so BUSY does not count on a node that enforces such a limit.
+  - alert: KvdRequestsFail
+    expr: |
+      ( sum by (cluster, exported_cluster) (
+          ( increase(kvd_requests_total{outcome=~"NO_LEADER|TIMEOUT|UNKNOWN|NO_SPACE|DAMAGED|INTERNAL"}[5m])
+            or increase(kvd_requests_total{exported_outcome=~"NO_LEADER|TIMEOUT|UNKNOWN|NO_SPACE|DAMAGED|INTERNAL"}[5m])
+            or (increase(kvd_requests_total{outcome="BUSY"}[5m]) or increase(kvd_requests_total{exported_outcome="BUSY"}[5m]))
+              unless on (job, instance) increase(kvd_limited_total[5m]) > 0
+          ) * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+        ) >= 10
+      ) / sum by (cluster, exported_cluster) (
+        increase(kvd_requests_total[5m]) * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      ) > 0.02
+    for: 10m
+    labels: {severity: page}
+    annotations:
+      summary: "{{ $value | humanizePercentage }} of the requests to cluster {{ or $labels.exported_cluster $labels.cluster }} fail"
+      action: "kvctl check; see kvd_requests_total by instance and outcome"
+
   # If a restore takes longer than this, silence the alert meanwhile.
   - alert: KvdClusterClosed
     expr: |
@@ -121,6 +141,30 @@ groups:
     annotations:
       summary: "{{ $labels.instance }} reaches node {{ or $labels.exported_peer $labels.peer }} only through a third node"
       action: "check the network and firewalls between their peer ports; see: kvctl check"
+
+  # The peers report it, because the node itself may be hard to scrape. The window bridges
+  # the short recoveries of a node that keeps relapsing.
+  - alert: KvdNodeImpaired
+    expr: |
+      max by (cluster, exported_cluster, peer) (
+        label_replace(max_over_time(kvd_peer_impaired[3m]), "peer", "$1", "exported_peer", "(.+)")
+      ) == 1
+    for: 10m
+    labels: {severity: ticket}
+    annotations:
+      summary: "the network of node {{ $labels.peer }} is slow or loses packets"
+      action: "check its network for packet loss, bandwidth and MTU; see: kvctl check"
+
+  # KvdNodeImpaired stands for all the links of an impaired node.
+  - alert: KvdLinkImpaired
+    expr: |
+      max_over_time(kvd_link_impaired[3m]) == 1
+      unless on (cluster, exported_cluster) max_over_time(kvd_peer_impaired[3m]) == 1
+    for: 10m
+    labels: {severity: ticket}
+    annotations:
+      summary: "the link from {{ $labels.instance }} to node {{ or $labels.exported_peer $labels.peer }} is slow or loses packets"
+      action: "check the network between them for packet loss, bandwidth and MTU; see: kvctl check"
 
   - alert: KvdRollbackSuspected
     expr: kvd_rollback_suspected * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1

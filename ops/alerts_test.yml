@@ -182,6 +182,66 @@ tests:
         action: "check the network and firewalls between their peer ports; see: kvctl check"
   - {eval_time: 25m, alertname: KvdLinkIndirect, exp_alerts: []}
 
+- name: a node is impaired with an interruption; another cluster has one impaired link, and a second one briefly
+  interval: 1m
+  input_series:
+  - {series: 'kvd_peer_impaired{cluster="c",peer="1",instance="n2"}', values: '1x5 0 1x10 0x10'}
+  - {series: 'kvd_peer_impaired{cluster="c",peer="1",instance="n3"}', values: '1x5 0 1x10 0x10'}
+  - {series: 'kvd_link_impaired{cluster="c",peer="1",instance="n2"}', values: '1x5 0 1x10 0x10'}
+  - {series: 'kvd_peer_impaired{cluster="d",peer="2",instance="m1"}', values: '0x30'}
+  - {series: 'kvd_link_impaired{cluster="d",peer="2",instance="m1"}', values: '1x5 0 1x10 0x10'}
+  - {series: 'kvd_link_impaired{cluster="d",peer="3",instance="m1"}', values: '1x3 0x25'}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: KvdNodeImpaired, exp_alerts: []}
+  - {eval_time: 9m, alertname: KvdLinkImpaired, exp_alerts: []}
+  - eval_time: 12m
+    alertname: KvdNodeImpaired
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, peer: "1"}
+      exp_annotations:
+        summary: "the network of node 1 is slow or loses packets"
+        action: "check its network for packet loss, bandwidth and MTU; see: kvctl check"
+  - eval_time: 12m
+    alertname: KvdLinkImpaired
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: d, peer: "2", instance: m1}
+      exp_annotations:
+        summary: "the link from m1 to node 2 is slow or loses packets"
+        action: "check the network between them for packet loss, bandwidth and MTU; see: kvctl check"
+  - {eval_time: 25m, alertname: KvdNodeImpaired, exp_alerts: []}
+  - {eval_time: 25m, alertname: KvdLinkImpaired, exp_alerts: []}
+
+- name: requests fail briefly and then for long; other clusters have clients' errors, rare errors, or hardly any requests
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x40'}
+  - {series: 'kvd_node_info{cluster="c",node="2",instance="n2"}', values: '1x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="ok",instance="n1"}', values: '0+450x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="ok",instance="n2"}', values: '0+450x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="UNKNOWN",instance="n1"}', values: '0 500x15 560+60x24'}
+  - {series: 'kvd_requests_total{method="kv.get",outcome="BUSY",instance="n2"}', values: '0x16 40+40x24'}
+  - {series: 'kvd_limited_total{instance="n1"}', values: '0+500x40'}
+  - {series: 'kvd_node_info{cluster="d",node="1",instance="m1"}', values: '1x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="BAD_REQUEST",instance="m1"}', values: '0+500x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="FENCED",instance="m1"}', values: '0+500x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="BUSY",instance="m1"}', values: '0+500x40'}
+  - {series: 'kvd_limited_total{instance="m1"}', values: '0+500x40'}
+  - {series: 'kvd_node_info{cluster="e",node="1",instance="k1"}', values: '1x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="ok",instance="k1"}', values: '0+990x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="NO_LEADER",instance="k1"}', values: '0+10x40'}
+  - {series: 'kvd_node_info{cluster="f",node="1",instance="j1"}', values: '1x40'}
+  - {series: 'kvd_requests_total{method="kv.put",outcome="TIMEOUT",instance="j1"}', values: '0+1x40'}
+  alert_rule_test:
+  - {eval_time: 4m, alertname: KvdRequestsFail, exp_alerts: []}
+  - {eval_time: 14m, alertname: KvdRequestsFail, exp_alerts: []}
+  - eval_time: 35m
+    alertname: KvdRequestsFail
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c}
+      exp_annotations:
+        summary: "10% of the requests to cluster c fail"
+        action: "kvctl check; see kvd_requests_total by instance and outcome"
+
 - name: a disk fills up; another is nearly full and stays so
   interval: 1m
   input_series:

@@ -7,8 +7,10 @@
  *   disk stuck       hand over                    ready        nothing yet
  *   disk hung        hand over                    not ready    disk-hung
  *   replica damaged  the replica steps down       ready        damaged
- *   links impaired   hand over, or be deposed
+ *   links impaired   hand over, or be deposed     not ready(*) node-impaired
  *   not caught up    receives no leadership       not ready    behind
+ *
+ * (*) Unless a quorum depends on impaired nodes.
  *
  * A node tells its peers whether its disk is full or stuck. The leader of a group
  * learns of damage and lag from Raft.

@@ -231,6 +231,7 @@ struct diag_node {
     uint64_t client_port, http_port;
     uint64_t state; /* enum map_state */
     bool is_reader;
+    bool is_drained;
     uint64_t answer;     /* enum diag_answer */
     bool is_port_closed; /* Its client port refuses kvctl. Not encoded. */
     /* Clock offset from the queried node, accurate to +- trip_ms / 2. */

@@ -172,7 +172,23 @@ static void of_level(struct checker *j)
 
 /* ---- placement ---- */
 
-/* Compares each node's leaderships with the rounded-up mean over all voting nodes. */
+static void of_drained(struct checker *j)
+{
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct diag_node *n = &j->r->nodes[i];
+
+        if (n->is_drained) {
+            health_add(j, (struct topic){HEALTH_NOTE, "drained", n->id},
+                       health_text(j, "kvctl node undrain %" PRIu64, n->id),
+                       "node %" PRIu64
+                       " is drained, and leads only if no other node can",
+                       n->id);
+        }
+    }
+}
+
+/* Compares each node's leaderships with the rounded-up mean over the nodes that should
+ * lead. */
 static void of_balance(struct checker *j)
 {
     uint32_t voters = 0, mean;
@@ -181,6 +197,9 @@ static void of_balance(struct checker *j)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
 
+        if (n->is_drained || health_is_impaired(j, n)) {
+            continue;
+        }
         has_preferred |=
             n->diag.wants_to_lead && !n->is_reader && n->diag.replicas_count > 0;
         voters += n->answer != DIAG_NONE && !n->is_reader &&
@@ -349,6 +368,7 @@ void health_of_operations(struct checker *j)
     }
     of_versions(j);
     of_level(j);
+    of_drained(j);
     of_balance(j);
     of_replication_factor(j);
     of_place(j, "one-machine", health_share_machine, "on one machine");

@@ -34,6 +34,7 @@ enum {
     HTTP_ERROR = 500,
     HTTP_UNAVAILABLE = 503,
     CHECK_DISK = 3,
+    CHECK_NETWORK = 7,
     REPORT_FRESH_MS = 2000, /* An older one is not shown: the next is waited for. */
     HEALTH_BLOCK_BYTES = 16 * 1024,
 };
@@ -71,6 +72,18 @@ static uint32_t groups_leaderless(const struct node *n, uint32_t *out_first)
     return count;
 }
 
+/* Returns true if clients must keep coming although this check fails. */
+static bool is_tolerated(const struct node *n, const struct condition *c,
+                         uint32_t check)
+{
+    /* Disks fill up everywhere at once, and the deletes that help need a way in. */
+    if (check == CHECK_DISK) {
+        return !c->is_hung;
+    }
+    /* If a quorum depends on impaired nodes, no other node serves any better. */
+    return check == CHECK_NETWORK && !readiness_has_fit_quorums(n);
+}
+
 bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
 {
     const struct condition condition = condition_get(n);
@@ -99,9 +112,10 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     check_set(&out[6], "catchup", condition.behind == 0,
               "%u replicas have not caught up with their leaders since startup",
               condition.behind);
+    check_set(&out[CHECK_NETWORK], "network", !peers_node_is_impaired(n, n->config.id),
+              "this node is impaired: its links are slow or lossy; see: kvctl check");
     for (i = 0; i < ADMIN_CHECKS; i++) {
-        /* Disks fill up everywhere at once, and the deletes that help need a way in. */
-        all = all && (out[i].ok || (i == CHECK_DISK && !condition.is_hung));
+        all = all && (out[i].ok || is_tolerated(n, &condition, i));
     }
     return all;
 }

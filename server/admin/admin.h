@@ -28,7 +28,7 @@ struct admin_check {
 };
 
 enum {
-    ADMIN_CHECKS = 7,
+    ADMIN_CHECKS = 8,
     /* Of admin_get(), in place of a status: other nodes are being asked. Call again in
      * a later turn; the answer is there within a second. */
     ADMIN_LATER = 0,

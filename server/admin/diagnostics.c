@@ -156,29 +156,56 @@ static const char *twin_of(struct builder *m, uint32_t node)
                                          twin->host, twin->client_port, address)));
 }
 
+static void impairment_fill(const struct node *n, uint32_t id, struct diag_peer *out)
+{
+    bool is_node_impaired = peers_node_is_impaired(n, id);
+    struct peers_quality q;
+
+    /* The figures that led to a mark say more than those of a tunnel or an idle link. */
+    if (peers_quality(n, id, &q)) {
+        out->delay_ms = KV_MAX(q.delay_ms, q.impaired_delay_ms);
+        out->loss_permille = KV_MAX(q.loss, q.impaired_loss);
+    }
+    /* A mark lasts while the peer is down, but must not hide that. */
+    if (out->is_port_closed || out->silent_ms >= DIAG_IMPAIRED_SILENT_MS) {
+        return;
+    }
+    out->is_node_impaired = is_node_impaired;
+    out->is_impaired = is_node_impaired || peers_link_is_impaired(n, id) ||
+                       peers_node_is_impaired(n, n->config.id);
+    out->is_heard = out->is_heard && !out->is_impaired;
+}
+
+static void peer_fill(struct builder *m, uint32_t id, struct diag_peer *out)
+{
+    const struct node *n = m->node;
+
+    *out = (struct diag_peer){
+        .id = id,
+        .is_heard = peers_is_responsive(n, id) && !peers_is_indirect(n, id),
+        .silent_ms = peers_silent_ms(n, id),
+        .trouble = peers_trouble(n, id),
+        .is_indirect = peers_is_responsive(n, id) && peers_is_indirect(n, id),
+        .via = peers_via(n, id),
+        .is_port_closed = peers_is_port_closed(n, id),
+        .is_partitioned = peers_is_partitioned(n, id),
+        .twin = twin_of(m, id),
+        .source = peers_twin(n, id) != NULL ? peers_source(n, id) : ""};
+    impairment_fill(n, id, out);
+}
+
 static void peers_fill(struct builder *m, struct diag *f)
 {
     const struct node *n = m->node;
     struct diag_peer *peers = builder_alloc(m, n->map.nodes_count, sizeof *peers);
 
     for (uint32_t i = 0; peers != NULL && i < n->map.nodes_count; i++) {
-        uint32_t id = n->map.nodes[i].id;
-
-        if (id != n->config.id) {
-            peers[f->peers_count++] = (struct diag_peer){
-                .id = id,
-                .is_heard = peers_is_responsive(n, id) && !peers_is_indirect(n, id),
-                .silent_ms = peers_silent_ms(n, id),
-                .trouble = peers_trouble(n, id),
-                .is_indirect = peers_is_responsive(n, id) && peers_is_indirect(n, id),
-                .via = peers_via(n, id),
-                .is_port_closed = peers_is_port_closed(n, id),
-                .is_partitioned = peers_is_partitioned(n, id),
-                .twin = twin_of(m, id),
-                .source = peers_twin(n, id) != NULL ? peers_source(n, id) : ""};
+        if (n->map.nodes[i].id != n->config.id) {
+            peer_fill(m, n->map.nodes[i].id, &peers[f->peers_count++]);
         }
     }
     f->peers = peers;
+    f->is_impaired = peers_node_is_impaired(n, n->config.id);
 }
 
 static void membership_fill(struct builder *m, struct diag *f)
@@ -332,7 +359,8 @@ static void nodes_fill(struct builder *m, uint32_t count, struct diag_report *r)
                                                       .client_port = node->client_port,
                                                       .http_port = node->http_port,
                                                       .state = node->state,
-                                                      .is_reader = node->is_reader};
+                                                      .is_reader = node->is_reader,
+                                                      .is_drained = node->is_drained};
     }
     if (diag_node_find(r, n->config.id) != NULL) {
         return;

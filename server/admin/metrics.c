@@ -627,6 +627,43 @@ static uint64_t free_bytes(const struct diag *f, uint64_t used, uint64_t quota)
     return f->disk_bytes != 0 ? KV_MIN(left, f->disk_free_bytes) : left;
 }
 
+/* X(family, type, help, format, expression over the diag_peer p and its quality q) */
+#define METRICS_LINK_MAP(X)                                                        \
+    X("link_indirect", "gauge",                                                    \
+      "1 if the link to the labeled node passes through a third node.", "%d",      \
+      p->is_indirect)                                                              \
+    X("link_impaired", "gauge",                                                    \
+      "1 if the link to the labeled node, or either node, is impaired.", "%d",     \
+      p->is_impaired)                                                              \
+    X("peer_impaired", "gauge",                                                    \
+      "1 if most links of the labeled node are slow or lossy.", "%d",              \
+      p->is_node_impaired)                                                         \
+    X("link_delay_seconds", "gauge",                                               \
+      "Round trip of the last probe to the labeled node, behind the queued data.", \
+      "%.3f", q.delay_ms / 1e3)                                                    \
+    X("link_packets_total", "counter", "Packets sent to the labeled node.",        \
+      "%" PRIu64, q.packets)                                                       \
+    X("link_retransmissions_total", "counter",                                     \
+      "Packets retransmitted to the labeled node.", "%" PRIu64, q.retransmits)
+
+static void write_links(const struct node *n, struct buf *b,
+                        const struct diag_report *r)
+{
+    const struct diag *f = &diag_node_find(r, r->asked)->diag;
+
+#define METRICS_LINK_FAMILY(name, type, help, format, value)                          \
+    family(b, name, type, help);                                                      \
+    for (const struct diag_peer *p = f->peers; p < f->peers + f->peers_count; p++) {  \
+        struct peers_quality q = {0};                                                 \
+                                                                                      \
+        (void)peers_quality(n, (uint32_t)p->id, &q);                                  \
+        line(b, "kvd_%s{" CLUSTER ",peer=\"%" PRIu64 "\"} " format, name, r->cluster, \
+             p->id, value);                                                           \
+    }
+    METRICS_LINK_MAP(METRICS_LINK_FAMILY)
+#undef METRICS_LINK_FAMILY
+}
+
 static void write_own(struct buf *b, const struct diag_report *r)
 {
     static const char *const notes[] = {"backup", "drill"};
@@ -638,12 +675,10 @@ static void write_own(struct buf *b, const struct diag_report *r)
         line(b, "kvd_hears{" CLUSTER ",node=\"%" PRIu64 "\"} %d", r->cluster,
              f->peers[i].id, diag_peer_is_up(&f->peers[i]));
     }
-    family(b, "link_indirect", "gauge",
-           "1 if the link to the labeled node passes through a third node.");
-    for (uint32_t i = 0; i < f->peers_count; i++) {
-        line(b, "kvd_link_indirect{" CLUSTER ",peer=\"%" PRIu64 "\"} %d", r->cluster,
-             f->peers[i].id, f->peers[i].is_indirect);
-    }
+    family(b, "drained", "gauge",
+           "1 if this node is drained, so that it avoids leading.");
+    line(b, "kvd_drained{" CLUSTER "} %d", r->cluster,
+         diag_node_find(r, r->asked)->is_drained);
     family(b, "slow_lookup_seconds", "gauge",
            "Duration of a recent host name lookup that took over a second, or 0.");
     line(b, "kvd_slow_lookup_seconds{" CLUSTER "} %.3f", r->cluster,
@@ -701,6 +736,7 @@ static void write_report(struct node *n, struct buf *b)
     if (diag_own_report(n, true, &arena, &own) != 0) {
         b->error = KV_ENOMEM;
     } else if (diag_node_find(&own, own.asked) != NULL) { /* Not if it was removed. */
+        write_links(n, b, &own);
         write_own(b, &own);
         write_recovery_point(b, &own);
         write_spare(b, gathered != NULL ? gathered : &own, gathered != NULL);

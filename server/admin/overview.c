@@ -94,6 +94,9 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n,
     tojson_set(&o, "zone", tojson_text(n->zone));
     tojson_set(&o, "state", tojson_text(state));
     tojson_set(&o, "reader", json_boolean(n->is_reader));
+    if (n->is_drained) {
+        tojson_set(&o, "drained", json_true());
+    }
     tojson_set(&o, "heard", json_boolean(is_heard(r, n->id)));
     tojson_set(&o, "answer", tojson_text(answer));
     tojson_set(&o, "reach", tojson_text(reach_word(reach.state)));

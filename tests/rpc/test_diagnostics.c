@@ -79,6 +79,7 @@ static void lists_of_a_report_round_trip(void **state)
     world_diag(2)->slow = &slow;
     world_diag(2)->slow_count = 1;
     world_deafen(2, 4, 6000)->trouble = "another cluster";
+    world.nodes[1].is_drained = true;
     world_impair_node(1);
     world.peers[1][0].delay_ms = 840;
     world.peers[1][0].loss_permille = 195;
@@ -92,7 +93,7 @@ static void lists_of_a_report_round_trip(void **state)
     assert_int_equal(f->slow[0].us[DIAG_ANSWER], 5);
     assert_string_equal(f->slow[0].trace, "");
     assert_string_equal(diag_peer_find(f, 4)->trouble, "another cluster");
-    assert_true(got.nodes[0].diag.is_impaired);
+    assert_true(got.nodes[0].diag.is_impaired && got.nodes[1].is_drained);
     assert_true(f->peers[0].is_impaired && f->peers[0].is_node_impaired);
     assert_int_equal(f->peers[0].delay_ms, 840);
     assert_int_equal(f->peers[0].loss_permille, 195);
@@ -295,7 +296,8 @@ static void what_is_empty_is_left_out_of_maps_but_not_of_rows(void **state)
     buf_reset(&bytes);
     diag_encode(&bytes, &(struct diag_report){.nodes = &node, .nodes_count = 1});
     assert_non_null(strstr(test_print(&bytes),
-                           "[0, \"\", \"\", 0, 0, 0, false, 0, 0, 0, {\"fs\"=>\"x\", "
+                           "[0, \"\", \"\", 0, 0, 0, false, false, 0, 0, 0, "
+                           "{\"fs\"=>\"x\", "
                            "\"syncs\"=>[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], "));
     assert_int_equal(diag_decode(LITERAL("\x80"), &arena, &got), 0);
     assert_true(got.epoch == 0 && got.nodes == NULL);

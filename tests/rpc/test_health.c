@@ -362,6 +362,25 @@ static void reports_unevenly_spread_leaders(void **state)
     FINDS("");
 }
 
+static void drained_and_impaired_nodes_have_no_share_of_the_leaders(void **state)
+{
+    (void)state;
+    world_make(5, 10, 5);
+    for (uint32_t g = 0; g < 10; g++) {
+        for (uint32_t id = 1; id <= 5; id++) {
+            world_replica(id, g)->leader = g % 2 + 1;
+        }
+    }
+    FINDS("warn leaders-uneven, warn leaders-uneven");
+    world.nodes[4].is_drained = true;
+    FINDS("note drained");
+    assert_string_equal(health.findings[0].command, "kvctl node undrain 5");
+    assert_string_equal(found_without(2), "");
+    world.nodes[4].is_drained = false;
+    world_impair_node(5);
+    FINDS("warn node-impaired");
+}
+
 static void reports_mixed_versions(void **state)
 {
     (void)state;
@@ -773,6 +792,7 @@ static const struct CMUnitTest tests[] = {
     CASE(reports_groups_without_a_leader),
     CASE(reports_a_lagging_replica),
     CASE(reports_unevenly_spread_leaders),
+    CASE(drained_and_impaired_nodes_have_no_share_of_the_leaders),
     CASE(reports_mixed_versions),
     CASE(reports_an_available_feature_level),
     CASE(reports_replicas_on_one_machine_or_in_one_zone),

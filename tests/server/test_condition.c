@@ -227,7 +227,21 @@ static void one_way(struct net *net)
     node_partition_set(net->nodes[SICK].node, &(struct node_partition){{1}, 1});
 }
 
+static void distant(struct net *net)
+{
+    tunnels_allow(net);
+    net->nodes[SICK].far_us = 400 * 1000;
+}
+
 /* ---- remedies ---- */
+
+static void bring_near(struct net *net)
+{
+    net_kill(net, SICK); /* On an open link, a shorter delay would reorder frames. */
+    net_run_ms(net, 1000);
+    net->nodes[SICK].far_us = 0;
+    assert_int_equal(net_start(net, SICK), 0);
+}
 
 static void reconnect(struct net *net)
 {
@@ -319,6 +333,9 @@ static bool has_metric(struct net *net, uint32_t node, const char *name,
 
     snprintf(head, sizeof head, "\n%s", name);
     line = strstr(page(net, node, "/metrics", &status), head);
+    if (line != NULL && strcmp(name, "kvd_peer_impaired") == 0) {
+        line = strstr(line + 1, head); /* The second peer is the affected node. */
+    }
     return line != NULL && sscanf(line, "%*s %31s", got) == 1 &&
            strcmp(got, value) == 0;
 }
@@ -355,6 +372,8 @@ static const struct state_row {
      reconnect},
     {"One link is broken", bridged, "check the network", reconnect},
     {"One link is broken in one direction", one_way, "make heal", reconnect},
+    {"One node has a round trip of 800 ms", distant, "check the network of node3",
+     bring_near},
     {"One disk is full", one_full, "delete keys", mend_machines},
     {"Two disks are full", two_full, "delete keys", mend_machines},
     {"One disk is hung", one_hung, "recovers when its disk does", mend_machines},
@@ -384,7 +403,7 @@ static const struct state_row {
 static void signals_check(const struct state_row *row)
 {
     char head[80], writes[16], ready[8], finding[32], metric[48], value[8], alert[48];
-    uint32_t at = row->enter == twin ? 1 : SICK;
+    uint32_t at = row->enter == twin || row->enter == distant ? 1 : SICK;
     struct net *net = cluster();
     char *rule;
     int status;

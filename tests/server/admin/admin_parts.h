@@ -58,6 +58,10 @@ static struct {
     uint64_t wall_ms;
     struct peer_status_point point;
     int auth[10]; /* By node: 1 + its rpc_auth_state; 0: unknown. */
+    struct {
+        bool is_impaired, is_node_impaired, is_port_closed;
+        uint64_t more_silent_ms;
+    } links[10]; /* By node. */
     struct move moves[3];
     uint32_t moves_count;
     struct reshard_status reshard;
@@ -106,7 +110,8 @@ void group_raft_status(const struct group *g, struct raft_status *out)
 
 RETURNS(bool, peers_is_up(const struct node *n, uint32_t node), node == 2 || node == 7)
 RETURNS(bool, peers_is_responsive(const struct node *n, uint32_t node), node == 2)
-RETURNS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node), 1000 + node)
+RETURNS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node),
+        1000 + node + parts.links[node].more_silent_ms)
 RETURNS(const char *, peers_trouble(const struct node *n, uint32_t node),
         node == 2 ? "" : "odd")
 RETURNS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out),
@@ -118,7 +123,19 @@ RETURNS(uint32_t, ignored_find(const struct node *n,
                                struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 RETURNS(const struct peer_hello *,
         peers_twin(const struct node *n, uint32_t node), NULL)
-RETURNS(bool, peers_is_port_closed(const struct node *n, uint32_t node), false)
+RETURNS(bool, peers_is_port_closed(const struct node *n, uint32_t node),
+        parts.links[node].is_port_closed)
+RETURNS(bool, peers_link_is_impaired(const struct node *n, uint32_t node),
+        parts.links[node].is_impaired)
+RETURNS(bool, peers_node_is_impaired(const struct node *n, uint32_t node),
+        parts.links[node].is_node_impaired)
+RETURNS(bool,
+        peers_quality(const struct node *n, uint32_t node, struct peers_quality *out),
+        (*out = (struct peers_quality){
+             .delay_ms = 10 + node, .loss = node,
+             .impaired_delay_ms = parts.links[node].is_impaired ? 900 : 0,
+             .impaired_loss = parts.links[node].is_impaired ? 200 : 0,
+             .packets = 3000 + node, .retransmits = 400 + node}, true))
 RETURNS(bool, peers_is_partitioned(const struct node *n, uint32_t node), false)
 RETURNS(bool, peers_is_indirect(const struct node *n, uint32_t node), false)
 RETURNS(uint32_t, peers_via(const struct node *n, uint32_t node), 0)

@@ -61,6 +61,7 @@ static void a_forming_node_lives_but_is_not_ready(void **state)
              "[+]running ok\n"
              "[+]data ok\n"
              "[+]catchup ok\n"
+             "[+]network ok\n"
              "readyz check failed\n",
              net->nodes[1].node->waiting_for, net->nodes[1].node->waiting_for);
     assert_string_equal(body, want);
@@ -100,9 +101,10 @@ static void a_running_node_is_ready(void **state)
     net_start_all(net);
     assert_true(net_run_until(net, has_caught_up, NULL, 5000));
     assert_int_equal(get(net, "/readyz", "verbose"), 200);
-    assert_string_equal(
-        body, "[+]formed ok\n[+]map ok\n[+]groups ok\n[+]disk ok\n"
-              "[+]running ok\n[+]data ok\n[+]catchup ok\nreadyz check passed\n");
+    assert_string_equal(body,
+                        "[+]formed ok\n[+]map ok\n[+]groups ok\n[+]disk ok\n"
+                        "[+]running ok\n[+]data ok\n[+]catchup ok\n[+]network ok\n"
+                        "readyz check passed\n");
     assert_int_equal(get(net, "/readyz", NULL), 200);
     assert_string_equal(body, "ok\n");
     net_free(net);
@@ -126,6 +128,7 @@ static void a_cut_off_node_is_not_ready(void **state)
               "[+]running ok\n"
               "[+]data ok\n"
               "[+]catchup ok\n"
+              "[+]network ok\n"
               "readyz check failed\n");
     assert_int_equal(get(net, "/livez", NULL), 200);
     net_free(net);

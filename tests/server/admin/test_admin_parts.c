@@ -18,7 +18,7 @@
 
 #define ALL_OK                                                                       \
     "[+]formed ok\n[+]map ok\n[+]groups ok\n[+]disk ok\n[+]running ok\n[+]data ok\n" \
-    "[+]catchup ok\n"
+    "[+]catchup ok\n[+]network ok\n"
 #define OURS  "cluster=\"00000000000000c2\""
 #define PLAIN "text/plain; charset=utf-8"
 
@@ -117,6 +117,37 @@ static void each_readiness_check_fails_independently(void **state)
     n->map_known = false;
     snprintf(n->waiting_for, sizeof n->waiting_for, "for a map");
     fails_with(503, "map failed: waiting: for a map\n");
+}
+
+static void an_impaired_node_is_ready_only_if_a_quorum_needs_it(void **state)
+{
+    static const char failed[] = "network failed: this node is impaired: its links are "
+                                 "slow or lossy; see: kvctl check\n";
+    struct raft_config *c = &parts.groups[3].config;
+
+    (void)state;
+    *c = (struct raft_config){.voters = {35, 37, 39}, .voters_count = 3};
+    parts.links[7].is_node_impaired = true;
+    fails_with(200, "");
+    parts.links[5].is_node_impaired = true;
+    fails_with(200, failed);
+    parts.links[7].is_node_impaired = false;
+    fails_with(503, failed);
+    assert_string_equal(get("/livez", NULL, 200), "ok\n");
+
+    parts.links[9].is_port_closed = true;
+    fails_with(200, failed);
+    parts.links[9].is_port_closed = false;
+    parts.links[9].more_silent_ms = DIAG_IMPAIRED_SILENT_MS;
+    fails_with(200, failed);
+    parts.links[9].more_silent_ms = 0;
+    c->w = 3;
+    fails_with(200, failed);
+    *c = (struct raft_config){
+        .voters = {37}, .voters_count = 1, .voters_old = {35}, .voters_old_count = 1};
+    fails_with(200, failed);
+    parts.groups[3].is_unwanted = true;
+    fails_with(503, failed);
 }
 
 static void certificate_expiry_is_checked_to_the_day(void **state)
@@ -459,11 +490,48 @@ static void requests_count_by_outcome_and_in_the_bucket_of_their_time(void **sta
     assert_null(strstr(body, "outcome=\"\""));
 }
 
+static void each_link_has_its_marks_and_figures(void **state)
+{
+    const struct diag_peer *peers;
+
+    (void)state;
+    parts.links[2].is_impaired = true;
+    parts.links[7].is_node_impaired = parts.links[9].is_node_impaired = true;
+    parts.links[9].more_silent_ms = DIAG_IMPAIRED_SILENT_MS;
+    (void)get("/metrics", NULL, 200);
+    assert_string_equal(lines("kvd_link_impaired{" OURS ",peer="),
+                        "\"2\"} 1\n\"7\"} 1\n\"9\"} 0\n");
+    assert_string_equal(lines("kvd_peer_impaired{" OURS ",peer="),
+                        "\"2\"} 0\n\"7\"} 1\n\"9\"} 0\n");
+    samples_are(
+        "{" OURS ",peer=\"7\"}",
+        "link_delay_seconds 0.017 link_packets_total 3007 link_retransmissions_total 407");
+
+    parts.links[7].is_port_closed = true;
+    assert_int_equal(diag_links_report(n, &arena, &r), 0);
+    peers = diag_node_find(&r, 5)->diag.peers;
+    assert_false(peers[0].is_heard); /* An older kvctl must not count on it. */
+    assert_true(diag_peer_is_up(&peers[0]));
+    assert_false(diag_peer_is_up(&peers[1]) || peers[1].is_node_impaired);
+    assert_int_equal(peers[0].delay_ms, 900);
+    assert_int_equal(peers[0].loss_permille, 200);
+    assert_int_equal(peers[1].delay_ms, 17);
+    assert_int_equal(peers[1].loss_permille, 7);
+
+    parts.links[2].is_impaired = false;
+    parts.links[5].is_node_impaired = true;
+    assert_int_equal(diag_links_report(n, &arena, &r), 0);
+    assert_true(diag_node_find(&r, 5)->diag.is_impaired);
+    assert_true(diag_node_find(&r, 5)->diag.peers[0].is_impaired);
+}
+
 static void cluster_metrics_come_from_the_report(void **state)
 {
     (void)state;
     n->map.notes_ms[MAP_NOTE_DRILL] = 1650000000999;
+    n->map.nodes[1].is_drained = true;
     (void)get("/metrics", NULL, 200);
+    samples_are("{" OURS "}", "drained 1");
     assert_int_equal(parts.looker, DIAG_COLLECT_METRICS);
     assert_string_equal(lines("kvd_hears{" OURS ",node="),
                         "\"2\"} 1\n\"7\"} 0\n\"9\"} 0\n");
@@ -732,6 +800,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(each_readiness_check_fails_independently),
+        T(an_impaired_node_is_ready_only_if_a_quorum_needs_it),
+        T(each_link_has_its_marks_and_figures),
         T(certificate_expiry_is_checked_to_the_day),
         T(resharding_leaves_the_node_ready),
         T(missing_auth_and_stuck_moves_are_reported_on_request),
