@@ -86,6 +86,9 @@ static uint32_t balance_home(const struct node *n, const struct map_group *mg)
     for (uint32_t i = 0; i < mg->replicas_count; i++) {
         uint32_t node = mg->replicas[i].node;
 
+        if (condition_is_avoided(n, node)) {
+            continue;
+        }
         if (node == n->config.id ? balance_wants_to_lead(n)
                                  : peers_wants_to_lead(n, node)) {
             return node;

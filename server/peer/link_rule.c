@@ -87,7 +87,7 @@ uint32_t link_history_loss(const struct link_history *h)
 
 uint32_t link_distance_ms(uint32_t trip_ms, uint32_t nearest_ms)
 {
-    return KV_MAX(KV_MIN(trip_ms, (uint32_t)DISTANCE_MS_MAX), nearest_ms);
+    return KV_MIN(trip_ms, KV_MAX(nearest_ms, (uint32_t)DISTANCE_MS_MAX));
 }
 
 uint32_t link_delay_ms_max(uint32_t distance_ms)

@@ -13,6 +13,7 @@ enum {
     LINK_TEST_BYTES_MIN = 9000, /* Fill the largest usual packet. */
     LINK_TEST_BYTES_MAX = 4 * 1024 * 1024,
     LINK_WINDOW_BYTES_MIN = 64 * 1024,
+    LINK_WINDOW_BYTES_FIRST = 256 * 1024, /* Of a new link. */
 };
 
 /* What was measured on a link in one second. */

@@ -40,7 +40,6 @@ static void peer_init(const struct node *n, struct peer *p, uint32_t node)
                        .dials = node != 0 && n->config.id > node,
                        .yield_ms = n->now_ms + PEERS_YIELD_MS,
                        .heard_ms = n->now_ms,
-                       .window_bytes = PEERS_WINDOW_BYTES,
                        .backoff_ms = PEERS_BACKOFF_MS_MIN};
     output_init(&p->out);
     output_init(&p->control_out);

@@ -21,6 +21,7 @@ enum {
     RETRY_MS_MAX = 16000,
     REPORTED_FAILURES = 2,    /* Tests that confirm a peer's report. */
     REPORTED_PASS_MS = 30000, /* For so long, a passed test refutes that report. */
+    REPORT_MS = 600, /* Until all nodes have a report, and offer tunnels accordingly. */
     REPORT_FRESH_MS = 5000,
     SETTLE_MS = 15000, /* The links of an impaired node recover within this time. */
 };
@@ -167,17 +168,29 @@ static void comparison_begin(struct node *n, struct peer *p)
 static void comparison_end(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
-    bool has_failed = m->test.result == PEER_TEST_FAILED;
+    enum peer_test_result own = m->test.result, other = m->reference_test.result;
+    static const char *const names[] = {[PEER_TEST_FAILED] = "failed",
+                                        [PEER_TEST_PASSED] = "passed",
+                                        [PEER_TEST_UNCLEAR] = "unclear"};
 
-    if (has_failed && m->reference_test.result == PEER_TEST_PASSED) {
+    if (own == PEER_TEST_FAILED && other == PEER_TEST_PASSED) {
         impair(n, p);
         return;
     }
+    node_log(n, LOG_INFO,
+             "peer=%u node=%u link=suspected delay_ms=%u test_bytes=%u test=%s "
+             "other_link=%s",
+             p->node, n->config.id, p->probes.delay_ms, m->test.burst.bytes, names[own],
+             names[other]);
     /* No later second replaces the history of a link that has a tunnel. */
-    if (!has_failed && p->up_since_ms != 0 && p->link->is_indirect) {
+    if (own == PEER_TEST_PASSED && p->up_since_ms != 0 && p->link->is_indirect) {
         p->probes.history = (struct link_history){0};
     }
-    holddown_begin(&m->retry, n->now_ms, RETRY_MS_MIN, RETRY_MS_MAX);
+    if (own == PEER_TEST_PASSED || other == PEER_TEST_FAILED) {
+        holddown_begin(&m->retry, n->now_ms, RETRY_MS_MIN, RETRY_MS_MAX);
+    } else {
+        m->retry.until_ms = n->now_ms + RETRY_MS_MIN;
+    }
 }
 
 /* The reporter has done the comparison, so this link is tested alone. */
@@ -188,7 +201,10 @@ static void confirmation_end(struct node *n, struct peer *p)
     if (m->test.result == PEER_TEST_PASSED) {
         m->count = 0;
         m->refuted_until_ms = n->now_ms + REPORTED_PASS_MS;
-    } else if (++m->count == REPORTED_FAILURES) {
+    } else if (m->test.result == PEER_TEST_FAILED) {
+        m->count++;
+    }
+    if (m->count == REPORTED_FAILURES) {
         impair(n, p);
     }
 }
@@ -197,14 +213,15 @@ static void recovery_end(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
 
-    if (m->test.result != PEER_TEST_PASSED) {
+    if (m->test.result == PEER_TEST_FAILED) {
         m->count = 0;
         m->hold.until_ms = KV_MAX(m->hold.until_ms, n->now_ms + FAIL_PAUSE_MS);
         p->path.turn++;
         return;
     }
     m->retry.until_ms = n->now_ms + PASS_PAUSE_MS;
-    if (++m->count == PASSES_MIN) {
+    m->count += m->test.result == PEER_TEST_PASSED;
+    if (m->count == PASSES_MIN) {
         m->is_impaired = false;
         m->count = 0;
         m->refuted_until_ms = n->now_ms + REPORTED_PASS_MS;
@@ -266,8 +283,8 @@ static void link_look(struct node *n, struct peer *p)
         return;
     }
     /* A dead node fails every test. */
-    if (path_silent_ms(n, p) >= PEERS_SILENT_MS_MAX || p->is_port_closed ||
-        !ping_is_supported(n, p)) {
+    if (path_silent_ms(n, p) >= PEERS_SILENT_MS_MAX ||
+        peers_is_port_closed(n, p->node) || !ping_is_supported(n, p)) {
         return;
     }
     report = any_report_find(n, p);
@@ -359,6 +376,9 @@ void impaired_look(struct node *n)
         }
         is_any = is_any || m->is_impaired;
         m->is_reported = is_any && report_find(n, p, n->config.id) != NULL;
+        if (!impaired_path(p)) {
+            m->healthy_ms = n->now_ms;
+        }
         node_judge(n, p->node, &m->node, is_any && is_reported_by_most(n, p->node, p));
     }
     node_judge(n, n->config.id, &ps->own_impairment,
@@ -385,7 +405,7 @@ bool impaired_needs_tunnel(const struct node *n, const struct peer *p)
         return false;
     }
     if (!p->link->is_indirect) {
-        return impaired_path(p);
+        return impaired_path(p) && n->now_ms >= p->impairment.healthy_ms + REPORT_MS;
     }
     via = peers_find(n->peers, p->link->via);
     return via != NULL && (impaired_path(via) || report_find(n, via, p->node) != NULL);

@@ -441,7 +441,7 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
         return false;
     }
     if (l->is_test) {
-        return test_take(n, l, &f->head);
+        return test_take(n, l, f);
     }
     if (l->proven.kind == TLS_NODE && f->head.from != l->proven.node) {
         if (l->state == LINK_UP || l->state == LINK_CONTROL) {

@@ -199,16 +199,19 @@ struct peer_probes {
     struct link_history history; /* Of the direct path. */
 };
 
+enum peer_test_result {
+    PEER_TEST_FAILED,
+    PEER_TEST_PASSED,
+    PEER_TEST_UNCLEAR, /* It took too long, but a stalled process may be the cause. */
+};
+
 /* A test with a time limit (peers_test.c). */
 struct peer_test {
     struct link *link; /* NULL after its end. */
     struct link_burst burst;
     bool forbids_loss;
-    enum {
-        PEER_TEST_NONE,
-        PEER_TEST_PASSED,
-        PEER_TEST_FAILED
-    } result;
+    uint32_t stalled_ms; /* probe_both_stalled_ms() when the burst was sent. */
+    enum peer_test_result result;
 };
 
 enum peer_test_purpose {
@@ -228,6 +231,7 @@ struct peer_impairment {
     bool is_impaired;        /* This node finds the path impaired, */
     bool is_reported;        /* or the peer does. */
     uint32_t delay_ms, loss; /* See struct peers_quality. */
+    uint64_t healthy_ms;     /* When neither did. */
     struct link_demand demand;
     struct holddown hold;  /* No recovery begins before its end, */
     struct holddown retry; /* and no comparison before the end of this one. */
@@ -450,6 +454,8 @@ void probe_reported(struct peer *p, const struct peer_ping_counters *c);
 void probe_replied(struct node *n, struct peer *p, uint64_t stamp);
 /* Returns the current value of p->probes.own.stalled_ms. */
 uint32_t probe_stalled_ms(const struct node *n, const struct peer *p);
+/* Returns the sum of that and of the peer's reported stalls. It wraps around. */
+uint32_t probe_both_stalled_ms(const struct node *n, const struct peer *p);
 /* Returns link_distance_ms() for this peer. */
 uint32_t probe_distance_ms(const struct node *n, const struct peer *p);
 /* As env_ops.link_stats, which may be NULL. */
@@ -465,9 +471,7 @@ void test_begin(struct node *n, struct peer *p, struct peer_test *t,
 void test_look(struct node *n, struct peer_test *t);
 /* A link with `is_test` has connected, or has a frame. False: the link is gone. */
 void test_send(struct node *n, struct link *l);
-bool test_take(struct node *n, struct link *l, const struct peer_head *h);
-/* A link with a `test` is about to be freed. */
-void test_link_gone(const struct link *l);
+bool test_take(struct node *n, struct link *l, const struct peer_frame *f);
 
 /* ---- peers_impaired.c ---- */
 

@@ -309,7 +309,7 @@ void path_link_gone(struct node *n, const struct link *l)
         path->refused_until_ms = n->now_ms + REFUSED_MS;
     }
     if (l->test != NULL) {
-        test_link_gone(l);
+        l->test->link = NULL;
     }
     if (path->attempt != l) {
         return;

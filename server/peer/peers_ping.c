@@ -192,6 +192,20 @@ static bool control_accept(struct node *n, struct link *l, const struct peer_hea
     return true;
 }
 
+/* Returns the padding of a peer's test, with the stalls that may have delayed it. */
+static void echo_send(struct node *n, const struct link *l, const struct peer_head *h,
+                      struct peer_ping ping)
+{
+    const struct peer *p = peers_find(n->peers, h->from);
+
+    if (p != NULL && bootstrap_is_ours(n, h->cluster)) {
+        ping.is_reply = true;
+        ping.counters = p->probes.own;
+        ping.counters.stalled_ms = probe_stalled_ms(n, p);
+        frame_send(n, l, p->node, &ping);
+    }
+}
+
 int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
 {
     struct peer_ping ping;
@@ -200,10 +214,8 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
     if (rc != 0) {
         return rc;
     }
-    if (l->peer == NULL && ping.stamp == STAMP_ECHO && !ping.is_reply &&
-        bootstrap_is_ours(n, f->head.cluster)) {
-        ping.is_reply = true;
-        frame_send(n, l, f->head.from, &ping);
+    if (l->peer == NULL && ping.stamp == STAMP_ECHO && !ping.is_reply) {
+        echo_send(n, l, &f->head, ping);
         return 0;
     }
     if (l->peer == NULL && ping.stamp == 0 && !control_accept(n, l, &f->head)) {

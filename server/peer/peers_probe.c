@@ -41,6 +41,11 @@ uint32_t probe_stalled_ms(const struct node *n, const struct peer *p)
     return p->probes.own.stalled_ms + stalled_lately_ms(n);
 }
 
+uint32_t probe_both_stalled_ms(const struct node *n, const struct peer *p)
+{
+    return probe_stalled_ms(n, p) + p->probes.peer_stalled_ms;
+}
+
 /* ---- probes ---- */
 
 uint32_t probe_distance_ms(const struct node *n, const struct peer *p)
@@ -67,7 +72,7 @@ static void probe_send(struct node *n, struct peer *p)
         b->is_out = true;
         b->count++;
         b->sent_ms = n->now_ms;
-        b->sent_stalled_ms = probe_stalled_ms(n, p) + b->peer_stalled_ms;
+        b->sent_stalled_ms = probe_both_stalled_ms(n, p);
         /* Where large packets are lost, the link can still carry small ones. */
         if (b->count % PROBE_PAD_EVERY == 0 && !impaired_path(p) &&
             link_history_is_clean(&b->history)) {
@@ -80,8 +85,7 @@ static void probe_send(struct node *n, struct peer *p)
 void probe_replied(struct node *n, struct peer *p, uint64_t stamp)
 {
     struct peer_probes *b = &p->probes;
-    uint32_t stalled_ms =
-        probe_stalled_ms(n, p) + b->peer_stalled_ms - b->sent_stalled_ms;
+    uint32_t stalled_ms = probe_both_stalled_ms(n, p) - b->sent_stalled_ms;
     uint64_t age_ms = n->now_ms - b->sent_ms;
     uint32_t delay_ms = age_ms > stalled_ms ? (uint32_t)(age_ms - stalled_ms) : 0;
     bool is_late;
@@ -235,6 +239,7 @@ void probe_link_up(struct node *n, struct peer *p, bool has_restarted)
 
     b->is_out = false;
     b->queued_bytes = b->flushed_bytes = 0;
+    p->window_bytes = LINK_WINDOW_BYTES_FIRST;
     if (has_restarted || b->second_ms == 0) {
         b->has_reported = false;
         b->second = (struct link_second){0};

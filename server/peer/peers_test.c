@@ -9,6 +9,7 @@
 
 enum {
     TEST_PAD_BYTES = 1900, /* The frames of a stranger are limited. */
+    REPORT_MS = 300,       /* Within this time, a PING reports the peer's stalls. */
 };
 
 _Static_assert(TEST_PAD_BYTES + 2 * PEER_HEAD_BYTES <= PEERS_HELLO_BYTES_MAX,
@@ -24,7 +25,6 @@ void test_begin(struct node *n, struct peer *p, struct peer_test *t,
     (void)link_burst_of(demand, probe_distance_ms(n, p), &t->burst);
     t->link = link_connect(n, p, node_address_dial(n, p->node, p->path.turn), false);
     if (t->link != NULL) {
-        t->result = PEER_TEST_NONE;
         t->link->is_test = true;
         t->link->test = t;
     }
@@ -35,6 +35,9 @@ void test_send(struct node *n, struct link *l)
     size_t bytes = l->test != NULL ? l->test->burst.bytes : LINK_TEST_BYTES_MIN;
     struct buf b;
 
+    if (l->test != NULL) {
+        l->test->stalled_ms = probe_both_stalled_ms(n, l->peer);
+    }
     buf_init(&b, (size_t)2 * LINK_TEST_BYTES_MAX);
     while (b.len < bytes && b.error == 0) {
         ping_pad(n, l->peer, &b, TEST_PAD_BYTES);
@@ -47,11 +50,6 @@ void test_send(struct node *n, struct link *l)
     buf_close(&b);
 }
 
-static bool is_overdue(const struct node *n, const struct link *l)
-{
-    return l->state == LINK_HELLO && n->now_ms > l->begin_ms + l->test->burst.limit_ms;
-}
-
 /* A packet that is lost on the way back makes the next one arrive out of order. */
 static bool has_lost_packets(const struct node *n, const struct link *l)
 {
@@ -61,19 +59,39 @@ static bool has_lost_packets(const struct node *n, const struct link *l)
            link_burst_is_lossy(l->test->burst.bytes, s.retransmits + s.out_of_order);
 }
 
-bool test_take(struct node *n, struct link *l, const struct peer_head *h)
+/* Returns the result if the answer arrived now. Data also moves while a process is
+ * stalled, so a stall never turns a late answer into a pass. */
+static enum peer_test_result result_now(const struct node *n, const struct link *l)
 {
-    bool is_answered =
-        (h->kind == PEER_MAP || h->kind == PEER_GENERATION) && hello_matches(n, l, h);
+    const struct peer_test *t = l->test;
+    uint64_t due_ms = l->begin_ms + t->burst.limit_ms;
+    uint32_t stalled_ms = probe_both_stalled_ms(n, l->peer) - t->stalled_ms;
 
-    if (h->kind == PEER_PING) {
+    if (n->now_ms > due_ms + stalled_ms ||
+        (t->forbids_loss && has_lost_packets(n, l))) {
+        return PEER_TEST_FAILED;
+    }
+    return n->now_ms <= due_ms ? PEER_TEST_PASSED : PEER_TEST_UNCLEAR;
+}
+
+bool test_take(struct node *n, struct link *l, const struct peer_frame *f)
+{
+    bool is_from_peer = hello_matches(n, l, &f->head);
+    bool is_answer =
+        is_from_peer && (f->head.kind == PEER_MAP || f->head.kind == PEER_GENERATION);
+    struct peer_ping echo;
+
+    if (f->head.kind == PEER_PING) {
+        if (is_from_peer && peer_ping_decode(&n->peers->decoder, f->body, &echo) == 0 &&
+            echo.is_extended) {
+            probe_reported(l->peer, &echo.counters);
+        }
         return true;
     }
-    if (is_answered && l->test == NULL) {
+    if (is_answer && l->test != NULL) {
+        l->test->result = result_now(n, l);
+    } else if (is_answer) {
         path_test_passed(l->peer);
-    } else if (is_answered && !is_overdue(n, l) &&
-               !(l->test->forbids_loss && has_lost_packets(n, l))) {
-        l->test->result = PEER_TEST_PASSED;
     }
     link_drop(n, l);
     return false;
@@ -81,15 +99,11 @@ bool test_take(struct node *n, struct link *l, const struct peer_head *h)
 
 void test_look(struct node *n, struct peer_test *t)
 {
-    if (t->link != NULL && is_overdue(n, t->link)) {
-        link_drop(n, t->link);
-    }
-}
+    struct link *l = t->link;
 
-void test_link_gone(const struct link *l)
-{
-    if (l->test->result == PEER_TEST_NONE) {
-        l->test->result = PEER_TEST_FAILED;
+    if (l != NULL && l->state == LINK_HELLO &&
+        n->now_ms > l->begin_ms + t->burst.limit_ms + REPORT_MS) {
+        t->result = result_now(n, l);
+        link_drop(n, l);
     }
-    l->test->link = NULL;
 }
