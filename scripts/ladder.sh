@@ -146,6 +146,11 @@ tier_long() {
   if part failover; then
     stage failover - e2e T=262 ROWS=.
   fi
+  if part links; then
+    stage links - e2e T=524 ROWS=faults
+    stage links-harmless - e2e T=524 ROWS=harmless
+    stage links-five-tls - e2e T=524 ROWS=faults CLUSTER_SIZE=5 TLS=1 AT_ONCE=3
+  fi
   if part disks; then
     stage bad-blocks - e2e T=512 BLOCKS=3
     stage jepsen-disks - jepsen-disks

@@ -66,6 +66,10 @@ bench-cross: all $(O)/kvcross ## measure cross-group transactions: latency, thro
 bench-failover: deps-bench all $(O)/kvrival ## measure the write outage after a leader fails, for kvd and etcd (RUNS=10 HOW="kill pause stop")
 	@BUILD='$(BUILD)' BIN='$(O)' SYSTEMS='kvd etcd' tests/bench/failover.sh '$(or $(RUNS),10)' $(or $(HOW),kill pause stop)
 
+.PHONY: bench-links
+bench-links: server client $(if $(filter etcd,$(SYSTEM)),deps-bench) ## measure service during slow and lossy links, and check its targets; needs root (ROWS=all CLUSTER_SIZE=3 TLS=0 SYSTEM=kvd)
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/links.sh
+
 bench-hour: all ## run three nodes at full load for SECONDS=3600; fails on a spurious election
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/hour.sh '$(or $(SECONDS),3600)'
 

@@ -55,6 +55,16 @@ def written_bytes(pids: Iterable[int]) -> int:
     return total
 
 
+def cpu_s(pids: Iterable[int]) -> float:
+    """The CPU time that the threads of these processes have used."""
+    total_ns = 0
+    for pid in pids:
+        for path in glob.glob(f"/proc/{pid}/task/*/schedstat"):
+            with open(path) as line:
+                total_ns += int(line.read().split()[0])
+    return total_ns / 1e9
+
+
 class Cluster:
     """Nodes with default settings, apart from `flags`."""
 
@@ -113,12 +123,7 @@ class Cluster:
         return self.metric("kvd_log_records_total") / len(self.ports)
 
     def cpu_s(self) -> float:
-        total_ns = 0
-        for node in self.nodes:
-            for path in glob.glob(f"/proc/{node.pid}/task/*/schedstat"):
-                with open(path) as line:
-                    total_ns += int(line.read().split()[0])
-        return total_ns / 1e9
+        return cpu_s(node.pid for node in self.nodes)
 
 
 def are_leaders_placed(port: int) -> bool:
