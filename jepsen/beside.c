@@ -159,6 +159,7 @@ static void cluster_facts_copy(struct run *to, const struct run *from)
     *to->observed = *from->observed;
     to->nemesis = from->nemesis;
     to->damaged = from->damaged;
+    to->stalls = from->stalls;
     run_recoveries(to);
 }
 

@@ -28,6 +28,8 @@
 #include "jepsen/outages.h"
 #include "common/base/arena.h"
 
+#define NS_PER_MS INT64_C(1000000)
+
 enum {
     JUDGE_LINE_BYTES = 512
 };
@@ -109,11 +111,27 @@ static void judge_nemesis(struct run *r)
     }
 }
 
+/* Returns why the history cannot show the service of the healthy nodes, or NULL. */
+static const char *healthy_refusal(const struct run *r)
+{
+    if (r->workload->retries || r->workload->knows_all) {
+        return "the clients of this workload fail over, so no node was judged";
+    }
+    if (r->workload->waits) {
+        return "not judged: the clients of this workload wait on purpose";
+    }
+    if (r->o->deadline_ms < AVAILABILITY_PROMPT_MS) {
+        return "not judged: that needs a --deadline of at least 1 s";
+    }
+    return NULL;
+}
+
 static void judge_availability(struct run *r)
 {
     struct verdict *v = run_verdict(r, "availability");
     struct availability_fault *faults =
         kv_mem_zalloc((r->faults_count + 1) * sizeof *faults);
+    const char *refusal = NULL;
     size_t count = 0;
 
     if (faults == NULL) {
@@ -122,17 +140,34 @@ static void judge_availability(struct run *r)
     }
     for (uint32_t i = 0; i < r->faults_count; i++) {
         const struct run_fault *f = &r->faults[i];
-        int64_t end_ns = f->ended            ? f->end_ns
-                         : f->serves_ns != 0 ? r->times.faults_ns
-                                             : r->times.heal_ns;
+        bool must_serve = f->serves_ns != 0 || f->healthy != 0;
+        int64_t end_ns =
+            f->ended || must_serve ? run_fault_end_ns(r, f) : r->times.heal_ns;
+        int64_t settled_ns = f->begin_ns + r->o->recovery_max_ms * NS_PER_MS;
+        struct availability_fault *a;
 
-        if (f->effective && end_ns > f->begin_ns) {
-            faults[count++] = (struct availability_fault){f->kind, f->begin_ns, end_ns,
-                                                          f->recover_ms, f->serves_ns};
+        if (!f->effective || end_ns <= f->begin_ns) {
+            continue;
+        }
+        a = &faults[count++];
+        *a = (struct availability_fault){.kind = f->kind,
+                                         .begin_ns = f->begin_ns,
+                                         .end_ns = end_ns,
+                                         .recover_ms = f->recover_ms,
+                                         .serves_ns = f->serves_ns};
+        /* A shorter rest of the fault has too few requests to judge. */
+        if (f->healthy != 0 &&
+            end_ns - settled_ns >= AVAILABILITY_PROMPT_MS * NS_PER_MS) {
+            refusal = healthy_refusal(r);
+            a->serves_ns = refusal == NULL ? settled_ns : 0;
+            a->healthy = f->healthy;
         }
     }
-    availability_check(&r->history, faults, count, v);
+    availability_check(&r->history, faults, count, &r->stalls, v);
     outages_judge(r, v);
+    if (refusal != NULL) {
+        snprintf(v->text, sizeof v->text, "%s", refusal);
+    }
     kv_mem_free(faults);
 }
 

@@ -68,8 +68,8 @@ static const struct option_row rows[] = {
     {"kvd", OPTION_TEXT, AT(kvd), 0, 0,
      "path of kvd (default: in the directory of kvjepsen)", SCOPE_LOCAL},
     {"kvd-old", OPTION_TEXT, AT(kvd_old), 0, 0,
-     "path of a released kvd, for the nemeses upgrade and tunnel (default for upgrade: "
-     "the latest that `make released` has built)",
+     "path of a released kvd, for the nemeses upgrade, tunnel, lossy, narrow, mtu and "
+     "far (default for upgrade: the latest that `make released` has built)",
      SCOPE_LOCAL},
     {"indirect-links", OPTION_TEXT, AT(indirect_links), 0, 0,
      "on requires kvd's indirect links, off disables them, and auto disables them for "
@@ -133,7 +133,8 @@ static const struct option_row rows[] = {
      "milliseconds that an operation may take", SCOPE_ANY},
     {"recovery-max", OPTION_MS, AT(recovery_max_ms), 1, 3600000,
      "milliseconds for which a kind of operation may fail at a node that must tolerate "
-     "the fault; a running cluster is judged only if this is given",
+     "the fault, or be slow after links were degraded; a running cluster is judged "
+     "only if this is given",
      SCOPE_ANY},
     {"read-level", OPTION_TEXT, AT(read_level), 0, 0,
      "consistency level of reads: linearizable, quorum, session or stale (default: "

@@ -21,6 +21,7 @@
 #include "jepsen/nemesis/nemesis.h"
 #include "jepsen/observed.h"
 #include "jepsen/options.h"
+#include "jepsen/stalls.h"
 #include "jepsen/verdict.h"
 #include "jepsen/worker.h"
 
@@ -39,6 +40,7 @@ struct run_fault {
     uint32_t number;    /* The nemesis' own. */
     uint32_t node;      /* KVJEPSEN_NODE of a fault command; otherwise 0. */
     uint32_t tolerated; /* The nodes that had to serve throughout, a mask. */
+    uint32_t healthy;   /* See nemesis_outcome. */
     bool effective;     /* Its probe saw it. */
     bool is_pending;    /* Its task has not completed. */
     bool ended;         /* Else it lasted until all was healed. */
@@ -88,7 +90,8 @@ struct run {
     bool healed;       /* All nodes were ready again at the end. */
     char heal_why[NEMESIS_WHY_BYTES];
     struct run_times times;
-    double clean_rate; /* Known completions per second before the first fault. */
+    struct stalls stalls; /* From the first fault with `healthy` nodes on. */
+    double clean_rate;    /* Known completions per second before the first fault. */
     struct cluster_node_info nodes[CLUSTER_NODES_MAX];
     uint32_t stops_late; /* Nodes that SIGTERM did not end in time, a mask. */
     struct verdict verdicts[RUN_VERDICTS_MAX];

@@ -35,6 +35,9 @@ struct local {
     uint32_t tolerated; /* The nodes that must serve since the last job. */
     /* The fault of the current step; NULL if it is not recorded. */
     struct run_fault *fault;
+    /* Degraded links have a limit on latency, which a busy machine can exceed too. */
+    bool records_stalls;
+    struct stalls_meter meter;
 };
 
 /* ---- the nemesis ---- */
@@ -154,6 +157,8 @@ static void job_done(uv_work_t *job, int status)
         f->begin_ns += t->outcome.prepared_ms * NS_PER_MS;
         f->begun_ns = run_now_ns(l);
         f->tolerated = t->tolerated;
+        f->healthy = t->outcome.healthy;
+        t->records_stalls |= f->healthy != 0;
         f->effective = t->outcome.effective;
         f->is_pending = t->outcome.pending;
         snprintf(f->text, sizeof f->text, "%s", t->outcome.text);
@@ -334,6 +339,9 @@ static void local_tick(struct run_loop *l)
 
     if (l->r->cut_short[0] != '\0') {
         beside_cut_short(t->beside);
+    }
+    if (t->records_stalls) {
+        stalls_sample(&t->meter, t->cluster, l->r->nodes, run_now_ns(l), &l->r->stalls);
     }
     if (l->phase == RUN_FAULTS && !t->has_begun) {
         t->has_begun = true;

@@ -114,6 +114,29 @@ tunnel-flap txn-groups tunnel:flap 4 $one --time 20 --env proxy --secure --deadl
 tunnel-old bank-groups tunnel:kill 4 $one --time 16 --kvd-old latest
 tunnel-0.5 bank-groups tunnel:kill 4 $one --time 16 --kvd-old 0.5.0
 END
+  # One fault of 22 s, of which the last 12 are judged. Idle workers remain while some wait for a slow node.
+  one='--time 24 --clean 2 --interval 60 --fault-ms 59000 --quiet 1 --groups 8 --rate 80 --keys 8 --deadline 2000'
+  one+=' --beside bank-groups'
+  cat << END
+degraded-lossy-node-5 register lossy:node-5 3 $one --env netns
+degraded-lossy-node-20 register lossy:node-20 5 $one --env netns
+degraded-lossy-node-50 register lossy:node-50 3 $one --env netns
+degraded-lossy-link-5 register lossy:link-5 3 $one --env netns
+degraded-lossy-link-20 register lossy:link-20 3 $one --env netns
+degraded-lossy-link-50 register lossy:link-50 5 $one --env netns
+degraded-narrow-node register narrow:node 3 $one --env proxy
+degraded-narrow-link register narrow:link 3 $one --env proxy
+degraded-narrow-packets lock narrow:node 5 $one --env netns
+degraded-narrow-secure register narrow:node 3 $one --env proxy --secure
+degraded-narrow-old register narrow:node 5 $one --env proxy --kvd-old latest
+degraded-mtu-node-in register mtu:node-in 3 $one --env proxy
+degraded-mtu-node-out register mtu:node-out 3 $one --env proxy
+degraded-mtu-link register mtu:link 3 $one --env proxy
+degraded-mtu-packets scan mtu:node-out 3 $one --env netns
+degraded-far-node register far:node 3 $one --env proxy
+degraded-far-link register far:link 3 $one --env proxy
+degraded-far-packets scan far:node 5 $one --env netns
+END
 }
 
 wide_matrix() {
@@ -315,7 +338,7 @@ run() {
 has_passed() {
   case $1 in
     partial-unserved) [ "$2" -eq 1 ] && grep -q '^  availability invalid' "$out" ;;
-    partial-* | tunnel-*) [ "$2" -eq 0 ] && grep -q '^  availability valid' "$out" ;;
+    partial-* | tunnel-* | degraded-*) [ "$2" -eq 0 ] && grep -q '^  availability valid' "$out" ;;
     *) [ "$2" -eq 0 ] ;;
   esac
 }
@@ -331,6 +354,10 @@ cells() {
     n=$((n + 1))
     if [[ $more == *veth* ]] && ! unshare -n nft add table bridge kvj 2> /dev/null; then
       echo "ok $n - $name # SKIP needs root and nft (Debian: nftables)"
+      continue
+    fi
+    if [[ $more == *netns* ]] && ! { [ -w /dev/net/tun ] && unshare -n true 2> /dev/null; }; then
+      echo "ok $n - $name # SKIP needs root and /dev/net/tun"
       continue
     fi
     [[ $nemesis != *upgrade* || $more == *--kvd-old* ]] || more="$more --kvd-old latest"

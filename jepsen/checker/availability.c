@@ -6,6 +6,8 @@
 
 #include "common/base/arena.h"
 
+#define PROMPT_NS (AVAILABILITY_PROMPT_MS * INT64_C(1000000))
+
 enum {
     NODES_MAX = 65, /* Node ids are lower. */
 };
@@ -139,11 +141,115 @@ static void service_check(const struct history *h, const struct availability_fau
     }
 }
 
+/* ---- degraded links ---- */
+
+/* The requests of one kind through the healthy nodes. */
+struct service {
+    uint32_t all;
+    uint32_t missed;  /* Failed or late. */
+    uint32_t stalled; /* Those of `missed` that a stall of the machine may explain. */
+    const struct history_op *example; /* The invocation of one of the others. */
+};
+
+/* May a stall of the machine have delayed a request? */
+static bool is_stalled(const struct stalls *stalls, const struct availability_fault *f,
+                       int64_t call_ns, int64_t reply_ns)
+{
+    /* Stalled nodes cannot judge their links, so they may not have reacted yet. */
+    if (call_ns < f->serves_ns + stalls_overlap_ns(stalls, f->begin_ns, call_ns)) {
+        return true;
+    }
+    /* An election or a backlog outlasts the stall that caused it. */
+    return stalls_overlap_ns(stalls, call_ns - PROMPT_NS, reply_ns) > 0;
+}
+
+static void services_count(const struct history *h, const struct availability_fault *f,
+                           const struct stalls *stalls,
+                           struct service out[HISTORY_F_COUNT])
+{
+    for (size_t i = history_row_at(h, f->serves_ns);
+         i < h->count && h->ops[i].time_ns < f->end_ns; i++) {
+        const struct history_op *call = &h->ops[i], *reply;
+        struct service *s = &out[call->f];
+
+        if (call->type != HISTORY_INVOKE || call->mate == HISTORY_NO_MATE ||
+            (f->healthy & CLUSTER_BIT(call->node)) == 0) {
+            continue;
+        }
+        reply = &h->ops[call->mate];
+        s->all++;
+        /* A watch lasts as long as its client chooses. */
+        if (!availability_is_error(reply) &&
+            (call->f == HISTORY_WATCH || reply->time_ns - call->time_ns <= PROMPT_NS)) {
+            continue;
+        }
+        s->missed++;
+        if (is_stalled(stalls, f, call->time_ns, reply->time_ns)) {
+            s->stalled++;
+        } else {
+            s->example = call;
+        }
+    }
+}
+
+static void missed_add(const struct history *h, const struct availability_fault *f,
+                       const struct service *s, struct verdict *v)
+{
+    const struct history_op *call = s->example, *reply = &h->ops[call->mate];
+    struct verdict_anomaly a = {.kind = "unavailable",
+                                .key = VERDICT_NO_KEY,
+                                .ops = {call->index, reply->index},
+                                .ops_count = 2};
+
+    snprintf(
+        a.text, sizeof a.text,
+        "from %.0f s after the fault %s, %u of %u %s operations through the healthy "
+        "nodes failed or took over %u ms; one took %.0f ms through node %u: %.200s",
+        (double)(f->serves_ns - f->begin_ns) / 1e9, f->kind, s->missed, s->all,
+        history_f_name(call->f), AVAILABILITY_PROMPT_MS,
+        (double)(reply->time_ns - call->time_ns) / 1e6, call->node,
+        reply->text != NULL ? reply->text : history_type_name(reply->type));
+    verdict_add(v, &a);
+}
+
+/* Adds the requests that it has judged to *io_total. */
+static void healthy_check(const struct history *h, const struct availability_fault *f,
+                          const struct stalls *stalls, struct service *io_total,
+                          struct verdict *v)
+{
+    struct service kinds[HISTORY_F_COUNT] = {{0}};
+    const uint32_t before = io_total->all;
+
+    services_count(h, f, stalls, kinds);
+    for (const struct service *s = kinds; s < kinds + HISTORY_F_COUNT; s++) {
+        uint32_t allowed = s->all * AVAILABILITY_MISSED_PERCENT / 100;
+
+        if (s->missed - s->stalled > allowed) {
+            missed_add(h, f, s, v);
+        } else if (s->missed > allowed) {
+            verdict_doubt(
+                v,
+                "during %s, %u of %u %s operations failed or were late, but stalls "
+                "of this machine may explain %u; repeat the run on an idle machine",
+                f->kind, s->missed, s->all, history_f_name((enum history_f)(s - kinds)),
+                s->stalled);
+        }
+        io_total->all += s->all;
+        io_total->missed += s->missed;
+    }
+    if (io_total->all == before) {
+        verdict_doubt(v, "no request began at a healthy node during %s", f->kind);
+    }
+}
+
+/* ---- all ---- */
+
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
-                        struct verdict *out)
+                        const struct stalls *stalls, struct verdict *out)
 {
     double *times = kv_mem_zalloc((count + 1) * sizeof *times);
+    struct service total = {0};
     size_t kinds = 0;
 
     verdict_init(out, "availability");
@@ -164,10 +270,21 @@ void availability_check(const struct history *h,
     }
     out->is_measured = true;
     for (size_t i = 0; i < count; i++) {
-        if (faults[i].serves_ns != 0) {
-            out->is_measured = false;
+        if (faults[i].serves_ns == 0) {
+            continue;
+        }
+        out->is_measured = false;
+        if (faults[i].healthy != 0) {
+            healthy_check(h, &faults[i], stalls, &total, out);
+        } else {
             service_check(h, &faults[i], out);
         }
+    }
+    if (total.all > 0 && out->valid == VERDICT_VALID) {
+        snprintf(
+            out->text, sizeof out->text,
+            "%u of %u operations through the healthy nodes failed or took over %u ms",
+            total.missed, total.all, AVAILABILITY_PROMPT_MS);
     }
     kv_mem_free(times);
 }

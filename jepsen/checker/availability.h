@@ -1,7 +1,8 @@
 /* jepsen/checker/availability.h - how long did nothing succeed, per kind of fault?
  *
  * It measures all faults. After one that leaves a healthy majority, requests through
- * every node must also succeed again from a time that the caller names.
+ * every node must also succeed again from a time that the caller names. While links are
+ * degraded, the nodes that would serve if those links were cut must serve promptly.
  *
  * Threads:  any; the history is only read.
  */
@@ -9,6 +10,7 @@
 #define KV_JEPSEN_CHECKER_AVAILABILITY_H
 
 #include "jepsen/history.h"
+#include "jepsen/stalls.h"
 #include "jepsen/verdict.h"
 
 /* One fault of a run; times since it began. */
@@ -18,11 +20,15 @@ struct availability_fault {
     int64_t end_ns;    /* > begin_ns */
     double recover_ms; /* Until writes succeeded again; -1: not before its end. */
     int64_t serves_ns; /* Requests from then on must succeed; 0: they need not. */
+    /* Degraded links: only these nodes must serve, but promptly. A mask; else 0. */
+    uint32_t healthy;
 };
 
 enum {
     AVAILABILITY_FAILED_PERCENT = 10, /* Of a node's requests, on a busy machine. */
-    AVAILABILITY_KINDS_MAX = 6,       /* More are left out: a verdict has 32 facts. */
+    AVAILABILITY_PROMPT_MS = 1000, /* A request through a healthy node may take this, */
+    AVAILABILITY_MISSED_PERCENT = 1, /* except for this share of each kind. */
+    AVAILABILITY_KINDS_MAX = 6,      /* More are left out: a verdict has 32 facts. */
 };
 
 /* Did a completed operation go unserved? A compare that did not match was served. */
@@ -34,10 +40,11 @@ double availability_gap_ms(const struct history *h, int64_t begin_ns, int64_t en
 
 /* Measures. Facts per kind: KIND_recover_p50_ms, _p99_ms, _max_ms, KIND_gap_max_ms,
  * KIND_never (faults in which writes did not succeed again). Invalid (`unavailable`) if
- * too many requests failed after a serves_ns; unknown without memory. *out is
- * initialised here, and is only measured if no fault has a serves_ns. */
+ * too many requests failed after a serves_ns, or were late at a `healthy` node. Unknown
+ * if `stalls` can explain the latter, or without memory. *out is initialised here, and
+ * is only measured if no fault has a serves_ns. */
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
-                        struct verdict *out);
+                        const struct stalls *stalls, struct verdict *out);
 
 #endif

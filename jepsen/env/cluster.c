@@ -621,6 +621,11 @@ uint32_t cluster_old_version(const struct cluster *c)
     return c->old_version;
 }
 
+pid_t cluster_keeper_pid(const struct cluster *c)
+{
+    return c->keeper;
+}
+
 bool cluster_has_indirect(const struct cluster *c)
 {
     return c->has_indirect;

@@ -152,6 +152,9 @@ KV_MUST_CHECK int cluster_wait_ready(struct cluster *c, uint32_t mask,
 uint32_t cluster_size(const struct cluster *c);
 enum cluster_env cluster_env(const struct cluster *c);
 
+/* Returns the process that forwards the nodes' traffic. */
+pid_t cluster_keeper_pid(const struct cluster *c);
+
 /* "netns", "veth" or "proxy"; never CLUSTER_AUTO's. */
 const char *cluster_env_name(const struct cluster *c);
 

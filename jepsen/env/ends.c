@@ -80,9 +80,9 @@ void ends_probe_send(struct net *n, const struct ends *e, uint32_t i)
     struct sockaddr_in a = {.sin_family = AF_INET,
                             .sin_port = htons(ENDS_PROBE_PORT),
                             .sin_addr.s_addr = htonl(ENDS_NET + n->probe.to + 1)};
-    uint8_t message[8];
+    uint8_t message[FAULT_PROBE_LARGE_BYTES] = {0};
 
     net_probe_message(n, i, message);
-    (void)sendto(e->udp[n->probe.from], message, sizeof message, 0,
+    (void)sendto(e->udp[n->probe.from], message, n->probe.bytes, 0,
                  (const struct sockaddr *)&a, sizeof a);
 }

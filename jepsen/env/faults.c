@@ -57,13 +57,14 @@ void fault_heal_links(struct cluster *c)
     (void)cluster_ask(c, &q, &r);
 }
 
-void fault_probe(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
-                 uint32_t wait_ms, struct fault_probe *out)
+static void probe(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
+                  uint32_t bytes, uint32_t wait_ms, struct fault_probe *out)
 {
     const struct keeper_request q = {.verb = KEEPER_PROBE,
                                      .from = from,
                                      .to = to,
                                      .count = count,
+                                     .bytes = bytes,
                                      .wait_ms = wait_ms};
     struct keeper_reply r;
 
@@ -71,6 +72,18 @@ void fault_probe(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
     KV_ASSERT(count >= 1 && count <= NET_PROBES_MAX);
     (void)cluster_ask(c, &q, &r); /* Gone: nothing was sent, and the result says so. */
     *out = r.probe;
+}
+
+void fault_probe(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
+                 uint32_t wait_ms, struct fault_probe *out)
+{
+    probe(c, from, to, count, FAULT_PROBE_BYTES, wait_ms, out);
+}
+
+void fault_probe_large(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
+                       uint32_t wait_ms, struct fault_probe *out)
+{
+    probe(c, from, to, count, FAULT_PROBE_LARGE_BYTES, wait_ms, out);
 }
 
 void fault_cpu(struct cluster *c, uint32_t node, uint32_t percent)
@@ -130,6 +143,13 @@ int fault_evict(struct cluster *c, uint32_t node)
     return 0;
 }
 
+uint32_t fault_sync_us_take(struct cluster *c, uint32_t node)
+{
+    struct layer_control *l = c->layers[node];
+
+    return l != NULL ? atomic_exchange(&l->sync_us_max, 0) : 0;
+}
+
 int fault_disk_seen(struct cluster *c, uint32_t node, struct fault_disk_seen *out)
 {
     struct layer_control *l = layer_of(c, node);
@@ -144,7 +164,7 @@ int fault_disk_seen(struct cluster *c, uint32_t node, struct fault_disk_seen *ou
         .failed = atomic_load(&l->failed),
         .fetches = atomic_load(&l->fetches),
         .held = atomic_load(&l->held),
-        .sync_us_max = atomic_exchange(&l->sync_us_max, 0),
+        .sync_us_max = fault_sync_us_take(c, node),
     };
     return 0;
 }

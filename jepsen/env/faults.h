@@ -17,7 +17,9 @@
 /* Row and column of the clients in matrices of links; nodes have their own number. */
 enum {
     FAULT_CLIENTS = 0,
-    FAULT_ENDS_MAX = CLUSTER_NODES_MAX + 1
+    FAULT_ENDS_MAX = CLUSTER_NODES_MAX + 1,
+    FAULT_PROBE_BYTES = 8, /* Of a probe's message. */
+    FAULT_PROBE_LARGE_BYTES = 1450,
 };
 
 /* Who does not hear whom: bit S of from[D] is set when what S sends to D is lost
@@ -35,6 +37,9 @@ struct fault_link {
     uint32_t duplicate_ppm;    /* netns only, as the next. */
     uint32_t reorder_ppm;      /* These overtake: they skip the delay. */
     uint64_t rate_bytes_per_s; /* 0: no limit. */
+    uint32_t queue_us;         /* The backlog before a limited link; 0: a large one. */
+    /* Larger packets are lost. proxy: a larger piece stalls its stream. 0: no limit. */
+    uint32_t packet_bytes_max;
 };
 
 /* What a probe of a link saw. */
@@ -63,6 +68,10 @@ void fault_heal_links(struct cluster *c);
  * same code path as everything else, and waits at most `wait_ms` behind the last. */
 void fault_probe(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
                  uint32_t wait_ms, struct fault_probe *out);
+
+/* Like fault_probe(), with messages that nearly fill a packet. */
+void fault_probe_large(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
+                       uint32_t wait_ms, struct fault_probe *out);
 
 /* ---- processes ---- */
 
@@ -95,6 +104,10 @@ KV_MUST_CHECK int fault_disk(struct cluster *c, uint32_t node,
                              const struct fault_disk *d);
 KV_MUST_CHECK int fault_disk_seen(struct cluster *c, uint32_t node,
                                   struct fault_disk_seen *out);
+
+/* Returns the node's longest sync since the last call or fault_disk_seen(); 0 with
+ * bare_disk. Never waits for another verb. */
+uint32_t fault_sync_us_take(struct cluster *c, uint32_t node);
 
 /* Keeps evicting the node's pages from the page cache, until the cluster is closed. */
 KV_MUST_CHECK int fault_evict(struct cluster *c, uint32_t node);

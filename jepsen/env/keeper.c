@@ -477,7 +477,7 @@ static void request_do(struct keeper *s, const struct keeper_request *q)
         net_heal(&s->net);
         break;
     case KEEPER_PROBE:
-        net_probe_start(&s->net, q->from, q->to, q->count, q->wait_ms);
+        net_probe_start(&s->net, q->from, q->to, q->count, q->bytes, q->wait_ms);
         return; /* Answered when it has ended. */
     case KEEPER_SOCKET:
         socket_send(s, q->node);

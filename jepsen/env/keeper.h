@@ -49,6 +49,7 @@ struct keeper_request {
     uint32_t from; /* SHAPE, PROBE: ends. */
     uint32_t to;
     uint32_t count; /* PROBE. */
+    uint32_t bytes;
     uint32_t wait_ms;
     char points[KEEPER_POINTS_BYTES]; /* START: KVD_FAILPOINTS; "" for none. */
     struct cluster_role role;

@@ -39,6 +39,26 @@ static uint64_t wire_ns(struct link *l, uint64_t now_ns, size_t bytes)
     return l->free_ns;
 }
 
+bool link_is_too_large(const struct link *l, size_t bytes)
+{
+    return l->shape.packet_bytes_max != 0 && bytes > l->shape.packet_bytes_max;
+}
+
+static bool queue_is_full(const struct link *l, uint64_t now_ns)
+{
+    const struct fault_link *s = &l->shape;
+    uint64_t queue_ns = s->queue_us != 0 ? s->queue_us * 1000ull : LINK_QUEUE_NS;
+
+    return s->rate_bytes_per_s != 0 && l->free_ns > now_ns + queue_ns;
+}
+
+size_t link_backlog_bytes(const struct link *l, size_t bytes_max)
+{
+    uint64_t bytes = l->shape.rate_bytes_per_s * l->shape.queue_us / 1000000;
+
+    return bytes != 0 ? (size_t)KV_MIN(bytes, bytes_max) : bytes_max;
+}
+
 struct link_fate link_packet(struct link *l, struct prng *p, uint64_t now_ns,
                              size_t bytes)
 {
@@ -46,8 +66,8 @@ struct link_fate link_packet(struct link *l, struct prng *p, uint64_t now_ns,
     struct link_fate fate = {.copies = 0};
     uint64_t sent_ns;
 
-    if (l->cut || chance(p, s->loss_ppm) ||
-        (s->rate_bytes_per_s != 0 && l->free_ns > now_ns + LINK_QUEUE_NS)) {
+    if (l->cut || chance(p, s->loss_ppm) || link_is_too_large(l, bytes) ||
+        queue_is_full(l, now_ns)) {
         l->lost++;
         return fate;
     }

@@ -11,7 +11,7 @@
 #include "jepsen/env/faults.h"
 #include "common/base/prng.h"
 
-/* A limited link holds at most this much time in its queue; more is lost. */
+/* A limited link without a queue_us holds this much time in its queue; more is lost. */
 #define LINK_QUEUE_NS 1000000000ull
 
 /* What a lost piece of a stream costs: TCP's smallest usual resend timer. */
@@ -42,6 +42,12 @@ struct link_fate link_packet(struct link *l, struct prng *p, uint64_t now_ns,
 /* A piece of a stream: never lost, doubled or overtaken, only late. Whether the link
  * is cut is the caller's business. Returns when it arrives. */
 uint64_t link_piece(struct link *l, struct prng *p, uint64_t now_ns, size_t bytes);
+
+/* Is a packet, or a piece of a stream, too large for the link? */
+bool link_is_too_large(const struct link *l, size_t bytes);
+
+/* Returns how many bytes of one stream may wait for the link, at most `bytes_max`. */
+size_t link_backlog_bytes(const struct link *l, size_t bytes_max);
 
 /* When a piece arrives that was to at `due_ns`: a healed link holds nothing back. */
 uint64_t link_due(const struct link *l, uint64_t due_ns);

@@ -75,7 +75,7 @@ void net_heal(struct net *n)
 /* ---- probe ---- */
 
 void net_probe_start(struct net *n, uint32_t from, uint32_t to, uint32_t count,
-                     uint32_t wait_ms)
+                     uint32_t bytes, uint32_t wait_ms)
 {
     n->probe = (struct net_probe){
         .active = true,
@@ -83,6 +83,7 @@ void net_probe_start(struct net *n, uint32_t from, uint32_t to, uint32_t count,
         .from = from,
         .to = to,
         .count = KV_MIN(count, (uint32_t)NET_PROBES_MAX),
+        .bytes = bytes,
         .wait_ms = wait_ms,
         .next_ns = net_now_ns(),
         .end_ns = NET_NEVER,

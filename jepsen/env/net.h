@@ -55,6 +55,7 @@ struct net_probe {
     uint32_t from;
     uint32_t to;
     uint32_t count;
+    uint32_t bytes; /* Of each message: those of net_probe_message(), then zeros. */
     uint32_t wait_ms;
     uint32_t sent;
     uint64_t next_ns; /* When the next is sent. */
@@ -111,7 +112,7 @@ void net_shape(struct net *n, uint32_t from, uint32_t to, const struct fault_lin
 void net_heal(struct net *n);
 
 void net_probe_start(struct net *n, uint32_t from, uint32_t to, uint32_t count,
-                     uint32_t wait_ms);
+                     uint32_t bytes, uint32_t wait_ms);
 
 /* Delivers, sends probes; returns when to be called again. *out_probed is set when a
  * probe has ended; its result is in n->probe.result. */

@@ -6,7 +6,8 @@
  * sender. Only a process without the disk layer is identified by its first frame.
  * Pieces of a stream wait until they are due, and while their direction
  * is cut. A new stream is not passed on before both directions are open, as no
- * handshake could come about.
+ * handshake could come about. A piece that is too large for its link holds up all that
+ * follows it, like a segment that TCP retransmits in vain.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -84,7 +85,7 @@ struct proxy_net {
     int sink;                       /* Listens for probes. */
     int sink_fd;                    /* The probe's end; -1. */
     int source_fd;                  /* The probe's beginning; -1. */
-    uint8_t part[8];                /* Of a probe's message. */
+    uint8_t part[FAULT_PROBE_LARGE_BYTES]; /* Of a probe's message. */
     size_t part_len;
     char prefix[16]; /* "127.X.Y." */
 };
@@ -240,6 +241,23 @@ static uint64_t flow_due(struct net *n, const struct stream *s, int side)
     return link_due(link_of(n, s, side), s->flow[side].first->due_ns);
 }
 
+/* Must the first piece of a direction wait until its link changes? */
+static bool flow_is_held(struct net *n, const struct stream *s, int side)
+{
+    const struct link *l = link_of(n, s, side);
+
+    return l->cut || link_is_too_large(l, s->flow[side].first->len);
+}
+
+/* Returns how many more bytes may be read for a direction. */
+static size_t flow_room(struct net *n, const struct stream *s, int side)
+{
+    const struct flow *f = &s->flow[side];
+    size_t most = link_backlog_bytes(link_of(n, s, side), PROXY_FLOW_BYTES_MAX);
+
+    return f->ended || f->bytes >= most ? 0 : most - f->bytes;
+}
+
 /* Writes what is due of one direction. */
 static void flow_pump(struct net *n, struct stream *s, int side, uint64_t now_ns)
 {
@@ -248,7 +266,7 @@ static void flow_pump(struct net *n, struct stream *s, int side, uint64_t now_ns
 
     f->blocked = false;
     while (f->first != NULL && flow_due(n, s, side) <= now_ns &&
-           !link_of(n, s, side)->cut) {
+           !flow_is_held(n, s, side)) {
         struct piece *p = f->first;
         ssize_t wrote;
 
@@ -285,8 +303,7 @@ static void stream_pump(struct net *n, struct stream *s, uint64_t now_ns)
         return;
     }
     for (int side = 0; side < 2; side++) {
-        const struct flow *out = &s->flow[side];
-        bool reads = !out->ended && out->bytes < PROXY_FLOW_BYTES_MAX;
+        bool reads = flow_room(n, s, side) > 0;
 
         watch(n, s, side,
               (reads ? (uint32_t)EPOLLIN : 0u) |
@@ -379,12 +396,13 @@ static void stream_read(struct net *n, struct stream *s, int side)
 {
     struct flow *f = &s->flow[side];
     uint8_t data[PROXY_READ_BYTES];
+    size_t room = flow_room(n, s, side);
     ssize_t len;
 
-    if (f->ended || f->bytes >= PROXY_FLOW_BYTES_MAX) {
+    if (room == 0) {
         return;
     }
-    len = recv(s->fd[side], data, sizeof data, 0);
+    len = recv(s->fd[side], data, KV_MIN(room, sizeof data), 0);
     if (len > 0) {
         flow_add(n, s, side, data, (size_t)len);
     } else if (len == 0 || (errno != EAGAIN && errno != EINTR)) {
@@ -484,12 +502,12 @@ static void sink_read(struct net *n)
 {
     struct proxy_net *w = own(n);
     uint64_t now_ns = net_now_ns();
-    uint8_t byte;
     ssize_t len = 0;
 
-    while (w->sink_fd >= 0 && (len = recv(w->sink_fd, &byte, 1, 0)) == 1) {
-        w->part[w->part_len++] = byte;
-        if (w->part_len == sizeof w->part) {
+    while (w->sink_fd >= 0 && (len = recv(w->sink_fd, w->part + w->part_len,
+                                          n->probe.bytes - w->part_len, 0)) > 0) {
+        w->part_len += (size_t)len;
+        if (w->part_len == n->probe.bytes) {
             w->part_len = 0;
             net_probe_arrived(n, w->part, now_ns);
         }
@@ -544,10 +562,10 @@ static void proxy_probe_begin(struct net *n)
 
 static void proxy_probe_send(struct net *n, uint32_t i)
 {
-    uint8_t message[8];
+    uint8_t message[FAULT_PROBE_LARGE_BYTES] = {0};
 
     net_probe_message(n, i, message);
-    (void)send(own(n)->source_fd, message, sizeof message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    (void)send(own(n)->source_fd, message, n->probe.bytes, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
 /* ---- all ---- */
@@ -581,14 +599,15 @@ static uint64_t proxy_due(struct net *n, uint64_t now_ns)
         for (int side = 0; side < 2 && s->phase == STREAM_OPEN; side++) {
             const struct flow *f = &s->flow[side];
 
-            if (f->first == NULL || f->blocked || link_of(n, s, side)->cut) {
+            if (f->first == NULL || f->blocked || flow_is_held(n, s, side)) {
                 continue;
             }
             if (flow_due(n, s, side) <= now_ns) {
                 stream_pump(n, s, now_ns);
                 f = &s->flow[side];
             }
-            if (s->phase == STREAM_OPEN && f->first != NULL && !f->blocked) {
+            if (s->phase == STREAM_OPEN && f->first != NULL && !f->blocked &&
+                !flow_is_held(n, s, side)) {
                 next = KV_MIN(next, flow_due(n, s, side));
             }
         }

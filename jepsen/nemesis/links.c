@@ -236,8 +236,7 @@ static bool packet_begin(struct nemesis *n, struct nemesis_fault *f,
            nemesis_blame(out, "the probe detected no effect");
 }
 
-static bool shapes_end(struct nemesis *n, struct nemesis_fault *f,
-                       struct nemesis_outcome *out)
+bool shapes_end(struct nemesis *n, struct nemesis_fault *f, struct nemesis_outcome *out)
 {
     const struct fault_link none = {0};
     struct fault_probe p;

@@ -26,7 +26,8 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
     &nemesis_certs,     &nemesis_users,     &nemesis_groups,    &nemesis_wan,
     &nemesis_sick,      &nemesis_slow_dns,  &nemesis_twin,      &nemesis_revert,
-    &nemesis_partial,   &nemesis_tunnel,    &nemesis_deposed,
+    &nemesis_partial,   &nemesis_tunnel,    &nemesis_deposed,   &nemesis_lossy,
+    &nemesis_narrow,    &nemesis_mtu,       &nemesis_far,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -202,6 +203,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
 void nemesis_close(struct nemesis *n)
 {
     if (n != NULL) {
+        (void)bulk_stop(n->bulk);
         blocks_close(&n->corrupt.before);
         blocks_close(&n->corrupt.now);
     }

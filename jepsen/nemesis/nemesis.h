@@ -71,6 +71,8 @@ struct nemesis_outcome {
     /* Requests must succeed from so long before the end of this step on; 0: need
      * not. */
     uint32_t served_ms;
+    /* The nodes that must serve as if the degraded links were cut, a mask. */
+    uint32_t healthy;
     uint32_t prepared_ms; /* The fault began so long after the start of this step. */
     bool pending;         /* A task was begun; whether it is effective is told later: */
     uint32_t finished;    /* Number of the fault whose task is done now; 0: none. */

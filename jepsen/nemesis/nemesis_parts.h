@@ -6,6 +6,7 @@
 #define KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 
 #include "jepsen/env/auth.h"
+#include "jepsen/nemesis/bulk.h"
 #include "jepsen/nemesis/fillers.h"
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/supervisor.h"
@@ -71,6 +72,7 @@ struct nemesis {
     uint32_t victims;        /* The minority whose files may be changed; fixed. */
     struct fault_grudge cut; /* In force; one partition at a time. */
     bool shaping;            /* A fault has shaped links; only one may at a time. */
+    struct bulk *bulk;       /* The writes that load those links; may be NULL. */
     bool points_hit[NEMESIS_POINTS_MAX]; /* By place in kvd's list. */
     struct task task;                    /* One at a time. */
     struct task job;                     /* groups: runs alongside `task`. */
@@ -93,6 +95,10 @@ extern const struct nemesis_action nemesis_deposed;
 extern const struct nemesis_action nemesis_packet;
 extern const struct nemesis_action nemesis_slow_link;
 extern const struct nemesis_action nemesis_wan;
+extern const struct nemesis_action nemesis_lossy;
+extern const struct nemesis_action nemesis_narrow;
+extern const struct nemesis_action nemesis_mtu;
+extern const struct nemesis_action nemesis_far;
 extern const struct nemesis_action nemesis_kill;
 extern const struct nemesis_action nemesis_term;
 extern const struct nemesis_action nemesis_pause;
@@ -152,6 +158,9 @@ bool partition_cut(struct nemesis *n, struct nemesis_fault *f,
                    const struct fault_grudge *g, struct nemesis_outcome *out);
 bool partition_end(struct nemesis *n, struct nemesis_fault *f,
                    struct nemesis_outcome *out);
+/* Ends a fault that has set `shaping` and its mask. */
+bool shapes_end(struct nemesis *n, struct nemesis_fault *f,
+                struct nemesis_outcome *out);
 
 /* ---- members.c: stages that replace the task's node, or remove and add it ---- */
 
@@ -177,5 +186,8 @@ void tolerated_begin(struct nemesis *n, uint32_t victim);
 void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcome *out);
 /* Call after the fault was healed. Waits for a clean health report. */
 void tolerated_end(struct nemesis *n);
+/* Returns the nodes that would have to serve if the links of `cut` were cut, or 0 if
+ * that is unknown. Blocks while it asks a node for the map. */
+uint32_t tolerated_if_cut(struct nemesis *n, const struct fault_grudge *cut);
 
 #endif

@@ -121,13 +121,13 @@ static bool has_quorums(const struct kv_cluster *map, uint32_t mask)
     return true;
 }
 
-uint32_t nemesis_tolerated(struct nemesis *n)
+uint32_t tolerated_if_cut(struct nemesis *n, const struct fault_grudge *cut)
 {
     uint32_t running = cluster_up(n->c), tolerated = 0;
     struct task asker = {.prng = n->plan.prng};
     const struct kv_result *map = NULL;
 
-    for (int i = 0; i < MAP_TRIES && map == NULL && faults_are_modeled(n); i++) {
+    for (int i = 0; i < MAP_TRIES && map == NULL; i++) {
         map = task_map(n, &asker);
     }
     for (uint32_t i = 1; i <= n->nodes; i++) {
@@ -138,10 +138,15 @@ uint32_t nemesis_tolerated(struct nemesis *n)
     }
     for (uint32_t i = 1; map != NULL && i <= n->nodes; i++) {
         uint32_t mask =
-            targets_connected(&n->cut, running, i, n->has_indirect && !n->level_low);
+            targets_connected(cut, running, i, n->has_indirect && !n->level_low);
 
         tolerated |= has_quorums(map->cluster, mask) ? mask : 0;
     }
     kv_result_free(map);
     return tolerated;
+}
+
+uint32_t nemesis_tolerated(struct nemesis *n)
+{
+    return faults_are_modeled(n) ? tolerated_if_cut(n, &n->cut) : 0;
 }

@@ -149,6 +149,7 @@ struct workload {
     uint32_t fs_count;
     bool retries;       /* Clients know all nodes, and send again what got no answer. */
     bool knows_all;     /* Clients know all nodes, and send each request once. */
+    bool waits;         /* Its writes queue for a lock, or sleep on purpose. */
     bool passes_tokens; /* Before some reads a client is given another one's token; its
                          * process is the value that the read begins with. After an
                          * unknown outcome that is the client's own former process. */

@@ -295,10 +295,60 @@ static void resharding_without_a_handoff_is_unknown(void **state)
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
+/* Judges a degraded link from 1 s until `end_s`, during which every operation fails. */
+static const char *degraded_label(const char *workload, uint32_t deadline_ms,
+                                  int64_t end_s)
+{
+    const int64_t second_ns = 1000000000;
+    const struct verdict *v = &run.verdicts[run.verdicts_count];
+
+    run.workload = workload_find(workload);
+    options.deadline_ms = deadline_ms;
+    run.times.faults_ns = end_s * second_ns;
+    run.times.heal_ns = 100 * second_ns;
+    run.faults[0] = (struct run_fault){
+        .kind = "far", .healthy = 1, .effective = true, .begin_ns = second_ns};
+    run.faults_count = 1;
+    history_close(&run.history);
+    history_init(&run.history);
+    for (int64_t s = 0; s < end_s; s++) {
+        struct history_op op = {.time_ns = s * second_ns, .f = HISTORY_ADD, .node = 1};
+        const int64_t element = s;
+
+        assert_int_equal(history_append(&run.history, &op, HISTORY_INT, &element, 1),
+                         0);
+        op.type = HISTORY_FAIL;
+        assert_int_equal(history_append(&run.history, &op, HISTORY_INT, &element, 1),
+                         0);
+    }
+    judge_run(&run);
+    while (strcmp(v->checker, "availability") != 0) {
+        v++;
+    }
+    return verdict_label(v);
+}
+
+static void a_degraded_link_is_judged_after_the_time_to_recover(void **state)
+{
+    (void)state;
+    assert_string_equal(degraded_label("set", 1000, 12), "invalid");
+    assert_string_equal(degraded_label("set", 1000, 11), "measured");
+}
+
+static void the_waiting_of_clients_is_not_judged(void **state)
+{
+    (void)state;
+    assert_string_equal(degraded_label("lock-set", 1000, 12), "measured");
+    assert_string_equal(degraded_label("queue", 1000, 12), "measured");
+    assert_string_equal(degraded_label("set", 999, 12), "measured");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CASE(resharding_without_a_handoff_is_unknown),
+        CASE(a_degraded_link_is_judged_after_the_time_to_recover),
+        CASE(the_waiting_of_clients_is_not_judged),
         CASE(a_run_with_all_it_needs_is_valid),
         CASE(too_few_operations_before_the_first_fault_are_unknown),
         CASE(an_operation_that_never_succeeded_is_unknown),

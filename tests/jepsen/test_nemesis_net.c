@@ -20,8 +20,12 @@ KIND_TEST(packets_are_delayed_lost_duplicated_and_reordered, CLUSTER_NETNS, 3,
           "packet:rate", "packet:all", "slow-link:one")
 KIND_TEST(the_proxy_delays_streams, CLUSTER_PROXY, 3, "packet:delay", "packet:loss",
           "packet:rate", "slow-link:one", "wan:one")
+KIND_TEST(links_are_degraded_in_namespaces, CLUSTER_NETNS, 3, "lossy:link-50",
+          "narrow:node", "mtu:node-in", "mtu:link", "far:node")
+KIND_TEST(links_are_degraded_behind_proxies, CLUSTER_PROXY, 3, "narrow:link",
+          "mtu:node-out", "far:link")
 
-static void the_proxy_cannot_duplicate_or_reorder(void **state)
+static void the_proxy_cannot_duplicate_reorder_or_drop(void **state)
 {
     struct env_test t;
 
@@ -29,6 +33,7 @@ static void the_proxy_cannot_duplicate_or_reorder(void **state)
     env_open(&t, CLUSTER_PROXY, 3);
     assert_false(fault_once(&t, "packet:duplicate", 1));
     assert_false(fault_once(&t, "packet:reorder", 1));
+    assert_false(fault_once(&t, "lossy", 1));
     env_close(&t);
 }
 
@@ -40,7 +45,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(partitions_cut_and_heal_behind_proxies),
         cmocka_unit_test(packets_are_delayed_lost_duplicated_and_reordered),
         cmocka_unit_test(the_proxy_delays_streams),
-        cmocka_unit_test(the_proxy_cannot_duplicate_or_reorder),
+        cmocka_unit_test(links_are_degraded_in_namespaces),
+        cmocka_unit_test(links_are_degraded_behind_proxies),
+        cmocka_unit_test(the_proxy_cannot_duplicate_reorder_or_drop),
     };
 
     if (argc > 1) {

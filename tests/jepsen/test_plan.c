@@ -280,6 +280,32 @@ static void a_cut_loses_all_and_a_rate_delays(void **state)
     assert_int_equal(link_packet(&slow, &p, 0, 1).copies, 0); /* Its queue is full. */
 }
 
+static void a_short_queue_bounds_the_backlog(void **state)
+{
+    struct link l = {.shape = {.rate_bytes_per_s = 1000, .queue_us = 100000}};
+    struct prng p;
+
+    (void)state;
+    prng_init(&p, 6);
+    assert_int_equal(link_packet(&l, &p, 0, 100).copies, 1);
+    assert_int_equal(link_packet(&l, &p, 0, 1).copies, 1);
+    assert_int_equal(link_packet(&l, &p, 0, 1).copies, 0);
+    assert_int_equal(link_backlog_bytes(&l, 4096), 100);
+    l.shape.queue_us = 0;
+    assert_int_equal(link_backlog_bytes(&l, 4096), 4096);
+}
+
+static void only_packets_above_the_size_limit_are_lost(void **state)
+{
+    struct link l = {.shape = {.packet_bytes_max = 1400}};
+    struct prng p;
+
+    (void)state;
+    prng_init(&p, 6);
+    assert_int_equal(link_packet(&l, &p, 0, 1401).copies, 0);
+    assert_int_equal(link_packet(&l, &p, 0, 1400).copies, 1);
+}
+
 static void pieces_of_a_stream_keep_their_order(void **state)
 {
     struct link l = {
@@ -329,6 +355,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(sets_have_their_size),
         cmocka_unit_test(a_link_decides_as_it_is_shaped),
         cmocka_unit_test(a_cut_loses_all_and_a_rate_delays),
+        cmocka_unit_test(a_short_queue_bounds_the_backlog),
+        cmocka_unit_test(only_packets_above_the_size_limit_are_lost),
         cmocka_unit_test(pieces_of_a_stream_keep_their_order),
         cmocka_unit_test(a_healed_link_holds_nothing_back),
     };
