@@ -161,7 +161,7 @@ static void impairment_fill(const struct node *n, uint32_t id, struct diag_peer 
     bool is_node_impaired = peers_node_is_impaired(n, id);
     struct peers_quality q;
 
-    /* The figures that led to a mark say more than those of a tunnel or an idle link. */
+    /* The figures that led to a mark say more than a tunnel's or an idle link's. */
     if (peers_quality(n, id, &q)) {
         out->delay_ms = KV_MAX(q.delay_ms, q.impaired_delay_ms);
         out->loss_permille = KV_MAX(q.loss, q.impaired_loss);

@@ -503,9 +503,9 @@ static void each_link_has_its_marks_and_figures(void **state)
                         "\"2\"} 1\n\"7\"} 1\n\"9\"} 0\n");
     assert_string_equal(lines("kvd_peer_impaired{" OURS ",peer="),
                         "\"2\"} 0\n\"7\"} 1\n\"9\"} 0\n");
-    samples_are(
-        "{" OURS ",peer=\"7\"}",
-        "link_delay_seconds 0.017 link_packets_total 3007 link_retransmissions_total 407");
+    samples_are("{" OURS ",peer=\"7\"}",
+                "link_delay_seconds 0.017 link_packets_total 3007 "
+                "link_retransmissions_total 407");
 
     parts.links[7].is_port_closed = true;
     assert_int_equal(diag_links_report(n, &arena, &r), 0);
