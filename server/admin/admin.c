@@ -72,6 +72,44 @@ static uint32_t groups_leaderless(const struct node *n, uint32_t *out_first)
     return count;
 }
 
+/* An impaired node's links are often silent, so peers_is_responsive() would flap. */
+static bool is_fit(const struct node *n, uint32_t node)
+{
+    return node != 0 && !peers_is_port_closed(n, node) &&
+           peers_silent_ms(n, node) < DIAG_IMPAIRED_SILENT_MS &&
+           condition_fitness(n, node) > CONDITION_IMPAIRED;
+}
+
+static bool is_fit_quorum(const struct node *n, group_id group, const raft_id *voters,
+                          uint32_t count, uint32_t w)
+{
+    uint32_t fit = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        fit += is_fit(n, node_of_replica(n, group, voters[i]));
+    }
+    return count == 0 || fit >= KV_MAX(KV_MIN(w, count), count / 2 + 1);
+}
+
+/* Returns true if each of this node's groups has a write quorum of nodes that run and
+ * have neither a bad disk nor an impaired network. */
+static bool has_fit_quorums(const struct node *n)
+{
+    for (group_id id = 0; id < n->groups_end; id++) {
+        const struct raft_config *c;
+
+        if (n->groups[id] == NULL || node_group_is_unwanted(n, id)) {
+            continue;
+        }
+        c = group_config(n->groups[id]);
+        if (!is_fit_quorum(n, id, c->voters, c->voters_count, c->w) ||
+            !is_fit_quorum(n, id, c->voters_old, c->voters_old_count, c->w_old)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Returns true if clients must keep coming although this check fails. */
 static bool is_tolerated(const struct node *n, const struct condition *c,
                          uint32_t check)
@@ -81,7 +119,7 @@ static bool is_tolerated(const struct node *n, const struct condition *c,
         return !c->is_hung;
     }
     /* If a quorum depends on impaired nodes, no other node serves any better. */
-    return check == CHECK_NETWORK && !readiness_has_fit_quorums(n);
+    return check == CHECK_NETWORK && !has_fit_quorums(n);
 }
 
 bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])

@@ -1,5 +1,4 @@
-/* server/admin/readiness.h - whether a missing leader or an impairment makes the node
- * unready.
+/* server/admin/readiness.h - whether a replica's missing leader makes the node unready.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_READINESS_H
@@ -10,9 +9,5 @@
 /* Returns true if this node needs its replica of the group, and that replica knows no
  * leader. A group that resharding has just added is not needed until it owns slots. */
 bool readiness_lacks_leader(const struct node *n, group_id id);
-
-/* Returns true if each of this node's groups has a write quorum of nodes that run and
- * have neither a bad disk nor an impaired network. */
-bool readiness_has_fit_quorums(const struct node *n);
 
 #endif
