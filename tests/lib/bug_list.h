@@ -394,6 +394,9 @@
     X(PATH_FLAPS, "", "a link follows every change of its direct path", "")            \
     X(TUNNEL_ASKS_OLD_NODE, "", "a node of kvd 0.5.0 is asked for a tunnel", "")       \
     X(TUNNEL_WITHOUT_TLS, "", "the far end of a tunnel shows no certificate", "")      \
+    X(NO_LINK_IS_IMPAIRED, "", "a slow or lossy link stays in use", "kvd 0.6.0")       \
+    X(OVERLOAD_IMPAIRS, "", "a link is impaired although no other is better", "")      \
+    X(RELAPSE_FORGOTTEN, "", "a link's hold-down time never grows", "")                \
     X(EXPIRY_AWAITS_IDLE, "", "keys expire only if all entries are applied",           \
       "kvd 0.4.0")                                                                     \
     X(TIME_FROM_ENTRIES, "", "a replica takes an old entry's time as the present",     \

@@ -46,7 +46,8 @@ struct sim_swarm;
     X(upgrade_every_ms, disks_upgrade)          \
     X(member_every_ms, disks_member)            \
     X(heal_every_ms, disks_heal)                \
-    X(lose_state_every_ms, faults_lose_state)
+    X(lose_state_every_ms, faults_lose_state)   \
+    X(drain_every_ms, operator_drain)
 
 /* Each kind of fault has its own chance: without one of them the others come at the
  * same times and places. */
@@ -291,6 +292,8 @@ uint64_t faults_job_stall_us(struct sim *s, uint32_t node, const struct disk_job
 /* ---- operator.c: configurations and leaders ---- */
 void operator_change(struct sim *s, uint32_t node);
 void operator_transfer(struct sim *s, uint32_t node);
+/* Drains the node, or undoes that. */
+void operator_drain(struct sim *s, uint32_t node);
 /* Asks the group's leader to hand over to replica `to`; 0: to any. Returns the
  * leader's node if the transfer has begun, and else 0. */
 uint32_t operator_transfer_to(struct sim *s, uint32_t group, uint32_t to);

@@ -74,7 +74,9 @@ enum {
     X(48, JUDGE_ATTEMPT, "a wrong clock locks out no other client")         \
     X(49, JUDGE_AVAILABLE, "a tolerated fault stops no request")            \
     X(50, JUDGE_PATH, "only a broken path is replaced")                     \
-    X(51, JUDGE_STARVES, "steady transactions starve no request")
+    X(51, JUDGE_STARVES, "steady transactions starve no request")           \
+    X(52, JUDGE_DEGRADED, "a degraded link is no worse than a cut one")     \
+    X(53, JUDGE_IMPAIRED, "only a degraded link is impaired")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

@@ -11,6 +11,7 @@
 #include "common/base/arena.h"
 #include "rpc/peer/peer_tunnel.h"
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/tcp.h"
 #include "tests/sim/tunnel.h"
 #include "tests/sim/wan.h"
 
@@ -51,10 +52,12 @@ uint64_t net_delay_us(struct sim *s)
     return us;
 }
 
-/* The delay from one node to another. */
+/* The delay of a connection's opening or closing from one node to another. */
 static uint64_t hop_us(struct sim *s, uint32_t from, uint32_t to)
 {
-    return net_delay_us(s) + s->paths[from][to].delay_us;
+    uint64_t us = net_delay_us(s) + s->paths[from][to].delay_us;
+
+    return us + tcp_signal_us(s, from, to);
 }
 
 static bool chance_ppm(struct sim *s, enum sim_chance kind, uint32_t ppm)
@@ -151,6 +154,11 @@ static void push_data(struct sim *s, struct sim_link *to, uint64_t to_id,
                                     .arg = is_replay,
                                     .data = copy,
                                     .len = (uint32_t)b.len});
+}
+
+void net_deliver(struct sim *s, uint64_t link, struct kv_bytes bytes, uint64_t at_us)
+{
+    push_data(s, link_at(s, link), link, bytes, at_us, false);
 }
 
 /* A frame as the sender of these might send it to another node, or in another cluster;
@@ -259,7 +267,7 @@ static void stream_send(struct sim *s, uint64_t link, struct kv_bytes bytes)
     struct sim_link *l = link_at(s, link);
     uint64_t at;
 
-    if (!l->open || cut_drops(s, link)) {
+    if (!l->open || cut_drops(s, link) || tcp_send(s, link, bytes)) {
         return;
     }
     at = wan_transmit(s, link, bytes.len) + hop_us(s, l->owner, l->peer_node);
@@ -362,6 +370,9 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         s->counts.frames_cut++;
         return 0;
     }
+    if (tcp_send(s, link, frames)) {
+        return 0;
+    }
     if (chance_ppm(s, CHANCE_LOSS, loss_ppm(s, frames))) {
         s->counts.frames_lost++;
         return 0;
@@ -403,7 +414,7 @@ uint64_t net_link_queued(struct sim *s, uint64_t link)
     }
     return s->swarm.f.capacity_busy != 0 && is_full(s, l->owner, l->peer_node)
                ? 1u << 30
-               : wan_queued(s, l);
+               : wan_queued(s, l) + tcp_queued(l);
 }
 
 void net_link_close(struct sim *s, uint32_t from, uint64_t link)

@@ -7,6 +7,7 @@
  */
 #include "raft/quorum.h"
 #include "server/group/group.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 
 enum {
@@ -125,4 +126,13 @@ void operator_transfer(struct sim *s, uint32_t node)
     if (node != 0 && faults_coin(s)) {
         faults_clog_node(s, node, true, faults_until_us(s, DEAF_MS));
     }
+}
+
+/* Any number of nodes may be drained, and they stay so in the liveness phase. */
+void operator_drain(struct sim *s, uint32_t node)
+{
+    const struct map *map = disks_newest_map(s);
+    bool is_drained = map != NULL && map_node_is_drained(map, node);
+
+    disks_ask(s, is_drained ? RPC_CLUSTER_UNDRAIN : RPC_CLUSTER_DRAIN, node);
 }

@@ -277,6 +277,7 @@ static void usage(FILE *out)
         "  --wan               give every seed long round trips and limited bandwidth\n"
         "  --steady            check latency, traffic and elections on such a network\n"
         "  --partitions        check that requests succeed during tolerated faults\n"
+        "  --degraded          check the same on lossy, narrow and slow links\n"
         "  --aged              add long pauses, quiet times and reboots to every seed\n"
         "  --indirect          enable indirect links in every seed; default: in half\n"
         "  --strain            give every seed the faults apply and fsync\n"
@@ -332,6 +333,7 @@ enum option_code {
     OPT_WAN,
     OPT_STEADY,
     OPT_PARTITIONS,
+    OPT_DEGRADED,
     OPT_AGED,
     OPT_INDIRECT,
     OPT_STRAIN,
@@ -365,6 +367,8 @@ static bool option_switch(int code, struct sim_command *c)
         return c->run.steady = true;
     case OPT_PARTITIONS:
         return c->run.partitions = true;
+    case OPT_DEGRADED:
+        return c->run.degraded = true;
     case OPT_AGED:
         return c->run.aged = true;
     case OPT_INDIRECT:
@@ -460,6 +464,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"wan", no_argument, NULL, OPT_WAN},
         {"steady", no_argument, NULL, OPT_STEADY},
         {"partitions", no_argument, NULL, OPT_PARTITIONS},
+        {"degraded", no_argument, NULL, OPT_DEGRADED},
         {"aged", no_argument, NULL, OPT_AGED},
         {"indirect", no_argument, NULL, OPT_INDIRECT},
         {"strain", no_argument, NULL, OPT_STRAIN},
@@ -575,6 +580,7 @@ void options_print(const struct sim_options *o, FILE *out)
     fputs(o->wan ? " --wan" : "", out);
     fputs(o->steady ? " --steady" : "", out);
     fputs(o->partitions ? " --partitions" : "", out);
+    fputs(o->degraded ? " --degraded" : "", out);
     fputs(o->aged ? " --aged" : "", out);
     fputs(o->indirect ? " --indirect" : "", out);
     fputs(o->strains ? " --strain" : "", out);

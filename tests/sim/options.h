@@ -29,6 +29,7 @@ struct sim_options {
     bool wan;                           /* Every seed has the fault `wan`. */
     bool steady;                        /* Every seed is a steady seed (wan.h). */
     bool partitions;                    /* Every seed is one of partition.h. */
+    bool degraded;                      /* Every seed is one of degraded.h. */
     bool aged;                          /* Every seed is one of age.h. */
     bool indirect;                      /* No seed disables indirect links. */
     bool trusts;                        /* Every seed has the fault of trust.h. */

@@ -43,6 +43,22 @@ void partition_run(struct sim *s);
 
 extern const struct client_kind kind_partition;
 
+/* What came of a client's latest partition_request_begin(). */
+struct partition_outcome {
+    bool is_over; /* The request has succeeded, */
+    uint64_t
+        took_us; /* so long after its first attempt; or it has taken so long yet. */
+    int error;   /* Of the latest attempt that failed. */
+};
+
+/* Returns a name in the group that is the same for each `prefix` and `id`. */
+struct kv_bytes partition_name_in(const struct sim *s, uint32_t group,
+                                  const char *prefix, uint32_t id, char *out);
+const char *partition_request_name(enum partition_request request);
+/* The client now retries one request until it succeeds. Groups take turns. */
+void partition_request_begin(struct sim *s, struct sim_client *c);
+struct partition_outcome partition_request_outcome(const struct sim *s,
+                                                   const struct sim_client *c);
 /* Each client now retries its kind of request until that has succeeded in every group.
  * Requests that are already in flight do not count. */
 void partition_round_begin(struct sim *s);

@@ -4,6 +4,7 @@
 #include "rpc/event.h"
 #include "rpc/txn.h"
 #include "tests/sim/ask.h"
+#include "tests/sim/degraded.h"
 #include "tests/sim/partition.h"
 
 enum {
@@ -20,6 +21,8 @@ struct asker {
     uint64_t round_us;
     uint32_t left; /* Successes that the round needs; also the group of the next key. */
     int error;     /* The latest of the round. */
+    uint32_t turn; /* Shifts the groups. */
+    uint64_t first_us, done_us; /* The round's first attempt, and its last success. */
     char lock[ASK_NAME_BYTES];
     uint64_t token;      /* Of `lock`; 0: it is not held. */
     uint64_t watch_conn; /* The connection with an open watch, or 0. */
@@ -35,9 +38,8 @@ static void asker_open(struct sim *s, struct sim_client *c)
                               : (enum partition_request)(c->number / s->swarm.nodes);
 }
 
-/* Returns a name in the group that is the same for each `prefix` and `id`. */
-static struct kv_bytes name_in(const struct sim *s, uint32_t group, const char *prefix,
-                               uint32_t id, char *out)
+struct kv_bytes partition_name_in(const struct sim *s, uint32_t group,
+                                  const char *prefix, uint32_t id, char *out)
 {
     uint16_t salt = 0;
 
@@ -53,10 +55,10 @@ static void txn_encode(const struct sim *s, const struct sim_client *c, struct b
     struct rpc_txn_op ops[SIM_GROUPS_MAX];
 
     for (uint32_t i = 0; i < s->last_group; i++) {
-        ops[i] =
-            (struct rpc_txn_op){.verb = RPC_TXN_INCR,
-                                .key = name_in(s, i + 1, "part", c->number, names[i]),
-                                .delta = 1};
+        ops[i] = (struct rpc_txn_op){
+            .verb = RPC_TXN_INCR,
+            .key = partition_name_in(s, i + 1, "part", c->number, names[i]),
+            .delta = 1};
     }
     rpc_txn_encode(out, &(struct rpc_txn){.ops = {ops}, .ops_count = {s->last_group}});
 }
@@ -70,8 +72,9 @@ static void fence_fill(struct sim *s, struct asker *a, struct rpc_request *q)
         q->options.has |= RPC_OPT(fence);
         return;
     }
-    q->key = q->options.owner = name_in(s, 1 + a->left % s->last_group, "lock",
-                                        (uint32_t)++s->next_value, a->lock);
+    q->key = q->options.owner =
+        partition_name_in(s, 1 + (a->left + a->turn) % s->last_group, "lock",
+                          (uint32_t)++s->next_value, a->lock);
     q->permits = 1;
     q->options.ttl_ms = 2 * q->options.deadline_ms;
     q->options.wait_ms = 0;
@@ -107,11 +110,17 @@ static bool asker_choose(struct sim *s, struct sim_client *c, struct buf *b)
     ask_begin(s, c, &q, acquires ? RPC_LOCK_ACQUIRE : requests[a->request].method,
               LINEAR_ADD);
     c->op.key = ASK_OTHER_KEYS;
-    q.key = q.value = name_in(s, KV_MAX(a->left, 1u), "part", c->number, name);
+    q.key = q.value =
+        partition_name_in(s, 1 + (KV_MAX(a->left, 1u) - 1 + a->turn) % s->last_group,
+                          "part", c->number, name);
     q.begin = KEYS_BEGIN;
     q.end = KEYS_END;
     q.options.deadline_ms = DEADLINE_MS + DEADLINE_COMMITS * partition_commit_ms(s);
+    if (s->swarm.is_degraded) {
+        q.options.deadline_ms = DEGRADED_DEADLINE_MS;
+    }
     q.options.has |= RPC_OPT(deadline_ms);
+    a->first_us = a->first_us == 0 ? s->now_us : a->first_us;
     buf_init(&txn, 4096);
     if (a->request == PARTITION_QUORUM_GET) {
         c->level = q.options.level = RPC_QUORUM;
@@ -153,6 +162,7 @@ static void asker_answer(struct sim *s, struct sim_client *c, const struct rpc_r
         a->token = r->lock_token;
     } else if (c->op.call_us > a->round_us && a->left > 0) {
         a->left--;
+        a->done_us = s->now_us;
     }
 }
 
@@ -169,7 +179,10 @@ static void asker_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
         struct rpc_event event;
 
         rpc_event_get(&events, i, &event);
-        a->left = event.type == RPC_EVENT_MARK ? 0 : a->left;
+        if (event.type == RPC_EVENT_MARK && a->left > 0) {
+            a->left = 0;
+            a->done_us = s->now_us;
+        }
         a->watch_conn = event.type == RPC_EVENT_END ? 0 : a->watch_conn;
     }
 }
@@ -178,6 +191,37 @@ const struct client_kind kind_partition = {.open = asker_open,
                                            .choose = asker_choose,
                                            .answer = asker_answer,
                                            .notice = asker_notice};
+
+const char *partition_request_name(enum partition_request request)
+{
+    return requests[request].name;
+}
+
+void partition_request_begin(struct sim *s, struct sim_client *c)
+{
+    struct asker *a = c->own;
+
+    a->round_us = s->now_us - 1;
+    a->first_us = 0;
+    a->left = 1;
+    a->error = 0;
+    a->turn++;
+    if (a->request == PARTITION_MARK && !c->busy) {
+        client_hang_up(s, c); /* Only a new watch gets a mark at once. */
+    }
+}
+
+struct partition_outcome partition_request_outcome(const struct sim *s,
+                                                   const struct sim_client *c)
+{
+    const struct asker *a = c->own;
+    uint64_t until_us = a->left == 0 ? a->done_us : s->now_us;
+
+    return (struct partition_outcome){.is_over = a->left == 0,
+                                      .took_us =
+                                          a->first_us == 0 ? 0 : until_us - a->first_us,
+                                      .error = a->error};
+}
 
 void partition_round_begin(struct sim *s)
 {

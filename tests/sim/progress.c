@@ -12,6 +12,7 @@
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/strain.h"
+#include "tests/sim/tcp.h"
 
 enum {
     ELECTION_SLACK_MS = 3000, /* For reconnecting. */
@@ -89,7 +90,8 @@ static void expiry_check(struct sim *s, uint32_t group)
 
 static bool is_blocked(const struct sim *s, uint32_t from, uint32_t to)
 {
-    return s->cut[from][to] || s->now_us < s->clogged_until_us[from][to];
+    return s->cut[from][to] || s->now_us < s->clogged_until_us[from][to] ||
+           tcp_is_degraded(s, from, to);
 }
 
 /* Returns the node of the core that cannot reach the most others; 0 if all can. */

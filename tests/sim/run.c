@@ -15,6 +15,7 @@
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/degraded.h"
 #include "tests/sim/groups.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
@@ -27,6 +28,7 @@
 #include "tests/sim/rescue.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/strain.h"
+#include "tests/sim/tcp.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/trust.h"
 #include "tests/sim/truth.h"
@@ -63,6 +65,9 @@ static void dispatch(struct sim *s, struct sim_event *ev)
     case EV_LINK_DATA:
     case EV_LINK_CLOSED:
         net_event(s, ev);
+        return;
+    case EV_LINK_SEND:
+        tcp_event(s, ev);
         return;
     case EV_CLIENT_DATA:
     case EV_CLIENT_CLOSED:
@@ -212,6 +217,9 @@ static void run_faults(struct sim *s)
 {
     if (s->swarm.is_steady) {
         steady_run(s);
+        s->end_us = s->now_us;
+    } else if (s->swarm.is_degraded) {
+        degraded_run(s);
         s->end_us = s->now_us;
     } else if (s->swarm.is_partition) {
         partition_run(s);
@@ -370,6 +378,8 @@ static void world_free(struct sim *s)
     tables_free(s);
     judge_close(&s->judge);
     kv_mem_free(s->heap);
+    tcp_free_all(s);
+    kv_mem_free(s->degraded);
     kv_mem_free(s->links);
     kv_mem_free(s->jumps);
     kv_mem_free(s->ops);
@@ -408,6 +418,9 @@ static void world_make(struct sim *s)
         n->level_max = s->swarm.f.upgrade_every_ms == 0 ? LEVEL_NEWEST : LEVEL_FIRST;
         if ((s->swarm.old_nodes >> i & 1) != 0) {
             n->level_max = LEVEL_PROGRESS;
+        }
+        if ((s->swarm.previous_nodes >> i & 1) != 0) {
+            n->level_max = LEVEL_COALESCE;
         }
         n->rate_ppm =
             s->swarm.f.rate_ppm == 0

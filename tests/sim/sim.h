@@ -50,15 +50,17 @@ struct sim_swarm {
     uint32_t bug;           /* Planted (tests/lib/bug.h); never drawn. */
     struct sim_strengths f; /* Faults: faults.h. */
     uint32_t log_window, checkpoint_ms;
-    uint32_t value_bytes;  /* Of the clients of the kind `large`. */
-    bool is_steady;        /* steady.c runs instead of faults. */
-    bool is_partition;     /* partition.c does, */
-    bool is_contended;     /* with steady transactions in place of faults. */
-    bool is_aged;          /* Episodes of age.c interrupt the faults. */
-    uint32_t direct_nodes; /* Bits by id: they have --disable-indirect-links. */
-    uint32_t old_nodes;    /* Bits by id: they run kvd 0.5.0. */
-    bool lmdb;             /* The real store on a simulated disk. */
-    bool keep;             /* Leave its folders behind. */
+    uint32_t value_bytes;    /* Of the clients of the kind `large`. */
+    bool is_steady;          /* steady.c runs instead of faults. */
+    bool is_partition;       /* partition.c does, */
+    bool is_contended;       /* with steady transactions in place of faults. */
+    bool is_degraded;        /* Or degraded.c runs, with the same clients. */
+    bool is_aged;            /* Episodes of age.c interrupt the faults. */
+    uint32_t direct_nodes;   /* Bits by id: they have --disable-indirect-links. */
+    uint32_t old_nodes;      /* Bits by id: they run kvd 0.5.0. */
+    uint32_t previous_nodes; /* Bits by id: they run kvd 0.6.0. */
+    bool lmdb;               /* The real store on a simulated disk. */
+    bool keep;               /* Leave its folders behind. */
 };
 
 /* Counted where it happens; printed as the table of what happened. disk_*: with
@@ -247,6 +249,15 @@ struct sim_swarm {
     X(partition_flaps)       \
     X(partition_via_crashes) \
     X(partition_via_pauses)  \
+    X(degraded_faults)       \
+    X(degraded_requests)     \
+    X(degraded_late)         \
+    X(degraded_harmless)     \
+    X(degraded_relapses)     \
+    X(degraded_quorums)      \
+    X(links_impaired)        \
+    X(tcp_retransmits)       \
+    X(tcp_too_large)         \
     X(age_pauses)            \
     X(age_pauses_noticed)    \
     X(age_stranded_writes)   \
@@ -323,6 +334,8 @@ struct crossers;
 struct tries;
 struct shards;
 struct steady;
+struct degraded;
+struct tcp_sender;
 
 struct sim_node {
     struct env env; /* First: the node's env pointer is this. */
@@ -389,9 +402,12 @@ struct sim_link {
     uint64_t sent_us;     /* When its queued bytes will have left the owner (wan.h). */
     uint64_t certificate; /* Its moment, of the other end (auth_sim.h). */
     uint64_t mate;        /* The link on which its owner sends its input, or 0. */
-    uint64_t far;    /* The opposite end of the tunnel that it is an end of, or 0. */
-    bool has_gap;    /* A cut has dropped some of its output. */
-    bool is_plain;   /* It was dialed without TLS. */
+    uint64_t far; /* The opposite end of the tunnel that it is an end of, or 0. */
+    struct tcp_sender *sender; /* NULL until it sends through a bottleneck (tcp.h). */
+    uint64_t packets, retransmits; /* Sent, */
+    uint64_t out_of_order;         /* and received after a gap. */
+    bool has_gap;                  /* A cut has dropped some of its output. */
+    bool is_plain;                 /* It was dialed without TLS. */
     bool awaits_tls; /* An end of a tunnel, before the handshake between the ends. */
     bool open;
 };
@@ -401,6 +417,15 @@ struct sim_path {
     uint64_t delay_us;
     uint64_t bytes_per_s;
     uint64_t busiest; /* The link with the longest backlog. */
+};
+
+/* What degrades one direction of a path (tcp.h). A field that is 0 has no effect. */
+struct sim_bottleneck {
+    uint32_t bytes_per_s;
+    uint32_t loss_ppm;
+    uint32_t packet_bytes_max;
+    uint32_t delay_us;
+    uint64_t free_us; /* When its queued packets will have left. */
 };
 
 enum sim_event_kind {
@@ -418,6 +443,7 @@ enum sim_event_kind {
     EV_CLIENT_WAKE,
     EV_RESTART,
     EV_NEMESIS,
+    EV_LINK_SEND, /* A connection may transmit a packet (tcp.h). */
 };
 
 struct sim_event {
@@ -619,8 +645,11 @@ struct sim {
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
     uint32_t under_way[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];    /* Deliveries. */
     struct sim_path paths[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* [from][to] */
-    uint64_t long_send_us; /* The arrival of the latest send of over a second. */
-    struct steady *steady; /* NULL except during steady_run(). */
+    /* [from][to]. Node 0 stands for all others, whose links then share the bottleneck. */
+    struct sim_bottleneck bottlenecks[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
+    uint64_t long_send_us;     /* The arrival of the latest send of over a second. */
+    struct steady *steady;     /* NULL except during steady_run(). */
+    struct degraded *degraded; /* NULL except in a degraded seed. */
     struct sim_link *links;
     size_t links_cap; /* Link ids are 1 + index. */
     struct sim_client clients[SIM_CLIENTS_MAX];
@@ -690,6 +719,8 @@ void net_link_secure(struct sim *s, uint64_t link);
 /* The node that reads what the owner of a link sends, also through a tunnel. */
 uint32_t net_far_node(const struct sim *s, const struct sim_link *l);
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames);
+/* The owner of a link receives these bytes at `at_us`. */
+void net_deliver(struct sim *s, uint64_t link, struct kv_bytes bytes, uint64_t at_us);
 uint64_t net_link_queued(struct sim *s, uint64_t link);
 void net_link_close(struct sim *s, uint32_t from, uint64_t link);
 void net_event(struct sim *s, struct sim_event *ev);

@@ -5,6 +5,7 @@
  */
 #include "tests/sim/age.h"
 #include "tests/sim/cross.h"
+#include "tests/sim/degraded.h"
 #include "tests/sim/flood.h"
 #include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"
@@ -75,6 +76,7 @@ static void draw_nodes(struct sim *s, struct sim_strengths *f)
     f->step_ms = draw(s, 1, 5000) * (coin(s) ? 1 : 17280); /* Seconds, or a day. */
     f->memory_every_ms = seldom(s, 6, 500, 8000);
     f->hunt_every_ms = seldom(s, 3, 2000, 10000);
+    f->drain_every_ms = seldom(s, 4, 500, 6000);
 }
 
 static void draw_disks(struct sim *s, struct sim_strengths *f)
@@ -256,6 +258,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     partition_swarm(s, fixed);
     age_swarm(s, fixed);
     tunnel_swarm(s);
+    degraded_swarm(s, fixed);
     s->counts.loss_above_10_percent += w->f.loss_ppm > 100000;
     s->counts.loss_above_25_percent += w->f.loss_ppm > 250000;
     s->counts.dup_above_40_percent += w->f.dup_ppm > 400000;

@@ -34,19 +34,23 @@ bool tunnel_is_allowed(const struct sim *s, uint32_t from, uint32_t via, uint32_
 
 /* Frames that are repeated or out of order can make a node close a link. So does each
  * revocation of a node, and links that keep ending count as a failed path. */
-static uint64_t network_faults(const struct sim_counts *c)
+bool tunnel_has_cause(const struct sim *s)
 {
-    return c->dials_cut + c->frames_cut + c->frames_lost + c->frames_clogged +
-           c->frames_refused + c->frames_over_capacity + c->frames_reordered +
-           c->frames_replayed + c->strays_cluster + c->strays_receiver + c->resets +
-           (c->users_nodes_cut > 1);
+    const struct sim_counts *c = &s->counts;
+    uint64_t faults = c->dials_cut + c->frames_cut + c->frames_lost +
+                      c->frames_clogged + c->frames_refused + c->frames_over_capacity +
+                      c->frames_reordered + c->frames_replayed + c->strays_cluster +
+                      c->strays_receiver + c->resets + c->degraded_faults +
+                      (c->users_nodes_cut > 1);
+
+    return faults > 0;
 }
 
 void tunnel_check(struct sim *s, uint32_t from, uint32_t via, uint32_t far)
 {
     const char *why = !tunnel_is_allowed(s, from, via, far) ? "one of them forbids it"
-                      : network_faults(&s->counts) == 0 ? "the network has had no fault"
-                                                        : NULL;
+                      : !tunnel_has_cause(s) ? "the network has had no fault"
+                                             : NULL;
 
     if (why != NULL) {
         judge_fail(&s->judge, JUDGE_PATH,

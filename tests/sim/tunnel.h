@@ -13,6 +13,8 @@
 void tunnel_swarm(struct sim *s);
 /* Do the settings and versions that the seed has drawn allow this tunnel? */
 bool tunnel_is_allowed(const struct sim *s, uint32_t from, uint32_t via, uint32_t far);
+/* Returns true if the network has had a fault, for which a link may be replaced. */
+bool tunnel_has_cause(const struct sim *s);
 /* Counts a new tunnel, and checks invariant 50. */
 void tunnel_check(struct sim *s, uint32_t from, uint32_t via, uint32_t far);
 /* Returns the node that carries the newest open tunnel, or 0. */

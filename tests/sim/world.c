@@ -8,11 +8,13 @@
 #include "tests/sim/kinds.h"
 #include "tests/sim/age.h"
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/degraded.h"
 #include "tests/sim/jumps.h"
 #include "tests/sim/probes.h"
 #include "tests/sim/progress.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/strain.h"
+#include "tests/sim/tcp.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 
@@ -223,6 +225,11 @@ static uint64_t env_link_queued(struct env *e, uint64_t link)
     return net_link_queued(of_env(e)->sim, link);
 }
 
+static bool env_link_stats(struct env *e, uint64_t link, struct env_link_stats *out)
+{
+    return tcp_stats(of_env(e)->sim, link, out);
+}
+
 static uint64_t env_conn_queued(struct env *e, uint64_t conn)
 {
     return watcher_queued(of_env(e)->sim, conn);
@@ -307,6 +314,9 @@ static void env_log(struct env *e, enum log_level level, const char *line)
         watch_closed(of_env(e)->sim, of_env(e)->id,
                      (uint32_t)strtoul(line + 6, NULL, 10));
     }
+    if (strstr(line, " link=impaired") != NULL) {
+        degraded_impaired_check(of_env(e)->sim, of_env(e)->id, line);
+    }
     if (level <= LOG_INFO) {
         sim_note(of_env(e)->sim, of_env(e)->id, line);
     }
@@ -352,6 +362,7 @@ const struct env_ops world_env_ops = {
     .link_dial = env_link_dial,
     .link_send = env_link_send,
     .link_queued = env_link_queued,
+    .link_stats = env_link_stats,
     .link_close = env_link_close,
     .link_dial_plain = env_link_dial_plain,
     .link_join = env_link_join,
