@@ -575,7 +575,7 @@ static void unprepare(struct box *box)
 
 /* The next such request gets these bytes as its value. */
 static void bytes_answer(struct runner *runner, enum rpc_method method,
-                         struct buf *bytes)
+                         struct buf *bytes, uint32_t times)
 {
     struct buf *b = &runner->tails[runner->tails_count];
 
@@ -596,7 +596,8 @@ static void bytes_answer(struct runner *runner, enum rpc_method method,
     pack_bin(b, buf_bytes(bytes));
     fake_server_script(runner->on, (struct fake_step){.method = method,
                                                       .action = FAKE_TAIL,
-                                                      .tail = buf_bytes(b)});
+                                                      .tail = buf_bytes(b),
+                                                      .times = times});
 }
 
 /* Handles the directives for jobs, reports and waits. Returns false for others. */
@@ -641,13 +642,14 @@ static bool prepare_more(struct runner *runner, const char *line, char *rest)
         report_reset(rest);
     } else if (strcmp(line, "facts") == 0) {
         diag_change(rest);
-    } else if (strcmp(line, "report") == 0) {
+    } else if (strcmp(line, "report") == 0 || strcmp(line, "reports") == 0) {
         report_append(&bytes, rest);
-        bytes_answer(runner, RPC_CLUSTER_FACTS, &bytes);
+        bytes_answer(runner, RPC_CLUSTER_FACTS, &bytes,
+                     line[6] == 's' ? FAKE_FOREVER : 1);
     } else if (strcmp(line, "waits") == 0) {
         (void)unescape(rest);
         waits_append(&bytes, rest);
-        bytes_answer(runner, RPC_CLUSTER_WAITS, &bytes);
+        bytes_answer(runner, RPC_CLUSTER_WAITS, &bytes, 1);
     } else {
         is_known = false;
     }

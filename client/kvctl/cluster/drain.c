@@ -7,7 +7,9 @@
 #include "client/kvctl/cluster/membership.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
+#include "common/base/err.h"
 #include "rpc/feature_level.h"
+#include "rpc/map.h"
 
 enum {
     POLL_MS = 100,
@@ -19,6 +21,7 @@ enum cause {
     CAUSE_ALONE,
     CAUSE_DRAINED,
     CAUSE_DOWN,
+    CAUSE_UNAWARE,
     CAUSE_NOT_READY,
     CAUSE_NO_LEADER,
     CAUSES_COUNT,
@@ -32,6 +35,8 @@ static const struct {
     [CAUSE_ALONE] = {"only-voter", "there is no other voter", true},
     [CAUSE_DRAINED] = {"all-drained", "all other voters are drained", true},
     [CAUSE_DOWN] = {"others-down", "the other voters are down or drained", false},
+    [CAUSE_UNAWARE] = {"old-map", "the node has not received the new cluster map",
+                       false},
     [CAUSE_NOT_READY] = {"not-ready",
                          "no other voter has taken over yet; they may be behind, "
                          "impaired or out of space",
@@ -51,10 +56,15 @@ struct progress {
 
 static enum cause cause_find(const struct status *s, const struct kv_group *g)
 {
+    const struct node_view *leader = view_node(s, g->leader);
     uint32_t others = 0, allowed = 0, running = 0;
 
     if (g->leader == 0) {
         return CAUSE_NO_LEADER;
+    }
+    /* A node that is cut off from `meta` may still reach the group's majority. */
+    if (leader != NULL && leader->is_up && leader->epoch < s->map->epoch) {
+        return CAUSE_UNAWARE;
     }
     for (size_t i = 0; i < g->nodes_count; i++) {
         const struct node_view *v = view_node(s, g->nodes[i]);
@@ -74,6 +84,63 @@ static enum cause cause_find(const struct status *s, const struct kv_group *g)
     return running == 0 ? CAUSE_DOWN : CAUSE_NOT_READY;
 }
 
+static void group_note(const struct status *s, uint32_t node, const struct kv_group *g,
+                       struct progress *p)
+{
+    /* An election may need the node's vote, or end with the node as leader. */
+    if (p->count < KV_GROUPS_MAX &&
+        (g->leader == node || (g->leader == 0 && view_has(g, node)))) {
+        p->groups[p->count].id = g->id;
+        p->groups[p->count].cause = cause_find(s, g);
+        p->count++;
+    }
+}
+
+/* Returns the node's own diagnostics in `arena`, or NULL. */
+static const struct diag_node *diagnostics_read(const struct node_view *v,
+                                                struct arena *arena)
+{
+    const struct kv_result *r = view_diagnostics(v, true);
+    struct diag_report report;
+    int rc = KV_EPROTO;
+
+    if (r != NULL && r->error == 0) {
+        rc = diag_decode(kv_bytes(r->value.data, r->value.len), arena, &report);
+    }
+    kv_result_free(r);
+    return rc == 0 ? diag_node_find(&report, v->id) : NULL;
+}
+
+/* A node's status omits `meta`, so its diagnostics are read. */
+static void meta_note(struct ctl *ctl, const struct status *s, uint32_t node,
+                      struct progress *p)
+{
+    const struct node_view *v = view_node(s, node);
+    const struct diag_replica *meta = NULL;
+    const struct diag_node *own;
+    struct arena scratch;
+
+    if (v == NULL || !v->is_up || v->is_minority) {
+        v = view_newest(s);
+    }
+    arena_init(&scratch, 64 * 1024, 0);
+    own = diagnostics_read(v, &scratch);
+    if (own == NULL) {
+        p->doubt = ctl_text(ctl, "node %u does not report the leader of meta", v->id);
+    } else {
+        meta = diag_replica_find(&own->diag, MAP_GROUP_META);
+    }
+    if (meta != NULL) {
+        const struct kv_group g = {.id = MAP_GROUP_META,
+                                   .leader = (uint32_t)meta->leader,
+                                   .nodes = meta->voters.ids,
+                                   .nodes_count = meta->voters.count};
+
+        group_note(s, node, &g, p);
+    }
+    arena_close(&scratch);
+}
+
 static int progress_find(struct ctl *ctl, uint32_t node, uint64_t epoch,
                          struct progress *out)
 {
@@ -88,15 +155,11 @@ static int progress_find(struct ctl *ctl, uint32_t node, uint64_t epoch,
     out->doubt = view_newest(&s)->is_up ? view_pending_epoch(ctl, &s, epoch)
                                         : "no node reports its groups";
     out->count = 0;
-    for (size_t i = 0; i < s.groups_count && out->count < KV_GROUPS_MAX; i++) {
-        const struct kv_group *g = &s.groups[i];
-
-        /* An election may need the node's vote, or end with the node as leader. */
-        if (g->leader == node || (g->leader == 0 && view_has(g, node))) {
-            out->groups[out->count].id = g->id;
-            out->groups[out->count].cause = cause_find(&s, g);
-            out->count++;
-        }
+    if (out->doubt[0] == '\0') {
+        meta_note(ctl, &s, node, out);
+    }
+    for (size_t i = 0; i < s.groups_count; i++) {
+        group_note(&s, node, &s.groups[i], out);
     }
     kv_result_free(r);
     return CTL_OK;
