@@ -70,6 +70,11 @@ static void timer_limit_for_unfit(struct raft *r)
 void raft_election_prefer(struct raft *r, const struct raft_preference *preference)
 {
     KV_ASSERT(preference->unfit_count <= RAFT_REPLICAS_MAX);
+    /* After a restart, the timer is set before the first preference arrives. */
+    if (preference->campaigns_late && !r->preference.campaigns_late &&
+        r->role == RAFT_FOLLOWER) {
+        r->election_at_ms += r->o.election_timeout_ms;
+    }
     r->preference = *preference;
     if (r->role == RAFT_FOLLOWER && has_unfit_leader(r)) {
         timer_limit_for_unfit(r);
