@@ -58,7 +58,7 @@ bool condition_may_lead(const struct node *n, uint32_t node)
 
 bool condition_is_avoided(const struct node *n, uint32_t node)
 {
-    return peers_node_is_impaired(n, node);
+    return peers_node_is_impaired(n, node) || map_node_is_drained(&n->map, node);
 }
 
 enum condition_fitness condition_fitness(const struct node *n, uint32_t node)

@@ -8,6 +8,7 @@
  *   disk hung        hand over                    not ready    disk-hung
  *   replica damaged  the replica steps down       ready        damaged
  *   links impaired   hand over, or be deposed     not ready(*) node-impaired
+ *   drained          hand over if another can     ready        drained
  *   not caught up    receives no leadership       not ready    behind
  *
  * (*) Unless a quorum depends on impaired nodes.
@@ -40,7 +41,7 @@ struct condition condition_get(const struct node *n);
 bool condition_may_lead(const struct node *n, uint32_t node);
 
 /* Returns true if this node or peer should lead only where no other node can, although
- * its disk works. */
+ * its disk works: it is impaired or drained. */
 bool condition_is_avoided(const struct node *n, uint32_t node);
 
 /* How well a node or peer is suited to lead, from worst to best. */

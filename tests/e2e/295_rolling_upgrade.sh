@@ -13,10 +13,10 @@ released_or_skip
 tests=0
 for release in "${releases[@]}"; do
   case $release in
-    0.1.0) tests=$((tests + 31)) ;;
-    0.2.0) tests=$((tests + 32)) ;;
-    0.3.0 | 0.4.0) tests=$((tests + 36)) ;;
-    *) tests=$((tests + 39)) ;;
+    0.1.0) tests=$((tests + 33)) ;;
+    0.2.0) tests=$((tests + 34)) ;;
+    0.3.0 | 0.4.0) tests=$((tests + 38)) ;;
+    *) tests=$((tests + 41)) ;;
   esac
 done
 plan $tests
@@ -171,6 +171,7 @@ for release in "${releases[@]}"; do
   else
     ok "the mixed cluster is at level $old_level" level "$old_level"
   fi
+  exits "draining needs the new feature level" 4 ctl_at 2 node drain 3
   ok "node 2 is upgraded again" replace 2 "$BIN"
   if [ "$release" = 0.1.0 ]; then
     exits "a cross-slot transaction needs the new feature level" 4 two_slots
@@ -178,6 +179,7 @@ for release in "${releases[@]}"; do
     ok "a cross-slot transaction needs no upgrade" within 30 two_slots
   fi
   ok "the cluster is upgraded to level $new_level" within 30 upgrade
+  ok "node 3 is drained, and stays so for the old clients" within 30 ctl node drain 3
   ok "kvctl $release still works" works "$old/kvctl"
   ok "its cross-slot transaction succeeds" within 30 two_slots
   if [ "$old_level" -ge 16 ]; then

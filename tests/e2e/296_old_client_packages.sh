@@ -16,6 +16,7 @@ plan $((12 + 2 * $(grep -c '^= ' "$scenarios/scenarios.txt")))
 ok "the release's Go program builds with its package" go_driver "$scenarios" "$old" "$work/old" || done_testing
 ok "and with the current one" go_driver "$scenarios" "$checkout" "$work/new" || done_testing
 NGROUPS=3 must up 3
+must ctl node drain 3 # The replies of cluster.map and cluster.status then have a new key.
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
 

@@ -98,7 +98,8 @@ def await_drained(t: Trial, want: list[int]) -> None:
 
 @rows("node drain", "cluster.drain", "NODE_DRAIN")
 def node_drain(t: Trial) -> None:
-    node = t.order[0]
+    # The side without meta keeps its leaders, because it cannot learn of the mark.
+    node = min(t.cluster.sides[META]) if t.situation == SPLIT else t.order[0]
     change(t, ["node", "drain", node], ["cluster.drain", node], node=node)
     await_drained(t, [node])
 
