@@ -172,6 +172,8 @@ uint32_t link_window_next(uint32_t window_bytes, uint32_t window_bytes_max,
         next = (3 * next + WINDOW_INTERVALS * sent_bytes) / 4;
     } else if (WINDOW_INTERVALS * sent_bytes > next) {
         next *= 2;
+    } else {
+        next += next / 8; /* The link may have become faster while it was idle. */
     }
     next = KV_MAX(next, (uint64_t)LINK_WINDOW_BYTES_MIN);
     return (uint32_t)KV_MIN(next, (uint64_t)window_bytes_max);

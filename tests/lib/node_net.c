@@ -208,10 +208,19 @@ static uint64_t env_link_dial(struct env *e, const char *host, uint16_t port)
     return id;
 }
 
+static uint64_t rate_of(const struct net *net, const struct net_link *l)
+{
+    uint64_t narrow = net->narrow_bytes_per_s[l->owner][l->peer];
+
+    return narrow != 0 ? narrow : net->bytes_per_s;
+}
+
 static uint64_t arrival_us(struct net *net, struct net_link *l, size_t bytes)
 {
-    l->sent_us = KV_MAX(l->sent_us, net->now_us) +
-                 (net->bytes_per_s == 0 ? 0 : bytes * 1000000 / net->bytes_per_s);
+    uint64_t rate = rate_of(net, l);
+
+    l->sent_us =
+        KV_MAX(l->sent_us, net->now_us) + (rate == 0 ? 0 : bytes * 1000000 / rate);
     return l->sent_us + net->delay_us +
            KV_MAX(net->nodes[l->owner].far_us, net->nodes[l->peer].far_us);
 }
@@ -288,7 +297,7 @@ static uint64_t env_link_queued(struct env *e, uint64_t id)
     struct net *net = of_env(e)->net;
     uint64_t left_us = KV_MAX(link_at(net, id)->sent_us, net->now_us) - net->now_us;
 
-    return net->link_queued + left_us * net->bytes_per_s / 1000000;
+    return net->link_queued + left_us * rate_of(net, link_at(net, id)) / 1000000;
 }
 
 static void end_close(struct net *net, uint64_t id, bool refused)

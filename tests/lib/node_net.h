@@ -98,6 +98,8 @@ struct net {
     uint32_t nodes_count;
     uint32_t delay_us, disk_us;
     uint64_t bytes_per_s; /* Of each direction of each link; 0: no limit. */
+    uint32_t narrow_bytes_per_s[NET_NODES_MAX + 1]
+                               [NET_NODES_MAX + 1]; /* Overrides it. */
     struct prng prng;
     struct net_node nodes[NET_NODES_MAX + 1]; /* By id. */
     struct net_link *links;                   /* Id - 1. */

@@ -180,6 +180,63 @@ static void hint_shortens_the_wait_to_half_a_heartbeat(void **state)
     raft_cluster_free(c);
 }
 
+static void prefer(struct raft_cluster *c, raft_id id, struct raft_preference p)
+{
+    struct raft_event ev = {.kind = RAFT_EV_PREFERENCE, .u.preference = &p};
+
+    assert_int_equal(raft_cluster_step(c, id, &ev), 0);
+}
+
+/* Runs all three replicas for two seconds on a network without faults. */
+static void run_connected(struct raft_cluster *c)
+{
+    for (uint32_t step = 0; step < 200; step++) {
+        c->now_ms += 10;
+        for (raft_id id = 1; id <= 3; id++) {
+            (void)raft_cluster_tick(c, id);
+            raft_cluster_settle(c);
+        }
+    }
+}
+
+static void only_a_majority_deposes_an_unfit_leader(void **state)
+{
+    const struct raft_preference against_1 = {.unfit_count = 1, .unfit = {1}};
+    struct raft_cluster *c = cluster_of(3);
+    raft_term term;
+
+    (void)state;
+    elect(c, 1);
+    term = c->nodes[1].term;
+    prefer(c, 2, against_1);
+    run_connected(c);
+    assert_int_equal(c->nodes[1].role, RAFT_LEADER);
+    assert_int_equal(c->nodes[2].term, term);
+
+    prefer(c, 3, against_1);
+    run_connected(c);
+    assert_int_equal(c->nodes[1].role, RAFT_FOLLOWER);
+    assert_true(c->nodes[2].role == RAFT_LEADER || c->nodes[3].role == RAFT_LEADER);
+    assert_int_equal(c->nodes[1].term, term + 1);
+    raft_cluster_free(c);
+}
+
+static void a_late_replica_campaigns_after_the_others(void **state)
+{
+    struct raft_cluster *c = cluster_of(3);
+    struct raft_event down = {.kind = RAFT_EV_PEER_DOWN, .u.peer = 1};
+
+    (void)state;
+    prefer(c, 2, (struct raft_preference){.campaigns_late = true});
+    elect(c, 1);
+    assert_in_range(c->nodes[2].deadline_ms - raft_cluster_now_ms(c, 2), 300, 450);
+    assert_int_equal(raft_cluster_step(c, 2, &down), 0);
+    assert_in_range(c->nodes[2].deadline_ms - raft_cluster_now_ms(c, 2), 150, 175);
+    raft_cluster_time_out(c, 2);
+    assert_int_equal(c->nodes[2].role, RAFT_PRE_CANDIDATE);
+    raft_cluster_free(c);
+}
+
 static void hint_about_a_follower_restarts_its_pipeline(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
@@ -565,6 +622,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_pre_vote_says_what_the_vote_will_be),
         cmocka_unit_test(lease_lasts_the_shortest_timeout),
         cmocka_unit_test(hint_shortens_the_wait_to_half_a_heartbeat),
+        cmocka_unit_test(only_a_majority_deposes_an_unfit_leader),
+        cmocka_unit_test(a_late_replica_campaigns_after_the_others),
         cmocka_unit_test(hint_about_a_follower_restarts_its_pipeline),
         cmocka_unit_test(only_voters_may_campaign),
         cmocka_unit_test(votes_of_non_members_are_ignored),

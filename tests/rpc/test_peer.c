@@ -422,7 +422,13 @@ static int tunnel_of(struct body *b, uint32_t more)
 
 static int ping_of(struct body *b)
 {
-    struct peer_ping ping = {UINT64_MAX, true};
+    struct peer_ping ping = {.stamp = UINT64_MAX,
+                             .is_reply = true,
+                             .is_extended = true,
+                             .counters = {UINT32_MAX, 2, 3},
+                             .links_count = PEER_PING_LINKS_MAX,
+                             .links = {{4, UINT32_MAX, true}, {5, 6, false}},
+                             .pad_bytes = PEER_PING_PAD_BYTES_MAX};
     int rc;
 
     peer_ping_encode(&b->f->b, &ping);
@@ -588,7 +594,7 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         peer_map_encode(&b->again, map);
         return rc;
     case PEER_PING:
-        return more == 0 ? ping_of(b) : KV_ETOOLARGE; /* It has no variable size. */
+        return more == 0 ? ping_of(b) : KV_ETOOLARGE; /* It cannot be larger. */
     case PEER_TUNNEL:
         return tunnel_of(b, more);
     case PEER_GENERATION:

@@ -195,8 +195,8 @@ static void a_link_has_room_for_its_window_less_what_is_queued(void **state)
 {
     (void)state;
     start_linked();
-    assert_int_equal(peers_raft_room(self, 1, 3), PEERS_WINDOW_BYTES);
-    fx.queued = PEERS_WINDOW_BYTES - 7;
+    assert_int_equal(peers_raft_room(self, 1, 3), LINK_WINDOW_BYTES_FIRST);
+    fx.queued = LINK_WINDOW_BYTES_FIRST - 7;
     assert_int_equal(peers_raft_room(self, 1, 3), 7);
     assert_int_equal(peers_raft_room(self, 1, 9), 0);
     fx.queued += 8;

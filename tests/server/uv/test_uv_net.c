@@ -668,6 +668,7 @@ static void a_peer_that_stands_still_keeps_its_link(void **state)
     int listener = socket(AF_INET, SOCK_STREAM, 0);
     uint8_t *bytes = calloc(1, BYTES);
     static char got[1 << 20];
+    struct env_link_stats stats;
     size_t have = 0;
     uint64_t link;
     int fd;
@@ -685,6 +686,12 @@ static void a_peer_that_stands_still_keeps_its_link(void **state)
     assert_int_equal(ops->link_send(&edge.e.env, link, kv_bytes(bytes, BYTES)), 0);
     edge_spin(&edge, 1300);
     assert_int_equal(stub.links_closed, 0);
+    /* The kernel keeps little of the backlog, and a full window is no loss. */
+    assert_true(ops->link_queued(&edge.e.env, link) > BYTES - 1024 * 1024);
+    assert_true(ops->link_stats(&edge.e.env, link, &stats));
+    assert_true(stats.packets > 0);
+    assert_int_equal(stats.retransmits, 0);
+    assert_int_equal(stats.unread_bytes, 0);
     for (uint64_t end = uv_hrtime() + 60000000000ull;
          have < BYTES && uv_hrtime() < end;) {
         ssize_t n = take(fd, got, sizeof got);

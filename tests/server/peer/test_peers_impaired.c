@@ -1,0 +1,229 @@
+/* tests/server/peer/test_peers_impaired.c - whole nodes with narrow or distant links. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "rpc/feature_level.h"
+#include "server/cluster/balance.h"
+#include "server/node_parts.h"
+#include "server/peer/peers_parts.h"
+#include "tests/lib/node_net.h"
+
+enum {
+    NARROW_BYTES_PER_S = 20000,
+    VALUE_BYTES = 8000, /* Ten of them per second overfill a narrow link. */
+};
+
+static struct net *net;
+
+static struct node *node(uint32_t id)
+{
+    return net->nodes[id].node;
+}
+
+/* Starts three nodes that lead a group each. Node `old`, if any, is of 0.6.0. */
+static void cluster_start(uint32_t old)
+{
+    net = net_new(&(struct net_options){.nodes = 3, .groups = 3, .replicas = 3});
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].config.disable_indirect_links = false;
+    }
+    if (old != 0) {
+        net->nodes[old].config.level_max = LEVEL_COALESCE;
+    }
+    net_start_ready(net);
+    net_run_ms(net, 13000); /* Until the leaders are balanced. */
+    assert_true(balance_leading(node(1)) > 0);
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    net_free(net);
+    return 0;
+}
+
+static void narrow(uint32_t a, uint32_t b, uint32_t bytes_per_s)
+{
+    net->narrow_bytes_per_s[a][b] = net->narrow_bytes_per_s[b][a] = bytes_per_s;
+}
+
+static void node_1_narrow(uint32_t bytes_per_s)
+{
+    narrow(1, 2, bytes_per_s);
+    narrow(1, 3, bytes_per_s);
+}
+
+/* Writes through node 3 without waiting for replies, to so many keys. */
+static void load(uint32_t seconds, uint32_t keys)
+{
+    static const uint8_t value[VALUE_BYTES];
+    struct net_client *c = net_connect(net, 3);
+
+    for (uint32_t i = 0; i < 10 * seconds; i++) {
+        uint8_t key = (uint8_t)('a' + i % keys);
+        struct rpc_request q;
+
+        rpc_request_init(&q, RPC_KV_PUT, 0);
+        q.key = kv_bytes(&key, 1);
+        q.value = kv_bytes(value, sizeof value);
+        (void)net_ask(net, c, &q);
+        net_run_ms(net, 100);
+    }
+    net_disconnect(net, c);
+}
+
+static void assert_only_node_1_is_impaired(void)
+{
+    for (uint32_t id = 1; id <= 3; id++) {
+        assert_true(peers_node_is_impaired(node(id), 1));
+        assert_false(peers_node_is_impaired(node(id), 2));
+        assert_false(peers_node_is_impaired(node(id), 3));
+    }
+    assert_int_equal(balance_leading(node(1)), 0);
+}
+
+static bool node_1_leads(struct net *unused, void *ctx)
+{
+    (void)unused;
+    (void)ctx;
+    return balance_leading(node(1)) > 0;
+}
+
+static void a_narrow_node_leads_again_only_after_a_test_and_later_each_time(
+    void **state)
+{
+    (void)state;
+    cluster_start(0);
+    node_1_narrow(NARROW_BYTES_PER_S);
+    load(9, 20);
+    assert_only_node_1_is_impaired();
+    assert_int_equal(net_lines(net, "link=indirect"), 0);
+    /* Without load, the probes are on time. */
+    assert_false(net_run_until(net, node_1_leads, NULL, 60000));
+    node_1_narrow(0);
+    assert_true(net_run_until(net, node_1_leads, NULL, 10000));
+
+    net_run_ms(net, 3000);
+    node_1_narrow(NARROW_BYTES_PER_S);
+    load(9, 20);
+    assert_only_node_1_is_impaired();
+    node_1_narrow(0);
+    assert_false(net_run_until(net, node_1_leads, NULL, 18000));
+    assert_true(net_run_until(net, node_1_leads, NULL, 20000));
+}
+
+static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
+{
+    uint32_t leaders[4];
+
+    (void)state;
+    cluster_start(0);
+    for (uint32_t group = 0; group <= 3; group++) {
+        leaders[group] = net_leader(net, group);
+    }
+    narrow(1, 2, NARROW_BYTES_PER_S / 2);
+    load(9, 20);
+    assert_true(peers_is_indirect(node(1), 2));
+    net_run_ms(net, 30000);
+    assert_true(peers_link_is_impaired(node(1), 2) &&
+                peers_link_is_impaired(node(2), 1));
+    assert_int_equal(net_lines(net, "link=direct"), 0);
+    assert_int_equal(net_lines(net, "impaired_node"), 0);
+    for (uint32_t group = 0; group <= 3; group++) {
+        assert_int_equal(net_leader(net, group), leaders[group]);
+    }
+    narrow(1, 2, 0);
+    net_run_ms(net, 15000);
+    assert_true(path_is_direct(peers_find(node(1)->peers, 2)));
+}
+
+/* With one key, two links are full and the third is idle, as for a narrow node. */
+static void overload_on_equal_links_impairs_nothing(void **state)
+{
+    (void)state;
+    cluster_start(0);
+    net->bytes_per_s = 2 * NARROW_BYTES_PER_S;
+    load(20, 1);
+    assert_true(net_lines(net, "link=suspected") > 0);
+    assert_int_equal(net_lines(net, "link=impaired"), 0);
+}
+
+static void a_distant_node_is_impaired_but_not_a_region_or_equal_distances(void **state)
+{
+    (void)state;
+    cluster_start(0);
+    net->nodes[1].far_us = 150000;
+    net_run_ms(net, 15000);
+    assert_int_equal(net_lines(net, "link=impaired"), 0);
+    net->nodes[1].far_us = 400000;
+    net_run_ms(net, 9000);
+    assert_only_node_1_is_impaired();
+    net_free(net);
+
+    cluster_start(0);
+    net->nodes[1].far_us = net->nodes[2].far_us = 400000;
+    net_run_ms(net, 20000);
+    assert_int_equal(net_lines(net, "link=impaired"), 0);
+}
+
+static void an_impaired_node_of_the_previous_release_is_deposed(void **state)
+{
+    (void)state;
+    cluster_start(1);
+    node_1_narrow(NARROW_BYTES_PER_S);
+    load(9, 20);
+    assert_true(peers_node_is_impaired(node(2), 1));
+    assert_int_equal(balance_leading(node(1)), 0);
+}
+
+static void an_impaired_node_still_completes_a_quorum(void **state)
+{
+    struct net_answer answer;
+    struct rpc_request q;
+
+    (void)state;
+    cluster_start(0);
+    net->nodes[1].far_us = 400000;
+    net_run_ms(net, 9000);
+    assert_only_node_1_is_impaired();
+    net_kill(net, 2);
+    net_run_ms(net, 15000);
+    net_request_of(&q, RPC_KV_PUT);
+    assert_int_equal(net_call_once(net, 3, &q, &answer), 0);
+}
+
+static void a_node_that_falls_silent_again_waits_longer_for_its_groups(void **state)
+{
+    (void)state;
+    cluster_start(0);
+    for (uint32_t hold_ms = 5000; hold_ms <= 20000; hold_ms *= 2) {
+        net_isolate(net, 1, true);
+        net_run_ms(net, 3000);
+        net_isolate(net, 1, false);
+        assert_false(net_run_until(net, node_1_leads, NULL, hold_ms));
+        assert_true(net_run_until(net, node_1_leads, NULL, 3000));
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(
+            a_narrow_node_leads_again_only_after_a_test_and_later_each_time, teardown),
+        cmocka_unit_test_teardown(a_narrow_link_keeps_its_tunnel_and_moves_no_leader,
+                                  teardown),
+        cmocka_unit_test_teardown(overload_on_equal_links_impairs_nothing, teardown),
+        cmocka_unit_test_teardown(
+            a_distant_node_is_impaired_but_not_a_region_or_equal_distances, teardown),
+        cmocka_unit_test_teardown(an_impaired_node_of_the_previous_release_is_deposed,
+                                  teardown),
+        cmocka_unit_test_teardown(an_impaired_node_still_completes_a_quorum, teardown),
+        cmocka_unit_test_teardown(
+            a_node_that_falls_silent_again_waits_longer_for_its_groups, teardown),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
