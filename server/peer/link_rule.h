@@ -11,7 +11,7 @@
 enum {
     LINK_SECONDS = 8,           /* That a history keeps. */
     LINK_TEST_BYTES_MIN = 9000, /* Fill the largest usual packet. */
-    LINK_TEST_BYTES_MAX = 4 * 1024 * 1024,
+    LINK_TEST_BYTES_MAX = 8 * 1024 * 1024,
     LINK_WINDOW_BYTES_MIN = 64 * 1024,
     LINK_WINDOW_BYTES_FIRST = 256 * 1024, /* Of a new link. */
 };
@@ -20,7 +20,7 @@ enum {
 struct link_second {
     uint32_t packets, retransmits; /* Of both directions. */
     uint32_t bytes;                /* Of the busier direction. */
-    bool is_late;                  /* A probe has exceeded link_delay_ms_max(). */
+    bool is_late;                  /* A probe was late, or the link was always full. */
 };
 
 /* The last seconds in which the peer was heard, newest first. */

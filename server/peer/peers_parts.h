@@ -191,9 +191,11 @@ struct peer_probes {
     uint32_t peer_stalled_ms; /* Wraps around. */
     uint64_t packets_total, retransmits_total;
 
-    uint64_t queued_bytes;  /* At the last look, */
-    uint64_t flushed_bytes; /* and added since. */
-    uint64_t second_ms;     /* When the current second began. */
+    uint64_t queued_bytes;      /* At the last look, */
+    uint64_t flushed_bytes;     /* and added since. */
+    uint64_t second_ms;         /* When the current second began. */
+    uint32_t second_stalled_ms; /* Of both ends until then. */
+    bool had_room;              /* At some look since then, the queue was short. */
     uint64_t second_in_bytes, second_out_bytes;
     struct link_second second;
     struct link_history history; /* Of the direct path. */

@@ -10,7 +10,9 @@
 enum {
     SECOND_MS = 1000,
     PROBE_PAD_BYTES = 1500,
-    PROBE_PAD_EVERY = 2,  /* Keeps the traffic of an idle cluster low. */
+    PROBE_PAD_EVERY = 2,                /* Keeps the traffic of an idle cluster low. */
+    FULL_BYTES = LINK_WINDOW_BYTES_MIN, /* A link with so long a queue is full, */
+    FULL_STALLED_MS = 200, /* unless the processes stall for so long in a second. */
     STALL_LATE_MS = 50,   /* After a look that is so late, its whole interval counts. */
     UNREAD_BYTES = 65536, /* So much unread input shows that this node is too slow, */
     UNREAD_AFTER_BYTES = 16384, /* which is checked after so much input. */
@@ -172,6 +174,7 @@ static void bytes_count(struct node *n, struct peer *p)
 
     p->window_bytes = link_window_next(p->window_bytes, PEERS_WINDOW_BYTES, sent,
                                        queued > 0 && b->queued_bytes > 0);
+    b->had_room = b->had_room || queued < FULL_BYTES;
     b->second_out_bytes += sent;
     b->second_in_bytes += p->link->received_bytes;
     b->queued_bytes = queued;
@@ -192,7 +195,12 @@ static void second_end(struct node *n, struct peer *p)
     struct peer_probes *b = &p->probes;
     uint64_t bytes = KV_MAX(b->second_in_bytes, b->second_out_bytes);
     uint64_t elapsed_ms = n->now_ms - b->second_ms;
+    uint32_t stalled_ms = probe_both_stalled_ms(n, p);
+    /* On a wide link, even the whole window delays a probe too little. */
+    bool was_full = !b->had_room && stalled_ms - b->second_stalled_ms < FULL_STALLED_MS;
 
+    b->had_room = false;
+    b->second_stalled_ms = stalled_ms;
     packets_count(n, b, p->link);
     packets_count(n, b, p->control);
     b->second_ms = n->now_ms;
@@ -201,6 +209,7 @@ static void second_end(struct node *n, struct peer *p)
     if (path_silent_ms(n, p) >= SECOND_MS) {
         return;
     }
+    b->second.is_late = b->second.is_late || was_full;
     b->second.bytes =
         (uint32_t)KV_MIN(bytes * SECOND_MS / elapsed_ms, (uint64_t)UINT32_MAX);
     if (!p->link->is_indirect) {

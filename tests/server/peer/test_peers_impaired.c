@@ -14,6 +14,7 @@
 enum {
     NARROW_BYTES_PER_S = 20000,
     VALUE_BYTES = 8000, /* Ten of them per second overfill a narrow link. */
+    LARGE_BYTES = 256 * 1024,
 };
 
 static struct net *net;
@@ -57,22 +58,28 @@ static void node_1_narrow(uint32_t bytes_per_s)
 }
 
 /* Writes through node 3 without waiting for replies, to so many keys. */
-static void load(uint32_t seconds, uint32_t keys)
+static void load_with(uint32_t seconds, uint32_t keys, size_t value_bytes,
+                      uint32_t pause_ms)
 {
-    static const uint8_t value[VALUE_BYTES];
+    static const uint8_t value[LARGE_BYTES];
     struct net_client *c = net_connect(net, 3);
 
-    for (uint32_t i = 0; i < 10 * seconds; i++) {
+    for (uint32_t i = 0; i < 1000 * seconds / pause_ms; i++) {
         uint8_t key = (uint8_t)('a' + i % keys);
         struct rpc_request q;
 
         rpc_request_init(&q, RPC_KV_PUT, 0);
         q.key = kv_bytes(&key, 1);
-        q.value = kv_bytes(value, sizeof value);
+        q.value = kv_bytes(value, value_bytes);
         (void)net_ask(net, c, &q);
-        net_run_ms(net, 100);
+        net_run_ms(net, pause_ms);
     }
     net_disconnect(net, c);
+}
+
+static void load(uint32_t seconds, uint32_t keys)
+{
+    load_with(seconds, keys, VALUE_BYTES, 100);
 }
 
 static void assert_only_node_1_is_impaired(void)
@@ -138,6 +145,16 @@ static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
     narrow(1, 2, 0);
     net_run_ms(net, 15000);
     assert_true(path_is_direct(peers_find(node(1)->peers, 2)));
+}
+
+static void a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time(
+    void **state)
+{
+    (void)state;
+    cluster_start(0);
+    node_1_narrow(12500000);
+    load_with(6, 1, LARGE_BYTES, 16);
+    assert_true(net_lines(net, "link=impaired") > 0);
 }
 
 /* With one key, two links are full and the third is idle, as for a narrow node. */
@@ -215,6 +232,8 @@ int main(void)
             a_narrow_node_leads_again_only_after_a_test_and_later_each_time, teardown),
         cmocka_unit_test_teardown(a_narrow_link_keeps_its_tunnel_and_moves_no_leader,
                                   teardown),
+        cmocka_unit_test_teardown(
+            a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time, teardown),
         cmocka_unit_test_teardown(overload_on_equal_links_impairs_nothing, teardown),
         cmocka_unit_test_teardown(
             a_distant_node_is_impaired_but_not_a_region_or_equal_distances, teardown),
