@@ -12,8 +12,8 @@
  * A leader whose disk hangs keeps its followers content with heartbeats, and takes no
  * writes once what it holds in memory is full. So a node gives all of its groups away
  * then. They come back when it has caught up. The same holds for a full disk, as long
- * as W other voters have space (server/condition.h), and for an avoided node, as long as
- * a better voter runs. An avoided node also campaigns later than the others.
+ * as W other voters have space (server/condition.h), and for an avoided node, as long
+ * as a better voter runs. An avoided node also campaigns later than the others.
  *
  * Threads:  loop thread.
  */

@@ -8,8 +8,8 @@
 
 #include "server/node.h"
 
-/* Returns the node of the reachable voter with the best condition_fitness() and then the
- * longest matching log, or 0. It never has a stuck disk. */
+/* Returns the node of the reachable voter with the best condition_fitness() and then
+ * the longest matching log, or 0. It never has a stuck disk. */
 uint32_t handover_successor(const struct node *n, const struct group *g);
 
 /* Starts a transfer to that node. Does nothing if this replica is not the leader, has

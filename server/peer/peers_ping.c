@@ -75,7 +75,7 @@ static void frame_send(struct node *n, const struct link *l, uint32_t to,
     (void)link_frame_send(n, l, &b, mark);
 }
 
-/* Returns a PING with this node's counters and impaired links, if the peer reads them. */
+/* The PING has this node's counters and impaired links if the peer reads them. */
 static struct peer_ping ping_of(const struct node *n, const struct peer *p,
                                 uint64_t stamp, bool is_reply)
 {
@@ -148,7 +148,7 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
             (uint32_t)KV_MIN(us, (uint64_t)PING_LOST_MS * 1000);
         t->next_ms = t->count < PEERS_TRIPS ? n->now_ms
                                             : t->next_ms - PING_LOST_MS + PING_EVERY_MS;
-        /* An older peer reports no stalls, so the delay of its reply stands for them. */
+        /* An older peer reports no stalls, so its reply's delay stands for them. */
         if (common_level(n, p) < LEVEL_AGE) {
             p->probes.peer_stalled_ms += (uint32_t)((us - ping_trip_us(p)) / 1000);
         }

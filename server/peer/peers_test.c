@@ -1,4 +1,4 @@
-/* server/peer/peers_test.c - tests the direct path to a peer on a connection of its own.
+/* server/peer/peers_test.c - tests the direct path to a peer on a new connection.
  *
  * The node sends padded PINGs, which the peer returns, and then a HELLO to node 0.
  * Every release answers that HELLO without replacing its link, so the answer shows that

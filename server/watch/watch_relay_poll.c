@@ -624,8 +624,8 @@ bool relay_parts_lag(const struct watch_relay *r)
 
 /* ---- polling ---- */
 
-/* A replica with a hung disk or a slow link still answers polls, but shows changes late.
- * Returns true if the part has left such a replica for the leader. */
+/* A replica with a hung disk or a slow link still answers polls, but shows changes
+ * late. Returns true if the part has left such a replica for the leader. */
 static bool part_leave_stalled(struct watches *ws, struct relay_part *p)
 {
     const struct node *n = ws->node;

@@ -643,23 +643,6 @@ void net_wipe(struct net *net, uint32_t id)
     n->fresh = true;
 }
 
-void net_cut(struct net *net, uint32_t a, uint32_t b, bool cut)
-{
-    net->cut[a][b] = cut;
-    net->cut[b][a] = cut;
-}
-
-void net_isolate(struct net *net, uint32_t id, bool cut)
-{
-    uint32_t i;
-
-    for (i = 1; i <= net->nodes_count; i++) {
-        if (i != id) {
-            net_cut(net, id, i, cut);
-        }
-    }
-}
-
 uint64_t net_raw_open(struct net *net, uint32_t node)
 {
     uint64_t id = link_new(net, node, 0, 0);

@@ -159,6 +159,8 @@ void net_hang_states(struct net *net, bool hangs);
 /* Nothing arrives from a at b and back. */
 void net_cut(struct net *net, uint32_t a, uint32_t b, bool cut);
 void net_isolate(struct net *net, uint32_t id, bool cut);
+/* Limits each connection between a and b, in both directions. 0 ends that. */
+void net_narrow(struct net *net, uint32_t a, uint32_t b, uint32_t bytes_per_s);
 /* No more frames are held; those that were travel now. */
 void net_release(struct net *net);
 

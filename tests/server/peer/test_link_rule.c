@@ -1,4 +1,4 @@
-/* tests/server/peer/test_link_rule.c - suspicion, tests, the window and hold-down times. */
+/* tests/server/peer/test_link_rule.c - suspicion, tests, window and hold-down. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* tests/server/peer/test_peers_impaired.c - whole nodes with narrow or distant links. */
+/* tests/server/peer/test_peers_impaired.c - whole nodes on narrow or long links. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -46,15 +46,10 @@ static int teardown(void **state)
     return 0;
 }
 
-static void narrow(uint32_t a, uint32_t b, uint32_t bytes_per_s)
-{
-    net->narrow_bytes_per_s[a][b] = net->narrow_bytes_per_s[b][a] = bytes_per_s;
-}
-
 static void node_1_narrow(uint32_t bytes_per_s)
 {
-    narrow(1, 2, bytes_per_s);
-    narrow(1, 3, bytes_per_s);
+    net_narrow(net, 1, 2, bytes_per_s);
+    net_narrow(net, 1, 3, bytes_per_s);
 }
 
 /* Writes through node 3 without waiting for replies, to so many keys. */
@@ -131,7 +126,7 @@ static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
     for (uint32_t group = 0; group <= 3; group++) {
         leaders[group] = net_leader(net, group);
     }
-    narrow(1, 2, NARROW_BYTES_PER_S / 2);
+    net_narrow(net, 1, 2, NARROW_BYTES_PER_S / 2);
     load(9, 20);
     assert_true(peers_is_indirect(node(1), 2));
     net_run_ms(net, 30000);
@@ -142,7 +137,7 @@ static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
     for (uint32_t group = 0; group <= 3; group++) {
         assert_int_equal(net_leader(net, group), leaders[group]);
     }
-    narrow(1, 2, 0);
+    net_narrow(net, 1, 2, 0);
     net_run_ms(net, 15000);
     assert_true(path_is_direct(peers_find(node(1)->peers, 2)));
 }
