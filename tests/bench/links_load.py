@@ -16,6 +16,7 @@ VALUE = "v" * 2000  # More than a packet.
 TRANSACTION_KEYS = 4
 BULK_VALUE = "b" * 62500
 BULK_PER_S = 8  # 4 Mbit/s.
+CONNECTIONS = 24  # To each node, at the start.
 LATE_S = 1
 TIMEOUT_S = 6  # After the default deadline of kvd.
 
@@ -45,6 +46,8 @@ class Load:
 
     async def start(self, has_bulk: bool) -> None:
         for node in self._nodes:
+            # Otherwise a short stall starts so many TLS handshakes that the load delays itself.
+            await asyncio.gather(*(self._store.get(node, "none") for _ in range(CONNECTIONS)))
             keys = self._store.watch(node, f"watch/{node}/")
             await anext(keys)
             self._watchers.append(asyncio.create_task(self._deliver(keys)))
