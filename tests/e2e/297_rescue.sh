@@ -4,7 +4,7 @@
 #
 # Runs the commands of docs/recovery.md verbatim, with DIR substituted.
 . "$(dirname "$0")/lib.sh"
-plan 23
+plan 24
 
 DIR=$CLUSTER_DIR/n1/data
 nodes=3
@@ -31,6 +31,7 @@ old_rev=$(rev last)
 old_token=$(token)
 must test "$old_rev" -gt 0
 must test "$old_token" -gt 0
+must ctl node drain 1
 must within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)"
 must cluster down
 rm -rf "$CLUSTER_DIR"/n[23]/data
@@ -48,6 +49,7 @@ ok "applying it again succeeds" told "kvd --data-dir DIR --rescue"
 must cluster start 1
 ok "one node is enough" within 15 ctl put now 1
 is "all keys are there" 300 keys
+is "the node leads although it is still drained" "node 1 is already drained" ctl node drain 1 --dry-run
 ok "revisions jump to higher values" test "$(rev now)" -gt $((old_rev + 1000000))
 ok "so do fencing tokens" test "$(token)" -gt $((old_token + 1000000))
 ok "a new holder writes" ctl lock l -- "$BIN/kvctl" --endpoints "$(endpoints)" put last 2

@@ -572,7 +572,7 @@ static const struct ctl_word node_words[] = {
          CTL_BIT(DISK_IS_GONE),
      replace},
     {"drain", "drain NODE", 2, 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), ctl_node_drain},
-    {"undrain", "undrain NODE", 2, 2, CTL_BIT(DRY_RUN), undrain},
+    {"undrain", "undrain NODE", 2, 2, CTL_BIT(DRY_RUN) | CTL_BIT(WAIT), undrain},
 };
 
 int ctl_node(struct ctl *ctl)
