@@ -46,6 +46,7 @@ power-no-journal set power 3 --kvd-args --journal-bytes=0
 rollback set rollback:holders-down 3
 wan large wan 3 --env proxy --time 8 --clean 0 --quiet 0 --interval 9 --fault-ms 8000 --rate 200 --deadline 5000
 swarm append swarm 5
+narrow-kill append narrow,kill:one 3 --time 43 --interval 20 --rate 100
 once once kill:leaders 5 --deadline 5000
 queue queue kill:leaders 3 --deadline 5000
 quorum-reads register partition:leaders 5 --read-level quorum
@@ -136,6 +137,7 @@ degraded-mtu-packets scan mtu:node-out 3 $one --env netns
 degraded-far-node register far:node 3 $one --env proxy
 degraded-far-link register far:link 3 $one --env proxy
 degraded-far-packets scan far:node 5 $one --env netns
+degraded-relapses register narrow:node 3 $one --env proxy --time 102 --interval 25 --fault-ms 18000
 END
 }
 

@@ -99,6 +99,7 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
         out->prepared_ms = (uint32_t)(task_now_ms() - begin_ms);
     }
     n->shaping = true;
+    n->has_degraded = true;
     f->mask = CLUSTER_BIT(node) | (is_link ? peers : 0);
     if (!links_degrade(n, &links, &d->shape, out)) {
         return false;

@@ -16,6 +16,8 @@
 
 enum {
     METRICS_MS = 1000,
+    /* After relapses, a node stays impaired, and so not ready, for up to this time. */
+    HOLD_DOWN_MS = 320000,
 };
 
 static const struct nemesis_action *const actions[] = {
@@ -412,7 +414,8 @@ void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome
     out->value[0] = '\0';
     if (nemesis_start(n, CLUSTER_ALL(n->nodes), out) &&
         tasks_finish(n, timeout_ms, out)) {
-        int rc = cluster_wait_ready(n->c, CLUSTER_ALL(n->nodes), timeout_ms);
+        uint32_t ready_ms = timeout_ms + (n->has_degraded ? HOLD_DOWN_MS : 0);
+        int rc = cluster_wait_ready(n->c, CLUSTER_ALL(n->nodes), ready_ms);
 
         if (rc != 0 && damaged_restore(n) &&
             nemesis_start(n, CLUSTER_ALL(n->nodes), out)) {

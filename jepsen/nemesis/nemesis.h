@@ -127,8 +127,9 @@ bool nemesis_has_task(const struct nemesis *n);
 void nemesis_work(struct nemesis *n, struct nemesis_outcome *out);
 
 /* Ends everything: heals, starts what is down, finishes the task, and waits until the
- * cluster is ready (at most timeout_ms for that, and for each stage). The outcome's
- * `effective` says whether it is. */
+ * cluster is ready (at most timeout_ms for that, and for each stage). After degraded
+ * links it also waits for kvd's longest hold-down. The outcome's `effective` says
+ * whether the cluster is ready. */
 void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome *out);
 
 /* ---- looking in ---- */

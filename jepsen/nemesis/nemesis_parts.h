@@ -73,6 +73,7 @@ struct nemesis {
     struct fault_grudge cut; /* In force; one partition at a time. */
     bool shaping;            /* A fault has shaped links; only one may at a time. */
     struct bulk *bulk;       /* The writes that load those links; may be NULL. */
+    bool has_degraded;       /* One of lossy, narrow, mtu and far has begun. */
     bool points_hit[NEMESIS_POINTS_MAX]; /* By place in kvd's list. */
     struct task task;                    /* One at a time. */
     struct task job;                     /* groups: runs alongside `task`. */
