@@ -25,7 +25,8 @@ enum {
     WRITE_BYTES_PER_S = 250000,     /* 2 Mbit/s. */
     MISSED_BYTES = 5 * 1024 * 1024, /* By a node that catches up. */
     LOAD_KEYS = 60,
-    LOG_WINDOWS_MAX = 10, /* Eight for a slow replica, and two until a checkpoint. */
+    TEST_PERCENT_MAX = 50, /* Of the bytes on equal links. */
+    LOG_WINDOWS_MAX = 10,  /* Eight for a slow replica, and two until a checkpoint. */
     FAR_TRIP_US = 800000,
 };
 
@@ -193,7 +194,7 @@ static void logs_check(struct sim *s)
     }
 }
 
-/* A node of 0.6.0 measures no link, and transfers groups to an impaired node. */
+/* A node of 0.6.0 reports no links, and returns no padding in a test. */
 static void service_check(struct sim *s)
 {
     struct degraded *d = s->degraded;
@@ -363,6 +364,12 @@ static void evenly_limit(struct sim *s, struct sim_bottleneck b)
 static void harmless_end(struct sim *s)
 {
     degraded_traffic_run(s, HARMLESS_MS);
+    if (s->counts.tcp_test_bytes * 100 > s->counts.tcp_bytes * TEST_PERCENT_MAX) {
+        judge_fail(&s->judge, JUDGE_IMPAIRED,
+                   "%s: link tests take %" PRIu64 " of the %" PRIu64 " bytes sent",
+                   s->degraded->scenario, s->counts.tcp_test_bytes,
+                   s->counts.tcp_bytes);
+    }
     return_check(s);
     s->counts.degraded_harmless++;
 }

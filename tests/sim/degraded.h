@@ -2,7 +2,8 @@
  * one, and no other link is treated as degraded.
  *
  * A degraded seed is a partition seed (partition.h) that runs one scenario in place of
- * the partitions. Beside their clients' requests, the nodes keep a lock in each group, and send large puts at a fixed rate, whether or not earlier ones have ended.
+ * the partitions. Beside their clients' requests, the nodes keep a lock in each group.
+ * They also send large puts at a fixed rate, whether or not earlier ones have ended.
  *
  * Threads:  one.
  */

@@ -10,6 +10,7 @@
  */
 #include "common/base/arena.h"
 #include "rpc/peer/peer_tunnel.h"
+#include "server/peer/link_rule.h"
 #include "tests/sim/auth_sim.h"
 #include "tests/sim/tcp.h"
 #include "tests/sim/tunnel.h"
@@ -341,6 +342,12 @@ static bool begins_stream(struct kv_bytes frames)
 
 /* ---- sending, closing and events ---- */
 
+/* No other connection begins with so many PINGs. */
+static bool begins_test(struct kv_bytes frames)
+{
+    return frames.data[5] == PEER_PING && frames.len >= LINK_TEST_BYTES_MIN;
+}
+
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames)
 {
     struct sim_link *l = link_at(s, link), *other;
@@ -361,6 +368,9 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         return 0; /* The close is on its way here. */
     }
     watch_frames(s, from, frames);
+    if (l->packets == 0 && begins_test(frames)) {
+        l->is_test = other->is_test = true;
+    }
     if (is_full(s, from, l->peer_node)) {
         s->counts.frames_over_capacity++;
         return 0;

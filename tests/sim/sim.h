@@ -257,6 +257,8 @@ struct sim_swarm {
     X(degraded_quorums)      \
     X(links_impaired)        \
     X(tcp_retransmits)       \
+    X(tcp_bytes)             \
+    X(tcp_test_bytes)        \
     X(tcp_too_large)         \
     X(age_pauses)            \
     X(age_pauses_noticed)    \
@@ -406,6 +408,7 @@ struct sim_link {
     struct tcp_sender *sender; /* NULL until it sends through a bottleneck (tcp.h). */
     uint64_t packets, retransmits; /* Sent, */
     uint64_t out_of_order;         /* and received after a gap. */
+    bool is_test;                  /* It carries the padding of a link test. */
     bool has_gap;                  /* A cut has dropped some of its output. */
     bool is_plain;                 /* It was dialed without TLS. */
     bool awaits_tls; /* An end of a tunnel, before the handshake between the ends. */
@@ -645,7 +648,7 @@ struct sim {
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
     uint32_t under_way[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];    /* Deliveries. */
     struct sim_path paths[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* [from][to] */
-    /* [from][to]. Node 0 stands for all others, whose links then share the bottleneck. */
+    /* [from][to]. Node 0 stands for all others, whose links then share it. */
     struct sim_bottleneck bottlenecks[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
     uint64_t long_send_us;     /* The arrival of the latest send of over a second. */
     struct steady *steady;     /* NULL except during steady_run(). */

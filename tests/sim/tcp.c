@@ -147,6 +147,8 @@ static bool transmit(struct sim *s, struct sim_link *l, size_t bytes)
     struct sim_bottleneck *b = bottleneck_of(s, l->owner, l->peer_node);
 
     l->packets++;
+    s->counts.tcp_bytes += bytes;
+    s->counts.tcp_test_bytes += l->is_test ? bytes : 0;
     l->sender->busy_us = s->now_us;
     if (b->bytes_per_s != 0) {
         b->free_us = KV_MAX(b->free_us, s->now_us) + bytes * 1000000 / b->bytes_per_s;

@@ -81,7 +81,7 @@ uint64_t wan_transmit(struct sim *s, uint64_t link, size_t bytes)
         return s->now_us;
     }
     us = bytes * 1000000 / path->bytes_per_s;
-    s->counts.wan_bytes += bytes;
+    s->counts.wan_bytes += l->is_test ? 0 : bytes;
     s->counts.wan_queued += l->sent_us > s->now_us;
     l->sent_us = KV_MAX(l->sent_us, s->now_us) + us;
     if (busiest != l && busiest->open && busiest->sent_us > s->now_us) {
