@@ -22,7 +22,8 @@ enum {
     SERVE_MS = 5000,        /* From a fault until all requests have succeeded. */
     RETURN_MS = 12000,      /* From a repair until the link is direct. */
     BOUND_TRIPS = 100,      /* Round trips that are added to both. */
-    RETURNS_GAP_MS = 60000, /* Between two returns of a link to its direct path. */
+    RETURNS_GAP_MS = 60000, /* Between two returns of a link to its direct path, */
+    GAP_DOUBLINGS_MAX = 3,  /* which doubles with each further return. */
     HOLD_MS_MAX = 9000,     /* Longer than the timeout of a silent link. */
 };
 
@@ -45,7 +46,8 @@ enum shape {
 struct pair {
     bool is_indirect;     /* Its latest link. */
     uint64_t broken_us;   /* When its direct path was last seen broken. */
-    uint64_t returned_us; /* To the direct path; 0: never. */
+    uint64_t returned_us; /* To the direct path, */
+    uint32_t returns;     /* which it has done so often. */
 };
 
 struct partition {
@@ -206,14 +208,24 @@ static uint64_t serve_us(const struct sim *s)
     return bound_us(s, SERVE_MS) + bound_us(s, 0);
 }
 
+static uint64_t next_return_us(const struct pair *p)
+{
+    uint64_t gap_us = (uint64_t)RETURNS_GAP_MS * 1000;
+
+    if (p->returns == 0) {
+        return 0;
+    }
+    return p->returned_us +
+           (gap_us << KV_MIN(p->returns - 1, (uint32_t)GAP_DOUBLINGS_MAX));
+}
+
 /* Invariant 50. Returns true if the link between two running nodes is indirect. */
 static bool pair_check(struct partition *t, uint32_t a, uint32_t b)
 {
     struct sim *s = t->s;
     const struct node *na = s->nodes[a].node, *nb = s->nodes[b].node;
     struct pair *p = &t->pairs[a][b];
-    uint64_t free_us =
-        p->returned_us == 0 ? 0 : p->returned_us + (uint64_t)RETURNS_GAP_MS * 1000;
+    uint64_t free_us = next_return_us(p);
 
     p->broken_us = are_neighbors(s, a, b) ? p->broken_us : s->now_us;
     if (na == NULL || nb == NULL) {
@@ -230,6 +242,7 @@ static bool pair_check(struct partition *t, uint32_t a, uint32_t b)
         }
         p->is_indirect = false;
         p->returned_us = s->now_us;
+        p->returns++;
         s->counts.partition_returns++;
     }
     if (p->is_indirect &&
