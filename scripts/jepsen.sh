@@ -115,8 +115,8 @@ tunnel-flap txn-groups tunnel:flap 4 $one --time 20 --env proxy --secure --deadl
 tunnel-old bank-groups tunnel:kill 4 $one --time 16 --kvd-old latest
 tunnel-0.5 bank-groups tunnel:kill 4 $one --time 16 --kvd-old 0.5.0
 END
-  # One fault of 22 s, of which the last 12 are judged. Idle workers remain while some wait for a slow node.
-  one='--time 24 --clean 2 --interval 60 --fault-ms 59000 --quiet 1 --groups 8 --rate 80 --keys 8 --deadline 2000'
+  # One fault of 22 s, of which the last 12 are judged. It starts after the leaders have been balanced.
+  one='--time 29 --clean 7 --interval 60 --fault-ms 59000 --quiet 1 --groups 8 --rate 80 --keys 8 --deadline 2000'
   one+=' --beside bank-groups'
   cat << END
 degraded-lossy-node-5 register lossy:node-5 3 $one --env netns
@@ -137,7 +137,7 @@ degraded-mtu-packets scan mtu:node-out 3 $one --env netns
 degraded-far-node register far:node 3 $one --env proxy
 degraded-far-link register far:link 3 $one --env proxy
 degraded-far-packets scan far:node 5 $one --env netns
-degraded-relapses register narrow:node 3 $one --env proxy --time 102 --interval 25 --fault-ms 18000
+degraded-relapses register narrow:node 3 $one --env proxy --time 107 --interval 25 --fault-ms 18000
 END
 }
 
