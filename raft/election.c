@@ -47,8 +47,9 @@ void raft_election_timing(struct raft *r, const struct raft_timing *t)
         uint64_t at_ms = r->now_ms + t->election_timeout_ms;
 
         r->check_quorum_at_ms = KV_MIN(r->check_quorum_at_ms, at_ms);
-        r->election_at_ms = KV_MIN(
-            r->election_at_ms, at_ms + prng_below(&r->prng, t->election_timeout_ms));
+        r->election_at_ms =
+            KV_MIN(r->election_at_ms,
+                   at_ms + late_ms(r) + prng_below(&r->prng, t->election_timeout_ms));
     }
     r->o.election_timeout_ms = t->election_timeout_ms;
     r->trip_ms = t->trip_ms;

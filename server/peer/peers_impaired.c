@@ -17,7 +17,7 @@ enum {
     PASSES_MIN = 4,       /* Consecutive tests after which a link has recovered. */
     PASS_PAUSE_MS = 500,  /* Between them, */
     FAIL_PAUSE_MS = 5000, /* and after one that has failed. */
-    RETRY_MS_MIN = 500,   /* Until a suspected link is tested again. */
+    RETRY_MS_MIN = 1000,  /* Until a suspected link is tested again. */
     RETRY_MS_MAX = 16000,
     REPORTED_FAILURES = 2,    /* Tests that confirm a peer's report. */
     REPORTED_PASS_MS = 30000, /* For so long, a passed test refutes that report. */
@@ -146,7 +146,7 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     return best;
 }
 
-/* Tests the suspected link, and beside it a link that shows whether any does better. */
+/* First tests whether any link does better, so that a full link gets no burst in vain. */
 static void comparison_begin(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
@@ -160,8 +160,8 @@ static void comparison_begin(struct node *n, struct peer *p)
         !link_burst_of(m->demand, probe_distance_ms(n, reference), &burst)) {
         return;
     }
-    m->purpose = PEER_TEST_COMPARE;
-    test_begin(n, p, &m->test, m->demand);
+    m->purpose = PEER_TEST_REFERENCE;
+    m->test.result = PEER_TEST_UNCLEAR;
     test_begin(n, reference, &m->reference_test, m->demand);
 }
 
@@ -180,8 +180,8 @@ static void comparison_end(struct node *n, struct peer *p)
     node_log(n, LOG_INFO,
              "peer=%u node=%u link=suspected delay_ms=%u test_bytes=%u test=%s "
              "other_link=%s",
-             p->node, n->config.id, p->probes.delay_ms, m->test.burst.bytes, names[own],
-             names[other]);
+             p->node, n->config.id, p->probes.delay_ms, m->reference_test.burst.bytes,
+             names[own], names[other]);
     /* No later second replaces the history of a link that has a tunnel. */
     if (own == PEER_TEST_PASSED && p->up_since_ms != 0 && p->link->is_indirect) {
         p->probes.history = (struct link_history){0};
@@ -191,6 +191,18 @@ static void comparison_end(struct node *n, struct peer *p)
     } else {
         m->retry.until_ms = n->now_ms + RETRY_MS_MIN;
     }
+}
+
+static void reference_end(struct node *n, struct peer *p)
+{
+    struct peer_impairment *m = &p->impairment;
+
+    if (m->reference_test.result != PEER_TEST_PASSED) {
+        comparison_end(n, p);
+        return;
+    }
+    m->purpose = PEER_TEST_COMPARE;
+    test_begin(n, p, &m->test, m->demand);
 }
 
 /* The reporter has done the comparison, so this link is tested alone. */
@@ -236,6 +248,9 @@ static void tests_end(struct node *n, struct peer *p)
 
     p->impairment.purpose = PEER_TEST_IDLE;
     switch (purpose) {
+    case PEER_TEST_REFERENCE:
+        reference_end(n, p);
+        break;
     case PEER_TEST_COMPARE:
         comparison_end(n, p);
         break;
@@ -278,6 +293,9 @@ static void link_look(struct node *n, struct peer *p)
         return;
     }
     tests_end(n, p);
+    if (m->purpose != PEER_TEST_IDLE) {
+        return;
+    }
     if (m->is_impaired) {
         recovery_look(n, p);
         return;

@@ -218,9 +218,10 @@ struct peer_test {
 
 enum peer_test_purpose {
     PEER_TEST_IDLE,
-    PEER_TEST_COMPARE, /* The link has had bad seconds. */
-    PEER_TEST_CONFIRM, /* Another node reports its own link to this peer. */
-    PEER_TEST_RECOVER, /* The link is impaired. */
+    PEER_TEST_REFERENCE, /* The link has had bad seconds, so another one is tested, */
+    PEER_TEST_COMPARE,   /* and then this one. */
+    PEER_TEST_CONFIRM,   /* Another node reports its own link to this peer. */
+    PEER_TEST_RECOVER,   /* The link is impaired. */
 };
 
 struct node_impairment {
@@ -333,6 +334,7 @@ struct peers {
     uint64_t state_ms;      /* When the next STATE is due. */
     uint64_t look_ms;       /* When links are looked at. */
     uint64_t probed_ms;     /* When that was last done. */
+    bool was_stalled;       /* That look was very late. */
     struct node_impairment own_impairment;
     bool knows_impaired_links;
     uint32_t stall_ms;       /* The longest recent iteration of the event loop, */

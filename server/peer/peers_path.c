@@ -81,19 +81,29 @@ bool path_has_failed(const struct node *n, const struct peer *p)
     return is_silent(n, p) || is_unstable(n, p) || impaired_needs_tunnel(n, p);
 }
 
-/* A restart is no failure of the path, so only a silence of the same process counts. */
+static bool is_heard(const struct node *n, const struct peer *p)
+{
+    return p->up_since_ms != 0 && path_silent_ms(n, p) < GAP_MS + 2 * trip_ms(n, p);
+}
+
+/* A restart is no failure of the path, so only a gap of the same process counts. After
+ * its own stall, this node has yet to read what the peer has sent. */
 static void silence_look(struct node *n, struct peer *p)
 {
     struct peer_path *path = &p->path;
+    bool has_failed;
 
-    if (is_silent(n, p)) {
-        path->silent_nonce = p->nonce;
+    if (!is_heard(n, p)) {
+        path->silent_nonce = n->peers->was_stalled ? path->silent_nonce : p->nonce;
         return;
     }
-    if (path->silent_nonce != 0 && path->silent_nonce == p->nonce) {
+    has_failed = path->silent_nonce != 0 && path->silent_nonce == p->nonce;
+    path->silent_nonce = 0;
+    if (has_failed && n->now_ms < path->silence.until_ms) {
+        holddown_extend(&path->silence, n->now_ms);
+    } else if (has_failed) {
         holddown_begin(&path->silence, n->now_ms, SETTLE_MS_MIN, SETTLE_MS_MAX);
     }
-    path->silent_nonce = 0;
 }
 
 bool peers_is_settled(const struct node *n, uint32_t node)
@@ -103,11 +113,6 @@ bool peers_is_settled(const struct node *n, uint32_t node)
     return p != NULL && p->up_since_ms != 0 && p->path.silent_nonce == 0 &&
            n->now_ms >= p->path.silence.until_ms &&
            (p->link->is_indirect || link_history_is_clean(&p->probes.history));
-}
-
-static bool is_heard(const struct node *n, const struct peer *p)
-{
-    return p->up_since_ms != 0 && path_silent_ms(n, p) < GAP_MS + 2 * trip_ms(n, p);
 }
 
 static bool is_steady(const struct node *n, const struct peer *p)

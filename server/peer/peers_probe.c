@@ -9,6 +9,7 @@
 
 enum {
     SECOND_MS = 1000,
+    OVERDUE_MS = 1500,
     PROBE_PAD_BYTES = 1500,
     PROBE_PAD_EVERY = 2,                /* Keeps the traffic of an idle cluster low. */
     FULL_BYTES = LINK_WINDOW_BYTES_MIN, /* A link with so long a queue is full, */
@@ -84,12 +85,20 @@ static void probe_send(struct node *n, struct peer *p)
     ping_append(n, p, &p->out.frames, PROBE_STAMP | b->count, pad_bytes);
 }
 
+static uint32_t probe_delay_ms(const struct node *n, const struct peer *p)
+{
+    const struct peer_probes *b = &p->probes;
+    uint32_t stalled_ms = probe_both_stalled_ms(n, p) - b->sent_stalled_ms;
+    uint64_t age_ms = n->now_ms - b->sent_ms;
+
+    return age_ms > stalled_ms ? (uint32_t)(age_ms - stalled_ms) : 0;
+}
+
+/* A reply has just reported the peer's stalls, so only now is the delay known. */
 void probe_replied(struct node *n, struct peer *p, uint64_t stamp)
 {
     struct peer_probes *b = &p->probes;
-    uint32_t stalled_ms = probe_both_stalled_ms(n, p) - b->sent_stalled_ms;
-    uint64_t age_ms = n->now_ms - b->sent_ms;
-    uint32_t delay_ms = age_ms > stalled_ms ? (uint32_t)(age_ms - stalled_ms) : 0;
+    uint32_t delay_ms = probe_delay_ms(n, p);
     bool is_late;
 
     if (!b->is_out) {
@@ -198,6 +207,7 @@ static void second_end(struct node *n, struct peer *p)
     uint32_t stalled_ms = probe_both_stalled_ms(n, p);
     /* On a wide link, even the whole window delays a probe too little. */
     bool was_full = !b->had_room && stalled_ms - b->second_stalled_ms < FULL_STALLED_MS;
+    bool is_overdue;
 
     b->had_room = false;
     b->second_stalled_ms = stalled_ms;
@@ -209,7 +219,11 @@ static void second_end(struct node *n, struct peer *p)
     if (path_silent_ms(n, p) >= SECOND_MS) {
         return;
     }
-    b->second.is_late = b->second.is_late || was_full;
+    /* The peer runs, but its replies may be held up on the control link too. */
+    is_overdue =
+        b->is_out &&
+        probe_delay_ms(n, p) > OVERDUE_MS + link_delay_ms_max(probe_distance_ms(n, p));
+    b->second.is_late = b->second.is_late || was_full || is_overdue;
     b->second.bytes =
         (uint32_t)KV_MIN(bytes * SECOND_MS / elapsed_ms, (uint64_t)UINT32_MAX);
     if (!p->link->is_indirect) {
@@ -224,6 +238,7 @@ void probes_look(struct node *n)
     uint32_t stalled_ms = stalled_lately_ms(n);
 
     ps->probed_ms = n->now_ms;
+    ps->was_stalled = stalled_ms >= PEERS_LOOK_MS;
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         struct peer_probes *b = &p->probes;
 

@@ -213,7 +213,7 @@ static void a_node_that_falls_silent_again_waits_longer_for_its_groups(void **st
     cluster_start(0);
     for (uint32_t hold_ms = 5000; hold_ms <= 20000; hold_ms *= 2) {
         net_isolate(net, 1, true);
-        net_run_ms(net, 3000);
+        net_run_ms(net, 1000);
         net_isolate(net, 1, false);
         assert_false(net_run_until(net, node_1_leads, NULL, hold_ms));
         assert_true(net_run_until(net, node_1_leads, NULL, 3000));
