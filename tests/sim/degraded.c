@@ -19,6 +19,7 @@ enum {
     DETECT_MS = 10000,    /* From a fault until the requests are judged, */
     JUDGED_MS = 25000,    /* for this long. */
     RETURN_MS = 90000,    /* From a repair until all roles are back. */
+    DIRECT_MS = 500000,   /* After many changes of path, a tunnel stays 8 minutes. */
     RELAPSES = 2,
     HARMLESS_MS = 25000,
     QUORUM_MS = 30000,              /* For puts that need a degraded node. */
@@ -81,7 +82,7 @@ static bool none_is_impaired(const struct sim *s)
     return !any_is_impaired(s);
 }
 
-/* Returns true if all links are direct, and each group has its preferred leader. */
+/* Returns true if no link is impaired, and each group has its preferred leader. */
 static bool roles_are_back(const struct sim *s)
 {
     const struct map *m = disks_newest_map(s);
@@ -92,7 +93,12 @@ static bool roles_are_back(const struct sim *s)
             return false;
         }
     }
-    return tunnel_carrier(s) == 0 && none_is_impaired(s);
+    return none_is_impaired(s);
+}
+
+static bool links_are_direct(const struct sim *s)
+{
+    return tunnel_carrier(s) == 0;
 }
 
 /* Runs the traffic until `holds`, and returns how many milliseconds that took. */
@@ -109,6 +115,12 @@ static uint32_t await(struct sim *s, bool (*holds)(const struct sim *s),
         degraded_traffic_run(s, DEGRADED_STEP_MS);
     }
     return ms;
+}
+
+static void roles_await(struct sim *s)
+{
+    await(s, roles_are_back, RETURN_MS, "a repaired node or link has not its role");
+    await(s, links_are_direct, DIRECT_MS, "a repaired link is indirect");
 }
 
 static void repair(struct sim *s)
@@ -213,7 +225,7 @@ static void return_check(struct sim *s)
 
     repair(s);
     d->askers = d->load_bytes_per_s = 0;
-    await(s, roles_are_back, RETURN_MS, "a repaired node or link has not its role");
+    roles_await(s);
 }
 
 static void fault_run(struct sim *s, enum fault fault)
@@ -296,8 +308,7 @@ static void relapse_run(struct sim *s, enum fault fault)
                 d->scenario, held_ms, earlier_ms);
         }
         earlier_ms = held_ms;
-        /* Only a direct link can fail again. */
-        await(s, roles_are_back, RETURN_MS, "a repaired node or link has not its role");
+        roles_await(s); /* Only a direct link can fail again. */
     }
     s->counts.degraded_relapses++;
 }
