@@ -32,6 +32,7 @@ LATE_SHARE_MAX = 0.01
 LOCKS = 24
 MISSED_VALUE = "m" * 100000
 SNAPSHOT_MB = 160  # More than the default of --log-bytes.
+BUSY_LOOPS = 4
 FLAP_PAUSE_S = 7  # Long enough for leaders to return.
 
 
@@ -132,9 +133,10 @@ class Trial:
             await asyncio.sleep(0.1)
 
     def _starve(self) -> None:
-        """The node shares one processor with a busy loop, at the lowest priority."""
+        """The node shares one processor with busy loops, at the lowest priority."""
         processor = {max(os.sched_getaffinity(0))}
-        os.sched_setaffinity(subprocess.Popen(["sh", "-c", "while :; do :; done"]).pid, processor)
+        for _ in range(BUSY_LOOPS):
+            os.sched_setaffinity(subprocess.Popen(["sh", "-c", "while :; do :; done"]).pid, processor)
         for thread in map(int, os.listdir(f"/proc/{self.store.processes[self.faulty].pid}/task")):
             os.sched_setaffinity(thread, processor)
             os.setpriority(os.PRIO_PROCESS, thread, 19)
@@ -211,7 +213,7 @@ async def measure(trial: Trial) -> tuple[list[object], bool]:
 
 async def run(row: Row, logs: str) -> int:
     nodes = range(1, int(os.environ.get("CLUSTER_SIZE", 3)) + 1)
-    network.create(nodes, has_offload=row.fault == "overload" and not row.amount)
+    network.create(nodes, has_offload=row.fault == "snapshot" or row.name == "overload-all")
     system = Etcd if os.environ.get("SYSTEM") == "etcd" else Kvd
     trial = Trial(row, system(nodes, os.environ.get("TLS") == "1", logs))
     await trial.prepare()
