@@ -665,6 +665,29 @@ static void stall_update(struct node *n)
     }
 }
 
+/* Adds the voters of a held node's empty replicas, which no stored log names. Only an
+ * open replica is sure to suspect the rollback, so the map is no substitute. */
+static void empty_replicas_describe(struct node *n)
+{
+    struct generations *s = n->generations;
+    struct generation_report *own = &s->own;
+
+    for (group_id id = 0; id < own->details_count; id++) {
+        const struct group *g = node_group(n, id);
+        uint64_t voters = own->details[id].voters;
+        struct raft_status status;
+
+        if (g == NULL || own->logs[id].last.index != 0) {
+            continue;
+        }
+        group_raft_status(g, &status);
+        if (status.last.index == 0) {
+            generation_store_voters(s->map, id, group_config(g), own);
+            s->must_report |= own->details[id].voters != voters;
+        }
+    }
+}
+
 /* Returns the view, after updating the fields of `own` that depend on it. */
 static struct generation_view view_update(struct node *n)
 {
@@ -678,6 +701,9 @@ static struct generation_view view_update(struct node *n)
         if (s->heard[i].has_say) {
             view.others[view.count++] = s->heard[i].report;
         }
+    }
+    if (generation_report_is_held(own)) {
+        empty_replicas_describe(n);
     }
     own->is_extended = n->config.level_max >= LEVEL_COALESCE;
     own->is_suspected = rollback_detect_is_suspected(n);

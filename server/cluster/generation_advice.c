@@ -53,10 +53,19 @@ static void say_nodes(struct text t, const char *before,
     say(t, "%s", nodes->count == 1 ? one : several);
 }
 
-static void condition_say(struct text t, const struct generation_report *own,
+/* Returns true if the wait is for no node, so that starting one cannot end it. */
+static bool awaits_nobody(const struct generation_view *view,
+                          struct generation_decision d)
+{
+    return d.node == 0 && d.step != GENERATION_NEEDED &&
+           generation_is_only_outdated(view);
+}
+
+static void condition_say(struct text t, const struct generation_view *view,
                           struct generation_decision d, bool is_blank,
                           const struct generation_outcome *o)
 {
+    const struct generation_report *own = view->own;
     const char *subject = "this node";
 
     if (own->state == GENERATION_RESCUED) {
@@ -81,6 +90,8 @@ static void condition_say(struct text t, const struct generation_report *own,
     } else if (d.step == GENERATION_TOO_OLD) {
         say(t, "node %u runs a release that cannot continue without an absent node",
             d.node);
+    } else if (awaits_nobody(view, d)) {
+        say(t, "a copy predates a group or a change of its voters");
     } else if (d.node == 0) {
         say(t, "%s waits for a voter whose disk was replaced or removed", subject);
     } else if (is_blank) {
@@ -144,13 +155,15 @@ static void command_say(struct text t, enum generation_command command,
 }
 
 /* For a wait that a member's report, or a command, would end. */
-static void remedies_say(struct text t, enum generation_step step, bool is_blank,
-                         enum generation_command command,
+static void remedies_say(struct text t, const struct generation_view *view,
+                         struct generation_decision d, bool is_blank,
                          const struct generation_outcome *o)
 {
+    enum generation_step step = d.step;
+    enum generation_command command = command_for(view, step);
     const char *next = "";
 
-    if (step != GENERATION_UNMARKED &&
+    if (step != GENERATION_UNMARKED && !awaits_nobody(view, d) &&
         (is_blank || o->absent.count > 0 || o->later.count == 0)) {
         say(t, "%sstart all nodes", is_blank ? "mount its old disk, and " : "");
         next = ". If a disk is lost, ";
@@ -194,7 +207,7 @@ void generation_advice(const struct generation_evidence *evidence,
         return;
     }
     generation_dry_run(evidence, command, &o);
-    condition_say(t, own, d, is_blank, &o);
+    condition_say(t, &evidence->view, d, is_blank, &o);
     say(t, "; ");
     if (d.step == GENERATION_MISMATCH) {
         bool has_rescue = rescue_say(t, "", &o);
@@ -218,6 +231,6 @@ void generation_advice(const struct generation_evidence *evidence,
     } else if (d.step == GENERATION_DEFERRED) {
         say(t, "see what it waits for with: kvctl check");
     } else {
-        remedies_say(t, d.step, is_blank, command, &o);
+        remedies_say(t, &evidence->view, d, is_blank, &o);
     }
 }

@@ -235,6 +235,7 @@ static bool is_intact(const struct generation_view *view, struct generation_memb
  * configuration. */
 struct voters {
     bool has_absent;
+    bool has_outdated;  /* A copy that predates the voters counts like an absent one. */
     bool lacks_present; /* More than half are absent. */
     bool is_half;       /* Exactly half are absent. */
     bool lacks_intact;  /* The intact ones are no majority. */
@@ -285,10 +286,15 @@ static void voters_add(const struct generation_view *view,
     io->lacks_intact |= count > 0 && intact <= count / 2;
 }
 
+/* An open replica with an empty log knows the voters that its group began with. */
+static bool knows_voters(const struct generation_report *r, uint32_t group)
+{
+    return group < r->details_count && r->details[group].voters != 0;
+}
+
 static bool names_voters(const struct generation_report *r, uint32_t group)
 {
-    return group < r->details_count && log_find(r, group) != NULL &&
-           r->details[group].voters != 0;
+    return knows_voters(r, group) && log_find(r, group) != NULL;
 }
 
 /* Counts the voters that the log of `r` gives the group. */
@@ -360,9 +366,9 @@ static void outdated_copies_add(const struct generation_view *view,
         if (r->is_suspected == 0 || r->logs_count == 0) {
             continue;
         }
-        if (!names_voters(r, group)) {
+        if (!knows_voters(r, group)) {
             /* It votes with a replica that it has forgotten, and needs a leader. */
-            io->has_absent |= io->lacks_intact && is_voter(newest, group, m);
+            io->has_outdated |= io->lacks_intact && is_voter(newest, group, m);
         } else if (!have_same_voters(r, newest, group)) {
             struct voters old = voters_of(view, r, group);
 
@@ -371,7 +377,7 @@ static void outdated_copies_add(const struct generation_view *view,
                 !hears_of_change(view, r, group)) {
                 io->lacks_intact = true;
             }
-            io->has_absent |= io->lacks_intact;
+            io->has_outdated |= io->lacks_intact;
         }
     }
 }
@@ -447,6 +453,7 @@ static struct voters voters_count(const struct generation_view *view,
         all.lacks_present |= v.lacks_present && id < mapped->logs_count;
         if (is_current(view, mapped->shape, id)) {
             all.has_absent |= v.has_absent;
+            all.has_outdated |= v.has_outdated;
             all.lacks_present |= v.lacks_present;
             all.lacks_intact |= v.lacks_intact;
         }
@@ -461,6 +468,7 @@ static struct voters voters_count(const struct generation_view *view,
 struct presence {
     bool has_absent;      /* A member is absent, or a voter that is no member. */
     uint32_t absent_node; /* The first absent member, or 0. */
+    bool only_outdated;   /* All are present, but a copy counts like an absent one. */
     bool has_unheard;     /* A present member of this node cannot report to it. */
     bool lacks_intact;    /* A group is not known to have an intact majority. */
     bool has_quorum;      /* The present nodes suffice for a generation. */
@@ -501,6 +509,8 @@ static struct presence presence_of(const struct generation_view *view)
     voters = voters_count(view, newest);
     /* A member that votes nowhere counts too: the logs may predate its promotion. */
     p.has_absent = present < newest->members_count || voters.has_absent;
+    p.only_outdated = !p.has_absent && voters.has_outdated;
+    p.has_absent = p.has_absent || p.only_outdated;
     p.lacks_intact = voters.lacks_intact;
     p.is_needed = p.has_absent && p.lacks_intact;
     p.has_quorum =
@@ -521,6 +531,11 @@ bool generation_absent_find(const struct generation_view *view, uint32_t *out_no
 bool generation_is_needed(const struct generation_view *view)
 {
     return presence_of(view).is_needed;
+}
+
+bool generation_is_only_outdated(const struct generation_view *view)
+{
+    return presence_of(view).only_outdated;
 }
 
 /* A rescue has already given up the lost nodes. */

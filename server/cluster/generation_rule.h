@@ -26,6 +26,9 @@
  * intact voters keep serving. Otherwise it stays held, even if all voters that it knows
  * of are present: together they may have forgotten that the absent node is a voter.
  *
+ * A copy that predates a group also counts like an absent voter, because its suspicion
+ * could end before it opens that replica. An open replica with an empty log does not.
+ *
  * Only a trusted copy begins that generation. It calls the running members, they become
  * held, and all found it together. They must be a majority of the members and of the
  * voters of `meta`, and half of each other group's voters. A trusted copy that already
@@ -125,6 +128,8 @@ bool generation_outvote(const struct generation_view *view, generation_match_fn 
 bool generation_absent_find(const struct generation_view *view, uint32_t *out_node);
 /* Returns true if one is absent, and a group has no majority of intact voters. */
 bool generation_is_needed(const struct generation_view *view);
+/* Returns true if all are present, but a copy predates a group or its voters. */
+bool generation_is_only_outdated(const struct generation_view *view);
 /* Computes `is_calling` for the node's own report. */
 bool generation_is_calling(const struct generation_view *view);
 

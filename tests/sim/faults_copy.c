@@ -1,4 +1,6 @@
 /* tests/sim/faults_copy.c - rolls a data directory back to an older copy. */
+#include <string.h>
+
 #include "server/cluster/generation.h"
 #include "server/cluster/generation_store.h"
 #include "server/cluster/rollback_detect.h"
@@ -123,6 +125,48 @@ void faults_copy(struct sim *s, uint32_t node)
     }
 }
 
+/* ---- a copy from before a group or a change of its voters ---- */
+
+static bool is_held(const struct sim *s, uint32_t id)
+{
+    return s->nodes[id].node != NULL && s->nodes[id].node->is_held;
+}
+
+/* Returns true if all nodes run, and one advises --trusted because of such a copy. */
+static bool outdated_copy_is_reported(const struct sim *s)
+{
+    bool is_reported = false;
+
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        const struct node *n = s->nodes[id].node;
+
+        if (n == NULL) {
+            return false;
+        }
+        is_reported |= n->is_held &&
+                       strstr(n->waiting_for, "a copy predates") != NULL &&
+                       strstr(n->waiting_for, "run kvd --trusted") != NULL;
+    }
+    return is_reported;
+}
+
+/* Every voter is present, so no acknowledged write is lost. */
+static void waiting_nodes_trust(struct sim *s)
+{
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        if (!is_held(s, id)) {
+            continue;
+        }
+        sim_note(s, id, "the operator runs --trusted");
+        s->counts.copies_trusted++;
+        faults_node_died(s, id);
+        faults_disk_heal(s, id);
+        if (rollback_detect_trust(store_of(&s->nodes[id])) != 0) {
+            sim_fail(s, "node %u: --trusted fails", id);
+        }
+    }
+}
+
 /* ---- the loss of a group's newest copy ---- */
 
 /* Returns the node whose copy the group's replicas lack, or 0. Counts the undamaged
@@ -210,6 +254,9 @@ void faults_newest_copy_event(struct sim *s)
         return;
     }
     c->due_us = s->now_us + (uint64_t)NEWEST_SAMPLE_MS * 1000;
+    if (s->healed && outdated_copy_is_reported(s)) {
+        waiting_nodes_trust(s);
+    }
     if (s->counts.newest_copies_lost + s->counts.newest_copies_given_up > 0 &&
         s->now_us >= c->replace_us) {
         c->replace_us = s->now_us + (uint64_t)NEWEST_PATIENCE_MS * 1000;

@@ -8,6 +8,7 @@
 #include "tests/lib/fault_sample.h"
 #include "tests/lib/generation_fixture.h"
 #include "tests/lib/node_admin_fixture.h"
+#include "tests/lib/node_reshard_fixture.h"
 
 static void trust_begins_a_generation_only_if_it_is_needed(void **state)
 {
@@ -320,6 +321,64 @@ static void nodes_of_older_releases_take_part_or_are_named(void **state)
     }
 }
 
+static void group_add(void)
+{
+    char ids[16];
+
+    (void)snprintf(ids, sizeof ids, "1-%u", GROUPS + 1);
+    reshard_start(net, ids);
+}
+
+/* Node 1 gets no Raft message after it has opened the new group. */
+static bool starves_node_1(struct net *of, const struct peer_frame *frame)
+{
+    return frame->head.kind == PEER_RAFT && frame->head.to == 1 &&
+           node_group(of->nodes[1].node, GROUPS + 1) != NULL;
+}
+
+static void a_copy_with_an_empty_log_of_a_new_group_needs_no_command(void **state)
+{
+    struct raft_status status;
+
+    (void)state;
+    cluster_begin(3, 3);
+    net->hold = starves_node_1;
+    group_add();
+    net_run_ms(net, 3000);
+    snapshot("12");
+    group_raft_status(node_group(net->nodes[1].node, GROUPS + 1), &status);
+    assert_int_equal(status.last.index, 0);
+    assert_int_not_equal(net_leader(net, GROUPS + 1), 0);
+    restore("12", false);
+    net->hold = NULL;
+    net_release(net);
+    start("12");
+    assert_serves("123", "old");
+    assert_no_generation("123");
+    cluster_free();
+}
+
+static void copies_from_before_a_group_wait_for_trust_and_say_so(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    group_add();
+    net_run_ms(net, 10000);
+    marks(true, "new");
+    net_run_ms(net, 1000);
+    restore("12", false);
+    start("12");
+    assert_waits(1, "a copy predates a group or a change of its voters");
+    assert_waits(2, "stop each waiting node, run kvd --trusted");
+    assert_null(strstr(net->nodes[1].node->waiting_for, "start all nodes"));
+    trust("12");
+    start("12");
+    net_run_ms(net, 20000);
+    assert_serves("123", "new");
+    cluster_free();
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -334,6 +393,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_lost_node_can_be_removed_while_the_copy_waits),
         cmocka_unit_test(a_removal_waits_if_it_needs_the_vote_of_a_copy),
         cmocka_unit_test(nodes_of_older_releases_take_part_or_are_named),
+        cmocka_unit_test(a_copy_with_an_empty_log_of_a_new_group_needs_no_command),
+        cmocka_unit_test(copies_from_before_a_group_wait_for_trust_and_say_so),
     };
 
     if (argc > 1) {
