@@ -134,26 +134,35 @@ static uint64_t burst_ms(uint64_t bytes, uint32_t distance_ms)
     return ms;
 }
 
+/* Returns `bytes`, or less if that exceeds a bound. */
+static uint64_t burst_bound(uint64_t bytes, uint32_t distance_ms)
+{
+    bytes = KV_MIN(bytes, (uint64_t)LINK_TEST_BYTES_MAX);
+    while (bytes > FIRST_WINDOW_BYTES && burst_ms(bytes, distance_ms) > BURST_MS_MAX) {
+        bytes /= 2;
+    }
+    return bytes;
+}
+
 bool link_burst_of(struct link_demand demand, uint32_t distance_ms,
                    struct link_burst *out)
 {
     uint64_t bytes = demand.forbids_loss ? BURST_LOSSY_BYTES : LINK_TEST_BYTES_MIN;
+    uint64_t needed;
 
     /* A larger burst gets more time, in which the rate needs still more bytes. */
     for (;;) {
-        uint64_t ms = burst_ms(bytes, distance_ms);
-        uint64_t needed = demand.bytes_per_s * ms / 1000;
+        uint64_t next;
 
-        *out = (struct link_burst){(uint32_t)bytes, (uint32_t)ms};
-        if (needed <= bytes) {
-            return true;
+        needed = demand.bytes_per_s * burst_ms(bytes, distance_ms) / 1000;
+        next = burst_bound(needed, distance_ms);
+        if (next <= bytes) {
+            break;
         }
-        if (needed > LINK_TEST_BYTES_MAX ||
-            burst_ms(needed, distance_ms) > BURST_MS_MAX) {
-            return false;
-        }
-        bytes = needed;
+        bytes = next;
     }
+    *out = (struct link_burst){(uint32_t)bytes, (uint32_t)burst_ms(bytes, distance_ms)};
+    return needed <= bytes;
 }
 
 bool link_burst_is_lossy(uint32_t bytes, uint32_t lost_packets)

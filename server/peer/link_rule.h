@@ -57,7 +57,7 @@ uint32_t link_delay_ms_max(uint32_t distance_ms);
  * link meets. `is_far`: its round trip alone exceeds link_delay_ms_max(). */
 struct link_demand link_demand_of(const struct link_history *h, bool is_far);
 /* Returns false if the rate cannot be proved at this distance with a bounded burst.
- * *out is then a smaller burst. */
+ * *out is then the largest such burst. */
 bool link_burst_of(struct link_demand demand, uint32_t distance_ms,
                    struct link_burst *out);
 /* Returns true if a test of so many bytes has lost too many packets. */

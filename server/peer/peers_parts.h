@@ -195,7 +195,8 @@ struct peer_probes {
     uint64_t flushed_bytes;     /* and added since. */
     uint64_t second_ms;         /* When the current second began. */
     uint32_t second_stalled_ms; /* Of both ends until then. */
-    bool had_room;              /* At some look since then, the queue was short. */
+    bool
+        had_room; /* At some look since then, the queue was short; or a snapshot was sent. */
     uint64_t second_in_bytes, second_out_bytes;
     struct link_second second;
     struct link_history history; /* Of the direct path. */

@@ -131,6 +131,7 @@ static void snapshot_send(struct node *n, struct peer *p, struct group *g,
         n->peers->stats.messages_dropped++;
     } else {
         m->msg.chunk.data = kv_bytes(data, m->msg.chunk.len);
+        p->probes.had_room = true; /* A snapshot fills any link, however wide. */
         msg_append(n, p, m, m->msg.chunk.len);
     }
     arena_reset(&n->peers->arena_out);

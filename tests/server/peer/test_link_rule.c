@@ -84,6 +84,7 @@ static void a_burst_proves_its_rate_or_is_refused(void **state)
             assert_in_range(b.limit_ms, distance_ms + 1, 2000);
             assert_int_equal(proves, b.bytes >= (uint64_t)rate * b.limit_ms / 1000);
             assert_true(proves || distance_ms > 0 || rate > 40000000);
+            assert_true(proves || distance_ms > 100 || b.bytes == LINK_TEST_BYTES_MAX);
             refused += !proves;
         }
     }
