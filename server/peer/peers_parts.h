@@ -444,7 +444,7 @@ void paths_look(struct node *n);
 void path_asked(struct node *n, struct peer *from, struct peer *far, bool is_urgent);
 void path_offered(struct node *n, const struct peer *via, struct peer *far);
 /* The peer has answered the test in p->path.attempt, which is about to be dropped. */
-void path_test_passed(struct peer *p);
+void path_test_passed(struct peer *p, bool has_lost_packets);
 /* p->link has come up; any link of a peer is about to be freed. */
 void path_link_up(struct node *n, struct peer *p, bool has_restarted);
 void path_link_gone(struct node *n, const struct link *l);

@@ -259,8 +259,12 @@ static void direct_seek(struct node *n, struct peer *p)
     }
 }
 
-void path_test_passed(struct peer *p)
+void path_test_passed(struct peer *p, bool has_lost_packets)
 {
+    /* A lossy path is not stable, but it is better than a silent tunnel. */
+    if (has_lost_packets) {
+        p->path.tests = 0;
+    }
     p->path.tests++;
     p->path.attempt = NULL;
 }

@@ -53,10 +53,11 @@ void test_send(struct node *n, struct link *l)
 /* A packet that is lost on the way back makes the next one arrive out of order. */
 static bool has_lost_packets(const struct node *n, const struct link *l)
 {
+    uint32_t bytes = l->test != NULL ? l->test->burst.bytes : LINK_TEST_BYTES_MIN;
     struct env_link_stats s;
 
     return probe_link_stats(n, l, &s) &&
-           link_burst_is_lossy(l->test->burst.bytes, s.retransmits + s.out_of_order);
+           link_burst_is_lossy(bytes, s.retransmits + s.out_of_order);
 }
 
 /* Returns the result if the answer arrived now. Data also moves while a process is
@@ -91,7 +92,7 @@ bool test_take(struct node *n, struct link *l, const struct peer_frame *f)
     if (is_answer && l->test != NULL) {
         l->test->result = result_now(n, l);
     } else if (is_answer) {
-        path_test_passed(l->peer);
+        path_test_passed(l->peer, has_lost_packets(n, l));
     }
     link_drop(n, l);
     return false;
