@@ -773,7 +773,7 @@ void health_of_fault_tolerance(struct checker *j)
     } else if (s->nodes == 0 && s->nodes_whole > 0) {
         health_add(
             j, (struct topic){HEALTH_WARN, "no-spare", 0},
-            "do not stop a node until all nodes and links have recovered: kvctl status",
+            "stop no node unless this command approves: kvctl check --without NODE",
             "no fault tolerance left: one more failure can stop %s", group);
     } else if (s->nodes == 0) {
         health_add(j, (struct topic){HEALTH_NOTE, "no-spare", 0},

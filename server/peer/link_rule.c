@@ -6,11 +6,12 @@
 #include "common/base/check.h"
 
 enum {
-    LOSS_SLIGHT = 25, /* In thousandths; scores one point. */
+    LOSS_SLIGHT = 25, /* In thousandths; scores one point, as a slow probe does. */
     LOSS_HEAVY = 80,  /* Scores two points, as a late probe does. */
     POINTS_BAD = 5,
     POINTS_CLEAN = 2,
 
+    SLOW_MS = 100,         /* A transaction waits up to nine times. */
     DELAY_MS = 300,        /* Beside the distance. */
     DISTANCE_MS_MAX = 300, /* The longest round trip between regions. */
 
@@ -43,7 +44,7 @@ static uint32_t points_of(const struct link_second *s)
     if (s->is_late || loss >= LOSS_HEAVY) {
         return 2;
     }
-    return loss >= LOSS_SLIGHT ? 1 : 0;
+    return s->is_slow || loss >= LOSS_SLIGHT ? 1 : 0;
 }
 
 static uint32_t points_sum(const struct link_history *h)
@@ -75,8 +76,12 @@ bool link_history_is_clean(const struct link_history *h)
 uint32_t link_history_loss(const struct link_history *h)
 {
     uint64_t retransmits = 0, packets = 0;
+    uint32_t count = LINK_SECONDS;
 
     for (uint32_t i = 0; i < LINK_SECONDS; i++) {
+        count = points_of(&h->seconds[i]) > 0 ? i + 1 : count;
+    }
+    for (uint32_t i = 0; i < count; i++) {
         retransmits += h->seconds[i].retransmits;
         packets += h->seconds[i].packets;
     }
@@ -88,6 +93,11 @@ uint32_t link_history_loss(const struct link_history *h)
 uint32_t link_distance_ms(uint32_t trip_ms, uint32_t nearest_ms)
 {
     return KV_MIN(trip_ms, KV_MAX(nearest_ms, (uint32_t)DISTANCE_MS_MAX));
+}
+
+uint32_t link_slow_ms(uint32_t distance_ms)
+{
+    return SLOW_MS + distance_ms;
 }
 
 uint32_t link_delay_ms_max(uint32_t distance_ms)
@@ -109,7 +119,7 @@ struct link_demand link_demand_of(const struct link_history *h, bool is_far)
         lossy_seconds += loss_of(s->retransmits, s->packets) >= LOSS_SLIGHT;
         if (i < RATE_SECONDS) {
             rate = KV_MAX(rate, (uint64_t)s->bytes);
-            is_late = is_late || s->is_late;
+            is_late = is_late || s->is_late || s->is_slow;
         }
     }
     /* The rate matters only as far as the load can have caused the failure. */

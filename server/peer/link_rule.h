@@ -21,6 +21,7 @@ struct link_second {
     uint32_t packets, retransmits; /* Of both directions. */
     uint32_t bytes;                /* Of the busier direction. */
     bool is_late;                  /* A probe was late, or the link was always full. */
+    bool is_slow;                  /* A probe exceeded link_slow_ms(). */
 };
 
 /* The last seconds in which the peer was heard, newest first. */
@@ -44,13 +45,15 @@ void link_history_add(struct link_history *h, struct link_second s);
 bool link_history_is_bad(const struct link_history *h);
 /* Returns true if at most one second was bad, or two were slightly lossy. */
 bool link_history_is_clean(const struct link_history *h);
-/* Returns the retransmitted share of the packets, in thousandths. */
+/* Returns the retransmitted share of the packets since the oldest bad second, or else of
+ * all, in thousandths. */
 uint32_t link_history_loss(const struct link_history *h);
 
 /* Returns the round trip that counts as distance rather than as a fault.
  * `nearest_ms` is the shortest round trip to any other peer, or 0. */
 uint32_t link_distance_ms(uint32_t trip_ms, uint32_t nearest_ms);
-/* Returns the time after which a probe is late. */
+/* Return the times after which a probe is slow, and late. */
+uint32_t link_slow_ms(uint32_t distance_ms);
 uint32_t link_delay_ms_max(uint32_t distance_ms);
 
 /* Returns a demand that a link with this history fails, and that only a clearly better

@@ -146,7 +146,7 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     return best;
 }
 
-/* First tests whether any link does better, so that a full link gets no burst in vain. */
+/* Another link is tested first, so that a full link gets no burst in vain. */
 static void comparison_begin(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;

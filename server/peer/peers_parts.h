@@ -185,6 +185,7 @@ struct peer_probes {
     uint64_t sent_ms;
     uint32_t sent_stalled_ms; /* Of both ends until then. */
     uint32_t delay_ms;
+    uint64_t replied_ms; /* When any PING was last answered. */
 
     struct peer_ping_counters own, reported;
     bool has_reported;
@@ -195,8 +196,8 @@ struct peer_probes {
     uint64_t flushed_bytes;     /* and added since. */
     uint64_t second_ms;         /* When the current second began. */
     uint32_t second_stalled_ms; /* Of both ends until then. */
-    bool
-        had_room; /* At some look since then, the queue was short; or a snapshot was sent. */
+    bool had_room;              /* At some look since then, the queue was short. */
+    bool had_snapshot;          /* A chunk was sent or received since then. */
     uint64_t second_in_bytes, second_out_bytes;
     struct link_second second;
     struct link_history history; /* Of the direct path. */

@@ -99,12 +99,14 @@ void probe_replied(struct node *n, struct peer *p, uint64_t stamp)
 {
     struct peer_probes *b = &p->probes;
     uint32_t delay_ms = probe_delay_ms(n, p);
-    bool is_late;
+    uint32_t distance_ms = probe_distance_ms(n, p);
+    bool is_late = delay_ms > link_delay_ms_max(distance_ms);
 
+    b->replied_ms = n->now_ms;
     if (!b->is_out) {
         return;
     }
-    is_late = delay_ms > link_delay_ms_max(probe_distance_ms(n, p));
+    b->second.is_slow = b->second.is_slow || delay_ms > link_slow_ms(distance_ms);
     b->second.is_late = b->second.is_late || is_late;
     if (stamp != (PROBE_STAMP | b->count)) {
         b->delay_ms = KV_MAX(b->delay_ms, delay_ms);
@@ -209,7 +211,11 @@ static void second_end(struct node *n, struct peer *p)
     bool was_full = !b->had_room && stalled_ms - b->second_stalled_ms < FULL_STALLED_MS;
     bool is_overdue;
 
-    b->had_room = false;
+    /* A snapshot fills any link, however wide, so only a late probe counts beside it. */
+    if (b->had_snapshot) {
+        was_full = b->second.is_slow = false;
+    }
+    b->had_room = b->had_snapshot = false;
     b->second_stalled_ms = stalled_ms;
     packets_count(n, b, p->link);
     packets_count(n, b, p->control);

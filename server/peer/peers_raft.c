@@ -131,7 +131,7 @@ static void snapshot_send(struct node *n, struct peer *p, struct group *g,
         n->peers->stats.messages_dropped++;
     } else {
         m->msg.chunk.data = kv_bytes(data, m->msg.chunk.len);
-        p->probes.had_room = true; /* A snapshot fills any link, however wide. */
+        p->probes.had_snapshot = true;
         msg_append(n, p, m, m->msg.chunk.len);
     }
     arena_reset(&n->peers->arena_out);
@@ -213,6 +213,7 @@ int raft_take(struct node *n, struct peer *p, struct kv_bytes body)
             continue;
         }
         ps->stats.messages_in++;
+        p->probes.had_snapshot |= m->msg.type == RAFT_MSG_SNAPSHOT;
         if (!generation_admit(n, m->group, &m->msg)) {
             continue; /* The leader sends it again. */
         }

@@ -9,7 +9,7 @@
 
 enum {
     TEST_PAD_BYTES = 1900, /* The frames of a stranger are limited. */
-    REPORT_MS = 300,       /* Within this time, a PING reports the peer's stalls. */
+    SILENT_MS = 1000,
 };
 
 _Static_assert(TEST_PAD_BYTES + 2 * PEER_HEAD_BYTES <= PEERS_HELLO_BYTES_MAX,
@@ -102,9 +102,17 @@ void test_look(struct node *n, struct peer_test *t)
 {
     struct link *l = t->link;
 
-    if (l != NULL && l->state == LINK_HELLO &&
-        n->now_ms > l->begin_ms + t->burst.limit_ms + REPORT_MS) {
+    if (l == NULL) {
+        return;
+    }
+    /* Only a reply that comes after the limit has reported the peer's stalls. */
+    if (l->state == LINK_HELLO &&
+        l->peer->probes.replied_ms > l->begin_ms + t->burst.limit_ms) {
         t->result = result_now(n, l);
+        link_drop(n, l);
+    } else if (path_silent_ms(n, l->peer) >= SILENT_MS) {
+        /* The peer may be stalled. But that causes no retransmissions. */
+        t->result = t->forbids_loss ? PEER_TEST_FAILED : PEER_TEST_UNCLEAR;
         link_drop(n, l);
     }
 }

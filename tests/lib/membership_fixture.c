@@ -138,6 +138,19 @@ struct raft_floor generation_floor(const struct node *n, group_id group)
     return (struct raft_floor){0};
 }
 
+uint32_t handover_successor(const struct node *n, const struct group *g)
+{
+    (void)n;
+    (void)g;
+    return 0;
+}
+
+void group_on_preference(struct group *g, const struct raft_preference *preference)
+{
+    (void)g;
+    (void)preference;
+}
+
 void handover_begin(struct node *n, struct group *g)
 {
     (void)n;
@@ -160,6 +173,19 @@ bool condition_may_lead(const struct node *n, uint32_t node)
 {
     return !status_broadcast_is_full(n, node) &&
            (node != SELF || n->now_ms < fixture.stuck_ms);
+}
+
+bool condition_is_avoided(const struct node *n, uint32_t node)
+{
+    return map_node_is_drained(&n->map, node);
+}
+
+enum condition_fitness condition_fitness(const struct node *n, uint32_t node)
+{
+    if (!condition_may_lead(n, node)) {
+        return CONDITION_BAD_DISK;
+    }
+    return condition_is_avoided(n, node) ? CONDITION_AVOIDED : CONDITION_FIT;
 }
 
 enum condition_space condition_space(const struct node *n, const struct group *g)
@@ -247,6 +273,28 @@ bool peers_is_port_closed(const struct node *n, uint32_t node)
 bool peers_is_responsive(const struct node *n, uint32_t node)
 {
     return peers_is_up(n, node) && peers_silent_ms(n, node) < PEERS_QUIET_MS_MAX;
+}
+
+bool peers_is_settled(const struct node *n, uint32_t node)
+{
+    return peers_is_up(n, node);
+}
+
+bool peers_knows_impaired_links(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
+bool peers_node_is_impaired(const struct node *n, uint32_t node)
+{
+    (void)node;
+    return peers_knows_impaired_links(n);
+}
+
+bool peers_is_slow(const struct node *n, uint32_t node)
+{
+    return peers_node_is_impaired(n, node);
 }
 
 const struct peer_hello *peers_hello_get(const struct node *n, uint32_t node)

@@ -422,10 +422,9 @@ static void describes_the_remaining_fault_tolerance(void **state)
 {
     (void)state;
     world_kill(3, 100);
-    FINDS("no-spare",
-          "warn 0 no fault tolerance left: one more failure can stop "
-          "group meta -> do not stop a node until all nodes and links have recovered: "
-          "kvctl status\n");
+    FINDS("no-spare", "warn 0 no fault tolerance left: one more failure can stop "
+                      "group meta -> stop no node unless this command approves: "
+                      "kvctl check --without NODE\n");
     world_diag(2)->is_stopping = true;
     FINDS("no-spare", "bad 0 group meta has too few healthy voters (down, "
                       "unreachable, behind, damaged, hung or full) -> kvctl status\n");

@@ -82,9 +82,10 @@ bool peers_is_stuck(const struct node *n, uint32_t id)
     return id == world.stuck;
 }
 
-bool condition_may_lead(const struct node *n, uint32_t id)
+enum condition_fitness condition_fitness(const struct node *n, uint32_t id)
 {
-    return id != world.full && !peers_is_stuck(n, id);
+    return id == world.full || peers_is_stuck(n, id) ? CONDITION_BAD_DISK
+                                                     : CONDITION_FIT;
 }
 
 uint32_t request_pool_count(const struct request_pool *p)

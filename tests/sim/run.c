@@ -286,12 +286,41 @@ static bool may_await_jump(struct sim *s, const struct peace *p, const struct no
     return false;
 }
 
+static void txn_deadline_note(const struct request *req, void *ctx)
+{
+    uint64_t *deadline_ms = ctx;
+
+    if (req->rpc.method == RPC_KV_TXN) {
+        *deadline_ms = KV_MAX(*deadline_ms, req->deadline_ms);
+    }
+}
+
+/* A transaction outlives its client. On a node that is cut off, it ends at its
+ * deadline, which an overload may have made long. */
+static uint64_t txns_left_ms(const struct sim *s)
+{
+    uint64_t left_ms = 0;
+
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        const struct node *n = s->nodes[i].node;
+
+        if (n != NULL) {
+            uint64_t deadline_ms = n->now_ms;
+
+            request_pool_each(n->requests, txn_deadline_note, &deadline_ms);
+            left_ms = KV_MAX(left_ms, deadline_ms - n->now_ms);
+        }
+    }
+    return left_ms;
+}
+
 /* All clients go: then no node has anything left of them. */
 static void run_to_quiet(struct sim *s, const struct peace *p)
 {
     uint64_t limit_ms = RUN_QUIET_MS + (has_watches(s) ? WATCH_FEED_LINGER_MS : 0);
     uint64_t begin_us = s->now_us;
 
+    limit_ms = KV_MAX(limit_ms, txns_left_ms(s) + PEACE_STEP_MS);
     for (uint32_t i = 0; i < s->swarm.clients; i++) {
         client_hang_up(s, &s->clients[i]);
     }

@@ -248,10 +248,11 @@ static int drain_wait(struct ctl *ctl, uint32_t node, uint64_t epoch, uint32_t w
                         p.doubt);
     }
     if (p.count > 0) {
-        return ctl_fail(is_final(&p) ? CTL_NO : CTL_UNKNOWN,
-                        "node %u stays drained, but no other node leads %u of its "
-                        "groups; see: kvctl check",
-                        node, p.count);
+        return ctl_fail(
+            is_final(&p) ? CTL_NO : CTL_UNKNOWN,
+            "node %u stays drained, but has not handed over all of its groups; "
+            "see: kvctl status",
+            node);
     }
     if (ctl->format != CTL_JSON) {
         printf("node %u leads no group\n", node);

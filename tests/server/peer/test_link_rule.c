@@ -8,7 +8,8 @@
 #include "server/peer/holddown.h"
 #include "server/peer/link_rule.h"
 
-/* Oldest second first. '.': clean, 's': slight loss, 'H': heavy loss, 'L': late. */
+/* Oldest second first. '.': clean, 's': slight loss, 'H': heavy loss, 'L': late,
+ * 'w': slow. */
 static struct link_history history_of(const char *seconds, uint32_t bytes)
 {
     struct link_history h = {0};
@@ -19,6 +20,7 @@ static struct link_history history_of(const char *seconds, uint32_t bytes)
         s.retransmits += *c == 's' ? 1 : 0;
         s.retransmits += *c == 'H' ? 56 : 0;
         s.is_late = *c == 'L';
+        s.is_slow = *c == 'w';
         link_history_add(&h, s);
     }
     return h;
@@ -35,6 +37,7 @@ static void only_a_lasting_and_current_fault_is_suspected(void **state)
         {"LLL", true, false},       {"HHH", true, false},
         {"ssss", false, false},     {"s.ss.ss", true, false},
         {"LLLLLLL.", false, false}, {"LL.......L", false, true},
+        {"wwww", false, false},     {"w.wwww", true, false},
     };
 
     (void)state;
@@ -58,7 +61,7 @@ static void a_distance_is_no_delay_unless_other_peers_are_much_nearer(void **sta
 static void the_demand_follows_the_cause(void **state)
 {
     struct link_history late = history_of("LLL", 1000000);
-    struct link_history lossy = history_of("HHH", 50000000);
+    struct link_history lossy = history_of("....HHH", 50000000);
 
     (void)state;
     assert_int_equal(link_demand_of(&late, false).bytes_per_s, 3000000);

@@ -218,6 +218,7 @@ NOT_CALLED(bool cut_off_refuses(const struct node *n, struct request *req,
            (void)n, (void)req, (void)group)
 NOT_CALLED(bool peers_is_stuck(const struct node *n, uint32_t node), (void)n,
            (void)node)
+NOT_CALLED(bool peers_is_slow(const struct node *n, uint32_t node), (void)n, (void)node)
 NOT_CALLED(bool peers_is_responsive(const struct node *n, uint32_t node), (void)n,
            (void)node)
 NOT_CALLED(bool leader_cache_is_subscribed(const struct node *n, uint64_t conn),
