@@ -275,6 +275,13 @@ bool peers_is_responsive(const struct node *n, uint32_t node)
     return peers_is_up(n, node) && peers_silent_ms(n, node) < PEERS_QUIET_MS_MAX;
 }
 
+bool peers_is_stuck(const struct node *n, uint32_t node)
+{
+    (void)n;
+    (void)node;
+    return false;
+}
+
 bool peers_is_settled(const struct node *n, uint32_t node)
 {
     return peers_is_up(n, node);
