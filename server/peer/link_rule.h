@@ -45,8 +45,8 @@ void link_history_add(struct link_history *h, struct link_second s);
 bool link_history_is_bad(const struct link_history *h);
 /* Returns true if at most one second was bad, or two were slightly lossy. */
 bool link_history_is_clean(const struct link_history *h);
-/* Returns the retransmitted share of the packets since the oldest bad second, or else of
- * all, in thousandths. */
+/* Returns the retransmitted share of the packets since the oldest bad second, or else
+ * of all, in thousandths. */
 uint32_t link_history_loss(const struct link_history *h);
 
 /* Returns the round trip that counts as distance rather than as a fault.

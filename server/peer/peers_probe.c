@@ -211,7 +211,7 @@ static void second_end(struct node *n, struct peer *p)
     bool was_full = !b->had_room && stalled_ms - b->second_stalled_ms < FULL_STALLED_MS;
     bool is_overdue;
 
-    /* A snapshot fills any link, however wide, so only a late probe counts beside it. */
+    /* A snapshot fills any link, so only a late probe counts beside it. */
     if (b->had_snapshot) {
         was_full = b->second.is_slow = false;
     }
