@@ -54,6 +54,8 @@ static const struct exception {
     {"event", "doubted",
      "no copy is restored in place; server/cluster/test_rollback_detect.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/cluster/test_moves.c"},
+    {"job", "set_aside", "no state file is damaged; e2e/504_rebuild_state.sh"},
+    {"job", "rebuilt", "no state file is damaged; e2e/504_rebuild_state.sh"},
     {"job", "save", "too rare for 1,000 seeds; server/cluster/test_generation.c"},
     {"job", "clear", "too rare for 1,000 seeds; server/cluster/test_generation.c"},
     {"count", "abandoned_refused",
