@@ -17,6 +17,8 @@ enum {
 
     RATE_SECONDS = 3,
     RATE_FACTOR = 3,
+    PEAK_FACTOR_MAX = 3,
+    PEAK_BYTES_PER_S_MAX = 1024 * 1024,
     /* Only on narrower links does congestion alone cause LOSS_SLIGHT. */
     LOSSY_BYTES_PER_S_MAX = 256 * 1024,
 
@@ -57,6 +59,15 @@ static uint32_t points_sum(const struct link_history *h)
     return sum;
 }
 
+/* Bursts can delay a link that is idle for most of the second. A peak may also come
+ * from a buffer that fills, so it counts only within bounds. */
+uint32_t link_rate_of(uint64_t mean, uint64_t peak)
+{
+    peak = KV_MIN(peak, PEAK_FACTOR_MAX * mean);
+    peak = KV_MIN(peak, (uint64_t)PEAK_BYTES_PER_S_MAX);
+    return (uint32_t)KV_MIN(KV_MAX(mean, peak), (uint64_t)UINT32_MAX);
+}
+
 void link_history_add(struct link_history *h, struct link_second s)
 {
     memmove(&h->seconds[1], &h->seconds[0], (LINK_SECONDS - 1) * sizeof s);
@@ -71,6 +82,11 @@ bool link_history_is_bad(const struct link_history *h)
 bool link_history_is_clean(const struct link_history *h)
 {
     return points_sum(h) <= POINTS_CLEAN;
+}
+
+bool link_history_is_spotless(const struct link_history *h)
+{
+    return points_sum(h) == 0;
 }
 
 uint32_t link_history_loss(const struct link_history *h)

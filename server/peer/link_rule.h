@@ -19,7 +19,7 @@ enum {
 /* What was measured on a link in one second. */
 struct link_second {
     uint32_t packets, retransmits; /* Of both directions. */
-    uint32_t bytes;                /* Of the busier direction. */
+    uint32_t bytes;                /* link_rate_of() the busier direction. */
     bool is_late;                  /* A probe was late, or the link was always full. */
     bool is_slow;                  /* A probe exceeded link_slow_ms(). */
 };
@@ -40,11 +40,17 @@ struct link_burst {
     uint32_t bytes, limit_ms;
 };
 
+/* Returns the bytes per second that a link has shown it can carry, from its mean and
+ * its peak rate in one second. */
+uint32_t link_rate_of(uint64_t mean, uint64_t peak);
+
 void link_history_add(struct link_history *h, struct link_second s);
 /* Returns true if the link has been late or lossy for some seconds, and still is. */
 bool link_history_is_bad(const struct link_history *h);
 /* Returns true if at most one second was bad, or two were slightly lossy. */
 bool link_history_is_clean(const struct link_history *h);
+/* Returns true if no second was bad. */
+bool link_history_is_spotless(const struct link_history *h);
 /* Returns the retransmitted share of the packets since the oldest bad second, or else
  * of all, in thousandths. */
 uint32_t link_history_loss(const struct link_history *h);

@@ -203,6 +203,8 @@ static void reference_end(struct node *n, struct peer *p)
     }
     m->purpose = PEER_TEST_COMPARE;
     test_begin(n, p, &m->test, m->demand);
+    /* Of two equal links, one may just pass and the other just fail. */
+    m->test.failure_ms += m->test.failure_ms / 2;
 }
 
 /* The reporter has done the comparison, so this link is tested alone. */

@@ -199,6 +199,7 @@ struct peer_probes {
     bool had_room;              /* At some look since then, the queue was short. */
     bool had_snapshot;          /* A chunk was sent or received since then. */
     uint64_t second_in_bytes, second_out_bytes;
+    uint64_t second_peak_bytes; /* Between two looks. */
     struct link_second second;
     struct link_history history; /* Of the direct path. */
 };
@@ -206,7 +207,7 @@ struct peer_probes {
 enum peer_test_result {
     PEER_TEST_FAILED,
     PEER_TEST_PASSED,
-    PEER_TEST_UNCLEAR, /* It took too long, but a stalled process may be the cause. */
+    PEER_TEST_UNCLEAR, /* It was only a little late, or a process may have stalled. */
 };
 
 /* A test with a time limit (peers_test.c). */
@@ -214,7 +215,9 @@ struct peer_test {
     struct link *link; /* NULL after its end. */
     struct link_burst burst;
     bool forbids_loss;
-    uint32_t stalled_ms; /* probe_both_stalled_ms() when the burst was sent. */
+    bool has_echo;
+    uint32_t failure_ms; /* It fails after this time; at least burst.limit_ms. */
+    uint32_t stalled_ms; /* probe_both_stalled_ms() at the dial, then at the burst. */
     enum peer_test_result result;
 };
 

@@ -10,6 +10,7 @@
 enum {
     SECOND_MS = 1000,
     OVERDUE_MS = 1500,
+    WARY_MS = 300, /* Between probes while a link has had a bad second. */
     PROBE_PAD_BYTES = 1500,
     PROBE_PAD_EVERY = 2,                /* Keeps the traffic of an idle cluster low. */
     FULL_BYTES = LINK_WINDOW_BYTES_MIN, /* A link with so long a queue is full, */
@@ -186,6 +187,8 @@ static void bytes_count(struct node *n, struct peer *p)
     p->window_bytes = link_window_next(p->window_bytes, PEERS_WINDOW_BYTES, sent,
                                        queued > 0 && b->queued_bytes > 0);
     b->had_room = b->had_room || queued < FULL_BYTES;
+    b->second_peak_bytes =
+        KV_MAX(b->second_peak_bytes, KV_MAX(sent, p->link->received_bytes));
     b->second_out_bytes += sent;
     b->second_in_bytes += p->link->received_bytes;
     b->queued_bytes = queued;
@@ -205,7 +208,8 @@ static void second_end(struct node *n, struct peer *p)
 {
     struct peer_probes *b = &p->probes;
     uint64_t bytes = KV_MAX(b->second_in_bytes, b->second_out_bytes);
-    uint64_t elapsed_ms = n->now_ms - b->second_ms;
+    uint32_t rate = link_rate_of(bytes * SECOND_MS / (n->now_ms - b->second_ms),
+                                 b->second_peak_bytes * SECOND_MS / PEERS_LOOK_MS);
     uint32_t stalled_ms = probe_both_stalled_ms(n, p);
     /* On a wide link, even the whole window delays a probe too little. */
     bool was_full = !b->had_room && stalled_ms - b->second_stalled_ms < FULL_STALLED_MS;
@@ -220,7 +224,7 @@ static void second_end(struct node *n, struct peer *p)
     packets_count(n, b, p->link);
     packets_count(n, b, p->control);
     b->second_ms = n->now_ms;
-    b->second_in_bytes = b->second_out_bytes = 0;
+    b->second_in_bytes = b->second_out_bytes = b->second_peak_bytes = 0;
     /* Silence is a cut or a dead peer, which peers_path.c and Raft handle. */
     if (path_silent_ms(n, p) >= SECOND_MS) {
         return;
@@ -230,8 +234,7 @@ static void second_end(struct node *n, struct peer *p)
         b->is_out &&
         probe_delay_ms(n, p) > OVERDUE_MS + link_delay_ms_max(probe_distance_ms(n, p));
     b->second.is_late = b->second.is_late || was_full || is_overdue;
-    b->second.bytes =
-        (uint32_t)KV_MIN(bytes * SECOND_MS / elapsed_ms, (uint64_t)UINT32_MAX);
+    b->second.bytes = rate;
     if (!p->link->is_indirect) {
         link_history_add(&b->history, b->second);
     }
@@ -259,6 +262,9 @@ void probes_look(struct node *n)
         if (n->now_ms >= b->second_ms + SECOND_MS && ping_is_supported(n, p)) {
             second_end(n, p);
             probe_send(n, p);
+        } else if (!b->is_out && n->now_ms >= b->sent_ms + WARY_MS &&
+                   !link_history_is_spotless(&b->history) && !p->link->is_indirect) {
+            probe_send(n, p); /* A backlog may come and go within a second. */
         }
     }
 }

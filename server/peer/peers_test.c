@@ -9,6 +9,7 @@
 
 enum {
     TEST_PAD_BYTES = 1900, /* The frames of a stranger are limited. */
+    QUIET_MS = 300,        /* Beside the round trip; a peer that runs sends PINGs. */
     SILENT_MS = 1000,
 };
 
@@ -23,6 +24,8 @@ void test_begin(struct node *n, struct peer *p, struct peer_test *t,
                             .forbids_loss = demand.forbids_loss};
     /* The reference link has proved the rate. Over a distance, less must do. */
     (void)link_burst_of(demand, probe_distance_ms(n, p), &t->burst);
+    t->failure_ms = t->burst.limit_ms;
+    t->stalled_ms = probe_both_stalled_ms(n, p);
     t->link = link_connect(n, p, node_address_dial(n, p->node, p->path.turn), false);
     if (t->link != NULL) {
         t->link->is_test = true;
@@ -68,11 +71,28 @@ static enum peer_test_result result_now(const struct node *n, const struct link 
     uint64_t due_ms = l->begin_ms + t->burst.limit_ms;
     uint32_t stalled_ms = probe_both_stalled_ms(n, l->peer) - t->stalled_ms;
 
-    if (n->now_ms > due_ms + stalled_ms ||
+    if (n->now_ms > l->begin_ms + t->failure_ms + stalled_ms ||
         (t->forbids_loss && has_lost_packets(n, l))) {
         return PEER_TEST_FAILED;
     }
     return n->now_ms <= due_ms ? PEER_TEST_PASSED : PEER_TEST_UNCLEAR;
+}
+
+/* The limit of a large burst allows for several round trips, which must not hide that a
+ * single one is too long. False: the test has failed, and the link is gone. */
+static bool first_echo_check(struct node *n, struct link *l)
+{
+    struct peer_test *t = l->test;
+    uint32_t stalled_ms = probe_both_stalled_ms(n, l->peer) - t->stalled_ms;
+    uint32_t limit_ms = link_delay_ms_max(probe_distance_ms(n, l->peer));
+
+    if (!t->has_echo && n->now_ms > l->begin_ms + limit_ms + stalled_ms) {
+        t->result = PEER_TEST_FAILED;
+        link_drop(n, l);
+        return false;
+    }
+    t->has_echo = true;
+    return true;
 }
 
 bool test_take(struct node *n, struct link *l, const struct peer_frame *f)
@@ -87,7 +107,7 @@ bool test_take(struct node *n, struct link *l, const struct peer_frame *f)
             echo.is_extended) {
             probe_reported(l->peer, &echo.counters);
         }
-        return true;
+        return l->test == NULL || first_echo_check(n, l);
     }
     if (is_answer && l->test != NULL) {
         l->test->result = result_now(n, l);
@@ -96,6 +116,21 @@ bool test_take(struct node *n, struct link *l, const struct peer_frame *f)
     }
     link_drop(n, l);
     return false;
+}
+
+/* Returns the result if the connection ended now, as after a timeout of its dial. A
+ * stalled peer may cause that, but no retransmissions. */
+static enum peer_test_result result_unanswered(const struct node *n,
+                                               const struct link *l)
+{
+    const struct peer *p = l->peer;
+    uint32_t stalled_ms = probe_both_stalled_ms(n, p) - l->test->stalled_ms;
+    uint64_t trip_ms = p->trips.count > 0 ? ping_trip_us(p) / 1000 : 0;
+    bool may_be_stalled =
+        stalled_ms >= QUIET_MS || path_silent_ms(n, p) >= QUIET_MS + trip_ms;
+
+    return may_be_stalled && !l->test->forbids_loss ? PEER_TEST_UNCLEAR
+                                                    : PEER_TEST_FAILED;
 }
 
 void test_look(struct node *n, struct peer_test *t)
@@ -107,12 +142,13 @@ void test_look(struct node *n, struct peer_test *t)
     }
     /* Only a reply that comes after the limit has reported the peer's stalls. */
     if (l->state == LINK_HELLO &&
-        l->peer->probes.replied_ms > l->begin_ms + t->burst.limit_ms) {
+        l->peer->probes.replied_ms > l->begin_ms + t->failure_ms) {
         t->result = result_now(n, l);
         link_drop(n, l);
-    } else if (path_silent_ms(n, l->peer) >= SILENT_MS) {
-        /* The peer may be stalled. But that causes no retransmissions. */
-        t->result = t->forbids_loss ? PEER_TEST_FAILED : PEER_TEST_UNCLEAR;
+        return;
+    }
+    t->result = result_unanswered(n, l);
+    if (path_silent_ms(n, l->peer) >= SILENT_MS) {
         link_drop(n, l);
     }
 }

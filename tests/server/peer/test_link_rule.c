@@ -70,6 +70,9 @@ static void the_demand_follows_the_cause(void **state)
     assert_true(link_demand_of(&lossy, false).bytes_per_s < 1000000);
     assert_true(link_demand_of(&lossy, false).forbids_loss);
     assert_int_equal(link_history_loss(&lossy), 80);
+    assert_int_equal(link_rate_of(1000, 2000), 2000);
+    assert_int_equal(link_rate_of(1000, 9000), 3000);
+    assert_int_equal(link_rate_of(12500000, 15000000), 12500000);
 }
 
 static void a_burst_proves_its_rate_or_is_refused(void **state)
