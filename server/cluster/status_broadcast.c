@@ -150,7 +150,9 @@ void status_broadcast_tick(struct node *n)
     }
     n->commit_ms = s->commit_ms;
     for (uint32_t i = 0; i < n->nodes_end; i++) {
-        if (n->now_ms < s->nodes[i].heard_ms + STATUS_BROADCAST_FRESH_MS) {
+        /* An impaired node's status is old, and its groups have other leaders. */
+        if (n->now_ms < s->nodes[i].heard_ms + STATUS_BROADCAST_FRESH_MS &&
+            !peers_node_is_impaired(n, s->nodes[i].id)) {
             n->commit_ms = KV_MAX(n->commit_ms, s->nodes[i].commit_ms);
         }
     }

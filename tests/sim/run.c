@@ -320,7 +320,6 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
     uint64_t limit_ms = RUN_QUIET_MS + (has_watches(s) ? WATCH_FEED_LINGER_MS : 0);
     uint64_t begin_us = s->now_us;
 
-    limit_ms = KV_MAX(limit_ms, txns_left_ms(s) + PEACE_STEP_MS);
     for (uint32_t i = 0; i < s->swarm.clients; i++) {
         client_hang_up(s, &s->clients[i]);
     }
@@ -330,6 +329,10 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
         }
         if (is_quiet(s)) {
             break;
+        }
+        /* A forwarded transaction may still be on its way when the clients go. */
+        if (ms <= RUN_QUIET_MS) {
+            limit_ms = KV_MAX(limit_ms, ms + txns_left_ms(s) + PEACE_STEP_MS);
         }
     }
     for (uint32_t i = 1; !sim_failed(s) && i <= s->swarm.nodes; i++) {
