@@ -259,7 +259,10 @@ void probes_look(struct node *n)
             b->own.stalled_ms += PEERS_LOOK_MS;
         }
         bytes_count(n, p);
-        if (n->now_ms >= b->second_ms + SECOND_MS && ping_is_supported(n, p)) {
+        if (!ping_is_supported(n, p)) {
+            continue;
+        }
+        if (n->now_ms >= b->second_ms + SECOND_MS) {
             second_end(n, p);
             probe_send(n, p);
         } else if (!b->is_out && n->now_ms >= b->sent_ms + WARY_MS &&
