@@ -48,14 +48,39 @@ func (c *Client) FenceFromEnv() (*Fence, error) {
 	return f, nil
 }
 
+func (f *Fence) send(ctx context.Context, txn Txn) (TxnResult, error) {
+	fence := func(p params) { p["fence"] = []any{f.name, f.token} }
+	if f.outer != nil { // A transaction can compare the locks of only one slot.
+		return f.client.Txn(ctx, txn, fence, func(p params) { p["under"] = f.outer })
+	}
+	// The comparison guards only this holder's requests. The fence shows the token to the keys' groups,
+	// which then refuse former holders that send only a fence, as kvctl does.
+	if acceptsFence(txn.Then) {
+		result, err := f.client.Txn(ctx, txn, fence)
+		// After a refusal the comparison decides, because a cluster below feature level 18 can refuse a valid token.
+		if !errors.Is(err, ErrFenced) {
+			return result, err
+		}
+	}
+	return f.client.Txn(ctx, txn)
+}
+
+// acceptsFence is false without operations, and for reads that may include a snapshot range.
+func acceptsFence(ops []Op) bool {
+	hasRange := false
+	for _, op := range ops {
+		if op.writes() {
+			return true
+		}
+		hasRange = hasRange || len(op.fields) > 0 && op.fields[0] == "range"
+	}
+	return len(ops) > 0 && !hasRange
+}
+
 // Txn runs a transaction while the lock is held, or fails with ErrFenced.
 func (f *Fence) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnResult, error) {
 	isHeld := Compare{"lock", f.name, "=", f.token}
-	result, err := f.client.Txn(ctx, Txn{If: append([]Compare{isHeld}, compares...), Then: then}, func(p params) {
-		if f.outer != nil { // A transaction can compare the locks of only one slot.
-			p["fence"], p["under"] = []any{f.name, f.token}, f.outer
-		}
-	})
+	result, err := f.send(ctx, Txn{If: append([]Compare{isHeld}, compares...), Then: then})
 	if err != nil || result.Succeeded {
 		return result, err
 	}
@@ -69,6 +94,26 @@ func (f *Fence) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnRes
 // Update is like Client.Update while the lock is held, or fails with ErrFenced.
 func (f *Fence) Update(ctx context.Context, keys []string, change func(values map[string]string) error) error {
 	return f.client.update(ctx, keys, change, f.Txn)
+}
+
+// Get reads a key while the lock is held, or fails with ErrFenced or ErrNotFound. No former
+// holder can write the key afterwards.
+func (f *Fence) Get(ctx context.Context, key string) (Item, error) {
+	result, err := f.Txn(ctx, nil, OpGet(key))
+	return itemOf(key, result, err)
+}
+
+// itemOf returns what a transaction with one OpGet has read.
+func itemOf(key string, result TxnResult, err error) (Item, error) {
+	switch {
+	case err != nil:
+		return Item{}, err
+	case len(result.Results) != 1:
+		return Item{}, &Error{Code: "PROTOCOL", Message: fmt.Sprintf("the response lacks the value of %q", key)}
+	case !result.Results[0].Found:
+		return Item{}, &Error{Code: "NOT_FOUND", Message: fmt.Sprintf("%q does not exist", key)}
+	}
+	return result.Results[0].Item, nil
 }
 
 // Put sets a key while the lock is held, or fails with ErrFenced.

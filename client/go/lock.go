@@ -375,6 +375,13 @@ func (l *Lock) Update(ctx context.Context, keys []string, change func(values map
 	return l.client.update(ctx, keys, change, l.Txn)
 }
 
+// Get reads a key while the lock is held, or fails with ErrFenced or ErrNotFound. No former
+// holder can write the key afterwards.
+func (l *Lock) Get(ctx context.Context, key string) (Item, error) {
+	result, err := l.Txn(ctx, nil, OpGet(key))
+	return itemOf(key, result, err)
+}
+
 // Put sets a key while the lock is held, or fails with ErrFenced.
 func (l *Lock) Put(ctx context.Context, key, value string) error {
 	_, err := l.Txn(ctx, nil, OpPut(key, value))

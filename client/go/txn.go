@@ -41,6 +41,10 @@ type Op struct{ fields []any }
 // MarshalJSON encodes the operation for the protocol.
 func (op Op) MarshalJSON() ([]byte, error) { return json.Marshal(op.fields) }
 
+func (op Op) writes() bool {
+	return len(op.fields) > 0 && op.fields[0] != "get" && op.fields[0] != "range"
+}
+
 // OpGet reads a key. Result: Found, Item.
 func OpGet(key string) Op { return Op{[]any{"get", data(key)}} }
 
@@ -105,7 +109,7 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult
 	p := params{"compare": append([]Compare{}, txn.If...), "then": txn.Then, "else": txn.Else}
 	q := request{method: "kv.txn", params: p.with(options)}
 	for _, op := range append(append([]Op{}, txn.Then...), txn.Else...) {
-		q.write = q.write || len(op.fields) > 0 && op.fields[0] != "get" && op.fields[0] != "range"
+		q.write = q.write || op.writes()
 	}
 	var r struct {
 		Succeeded bool

@@ -335,6 +335,12 @@ class Driver:
     def write(self, holder, key, value):
         self.held[holder].put(key, value)
 
+    def read(self, holder, key):
+        return words(self.held[holder].get(key))
+
+    def read_range(self, holder, begin, end):
+        return words(len(self.held[holder].txn(then=[op.range(begin, end)]).results[0].items))
+
     def write_if(self, holder, key, expected, value):
         return words(self.held[holder].txn([compare.value(key, "=", expected)], [op.put(key, value)]).succeeded)
 

@@ -95,6 +95,7 @@ class Fence:
         self._shared, self.name, self.token = shared, shared.name, shared.token
 
     txn = _blocking(_lock.Fence.txn)
+    get = _blocking(_lock.Fence.get)
     put = _blocking(_lock.Fence.put)
     delete = _blocking(_lock.Fence.delete)
     update = _blocking(_lock.Fence.update)

@@ -263,21 +263,37 @@ class Fence:
         self._client, self._lost = client, lost
         self._held: Compare = ["lock", encode(self.name), "=", self.token]
         # A transaction compares the locks of only one slot, so outer locks are fences, as in kvctl.
-        inner, *outer = ([encode(n), t] for n, t in locks)
-        self._options: Json = {"fence": inner, "under": outer} if outer else {}
+        self._inner, *self._outer = ([encode(n), t] for n, t in locks)
+
+    async def _send(self, compare: Sequence[Compare], then: Sequence[op.Op]) -> TxnResult:
+        if self._outer:
+            return await self._client._txn(compare, then, (), {"fence": self._inner, "under": self._outer})
+        kinds = {o[0] for o in then}
+        # The comparison guards only this holder's requests. The fence shows the token to the keys' groups, which then
+        # refuse former holders that send only a fence, as kvctl does. A snapshot range does not accept a fence.
+        if kinds - {"get", "range"} or kinds == {"get"}:
+            # After a refusal the comparison decides, because a cluster below feature level 18 can refuse a valid token.
+            with contextlib.suppress(Fenced):
+                return await self._client._txn(compare, then, (), {"fence": self._inner})
+        return await self._client._txn(compare, then, (), {})
 
     async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = ()) -> TxnResult:
         """Runs a transaction while the lock is held, or raises Fenced."""
         # A forked child does not see its parent's renewals, so it relies on the cluster alone.
         if self._lost and self._lost.pid == os.getpid() and self._lost.is_set():
             raise self._lost.error()
-        result = await self._client._txn([self._held, *compare], then, (), self._options)
+        result = await self._send([self._held, *compare], then)
         # If the lock is still held afterwards, the caller's comparison was false.
         if result or (compare and await self._client.txn([self._held])):
             return result
         if self._lost:
             self._lost.end("fenced", "the cluster has refused a write with its token")
         raise Fenced("FENCED", f"{self.name!r} is no longer held with token {self.token}")
+
+    async def get(self, key: Data) -> str | None:
+        """Returns a value or None while the lock is held, or raises Fenced. No former holder can write the key afterwards."""
+        item = ((await self.txn(then=[op.get(key)])).results or [None])[0]
+        return None if item is None else str(item.value)
 
     async def put(self, key: Data, value: Data, *, ttl: float | None = None, leased: bool = False) -> None:
         """Sets a key while the lock is held, or raises Fenced. A leased key is deleted when the hold ends."""

@@ -426,6 +426,18 @@ func locks(ctx context.Context, command string, a []string) (any, error) {
 			return ok(lease.Put(ctx, a[1], a[2]))
 		}
 		return "ok", lock.Put(ctx, a[1], a[2])
+	case "read":
+		item, err := lock.Get(ctx, a[1])
+		if errors.Is(err, kvd.ErrNotFound) {
+			return "none", nil
+		}
+		return item.Value, err
+	case "read-range":
+		r, err := lock.Txn(ctx, nil, kvd.OpRange(a[1], a[2]))
+		if err != nil {
+			return nil, err
+		}
+		return len(r.Results[0].Items), nil
 	case "write-if":
 		r, err := lock.Txn(ctx, []kvd.Compare{kvd.Value(a[1], "=", a[2])}, kvd.OpPut(a[1], a[3]))
 		return r.Succeeded, err
