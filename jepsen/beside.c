@@ -160,6 +160,7 @@ static void cluster_facts_copy(struct run *to, const struct run *from)
     to->nemesis = from->nemesis;
     to->damaged = from->damaged;
     to->stalls = from->stalls;
+    to->pauses = from->pauses;
     run_recoveries(to);
 }
 

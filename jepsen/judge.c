@@ -153,7 +153,7 @@ static void judge_availability(struct run *r)
         *a = (struct availability_fault){.kind = f->kind,
                                          .begin_ns = f->begin_ns,
                                          .end_ns = end_ns,
-                                         .recover_ms = f->recover_ms,
+                                         .recover_ms = outages_recover_ms(r, f, false),
                                          .serves_ns = f->serves_ns};
         /* A shorter rest of the fault has too few requests to judge. */
         if (f->healthy != 0 &&
@@ -163,7 +163,7 @@ static void judge_availability(struct run *r)
             a->healthy = f->healthy;
         }
     }
-    availability_check(&r->history, faults, count, &r->stalls, v);
+    availability_check(&r->history, faults, count, &r->stalls, &r->pauses, v);
     outages_judge(r, v);
     if (refusal != NULL) {
         snprintf(v->text, sizeof v->text, "%s", refusal);

@@ -39,13 +39,20 @@ void liveness_metrics_add(const char *text, struct liveness_counts *io)
         liveness_metric_sum(text, "kvd_peer_bytes_total{direction=\"out\"}");
 }
 
-static void limit_check(struct verdict *v, const char *name, uint64_t value,
-                        uint64_t most)
+static void limit_check(const struct liveness_counts *c, struct verdict *v,
+                        const char *name, uint64_t value, uint64_t most)
 {
     struct verdict_anomaly a = {.key = VERDICT_NO_KEY};
 
     verdict_fact(v, name, (double)value);
-    if (value > most) {
+    if (value > most && c->was_paused) {
+        /* A pause makes requests time out and, if it stops the network, causes
+         * elections. */
+        verdict_doubt(v,
+                      "%" PRIu64
+                      " %s exceed the limit, but kvjepsen was paused; repeat the run",
+                      value, name);
+    } else if (value > most) {
         snprintf(a.kind, sizeof a.kind, "too-many-%s", name);
         snprintf(a.text, sizeof a.text,
                  "%" PRIu64 " %s on a network that is only slow; the limit is %" PRIu64,
@@ -56,10 +63,10 @@ static void limit_check(struct verdict *v, const char *name, uint64_t value,
 
 void liveness_judge(const struct liveness_counts *c, struct verdict *v)
 {
-    limit_check(v, "elections", c->elections, LIVENESS_ELECTIONS * c->groups);
-    limit_check(v, "failures", c->failed,
+    limit_check(c, v, "elections", c->elections, LIVENESS_ELECTIONS * c->groups);
+    limit_check(c, v, "failures", c->failed,
                 (c->ok + c->failed) * LIVENESS_FAILED_PERCENT / 100);
-    limit_check(v, "bytes", c->sent_bytes,
+    limit_check(c, v, "bytes", c->sent_bytes,
                 c->value_bytes * LIVENESS_SENT_PERCENT / 100);
     verdict_fact(v, "value_bytes", (double)c->value_bytes);
     if (c->elections == 0 || c->sent_bytes == 0) {
@@ -93,6 +100,7 @@ void liveness_check(struct run *r, struct cluster *c)
             verdict_doubt(v, "cannot read the metrics of node %u", node);
         }
     }
+    counts.was_paused = r->pauses.count > 0;
     liveness_judge(&counts, v);
     kv_mem_free(text);
 }

@@ -17,6 +17,7 @@ struct liveness_counts {
     uint64_t elections;   /* Won without a transfer, including each group's first. */
     uint64_t sent_bytes;  /* Between nodes. */
     uint64_t value_bytes; /* The most that the successful operations had to send. */
+    bool was_paused;      /* See stalls.h. */
 };
 
 /* Returns the sum of the samples whose lines in `text` begin with `prefix`. */
@@ -25,7 +26,8 @@ uint64_t liveness_metric_sum(const char *text, const char *prefix);
 /* Adds the elections and the bytes sent in a node's /metrics to *io. */
 void liveness_metrics_add(const char *text, struct liveness_counts *io);
 
-/* Adds the counts to `v`, and an anomaly for each limit that they exceed. */
+/* Adds the counts to `v`, and an anomaly for each limit that they exceed. After a
+ * pause, the verdict is unknown instead. */
 void liveness_judge(const struct liveness_counts *c, struct verdict *v);
 
 /* Reads the metrics of the running nodes and adds the verdict, if it applies. */

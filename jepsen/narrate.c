@@ -6,9 +6,13 @@
 #include "jepsen/outages.h"
 #include "jepsen/text.h"
 
-#define SLOW_START_NS INT64_C(1000000000)  /* A start that takes longer is announced. */
-#define FOLLOW_NS     INT64_C(10000000000) /* For writes to resume afterwards. */
-#define MEASURABLE_NS INT64_C(400000000)
+#define SLOW_START_NS INT64_C(1000000000) /* A start that takes longer is announced. */
+#define LONG_PAUSE_NS INT64_C(1000000000) /* A shorter pause is not announced. */
+
+enum {
+    FOLLOW_MS = 10000, /* For writes to resume afterwards. */
+    MEASURABLE_MS = 400,
+};
 
 /* What has been printed about a fault. */
 enum stage {
@@ -32,7 +36,8 @@ void narrate_line(const struct narrator *n, int64_t time_ns, const char *format,
     fflush(n->out);
 }
 
-static uint32_t failing_count(const struct outages *all)
+/* Returns the entries that are failing or were not measured. */
+static uint32_t unresumed_count(const struct outages *all)
 {
     uint32_t count = 0;
 
@@ -42,28 +47,44 @@ static uint32_t failing_count(const struct outages *all)
     return count;
 }
 
-/* Lists the nodes that never recovered, or those that did but fared worse than the
- * cluster. */
-static void nodes_add(const struct outages *nodes, double resumed_ms,
-                      bool has_recovered, char out[NARRATE_LINE_BYTES])
+/* How the writes through a node fared, compared with those of the cluster. */
+enum fate {
+    FATE_FAILING,
+    FATE_UNMEASURED,
+    FATE_WORSE,
+    FATE_SAME,
+};
+
+static enum fate fate_of(const struct outage *o, double resumed_ms)
 {
+    const double until_ms =
+        KV_MAX(o->error_ms, o->longest_ms > OUTAGES_LATENCY_MS ? o->recover_ms : 0);
+
+    if (o->recover_ms < 0) {
+        return o->is_failing ? FATE_FAILING : FATE_UNMEASURED;
+    }
+    return until_ms > resumed_ms + OUTAGES_LATENCY_MS ? FATE_WORSE : FATE_SAME;
+}
+
+static void nodes_add(const struct outages *nodes, double resumed_ms, enum fate fate,
+                      char out[NARRATE_LINE_BYTES])
+{
+    static const char *const words[] = {
+        [FATE_FAILING] = ", except",
+        [FATE_UNMEASURED] = "; not measured",
+        [FATE_WORSE] = "; some failed or stalled",
+    };
     char ids[128] = "";
     uint32_t count = 0;
 
     for (const struct outage *o = nodes->list; o < nodes->list + nodes->count; o++) {
-        double until_ms =
-            KV_MAX(o->error_ms, o->longest_ms > OUTAGES_LATENCY_MS ? o->recover_ms : 0);
-
-        if (o->recover_ms < 0
-                ? !has_recovered
-                : has_recovered && until_ms > resumed_ms + OUTAGES_LATENCY_MS) {
+        if (fate_of(o, resumed_ms) == fate) {
             text_add(ids, sizeof ids, " %u", o->node);
             count++;
         }
     }
     if (count > 0) {
-        text_add(out, NARRATE_LINE_BYTES, "%s on node%s%s",
-                 has_recovered ? "; some failed or stalled" : ", except",
+        text_add(out, NARRATE_LINE_BYTES, "%s on node%s%s", words[fate],
                  count > 1 ? "s" : "", ids);
     }
 }
@@ -72,38 +93,53 @@ void narrate_writes(const struct run *r, const struct run_fault *f,
                     char out[NARRATE_LINE_BYTES])
 {
     const size_t bytes = NARRATE_LINE_BYTES;
+    const int64_t end_ns = run_fault_end_ns(r, f);
     struct outages lanes, nodes;
-    double resumed_ms = 0, longest_ms = 0;
+    double resumed_ms = 0, gap_ms = 0, outage_ms = 0;
+    uint32_t failing;
+    bool is_bound;
 
-    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
+    outages_of_writes(r, f->begin_ns, end_ns, &lanes, &nodes);
     for (const struct outage *o = lanes.list; o < lanes.list + lanes.count; o++) {
-        if (o->longest_ms > OUTAGES_LATENCY_MS) {
+        if (o->gap_ms > OUTAGES_LATENCY_MS) {
             resumed_ms = KV_MAX(resumed_ms, o->recover_ms);
-            longest_ms = KV_MAX(longest_ms, o->longest_ms);
+            gap_ms = KV_MAX(gap_ms, o->gap_ms);
+            outage_ms = KV_MAX(outage_ms, o->longest_ms);
         }
     }
-    if (lanes.count == 0 || run_fault_end_ns(r, f) - f->begin_ns < MEASURABLE_NS) {
+    failing = outages_failing_count(&lanes);
+    /* kvd may have recovered while the writers waited for their deadline. */
+    is_bound = gap_ms > outage_ms + OUTAGES_LATENCY_MS;
+    if (lanes.count == 0 ||
+        stalls_excluded_ms(&r->pauses, f->begin_ns, end_ns) < MEASURABLE_MS) {
         snprintf(out, bytes, "too few writes were tried to measure them");
         return;
     }
-    if (failing_count(&lanes) == lanes.count) {
+    if (failing == lanes.count) {
         snprintf(out, bytes, "writes stopped and did not resume");
         return;
     }
-    if (failing_count(&lanes) > 0) {
+    if (failing > 0) {
         snprintf(out, bytes, "writes to %u of %u keys stopped and did not resume",
-                 failing_count(&lanes), lanes.count);
+                 failing, lanes.count);
         return;
     }
-    if (resumed_ms > longest_ms + OUTAGES_LATENCY_MS) { /* Not from the start on. */
-        snprintf(out, bytes, "writes resumed after a %.1f s pause", longest_ms / 1000);
+    if (unresumed_count(&lanes) > 0) {
+        snprintf(out, bytes, "recovery was not measured: writers were still waiting");
+        return;
+    }
+    if (resumed_ms > gap_ms + OUTAGES_LATENCY_MS) { /* Not from the start on. */
+        snprintf(out, bytes, "writes resumed after a gap of %s%.1f s",
+                 is_bound ? "at most " : "", gap_ms / 1000);
     } else if (resumed_ms > 0) {
-        snprintf(out, bytes, "writes resumed after %.1f s", resumed_ms / 1000);
+        snprintf(out, bytes, "writes resumed %s %.1f s", is_bound ? "within" : "after",
+                 resumed_ms / 1000);
     } else {
         snprintf(out, bytes, "writes continued");
     }
-    nodes_add(&nodes, resumed_ms, false, out);
-    nodes_add(&nodes, resumed_ms, true, out);
+    nodes_add(&nodes, resumed_ms, FATE_FAILING, out);
+    nodes_add(&nodes, resumed_ms, FATE_UNMEASURED, out);
+    nodes_add(&nodes, resumed_ms, FATE_WORSE, out);
 }
 
 static void begin_print(struct narrator *n, const struct run_fault *f, uint32_t i,
@@ -133,7 +169,7 @@ static void end_print(struct narrator *n, const struct run *r, uint32_t i)
     outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
     n->faults[i].writers = (uint8_t)(lanes.count + nodes.count);
     n->faults[i].stage =
-        failing_count(&lanes) + failing_count(&nodes) > 0 ? STAGE_ENDED : STAGE_ALL;
+        unresumed_count(&lanes) + unresumed_count(&nodes) > 0 ? STAGE_ENDED : STAGE_ALL;
 }
 
 static void recovery_print(struct narrator *n, const struct run *r, uint32_t i,
@@ -143,25 +179,48 @@ static void recovery_print(struct narrator *n, const struct run *r, uint32_t i,
     struct outages lanes, nodes;
 
     outages_of_writes(r, end_ns, now_ns, &lanes, &nodes);
-    if (failing_count(&lanes) + failing_count(&nodes) == 0 &&
+    if (unresumed_count(&lanes) + unresumed_count(&nodes) == 0 &&
         lanes.count + nodes.count >= n->faults[i].writers) {
         narrate_line(n, now_ns, "  after #%u, writes succeed%s again", i + 1,
                      nodes.count == r->o->nodes ? " on every node" : "");
+    } else if (r->times.drain_ns == 0 &&
+               stalls_excluded_ms(&r->pauses, end_ns, now_ns) < FOLLOW_MS) {
+        return;
+    } else if (outages_failing_count(&lanes) + outages_failing_count(&nodes) == 0) {
+        narrate_line(n, now_ns,
+                     "  after #%u, too few writes completed to measure the recovery",
+                     i + 1);
     } else if (r->times.drain_ns != 0) {
         narrate_line(n, now_ns,
                      "  after #%u, the clients stopped before all writes resumed",
                      i + 1);
-    } else if (now_ns - end_ns >= FOLLOW_NS) {
+    } else {
         narrate_line(n, now_ns, "  after #%u, some writes have still not resumed",
                      i + 1);
-    } else {
-        return;
     }
     n->faults[i].stage = STAGE_ALL;
 }
 
+static void pauses_print(struct narrator *n, const struct run *r, int64_t now_ns)
+{
+    for (; n->pauses_count < r->pauses.count; n->pauses_count++) {
+        const struct stall *pause = &r->pauses.list[n->pauses_count];
+
+        /* Each sample extends the pause of a keeper that is still stopped. */
+        if (now_ns - pause->end_ns < LONG_PAUSE_NS && r->times.drain_ns == 0) {
+            return;
+        }
+        if (pause->end_ns - pause->begin_ns >= LONG_PAUSE_NS) {
+            narrate_line(n, now_ns,
+                         "kvjepsen was paused from %.1f s to %.1f s; that is no outage",
+                         (double)pause->begin_ns / 1e9, (double)pause->end_ns / 1e9);
+        }
+    }
+}
+
 void narrate_faults(struct narrator *n, const struct run *r, int64_t now_ns)
 {
+    pauses_print(n, r, now_ns);
     for (uint32_t i = 0; i < r->faults_count; i++) {
         const struct run_fault *f = &r->faults[i];
 

@@ -15,7 +15,8 @@ enum {
 /* The caller sets the first two fields and zeroes the rest. */
 struct narrator {
     FILE *out;
-    bool has_status_line; /* On a terminal; it is erased before each line. */
+    bool has_status_line;  /* On a terminal; it is erased before each line. */
+    uint32_t pauses_count; /* Those of the run that have been considered. */
     struct narrated {
         uint8_t stage;
         uint8_t writers; /* The nodes and lanes that tried to write during the fault. */
@@ -26,7 +27,8 @@ struct narrator {
 void narrate_line(const struct narrator *n, int64_t time_ns, const char *format, ...)
     KV_PRINTF(3, 4);
 
-/* Prints what has happened to the run's faults since the last call. */
+/* Prints what has happened to the run's faults, and any long pause, since the last
+ * call. */
 void narrate_faults(struct narrator *n, const struct run *r, int64_t now_ns);
 
 /* Describes the writes during a fault that has ended, such as "writes resumed after

@@ -12,6 +12,16 @@ static int64_t now_ns(const struct observer *o)
     return (int64_t)(uv_hrtime() - o->begin_ns);
 }
 
+/* Was kvjepsen paused during a request? The run's next tick may not have seen it
+ * yet. */
+static bool was_paused(const struct observer *o, const struct observer_poll *poll)
+{
+    const int64_t end_ns = now_ns(o);
+
+    return end_ns - o->pauses->tick_ns >= STALLS_PAUSE_MS * INT64_C(1000000) ||
+           stalls_overlap_ns(o->pauses, poll->asked_ns, end_ns) > 0;
+}
+
 static void on_status(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct observer_poll *poll = ctx;
@@ -19,6 +29,9 @@ static void on_status(struct kv_client *client, const struct kv_result *r, void 
 
     (void)client;
     poll->is_in_flight = false;
+    if (r->error != 0 && o->begin_ns != 0 && was_paused(o, poll)) {
+        return; /* The node may well have answered in time. */
+    }
     /* BUSY comes from a node that is up, such as for a user's rate limit. */
     if (o->observed != NULL && o->begin_ns != 0 && r->error != KV_ERR_BUSY) {
         observed_add(o->observed, (uint32_t)(poll - o->polls),

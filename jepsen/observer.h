@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "jepsen/observed.h"
+#include "jepsen/stalls.h"
 #include "jepsen/worker.h"
 
 struct observer_poll {
@@ -18,6 +19,7 @@ struct observer_poll {
 
 struct observer {
     struct observed *observed; /* NULL: not open. */
+    struct stalls *pauses;     /* The run's. */
     uint64_t begin_ns; /* uv_hrtime() of the history's time 0; 0: record nothing. */
     struct observer_poll polls[OPTIONS_NODES_MAX];
 };

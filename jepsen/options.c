@@ -61,6 +61,10 @@ static const struct option_row rows[] = {
      SCOPE_LOCAL},
     {"replicas", OPTION_U32, AT(replicas), 1, 9,
      "replicas of each group (default: one on every node)", SCOPE_LOCAL},
+    {"write-quorum", OPTION_U32, AT(write_quorum), 1, 9,
+     "replicas that must store each write (W), as set by `kvctl cluster set-w` "
+     "(default: the majority)",
+     SCOPE_LOCAL},
     {"lead", OPTION_U32, AT(lead), 0, 9,
      "id of the node to start with kvd's --lead (default: none)", SCOPE_LOCAL},
     {"env", OPTION_TEXT, AT(env), 0, 0,
@@ -119,6 +123,10 @@ static const struct option_row rows[] = {
      "milliseconds that each fault lasts (default: 25% to 50% of the period; 50% "
      "for --fault-start)",
      SCOPE_ANY},
+    {"long-partition", OPTION_MS, AT(long_partition_ms), 0, 3600000,
+     "milliseconds for which the leader of a key in use is cut off, before the faults "
+     "of --nemesis begin",
+     SCOPE_LOCAL},
     {"rate", OPTION_U32, AT(rate), 1, 100000, "operations per second", SCOPE_ANY},
     {"rate-min", OPTION_U32, AT(rate_min), 0, 100000,
      "minimum operations per second before the first fault; below it the verdict is "
@@ -251,6 +259,11 @@ bool options_is_direct_only(const struct options *o)
 uint32_t options_period_ms(const struct options *o)
 {
     return o->period_ms != 0 ? o->period_ms : o->interval_s * 1000;
+}
+
+uint32_t options_write_quorum(const struct options *o)
+{
+    return o->write_quorum != 0 ? o->write_quorum : o->replicas / 2 + 1;
 }
 
 static void *field_of(struct options *o, const struct option_row *row)
@@ -590,6 +603,26 @@ static void defaults_derive(struct options *o)
     o->concurrency = o->concurrency == 0 ? 2 * o->nodes * o->keys : o->concurrency;
 }
 
+/* Checks the options that depend on the number of replicas. */
+static int replicas_check(const struct options *o, char *error, size_t error_bytes)
+{
+    const uint32_t majority = o->replicas / 2 + 1, w = options_write_quorum(o);
+
+    if (o->replicas > o->nodes) {
+        snprintf(error, error_bytes, "--replicas %u: there are only %u nodes",
+                 o->replicas, o->nodes);
+        return KV_EINVAL;
+    }
+    if (w < majority || w > o->replicas) {
+        snprintf(error, error_bytes,
+                 "--write-quorum %u: must be from the majority, %u, to the number of "
+                 "replicas, %u",
+                 w, majority, o->replicas);
+        return KV_EINVAL;
+    }
+    return 0;
+}
+
 int options_finish(struct options *o, char *error, size_t error_bytes)
 {
     const struct workload *w = workload_find(o->workload);
@@ -601,9 +634,7 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
         return KV_EINVAL;
     }
     defaults_derive(o);
-    if (o->replicas > o->nodes) {
-        snprintf(error, error_bytes, "--replicas %u: there are only %u nodes",
-                 o->replicas, o->nodes);
+    if (replicas_check(o, error, error_bytes) != 0) {
         return KV_EINVAL;
     }
     if (o->concurrency < o->keys || o->concurrency > 1024) {

@@ -29,6 +29,7 @@ struct options {
     uint32_t groups;
     uint32_t lead;              /* The node that gets --lead; 0: none. */
     uint32_t replicas;          /* 0: as many as nodes. */
+    uint32_t write_quorum;      /* 0: the majority of the replicas. */
     const char *env;            /* "auto", "netns", "veth", "proxy" */
     const char *kvd;            /* Program; NULL: beside this one. */
     const char *kvd_old;        /* A released kvd; NULL: none. */
@@ -43,17 +44,18 @@ struct options {
     const char *fault_start, *fault_heal;
     uint32_t fault_timeout_s;
     /* How much. */
-    uint32_t time_s;      /* Clean phase and faults together. */
-    uint32_t clean_s;     /* Before the first fault. */
-    uint32_t quiet_s;     /* Clients go on so long after all is healed. */
-    uint32_t interval_s;  /* Length of a period of the nemesis. */
-    uint32_t period_ms;   /* The same; 0: interval_s says it. */
-    uint32_t fault_ms;    /* A fault begins with its period and lasts so long; 0: both
+    uint32_t time_s;     /* Clean phase and faults together. */
+    uint32_t clean_s;    /* Before the first fault. */
+    uint32_t quiet_s;    /* Clients go on so long after all is healed. */
+    uint32_t interval_s; /* Length of a period of the nemesis. */
+    uint32_t period_ms;  /* The same; 0: interval_s says it. */
+    uint32_t fault_ms;   /* A fault begins with its period and lasts so long; 0: both
                            * are drawn. */
-    uint32_t rate;        /* Operations per second. */
-    uint32_t rate_min;    /* Fewer before the first fault: unknown. */
-    uint32_t concurrency; /* Workers; 0: 2 * nodes * keys. */
-    uint32_t keys;        /* Worked on at once. */
+    uint32_t long_partition_ms; /* 0: there is none. */
+    uint32_t rate;              /* Operations per second. */
+    uint32_t rate_min;          /* Fewer before the first fault: unknown. */
+    uint32_t concurrency;       /* Workers; 0: 2 * nodes * keys. */
+    uint32_t keys;              /* Worked on at once. */
     uint32_t ops_per_key;
     uint32_t deadline_ms;
     uint32_t recovery_max_ms;
@@ -99,6 +101,9 @@ bool options_is_direct_only(const struct options *o);
 
 /* Returns the period of the faults, from --period-ms or --interval. */
 uint32_t options_period_ms(const struct options *o);
+
+/* Returns the W of the groups that own keys, after options_finish(). */
+uint32_t options_write_quorum(const struct options *o);
 
 /* Checks the values against each other and derives what was not given; the seed must
  * be set. Returns 0 or KV_EINVAL. */

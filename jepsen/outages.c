@@ -4,18 +4,29 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "jepsen/checker/availability.h"
-
 enum {
     UNTRIED_MS = 3000, /* So long without an operation in flight ends an outage. */
+    NODE_IDS = 65,
 };
 
-/* The state behind an entry of struct outages. Times count from the fault's start. */
+/* The part of a history that is measured. */
+struct window {
+    const struct run *r;
+    int64_t begin_ns, end_ns;
+    size_t first; /* The first row that can belong to it. */
+};
+
+/* The state behind an entry of struct outages. Times are those of window_ms(). */
 struct tally {
-    double since_ms, completed_ms;
+    bool is_open;        /* An operation has begun since the last success: a gap. */
+    double since_ms;     /* The start of that gap. */
+    double unserved_ms;  /* Operations show that there was no service until then. */
+    double completed_ms; /* The latest completion. */
+    /* By node: the start of its latest operation if that is a write which may have been
+     * lost, or else -1. The node may have been able to serve ever since. */
+    double lost_ms[NODE_IDS];
     uint32_t in_flight;
-    uint64_t row; /* The latest invocation. */
-    bool is_failing;
+    uint64_t row; /* The latest invocation that was not served promptly. */
 };
 
 static bool fails_over(const struct run *r)
@@ -23,49 +34,143 @@ static bool fails_over(const struct run *r)
     return r->workload->retries || r->workload->knows_all;
 }
 
-static void outage_extend(struct outage *o, const struct tally *t, double ms)
+static bool is_write(const struct history_op *op)
 {
-    if (ms - t->since_ms > o->longest_ms) {
-        o->longest_ms = ms - t->since_ms;
-        o->row = t->row;
-        o->recover_ms = o->longest_ms > OUTAGES_LATENCY_MS ? -1 : o->recover_ms;
+    return op->f != HISTORY_READ && op->f != HISTORY_WATCH;
+}
+
+static struct window window_of(const struct run *r, int64_t begin_ns, int64_t end_ns)
+{
+    /* All workers of a node may still wait for earlier operations. */
+    const int64_t from_ns = begin_ns - r->o->deadline_ms * INT64_C(1000000);
+
+    return (struct window){r, begin_ns, end_ns, history_row_at(&r->history, from_ns)};
+}
+
+/* Returns the time since the window began, without pauses. */
+static double window_ms(const struct window *w, int64_t time_ns)
+{
+    return stalls_excluded_ms(&w->r->pauses, w->begin_ns, KV_MAX(time_ns, w->begin_ns));
+}
+
+/* Returns the invocation of a row's operation, or NULL if the row does not count. */
+static const struct history_op *call_find(const struct window *w,
+                                          const struct history_op *op)
+{
+    const struct history_op *ops = w->r->history.ops, *call, *reply;
+
+    if (op->f == HISTORY_FAULT || op->mate < w->first) {
+        return NULL;
+    }
+    if (op->mate == HISTORY_NO_MATE) {
+        return op->type == HISTORY_INVOKE ? op : NULL;
+    }
+    call = &ops[KV_MIN(op->index, op->mate)];
+    reply = &ops[KV_MAX(op->index, op->mate)];
+    /* A deadline also expires during a pause. */
+    if (availability_is_error(reply) &&
+        stalls_overlap_ns(&w->r->pauses, call->time_ns, reply->time_ns) > 0) {
+        return NULL;
+    }
+    return reply->time_ns >= w->begin_ns ? call : NULL;
+}
+
+static void gap_begin(struct tally *t, const struct history_op *call, double ms)
+{
+    t->is_open = true;
+    t->since_ms = t->unserved_ms = ms;
+    t->row = call->index;
+    for (uint32_t i = 0; i < NODE_IDS; i++) {
+        t->lost_ms[i] = -1;
     }
 }
 
-static void row_count(struct outages *all, struct tally *tallies, uint32_t node,
-                      const struct history_op *op, double ms)
+static void gap_end(struct outage *o, struct tally *t, double ms)
 {
+    const double gap_ms = ms - t->since_ms;
+    double until_ms = KV_MIN(ms, t->unserved_ms), outage_ms;
+
+    /* Failures at a node that is cut off say nothing about one whose writers wait. */
+    for (uint32_t i = 0; i < NODE_IDS; i++) {
+        if (t->lost_ms[i] >= 0) {
+            until_ms = KV_MIN(until_ms, t->lost_ms[i]);
+        }
+    }
+    outage_ms = until_ms - t->since_ms;
+    if (outage_ms > o->longest_ms) {
+        o->longest_ms = outage_ms;
+        o->row = t->row;
+    }
+    if (gap_ms > o->gap_ms && gap_ms > OUTAGES_LATENCY_MS) {
+        o->recover_ms = -1;
+        o->is_failing = outage_ms > OUTAGES_LATENCY_MS && 2 * outage_ms > gap_ms;
+    }
+    o->gap_ms = KV_MAX(o->gap_ms, gap_ms);
+    t->is_open = false;
+}
+
+/* Notes what an operation of an open gap shows, which depends on how it ends. */
+static void call_count(const struct window *w, struct tally *t,
+                       const struct history_op *call, double ms)
+{
+    const struct history_op *reply =
+        call->mate != HISTORY_NO_MATE ? &w->r->history.ops[call->mate] : NULL;
+    const bool is_complete = reply != NULL && reply->time_ns < w->end_ns;
+    const bool is_error = reply != NULL && availability_is_error(reply);
+    const double done_ms = window_ms(w, is_complete ? reply->time_ns : w->end_ns);
+    /* A lost write ends as unknown, or succeeds when the healed network delivers it. */
+    const bool may_be_lost =
+        is_write(call) && (is_error ? reply->type == HISTORY_INFO : !is_complete);
+
+    /* A prompt success shows no outage during the time since the previous failure. */
+    if (!is_error && done_ms - ms <= OUTAGES_LATENCY_MS && t->row != call->index) {
+        return;
+    }
+    t->row = call->index;
+    t->lost_ms[call->node % NODE_IDS] = may_be_lost ? ms : -1;
+    t->unserved_ms = KV_MAX(t->unserved_ms, may_be_lost ? ms : done_ms);
+}
+
+/* Counts a row for the entry of `node` and `f`. */
+static void row_count(const struct window *w, struct outages *all,
+                      struct tally *tallies, uint32_t node, enum history_f f,
+                      const struct history_op *op)
+{
+    const double ms = window_ms(w, op->time_ns);
     struct outage *o = all->list;
     struct tally *t;
 
-    while (o < all->list + all->count && (o->node != node || o->f != op->f)) {
+    while (o < all->list + all->count && (o->node != node || o->f != f)) {
         o++;
     }
     if (o == all->list + all->count) {
         KV_ASSERT(all->count < KV_ARRAY_COUNT(all->list));
         all->count++;
-        *o = (struct outage){.node = node, .f = op->f, .recover_ms = -1};
+        *o = (struct outage){.node = node, .f = f, .recover_ms = -1};
     }
     t = &tallies[o - all->list];
     if (op->type == HISTORY_INVOKE) {
-        if (t->in_flight == 0 &&
-            (!t->is_failing || ms > t->completed_ms + UNTRIED_MS)) {
-            t->since_ms = ms;
+        if (t->is_open && t->in_flight == 0 && ms > t->completed_ms + UNTRIED_MS) {
+            gap_end(o, t, t->completed_ms);
+        }
+        if (!t->is_open) {
+            gap_begin(t, op, ms);
         }
         t->in_flight++;
-        t->row = op->index;
+        call_count(w, t, op, ms);
         return;
     }
-    outage_extend(o, t, ms);
     t->in_flight--;
     t->completed_ms = ms;
-    t->is_failing = availability_is_error(op);
-    if (t->is_failing) {
+    if (availability_is_error(op)) {
         o->error_ms = ms;
-    } else {
-        t->since_ms = ms;
-        o->recover_ms = o->recover_ms < 0 ? ms : o->recover_ms;
+        return;
     }
+    if (t->is_open) {
+        gap_end(o, t, ms);
+    }
+    o->recover_ms = o->recover_ms < 0 ? ms : o->recover_ms;
+    o->is_failing = false;
 }
 
 static int by_node_and_kind(const void *a, const void *b)
@@ -75,11 +180,15 @@ static int by_node_and_kind(const void *a, const void *b)
     return x->node != y->node ? (x->node < y->node ? -1 : 1) : (int)x->f - (int)y->f;
 }
 
-static void tallies_end(struct outages *all, const struct tally *tallies, double end_ms)
+static void tallies_end(const struct window *w, struct outages *all,
+                        struct tally *tallies)
 {
     for (uint32_t i = 0; i < all->count; i++) {
-        if (tallies[i].in_flight > 0) {
-            outage_extend(&all->list[i], &tallies[i], end_ms);
+        struct tally *t = &tallies[i];
+
+        if (t->is_open) {
+            gap_end(&all->list[i], t,
+                    t->in_flight > 0 ? window_ms(w, w->end_ns) : t->completed_ms);
         }
     }
     qsort(all->list, all->count, sizeof *all->list, by_node_and_kind);
@@ -90,72 +199,91 @@ static int64_t begin_ns_of(const struct run *r, const struct run_fault *f)
     return f != NULL ? f->begin_ns : r->times.clean_ns;
 }
 
-static double duration_ms(const struct run *r, const struct run_fault *f)
+static int64_t end_ns_of(const struct run *r, const struct run_fault *f)
 {
-    int64_t end_ns = f != NULL && f->ended ? f->end_ns : INT64_MAX;
-
-    return (double)(KV_MIN(end_ns, r->times.faults_ns) - begin_ns_of(r, f)) / 1e6;
+    return KV_MIN(f != NULL && f->ended ? f->end_ns : INT64_MAX, r->times.faults_ns);
 }
 
 void outages_measure(const struct run *r, const struct run_fault *fault,
                      struct outages *out)
 {
     struct tally tallies[KV_ARRAY_COUNT(out->list)] = {{0}};
+    const struct window w = window_of(r, begin_ns_of(r, fault), end_ns_of(r, fault));
     const struct history *h = &r->history;
-    const int64_t begin_ns = begin_ns_of(r, fault);
-    /* All workers of a node may still wait for earlier operations. */
-    const size_t first =
-        history_row_at(h, begin_ns - r->o->deadline_ms * INT64_C(1000000));
-    const double end_ms = duration_ms(r, fault);
 
     out->count = 0;
-    for (size_t i = first; i < h->count; i++) {
-        const struct history_op *op = &h->ops[i], *call;
-        double ms = (double)KV_MAX(op->time_ns - begin_ns, 0) / 1e6;
+    for (size_t i = w.first; i < h->count && h->ops[i].time_ns < w.end_ns; i++) {
+        const struct history_op *op = &h->ops[i], *call = call_find(&w, op);
 
-        if (ms >= end_ms) {
-            break;
-        }
-        if (op->mate == HISTORY_NO_MATE || op->mate < first ||
-            h->ops[KV_MAX(i, op->mate)].time_ns < begin_ns) {
+        if (call == NULL) {
             continue;
         }
-        call = &h->ops[KV_MIN(i, op->mate)];
-        row_count(out, tallies, 0, op, ms);
+        row_count(&w, out, tallies, 0, op->f, op);
         if (!fails_over(r) && call->node != 0) {
-            row_count(out, tallies, call->node, op, ms);
+            row_count(&w, out, tallies, call->node, op->f, op);
         }
     }
-    tallies_end(out, tallies, end_ms);
+    tallies_end(&w, out, tallies);
+}
+
+/* Measures the writes through the nodes of the mask `only`, or with 0 through all. */
+static void writes_measure(const struct window *w, uint32_t only,
+                           struct outages *out_lanes, struct outages *out_nodes)
+{
+    struct tally lanes[WORKLOAD_LANES_MAX] = {{0}}, nodes[OPTIONS_NODES_MAX] = {{0}};
+    const struct history *h = &w->r->history;
+
+    out_lanes->count = out_nodes->count = 0;
+    for (size_t i = w->first; i < h->count && h->ops[i].time_ns < w->end_ns; i++) {
+        const struct history_op *op = &h->ops[i], *call = call_find(w, op);
+
+        if (call == NULL || !is_write(op) ||
+            (only != 0 && (only & CLUSTER_BIT(call->node)) == 0)) {
+            continue;
+        }
+        row_count(w, out_lanes, lanes, run_lane_of(w->r, op), HISTORY_WRITE, op);
+        if (!fails_over(w->r)) {
+            row_count(w, out_nodes, nodes, call->node, HISTORY_WRITE, op);
+        }
+    }
+    tallies_end(w, out_lanes, lanes);
+    tallies_end(w, out_nodes, nodes);
 }
 
 void outages_of_writes(const struct run *r, int64_t begin_ns, int64_t end_ns,
                        struct outages *out_lanes, struct outages *out_nodes)
 {
-    struct tally lanes[WORKLOAD_LANES_MAX] = {{0}}, nodes[OPTIONS_NODES_MAX] = {{0}};
-    const struct history *h = &r->history;
-    const size_t first =
-        history_row_at(h, begin_ns - r->o->deadline_ms * INT64_C(1000000));
+    const struct window w = window_of(r, begin_ns, end_ns);
 
-    out_lanes->count = out_nodes->count = 0;
-    for (size_t i = first; i < h->count && h->ops[i].time_ns < end_ns; i++) {
-        struct history_op op = h->ops[i];
-        double ms = (double)KV_MAX(op.time_ns - begin_ns, 0) / 1e6;
+    writes_measure(&w, 0, out_lanes, out_nodes);
+}
 
-        if (op.f == HISTORY_READ || op.f == HISTORY_WATCH || op.f == HISTORY_FAULT ||
-            op.mate < first ||
-            (op.mate != HISTORY_NO_MATE &&
-             h->ops[KV_MAX(i, op.mate)].time_ns < begin_ns)) {
-            continue;
-        }
-        op.f = HISTORY_WRITE;
-        row_count(out_lanes, lanes, run_lane_of(r, &op), &op, ms);
-        if (!fails_over(r)) {
-            row_count(out_nodes, nodes, h->ops[KV_MIN(i, op.mate)].node, &op, ms);
-        }
+uint32_t outages_failing_count(const struct outages *all)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < all->count; i++) {
+        count += all->list[i].is_failing;
     }
-    tallies_end(out_lanes, lanes, (double)(end_ns - begin_ns) / 1e6);
-    tallies_end(out_nodes, nodes, (double)(end_ns - begin_ns) / 1e6);
+    return count;
+}
+
+double outages_recover_ms(const struct run *r, const struct run_fault *f, bool is_after)
+{
+    const double ms = is_after ? f->recover_end_ms : f->recover_ms;
+    const int64_t end_ns = run_fault_end_ns(r, f);
+    struct outages lanes, nodes;
+
+    if (ms >= 0) {
+        return ms;
+    }
+    if (is_after) {
+        outages_of_writes(r, end_ns, KV_MAX(end_ns, r->times.quiet_ns), &lanes, &nodes);
+    } else {
+        outages_of_writes(r, f->begin_ns, end_ns, &lanes, &nodes);
+    }
+    return outages_failing_count(&lanes) > 0 ? AVAILABILITY_NEVER
+                                             : AVAILABILITY_UNMEASURED;
 }
 
 /* ---- the verdict ---- */
@@ -170,75 +298,156 @@ static bool must_serve(const struct run *r, const struct run_fault *f, uint32_t 
                      : (f->tolerated & CLUSTER_BIT(node)) != 0;
 }
 
-static void anomaly_add(const struct run *r, const struct run_fault *f,
-                        const struct outage *o, struct verdict *v)
+/* Judges one entry, of which `what` says "no read succeeded through node 2". Returns
+ * its longest outage. */
+static double outage_judge(const struct run *r, const struct run_fault *f,
+                           const struct outage *o, const char *what, struct verdict *v)
 {
-    struct verdict_anomaly a = {.kind = "unavailable",
-                                .key = VERDICT_NO_KEY,
-                                .ops = {o->row, r->history.ops[o->row].mate},
-                                .ops_count = 2};
-    char node[24];
+    struct verdict_anomaly a = {.kind = "unavailable", .key = VERDICT_NO_KEY};
+    const char *kind = f != NULL ? f->kind : "phase";
+    const double begin_s = (double)begin_ns_of(r, f) / 1e9;
 
-    snprintf(node, sizeof node, "node %u", o->node);
-    snprintf(a.text, sizeof a.text,
-             "no %s succeeded through %s for %.0f ms of the fault %s that began at "
-             "%.1f s; --recovery-max is %u",
-             history_f_name(o->f), o->node != 0 ? node : "any node", o->longest_ms,
-             f != NULL ? f->kind : "phase", (double)begin_ns_of(r, f) / 1e9,
-             r->o->recovery_max_ms);
-    verdict_add(v, &a);
+    if (o->longest_ms > r->o->recovery_max_ms) {
+        a.ops[a.ops_count++] = o->row;
+        if (r->history.ops[o->row].mate != HISTORY_NO_MATE) {
+            a.ops[a.ops_count++] = r->history.ops[o->row].mate;
+        }
+        snprintf(
+            a.text, sizeof a.text,
+            "%s for %.0f ms of the fault %s that began at %.1f s; --recovery-max is %u",
+            what, o->longest_ms, kind, begin_s, r->o->recovery_max_ms);
+        verdict_add(v, &a);
+    } else if (o->gap_ms > r->o->recovery_max_ms) {
+        verdict_doubt(
+            v,
+            "during the fault %s at %.1f s, the clients were waiting or idle when "
+            "--recovery-max passed; lower --deadline or raise --rate",
+            kind, begin_s);
+    }
+    return o->longest_ms;
+}
+
+/* A node that serves some groups would hide that another group has no leader. Returns
+ * the longest outage of a lane, or -1. */
+static double lanes_judge(const struct run *r, const struct run_fault *f,
+                          struct verdict *v)
+{
+    const struct window w = window_of(r, f->begin_ns, end_ns_of(r, f));
+    struct outages lanes, nodes;
+    double longest_ms = -1;
+
+    if (f->tolerated == 0 || fails_over(r) || r->workload->waits) {
+        return -1;
+    }
+    writes_measure(&w, f->tolerated, &lanes, &nodes);
+    for (const struct outage *o = lanes.list; o < lanes.list + lanes.count; o++) {
+        char what[96];
+        double ms;
+
+        snprintf(what, sizeof what,
+                 "no write to key %u succeeded through the nodes with a quorum",
+                 r->history.ops[o->row].key);
+        ms = outage_judge(r, f, o, what, v);
+        longest_ms = KV_MAX(longest_ms, ms);
+    }
+    return longest_ms;
 }
 
 /* Returns the longest outage that was judged, or -1. */
 static double fault_judge(const struct run *r, const struct run_fault *f,
                           struct verdict *v)
 {
-    double longest_ms = -1;
+    double longest_ms;
     struct outages all;
 
-    if (duration_ms(r, f) <= r->o->recovery_max_ms) {
+    if (stalls_excluded_ms(&r->pauses, begin_ns_of(r, f), end_ns_of(r, f)) <=
+        r->o->recovery_max_ms) {
         return -1;
     }
+    longest_ms = f != NULL ? lanes_judge(r, f, v) : -1;
     outages_measure(r, f, &all);
     for (const struct outage *o = all.list; o < all.list + all.count; o++) {
-        if (must_serve(r, f, o->node)) {
-            longest_ms = KV_MAX(longest_ms, o->longest_ms);
-            if (o->longest_ms > r->o->recovery_max_ms) {
-                anomaly_add(r, f, o, v);
-            }
+        char node[24], what[96];
+        double ms;
+
+        if (!must_serve(r, f, o->node)) {
+            continue;
         }
+        snprintf(node, sizeof node, "node %u", o->node);
+        snprintf(what, sizeof what, "no %s succeeded through %s", history_f_name(o->f),
+                 o->node != 0 ? node : "any node");
+        ms = outage_judge(r, f, o, what, v);
+        longest_ms = KV_MAX(longest_ms, ms);
     }
     return longest_ms;
 }
 
+/* Did only pauses make a fault, or with NULL the fault phase, too short to judge? */
+static bool is_lost_to_pauses(const struct run *r, const struct run_fault *f)
+{
+    const int64_t begin_ns = begin_ns_of(r, f), end_ns = end_ns_of(r, f);
+    const uint32_t planned_ms = KV_MAX(r->o->fault_ms, r->o->long_partition_ms);
+
+    /* A pause also prolongs faults that were never meant to be judged. */
+    if (f != NULL && (f->tolerated == 0 || planned_ms <= r->o->recovery_max_ms)) {
+        return false;
+    }
+    return (double)(end_ns - begin_ns) / 1e6 > r->o->recovery_max_ms &&
+           stalls_excluded_ms(&r->pauses, begin_ns, end_ns) <= r->o->recovery_max_ms;
+}
+
+/* Returns why no outage was judged. */
+static const char *unjudged_reason(const struct run *r)
+{
+    if (r->is_existing) {
+        return "to judge it, give a --recovery-max that is shorter than the run";
+    }
+    if (fails_over(r)) {
+        return "the clients of this workload fail over, so no node was judged";
+    }
+    if (r->o->long_partition_ms > r->o->recovery_max_ms) {
+        return "not judged: the long partition left no quorum, or was cut short";
+    }
+    if (r->o->long_partition_ms != 0) {
+        return "not judged: the run is too short; its longest partition must "
+               "outlast --recovery-max";
+    }
+    if (r->has_indirect) {
+        return "not judged: that needs a tolerated fault with a --fault-ms above "
+               "--recovery-max";
+    }
+    return "not judged: that needs a --fault-ms above --recovery-max, and for a "
+           "partial partition --indirect-links on";
+}
+
 void outages_judge(const struct run *r, struct verdict *v)
 {
-    const char *reason =
-        r->has_indirect
-            ? "not judged: that needs a tolerated fault with a --fault-ms above "
-              "--recovery-max"
-            : "not judged: that needs a --fault-ms above --recovery-max, and for a "
-              "partial partition --indirect-links on";
     double longest_ms = -1;
+    bool was_paused = false;
 
     for (uint32_t i = 0; !r->is_existing && i < r->faults_count; i++) {
         double ms = fault_judge(r, &r->faults[i], v);
 
         longest_ms = KV_MAX(longest_ms, ms);
+        was_paused |= is_lost_to_pauses(r, &r->faults[i]);
     }
-    if (r->is_existing) {
-        reason = "to judge it, give a --recovery-max that is shorter than the run";
-        longest_ms = options_has(r->o, "recovery-max") ? fault_judge(r, NULL, v) : -1;
+    if (r->is_existing && options_has(r->o, "recovery-max")) {
+        longest_ms = fault_judge(r, NULL, v);
+        was_paused = is_lost_to_pauses(r, NULL);
     } else if (fails_over(r)) {
-        reason = "the clients of this workload fail over, so no node was judged";
         longest_ms = -1;
+        was_paused = false;
     }
     if (longest_ms >= 0) {
         verdict_fact(v, "outage_max_ms", longest_ms);
+    } else if (was_paused) {
+        verdict_doubt(
+            v, "kvjepsen was paused for too much of the fault to judge availability; "
+               "repeat the run");
     }
     v->is_measured &= longest_ms < 0 && v->valid == VERDICT_VALID;
     if (v->is_measured) {
-        snprintf(v->text, sizeof v->text, "%s", reason);
+        snprintf(v->text, sizeof v->text, "%s", unjudged_reason(r));
     } else if (longest_ms >= 0 && v->valid == VERDICT_VALID) {
         snprintf(v->text, sizeof v->text,
                  "the longest judged outage was %.0f ms; --recovery-max is %u",

@@ -170,6 +170,20 @@ static void run_on_idle(void *ctx)
     uv_stop(&l->loop);
 }
 
+/* Records a pause that has just ended, and gives that time back to the final reads. */
+static void pauses_note(struct run_loop *l)
+{
+    struct run *r = l->r;
+    int64_t paused_ns;
+
+    (void)stalls_tick(&r->pauses, run_now_ns(l));
+    paused_ns = stalls_overlap_ns(&r->pauses, 0, INT64_MAX);
+    if (l->phase == RUN_FINAL) {
+        l->workers.final_end_ns += (uint64_t)(paused_ns - l->paused_ns);
+    }
+    l->paused_ns = paused_ns;
+}
+
 static void run_on_tick(uv_timer_t *timer)
 {
     struct run_loop *l = timer->data;
@@ -178,6 +192,7 @@ static void run_on_tick(uv_timer_t *timer)
     if (l->phase == RUN_CONNECT) {
         return; /* The tick only ends each UV_RUN_ONCE. */
     }
+    pauses_note(l);
     seconds_count(l);
     if (run_now_ns(l) >= l->poll_ns) {
         l->poll_ns = run_now_ns(l) + OBSERVED_POLL_MS * NS_PER_MS;
@@ -186,8 +201,8 @@ static void run_on_tick(uv_timer_t *timer)
     }
     if (l->phase == RUN_CLEAN && phase_is_over(l, r->o->clean_s * NS_PER_S)) {
         r->times.clean_ns = run_now_ns(l);
-        r->clean_rate = (double)(l->workers.count.ok + l->workers.count.fail) * 1e9 /
-                        (double)run_now_ns(l);
+        r->clean_rate = (double)(l->workers.count.ok + l->workers.count.fail) * 1e3 /
+                        KV_MAX(stalls_excluded_ms(&r->pauses, 0, run_now_ns(l)), 1.0);
         l->phase = RUN_FAULTS;
     } else if (l->phase == RUN_QUIET &&
                phase_is_over(l, r->times.heal_ns + r->o->quiet_s * NS_PER_S)) {
@@ -252,6 +267,7 @@ static int loop_open(struct run_loop *l)
     l->narrator.out = stdout;
     l->narrator.has_status_line = l->tty && !l->r->o->quiet;
     l->observer.observed = l->r->observed;
+    l->observer.pauses = &l->r->pauses;
     uv_timer_init(&l->loop, &l->tick);
     l->tick.data = l;
     signals_open(l);

@@ -50,7 +50,7 @@ struct run_fault {
     int64_t end_ns;     /* The step that ends it was begun. */
     int64_t ended_ns;   /* ... and was done. */
     /* Until each lane had a write again that began after the fault did, the worst
-     * lane; -1: that never happened before the fault ended. */
+     * lane; -1: that never happened before the fault ended. Without pauses. */
     double recover_ms;
     double recover_end_ms; /* The same from the end of the fault on. */
 };
@@ -90,7 +90,8 @@ struct run {
     bool healed;       /* All nodes were ready again at the end. */
     char heal_why[NEMESIS_WHY_BYTES];
     struct run_times times;
-    struct stalls stalls; /* From the first fault with `healthy` nodes on. */
+    struct stalls stalls; /* Empty for an existing cluster. */
+    struct stalls pauses; /* Those in which kvjepsen or its keeper did not run. */
     double clean_rate;    /* Known completions per second before the first fault. */
     struct cluster_node_info nodes[CLUSTER_NODES_MAX];
     uint32_t stops_late; /* Nodes that SIGTERM did not end in time, a mask. */
@@ -133,6 +134,10 @@ int64_t run_fault_end_ns(const struct run *r, const struct run_fault *f);
 
 /* Returns the lane of a client's operation. */
 uint32_t run_lane_of(const struct run *r, const struct history_op *op);
+
+/* Finds the group of a key in use, or 0 if the history shows none. Returns false if
+ * that key has had half of its operations, so that its lane may soon leave it. */
+bool run_group_in_use(const struct run *r, uint32_t *out_group);
 
 /* Computes when each fault was recovered from, out of history and faults. */
 void run_recoveries(struct run *r);

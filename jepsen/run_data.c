@@ -7,8 +7,6 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
-#define NS_PER_MS INT64_C(1000000)
-
 /* ---- life ---- */
 
 int run_open(struct run *r, const struct options *o)
@@ -69,6 +67,26 @@ uint32_t run_lane_of(const struct run *r, const struct history_op *op)
     return (uint32_t)op->process % r->o->concurrency % r->o->keys;
 }
 
+bool run_group_in_use(const struct run *r, uint32_t *out_group)
+{
+    const struct history *h = &r->history;
+    /* Each operation has two rows, and the lanes share the rate. */
+    const size_t rows = KV_MIN(h->count, (size_t)4 * r->o->ops_per_key * r->o->keys);
+    const struct history_op *latest = NULL;
+    uint32_t count = 0;
+
+    for (size_t i = h->count; i > h->count - rows; i--) {
+        const struct history_op *op = &h->ops[i - 1];
+
+        if (latest == NULL && op->type == HISTORY_OK && op->group != 0) {
+            latest = op;
+        }
+        count += latest != NULL && op->type == HISTORY_INVOKE && op->key == latest->key;
+    }
+    *out_group = latest != NULL ? latest->group : 0;
+    return latest != NULL && count < r->o->ops_per_key / 2;
+}
+
 /* From `from_ns` until the last lane had a write that began after it; -1 when one lane
  * had none that ended before `until_ns`. */
 static double recovery(const struct run *r, int64_t from_ns, int64_t until_ns)
@@ -94,7 +112,7 @@ static double recovery(const struct run *r, int64_t from_ns, int64_t until_ns)
             left--;
         }
         if (left == 0) {
-            return (double)(op->time_ns - from_ns) / (double)NS_PER_MS;
+            return stalls_excluded_ms(&r->pauses, from_ns, op->time_ns);
         }
     }
     return -1;
@@ -110,7 +128,7 @@ void run_recoveries(struct run *r)
 
         f->recover_ms = recovery(r, from, end);
         if (f->recover_ms >= 0) {
-            f->recover_ms += (double)(from - f->begin_ns) / (double)NS_PER_MS;
+            f->recover_ms += stalls_excluded_ms(&r->pauses, f->begin_ns, from);
         }
         f->recover_end_ms =
             recovery(r, end, r->times.quiet_ns > 0 ? r->times.quiet_ns : INT64_MAX);

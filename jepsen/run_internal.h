@@ -50,7 +50,8 @@ struct run_loop {
     uint64_t seed_nemesis;
     struct observer observer;
     struct narrator narrator;
-    int64_t poll_ns; /* When those two are next due. */
+    int64_t poll_ns;   /* When those two are next due. */
+    int64_t paused_ns; /* The sum of the run's pauses at the previous tick. */
     /* The status line. */
     char now_broken[64];
     uint64_t second_count; /* Operations that had completed a second ago. */

@@ -10,12 +10,14 @@
 #include "jepsen/env/auth.h"
 #include "jepsen/eviction.h"
 #include "jepsen/liveness.h"
+#include "jepsen/quorum.h"
 #include "jepsen/status.h"
 
 enum {
-    RUN_READY_MS = 60000, /* Timeout for the first start of all nodes. */
-    RUN_EQUAL_MS = 20000, /* Timeout for the replicas to converge. */
-    RUN_STOP_MS = 10000,  /* Timeout for a node to exit after SIGTERM. */
+    RUN_READY_MS = 60000,    /* Timeout for the first start of all nodes. */
+    RUN_EQUAL_MS = 20000,    /* Timeout for the replicas to converge. */
+    RUN_FRESH_KEY_MS = 2000, /* The longest wait for a key that stays in use. */
+    RUN_STOP_MS = 10000,     /* Timeout for a node to exit after SIGTERM. */
 };
 
 struct local {
@@ -35,8 +37,6 @@ struct local {
     uint32_t tolerated; /* The nodes that must serve since the last job. */
     /* The fault of the current step; NULL if it is not recorded. */
     struct run_fault *fault;
-    /* Degraded links have a limit on latency, which a busy machine can exceed too. */
-    bool records_stalls;
     struct stalls_meter meter;
 };
 
@@ -106,8 +106,9 @@ static void tolerated_note(struct run *r, const struct local *t)
 
 static bool has_long_faults(const struct options *o)
 {
-    return (o->fault_ms != 0 ? o->fault_ms : options_period_ms(o) / 2) >=
-           o->recovery_max_ms;
+    const uint32_t fault_ms = o->fault_ms != 0 ? o->fault_ms : options_period_ms(o) / 2;
+
+    return KV_MAX(fault_ms, o->long_partition_ms) >= o->recovery_max_ms;
 }
 
 static void job_work(uv_work_t *job)
@@ -158,7 +159,6 @@ static void job_done(uv_work_t *job, int status)
         f->begun_ns = run_now_ns(l);
         f->tolerated = t->tolerated;
         f->healthy = t->outcome.healthy;
-        t->records_stalls |= f->healthy != 0;
         f->effective = t->outcome.effective;
         f->is_pending = t->outcome.pending;
         snprintf(f->text, sizeof f->text, "%s", t->outcome.text);
@@ -205,6 +205,11 @@ static void faults_turn(struct run_loop *l)
         t->job_works = true;
         job_begin(l);
     } else if (due) {
+        if (t->step.wants_group && !run_group_in_use(r, &t->step.group) &&
+            ms < (int64_t)t->step.at_ms +
+                     KV_MIN(RUN_FRESH_KEY_MS, r->o->long_partition_ms / 4)) {
+            return;
+        }
         t->job_works = false;
         t->fault = fault_note(l);
         run_nemesis_row(l, t->step.f, t->step.value);
@@ -244,6 +249,8 @@ static int cluster_begin(struct run_loop *l)
         .interval_ms = options_period_ms(r->o),
         .fault_ms = r->o->fault_ms,
         .replicas = r->o->replicas,
+        .write_quorum = r->o->write_quorum,
+        .long_partition_ms = r->o->long_partition_ms,
         .late_ms = (r->o->time_s - r->o->clean_s) * UINT64_C(1000) * 2 / 3,
     };
 
@@ -274,7 +281,7 @@ static int cluster_begin(struct run_loop *l)
         r->observed->nodes[r->observed->nodes_count++] =
             (struct observed_node){.id = i + 1, .endpoint = t->endpoints[i]};
     }
-    return 0;
+    return quorum_set(r, t->cluster, RUN_READY_MS);
 }
 
 static void cluster_end(struct run_loop *l)
@@ -340,9 +347,8 @@ static void local_tick(struct run_loop *l)
     if (l->r->cut_short[0] != '\0') {
         beside_cut_short(t->beside);
     }
-    if (t->records_stalls) {
-        stalls_sample(&t->meter, t->cluster, l->r->nodes, run_now_ns(l), &l->r->stalls);
-    }
+    stalls_sample(&t->meter, t->cluster, l->r->nodes, run_now_ns(l), &l->r->stalls,
+                  &l->r->pauses);
     if (l->phase == RUN_FAULTS && !t->has_begun) {
         t->has_begun = true;
         t->has_step = nemesis_next(t->nemesis, &t->step);

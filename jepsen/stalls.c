@@ -33,6 +33,23 @@ int64_t stalls_overlap_ns(const struct stalls *s, int64_t begin_ns, int64_t end_
     return sum_ns;
 }
 
+double stalls_excluded_ms(const struct stalls *s, int64_t begin_ns, int64_t end_ns)
+{
+    return (double)(end_ns - begin_ns - stalls_overlap_ns(s, begin_ns, end_ns)) / 1e6;
+}
+
+int64_t stalls_tick(struct stalls *io_pauses, int64_t now_ns)
+{
+    const int64_t gap_ns = now_ns - io_pauses->tick_ns;
+
+    io_pauses->tick_ns = now_ns;
+    if (gap_ns < STALLS_PAUSE_MS * INT64_C(1000000)) {
+        return 0;
+    }
+    stalls_add(io_pauses, now_ns - gap_ns, now_ns);
+    return gap_ns;
+}
+
 /* Returns how long the main thread of a process has waited for a CPU, or 0. That is the
  * second number of its schedstat; see the kernel's sched-stats.rst. */
 static uint64_t cpu_waited_ns(pid_t pid)
@@ -88,11 +105,12 @@ static int64_t sync_sample_ns(struct cluster *c)
 
 void stalls_sample(struct stalls_meter *m, struct cluster *c,
                    const struct cluster_node_info *nodes, int64_t now_ns,
-                   struct stalls *io_stalls)
+                   struct stalls *io_stalls, struct stalls *io_pauses)
 {
     /* If the whole machine pauses, no process is counted as waiting. */
     const int64_t overdue_ns = now_ns - m->sampled_ns - SAMPLE_NS;
     int64_t cpu_ns, sync_ns, wait_ns;
+    bool is_keeper_stopped;
 
     if (m->sampled_ns != 0 && overdue_ns < 0) {
         return;
@@ -105,5 +123,12 @@ void stalls_sample(struct stalls_meter *m, struct cluster *c,
     if (m->sampled_ns != 0 && wait_ns >= SAMPLE_NS / 2) {
         stalls_add(io_stalls, m->sampled_ns - wait_ns, now_ns);
     }
+    /* The keeper carries the network. It stopped or continued between two samples. */
+    is_keeper_stopped = cluster_keeper_is_stopped(c);
+    if (is_keeper_stopped || m->was_keeper_stopped) {
+        stalls_add(io_stalls, m->sampled_ns, now_ns);
+        stalls_add(io_pauses, m->sampled_ns, now_ns);
+    }
+    m->was_keeper_stopped = is_keeper_stopped;
     m->sampled_ns = now_ns;
 }

@@ -10,6 +10,7 @@
 
 #include "jepsen/run.h"
 #include "common/base/arena.h"
+#include "jepsen/env/patience.h"
 #include "common/base/err.h"
 
 enum {
@@ -132,7 +133,7 @@ void status_compare(struct run *r, struct cluster *c, uint32_t ms)
     struct verdict *v = run_verdict(r, "state");
     struct status_state *states = kv_mem_zalloc(STATUS_STATES_MAX * sizeof *states);
     char *text = kv_mem_zalloc(STATUS_BYTES);
-    uint64_t end_ns = uv_hrtime() + ms * UINT64_C(1000000);
+    struct patience patience = patience_begin(ms);
     uint32_t silent = 0, count = 0;
     bool same = false;
 
@@ -145,7 +146,7 @@ void status_compare(struct run *r, struct cluster *c, uint32_t ms)
         verdict_init(v, "state");
         count = states_ask(r, c, text, states, &silent);
         status_judge(states, count, v, &same);
-        if ((same && silent == 0) || uv_hrtime() >= end_ns) {
+        if ((same && silent == 0) || !patience_spend(&patience)) {
             break;
         }
         usleep(STATUS_PAUSE_US);

@@ -133,22 +133,42 @@ static json_t *outages_json(const struct run *r, const struct run_fault *f)
     outages_measure(r, f, &all);
     for (const struct outage *o = all.list; o < all.list + all.count; o++) {
         json_array_append_new(
-            list, json_pack("{s:I,s:s,s:f,s:f}", "node", (json_int_t)o->node, "f",
-                            history_f_name(o->f), "outage_ms", o->longest_ms,
-                            "recover_ms", o->recover_ms));
+            list, json_pack("{s:I,s:s,s:f,s:f,s:f,s:b}", "node", (json_int_t)o->node,
+                            "f", history_f_name(o->f), "outage_ms", o->longest_ms,
+                            "gap_ms", o->gap_ms, "recover_ms", o->recover_ms, "failing",
+                            o->is_failing ? 1 : 0));
+    }
+    return list;
+}
+
+static int is_measured(const struct run *r, const struct run_fault *f, bool is_after)
+{
+    return outages_recover_ms(r, f, is_after) > AVAILABILITY_UNMEASURED;
+}
+
+static json_t *pauses_json(const struct stalls *pauses)
+{
+    json_t *list = json_array();
+
+    for (uint32_t i = 0; i < pauses->count; i++) {
+        json_array_append_new(list,
+                              json_pack("{s:I,s:I}", "begin_ns",
+                                        (json_int_t)pauses->list[i].begin_ns, "end_ns",
+                                        (json_int_t)pauses->list[i].end_ns));
     }
     return list;
 }
 
 static json_t *fault_json(const struct run *r, const struct run_fault *f)
 {
-    return json_pack("{s:s,s:s,s:b,s:s,s:I,s:I,s:I,s:I,s:f,s:f,s:o}", "kind", f->kind,
-                     "value", f->value, "effective", f->effective ? 1 : 0, "why",
-                     f->why, "begin_ns", (json_int_t)f->begin_ns, "begun_ns",
+    return json_pack("{s:s,s:s,s:b,s:s,s:I,s:I,s:I,s:I,s:f,s:f,s:b,s:b,s:o}", "kind",
+                     f->kind, "value", f->value, "effective", f->effective ? 1 : 0,
+                     "why", f->why, "begin_ns", (json_int_t)f->begin_ns, "begun_ns",
                      (json_int_t)f->begun_ns, "end_ns", (json_int_t)f->end_ns,
                      "ended_ns", (json_int_t)f->ended_ns, "recover_ms", f->recover_ms,
-                     "recover_end_ms", f->recover_end_ms, "service",
-                     outages_json(r, f));
+                     "recover_end_ms", f->recover_end_ms, "recover_measured",
+                     is_measured(r, f, false), "recover_end_measured",
+                     is_measured(r, f, true), "service", outages_json(r, f));
 }
 
 static json_t *observed_json(const struct observed *o)
@@ -196,7 +216,7 @@ static json_t *run_json(const struct run *r)
                                         v->text, "measured", v->is_measured ? 1 : 0));
     }
     return json_pack(
-        "{s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:i,s:I,s:I,s:I,s:f,s:i,s:i,s:o,s:o}",
+        "{s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:i,s:I,s:I,s:I,s:f,s:i,s:i,s:o,s:o,s:o,s:o}",
         "valid", verdict_name(r->valid), "name", r->o->name, "time", r->begun,
         "workload", r->workload->name, "nemesis", r->o->nemesis, "env", r->env,
         "command", r->command, "seed", (json_int_t)r->o->seed, "nodes",
@@ -204,7 +224,9 @@ static json_t *run_json(const struct run *r)
         (json_int_t)r->count.fail, "info", (json_int_t)r->count.info, "rate",
         r->times.quiet_ns > 0 ? (double)all * 1e9 / (double)r->times.quiet_ns : 0.0,
         "faults_begun", (int)r->nemesis.begun, "faults_effective",
-        (int)r->nemesis.effective, "faults", faults, "verdicts", verdicts);
+        (int)r->nemesis.effective, "faults", faults, "verdicts", verdicts, "pauses",
+        pauses_json(&r->pauses), "write_quorum",
+        r->is_existing ? json_null() : json_integer(options_write_quorum(r->o)));
 }
 
 /* Writes a file of the run by `write`. */

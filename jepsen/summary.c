@@ -48,41 +48,56 @@ void summary_verdicts(FILE *out, const struct run *r)
     }
 }
 
-/* Like f->recover_ms, but also counts an outage that follows a lane's first write. */
+/* Like outages_recover_ms(), but also counts a gap that follows a lane's first
+ * write. */
 static double resumed_ms(const struct run *r, const struct run_fault *f)
 {
     struct outages lanes, nodes;
     double ms = f->recover_ms;
 
     outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
-    for (uint32_t i = 0; i < lanes.count && ms >= 0; i++) {
-        ms = lanes.list[i].recover_ms < 0 ? -1 : KV_MAX(ms, lanes.list[i].longest_ms);
+    if (outages_failing_count(&lanes) > 0) {
+        return AVAILABILITY_NEVER;
     }
-    return ms;
+    for (uint32_t i = 0; i < lanes.count && ms >= 0; i++) {
+        ms = lanes.list[i].recover_ms < 0 ? -1 : KV_MAX(ms, lanes.list[i].gap_ms);
+    }
+    return ms < 0 ? AVAILABILITY_UNMEASURED : ms;
 }
 
 /* Prints how soon writes resumed during the faults, or after their ends. */
 static void recovery_print(FILE *out, const struct run *r, bool is_after)
 {
-    const char *when = is_after ? "after" : "during";
-    uint32_t never = 0;
+    const char *when = is_after ? "after" : "during", *separator = "";
+    uint32_t never = 0, unmeasured = 0;
     double worst_ms = 0;
 
     for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
-        double ms = is_after ? f->recover_end_ms : resumed_ms(r, f);
+        double ms = is_after ? outages_recover_ms(r, f, true) : resumed_ms(r, f);
 
-        never += ms < 0;
+        if (ms <= AVAILABILITY_UNMEASURED) {
+            unmeasured++;
+        } else if (ms < 0) {
+            never++;
+        }
         worst_ms = KV_MAX(worst_ms, ms);
     }
     fprintf(out, "  %-10s ", is_after ? "" : "recovery");
     if (never > 0) {
-        fprintf(out, "writes did not resume %s %u of %u faults%s", when, never,
-                r->faults_count, never < r->faults_count ? "; " : "\n");
+        fprintf(out, "writes did not resume %s %u of %u faults", when, never,
+                r->faults_count);
+        separator = "; ";
     }
-    if (never < r->faults_count) {
-        fprintf(out, "%s %s, writes resumed within %.0f ms\n", when,
-                never > 0 ? "the others" : "each fault", worst_ms);
+    if (unmeasured > 0) {
+        fprintf(out, "%snot measured %s %u of %u faults", separator, when, unmeasured,
+                r->faults_count);
+        separator = "; ";
     }
+    if (never + unmeasured < r->faults_count) {
+        fprintf(out, "%s%s %s, writes resumed within %.0f ms", separator, when,
+                never + unmeasured > 0 ? "the others" : "each fault", worst_ms);
+    }
+    fputc('\n', out);
 }
 
 static void outages_print(FILE *out, const struct run *r)
@@ -103,8 +118,12 @@ void summary_run(FILE *out, const struct run *r)
     double seconds = (double)KV_MAX(r->times.quiet_ns, 1) / 1e9;
     uint64_t all = r->count.ok + r->count.fail + r->count.info;
 
-    fprintf(out, "\n%s  %s, %s, %u nodes (%s)\n", r->o->name, r->workload->name,
+    fprintf(out, "\n%s  %s, %s, %u nodes (%s)", r->o->name, r->workload->name,
             r->o->nemesis, r->o->nodes, r->env);
+    if (r->o->write_quorum != 0) {
+        fprintf(out, ", W = %u of %u", r->o->write_quorum, r->o->replicas);
+    }
+    fputc('\n', out);
     fprintf(out,
             "  operations %" PRIu64 " (%.0f/s): ok %" PRIu64 ", fail %" PRIu64
             ", info %" PRIu64 "; %" PRIu64 " of the fails are mismatches, not errors\n",
@@ -118,6 +137,12 @@ void summary_run(FILE *out, const struct run *r)
         recovery_print(out, r, true);
     }
     outages_print(out, r);
+    if (r->pauses.count > 0) {
+        fprintf(out,
+                "  pauses     kvjepsen itself did not run for %.1f s, which no outage "
+                "includes\n",
+                (double)stalls_overlap_ns(&r->pauses, 0, INT64_MAX) / 1e9);
+    }
     summary_verdicts(out, r);
     summary_text(out, "  repeat     ", r->command);
 }

@@ -50,6 +50,8 @@ narrow-kill append narrow,kill:one 3 --time 43 --interval 20 --rate 100
 once once kill:leaders 5 --deadline 5000
 queue queue kill:leaders 3 --deadline 5000
 quorum-reads register partition:leaders 5 --read-level quorum
+quorum-reads-w4 register partition 5 --read-level quorum --write-quorum 4
+quorum-reads-w4-long register partition:halves 5 --read-level quorum --write-quorum 4 --time 30 --long-partition 12s --rate 300
 lock-set lock-set partition:leaders 3
 watch watch partition 5
 redis-register redis-register partition,pause 3 --kvd-args --redis-deadline-ms=300

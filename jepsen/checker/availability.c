@@ -17,11 +17,12 @@ static bool is_success(const struct history_op *op)
     return op->type == HISTORY_OK && op->process != HISTORY_NEMESIS;
 }
 
-double availability_gap_ms(const struct history *h, int64_t begin_ns, int64_t end_ns)
+double availability_gap_ms(const struct history *h, const struct stalls *pauses,
+                           int64_t begin_ns, int64_t end_ns)
 {
     size_t i = history_row_at(h, begin_ns);
     int64_t last = h->count == 0 ? begin_ns : h->ops[0].time_ns;
-    int64_t longest = 0;
+    double ms, longest_ms = 0;
 
     /* From the last success before the fault on, to the first behind it. */
     for (size_t j = i; j > 0; j--) {
@@ -34,14 +35,15 @@ double availability_gap_ms(const struct history *h, int64_t begin_ns, int64_t en
         if (!is_success(&h->ops[i])) {
             continue;
         }
-        longest = KV_MAX(longest, h->ops[i].time_ns - last);
+        ms = stalls_excluded_ms(pauses, last, h->ops[i].time_ns);
+        longest_ms = KV_MAX(longest_ms, ms);
         last = h->ops[i].time_ns;
         if (last >= end_ns) {
-            return (double)longest / 1e6;
+            return longest_ms;
         }
     }
-    longest = KV_MAX(longest, end_ns - last);
-    return (double)longest / 1e6;
+    ms = stalls_excluded_ms(pauses, last, end_ns);
+    return KV_MAX(longest_ms, ms);
 }
 
 static int by_value(const void *a, const void *b)
@@ -61,7 +63,7 @@ static void fact(struct verdict *v, const char *kind, const char *what, double v
 }
 
 /* The faults of faults[first]'s kind. `times` has room for all. */
-static void kind_measure(const struct history *h,
+static void kind_measure(const struct history *h, const struct stalls *pauses,
                          const struct availability_fault *faults, size_t count,
                          size_t first, double *times, struct verdict *v)
 {
@@ -74,9 +76,10 @@ static void kind_measure(const struct history *h,
         if (strcmp(faults[i].kind, kind) != 0) {
             continue;
         }
-        gap = KV_MAX(gap, availability_gap_ms(h, faults[i].begin_ns, faults[i].end_ns));
+        gap = KV_MAX(
+            gap, availability_gap_ms(h, pauses, faults[i].begin_ns, faults[i].end_ns));
         if (faults[i].recover_ms < 0) {
-            never++;
+            never += faults[i].recover_ms > AVAILABILITY_UNMEASURED;
         } else {
             times[n++] = faults[i].recover_ms;
         }
@@ -97,8 +100,20 @@ bool availability_is_error(const struct history_op *op)
            (op->type == HISTORY_FAIL && op->at_rev == 0 && !history_is_mismatch(op));
 }
 
+/* May a stall of the machine have delayed a request? */
+static bool is_stalled(const struct stalls *stalls, const struct availability_fault *f,
+                       int64_t call_ns, int64_t reply_ns)
+{
+    /* Stalled nodes cannot judge their links, so they may not have reacted yet. */
+    if (call_ns < f->serves_ns + stalls_overlap_ns(stalls, f->begin_ns, call_ns)) {
+        return true;
+    }
+    /* An election or a backlog outlasts the stall that caused it. */
+    return stalls_overlap_ns(stalls, call_ns - PROMPT_NS, reply_ns) > 0;
+}
+
 static void service_check(const struct history *h, const struct availability_fault *f,
-                          struct verdict *v)
+                          const struct stalls *pauses, struct verdict *v)
 {
     struct {
         uint32_t all, failed;
@@ -111,7 +126,8 @@ static void service_check(const struct history *h, const struct availability_fau
         const struct history_op *op = &h->ops[i];
 
         if (op->type == HISTORY_INVOKE && op->mate != HISTORY_NO_MATE &&
-            op->node < NODES_MAX) {
+            op->node < NODES_MAX &&
+            !is_stalled(pauses, f, op->time_ns, h->ops[op->mate].time_ns)) {
             total++;
             nodes[op->node].all++;
             if (availability_is_error(&h->ops[op->mate])) {
@@ -150,18 +166,6 @@ struct service {
     uint32_t stalled; /* Those of `missed` that a stall of the machine may explain. */
     const struct history_op *example; /* The invocation of one of the others. */
 };
-
-/* May a stall of the machine have delayed a request? */
-static bool is_stalled(const struct stalls *stalls, const struct availability_fault *f,
-                       int64_t call_ns, int64_t reply_ns)
-{
-    /* Stalled nodes cannot judge their links, so they may not have reacted yet. */
-    if (call_ns < f->serves_ns + stalls_overlap_ns(stalls, f->begin_ns, call_ns)) {
-        return true;
-    }
-    /* An election or a backlog outlasts the stall that caused it. */
-    return stalls_overlap_ns(stalls, call_ns - PROMPT_NS, reply_ns) > 0;
-}
 
 static void services_count(const struct history *h, const struct availability_fault *f,
                            const struct stalls *stalls,
@@ -246,7 +250,8 @@ static void healthy_check(const struct history *h, const struct availability_fau
 
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
-                        const struct stalls *stalls, struct verdict *out)
+                        const struct stalls *stalls, const struct stalls *pauses,
+                        struct verdict *out)
 {
     double *times = kv_mem_zalloc((count + 1) * sizeof *times);
     struct service total = {0};
@@ -264,7 +269,7 @@ void availability_check(const struct history *h,
             is_first = strcmp(faults[j].kind, faults[i].kind) != 0;
         }
         if (is_first) {
-            kind_measure(h, faults, count, i, times, out);
+            kind_measure(h, pauses, faults, count, i, times, out);
             kinds++;
         }
     }
@@ -277,7 +282,7 @@ void availability_check(const struct history *h,
         if (faults[i].healthy != 0) {
             healthy_check(h, &faults[i], stalls, &total, out);
         } else {
-            service_check(h, &faults[i], out);
+            service_check(h, &faults[i], pauses, out);
         }
     }
     if (total.all > 0 && out->valid == VERDICT_VALID) {

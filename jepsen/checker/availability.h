@@ -18,10 +18,15 @@ struct availability_fault {
     const char *kind; /* "partition", at most 15 letters of it are shown. */
     int64_t begin_ns;
     int64_t end_ns;    /* > begin_ns */
-    double recover_ms; /* Until writes succeeded again; -1: not before its end. */
+    double recover_ms; /* Until writes succeeded again; or one of the enum below. */
     int64_t serves_ns; /* Requests from then on must succeed; 0: they need not. */
     /* Degraded links: only these nodes must serve, but promptly. A mask; else 0. */
     uint32_t healthy;
+};
+
+enum {
+    AVAILABILITY_NEVER = -1,      /* Writes kept failing. */
+    AVAILABILITY_UNMEASURED = -2, /* The writers were waiting or idle. */
 };
 
 enum {
@@ -35,16 +40,20 @@ enum {
 bool availability_is_error(const struct history_op *op);
 
 /* The longest time without a success of any client that overlaps [begin, end), in ms;
- * 0 where there was none longer than that between two operations. */
-double availability_gap_ms(const struct history *h, int64_t begin_ns, int64_t end_ns);
+ * 0 where there was none longer than that between two operations. `pauses` do not
+ * count. */
+double availability_gap_ms(const struct history *h, const struct stalls *pauses,
+                           int64_t begin_ns, int64_t end_ns);
 
 /* Measures. Facts per kind: KIND_recover_p50_ms, _p99_ms, _max_ms, KIND_gap_max_ms,
  * KIND_never (faults in which writes did not succeed again). Invalid (`unavailable`) if
  * too many requests failed after a serves_ns, or were late at a `healthy` node. Unknown
- * if `stalls` can explain the latter, or without memory. *out is initialised here, and
+ * if `stalls` can explain the latter, or without memory. Requests that `pauses` can
+ * explain are not counted. *out is initialised here, and
  * is only measured if no fault has a serves_ns. */
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
-                        const struct stalls *stalls, struct verdict *out);
+                        const struct stalls *stalls, const struct stalls *pauses,
+                        struct verdict *out);
 
 #endif

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "jepsen/env/cluster_parts.h"
+#include "jepsen/env/patience.h"
 #include "common/base/err.h"
 #include "rpc/user.h"
 #include "common/tls/make.h"
@@ -23,11 +24,6 @@ static bool failed(struct cluster *c, const char *why)
 {
     (void)cluster_fail(c, KV_EIO, "%s", why);
     return false;
-}
-
-static uint64_t now_ms(void)
-{
-    return net_now_ns() / 1000000;
 }
 
 /* Certificates are backdated by a day, so that they are valid on a node whose clock has
@@ -119,7 +115,7 @@ static const struct kv_result *root_call(struct cluster *c, uint32_t node,
 static uint32_t nodes_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool fresh,
                            uint32_t timeout_ms)
 {
-    uint64_t end_ms = now_ms() + auth_limit_ms(c, timeout_ms);
+    struct patience patience = patience_begin(auth_limit_ms(c, timeout_ms));
     uint32_t done = 0;
 
     for (;;) {
@@ -134,7 +130,7 @@ static uint32_t nodes_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool 
             }
             kv_result_free(r);
         }
-        if (done == mask || now_ms() >= end_ms) {
+        if (done == mask || !patience_spend(&patience)) {
             return done;
         }
         cluster_sleep_ms(AUTH_STEP_MS);
@@ -171,13 +167,13 @@ uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
                        const char *const *prefixes, const uint64_t *if_rev)
 {
     struct kv_request request = kv_user_set(kv_str(user->name), kv_nil());
-    uint64_t end_ms = now_ms() + auth_limit_ms(c, 0);
+    struct patience patience = patience_begin(auth_limit_ms(c, 0));
     uint32_t leaders = cluster_leaders(c, 0);
     const struct kv_result *r;
     uint64_t rev = 0;
     struct buf row;
 
-    while (leaders == 0 && now_ms() < end_ms) {
+    while (leaders == 0 && patience_spend(&patience)) {
         cluster_sleep_ms(AUTH_STEP_MS);
         leaders = cluster_leaders(c, 0);
     }
@@ -212,11 +208,11 @@ uint32_t auth_users_wait(struct cluster *c, uint32_t mask, uint64_t rev,
 bool auth_admit(struct cluster *c, uint32_t timeout_ms)
 {
     static const char *const all_keys[] = {"", NULL};
-    uint64_t end_ms = now_ms() + timeout_ms;
+    struct patience patience = patience_begin(timeout_ms);
     uint32_t all = CLUSTER_ALL(c->nodes);
     uint64_t rev = auth_user_set(c, &c->auth.worker, all_keys, NULL);
 
-    while (rev == 0 && now_ms() < end_ms) {
+    while (rev == 0 && patience_spend(&patience)) {
         cluster_sleep_ms(AUTH_STEP_MS);
         rev = auth_user_set(c, &c->auth.worker, all_keys, NULL);
     }

@@ -563,6 +563,13 @@ void cluster_resume(struct cluster *c, uint32_t mask)
 
 /* ---- looking in ---- */
 
+bool cluster_keeper_is_stopped(const struct cluster *c)
+{
+    const char state = process_state(c->keeper);
+
+    return state == 'T' || state == 't';
+}
+
 uint32_t cluster_size(const struct cluster *c)
 {
     return c->nodes;

@@ -155,6 +155,9 @@ enum cluster_env cluster_env(const struct cluster *c);
 /* Returns the process that forwards the nodes' traffic. */
 pid_t cluster_keeper_pid(const struct cluster *c);
 
+/* Has a signal or a debugger stopped the keeper? Does not wait for it. */
+bool cluster_keeper_is_stopped(const struct cluster *c);
+
 /* "netns", "veth" or "proxy"; never CLUSTER_AUTO's. */
 const char *cluster_env_name(const struct cluster *c);
 

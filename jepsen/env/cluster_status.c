@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "jepsen/env/cluster_parts.h"
+#include "jepsen/env/patience.h"
 #include "jepsen/env/socket.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
@@ -87,7 +88,7 @@ int cluster_http(struct cluster *c, uint32_t node, const char *path, char *out,
 
 int cluster_wait_ready(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
 {
-    uint64_t end_ns = net_now_ns() + timeout_ms * 1000000ull;
+    struct patience patience = patience_begin(timeout_ms);
     char text[2048] = "";
 
     for (uint32_t i = 1; i <= c->nodes; i++) {
@@ -104,7 +105,7 @@ int cluster_wait_ready(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
                 return cluster_fail(c, KV_EIO, "node %u is not up, see %s", i,
                                     info.log_path);
             }
-            if (net_now_ns() > end_ns) {
+            if (!patience_spend(&patience)) {
                 return cluster_fail(c, KV_ETIMEOUT, "node %u is not ready: %.150s", i,
                                     status > 0 ? text : "no response");
             }

@@ -13,7 +13,7 @@ enum {
 /* Waits for a group that `count` nodes claim to lead, among them LEADER. */
 static bool leaders_wait(struct nemesis *n, uint32_t count)
 {
-    const uint64_t until_ms = task_now_ms() + WAIT_MS;
+    struct patience patience = patience_begin(WAIT_MS);
     const uint32_t group = cluster_group_id(n->c, cluster_groups(n->c));
 
     do {
@@ -23,7 +23,7 @@ static bool leaders_wait(struct nemesis *n, uint32_t count)
             return true;
         }
         nemesis_sleep_ms(POLL_MS);
-    } while (task_now_ms() < until_ms);
+    } while (patience_spend(&patience));
     return false;
 }
 

@@ -47,7 +47,11 @@ uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f)
     if (strcmp(f->word, "leaders") != 0) {
         return targets_nodes(&f->prng, n->nodes, f->word);
     }
-    groups = cluster_groups(n->c);
+    if (f->group != 0) {
+        mask = cluster_leaders(n->c, f->group);
+    }
+    /* During an election in that group, any other will do. */
+    groups = mask == 0 ? cluster_groups(n->c) : 0;
     if (groups != 0) {
         uint32_t at = 1 + (uint32_t)prng_below(&f->prng, groups);
 
@@ -141,6 +145,31 @@ uint64_t nemesis_metric(struct nemesis *n, uint32_t node, const char *name)
 
 /* ---- life ---- */
 
+/* Returns what a kind needs of the write quorum but lacks, or NULL. */
+static const char *quorum_lack(const struct nemesis *n, const struct nemesis_action *a)
+{
+    /* These change the voters or the groups, or rely on a bare majority's writes. */
+    const bool needs_majority = a == &nemesis_member || a == &nemesis_away ||
+                                a == &nemesis_groups || a == &nemesis_tunnel ||
+                                a == &nemesis_corrupt || a == &nemesis_rollback ||
+                                a == &nemesis_revert || a == &nemesis_deposed;
+    /* These expect writes to succeed without one node. */
+    const bool needs_spare = a == &nemesis_sick || a == &nemesis_slow_dns ||
+                             a == &nemesis_twin || a == &nemesis_wipe ||
+                             a == &nemesis_clone;
+
+    if (n->write_quorum <= n->replicas / 2 + 1) {
+        return NULL;
+    }
+    if (needs_majority) {
+        return "the majority as the write quorum; remove --write-quorum";
+    }
+    if (needs_spare && n->write_quorum == n->replicas) {
+        return "a --write-quorum below the number of replicas";
+    }
+    return NULL;
+}
+
 /* Can the cluster's environment do what the text asks for? */
 static int kinds_check(struct nemesis *n, char *error)
 {
@@ -150,8 +179,11 @@ static int kinds_check(struct nemesis *n, char *error)
     for (uint32_t i = 0; i < n->plan.items_count; i++) {
         const struct nemesis_action *a = actions[n->plan.items[i].kind];
         const struct nemesis_kind *k = &a->kind;
-        const char *lack = a->open != NULL ? a->open(n) : NULL;
+        const char *lack = quorum_lack(n, a);
 
+        if (lack == NULL && a->open != NULL) {
+            lack = a->open(n);
+        }
         if (lack != NULL) {
             snprintf(error, CLUSTER_ERROR_BYTES, "%s needs %s", k->name, lack);
             return KV_EINVAL;
@@ -186,6 +218,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     n->has_indirect = o->has_indirect;
     n->nodes = cluster_size(c);
     n->replicas = o->replicas != 0 ? o->replicas : map_copies_default(n->nodes);
+    n->write_quorum = o->write_quorum;
     n->late_ms = o->late_ms != 0 ? o->late_ms : UINT64_MAX;
     rc = plan_init(&n->plan, o, error);
     if (rc == 0) {
@@ -232,6 +265,7 @@ bool nemesis_next(struct nemesis *n, struct nemesis_step *out)
         .kind = a->kind.name,
         .begins = begins,
         .fault = f->number,
+        .wants_group = begins && f->is_long,
         .slot = (uint32_t)slot,
     };
     snprintf(out->value, sizeof out->value, ":%s", f->word);
@@ -296,6 +330,7 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
     if (step->begins) {
         n->sum.begun++;
         f->begun = true;
+        f->group = step->group;
         out->effective = f->action->begin(n, f, out) && !out->pending;
         fault_describe(n, f, out);
         if (out->effective) {
@@ -346,16 +381,16 @@ void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
 static bool task_finish(struct nemesis *n, uint32_t timeout_ms,
                         struct nemesis_outcome *out)
 {
-    uint64_t until_ms = task_now_ms() + timeout_ms;
+    struct patience patience = patience_begin(timeout_ms);
     const struct task *t;
     struct nemesis_outcome turn;
 
-    while (nemesis_has_task(n) && task_now_ms() < until_ms) {
+    while (nemesis_has_task(n) && patience_spend(&patience)) {
         nemesis_work(n, &turn);
         if (turn.value[0] == '\0') {
             nemesis_sleep_ms(NEMESIS_WORK_MS);
         } else {
-            until_ms = task_now_ms() + timeout_ms;
+            patience = patience_begin(timeout_ms);
         }
         out->finished = turn.finished != 0 ? turn.finished : out->finished;
         out->finished_job = KV_MAX(out->finished_job, turn.finished_job);

@@ -41,24 +41,28 @@ struct nemesis_kind {
 struct nemesis_options {
     const char *text; /* NULL or "none": no faults. */
     uint64_t seed;
-    uint32_t interval_ms; /* Length of a period; 0: 10,000. */
-    uint32_t fault_ms;    /* Of each fault, from its period's start; 0: drawn. */
-    uint32_t replicas;    /* Of each group at first; 0: kvd's default. */
-    uint64_t late_ms;     /* An upgrade from then on raises the level; 0: at the end. */
-    bool has_indirect;    /* The nodes are expected to use indirect links. */
+    uint32_t interval_ms;       /* Length of a period; 0: 10,000. */
+    uint32_t fault_ms;          /* Of each fault, from its period's start; 0: drawn. */
+    uint32_t replicas;          /* Of each group at first; 0: kvd's default. */
+    uint32_t write_quorum;      /* Of the groups that own keys; 0: the majority. */
+    uint32_t long_partition_ms; /* Of a first fault before the periods; 0: none. */
+    uint64_t late_ms;  /* An upgrade from then on raises the level; 0: at the end. */
+    bool has_indirect; /* The nodes are expected to use indirect links. */
 };
 
 struct nemesis;
 
-/* Something to do. The runner reads the first five fields only. */
+/* Something to do.  */
 struct nemesis_step {
     uint64_t at_ms;   /* Due, from the start of the faults on. */
     const char *f;    /* :f of the history's row: "start-partition", "kill" ... */
     const char *kind; /* Name in the registry; for shading in plots. */
     bool begins;      /* It begins a fault; false: it ends one. */
     char value[NEMESIS_VALUE_BYTES]; /* :value of the row before, as EDN. */
-    uint32_t fault; /* Number of the fault, the same in its beginning and end. */
-    uint32_t slot;  /* Ours: the fault's place in the table. */
+    uint32_t fault;   /* Number of the fault, the same in its beginning and end. */
+    bool wants_group; /* The runner should set `group` before the step. */
+    uint32_t group;   /* The group that `leaders` means; 0: a random one. */
+    uint32_t slot;    /* Ours: the fault's place in the table. */
 };
 
 /* What came of a step. */

@@ -6,6 +6,7 @@
 #define KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 
 #include "jepsen/env/auth.h"
+#include "jepsen/env/patience.h"
 #include "jepsen/nemesis/bulk.h"
 #include "jepsen/nemesis/fillers.h"
 #include "jepsen/nemesis/plan.h"
@@ -27,6 +28,7 @@ struct nemesis_fault {
     uint32_t number;            /* In the plan. */
     uint64_t at_ms;             /* When it was to begin. */
     uint32_t mask;              /* Nodes that it concerns. */
+    uint32_t group;             /* See nemesis_step. */
     bool begun;                 /* And not ended. */
     struct auth_user principal; /* users */
     uint64_t principal_rev;     /* Of his row; 0: none is known to be written. */
@@ -63,7 +65,8 @@ struct corrupt {
 struct nemesis {
     struct cluster *c;
     uint32_t nodes;
-    uint32_t replicas; /* Of each group, while no task is under way. */
+    uint32_t replicas;     /* Of each group, while no task is under way. */
+    uint32_t write_quorum; /* 0: the majority. */
     struct plan plan;
     struct nemesis_fault faults[PLAN_ITEMS_MAX]; /* By place in the plan. */
     struct nemesis_summary sum;

@@ -32,7 +32,7 @@ static uint32_t carrier_find(struct nemesis *n)
 
 static uint32_t carrier_wait(struct nemesis *n, struct nemesis_outcome *out)
 {
-    const uint64_t until_ms = task_now_ms() + TUNNEL_WAIT_MS;
+    struct patience patience = patience_begin(TUNNEL_WAIT_MS);
 
     do {
         uint32_t node = carrier_find(n);
@@ -41,7 +41,7 @@ static uint32_t carrier_wait(struct nemesis *n, struct nemesis_outcome *out)
             return node;
         }
         nemesis_sleep_ms(POLL_MS);
-    } while (task_now_ms() < until_ms);
+    } while (patience_spend(&patience));
     (void)nemesis_blame(out, "no node carries an indirect link");
     return 0;
 }

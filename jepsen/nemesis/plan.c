@@ -100,6 +100,22 @@ static int item_read(struct plan *p, const char *text, size_t len, char *error)
     return KV_EINVAL;
 }
 
+static void long_partition_add(struct plan *p, uint32_t length_ms)
+{
+    struct plan_fault *f = &p->faults[p->faults_count++];
+
+    *f = (struct plan_fault){.number = ++p->numbers,
+                             .seed = prng_next(&p->prng),
+                             .word = "leaders",
+                             .end_ms = length_ms,
+                             .is_long = true};
+    while (strcmp(kind_name_at(f->kind), "partition") != 0) {
+        f->kind++;
+    }
+    /* The nodes must connect again before the next fault. */
+    p->first_ms = length_ms + p->interval_ms / 2;
+}
+
 int plan_init(struct plan *p, const struct nemesis_options *o, char *error)
 {
     const char *text = o->text == NULL || strcmp(o->text, "none") == 0 ? "" : o->text;
@@ -110,6 +126,9 @@ int plan_init(struct plan *p, const struct nemesis_options *o, char *error)
         .fault_ms = o->fault_ms,
     };
     prng_init(&p->prng, o->seed);
+    if (o->long_partition_ms != 0) {
+        long_partition_add(p, o->long_partition_ms);
+    }
     while (*text != '\0') {
         size_t len = strcspn(text, ",");
         int rc = item_read(p, text, len, error);
@@ -176,7 +195,7 @@ static void swarm_draw(struct plan *p, uint64_t start_ms)
 
 static void period_begin(struct plan *p)
 {
-    uint64_t start_ms = p->period++ * p->interval_ms;
+    uint64_t start_ms = p->first_ms + p->period++ * p->interval_ms;
 
     p->faults_count = 0;
     if (p->swarm) {
@@ -193,9 +212,6 @@ int plan_next(struct plan *p, bool *out_begins)
     int best = -1;
     uint64_t best_ms = UINT64_MAX;
 
-    if (p->items_count == 0) {
-        return -1;
-    }
     for (int tries = 0; best < 0 && tries < PLAN_PERIODS_EMPTY_MAX; tries++) {
         for (uint32_t i = 0; i < p->faults_count; i++) {
             const struct plan_fault *f = &p->faults[i];

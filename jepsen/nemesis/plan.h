@@ -3,7 +3,8 @@
  * Time is cut into periods. In each, every kind of the text has one fault: it begins
  * in the first quarter, and lasts a quarter to a half, so that the last quarter is
  * quiet; or it begins with the period and lasts fault_ms. With "swarm" a period draws
- * one to three of the kinds, or, a quarter of the time, none.
+ * one to three of the kinds, or, a quarter of the time, none. A long partition, if
+ * there is one, comes first, and the periods begin half a period after its end.
  *
  * Threads:  one owner.
  */
@@ -36,6 +37,7 @@ struct plan_fault {
     uint64_t end_ms;
     bool begun; /* Handed out, as the next. */
     bool ended;
+    bool is_long; /* The long partition. */
 };
 
 struct plan {
@@ -44,6 +46,7 @@ struct plan {
     bool swarm;
     uint32_t interval_ms;
     uint32_t fault_ms; /* 0: drawn. */
+    uint64_t first_ms; /* The start of the first period. */
     struct prng prng;
     uint64_t period;                          /* Periods begun. */
     uint32_t numbers;                         /* Faults so far. */

@@ -55,10 +55,13 @@ static void report_judge(struct nemesis *n, bool is_right, const char *what,
 void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcome *out)
 {
     const uint64_t begin_ms = task_now_ms();
+    const int64_t spare_ns = (NAMED_MS - RECOVER_MS - SERVED_MS) * INT64_C(1000000);
+    struct patience patience = patience_begin(NAMED_MS);
     bool is_named = victim == 0;
     char node[16];
 
-    while (task_now_ms() < begin_ms + (is_named ? RECOVER_MS + SERVED_MS : NAMED_MS)) {
+    /* The spare time is used only to wait for the report. */
+    while (patience_spend(&patience) && (!is_named || patience.left_ns > spare_ns)) {
         if (!is_named) {
             report_get(n, victim, n->report);
             is_named = health_names(n->baseline, n->report, victim);
@@ -74,7 +77,7 @@ void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcom
 
 void tolerated_end(struct nemesis *n)
 {
-    const uint64_t until_ms = task_now_ms() + CLEAN_MS;
+    struct patience patience = patience_begin(CLEAN_MS);
     char finding[HEALTH_TEXT_BYTES];
     bool is_clean;
 
@@ -82,7 +85,7 @@ void tolerated_end(struct nemesis *n)
         nemesis_sleep_ms(POLL_MS);
         report_get(n, 0, n->report);
         is_clean = health_is_clean(n->baseline, n->report, finding);
-    } while (!is_clean && task_now_ms() < until_ms);
+    } while (!is_clean && patience_spend(&patience));
     report_judge(n, is_clean, "kvctl check still reports after healing: ", finding);
 }
 
@@ -105,16 +108,19 @@ static bool faults_are_modeled(const struct nemesis *n)
            (n->task.stage == NULL || n->task.action == &nemesis_tunnel);
 }
 
-static bool has_quorums(const struct kv_cluster *map, uint32_t mask)
+static bool has_quorums(const struct kv_cluster *map, uint32_t write_quorum,
+                        uint32_t mask)
 {
     for (const struct kv_group *g = map->groups; g < map->groups + map->groups_count;
          g++) {
+        /* A node does not know the W of a group of which it has no replica. */
+        const uint32_t w = KV_MAX(g->w, g->id != 0 ? write_quorum : 0);
         uint32_t count = 0;
 
         for (size_t i = 0; i < g->nodes_count; i++) {
             count += (mask & CLUSTER_BIT(g->nodes[i])) != 0;
         }
-        if (count <= g->nodes_count / 2 || count < g->w) {
+        if (count <= g->nodes_count / 2 || count < w) {
             return false;
         }
     }
@@ -140,7 +146,7 @@ uint32_t tolerated_if_cut(struct nemesis *n, const struct fault_grudge *cut)
         uint32_t mask =
             targets_connected(cut, running, i, n->has_indirect && !n->level_low);
 
-        tolerated |= has_quorums(map->cluster, mask) ? mask : 0;
+        tolerated |= has_quorums(map->cluster, n->write_quorum, mask) ? mask : 0;
     }
     kv_result_free(map);
     return tolerated;

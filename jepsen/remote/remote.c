@@ -170,7 +170,8 @@ static void heal_tick(struct remote *t, struct run_loop *l)
         snprintf(l->now_broken, sizeof l->now_broken, "waiting for node %u: %s",
                  down->id, observed_state_name(down->state));
     }
-    if (run_now_ns(l) - t->healed_ns >= limit_ms * NS_PER_MS) {
+    if (stalls_excluded_ms(&l->r->pauses, t->healed_ns, run_now_ns(l)) >=
+        (double)limit_ms) {
         uint32_t others = 0;
 
         for (uint32_t i = 0; i < l->r->observed->nodes_count; i++) {

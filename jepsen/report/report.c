@@ -221,7 +221,9 @@ static void verdicts_write(FILE *f, const struct run *r)
 
 static void milliseconds(FILE *f, double ms)
 {
-    if (ms < 0) {
+    if (ms <= AVAILABILITY_UNMEASURED) {
+        fputs("<td class=\"n\">not measured</td>", f);
+    } else if (ms < 0) {
         fputs("<td class=\"n\">not recovered</td>", f);
     } else {
         fprintf(f, "<td class=\"n\">%.0f ms</td>", ms);
@@ -243,10 +245,30 @@ static void outages_write(FILE *f, const struct run *r, const struct run_fault *
         fprintf(f, "<tr><td>%s</td><td>%s</td>", o->node != 0 ? node : "any",
                 history_f_name(o->f));
         milliseconds(f, o->longest_ms);
-        milliseconds(f, o->recover_ms);
+        milliseconds(f, o->recover_ms >= 0 || o->is_failing ? o->recover_ms
+                                                            : AVAILABILITY_UNMEASURED);
         fputs("</tr>\n", f);
     }
     fputs("</table>", f);
+}
+
+static void conditions_write(FILE *f, const struct run *r)
+{
+    if (r->o->write_quorum != 0) {
+        fprintf(f, "<p>The write quorum W was %u of %u replicas.</p>\n",
+                r->o->write_quorum, r->o->replicas);
+    }
+    if (r->pauses.count > 0) {
+        fputs("<p>No outage includes the times at which kvjepsen itself did not run:",
+              f);
+        for (uint32_t i = 0; i < KV_MIN(r->pauses.count, REPORT_FAULT_ROWS_MAX); i++) {
+            fprintf(f, "%s %.1f to %.1f s", i > 0 ? "," : "",
+                    (double)r->pauses.list[i].begin_ns / 1e9,
+                    (double)r->pauses.list[i].end_ns / 1e9);
+        }
+        fputs(r->pauses.count > REPORT_FAULT_ROWS_MAX ? ", and more.</p>\n" : ".</p>\n",
+              f);
+    }
 }
 
 static void faults_write(FILE *f, const struct run *r)
@@ -282,9 +304,9 @@ static void faults_write(FILE *f, const struct run *r)
         fputs("</summary>", f);
         report_text(f, fault->value);
         fputs("<table><tr><td>recovery from start</td>", f);
-        milliseconds(f, fault->recover_ms);
+        milliseconds(f, outages_recover_ms(r, fault, false));
         fputs("</tr><tr><td>recovery from end</td>", f);
-        milliseconds(f, fault->recover_end_ms);
+        milliseconds(f, outages_recover_ms(r, fault, true));
         fputs("</tr></table>", f);
         outages_write(f, r, fault);
         fputs("</details></td></tr>\n", f);
@@ -438,6 +460,7 @@ int report_write(struct run *r)
     f = fopen(path, "we");
     if (f != NULL) {
         head_write(f, r);
+        conditions_write(f, r);
         report_cluster_timeline(f, r);
         faults_write(f, r);
         explained_write(f, r);

@@ -45,13 +45,13 @@ static void a_gap_reaches_from_success_to_success(void **state)
 
     (void)state;
     fill(&h, ms, KV_ARRAY_COUNT(ms));
-    assert_true(availability_gap_ms(&h, 35 * MS, 245 * MS) == 200);
-    assert_true(availability_gap_ms(&h, 12 * MS, 18 * MS) == 10);
-    assert_true(availability_gap_ms(&h, 245 * MS, 300 * MS) == 150);
-    assert_true(availability_gap_ms(&h, 390 * MS, 1400 * MS) == 1000);
+    assert_true(availability_gap_ms(&h, &no_stalls, 35 * MS, 245 * MS) == 200);
+    assert_true(availability_gap_ms(&h, &no_stalls, 12 * MS, 18 * MS) == 10);
+    assert_true(availability_gap_ms(&h, &no_stalls, 245 * MS, 300 * MS) == 150);
+    assert_true(availability_gap_ms(&h, &no_stalls, 390 * MS, 1400 * MS) == 1000);
     history_close(&h);
     history_init(&h);
-    assert_true(availability_gap_ms(&h, 5 * MS, 15 * MS) == 10);
+    assert_true(availability_gap_ms(&h, &no_stalls, 5 * MS, 15 * MS) == 10);
     history_close(&h);
 }
 
@@ -69,7 +69,7 @@ static void kinds_are_measured_apart(void **state)
 
     (void)state;
     fill(&h, ms, KV_ARRAY_COUNT(ms));
-    availability_check(&h, faults, KV_ARRAY_COUNT(faults), &no_stalls, &v);
+    availability_check(&h, faults, KV_ARRAY_COUNT(faults), &no_stalls, &no_stalls, &v);
     assert_int_equal(v.valid, VERDICT_VALID);
     assert_true(fact_of(&v, "kill_recover_max_ms") == 195);
     assert_true(fact_of(&v, "kill_never") == 1);
@@ -82,8 +82,9 @@ static void kinds_are_measured_apart(void **state)
 
 /* Nodes 1 and 2 each get a request every 10 ms for 200 ms. Those of node 2 fail in this
  * way until `failing_ms`. Requests must succeed from `serves_ms` on. */
-static enum verdict_valid served(struct history_op failure, int64_t failing_ms,
-                                 int64_t serves_ms)
+static enum verdict_valid served_with(const struct stalls *pauses,
+                                      struct history_op failure, int64_t failing_ms,
+                                      int64_t serves_ms)
 {
     const struct availability_fault fault = {"sick",         MS, 300 * MS, 1,
                                              serves_ms * MS, 0};
@@ -104,11 +105,17 @@ static enum verdict_valid served(struct history_op failure, int64_t failing_ms,
         op.at_rev = failure.at_rev;
         assert_int_equal(history_append(&h, &op, HISTORY_NIL, NULL, 0), 0);
     }
-    availability_check(&h, &fault, 1, &no_stalls, &v);
+    availability_check(&h, &fault, 1, &no_stalls, pauses, &v);
     valid = v.valid;
     verdict_close(&v);
     history_close(&h);
     return valid;
+}
+
+static enum verdict_valid served(struct history_op failure, int64_t failing_ms,
+                                 int64_t serves_ms)
+{
+    return served_with(&no_stalls, failure, failing_ms, serves_ms);
 }
 
 static void each_node_must_serve_after_a_tolerated_fault(void **state)
@@ -199,13 +206,24 @@ static void healthy_nodes_must_serve_each_kind_promptly(void **state)
         example_fill(&h, e);
         stalls.count = 0;
         stalls_add(&stalls, e->stall_begin_s * 1000 * MS, e->stall_end_s * 1000 * MS);
-        availability_check(&h, &fault, 1, &stalls, &v);
+        availability_check(&h, &fault, 1, &stalls, &no_stalls, &v);
         if (v.valid != e->verdict || v.is_measured) {
             fail_msg("example %zu is %s: %s", i, verdict_label(&v), v.text);
         }
         verdict_close(&v);
         history_close(&h);
     }
+}
+
+static void failures_around_a_pause_are_not_judged(void **state)
+{
+    const struct history_op failure = {.type = HISTORY_FAIL};
+    static struct stalls pauses;
+
+    (void)state;
+    assert_int_equal(served_with(&pauses, failure, 150, 100), VERDICT_INVALID);
+    stalls_add(&pauses, 50 * MS, 100 * MS);
+    assert_int_equal(served_with(&pauses, failure, 150, 100), VERDICT_UNKNOWN);
 }
 
 int main(int argc, char **argv)
@@ -215,6 +233,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(kinds_are_measured_apart),
         cmocka_unit_test(each_node_must_serve_after_a_tolerated_fault),
         cmocka_unit_test(healthy_nodes_must_serve_each_kind_promptly),
+        cmocka_unit_test(failures_around_a_pause_are_not_judged),
     };
 
     if (argc > 1) {

@@ -59,11 +59,28 @@ static void each_limit_has_its_own_anomaly(void **state)
     }
 }
 
+static void a_pause_makes_an_exceeded_limit_unknown(void **state)
+{
+    const struct liveness_counts c = {.failed = 100,
+                                      .groups = 1,
+                                      .elections = 9,
+                                      .sent_bytes = 1,
+                                      .was_paused = true};
+    struct verdict v;
+
+    (void)state;
+    verdict_init(&v, "liveness");
+    liveness_judge(&c, &v);
+    assert_int_equal(v.valid, VERDICT_UNKNOWN);
+    verdict_close(&v);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(counts_elections_without_transfers_and_bytes_sent),
         cmocka_unit_test(each_limit_has_its_own_anomaly),
+        cmocka_unit_test(a_pause_makes_an_exceeded_limit_unknown),
     };
 
     if (argc > 1) {

@@ -292,6 +292,22 @@ static void a_short_run_gets_a_shorter_clean_phase(void **state)
     assert_int_equal(o.clean_s, 2);
 }
 
+static void the_write_quorum_is_from_the_majority_to_all_replicas(void **state)
+{
+    char w[] = "1", command[256];
+
+    (void)state;
+    for (; w[0] <= '6'; w[0]++) {
+        assert_int_equal(parse("--write-quorum", w), 0);
+        assert_int_equal(options_finish(&o, error, sizeof error),
+                         w[0] >= '3' && w[0] <= '5' ? 0 : KV_EINVAL);
+    }
+    assert_int_equal(parse("--write-quorum=4", "--replicas=3"), 0);
+    assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
+    options_command(&o, command, sizeof command);
+    assert_non_null(strstr(command, " --write-quorum 4"));
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -311,6 +327,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_repeated_command_is_quoted_and_has_no_local_options),
         cmocka_unit_test(a_short_run_gets_a_shorter_clean_phase),
         cmocka_unit_test(transactions_over_groups_need_two_groups),
+        cmocka_unit_test(the_write_quorum_is_from_the_majority_to_all_replicas),
     };
 
     if (argc > 1) {

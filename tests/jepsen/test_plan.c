@@ -341,6 +341,26 @@ static void a_healed_link_holds_nothing_back(void **state)
     assert_int_equal(link_piece(&l, &p, 5, 2000), 5);
 }
 
+static void the_long_partition_precedes_the_periods(void **state)
+{
+    const struct nemesis_options o = {
+        .text = "kill", .interval_ms = 1000, .long_partition_ms = 9000};
+    char error[CLUSTER_ERROR_BYTES];
+    struct plan p;
+    bool begins;
+
+    (void)state;
+    assert_int_equal(plan_init(&p, &o, error), 0);
+    assert_int_equal(plan_next(&p, &begins), 0);
+    assert_string_equal(nemesis_kind(p.faults[0].kind)->name, "partition");
+    assert_int_equal(p.faults[0].end_ms - p.faults[0].begin_ms, 9000);
+    assert_int_equal(plan_next(&p, &begins), 0);
+    assert_false(begins);
+    assert_int_equal(plan_next(&p, &begins), 0);
+    assert_string_equal(nemesis_kind(p.faults[0].kind)->name, "kill");
+    assert_in_range(p.faults[0].begin_ms, 9500, 9750);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -359,6 +379,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(only_packets_above_the_size_limit_are_lost),
         cmocka_unit_test(pieces_of_a_stream_keep_their_order),
         cmocka_unit_test(a_healed_link_holds_nothing_back),
+        cmocka_unit_test(the_long_partition_precedes_the_periods),
     };
 
     if (argc > 1) {

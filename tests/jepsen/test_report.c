@@ -146,7 +146,7 @@ static void the_page_shows_verdict_faults_points_and_anomaly(void **state)
     assert_true(has("class=\"op info\""));
     assert_true(has("UNKNOWN: &lt;gone&gt;"));
     assert_true(has("250 ms"));
-    assert_true(has("not recovered"));
+    assert_true(has("not measured"));
     assert_false(has("http://"));
     assert_false(has("https://"));
 }
