@@ -6,10 +6,12 @@
 #include <limits.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/base/arena.h"
 #include "jepsen/format/read.h"
 #include "jepsen/judge.h"
+#include "jepsen/program/log.h"
 #include "jepsen/report/report.h"
 #include "jepsen/store.h"
 #include "jepsen/summary.h"
@@ -159,6 +161,14 @@ static bool directory_read(const char *dir, struct options *o, char path[PATH_MA
     return is_run;
 }
 
+static bool has_program_run(const char *dir)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/" PROGRAM_LOG_NAME, dir);
+    return access(path, F_OK) == 0;
+}
+
 int check_command(int argc, char **argv, FILE *out, FILE *err)
 {
     struct run *r = kv_mem_zalloc(sizeof *r);
@@ -179,6 +189,13 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
         goto usage;
     }
     snprintf(path, sizeof path, "%s", argv[0]);
+    if (has_program_run(argv[0])) {
+        snprintf(error, sizeof error,
+                 "%.120s is the run of a program, which has no history to check; see "
+                 "its report.html",
+                 argv[0]);
+        goto usage;
+    }
     if (stat(path, &file) == 0 && S_ISDIR(file.st_mode) &&
         !directory_read(argv[0], &o, path, out)) {
         snprintf(error, sizeof error,

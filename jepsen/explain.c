@@ -278,6 +278,9 @@ void explain_run(struct run *r)
     const struct verdict *worst = r->verdicts;
 
     *e = (struct run_explanation){0};
+    if (r->program != NULL && program_explain(r)) {
+        return;
+    }
     while (worst->valid != r->valid) {
         worst++;
     }

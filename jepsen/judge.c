@@ -418,11 +418,17 @@ void judge_beside(struct run *r, struct run *side)
 
 void judge_run(struct run *r)
 {
-    judge_rate(r);
-    judge_stats(r);
+    if (r->program != NULL) {
+        program_judge(r);
+    } else {
+        judge_rate(r);
+        judge_stats(r);
+    }
     judge_nemesis(r);
     handoffs_judge(r);
-    judge_availability(r);
+    if (r->program == NULL) {
+        judge_availability(r);
+    }
     if (!r->is_existing) {
         judge_health(r);
         judge_nodes(r);

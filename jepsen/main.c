@@ -27,8 +27,11 @@ static int usage(FILE *to)
         "Examples:\n"
         "  kvjepsen --nemesis partition --time 30s          partition five new nodes\n"
         "  kvjepsen --nemesis partition --read-level stale  see a test fail\n"
+        "  kvjepsen --nemesis partition,kill -- ./my-test   test your own program\n"
         "  kvjepsen check jepsen/store/latest               recheck the last run\n\n"
         "usage: kvjepsen [OPTION...]     start a cluster and test it\n"
+        "       kvjepsen [OPTION...] -- PROGRAM [ARG...]\n"
+        "                                run PROGRAM on a new cluster under faults\n"
         "       kvjepsen --endpoints HOST:PORT,... [OPTION...]\n"
         "                                test a running cluster\n"
         "       kvjepsen list            list the workloads and nemeses\n"
@@ -154,6 +157,17 @@ static bool is_help(const char *word)
     return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
 }
 
+/* The words after "--" are the program's. */
+static bool ends_with_help(int argc, char **argv)
+{
+    for (int i = 1; i < argc; i++) {
+        if (strcmp(argv[i], "--") == 0) {
+            return false;
+        }
+    }
+    return is_help(argv[argc - 1]);
+}
+
 int main(int argc, char **argv)
 {
     /* As kv.h asks for a loop of one's own: a killed node must not end us. */
@@ -164,7 +178,7 @@ int main(int argc, char **argv)
     if (strcmp(verb, "list") == 0) {
         return list_all();
     }
-    if (strcmp(verb, "help") == 0 || is_help(verb) || is_help(argv[argc - 1])) {
+    if (strcmp(verb, "help") == 0 || is_help(verb) || ends_with_help(argc, argv)) {
         usage(stdout);
         options_help();
         return 0;

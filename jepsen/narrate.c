@@ -23,6 +23,30 @@ enum stage {
     STAGE_ALL,
 };
 
+/* Returns the column after the time. */
+static int time_print(const struct narrator *n, int64_t time_ns)
+{
+    fputs(n->has_status_line ? "\r\033[K" : "", n->out);
+    return fprintf(n->out, "%5.1f s  ", (double)time_ns / 1e9);
+}
+
+void narrate_verbatim(const struct narrator *n, int64_t time_ns, const char *text)
+{
+    (void)time_print(n, time_ns);
+    fprintf(n->out, "%s\n", text);
+    fflush(n->out);
+}
+
+int64_t narrate_complete_ns(const struct narrator *n, const struct run *r)
+{
+    for (uint32_t i = 0; i < r->faults_count; i++) {
+        if (n->faults[i].stage == STAGE_NOTHING) {
+            return r->faults[i].begin_ns;
+        }
+    }
+    return INT64_MAX;
+}
+
 void narrate_line(const struct narrator *n, int64_t time_ns, const char *format, ...)
 {
     char text[NARRATE_LINE_BYTES];
@@ -31,8 +55,7 @@ void narrate_line(const struct narrator *n, int64_t time_ns, const char *format,
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    fputs(n->has_status_line ? "\r\033[K" : "", n->out);
-    text_wrap(n->out, fprintf(n->out, "%5.1f s  ", (double)time_ns / 1e9), text);
+    text_wrap(n->out, time_print(n, time_ns), text);
     fflush(n->out);
 }
 
@@ -164,6 +187,12 @@ static void end_print(struct narrator *n, const struct run *r, uint32_t i)
     char text[NARRATE_LINE_BYTES];
     struct outages lanes, nodes;
 
+    if (r->program != NULL) {
+        program_fault_describe(r, f, text, sizeof text);
+        narrate_line(n, run_fault_end_ns(r, f), "  #%u ends; %s", i + 1, text);
+        n->faults[i].stage = STAGE_ALL;
+        return;
+    }
     narrate_writes(r, f, text);
     narrate_line(n, run_fault_end_ns(r, f), "  #%u ends; during it, %s", i + 1, text);
     outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);

@@ -27,6 +27,12 @@ struct narrator {
 void narrate_line(const struct narrator *n, int64_t time_ns, const char *format, ...)
     KV_PRINTF(3, 4);
 
+/* Prints one line with its time, without wrapping it. `text` must be safe to print. */
+void narrate_verbatim(const struct narrator *n, int64_t time_ns, const char *text);
+
+/* Returns the time up to which the beginnings of all faults have been printed. */
+int64_t narrate_complete_ns(const struct narrator *n, const struct run *r);
+
 /* Prints what has happened to the run's faults, and any long pause, since the last
  * call. */
 void narrate_faults(struct narrator *n, const struct run *r, int64_t now_ns);

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "jepsen/env/cluster.h"
+#include "jepsen/env/copies.h"
 #include "jepsen/env/release.h"
 #include "jepsen/text.h"
 #include "jepsen/workload/workload.h"
@@ -15,7 +16,8 @@
 #include "common/util/buf.h"
 #include "common/util/parse.h"
 
-#define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+#define ALPHANUMERIC  "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+#define WORKLOAD_ONLY "applies only to kvjepsen's workloads, not to a program; omit it"
 
 enum option_kind {
     OPTION_TEXT,
@@ -29,9 +31,11 @@ enum option_kind {
 /* Where an option applies. */
 enum option_scope {
     SCOPE_ANY,
-    SCOPE_LOCAL,  /* Not to an existing cluster. */
-    SCOPE_REMOTE, /* Only to an existing cluster. */
-    SCOPE_CHECK,  /* Only to `kvjepsen check`. */
+    SCOPE_LOCAL,    /* Not to an existing cluster. */
+    SCOPE_REMOTE,   /* Only to an existing cluster. */
+    SCOPE_CHECK,    /* Only to `kvjepsen check`. */
+    SCOPE_WORKLOAD, /* Not to a user's program. */
+    SCOPE_PROGRAM,  /* Only to a user's program. */
 };
 
 struct option_row {
@@ -47,14 +51,23 @@ struct option_row {
 
 static const struct option_row rows[] = {
     {"workload", OPTION_TEXT, AT(workload), 0, 0,
-     "what the clients do; see `kvjepsen list`", SCOPE_ANY},
+     "what the clients do; see `kvjepsen list`", SCOPE_WORKLOAD},
     {"beside", OPTION_TEXT, AT(beside), 0, 0,
      "further workloads, separated by commas, that use the cluster at the same time; "
      "each has its own keys and --rate",
      SCOPE_LOCAL},
     {"nemesis", OPTION_TEXT, AT(nemesis), 0, 0,
-     "faults to inject, such as kill or partition:bridge,pause; also swarm or none",
+     "faults to inject, such as kill or partition:bridge,pause; also swarm or none; "
+     "a program gets a mixture unless this is given",
      SCOPE_LOCAL},
+    {"copies", OPTION_U32, AT(copies), 1, COPIES_MAX,
+     "number of copies of the program that run at once", SCOPE_PROGRAM},
+    {"check", OPTION_TEXT, AT(check), 0, 0,
+     "shell command that runs last, on the healed cluster; its failure makes the run "
+     "invalid",
+     SCOPE_PROGRAM},
+    {"check-timeout", OPTION_SECONDS, AT(check_timeout_s), 1, 86400,
+     "seconds that the check may take", SCOPE_PROGRAM},
     {"nodes", OPTION_U32, AT(nodes), 1, OPTIONS_NODES_MAX, "number of nodes",
      SCOPE_LOCAL},
     {"groups", OPTION_U32, AT(groups), 1, 256, "number of Raft groups that hold keys",
@@ -111,10 +124,13 @@ static const struct option_row rows[] = {
     {"time", OPTION_SECONDS, AT(time_s), 1, 86400,
      "seconds until the faults end, including --clean", SCOPE_ANY},
     {"clean", OPTION_SECONDS, AT(clean_s), 0, 3600,
-     "seconds of load before the first fault; half of a --time that is not longer",
+     "seconds of load before the first fault; half of a --time that is not longer, "
+     "and 1 for a program",
      SCOPE_ANY},
     {"quiet", OPTION_SECONDS, AT(quiet_s), 0, 3600,
-     "seconds of load after the faults have ended", SCOPE_ANY},
+     "seconds of load after the faults have ended; a program has 10 to exit, and "
+     "then gets SIGTERM",
+     SCOPE_ANY},
     {"interval", OPTION_SECONDS, AT(interval_s), 1, 3600,
      "seconds per nemesis period, which has one fault of each kind", SCOPE_ANY},
     {"period-ms", OPTION_MS, AT(period_ms), 0, 3600000,
@@ -127,27 +143,28 @@ static const struct option_row rows[] = {
      "milliseconds for which the leader of a key in use is cut off, before the faults "
      "of --nemesis begin",
      SCOPE_LOCAL},
-    {"rate", OPTION_U32, AT(rate), 1, 100000, "operations per second", SCOPE_ANY},
+    {"rate", OPTION_U32, AT(rate), 1, 100000, "operations per second", SCOPE_WORKLOAD},
     {"rate-min", OPTION_U32, AT(rate_min), 0, 100000,
      "minimum operations per second before the first fault; below it the verdict is "
      "unknown",
-     SCOPE_ANY},
+     SCOPE_WORKLOAD},
     {"concurrency", OPTION_U32, AT(concurrency), 1, 1024,
-     "number of workers (default: 2 x nodes x keys)", SCOPE_ANY},
-    {"keys", OPTION_U32, AT(keys), 1, 64, "number of keys in use at a time", SCOPE_ANY},
+     "number of workers (default: 2 x nodes x keys)", SCOPE_WORKLOAD},
+    {"keys", OPTION_U32, AT(keys), 1, 64, "number of keys in use at a time",
+     SCOPE_WORKLOAD},
     {"ops-per-key", OPTION_U32, AT(ops_per_key), 10, 1000000,
-     "operations on a key before it is replaced by a new key", SCOPE_ANY},
+     "operations on a key before it is replaced by a new key", SCOPE_WORKLOAD},
     {"deadline", OPTION_MS, AT(deadline_ms), 10, 60000,
-     "milliseconds that an operation may take", SCOPE_ANY},
+     "milliseconds that an operation may take", SCOPE_WORKLOAD},
     {"recovery-max", OPTION_MS, AT(recovery_max_ms), 1, 3600000,
      "milliseconds for which a kind of operation may fail at a node that must tolerate "
      "the fault, or be slow after links were degraded; a running cluster is judged "
      "only if this is given",
-     SCOPE_ANY},
+     SCOPE_WORKLOAD},
     {"read-level", OPTION_TEXT, AT(read_level), 0, 0,
      "consistency level of reads: linearizable, quorum, session or stale (default: "
      "set by the workload)",
-     SCOPE_ANY},
+     SCOPE_WORKLOAD},
     {"seed", OPTION_U64, AT(seed), 0, UINT64_MAX,
      "seed of all random choices (default: random)", SCOPE_ANY},
     {"store", OPTION_TEXT, AT(store), 0, 0, "directory in which runs are stored",
@@ -173,6 +190,7 @@ static const struct {
     const char *first, *title;
 } sections[] = {
     {"workload", "What to test"},
+    {"copies", "Your program, after --"},
     {"nodes", "A cluster that kvjepsen starts"},
     {"endpoints", "A running cluster"},
     {"time", "Timing (times also take a unit, as in 500ms, 10s or 2m)"},
@@ -188,6 +206,8 @@ void options_init(struct options *o)
     *o = (struct options){
         .workload = "register",
         .nemesis = "none",
+        .copies = 1,
+        .check_timeout_s = 60,
         .nodes = 5,
         .groups = 4,
         .env = "auto",
@@ -251,7 +271,7 @@ bool options_is_direct_only(const struct options *o)
     if (strcmp(o->indirect_links, "auto") != 0) {
         return strcmp(o->indirect_links, "off") == 0;
     }
-    return (partitions && o->seed % 2 == 0) ||
+    return (partitions && o->seed % 2 == 0 && o->program == NULL) ||
            (o->kvd_args != NULL &&
             strstr(o->kvd_args, "--disable-indirect-links") != NULL);
 }
@@ -305,6 +325,37 @@ static bool value_set(struct options *o, const struct option_row *row, const cha
     return true;
 }
 
+/* Sets the defaults that differ for a user's program. */
+static void program_defaults(struct options *o)
+{
+    o->workload = OPTIONS_PROGRAM_WORKLOAD;
+    if (!options_has(o, "nemesis")) {
+        o->nemesis = "swarm,partition,kill,lost-response,client-partition,client-pause";
+    }
+    /* In a network namespace, the program could not reach its other services. */
+    if (strcmp(o->env, "auto") == 0) {
+        o->env = "proxy";
+    }
+    if (!options_has(o, "clean")) {
+        o->clean_s = 1;
+    }
+    if (!options_has(o, "quiet")) {
+        o->quiet_s = 10;
+    }
+}
+
+static int program_take(struct options *o, int argc, char **argv, char *error,
+                        size_t error_bytes)
+{
+    if (argc == 0 || argv[0][0] == '\0') {
+        snprintf(error, error_bytes, "--: needs the program to test after it");
+        return KV_EINVAL;
+    }
+    o->program = argv;
+    program_defaults(o);
+    return 0;
+}
+
 int options_parse(struct options *o, int argc, char **argv, char *error,
                   size_t error_bytes)
 {
@@ -313,12 +364,18 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
         const struct option_row *row;
         char name[64]; /* Without the value, which may be a URL with a secret. */
 
+        if (strcmp(argv[i], "--") == 0) {
+            return program_take(o, argc - i - 1, argv + i + 1, error, error_bytes);
+        }
         snprintf(name, sizeof name, "%.*s", (int)strcspn(argv[i], "="), argv[i]);
         row = strncmp(name, "--", 2) == 0 ? row_find(name + 2) : NULL;
         if (row == NULL) {
             snprintf(error, error_bytes, "%s: no such option", name);
             text_add_nearest(error, error_bytes, name + strspn(name, "-"), "--",
                              row_name_at);
+            if (name[0] != '-') {
+                text_add(error, error_bytes, "; put -- before a program");
+            }
             return KV_EINVAL;
         }
         o->given |= UINT64_C(1) << (row - rows);
@@ -356,6 +413,10 @@ static const char *scope_refusal(const struct options *o, const struct option_ro
     switch (row->scope) {
     case SCOPE_ANY:
         break;
+    case SCOPE_WORKLOAD:
+        return o->program == NULL ? NULL : WORKLOAD_ONLY;
+    case SCOPE_PROGRAM:
+        return o->program != NULL ? NULL : "needs a program to test; add: -- PROGRAM";
     case SCOPE_CHECK:
         return is_check ? NULL : "applies only to `kvjepsen check`";
     case SCOPE_REMOTE:
@@ -364,6 +425,9 @@ static const char *scope_refusal(const struct options *o, const struct option_ro
                    ? NULL
                    : "needs a running cluster; add --endpoints or --context";
     case SCOPE_LOCAL:
+        if (row->at == AT(beside) && o->program != NULL) {
+            return WORKLOAD_ONLY;
+        }
         if (is_check || !options_is_remote(o) ||
             (row->at == AT(nemesis) && strcmp(o->nemesis, "none") == 0)) {
             break;
@@ -403,11 +467,31 @@ static const char *remote_refusal(const struct options *o)
     return NULL;
 }
 
+/* Returns what is wrong with the options for a user's program, or NULL. */
+static const char *program_refusal(const struct options *o, bool is_check)
+{
+    if (o->program != NULL && is_check) {
+        return "`kvjepsen check` runs no program; omit -- and what follows it";
+    }
+    if (o->program != NULL && options_is_remote(o)) {
+        return "a program runs only on nodes that kvjepsen starts; omit --endpoints "
+               "and --context";
+    }
+    if (!is_command(o->check)) {
+        return "--check is not UTF-8 or has more than 4096 bytes; put it in a script";
+    }
+    return NULL;
+}
+
 int options_admit(const struct options *o, bool is_check, char *error,
                   size_t error_bytes)
 {
-    const char *refusal;
+    const char *refusal = program_refusal(o, is_check);
 
+    if (refusal != NULL) {
+        snprintf(error, error_bytes, "%s", refusal);
+        return KV_EINVAL;
+    }
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         refusal =
             (o->given >> i & 1) != 0 ? scope_refusal(o, &rows[i], is_check) : NULL;
@@ -728,7 +812,8 @@ void options_help(void)
 static void word_print(struct buf *out, const char *word)
 {
     struct kv_bytes rest = kv_bytes_str(word);
-    bool is_plain = word[strspn(word, ALPHANUMERIC "._-/:@+,=%")] == '\0';
+    bool is_plain =
+        word[0] != '\0' && word[strspn(word, ALPHANUMERIC "._-/:@+,=%")] == '\0';
 
     buf_printf(out, is_plain ? " " : " '");
     while (rest.len > 0) {
@@ -752,6 +837,10 @@ void options_command(const struct options *o, char *out, size_t bytes)
     struct buf text;
 
     options_init(&usual);
+    if (o->program != NULL) {
+        program_defaults(&usual);
+        usual.replicas = o->nodes;
+    }
     buf_init(&text, bytes - 1);
     buf_printf(&text, "kvjepsen");
     for (const struct option_row *row = rows; row < rows + KV_ARRAY_COUNT(rows);
@@ -762,13 +851,20 @@ void options_command(const struct options *o, char *out, size_t bytes)
         value_print(o, row, mine, sizeof mine);
         value_print(&usual, row, theirs, sizeof theirs);
         if ((!shown && (strcmp(mine, theirs) == 0 || row->at == AT(name))) ||
-            (row->scope == SCOPE_LOCAL && options_is_remote(o))) {
+            (row->scope == SCOPE_LOCAL && options_is_remote(o)) ||
+            (row->scope == SCOPE_WORKLOAD && o->program != NULL)) {
             continue;
         }
         buf_printf(&text, " --%s", row->name);
         if (row->kind != OPTION_FLAG) { /* No text is empty, so "" is a number. */
             word_print(&text, mine[0] != '\0' ? mine : "0");
         }
+    }
+    for (char *const *word = o->program; word != NULL && *word != NULL; word++) {
+        if (word == o->program) {
+            buf_printf(&text, " --");
+        }
+        word_print(&text, *word);
     }
     snprintf(out, bytes, "%.*s", (int)text.len, (const char *)text.data);
     buf_close(&text);

@@ -12,6 +12,9 @@
 #include "client/kv.h"
 #include "common/base/check.h"
 
+/* The name of the workload in the files of a program's run. */
+#define OPTIONS_PROGRAM_WORKLOAD "program"
+
 enum {
     OPTIONS_ARGS_MAX = 64, /* Words of --kvd-args. */
     OPTIONS_BESIDE_MAX = 16,
@@ -38,6 +41,11 @@ struct options {
     const char *kvd_args;
     bool evict;
     bool secure; /* TLS everywhere, and clients log in. */
+    /* A user's program instead of a workload. */
+    char *const *program; /* The words after "--", NULL-terminated; NULL: none. */
+    const char *check;    /* A shell command; NULL: none. */
+    uint32_t copies;
+    uint32_t check_timeout_s;
     /* An existing cluster; see options_is_remote(). */
     const char *endpoints, *context, *secret_file; /* As for kvctl. */
     const char *prefix;
@@ -83,7 +91,8 @@ struct options {
 /* Fills in the defaults. */
 void options_init(struct options *o);
 
-/* Reads "--name value" and "--name=value"; `argv` is borrowed for as long as `o` lives.
+/* Reads "--name value", "--name=value" and "-- PROGRAM ARG...". `argv` is borrowed for
+ * as long as `o` lives, and with a program argv[argc] must be NULL.
  * `error` says what is wrong. Returns 0 or KV_EINVAL. */
 KV_MUST_CHECK int options_parse(struct options *o, int argc, char **argv, char *error,
                                 size_t error_bytes);

@@ -13,7 +13,6 @@
 
 enum {
     RUN_TICK_MS = 10,
-    RUN_FINAL_MS = 30000, /* For all final reads. */
     RUN_FAULT_WORD_BYTES = 1024,
     RUN_SIGNAL_ECHO_MS = 1000, /* timeout(1) and make deliver one signal twice. */
 };
@@ -38,13 +37,19 @@ static const char *phase_text(enum run_phase phase)
     return texts[phase];
 }
 
+/* A program has no operations to count. */
+static bool has_status_line(const struct run *r)
+{
+    return !r->o->quiet && r->program == NULL;
+}
+
 static void status_print(struct run_loop *l, uint64_t completed)
 {
     const struct workers_count *c = &l->workers.count;
     const struct run *r = l->r;
     const char *what = l->now_broken[0] != '\0' ? l->now_broken : phase_text(l->phase);
 
-    if (r->o->quiet) {
+    if (!has_status_line(r)) {
         return;
     }
     /* A terminal must not wrap the line, or the next one could not replace it. */
@@ -101,7 +106,7 @@ void run_cut_short(struct run_loop *l, const char *format, ...)
 /* Has the current phase reached its end at `end_ns`? */
 static bool phase_is_over(const struct run_loop *l, int64_t end_ns)
 {
-    return run_now_ns(l) >= end_ns || l->r->cut_short[0] != '\0';
+    return run_now_ns(l) >= end_ns || l->r->cut_short[0] != '\0' || l->are_clients_done;
 }
 
 struct run_fault *run_fault_add(struct run_loop *l, const char *kind, uint32_t number)
@@ -144,24 +149,14 @@ void run_heal_end(struct run_loop *l, bool is_healed, const char *value,
 
 /* ---- phases ---- */
 
-static void run_on_idle(void *ctx)
+void run_clients_idle(struct run_loop *l)
 {
-    struct run_loop *l = ctx;
     struct run *r = l->r;
 
     if (l->phase == RUN_DRAIN) {
         r->times.drain_ns = run_now_ns(l);
-        memcpy(r->ok_by_f, l->workers.ok_by_f, sizeof r->ok_by_f);
         l->phase = RUN_FINAL;
-        if (!l->target->is_beside) {
-            narrate_faults(&l->narrator, r, run_now_ns(l));
-            narrate_line(&l->narrator, run_now_ns(l),
-                         "the clients have stopped; checking the results");
-        }
-        workers_read_last(&l->workers,
-                          (r->is_existing && r->cut_short[0] != '\0') || !r->healed
-                              ? (uint64_t)RUN_SHORT_MS
-                              : RUN_FINAL_MS);
+        l->clients->finish(l);
         return;
     }
     KV_ASSERT(l->phase == RUN_FINAL);
@@ -208,7 +203,10 @@ static void run_on_tick(uv_timer_t *timer)
                phase_is_over(l, r->times.heal_ns + r->o->quiet_s * NS_PER_S)) {
         r->times.quiet_ns = run_now_ns(l);
         l->phase = RUN_DRAIN;
-        workers_stop(&l->workers);
+        l->clients->stop(l);
+    }
+    if (l->clients->tick != NULL && r->error[0] == '\0') {
+        l->clients->tick(l);
     }
     if (l->workers.failed) {
         snprintf(r->error, sizeof r->error, "cannot append to the history");
@@ -256,7 +254,7 @@ static void signals_open(struct run_loop *l)
     }
 }
 
-static int loop_open(struct run_loop *l)
+static void loop_open(struct run_loop *l)
 {
     int rc = uv_loop_init(&l->loop);
 
@@ -265,13 +263,16 @@ static int loop_open(struct run_loop *l)
     l->second_end_ns = NS_PER_S;
     l->tty = isatty(STDOUT_FILENO) == 1;
     l->narrator.out = stdout;
-    l->narrator.has_status_line = l->tty && !l->r->o->quiet;
+    l->narrator.has_status_line = l->tty && has_status_line(l->r);
     l->observer.observed = l->r->observed;
     l->observer.pauses = &l->r->pauses;
     uv_timer_init(&l->loop, &l->tick);
     l->tick.data = l;
     signals_open(l);
-    return workers_open(&l->workers, &l->workers_options);
+    uv_timer_start(&l->tick, run_on_tick, RUN_TICK_MS, RUN_TICK_MS);
+    if (l->clients->open != NULL) {
+        l->clients->open(l);
+    }
 }
 
 static void loop_close(struct run_loop *l)
@@ -284,7 +285,7 @@ static void loop_close(struct run_loop *l)
     }
     observer_close(&l->observer);
     observed_end(l->r->observed, run_now_ns(l));
-    workers_close(&l->workers);
+    l->clients->close(l);
     uv_close((uv_handle_t *)&l->tick, NULL);
     uv_run(&l->loop, UV_RUN_DEFAULT); /* Also waits for a job under way. */
     uv_loop_close(&l->loop);
@@ -295,33 +296,19 @@ static void loop_run(struct run_loop *l)
 {
     struct run *r = l->r;
 
-    if (loop_open(l) != 0) {
+    loop_open(l);
+    if (r->error[0] == '\0' && observer_open(&l->observer, &l->workers_options) != 0) {
         snprintf(r->error, sizeof r->error, "cannot create the clients");
-    } else {
-        uv_timer_start(&l->tick, run_on_tick, RUN_TICK_MS, RUN_TICK_MS);
-        if (r->is_existing || r->o->secure) {
-            workers_connect(&l->workers);
-        }
-        if (observer_open(&l->observer, &l->workers_options) != 0) {
-            snprintf(r->error, sizeof r->error, "cannot create the clients");
-        }
-        if (!l->target->is_beside) {
-            narrate_line(&l->narrator, 0,
-                         "%u clients run the workload %s on %u node%s for %u s",
-                         r->o->concurrency, r->workload->name, r->o->nodes,
-                         r->o->nodes > 1 ? "s" : "", r->o->time_s);
-        }
-        l->begin_ns = l->workers.o.begin_ns = l->observer.begin_ns = uv_hrtime();
+    }
+    if (r->error[0] == '\0') {
+        l->begin_ns = l->observer.begin_ns = uv_hrtime();
         l->phase = RUN_CLEAN;
-        workers_start(&l->workers);
+        l->clients->start(l);
         uv_run(&l->loop, UV_RUN_DEFAULT);
-        if (l->tty && !r->o->quiet) {
+        if (l->narrator.has_status_line) {
             printf("\r\033[K");
         }
     }
-    r->count = l->workers.count;
-    r->final_failed = l->workers.final_failed;
-    snprintf(r->bad, sizeof r->bad, "%s", l->workers.bad);
     loop_close(l);
 }
 
@@ -343,8 +330,6 @@ static struct workers_options workers_options_of(struct run_loop *l, uint64_t se
                                                          : options_level(r->o),
         .seed = seed,
         .history = &r->history,
-        .on_idle = run_on_idle,
-        .ctx = l,
     };
 }
 
@@ -359,12 +344,19 @@ int run_cluster(struct run *r, const struct run_target *target, void *state)
     l->r = r;
     l->target = target;
     l->state = state;
+    l->clients = r->program != NULL ? &run_program : &run_workers;
     prng_init(&seeds, r->o->seed);
     l->workers_options = workers_options_of(l, prng_next(&seeds));
     l->seed_nemesis = prng_next(&seeds);
     target->open(l);
+    if (r->error[0] == '\0' && l->clients->prepare != NULL) {
+        l->clients->prepare(l);
+    }
     if (r->error[0] == '\0') {
         loop_run(l);
+    }
+    if (l->clients->free != NULL) {
+        l->clients->free(l);
     }
     if (target->close != NULL) {
         target->close(l);

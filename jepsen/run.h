@@ -21,6 +21,7 @@
 #include "jepsen/nemesis/nemesis.h"
 #include "jepsen/observed.h"
 #include "jepsen/options.h"
+#include "jepsen/program/program.h"
 #include "jepsen/stalls.h"
 #include "jepsen/verdict.h"
 #include "jepsen/worker.h"
@@ -53,6 +54,10 @@ struct run_fault {
      * lane; -1: that never happened before the fault ended. Without pauses. */
     double recover_ms;
     double recover_end_ms; /* The same from the end of the fault on. */
+    /* Only in the run of a program. */
+    uint32_t copy; /* See nemesis_outcome. */
+    uint64_t hits; /* Not 0: the fault has met the program; see program/exposure.h. */
+    struct nemesis_leases leases;
 };
 
 /* When phases ended, since the run began. 0: never. */
@@ -73,6 +78,7 @@ struct run_explanation {
 struct run {
     const struct options *o; /* Borrowed. */
     const struct workload *workload;
+    struct program *program; /* Owned. NULL unless a user's program is the workload. */
     char dir[CLUSTER_PATH_BYTES];    /* Of this run, in the store. */
     char begun[32];                  /* Local time, the name of that folder. */
     char command[RUN_COMMAND_BYTES]; /* Repeats it. */

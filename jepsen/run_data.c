@@ -9,11 +9,14 @@
 
 /* ---- life ---- */
 
+/* A user's program records no operations. */
+static const struct workload no_workload = {.name = OPTIONS_PROGRAM_WORKLOAD};
+
 int run_open(struct run *r, const struct options *o)
 {
     memset(r, 0, sizeof *r);
     r->o = o;
-    r->workload = workload_find(o->workload);
+    r->workload = o->program != NULL ? &no_workload : workload_find(o->workload);
     if (r->workload == NULL) {
         snprintf(r->error, sizeof r->error, "--workload %s: no such workload",
                  o->workload);
@@ -24,7 +27,11 @@ int run_open(struct run *r, const struct options *o)
     options_command(o, r->command, sizeof r->command);
     r->faults = kv_mem_zalloc(RUN_FAULTS_MAX * sizeof *r->faults);
     r->observed = kv_mem_zalloc(sizeof *r->observed);
-    if (r->faults == NULL || r->observed == NULL) {
+    if (o->program != NULL) {
+        r->program = kv_mem_zalloc(sizeof *r->program);
+    }
+    if (r->faults == NULL || r->observed == NULL ||
+        (o->program != NULL && r->program == NULL)) {
         run_close(r);
         return KV_ENOMEM;
     }
@@ -42,6 +49,8 @@ void run_close(struct run *r)
     r->faults = NULL;
     kv_mem_free(r->observed);
     r->observed = NULL;
+    kv_mem_free(r->program);
+    r->program = NULL;
 }
 
 struct verdict *run_verdict(struct run *r, const char *checker)

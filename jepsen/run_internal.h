@@ -1,7 +1,8 @@
 /* jepsen/run_internal.h - the interface between the phases of a run and its cluster.
  *
  * run.c drives the clients through the phases. A *target* provides the cluster and its
- * faults: run_local.c starts a cluster, and remote/ uses an existing one.
+ * faults: run_local.c starts a cluster, and remote/ uses an existing one. The *clients*
+ * are the workers of a workload (run_workers.c), or a user's program (program/).
  *
  * Threads: the main thread, and one for each run of beside.h. */
 #ifndef KV_JEPSEN_RUN_INTERNAL_H
@@ -38,6 +39,10 @@ struct run_loop {
     struct run *r;
     const struct run_target *target;
     void *state; /* The target's own. */
+    const struct run_clients *clients;
+    void *clients_state;
+    bool are_clients_done; /* Further faults would be of no use. */
+    struct copies *copies; /* The target's, if it can run a program. */
     uv_loop_t loop;
     uv_timer_t tick;
     uv_signal_t signals[3];
@@ -75,6 +80,30 @@ struct run_target {
     /* The run follows another one, which handles signals, observes and narrates. */
     bool is_beside;
 };
+
+/* A failure sets r->error. Those marked with ? may be NULL. */
+struct run_clients {
+    /* ? Runs after the target's open(), and may also fork. */
+    void (*prepare)(struct run_loop *l);
+    /* ? Runs when the loop exists, before the clock starts. */
+    void (*open)(struct run_loop *l);
+    void (*start)(struct run_loop *l);
+    /* ? Runs every 10 ms. */
+    void (*tick)(struct run_loop *l);
+    /* These two begin RUN_DRAIN and RUN_FINAL. run_clients_idle() ends each. */
+    void (*stop)(struct run_loop *l);
+    void (*finish)(struct run_loop *l);
+    /* Closes the handles before the loop is closed. */
+    void (*close)(struct run_loop *l);
+    /* ? Runs last, before the target's close(), even if prepare() has not run. */
+    void (*free)(struct run_loop *l);
+};
+
+extern const struct run_clients run_workers;
+extern const struct run_clients run_program;
+
+/* Ends RUN_DRAIN or RUN_FINAL. */
+void run_clients_idle(struct run_loop *l);
 
 /* Returns the time since the run began. */
 int64_t run_now_ns(const struct run_loop *l);

@@ -31,6 +31,9 @@ struct local {
     /* The current or last job advances a task instead of running a step. */
     bool job_works;
     int64_t work_ns; /* Earliest time to advance the task again. */
+    /* While the nemesis prolongs a fault, the later steps move by as much. */
+    bool is_schedule_held;
+    int64_t held_ns, turn_ns;
     bool has_step;
     struct nemesis_step step;
     struct nemesis_outcome outcome;
@@ -94,6 +97,15 @@ static void task_note(struct run_loop *l, uint32_t number)
     }
 }
 
+static void leases_note(struct run *r, const struct nemesis_leases *leases)
+{
+    struct run_fault *f = fault_find(r, leases->fault);
+
+    if (f != NULL) {
+        f->leases = *leases;
+    }
+}
+
 /* A fault is tolerated at the nodes that had to serve after each step during it. */
 static void tolerated_note(struct run *r, const struct local *t)
 {
@@ -139,6 +151,8 @@ static void job_done(uv_work_t *job, int status)
     t->job_runs = false;
     task_note(l, t->outcome.finished);
     task_note(l, t->outcome.finished_job);
+    leases_note(l->r, &t->outcome.leases);
+    t->is_schedule_held = nemesis_holds_schedule(t->nemesis);
     if (l->phase == RUN_HEAL) {
         run_heal_end(l, t->outcome.effective, t->outcome.value, t->outcome.why);
         beside_heal_end(t->beside, t->outcome.effective);
@@ -160,6 +174,7 @@ static void job_done(uv_work_t *job, int status)
         f->tolerated = t->tolerated;
         f->healthy = t->outcome.healthy;
         f->effective = t->outcome.effective;
+        f->copy = t->outcome.copy;
         f->is_pending = t->outcome.pending;
         snprintf(f->text, sizeof f->text, "%s", t->outcome.text);
         if (t->outcome.served_ms != 0) {
@@ -185,12 +200,25 @@ static void job_begin(struct run_loop *l)
     }
 }
 
+/* Advances the clock of the nemesis' schedule, and returns it. */
+static int64_t schedule_advance_ms(struct run_loop *l)
+{
+    struct local *t = l->state;
+    const int64_t now_ns = run_now_ns(l);
+
+    if (t->is_schedule_held) {
+        t->held_ns += now_ns - t->turn_ns;
+    }
+    t->turn_ns = now_ns;
+    return (now_ns - l->r->times.clean_ns - t->held_ns) / NS_PER_MS;
+}
+
 static void faults_turn(struct run_loop *l)
 {
     struct local *t = l->state;
     struct run *r = l->r;
-    int64_t ms = (run_now_ns(l) - r->times.clean_ns) / NS_PER_MS;
-    bool due = t->has_step && (int64_t)t->step.at_ms <= ms;
+    int64_t ms = schedule_advance_ms(l);
+    bool due = t->has_step && !t->is_schedule_held && (int64_t)t->step.at_ms <= ms;
 
     if (t->job_runs) {
         return;
@@ -205,7 +233,8 @@ static void faults_turn(struct run_loop *l)
         t->job_works = true;
         job_begin(l);
     } else if (due) {
-        if (t->step.wants_group && !run_group_in_use(r, &t->step.group) &&
+        if (t->step.wants_group && r->program == NULL &&
+            !run_group_in_use(r, &t->step.group) &&
             ms < (int64_t)t->step.at_ms +
                      KV_MIN(RUN_FRESH_KEY_MS, r->o->long_partition_ms / 4)) {
             return;
@@ -246,6 +275,7 @@ static int cluster_begin(struct run_loop *l)
     struct nemesis_options no = {
         .text = r->o->nemesis,
         .seed = l->seed_nemesis,
+        .copies = r->program != NULL ? r->o->copies : 0,
         .interval_ms = options_period_ms(r->o),
         .fault_ms = r->o->fault_ms,
         .replicas = r->o->replicas,
@@ -335,6 +365,7 @@ static void local_open(struct run_loop *l)
         l->workers_options.endpoints = t->endpoints;
         l->workers_options.login = local_login;
         l->workers_options.login_ctx = t->cluster;
+        l->copies = cluster_copies(t->cluster);
         eviction_begin(l->r, t->cluster);
         t->beside = beside_start(l);
     }

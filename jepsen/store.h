@@ -6,6 +6,8 @@
  *   run.json                        numbers of the run and its faults, for tables
  *   report.html                     to look at
  *   nI/                             log and data of each node that kvjepsen started
+ *   program.log                     output of a user's program: program/log.h
+ *   shared/                         its KVJEPSEN_DIR
  *   beside/                         a store with the runs of --beside
  *   faults.log                      output of --fault-start and --fault-heal
  *   mark                            during a run with --endpoints: remote/faults.h

@@ -5,6 +5,7 @@
 
 #include "common/util/parse.h"
 #include "jepsen/outages.h"
+#include "jepsen/program/log.h"
 #include "jepsen/text.h"
 
 static const char *verdict_word(enum verdict_valid valid)
@@ -113,6 +114,15 @@ static void outages_print(FILE *out, const struct run *r)
     fputs(all.count > 0 ? "\n" : "", out);
 }
 
+static void program_print(FILE *out, const struct run *r)
+{
+    fprintf(out, "  faults     %u, %u met the program\n", r->nemesis.begun,
+            program_faults_met(r));
+    summary_verdicts(out, r);
+    summary_text(out, "  repeat     ", r->command);
+    fprintf(out, "  output     %s/" PROGRAM_LOG_NAME "\n", r->dir);
+}
+
 void summary_run(FILE *out, const struct run *r)
 {
     double seconds = (double)KV_MAX(r->times.quiet_ns, 1) / 1e9;
@@ -124,6 +134,10 @@ void summary_run(FILE *out, const struct run *r)
         fprintf(out, ", W = %u of %u", r->o->write_quorum, r->o->replicas);
     }
     fputc('\n', out);
+    if (r->program != NULL) {
+        program_print(out, r);
+        return;
+    }
     fprintf(out,
             "  operations %" PRIu64 " (%.0f/s): ok %" PRIu64 ", fail %" PRIu64
             ", info %" PRIu64 "; %" PRIu64 " of the fails are mismatches, not errors\n",

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -187,6 +188,18 @@ static int folders_make(struct cluster *c, const struct cluster_options *o, char
             }
         }
     }
+    return 0;
+}
+
+static int copies_map(struct cluster *c, char *error)
+{
+    void *shared = mmap(NULL, sizeof *c->copies, PROT_READ | PROT_WRITE,
+                        MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+
+    if (shared == MAP_FAILED) {
+        return open_fail(error, KV_EIO, "%s: %s", "memory");
+    }
+    c->copies = shared;
     return 0;
 }
 
@@ -385,7 +398,11 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
     pthread_mutex_init(&c->lock, NULL);
     rc = folders_make(c, o, error);
     if (rc == 0) {
+        rc = copies_map(c, error);
+    }
+    if (rc == 0) {
         k.dir = c->dir;
+        k.copies = c->copies;
         rc =
             keeper_start(c, &k, o->env == CLUSTER_AUTO ? CLUSTER_NETNS : o->env, error);
         /* Not root, or a container without /dev/net/tun. */
@@ -430,6 +447,9 @@ void cluster_close(struct cluster *c)
             cluster_path(c, i, "layer", path);
             power_layer_close(c->layers[i], path);
         }
+    }
+    if (c->copies != NULL) {
+        (void)munmap(c->copies, sizeof *c->copies);
     }
     pthread_mutex_destroy(&c->lock);
     kv_mem_free(c);

@@ -476,6 +476,9 @@ static void request_do(struct keeper *s, const struct keeper_request *q)
     case KEEPER_HEAL:
         net_heal(&s->net);
         break;
+    case KEEPER_COPIES:
+        s->net.ops->changed(&s->net);
+        break;
     case KEEPER_PROBE:
         net_probe_start(&s->net, q->from, q->to, q->count, q->bytes, q->wait_ms);
         return; /* Answered when it has ended. */
@@ -629,6 +632,7 @@ void keeper_main(int control, const struct keeper_config *k)
     s->net.ops = k->net;
     s->net.nodes = k->nodes;
     s->net.pcap = k->pcap;
+    s->net.copies = k->copies;
     s->net.clients_ns = -1;
     prng_init(&s->net.prng, k->seed);
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {

@@ -33,6 +33,7 @@ enum keeper_verb {
     KEEPER_CUT,
     KEEPER_SHAPE,
     KEEPER_HEAL,
+    KEEPER_COPIES, /* The faults in the shared `copies` have changed. */
     KEEPER_PROBE,
     KEEPER_SOCKET, /* Its reply brings one of the node's network. */
     KEEPER_CLOSE,
@@ -89,6 +90,7 @@ struct keeper_config {
     const char *kvd_old; /* NULL: none. */
     const char *dir;     /* Absolute. */
     const char *pcap;
+    struct copies *copies;   /* Shared with the harness. */
     const char *preload;     /* LD_PRELOAD of the nodes; NULL: none. */
     const char *preload_old; /* The same for kvd_old. */
     const char *const *kvd_args;

@@ -10,6 +10,7 @@
 #ifndef KV_JEPSEN_ENV_NET_H
 #define KV_JEPSEN_ENV_NET_H
 
+#include "jepsen/env/copies.h"
 #include "jepsen/env/link.h"
 
 enum {
@@ -72,6 +73,7 @@ struct net {
     int epoll_fd; /* The keeper's. */
     uint32_t nodes;
     struct link links[FAULT_ENDS_MAX][FAULT_ENDS_MAX]; /* [from][to] */
+    struct copies *copies;                             /* Only the proxy uses them. */
     struct prng prng;
     struct net_probe probe;
     const char *pcap; /* Path or NULL. */

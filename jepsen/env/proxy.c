@@ -7,7 +7,8 @@
  * Pieces of a stream wait until they are due, and while their direction
  * is cut. A new stream is not passed on before both directions are open, as no
  * handshake could come about. A piece that is too large for its link holds up all that
- * follows it, like a segment that TCP retransmits in vain.
+ * follows it, like a segment that TCP retransmits in vain. The streams of a user's
+ * program also meet the faults of copies.h.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -16,6 +17,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -26,7 +28,8 @@
 #include "rpc/peer/peer.h"
 
 enum {
-    PROXY_STREAMS_MAX = 1024,
+    PROXY_STREAMS_MAX = 8192,
+    PROXY_LOSS_ONE_IN = 3, /* Of the responses, while they are being lost. */
     PROXY_FLOW_BYTES_MAX = 256 * 1024, /* Then reading stops. */
     PROXY_READ_BYTES = 16 * 1024,
     PROXY_NAME_BYTES = 28, /* Of a frame: up to the sender's node id, at 24. */
@@ -75,6 +78,8 @@ struct stream {
     uint32_t end[2];
     uint16_t port; /* Of the wanted one. */
     bool probe;
+    struct copy *copy;   /* That has dialed; NULL: anyone else. */
+    bool has_lost;       /* A response was dropped, so no later one may be delivered. */
     struct flow flow[2]; /* [0] from fd[0] to fd[1]. */
 };
 
@@ -88,6 +93,7 @@ struct proxy_net {
     uint8_t part[FAULT_PROBE_LARGE_BYTES]; /* Of a probe's message. */
     size_t part_len;
     char prefix[16]; /* "127.X.Y." */
+    struct copies_sockets known;
 };
 
 /* ---- sockets ---- */
@@ -190,7 +196,24 @@ static void stream_free(struct stream *s)
             (void)close(s->fd[side]);
         }
     }
+    if (s->copy != NULL) {
+        s->copy->connections--;
+    }
     *s = (struct stream){.phase = STREAM_FREE, .fd = {-1, -1}};
+}
+
+/* Frees the stream, and sends RST to the side that has dialed. */
+static void stream_reset(struct stream *s)
+{
+    const struct linger at_once = {.l_onoff = 1};
+
+    (void)setsockopt(s->fd[0], SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
+    stream_free(s);
+}
+
+static bool is_copy_cut(const struct stream *s)
+{
+    return s->copy != NULL && (s->copy->cut & CLUSTER_BIT(s->end[1])) != 0;
 }
 
 static struct stream *stream_new(struct net *n)
@@ -246,7 +269,7 @@ static bool flow_is_held(struct net *n, const struct stream *s, int side)
 {
     const struct link *l = link_of(n, s, side);
 
-    return l->cut || link_is_too_large(l, s->flow[side].first->len);
+    return l->cut || is_copy_cut(s) || link_is_too_large(l, s->flow[side].first->len);
 }
 
 /* Returns how many more bytes may be read for a direction. */
@@ -317,7 +340,11 @@ static void stream_dial(struct net *n, struct stream *s)
     struct proxy_net *w = own(n);
     char sink[CLUSTER_ADDRESS_BYTES];
 
-    if (link_of(n, s, 0)->cut || (link_of(n, s, 1)->cut && !s->probe)) {
+    if (is_copy_cut(s) && s->phase != STREAM_HELD) {
+        n->copies->held++;
+    }
+    if (link_of(n, s, 0)->cut || (link_of(n, s, 1)->cut && !s->probe) ||
+        is_copy_cut(s)) {
         s->phase = STREAM_HELD;
         watch(n, s, 0, 0);
         return;
@@ -392,6 +419,41 @@ static void stream_name(struct net *n, struct stream *s)
     stream_dial(n, s);
 }
 
+/* Decides whether a copy loses the data that a node has just sent. The node has
+ * executed the request by then. The proxy does not parse the data, which may be
+ * encrypted. */
+static bool response_drop(struct net *n, struct stream *s)
+{
+    if (s->has_lost) {
+        return true;
+    }
+    if (n->copies->loss == COPIES_LOSS_NONE ||
+        prng_below(&n->prng, PROXY_LOSS_ONE_IN) != 0) {
+        return false;
+    }
+    n->copies->lost++;
+    s->has_lost = true;
+    if (n->copies->loss == COPIES_LOSS_RESET) {
+        stream_reset(s);
+    }
+    return true;
+}
+
+/* Passes data of a copy's stream on, unless it is lost. May free the stream. */
+static void copy_data_add(struct net *n, struct stream *s, int side,
+                          const uint8_t *data, size_t len)
+{
+    if (side == 0) {
+        s->copy->bytes += len;
+    } else if (response_drop(n, s)) {
+        return;
+    }
+    if (is_copy_cut(s)) {
+        n->copies->held++;
+    }
+    flow_add(n, s, side, data, len);
+}
+
 static void stream_read(struct net *n, struct stream *s, int side)
 {
     struct flow *f = &s->flow[side];
@@ -403,7 +465,9 @@ static void stream_read(struct net *n, struct stream *s, int side)
         return;
     }
     len = recv(s->fd[side], data, KV_MIN(room, sizeof data), 0);
-    if (len > 0) {
+    if (len > 0 && s->copy != NULL) {
+        copy_data_add(n, s, side, data, (size_t)len);
+    } else if (len > 0) {
         flow_add(n, s, side, data, (size_t)len);
     } else if (len == 0 || (errno != EAGAIN && errno != EINTR)) {
         f->ended = true;
@@ -439,10 +503,12 @@ static void accept_all(struct net *n, uint32_t tag)
         struct stream *s;
 
         if (fd < 0) {
+            n->copies->refused += errno == EMFILE;
             return;
         }
         s = stream_new(n);
         if (s == NULL) {
+            n->copies->refused++;
             (void)close(fd);
             continue;
         }
@@ -451,6 +517,12 @@ static void accept_all(struct net *n, uint32_t tag)
         s->end[1] = tag / 2;
         s->port = tag % 2 == 0 ? NET_PORT_CLIENT : NET_PORT_PEER;
         s->end[0] = s->port == NET_PORT_PEER ? node_dialing(n, s) : 0;
+        if (s->port == NET_PORT_CLIENT) {
+            s->copy = copies_find_owner(n->copies, &w->known, fd);
+        }
+        if (s->copy != NULL) {
+            s->copy->connections++;
+        }
         if (s->port == NET_PORT_CLIENT || s->end[0] != 0) {
             stream_dial(n, s);
         } else {
@@ -621,7 +693,9 @@ static void proxy_changed(struct net *n)
     uint64_t now_ns = net_now_ns();
 
     for (uint32_t i = 0; i < w->streams_high; i++) {
-        if (w->streams[i].phase == STREAM_HELD) {
+        if (w->streams[i].has_lost && n->copies->loss == COPIES_LOSS_NONE) {
+            stream_reset(&w->streams[i]);
+        } else if (w->streams[i].phase == STREAM_HELD) {
             stream_dial(n, &w->streams[i]);
         } else {
             stream_pump(n, &w->streams[i], now_ns);
@@ -662,6 +736,17 @@ static void hosts_name(struct net *n, uint32_t i)
              y * 256 + 100 + i);
 }
 
+/* Each stream takes two descriptors. */
+static void descriptors_allow(void)
+{
+    struct rlimit limit;
+
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
+        limit.rlim_cur = limit.rlim_max;
+        (void)setrlimit(RLIMIT_NOFILE, &limit);
+    }
+}
+
 static int proxy_open(struct net *n)
 {
     struct proxy_net *w = kv_mem_zalloc(sizeof *w);
@@ -672,6 +757,7 @@ static int proxy_open(struct net *n)
         return net_fail(n, "memory", ENOMEM);
     }
     n->own = w;
+    descriptors_allow();
     w->sink = w->sink_fd = w->source_fd = -1;
     for (int i = 0; i < PROXY_LISTENERS; i++) {
         w->listeners[i] = -1;

@@ -21,15 +21,44 @@ enum {
 };
 
 static const struct nemesis_action *const actions[] = {
-    &nemesis_partition, &nemesis_kill,      &nemesis_term,      &nemesis_pause,
-    &nemesis_power,     &nemesis_storm,     &nemesis_packet,    &nemesis_slow_link,
-    &nemesis_slow_cpu,  &nemesis_slow_disk, &nemesis_full_disk, &nemesis_clock,
-    &nemesis_corrupt,   &nemesis_rollback,  &nemesis_wipe,      &nemesis_clone,
-    &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
-    &nemesis_certs,     &nemesis_users,     &nemesis_groups,    &nemesis_wan,
-    &nemesis_sick,      &nemesis_slow_dns,  &nemesis_twin,      &nemesis_revert,
-    &nemesis_partial,   &nemesis_tunnel,    &nemesis_deposed,   &nemesis_lossy,
-    &nemesis_narrow,    &nemesis_mtu,       &nemesis_far,
+    &nemesis_partition,
+    &nemesis_kill,
+    &nemesis_term,
+    &nemesis_pause,
+    &nemesis_power,
+    &nemesis_storm,
+    &nemesis_packet,
+    &nemesis_slow_link,
+    &nemesis_slow_cpu,
+    &nemesis_slow_disk,
+    &nemesis_full_disk,
+    &nemesis_clock,
+    &nemesis_corrupt,
+    &nemesis_rollback,
+    &nemesis_wipe,
+    &nemesis_clone,
+    &nemesis_panic,
+    &nemesis_member,
+    &nemesis_away,
+    &nemesis_upgrade,
+    &nemesis_certs,
+    &nemesis_users,
+    &nemesis_groups,
+    &nemesis_wan,
+    &nemesis_sick,
+    &nemesis_slow_dns,
+    &nemesis_twin,
+    &nemesis_revert,
+    &nemesis_partial,
+    &nemesis_tunnel,
+    &nemesis_deposed,
+    &nemesis_lossy,
+    &nemesis_narrow,
+    &nemesis_mtu,
+    &nemesis_far,
+    &nemesis_lost_response,
+    &nemesis_client_partition,
+    &nemesis_client_pause,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -215,6 +244,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
         return KV_ENOMEM;
     }
     n->c = c;
+    n->copies = o->copies;
     n->has_indirect = o->has_indirect;
     n->nodes = cluster_size(c);
     n->replicas = o->replicas != 0 ? o->replicas : map_copies_default(n->nodes);
@@ -230,6 +260,8 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     }
     prng_init(&p, o->seed ^ 0x76696374696d73ull);
     n->victims = targets_draw(&p, n->nodes, KV_MAX((n->nodes - 1) / 2, 1u));
+    n->cut_turn = (uint32_t)prng_below(&p, COPIES_MAX);
+    n->pause_turn = (uint32_t)prng_below(&p, COPIES_MAX);
     n->sum.kinds = n->plan.items_count;
     *out_n = n;
     return 0;
@@ -302,7 +334,7 @@ static void fault_describe(const struct nemesis *n, const struct nemesis_fault *
     bool has_cut = out->text[0] != '\0';
     uint32_t mask = f->mask;
 
-    if (has_cut && f->action->end == partition_end) {
+    if (has_cut && (f->action->end == partition_end || f->copy != 0)) {
         return;
     }
     if (f->action == &nemesis_rollback || mask == CLUSTER_ALL(n->nodes)) {
@@ -355,7 +387,12 @@ static bool is_active(const struct task *t)
 
 bool nemesis_has_task(const struct nemesis *n)
 {
-    return is_active(&n->task) || is_active(&n->job);
+    return is_active(&n->task) || is_active(&n->job) || nemesis_holds_schedule(n);
+}
+
+bool nemesis_holds_schedule(const struct nemesis *n)
+{
+    return n->leases_fault != 0;
 }
 
 void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
@@ -364,6 +401,10 @@ void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
     struct task *t = is_job ? &n->job : &n->task;
 
     *out = (struct nemesis_outcome){.effective = false};
+    if (nemesis_holds_schedule(n)) {
+        client_pause_work(n, out);
+        return;
+    }
     if (!is_active(t)) {
         return;
     }

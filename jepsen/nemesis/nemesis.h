@@ -28,6 +28,11 @@ enum {
     NEMESIS_WORK_MS = 50, /* Between two turns of a task that has to wait. */
 };
 
+/* The kinds that affect a user's program instead of the cluster. */
+#define NEMESIS_LOST_RESPONSE    "lost-response"
+#define NEMESIS_CLIENT_PARTITION "client-partition"
+#define NEMESIS_CLIENT_PAUSE     "client-pause"
+
 /* A row of the registry. */
 struct nemesis_kind {
     const char *name;    /* "partition" */
@@ -41,6 +46,7 @@ struct nemesis_kind {
 struct nemesis_options {
     const char *text; /* NULL or "none": no faults. */
     uint64_t seed;
+    uint32_t copies;            /* Of the user's program; 0: there is none. */
     uint32_t interval_ms;       /* Length of a period; 0: 10,000. */
     uint32_t fault_ms;          /* Of each fault, from its period's start; 0: drawn. */
     uint32_t replicas;          /* Of each group at first; 0: kvd's default. */
@@ -65,6 +71,13 @@ struct nemesis_step {
     uint32_t slot;    /* Ours: the fault's place in the table. */
 };
 
+/* What has happened to the leases during a client-pause. */
+struct nemesis_leases {
+    uint32_t fault; /* Its number; 0: nothing is known. */
+    uint32_t expired;
+    bool is_unknown; /* The copy may hold further ones. */
+};
+
 /* What came of a step. */
 struct nemesis_outcome {
     bool effective; /* The probe saw it. For an end: the fault is gone. */
@@ -81,6 +94,8 @@ struct nemesis_outcome {
     bool pending;         /* A task was begun; whether it is effective is told later: */
     uint32_t finished;    /* Number of the fault whose task is done now; 0: none. */
     uint32_t finished_job; /* The same for the nemesis groups. */
+    uint32_t copy;         /* The one copy of a program that the fault affects, or 0. */
+    struct nemesis_leases leases;
 };
 
 /* Sums over a run. */
@@ -125,6 +140,9 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
 
 /* Is a task under way? */
 bool nemesis_has_task(const struct nemesis *n);
+
+/* Does the task prolong a fault? The clock of the schedule then stands still. */
+bool nemesis_holds_schedule(const struct nemesis *n);
 
 /* Lets the task do what it can do now, one stage at most. The outcome's value is ""
  * when it has to wait. */

@@ -6,9 +6,11 @@
 #define KV_JEPSEN_NEMESIS_NEMESIS_PARTS_H
 
 #include "jepsen/env/auth.h"
+#include "jepsen/env/copies.h"
 #include "jepsen/env/patience.h"
 #include "jepsen/nemesis/bulk.h"
 #include "jepsen/nemesis/fillers.h"
+#include "jepsen/nemesis/leases.h"
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/supervisor.h"
 #include "jepsen/nemesis/targets.h"
@@ -32,6 +34,8 @@ struct nemesis_fault {
     bool begun;                 /* And not ended. */
     struct auth_user principal; /* users */
     uint64_t principal_rev;     /* Of his row; 0: none is known to be written. */
+    uint32_t copy;              /* Of the user's program, from 1; 0: none. */
+    pid_t root;                 /* client-pause: the ancestor of what was stopped. */
 };
 
 /* What a kind does. Both set out->value, and where they fail out->why; true: the
@@ -86,6 +90,11 @@ struct nemesis {
     uint32_t rolls;    /* Of all nodes to the other kvd; odd: they run the new one. */
     uint64_t late_ms;  /* See nemesis_options. */
     bool has_indirect; /* See nemesis_options. */
+    uint32_t copies;   /* See nemesis_options. */
+    uint32_t cut_turn, pause_turn; /* The copies that those faults affect next. */
+    struct leases leases;          /* Of the copy that client-pause has stopped. */
+    uint32_t leases_fault;         /* That fault's number while it waits for them. */
+    uint32_t leases_node;          /* Selects the node that is asked for them. */
     struct corrupt corrupt;
     struct supervisor supervisor;
     char baseline[NEMESIS_REPORT_BYTES]; /* /v1/cluster before the fault, */
@@ -127,6 +136,9 @@ extern const struct nemesis_action nemesis_away;
 extern const struct nemesis_action nemesis_upgrade;
 extern const struct nemesis_action nemesis_certs;
 extern const struct nemesis_action nemesis_users;
+extern const struct nemesis_action nemesis_lost_response;
+extern const struct nemesis_action nemesis_client_partition;
+extern const struct nemesis_action nemesis_client_pause;
 
 /* ---- for the actions ---- */
 
@@ -154,6 +166,11 @@ void nemesis_sleep_ms(uint32_t ms);
 /* Returns a metric without labels, or 0 if the node does not answer. Leaves all its
  * metrics in n->report. */
 uint64_t nemesis_metric(struct nemesis *n, uint32_t node, const char *name);
+
+/* ---- clients.c ---- */
+
+/* Looks at the leases once, and clears n->leases_fault when the pause may end. */
+void client_pause_work(struct nemesis *n, struct nemesis_outcome *out);
 
 /* ---- links.c ---- */
 

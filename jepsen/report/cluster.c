@@ -17,8 +17,7 @@ static double seconds(int64_t ns)
     return (double)ns / 1e9;
 }
 
-/* Row 0 has the faults, and row I + 1 node I. */
-static int row_middle(uint32_t row)
+int report_row_middle(uint32_t row)
 {
     return REPORT_TOP + (int)row * ROW_HEIGHT + ROW_HEIGHT / 2;
 }
@@ -32,7 +31,7 @@ static void bar_begin(FILE *f, const struct run *r, uint32_t row, const char *cl
     fprintf(f,
             "<rect class=\"%s\" x=\"%.1f\" y=\"%d\" width=\"%.1f\" height=\"%d\">"
             "<title>%.1f s to %.1f s: ",
-            class, x, row_middle(row) - BAR_HEIGHT / 2,
+            class, x, report_row_middle(row) - BAR_HEIGHT / 2,
             KV_MAX(plot_x_of(r, seconds(end_ns)) - x, 2.0), BAR_HEIGHT,
             seconds(begin_ns), seconds(end_ns));
 }
@@ -53,15 +52,21 @@ static uint32_t row_of(const struct observed *o, uint32_t id)
     return at + 1;
 }
 
-static void labels_write(FILE *f, const struct observed *o, uint32_t rows)
+/* The rows from `program_row` on are those of a user's program. */
+static void labels_write(FILE *f, const struct run *r, uint32_t program_row,
+                         uint32_t rows)
 {
+    const struct observed *o = r->observed;
+
     for (uint32_t row = 0; row < rows; row++) {
         fprintf(f,
                 "<path class=\"grid\" d=\"M%d %dH%d\"/><text class=\"axis\" x=\"%d\" "
                 "y=\"%d\" text-anchor=\"end\">",
-                REPORT_LEFT, row_middle(row), REPORT_WIDTH - 8, REPORT_LEFT - 6,
-                row_middle(row) + 4);
-        if (row == 0 || row > o->nodes_count) {
+                REPORT_LEFT, report_row_middle(row), REPORT_WIDTH - 8, REPORT_LEFT - 6,
+                report_row_middle(row) + 4);
+        if (row >= program_row) {
+            fputs(r->program->commands[row - program_row].name, f);
+        } else if (row == 0 || row > o->nodes_count) {
             fputs(row == 0 ? "faults" : o->nodes_count > 0 ? "others" : "nodes", f);
         } else {
             fprintf(f, "node %u<title>", o->nodes[row - 1].id);
@@ -91,7 +96,7 @@ static void bands_write(FILE *f, const struct run *r, uint32_t rows)
         fputs("</title></rect>\n", f);
         if (x >= free_x) {
             fprintf(f, "<text class=\"kind\" x=\"%.1f\" y=\"%d\">#%u</text>\n", x + 1,
-                    row_middle(0) + 4, i + 1);
+                    report_row_middle(0) + 4, i + 1);
             free_x = x + LABEL_WIDTH;
         }
     }
@@ -114,7 +119,7 @@ static void errors_write(FILE *f, const struct run *r)
 
             if (end_x > drawn_x[row]) {
                 fprintf(f, "M%d %dH%d", (int)plot_x_of(r, seconds(op->time_ns)),
-                        row_middle(row) + BAR_HEIGHT / 2 + 2, end_x);
+                        report_row_middle(row) + BAR_HEIGHT / 2 + 2, end_x);
                 drawn_x[row] = end_x;
             }
         }
@@ -133,36 +138,57 @@ static void violation_write(FILE *f, const struct run *r, uint32_t rows)
     }
     if (e->node != 0) {
         fprintf(f, "<circle class=\"violation\" cx=\"%.1f\" cy=\"%d\" r=\"8\"/>\n", x,
-                row_middle(row_of(r->observed, e->node)));
+                report_row_middle(row_of(r->observed, e->node)));
     }
+}
+
+static void legend_write(FILE *f, const struct run *r)
+{
+    fputs("<p class=\"legend\"><span><span class=\"swatch fault\"></span>fault</span> ",
+          f);
+    if (r->program == NULL) {
+        fputs("<span><span class=\"swatch fail\"></span>"
+              "requests failed or timed out</span> ",
+              f);
+    }
+    fputs("<span><span class=\"swatch unreachable\"></span>node unreachable</span> "
+          "<span><span class=\"swatch leaderless\"></span>node knows no leader of "
+          "a group</span> "
+          "<span>&#9670; node became a leader</span>",
+          f);
+    if (r->program != NULL) {
+        fputs(" <span><span class=\"swatch running\"></span>running</span> "
+              "<span><span class=\"swatch suspended\"></span>paused or cut off</span> "
+              "<span><b>|</b> output; point at it to read it</span>",
+              f);
+    }
+    if (r->explanation.end_ns != 0) {
+        fprintf(f, " <span><b style=\"color:#C0392B\">|</b> the %s</span>",
+                r->program != NULL ? "failure" : "violation");
+    }
+    fputs("</p>\n", f);
 }
 
 void report_cluster_timeline(FILE *f, const struct run *r)
 {
     const struct observed *o = r->observed;
-    uint32_t rows = KV_MAX(o->nodes_count, 1u) + 1;
+    uint32_t program_row = KV_MAX(o->nodes_count, 1u) + 1;
+    uint32_t rows;
     int height;
 
     for (uint32_t i = 0; i < o->changes_count; i++) {
-        rows = KV_MAX(rows, row_of(o, o->changes[i].to) + 1);
+        program_row = KV_MAX(program_row, row_of(o, o->changes[i].to) + 1);
     }
+    rows = program_row + (r->program != NULL ? r->program->count : 0);
     height = REPORT_TOP + (int)rows * ROW_HEIGHT + REPORT_BOTTOM;
-    fprintf(
-        f,
-        "<h2>Timeline of nodes and leaders</h2>\n<p class=\"legend\">"
-        "<span><span class=\"swatch fault\"></span>fault</span> "
-        "<span><span class=\"swatch fail\"></span>requests failed or timed out</span> "
-        "<span><span class=\"swatch unreachable\"></span>node unreachable</span> "
-        "<span><span class=\"swatch leaderless\"></span>node knows no leader of "
-        "a group</span> "
-        "<span>&#9670; node became a leader</span>%s</p>\n"
-        "<svg id=\"cluster\" class=\"plot\" viewBox=\"0 0 %d %d\" width=\"%d\" "
-        "height=\"%d\">\n",
-        r->explanation.end_ns != 0
-            ? " <span><b style=\"color:#C0392B\">|</b> the violation</span>"
-            : "",
-        REPORT_WIDTH, height, REPORT_WIDTH, height);
-    labels_write(f, o, rows);
+    fprintf(f, "<h2>Timeline of %s</h2>\n",
+            r->program != NULL ? "nodes and program" : "nodes and leaders");
+    legend_write(f, r);
+    fprintf(f,
+            "<svg id=\"cluster\" class=\"plot\" viewBox=\"0 0 %d %d\" width=\"%d\" "
+            "height=\"%d\">\n",
+            REPORT_WIDTH, height, REPORT_WIDTH, height);
+    labels_write(f, r, program_row, rows);
     plot_time_axis(f, r, height);
     bands_write(f, r, rows);
     errors_write(f, r);
@@ -178,8 +204,12 @@ void report_cluster_timeline(FILE *f, const struct run *r)
         fprintf(f,
                 "<path class=\"leader\" d=\"M%.1f %dl5 5l-5 5l-5-5z\"><title>%.1f s: "
                 "group %u, from node %u to node %u</title></path>\n",
-                plot_x_of(r, seconds(x->time_ns)), row_middle(row_of(o, x->to)) - 5,
-                seconds(x->time_ns), x->group, x->from, x->to);
+                plot_x_of(r, seconds(x->time_ns)),
+                report_row_middle(row_of(o, x->to)) - 5, seconds(x->time_ns), x->group,
+                x->from, x->to);
+    }
+    if (r->program != NULL) {
+        report_program_rows(f, r, program_row);
     }
     violation_write(f, r, rows);
     fputs("</svg>\n", f);

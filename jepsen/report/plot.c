@@ -106,6 +106,9 @@ static double seconds_of(const struct run *r)
 {
     const struct history *h = &r->history;
 
+    if (r->program != NULL) {
+        return KV_MAX((double)r->times.final_ns / NS_PER_S, 1.0);
+    }
     return h->count == 0 ? 1
                          : KV_MAX((double)h->ops[h->count - 1].time_ns / NS_PER_S, 1.0);
 }

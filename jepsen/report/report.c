@@ -8,6 +8,7 @@
 #include "jepsen/handoffs.h"
 #include "jepsen/narrate.h"
 #include "jepsen/outages.h"
+#include "jepsen/program/log.h"
 #include "jepsen/report/page.h"
 #include "jepsen/text.h"
 #include "common/base/err.h"
@@ -152,10 +153,23 @@ const char *report_colour(const char *kind)
 
 /* ---- the page ---- */
 
+static void operations_write(FILE *f, const struct run *r)
+{
+    uint64_t mismatches = history_mismatches(&r->history);
+
+    fprintf(f,
+            "%" PRIu64 " operations: %" PRIu64 " ok, %" PRIu64 " mismatches, %" PRIu64
+            " failed, %" PRIu64 " unknown; %u faults, %u confirmed by a probe. "
+            "Data: <a href=\"history.txt\">history.txt</a>, "
+            "<a href=\"history.edn\">history.edn</a>, ",
+            r->count.ok + r->count.fail + r->count.info, r->count.ok, mismatches,
+            r->count.fail - mismatches, r->count.info, r->nemesis.begun,
+            r->nemesis.effective);
+}
+
 static void head_write(FILE *f, const struct run *r)
 {
     const char *valid = verdict_name(r->valid);
-    uint64_t mismatches = history_mismatches(&r->history);
 
     fprintf(f, "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
                "<meta name=\"viewport\" content=\"width=device-width\">\n<title>");
@@ -179,16 +193,16 @@ static void head_write(FILE *f, const struct run *r)
     report_text(f, r->begun);
     fputs(", ", f);
     report_text(f, r->env);
-    fprintf(f,
-            ", %u nodes; %" PRIu64 " operations: %" PRIu64 " ok, %" PRIu64
-            " mismatches, %" PRIu64 " failed, %" PRIu64
-            " unknown; %u faults, %u confirmed by a probe. "
-            "Data: <a href=\"history.txt\">history.txt</a>, "
-            "<a href=\"history.edn\">history.edn</a>, "
-            "<a href=\"results.json\">results.json</a></p>\n<pre>",
-            r->o->nodes, r->count.ok + r->count.fail + r->count.info, r->count.ok,
-            mismatches, r->count.fail - mismatches, r->count.info, r->nemesis.begun,
-            r->nemesis.effective);
+    fprintf(f, ", %u nodes; ", r->o->nodes);
+    if (r->program != NULL) {
+        fprintf(f,
+                "%u faults, of which %u met the program. "
+                "Data: <a href=\"" PROGRAM_LOG_NAME "\">" PROGRAM_LOG_NAME "</a>, ",
+                r->nemesis.begun, program_faults_met(r));
+    } else {
+        operations_write(f, r);
+    }
+    fputs("<a href=\"results.json\">results.json</a></p>\n<pre>", f);
     report_text(f, r->command);
     fputs("</pre>\n", f);
 }
@@ -450,6 +464,28 @@ static void anomalies_write(FILE *f, const struct run *r)
     }
 }
 
+static void workload_details_write(FILE *f, const struct run *r)
+{
+    faults_write(f, r);
+    explained_write(f, r);
+    verdicts_write(f, r);
+    plot_write(f, r);
+    report_cluster_tables(f, r);
+    if (!r->is_existing) {
+        handoffs_write(f, r);
+    }
+    anomalies_write(f, r);
+}
+
+static void program_details_write(FILE *f, const struct run *r)
+{
+    report_program_table(f, r);
+    explained_write(f, r);
+    verdicts_write(f, r);
+    report_cluster_tables(f, r);
+    handoffs_write(f, r);
+}
+
 int report_write(struct run *r)
 {
     char path[CLUSTER_PATH_BYTES + 32];
@@ -462,15 +498,11 @@ int report_write(struct run *r)
         head_write(f, r);
         conditions_write(f, r);
         report_cluster_timeline(f, r);
-        faults_write(f, r);
-        explained_write(f, r);
-        verdicts_write(f, r);
-        plot_write(f, r);
-        report_cluster_tables(f, r);
-        if (!r->is_existing) {
-            handoffs_write(f, r);
+        if (r->program != NULL) {
+            program_details_write(f, r);
+        } else {
+            workload_details_write(f, r);
         }
-        anomalies_write(f, r);
         fprintf(f, "<script>\n%s</script>\n</body></html>\n", page_script);
         rc = ferror(f) != 0;
         rc |= fclose(f) != 0;

@@ -70,6 +70,15 @@ void plot_time_axis(FILE *f, const struct run *r, int height);
 void report_cluster_timeline(FILE *f, const struct run *r);
 void report_cluster_tables(FILE *f, const struct run *r);
 
+/* Returns the y of a row of that timeline. Row 0 has the faults, and row I + 1 node
+ * I. */
+int report_row_middle(uint32_t row);
+
+/* A user's program: a row of the timeline for each command, and a table of its output
+ * between the faults. */
+void report_program_rows(FILE *f, const struct run *r, uint32_t first_row);
+void report_program_table(FILE *f, const struct run *r);
+
 /* Who did what around an anomaly, or between two times where `a` is NULL. */
 void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *a,
                     int64_t begin_ns, int64_t end_ns);

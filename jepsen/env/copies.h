@@ -1,0 +1,73 @@
+/* jepsen/env/copies.h - the copies of a user's program, as the proxy sees them.
+ *
+ * The harness and the keeper share one `struct copies` in memory. The harness says
+ * which processes belong to each copy and which faults apply. The proxy finds the copy
+ * that has opened each client connection, applies those faults, and counts the traffic.
+ *
+ * Threads: any thread of either process may use the atomic members. */
+#ifndef KV_JEPSEN_ENV_COPIES_H
+#define KV_JEPSEN_ENV_COPIES_H
+
+#include <stdatomic.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "jepsen/env/cluster.h"
+
+enum {
+    COPIES_MAX = 64,
+    COPIES_SOCKETS_MAX = 16384, /* Of all copies together. */
+};
+
+/* What a connection does after the proxy has dropped one of its responses. */
+enum copies_loss {
+    COPIES_LOSS_NONE,
+    COPIES_LOSS_RESET,  /* It is reset at once. */
+    COPIES_LOSS_SILENT, /* It stays silent, and is reset when the fault ends. */
+};
+
+struct copy {
+    /* Set by the harness. */
+    _Atomic pid_t root;   /* The ancestor of its processes; 0: the copy does not run. */
+    _Atomic uint32_t cut; /* The nodes from which it is cut off, a mask. */
+    /* Counted by the proxy. */
+    _Atomic uint32_t connections; /* That are open. */
+    _Atomic uint64_t bytes;       /* That it has sent. */
+};
+
+struct copies {
+    /* Set by the harness. */
+    _Atomic uint32_t count;
+    _Atomic enum copies_loss loss;
+    struct copy list[COPIES_MAX];
+    /* Counted by the proxy. */
+    _Atomic uint64_t held;    /* Connections and pieces of data that met a `cut`. */
+    _Atomic uint64_t lost;    /* Responses that `loss` has dropped. */
+    _Atomic uint64_t refused; /* Connections of anyone, for lack of room. */
+    _Atomic int lookup_errno; /* Why the owner of a connection cannot be found, or 0. */
+};
+
+/* ---- the harness ---- */
+
+/* Returns the cluster's shared state, which is valid until cluster_close(). */
+struct copies *cluster_copies(struct cluster *c);
+
+/* Makes the proxy apply a change of `cut` or `loss` to the open connections. */
+void cluster_copies_changed(struct cluster *c);
+
+/* ---- the proxy ---- */
+
+/* The sockets that the copies had at the last search. It starts zeroed. */
+struct copies_sockets {
+    struct {
+        uint64_t inode;
+        struct copy *copy;
+    } list[COPIES_SOCKETS_MAX];
+    uint32_t count;
+};
+
+/* Returns the copy that has the other end of an accepted IPv4 connection, or NULL. */
+struct copy *copies_find_owner(struct copies *copies, struct copies_sockets *known,
+                               int fd);
+
+#endif

@@ -1,0 +1,429 @@
+/* jepsen/program/program_run.c - a user's program as the clients of a run.
+ *
+ *   clean, faults   The copies run. The faults end early when all have exited, or when
+ *                   one has failed.
+ *   heal, quiet     The copies go on, until they exit or --quiet is over.
+ *   drain           The remaining copies get SIGTERM, and later SIGKILL.
+ *   final           The check runs, unless a copy has failed. */
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "jepsen/env/descendants.h"
+#include "jepsen/program/environment.h"
+#include "jepsen/program/exposure.h"
+#include "jepsen/program/output.h"
+#include "jepsen/program/reaper.h"
+
+enum {
+    TERM_WAIT_S = 10, /* From SIGTERM to SIGKILL. */
+    READ_BYTES = 16 * 1024,
+    LAST_READS_MAX = 64,     /* After the exit; a terminal or a pipe holds less. */
+    EXIT_AFTER_SIGNAL = 128, /* Shells add the signal's number to this. */
+};
+
+/* A copy or the check while the run lasts. */
+struct process {
+    struct runner *runner;
+    struct program_command *command;
+    struct copy *copy; /* NULL for the check. */
+    struct reaper reaper;
+    struct output_partial partial;
+    uv_poll_t readable;
+    bool is_polled;
+    bool is_terminated;
+    bool is_killed;
+    int64_t kill_ns; /* The awake_ns() at which it gets SIGKILL; 0: none yet. */
+};
+
+struct runner {
+    struct run_loop *l;
+    struct program *program;
+    struct process processes[COPIES_MAX + 1]; /* Like program->commands. */
+    struct output output;
+    struct exposure exposure;
+};
+
+/* The clock of the timeouts, which stands still while kvjepsen is suspended. */
+static int64_t awake_ns(const struct run_loop *l)
+{
+    return run_now_ns(l) - l->paused_ns;
+}
+
+static bool is_running(const struct process *p)
+{
+    return p->command->state == PROGRAM_RUNNING;
+}
+
+static uint32_t state_count(const struct program *program, enum program_state state)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < program->count; i++) {
+        count += program->commands[i].state == state;
+    }
+    return count;
+}
+
+/* ---- one process ---- */
+
+/* Returns the result of read(). */
+static ssize_t output_read(struct process *p)
+{
+    uint8_t bytes[READ_BYTES];
+    ssize_t len = read(p->reaper.output, bytes, sizeof bytes);
+
+    if (len > 0) {
+        output_add(&p->runner->output, p->command, &p->partial,
+                   kv_bytes(bytes, (size_t)len), run_now_ns(p->runner->l));
+    }
+    return len;
+}
+
+static void on_readable(uv_poll_t *handle, int status, int events)
+{
+    ssize_t len = output_read(handle->data);
+
+    (void)status, (void)events;
+    /* A terminal reports its end as EIO. */
+    if (len == 0 || (len < 0 && errno != EAGAIN && errno != EINTR)) {
+        uv_poll_stop(handle);
+    }
+}
+
+static void process_start(struct process *p)
+{
+    struct run_loop *l = p->runner->l;
+
+    if (uv_poll_init(&l->loop, &p->readable, p->reaper.output) != 0) {
+        snprintf(l->r->error, sizeof l->r->error, "cannot read the program's output");
+        return;
+    }
+    p->is_polled = true;
+    p->readable.data = p;
+    uv_poll_start(&p->readable, UV_READABLE, on_readable);
+    if (p->copy != NULL) {
+        p->copy->root = p->reaper.pid;
+    }
+    p->command->state = PROGRAM_RUNNING;
+    p->command->begin_ns = run_now_ns(l);
+    reaper_start(&p->reaper);
+}
+
+static void process_terminate(struct process *p)
+{
+    p->is_terminated = true;
+    p->kill_ns = awake_ns(p->runner->l) + TERM_WAIT_S * NS_PER_S;
+    reaper_terminate(&p->reaper);
+}
+
+static bool has_ended_by(int status, int number)
+{
+    if (WIFSIGNALED(status)) {
+        return WTERMSIG(status) == number;
+    }
+    return WEXITSTATUS(status) == EXIT_AFTER_SIGNAL + number;
+}
+
+/* Sets the command's state and the words for its end. */
+static void end_judge(const struct process *p, int status)
+{
+    struct program_command *c = p->command;
+    const bool was_killed = p->is_killed && has_ended_by(status, SIGKILL);
+
+    c->state = PROGRAM_FAILED;
+    if (p->is_terminated && was_killed) {
+        c->state = PROGRAM_STOPPED;
+        snprintf(c->end, sizeof c->end, "was stopped with SIGKILL, %d s after SIGTERM",
+                 TERM_WAIT_S);
+    } else if (p->is_terminated && has_ended_by(status, SIGTERM)) {
+        c->state = PROGRAM_STOPPED;
+        snprintf(c->end, sizeof c->end, "was stopped with SIGTERM");
+    } else if (was_killed) {
+        snprintf(c->end, sizeof c->end, "did not exit within %u s (--check-timeout)",
+                 p->runner->l->r->o->check_timeout_s);
+    } else if (WIFSIGNALED(status)) {
+        snprintf(c->end, sizeof c->end, "was killed by signal %d (%s)",
+                 WTERMSIG(status), strsignal(WTERMSIG(status)));
+    } else {
+        c->state = WEXITSTATUS(status) == 0 ? PROGRAM_PASSED : PROGRAM_FAILED;
+        snprintf(c->end, sizeof c->end, "exited with status %d", WEXITSTATUS(status));
+    }
+    /* After an interruption, an error may only be the answer to kvjepsen's signal. */
+    if (c->state == PROGRAM_FAILED && p->is_terminated &&
+        p->runner->l->signal_ns != 0) {
+        c->state = PROGRAM_STOPPED;
+    }
+}
+
+static void start_failure_report(const struct process *p, int error)
+{
+    struct run *r = p->runner->l->r;
+    const char *name = p->copy != NULL ? r->o->program[0] : "/bin/sh";
+    const char *remedy = "give the path of an executable file";
+
+    if (error == EACCES) {
+        remedy = "make it executable, or name its interpreter first";
+    } else if (strchr(name, ' ') != NULL) {
+        remedy = "give each word as its own argument, or use: -- sh -c 'COMMAND'";
+    } else if (error == ENOENT && access(name, F_OK) == 0) {
+        remedy = strchr(name, '/') == NULL
+                     ? "write ./ before a program in this directory"
+                     : "check the interpreter in its first line, and its line ends";
+    }
+    snprintf(r->error, sizeof r->error, "cannot run %.300s: %s; %s", name,
+             strerror(error), remedy);
+}
+
+static void process_poll(struct process *p)
+{
+    const int64_t now_ns = awake_ns(p->runner->l);
+    struct reaper_end end;
+
+    if (!reaper_poll(&p->reaper, &end)) {
+        if (p->kill_ns != 0 && now_ns >= p->kill_ns && !p->is_killed) {
+            p->is_killed = true;
+            reaper_kill(&p->reaper);
+        }
+        return;
+    }
+    for (int i = 0; i < LAST_READS_MAX && output_read(p) > 0; i++) {
+    }
+    if (p->copy != NULL) {
+        p->copy->root = 0;
+    }
+    p->command->end_ns = run_now_ns(p->runner->l);
+    end_judge(p, end.wait_status);
+    if (end.start_errno != 0) {
+        start_failure_report(p, end.start_errno);
+    } else {
+        output_end(&p->runner->output, p->command, &p->partial);
+    }
+}
+
+/* ---- life ---- */
+
+static void process_prepare(void *ctx)
+{
+    const struct process *p = ctx;
+    const uint32_t number = (uint32_t)(p - p->runner->processes) + 1;
+
+    environment_set(p->runner->l, p->copy != NULL ? number : 0);
+}
+
+static int process_open(struct runner *runner, uint32_t at)
+{
+    const struct options *o = runner->l->r->o;
+    const char *check[] = {"/bin/sh", "-c", o->check, NULL};
+    struct process *p = &runner->processes[at];
+    struct reaper_command command = {.prepare = process_prepare, .ctx = p};
+
+    p->runner = runner;
+    p->command = &runner->program->commands[at];
+    if (at < o->copies) {
+        p->copy = &runner->l->copies->list[at];
+        command.argv = o->program;
+        snprintf(p->command->name, sizeof p->command->name, "copy %u", at + 1);
+    } else {
+        command.argv = (char *const *)(uintptr_t)check;
+        snprintf(p->command->name, sizeof p->command->name, "check");
+    }
+    return reaper_open(&p->reaper, &command);
+}
+
+static int files_create(struct runner *runner)
+{
+    struct run *r = runner->l->r;
+    char path[CLUSTER_PATH_BYTES + 32];
+
+    snprintf(path, sizeof path, "%s/" ENVIRONMENT_DIR_NAME, r->dir);
+    if (mkdir(path, 0777) == 0) {
+        snprintf(path, sizeof path, "%s/" PROGRAM_LOG_NAME, r->dir);
+        runner->output.log = fopen(path, "we");
+    }
+    if (runner->output.log == NULL) {
+        snprintf(r->error, sizeof r->error, "%.400s: %s", path, strerror(errno));
+        return KV_EIO;
+    }
+    return 0;
+}
+
+static void runner_prepare(struct run_loop *l)
+{
+    struct run *r = l->r;
+    struct runner *runner = kv_mem_zalloc(sizeof *runner);
+
+    l->clients_state = runner;
+    if (runner == NULL) {
+        snprintf(r->error, sizeof r->error, "out of memory");
+        return;
+    }
+    runner->l = l;
+    runner->program = r->program;
+    runner->output.narrator = &l->narrator;
+    r->program->copies = l->copies->count = r->o->copies;
+    r->program->count = r->o->copies + (r->o->check != NULL);
+    r->program->sees_traffic = strcmp(r->env, "proxy") == 0;
+    if (!descendants_are_listed()) {
+        snprintf(r->error, sizeof r->error,
+                 "/proc does not list the children of a process; testing a program "
+                 "needs a kernel with CONFIG_PROC_CHILDREN");
+        return;
+    }
+    if (files_create(runner) != 0) {
+        return;
+    }
+    for (uint32_t i = 0; i < r->program->count; i++) {
+        if (process_open(runner, i) != 0) {
+            snprintf(r->error, sizeof r->error, "cannot start a process: %s",
+                     strerror(errno));
+            return;
+        }
+    }
+}
+
+static void runner_start(struct run_loop *l)
+{
+    struct runner *runner = l->clients_state;
+    const struct options *o = l->r->o;
+
+    narrate_line(
+        &l->narrator, 0,
+        "starting %u %s of the program on %u node%s, with faults for up to %u s",
+        o->copies, o->copies > 1 ? "copies" : "copy", o->nodes, o->nodes > 1 ? "s" : "",
+        o->time_s);
+    for (uint32_t i = 0; i < o->copies; i++) {
+        process_start(&runner->processes[i]);
+    }
+}
+
+/* Ends the run if kvjepsen itself can no longer do its work. */
+static void harness_check(struct runner *runner)
+{
+    const struct copies *copies = runner->l->copies;
+    struct run *r = runner->l->r;
+
+    if (fflush(runner->output.log) != 0) {
+        snprintf(r->error, sizeof r->error, "%.400s/" PROGRAM_LOG_NAME ": %s", r->dir,
+                 strerror(errno));
+    }
+    if (copies->lookup_errno != 0) {
+        snprintf(r->error, sizeof r->error,
+                 "cannot find the process of a connection: %s; testing a program needs "
+                 "a kernel with CONFIG_INET_DIAG",
+                 strerror(copies->lookup_errno));
+    }
+    if (copies->refused > 0) {
+        snprintf(r->error, sizeof r->error,
+                 "the proxy has no room for more connections; open fewer, or raise the "
+                 "hard limit on open files");
+    }
+}
+
+static void runner_tick(struct run_loop *l)
+{
+    struct runner *runner = l->clients_state;
+    const struct program *program = runner->program;
+    struct run *r = l->r;
+    bool is_idle;
+
+    exposure_sample(&runner->exposure, l->copies, r, run_now_ns(l));
+    for (uint32_t i = 0; i < program->count; i++) {
+        struct process *p = &runner->processes[i];
+
+        if (is_running(p) && l->phase == RUN_FINAL && r->cut_short[0] != '\0' &&
+            !p->is_terminated) {
+            process_terminate(p);
+        }
+        if (is_running(p)) {
+            process_poll(p);
+        }
+    }
+    /* A fault is announced after its probe, and the lines since its start follow it. */
+    narrate_faults(&l->narrator, r, run_now_ns(l));
+    output_narrate(&runner->output, narrate_complete_ns(&l->narrator, r));
+    harness_check(runner);
+    is_idle = state_count(program, PROGRAM_RUNNING) == 0;
+    l->are_clients_done = is_idle || state_count(program, PROGRAM_FAILED) > 0;
+    if (is_idle && (l->phase == RUN_DRAIN || l->phase == RUN_FINAL)) {
+        run_clients_idle(l);
+    }
+}
+
+static void runner_stop(struct run_loop *l)
+{
+    struct runner *runner = l->clients_state;
+
+    for (uint32_t i = 0; i < runner->program->copies; i++) {
+        if (is_running(&runner->processes[i])) {
+            process_terminate(&runner->processes[i]);
+        }
+    }
+}
+
+static void runner_finish(struct run_loop *l)
+{
+    struct runner *runner = l->clients_state;
+    struct process *check = &runner->processes[runner->program->copies];
+    const struct run *r = l->r;
+
+    /* In these cases its failure would say nothing new about the program. */
+    if (r->o->check == NULL || state_count(runner->program, PROGRAM_FAILED) > 0 ||
+        r->cut_short[0] != '\0' || !r->healed) {
+        return;
+    }
+    process_start(check);
+    check->kill_ns = awake_ns(l) + r->o->check_timeout_s * NS_PER_S;
+}
+
+static void runner_close(struct run_loop *l)
+{
+    struct runner *runner = l->clients_state;
+
+    output_narrate(&runner->output, INT64_MAX);
+    for (uint32_t i = 0; i < runner->program->count; i++) {
+        struct process *p = &runner->processes[i];
+
+        reaper_kill(&p->reaper);
+        if (p->is_polled) {
+            uv_close((uv_handle_t *)&p->readable, NULL);
+        }
+    }
+}
+
+/* The reapers are reaped only now, when no step of the nemesis can use their pids. */
+static void runner_free(struct run_loop *l)
+{
+    struct runner *runner = l->clients_state;
+
+    if (runner == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < runner->program->count; i++) {
+        struct process *p = &runner->processes[i];
+
+        if (p->copy != NULL) {
+            p->copy->root = 0;
+        }
+        reaper_close(&p->reaper);
+    }
+    if (runner->output.log != NULL) {
+        (void)fclose(runner->output.log); /* Each tick has flushed it. */
+    }
+    kv_mem_free(runner);
+}
+
+const struct run_clients run_program = {
+    .prepare = runner_prepare,
+    .start = runner_start,
+    .tick = runner_tick,
+    .stop = runner_stop,
+    .finish = runner_finish,
+    .close = runner_close,
+    .free = runner_free,
+};

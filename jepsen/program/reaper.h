@@ -1,0 +1,57 @@
+/* jepsen/program/reaper.h - runs one command, and ends all processes that it leaves.
+ *
+ * A *reaper* is a child of kvjepsen and a subreaper (PR_SET_CHILD_SUBREAPER), so all
+ * processes of its command stay its descendants, even after a double fork. It kills
+ * them when the command has exited, and when its socket to kvjepsen closes. No process
+ * therefore outlives kvjepsen, even if kvjepsen gets SIGKILL.
+ *
+ * The command runs in a new session, with /dev/null as its standard input. Its standard
+ * output and error are one pseudoterminal, so that stdio does not hold lines back.
+ *
+ * Threads: one. reaper_open() forks, so no other thread may exist yet. */
+#ifndef KV_JEPSEN_PROGRAM_REAPER_H
+#define KV_JEPSEN_PROGRAM_REAPER_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#include "common/base/check.h"
+
+struct reaper_command {
+    char *const *argv; /* argv[0] is searched in PATH. */
+    /* Sets the environment. It runs in the reaper's process. */
+    void (*prepare)(void *ctx);
+    void *ctx;
+};
+
+struct reaper {
+    pid_t pid; /* 0: not open. */
+    int control;
+    int output; /* Does not block. */
+};
+
+/* How the command has ended. */
+struct reaper_end {
+    int start_errno; /* Not 0: it could not be started. */
+    int wait_status;
+};
+
+/* Starts the reaper, which waits for reaper_start(). Returns 0, or KV_EIO with errno
+ * set. */
+KV_MUST_CHECK int reaper_open(struct reaper *r, const struct reaper_command *command);
+
+void reaper_start(struct reaper *r);
+
+/* Sends SIGTERM to the command's first process. */
+void reaper_terminate(struct reaper *r);
+
+/* Sends SIGKILL to all processes of the command. */
+void reaper_kill(struct reaper *r);
+
+/* Returns true, without blocking, if the command and all its processes have ended. */
+bool reaper_poll(struct reaper *r, struct reaper_end *out_end);
+
+/* Kills the command and waits for the reaper. Does nothing if `r` is not open. */
+void reaper_close(struct reaper *r);
+
+#endif
