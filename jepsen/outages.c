@@ -406,7 +406,8 @@ static const char *unjudged_reason(const struct run *r)
         return "the clients of this workload fail over, so no node was judged";
     }
     if (r->o->long_partition_ms > r->o->recovery_max_ms) {
-        return "not judged: the long partition left no quorum, or was cut short";
+        return "not judged: the long partition left no quorum, was not confirmed, or "
+               "was cut short";
     }
     if (r->o->long_partition_ms != 0) {
         return "not judged: the run is too short; its longest partition must "

@@ -171,7 +171,8 @@ static void job_done(uv_work_t *job, int status)
     if (f != NULL && t->step.begins) {
         f->begin_ns += t->outcome.prepared_ms * NS_PER_MS;
         f->begun_ns = run_now_ns(l);
-        f->tolerated = t->tolerated;
+        /* Service during a long partition that never began would prove nothing. */
+        f->tolerated = t->step.wants_group && !t->outcome.effective ? 0 : t->tolerated;
         f->healthy = t->outcome.healthy;
         f->effective = t->outcome.effective;
         f->copy = t->outcome.copy;
