@@ -2,8 +2,10 @@
 #include "jepsen/env/preload.h"
 
 #include <fcntl.h>
+#include <limits.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -16,25 +18,50 @@ enum {
     PRELOAD_NAME_BYTES = 32,
 };
 
+/* Writes the path `dir`, `below`, `name`, and returns whether it is a readable file. */
+static bool file_find(const char *dir, const char *below, const char *name, char *out,
+                      size_t room)
+{
+    int len = snprintf(out, room, "%s/%s%s", dir, below, name);
+    struct stat st;
+
+    return len > 0 && (size_t)len < room && stat(out, &st) == 0 &&
+           S_ISREG(st.st_mode) && access(out, R_OK) == 0;
+}
+
+static bool is_world_writable(const char *dir)
+{
+    struct stat st;
+
+    return stat(dir, &st) == 0 && (st.st_mode & S_IWOTH) != 0;
+}
+
 bool preload_beside(const char *name, char *out, size_t room)
 {
-    ssize_t len = readlink("/proc/self/exe", out, room - 1);
+    char dir[PATH_MAX];
+    ssize_t len = readlink("/proc/self/exe", dir, sizeof dir - 1);
 
     if (len <= 0) {
         return false;
     }
-    out[len] = '\0';
+    dir[len] = '\0';
     for (int up = 0; up < PRELOAD_UP; up++) {
-        char *slash = strrchr(out, '/');
+        char *slash = strrchr(dir, '/');
 
-        if (slash == NULL || (size_t)(slash - out) + strlen(name) + 2 > room) {
+        if (slash == NULL) {
             return false;
         }
-        memcpy(slash + 1, name, strlen(name) + 1);
-        if (access(out, R_OK) == 0) {
+        *slash = '\0';
+        /* The file will be executed, and in /tmp it could be any user's. */
+        if (up > 0 && is_world_writable(dir)) {
+            return false;
+        }
+        if (up == 1 && file_find(dir, "lib/kvjepsen/", name, out, room)) {
             return true;
         }
-        *slash = '\0';
+        if (file_find(dir, "", name, out, room)) {
+            return true;
+        }
     }
     return false;
 }
@@ -83,4 +110,25 @@ bool preload_text(const char *program, const char *layer, char *out, size_t room
     (void)munmap(map, (size_t)st.st_size);
     len = snprintf(out, room, "%s%s%s", runtime, runtime[0] != '\0' ? ":" : "", layer);
     return len > 0 && (size_t)len < room;
+}
+
+void preload_set(const char *text)
+{
+    const char *path = strchr(text, '/'), *name = strrchr(text, '/');
+    const char *others = getenv("LD_LIBRARY_PATH");
+    char value[2 * PATH_MAX];
+
+    if (path == NULL || strchr(path, ' ') == NULL) {
+        setenv("LD_PRELOAD", text, 1);
+        return;
+    }
+    /* The loader splits LD_PRELOAD at spaces, but not its search path. */
+    if (others == NULL) {
+        others = "";
+    }
+    snprintf(value, sizeof value, "%.*s%s%s", (int)(name - path), path,
+             others[0] != '\0' ? ":" : "", others);
+    setenv("LD_LIBRARY_PATH", value, 1);
+    snprintf(value, sizeof value, "%.*s%s", (int)(path - text), text, name + 1);
+    setenv("LD_PRELOAD", value, 1);
 }

@@ -55,7 +55,7 @@ static void layer_load(void)
 
     if (preload_beside("libkvlayer.so", layer, sizeof layer) &&
         preload_text("/proc/self/exe", layer, text, sizeof text)) {
-        setenv("LD_PRELOAD", text, 1);
+        preload_set(text);
     }
 }
 
