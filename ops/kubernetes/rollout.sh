@@ -42,6 +42,15 @@ pending_reasons() {
       "$(printf '%q ' "${kubectl[@]}")"{'scale statefulset kvd --replicas 0','delete pods -l app=kvd --ignore-not-found'}
 }
 
+# Prints the latest reason for which the API server refused a pod, such as a quota.
+refusal_reason() {
+  local why
+  # The permission to list events is optional.
+  why=$("${kubectl[@]}" get events --field-selector reason=FailedCreate,involvedObject.kind=StatefulSet,involvedObject.name=kvd \
+    --sort-by .lastTimestamp -o "jsonpath={range .items[*]}{.message}{'\\n'}{end}" 2> /dev/null | tail -n 1)
+  [ -z "$why" ] || printf '\n  latest FailedCreate event: %s' "$why"
+}
+
 # check_without POD: an added node's ID is the start of its --join value.
 check_without() {
   "${kubectl[@]}" exec "$1" -c kvd -- sh -c \
@@ -59,17 +68,20 @@ END
 # Evicts one pod, or sets `reason` and returns 1. Exits when the rollout is complete.
 step() {
   local fields namespace strategy replicas generation observed wanted pods i name uid revision state
-  local unready='' next='' next_uid=''
+  local unready='' next='' next_uid='' has_all_pods=true
   fields='{.metadata.namespace} {.spec.updateStrategy.type} {.spec.replicas} {.metadata.generation}'
   fields=$("${kubectl[@]}" get statefulset kvd -o "jsonpath=$fields {.status.observedGeneration} {.status.updateRevision}") || exit 1
   read -r namespace strategy replicas generation observed wanted <<< "$fields"
   [ "$strategy" = OnDelete ] || fail "the StatefulSet kvd has the update strategy $strategy; apply the current manifests first"
-  reason="the controller has not processed the latest change"
-  [ "$observed" = "$generation" ] || return 1
+  if [ "$observed" != "$generation" ]; then
+    reason="the controller has not processed the latest change$(refusal_reason)"
+    return 1
+  fi
 
   pods=$(list_pods) || exit 1
   for ((i = 0; i < replicas; i++)); do
     read -r name uid revision state <<< "$(grep "^kvd-$i " <<< "$pods")"
+    [ -n "$name" ] || has_all_pods=false
     # An unready pod goes first, so that a corrected template can replace a broken one.
     if [[ $name && $revision != "$wanted" && $uid != "$evicted_uid" && -z $unready ]]; then
       next=$name next_uid=$uid
@@ -81,6 +93,8 @@ step() {
     exit 0
   fi
   reason="not ready:$unready$(pending_reasons)"
+  # An event outlives its cause, so it matters only while a pod is missing.
+  $has_all_pods || reason+=$(refusal_reason)
   [[ -z $unready || $unready == " $next" ]] || return 1
   if [ -z "$unready" ] && $checks; then
     reason="kvctl check fails in $next: $(check_without "$next" 2>&1)" || return 1

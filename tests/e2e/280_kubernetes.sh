@@ -7,7 +7,7 @@
 # the volumes. ../system/kubernetes.sh tests the manifests against an API server.
 . "$(dirname "$0")/lib.sh"
 
-tests=$((${KV_TEST_LONG:-0} ? 30 : 15))
+tests=$((${KV_TEST_LONG:-0} ? 32 : 16))
 if [ "${KV_TEST_MOUNTNS:-}" != entered ]; then
   plan $tests
   if ! { unshare -mn true && command -v ip && "$python" -c 'import yaml'; } > /dev/null 2>&1; then
@@ -25,24 +25,36 @@ ip link add br0 type bridge
 ip addr add 10.77.0.1/16 dev br0
 ip link set br0 up
 ip link set lo up
-pods=() networks=() subnet=0
+pods=() networks=() addresses=() subnet=0
+has_ipv6=true
+ip addr add fd77::1/64 dev br0 nodad 2> /dev/null || has_ipv6=false
 
-# use_namespace NAME VARIANT: creates the networks of four pods.
+# use_namespace NAME VARIANT ipv4|ipv6|dual: creates the networks of four pods.
 use_namespace() {
-  local i
+  local i family=$3 setup
+  $has_ipv6 || family=ipv4
   home=$work/$1 variant=$2 domain=kvd.$1.svc.cluster.local subnet=$((subnet + 1))
   mkdir -p "$home"/kvd-{join,offline,tls,login}
   is_unshared() { ! [ "/proc/$1/ns/net" -ef /proc/self/ns/net ]; }
   for i in 0 1 2 3; do
-    echo "10.77.$subnet.1$i kvd-$i.$domain" >> "$work/hosts"
+    addresses[i]='' setup='ip link set lo up; ip link set eth0 up'
+    if [ "$family" != ipv6 ]; then
+      addresses[i]=10.77.$subnet.1$i setup+="; ip addr add 10.77.$subnet.1$i/16 dev eth0"
+    fi
+    if [ "$family" != ipv4 ]; then
+      addresses[i]+=${addresses[i]:+,}fd77::$subnet:1$i setup+="; ip addr add fd77::$subnet:1$i/64 dev eth0 nodad"
+    fi
+    echo "${addresses[i]%,*} kvd-$i.$domain" >> "$work/hosts"
     unshare -n sleep 3600 &
     networks[i]=$!
     must within 10 is_unshared $!
     must ip link add "pod$subnet$i" up master br0 type veth peer name eth0 netns $!
-    must nsenter -n -t $! sh -ec "ip link set lo up; ip addr add 10.77.$subnet.1$i/16 dev eth0; ip link set eth0 up"
+    must nsenter -n -t $! sh -ec "$setup"
   done
 }
-container() { exec nsenter -n -t "${networks[$1]}" unshare -m "$python" "$e2e/pod.py" "$variant" "$home" "kvd-$1" "${@:2}"; }
+container() {
+  POD_IPS=${addresses[$1]} exec nsenter -n -t "${networks[$1]}" unshare -m "$python" "$e2e/pod.py" "$variant" "$home" "kvd-$1" "${@:2}"
+}
 in_pod() { (container "$@"); }
 start() {
   local i
@@ -61,8 +73,16 @@ each() {
   local i
   for i in "${@:2}"; do "$1" "$i" || return; done
 }
-ready() { curl -fsS --noproxy '*' --max-time 60 "http://kvd-$1.$domain:7412/readyz"; }
-lives() { curl -fsS --noproxy '*' --max-time 60 "http://kvd-$1.$domain:7412/livez"; }
+# probe POD PATH: like the kubelet, it uses no name. Each address of the pod must answer.
+probe() {
+  local address
+  for address in ${addresses[$1]/,/ }; do
+    [[ $address != *:* ]] || address=[$address]
+    curl -fsSg --noproxy '*' --max-time 60 "http://$address:7412/$2" || return
+  done
+}
+ready() { probe "$1" readyz; }
+lives() { probe "$1" livez; }
 is_offline() { grep 'kept stopped' "$home/log$1" && ! lives "$1"; }
 kvctl() { in_pod 0 kvctl --timeout 1m "$@"; }
 offline() { in_pod "$1" kvd --data-dir /data/kvd "${@:2}"; }
@@ -101,10 +121,11 @@ undoes_deletion() {
 
 # ---- the variants ----
 
-use_namespace shop base
+use_namespace shop base ipv4
 for i in 0 1 2; do echo "10.77.1.1$i kvd-$i.kvd"; done >> "$work/hosts" # The resolver's search path.
 start 0
 ok "the first pod is live" within 20 lives 0
+is "without an IPv6 address, it opens no IPv6 socket" "" nsenter -n -t "${networks[0]}" ss -Hltn6
 exits "it is not ready alone, which is why the pods must start in Parallel" 22 ready 0
 start 1 2
 ok "all pods become ready once they are connected" within 30 each ready 0 1 2
@@ -165,9 +186,11 @@ if [ "${KV_TEST_LONG:-0}" = 1 ]; then
   ok "three of four copied volumes serve after --trusted" recover trusted 0 1 2
   must stop 0 1 2
 
-  use_namespace staging base
+  use_namespace staging base dual
   ok "copies in another namespace serve after --clone" recover cloned 0 1 2 3
   names_only_staging() { kvctl status > "$work/status" && grep kvd-3.kvd.staging "$work/status" && ! grep kvd.shop "$work/status"; }
+  is "dual-stack pods serve clients at their second address" hello \
+    "$BIN/kvctl" --timeout 1m --endpoints "$(sed -E 's/.*,(.*)/[\1]/' <<< "${addresses[1]}"):7410" get greeting
   ok "all their addresses are in that namespace" within 30 names_only_staging
   must stop 0 1 2 3
   rescued() {
@@ -181,7 +204,7 @@ else
   must stop 0 1 2 3
 fi
 
-use_namespace vault tls
+use_namespace vault tls ipv6
 # add_certificate POD NODE
 add_certificate() {
   cp "$work/prod/node$2/ca.crt" "$home/kvd-tls/" &&
@@ -190,7 +213,7 @@ add_certificate() {
 must "$BIN/kvctl" cert create "$work/prod" kvd-{0,1,2}."$domain"
 for i in 0 1 2; do must add_certificate $i $((i + 1)); done
 start 0 1 2
-ok "the pods of the TLS variant become ready" within 30 each ready 0 1 2
+ok "the pods of the TLS variant become ready$($has_ipv6 && echo ", with only IPv6")" within 30 each ready 0 1 2
 exits "they refuse a client without a login" 6 "$BIN/kvctl" --endpoints "kvd-0.$domain:7410" get greeting
 must in_pod 0 tar -x -C /dev/shm < <(tar -c -C "$work/prod" root)
 must kvctl --context /dev/shm/root user add ops admin read,watch:

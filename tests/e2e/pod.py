@@ -6,7 +6,7 @@
 VARIANT is base or tls, and gets the components in $COMPONENTS, by default follow. POD is
 kvd-N, kvd-backup or kvd-backup-follow-0. DIR is named after the Kubernetes namespace, and has a directory for
 each claim, Secret and ConfigMap. DIR/../image has the programs. The caller provides private
-mount and network namespaces.
+mount and network namespaces, and the pod's addresses in $POD_IPS.
 """
 import json
 import os
@@ -99,7 +99,8 @@ def run(objects, directory, pod, command):
         mount_volume(volumes[item["name"]], directory, pod, security["fsGroup"], root / item["mountPath"][1:])
     mount("-o", "remount,ro", root)
 
-    fields = {"metadata.name": pod, "metadata.namespace": directory.name}
+    fields = {"metadata.name": pod, "metadata.namespace": directory.name,
+              "status.podIPs": os.environ.get("POD_IPS", "")}
     environment = {"PATH": "/image:/usr/bin:/bin", "HOME": "/data", "KVD_CONF": "/image/kvd.conf"}
     for item in container["env"]:
         environment[item["name"]] = item.get("value") or fields[item["valueFrom"]["fieldRef"]["fieldPath"]]

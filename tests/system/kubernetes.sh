@@ -5,7 +5,7 @@
 # answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
 # on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
 . "$(dirname "$0")/../e2e/lib.sh" || exit 1
-tests=37
+tests=41
 plan $tests
 
 PATH=$tools/kubernetes/bin:$PATH
@@ -52,7 +52,7 @@ serve kube-apiserver --etcd-servers "$etcd" --bind-address 127.0.0.1 --secure-po
 is_serving() { sleep 1 && kubectl get --raw /readyz; }
 must within 60 is_serving
 serve kube-controller-manager --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false \
-  --controllers statefulset,disruption,serviceaccount,job,pvc-protection
+  --controllers statefulset,disruption,serviceaccount,job,pvc-protection,resourcequota
 
 # For rollout.sh: `exec` runs $work/check instead of a command in the pod.
 mkdir "$work/bin"
@@ -113,12 +113,19 @@ renders_alike() {
   local normal='sort_by(.kind) | del(.[].metadata.namespace) | del(.. | nulls)'
   diff <("$python" "$e2e/pod.py" "$1" | jq -S "$normal") <(k create -k "$work/$1/kvd" --dry-run=client -o json | jq -sS "$normal")
 }
+# quota CPUS: the API server then refuses each pod that requests no CPU, or too much.
+quota() {
+  k create quota cpu --hard "requests.cpu=$1" --dry-run=client -o json | k apply -f - &&
+    within 30 has_quota "$1"
+}
+has_quota() { k get quota cpu -o json | jq -e --arg cpus "$1" '.status.hard["requests.cpu"] == $cpus and .status.used'; }
 has_pods() { [ "$(k get pods -o name | wc -l)" -eq "$1" ]; }
 for variant in tls base; do
   use_namespace "$variant" restricted
+  must quota 2
   ok "$variant: applies without a warning under the level restricted" k apply --warnings-as-errors -k "$manifests/$variant"
   must k create job --from cronjob/kvd-backup now
-  ok "$variant: three nodes and a backup pod are admitted" within 30 has_pods 4
+  ok "$variant: three nodes and a backup pod are admitted under a CPU quota" within 30 has_pods 4
   must mkdir "$work/$variant"
   must cp -r "$manifests" "$work/$variant/kvd"
   { echo "resources: [$variant]" && block yaml "[follow]"; } > "$work/$variant/kvd/kustomization.yaml"
@@ -126,6 +133,7 @@ for variant in tls base; do
   ok "$variant: its pod is admitted" within 30 has_pods 5
   ok "$variant: pod.py renders what kustomize does" renders_alike "$variant"
 done
+is "no container has a CPU limit" "" k get pods -o 'jsonpath={..limits.cpu}'
 exits "the manifest of 0.4.0 violates that level" 1 k create --dry-run=server --warnings-as-errors \
   -f <(sed 's/{name: kvd}/{name: old}/' $released)
 
@@ -167,6 +175,15 @@ complete_rollout() {
   wait "$first" && wait "$second" && within 30 has statefulset '.status.updatedReplicas == 3'
 }
 ok "two concurrent rollouts replace all pods, one at a time" complete_rollout
+
+rollout_says() { ready_after_rollout --no-check && grep "$1" "$work/rollout.log"; }
+use_namespace tight restricted
+must quota 1
+must k apply -k "$manifests"
+ok "rollout.sh prints why a quota refuses the third pod" within 30 rollout_says 'FailedCreate.*exceeded quota: cpu'
+must quota 2
+ok "a larger quota admits it" within 60 has_pods 3
+exits "rollout.sh then omits the event" 1 rollout_says FailedCreate
 
 # ---- clusters that have the manifest of 0.4.0 ----
 
@@ -232,7 +249,7 @@ use_namespace laptop restricted
 serve kube-scheduler --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false
 must kubectl create -f - << END
 {apiVersion: v1, kind: Node, metadata: {name: laptop, labels: {kubernetes.io/hostname: laptop}},
- status: {capacity: {pods: "9", memory: 4Gi}}}
+ status: {capacity: {pods: "9", cpu: "2", memory: 4Gi}}}
 END
 must kubectl taint node laptop node.kubernetes.io/not-ready-
 must cp -r "$manifests" "$work/laptop"
@@ -243,7 +260,6 @@ patches:
     - {op: remove, path: /spec/volumeClaimTemplates}
     - {op: add, path: /spec/template/spec/volumes/-, value: {name: data, emptyDir: {}}}
 END
-rollout_says() { ready_after_rollout --no-check && grep "$1" "$work/rollout.log"; }
 scheduled() { [ "$(k get pods --field-selector spec.nodeName=laptop -o name | wc -l)" -eq "$1" ]; }
 must k apply -k "$work/laptop"
 ok "on one host, rollout.sh prints why a pod is pending" within 30 rollout_says 'kvd-.: .*anti-affinity'

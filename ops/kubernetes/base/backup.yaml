@@ -38,7 +38,7 @@ spec:
               capabilities: {drop: [ALL]}
               readOnlyRootFilesystem: true
             # kvctl buffers up to 256 MiB of changes.
-            resources: {requests: {memory: 128Mi}, limits: {memory: 1Gi}}
+            resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 1Gi}}
             volumeMounts:
             - {name: backup, mountPath: /backup}
           volumes:

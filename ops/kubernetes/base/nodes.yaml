@@ -56,6 +56,7 @@ spec:
         env:
         - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+        - {name: POD_IPS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
         - {name: CLUSTER_DOMAIN, value: cluster.local}
         - {name: TMPDIR, value: /tmp}
         command:
@@ -83,8 +84,13 @@ spec:
             set -- --id $((${POD##*-} + 1)) \
               --initial-cluster 1=kvd-0.$d:7410:7411,2=kvd-1.$d:7410:7411,3=kvd-2.$d:7410:7411 "$@"
           fi
+          # [::] serves both families, but cannot be opened on a kernel without IPv6.
+          case $POD_IPS in
+            *:*) any='[::]' ;;
+            *) any=0.0.0.0 ;;
+          esac
           exec kvd --data-dir /data/kvd --advertise $POD.$d \
-            --listen 0.0.0.0:7410 --peer 0.0.0.0:7411 --http 0.0.0.0:7412 \
+            --listen "$any:7410" --peer "$any:7411" --http "$any:7412" \
             --allowed-hosts kvd,kvd.$NAMESPACE,kvd.$NAMESPACE.svc,$d${ALLOWED_HOSTS:+,$ALLOWED_HOSTS} "$@"
         - kvd
         args: [--insecure]
@@ -97,7 +103,8 @@ spec:
           capabilities: {drop: [ALL]}
           readOnlyRootFilesystem: true
         # kvd sizes itself by the limit, and a pod that exceeds its request is evicted first.
-        resources: {requests: {memory: 1Gi}, limits: {memory: 1Gi}}
+        # There is no CPU limit, because a throttled leader loses its leadership.
+        resources: {requests: {cpu: 500m, memory: 1Gi}, limits: {memory: 1Gi}}
         # The ports open only after the data is loaded.
         startupProbe: {httpGet: {path: /livez, port: 7412}, failureThreshold: 360, periodSeconds: 5}
         livenessProbe: {httpGet: {path: /livez, port: 7412}, failureThreshold: 6}

@@ -34,7 +34,7 @@ spec:
           capabilities: {drop: [ALL]}
           readOnlyRootFilesystem: true
         # kvctl buffers up to 256 MiB of changes.
-        resources: {requests: {memory: 128Mi}, limits: {memory: 1Gi}}
+        resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 1Gi}}
         volumeMounts:
         - {name: backup, mountPath: /backup}
         - {name: login, mountPath: /login}
@@ -49,7 +49,7 @@ spec:
           allowPrivilegeEscalation: false
           capabilities: {drop: [ALL]}
           readOnlyRootFilesystem: true
-        resources: {requests: {memory: 16Mi}, limits: {memory: 1Gi}}
+        resources: {requests: {cpu: 10m, memory: 16Mi}, limits: {memory: 1Gi}}
         volumeMounts:
         - {name: backup, mountPath: /backup}
         - {name: login, mountPath: /login}

@@ -5,4 +5,4 @@ patches:
 - target: {kind: StatefulSet, name: kvd}
   patch: |
     - {op: remove, path: /spec/template/spec/affinity}
-    - {op: replace, path: /spec/template/spec/containers/0/resources, value: {limits: {memory: 256Mi}}}
+    - {op: replace, path: /spec/template/spec/containers/0/resources, value: {requests: {cpu: 100m}, limits: {memory: 256Mi}}}
