@@ -147,6 +147,9 @@ tier_long() {
   if part failover; then
     stage failover - e2e T=262 ROWS=.
   fi
+  if part clients; then
+    stage clients - e2e T=539 ROWS=.
+  fi
   if part links; then
     stage links - e2e T=524 ROWS=faults
     stage links-harmless - e2e T=524 ROWS=harmless
