@@ -293,6 +293,7 @@ struct kv_conn {
 
     uint64_t greeted_at; /* When its first bytes were sent; 0 after a response. */
     uint64_t refused_at; /* When its last try ended in a refusal; 0: it did not. */
+    bool was_reset;      /* The peer has reset its last connection. */
     uint64_t asked_at;   /* For a sign of life, for its watches. */
     uint64_t retry_at;   /* No connecting before that. */
     uint64_t started_at; /* When the current attempt to connect began. */

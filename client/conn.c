@@ -257,7 +257,7 @@ static int unsent_error(const struct kv_conn *conn, int error)
     return error == KV_EBUSY || error == KV_ENOLEADER ? error : KV_ECONNECT;
 }
 
-void kv_conn_break(struct kv_conn *conn, int error, const char *cause)
+static void conn_break(struct kv_conn *conn, int error, const char *cause)
 {
     struct kv_client *c = conn->client;
     bool was_open = conn->state == CONN_OPEN;
@@ -300,6 +300,19 @@ void kv_conn_break(struct kv_conn *conn, int error, const char *cause)
     if (conn->share != NULL) {
         kv_share_broken(conn->share, error);
     }
+}
+
+void kv_conn_break(struct kv_conn *conn, int error, const char *cause)
+{
+    conn->was_reset = false;
+    conn_break(conn, error, cause);
+}
+
+void kv_conn_break_socket(struct kv_conn *conn, int error, int status,
+                          const char *cause)
+{
+    conn->was_reset = status == UV_ECONNRESET || status == UV_EPIPE;
+    conn_break(conn, error, cause);
 }
 
 /* An address that only the map has may lead to anybody: what happens there is no
@@ -383,7 +396,7 @@ static void on_connect(uv_connect_t *request, int status)
         return;
     }
     if (status != 0) {
-        kv_conn_break(conn, KV_ECONNECT, uv_strerror(status));
+        kv_conn_break_socket(conn, KV_ECONNECT, status, uv_strerror(status));
         return;
     }
     conn->state = CONN_GREETING;
@@ -541,7 +554,7 @@ static void on_written(struct stream *stream, int status)
     }
     conn->is_writing = false;
     if (status != 0) {
-        kv_conn_break(conn, KV_ECLOSED, uv_strerror(status));
+        kv_conn_break_socket(conn, KV_ECLOSED, status, uv_strerror(status));
         return;
     }
     kv_conn_flush(conn);

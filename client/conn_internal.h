@@ -13,6 +13,9 @@
 /* Closes the connection and fails its calls. KV_EDENIED means that the node rejected
  * the client, or that the client rejected the node's certificate. */
 void kv_conn_break(struct kv_conn *conn, int error, const char *cause);
+/* Like kv_conn_break(), after a socket operation has failed with libuv's `status`. */
+void kv_conn_break_socket(struct kv_conn *conn, int error, int status,
+                          const char *cause);
 /* Calls kv_conn_break() for the TLS error `error`. */
 void kv_conn_break_tls(struct kv_conn *conn, int error);
 

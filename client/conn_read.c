@@ -52,6 +52,7 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
     conn->state = CONN_OPEN;
     conn->refused_at = 0;
     conn->failures = 0;
+    conn->was_reset = false;
     conn->addr_after = conn->addr_next;
     conn->addr_next = 0; /* A reconnect starts with the first address. */
     kv_conn_opened(conn);
@@ -302,7 +303,7 @@ void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count)
                 ? " during the TLS handshake; the node is overloaded or runs without "
                   "--tls"
                 : "");
-        kv_conn_break(conn, KV_ECLOSED, cause);
+        kv_conn_break_socket(conn, KV_ECLOSED, (int)count, cause);
         return;
     }
     conn->heard_at = kv_client_now(conn->client);

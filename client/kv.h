@@ -1306,7 +1306,8 @@ struct kv_options {
      * off from the quorum does not count. */
     int32_t retries;
     /* A call that cannot be sent fails after this many failed connection attempts per
-     * endpoint. The default, 0, keeps trying until the deadline. */
+     * endpoint, unless an endpoint's last connection was accepted and then reset. The
+     * default, 0, keeps trying until the deadline. */
     uint32_t connect_rounds;
     enum kv_routing routing;
     uint64_t seed; /* Seeds the retry jitter; with 0 the library chooses. */

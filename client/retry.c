@@ -7,11 +7,14 @@ enum {
     FAST_RETRIES = 3, /* This many retries are immediate, if the error allows. */
 };
 
-/* Endpoints that fail quickly must not use up the rounds of one that is slow. */
-static bool has_untried(const struct kv_client *c)
+/* Endpoints that fail quickly must not use up the rounds of one that is slow, or of one
+ * that has accepted a connection and then reset it. */
+static bool may_still_connect(const struct kv_client *c)
 {
     for (uint32_t i = 0; i < c->endpoints_count; i++) {
-        if (kv_conn_has_untried(c->conns[i]) || c->conns[i]->is_slow) {
+        const struct kv_conn *conn = c->conns[i];
+
+        if (kv_conn_has_untried(conn) || conn->is_slow || conn->was_reset) {
             return true;
         }
     }
@@ -32,7 +35,7 @@ bool kv_retry_may(const struct kv_call *call, int error)
     /* A call that was sent has reached a node, so the endpoints are correct. */
     if (o->connect_rounds != 0 && error == KV_ECONNECT && call->sendings == 0 &&
         call->connect_failures >= o->connect_rounds * c->endpoints_count &&
-        !has_untried(c)) {
+        !may_still_connect(c)) {
         return false;
     }
     switch (error) {

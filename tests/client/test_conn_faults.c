@@ -302,6 +302,32 @@ static void four_addresses_of_a_name_are_tried_in_their_order(void **state)
     EXPECT(LOOKUP AT(11) NAME_WORKS);
 }
 
+/* A reset, unlike a refusal, does not mean that the endpoints are wrong. */
+static void a_reset_greeting_does_not_end_the_rounds(void **state)
+{
+    struct kv_options options = fx_options(NODE1);
+
+    (void)state;
+    options.connect_rounds = 1;
+    options.retries = -1;
+    fx_new_client(&options);
+    fx.nodes[1].has_manual_hello = true;
+    get();
+    for (int i = 0; i < 3; i++) {
+        EXPECT("1< hello\n");
+        fx_deliver(1, kv_bytes(NULL, 0), UV_ECONNRESET);
+        for (int ms = 0; ms < 500 && fx.trace.text[0] == '\0'; ms++) {
+            fx_advance(1);
+        }
+    }
+    EXPECT("1< hello\n");
+    fx.nodes[1].connect_result = UV_ECONNREFUSED;
+    fx_deliver(1, kv_bytes(NULL, 0), UV_ECONNRESET);
+    fx_advance(500);
+    assert_non_null(strstr(fx.trace.text, "get: CONNECT"));
+    fx_clear_trace();
+}
+
 /* kvctl gives up after a few rounds in which no endpoint accepts a connection. */
 static void a_round_lasts_until_each_address_has_failed(void **state)
 {
@@ -635,6 +661,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_client_that_routes_asks_who_leads),
         WITH_FAKE_UV(four_addresses_of_a_name_are_tried_in_their_order),
         WITH_FAKE_UV(a_lookup_may_fail_in_each_way),
+        WITH_FAKE_UV(a_reset_greeting_does_not_end_the_rounds),
         WITH_FAKE_UV(a_round_lasts_until_each_address_has_failed),
         WITH_FAKE_UV(slow_lookup_is_reused_or_discarded),
         WITH_FAKE_UV(partial_writes_keep_their_order),
