@@ -67,11 +67,14 @@ cells() {
   grep -v '^#' "$faults/matrix.txt" | while read -r name arguments; do
     [[ $name =~ $ROWS ]] || continue
     for cluster in ${CLUSTERS:-${clusters[seed % 2]}}; do
+      # Some faults need more than three nodes, and some need TLS.
+      [[ $arguments != *'--nodes 5'* ]] || cluster=5${cluster#[35]}
+      [[ $arguments != *--secure* ]] || cluster=${cluster%-secure}-secure
       secure=''
       [[ $cluster != *-secure ]] || secure=--secure
       echo "$name-$cluster ${arguments%% *} --nodes ${cluster%-secure} $secure ${arguments#"${arguments%% *}"}"
     done
-  done
+  done | awk '!seen[$1]++'
 }
 
 report_cell() {

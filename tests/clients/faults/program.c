@@ -286,13 +286,14 @@ static struct kv_view position_parse(const char *hex, uint8_t *bytes, size_t byt
 
 int main(void)
 {
+    static const struct sigaction ignore = {.sa_handler = SIG_IGN};
     struct kv_watch_options options;
     struct kv_watch *watch;
     pthread_t writers;
     uint8_t position[4096];
     char path[4096];
 
-    signal(SIGPIPE, SIG_IGN);
+    sigaction(SIGPIPE, &ignore, NULL);
     copy = setting("KVJEPSEN_COPY");
     ttl_ms = 1000 * (uint32_t)strtoul(setting("FAULTS_TTL"), NULL, 10);
     snprintf(path, sizeof path, "%s/records", setting("KVJEPSEN_DIR"));
