@@ -16,8 +16,10 @@
 #include "common/util/buf.h"
 #include "common/util/parse.h"
 
-#define ALPHANUMERIC  "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
-#define WORKLOAD_ONLY "applies only to kvjepsen's workloads, not to a program; omit it"
+#define ALPHANUMERIC         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+#define PROGRAM_FAULTS       "swarm,partition,kill,client-pause"
+#define PROGRAM_PROXY_FAULTS ",client-partition,lost-response"
+#define WORKLOAD_ONLY        "applies only to kvjepsen's workloads, not to a program; omit it"
 
 enum option_kind {
     OPTION_TEXT,
@@ -329,12 +331,13 @@ static bool value_set(struct options *o, const struct option_row *row, const cha
 static void program_defaults(struct options *o)
 {
     o->workload = OPTIONS_PROGRAM_WORKLOAD;
-    if (!options_has(o, "nemesis")) {
-        o->nemesis = "swarm,partition,kill,lost-response,client-partition,client-pause";
-    }
     /* In a network namespace, the program could not reach its other services. */
     if (strcmp(o->env, "auto") == 0) {
         o->env = "proxy";
+    }
+    if (!options_has(o, "nemesis")) {
+        o->nemesis = strcmp(o->env, "proxy") == 0 ? PROGRAM_FAULTS PROGRAM_PROXY_FAULTS
+                                                  : PROGRAM_FAULTS;
     }
     if (!options_has(o, "clean")) {
         o->clean_s = 1;

@@ -138,7 +138,7 @@ static bool pause_begin(struct nemesis *n, struct nemesis_fault *f,
     if (f->root == 0 || descendants_stop(f->root) == 0) {
         return nemesis_blame(out, "the copy has exited, or did not stop");
     }
-    leases_init(&n->leases, task_now_ms());
+    lease_wait_init(&n->leases, task_now_ms());
     n->leases_fault = f->number;
     return true;
 }
@@ -173,8 +173,8 @@ static bool holders_see(struct nemesis *n, struct kv_client *client,
     const bool has_answered = info->error == 0;
 
     for (size_t i = 0; has_answered && i < info->items_count; i++) {
-        leases_see(&n->leases, kv_bytes(name.data, name.len), info->items[i].rev,
-                   info->items[i].ttl_ms, task_now_ms());
+        lease_wait_see(&n->leases, kv_bytes(name.data, name.len), info->items[i].rev,
+                       info->items[i].ttl_ms, task_now_ms());
     }
     kv_result_free(info);
     return has_answered;
@@ -191,7 +191,7 @@ static bool locks_see(struct nemesis *n, uint32_t node)
     if (client == NULL) {
         return false;
     }
-    request.limit = LEASES_MAX;
+    request.limit = LEASE_WAIT_LEASES_MAX;
     locks = kv_wait(client, request);
     is_complete = locks->error == 0;
     for (size_t i = 0; is_complete && i < locks->items_count; i++) {
@@ -206,16 +206,16 @@ void client_pause_work(struct nemesis *n, struct nemesis_outcome *out)
 {
     const bool is_complete = locks_see(n, 1 + n->leases_node % n->nodes);
 
-    leases_round_end(&n->leases, is_complete, task_now_ms());
+    lease_wait_round_end(&n->leases, is_complete, task_now_ms());
     if (!is_complete) {
         n->leases_node++;
     }
     out->leases = (struct nemesis_leases){
         .fault = n->leases_fault,
         .expired = n->leases.expired,
-        .is_unknown = n->leases.rounds == 0 || leases_pending(&n->leases) > 0,
+        .is_unknown = n->leases.rounds == 0 || lease_wait_pending(&n->leases) > 0,
     };
-    if (!leases_must_wait(&n->leases, task_now_ms())) {
+    if (!lease_wait_continues(&n->leases, task_now_ms())) {
         nemesis_say(out, "{:kind :client-pause, :expired-leases %u}",
                     n->leases.expired);
         n->leases_fault = 0;

@@ -10,7 +10,7 @@
 #include "jepsen/env/patience.h"
 #include "jepsen/nemesis/bulk.h"
 #include "jepsen/nemesis/fillers.h"
-#include "jepsen/nemesis/leases.h"
+#include "jepsen/nemesis/lease_wait.h"
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/supervisor.h"
 #include "jepsen/nemesis/targets.h"
@@ -92,7 +92,7 @@ struct nemesis {
     bool has_indirect; /* See nemesis_options. */
     uint32_t copies;   /* See nemesis_options. */
     uint32_t cut_turn, pause_turn; /* The copies that those faults affect next. */
-    struct leases leases;          /* Of the copy that client-pause has stopped. */
+    struct lease_wait leases;      /* Of the copy that client-pause has stopped. */
     uint32_t leases_fault;         /* That fault's number while it waits for them. */
     uint32_t leases_node;          /* Selects the node that is asked for them. */
     struct corrupt corrupt;

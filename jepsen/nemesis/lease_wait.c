@@ -1,5 +1,5 @@
-/* jepsen/nemesis/leases.c - follows the leases during a pause; see leases.h. */
-#include "jepsen/nemesis/leases.h"
+/* jepsen/nemesis/lease_wait.c - follows the leases during a pause; see lease_wait.h. */
+#include "jepsen/nemesis/lease_wait.h"
 
 #include "common/base/hash.h"
 
@@ -8,18 +8,18 @@ enum {
     SLACK_MS = 150,
 };
 
-void leases_init(struct leases *l, uint64_t now_ms)
+void lease_wait_init(struct lease_wait *l, uint64_t now_ms)
 {
-    *l = (struct leases){.begin_ms = now_ms, .round_ms = now_ms};
+    *l = (struct lease_wait){.begin_ms = now_ms, .round_ms = now_ms};
 }
 
-static bool takes_new_holders(const struct leases *l, uint64_t now_ms)
+static bool takes_new_holders(const struct lease_wait *l, uint64_t now_ms)
 {
-    return l->rounds == 0 || now_ms < l->begin_ms + LEASES_GRANT_MS;
+    return l->rounds == 0 || now_ms < l->begin_ms + LEASE_WAIT_GRANT_MS;
 }
 
-void leases_see(struct leases *l, struct kv_bytes name, uint64_t token,
-                uint64_t left_ms, uint64_t now_ms)
+void lease_wait_see(struct lease_wait *l, struct kv_bytes name, uint64_t token,
+                    uint64_t left_ms, uint64_t now_ms)
 {
     const struct lease seen = {
         .name_hash = kv_hash64(name.data, name.len),
@@ -40,12 +40,12 @@ void leases_see(struct leases *l, struct kv_bytes name, uint64_t token,
             return;
         }
     }
-    if (takes_new_holders(l, now_ms) && l->count < LEASES_MAX) {
+    if (takes_new_holders(l, now_ms) && l->count < LEASE_WAIT_LEASES_MAX) {
         l->list[l->count++] = seen;
     }
 }
 
-void leases_round_end(struct leases *l, bool is_complete, uint64_t now_ms)
+void lease_wait_round_end(struct lease_wait *l, bool is_complete, uint64_t now_ms)
 {
     uint32_t kept = 0;
 
@@ -66,7 +66,7 @@ void leases_round_end(struct leases *l, bool is_complete, uint64_t now_ms)
     }
 }
 
-uint32_t leases_pending(const struct leases *l)
+uint32_t lease_wait_pending(const struct lease_wait *l)
 {
     uint32_t count = 0;
 
@@ -76,15 +76,15 @@ uint32_t leases_pending(const struct leases *l)
     return count;
 }
 
-bool leases_must_wait(const struct leases *l, uint64_t now_ms)
+bool lease_wait_continues(const struct lease_wait *l, uint64_t now_ms)
 {
     /* Another fault may keep the cluster from answering, and it ends only after this
      * wait. */
-    if (now_ms >= l->round_ms + LEASES_SILENCE_MS) {
+    if (now_ms >= l->round_ms + LEASE_WAIT_SILENCE_MS) {
         return false;
     }
-    if (now_ms >= l->begin_ms + LEASES_WAIT_MS) {
+    if (now_ms >= l->begin_ms + LEASE_WAIT_MS_MAX) {
         return false;
     }
-    return takes_new_holders(l, now_ms) || leases_pending(l) > 0;
+    return takes_new_holders(l, now_ms) || lease_wait_pending(l) > 0;
 }
