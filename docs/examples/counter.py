@@ -8,10 +8,11 @@ end = time.monotonic() + float(os.environ.get("KVJEPSEN_SECONDS", 10))
 while time.monotonic() < end:
     try:
         with kv.lock("counter", ttl=1) as lock:
-            value = int(kv.get("counter") or 0) + 1
+            # The lock's own get() and put() send its fencing token.
+            store: kvd.Lock | kvd.Client = lock if "--fence" in sys.argv else kv
+            value = int(store.get("counter") or 0) + 1
             time.sleep(0.1)  # The work that the lock protects.
-            writer = lock if "--fence" in sys.argv else kv  # `lock` sends its token.
-            writer.put("counter", str(value))
+            store.put("counter", str(value))
     except kvd.Error as error:
         print(f"{type(error).__name__}: {error}")
         continue

@@ -7,7 +7,7 @@
 . "$(dirname "$0")/lib.sh"
 
 leave_out='^make (test|deb)'
-[ "${KV_TEST_LONG:-}" = 1 ] || leave_out+='|PARTITION_ARGS'
+[ "${KV_TEST_LONG:-}" = 1 ] || leave_out+='|PARTITION_ARGS|pauses'
 tree=$work/tree
 copy_tree "$tree"
 CLUSTER_DIR=$tree/cluster # Cleaned up at the end; the commands find it by themselves.

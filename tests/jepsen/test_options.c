@@ -247,6 +247,13 @@ static void options_apply_only_to_their_kind_of_run(void **state)
         {"--prefix needs a running", false, {"--prefix", "p"}},
         {"--endpoints does not apply", true, {"--endpoints", "h:1"}},
         {"--total applies only", false, {"--total", "5"}},
+        {"", false, {"--copies", "2", "--check", "x", "--", "a", "--rate", "1"}},
+        {"--copies needs a program", false, {"--copies", "2"}},
+        {"--rate applies only", false, {"--rate", "1", "--", "a"}},
+        {"--beside applies only", false, {"--beside", "set", "--", "a"}},
+        {"a program runs only", false, {"--context", "c", "--", "a"}},
+        {"`kvjepsen check` runs no", true, {"--", "a"}},
+        {"--check is not", false, {"--check", "\xff", "--", "a"}},
         {"--prefix must", false, {"--context", "c", "--prefix", "{tag}"}},
         {"--fault-start and", false, {"--context", "c", "--fault-start", "x"}},
         {"--fault-start and", false, {"--context", "c", "--fault-heal", "x"}},
@@ -282,6 +289,24 @@ static void the_repeated_command_is_quoted_and_has_no_local_options(void **state
     assert_string_equal(command, "kvjepsen --workload register --context 'a?' "
                                  "--fault-start 'echo '\\''$X'\\''' --fault-heal 'a;b' "
                                  "--fault-ms 2500 --concurrency 24");
+}
+
+static void a_program_has_its_own_defaults_and_is_repeated_word_for_word(void **state)
+{
+    char command[256];
+
+    (void)state;
+    assert_int_equal(parse("--", NULL), KV_EINVAL);
+    assert_int_equal(admit(false, (char *[]){"--nemesis", "partition", "--seed", "2",
+                                             "--", "./a b", "", "--", NULL}),
+                     0);
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+    assert_string_equal(o.env, "proxy");
+    assert_int_equal(o.clean_s, 1);
+    assert_false(options_is_direct_only(&o));
+    options_command(&o, command, sizeof command);
+    assert_string_equal(command,
+                        "kvjepsen --nemesis partition --seed 2 -- './a b' '' --");
 }
 
 static void a_short_run_gets_a_shorter_clean_phase(void **state)
@@ -325,6 +350,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(says_the_command_that_repeats_a_run),
         cmocka_unit_test(options_apply_only_to_their_kind_of_run),
         cmocka_unit_test(the_repeated_command_is_quoted_and_has_no_local_options),
+        cmocka_unit_test(a_program_has_its_own_defaults_and_is_repeated_word_for_word),
         cmocka_unit_test(a_short_run_gets_a_shorter_clean_phase),
         cmocka_unit_test(transactions_over_groups_need_two_groups),
         cmocka_unit_test(the_write_quorum_is_from_the_majority_to_all_replicas),
