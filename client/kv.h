@@ -1118,6 +1118,13 @@ struct kv_door_info {
     bool is_intermediate_first; /* until_ms is the expiry of an intermediate CA. */
 };
 
+/* A set of voters whose write quorums a quorum read had to overlap: w + r > n. */
+struct kv_quorum {
+    uint32_t n, w, r;
+    uint32_t replied_count; /* At least r. */
+    uint32_t replied[16];   /* The nodes whose replies counted, ascending. */
+};
+
 /* Where a request spent its time on the node that executed it, in microseconds
  * (docs/troubleshooting.md). */
 struct kv_trace {
@@ -1128,6 +1135,11 @@ struct kv_trace {
     uint32_t peers_us;  /* Waiting for other nodes. */
     uint32_t apply_us;  /* Waiting until the log was applied. */
     uint32_t answer_us; /* Building the response. */
+    /* For a get at KV_LEVEL_QUORUM: the group's voters, and during a change of the
+     * voters or of W also the former ones. Nodes before 0.7.0 report none, and
+     * libraries before 0.7.0 lack these members. */
+    const struct kv_quorum *quorums;
+    size_t quorums_count;
 };
 
 enum {

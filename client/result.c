@@ -409,10 +409,37 @@ static int build_holders(struct kv_client *c, const struct rpc_reply *reply,
     return 0;
 }
 
+/* Without memory the trace has none. */
+static void build_quorums(struct kv_client *c, const struct rpc_reply *reply,
+                          struct kv_trace *out)
+{
+    struct kv_quorum *to;
+
+    if (reply->quorums.count == 0) {
+        return;
+    }
+    to = arena_zalloc(&c->results, reply->quorums.count * sizeof *to);
+    if (to == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < reply->quorums.count; i++) {
+        struct rpc_quorum from;
+
+        _Static_assert(sizeof from.replied <= sizeof to->replied, "all nodes fit");
+        rpc_reply_quorum_get(reply, i, &from);
+        to[i] = (struct kv_quorum){
+            .n = from.n, .w = from.w, .r = from.r, .replied_count = from.replied_count};
+        memcpy(to[i].replied, from.replied, sizeof from.replied);
+    }
+    out->quorums = to;
+    out->quorums_count = reply->quorums.count;
+}
+
 /* Without memory the result has none. */
 static const struct kv_trace *build_trace(struct kv_client *c,
-                                          const struct rpc_trace *from)
+                                          const struct rpc_reply *reply)
 {
+    const struct rpc_trace *from = &reply->trace;
     struct kv_trace *to = from->node == 0 ? NULL : arena_alloc(&c->results, sizeof *to);
 
     if (to != NULL) {
@@ -423,6 +450,7 @@ static const struct kv_trace *build_trace(struct kv_client *c,
                                 .peers_us = from->us[TRACE_PEERS],
                                 .apply_us = from->us[TRACE_APPLY],
                                 .answer_us = from->us[TRACE_ANSWER]};
+        build_quorums(c, reply, to);
     }
     return to;
 }
@@ -475,7 +503,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->waited_ms = reply->waited_ms;
     out->sendings = call->sendings;
     out->endpoint = call->last->name;
-    out->trace = build_trace(c, &reply->trace);
+    out->trace = build_trace(c, reply);
     rc = build_ats(c, reply, out);
     if (rc != 0) {
         return call->is_write ? 0 : rc; /* A write without its `at` is still done. */
@@ -610,6 +638,18 @@ static const struct kv_door_info *copy_auth(struct arena *a,
     return to;
 }
 
+static const struct kv_trace *copy_trace(struct arena *a, const struct kv_trace *from,
+                                         bool *failed)
+{
+    struct kv_trace *to = copy_bytes(a, from, sizeof *from, failed);
+
+    if (to != NULL) {
+        to->quorums = copy_bytes(a, from->quorums,
+                                 from->quorums_count * sizeof *from->quorums, failed);
+    }
+    return to;
+}
+
 static const uint32_t *copy_ids(struct arena *a, const uint32_t *from, size_t count,
                                 bool *out_failed)
 {
@@ -682,7 +722,7 @@ const struct kv_result *kv_result_copy(const struct kv_result *from)
         to->door = copy_auth(&box->arena, from->door, &failed);
     }
     if (from->trace != NULL) {
-        to->trace = copy_bytes(&box->arena, from->trace, sizeof *from->trace, &failed);
+        to->trace = copy_trace(&box->arena, from->trace, &failed);
     }
     if (failed) {
         kv_result_free(to);

@@ -398,8 +398,9 @@ struct rpc_reply {
     bool intermediate;
     struct rpc_list authorities;
     struct kv_bytes strangers;
-    struct rpc_trace trace; /* With option trace. */
-    struct kv_bytes result; /* The result's own bytes: map_decode_reply(). */
+    struct rpc_trace trace;  /* With option trace. */
+    struct rpc_list quorums; /* A traced quorum read (rpc_reply_quorum_get()). */
+    struct kv_bytes result;  /* The result's own bytes: map_decode_reply(). */
 };
 
 /* Reads one response that scan_feed() has let through with scan_limits_response.
@@ -421,6 +422,8 @@ void rpc_reply_at_get(const struct rpc_reply *r, uint32_t i, struct rpc_at *out)
 void rpc_reply_item_get(const struct rpc_reply *r, uint32_t i, struct rpc_item *out);
 void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
                          struct rpc_group_status *out);
+void rpc_reply_quorum_get(const struct rpc_reply *r, uint32_t i,
+                          struct rpc_quorum *out);
 void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out);
 void rpc_reply_job_get(const struct rpc_reply *r, uint32_t i, struct rpc_job *out);
 void rpc_reply_auth_get(const struct rpc_reply *r, struct rpc_auth *out);

@@ -280,6 +280,11 @@ void rpc_reply_group_get(const struct rpc_reply *r, uint32_t i,
     record_get(&r->groups, i, &result_group, out, sizeof *out);
 }
 
+void rpc_reply_quorum_get(const struct rpc_reply *r, uint32_t i, struct rpc_quorum *out)
+{
+    record_get(&r->quorums, i, &result_quorum, out, sizeof *out);
+}
+
 void rpc_reply_move_get(const struct rpc_reply *r, uint32_t i, struct rpc_move *out)
 {
     record_get(&r->moves, i, &result_move, out, sizeof *out);

@@ -112,6 +112,14 @@ RESULT(group,
     SAME(voters, NUMBERS(voters), ALWAYS));
 #undef SOURCE
 
+#define SOURCE struct rpc_quorum
+RESULT(quorum,
+    SAME(n, UINT, ALWAYS),
+    SAME(w, UINT, ALWAYS),
+    SAME(r, UINT, ALWAYS),
+    SAME(replied, NUMBERS(replied), ALWAYS));
+#undef SOURCE
+
 #define SOURCE struct rpc_move
 RESULT(move,
     SAME(group, UINT, ALWAYS),
@@ -200,7 +208,12 @@ RESULT(operation,
 #define REV SAME(rev, UINT, REQUIRED)
 
 RESULT(unknown, SAME(at, AT, ALWAYS));
-RESULT(get, HEAD,
+/* It is the first row, because the decoder searches from the last one. */
+#define QUORUMS                                                                        \
+    FIELD(quorums, TYPE(RECORD), at, quorums, .record = &result_quorum,                \
+          .is_list = true, .bytes = sizeof(struct rpc_quorum),                         \
+          .presence = RESULT_APPENDED, WITH(trace))
+RESULT(get, QUORUMS, HEAD,
     SAME(found, BOOL, REQUIRED),
     REV,
     SAME(value, NULLABLE(found), REQUIRED, HAS_VALUE));

@@ -99,7 +99,7 @@ RPC_METHOD_MAP(RESULT_DECLARE)
 #undef RESULT_DECLARE
 extern const struct result_shape result_unknown, result_at, result_item,
     result_operation, result_holder, result_group, result_move, result_job,
-    result_authority;
+    result_authority, result_quorum;
 
 /* Room for the decoded element of any list. */
 union result_element {
@@ -109,6 +109,7 @@ union result_element {
     struct rpc_reply_op operation;
     struct rpc_lock_holder holder;
     struct rpc_group_status group;
+    struct rpc_quorum quorum;
     struct rpc_move move;
     struct rpc_job job;
     struct rpc_authority authority;

@@ -130,7 +130,8 @@
     X(by, BYTES, 1, USER_BY_BYTES_MAX, 0,                                              \
       "The user on whose behalf a node executes the request (`rpc/user.h`).")          \
     X(trace, TRACE, 0, 0, 0,                                                           \
-      "Adds `trace` to the result.")                                                   \
+      "Adds `trace` to the result, and [`quorums`](guarantees.md#quorum-reads) to "    \
+      "that of a quorum read.")                                                        \
     X(one_slot, BOOL, 0, 0, 0,                                                         \
       "Fails with `CROSS_SLOT` if the keys are in different slots.")                   \
     X(long_ttl, BOOL, 0, 0, LEVEL_NUMBERS,                                             \

@@ -49,9 +49,11 @@ bool rpc_trace_parent_is_valid(struct kv_bytes text)
            is_hex(t + 36, 16, true) && t[52] == '-' && is_hex(t + 53, 2, false);
 }
 
-void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t)
+/* Returns the offset of the result's map in the response that starts at `mark`, or 0 if
+ * it has no map that can take another field. */
+static size_t result_map_find(const struct buf *b, size_t mark)
 {
-    size_t end = buf_mark(b), map_at;
+    size_t end = buf_mark(b);
     struct kv_bytes tail;
     uint32_t msgid;
 
@@ -59,9 +61,28 @@ void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t)
         rpc_response_split(kv_bytes(b->data + mark, end - mark), &msgid, &tail) != 0 ||
         tail.len < 2 || tail.data[0] != NIL || tail.data[1] < FIXMAP ||
         tail.data[1] >= FIXMAP_FULL) {
+        return 0;
+    }
+    return end - tail.len + 1;
+}
+
+/* Counts the field that was appended at `end`, or removes it if it did not fit. */
+static void field_end(struct buf *b, size_t map_at, size_t end)
+{
+    if (b->error != 0) {
+        buf_rewind(b, end);
+    } else {
+        b->data[map_at]++;
+    }
+}
+
+void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t)
+{
+    size_t end = buf_mark(b), map_at = result_map_find(b, mark);
+
+    if (map_at == 0) {
         return;
     }
-    map_at = end - tail.len + 1;
     pack_str(b, "trace");
     pack_map(b, 2 + TRACE_STAGES);
     pack_str(b, "node");
@@ -72,11 +93,34 @@ void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t)
         pack_str(b, rpc_trace_stage_word((enum trace_stage)i));
         pack_uint(b, t->us[i]);
     }
-    if (b->error != 0) {
-        buf_rewind(b, end);
-    } else {
-        b->data[map_at]++;
+    field_end(b, map_at, end);
+}
+
+void rpc_trace_quorums_add(struct buf *b, size_t mark, const struct rpc_quorum *quorums,
+                           uint32_t count)
+{
+    size_t end = buf_mark(b), map_at = result_map_find(b, mark);
+
+    if (map_at == 0) {
+        return;
     }
+    pack_str(b, "quorums");
+    pack_array(b, count);
+    for (const struct rpc_quorum *q = quorums; q < quorums + count; q++) {
+        pack_map(b, 4);
+        pack_str(b, "n");
+        pack_uint(b, q->n);
+        pack_str(b, "w");
+        pack_uint(b, q->w);
+        pack_str(b, "r");
+        pack_uint(b, q->r);
+        pack_str(b, "replied");
+        pack_array(b, q->replied_count);
+        for (uint32_t i = 0; i < q->replied_count; i++) {
+            pack_uint(b, q->replied[i]);
+        }
+    }
+    field_end(b, map_at, end);
 }
 
 static struct kv_bytes take(struct kv_bytes *io_rest, size_t len)

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "common/util/buf.h"
+#include "rpc/limits.h"
 
 /* X(name, word). What a request waits for. It is in exactly one stage at a time. */
 #define TRACE_STAGE_MAP(X)                                                \
@@ -39,6 +40,14 @@ struct rpc_trace {
     uint32_t us[TRACE_STAGES];
 };
 
+/* An element of the field `quorums` of a traced quorum read: a set of voters whose
+ * write quorums the read had to overlap. */
+struct rpc_quorum {
+    uint32_t n, w, r;
+    uint32_t replied_count;
+    uint32_t replied[KV_REPLICAS_MAX]; /* Nodes whose replies counted, ascending. */
+};
+
 const char *rpc_trace_stage_word(enum trace_stage stage);
 
 /* Returns true for a version 00 traceparent, which has only hex digits and dashes. */
@@ -47,6 +56,9 @@ bool rpc_trace_parent_is_valid(struct kv_bytes text);
 /* Adds the `trace` field to the response that starts at `mark` and ends the buffer.
  * Leaves the response unchanged if it is an error or the field does not fit. */
 void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t);
+/* As rpc_trace_add(), for the field `quorums`. */
+void rpc_trace_quorums_add(struct buf *b, size_t mark, const struct rpc_quorum *quorums,
+                           uint32_t count);
 
 /* Appends `message` without option `name`, for a node that would reject the option.
  * rpc_request_decode() must have accepted `message` and found the option in it. No

@@ -64,7 +64,8 @@ static const struct help_option rows[] = {
     {CTL_OPT_IDEM_TTL, NULL, "TIME",
      "how long the cluster remembers the --idem key (default: 5m, maximum: 24h)"},
     {CTL_OPT_EXPLAIN, NULL, "",
-     "print to stderr which node and revision served the request"},
+     "print to stderr which node and revision served the request; for a quorum read "
+     "also N, W, R and the nodes that replied"},
     {CTL_OPT_TRACE, NULL, "", "print the request's latency by stage to stderr"},
     {CTL_OPT_AT_END, NULL, "",
      "defer the transaction until the current job completes; only within a command "

@@ -27,6 +27,12 @@ struct quorum_target {
     size_t value_len, value_cap;
 };
 
+/* How the answers were counted, for the option trace and for errors. */
+struct quorum_report {
+    uint32_t count;
+    struct rpc_quorum quorums[QUORUM_TALLIES_MAX];
+};
+
 struct quorum {
     uint64_t id;
     struct request *req;
@@ -35,6 +41,8 @@ struct quorum {
     bool is_parked;   /* Our own replica reads the row from its disk. */
     bool is_deferred; /* The same, but without room to park: it waits for next_ms. */
     uint64_t next_ms; /* When to ask others, or again. */
+    /* Option trace: the answers that set `goal`, in the request's arena; or NULL. */
+    struct quorum_report *goal_report;
     uint32_t targets_count;
     struct quorum_target targets[KV_REPLICAS_MAX];
     struct quorum *prev, *next;
@@ -187,6 +195,108 @@ static void answer_take(struct quorums *qs, struct quorum *q,
     };
 }
 
+/* ---- reports ---- */
+
+static void replied_insert(struct rpc_quorum *to, uint32_t node)
+{
+    uint32_t at = to->replied_count++;
+
+    for (; at > 0 && to->replied[at - 1] > node; at--) {
+        to->replied[at] = to->replied[at - 1];
+    }
+    to->replied[at] = node;
+}
+
+static void report_fill(const struct quorum *q, struct quorum_report *out)
+{
+    struct quorum_answer answers[KV_REPLICAS_MAX];
+    struct quorum_tally tallies[QUORUM_TALLIES_MAX];
+    uint32_t nodes[KV_REPLICAS_MAX] = {0};
+    struct quorum_question ask = {.answers = answers, .r = q->req->rpc.options.r};
+
+    for (uint32_t i = 0; i < q->targets_count; i++) {
+        if (q->targets[i].has_answered) {
+            nodes[ask.count] = q->targets[i].node;
+            answers[ask.count++] = q->targets[i].answer;
+        }
+    }
+    out->count = quorum_tallies(&ask, tallies);
+    for (uint32_t i = 0; i < out->count; i++) {
+        const struct quorum_tally *t = &tallies[i];
+
+        out->quorums[i] = (struct rpc_quorum){.n = t->n, .w = t->w, .r = t->r};
+        for (uint32_t a = 0; a < ask.count; a++) {
+            if ((t->counted >> a & 1) != 0) {
+                replied_insert(&out->quorums[i], nodes[a]);
+            }
+        }
+    }
+}
+
+/* Keeps the count that set the goal, because later answers replace those answers. */
+static void goal_report_keep(struct quorum *q)
+{
+    q->goal_report = arena_alloc(&q->req->arena, sizeof *q->goal_report);
+    if (q->goal_report != NULL) {
+        report_fill(q, q->goal_report);
+    }
+}
+
+/* Appends " (N=5 W=3 R=3 replied=1,2)" for the first quorum that lacks replies, or
+ * else for the first one. Appends nothing if no replica has named a configuration. */
+static void report_print(const struct quorum *q, struct buf *b)
+{
+    struct quorum_report report;
+    const struct rpc_quorum *shown = &report.quorums[0];
+
+    report_fill(q, &report);
+    if (report.count == 0) {
+        return;
+    }
+    for (uint32_t i = report.count; i-- > 0;) {
+        if (report.quorums[i].replied_count < report.quorums[i].r) {
+            shown = &report.quorums[i];
+        }
+    }
+    buf_printf(b, " (%sN=%u W=%u R=%u replied=",
+               shown == &report.quorums[0] ? "" : "former configuration: ", shown->n,
+               shown->w, shown->r);
+    for (uint32_t i = 0; i < shown->replied_count; i++) {
+        buf_printf(b, "%s%u", i == 0 ? "" : ",", shown->replied[i]);
+    }
+    buf_printf(b, "%s)", shown->replied_count == 0 ? "none" : "");
+}
+
+/* Completes a read that has the option trace. Not inlined, so that other reads do not
+ * pay for its stack frame. */
+__attribute__((noinline)) static void reply_traced(struct node *n, struct quorum *q,
+                                                   const struct quorum_target *t,
+                                                   struct reply_result *r)
+{
+    struct quorum_report report = {0};
+    struct request *req;
+    struct buf b;
+
+    /* An answer that has reached the goal stands because of the answers that set it. */
+    if (q->goal == 0 || t->answer.applied < q->goal) {
+        report_fill(q, &report);
+    } else if (q->goal_report != NULL) {
+        report = *q->goal_report;
+    }
+    req = quorum_end(n->quorums, q);
+    if (report.count == 0 || !reply_token(req, &r->at, 1, &r->at.token)) {
+        reply_error(req, KV_EBUSY, "no memory for the reply; try again");
+        return;
+    }
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_result(&b, req->rpc.msgid, req->rpc.method, &r->wire);
+    rpc_trace_quorums_add(&b, 0, report.quorums, report.count);
+    (void)reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+/* ---- the reply ---- */
+
 static void reply_from(struct node *n, struct quorum *q, const struct quorum_target *t)
 {
     struct request *req = q->req;
@@ -207,6 +317,8 @@ static void reply_from(struct node *n, struct quorum *q, const struct quorum_tar
                     "no memory for the value; try again");
     } else if (request_is_redis_batch(req)) {
         eval_quorum_take(n, quorum_end(n->quorums, q), &r, ttl_ms);
+    } else if (req->rpc.options.trace) {
+        reply_traced(n, q, t, &r);
     } else {
         reply_result(quorum_end(n->quorums, q), &r);
     }
@@ -340,6 +452,9 @@ static void look(struct node *n, struct quorum *q)
     if (d.verdict == QUORUM_WAIT && q->goal == 0) {
         q->goal = d.goal; /* For good: else a key that is always written starves us. */
         n->quorums->waiting++;
+        if (q->req->rpc.options.trace) {
+            goal_report_keep(q);
+        }
         q->next_ms = n->now_ms + QUORUM_AGAIN_MS;
         ask_all(n, q);
         d = decide(q, &t);
@@ -374,20 +489,31 @@ static void look(struct node *n, struct quorum *q)
 
 /* ---- a request ---- */
 
+/* The pass of targets_fill() that takes a node's replica. */
+static uint32_t pass_of(struct node *n, uint32_t node)
+{
+    if (node == n->config.id) {
+        return 0;
+    }
+    return peers_is_responsive(n, node) && !peers_is_slow(n, node) ? 1 : 2;
+}
+
 /* Replicas to ask, best first: our own, then those that are up, one after the other. */
 static void targets_fill(struct node *n, struct quorum *q, const struct map_group *mg)
 {
-    for (uint32_t pass = 0; pass < 3; pass++) {
-        for (uint32_t i = 0; i < mg->replicas_count; i++) {
-            const struct map_replica *r =
-                &mg->replicas[(i + q->id) % mg->replicas_count];
-            bool is_quick =
-                peers_is_responsive(n, r->node) && !peers_is_slow(n, r->node);
-            uint32_t wants = r->node == n->config.id ? 0 : is_quick ? 1 : 2;
+    const struct map_replica *replicas[KV_REPLICAS_MAX];
+    uint32_t passes[KV_REPLICAS_MAX];
+    uint32_t count = mg->replicas_count;
 
-            if (wants == pass) {
-                q->targets[q->targets_count++] =
-                    (struct quorum_target){.replica = r->replica, .node = r->node};
+    for (uint32_t i = 0; i < count; i++) {
+        replicas[i] = &mg->replicas[(i + q->id) % count];
+        passes[i] = pass_of(n, replicas[i]->node);
+    }
+    for (uint32_t pass = 0; pass < 3; pass++) {
+        for (uint32_t i = 0; i < count; i++) {
+            if (passes[i] == pass) {
+                q->targets[q->targets_count++] = (struct quorum_target){
+                    .replica = replicas[i]->replica, .node = replicas[i]->node};
             }
         }
     }
@@ -581,24 +707,31 @@ static void answer_late(struct node *n, struct quorum *q)
     uint32_t all = q->targets_count;
     bool waits = q->goal != 0;
     struct request *req;
+    struct buf report;
 
     for (uint32_t i = 0; i < all; i++) {
         have += q->targets[i].has_answered;
     }
+    buf_init(&report, KV_ERROR_TEXT_MAX);
+    report_print(q, &report);
+    buf_append(&report, "", 1);
+    const char *counts = report.error == 0 ? (const char *)report.data : "";
+
     req = quorum_end(n->quorums, q);
     if (waits) {
         reply_error(
             req, KV_ETIMEOUT,
             "group %u: a write of the key was still pending at the deadline; %u of %u "
-            "replicas replied; check that the group has a leader: kvctl status",
-            req->group, have, all);
+            "replicas replied%s; check that the group has a leader: kvctl status",
+            req->group, have, all, counts);
     } else {
         reply_error(
             req, KV_ETIMEOUT,
-            "group %u: only %u of %u replicas replied before the deadline; check that "
-            "a majority of its nodes is up and reachable: kvctl status",
-            req->group, have, all);
+            "group %u: only %u of %u replicas replied before the deadline%s; check "
+            "that its nodes are up and reachable: kvctl status",
+            req->group, have, all, counts);
     }
+    buf_close(&report);
 }
 
 void quorum_tick(struct node *n)

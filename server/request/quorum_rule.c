@@ -191,3 +191,83 @@ struct quorum_decision quorum_decide(const struct quorum_question *q)
     }
     return d;
 }
+
+/* ---- explaining ---- */
+
+/* Returns the answer whose configuration counts, in the order of quorum_decide(). */
+static uint32_t deciding_answer(const struct quorum_question *q)
+{
+    uint32_t newest = 0;
+
+    for (uint32_t i = 0; i < q->count; i++) {
+        bool committed;
+        quorum_set set = set_of(q, i, &committed);
+
+        if (is_enough(q, i, set, committed)) {
+            return i;
+        }
+        if (q->answers[i].config_index > q->answers[newest].config_index) {
+            newest = i;
+        }
+    }
+    return newest;
+}
+
+/* One half of a configuration. */
+struct half {
+    const raft_id *voters;
+    uint32_t count, w;
+};
+
+/* True if halves[at] has no voters, or repeats an earlier one. */
+static bool half_adds_nothing(const struct half *halves, uint32_t at)
+{
+    const struct half *h = &halves[at];
+
+    for (uint32_t i = 0; i < at; i++) {
+        if (halves[i].count == h->count && halves[i].w == h->w &&
+            memcmp(halves[i].voters, h->voters, h->count * sizeof *h->voters) == 0) {
+            return true;
+        }
+    }
+    return h->count == 0;
+}
+
+uint32_t quorum_tallies(const struct quorum_question *q,
+                        struct quorum_tally out[QUORUM_TALLIES_MAX])
+{
+    if (q->count == 0) {
+        return 0;
+    }
+    uint32_t at = deciding_answer(q), count = 0;
+    const struct raft_config *now = &q->answers[at].config;
+    const struct raft_config *before = &q->answers[at].before;
+    const struct half halves[QUORUM_TALLIES_MAX] = {
+        {now->voters, now->voters_count, w_of(now)},
+        {now->voters_old, now->voters_old_count, w_old_of(now)},
+        {before->voters, before->voters_count, w_of(before)},
+        {before->voters_old, before->voters_old_count, w_old_of(before)},
+    };
+    bool committed;
+    quorum_set set = set_of(q, at, &committed);
+
+    /* The predecessor counts only until the configuration is known to be committed. */
+    for (uint32_t i = 0; i < (committed ? 2u : 4u); i++) {
+        const struct half *h = &halves[i];
+        struct quorum_tally t = {.n = h->count, .w = h->w, .r = r_of(h->count, h->w)};
+
+        if (half_adds_nothing(halves, i)) {
+            continue;
+        }
+        if (i == 0) { /* The client's r applies only to these voters. */
+            t.r = KV_MAX(t.r, KV_MIN(q->r, h->count));
+        }
+        for (uint32_t a = 0; a < q->count; a++) {
+            if (lists(h->voters, h->count, q->answers[a].replica)) {
+                t.counted |= set & (quorum_set)1 << a;
+            }
+        }
+        out[count++] = t;
+    }
+    return count;
+}

@@ -63,6 +63,23 @@ struct quorum_decision {
 
 struct quorum_decision quorum_decide(const struct quorum_question *q);
 
+enum {
+    QUORUM_TALLIES_MAX = 4 /* Both halves of a configuration and of its predecessor. */
+};
+
+/* A set of voters whose write quorums the answers must overlap. */
+struct quorum_tally {
+    uint32_t n, w, r;
+    uint32_t counted; /* Bit i: answers[i] counts towards r. */
+};
+
+/* Says how quorum_decide() counts the answers: those that are enough, or else those
+ * that name the newest configuration. The first tally is that of the configuration's
+ * voters; the others are those of a change in progress. Returns their number, which is
+ * 0 without answers. It ignores q->goal. */
+uint32_t quorum_tallies(const struct quorum_question *q,
+                        struct quorum_tally out[QUORUM_TALLIES_MAX]);
+
 /* The write quorum of so many voters: w, 0 stands for the majority. */
 static inline uint32_t quorum_w_of(uint32_t voters_count, uint32_t w)
 {

@@ -223,6 +223,7 @@ struct whole {
     struct kv_cluster cluster;
     struct kv_door_info auth;
     struct kv_trace trace;
+    struct kv_quorum quorums[2];
 };
 
 static void whole_make(struct whole *w)
@@ -255,6 +256,8 @@ static void whole_make(struct whole *w)
                                      .silent = w->ids,
                                      .silent_s = w->ids,
                                      .silent_count = 2};
+    w->quorums[1] = (struct kv_quorum){.n = 5, .w = 4, .r = 2, .replied = {1, 2}};
+    w->trace = (struct kv_trace){.node = 3, .quorums = w->quorums, .quorums_count = 2};
     w->auth = (struct kv_door_info){
         .authorities = w->authorities, .authorities_count = 2, .strangers = w->text};
     w->r = (struct kv_result){.text = w->text,
@@ -311,7 +314,9 @@ static void whole_check(const struct kv_result *r, const struct whole *w)
     SAME(c->slots, slots);
     SAME(r->ats, ats);
     SAME(r->door->authorities, authorities);
-    SAME(r->trace, trace);
+    assert_int_equal(r->trace->node, w->trace.node);
+    assert_int_equal(r->trace->quorums_count, 2);
+    SAME(r->trace->quorums, quorums);
 }
 
 static void copy_is_deep_or_reports_no_memory(void **state)

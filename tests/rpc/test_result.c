@@ -42,7 +42,8 @@ static bool is_consistent(const struct result_field *f)
         return false;
     }
     if (f->is_list) {
-        return f->from.ctype == RESULT_C_OTHER && f->extent.ctype == RESULT_C_U32 &&
+        return f->from.ctype == RESULT_C_OTHER &&
+               (f->extent.ctype == RESULT_C_U32 || f->presence == RESULT_APPENDED) &&
                (is_skipped || f->to.ctype == RESULT_C_LIST) &&
                f->bytes <= sizeof(union result_element) &&
                (f->type != RESULT_RECORD || f->record->source_bytes == f->bytes);
@@ -92,7 +93,7 @@ static void get_and_put_encode_as_their_rows_do(void **state)
 
     (void)state;
     /* After adding a field to these results, set it below. */
-    assert_int_equal(result_get.count, 14);
+    assert_int_equal(result_get.count, 15);
     assert_int_equal(result_put.count, 12);
     buf_init(&by_hand, 4096);
     buf_init(&by_rows, 4096);

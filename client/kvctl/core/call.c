@@ -351,6 +351,13 @@ static int call_done(struct ctl *ctl, struct kv_request request,
 {
     int status = call_wait(ctl, request, out_result);
 
+    /* kvd 0.1.0 rejects the option trace, which --explain can do without. */
+    if (status == CTL_OK && request.trace && !ctl_has(ctl, CTL_OPT_TRACE) &&
+        (*out_result)->error == KV_ERR_BAD_REQUEST) {
+        kv_result_free(*out_result);
+        request.trace = false;
+        status = call_wait(ctl, request, out_result);
+    }
     while (status == CTL_OK && may_retry(ctl, *out_result)) {
         kv_result_free(*out_result);
         uv_sleep(RETRY_PAUSE_MS);
@@ -472,9 +479,9 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     request.has_if_rev = ctl_has(ctl, CTL_OPT_IF_REV); /* So does --if-rev. */
     request.if_rev = ctl->if_rev;
     request.w = ctl->w != 0 ? ctl->w : request.w; /* Only writes have --w. */
-    request.trace = ctl_has(ctl, CTL_OPT_TRACE);
+    request.trace = ctl_has(ctl, CTL_OPT_TRACE) || ctl_explains_quorum(ctl, &request);
     status = idem_take(ctl, &request);
-    if (status == CTL_OK && request.trace) {
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_TRACE)) {
         status = trace_prepare(ctl);
     }
     begin_ns = uv_hrtime();
@@ -482,7 +489,7 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     if (status != CTL_OK) {
         return status;
     }
-    if (result->trace != NULL) {
+    if (result->trace != NULL && ctl_has(ctl, CTL_OPT_TRACE)) {
         trace_print(result->trace, uv_hrtime() - begin_ns);
     }
     ctl_explain(ctl, result);

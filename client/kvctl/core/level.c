@@ -113,6 +113,67 @@ int ctl_level_take(const struct ctl *ctl, struct kv_request *out)
     return status;
 }
 
+bool ctl_explains_quorum(const struct ctl *ctl, const struct kv_request *request)
+{
+    const char *level = getenv("KVCTL_LEVEL");
+
+    if (request->op != KV_OP_GET || !ctl_has(ctl, CTL_OPT_EXPLAIN)) {
+        return false;
+    }
+    if (request->level != KV_LEVEL_DEFAULT) {
+        return request->level == KV_LEVEL_QUORUM;
+    }
+    return level != NULL && strcasecmp(level, level_names[KV_LEVEL_QUORUM]) == 0;
+}
+
+static bool has_quorums(const struct kv_result *r)
+{
+    return r->trace != NULL && r->trace->quorums_count > 0;
+}
+
+json_t *ctl_json_quorums(const struct kv_result *r)
+{
+    json_t *out;
+
+    if (!has_quorums(r)) {
+        return json_null();
+    }
+    out = json_array();
+    for (size_t i = 0; i < r->trace->quorums_count; i++) {
+        const struct kv_quorum *q = &r->trace->quorums[i];
+        json_t *one = json_object(), *replied = json_array();
+
+        for (uint32_t k = 0; k < q->replied_count; k++) {
+            (void)json_array_append_new(replied, json_integer(q->replied[k]));
+        }
+        ctl_json_set(one, "n", json_integer(q->n));
+        ctl_json_set(one, "w", json_integer(q->w));
+        ctl_json_set(one, "r", json_integer(q->r));
+        ctl_json_set(one, "replied", replied);
+        (void)json_array_append_new(out, one);
+    }
+    return out;
+}
+
+static void quorums_print(const struct kv_result *r)
+{
+    if (!has_quorums(r)) {
+        ctl_say("the node at %s does not report N, W, R and the replicas that replied; "
+                "ask a node of version 0.7.0 or later",
+                r->endpoint);
+        return;
+    }
+    for (size_t i = 0; i < r->trace->quorums_count; i++) {
+        const struct kv_quorum *q = &r->trace->quorums[i];
+
+        fprintf(stderr, "N=%u W=%u R=%u replied=", q->n, q->w, q->r);
+        for (uint32_t k = 0; k < q->replied_count; k++) {
+            fprintf(stderr, "%s%u", k == 0 ? "" : ",", q->replied[k]);
+        }
+        fputs(i == 0 ? "\n" : " configuration=former\n", stderr);
+    }
+}
+
 void ctl_explain(const struct ctl *ctl, const struct kv_result *r)
 {
     if (r->op == KV_OP_TXN && r->ats_count > 1) {
@@ -127,5 +188,9 @@ void ctl_explain(const struct ctl *ctl, const struct kv_result *r)
                 ctl_level_name(at->level), at->group, (unsigned long long)at->rev,
                 (unsigned long long)at->term, at->node, (unsigned long long)at->age_ms,
                 r->endpoint, r->sendings);
+    }
+    if (r->op == KV_OP_GET && r->at.level == KV_LEVEL_QUORUM &&
+        ctl_has(ctl, CTL_OPT_EXPLAIN)) {
+        quorums_print(r);
     }
 }

@@ -22,4 +22,10 @@ json_t *ctl_json_at(const struct kv_at *at);
 /* With --explain, prints to stderr which replica served the result, for each group. */
 void ctl_explain(const struct ctl *ctl, const struct kv_result *r);
 
+/* True if `request` is a quorum read with --explain. It must then be traced, because
+ * the trace has N, W, R and the replicas that replied. */
+bool ctl_explains_quorum(const struct ctl *ctl, const struct kv_request *request);
+/* Returns the quorums of such a read as an array, or null if the node sent none. */
+json_t *ctl_json_quorums(const struct kv_result *r);
+
 #endif

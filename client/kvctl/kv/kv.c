@@ -217,6 +217,9 @@ int ctl_get(struct ctl *ctl)
         if (r->leased) {
             ctl_json_set(out, "leased", json_true());
         }
+        if (ctl_explains_quorum(ctl, &request)) {
+            ctl_json_set(out, "quorums", ctl_json_quorums(r));
+        }
         ctl_json_print(out);
     } else if (!r->found) {
         (void)ctl_fail(CTL_NO, "key not found: %s",

@@ -42,7 +42,7 @@ static void a_quorum_read_asks_a_quorum_first_and_then_all_replicas(void **state
         "65 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
         "65 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
         "100 ms, #1 TIMEOUT group 2: only 0 of 2 replicas replied before the deadline; "
-        "check that a majority of its nodes is up and reachable: kvctl status\n");
+        "check that its nodes are up and reachable: kvctl status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 0, "v");
     assert_trace("link 101 to 1: ASK 2 r2 k7 goal=0\n"
@@ -69,6 +69,19 @@ static void a_quorum_read_asks_a_quorum_first_and_then_all_replicas(void **state
                  "link 101 to 1: ASK 6 r2 k7 goal=0\n");
 }
 
+static void a_trace_names_the_replies_that_set_the_goal(void **state)
+{
+    (void)state;
+    start_serving();
+    ask("kv.get [@2 {level quorum, trace true}]");
+    tells(3, 1, 40, 42, "old");
+    trace_restart();
+    tells(1, 1, 42, 0, "new");
+    assert_trace("#1 {at [2 1042 7 1 quorum 0], found true, rev 942, value new, "
+                 "quorums [{n 2, w 2, r 1, replied [3]}], trace {node 2, asked 2, "
+                 "queue 0, disk 0, peers 0, apply 0, answer 0}}\n");
+}
+
 static void a_quorum_read_waits_for_a_pending_write(void **state)
 {
     (void)state;
@@ -86,8 +99,8 @@ static void a_quorum_read_waits_for_a_pending_write(void **state)
         "105 ms, link 101 to 1: ASK 1 r2 k7 goal=42\n"
         "105 ms, link 1 to 3: ASK 1 r2 k7 goal=42\n"
         "120 ms, #1 TIMEOUT group 2: a write of the key was still pending at the "
-        "deadline; 1 of 2 replicas replied; check that the group has a leader: kvctl "
-        "status\n");
+        "deadline; 1 of 2 replicas replied (N=2 W=2 R=1 replied=3); check that the "
+        "group has a leader: kvctl status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 42, "old");
     tells(1, 2, 41, 45, "longer");
@@ -169,6 +182,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CLIENT_TEST(a_quorum_read_asks_a_quorum_first_and_then_all_replicas),
         CLIENT_TEST(a_quorum_read_waits_for_a_pending_write),
+        CLIENT_TEST(a_trace_names_the_replies_that_set_the_goal),
         CLIENT_TEST(a_replica_answers_when_it_has_the_goal_or_after_a_while),
         CLIENT_TEST(quorum_reads_in_flight_are_limited),
         CLIENT_TEST(a_replica_without_a_state_is_not_asked_again_at_once),

@@ -8,6 +8,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -65,6 +66,49 @@ static void the_highest_applied_index_stands(void **state)
     assert_int_equal(decide(a, 1, 0, 0).verdict, QUORUM_MORE);
     assert_int_equal(decide(a, 2, 0, 0).verdict, QUORUM_ANSWER);
     assert_int_equal(decide(a, 2, 0, 0).answer, 1);
+}
+
+static void assert_tallies(const struct quorum_answer *a, uint32_t count, uint32_t r,
+                           const char *want)
+{
+    struct quorum_question q = {.answers = a, .count = count, .r = r};
+    struct quorum_tally t[QUORUM_TALLIES_MAX];
+    uint32_t tallies = quorum_tallies(&q, t);
+    char text[128] = "";
+
+    for (uint32_t i = 0; i < tallies; i++) {
+        (void)snprintf(text + strlen(text), sizeof text - strlen(text),
+                       "N=%u W=%u R=%u %x;", t[i].n, t[i].w, t[i].r, t[i].counted);
+    }
+    assert_string_equal(text, want);
+}
+
+static void tallies_name_each_set_of_voters_that_counts(void **state)
+{
+    struct quorum_answer a[] = {answer_of(1, 7, 0), answer_of(3, 7, 0),
+                                answer_of(4, 7, 0)};
+
+    (void)state;
+    assert_tallies(a, 0, 0, "");
+    assert_tallies(a, 3, 0, "N=3 W=2 R=2 3;"); /* Replica 4 is no voter. */
+    assert_tallies(a, 2, 3, "N=3 W=2 R=3 3;");
+    /* The first replica alone knows of a change of W, so the old W still counts. */
+    a[0].before = a[0].config;
+    a[0].config = config_of(3, 3);
+    a[0].config_index = 9;
+    a[0].is_committed = false;
+    assert_tallies(a, 2, 0, "N=3 W=3 R=1 1;N=3 W=2 R=2 1;");
+    a[2].replica = 2; /* The other two are enough without it. */
+    assert_tallies(a, 3, 0, "N=3 W=2 R=2 6;");
+    a[0].is_committed = true;
+    assert_tallies(a, 1, 0, "N=3 W=3 R=1 1;");
+    /* A joint configuration repeats its predecessor. */
+    a[0].config = joint_of(config_of(5, 0), config_of(3, 2));
+    a[0].is_committed = false;
+    a[1] = a[2] = a[0];
+    a[1].replica = 2;
+    a[2].replica = 5;
+    assert_tallies(a, 3, 0, "N=5 W=3 R=3 7;N=3 W=2 R=2 3;");
 }
 
 static void a_pending_entry_has_to_be_applied_first(void **state)
@@ -508,6 +552,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_highest_applied_index_stands),
         cmocka_unit_test(a_pending_entry_has_to_be_applied_first),
+        cmocka_unit_test(tallies_name_each_set_of_voters_that_counts),
         cmocka_unit_test(r_and_w_must_overlap),
         cmocka_unit_test(answers_of_two_configurations_do_not_count_together),
         cmocka_unit_test(a_joint_configuration_needs_both_halves),
