@@ -16,6 +16,7 @@
 #include "server/admin/banner.h"
 #include "server/config/config.h"
 #include "server/admin/log.h"
+#include "server/admin/log_dump.h"
 #include "server/admin/preflight.h"
 #include "server/admin/reach_log.h"
 #include "server/cluster/rescue_report.h"
@@ -39,6 +40,7 @@
 #include "storage/suspicion.h"
 
 enum {
+    EXIT_PARTIAL = 1, /* Of --dump-log. */
     EXIT_USAGE = 2,
     EXIT_LISTEN = 3,
     LOG_DRAIN_MS = 1000, /* How long an exit waits for the log file. */
@@ -708,6 +710,22 @@ static int kvd_check(struct kvd *k)
                                                         : UV_ENV_EXIT_DATA;
 }
 
+/* --dump-log. It needs no event loop, and must not record a suspicion. */
+static int kvd_dump_log(const struct config *c)
+{
+    static const int statuses[] = {
+        [LOG_DUMP_DONE] = 0,
+        [LOG_DUMP_PARTIAL] = EXIT_PARTIAL,
+        [LOG_DUMP_NO_GROUP] = EXIT_USAGE,
+        [LOG_DUMP_FAILED] = UV_ENV_EXIT_DATA,
+    };
+    enum log_dump_result result;
+
+    signals_prepare();
+    result = log_dump(c->data_dir, c->dump_group, stdout);
+    return statuses[result];
+}
+
 static int kvd_do(struct kvd *k, enum config_action action)
 {
     int status;
@@ -857,6 +875,8 @@ int main(int argc, char **argv)
     } else if (action == CONFIG_VERSION) {
         version_print();
         status = 0;
+    } else if (action == CONFIG_DUMP_LOG) {
+        status = kvd_dump_log(&k->config);
     } else {
         memory_fit(&k->config);
         status = kvd_main(k, action);

@@ -3,6 +3,7 @@
 
 #include <arpa/inet.h>
 #include <getopt.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
@@ -23,6 +24,7 @@ enum {
     OPTION_CLONE,
     OPTION_STANDALONE,
     OPTION_VERIFY,
+    OPTION_DUMP_LOG,
     OPTION_CHECK,
     OPTION_MAN,
     OPTION_MAN_FILE,
@@ -42,6 +44,7 @@ static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
     {"clone", required_argument, NULL, OPTION_CLONE},
     {"standalone", no_argument, NULL, OPTION_STANDALONE},
     {"verify", no_argument, NULL, OPTION_VERIFY},
+    {"dump-log", required_argument, NULL, OPTION_DUMP_LOG},
     {"check", no_argument, NULL, OPTION_CHECK},
     {"man", no_argument, NULL, OPTION_MAN},
     {"man-conf", no_argument, NULL, OPTION_MAN_FILE},
@@ -63,11 +66,32 @@ static void options_fill(struct option options[OPTIONS_COUNT])
 
 /* The options that work on a stopped node's data directory, by action. */
 static const char *const offline_usages[] = {
-    [CONFIG_BACK] = "--back-to-0.1",      [CONFIG_REPORT] = "--report",
-    [CONFIG_RESCUE] = "--rescue PLAN",    [CONFIG_RESTORED] = "--restored",
-    [CONFIG_TRUSTED] = "--trusted",       [CONFIG_CLONE] = "--clone NAME",
-    [CONFIG_STANDALONE] = "--standalone", [CONFIG_VERIFY] = "--verify",
+    [CONFIG_BACK] = "--back-to-0.1",        [CONFIG_REPORT] = "--report",
+    [CONFIG_RESCUE] = "--rescue PLAN",      [CONFIG_RESTORED] = "--restored",
+    [CONFIG_TRUSTED] = "--trusted",         [CONFIG_CLONE] = "--clone NAME",
+    [CONFIG_STANDALONE] = "--standalone",   [CONFIG_VERIFY] = "--verify",
+    [CONFIG_DUMP_LOG] = "--dump-log GROUP",
 };
+
+static int dump_group_read(const char *value, struct config *c, char *error,
+                           size_t error_bytes)
+{
+    size_t digits = strspn(value, "0123456789");
+    unsigned long number = strtoul(value, NULL, 10);
+
+    if (strcmp(value, "meta") == 0) {
+        c->dump_group = MAP_GROUP_META;
+        return 0;
+    }
+    if (digits == 0 || value[digits] != '\0' || number >= KV_GROUPS_MAX) {
+        return config_fail(error, error_bytes,
+                           "--dump-log %.60s: not a group; give meta, or a number from "
+                           "1 to %d as kvctl ring prints it",
+                           value, KV_GROUPS_MAX - 1);
+    }
+    c->dump_group = (group_id)number;
+    return 0;
+}
 
 /* Reads one of those options; `value` is its argument, or "". */
 static int offline_read(int option, const char *value, struct config *c,
@@ -96,11 +120,13 @@ static int offline_read(int option, const char *value, struct config *c,
                                "characters without spaces, such as staging");
         }
         memcpy(c->clone, value, strlen(value) + 1);
+    } else if (wanted == CONFIG_DUMP_LOG) {
+        return dump_group_read(value, c, error, error_bytes);
     }
     return 0;
 }
 
-_Static_assert(OPTION_VERIFY - OPTION_BACK == CONFIG_VERIFY - CONFIG_BACK,
+_Static_assert(OPTION_DUMP_LOG - OPTION_BACK == CONFIG_DUMP_LOG - CONFIG_BACK,
                "options and actions have the same order");
 
 /* Sets a key. The last of several values wins, but for a list that would silently drop
@@ -150,7 +176,7 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
             *action = option == OPTION_MAN ? CONFIG_MAN : CONFIG_MAN_FILE;
         } else if (option == OPTION_CHECK) {
             c->is_check = true;
-        } else if (option >= OPTION_BACK && option <= OPTION_VERIFY) {
+        } else if (option >= OPTION_BACK && option <= OPTION_DUMP_LOG) {
             rc = offline_read(option, optarg == NULL ? "" : optarg, c, action, error,
                               error_bytes);
         } else if (option == OPTION_CONFIG) {

@@ -61,6 +61,7 @@ struct config {
     bool is_check;                /* --check was said. */
     char plan[CONFIG_PATH_BYTES]; /* Of --rescue. */
     char clone[64];               /* The name of --clone. */
+    group_id dump_group;          /* Of --dump-log. */
     /* The name for which config_parse() failed, as nobody knows whether it is a
      * loopback address: see config_name_explain(). "" when something else is wrong. */
     char doubtful_name[ADDRESS_HOST_BYTES];
@@ -83,6 +84,7 @@ enum config_action {
     CONFIG_CLONE,      /* --clone NAME: as --restored, with a new cluster id. */
     CONFIG_STANDALONE, /* --standalone: see server/cluster/standalone.h. */
     CONFIG_VERIFY,     /* --verify: see storage/store_verify.h. */
+    CONFIG_DUMP_LOG,   /* --dump-log GROUP: see server/admin/log_dump.h. */
 };
 
 /* Reads the command line, the file that it may name, fills in defaults, checks all.

@@ -54,6 +54,11 @@ static const struct {
      "its remedy, and exit: with 0 if there is none, 1 if the node repairs it when "
      "started, 8 if the node must be replaced or a backup restored, or 7 if files are "
      "missing or cannot be checked"},
+    {"dump-log", "GROUP",
+     "print the Raft log of GROUP (a number, or meta) from the data directory of a "
+     "stopped node without changing it, one line per entry with keys but no values, "
+     "and exit: with 0, 1 if entries are damaged or unknown, 2 if the node has no such "
+     "group, or 7 if the log cannot be read"},
     {"back-to-0.1", "",
      "convert the data directory of a stopped node to the format of kvd 0.1.0, and "
      "exit"},

@@ -2,10 +2,12 @@
 #include "tests/lib/txn_make.h"
 
 #include <string.h>
+#include <strings.h>
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "common/base/prng.h"
+#include "server/admin/entry_text.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/command.h"
 #include "server/apply/txn_message.h"
@@ -495,6 +497,37 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
     return c;
 }
 
+/* For kvd --dump-log. The only value in these commands is "2". */
+static void every_kind_has_a_text_with_fields_but_no_value(void **state)
+{
+    static uint8_t room[2 * COMMAND_SLOTS_BYTES];
+    struct raft_entry entry = {.type = RAFT_ENTRY_COMMAND};
+    struct arena arena;
+    struct buf b;
+
+    (void)state;
+    arena_init(&arena, 4096, 0);
+    buf_init(&b, ENTRY_TEXT_BYTES_MAX);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
+        struct command c = command_of_kind(kinds[i].kind, 1, &arena);
+        const char *name = kinds[i].name + strlen("COMMAND_");
+
+        command_encode(&c, room);
+        entry.payload = kv_bytes(room, command_bytes(&c));
+        buf_reset(&b);
+        assert_true(entry_text_print(&b, &entry));
+        buf_append(&b, "", 1);
+        assert_int_equal(strncasecmp((char *)b.data, name, strlen(name)), 0);
+        assert_int_equal(b.data[strlen(name)], ' ');
+        assert_non_null(strchr((char *)b.data, '='));
+        assert_null(strstr((char *)b.data, "\"2\""));
+    }
+    room[1] = UINT8_MAX; /* A kind of a later version. */
+    assert_false(entry_text_print(&b, &entry));
+    buf_close(&b);
+    arena_close(&arena);
+}
+
 static struct command round_trip(struct command c, uint8_t *room)
 {
     struct command back;
@@ -638,6 +671,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(random_bytes_never_reach_outside),
         cmocka_unit_test(each_form_of_a_transaction_has_the_hash_of_the_other),
         cmocka_unit_test(a_step_must_be_whole_and_match_its_kind),
+        cmocka_unit_test(every_kind_has_a_text_with_fields_but_no_value),
         cmocka_unit_test(every_kind_is_encoded_decoded_and_applied),
         cmocka_unit_test(a_kind_may_be_proposed_from_its_level_on),
     };
