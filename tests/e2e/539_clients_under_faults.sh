@@ -106,7 +106,7 @@ matrix() {
   done
   ((bugs)) || return 0
   ok "a program that repeats an increment is found out" \
-    finds_bug 'acknowledged and' retry lost-response:silent FAULTS_BUG=retry --time 12
+    finds_bug 'unknown ones, returned' retry lost-response:silent FAULTS_BUG=retry --time 12
   ok "a program that writes without its token is found out" \
     finds_bug 'an update was lost' no-token client-pause FAULTS_BUG=no-token --copies 2 --time 60
 }

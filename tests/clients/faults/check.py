@@ -203,12 +203,17 @@ def summarize(records):
               f"within {watch_delay(records, copy):.1f} s, {len(list(versions(records, copy)))} versions; {len(paused)} pauses")
 
 
-def main():
-    records, final = load(), None
+def read_final(prefix):
     for _ in range(10):
-        final = final or read_keys("")
-    if not final:
-        sys.exit("cannot read the final keys; see the nodes' logs")
+        if (keys := read_keys(prefix)) is not None:
+            return keys
+    sys.exit(f"cannot read the final keys under {prefix}; see the nodes' logs")
+
+
+def main():
+    records, final = load(), {}
+    for prefix in "count/", "txn/", "pair/", "total", "guarded/":  # Some nemeses write keys of their own.
+        final.update(read_final(prefix))
     with open(f"{PATH}.final", "w") as file:
         file.writelines(f"{key}={value}\n" for key, value in final.items())
     summarize(records)
