@@ -18,6 +18,7 @@
 #   etcd       etcd 3.5 of Debian 13, unpacked into $BUILD/tools, unless ETCD names a program
 #   kubernetes the Kubernetes servers, kubectl and etcd in $BUILD/tools, from conda-forge;
 #              without micromamba, their test is skipped
+#   compose    Docker Compose in the same way, unless docker has it
 #   python     Python 3.9 to 3.14, in the same way
 #   tools      etcd, promtool, HAProxy and npm packages, unpacked into $BUILD/tools; a test
 #              is skipped if its tool cannot be downloaded
@@ -45,6 +46,7 @@ want=
 want_tools=
 want_etcd=
 want_kubernetes=
+want_compose=
 want_pythons=
 kinds=
 for kind in "${@:-build}"; do
@@ -61,12 +63,12 @@ for kind in "${@:-build}"; do
       command -v npm > /dev/null || want="$want nodejs npm"
       ;;
     old) want="$want $build_packages libinih-dev libmd-dev" ;;
-    deb) want="$want $build_packages build-essential debhelper dh-python python3" ;;
+    deb) want="$want $build_packages $jepsen_packages build-essential debhelper dh-python python3" ;;
     static)
-      want="$want $build_packages zlib1g-dev libzstd-dev" # For the static OpenSSL of Debian 13.
+      want="$want $build_packages $jepsen_packages zlib1g-dev libzstd-dev" # For the static OpenSSL of Debian 13.
       command -v dpkg-query > /dev/null || { echo "The static programs can be built only on Debian." >&2 && exit 2; }
       ;;
-    container-test) want="$want mmdebstrap iproute2 nftables buildah docker-compose python3-yaml jq curl" ;;
+    container-test) want="$want mmdebstrap iproute2 nftables buildah jq curl" ;;
     wheel) want="$want $wheel_packages" ;;
     deb-test)
       want="$want lintian mmdebstrap iproute2 e2fsprogs"
@@ -76,9 +78,10 @@ for kind in "${@:-build}"; do
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
     kubernetes) want_kubernetes=1 && continue ;;
+    compose) want_compose=1 && continue ;;
     python) want_pythons='3.9 3.10 3.11 3.12.1 3.13 3.14' && continue ;;
     tools) want_tools=1 && continue ;;
-    *) echo "usage: deps.sh build|up|test|ci|old|deb|static|container-test|wheel|deb-test|arm64|bench|etcd|kubernetes|python|tools ..." >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|static|container-test|wheel|deb-test|arm64|bench|etcd|kubernetes|compose|python|tools ..." >&2; exit 2 ;;
   esac
   kinds="$kinds $kind"
 done
@@ -95,6 +98,7 @@ conda_install() {
   fi
 }
 [ -z "$want_kubernetes" ] || conda_install kubernetes kube-apiserver kubernetes-server kubernetes-client etcd
+[ -z "$want_compose" ] || docker compose version > /dev/null 2>&1 || conda_install compose docker-compose docker-compose
 for version in $want_pythons; do conda_install "python$version" python "python=$version"; done
 
 # On other systems the build itself says what is missing.

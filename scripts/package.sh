@@ -74,14 +74,17 @@ static() {
     package=${package%%:*}
     { dpkg-query -W "$package" && cat "/usr/share/doc/$package/copyright"; } > "$build/static/$out/notices/$package"
   done
+  install -D -m 644 -t "$build/static/$out/systemd" ops/*.service ops/*.timer ops/kvd.conf ops/sysusers.conf
+  install ops/restart.sh "$build/static/$out/systemd/restart"
+  install -m 644 ops/alerts.yml "$build/static/$out/"
   cd "$build/static"
   for license in /usr/share/common-licenses/*; do
     ! grep -rqwF "$license" "$out/notices" || cp "$license" "$out/notices/"
   done
-  install -s build/kvd build/kvctl "$out/"
+  install -s build/{kvd,kvctl,kvjepsen,libkvlayer.so} "$out/"
   tar -c --owner=0 --group=0 --numeric-owner --sort=name "$out" | gzip -9n > "$out.tar.gz"
   mv "$out.tar.gz" "$build/"
-  echo "$build/$out.tar.gz needs $(objdump -T "$out"/kv* | grep -o 'GLIBC_[0-9.]*' | sort -V | sed -n '$s/GLIBC_/glibc /p')"
+  echo "$build/$out.tar.gz needs $(objdump -T "$out"/{kv*,*.so} | grep -o 'GLIBC_[0-9.]*' | sort -V | sed -n '$s/GLIBC_/glibc /p')"
 }
 
 # setuptools writes into the source directory, so it gets a copy.

@@ -235,5 +235,5 @@ $(O)/kvjepsen: $(call obj,jepsen/main.c) $(LLHTTP_OBJ) $(LIBJEPSEN) $(LIBCLIENT)
 $(LIBLAYER): $(LAYER_SRC) $(wildcard jepsen/layer/*.h)
 	$(call say,LD,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(ALL_CPPFLAGS) $(WARN) $(STRICT) -O2 -g -fPIC -fvisibility=hidden -shared -o $@ \
+	$(Q)$(CC) $(ALL_CPPFLAGS) $(WARN) $(STRICT) -O2 -g -fPIC -fvisibility=hidden -shared $(LDFLAGS) -o $@ \
 	  $(LAYER_SRC) -ldl -lpthread

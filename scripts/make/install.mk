@@ -6,6 +6,8 @@ $(O)/share/kvd.%: $(O)/kvd
 	$(Q)mkdir -p $(@D) && $< $(if $(filter 8,$*),--man,--man-conf) > $@
 $(O)/share/kvctl.%: $(O)/kvctl
 	$(Q)mkdir -p $(@D) && $< $(if $(filter 1,$*),help --man,completion $*) > $@
+$(O)/share/kvjepsen.1: $(O)/kvjepsen scripts/kvjepsen_man.sh
+	$(Q)mkdir -p $(@D) && scripts/kvjepsen_man.sh $< '$(VERSION)' > $@
 
 # What is installed, each as MODE:FILE:DIRECTORY-VARIABLE:NAME.
 SHARED := 644:$(O)/share/kvd.8:MANDIR:man8/kvd.8 644:$(O)/share/kvd.conf.5:MANDIR:man5/kvd.conf.5 \
@@ -18,11 +20,14 @@ SHARED := 644:$(O)/share/kvd.8:MANDIR:man8/kvd.8 644:$(O)/share/kvd.conf.5:MANDI
   $(foreach f,$(wildcard ops/*.py),755:$(f):DATADIR:kvd/$(notdir $(f)))
 SERVICE := $(foreach f,$(wildcard ops/*.service ops/*.timer),644:$(f):UNITDIR:$(notdir $(f))) \
   755:ops/restart.sh:PREFIX:lib/kvd/restart 644:ops/sysusers.conf:PREFIX:lib/sysusers.d/kvd.conf
+# kvjepsen finds its layer relative to itself, so an installation can be moved.
+JEPSEN := 755:$(O)/kvjepsen:BINDIR:kvjepsen 644:$(LIBLAYER):BINDIR:../lib/kvjepsen/libkvlayer.so \
+  644:$(O)/share/kvjepsen.1:MANDIR:man1/kvjepsen.1
 part = $(word $(1),$(subst :, ,$(2)))
 place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
 put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
 
-.PHONY: install install-service uninstall dist static static-pack wheel deb deb-test debian-test conda-test container-test kubernetes-test python-test
+.PHONY: install install-jepsen install-service uninstall dist static static-pack wheel deb deb-test debian-test conda-test container-test kubernetes-test python-test
 install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
 	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
 	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
@@ -36,6 +41,9 @@ install: server client $(MADE) ## install programs, libkv, manual pages, complet
 	$(Q)$(call put,$(SHARED))
 	$(Q)[ -n '$(DESTDIR)' ] || [ "$$(id -u)" -ne 0 ] || ldconfig
 
+install-jepsen: install $(O)/kvjepsen $(LIBLAYER) $(O)/share/kvjepsen.1 ## install, and add kvjepsen, which needs hiredis
+	$(Q)$(call put,$(JEPSEN))
+
 install-service: install ## install, and add the systemd units, the user kvd and /etc/kvd/kvd.conf
 	$(Q)$(call put,$(SERVICE))
 	$(Q)sed -i -e 's|=/usr/bin/|=$(BINDIR)/|' -e 's|=/usr/lib/kvd/|=$(PREFIX)/lib/kvd/|' \
@@ -48,9 +56,9 @@ install-service: install ## install, and add the systemd units, the user kvd and
 
 uninstall: ## remove the installed files, except the configuration and the data
 	$(Q)[ ! -e '$(DESTDIR)$(PREFIX)/lib/kvd/restart' ] || rm -f '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
-	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE),$(call place,$(f)))
+	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE) $(JEPSEN),$(call place,$(f)))
 	$(Q)rmdir $(foreach d,$(addprefix kvd/kubernetes/,base follow one-host restore tls) kvd/kubernetes kvd,'$(DESTDIR)$(DATADIR)/$(d)') \
-	  '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
+	  '$(DESTDIR)$(PREFIX)/lib/kvd' '$(DESTDIR)$(BINDIR)/../lib/kvjepsen' 2> /dev/null || true
 	$(Q)rm -f '$(DESTDIR)$(BINDIR)/kvd' '$(DESTDIR)$(BINDIR)/kvctl' '$(DESTDIR)$(INCDIR)/kv.h' \
 	  '$(DESTDIR)$(LIBDIR)'/libkv.a '$(DESTDIR)$(LIBDIR)'/libkv.so* \
 	  '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
@@ -61,20 +69,20 @@ dist: ## create the source archive $(BUILD)/kvd-VERSION.tar.gz and, on Debian, t
 	@if scripts/deps.sh static; then $(SUB) static; else echo 'Only the source archive was created.'; fi >&2
 
 # Debian has no static ISA-L.
-static: ## create $(BUILD)/kvd-VERSION-linux-ARCH.tar.gz, whose kvd and kvctl need only glibc
+static: ## create $(BUILD)/kvd-VERSION-linux-ARCH.tar.gz, whose programs need only glibc
 	@scripts/deps.sh static
 	+@$(MAKE) $(PARALLEL) MODE=release BUILD='$(BUILD)/static/build' KV_STATIC=1 WITHOUT=isal static-pack
 
-static-pack: $(O)/kvd $(O)/kvctl
+static-pack: $(O)/kvd $(O)/kvctl $(O)/kvjepsen $(LIBLAYER)
 	@BUILD='$(O)/../..' scripts/package.sh static '$(VERSION)' /usr/include/xxhash.h $(firstword $(LLHTTP_SRC)) \
-	  $(foreach l,$(sort $(filter -l:%,$(PRODUCT_LIBS))),$(shell $(CC) -print-file-name=$(l:-l:%=%)))
+	  $(foreach l,$(sort $(filter -l:%,$(PRODUCT_LIBS) $(JEPSEN_LIBS))),$(shell $(CC) -print-file-name=$(l:-l:%=%)))
 
 wheel: ## build the Python client's wheel in $(BUILD)/wheel
 	@scripts/deps.sh wheel
 	@BUILD='$(BUILD)' scripts/package.sh wheel '$(VERSION)'
 
 # The package's own make is not to hear of this one's variables.
-deb: ## build the Debian packages kvd, kvctl, libkv0, libkv-dev and python3-kvd in $(BUILD)/deb
+deb: ## build the Debian packages kvd, kvctl, kvjepsen, libkv0, libkv-dev and python3-kvd in $(BUILD)/deb
 	@scripts/deps.sh deb
 	@env -i PATH="$$PATH" HOME="$$HOME" TMPDIR="$${TMPDIR:-/tmp}" BUILD='$(BUILD)' JOBS='$(JOBS)' \
 	  scripts/package.sh deb '$(VERSION)'
@@ -90,8 +98,9 @@ kubernetes-test: ## apply ops/kubernetes to a real API server and controller man
 conda-test: all ## build as an ordinary user with only conda-forge's packages, and test a mixed cluster; needs micromamba
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n conda -t 3600 -j 1 tests/system/conda.sh
 
-container-test: server client static ## test the archive of `make static`, the image and compose.yaml, without a container engine
+container-test: server client static ## test the archive of `make static`, the image and the Compose files, without a container engine
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh container-test
+	@BUILD='$(BUILD)' scripts/deps.sh compose
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n container -t 3600 tests/system/archive.sh tests/system/compose.sh
 
 python-test: server client ## test the Python client on Python 3.10 to 3.14; needs micromamba

@@ -9,9 +9,10 @@
 . "$(dirname "$0")/../e2e/lib.sh" || exit 1
 . "$checkout/tests/system/debian_root.sh" || exit 1
 . "$checkout/tests/system/systemd.sh" || exit 1
+. "$checkout/tests/system/kvjepsen.sh" || exit 1
 cd "$checkout" || exit 1 # The sources are packed as files, not as links.
 machine_tests=$(($(systemd_checks | wc -l) + 1))
-tests=$((27 + machine_tests))
+tests=$((29 + kvjepsen_tests + machine_tests))
 
 plan $tests
 if why=$(root_impossible); then
@@ -35,7 +36,7 @@ else
   ok "make deb" make deb BUILD="$built"
   is "the checkout and its builds stay as they were" "$before" around
 fi
-is "there are five packages" "kvctl kvd libkv-dev libkv0 python3-kvd" sh -c "cd '$debs' && ls *.deb | sed 's/_.*//' | paste -sd ' '"
+is "there are six packages" "kvctl kvd kvjepsen libkv-dev libkv0 python3-kvd" sh -c "cd '$debs' && ls *.deb | sed 's/_.*//' | paste -sd ' '"
 lintian --fail-on error,warning "$debs"/*.deb > "$work/lintian.log" 2>&1 &
 linter=$!
 waited() { wait "$1" || ! cat "$2"; }
@@ -64,14 +65,14 @@ image_build() {
   local verb rest
   while read -r verb rest; do
     case $verb in
-      COPY) cp "$debs"/{kvd,kvctl}_*.deb "$root${rest##* }" ;;
+      COPY) cp "$debs"/{kvd,kvctl,kvjepsen}_*.deb "$root${rest##* }" ;;
       RUN) inside "$rest" ;;
       USER) image_user=$rest ;;
       ENTRYPOINT | CMD) image_command="$image_command ${rest//[][,]/}" ;;
-      ARG | FROM | VOLUME | EXPOSE | '#') ;;
+      WORKDIR | VOLUME | EXPOSE | '#') ;;
       *) echo "$verb is not known here"; false ;;
     esac || return
-  done < <(sed '1,/^$/d' ops/Containerfile)
+  done < <(tac ops/Containerfile | sed '/^FROM /,$d' | tac)
 }
 image_user='' image_command=''
 cp -a "$root" "$work/image"
@@ -87,7 +88,7 @@ root=$work/root
 cp -r "$debs" "$root/debs"
 ok "the packages can be installed, and systemd takes their units" inside "apt-get update && apt-get install -y --no-install-recommends \
   systemd gcc libc6-dev pkgconf /debs/*.deb && systemd-analyze verify --man=no /lib/systemd/system/kvd* &&
-  dpkg --purge kvd && userdel kvd"
+  dpkg --purge kvjepsen kvd && userdel kvd"
 dpkg-deb -R "$debs"/kvd_*.deb "$work/newer"
 sed -i "s/^Version: .*/Version: $version+1/" "$work/newer/DEBIAN/control"
 dpkg-deb -Znone -b "$work/newer" "$root/newer.deb" > /dev/null
@@ -126,7 +127,7 @@ ok "the command of kvd-backup.service makes a backup" serving "$node" \
    kvctl backup verify /var/lib/kvd-backup/*.jsonl"
 ok "pages, completion and the rest are in their places" inside "cd /usr/share; ls man/man1/kvctl.1.gz man/man5/kvd.conf.5.gz \
   man/man8/kvd.8.gz bash-completion/completions/kvctl zsh/vendor-completions/_kvctl fish/vendor_completions.d/kvctl.fish \
-  kvd/alerts.yml kvd/from-redis.py doc/kvd/install.md doc/kvd/pictures/ring.svg; test -x /usr/lib/kvd/restart
+  kvd/alerts.yml kvd/from-redis.py doc/kvd/install.md doc/kvd/program-testing.md doc/kvd/pictures/ring.svg; test -x /usr/lib/kvd/restart
   test -z \"\$(grep -lF '](../' doc/kvd/*.md)\"
   test -x kvd/kubernetes/rollout.sh; ls kvd/kubernetes/tls/kustomization.yaml kvd/kubernetes/follow/backup.yaml"
 ok "the examples build with libkv-dev, shared and static" inside 'cd /tmp; for f in /usr/share/doc/libkv-dev/examples/*.c; do
@@ -134,6 +135,12 @@ ok "the examples build with libkv-dev, shared and static" inside 'cd /tmp; for f
   gcc $f $(pkg-config --cflags --libs --static libkv | sed s/-lkv/-l:libkv.a/) -o static; done'
 is "python3-kvd writes and reads a key" hi serving "$node" "python3 -c 'import kvd; kv = kvd.Client(); kv.put(\"py\", \"hi\"); print(kv.get(\"py\"))'"
 is "a C example runs" hello serving "$node" "/tmp/sync 127.0.0.1:7410"
+ok "kvjepsen installs, with its manual page" alone "dpkg -i /debs/kvjepsen_*.deb; ls /usr/share/man/man1/kvjepsen.1.gz; useradd -m ann"
+as_ann() { alone "cd /home/ann; runuser -u ann -- ${*@Q}"; }
+kvjepsen_test as_ann kvjepsen
+ok "the packaged fencing example passes under pauses" as_ann kvjepsen --nemesis client-pause --copies 3 --interval 2 --time 10 \
+  -- python3 /usr/share/doc/kvd/examples/counter.py --fence
+must alone "dpkg --purge kvjepsen"
 
 echo "zone = mine" >> "$root/etc/kvd/kvd.conf"
 follow="try-restart kvd-backup-follow.service"
