@@ -319,6 +319,13 @@ static int program_check(const struct cluster_options *o, const char *kvd,
         return open_fail(error, KV_EINVAL,
                          "%s: not found in the directory of kvjepsen (%s)", LAYER_NAME);
     }
+    /* The loader would skip the layer, and no disk fault would have an effect. */
+    if (strchr(layer, ':') != NULL) {
+        snprintf(error, CLUSTER_ERROR_BYTES,
+                 "%.160s: a path with a colon cannot be preloaded; move the directory",
+                 layer);
+        return KV_EINVAL;
+    }
     if (!preload_text(kvd, layer, preload, CLUSTER_PATH_BYTES)) {
         return open_fail(error, KV_EINVAL, "%.160s: %s", kvd);
     }

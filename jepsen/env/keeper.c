@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -17,6 +18,7 @@
 #include <unistd.h>
 
 #include "jepsen/env/power.h"
+#include "jepsen/env/preload.h"
 #include "jepsen/env/release.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
@@ -158,8 +160,7 @@ static void environment_set(const struct keeper *s, uint32_t node, struct places
     if (s->k->preload == NULL || (s->k->bare_disk && s->net.ops != &proxy_ops)) {
         return;
     }
-    setenv("LD_PRELOAD",
-           s->nodes[node - 1].seen.role.old ? s->k->preload_old : s->k->preload, 1);
+    preload_set(s->nodes[node - 1].seen.role.old ? s->k->preload_old : s->k->preload);
     if (s->net.ops == &proxy_ops) {
         setenv("KVLAYER_FROM", s->net.host_own[node], 1);
     }
@@ -561,7 +562,9 @@ static void events_wait(struct keeper *s, uint64_t next_ns)
         wait.tv_sec = (time_t)(left / 1000000000ull);
         wait.tv_nsec = (long)(left % 1000000000ull);
     }
-    count = epoll_pwait2(s->epoll_fd, events, KEEPER_EVENTS, &wait, NULL);
+    /* epoll_wait() counts milliseconds, and epoll_pwait2() needs glibc 2.35. */
+    (void)ppoll(&(struct pollfd){.fd = s->epoll_fd, .events = POLLIN}, 1, &wait, NULL);
+    count = epoll_wait(s->epoll_fd, events, KEEPER_EVENTS, 0);
     for (int i = 0; i < count; i++) {
         uint64_t tag = events[i].data.u64;
 
