@@ -16,10 +16,12 @@
 #include "common/util/buf.h"
 #include "common/util/parse.h"
 
-#define ALPHANUMERIC         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+#define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+
 #define PROGRAM_FAULTS       "swarm,partition,kill,client-pause"
 #define PROGRAM_PROXY_FAULTS ",client-partition,lost-response"
-#define WORKLOAD_ONLY        "applies only to kvjepsen's workloads, not to a program; omit it"
+
+#define WORKLOAD_ONLY "applies only to kvjepsen's workloads, not to a program; omit it"
 
 enum option_kind {
     OPTION_TEXT,
@@ -59,11 +61,17 @@ static const struct option_row rows[] = {
      "each has its own keys and --rate",
      SCOPE_LOCAL},
     {"nemesis", OPTION_TEXT, AT(nemesis), 0, 0,
-     "faults to inject, such as kill or partition:bridge,pause; also swarm or none; "
-     "a program gets a mixture unless this is given",
+     "faults to inject, such as kill or partition:bridge,pause; none; or swarm, "
+     "alone or before a list, for a random mixture, which a program gets by default",
      SCOPE_LOCAL},
     {"copies", OPTION_U32, AT(copies), 1, COPIES_MAX,
      "number of copies of the program that run at once", SCOPE_PROGRAM},
+    {"loop", OPTION_FLAG, AT(loops), 0, 0,
+     "run the program again whenever it passes, until the faults have ended",
+     SCOPE_PROGRAM},
+    {"endless", OPTION_FLAG, AT(is_endless), 0, 0,
+     "the program runs until it is stopped, so that does not make the verdict unknown",
+     SCOPE_PROGRAM},
     {"check", OPTION_TEXT, AT(check), 0, 0,
      "shell command that runs last, on the healed cluster; its failure makes the run "
      "invalid",
@@ -377,7 +385,8 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
             text_add_nearest(error, error_bytes, name + strspn(name, "-"), "--",
                              row_name_at);
             if (name[0] != '-') {
-                text_add(error, error_bytes, "; put -- before a program");
+                text_add(error, error_bytes,
+                         "; put -- before a program, and commas within a list");
             }
             return KV_EINVAL;
         }
@@ -402,6 +411,9 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
                          : row->kind == OPTION_MS    ? "milliseconds"
                                                      : "a number",
                          row->min, row->max);
+                if (row->at == AT(interval_s)) {
+                    text_add(error, error_bytes, "; or use --period-ms");
+                }
             }
             return KV_EINVAL;
         }

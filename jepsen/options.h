@@ -46,6 +46,8 @@ struct options {
     const char *check;    /* A shell command; NULL: none. */
     uint32_t copies;
     uint32_t check_timeout_s;
+    bool loops;      /* A copy that passes is started again, until the healing ends. */
+    bool is_endless; /* A copy that has to be stopped has not failed to finish. */
     /* An existing cluster; see options_is_remote(). */
     const char *endpoints, *context, *secret_file; /* As for kvctl. */
     const char *prefix;

@@ -36,6 +36,7 @@ struct process {
     struct output_partial partial;
     uv_poll_t readable;
     bool is_polled;
+    bool loops;
     bool is_terminated;
     bool is_killed;
     int64_t kill_ns; /* The awake_ns() at which it gets SIGKILL; 0: none yet. */
@@ -228,6 +229,7 @@ static int process_open(struct runner *runner, uint32_t at)
     if (at < o->copies) {
         p->copy = &runner->l->copies->list[at];
         command.argv = o->program;
+        p->loops = command.loops = o->loops;
         snprintf(p->command->name, sizeof p->command->name, "copy %u", at + 1);
     } else {
         command.argv = (char *const *)(uintptr_t)check;
@@ -339,6 +341,10 @@ static void runner_tick(struct run_loop *l)
         if (is_running(p) && l->phase == RUN_FINAL && r->cut_short[0] != '\0' &&
             !p->is_terminated) {
             process_terminate(p);
+        }
+        if (p->loops && l->phase >= RUN_QUIET) {
+            p->loops = false;
+            reaper_loop_end(&p->reaper);
         }
         if (is_running(p)) {
             process_poll(p);

@@ -33,14 +33,14 @@ uint32_t program_faults_met(const struct run *r)
     return count;
 }
 
-static bool has_kind_met(const struct run *r, const char *kind)
+static uint32_t kind_met_count(const struct run *r, const char *kind)
 {
+    uint32_t count = 0;
+
     for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
-        if (has_met(f) && strcmp(f->kind, kind) == 0) {
-            return true;
-        }
+        count += has_met(f) && strcmp(f->kind, kind) == 0;
     }
-    return false;
+    return count;
 }
 
 static uint32_t leases_expired(const struct run *r)
@@ -148,10 +148,10 @@ static void exits_judge(struct run *r)
     }
     /* A test that hangs, or reports its failures last, must not pass by being
      * stopped. */
-    if (stopped != NULL && check_find(p) == NULL && r->cut_short[0] == '\0') {
+    if (stopped != NULL && !r->o->is_endless && r->cut_short[0] == '\0') {
         verdict_doubt(v,
-                      "%s gave no result, because it still ran %u s after the faults; "
-                      "raise --time or --quiet, exit on SIGTERM, or add --check",
+                      "%s had not exited %u s after the faults, and may hang; if it "
+                      "is slow, raise --time, and if it never exits, add --endless",
                       stopped->name, r->o->quiet_s);
     }
 }
@@ -164,8 +164,7 @@ static void nothing_met_doubt(const struct run *r, struct verdict *v)
     } else if (strcmp(r->o->nemesis, "none") == 0) {
         verdict_doubt(v, "no fault met the program; choose some with --nemesis");
     } else {
-        verdict_doubt(v, "no fault met the program; let it use the cluster for longer, "
-                         "or lower --interval");
+        verdict_doubt(v, "no fault met the program; if it exits too soon, add --loop");
     }
 }
 
@@ -175,17 +174,17 @@ static void exposure_judge(struct run *r)
     const bool draws_kinds = strstr(r->o->nemesis, "swarm") != NULL;
 
     verdict_fact(v, "faults_met", program_faults_met(r));
-    if (has_kind_met(r, NEMESIS_CLIENT_PAUSE)) {
+    if (kind_met_count(r, NEMESIS_CLIENT_PAUSE) > 0) {
         verdict_fact(v, "expired_leases", leases_expired(r));
     }
     if (program_faults_met(r) == 0) {
         nothing_met_doubt(r, v);
     }
     for (uint32_t i = 0; i < r->faults_count && !draws_kinds; i++) {
-        if (!has_kind_met(r, r->faults[i].kind)) {
+        if (kind_met_count(r, r->faults[i].kind) == 0) {
             verdict_doubt(v,
-                          "no fault of the kind %s met the program; let it use the "
-                          "cluster for longer, or more often",
+                          "no fault of the kind %s met the program; if it exits too "
+                          "soon, add --loop, and else raise --time",
                           r->faults[i].kind);
         }
     }
@@ -231,10 +230,30 @@ static void failure_explain(const struct run *r, const struct program_command *c
     if (c->last_line[0] != '\0') {
         ADD(e->text, " Its last line was \"%s\".", c->last_line);
     }
+    if (!r->program->has_connected) {
+        ADD(e->text, " No copy connected to the cluster, whose addresses are in "
+                     "KVCTL_ENDPOINTS.");
+    }
     e->end_ns = c->end_ns;
     if (c != check_find(r->program)) {
         faults_before_add(r, e);
     }
+}
+
+/* Lists the faults that met the program by kind, because a mixture may omit some. */
+static void kinds_add(const struct run *r, struct run_explanation *e)
+{
+    const struct nemesis_kind *kind;
+    const char *separator = ":";
+
+    for (uint32_t i = 0; (kind = nemesis_kind(i)) != NULL; i++) {
+        if (kind_met_count(r, kind->name) > 0) {
+            ADD(e->text, "%s %u %s", separator, kind_met_count(r, kind->name),
+                kind->name);
+            separator = ",";
+        }
+    }
+    ADD(e->text, ".");
 }
 
 static void success_explain(const struct run *r, struct run_explanation *e)
@@ -242,13 +261,14 @@ static void success_explain(const struct run *r, struct run_explanation *e)
     const struct program *p = r->program;
     const uint32_t stopped = copies_count(p, PROGRAM_STOPPED);
 
-    ADD(e->text, "%u fault%s met the program.", program_faults_met(r),
+    ADD(e->text, "%u fault%s met the program", program_faults_met(r),
         plural(program_faults_met(r)));
-    if (has_kind_met(r, NEMESIS_CLIENT_PAUSE) && leases_expired(r) == 0) {
+    kinds_add(r, e);
+    if (kind_met_count(r, NEMESIS_CLIENT_PAUSE) > 0 && leases_expired(r) == 0) {
         ADD(e->text, " No pause outlasted a lease.");
     }
     if (stopped > 0) {
-        ADD(e->text, " No copy failed, but %u of %u had to be stopped", stopped,
+        ADD(e->text, " No copy failed, and %u of %u ran until the end", stopped,
             p->copies);
     } else {
         ADD(e->text, " %s exited with status 0", p->copies > 1 ? "All copies" : "It");

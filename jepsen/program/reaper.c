@@ -28,6 +28,7 @@ enum {
 /* The messages to the reaper. */
 enum order {
     ORDER_START,
+    ORDER_LOOP_END,
     ORDER_TERMINATE,
 };
 
@@ -36,6 +37,7 @@ enum order {
 struct state {
     pid_t first;    /* The command's first process; 0: it has been reaped. */
     bool is_killed; /* kvjepsen has closed the socket, or the reaper got SIGTERM. */
+    bool loops;
     struct reaper_end end;
 };
 
@@ -124,6 +126,7 @@ static void command_wait(struct state *s, int signals)
         (void)poll(events, KV_ARRAY_COUNT(events), -1);
         if (events[0].revents != 0) {
             s->is_killed = !order_take(&order);
+            s->loops = false; /* Each order after the start implies that. */
             if (!s->is_killed && order == ORDER_TERMINATE) {
                 (void)kill(s->first, SIGTERM); /* Not reaped, so the pid is valid. */
             }
@@ -187,9 +190,13 @@ static _Noreturn void reaper_main(const struct reaper_command *command)
         _exit(1);
     }
     command->prepare(command->ctx);
-    s.end.start_errno = command_start(&s, command->argv);
-    command_wait(&s, signals);
-    descendants_end(&s);
+    s.loops = command->loops;
+    do {
+        s.end.start_errno = command_start(&s, command->argv);
+        command_wait(&s, signals);
+        descendants_end(&s);
+    } while (s.loops && !s.is_killed && s.end.wait_status == 0 &&
+             s.end.start_errno == 0);
     (void)send(CONTROL_FD, &s.end, sizeof s.end, MSG_NOSIGNAL);
     _exit(0);
 }
@@ -272,6 +279,11 @@ static void order_send(struct reaper *r, enum order order)
 void reaper_start(struct reaper *r)
 {
     order_send(r, ORDER_START);
+}
+
+void reaper_loop_end(struct reaper *r)
+{
+    order_send(r, ORDER_LOOP_END);
 }
 
 void reaper_terminate(struct reaper *r)

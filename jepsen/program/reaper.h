@@ -19,6 +19,7 @@
 
 struct reaper_command {
     char *const *argv; /* argv[0] is searched in PATH. */
+    bool loops;        /* After status 0 it starts again, until reaper_loop_end(). */
     /* Sets the environment. It runs in the reaper's process. */
     void (*prepare)(void *ctx);
     void *ctx;
@@ -42,7 +43,10 @@ KV_MUST_CHECK int reaper_open(struct reaper *r, const struct reaper_command *com
 
 void reaper_start(struct reaper *r);
 
-/* Sends SIGTERM to the command's first process. */
+/* Makes the command's current run its last. */
+void reaper_loop_end(struct reaper *r);
+
+/* Sends SIGTERM to the command's first process. This also ends a loop. */
 void reaper_terminate(struct reaper *r);
 
 /* Sends SIGKILL to all processes of the command. */

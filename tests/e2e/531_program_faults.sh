@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the programs' shells
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 33
+plan 36
 
 # ---- lost-response ----
 
@@ -27,7 +27,7 @@ prober='for node in $(echo "$KVCTL_ENDPOINTS" | tr , " "); do
   (while :; do curl -s -m 5 -o /dev/null "$node/v1/kv/a" || echo "no answer from $node"; sleep 0.1; done) &
   done; trap exit TERM; wait; exit 0'
 exits "a program runs under client-partition" 0 jepsen --nemesis client-partition:majority --copies 3 --interval 60 \
-  --fault-ms 60s --time 12 --quiet 0 --check true -- sh -c "$prober"
+  --fault-ms 60s --time 12 --quiet 0 --endless -- sh -c "$prober"
 announced=$(sed -nE 's/.*#1 client-partition: (copy . \|) nodes (.) (.)$/\1 \2\n\1 \3/p' "$work/exits.out")
 silent() { sed -nE 's/.*(copy . \|) no answer from .*\.(.):[0-9]+$/\1 \2/p' "$latest/program.log" | sort -u; }
 is "only the announced copy loses only the announced nodes" "${announced:-nothing was announced}" silent
@@ -42,12 +42,12 @@ exits "a pause outlasts a lease that is far longer than the planned fault" 0 \
 
 exits "with --secure, kvctl and Python log in by the environment alone" 0 \
   env KVCTL_CONTEXT=production KVCTL_FENCE=other:7 "${jepsen_command[@]}" --secure --nemesis kill:one --store "$work/a b%" \
-  --time 3 --quiet 0 --check "test \"\$(kvctl get a)\" = b && $python -c 'import kvd; assert kvd.Client().get(\"a\")'" \
+  --time 3 --quiet 0 --endless --check "test \"\$(kvctl get a)\" = b && $python -c 'import kvd; assert kvd.Client().get(\"a\")'" \
   -- kvctl lock a -- sh -c 'kvctl put a b; exec sleep 3600'
 busy='while :; do kvctl get a > /dev/null 2>&1; sleep 0.05; done'
 # shellcheck disable=SC2094  # the program waits for the narration of a seventh fault
 schedule() {
-  jepsen --seed "$1" --nemesis partition:one,lost-response,client-partition:minority --copies 3 --time 1h --check true \
+  jepsen --seed "$1" --nemesis partition:one,lost-response,client-partition:minority --copies 3 --time 1h \
     -- sh -c 'until grep -qs "s  #[7] " "$0"; do kvctl get a > /dev/null 2>&1; sleep 0.05; done' "$work/schedule" > "$work/schedule"
   sed -nE 's/^ *[0-9.]+ s  (#[1-6] )/\1/p' "$work/schedule" | grep -v ' starting ' | sed 's/; not confirmed.*//'
 }
@@ -56,7 +56,7 @@ is "a seed repeats the faults and their targets" "${first:-no faults}" schedule 
 ok "and another seed does not" test "$(schedule 6)" != "$first"
 if [ "$(id -u)" -eq 0 ] && [ -c /dev/net/tun ]; then
   exits "a program reaches the nodes in their network namespaces" 0 \
-    jepsen --env netns --nemesis kill:one --time 3 --quiet 0 --check 'kvctl put a b' -- sh -c "$busy"
+    jepsen --env netns --nemesis kill:one --time 3 --quiet 0 --endless --check 'kvctl put a b' -- sh -c "$busy"
 else
   skip "a program reaches the nodes in their network namespaces" "not root, or no /dev/net/tun"
 fi
@@ -64,8 +64,13 @@ fi
 # ---- ends ----
 
 ends=(--nemesis kill:one --time 3 --quiet 0)
-exits "a program that has to be stopped makes the run unknown" 2 jepsen "${ends[@]}" -- sh -c "$busy"
-ok "with the remedies" said "copy 1 gave no result"
+exits "a program that has to be stopped makes the run unknown, despite a check" 2 \
+  jepsen "${ends[@]}" --check true -- sh -c "$busy"
+ok "with the remedies" said "may hang; if it is slow, raise --time, and if it never exits, add --endless"
+exits "--loop repeats a short program until the faults have ended" 0 \
+  jepsen --nemesis kill:one --time 3 --quiet 1h --loop --check 'test "$(kvctl get n)" -gt 1' -- kvctl --timeout 1m incr n
+ok "and the verdict counts the faults by kind" said " kill. It exited with status 0"
+exits "a loop ends with the first failure" 1 jepsen --time 1h --loop -- sh -c 'test "$(kvctl --timeout 1m incr n)" != 3'
 exits "one that exits with 0 on SIGTERM is valid" 0 jepsen "${ends[@]}" -- sh -c "trap 'exit 0' TERM; $busy"
 exits "one that exits with 1 on SIGTERM is invalid" 1 jepsen "${ends[@]}" -- sh -c "trap 'exit 1' TERM; $busy"
 exits "one that ignores SIGTERM is killed" 2 jepsen "${ends[@]}" -- sh -c "trap '' TERM; $busy"
@@ -114,7 +119,7 @@ for _ in range(40):
     assert held[-1].recv(64) == b"+PONG\r\n"
 signal.pause()'
 exits "64 copies hold 40 connections each" 0 jepsen --nemesis slow-cpu:one --copies 64 --time 20 --quiet 0 \
-  --check true -- "$python" -S -c "import signal; $connections"
+  --endless -- "$python" -S -c "import signal; $connections"
 
 # ---- the guide ----
 
