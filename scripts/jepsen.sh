@@ -174,6 +174,7 @@ rollback-register register rollback 5
 rollback-kill-append append rollback:holders-down,kill 5
 rollback-partition-set set rollback:holders-down,partition 3
 wipe-set set wipe 5
+wipe-clone-set set wipe,clone 5 --interval 3 --fault-ms 1500
 clone-set set clone 5
 swarm-register register swarm 5
 swarm-txn txn swarm 5

@@ -137,7 +137,7 @@ static bool clone_begin(struct nemesis *n, struct nemesis_fault *f,
     if (!victim_draw(n, f, out)) {
         return false;
     }
-    others = cluster_up(n->c) & ~f->mask;
+    others = cluster_up(n->c) & ~nemesis_exchanged(n);
     if (others == 0) {
         return nemesis_blame(out, "no other node is up");
     }

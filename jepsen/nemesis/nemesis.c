@@ -89,15 +89,29 @@ uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f)
     return mask;
 }
 
+uint32_t nemesis_exchanged(const struct nemesis *n)
+{
+    uint32_t mask = 0;
+
+    for (const struct nemesis_fault *f = n->faults; f < n->faults + PLAN_ITEMS_MAX;
+         f++) {
+        if (f->begun && (f->action == &nemesis_wipe || f->action == &nemesis_clone)) {
+            mask |= f->mask;
+        }
+    }
+    return mask;
+}
+
 bool nemesis_victim(struct nemesis *n, struct nemesis_fault *f,
                     struct nemesis_outcome *out)
 {
-    uint32_t mask = n->victims & cluster_up(n->c);
+    /* A node has one saved copy of its files, which a second fault would replace. */
+    uint32_t mask = n->victims & cluster_up(n->c) & ~nemesis_exchanged(n);
 
     f->mask = 0;
     if (mask == 0) {
-        return nemesis_blame(out,
-                             "no node of the minority that may be damaged is running");
+        return nemesis_blame(
+            out, "no node of the minority that may be damaged runs with its own files");
     }
     f->mask = CLUSTER_BIT(targets_any(&f->prng, mask));
     return true;

@@ -145,6 +145,9 @@ extern const struct nemesis_action nemesis_client_pause;
 /* The nodes that f->word means; "leaders": of a group that f draws, as of now. */
 uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f);
 
+/* Returns the nodes that do not have their own files, because of wipe or clone. */
+uint32_t nemesis_exchanged(const struct nemesis *n);
+
 /* Sets f->mask to one node whose files may be changed, and which is up. */
 bool nemesis_victim(struct nemesis *n, struct nemesis_fault *f,
                     struct nemesis_outcome *out);
