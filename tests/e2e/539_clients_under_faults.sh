@@ -67,7 +67,8 @@ cells() {
   grep -v '^#' "$faults/matrix.txt" | while read -r name arguments; do
     [[ $name =~ $ROWS ]] || continue
     for cluster in ${CLUSTERS:-${clusters[seed % 2]}}; do
-      # Some faults need more than three nodes, and some need TLS.
+      # Some faults need more than three nodes, and some need TLS or its absence.
+      [[ ! $name =~ ^(clock|slow-dns|sick|twin)$ ]] || cluster=${cluster%-secure}
       [[ $arguments != *'--nodes 5'* ]] || cluster=5${cluster#[35]}
       [[ $arguments != *--secure* ]] || cluster=${cluster%-secure}-secure
       secure=''
@@ -106,7 +107,7 @@ matrix() {
   done
   ((bugs)) || return 0
   ok "a program that repeats an increment is found out" \
-    finds_bug 'unknown ones, returned' retry lost-response:silent FAULTS_BUG=retry --time 12
+    finds_bug 'unknown ones, returned' retry lost-response:silent FAULTS_BUG=retry --time 30 --interval 4 --fault-ms 3000
   ok "a program that writes without its token is found out" \
     finds_bug 'an update was lost' no-token client-pause FAULTS_BUG=no-token --copies 2 --time 60
 }

@@ -20,7 +20,9 @@ kv = kvd.Client()
 def increment():
     while BUG == "retry":
         try:
-            return kv.with_timeout(0.2).incr(f"count/{COPY}")
+            # With a second address, the client's own retry would usually hide a lost response.
+            with kvd.Client(os.environ["KVCTL_ENDPOINTS"].split(",")[0], timeout=0.2) as impatient:
+                return impatient.incr(f"count/{COPY}")
         except (kvd.OutcomeUnknown, kvd.Unavailable):
             pass
     return kv.incr(f"count/{COPY}")
