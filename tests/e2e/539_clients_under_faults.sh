@@ -68,7 +68,7 @@ cells() {
     [[ $name =~ $ROWS ]] || continue
     for cluster in ${CLUSTERS:-${clusters[seed % 2]}}; do
       # Some faults need more than three nodes, and some need TLS or its absence.
-      [[ ! $name =~ ^(clock|slow-dns|sick|twin)$ ]] || cluster=${cluster%-secure}
+      [[ ! $name =~ ^(clock|sick|twin)$ ]] || cluster=${cluster%-secure}
       [[ $arguments != *'--nodes 5'* ]] || cluster=5${cluster#[35]}
       [[ $arguments != *--secure* ]] || cluster=${cluster%-secure}-secure
       secure=''
