@@ -148,7 +148,7 @@ tier_long() {
     stage failover - e2e T=262 ROWS=.
   fi
   if part clients; then
-    stage clients - e2e T=539 ROWS=.
+    stage clients - e2e T=539 ROWS=. AT_ONCE=3
   fi
   if part links; then
     stage links - e2e T=524 ROWS=faults
