@@ -11,7 +11,7 @@ fi
 . "$checkout/tests/system/debian_root.sh" || exit 1
 . "$e2e/hosts_lib.sh"
 . "$checkout/tests/system/kvjepsen.sh" || exit 1
-tests=$((27 + $(grep -c '^docker compose ' README.md) + kvjepsen_tests))
+tests=$((28 + $(grep -c '^docker compose ' README.md) + kvjepsen_tests))
 plan $tests
 compose=("$tools/compose/bin/docker-compose")
 [ -x "${compose[0]}" ] || compose=(command docker compose)
