@@ -489,10 +489,9 @@ static void dial_connect(struct uv_sock *s, const struct sockaddr_storage *addre
     uv_net_connect(s);
 }
 
-static void lookup_report(struct uv_sock *s)
+static void lookup_report(struct uv_net *net, const struct uv_lookup *lookup)
 {
-    struct uv_net *net = s->net;
-    uint64_t now_ms = uv_env_now_ms(net->e), ms = now_ms - s->dial.resolve.begin_ms;
+    uint64_t now_ms = uv_env_now_ms(net->e), ms = now_ms - lookup->begin_ms;
 
     if (ms <= UV_NET_LOOKUP_SLOW_MS) {
         return;
@@ -501,10 +500,50 @@ static void lookup_report(struct uv_sock *s)
         uv_env_log(net->e, LOG_WARN,
                    "dns=slow host=%s lookup_ms=%llu next=\"check the name servers in "
                    "/etc/resolv.conf\"",
-                   s->dial.resolve.host, (unsigned long long)ms);
+                   lookup->host, (unsigned long long)ms);
     }
     net->slow_lookup_ms = ms;
     net->slow_lookup_until_ms = now_ms + UV_NET_LOOKUP_REPORT_MS;
+}
+
+static void on_abandoned_resolved(struct lookup *request, int status,
+                                  const struct addrinfo *found)
+{
+    struct uv_net *net = request->data;
+
+    (void)found;
+    net->has_abandoned = false;
+    if (status != UV_ECANCELED) {
+        lookup_report(net, &net->abandoned);
+    }
+}
+
+/* A peer that dials this node ends this node's own dial long before its lookup counts
+ * as slow. The slow name server would then go unnoticed until the node depends on
+ * it. */
+void uv_net_lookup_abandon(struct uv_net *net, struct uv_lookup *lookup)
+{
+    struct uv_lookup *own = &net->abandoned;
+
+    if (!net->has_abandoned) {
+        int rc;
+
+        memcpy(own->host, lookup->host, sizeof own->host);
+        own->begin_ms = lookup->begin_ms;
+        own->request.data = net;
+        /* This joins the query that is in flight. */
+        rc = lookup_start(&net->e->loop, &own->request, on_abandoned_resolved,
+                          own->host, "0");
+        net->has_abandoned = rc == 0;
+    }
+    lookup_cancel(&lookup->request);
+}
+
+/* Returns the age of a lookup in flight if it is slow, or else 0. */
+static uint64_t slow_age_ms(const struct uv_lookup *lookup, uint64_t now_ms)
+{
+    return now_ms > lookup->begin_ms + UV_NET_LOOKUP_SLOW_MS ? now_ms - lookup->begin_ms
+                                                             : 0;
 }
 
 uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms)
@@ -512,9 +551,12 @@ uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms)
     uint64_t ms = now_ms < net->slow_lookup_until_ms ? net->slow_lookup_ms : 0;
 
     for (const struct uv_sock *s = net->timed; s != NULL; s = s->timed_next) {
-        if (s->resolving && now_ms > s->dial.resolve.begin_ms + UV_NET_LOOKUP_SLOW_MS) {
-            ms = KV_MAX(ms, now_ms - s->dial.resolve.begin_ms);
+        if (s->resolving) {
+            ms = KV_MAX(ms, slow_age_ms(&s->dial.resolve, now_ms));
         }
+    }
+    if (net->has_abandoned) {
+        ms = KV_MAX(ms, slow_age_ms(&net->abandoned, now_ms));
     }
     return ms;
 }
@@ -540,7 +582,7 @@ static void on_resolved(struct lookup *request, int status,
     } else {
         const char *host = s->dial.resolve.host;
 
-        lookup_report(s);
+        lookup_report(s->net, &s->dial.resolve);
         s->turn =
             &s->net->turns[kv_hash64_seed(host, strlen(host), s->port) % UV_NET_TURNS];
         if (status == 0) {
@@ -698,6 +740,9 @@ void uv_net_stop(struct uv_net *net)
             net->slots[i]->tell = false;
             uv_sock_close(net->slots[i]);
         }
+    }
+    if (net->has_abandoned) {
+        lookup_cancel(&net->abandoned.request);
     }
 }
 

@@ -103,6 +103,8 @@ struct uv_net {
      * advances with each dial that does not connect. */
     uint8_t turns[UV_NET_TURNS];
     uint64_t slow_lookup_ms, slow_lookup_until_ms; /* The last slow lookup. */
+    struct uv_lookup abandoned; /* Of a closed dial; it is only being timed. */
+    bool has_abandoned;
 
     size_t clients_queued; /* Sum of queued over clients. */
     struct uv_sock *flush; /* Those with something to write at turn end. */
@@ -142,6 +144,8 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
 uint64_t uv_net_dial_plain(struct uv_net *net, const char *host, uint16_t port);
 /* Returns the duration of a slow lookup that is in flight or ended recently, or 0. */
 uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms);
+/* Cancels the lookup of a dial, but still reports it if it turns out to be slow. */
+void uv_net_lookup_abandon(struct uv_net *net, struct uv_lookup *lookup);
 /* Connects a DIALING socket to dial.connect.address. */
 void uv_net_connect(struct uv_sock *s);
 /* Implements env_ops.conns_mark. */

@@ -283,7 +283,7 @@ void uv_sock_close(struct uv_sock *s)
         s->in_links = false;
     }
     if (s->resolving) {
-        lookup_cancel(&s->dial.resolve.request);
+        uv_net_lookup_abandon(net, &s->dial.resolve);
     }
     stream_close(&s->stream);
 }

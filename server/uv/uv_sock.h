@@ -62,6 +62,13 @@ enum uv_sock_phase {
     UV_SOCK_PHASES_COUNT,
 };
 
+/* The lookup of a peer's host name. */
+struct uv_lookup {
+    struct lookup request;
+    char host[KV_HOST_BYTES_MAX + 1]; /* For the log. */
+    uint64_t begin_ms;
+};
+
 struct uv_sock {
     uint32_t magic;
     enum uv_sock_kind kind;
@@ -112,11 +119,7 @@ struct uv_sock {
             uv_connect_t request;
             struct sockaddr_storage address;
         } connect;
-        struct {
-            struct lookup request;
-            char host[KV_HOST_BYTES_MAX + 1]; /* For the log. */
-            uint64_t begin_ms;
-        } resolve;
+        struct uv_lookup resolve;
     } dial;
 };
 

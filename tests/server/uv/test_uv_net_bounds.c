@@ -434,6 +434,21 @@ static void a_slow_lookup_is_used_and_reported(void **state)
                      0);
 }
 
+/* As when the peer has dialed this node meanwhile. */
+static void a_slow_lookup_is_reported_after_its_dial_was_closed(void **state)
+{
+    (void)state;
+    is_server_slow = true;
+    ops->link_close(env, ops->link_dial(env, "4u", edge.peer_port));
+    EDGE_UNTIL(&edge, uv_net_count(net) == 0);
+    sweep_after(5000);
+    assert_int_equal(uv_net_slow_lookup_ms(net, sys.now_ms), 5000);
+    is_server_slow = false;
+    EDGE_UNTIL(&edge, net->slow_lookup_ms != 0);
+    assert_non_null(strstr(logged(), "dns=slow host=4u lookup_ms=5000"));
+    assert_int_equal(stub.links_open, 0);
+}
+
 static void a_name_that_does_not_resolve_is_logged(void **state)
 {
     static const char *const names[] = {"none", "uu"};
@@ -755,6 +770,7 @@ int main(int argc, char **argv)
         T(a_name_that_does_not_resolve_is_logged),
         T(each_address_of_a_name_gets_its_turn),
         T(a_slow_lookup_is_used_and_reported),
+        T(a_slow_lookup_is_reported_after_its_dial_was_closed),
         T(silent_names_delay_neither_other_names_nor_a_stop),
         T(a_dial_times_out_exactly_at_its_limit),
         T(a_dial_without_memory_halts_the_node),
