@@ -268,7 +268,8 @@ static void runner_prepare(struct run_loop *l)
     runner->l = l;
     runner->program = r->program;
     runner->output.narrator = &l->narrator;
-    r->program->copies = l->copies->count = r->o->copies;
+    l->copies->count = r->o->copies;
+    r->program->copies = r->o->copies;
     r->program->count = r->o->copies + (r->o->check != NULL);
     r->program->sees_traffic = strcmp(r->env, "proxy") == 0;
     if (!descendants_are_listed()) {
