@@ -376,8 +376,9 @@ static void check_trace(struct kv_client *c, const struct kv_result *r, void *ct
 
     (void)c;
     assert_true(copy->trace != NULL && copy->trace != r->trace);
-    assert_memory_equal(copy->trace, &((struct kv_trace){2, 1, 3, 4, 5, 6, 7}),
-                        sizeof *copy->trace);
+    assert_memory_equal(copy->trace, &((struct kv_trace){2, 1, 3, 4, 5, 6, 7, NULL, 0}),
+                        offsetof(struct kv_trace, answer_us) + sizeof(uint32_t));
+    assert_int_equal(copy->trace->quorums_count, 0);
     kv_result_free(copy);
     *(bool *)ctx = true;
 }

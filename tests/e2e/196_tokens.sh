@@ -7,7 +7,7 @@ plan 14
 
 ok "three nodes start" up 3
 level_of() {
-  ctl_at 2 get --level "$1" --explain greeting 2>&1 > /dev/null | sed 's/ .*//'
+  ctl_at 2 get --level "$1" --explain greeting 2>&1 > /dev/null | sed -n '1s/ .*//p'
 }
 ok "a key is written" ctl put greeting hello
 for level in linearizable quorum session stale; do
