@@ -193,6 +193,12 @@ static void write_latency(const struct request_stats *m, struct buf *b)
     X("group_snapshots_installed_total", "counter",                                    \
       "Snapshots received and installed.", gs.snapshots_installed)                     \
     X("group_compactions_total", "counter", "Log compactions.", gs.compactions)        \
+    X("group_receipts_scanned_total", "counter",                                       \
+      "Receipts that the leader has read to find the expired ones.",                   \
+      gs.receipts_scanned)                                                             \
+    X("group_receipts_expired_total", "counter",                                       \
+      "Receipts of exactly-once writes deleted after their expiry.",                   \
+      gs.receipts_expired)                                                             \
     X("txn_open", "gauge",                                                             \
       "Prepared cross-group transactions that hold locks in the group.", gs.txn_open)  \
     X("txn_decisions", "gauge",                                                        \

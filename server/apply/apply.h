@@ -65,6 +65,8 @@ struct apply {
     uint32_t results_max; /* <= RECEIPT_RESULTS_MAX */
     bool has_receipts;    /* There may be; a caller that found none may clear it. */
     bool has_blooms;      /* The same for filters. */
+    /* Rows of receipts since apply_open(); not replicated. */
+    uint64_t receipts_written, receipts_scanned, receipts_expired;
     /* No receipt of an idempotency key expires later. It is only an upper bound after
      * all receipts have passed through apply_receipt_note() since the last reload. */
     uint64_t idem_until_ms;

@@ -408,6 +408,12 @@ int apply_receipt_end(struct apply *a, const struct command *c,
 
 void apply_receipt_note(struct apply *a, const struct row *row)
 {
+    a->receipts_written++;
+    apply_receipt_note_stored(a, row);
+}
+
+void apply_receipt_note_stored(struct apply *a, const struct row *row)
+{
     uint8_t kind = row->key.len < RECEIPT_KEY_HEAD_BYTES ? 0 : row->key.data[2];
     uint64_t until_ms;
 
@@ -664,6 +670,7 @@ int apply_receipt_sweep(struct apply *a, const struct command *c, uint64_t time_
             return KV_EFORMAT;
         }
         if (until_ms < time_ms) {
+            a->receipts_expired++;
             rc = apply_attempt_is_record(rows[i].key)
                      ? apply_attempt_forget(a, &rows[i])
                      : state_del(a->st, ROW_RECEIPT, rows[i].key, &existed);

@@ -136,6 +136,8 @@ KV_MUST_CHECK int apply_receipt_import(struct apply *a, const struct row *row,
 bool apply_receipt_is_fallback(const struct apply *a, struct kv_bytes key);
 
 /* Records in `a` that this ROW_RECEIPT row exists: has_receipts and idem_until_ms. */
+void apply_receipt_note_stored(struct apply *a, const struct row *row);
+/* Likewise for a row that is being written, which also counts in receipts_written. */
 void apply_receipt_note(struct apply *a, const struct row *row);
 
 /* Until when a row is kept. False: no row that this version can read. */

@@ -780,6 +780,8 @@ void group_stats_get(const struct group *g, struct group_stats *out)
     *out = g->stats;
     out->created_ms = g->apply.created_ms;
     out->overdue_ms = group_ttl_overdue_ms(g);
+    out->receipts_scanned = g->apply.receipts_scanned;
+    out->receipts_expired = g->apply.receipts_expired;
     out->txn_open = g->apply.locks.count;
     out->txn_decisions = g->apply.decisions_count;
     out->tail_bytes = g->tail.bytes;

@@ -236,6 +236,7 @@ struct group_stats {
     uint64_t reads_cold;      /* Reads that waited for the disk. */
     uint64_t role_changes, elections_won, checkpoints, snapshots_made,
         snapshots_installed;
+    uint64_t receipts_scanned, receipts_expired;
     uint64_t elections_asked; /* Of elections_won: the leader before handed over. */
     uint64_t compactions;
     uint64_t txn_waits, txn_steps_back, txn_asked;

@@ -375,6 +375,8 @@ static inline void parts_open(void)
                                                .snapshots_made = 125,
                                                .snapshots_installed = 126,
                                                .compactions = 127,
+                                               .receipts_scanned = 141,
+                                               .receipts_expired = 142,
                                                .txn_open = 128,
                                                .overdue_ms = 12999,
                                                .txn_decisions = 129,

@@ -367,7 +367,9 @@ static void each_metric_comes_from_its_module(void **state)
         "group_unknown_total 119 group_busy_total 120 group_role_changes_total 121 "
         "group_elections_won_total 122 group_elections_asked_total 123 "
         "group_checkpoints_total 124 group_snapshots_made_total 125 "
-        "group_snapshots_installed_total 126 group_compactions_total 127 txn_open 128 "
+        "group_snapshots_installed_total 126 group_compactions_total 127 "
+        "group_receipts_scanned_total 141 group_receipts_expired_total 142 "
+        "txn_open 128 "
         "txn_decisions 129 txn_waits_total 130 txn_steps_back_total 131 "
         "txn_asked_total 132");
     assert_string_equal(lines("kvd_group_is_leader"),

@@ -156,10 +156,9 @@ static void receipts_are_scanned_in_steps(void **state)
     put_once("z", KV_IDEM_TTL_MS_MAX);
     hand_over(3);
     observe(3);
-    for (int i = 0; i < 2; i++) {
-        assert_int_equal(group_receipt_deadline_ms(me->group), world->now_ms + 10);
-        advance(10);
-    }
+    /* Two stretches of two rows make a batch, and the fifth row waits. */
+    assert_int_equal(group_receipt_deadline_ms(me->group), world->now_ms + 10);
+    advance(10);
     assert_int_equal(group_receipt_deadline_ms(me->group),
                      world->now_ms + KV_RETENTION_MS);
 }

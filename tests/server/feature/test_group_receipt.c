@@ -1,6 +1,7 @@
 /* tests/server/feature/test_group_receipt.c - sessions over leaders, restarts and
  * time. */
 #include "common/base/step_size.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/group_fixture.h"
 
@@ -278,6 +279,156 @@ static void sweeps_are_rare_unless_a_disk_is_full(void **state)
     fake_world_free(w);
 }
 
+/* ---- idempotency keys that are kept for long ---- */
+
+enum {
+    MINUTE_MS = 60 * 1000,
+    HOUR_MS = 60 * MINUTE_MS,
+    DAY_MS = 24 * HOUR_MS,
+    STEP_MS = 40 * 1000, /* A group that is written so often need not log its time. */
+    DAY_KEYS = DAY_MS / STEP_MS,
+};
+
+static int setup_alone(void **state)
+{
+    struct fake_world *w = fake_world_new(1);
+
+    step_size_set(RECEIPT_SWEEP_ROWS_MAX * 1024);
+    fake_world_start(w);
+    fake_elect(w);
+    *state = w;
+    return 0;
+}
+
+static int teardown_alone(void **state)
+{
+    step_size_set(0);
+    return fake_cluster_teardown(state);
+}
+
+/* Stores `count` new idempotency keys, which are in no order. */
+static void keys_store(struct fake_node *f, uint32_t count, uint32_t ttl_ms)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t id = (f->group->last.index + 1) * UINT64_C(0x9e3779b97f4a7c15);
+        uint8_t name[8];
+        struct command c = {.kind = COMMAND_KV_PUT,
+                            .key = kv_bytes_str("a"),
+                            .slot = slot_of(kv_bytes_str("a")),
+                            .value = kv_bytes_str("v"),
+                            .idem = {.key = kv_bytes(name, sizeof name),
+                                     .stamp_ms = group_time_ms(f->group),
+                                     .ttl_ms = ttl_ms}};
+
+        kv_put_u64be(name, id);
+        assert_int_equal(group_propose(f->group, &c), 0);
+        fake_settle(f->world);
+    }
+}
+
+/* Advances the clock from one deadline of the sweeps to the next. */
+static void skip_ms(struct fake_node *f, uint64_t ms)
+{
+    struct fake_world *w = f->world;
+    uint64_t end_ms = w->now_ms + ms;
+
+    while (w->now_ms < end_ms) {
+        uint64_t next_ms = KV_MIN(group_receipt_deadline_ms(f->group), end_ms);
+
+        w->now_ms = KV_MAX(w->now_ms + 1, next_ms) - 1;
+        fake_pass_ms(w, 1);
+    }
+}
+
+/* Stores a day-long key, and `short_count` keys with the default TTL, every STEP_MS for
+ * two days, and checks the cost of the second day. */
+static void assert_expiry_is_cheap(struct fake_node *f, uint32_t short_count)
+{
+    const struct apply *a = &f->group->apply;
+    uint64_t puts = (uint64_t)DAY_KEYS * (1 + short_count);
+    uint64_t scanned = 0, expired = 0;
+    raft_index index = 0;
+
+    for (uint32_t step = 0; step < 2 * DAY_KEYS; step++) {
+        if (step == DAY_KEYS) {
+            scanned = a->receipts_scanned;
+            expired = a->receipts_expired;
+            index = f->group->last.index;
+        }
+        keys_store(f, 1, DAY_MS);
+        keys_store(f, short_count, KV_RETENTION_MS);
+        skip_ms(f, STEP_MS);
+        assert_in_range(a->receipts_written - a->receipts_expired, 1, DAY_KEYS * 8 / 5);
+    }
+    expired = a->receipts_expired - expired;
+    assert_in_range(expired, puts * 2 / 3, puts * 4 / 3);
+    assert_in_range(a->receipts_scanned - scanned, expired, 6 * expired);
+    assert_in_range(f->group->last.index - index - puts, 1, expired / 32);
+}
+
+static void a_day_long_key_expires_for_a_few_rows_read(void **state)
+{
+    assert_expiry_is_cheap(fake_leader(*state), 0);
+}
+
+static void so_does_a_short_one_among_day_long_ones(void **state)
+{
+    assert_expiry_is_cheap(fake_leader(*state), 1);
+}
+
+/* Returns a leader that has seen 100 day-long keys, and then got one that expired. */
+static struct fake_node *one_expired_among_many(struct fake_world *w)
+{
+    struct fake_node *f = fake_leader(w);
+
+    keys_store(f, 100, DAY_MS);
+    skip_ms(f, HOUR_MS);
+    keys_store(f, 1, MINUTE_MS);
+    skip_ms(f, HOUR_MS);
+    assert_int_equal(receipts(f), 101);
+    return f;
+}
+
+static void an_expired_receipt_stays_for_eight_hours_at_most(void **state)
+{
+    struct fake_node *f = one_expired_among_many(*state);
+
+    skip_ms(f, 7 * HOUR_MS);
+    assert_int_equal(receipts(f), 100);
+}
+
+static void many_new_receipts_begin_a_round(void **state)
+{
+    struct fake_node *f = one_expired_among_many(*state);
+
+    keys_store(f, 50, MINUTE_MS);
+    skip_ms(f, KV_RETENTION_MS);
+    assert_int_equal(receipts(f), 100);
+}
+
+static void a_full_disk_begins_a_round_at_once(void **state)
+{
+    struct fake_node *f = one_expired_among_many(*state);
+
+    f->node->peer_full_ms = UINT64_MAX;
+    fake_pass_ms(f->world, 10);
+    assert_int_equal(receipts(f), 100);
+}
+
+static void the_sweeps_of_a_batch_are_proposed_together(void **state)
+{
+    struct fake_node *f = fake_leader(*state);
+    raft_index before;
+
+    keys_store(f, 4 * RECEIPT_SWEEP_ROWS_MAX, DAY_MS);
+    keys_store(f, RECEIPT_SWEEP_ROWS_MAX, MINUTE_MS);
+    before = f->group->last.index;
+    f->world->now_ms += HOUR_MS;
+    keys_store(f, 1, DAY_MS);
+    /* The put, five sweeps, and perhaps the time of the group. */
+    assert_in_range(f->group->last.index - before, 1 + 5, 1 + 5 + 1);
+}
+
 /* Nothing is looked at, and nothing proposed, for a group without receipts. */
 static void without_receipts_there_is_nothing_to_do(void **state)
 {
@@ -296,6 +447,7 @@ static void without_receipts_there_is_nothing_to_do(void **state)
 
 #define CASE(name) \
     cmocka_unit_test_setup_teardown(name, setup_small, fake_cluster_teardown)
+#define ALONE(name) cmocka_unit_test_setup_teardown(name, setup_alone, teardown_alone)
 
 GROUP_TESTS_MAIN("server/group_receipt",
                  CASE(a_retry_at_the_next_leader_finds_the_result),
@@ -306,4 +458,10 @@ GROUP_TESTS_MAIN("server/group_receipt",
                  cmocka_unit_test(receipts_loaded_from_a_checkpoint_expire_on_time),
                  CASE(many_receipts_are_forgotten_in_steps),
                  cmocka_unit_test(sweeps_are_rare_unless_a_disk_is_full),
+                 ALONE(a_day_long_key_expires_for_a_few_rows_read),
+                 ALONE(so_does_a_short_one_among_day_long_ones),
+                 ALONE(an_expired_receipt_stays_for_eight_hours_at_most),
+                 ALONE(many_new_receipts_begin_a_round),
+                 ALONE(a_full_disk_begins_a_round_at_once),
+                 ALONE(the_sweeps_of_a_batch_are_proposed_together),
                  CASE(without_receipts_there_is_nothing_to_do))
