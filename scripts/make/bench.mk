@@ -19,11 +19,16 @@ $(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/bench/hist.c client/kvctl/ben
 $(O)/kvdelay: $(call obj,tests/bench/delay.c) $(LIBBASE)
 	$(call link,)
 
+# kvd with a shorter retention of results, and without link-time optimization, which defeats --wrap.
+BRIEF_WRAP := -Wl,--wrap=group_limits_init
+$(O)/kvd-brief: $(call obj,server/main.c tests/bench/brief_retention.c) $(PRODUCT)
+	$(call link,$(BRIEF_WRAP) $(PRODUCT_LIBS))
+
 .PHONY: bench bench-tls bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm bench-backup
 bench-limits: $(O)/tests/bench/bench_limits ## measure the machine's fsync, LMDB commit and loopback rates (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
-bench-versus: deps-bench all $(O)/kvrival $(O)/kvdelay ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5 ROWS=all WRITE=1)
+bench-versus: deps-bench all $(O)/kvrival $(O)/kvdelay $(O)/kvd-brief ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5 ROWS=all WRITE=1)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
 
 $(O)/kvvolume: $(call obj,tests/bench/volume.c)

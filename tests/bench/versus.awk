@@ -4,7 +4,8 @@
 # requests, CPU time of all nodes per request (in 1/100 us), load average. compare.sh and
 # cross.sh write only these. versus.sh adds: elections ("-" if not counted), CPU time of
 # the busiest node per request (in 1/100 us), etcd's version, seconds per run, keys, value
-# bytes, cores, date. Ratios are of the first system to the others.
+# bytes, cores, date; and for exactly-once rows, the results that expired per request and
+# their retention in seconds. Ratios are of the first system to the others.
 
 BEGIN { FS = "\t" }
 
@@ -22,6 +23,7 @@ BEGIN { FS = "\t" }
     value[name, shape, "busiest_cpu_us", round] = $13 / 100
     seconds = $15; keys = $16; bytes = $17; cores = $18; when = $19
   }
+  if (NF > 19) value[name, shape, "expired", round] = $20
   failed[name, shape] += $9
   if (round > last_round) last_round = round
   if ($11 > load_most) load_most = $11
@@ -73,6 +75,7 @@ function write_json(    i, j, line) {
       cell_json(system_of[j], shape_of[i], "p999_ms")
       cell_json(system_of[j], shape_of[i], "cpu_us")
       cell_json(system_of[j], shape_of[i], "busiest_cpu_us")
+      cell_json(system_of[j], shape_of[i], "expired")
       if ((system_of[j], shape_of[i]) in elections) printf ", \"elections\": %d", elections[system_of[j], shape_of[i]] > json
       printf ", \"failed\": %d}", failed[system_of[j], shape_of[i]] > json
     }

@@ -17,6 +17,7 @@
 #      SYSTEMS ("kvd etcd lead redis"; kvd has default settings. In a list with "spread",
 #        that name means default settings, and kvd means --lead.),
 #      ETCD (the program; default: the etcd 3.5 of `make deps-bench`),
+#      RETENTION_S (10; for how long the stage "once" keeps results. 300 is kvd's own.),
 #      KVD_ARGS (more flags for kvd),
 #      OUT (build/versus: OUT.tsv has the results; OUT.json, OUT.md and OUT.svg the report),
 #      WRITE (1: the report replaces the table in docs/benchmarks.md, and docs/versus.svg).
@@ -30,6 +31,10 @@ systems=${SYSTEMS:-kvd etcd lead redis}
 out=${OUT:-${BUILD:-build}/versus}
 [[ $systems != *spread* ]] || { systems=${systems/kvd/lead} && systems=${systems/spread/kvd}; }
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || die "SECONDS_EACH=$seconds: expected a whole number of seconds"
+export RETENTION_S=${RETENTION_S:-10}
+[[ $RETENTION_S =~ ^[1-9][0-9]*$ && $RETENTION_S -le 300 ]] || die "RETENTION_S=$RETENTION_S: expected 1 to 300 seconds"
+# A run of the stage "once" spans two rounds of the sweep.
+once_seconds=$((seconds < RETENTION_S / 2 ? RETENTION_S / 2 : seconds))
 warmup_ms=$((seconds < 4 ? 300 * seconds : 1000))
 any_failed=0
 
@@ -55,7 +60,7 @@ plain_rows() {
 # Prints the rows in the order of the table: name|stage|batch|load|data set|label.
 # Batches run in the order of their names. Reads come first, because etcd can read slowly
 # after a burst of writes. A batch with a "w" writes much. A load is a shape for kvctl bench and
-# kvrival -m, or a workload and options for kvrival -W.
+# kvrival -m, a workload and options for kvrival -W, or "go" and options for go_puts.go.
 catalog() {
   local nodes
   plain_rows {get,put}:{1:1,16:1,64:1,256:1,64:16} {get,put}:{16,64,256}:1:shared
@@ -70,6 +75,10 @@ large-put|mixed|5w|put -c 16 -s|$large|puts of 100 KB, 16 clients
 lock|mixed|2w|lock -c 16|-p lock/ -k 1 -v 256|lock hand-offs, 16 clients
 watch|mixed|2w|watch -c 256|-p watch/ -k 1 -v 256|watch events, 256 watchers
 session-put|mixed|2w|put -c 64 -s -S|-p small/ $small|exactly-once sessions: puts
+libkv-plain|once|1w|put -c 64 -s|$small|libkv
+libkv-once|once|1w|put -c 64 -s -S|$small|libkv
+go-plain|once|1w|go -c 64|$small|Go
+go-once|once|1w|go -c 64 -S|$small|Go
 caches|fleet|2c|cache -c 1000 -f 16 -p cache/||changes delivered to 1,000 caches
 leases|fleet|1r|renew -c 64 -s|$leases|renewals of 10,000 leases
 tls-get|tls|1r|get -c 64 -s -S|$small|TLS: gets
@@ -115,7 +124,7 @@ systems_of() {
   local system
   for system in $systems; do
     case $system:$1:${2:-} in
-      etcd:nodes* | redis:*s) ;;
+      etcd:nodes* | etcd:once:* | redis:*s) ;;
       kvd:* | etcd:* | lead:plain:* | redis:plain:*) echo "$system" ;;
       lead:* | redis:*) ;;
       *) die "SYSTEMS: $system is unknown; expected kvd, etcd, lead or redis" ;;
@@ -150,7 +159,7 @@ kvd_start() {
   paste -sd , "$CLUSTER_DIR/clients" > "$CLUSTER_DIR/endpoints"
   for i in $(seq "$1"); do
     # shellcheck disable=SC2086
-    "$BIN/kvd" --id "$i" --initial-cluster "$all" --data-dir "$CLUSTER_DIR/n$i/data" \
+    "$kvd_program" --id "$i" --initial-cluster "$all" --data-dir "$CLUSTER_DIR/n$i/data" \
       --listen "127.0.0.1:$(client_port "$i")" --peer "$peer_host:$(peer_port "$i")" \
       --http "127.0.0.1:$(http_port "$i")" ${tls_dir:+--tls "$tls_dir/node$i"} $2 $first ${KVD_ARGS:-} \
       < /dev/null > "$CLUSTER_DIR/n$i/log" 2>&1 &
@@ -229,10 +238,25 @@ import asyncio, fleet_cluster as c
 asyncio.run(c.until(lambda: c.are_leaders_placed($(client_port 1)), 'the leaders are spread', 0.2))"
 }
 
+# Builds $work/go/puts from go_puts.go and the Go client.
+go_puts_build() {
+  local file
+  mkdir "$work/go" && cp client/go/go.mod tests/bench/go_puts.go "$work/go" || return
+  for file in client/go/*.go; do
+    [[ $file == *_test.go ]] || sed 's/^package kvd$/package main/' "$file" > "$work/go/${file##*/}"
+  done
+  GOFLAGS=-buildvcs=false GOPROXY=off GOCACHE=$(realpath "$BUILD")/go-cache env -C "$work/go" go build -o puts .
+}
+
 stage_start() {
   local system nodes=3 flags='' link='' resting=() job
-  tls_dir=
+  tls_dir='' kvd_program=$BIN/kvd
   case $1 in
+    once)
+      [ "$RETENTION_S" = 300 ] || kvd_program=$BIN/kvd-brief
+      [ -x "$kvd_program" ] || die "$kvd_program is not built; run: make bench-versus"
+      [ -d "$work/go" ] || ! grep -q '^go-' "$work/rows" || quietly go_puts_build
+      ;;
     tls)
       tls_dir=$work/tls
       quietly "$BIN/kvctl" cert create "$tls_dir" "127.0.0.1:$(client_port 1)" \
@@ -301,6 +325,11 @@ elections_of() {
   done | awk '/^etcd_server_leader_changes_seen_total/ && $2 > n { n = $2 } END { print n + 0 }'
 }
 
+# Prints the number of receipts that have expired in kvd's groups.
+receipts_expired() {
+  at kvd node_metrics max | awk '/^kvd_group_receipts_expired_total/ { n += $2 } END { print n + 0 }'
+}
+
 # Prints the CPU time of each process of a system, in microseconds.
 cpu_of() {
   local pid
@@ -313,6 +342,11 @@ cpu_of() {
 # Prints: done per_s p50 p99 p99.9 max failed [done, including the warm-up]
 load_run() {
   local op clients flight shared count=$keys size=$bytes timing=(-w "${5}e-3" -t "$6")
+  if [[ $3 == go\ * ]]; then
+    # shellcheck disable=SC2086
+    "$work/go/puts" -e "$2" -w "${5}ms" -t "${6}s" -ttl "${RETENTION_S}s" ${3#go} $4
+    return
+  fi
   if [[ $3 != *:* ]]; then
     # shellcheck disable=SC2086
     "$BIN/kvrival" "$1" -e "$2" "${timing[@]}" -r "$round" -W $3 $4 ${tls_dir:+-T "$tls_dir/root"}
@@ -330,10 +364,19 @@ load_run() {
   fi
 }
 
+# steady_state_reach ENDPOINTS LOAD DATA: repeats the run that is about to be measured, until
+# as many results expire as it stores. Each run has new sessions, like a restarted program.
+steady_state_reach() {
+  local spent
+  for ((spent = 0; 2 * spent < 3 * RETENTION_S; spent += once_seconds)); do
+    quietly load_run kvd "$1" "$2" "$3" 0 "$once_seconds" < /dev/null
+  done
+}
+
 # measure SYSTEM NAME STAGE LOAD DATA: appends one result.
 measure() {
   local system=$1 name=$2 stage=$3 warmup=$warmup_ms duration=$seconds elections=-
-  local wire=$1 in_flight to before after result failed
+  local wire=$1 in_flight to before after result failed expired=-
   [[ $4 =~ :([0-9]+):([0-9]+)|-c\ ([0-9]+) ]] || die "$name: expected op:clients:in flight"
   in_flight=$((BASH_REMATCH[1] * BASH_REMATCH[2] + BASH_REMATCH[3]))
   # Many clients need the whole second to connect.
@@ -344,10 +387,17 @@ measure() {
   [ "$stage" != http ] || wire=$system-http in_flight=1024
   to=$(endpoints_of "$system" "$in_flight") || die "$system has no leader for $name"
   [ "$peer_host" = 127.0.0.1 ] || elections=$(elections_of "$system")
+  [ "$stage" != once ] || duration=$once_seconds
+  if [[ $name == *-once ]]; then
+    steady_state_reach "$to" "$4" "$5"
+    expired=$(receipts_expired) || exit
+  fi
   before=$(cpu_of "$system")
   result=$(load_run "$wire" "$to" "$4" "$5" "$warmup" "$duration" 2> "$work/err" < /dev/null)
   after=$(cpu_of "$system")
   [ "$elections" = - ] || elections=$(($(elections_of "$system") - elections))
+  [ "$expired" = - ] || expired=$(($(receipts_expired) - expired))
+  [ "$expired" != 0 ] || die "no result expired during $name"
   [ -n "$result" ] || { cat "$work/err" >&2; die "$system gave no result for $name"; }
   read -r _ _ _ _ _ _ failed _ <<< "$result"
   if [[ $stage != slow && ($failed != 0 || $result == 0\ *) ]]; then
@@ -355,7 +405,7 @@ measure() {
     any_failed=1
   fi
   awk -v OFS='\t' -v head="$round\t$system\t$name" -v before="$before" -v after="$after" \
-    -v ms=$((warmup + 1000 * duration)) -v elections="$elections" \
+    -v ms=$((warmup + 1000 * duration)) -v elections="$elections" -v expired="$expired" -v retention="$RETENTION_S" \
     -v load="$(cut -d ' ' -f 1 /proc/loadavg)" \
     -v setup="$etcd_version\t$seconds\t$keys\t$bytes\t$(nproc)\t$(date -u +%Y-%m-%dT%H:%MZ)" '{
       requests = NF > 7 ? $8 : $2 * ms / 1000
@@ -365,7 +415,8 @@ measure() {
         sum += new[i] - old[i]
         if (new[i] - old[i] > most) most = new[i] - old[i]
       }
-      print head, $2, $3, $4, $5, $6, $7, int(sum * 100 / requests), load, elections, int(most * 100 / requests), setup
+      print head, $2, $3, $4, $5, $6, $7, int(sum * 100 / requests), load, elections, int(most * 100 / requests),
+        setup (expired == "-" ? "" : OFS expired / requests OFS retention)
     }' <<< "$result" >> "$out.tsv"
 }
 
@@ -381,6 +432,10 @@ round_run() {
     for system in $(systems_of "$stage" "$batch"); do
       while IFS='|' read -r name _ _ load data _; do
         measure "$system" "$name" "$stage" "$load" "$data"
+        [[ $name == *-once ]] || continue
+        # The next row must not pay for the results that this one has left.
+        stage_stop
+        stage_start "$stage" < /dev/null
       done < <(grep -F "|$stage|$batch|" "$work/rows")
       # A second of quiet starts checkpoints, on the disk that the next system needs.
       [[ $batch != *w* || $system != @(kvd|lead) ]] || sleep 2

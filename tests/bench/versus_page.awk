@@ -9,6 +9,7 @@
   distinct_add("cores", $18)
   distinct_add("seconds", $15)
   if ($3 ~ /:/) distinct_add("data", grouped($16) " keys with values of " grouped($17) " bytes")
+  if (NF > 19) distinct_add("retention", $21)
   if ($1 > rounds_of[$3]) rounds_of[$3] = $1
 }
 
@@ -86,6 +87,30 @@ function write_scaling(    nodes, get, put, text, lost) {
   if (lost > 0) printf "\n%d requests of these runs failed.\n", lost > markdown
 }
 
+# The row CLIENT-once, beside CLIENT-plain of the same rounds.
+function once_row(client,    once, plain, i, share, expired, lost) {
+  once = client "-once"; plain = client "-plain"
+  if (!(once in seen_shape) && !(plain in seen_shape)) return ""
+  for (i = 1; i <= last_round; i++) {
+    if (("kvd", once, "per_s", i) in value) value["once", client, "per_s", i] = value["kvd", once, "per_s", i]
+    if (("kvd", plain, "per_s", i) in value) value["plain", client, "per_s", i] = value["kvd", plain, "per_s", i]
+  }
+  if (ratios("once", "plain", client, "per_s")) share = sprintf("%.2f (%.2f to %.2f)", middle, low, high)
+  if (spread("kvd", once, "expired")) expired = sprintf("%.2f", middle)
+  lost = pair(count_of(failed, "kvd", plain), count_of(failed, "kvd", once))
+  return sprintf("| %s | %s | %s | %s | %s | %s | %s |\n", label_of(once), figure("kvd", plain, "per_s"),
+    figure("kvd", once, "per_s"), share, pair(figure("kvd", plain, "cpu_us"), figure("kvd", once, "cpu_us")),
+    expired, lost ~ /[1-9]/ ? lost " failed" : "")
+}
+
+function write_once(    text) {
+  text = once_row("libkv") once_row("go")
+  if (text == "") return
+  printf "\n| Client | Plain puts per second | Exactly-once puts per second | Exactly-once ÷ plain (range) |" > markdown
+  printf " CPU µs, plain / exactly-once | Results expired per put | Faults |\n|---|---|---|---|---|---|---|\n%s", text > markdown
+  if ("retention" in distinct) printf "\nResults were kept for %s seconds.\n", distinct["retention"] > markdown
+}
+
 function write_markdown(    i) {
   for (i = 1; i <= shapes; i++) distinct_add("rounds", rounds_of[shape_of[i]])
   printf "Measured on %s on %s cores%s, with `ROUNDS` %s and `SECONDS_EACH` %s.\n", distinct["date"], distinct["cores"],
@@ -96,7 +121,8 @@ function write_markdown(    i) {
   printf " p99 ms, kvd / etcd | CPU µs, kvd / etcd | Faults, kvd / etcd |\n|---|---|---|---|---|---|---|%s%s\n",
     ("lead" in seen_system ? "---|---|" : ""), ("redis" in seen_system ? "---|" : "") > markdown
   for (i = 1; i <= shapes; i++)
-    if (shape_of[i] !~ /^nodes/) write_row(shape_of[i])
+    if (shape_of[i] !~ /^(nodes|libkv-|go-)/) write_row(shape_of[i])
+  write_once()
   write_scaling()
 }
 

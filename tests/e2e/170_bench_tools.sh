@@ -2,7 +2,7 @@
 # tests/e2e/170_bench_tools.sh - the benchmark tools compute correct results from fixed input.
 # Tier: long
 . "$(dirname "$0")/lib.sh"
-plan 23
+plan 24
 
 row() { # round name per_s cpu
   printf '%s\t%s\tput:1:1\t%s\t1.5\t2.5\t3\t4\t0\t%s\t0.5\n' "$@" >> "$work/rows"
@@ -56,6 +56,11 @@ result 1 redis put:16:1 700 0 -
 must env ROWS=none OUT="$work/v" tests/bench/versus.sh
 is "Redis can be measured in fewer rows and rounds" $' 0.80 | 700 \n  |  ' \
   bash -c "grep -E 'puts, 16 x 1|1 MiB' '$work/v.md' | cut -d '|' -f 7,8"
+result 1 kvd go-plain 200 0 -
+result 1 kvd go-once 170 0 -
+sed -i '$s/$/\t0.98\t10/' "$work/v.tsv"
+must env ROWS=none OUT="$work/v" tests/bench/versus.sh
+is "exactly-once puts are compared with plain puts through the same client" " 0.85 (0.85 to 0.85) | 0.98 " cells "| Go |" 5,7
 mkdir "$work/programs" && ln -s /bin/false "$work/programs/kvrival"
 ok "a part without etcd does not discard etcd's results" grep -q 'would discard' \
   <(BIN=$work/programs ROWS=put:16:1 SYSTEMS="kvd lead" OUT="$work/v" tests/bench/versus.sh 2>&1)
