@@ -20,7 +20,11 @@
 
 static bool is_inherited(const struct kv_client *c)
 {
-    return c->pid != getpid();
+    /* A client that is being closed may have left its `io`. */
+    if (c->state != CLIENT_OPEN) {
+        return c->pid != getpid();
+    }
+    return fork_mark_is_inherited(&c->io->streams.batch.owner);
 }
 
 /* Creates new connections to the endpoints, in `conns`. Returns 0 or KV_ENOMEM. */

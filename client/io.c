@@ -7,8 +7,6 @@
  * (common/io/stream.h). */
 #include "client/client.h"
 
-#include <unistd.h>
-
 #include "common/base/prefetch.h"
 
 enum {
@@ -36,12 +34,13 @@ struct kv_io *kv_io_new(void)
         kv_io_free(io);
         return NULL;
     }
-    io->streams.batch.owner = getpid();
+    fork_mark_init(&io->streams.batch.owner);
     return io;
 }
 
 void kv_io_free(struct kv_io *io)
 {
+    fork_mark_close(&io->streams.batch.owner);
     stream_set_close(&io->streams);
     buf_close(&io->map_result);
     buf_close(&io->opened);

@@ -122,7 +122,7 @@ void batch_run(struct batch *b, enum batch_kind kind, struct batch_op *ops,
     uint32_t done = 0;
 
     KV_ASSERT(count <= BATCH_OPS_MAX);
-    if (b->owner != 0 && b->owner != getpid()) {
+    if (fork_mark_is_inherited(&b->owner)) {
         for (; done < count; done++) {
             ops[done].result = -EBADF;
         }

@@ -16,6 +16,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "common/io/fork_mark.h"
+
 enum {
     BATCH_OPS_MAX = 64,
 };
@@ -37,9 +39,9 @@ struct io_uring;
 /* A zeroed batch is valid and uses plain system calls. */
 struct batch {
     struct io_uring *ring; /* NULL without io_uring. */
-    /* If not 0, operations fail with -EBADF in any other process, such as a child that
-     * shares the sockets after fork(). */
-    pid_t owner;
+    /* If the caller sets this mark, operations fail with -EBADF in a child that shares
+     * the sockets after fork(). The caller also closes the mark. */
+    struct fork_mark owner;
 };
 
 /* Starts using io_uring. Returns false if it is unavailable; the batch stays usable. */
