@@ -96,12 +96,14 @@ static uint32_t group_place(const struct kv_route *r, uint32_t group)
 }
 
 /* Whether the request belongs to one group by its key. That of a txn is its first: that
- * group decides. For the watch of a range it is a guess: any node may serve it. */
+ * group decides. For the watch of a range it is a guess: any node may serve it. A
+ * keepalive's key is the name of its lock. */
 static bool has_one_key(const struct kv_call *call)
 {
     enum rpc_kind kind = rpc_method_kind(call->request.method);
 
-    return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_WATCH;
+    return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_WATCH ||
+           call->op == KV_OP_LOCK_KEEPALIVE;
 }
 
 static bool is_loopback(const char *host)
@@ -381,6 +383,9 @@ bool kv_route_is_crowded(const struct kv_call *call, const struct kv_conn *conn)
     if (conn->calls_count < CROWDED_CALLS || r->map == NULL || !has_one_key(call) ||
         call->request.options.level != RPC_LINEARIZABLE) {
         return false;
+    }
+    if (call->op == KV_OP_LOCK_KEEPALIVE) {
+        return false; /* A lease must not expire because other calls are waiting. */
     }
     group = group_place(r, map_group_for_key(r->map, call->request.key));
     node = group != UINT32_MAX ? node_place(r, r->leaders[group]) : UINT32_MAX;
