@@ -676,10 +676,14 @@ void group_lock_flush(struct group *g)
     s->seen_ms = g->now_ms;
     for (uint32_t i = 0; i < step_size(LOCK_DUE_MAX) && is_active(g); i++) {
         l = leases_first(&s->leases);
-        if (l == NULL || l->deadline_ms > g->now_ms) {
+        if (l == NULL || l->heap_ms > g->now_ms) {
             break;
         }
-        lease_due(g, l);
+        if (l->deadline_ms <= g->now_ms) {
+            lease_due(g, l);
+        } else {
+            leases_reorder(&s->leases, l); /* It was renewed. */
+        }
     }
     if (is_active(g)) {
         group_waits_flush(g);
@@ -694,7 +698,7 @@ uint64_t group_lock_deadline_ms(const struct group *g)
         return g->lock_state->seen_ms + 1; /* Not again in this turn, if it fails. */
     }
     return l == NULL ? UINT64_MAX
-                     : KV_MIN(l->deadline_ms, g->lock_state->seen_ms + LOCK_LOOK_MS);
+                     : KV_MIN(l->heap_ms, g->lock_state->seen_ms + LOCK_LOOK_MS);
 }
 
 /* ---- repeated acquires ---- */
@@ -802,6 +806,24 @@ void group_lock_arrived(struct group *g, const struct request *req)
     }
 }
 
+/* Returns true if it has acknowledged the keepalive without reading the lock's row. An
+ * active leader removes a lease when it applies the end of its claim, so a holder's
+ * lease proves that the claim exists. */
+static bool keepalive_try(struct group *g, struct request *req,
+                          struct reply_result *reply)
+{
+    struct lease *l = leases_find(&g->lock_state->leases, req->rpc.key, req->rpc.token);
+
+    if (l == NULL || !is_active(g) || !l->is_holder || l->deciding ||
+        !lease_rule_may_acknowledge(l->remainder)) {
+        return false;
+    }
+    lease_renew(g, l);
+    reply->lock.ttl_ms = l->ttl_ms;
+    reply_result(req, reply);
+    return true;
+}
+
 static void serve_keepalive(struct group *g, struct request *req,
                             const struct lock *lock, struct reply_result *reply)
 {
@@ -833,48 +855,26 @@ static void serve_keepalive(struct group *g, struct request *req,
     reply_result(req, reply);
 }
 
-static void serve_info(struct group *g, struct request *req, const struct lock *lock,
-                       struct reply_result *reply)
-{
-    struct rpc_lock_holder *holders =
-        arena_zalloc(&req->arena, (lock->holders_count + 1) * sizeof *holders);
-
-    if (holders == NULL) {
-        reply_error(req, KV_EBUSY, "out of memory for the reply; try again");
-        return;
-    }
-    for (uint32_t i = 0; i < lock->holders_count; i++) {
-        const struct lock_claim *c = &lock->claims[i];
-        const struct lease *l =
-            leases_find(&g->lock_state->leases, req->rpc.key, c->id);
-        uint64_t left = l == NULL || l->deciding || l->deadline_ms < g->now_ms
-                            ? 0
-                            : l->deadline_ms - g->now_ms + l->later_ms;
-
-        holders[i] = (struct rpc_lock_holder){
-            c->id, c->owner, c->value, (uint32_t)KV_MIN(left, (uint64_t)UINT32_MAX)};
-    }
-    reply->info =
-        (struct rpc_lock_info){holders, lock->holders_count, lock->waiters_count,
-                               lock->permits, lock->last_token};
-    reply_result(req, reply);
-}
-
 int group_lock_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
+    bool is_keepalive = rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE;
     struct lock lock;
-    int rc = apply_lock_read(g->st, req->rpc.key, &req->arena, &lock);
+    int rc;
 
+    if (is_keepalive && keepalive_try(g, req, reply)) {
+        return GROUP_READ_TAKEN;
+    }
+    rc = apply_lock_read(g->st, req->rpc.key, &req->arena, &lock);
     if (rc != 0) {
         return rc;
     }
-    if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE) {
+    if (is_keepalive) {
         serve_keepalive(g, req, &lock, reply);
     } else if (req->rpc.options.wait_ms > 0 &&
                req->rpc.options.after == lock.last_token) {
         follower_begin(g, req);
     } else {
-        serve_info(g, req, &lock, reply);
+        group_lock_info_reply(g, req, &lock, reply);
     }
     return GROUP_READ_TAKEN;
 }

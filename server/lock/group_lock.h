@@ -61,6 +61,9 @@ void group_lock_command(const struct group *g, const struct request *req,
 
 /* Serves the group's part of a lock.list. */
 group_read_fn group_lock_list_serve;
+/* Completes a lock.info with the holders of `lock` and what is left of their leases. */
+void group_lock_info_reply(struct group *g, struct request *req,
+                           const struct lock *lock, struct reply_result *reply);
 
 /* ---- group_waits.c ---- */
 

@@ -1,7 +1,8 @@
-/* server/lock/group_lock_list.c - one group's part of lock.list.
+/* server/lock/group_lock_list.c - lock.info, and one group's part of lock.list.
  *
- * Only the name ranges that the user has the lock permission for are read. Any other
- * lock therefore costs no work, and its name never appears in the cursor `next`. */
+ * For a list, only the name ranges that the user has the lock permission for are read.
+ * Any other lock therefore costs no work, and its name never appears in the cursor
+ * `next`. */
 #include "server/lock/group_lock.h"
 
 #include "server/request/range.h"
@@ -98,4 +99,31 @@ int group_lock_list_serve(struct group *g, struct request *req,
         rc = range_next(&req->arena, page.rows[page.count - 1].key, &out->next);
     }
     return rc;
+}
+
+void group_lock_info_reply(struct group *g, struct request *req,
+                           const struct lock *lock, struct reply_result *reply)
+{
+    struct rpc_lock_holder *holders =
+        arena_zalloc(&req->arena, (lock->holders_count + 1) * sizeof *holders);
+
+    if (holders == NULL) {
+        reply_error(req, KV_EBUSY, "out of memory for the reply; try again");
+        return;
+    }
+    for (uint32_t i = 0; i < lock->holders_count; i++) {
+        const struct lock_claim *c = &lock->claims[i];
+        const struct lease *l =
+            leases_find(&g->lock_state->leases, req->rpc.key, c->id);
+        uint64_t left = l == NULL || l->deciding || l->deadline_ms < g->now_ms
+                            ? 0
+                            : l->deadline_ms - g->now_ms + l->later_ms;
+
+        holders[i] = (struct rpc_lock_holder){
+            c->id, c->owner, c->value, (uint32_t)KV_MIN(left, (uint64_t)UINT32_MAX)};
+    }
+    reply->info =
+        (struct rpc_lock_info){holders, lock->holders_count, lock->waiters_count,
+                               lock->permits, lock->last_token};
+    reply_result(req, reply);
 }

@@ -20,7 +20,7 @@ static void heap_up(struct leases *t, uint32_t at)
 {
     struct lease *l = t->heap[at];
 
-    while (at > 0 && t->heap[(at - 1) / 2]->deadline_ms > l->deadline_ms) {
+    while (at > 0 && t->heap[(at - 1) / 2]->heap_ms > l->heap_ms) {
         heap_put(t, at, t->heap[(at - 1) / 2]);
         at = (at - 1) / 2;
     }
@@ -35,10 +35,10 @@ static void heap_down(struct leases *t, uint32_t at)
         uint32_t child = 2 * at + 1;
 
         if (child + 1 < t->count &&
-            t->heap[child + 1]->deadline_ms < t->heap[child]->deadline_ms) {
+            t->heap[child + 1]->heap_ms < t->heap[child]->heap_ms) {
             child++;
         }
-        if (child >= t->count || t->heap[child]->deadline_ms >= l->deadline_ms) {
+        if (child >= t->count || t->heap[child]->heap_ms >= l->heap_ms) {
             break;
         }
         heap_put(t, at, t->heap[child]);
@@ -162,6 +162,7 @@ struct lease *leases_add(struct leases *t, const struct lease_ask *ask)
     l->id = ask->id;
     l->since_ms = ask->since_ms;
     l->deadline_ms = ask->deadline_ms;
+    l->heap_ms = ask->deadline_ms;
     l->ttl_ms = ask->ttl_ms;
     l->slot = ask->slot;
     l->is_holder = ask->is_holder;
@@ -232,6 +233,21 @@ void leases_set(struct leases *t, struct lease *l, uint64_t deadline_ms)
 {
     l->deadline_ms = deadline_ms;
     l->later_ms = 0;
+    leases_reorder(t, l);
+}
+
+void leases_postpone(struct leases *t, struct lease *l, uint64_t deadline_ms)
+{
+    l->deadline_ms = deadline_ms;
+    l->later_ms = 0;
+    if (deadline_ms < l->heap_ms) {
+        leases_reorder(t, l);
+    }
+}
+
+void leases_reorder(struct leases *t, struct lease *l)
+{
+    l->heap_ms = l->deadline_ms;
     heap_up(t, l->heap_at);
     heap_down(t, l->heap_at);
 }
@@ -243,6 +259,7 @@ void leases_check(const struct leases *t)
     for (uint32_t i = 0; i < t->cells_count; i++) {
         for (const struct lease *l = t->cells[i]; l != NULL; l = l->next) {
             KV_ASSERT(l->heap_at < t->count && t->heap[l->heap_at] == l);
+            KV_ASSERT(l->heap_ms <= l->deadline_ms);
             KV_ASSERT(*l->link == l);
             KV_ASSERT(l->owner_link == NULL || *l->owner_link == l);
             count++;

@@ -33,6 +33,7 @@ struct lease_acquire {
 struct lease {
     uint64_t id;          /* The claim's: token, or revision of its arrival. */
     uint64_t deadline_ms; /* When something is to be done about it. */
+    uint64_t heap_ms;     /* Orders the heap. Earlier than that after a renewal. */
     struct request *req;  /* Waiter: the request that waits here; NULL: none. */
     uint64_t waiter;      /* Option waiter of the request that waited here last. */
     uint64_t reading_ms; /* Waiter: until then, a repetition may await its ReadIndex. */
@@ -61,7 +62,7 @@ struct lease {
     uint8_t data[];
 };
 
-/* cells_count is 0 or a power of two; heap[0] is due first. */
+/* cells_count is 0 or a power of two; heap[0] has the lowest heap_ms. */
 struct leases {
     struct lease **heap;
     uint32_t count;
@@ -92,10 +93,15 @@ struct lease *leases_find_waiter(const struct leases *t, struct kv_bytes name,
                                  struct kv_bytes owner);
 /* Frees it. */
 void leases_remove(struct leases *t, struct lease *l);
-/* What is due first; NULL: there is none. */
+/* Returns the lease with the lowest heap_ms, or NULL. No lease is due before then. */
 struct lease *leases_first(const struct leases *t);
 /* Also sets later_ms to 0. */
 void leases_set(struct leases *t, struct lease *l, uint64_t deadline_ms);
+/* As leases_set(), but takes constant time for a later deadline, because the lease
+ * keeps its place in the heap. Call leases_reorder() when its heap_ms has come. */
+void leases_postpone(struct leases *t, struct lease *l, uint64_t deadline_ms);
+/* Sets heap_ms to deadline_ms, and moves the lease accordingly. */
+void leases_reorder(struct leases *t, struct lease *l);
 /* Makes `under` or `deadlock` a copy of `to`. False: no memory, it is empty. */
 bool lease_text_set(struct kv_bytes *text, struct kv_bytes to);
 

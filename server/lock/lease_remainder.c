@@ -10,7 +10,7 @@ static void step_begin(struct leases *t, struct lease *l, uint64_t from_ms,
                        uint32_t left_ms, uint32_t step_ms)
 {
     step_ms = KV_MIN(step_ms, left_ms);
-    leases_set(t, l, from_ms + step_ms);
+    leases_postpone(t, l, from_ms + step_ms);
     l->later_ms = left_ms - step_ms;
 }
 

@@ -149,6 +149,35 @@ static void no_keepalive_is_answered_while_the_end_is_undecided(void **state)
            "= proposals+1 reads+3");
 }
 
+static void a_keepalive_of_a_holder_reads_no_row(void **state)
+{
+    (void)state;
+    hold(730);
+    submit(starved(keepalive(1004))); /* A row would need the request's memory. */
+    submit(starved(keepalive(1003)));
+    submit(release(1004));
+    submit(keepalive(1004));
+    expect("#2 at 1004 ttl=730\n"
+           "#3 BUSY out of memory for the lock; try again\n"
+           "1005 LOCK_RELEASE L 1004\n"
+           "#4 at 1005 released\n"
+           "#5 FENCED the lock is no longer held with token 1004\n"
+           "= proposals+1 reads+3");
+}
+
+/* The lease is in the leader's memory, but no majority confirms that leader. */
+static void a_deposed_leader_acknowledges_no_keepalive(void **state)
+{
+    (void)state;
+    hold(9000);
+    stubs.net_paused = true;
+    submit(keepalive(1004));
+    expect("= waiting:1");
+    depose(true);
+    advance(1000);
+    expect("#2 back");
+}
+
 /* Drops the entries in flight, so that only the leader has the proposed expiry. */
 static void lose_entries(void)
 {
@@ -876,6 +905,8 @@ GROUP_TESTS_MAIN(
     TRACE_TEST(keepalive_and_reacquire_renew_the_lease),
     TRACE_TEST(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
     TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),
+    TRACE_TEST(a_keepalive_of_a_holder_reads_no_row),
+    TRACE_TEST(a_deposed_leader_acknowledges_no_keepalive),
     TRACE_TEST(a_keepalive_that_is_held_back_has_its_deadline),
     TRACE_TEST(a_late_loop_ends_no_lease_for_a_second),
     TRACE_TEST(a_loop_that_is_always_late_still_ends_leases),

@@ -47,6 +47,25 @@ static void the_same_number_in_two_locks_are_two_leases(void **state)
     assert_null(leases_first(&t));
 }
 
+static void a_postponed_lease_keeps_its_place_until_it_is_reordered(void **state)
+{
+    struct leases t = {0};
+    struct lease *a = add(&t, "a", 7, 40);
+    struct lease *b = add(&t, "b", 8, 50);
+
+    (void)state;
+    leases_postpone(&t, a, 90);
+    assert_ptr_equal(leases_first(&t), a);
+    assert_int_equal(a->heap_ms, 40);
+    assert_int_equal(a->deadline_ms, 90);
+    leases_reorder(&t, a);
+    assert_ptr_equal(leases_first(&t), b);
+    leases_postpone(&t, a, 30); /* An earlier deadline must not be missed. */
+    assert_ptr_equal(leases_first(&t), a);
+    leases_check(&t);
+    leases_clear(&t);
+}
+
 /* deadlines[i] 0: there is no lease i. */
 static void assert_first(const struct leases *t, const uint64_t *deadlines)
 {
@@ -124,6 +143,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_same_number_in_two_locks_are_two_leases),
+        cmocka_unit_test(a_postponed_lease_keeps_its_place_until_it_is_reordered),
         cmocka_unit_test(random_changes_keep_the_first_one_first),
         cmocka_unit_test(whichever_is_removed_the_others_come_in_order),
     };
