@@ -502,6 +502,7 @@ void node_disk_done(struct node *n, struct disk_job *job)
     }
     if (job->kind == DISK_LOG) {
         stages_synced(n, job->done_us - KV_MIN(job->done_us, job->submit_us));
+        upkeep_on_commit(n, job);
         for (i = 0; i < job->u.log.count; i++) {
             node_group_touch(n, job->u.log.writes[i].group);
         }

@@ -2,6 +2,8 @@
 #include "server/upkeep.h"
 
 #include "common/base/err.h"
+#include "raft/record.h"
+#include "server/apply/command.h"
 #include "server/cluster/hash_check.h"
 #include "server/group/group.h"
 
@@ -37,6 +39,9 @@ struct upkeep {
     uint32_t light_intervals; /* In a row, since the last flush began. */
     uint64_t idle_intervals;  /* In a row. */
     bool flushing;
+    /* What was committed since the last flush began. */
+    bool has_writes;           /* More than EXPIREs and compactions. */
+    uint64_t expires_until_ms; /* When its EXPIREs are due for a flush; 0: none. */
     struct upkeep_stats stats;
 };
 
@@ -104,6 +109,42 @@ void upkeep_free(struct upkeep *u)
     kv_mem_free(u);
 }
 
+static bool is_expire(struct kv_bytes record)
+{
+    struct raft_entry e;
+    struct command c;
+
+    return raft_record_decode(record, &e) == 0 && e.type == RAFT_ENTRY_COMMAND &&
+           command_decode(e.payload, &c) == 0 && c.kind == COMMAND_EXPIRE;
+}
+
+/* True if the write has nothing but EXPIREs and a compaction, as in an idle group. */
+static bool is_idle_write(const struct log_write *w)
+{
+    /* Both are urgent, which spares decoding a put. */
+    bool is_idle = w->urgent && !w->store_hard && w->reset_to == NULL;
+
+    for (uint32_t i = 0; is_idle && i < w->records_count; i++) {
+        is_idle = is_expire(w->records[i]);
+    }
+    return is_idle;
+}
+
+void upkeep_on_commit(struct node *n, const struct disk_job *job)
+{
+    struct upkeep *u = n->upkeep;
+
+    for (uint32_t i = 0; !u->has_writes && i < job->u.log.count; i++) {
+        const struct log_write *w = &job->u.log.writes[i];
+
+        if (!is_idle_write(w)) {
+            u->has_writes = true;
+        } else if (w->records_count > 0 && u->expires_until_ms == 0) {
+            u->expires_until_ms = n->now_ms + UPKEEP_EXPIRES_MS;
+        }
+    }
+}
+
 /* Measures the log's load and decides whether the next sweep flushes the journal. */
 static void flush_decide(struct upkeep *u, const struct node *n)
 {
@@ -123,8 +164,13 @@ static void flush_decide(struct upkeep *u, const struct node *n)
     u->idle_intervals = commits == 0 ? u->idle_intervals + 1 : 0;
     if (u->idle_intervals >= UPKEEP_IDLE_INTERVALS ||
         u->light_intervals == UPKEEP_LIGHT_INTERVALS) {
-        u->flushing = true;
         u->light_intervals = 0;
+        /* A flush writes a page for each group, however little the group has logged. */
+        if (u->has_writes || n->now_ms >= u->expires_until_ms) {
+            u->flushing = true;
+            u->has_writes = false;
+            u->expires_until_ms = 0;
+        }
     }
     u->interval_ms = n->now_ms;
     u->interval_commits = now.log_jobs;

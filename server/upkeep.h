@@ -12,6 +12,8 @@
  * UPKEEP_IDLE_INTERVALS of UPKEEP_SWEEP_MS without a commit, or after
  * UPKEEP_LIGHT_INTERVALS in a row with light load. A flush writes several times as much
  * as a commit, so it should cover many. It ends early when the load is no longer light.
+ * An idle node's groups log their time with EXPIREs. While the journal has no other new
+ * entry and no vote, the flush therefore waits for UPKEEP_EXPIRES_MS.
  *
  * The state's sweep also returns unused space to the file system. The limits of
  * node.deltas and node.backlog follow the space that is left.
@@ -31,11 +33,14 @@ enum {
     UPKEEP_LIGHT_BYTES = 64 * 1024, /* ... and bytes of entries per interval. */
     UPKEEP_LIGHT_INTERVALS = 30,
     UPKEEP_IDLE_INTERVALS = 3,
+    UPKEEP_EXPIRES_MS = 60 * 60 * 1000,
 };
 
 KV_MUST_CHECK int upkeep_new(struct node *n, struct upkeep **out);
 void upkeep_free(struct upkeep *u); /* No job may be running. */
 void upkeep_on_job(struct node *n, struct disk_job *job);
+/* Notes what a DISK_LOG job has written. Call it while the job's records are valid. */
+void upkeep_on_commit(struct node *n, const struct disk_job *job);
 
 /* Adapts the limits to the store's space; to be called after each disk job. */
 void upkeep_limits_update(struct node *n);

@@ -14,7 +14,8 @@
  * is, once a minute: after a reboot of all machines, the replicas know the group's time
  * only from entries, and keys stay for longer by the age of the last. Idempotency keys
  * count as such keys, because they also keep the group from catching up
- * (group_time_flush()). */
+ * (group_time_flush()). After the first such entry, the next ones follow at the full
+ * minutes of the node's monotonic clock, so that all its groups share one commit. */
 #include "server/feature/group_ttl.h"
 
 #include "server/feature/group_barrier.h"
@@ -43,6 +44,8 @@ struct group_ttl {
     uint64_t proposed_ms; /* When that round was proposed, */
     uint64_t reached_ms;  /* and when apply reached it; 0: not yet. */
     uint64_t matched_keys, matched_bytes; /* Of apply.ttl_keys and apply.ttl_bytes. */
+    raft_index time_index; /* The last EXPIRE that was proposed only for its time, */
+    uint64_t minute_ms;    /* and the group time at the node's next full minute. */
     struct warm_wait warm;
 };
 
@@ -108,11 +111,18 @@ uint64_t group_ttl_deadline_ms(const struct group *g)
 /* When the next EXPIRE is due, in the group's time. */
 static uint64_t next_ms(const struct group *g, uint64_t time_ms)
 {
-    /* The reserve of a full disk is for what gives space back. */
-    uint64_t heard_ms =
-        disk_no_space(g->node->disk) ? time_ms : state_meta_get(g->st)->applied.time_ms;
+    const struct group_ttl *t = g->ttl_state;
+    const struct raft_base *applied = &state_meta_get(g->st)->applied;
+    uint64_t log_ms = applied->time_ms + TTL_SILENCE_MS_MAX;
 
-    return KV_MIN(g->apply.due_ms, heard_ms + TTL_SILENCE_MS_MAX);
+    if (disk_no_space(g->node->disk)) {
+        /* The reserve of a full disk is for what gives space back. */
+        log_ms = time_ms + TTL_SILENCE_MS_MAX;
+    } else if (applied->pos.index == t->time_index) {
+        /* Only an idle group keeps to the minutes; a busy one needs no such entry. */
+        log_ms = KV_MIN(log_ms, t->minute_ms);
+    }
+    return KV_MIN(g->apply.due_ms, log_ms);
 }
 
 /* Sleeps until it is due, not less than `least_ms`. */
@@ -242,6 +252,11 @@ void group_ttl_flush(struct group *g)
         t->look_ms = g->now_ms + TTL_RETRY_MS;
     } else if (needs_time(g) && next_ms(g, time_ms) <= time_ms) {
         round_begin(g);
+        if (g->apply.due_ms > time_ms) {
+            t->time_index = t->wait_for;
+            t->minute_ms =
+                time_ms + TTL_SILENCE_MS_MAX - g->now_ms % TTL_SILENCE_MS_MAX;
+        }
     } else {
         sleep_on(g, time_ms, TTL_STEP_MS);
     }

@@ -454,7 +454,11 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
     group_backlog_set(g,
                       g->backlog_bytes - KV_MIN(g->backlog_bytes, entry.payload.len));
     if (entry.type == RAFT_ENTRY_COMMAND) {
-        group_store_touched(g);
+        if (entry.payload.data[1] == COMMAND_EXPIRE) {
+            group_store_expired(g);
+        } else {
+            group_store_touched(g);
+        }
         group_pace_applied(g, &entry, &out->result);
     }
     if (out->result.is_change) {

@@ -131,6 +131,18 @@ void group_store_touched(struct group *g)
     }
 }
 
+/* An idle group logs its time with EXPIREs. A restart reads that time from the log, so
+ * they need a checkpoint only to keep the replay short. */
+void group_store_expired(struct group *g)
+{
+    raft_index checkpoint = state_checkpoint_base(g->st)->pos.index;
+
+    if (state_delta_bytes(g->st) > 0 ||
+        group_applied(g) - checkpoint >= GROUP_IDLE_ENTRIES) {
+        group_store_touched(g);
+    }
+}
+
 /* Returns the bytes by which the log has grown since the last checkpoint. */
 static uint64_t log_growth(const struct group *g)
 {

@@ -17,6 +17,8 @@ enum {
     GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
     GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
     GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is quiet. */
+    /* Entries that only log the time, one a minute, until a checkpoint is due. */
+    GROUP_IDLE_ENTRIES = 512,
     /* The node's backlog limit, an eighth of the free space, below which that space
      * counts as scarce. */
     GROUP_TIGHT_BYTES = 8 * 1024 * 1024,

@@ -8,11 +8,13 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "server/disk.h"
 #include "server/times.h"
 #include "tests/lib/node_net.h"
 
 enum {
-    HOUR_MS = 3600 * 1000,
+    MINUTE_MS = 60 * 1000,
+    HOUR_MS = 60 * MINUTE_MS,
     DAY_MS = 24 * HOUR_MS,
     GROUPS = 4,
 };
@@ -89,6 +91,67 @@ static void after_a_reboot_no_key_expires_early(void **state)
     net_run_ms(net, 6 * 1000);
     assert_false(is_there(net, 1, "minute"));
     net_free(net);
+}
+
+/* Gives each data group a key with a TTL, at another time of the minute. */
+static void ttls_spread(struct net *net, uint32_t groups)
+{
+    uint32_t n = 0;
+    char key[16];
+
+    for (uint32_t group = 1; group <= groups; group++) {
+        do {
+            snprintf(key, sizeof key, "key%u", n++);
+        } while (net_group_of(net, key) != group);
+        put_for(net, 1, key, DAY_MS);
+        net_run_ms(net, MINUTE_MS / groups);
+    }
+}
+
+static void an_idle_node_commits_once_a_minute_for_each_leading_node(void **state)
+{
+    enum {
+        IDLE_GROUPS = 8,
+        MINUTES = 3
+    };
+
+    (void)state;
+    for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
+        struct net *net = net_ready(nodes, IDLE_GROUPS);
+        const struct disk *disk = net->nodes[1].node->disk;
+        struct disk_stats before, after;
+
+        ttls_spread(net, IDLE_GROUPS);
+        net_run_ms(net, MINUTE_MS);
+        net_run_ms(net, MINUTE_MS * 3 / 2 - net->nodes[1].node->now_ms % MINUTE_MS);
+        disk_stats_get(disk, &before);
+        net_run_ms(net, (uint64_t)MINUTES * MINUTE_MS);
+        disk_stats_get(disk, &after);
+        assert_int_equal(after.log_records - before.log_records, MINUTES * IDLE_GROUPS);
+        assert_in_range(after.log_jobs - before.log_jobs, MINUTES, MINUTES * nodes);
+        assert_int_equal(after.state_jobs[DISK_CHECKPOINT],
+                         before.state_jobs[DISK_CHECKPOINT]);
+        assert_int_equal(after.state_jobs[DISK_NOTE], before.state_jobs[DISK_NOTE]);
+        net_free(net);
+    }
+}
+
+/* No checkpoint has the time, so it must come from the log. */
+static void a_reboot_of_an_idle_node_adds_at_most_a_minute(void **state)
+{
+    (void)state;
+    for (uint32_t idle_ms = 50000; idle_ms < 4 * MINUTE_MS; idle_ms += 23000) {
+        struct net *net = net_ready(1, 1);
+
+        put_for(net, 1, "a", 5 * MINUTE_MS);
+        net_run_ms(net, idle_ms);
+        away_ms(net, 1000, true);
+        net_run_ms(net, 5 * MINUTE_MS - idle_ms - 5000);
+        assert_true(is_there(net, 1, "a"));
+        net_run_ms(net, MINUTE_MS + 5000);
+        assert_false(is_there(net, 1, "a"));
+        net_free(net);
+    }
 }
 
 /* A note is not written for each entry. */
@@ -284,6 +347,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ttls_keep_running_while_all_nodes_are_down),
         cmocka_unit_test(after_a_reboot_no_key_expires_early),
+        cmocka_unit_test(an_idle_node_commits_once_a_minute_for_each_leading_node),
+        cmocka_unit_test(a_reboot_of_an_idle_node_adds_at_most_a_minute),
         cmocka_unit_test(the_time_note_is_not_rewritten_while_it_is_accurate),
         cmocka_unit_test(a_note_is_retried_after_a_full_disk),
         cmocka_unit_test(another_note_error_halts_the_node),

@@ -9,6 +9,8 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "raft/record.h"
+#include "server/apply/command.h"
 #include "server/cluster/hash_check.h"
 #include "server/disk.h"
 #include "server/group/group.h"
@@ -195,6 +197,79 @@ static void the_journal_is_flushed_periodically_under_light_load(void **state)
     assert_true((UPKEEP_IDLE_INTERVALS + 1) * UPKEEP_SWEEP_MS < 5000);
 }
 
+/* Commits an EXPIRE of one group, with `other` as the write of a second. */
+static void expire_commit(struct log_write other)
+{
+    struct command c = {.kind = COMMAND_EXPIRE, .rows_max = 1};
+    uint8_t payload[16], bytes[RAFT_RECORD_HEAD_BYTES + sizeof payload];
+    struct raft_entry e = {.pos = {1, 1},
+                           .type = RAFT_ENTRY_COMMAND,
+                           .payload = kv_bytes(payload, command_bytes(&c))};
+    struct kv_bytes record = kv_bytes(bytes, raft_record_bytes(e.payload.len));
+    struct log_write writes[] = {
+        {.records = &record, .records_count = 1, .urgent = true}, other};
+    struct disk_job job = {.kind = DISK_LOG, .u.log = {.writes = writes, .count = 2}};
+
+    command_encode(&c, payload);
+    raft_record_encode(&e, bytes);
+    written.log_jobs++;
+    upkeep_on_commit(&node, &job);
+}
+
+/* Runs the sweeps of about a minute. Returns whether one flushed the journal. */
+static bool minute_flushes(void)
+{
+    bool has_flushed = false;
+
+    for (int i = 0; i < 60; i++) {
+        has_flushed |= sweep_flushes(UPKEEP_SWEEP_MS, 0, 0, false);
+    }
+    return has_flushed;
+}
+
+static void expires_and_compactions_are_flushed_once_an_hour(void **state)
+{
+    static const struct raft_base base;
+
+    (void)state;
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    for (int hour = 0; hour < 2; hour++) {
+        uint64_t due_ms = node.now_ms + UPKEEP_EXPIRES_MS;
+
+        while (node.now_ms < due_ms) {
+            bool has_flushed;
+
+            expire_commit((struct log_write){.compact_to = &base, .urgent = true});
+            has_flushed = minute_flushes();
+            assert_int_equal(has_flushed, node.now_ms >= due_ms);
+        }
+    }
+}
+
+static void any_other_write_beside_expires_is_flushed_soon(void **state)
+{
+    static const struct raft_base base;
+    struct raft_entry noop = {.pos = {1, 1}, .type = RAFT_ENTRY_NOOP};
+    uint8_t bytes[RAFT_RECORD_HEAD_BYTES];
+    struct kv_bytes record = kv_bytes(bytes, sizeof bytes);
+    const struct log_write others[] = {
+        {.records = &record, .records_count = 1},
+        {.records = &record, .records_count = 1, .urgent = true},
+        {.store_hard = true, .urgent = true},
+        {.reset_to = &base, .urgent = true},
+    };
+
+    (void)state;
+    raft_record_encode(&noop, bytes);
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
+        expire_commit((struct log_write){.urgent = true});
+        assert_false(minute_flushes());
+        expire_commit(others[i]);
+        assert_true(minute_flushes());
+    }
+}
+
 static void a_filling_journal_is_swept_at_once_on_its_own_lane(void **state)
 {
     (void)state;
@@ -260,6 +335,8 @@ int main(int argc, char **argv)
         T(a_sweep_follows_at_once_only_while_there_is_more),
         T(the_journal_is_flushed_when_idle_and_not_under_load),
         T(the_journal_is_flushed_periodically_under_light_load),
+        T(expires_and_compactions_are_flushed_once_an_hour),
+        T(any_other_write_beside_expires_is_flushed_soon),
         T(a_filling_journal_is_swept_at_once_on_its_own_lane),
         T(a_scrub_is_rate_limited_and_reports_damage),
         T(the_scrubber_progresses_at_the_lowest_rate),

@@ -84,12 +84,14 @@ static void keys_expire_on_time_and_in_batches(void **state)
 static void an_idle_group_logs_the_time_once_a_minute(void **state)
 {
     (void)state;
-    submit(with_ttl(150000, put("a", "1")));
+    advance((uint32_t)(80000 - world->now_ms % 60000)); /* 20 s past a full minute. */
+    submit(with_ttl(170000, put("a", "1")));
     trace_clear();
-    advance(160000);
+    advance(180000);
     expect("+60000 1005 EXPIRE\n"
-           "+120000 1006 EXPIRE\n"
-           "+150000 1007 EXPIRE");
+           "+100000 1006 EXPIRE\n"
+           "+160000 1007 EXPIRE\n"
+           "+170000 1008 EXPIRE");
 }
 
 static void a_failed_expiry_is_retried(void **state)

@@ -543,6 +543,37 @@ static void a_checkpoint_comes_when_it_is_quiet_or_has_waited_long(void **state)
     expect("");
 }
 
+static void time_log(void)
+{
+    struct command c = {.kind = COMMAND_EXPIRE, .rows_max = 1};
+
+    fake_turn_begin(me);
+    assert_int_equal(group_propose(me->group, &c), 0);
+    advance(1);
+}
+
+static void expires_get_a_checkpoint_if_they_delete_or_are_many(void **state)
+{
+    uint32_t wait_ms = me->group->options.checkpoint_ms_max;
+    uint64_t before;
+
+    (void)state;
+    me->group->options.log_window = 4 * GROUP_IDLE_ENTRIES;
+    submit(with_ttl(2 * wait_ms, put("a", "1")));
+    advance(wait_ms);
+    before = checkpoints();
+    advance(2 * wait_ms);
+    assert_int_equal(checkpoints(), before + 1);
+    for (int i = 1; i < GROUP_IDLE_ENTRIES; i++) {
+        time_log();
+    }
+    advance(wait_ms);
+    assert_int_equal(checkpoints(), before + 1);
+    time_log();
+    advance(wait_ms);
+    assert_int_equal(checkpoints(), before + 2);
+}
+
 static void what_is_written_during_a_checkpoint_gets_the_next(void **state)
 {
     (void)state;
@@ -873,6 +904,7 @@ GROUP_TESTS_MAIN("server/group_store",
                  GROUP_TEST(a_leader_proposes_no_more_puts_than_its_disk_can_store),
                  cmocka_unit_test(survives_a_storm),
                  TRACE_TEST(a_checkpoint_comes_when_it_is_quiet_or_has_waited_long),
+                 TRACE_TEST(expires_get_a_checkpoint_if_they_delete_or_are_many),
                  TRACE_TEST(what_is_written_during_a_checkpoint_gets_the_next),
                  TRACE_TEST(half_a_window_of_entries_or_bytes_is_checkpointed),
                  TRACE_TEST(what_the_store_would_copy_is_checkpointed_if_it_is_much),
