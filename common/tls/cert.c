@@ -41,6 +41,36 @@ uint64_t cert_chain_until_ms(STACK_OF(X509) * chain, int first)
     return until_ms;
 }
 
+static uint64_t lifetime_ms(const X509 *cert)
+{
+    return cert_until_ms(cert) - KV_MIN(cert_from_ms(cert), cert_until_ms(cert));
+}
+
+uint64_t cert_warn_ms(const X509 *cert, const X509 *leaf)
+{
+    uint64_t ms = KV_MAX(lifetime_ms(cert), lifetime_ms(leaf)) / 4;
+
+    return KV_MAX(KV_MIN(ms, 60 * DAY_MS), UINT64_C(1));
+}
+
+void cert_expiry_add(struct cert_expiry *io, const X509 *issuer, const X509 *leaf)
+{
+    uint64_t until_ms = cert_until_ms(issuer);
+    uint64_t warn_at_ms = until_ms - KV_MIN(cert_warn_ms(issuer, leaf), until_ms);
+
+    warn_at_ms = KV_MIN(warn_at_ms, io->until_ms - io->warn_ms);
+    io->until_ms = KV_MIN(io->until_ms, until_ms);
+    io->warn_ms = io->until_ms - warn_at_ms;
+}
+
+struct cert_expiry cert_expiry_of(const X509 *leaf)
+{
+    struct cert_expiry expiry = {.until_ms = UINT64_MAX};
+
+    cert_expiry_add(&expiry, leaf, leaf);
+    return expiry;
+}
+
 uint64_t cert_now_ms(void)
 {
     struct timespec now = {0};

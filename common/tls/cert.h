@@ -20,6 +20,19 @@ uint64_t cert_until_ms(const X509 *cert);
 /* The earliest expiry among the certificates of `chain` from index `first` on;
  * UINT64_MAX if there are none. */
 uint64_t cert_chain_until_ms(STACK_OF(X509) * chain, int first);
+/* Returns how long before the expiry of `cert` warnings start. A CA certificate gets at
+ * least the warning period of `leaf`. */
+uint64_t cert_warn_ms(const X509 *cert, const X509 *leaf);
+
+/* The earliest expiry in a chain, and how long before it the first warning is due. */
+struct cert_expiry {
+    uint64_t until_ms, warn_ms;
+};
+
+/* Returns the expiry of a chain that so far consists of `leaf`. */
+struct cert_expiry cert_expiry_of(const X509 *leaf);
+void cert_expiry_add(struct cert_expiry *io, const X509 *issuer, const X509 *leaf);
+
 /* Returns Unix ms, rounded down to a second. TLS never runs in the simulator. */
 uint64_t cert_now_ms(void);
 /* Makes X509_verify_cert() accept certificates outside their validity period, which

@@ -109,41 +109,23 @@ static int keypair_read(struct load *l, const char *cert_file, const char *key_f
 
 /* ---- expiry ---- */
 
-static uint64_t lifetime_ms(const X509 *cert)
-{
-    return cert_until_ms(cert) - KV_MIN(cert_from_ms(cert), cert_until_ms(cert));
-}
-
-/* Returns how long before the expiry of `cert` warnings start. A CA certificate gets at
- * least the warning period of `leaf`. */
-static uint64_t warn_ms_of(const X509 *cert, const X509 *leaf)
-{
-    const uint64_t most_ms = UINT64_C(60) * 24 * 3600 * 1000;
-    uint64_t ms = KV_MAX(lifetime_ms(cert), lifetime_ms(leaf)) / 4;
-
-    return KV_MAX(KV_MIN(ms, most_ms), UINT64_C(1));
-}
-
 /* Finds the earliest expiry of a certificate and its intermediate CAs, and how long
  * before that the first warning is due. Ignores the root, because the peer uses its own
  * copy. */
 static void keypair_expiry(const struct tls_keypair *keypair, const X509 *anchor,
                            uint64_t *out_until_ms, uint64_t *out_warn_ms)
 {
-    uint64_t until_ms = UINT64_MAX, warn_at_ms = UINT64_MAX;
+    struct cert_expiry expiry = cert_expiry_of(keypair->cert);
 
-    for (int i = -1; i < sk_X509_num(keypair->chain); i++) {
-        X509 *cert = i < 0 ? keypair->cert : sk_X509_value(keypair->chain, i);
-        uint64_t ms = cert_until_ms(cert);
+    for (int i = 0; i < sk_X509_num(keypair->chain); i++) {
+        X509 *cert = sk_X509_value(keypair->chain, i);
 
-        if (i < 0 || (cert != anchor && X509_self_signed(cert, 0) != 1)) {
-            until_ms = KV_MIN(until_ms, ms);
-            warn_at_ms =
-                KV_MIN(warn_at_ms, ms - KV_MIN(ms, warn_ms_of(cert, keypair->cert)));
+        if (cert != anchor && X509_self_signed(cert, 0) != 1) {
+            cert_expiry_add(&expiry, cert, keypair->cert);
         }
     }
-    *out_until_ms = until_ms;
-    *out_warn_ms = until_ms - warn_at_ms;
+    *out_until_ms = expiry.until_ms;
+    *out_warn_ms = expiry.warn_ms;
 }
 
 static void own_expiry(struct load *l)
@@ -154,7 +136,7 @@ static void own_expiry(struct load *l)
     info->warnings.is_intermediate_first =
         info->own.until_ms < cert_until_ms(l->own.cert);
     if (l->anchor != NULL) {
-        info->warnings.authority_ms = warn_ms_of(l->anchor, l->own.cert);
+        info->warnings.authority_ms = cert_warn_ms(l->anchor, l->own.cert);
     }
 }
 

@@ -293,6 +293,20 @@ static void order_take(struct tls_cert_params *o, const GENERAL_NAME *name)
     }
 }
 
+/* Ignores the root, because a node uses its own copy. */
+static void chain_expiry_get(const struct bundle *b, struct tls_cert_params *out)
+{
+    struct cert_expiry expiry = cert_expiry_of(b->all[0]);
+
+    for (size_t i = 1; i < b->count; i++) {
+        if (X509_self_signed(b->all[i], 0) != 1) {
+            cert_expiry_add(&expiry, b->all[i], b->all[0]);
+        }
+    }
+    out->chain_until_ms = expiry.until_ms;
+    out->chain_warn_ms = expiry.warn_ms;
+}
+
 int tls_cert_params_read(const char *dir, struct tls_cert_params *out,
                          char why[TLS_WHY_BYTES])
 {
@@ -308,6 +322,7 @@ int tls_cert_params_read(const char *dir, struct tls_cert_params *out,
     if (out->name.kind != TLS_NOBODY) {
         out->name.from_ms = cert_from_ms(b.all[0]);
         out->name.until_ms = cert_until_ms(b.all[0]);
+        chain_expiry_get(&b, out);
         (void)key_hash(X509_get0_pubkey(b.all[b.count - 1]), out->signer);
     } else if (rc == 0) {
         rc = fail(why, KV_EINVAL, "%s/tls.crt does not identify a kvd node or user",

@@ -34,6 +34,9 @@ struct tls_cert_params {
     char hosts[TLS_HOSTS_BYTES];
     bool wants_new_key;             /* Otherwise an existing tls.key is reused. */
     uint8_t signer[TLS_HASH_BYTES]; /* Output: key hash of the chain's last entry. */
+    /* Output: the earliest expiry of the certificate and its intermediate CAs, and how
+     * long before it warnings start. */
+    uint64_t chain_until_ms, chain_warn_ms;
 };
 
 /* The CAs in a directory's ca.crt. */

@@ -34,6 +34,9 @@ struct tls_name {
     char user[TLS_WORD_BYTES_MAX + 1];
     /* The validity period, in Unix ms. */
     uint64_t from_ms, until_ms;
+    /* Only for a verified peer, whose until_ms is the earliest expiry in its chain: */
+    uint64_t warn_ms;     /* Warnings start this long before until_ms. */
+    bool is_issuer_first; /* A CA expires before the certificate itself. */
 };
 
 /* How long before each certificate's expiry a node starts to warn: a quarter of its

@@ -179,6 +179,19 @@ static int verify_host(struct tls *t, X509 *cert, const struct tls_name *name)
                   given, given[0] != '\0' ? "+" : "", t->host);
 }
 
+static void expiry_set(STACK_OF(X509) * chain, struct tls_name *io_peer)
+{
+    const X509 *leaf = sk_X509_value(chain, 0);
+    struct cert_expiry expiry = cert_expiry_of(leaf);
+
+    for (int i = 1; i < sk_X509_num(chain); i++) {
+        cert_expiry_add(&expiry, sk_X509_value(chain, i), leaf);
+    }
+    io_peer->until_ms = expiry.until_ms;
+    io_peer->warn_ms = expiry.warn_ms;
+    io_peer->is_issuer_first = io_peer->until_ms < cert_until_ms(leaf);
+}
+
 static int verify_peer(struct tls *t, X509_STORE_CTX *store)
 {
     X509 *cert = X509_STORE_CTX_get0_cert(store), *authority;
@@ -207,7 +220,7 @@ static int verify_peer(struct tls *t, X509_STORE_CTX *store)
     X509_free(t->authority);
     t->authority = authority;
     t->peer = name;
-    t->peer.until_ms = cert_chain_until_ms(chain, 0);
+    expiry_set(chain, &t->peer);
     return X509_V_OK;
 }
 

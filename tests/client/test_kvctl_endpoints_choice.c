@@ -310,17 +310,26 @@ static void only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake(void *
     variable_set("KVCTL_ENDPOIN", NULL);
 }
 
+#define SHOP_CHOSEN                                                   \
+    "| kvds://a:7410 from prod/user-shop/url\n"                       \
+    "| context prod/user-shop, directory prod/user-shop, secret ''\n" \
+    "| KVCTL_CONTEXT=BOX/prod/user-shop KVCTL_ENDPOINTS\n"
+#define SHOP_WARNED                                                           \
+    "! kvctl: warning: the certificate of context prod/user-shop expires on " \
+    "2030-03-17 18:46 UTC; issue a new one with: kvctl cert user prod shop\n"
+
 static void certificate_is_valid_until_it_expires(void **state)
 {
     struct box *box = *state;
 
     run_ok(box, "cert create prod a --context none");
     run_ok(box, "cert user prod shop --ttl 1h");
-    fake_clock.elapsed_ms += 3600 * 1000;
-    part_says(box, chosen, "status --context prod/user-shop",
-              "| kvds://a:7410 from prod/user-shop/url\n"
-              "| context prod/user-shop, directory prod/user-shop, secret ''\n"
-              "| KVCTL_CONTEXT=BOX/prod/user-shop KVCTL_ENDPOINTS\n");
+    fake_clock.elapsed_ms += 2700 * 1000 - 1;
+    part_says(box, chosen, "status --context prod/user-shop", SHOP_CHOSEN);
+    fake_clock.elapsed_ms += 1;
+    part_says(box, chosen, "status --context prod/user-shop", SHOP_CHOSEN SHOP_WARNED);
+    fake_clock.elapsed_ms += 900 * 1000;
+    part_says(box, chosen, "status --context prod/user-shop", SHOP_CHOSEN SHOP_WARNED);
     fake_clock.elapsed_ms += 1;
     part_says(
         box, chosen, "status --context prod/user-shop",

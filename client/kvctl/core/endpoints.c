@@ -228,27 +228,60 @@ static int both_take(struct ctl *ctl, const char *context)
     return status;
 }
 
+static const char *renewal_of(struct ctl *ctl, const struct tls_name *name)
+{
+    const char *up = make_up(ctl, ctl->cluster_dir);
+
+    if (up != NULL) {
+        return up;
+    }
+    return name->kind == TLS_ROOT
+               ? ctl_text(ctl, "kvctl cert root %s", name->cluster)
+               : ctl_text(ctl, "kvctl cert user %s %s", name->cluster, name->user);
+}
+
+/* Warns on stderr during the warning period of the certificate or of an intermediate
+ * CA. */
+static void certificate_warn(struct ctl *ctl, const struct tls_cert_params *own)
+{
+    const struct tls_name *name = &own->name;
+    uint64_t until_ms = own->chain_until_ms, now_ms = ctl_clock_ms();
+
+    if (now_ms + own->chain_warn_ms < until_ms) {
+        return;
+    }
+    if (until_ms < name->until_ms) {
+        ctl_say(
+            "warning: an intermediate CA of context %s %s on %s; put the renewed CA "
+            "certificate into tls.crt",
+            ctl->context, until_ms < now_ms ? "expired" : "expires",
+            ctl_date(ctl, until_ms));
+    } else {
+        ctl_say("warning: the certificate of context %s expires on %s; issue a new one "
+                "with: %s",
+                ctl->context, ctl_date(ctl, until_ms), renewal_of(ctl, name));
+    }
+}
+
 /* Detects an expired certificate locally, because a node would report only that it
  * rejected the certificate. */
 static int certificate_check(struct ctl *ctl)
 {
-    const char *up = make_up(ctl, ctl->cluster_dir);
     char why[TLS_WHY_BYTES];
     struct tls_cert_params o;
 
     if (ctl->tls_dir == NULL || !file_exists(ctl, ctl->tls_dir, "tls.crt") ||
-        tls_cert_params_read(ctl->tls_dir, &o, why) != 0 ||
-        o.name.until_ms >= ctl_clock_ms()) {
+        tls_cert_params_read(ctl->tls_dir, &o, why) != 0) {
+        return CTL_OK;
+    }
+    if (o.name.until_ms >= ctl_clock_ms()) {
+        certificate_warn(ctl, &o);
         return CTL_OK;
     }
     return ctl_fail(
         CTL_AUTH,
         "the certificate of context %s expired on %s; issue a new one with: %s",
-        ctl->context, ctl_date(ctl, o.name.until_ms),
-        up != NULL ? up
-        : o.name.kind == TLS_ROOT
-            ? ctl_text(ctl, "kvctl cert root %s", o.name.cluster)
-            : ctl_text(ctl, "kvctl cert user %s %s", o.name.cluster, o.name.user));
+        ctl->context, ctl_date(ctl, o.name.until_ms), renewal_of(ctl, &o.name));
 }
 
 static int secret_take(struct ctl *ctl)
