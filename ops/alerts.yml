@@ -314,6 +314,33 @@ groups:
       summary: "{{ or $labels.exported_file $labels.file }} of {{ $labels.instance }} expires soon, or has expired"
       action: "kvctl check"
 
+  # The label `user` is empty unless the scrape is local or an administrator's.
+  - alert: KvdClientCredentialEnds
+    expr: |
+      min by (cluster, exported_cluster, kind, user) (
+        label_replace(
+          label_replace(
+            kvd_client_credential_seconds < kvd_client_credential_warning_seconds,
+            "kind", "$1", "exported_kind", "(.+)"),
+          "user", "$1", "exported_user", "(.+)")
+      )
+    for: 5m
+    labels: {severity: ticket}
+    annotations:
+      summary: "the {{ $labels.kind }} of {{ or $labels.user \"a client\" }} expires soon, or has expired"
+      action: "renew it and reconnect the client; kvctl check names user and address to an administrator"
+
+  - alert: KvdRunningOut
+    expr: |
+      min by (cluster, exported_cluster, resource) (
+        label_replace(kvd_resource_left < kvd_resource_warning_left, "resource", "$1", "exported_resource", "(.+)")
+      )
+    for: 15m
+    labels: {severity: ticket}
+    annotations:
+      summary: "cluster {{ or $labels.exported_cluster $labels.cluster }} is running out of {{ $labels.resource }}"
+      action: "kvctl check"
+
   - alert: KvdConnectionsHigh
     expr: |
       (kvd_connections > 0.8 * kvd_connections_limit)

@@ -400,6 +400,41 @@ tests:
         summary: "tls.crt of n1 expires soon, or has expired"
         action: "kvctl check"
 
+- name: client credentials enter their warning period, and one is renewed
+  interval: 1m
+  input_series:
+  - {series: 'kvd_client_credential_seconds{cluster="c",kind="certificate",user="shop",instance="n1"}', values: '5184600-60x30 31536000x20'}
+  - {series: 'kvd_client_credential_warning_seconds{cluster="c",kind="certificate",user="shop",instance="n1"}', values: '5184000x50'}
+  - {series: 'kvd_client_credential_seconds{cluster="c",kind="certificate",user="shop",instance="n2"}', values: '5184600-60x30 31536000x20'}
+  - {series: 'kvd_client_credential_warning_seconds{cluster="c",kind="certificate",user="shop",instance="n2"}', values: '5184000x50'}
+  - {series: 'kvd_client_credential_seconds{cluster="c",kind="certificate",user="root",instance="n3"}', values: '604800-60x50'}
+  - {series: 'kvd_client_credential_warning_seconds{cluster="c",kind="certificate",user="root",instance="n3"}', values: '151200x50'}
+  alert_rule_test:
+  - {eval_time: 10m, alertname: KvdClientCredentialEnds, exp_alerts: []}
+  - eval_time: 20m
+    alertname: KvdClientCredentialEnds
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, kind: certificate, user: shop}
+      exp_annotations:
+        summary: "the certificate of shop expires soon, or has expired"
+        action: "renew it and reconnect the client; kvctl check names user and address to an administrator"
+  - {eval_time: 32m, alertname: KvdClientCredentialEnds, exp_alerts: []}
+
+- name: group ids run out
+  interval: 1m
+  input_series:
+  - {series: 'kvd_resource_left{cluster="c",resource="group_ids",instance="n1"}', values: '203x20 202x30'}
+  - {series: 'kvd_resource_warning_left{cluster="c",resource="group_ids",instance="n1"}', values: '203x50'}
+  alert_rule_test:
+  - {eval_time: 20m, alertname: KvdRunningOut, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdRunningOut
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, resource: group_ids}
+      exp_annotations:
+        summary: "cluster c is running out of group_ids"
+        action: "kvctl check"
+
 - name: a 30-day certificate is reported in its last quarter
   interval: 1m
   input_series:

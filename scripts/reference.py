@@ -12,6 +12,7 @@ import os
 import re
 import shlex
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -154,8 +155,18 @@ def metric_rows(text: str) -> list[list[str]]:
     return sorted(rows, key=lambda row: row[0].strip("`"))
 
 
+def certificate_use(login: Path, port: int) -> None:
+    """Sends a request with a client certificate to the HTTP port."""
+    context = ssl.create_default_context(cafile=login / "ca.crt")
+    context.load_cert_chain(login / "tls.crt", login / "tls.key")
+    connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=10, context=context)
+    with contextlib.closing(connection):
+        connection.request("GET", "/v1/status")
+        connection.getresponse().read()
+
+
 def metrics_page(bin_dir: Path) -> list[str]:
-    """Scrapes a temporary cluster. Some metrics need TLS, a second node or a recovery point."""
+    """Scrapes a temporary cluster. Some metrics need TLS, a second node, a client certificate or a recovery point."""
     with contextlib.ExitStack() as stack:
         listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(6)]
         ports = [listener.getsockname()[1] for listener in listeners]
@@ -177,6 +188,7 @@ def metrics_page(bin_dir: Path) -> list[str]:
                 # This waits for the other node's diagnostics, which some metrics need.
                 if '"findings"' in http_get(ports[4], "/v1/cluster"):
                     point_report(ports[0])
+                    certificate_use(home / "ca/root", ports[4])
                     if rows := metric_rows(http_get(ports[4], "/metrics")):
                         return [METRICS, table(["Metric", "Type", "Labels", "Description"], rows)]
             time.sleep(0.1)

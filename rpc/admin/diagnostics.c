@@ -153,6 +153,23 @@ SHAPE(ignored_shape, diag_ignored, false,
       PLAIN(diag_ignored, what, TEXT),
       PLAIN(diag_ignored, command, TEXT));
 
+SHAPE(credential_shape, diag_credential, false,
+      PLAIN(diag_credential, user, TEXT),
+      PLAIN(diag_credential, address, TEXT),
+      PLAIN(diag_credential, until_at_ms, NUMBER),
+      PLAIN(diag_credential, warn_ms, NUMBER),
+      PLAIN(diag_credential, first_at_ms, NUMBER),
+      PLAIN(diag_credential, login_at_ms, NUMBER),
+      PLAIN(diag_credential, seen_at_ms, NUMBER),
+      PLAIN(diag_credential, is_connected, FLAG),
+      PLAIN(diag_credential, is_secret, FLAG),
+      PLAIN(diag_credential, is_issuer_first, FLAG));
+
+SHAPE(resource_shape, diag_resource, false,
+      PLAIN(diag_resource, name, TEXT),
+      PLAIN(diag_resource, left, NUMBER),
+      PLAIN(diag_resource, warn_left, NUMBER));
+
 SHAPE(diag_shape, diag, false,
       PLAIN(diag, id, NUMBER),
       PLAIN(diag, version, TEXT),
@@ -224,6 +241,8 @@ SHAPE(diag_shape, diag, false,
       PLAIN(diag, is_impaired, FLAG),
       PLAIN(diag, foreign, IDS),
       LIST(diag, ignored, ignored_shape, DIAG_IGNORED_MAX),
+      LIST(diag, credentials, credential_shape, DIAG_CREDENTIALS_MAX),
+      LIST(diag, resources, resource_shape, DIAG_RESOURCES_MAX),
       LIST(diag, peers, peer_shape, KV_NODES_MAX),
       LIST(diag, replicas, replica_shape, KV_GROUPS_MAX),
       LIST(diag, slow, slow_shape, DIAG_SLOW_MAX));

@@ -30,6 +30,8 @@ enum {
     DIAG_SLOW_MAX = 32,
     DIAG_NOTES_MAX = 64,
     DIAG_IGNORED_MAX = 16,
+    DIAG_CREDENTIALS_MAX = 48,
+    DIAG_RESOURCES_MAX = 16,
     DIAG_TEXT_MAX = 255,            /* Longer strings are truncated. */
     DIAG_WAITING_MAX = 767,         /* The limit for `waiting` instead, since 0.7.0. */
     DIAG_SYNC_SLOW_US = 50000,      /* See sync_slow_ms. */
@@ -137,6 +139,27 @@ struct diag_ignored {
     const char *what, *command;
 };
 
+/* A certificate or secret that clients at one address have used recently
+ * (rpc/admin/credentials.h). */
+struct diag_credential {
+    const char *user, *address; /* Both are "" for a reader who may not list users. */
+    uint64_t until_at_ms;
+    uint64_t warn_ms;     /* Warnings start this long before until_at_ms. */
+    uint64_t first_at_ms; /* The first login that the node remembers. */
+    uint64_t login_at_ms; /* The latest login. */
+    uint64_t seen_at_ms;  /* The latest time at which a client was connected. */
+    bool is_connected;
+    bool is_secret;
+    bool is_issuer_first; /* until_at_ms is the expiry of a CA in its chain. */
+};
+
+/* Something that use consumes, such as group ids (server/admin/resources.h). */
+struct diag_resource {
+    const char *name;
+    uint64_t left;
+    uint64_t warn_left; /* Warnings start when fewer are left. */
+};
+
 /* The diagnostics of one node. */
 struct diag {
     uint64_t id;
@@ -205,6 +228,10 @@ struct diag {
     struct diag_ids foreign; /* Nodes of other clusters that connect to this one. */
     const struct diag_ignored *ignored;
     uint32_t ignored_count;
+    const struct diag_credential *credentials;
+    uint32_t credentials_count;
+    const struct diag_resource *resources;
+    uint32_t resources_count;
 };
 
 static inline bool diag_is_waiting(const struct diag *f)

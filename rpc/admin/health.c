@@ -225,6 +225,7 @@ int health_check(const struct diag_report *r, struct arena *arena, struct health
                        : health_text(&j, "%s", health_verdict(&out->spare, verdict));
     health_of_fault_tolerance(&j);
     health_of_machines(&j);
+    health_of_expiry(&j);
     if (!j.is_unformed) {
         health_of_operations(&j);
     }

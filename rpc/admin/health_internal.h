@@ -108,6 +108,13 @@ void health_of_machines(struct checker *j);
 /* Finds the reasons for which `node` would not return after a stop. */
 void health_of_restart(struct checker *j, uint32_t node);
 
+/* Returns the cluster name if it is safe to paste into a shell command, else "DIR". */
+const char *health_cert_dir(const struct diag *f);
+
+/* ---- health_expiry.c: client credentials, and resources that run out ---- */
+
+void health_of_expiry(struct checker *j);
+
 /* ---- health_operations.c: backups, versions, placement ---- */
 
 void health_of_operations(struct checker *j);

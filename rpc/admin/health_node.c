@@ -395,8 +395,7 @@ static uint64_t of_certificate(struct checker *j, struct certificate c)
     return c.until_at_ms - now_ms;
 }
 
-/* Returns the cluster name if it is safe to paste into a shell command, else "DIR". */
-static const char *cert_dir_of(const struct diag *f)
+const char *health_cert_dir(const struct diag *f)
 {
     const char *name = text_or_empty(f->tls_cluster);
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -415,8 +414,8 @@ static void of_certificates(struct checker *j)
         uint64_t id = j->r->nodes[i].id;
         struct certificate own = {
             health_text(j, "the certificate of node %" PRIu64, id),
-            health_text(j, "kvctl cert renew %s", cert_dir_of(f)), f->cert_until_at_ms,
-            id, f->cert_warn_ms};
+            health_text(j, "kvctl cert renew %s", health_cert_dir(f)),
+            f->cert_until_at_ms, id, f->cert_warn_ms};
 
         if (f->is_intermediate_first) {
             own.name =
@@ -435,7 +434,8 @@ static void of_certificates(struct checker *j)
              f->authority_until_at_ms < authority.until_at_ms)) {
             authority.until_at_ms = f->authority_until_at_ms;
             authority.warn_ms = f->authority_warn_ms;
-            authority.command = health_text(j, "kvctl cert rotate %s", cert_dir_of(f));
+            authority.command =
+                health_text(j, "kvctl cert rotate %s", health_cert_dir(f));
         }
     }
     left = of_certificate(j, authority);

@@ -8,6 +8,7 @@
 
 #include "common/base/err.h"
 #include "common/util/buf.h"
+#include "rpc/admin/credentials.h"
 #include "rpc/msg.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
@@ -19,6 +20,7 @@
 #include "server/admin/overview.h"
 #include "server/admin/page.h"
 #include "server/admin/readiness.h"
+#include "server/auth/auth.h"
 #include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -339,8 +341,16 @@ static bool is_in_cluster(const struct node *n, struct buf *b)
     return n->map_known;
 }
 
-static int get_cluster(struct node *n, struct buf *b, const char **out_type)
+static bool shows_users(const char *query)
 {
+    return query != NULL && strcmp(query, AUTH_QUERY_USERS) == 0;
+}
+
+static int get_cluster(struct node *n, const char *query, struct buf *b,
+                       const char **out_type)
+{
+    struct diag_report shown;
+    int rc = 0;
     const struct diag_report *report;
     struct health advice;
     struct arena arena;
@@ -354,8 +364,15 @@ static int get_cluster(struct node *n, struct buf *b, const char **out_type)
         return ADMIN_LATER;
     }
     arena_init(&arena, HEALTH_BLOCK_BYTES, DIAG_ARENA_BYTES);
-    if (health_check(report, &arena, &advice) == 0) {
-        overview_write(report, &advice, b);
+    shown = *report;
+    if (!shows_users(query)) {
+        rc = credentials_redact(&shown, &arena);
+    }
+    if (rc == 0) {
+        rc = health_check(&shown, &arena, &advice);
+    }
+    if (rc == 0) {
+        overview_write(&shown, &advice, b);
     } else {
         b->error = KV_ENOMEM;
     }
@@ -440,13 +457,17 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
         status = get_readyz(n, query, out);
     } else if (strcmp(path, "/metrics") == 0) {
         *out_type = "text/plain; version=0.0.4; charset=utf-8";
-        metrics_write(n, out);
+        if (shows_users(query)) {
+            metrics_write_with_users(n, out);
+        } else {
+            metrics_write(n, out);
+        }
         status = HTTP_OK;
     } else if (strcmp(path, "/v1/status") == 0) {
         *out_type = JSON;
         status = get_status(n, out);
     } else if (strcmp(path, "/v1/cluster") == 0) {
-        status = get_cluster(n, out, out_type);
+        status = get_cluster(n, query, out, out_type);
     } else if (strcmp(path, "/v1/slot") == 0) {
         status = get_slot(n, query, out, out_type);
     } else if (strcmp(path, PAGE_PATH) == 0) {

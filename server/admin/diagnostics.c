@@ -5,6 +5,8 @@
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "server/admin/ignored.h"
+#include "server/admin/resources.h"
+#include "server/auth/auth.h"
 #include "server/cluster/generation.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/replica_save.h"
@@ -273,6 +275,23 @@ static void auth_fill(struct builder *m, struct diag *f)
     }
 }
 
+static void expiry_fill(struct builder *m, struct diag *f)
+{
+    struct diag_credential credentials[DIAG_CREDENTIALS_MAX], *copy;
+    uint32_t count = auth_credentials_list(m->node, credentials);
+    struct diag_resource *resources =
+        builder_alloc(m, DIAG_RESOURCES_MAX, sizeof *resources);
+
+    copy = builder_alloc(m, count, sizeof *copy);
+    if (copy == NULL || resources == NULL) {
+        return;
+    }
+    f->credentials = memcpy(copy, credentials, count * sizeof *copy);
+    f->credentials_count = count;
+    f->resources = resources;
+    f->resources_count = resources_list(m->node, resources);
+}
+
 static void slow_fill(struct builder *m, struct diag *f)
 {
     struct stages_slow slowest[STAGES_SLOWEST];
@@ -321,6 +340,7 @@ static void own_fill(struct builder *m, struct diag *f)
     }
     disk_fill(n, f);
     auth_fill(m, f);
+    expiry_fill(m, f);
     stages_diag(n, f);
     slow_fill(m, f);
     membership_fill(m, f);

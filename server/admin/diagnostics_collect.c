@@ -2,6 +2,7 @@
 #include "server/admin/diagnostics_collect.h"
 
 #include "common/base/err.h"
+#include "rpc/admin/credentials.h"
 #include "rpc/feature_level.h"
 #include "server/admin/diagnostics.h"
 #include "server/peer/peers.h"
@@ -147,10 +148,62 @@ static void report_send(struct request *req, const struct buf *report)
     buf_close(&b);
 }
 
+/* Initializes `out` and encodes the report into it without the names of users. */
+static void report_redact(const struct buf *report, struct buf *out)
+{
+    struct diag_report decoded;
+    struct arena arena;
+
+    buf_init(out, COLLECT_REPORT_BYTES_MAX);
+    arena_init(&arena, COLLECT_BLOCK_BYTES, DIAG_ARENA_BYTES);
+    out->error = report->error;
+    if (out->error == 0) {
+        out->error = diag_decode(buf_bytes(report), &arena, &decoded);
+    }
+    if (out->error == 0) {
+        out->error = credentials_redact(&decoded, &arena);
+    }
+    if (out->error == 0) {
+        diag_encode(out, &decoded);
+    }
+    arena_close(&arena);
+}
+
+/* permissions_check() attaches option `by` if the client may not list users. */
+static bool is_restricted(const struct request *req)
+{
+    return req->rpc.options.by.len > 0;
+}
+
+static void report_send_one(struct request *req, const struct buf *report)
+{
+    struct buf redacted;
+
+    if (!is_restricted(req)) {
+        report_send(req, report);
+        return;
+    }
+    report_redact(report, &redacted);
+    report_send(req, &redacted);
+    buf_close(&redacted);
+}
+
 static void report_send_all(struct request_list *l, const struct buf *report)
 {
+    bool has_redacted = false;
+    struct buf redacted;
+
     while (l->head != NULL) {
-        report_send(request_list_pop(l), report);
+        struct request *req = request_list_pop(l);
+
+        if (is_restricted(req) && !has_redacted) {
+            report_redact(report, &redacted);
+            has_redacted = true;
+        }
+        report_send(req, is_restricted(req) ? &redacted : report);
+    }
+    if (has_redacted) {
+        buf_close(&redacted);
     }
 }
 
@@ -264,7 +317,7 @@ void diag_collect_request(struct node *n, struct request *req)
 
     if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
         report_make(n, NULL, req->origin != REQ_FROM_PEER, &report);
-        report_send(req, &report);
+        report_send_one(req, &report);
         buf_close(&report);
         return;
     }

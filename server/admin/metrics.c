@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "rpc/admin/credentials.h"
 #include "rpc/admin/fault_tolerance.h"
 #include "server/admin/diagnostics.h"
 #include "server/admin/diagnostics_collect.h"
@@ -726,8 +727,85 @@ static void write_recovery_point(struct buf *b, const struct diag_report *r)
     }
 }
 
+/* Returns the credential of this node that expires first among those in their warning
+ * period, or else among all; NULL if there is none. */
+static const struct diag_credential *credential_first(
+    const struct diag_report *own, const struct diag_report *gathered, bool is_secret)
+{
+    const struct diag *f = &diag_node_find(own, own->asked)->diag;
+    const struct diag_credential *first = NULL;
+    bool is_first_due = false;
+
+    for (uint32_t i = 0; i < f->credentials_count; i++) {
+        const struct diag_credential *c = &f->credentials[i];
+        bool is_due = credential_warn_at_ms(c) <= own->wall_at_ms;
+
+        if (c->is_secret != is_secret || c->until_at_ms == UINT64_MAX ||
+            (gathered != NULL && credentials_replace(gathered, c))) {
+            continue;
+        }
+        if (first == NULL || (is_due && !is_first_due) ||
+            (is_due == is_first_due && c->until_at_ms < first->until_at_ms)) {
+            first = c;
+            is_first_due = is_due;
+        }
+    }
+    return first;
+}
+
+/* One series per kind, however many users there are. A user's name needs no escaping
+ * (user_name_is_valid()). */
+static void write_credentials(struct buf *b, const struct diag_report *own,
+                              const struct diag_report *gathered, bool with_users)
+{
+    static const char *const kinds[] = {"certificate", "secret"};
+    const struct diag_credential *first[] = {credential_first(own, gathered, false),
+                                             credential_first(own, gathered, true)};
+
+    family(b, "client_credential_seconds", "gauge",
+           "Time until the most urgent credential that clients used recently expires.");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
+        if (first[i] != NULL) {
+            line(b,
+                 "kvd_client_credential_seconds{" CLUSTER
+                 ",kind=\"%s\",user=\"%s\"} %" PRId64,
+                 own->cluster, kinds[i], with_users ? first[i]->user : "",
+                 (int64_t)(first[i]->until_at_ms - own->wall_at_ms) / 1000);
+        }
+    }
+    family(b, "client_credential_warning_seconds", "gauge",
+           "Renewal is overdue when kvd_client_credential_seconds falls below this.");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
+        if (first[i] != NULL) {
+            line(b,
+                 "kvd_client_credential_warning_seconds{" CLUSTER
+                 ",kind=\"%s\",user=\"%s\"} %" PRIu64,
+                 own->cluster, kinds[i], with_users ? first[i]->user : "",
+                 first[i]->warn_ms / 1000);
+        }
+    }
+}
+
+static void write_resources(struct buf *b, const struct diag_report *r)
+{
+    const struct diag *f = &diag_node_find(r, r->asked)->diag;
+
+    family(b, "resource_left", "gauge",
+           "What is left of a resource that use consumes, such as group ids.");
+    for (uint32_t i = 0; i < f->resources_count; i++) {
+        line(b, "kvd_resource_left{" CLUSTER ",resource=\"%s\"} %" PRIu64, r->cluster,
+             f->resources[i].name, f->resources[i].left);
+    }
+    family(b, "resource_warning_left", "gauge",
+           "A resource is running out when kvd_resource_left falls below this.");
+    for (uint32_t i = 0; i < f->resources_count; i++) {
+        line(b, "kvd_resource_warning_left{" CLUSTER ",resource=\"%s\"} %" PRIu64,
+             r->cluster, f->resources[i].name, f->resources[i].warn_left);
+    }
+}
+
 /* A scrape never waits for other nodes: the first one only has them asked. */
-static void write_report(struct node *n, struct buf *b)
+static void write_report(struct node *n, struct buf *b, bool with_users)
 {
     const struct diag_report *gathered;
     struct diag_report own;
@@ -745,6 +823,8 @@ static void write_report(struct node *n, struct buf *b)
         write_links(n, b, &own);
         write_own(b, &own);
         write_recovery_point(b, &own);
+        write_credentials(b, &own, gathered, with_users);
+        write_resources(b, &own);
         write_spare(b, gathered != NULL ? gathered : &own, gathered != NULL);
     }
     arena_close(&arena);
@@ -770,7 +850,7 @@ static void write_stages(const struct node *n, struct buf *b)
     }
 }
 
-void metrics_write(struct node *n, struct buf *b)
+static void write_all(struct node *n, struct buf *b, bool with_users)
 {
     write_node(n, b);
     write_requests(n->request_stats, b);
@@ -785,5 +865,15 @@ void metrics_write(struct node *n, struct buf *b)
     write_auth(n, b);
     write_watches(n, b);
     write_stages(n, b);
-    write_report(n, b);
+    write_report(n, b, with_users);
+}
+
+void metrics_write(struct node *n, struct buf *b)
+{
+    write_all(n, b, false);
+}
+
+void metrics_write_with_users(struct node *n, struct buf *b)
+{
+    write_all(n, b, true);
 }

@@ -10,5 +10,7 @@
 
 /* Appends all metrics of the node. The buffer's error tells whether they fitted. */
 void metrics_write(struct node *n, struct buf *b);
+/* The same for a reader who may list users: the label `user` is not left empty. */
+void metrics_write_with_users(struct node *n, struct buf *b);
 
 #endif

@@ -320,6 +320,19 @@ static int root_check(struct auth *d, struct request *req, struct rpc_error *err
         d->node->config.id);
 }
 
+/* The diagnostics name users, whom only administrators may list. For any other client,
+ * including an anonymous one, option `by` marks the request as restricted. */
+static int facts_restrict(struct request *req, struct acl_check *a)
+{
+    bool is_admin = principal_is_root(req->principal);
+
+    if (principal_permissions(req->principal, &a->permissions)) {
+        is_admin =
+            (user_actions_on(a->permissions, kv_bytes(NULL, 0)) & USER_ADMIN) != 0;
+    }
+    return is_admin ? 0 : by_attach(req, a, kv_bytes(NULL, 0));
+}
+
 static int principal_check(struct node *n, struct request *req, struct rpc_error *error,
                            struct kv_bytes *denied)
 {
@@ -340,6 +353,9 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
              ? principal_admit_lease(g, error)
              : principal_admit(g, req->origin == REQ_FROM_CONN, error);
     rc = rc == 0 && principal_is_root(g) ? root_check(n->auth, req, error) : rc;
+    if (rc == 0 && q->method == RPC_CLUSTER_FACTS) {
+        return facts_restrict(req, &a);
+    }
     if (rc != 0 || !principal_permissions(g, &a.permissions)) {
         return rc == 0 && q->method == RPC_USER_SET && a.name.len > 0
                    ? by_attach(req, &a, kv_bytes(NULL, 0))

@@ -65,6 +65,7 @@ static int table_take(struct auth *d, struct kv_bytes table, uint64_t rev)
 
     if (rc == 0) {
         principals_reauthorize(d);
+        credential_use_review(d);
         users_close(&before);
         peers_reauthorize(d->node);
     }
@@ -276,6 +277,9 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
     }
     if (verdict == PASSWORD_RIGHT &&
         (out_secret->until_ms == 0 || out_secret->until_ms > auth_wall_ms(d))) {
+        credential_use_secret(d, a,
+                              &(struct secret_use){from->address, out_secret->until_ms,
+                                                   auth_wall_ms(d), false});
         return 0;
     }
     d->stats.logins_refused++;
@@ -341,6 +345,7 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
         return n->config.auth != RPC_AUTH_REQUIRED || from->is_loopback ? 0
                                                                         : KV_EDENIED;
     }
+    credential_use_certificate(d, from, auth_wall_ms(d), false);
     if (user.len > 0) {
         rc = auth_login(d, from, user, secret, &which, &error);
         if (rc != KV_EAGAIN) {
@@ -353,6 +358,31 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
         auth_certificate_log(d, from, "http", rc);
     }
     return n->config.auth == RPC_AUTH_OPTIONAL ? 0 : rc;
+}
+
+bool auth_http_is_admin(struct node *n, const struct env_from *from,
+                        struct kv_bytes user)
+{
+    struct auth *d = n->auth;
+    const struct account *a;
+    struct kv_bytes permissions;
+
+    if (user.len == 0) {
+        /* With --insecure, a client is admitted even if its certificate is not. */
+        if (!auth_takes_certificate(d, &from->name)) {
+            return false;
+        }
+        if (from->name.kind == TLS_ROOT) {
+            return true;
+        }
+        user = kv_bytes_str(from->name.user);
+    }
+    a = users_find(&d->users, user);
+    if (a == NULL || auth_table_is_stale(d)) {
+        return false;
+    }
+    permissions = users_permissions(&d->users, a, d->permissions);
+    return (user_actions_on(permissions, kv_bytes(NULL, 0)) & USER_ADMIN) != 0;
 }
 
 /* ---- user.list, cluster.door ---- */
@@ -472,6 +502,7 @@ void auth_stats_get(const struct node *n, struct auth_stats *out)
     if (d != NULL) {
         out->users_rev = d->users.rev;
         out->users = d->users.count;
+        out->users_bytes = d->users.bytes;
         out->strangers = d->principals[PRINCIPALS_OUTSIDE].count;
         out->principals = out->strangers + d->principals[PRINCIPALS_INSIDE].count;
         out->is_behind = auth_table_is_stale(d);

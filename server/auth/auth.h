@@ -47,6 +47,15 @@ void auth_answer(struct node *n, struct request *req);
 int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
               struct kv_bytes secret);
 
+/* The query that the HTTP port passes to admin_get() for /metrics and /v1/cluster if
+ * the response may name users. */
+#define AUTH_QUERY_USERS "users"
+
+/* Returns true if a client that auth_http() has admitted with this `user` may learn the
+ * names of other users. Requires n->auth. */
+bool auth_http_is_admin(struct node *n, const struct env_from *from,
+                        struct kv_bytes user);
+
 /* Returns true if the certificate was revoked with `kvctl user cut`. */
 bool auth_is_revoked(const struct node *n, const struct tls_name *name);
 
@@ -56,9 +65,17 @@ bool auth_is_revoked(const struct node *n, const struct tls_name *name);
  * Requires n->auth. */
 bool auth_user_at(const struct node *n, uint32_t at, struct user_item *out);
 
+struct diag_credential;
+
+/* Lists recently used credentials as credential_table_list() does; none if
+ * authentication is off. `out` has room for DIAG_CREDENTIALS_MAX, and its strings are
+ * valid until the next event. Returns their number. */
+uint32_t auth_credentials_list(struct node *n, struct diag_credential *out);
+
 struct auth_stats {
     uint64_t users_rev;
     uint32_t users;
+    uint32_t users_bytes; /* Size of the encoded user table. */
     /* Connections: all, and those that must still log in. */
     uint32_t principals, strangers;
     uint64_t logins, logins_refused, hashes;

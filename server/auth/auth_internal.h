@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
+#include "server/auth/credential_table.h"
 #include "server/auth/principal.h"
 #include "server/auth/password.h"
 #include "server/auth/users.h"
@@ -51,7 +52,9 @@ struct principal {
     int refusal;     /* In state REFUSED: the login's error code. */
     bool has_secret; /* In state USER: logged in with the secret that has this salt. */
     uint8_t salt[USER_SALT_BYTES];
-    uint64_t outside_ms;   /* When it joined its current list. */
+    uint64_t secret_until_ms; /* With has_secret: its expiry, or 0 for none. */
+    uint64_t opened_at_ms, login_at_ms; /* Wall times of the handshake and the login. */
+    uint64_t outside_ms;                /* When it joined its current list. */
     struct request *hello; /* Held while is_waiting; NULL for a Redis client. */
 };
 
@@ -80,6 +83,7 @@ struct auth {
     uint64_t look_ms;
 
     struct auth_stats stats;
+    struct credential_table credentials;
     uint8_t permissions[USER_BY_BYTES_MAX]; /* Buffer for principal_permissions(). */
 };
 
@@ -106,6 +110,25 @@ bool auth_takes_certificate(const struct auth *d, const struct tls_name *name);
 /* Audits a login with the certificate of `from`, if that names a user or root. */
 void auth_certificate_log(struct auth *d, const struct env_from *from, const char *how,
                           int code);
+
+/* ---- credential_use.c: records uses in d->credentials ---- */
+
+struct secret_use {
+    const char *address;
+    uint64_t until_ms; /* 0: it does not expire. */
+    uint64_t login_at_ms;
+    bool is_connected;
+};
+
+/* Ignores a certificate that is revoked, or names neither root nor an existing user. */
+void credential_use_certificate(struct auth *d, const struct env_from *from,
+                                uint64_t login_at_ms, bool is_connected);
+void credential_use_secret(struct auth *d, const struct account *a,
+                           const struct secret_use *secret);
+/* Records the certificate and the secret of a connection that is open or closing. */
+void credential_use_principal(const struct principal *g, bool is_connected);
+/* Forgets the credentials that a new user table has revoked. */
+void credential_use_review(struct auth *d);
 
 /* ---- principal.c ---- */
 

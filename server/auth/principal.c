@@ -69,6 +69,7 @@ static void disconnect(struct principal *g)
     struct node *n = g->auth->node;
     uint64_t conn = g->conn;
 
+    credential_use_principal(g, false); /* While it still has its account. */
     refuse(g, KV_EDENIED);
     principal_closed(g);
     if (conn != 0) {
@@ -155,6 +156,7 @@ struct principal *principal_new(struct node *n, uint64_t conn,
     }
     *g = (struct principal){
         .auth = n->auth, .holders = 1, .conn = conn, .from = from ? *from : plain};
+    g->opened_at_ms = auth_wall_ms(n->auth);
     list_join(g, PRINCIPALS_INSIDE);
     list_update(g);
     certificate_try(g);
@@ -206,6 +208,7 @@ void principal_closed(struct principal *g)
         g->messages > 0) {
         recent_client_add(g);
     }
+    credential_use_principal(g, false);
     if (g->account != NULL) {
         g->account->connections -= g->conn != 0;
     }
@@ -277,6 +280,8 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
         become(g, PRINCIPAL_USER, a);
         g->has_secret = true;
         memcpy(g->salt, which.salt, sizeof g->salt);
+        g->secret_until_ms = which.until_ms;
+        g->login_at_ms = auth_wall_ms(d);
         expiry_track(d, which.until_ms);
         d->stats.logins++;
     }
@@ -316,6 +321,7 @@ static bool credential_is_valid(struct principal *g, const struct account *a)
         const struct user_secret *s = &row.secrets[i];
 
         if (memcmp(s->salt, g->salt, sizeof g->salt) == 0) {
+            g->secret_until_ms = s->until_ms;
             expiry_track(g->auth, s->until_ms);
             return s->until_ms == 0 || s->until_ms > auth_wall_ms(g->auth);
         }

@@ -34,6 +34,9 @@ static void account_fill(const struct users *u, struct account *a,
     a->permissions = row.permissions;
     a->connections_max = row.connections_max;
     a->per_s_max = row.per_s_max;
+    for (uint32_t i = 0; i < row.secrets_count; i++) {
+        a->has_expiring_secret |= row.secrets[i].until_ms != 0;
+    }
     for (uint32_t i = 0; i < row.roles_count; i++) {
         const struct account *like = users_find(u, row.likes[i]);
 
@@ -51,7 +54,7 @@ static void account_fill(const struct users *u, struct account *a,
 int users_init(struct users *u, struct kv_bytes table, uint64_t rev,
                const struct users *before)
 {
-    struct users made = {.rev = rev};
+    struct users made = {.rev = rev, .bytes = (uint32_t)table.len};
 
     if (!table_count(table, &made.count)) {
         return KV_EPROTO;

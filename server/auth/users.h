@@ -17,12 +17,14 @@ struct account {
     uint32_t requests; /* Since second_ms. */
     uint32_t leases;   /* Keepalives and releases since second_ms. */
     uint64_t second_ms;
+    bool has_expiring_secret;
 };
 
 /* A zeroed struct is an empty table. */
 struct users {
     uint64_t rev;
     uint32_t count;
+    uint32_t bytes;           /* Of the encoded table. */
     struct account *accounts; /* Sorted by name; followed by the encoded table. */
 };
 

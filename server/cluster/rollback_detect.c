@@ -20,7 +20,6 @@ enum {
     NOTE_HEAD_BYTES = 12,  /* u8 version, u8 flags, u64 place, u16 count. */
     NOTE_START_BYTES = 12, /* Per peer: u32 replica id in `meta`, u64 nonce. */
     NOTE_BYTES_MAX = NOTE_HEAD_BYTES + NOTE_START_BYTES * STORE_NODES_MAX,
-    START_SHIFT = 40,      /* A nonce has a 24-bit start number and 40 random bits. */
     TRUSTED_STARTS = 4096, /* Start numbers that --trusted skips. */
 };
 
@@ -231,8 +230,8 @@ void rollback_detect_free(struct rollback_detect *f)
 
 uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits)
 {
-    return (n->identity.boots + starts_skipped(n->store)) << START_SHIFT |
-           (random_bits >> (64 - START_SHIFT)) | 1;
+    return (n->identity.boots + starts_skipped(n->store)) << ROLLBACK_START_SHIFT |
+           (random_bits >> (64 - ROLLBACK_START_SHIFT)) | 1;
 }
 
 static struct dir_start *start_of(struct node *n, uint32_t node)
@@ -267,7 +266,7 @@ bool rollback_detect_start_seen(struct node *n, uint32_t node, uint64_t nonce)
     if (nonce == s->nonce) {
         return true;
     }
-    if (nonce >> START_SHIFT <= s->nonce >> START_SHIFT) {
+    if (nonce >> ROLLBACK_START_SHIFT <= s->nonce >> ROLLBACK_START_SHIFT) {
         return false;
     }
     s->nonce = nonce;

@@ -50,6 +50,11 @@ KV_MUST_CHECK int rollback_detect_claim_jump(struct node *n);
 /* Forgets the peers' starts, because their copies may be older than this one. */
 void rollback_detect_generation_entered(struct node *n);
 
+enum {
+    ROLLBACK_START_SHIFT =
+        40, /* A nonce has a 24-bit start number and 40 random bits. */
+};
+
 /* Returns a nonce for this process: its start number followed by random bits. */
 uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits);
 /* Records the nonce of a peer's process. Returns false if its start number has been

@@ -30,6 +30,7 @@ struct monitoring_session {
     struct env_from from;
     bool is_health;   /* The request is for a health route. */
     bool is_admitted; /* The request has passed authentication. */
+    bool sees_users;  /* It is local, or from an administrator. */
 };
 
 /* ---- responses ---- */
@@ -52,7 +53,7 @@ static void respond(struct monitoring_session *m, int status,
     http_response_date(n->env->ops->wall_ms(n->env), date);
     (void)snprintf(headers, sizeof headers, "%s%s%s", date, content_headers, extra);
     secret_wipe(s->held.data, s->held.len);
-    m->is_health = m->is_admitted = false;
+    m->is_health = m->is_admitted = m->sees_users = false;
     http_respond(s, status, headers, body);
     http_wake_at(s, n->now_ms + IDLE_MS);
 }
@@ -124,6 +125,8 @@ static int login(struct monitoring_session *m, const struct http_head *h)
         (value.len == 0 || http_basic_decode(value, space, &user, &secret))) {
         rc = auth_http(m->session.frontend->node, &m->from, user, secret);
     }
+    m->sees_users =
+        rc == 0 && auth_http_is_admin(m->session.frontend->node, &m->from, user);
     secret_wipe(space, sizeof space);
     if (rc == KV_EDENIED) {
         refuse(m, 401,
@@ -145,13 +148,13 @@ static int authorize(struct monitoring_session *m, const struct http_head *h,
     const struct node_config *c = &m->session.frontend->node->config;
     bool is_local;
 
-    if (c->auth == RPC_AUTH_OFF || strcmp(path, "/livez") == 0 ||
-        (c->auth == RPC_AUTH_OPTIONAL && !m->from.is_tls)) {
+    if (c->auth == RPC_AUTH_OFF || strcmp(path, "/livez") == 0) {
         return 0;
     }
     is_local = m->from.is_loopback && !h->is_proxied &&
                host_is_local(c, h->headers[HTTP_HOST]);
-    if (is_local && !m->from.is_tls) {
+    if (!m->from.is_tls && (is_local || c->auth == RPC_AUTH_OPTIONAL)) {
+        m->sees_users = is_local;
         return 0;
     }
     if (m->is_health && strstr(*io_query, "verbose") == NULL) {
@@ -221,6 +224,10 @@ static int resource_serve(struct monitoring_session *m, const struct http_head *
         return rc == KV_EAGAIN ? rc : 0;
     }
     m->is_admitted = true;
+    /* These paths take no query from the client, who must not choose what it sees. */
+    if (strcmp(path, "/metrics") == 0 || strcmp(path, "/v1/cluster") == 0) {
+        query = m->sees_users ? AUTH_QUERY_USERS : "";
+    }
     buf_reset(headers);
     buf_reset(body);
     status = n->hooks->monitoring_get(n, path, query, headers, body);

@@ -50,6 +50,7 @@ static void no_field_of_a_node_is_lost(void **state)
     f->discarded_file = f->save_failure = "text";
     f->peers_count = f->replicas_count = f->slow_count = 0;
     f->foreign.count = f->ignored_count = 0;
+    f->credentials_count = f->resources_count = 0;
     there_and_back();
     back = got.nodes[0].diag;
     assert_string_equal(back.version, "text");

@@ -559,6 +559,54 @@ static void a_waiting_node_does_not_count(void **state)
     assert_string_equal(found_without(2), "warn waiting, warn needed");
 }
 
+static void reports_client_credentials_by_expiry(void **state)
+{
+    struct diag_credential all[12];
+
+    (void)state;
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
+        all[i] = (struct diag_credential){.user = "shop",
+                                          .address = "10.0.0.7",
+                                          .until_at_ms =
+                                              WORLD_NOW_MS + (20 - i) * WORLD_DAY_MS,
+                                          .warn_ms = 20 * WORLD_DAY_MS - 1,
+                                          .is_connected = true};
+    }
+    world_diag(1)->credentials = world_diag(2)->credentials = all;
+    world_diag(1)->credentials_count = world_diag(2)->credentials_count = 1;
+    FINDS("");
+    all[0].warn_ms++;
+    FINDS("warn client-credential");
+    SAYS("the certificate of user shop expires in 20 days (connected from 10.0.0.7)");
+    assert_string_equal(found_without(3), "");
+
+    world_diag(2)->credentials_count = KV_ARRAY_COUNT(all);
+    all[11].user = "a;b\033";
+    (void)found();
+    SAYS("the certificate of user a;b? expires in 9 days (connected from 10.0.0.7)");
+    assert_non_null(strstr(health.findings[0].command, "kvctl cert user prod USER,"));
+    assert_non_null(strstr(health.findings[HEALTH_EACH_MAX].what, "more expire after"));
+}
+
+static void reports_resources_that_run_out(void **state)
+{
+    struct diag_resource resource = {"group_ids", 203, 203};
+
+    (void)state;
+    world_diag(1)->resources = world_diag(2)->resources = &resource;
+    world_diag(1)->resources_count = world_diag(2)->resources_count = 1;
+    FINDS("");
+    resource.left--;
+    FINDS("warn running-out");
+    SAYS("the cluster is running out of group ids (202 left); then no group can be "
+         "added");
+    resource.name = "starts";
+    FINDS("warn running-out, warn running-out");
+    assert_int_equal(health.findings[1].node, 2);
+    resource.name = "of_a_later_version";
+    FINDS("warn running-out, warn running-out");
+}
+
 static void reports_expiring_certificates(void **state)
 {
     struct diag *f = world_diag(2);
@@ -805,6 +853,8 @@ static const struct CMUnitTest tests[] = {
     CASE(connections_must_fit_after_a_failure),
     CASE(a_waiting_node_does_not_count),
     CASE(reports_expiring_certificates),
+    CASE(reports_client_credentials_by_expiry),
+    CASE(reports_resources_that_run_out),
     CASE(each_certificate_has_its_warning_period),
     CASE(reports_nodes_without_required_authentication),
     CASE(reports_overdue_key_expiry),

@@ -223,6 +223,8 @@ FILLS(auth_stats_get(const struct node *n, struct auth_stats *out), auth_stats,
       .logins_refused = 504, .hashes = 505, .denied = 506, .limited = 507,
       .thrown_out = 508, .audit_lines = 509, .audit_lost = 510)
 
+RETURNS(uint32_t, auth_credentials_list(struct node *n, struct diag_credential *out), 0)
+
 /* ---- stages ---- */
 
 const uint64_t stages_bucket_us[STAGES_BUCKETS] = {1500, UINT64_MAX};

@@ -425,6 +425,7 @@ static void each_figure_follows_from_what_happened(void **state)
         size_t i = 0;
 
         if (l[0] == '#' || strstr(l, "{group=\"0\"}") != NULL ||
+            strstr(l, "kvd_resource_") != NULL ||      /* test_credential_use.c */
             strstr(l, "_duration_seconds_") != NULL) { /* buckets_add_up() */
             continue;
         }
