@@ -523,13 +523,16 @@ static void each_method_fetches_a_cold_page_off_the_event_loop(void **state)
     for (struct subject *s = subjects; s < subjects_end; s++) {
         uint64_t fetched = pages_sum(mem_store_warmed);
         uint64_t faults = pages_sum(mem_store_page_faults);
+        /* A holder's keepalive needs only the lease in the leader's memory. */
+        bool reads_rows =
+            is_read(s) && rpc_method_lock(s->sample->method) != RPC_LOCK_KEEPALIVE;
         struct outcome got;
 
         pages_evict();
         got = call(1, s, (struct variant){0});
         assert_part(s, &got, s->sample->expected, "with cold pages");
         if (pages_sum(mem_store_page_faults) != faults ||
-            (is_read(s) && pages_sum(mem_store_warmed) == fetched)) {
+            (reads_rows && pages_sum(mem_store_warmed) == fetched)) {
             fail_msg("%s did not wait for the fetcher",
                      rpc_method_name(s->sample->method));
         }
