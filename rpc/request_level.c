@@ -108,6 +108,10 @@ uint32_t rpc_request_level(const struct rpc_request *q, const char **out_feature
     for (; options != 0; options &= options - 1) {
         f = higher(f, option_feature((enum rpc_option)__builtin_ctzll(options)));
     }
+    if ((q->options.has & RPC_OPT(under)) != 0 &&
+        rpc_method_lock(q->method) == RPC_LOCK_KEEPALIVE) {
+        f = higher(f, (struct feature){LEVEL_AGE, "option under on a keepalive needs"});
+    }
     if (q->method == RPC_KV_TXN) {
         f = txn_feature(q, f);
     }

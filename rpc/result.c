@@ -257,7 +257,9 @@ RESULT(acquire, HEAD,
     FIELD(place, UINT, lock.place, place, REQUIRED),
     FIELD(oldest, UINT, lock.oldest, oldest, IF_DIFFERS(lock.token)),
     FIELD(deadlock, STR, lock.deadlock, told, IF(lock.deadlock)));
-RESULT(keepalive, HEAD, FIELD(ttl_ms, UINT, lock.ttl_ms, ttl_ms, REQUIRED));
+RESULT(keepalive, HEAD,
+    FIELD(ttl_ms, UINT, lock.ttl_ms, ttl_ms, REQUIRED),
+    FIELD(renewed, UINT, number, count, IF(number)));
 RESULT(release, HEAD, SAME(released, BOOL, REQUIRED));
 RESULT(info, HEAD,
     FIELD(permits, UINT, info.permits, permits, REQUIRED),

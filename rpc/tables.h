@@ -118,7 +118,8 @@
     X(under, LOCKS, 0, RPC_UNDER_MAX, LEVEL_PATTERNS,                                  \
       "For an acquire, the locks that the client keeps until it has this lock, for "   \
       "[deadlock detection](locks.md#deadlock-detection). For a write with `fence`, "  \
-      "additional fencing tokens.")                                                    \
+      "additional fencing tokens. For a keepalive, [further leases](#locks) to "       \
+      "renew, from feature level 18.")                                                 \
     X(after, U64, 0, UINT64_MAX, LEVEL_PATTERNS,                                       \
       "The `last_token` that the client knows. The request waits for it to change.")   \
     X(hashes, BOOL, 0, 0, 0,                                                           \
@@ -225,6 +226,7 @@
 #define RPC_TAKES_CAMPAIGN                                                             \
     (RPC_TAKES_RELEASE | RPC_OPT(ttl_ms) | RPC_OPT(wait_ms) | RPC_OPT(under))
 #define RPC_TAKES_ACQUIRE (RPC_TAKES_CAMPAIGN | RPC_OPT(value))
+#define RPC_TAKES_RENEW   (RPC_TAKES_ANY | RPC_OPT(under))
 #define RPC_TAKES_INFO    (RPC_TAKES_ANY | RPC_OPT(wait_ms) | RPC_OPT(after))
 #define RPC_TAKES_HELLO                                                                \
     (RPC_TAKES_NODE | RPC_OPT(r) | RPC_OPT(max_age_ms) | RPC_OPT(leaders) |            \
@@ -343,7 +345,7 @@
     X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, IDEMPOTENT, LOCK, NONE,                  \
       ACQUIRE, LOCK, 0, acquire, P(NAME, name))                                        \
     X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, LOCK, LINEAR,                     \
-      ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
+      RENEW, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, LOCK, NONE,               \
       RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_LOCK_INFO, "lock.info", LOCK, 0, LOCK, LINEAR,                               \
@@ -351,7 +353,7 @@
     X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, IDEMPOTENT, LOCK, NONE,                    \
       ACQUIRE, LOCK, 0, acquire, P(NAME, name), P(PERMITS, permits))                   \
     X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, LOCK, LINEAR,                       \
-      ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
+      RENEW, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, LOCK, NONE,                 \
       RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_SEM_INFO, "sem.info", LOCK, 0, LOCK, LINEAR,                                 \
@@ -359,7 +361,7 @@
     X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, IDEMPOTENT, LOCK, NONE,        \
       CAMPAIGN, LOCK, 0, acquire, P(NAME, name), P(TEXT, value))                       \
     X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, LOCK, LINEAR,             \
-      ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
+      RENEW, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, LOCK, NONE,         \
       RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, LOCK, LINEAR,                   \

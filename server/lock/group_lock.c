@@ -796,6 +796,7 @@ void group_lock_arrived(struct group *g, const struct request *req)
 {
     if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE && is_active(g)) {
         (void)group_lock_renew(g, req->rpc.key, req->rpc.token);
+        group_lock_batch_arrived(g, req);
     } else if (rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
         struct lease *l = waiter_of(g, req);
 
@@ -806,22 +807,25 @@ void group_lock_arrived(struct group *g, const struct request *req)
     }
 }
 
-/* Returns true if it has acknowledged the keepalive without reading the lock's row. An
- * active leader removes a lease when it applies the end of its claim, so a holder's
- * lease proves that the claim exists. */
-static bool keepalive_try(struct group *g, struct request *req,
-                          struct reply_result *reply)
+const struct lease *group_lock_acknowledge(struct group *g, struct kv_bytes name,
+                                           uint64_t token)
 {
-    struct lease *l = leases_find(&g->lock_state->leases, req->rpc.key, req->rpc.token);
+    struct lease *l = leases_find(&g->lock_state->leases, name, token);
 
     if (l == NULL || !is_active(g) || !l->is_holder || l->deciding ||
         !lease_rule_may_acknowledge(l->remainder)) {
-        return false;
+        return NULL;
     }
     lease_renew(g, l);
-    reply->lock.ttl_ms = l->ttl_ms;
+    return l;
+}
+
+static void answer_renewed(struct group *g, struct request *req, uint32_t ttl_ms,
+                           struct reply_result *reply)
+{
+    reply->lock.ttl_ms = ttl_ms;
+    reply->number = group_lock_batch_serve(g, req);
     reply_result(req, reply);
-    return true;
 }
 
 static void serve_keepalive(struct group *g, struct request *req,
@@ -851,17 +855,21 @@ static void serve_keepalive(struct group *g, struct request *req,
         group_reroute(g, req, true); /* It is read again after the deletion. */
         return;
     }
-    reply->lock.ttl_ms = c->ttl_ms;
-    reply_result(req, reply);
+    answer_renewed(g, req, c->ttl_ms, reply);
 }
 
 int group_lock_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     bool is_keepalive = rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE;
+    const struct lease *l = NULL;
     struct lock lock;
     int rc;
 
-    if (is_keepalive && keepalive_try(g, req, reply)) {
+    if (is_keepalive) {
+        l = group_lock_acknowledge(g, req->rpc.key, req->rpc.token);
+    }
+    if (l != NULL) {
+        answer_renewed(g, req, l->ttl_ms, reply);
         return GROUP_READ_TAKEN;
     }
     rc = apply_lock_read(g->st, req->rpc.key, &req->arena, &lock);

@@ -38,6 +38,12 @@ void group_lock_refused(struct request *req, const struct apply_result *r);
 /* Restarts a holder's lease. Returns false if it is known to have ended, or its end is
  * proposed. */
 bool group_lock_renew(struct group *g, struct kv_bytes name, uint64_t token);
+/* Call after a ReadIndex. Renews a holder's lease and returns it, if the renewal may be
+ * acknowledged at once; otherwise returns NULL. It reads no row: an active leader
+ * removes a lease when it applies the end of its claim, so the lease proves the
+ * claim. */
+const struct lease *group_lock_acknowledge(struct group *g, struct kv_bytes name,
+                                           uint64_t token);
 /* Call when the leader takes a read. A keepalive or a repeated acquire extends its
  * lease from this moment. */
 void group_lock_arrived(struct group *g, const struct request *req);
@@ -56,6 +62,13 @@ bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bo
 /* Fills in the command of an acquire or a release. */
 void group_lock_command(const struct group *g, const struct request *req,
                         struct command *out);
+
+/* ---- group_lock_batch.c ---- */
+
+/* Extends the leases in a keepalive's option `under` from this moment. */
+void group_lock_batch_arrived(struct group *g, const struct request *req);
+/* Returns a mask in which bit i is set if it has acknowledged the i-th of them. */
+uint32_t group_lock_batch_serve(struct group *g, const struct request *req);
 
 /* ---- group_lock_list.c ---- */
 

@@ -2,6 +2,7 @@
  * level that they share with numeric compares and long TTLs. */
 #include "rpc/feature_level.h"
 #include "rpc/method.h"
+#include "rpc/waits.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
@@ -227,6 +228,31 @@ static void requests_of_level_11_are_refused_below_it(void **state)
     buf_close(&packed);
 }
 
+static void a_batch_of_keepalives_needs_level_18_and_every_permission(void **state)
+{
+    struct net *net = *state;
+    struct net_client *root = connect_tls(net, 1, "root");
+    struct rpc_under other = {.lock = kv_bytes_str("{t}b")};
+    uint8_t under[RPC_UNDER_BYTES_MAX];
+    struct rpc_request q;
+
+    other.token = acquire(net, root, "{t}b", "owner", 1);
+    net_request_of(&q, RPC_LOCK_KEEPALIVE);
+    q.key = kv_bytes_str("{t}a");
+    q.token = acquire(net, root, "{t}a", "owner", 1);
+    q.options.under = kv_bytes(under, (size_t)(rpc_under_put(under, &other) - under));
+    q.options.has |= RPC_OPT(under);
+    user_put(net, "ann", "l:{t}a");
+    user_put(net, "bob", "l:{t}");
+    for (uint32_t node = 1; node <= 3; node++) { /* Two of them forward it. */
+        assert_int_equal(call(net, connect_as(net, node, "ann"), &q).error, KV_EDENIED);
+        assert_int_equal(call(net, connect_as(net, node, "bob"), &q).reply.count, 1);
+    }
+    net->nodes[1].node->map.level = LEVEL_AGE - 1;
+    assert_non_null(strstr(call(net, root, &q).text, "needs feature level 18"));
+    net->nodes[1].node->map.level = LEVEL_AGE;
+}
+
 static void long_ttls_are_capped_only_for_readers_without_the_option(void **state)
 {
     static const uint64_t ttls_ms[] = {KV_TTL_MS_MAX + UINT64_C(1), UINT32_MAX,
@@ -286,5 +312,6 @@ REDIS_TESTS_MAIN(AUTH_TEST(lists_the_permitted_locks_in_pages_of_any_size),
                  AUTH_TEST(revoking_another_token_leaves_the_holder_alone),
                  AUTH_TEST(revoking_a_permit_leaves_the_other_holders_alone),
                  AUTH_TEST(requests_of_level_11_are_refused_below_it),
+                 AUTH_TEST(a_batch_of_keepalives_needs_level_18_and_every_permission),
                  AUTH_TEST(long_ttls_are_capped_only_for_readers_without_the_option),
                  AUTH_TEST(a_page_of_large_locks_ends_between_two_permissions))
