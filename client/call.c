@@ -650,6 +650,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
         /* The text is that of released nodes. With one of them in the cluster, its
          * level is below 11, where outer fences do not count. */
         if (reply->error == KV_EBADREQUEST && call->op != KV_OP_LOCK &&
+            call->op != KV_OP_LOCK_KEEPALIVE &&
             (strstr(cause, "takes no option under") != NULL ||
              strstr(cause, "unknown option \"under\"") != NULL)) {
             call->last->lacks_under = true;

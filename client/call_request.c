@@ -237,6 +237,9 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         }
     } else if (q->method == RPC_KV_UNWATCH) {
         q->watch = spec->watch_id;
+    } else if (spec->renews_others) {
+        q->options.under = bytes_take(call, from->expected);
+        q->options.has |= RPC_OPT(under);
     } else if (q->method == RPC_KV_CAS || q->method == RPC_USER_SET) {
         q->has_expected = from->expected.data != NULL;
         q->has_replacement = from->value.data != NULL;

@@ -183,11 +183,12 @@ struct kv_call_spec {
                                            * key, end and position. */
     uint32_t watch_group;                 /* kv.watch; 0: all groups. */
     const uint64_t *watch_layout;         /* kv.watch: option `layout`; NULL: none. */
-    bool watch_coalesces;                 /* kv.watch */
-    struct kv_watch_marks watch_marks;    /* kv.watch */
-    uint64_t watch_id;                    /* kv.unwatch */
-    struct kv_extension extension;        /* Zero if the request has none. */
-    bool only_reads;                      /* kv.txn: see kv_txn_only_reads(). */
+    bool renews_others; /* A keepalive whose request.expected is its option `under`. */
+    bool watch_coalesces;              /* kv.watch */
+    struct kv_watch_marks watch_marks; /* kv.watch */
+    uint64_t watch_id;                 /* kv.unwatch */
+    struct kv_extension extension;     /* Zero if the request has none. */
+    bool only_reads;                   /* kv.txn: see kv_txn_only_reads(). */
 };
 
 /* ---- a connection ---- */

@@ -1662,6 +1662,32 @@ KV_API void kv_watch_coalesce(struct kv_watch *watch);
  * delivered an error. */
 KV_API void kv_watch_stop(struct kv_watch *watch);
 
+/* ---- renewing many leases ---- */
+
+#define KV_RENEW_MAX 256 /* Leases in one kv_lock_renew(). */
+
+struct kv_lease {
+    struct kv_view name; /* Of the lock. */
+    uint64_t token;
+    /* Set by kv_lock_renew(): 0 if the lease was renewed, or the error that
+     * kv_lock_keepalive() would give. KV_ERR_FENCED means that the lock is lost. */
+    int error;
+};
+
+typedef void (*kv_renewed)(struct kv_client *client, struct kv_lease *leases,
+                           size_t count, void *ctx);
+
+/* Renews 1 to KV_RENEW_MAX leases on your loop, with the guarantees of one
+ * kv_lock_keepalive() each, but with one request for up to 17 leases of a group. That
+ * needs KV_ROUTE_LEADER and feature level 18; otherwise each lease takes a request.
+ * Count each lease from before the call.
+ *
+ * The callback runs once, when every lease has its result, and within the client's
+ * deadline_ms. `leases` and their names are borrowed until then. The return value is as
+ * in kv_start(). */
+KV_API int kv_lock_renew(struct kv_client *client, struct kv_lease *leases,
+                         size_t count, kv_renewed callback, void *ctx);
+
 /* ---- cache fill ---- */
 
 struct kv_filling;
