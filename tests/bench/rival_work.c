@@ -11,6 +11,7 @@
  *     cache     all clients watch the prefix; -f of them each put a key whenever all
  *               have their previous put in a whole version
  *     renew     renews the leases in turn; `fill` with -l grants them
+ *     renew-batch  the same, but libkv gets the renewals that are due in one call
  *
  * The YCSB mixes draw zipfian keys. The unit that is counted is a transaction: one of
  * the above, for `lock` one that changes the holder, and for `watch` and `cache` one
@@ -67,6 +68,7 @@ struct workload {
     bool is_zipfian;
     bool reads_before_write;
     bool caches;
+    bool batches;
 };
 
 static const struct workload workloads[] = {
@@ -89,6 +91,7 @@ static const struct workload workloads[] = {
     {.name = "watch", .kind = KIND_WATCH},
     {.name = "cache", .kind = KIND_WATCH, .caches = true},
     {.name = "renew", .kind = KIND_RENEW},
+    {.name = "renew-batch", .kind = KIND_RENEW, .batches = true},
 };
 
 /* The beginning of a watched key's value. */
@@ -427,7 +430,8 @@ int rival_work_run(struct rival *r, const char *endpoints, uint64_t warmup_ms,
                   .loop = uv_default_loop(),
                   .endpoints = endpoints,
                   .watches = load->kind == KIND_WATCH,
-                  .caches = load->caches},
+                  .caches = load->caches,
+                  .batches = load->batches},
         .store = r->wire == &rival_etcd ? &rival_store_etcd : &rival_store_libkv,
         .load = load,
         .workers = kv_mem_zalloc(r->clients * sizeof *work.workers),

@@ -51,6 +51,7 @@ struct rival_setup {
     uint32_t lease_s;                 /* A lease that outlasts the run; 0: no locks. */
     bool watches;                     /* Each worker watches its `key`, */
     bool caches;                      /* or the prefix, with whole versions. */
+    bool batches; /* The renewals of several workers may share a call. */
 };
 
 struct rival_store {

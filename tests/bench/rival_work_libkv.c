@@ -2,7 +2,9 @@
  *
  * Each worker is a libkv client. Without -S, sessions are off, as in kvctl bench,
  * because etcd does not deduplicate writes either. A lease is a lock; the first renewal
- * of each in a run looks up its token. */
+ * of each in a run looks up its token. With batches, the renewals that the workers
+ * begin in one iteration of the loop go into one kv_lock_renew(). A worker still has
+ * one renewal in flight, as with etcd. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -56,6 +58,61 @@ static void on_result(struct kv_client *client, const struct kv_result *r, void 
     rival_work_done(w, NULL);
 }
 
+struct libkv_batch {
+    size_t count;
+    struct rival_worker *workers[KV_RENEW_MAX];
+    struct kv_lease leases[KV_RENEW_MAX];
+};
+
+/* Its `data` is the batch that is being collected, or NULL. */
+static uv_idle_t collector;
+
+static void on_renewed(struct kv_client *client, struct kv_lease *leases, size_t count,
+                       void *ctx)
+{
+    struct libkv_batch *b = ctx;
+
+    (void)client;
+    for (size_t i = 0; i < count; i++) {
+        int error = leases[i].error;
+
+        rival_work_done(b->workers[i], error == 0 ? NULL : kv_strerror(error));
+    }
+    kv_mem_free(b);
+}
+
+static void batch_send(uv_idle_t *idle)
+{
+    struct libkv_batch *b = idle->data;
+    const struct libkv_worker *k = b->workers[0]->store;
+
+    idle->data = NULL;
+    (void)uv_idle_stop(idle);
+    if (kv_lock_renew(k->client, b->leases, b->count, on_renewed, b) != 0) {
+        rival_die(kv_last_error(k->client));
+    }
+}
+
+static void batch_add(struct rival_worker *w, uint64_t token)
+{
+    struct libkv_batch *b = collector.data;
+
+    if (b == NULL) {
+        b = kv_mem_zalloc(sizeof *b);
+        if (b == NULL) {
+            rival_die("out of memory");
+        }
+        collector.data = b;
+        (void)uv_idle_start(&collector, batch_send);
+    }
+    b->workers[b->count] = w;
+    b->leases[b->count] = (struct kv_lease){.name = kv_str(w->key), .token = token};
+    b->count++;
+    if (b->count == KV_RENEW_MAX) {
+        batch_send(&collector);
+    }
+}
+
 static void libkv_send(const struct rival_setup *setup, struct rival_worker *w)
 {
     struct libkv_worker *k = w->store;
@@ -85,6 +142,10 @@ static void libkv_send(const struct rival_setup *setup, struct rival_worker *w)
         request.ttl_ms = setup->rival->lease_s * 1000;
         break;
     case RIVAL_RENEW:
+        if (setup->batches && k->lease_tokens[w->number] != 0) {
+            batch_add(w, k->lease_tokens[w->number]);
+            return;
+        }
         request = k->lease_tokens[w->number] == 0
                       ? kv_lock_info(key)
                       : kv_lock_keepalive(key, k->lease_tokens[w->number]);
@@ -146,6 +207,9 @@ static void libkv_open(const struct rival_setup *setup, struct rival_worker *w)
 
     if (k == NULL) {
         rival_die("out of memory");
+    }
+    if (setup->batches && w->id == 0) {
+        (void)uv_idle_init(setup->loop, &collector);
     }
     w->store = k;
     k->setup = setup;

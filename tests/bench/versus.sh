@@ -80,7 +80,8 @@ libkv-once|once|1w|put -c 64 -s -S|$small|libkv
 go-plain|once|1w|go -c 64|$small|Go
 go-once|once|1w|go -c 64 -S|$small|Go
 caches|fleet|2c|cache -c 1000 -f 16 -p cache/||changes delivered to 1,000 caches
-leases|fleet|1r|renew -c 64 -s|$leases|renewals of 10,000 leases
+leases|fleet|1r|renew-batch -c 64 -s|$leases|renewals of 10,000 leases
+leases-single|fleet|1r|renew -c 64 -s|$leases|renewals of 10,000 leases, without batches
 tls-get|tls|1r|get -c 64 -s -S|$small|TLS: gets
 tls-put|tls|2w|put -c 64 -s|$small|TLS: puts
 tls-session-put|tls|2w|put -c 64 -s -S|$small|TLS and exactly-once sessions: puts
