@@ -29,9 +29,11 @@ static void budget_count(struct state *st)
     }
 }
 
-/* Empties a delta and keeps no block for it: there may be a thousand groups. */
+/* Empties a delta and keeps no block for it: there may be a thousand groups. The gaps
+ * go too, so that their memory stays in proportion to the tombstones. */
 static void delta_drop(struct state *st, struct delta *d)
 {
+    state_gaps_clear(&st->gaps);
     delta_reset(d);
     delta_close(d);
     budget_count(st);
@@ -43,6 +45,11 @@ void state_share(struct state *st, struct state_budget *budget)
     KV_ASSERT(st->usage.bytes == 0);
     st->budget = budget;
     budget->states_count++;
+}
+
+void state_meter_set(struct state *st, size_t *io_work_bytes)
+{
+    st->meter = io_work_bytes;
 }
 
 int state_open(struct store *s, group_id group, size_t delta_bytes_max,
@@ -475,6 +482,9 @@ int state_put(struct state *st, const struct row *r)
     rc = change(st, r, hash, &old);
     if (rc != 0) {
         return rc;
+    }
+    if (st->gaps.count > 0) {
+        state_gap_split(st, r->kind, r->key);
     }
     meta_without(&st->meta, &old);
     st->meta.state_hash += hash;

@@ -19,6 +19,9 @@ enum {
     /* What applying one entry may put into the delta, even if that is larger than a
      * delta should be: values, and those that are put back (apply_txn.c). */
     STATE_ENTRY_BYTES_MAX = 20 * 1024 * 1024,
+    /* Work, as the bytes that could be sent to a client in the same time. */
+    STATE_ROW_WORK_BYTES = 64,   /* Passing a row. */
+    STATE_SEEK_WORK_BYTES = 256, /* Searching the store for a key. */
 };
 
 struct state; /* Opaque. */
@@ -36,6 +39,12 @@ void state_close(struct state *st);
 /* Counts the deltas of a state that was just opened against `budget` [borrowed until
  * state_close]. */
 void state_share(struct state *st, struct state_budget *budget);
+
+/* From now on, reads of ranges add to *io_work_bytes [borrowed until state_close] the
+ * work that the bytes of their results do not show: searches, deleted rows, and keys
+ * that are only listed or counted. The amount differs between replicas, so it may
+ * decide when work is done, but never its result. */
+void state_meter_set(struct state *st, size_t *io_work_bytes);
 
 /* ---- pages that are not in the page cache ---- */
 

@@ -7,6 +7,7 @@
 #include "storage/delta.h"
 #include "storage/row.h"
 #include "storage/state.h"
+#include "storage/state_gaps.h"
 
 enum {
     STATE_LOOKS =
@@ -56,6 +57,8 @@ struct state {
     struct raft_base checkpoint; /* Applied position of the last checkpoint. */
     struct state_meta frozen;    /* The meta that went with the frozen delta. */
     struct arena scratch;        /* Rows from the store, for the length of one call. */
+    struct state_gaps gaps;      /* Runs of tombstones that reads have passed. */
+    size_t *meter;               /* Borrowed; NULL: none. See state_meter_set(). */
     struct state_observer observer; /* changing NULL: nobody looks. */
     bool observes_before;           /* It sees what is replaced. */
     state_tracker *tracker;         /* NULL: none. */
@@ -83,6 +86,9 @@ static inline struct delta *frozen_of(struct state *st)
 {
     return &st->deltas[1 - st->active];
 }
+
+/* Takes the key of a new live row out of the gaps. */
+void state_gap_split(struct state *st, uint8_t kind, struct kv_bytes key);
 
 static inline bool gate_refuses(struct state *st, const struct store_span *span,
                                 const struct store_span *ahead)

@@ -1,5 +1,6 @@
 /* storage/state_range.c - reads ranges of a state by merging three ordered sources: the
- * active delta, the frozen delta and the store. */
+ * active delta, the frozen delta and the store. Reads record long runs of tombstones as
+ * gaps, and jump over those that are known (storage/state_gaps.h). */
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "storage/state_internal.h"
@@ -13,6 +14,14 @@ enum {
     STATE_AHEAD_KEYS = 2048, /* Fetched for a caller that pages through keys. */
 };
 
+/* The keys that a range has passed since its last live row. */
+struct run {
+    struct kv_bytes begin; /* The range's begin, or the key of a tombstone. */
+    uint32_t tombstones;
+    bool has_begin;
+    bool has_jumped; /* Over a gap. */
+};
+
 /* A range under way. The store's rows come in batches; what a batch covers ends at
  * its last row, unless it was the last batch. */
 struct merge {
@@ -21,12 +30,15 @@ struct merge {
     struct kv_bytes end; /* Empty: none. */
     struct delta_cursor active;
     struct delta_cursor frozen;
+    struct run run;
     struct row *batch; /* In the state's scratch arena. */
     uint32_t batch_count;
     uint32_t batch_at;
     bool batch_last; /* The store has nothing behind this batch. */
     bool keys_only;
     size_t value_bytes_max; /* As in struct store_span. */
+    bool is_incomplete;     /* The gate has withheld rows of the store. */
+    size_t work_bytes;      /* See state_meter_set(). */
     uint32_t tombstones;    /* That merge_next() has returned. */
     uint32_t rows_left;     /* That the caller may still want, */
     size_t bytes_left;      /* and their bytes. */
@@ -124,6 +136,7 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
     m->batch_count = 0;
     if (gate_refuses_batch(m, span)) {
         m->batch_last = true;
+        m->is_incomplete = true;
         return m->st->is_gathering ? 0 : KV_ECOLD;
     }
     m->st->store_reads += m->st->waits;
@@ -170,6 +183,7 @@ static const struct row *merge_next(struct merge *m)
         return NULL;
     }
     if (s != NULL && kv_bytes_equal(s->key, best->key)) {
+        m->work_bytes += s != best && !m->keys_only ? s->value.len : 0;
         m->batch_at++;
     }
     if (f != NULL && kv_bytes_equal(f->key, best->key)) {
@@ -179,8 +193,161 @@ static const struct row *merge_next(struct merge *m)
         delta_cursor_next(&m->active);
     }
     m->tombstones += best->deleted;
+    m->work_bytes += best->deleted || m->keys_only ? STATE_ROW_WORK_BYTES : 0;
     return best;
 }
+
+static void merge_seek_deltas(struct merge *m, struct kv_bytes key)
+{
+    m->active = delta_seek(active_of(m->st), m->kind, key);
+    if (m->st->is_frozen) {
+        m->frozen = delta_seek(frozen_of(m->st), m->kind, key);
+    }
+}
+
+/* Reads a small batch from `key` on. */
+static int merge_fetch_first(struct merge *m, struct kv_bytes key)
+{
+    uint32_t count =
+        m->rows_left < STATE_BATCH_WHOLE ? m->rows_left + 1 : STATE_BATCH_FIRST;
+
+    m->work_bytes += STATE_SEEK_WORK_BYTES; /* Further batches count by their rows. */
+    return merge_fetch(m, key, step_size(count));
+}
+
+/* ---- gaps ---- */
+
+static uint32_t gap_tombstones(void)
+{
+    return step_size(STATE_GAP_TOMBSTONES);
+}
+
+/* Continues at the end of a gap that the merge has entered. */
+static int merge_jump(struct merge *m, const struct state_gap *gap)
+{
+    m->st->store_reads += m->st->waits; /* The gap rests on an earlier store read. */
+    if (gap->end.len == 0 ||
+        (m->end.len > 0 && kv_bytes_compare(m->end, gap->end) <= 0)) {
+        m->work_bytes += STATE_ROW_WORK_BYTES;
+        m->active = m->frozen = (struct delta_cursor){0};
+        m->batch_at = m->batch_count;
+        m->batch_last = true;
+        return 0;
+    }
+    merge_seek_deltas(m, gap->end);
+    /* The batch often extends beyond a short gap, and is then kept. */
+    for (; m->batch_at < m->batch_count &&
+           state_gap_ends_after(gap, m->batch[m->batch_at].key);
+         m->batch_at++) {
+        m->work_bytes += STATE_ROW_WORK_BYTES;
+        m->work_bytes += m->keys_only ? 0 : m->batch[m->batch_at].value.len;
+    }
+    if (m->batch_at < m->batch_count || m->batch_last) {
+        return 0;
+    }
+    return merge_fetch_first(m, gap->end);
+}
+
+/* Records a run that ends before `end` (empty: nowhere), if that saves work later. */
+static void run_end(struct merge *m, struct kv_bytes end)
+{
+    const struct run *run = &m->run;
+    bool is_long = run->has_jumped || run->tombstones >= gap_tombstones();
+
+    if (run->tombstones > 0 && is_long && !m->is_incomplete) {
+        end.len = KV_MIN(end.len, (size_t)ROW_BEGIN_BYTES_MAX); /* No key is longer. */
+        state_gaps_add(&m->st->gaps, (struct state_gap){m->kind, run->begin, end});
+    }
+}
+
+/* Passes a tombstone, and the gap that it lies in. */
+static int run_extend(struct merge *m, struct kv_bytes key)
+{
+    struct run *run = &m->run;
+    const struct state_gap *gap = NULL;
+
+    if (!run->has_begin) {
+        run->has_begin = true;
+        run->begin = key;
+    }
+    /* A search for every tombstone would slow down the first pass over a long run. */
+    if (run->tombstones % gap_tombstones() == 0) {
+        gap = state_gaps_find(&m->st->gaps, m->kind, key);
+    }
+    run->tombstones++;
+    if (gap == NULL) {
+        return 0;
+    }
+    run->has_jumped = true;
+    return merge_jump(m, gap);
+}
+
+/* Finds the next live row, or NULL at the end. `count` is as for merge_refill(). */
+static int merge_next_live(struct merge *m, size_t count, const struct row **out_row)
+{
+    const struct row *r = NULL;
+    int rc;
+
+    do {
+        rc = merge_refill(m, count);
+        if (rc != 0) {
+            return rc;
+        }
+        r = merge_next(m);
+        if (r != NULL && r->deleted) {
+            rc = run_extend(m, r->key);
+        }
+    } while (rc == 0 && r != NULL && r->deleted);
+    if (rc != 0) {
+        return rc;
+    }
+    run_end(m, r != NULL ? r->key : m->end);
+    m->run = (struct run){0};
+    *out_row = r;
+    return 0;
+}
+
+/* Returns true if the delta has enough rows in the gap to make keeping it
+ * worthwhile. */
+static bool delta_fills_gap(const struct delta *d, const struct state_gap *gap)
+{
+    struct delta_cursor c = delta_seek(d, gap->kind, gap->begin);
+
+    for (uint32_t i = 0; i < gap_tombstones(); i++) {
+        const struct delta_row *row = delta_cursor_row(&c);
+
+        if (row == NULL || row->row.kind != gap->kind ||
+            !state_gap_ends_after(gap, row->row.key)) {
+            return false;
+        }
+        delta_cursor_next(&c);
+    }
+    return true;
+}
+
+static void gap_keep(struct state *st, struct state_gap gap)
+{
+    if (delta_fills_gap(active_of(st), &gap) || delta_fills_gap(frozen_of(st), &gap)) {
+        state_gaps_add(&st->gaps, gap);
+    }
+}
+
+void state_gap_split(struct state *st, uint8_t kind, struct kv_bytes key)
+{
+    struct state_gap *gap = state_gaps_take(&st->gaps, kind, key);
+    uint8_t next[ROW_BEGIN_BYTES_MAX];
+
+    if (gap == NULL) {
+        return;
+    }
+    memcpy(next, key.data, key.len);
+    next[key.len] = 0; /* The smallest key after `key`. */
+    gap_keep(st, (struct state_gap){kind, gap->begin, key});
+    gap_keep(st, (struct state_gap){kind, kv_bytes(next, key.len + 1), gap->end});
+    kv_mem_free(gap);
+}
+
+/* ---- ranges ---- */
 
 static int range_add(struct range_out *o, const struct row *r)
 {
@@ -218,15 +385,24 @@ static size_t range_wanted(const struct range_out *o, size_t bytes_max)
 static int merge_begin(struct merge *m, struct kv_bytes begin, uint32_t rows_max,
                        size_t bytes_max)
 {
+    const struct state_gap *gap = state_gaps_find(&m->st->gaps, m->kind, begin);
+
     m->rows_left = rows_max;
     m->bytes_left = bytes_max;
-    m->active = delta_seek(active_of(m->st), m->kind, begin);
-    if (m->st->is_frozen) {
-        m->frozen = delta_seek(frozen_of(m->st), m->kind, begin);
+    m->run = (struct run){.begin = begin, .has_begin = true, .has_jumped = gap != NULL};
+    if (gap != NULL) {
+        return merge_jump(m, gap);
     }
-    return merge_fetch(
-        m, begin,
-        step_size(rows_max < STATE_BATCH_WHOLE ? rows_max + 1 : STATE_BATCH_FIRST));
+    merge_seek_deltas(m, begin);
+    return merge_fetch_first(m, begin);
+}
+
+static void merge_end(struct merge *m)
+{
+    arena_reset(&m->st->scratch);
+    if (m->st->meter != NULL) {
+        *m->st->meter += m->work_bytes;
+    }
 }
 
 static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
@@ -243,17 +419,13 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
     begin.len = KV_MIN(begin.len, (size_t)ROW_BEGIN_BYTES_MAX);
     rc = merge_begin(&m, begin, rows_max, bytes_max);
     while (rc == 0) {
-        const struct row *r;
+        const struct row *r = NULL;
 
         m.rows_left = rows_max - o.count;
         m.bytes_left = bytes_max - KV_MIN(bytes_max, o.bytes);
-        rc = merge_refill(&m, range_wanted(&o, bytes_max));
-        r = rc == 0 ? merge_next(&m) : NULL;
+        rc = merge_next_live(&m, range_wanted(&o, bytes_max), &r);
         if (r == NULL) {
             break;
-        }
-        if (r->deleted) {
-            continue;
         }
         if (o.count == rows_max || (o.count > 0 && o.bytes >= bytes_max)) {
             more = true;
@@ -269,7 +441,7 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
         rc = range_add(&o,
                        m.keys_only ? &(struct row){.kind = m.kind, .key = r->key} : r);
     }
-    arena_reset(&st->scratch);
+    merge_end(&m);
     for (uint32_t i = 0; st->digest != NULL && i < o.count; i++) {
         *st->digest += row_hash(&o.rows[i]);
     }
@@ -323,16 +495,12 @@ int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,
     begin.len = KV_MIN(begin.len, (size_t)ROW_BEGIN_BYTES_MAX);
     rc = merge_begin(&m, begin, keys_max, SIZE_MAX);
     while (rc == 0) {
-        const struct row *r;
+        const struct row *r = NULL;
 
         m.rows_left = keys_max - count;
-        rc = merge_refill(&m, STATE_BATCH_MAX);
-        r = rc == 0 ? merge_next(&m) : NULL;
+        rc = merge_next_live(&m, STATE_BATCH_MAX, &r);
         if (r == NULL) {
             break;
-        }
-        if (r->deleted) {
-            continue;
         }
         if (count == keys_max) {
             rc = row_copy(arena, &(struct row){.key = r->key}, &next);
@@ -340,7 +508,7 @@ int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,
         }
         count++;
     }
-    arena_reset(&st->scratch);
+    merge_end(&m);
     if (st->digest != NULL) {
         *st->digest += count;
     }

@@ -72,7 +72,7 @@ struct apply {
     uint64_t idem_until_ms;
     bool is_idem_known;
     struct arena scratch; /* For the length of one call. */
-    size_t looked_bytes;  /* What the last entry read beside that. */
+    size_t looked_bytes;  /* What the last entry or read cost beside that. */
     struct history
         *history; /* [borrowed] Gets what entries change; NULL: nobody does. */
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */

@@ -67,6 +67,7 @@ static int row_add(struct walk *w, struct kv_bytes key)
     }
     row = &r->rows[r->count];
     used_bytes = w->arena->used_bytes;
+    w->a->looked_bytes += STATE_SEEK_WORK_BYTES;
     rc = state_get(w->a->st, r->kind, key, w->arena, row);
     if (rc == KV_ENOTFOUND && state_is_gathering(w->a->st)) {
         *row = (struct row){.kind = r->kind};

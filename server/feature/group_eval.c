@@ -306,15 +306,14 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
     if (w->has_user) {
         w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }
-    state_gather_begin(g->st);
-    rc = state_gather_end(g->st, eval_evaluate(n->run, w, req->run.body, out));
+    group_read_pass_begin(g);
+    rc = group_read_pass_end(g, eval_evaluate(n->run, w, req->run.body, out));
     for (const struct eval_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
          k = k->next_changed) {
         rc = key_check_locks(w->ctx, k->named.kind, k->named.name, true);
     }
     g->eval_state->count++;
     n->served_bytes += out->work;
-    n->served_last = g->id;
     if (rc != 0) {
         *out = (struct eval_result){0}; /* The request may be evaluated again. */
     }

@@ -223,6 +223,7 @@ static int open_state(struct group *g)
         return loaded;
     }
     rc = apply_open(&g->apply, g->st);
+    state_meter_set(g->st, &g->apply.looked_bytes);
     if (g->id != NODE_META_GROUP) { /* Small, and needed to administer the node. */
         state_share(g->st, &g->node->deltas);
     }

@@ -365,6 +365,11 @@ void group_read_reroute_all(struct group *g);
 /* Readers of large values must not keep the node from sending its heartbeats: has
  * this turn given them enough? The next one begins with the first group without any. */
 bool group_share_is_used(struct group *g);
+/* Surround a read that may pass many rows, as state_gather_begin() and
+ * state_gather_end() do. They charge apply.looked_bytes, the work that the read's
+ * result does not show, to this turn's share, even if the read fails. */
+void group_read_pass_begin(struct group *g);
+KV_MUST_CHECK int group_read_pass_end(struct group *g, int rc);
 struct rpc_at group_at(const struct group *g, uint64_t rev);
 /* Serves a read from the current state with its method's handler. Depending on the
  * method's claims, the read first waits for prepared transactions, and is rerouted if

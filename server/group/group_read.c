@@ -29,7 +29,6 @@
 #include "common/base/err.h"
 
 enum {
-    COUNT_KEY_COST = 64, /* Counting a key takes as long as sending so many bytes. */
     /* A deferred range may begin just below the share, and then read two pages. */
     DEFERRED_SHARES = 3,
 };
@@ -329,6 +328,18 @@ static void served(struct group *g, size_t bytes)
     g->node->served_last = g->id;
 }
 
+void group_read_pass_begin(struct group *g)
+{
+    g->apply.looked_bytes = 0;
+    state_gather_begin(g->st);
+}
+
+int group_read_pass_end(struct group *g, int rc)
+{
+    served(g, g->apply.looked_bytes);
+    return state_gather_end(g->st, rc);
+}
+
 int group_read_get(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct reply_ttl ttl = {0};
@@ -393,6 +404,7 @@ static int range_ttls(struct group *g, const struct rpc_options *o, struct arena
     for (uint32_t i = 0; i < reply->rows_count && rc == 0; i++) {
         rc = ttl_left(g, o, arena, reply->rows[i].key, &ttls[i]);
     }
+    g->apply.looked_bytes += (size_t)reply->rows_count * STATE_SEEK_WORK_BYTES;
     reply->ttls = ttls;
     return rc;
 }
@@ -464,8 +476,8 @@ bool group_range_read(struct group *g, const struct rpc_request *q, struct arena
     if (rev < io->at.rev) {
         return false; /* The replica was removed and added again. */
     }
-    state_gather_begin(g->st);
-    rc = state_gather_end(g->st, range_rows(g, q, arena, io));
+    group_read_pass_begin(g);
+    rc = group_read_pass_end(g, range_rows(g, q, arena, io));
     if (rc != 0) {
         group_cold_skip(g);
         return false;
@@ -495,7 +507,6 @@ int group_read_count(struct group *g, struct request *req, struct reply_result *
     reply->number = range.count;
     reply->more = range.more;
     reply->next = range.next;
-    served(g, (size_t)range.count * COUNT_KEY_COST);
     return rc;
 }
 
@@ -542,8 +553,8 @@ static int range_read(struct group *g, struct request *req, group_read_fn *read,
         reply_deferred(req, &io->at);
         return GROUP_READ_TAKEN;
     }
-    state_gather_begin(g->st);
-    rc = state_gather_end(g->st, read(g, req, io));
+    group_read_pass_begin(g);
+    rc = group_read_pass_end(g, read(g, req, io));
     if (rc == 0) {
         rows_served(g, io);
     }

@@ -47,6 +47,7 @@ static int machine_open(struct group *g, struct group_store_split *s)
 
     if (rc == 0) {
         rc = apply_open(&s->apply, s->st);
+        state_meter_set(s->st, &s->apply.looked_bytes);
         s->apply.retention_ms = g->apply.retention_ms;
         s->apply.results_max = g->apply.results_max;
         s->apply.marks_max = g->apply.marks_max;

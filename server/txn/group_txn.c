@@ -152,8 +152,7 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
     txn_eval_init(&e, &g->apply, req->txn, &req->arena);
     e.scratch = &scratch;
     e.time_ms = KV_MAX(group_time_ms(g), state_meta_get(g->st)->applied.time_ms);
-    g->apply.looked_bytes = 0;
-    state_gather_begin(g->st);
+    group_read_pass_begin(g);
     if (list == RPC_TXN_COMPARES) {
         rc = txn_eval_compares(&e, &reply->succeeded);
     }
@@ -163,9 +162,8 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
     if (rc == 0 && list != RPC_TXN_COMPARES) {
         rc = txn_eval_list(&e, list);
     }
-    rc = state_gather_end(g->st, rc);
-    g->node->served_bytes += e.sum.bytes + g->apply.looked_bytes;
-    g->node->served_last = g->id;
+    rc = group_read_pass_end(g, rc);
+    g->node->served_bytes += e.sum.bytes;
     arena_close(&scratch);
     reply->vote.sums[0] = e.sum;
     reply->results = e.results;
@@ -182,9 +180,9 @@ static void serve_records(struct group *g, struct request *req, const struct par
     struct reply_result found = *reply;
     int rc;
 
-    state_gather_begin(g->st);
-    rc = state_gather_end(g->st,
-                          txn_record_collect(&g->apply, p, &req->arena, &records));
+    group_read_pass_begin(g);
+    rc =
+        group_read_pass_end(g, txn_record_collect(&g->apply, p, &req->arena, &records));
     if (rc != 0) {
         group_read_fail(g, req, RPC_CLAIMS_TXN, rc);
         return;

@@ -261,7 +261,7 @@ static void reads_return_all_fields_and_count_bytes(void **state)
            "#8 at 1006 more next=bb [a 1] [bb 222 ttl=870]\n"
            "#9 at 1006\n"
            "#10 at 1006\n"
-           "= reads+4 served+17");
+           "= reads+4 served+1041");
     me->group->options.limits.count_max = 2;
     submit(range(RPC_KV_COUNT, "", ""));
     submit(range(RPC_KV_COUNT, "b", "c"));
@@ -269,7 +269,7 @@ static void reads_return_all_fields_and_count_bytes(void **state)
     expect("#11 at 1006 more count=2 next=c\n"
            "#12 at 1006 count=1\n"
            "#13 at 1006\n"
-           "= reads+3 served+192");
+           "= reads+3 served+768");
     assert_int_equal(me->node->served_last, FAKE_GROUP);
 }
 
@@ -324,7 +324,7 @@ static void a_read_without_memory_or_reply_space_is_busy(void **state)
     expect("#1 BUSY out of memory for the value; try again\n"
            "#2 BUSY out of memory for the range; try again with a lower limit\n"
            "#3 BUSY 10 ms: too many replies are unread; read them and try again\n"
-           "= reads+2 busy+1");
+           "= reads+2 busy+1 served+256");
 }
 
 static void a_damaged_key_is_reported(void **state)
@@ -352,7 +352,7 @@ static void a_damaged_range_is_reported_and_waiters_are_rerouted(void **state)
     submit(range(RPC_KV_RANGE, "", ""));
     expect("#2 DAMAGED group 1: node 3 cannot read a key in the range; another replica "
            "will take over, try again\n" STATE_LOST "#1 back in 10\n"
-           "= reads+1 state_lost");
+           "= reads+1 served+256 state_lost");
 }
 
 static void rounds_are_bounded_and_reads_have_deadlines(void **state)
@@ -406,6 +406,43 @@ static void reads_are_rerouted_when_leadership_changes(void **state)
            "#4 back in 10\n"
            "#3 back in 10\n"
            "= elections_won+1 elections_asked+1");
+}
+
+static void deleted_rows_use_up_the_budget_of_an_iteration(void **state)
+{
+    enum {
+        DELETED = 20
+    };
+    static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_COUNT};
+    const size_t budget = (size_t)DELETED * STATE_ROW_WORK_BYTES;
+
+    (void)state;
+    use_full_steps();
+    me->group->options.limits.serve_bytes_max = budget;
+    for (size_t m = 0; m < KV_ARRAY_COUNT(methods); m++) {
+        uint64_t reads = me->group->stats.reads;
+        char keys[DELETED][8];
+
+        for (int i = 0; i < DELETED; i++) {
+            (void)snprintf(keys[i], sizeof keys[i], "{a}%d", i);
+            submit(put(keys[i], "job"));
+            submit(request_of(RPC_KV_DEL, keys[i], NULL));
+        }
+        trace_clear();
+        me->node->served_bytes = 0;
+        for (int i = 0; i < 2; i++) {
+            assert_true(
+                group_submit_local(me->group, stale(range(methods[m], "", ""))));
+        }
+        group_flush(me->group);
+        assert_true(me->node->served_bytes >= budget);
+        assert_int_equal(me->group->stats.reads, reads + 1);
+        me->node->served_bytes = 0;
+        group_flush(me->group);
+        assert_in_range(me->node->served_bytes, 1, STATE_SEEK_WORK_BYTES);
+        assert_int_equal(me->group->stats.reads, reads + 2);
+        trace_clear();
+    }
 }
 
 static void an_iteration_serves_its_budget_and_urgent_reads(void **state)
@@ -479,7 +516,7 @@ static void a_follower_reports_consistency_level_and_age(void **state)
            "#4 at 1004 1 found\n"
            "#5 at 1004 stale age=2109 1 found\n"
            "#6 NO_LEADER not taken\n"
-           "= reads+4 reads_following+1 served+5");
+           "= reads+4 reads_following+1 served+261");
 }
 
 static void a_read_that_is_ahead_of_a_follower_waits_for_a_while(void **state)
@@ -603,7 +640,7 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
         "#13 at 1011\n"
         "+30 #6 TIMEOUT group 1: timed out while node 3 was reading from its disk; try "
         "again\n"
-        "= reads+1 reads_cold+7 not_done+1 waiting:6");
+        "= reads+1 reads_cold+7 not_done+1 served+512 waiting:6");
     world->reads_held = false;
     settle();
     expect("#7 at 1011 4 found rev=1007 ttl=2591799958\n"
@@ -612,7 +649,7 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
            "#10 at 1011 succeeded\n"
            "#11 at 1011 succeeded [1006 33]\n"
            "#12 at 1011 stale age=40 33 found rev=1006\n"
-           "= reads+6 served+215");
+           "= reads+6 served+983");
     step_size_set(0);
 }
 
@@ -761,6 +798,7 @@ GROUP_TESTS_MAIN("server/group_read", GROUP_TEST(a_cut_off_leader_answers_no_rea
                  TRACE_TEST(rounds_are_bounded_and_reads_have_deadlines),
                  TRACE_TEST(reads_are_rerouted_when_leadership_changes),
                  TRACE_TEST(an_iteration_serves_its_budget_and_urgent_reads),
+                 TRACE_TEST(deleted_rows_use_up_the_budget_of_an_iteration),
                  TRACE_TEST(a_follower_reports_consistency_level_and_age),
                  TRACE_TEST(a_read_that_is_ahead_of_a_follower_waits_for_a_while),
                  TRACE_TEST(a_token_with_an_unknown_revision_is_refused),

@@ -31,7 +31,7 @@ static void waiters_resume_in_order(void **state)
            "#11 at 1004\n"
            "1005 KV_PUT d\n"
            "#12 at 1005\n"
-           "= proposals+1 reads+2 txn_open:1 waiting:8");
+           "= proposals+1 reads+2 served+256 txn_open:1 waiting:8");
     submit(end_part(50, 1004));
     expect("1006 TXN_END\n"
            "#13 at 1006 done [1006] [1006] [0]\n"
@@ -46,7 +46,7 @@ static void waiters_resume_in_order(void **state)
            "#4 at 1008\n"
            "#8 at 1009\n"
            "#3 at 1010 done succeeded\n"
-           "= proposals+5 reads+3 served+5 txn_open:1 txn_decisions:1 waiting:1");
+           "= proposals+5 reads+3 served+261 txn_open:1 txn_decisions:1 waiting:1");
     submit(end_part(60, 0));
     expect("1011 TXN_END\n"
            "#14 at 1011 done\n"
