@@ -127,6 +127,8 @@ int disklog_meta(struct store *s, group_id group, raft_index index,
 int disklog_read(struct store *s, group_id group, raft_index begin, raft_index end,
                  size_t bytes_max, struct arena *arena, struct kv_bytes **out_records,
                  uint32_t *out_count);
+void disklog_sizes(struct store *s, group_id group, raft_index begin, uint32_t count,
+                   uint32_t *out_sizes);
 bool disklog_is_old(struct store *s, group_id group, raft_index index);
 int disklog_flush(struct store *s, bool *out_more);
 int disklog_sweep(struct store *s, bool *out_more);

@@ -321,6 +321,40 @@ int disklog_meta(struct store *s, group_id group, raft_index index,
     return rc;
 }
 
+/* The index has the size of an entry in the journal, and LMDB's leaf that of a row. */
+static uint32_t entry_size(struct disklog *l, group_id group, raft_index index)
+{
+    struct log_place place;
+    struct kv_bytes record;
+    struct log_state h;
+    int rc;
+
+    (void)log_index_get(&l->index, group, index, index + 1, &h, &place);
+    if (place_check(&h, index) != 0) {
+        return 0;
+    }
+    if (place.commit != LOG_ROW) {
+        return place.bytes;
+    }
+    rc = row_record(l, &l->loop, group, index, &record);
+    if (rc != 0) { /* It may have become a row after the read transaction began. */
+        log_reader_end(&l->loop);
+        rc = row_record(l, &l->loop, group, index, &record);
+    }
+    return rc == 0 ? (uint32_t)record.len : 0;
+}
+
+void disklog_sizes(struct store *s, group_id group, raft_index begin, uint32_t count,
+                   uint32_t *out_sizes)
+{
+    struct disklog *l = &lmdb_store_of(s)->log;
+
+    for (uint32_t i = 0; i < count; i++) {
+        out_sizes[i] = entry_size(l, group, begin + i);
+    }
+    log_reader_end(&l->loop);
+}
+
 /* A range read in progress. */
 struct log_range {
     group_id group;

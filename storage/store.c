@@ -207,6 +207,7 @@ static const struct store_ops lmdb_ops = {
     .log_load = disklog_load,
     .log_meta = disklog_meta,
     .log_read = disklog_read,
+    .log_sizes = disklog_sizes,
     .log_is_old = disklog_is_old,
     .log_flush = disklog_flush,
     .log_sweep = disklog_sweep,

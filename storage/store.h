@@ -140,7 +140,7 @@ struct store_span {
     group_id group;
     uint8_t kind; /* enum row_kind, or STORE_SPAN_LOG. */
     bool is_one;
-    bool keys_only; /* Long values are not read. */
+    bool keys_only; /* Long values are not read; of the log, only the sizes. */
     struct kv_bytes begin;
     struct kv_bytes end; /* Of a range; empty: none. */
     raft_index index;    /* The first log entry. */
@@ -301,6 +301,10 @@ struct store_ops {
     int (*log_read)(struct store *s, group_id group, raft_index begin, raft_index end,
                     size_t bytes_max, struct arena *arena,
                     struct kv_bytes **out_records, uint32_t *out_count);
+    /* Gets the record sizes of `count` entries from `begin` on, without reading or
+     * verifying the records. An entry that is missing or unreadable has size 0. */
+    void (*log_sizes)(struct store *s, group_id group, raft_index begin, uint32_t count,
+                      uint32_t *out_sizes);
     /* Will the entry at `index`, which is in the log, soon be copied to another place,
      * or was it? That costs less if the log is compacted first. log_flush does not
      * change the answer to true. */

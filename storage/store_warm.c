@@ -158,6 +158,7 @@ static bool log_rows_visit(struct lmdb_store *ls, const struct store_span *s,
     struct lmdb_reader *reader = visit == LOG_TEST ? &ls->log.loop.rows : &own;
     bool is_warm = true;
 
+    span.keys_only = s->keys_only;
     if (count > 0 && visit != LOG_REQUEST && lmdb_read_begin(e, reader) == 0) {
         if (visit == LOG_TEST) {
             is_warm = lmdb_warm_has(&ls->log_warm, e, reader->txn, &span, now_ms);
@@ -196,6 +197,8 @@ static bool log_visit(struct lmdb_store *ls, const struct store_span *s,
              p++, index++) {
             if (p->commit == LOG_ROW || p->commit == LOG_LOST) {
                 rows_count += index >= s->index;
+            } else if (s->keys_only) {
+                continue; /* The index in memory has the entry's size. */
             } else if (visit == LOG_REQUEST) {
                 journal_file_request(&ls->log.journal, &journal, p->commit, p->offset,
                                      p->bytes);

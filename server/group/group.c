@@ -282,6 +282,7 @@ static int open_parts(struct group *g)
     g->durable = log.last.pos.index;
     g->hard_term = log.term;
     g->hard_vote = log.vote;
+    group_store_measure_begin(g);
     return 0;
 }
 

@@ -150,6 +150,24 @@ int group_cold_log(struct group *g, struct warm_wait *w, raft_index index,
     return KV_ECOLD;
 }
 
+int group_cold_log_sizes(struct group *g, struct warm_wait *w, raft_index index,
+                         uint32_t count)
+{
+    struct store_span span = log_span(g, index, count, SIZE_MAX);
+
+    span.keys_only = true;
+    if (!warm_is_done(g->node, w->ticket)) {
+        return KV_ECOLD;
+    }
+    if (w->rounds >= GROUP_COLD_ROUNDS_MAX || warm_has(g->node, &span)) {
+        *w = (struct warm_wait){0};
+        return 0;
+    }
+    span_want(g, WARM_SCANS, &span);
+    wait_begin(g, w);
+    return KV_ECOLD;
+}
+
 void group_cold_log_wait(struct group *g, raft_index index)
 {
     struct store_span span = log_span(g, index, 1, 1);

@@ -84,6 +84,10 @@ void group_cold_skip(struct group *g);
 KV_MUST_CHECK int group_cold_log(struct group *g, struct warm_wait *w, raft_index index,
                                  uint32_t count, size_t bytes_max);
 
+/* As group_cold_log(), for log_sizes() in the background. */
+KV_MUST_CHECK int group_cold_log_sizes(struct group *g, struct warm_wait *w,
+                                       raft_index index, uint32_t count);
+
 /* For a pass over the log that has to wait for the disk, as when the group opens. If
  * the entry is not in the page cache, reads it and the following ones at once. */
 void group_cold_log_wait(struct group *g, raft_index index);

@@ -463,16 +463,10 @@ void group_compact(struct group *g, const struct raft_base *base)
     g->stats.compactions++;
 }
 
-/* Remembers how long the log is at this checkpoint. */
-static void mark_add(struct group *g)
+void group_store_marks_thin(struct group_store *store)
 {
-    struct group_store *store = g->store_state;
-    raft_index index = state_checkpoint_base(g->st)->pos.index;
     uint32_t keep = 0;
 
-    if (store->marks_count > 0 && store->marks[store->marks_count - 1].index >= index) {
-        return;
-    }
     /* Every other mark is as good. */
     if (store->marks_count >= 4 * step_size(GROUP_LOG_MARKS / 4)) {
         for (uint32_t i = 1; i < store->marks_count; i += 2) {
@@ -480,6 +474,18 @@ static void mark_add(struct group *g)
         }
         store->marks_count = keep;
     }
+}
+
+/* Remembers how long the log is at this checkpoint. */
+static void mark_add(struct group *g)
+{
+    struct group_store *store = g->store_state;
+    raft_index index = state_checkpoint_base(g->st)->pos.index;
+
+    if (store->marks_count > 0 && store->marks[store->marks_count - 1].index >= index) {
+        return;
+    }
+    group_store_marks_thin(store);
     store->marks[store->marks_count++] =
         (struct group_log_mark){.index = index, .bytes = g->log_bytes};
 }
@@ -628,10 +634,30 @@ static void compact_flush(struct group *g)
     group_compact(g, &base);
 }
 
+/* Continues to measure the log of earlier runs, and then cuts it if it is too long. */
+static void measure_flush(struct group *g)
+{
+    struct raft_status status;
+
+    if (g->halted != 0 || g->install_phase != GROUP_INSTALL_NONE) {
+        return;
+    }
+    if (!group_store_measure_step(g)) {
+        return;
+    }
+    raft_status_get(g->raft, &status);
+    if (group_state_is_whole(g) && bytes_target(g, status.base.pos.index) != 0) {
+        compact_flush(g);
+    }
+}
+
 void group_store_flush(struct group *g)
 {
     struct group_store *store = g->store_state;
 
+    if (store->measure.index != 0) {
+        measure_flush(g);
+    }
     checkpoint_flush(g);
     if (group_applied(g) >= g->last.index) {
         group_backlog_set(g, 0); /* Also entries that were truncated or skipped. */
@@ -688,6 +714,7 @@ void group_store_replaced(struct group *g)
 void group_store_log_replaced(struct group *g)
 {
     g->store_state->marks_count = 0;
+    g->store_state->measure.index = 0;
 }
 
 void group_store_close(struct group *g)

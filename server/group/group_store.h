@@ -8,6 +8,9 @@
 
 /* Call once, before any other function of this header. */
 void group_store_open(struct group *g);
+/* Begins to measure the log that the group has found. Call once, after the log and the
+ * state are open. */
+void group_store_measure_begin(struct group *g);
 /* Handles a finished DISK_CHECKPOINT job. */
 void group_store_job(struct group *g, struct disk_job *job);
 /* True while a checkpoint job is on the disk thread. */

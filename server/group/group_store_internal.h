@@ -1,5 +1,4 @@
-/* server/group/group_store_internal.h - shared by group_store.c and
- * group_store_split.c.
+/* server/group/group_store_internal.h - shared by the files group_store*.c.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_GROUP_GROUP_STORE_INTERNAL_H
@@ -30,6 +29,15 @@ struct group_log_mark {
     uint64_t bytes;   /* g->log_bytes then. */
 };
 
+/* The pass over the log that the group found when it opened. */
+struct group_log_measure {
+    raft_index index;      /* The next entry to measure; 0: the pass has ended. */
+    raft_index checkpoint; /* At the opening. */
+    uint64_t bytes;        /* Of the entries after `index`. */
+    uint64_t marked_bytes; /* `bytes` at the latest mark. */
+    struct warm_wait warm;
+};
+
 struct group_store {
     bool checkpoint_running;
     bool checkpoint_retry;           /* The frozen delta awaits space or the log. */
@@ -43,8 +51,18 @@ struct group_store {
     struct throttle throttle; /* Of proposals, since the delta was frozen. */
     uint32_t marks_count;
     struct group_log_mark marks[GROUP_LOG_MARKS]; /* Oldest first; indexes ascend. */
+    struct group_log_measure measure;
     struct disk_job checkpoint_job;
 };
+
+/* Makes room for one more mark. */
+void group_store_marks_thin(struct group_store *store);
+
+/* ---- group_store_measure.c ---- */
+
+/* Measures further entries and adds their marks. Needs measure.index != 0. Returns true
+ * if the pass has ended; otherwise the group is flushed again when it can continue. */
+bool group_store_measure_step(struct group *g);
 
 /* ---- group_store_split.c ---- */
 

@@ -649,6 +649,21 @@ static void mem_close(struct store *s)
     (void)s; /* The disk stays: mem_store_free(). */
 }
 
+static void mem_log_sizes(struct store *s, group_id group, raft_index begin,
+                          uint32_t count, uint32_t *out_sizes)
+{
+    struct mem_store *m = mem_of(s);
+
+    pthread_mutex_lock(&m->lock);
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_bytes record;
+        int rc = mem_log_record(&mem_store_group(m, group)->log, begin + i, &record);
+
+        out_sizes[i] = rc == 0 ? (uint32_t)record.len : 0;
+    }
+    pthread_mutex_unlock(&m->lock);
+}
+
 /* All of it stays where it is. */
 static bool mem_log_is_old(struct store *s, group_id group, raft_index index)
 {
@@ -677,6 +692,7 @@ static const struct store_ops mem_ops = {
     .log_load = mem_log_load,
     .log_meta = mem_log_meta_verb,
     .log_read = mem_log_read,
+    .log_sizes = mem_log_sizes,
     .log_is_old = mem_log_is_old,
     .log_flush = mem_sweep, /* There is no journal. */
     .log_repair = mem_log_repair_verb,

@@ -265,6 +265,24 @@ static uint64_t journal_used(struct fixture *b)
     return journal->form.bytes - journal_file_available(journal);
 }
 
+static void sizes_are_known_in_lmdb_and_in_the_journal(void **state)
+{
+    struct fixture *b = *state;
+    struct raft_meta last = {0};
+    uint32_t sizes[6];
+
+    for (uint32_t i = 1; i <= 4; i++) {
+        entry_write(b, IDLE, &last, 1, 1500 * i, &last);
+        if (i == 2) {
+            assert_int_equal(store_dir_flush(b->s), 0);
+        }
+    }
+    b->s->ops->log_sizes(b->s, IDLE, 0, 6, sizes);
+    for (uint32_t i = 0; i < 6; i++) {
+        assert_int_equal(sizes[i], i >= 1 && i <= 4 ? raft_record_bytes(1500 * i) : 0);
+    }
+}
+
 /* Groups compact what log_is_old() reports, so a flush must not make entries old. */
 static void a_flush_empties_the_journal_and_ages_no_entry(void **state)
 {
@@ -852,6 +870,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_flipped_bit_affects_only_its_sector),
         ON_LMDB(moving_an_entry_preserves_damage_or_repair),
         ON_LMDB(an_old_entry_can_be_repaired),
+        ON_LMDB(sizes_are_known_in_lmdb_and_in_the_journal),
         ON_LMDB(no_reader_misses_an_entry_that_moves),
     };
     int failed = 0;

@@ -509,6 +509,32 @@ static void the_log_is_compacted_behind_the_checkpoint(void **state)
     fake_world_free(w);
 }
 
+/* No run writes enough by itself for a checkpoint or a compaction. */
+static void the_bound_in_bytes_holds_across_restarts(void **state)
+{
+    struct fake_world *w = fake_world_new(1);
+    static char value[401];
+    struct raft_status status;
+
+    (void)state;
+    w->options.log_bytes_max = 10000;
+    fake_world_start(w);
+    memset(value, 'x', sizeof value - 1);
+    for (int run = 0; run < 30; run++) {
+        fake_elect(w);
+        for (int i = 0; i < 6; i++) {
+            fake_put_ok(&w->nodes[1], "key", value);
+        }
+        group_raft_status(w->nodes[1].group, &status);
+        assert_true(status.last.index - status.base.pos.index <= 20000 / 400);
+        assert_true(status.base.pos.index == 0 ||
+                    status.last.index - status.base.pos.index >= 5000 / 500);
+        fake_crash(&w->nodes[1]);
+        fake_restart(w, 1);
+    }
+    fake_world_free(w);
+}
+
 /* Few large values must not take more than many small ones. */
 static void the_log_is_bounded_in_bytes_as_well(void **state)
 {
@@ -648,6 +674,7 @@ GROUP_TESTS_MAIN(
     CASE(no_checkpoint_ahead_of_the_durable_log),
     cmocka_unit_test(the_log_is_compacted_behind_the_checkpoint),
     cmocka_unit_test(the_log_is_bounded_in_bytes_as_well),
+    cmocka_unit_test(the_bound_in_bytes_holds_across_restarts),
     CASE(a_full_disk_gives_up_the_log_behind_the_checkpoint),
     CASE(a_full_disk_delays_a_checkpoint_and_nothing_else),
     CASE(an_idle_group_is_never_dirty), CASE(closing_ends_what_is_open))
