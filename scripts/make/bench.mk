@@ -81,6 +81,10 @@ bench-hour: all ## run three nodes at full load for SECONDS=3600; fails on a spu
 bench-stalls: all ## measure write latency during checkpoints, snapshots and restarts (ROUNDS=5 SECONDS_EACH=6)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/stalls.sh
 
+.PHONY: bench-churn
+bench-churn: all ## measure ranges over deleted keys, and the size of the log across restarts
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/churn.sh
+
 .PHONY: bench-work
 bench-work: all ## measure how long each costly operation delays other clients (CLIENTS=16 ROUNDS=3)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/work.sh
