@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/540_log_bytes.sh - --log-bytes holds for a node that restarts often.
-# Tier: ci
+# Tier: long
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 plan 4
