@@ -518,6 +518,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     case KV_OP_DELRANGE:
         out->number = (int64_t)reply->deleted_count;
         return build_range(c, reply, out);
+    case KV_OP_LOCK_KEEPALIVE: /* Its `count` is the mask `renewed`, for renew.c. */
     case KV_OP_COUNT:
         out->number = (int64_t)reply->count;
         return build_range(c, reply, out);
@@ -526,9 +527,6 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
         return build_range(c, reply, out);
     case KV_OP_TXN:
         return kv_txn_results(c, reply, out);
-    case KV_OP_LOCK_KEEPALIVE:
-        out->number = (int64_t)reply->count; /* The mask `renewed`, for renew.c. */
-        return 0;
     case KV_OP_LOCK_INFO:
         out->token = reply->last_token;
         return build_holders(c, reply, out);

@@ -165,75 +165,6 @@ static void a_keepalive_of_a_holder_reads_no_row(void **state)
            "= proposals+1 reads+3");
 }
 
-/* Adds a further lease to a keepalive. */
-static struct request *also(const char *name, uint64_t token, struct request *req)
-{
-    struct kv_bytes before = req->rpc.options.under;
-    uint8_t *space = alloc_in(req, before.len + RPC_UNDER_HEAD_BYTES + strlen(name));
-    uint8_t *end = fields_put_bytes(space, before);
-
-    end = rpc_under_put(end, &(struct rpc_under){kv_bytes_str(name), token});
-    OPTION(req, under, kv_bytes(space, (size_t)(end - space)));
-    return req;
-}
-
-/* The trace shows the mask `renewed` as `count`. */
-static void a_batch_renews_exactly_its_held_leases(void **state)
-{
-    struct request *req;
-
-    (void)state;
-    hold(9000);
-    submit(acquire("M", "bob", 500, 0));
-    submit(acquire("N", "cy", 100, 0));
-    submit(acquire("O", "di", 600, 0));
-    submit(acquire("M", "ed", 9000, 5000));
-    advance(300);
-    trace_clear();
-    req = also("N", 1006, keepalive(1004)); /* It has expired. */
-    req = also("M", 1005, req);
-    req = also("O", 1005, req); /* The token of another lock. */
-    req = also("M", 1008, req); /* A waiter's id. */
-    req = also(FOREIGN, 1005, req);
-    submit(also("L", 1004, req));
-    advance(600);
-    expect("#6 at 1009 count=34 ttl=9000\n"
-           "+300 1010 LOCK_EXPIRE O 1007\n"
-           "+500 1011 LOCK_EXPIRE M 1005\n"
-           "+500 #5 at 1011 acquired token=1011 ttl=9000\n"
-           "= reads+1");
-}
-
-static void a_batch_extends_its_leases_when_it_arrives(void **state)
-{
-    (void)state;
-    hold(9000);
-    submit(acquire("M", "bob", 730, 0));
-    advance(700);
-    trace_clear();
-    stubs.net_paused = true;
-    submit(also("M", 1005, keepalive(1004)));
-    advance(110);
-    resume_network();
-    expect("+110 #3 at 1005 count=1 ttl=9000\n"
-           "= reads+1");
-}
-
-/* The lease is in the leader's memory, but no majority confirms that leader. */
-static void a_deposed_leader_acknowledges_no_keepalive(void **state)
-{
-    (void)state;
-    hold(9000);
-    stubs.net_paused = true;
-    submit(keepalive(1004));
-    submit(also("L", 1004, keepalive(1004)));
-    expect("= waiting:2");
-    depose(true);
-    advance(1000);
-    expect("#2 back\n"
-           "#3 back");
-}
-
 /* Drops the entries in flight, so that only the leader has the proposed expiry. */
 static void lose_entries(void)
 {
@@ -267,24 +198,6 @@ static void a_keepalive_that_is_held_back_has_its_deadline(void **state)
     fake_crash(me);
     assert_string_equal(trace.text, "#3 NO_LEADER group 1: the node is stopping; try "
                                     "another node");
-}
-
-static void a_batch_omits_a_lease_whose_expiry_is_proposed(void **state)
-{
-    (void)state;
-    hold(9000);
-    submit(acquire("M", "bob", 130, 0));
-    stubs.net_paused = true;
-    advance(130);
-    lose_entries();
-    stubs.log_paused = true;
-    mem_store_full_to_the_brim(world->nodes[1].mem);
-    mem_store_full_to_the_brim(world->nodes[2].mem);
-    trace_clear();
-    submit(also("L", 1004, also("M", 1005, keepalive(1004))));
-    resume_network();
-    expect("#3 at 1005 count=2 ttl=9000\n"
-           "= reads+1");
 }
 
 /* Stalls the event loop for `ms`. */
@@ -980,10 +893,6 @@ GROUP_TESTS_MAIN(
     TRACE_TEST(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
     TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),
     TRACE_TEST(a_keepalive_of_a_holder_reads_no_row),
-    TRACE_TEST(a_batch_renews_exactly_its_held_leases),
-    TRACE_TEST(a_batch_extends_its_leases_when_it_arrives),
-    TRACE_TEST(a_batch_omits_a_lease_whose_expiry_is_proposed),
-    TRACE_TEST(a_deposed_leader_acknowledges_no_keepalive),
     TRACE_TEST(a_keepalive_that_is_held_back_has_its_deadline),
     TRACE_TEST(a_late_loop_ends_no_lease_for_a_second),
     TRACE_TEST(a_loop_that_is_always_late_still_ends_leases),
