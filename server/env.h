@@ -25,6 +25,7 @@ struct apply_result;
 struct disk_job;
 struct env;
 struct diag;
+struct memory_usage;
 struct group;
 struct node;
 struct raft_confirmation;
@@ -150,6 +151,8 @@ struct env_ops {
      * free space, the clock's state, files, memory, io_uring. Texts live as long as
      * `e`. May be NULL. */
     void (*machine)(struct env *e, struct diag *out);
+    /* Measures the memory of the process, including the node's. May be NULL. */
+    void (*memory)(struct env *e, struct memory_usage *out);
 
     /* ---- speaking ---- */
 

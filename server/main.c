@@ -11,6 +11,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/tls/heap.h"
 #include "rpc/feature_level.h"
 #include "common/util/parse.h"
 #include "server/admin/banner.h"
@@ -879,6 +880,7 @@ int main(int argc, char **argv)
         status = kvd_dump_log(&k->config);
     } else {
         memory_fit(&k->config);
+        tls_heap_count();
         status = kvd_main(k, action);
     }
     kv_mem_free(k);

@@ -43,6 +43,8 @@ struct log_plan {
     uint32_t *newest; /* [groups_max] 1-based index of the last change; 0: none. */
     uint8_t *out;     /* The frame under construction. */
     size_t out_cap;
+    _Atomic size_t
+        out_first_bytes; /* Of the commit that made `out` grow. Any thread. */
 };
 
 /* Reads entries for one thread. Results are valid until the reader's next use. */

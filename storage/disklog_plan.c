@@ -88,6 +88,7 @@ static int out_room(struct log_plan *p, size_t bytes)
     kv_mem_free(p->out);
     p->out = kv_mem_zalloc(cap);
     p->out_cap = p->out == NULL ? 0 : cap;
+    p->out_first_bytes = KV_MIN(bytes, p->out_cap);
     return p->out == NULL ? KV_ENOMEM : 0;
 }
 

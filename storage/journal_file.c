@@ -575,3 +575,9 @@ void journal_file_free(struct journal_file *r, const struct journal_mark *to)
     r->from = *to;
     pthread_mutex_unlock(&r->lock);
 }
+
+void journal_file_memory_add(const struct journal_file *r, struct memory_usage *u)
+{
+    memory_add_mapping(u, MEMORY_JOURNAL, r->newest, r->newest_bytes);
+    memory_add_mapping(u, MEMORY_JOURNAL, r->blanks, step_bytes(&r->form));
+}

@@ -18,6 +18,7 @@
 
 #include <pthread.h>
 
+#include "common/util/memory_usage.h"
 #include "storage/journal.h"
 #include "storage/journal_disk.h"
 
@@ -36,12 +37,12 @@ struct journal_mark {
 struct journal_file {
     struct journal_form form; /* form.bytes is 0 if closed or without a file. */
     struct journal_disk disk;
-    uint32_t run;           /* Run ID of this process. */
-    uint64_t formatted_end; /* Sectors are formatted up to this place. */
-    uint64_t opened_end;    /* This process wrote everything after this place. */
-    uint64_t checked_end;   /* The end at the last journal_file_check_rollback(). */
-    uint8_t *blanks;        /* Buffer for formatting sectors. */
-    uint8_t *searched;      /* Buffer for journal_next(). */
+    uint32_t run;              /* Run ID of this process. */
+    uint64_t formatted_end;    /* Sectors are formatted up to this place. */
+    uint64_t opened_end;       /* This process wrote everything after this place. */
+    uint64_t checked_end;      /* The end at the last journal_file_check_rollback(). */
+    _Atomic(uint8_t *) blanks; /* Buffer for formatting sectors. */
+    uint8_t *searched;         /* Buffer for journal_next(). */
     /* Cache of the newest sectors, and the write buffer. Place p is at offset p modulo
      * newest_bytes. Readers hold the lock and use only places from newest_from on. */
     uint8_t *newest;
@@ -147,5 +148,8 @@ struct journal_mark journal_file_next_part(struct journal_file *r);
 
 /* Releases the space of the commits before `to`. */
 void journal_file_free(struct journal_file *r, const struct journal_mark *to);
+
+/* Adds the cache of the newest sectors and the buffer for formatting. Any thread. */
+void journal_file_memory_add(const struct journal_file *r, struct memory_usage *u);
 
 #endif

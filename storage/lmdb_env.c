@@ -17,6 +17,7 @@
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/history_files.h"
+#include "storage/lmdb_kept.h"
 
 enum {
     ENV_STEP_SMALL_BYTES = 256 * 1024, /* The file grows in these steps ... */
@@ -474,6 +475,7 @@ static int write_begin(struct lmdb_env *e, const struct lmdb_demand *d, MDB_txn 
     if (!d->urgent) {
         atomic_store(&e->shared.is_full, false);
     }
+    e->long_pages = d->long_pages;
     *out = txn;
     return 0;
 }
@@ -531,6 +533,7 @@ static int commit(struct lmdb_env *e, MDB_txn *txn)
         return rc;
     }
     end = end_bytes(e);
+    lmdb_kept_note(e, pages);
     space_note(e, pages);
     atomic_fetch_add(&e->shared.commits, 1);
     if (end > e->file_bytes) {
@@ -604,6 +607,7 @@ static void files_swap(struct lmdb_env *a, struct lmdb_env *b)
     struct lmdb_pages pages = a->pages;
     const uint8_t *map = a->map;
     uint64_t file_bytes = a->file_bytes;
+    uint64_t kept_bytes = a->shared.kept_bytes;
 
     KV_ASSERT(memcmp(a->dbis, b->dbis, sizeof a->dbis) == 0);
     a->env = b->env;
@@ -611,6 +615,8 @@ static void files_swap(struct lmdb_env *a, struct lmdb_env *b)
     a->pages = b->pages;
     a->map = b->map;
     a->file_bytes = b->file_bytes;
+    a->shared.kept_bytes = b->shared.kept_bytes;
+    b->shared.kept_bytes = kept_bytes;
     b->env = env;
     b->fd = fd;
     b->pages = pages;

@@ -37,6 +37,7 @@ enum {
     LMDB_DATABASES_MAX = 20,
     LMDB_READERS_MAX = 16,
     LMDB_PATH_BYTES = 4096,
+    LMDB_DIRTY_PAGES_MAX = 128 * 1024, /* That LMDB holds in memory. */
     LMDB_BULK = 1, /* Place in lmdb_env.dbis of the only database that can be large. */
 };
 
@@ -47,9 +48,12 @@ struct lmdb_shared {
     _Atomic uint64_t tail_bytes; /* Preallocated after the last page. */
     _Atomic uint64_t commits;    /* Since open. */
     _Atomic uint64_t txn_id;     /* Of the last commit. */
-    atomic_bool is_full;         /* The last ordinary write found no space. */
-    atomic_bool is_broken;       /* A commit failed: nothing may be written any more. */
-    atomic_int os_error;         /* The errno of that failure. */
+    /* Pages that LMDB keeps from malloc: as many as the largest commit changed, without
+     * values of several pages. */
+    _Atomic uint64_t kept_bytes;
+    atomic_bool is_full;   /* The last ordinary write found no space. */
+    atomic_bool is_broken; /* A commit failed: nothing may be written any more. */
+    atomic_int os_error;   /* The errno of that failure. */
 };
 
 /* A reader: a read transaction that is reset between uses. What others free while it
@@ -100,11 +104,21 @@ struct lmdb_env {
     uint32_t marked_count; /* The first so many databases carry marks. */
     enum suspicion_file file;
     struct suspicion_thread *writer; /* Of the open write transaction. */
+    uint64_t long_pages;             /* Of its demand. */
     bool is_watched;                 /* See suspicion_watch_add(). */
     struct lmdb_shared shared;
     struct lmdb_env_options options; /* As opened; their path is this copy: */
     char path[LMDB_PATH_BYTES];
 };
+
+/* Returns what a value adds to lmdb_demand.long_pages. */
+static inline uint64_t lmdb_long_pages(size_t value_bytes, size_t page_bytes)
+{
+    const size_t header_bytes = 16;
+    uint64_t pages = (header_bytes + value_bytes + page_bytes - 1) / page_bytes;
+
+    return pages > 1 ? pages : 0;
+}
 
 /* ---- life ---- */
 
@@ -142,12 +156,13 @@ const struct lmdb_pages *lmdb_cursor_pages(MDB_cursor *cursor);
 
 /* What a transaction is going to need, roughly. */
 struct lmdb_demand {
-    uint64_t pages;     /* That it may dirty. */
-    uint64_t run_pages; /* Of long values: each lies on pages side by side. */
-    uint64_t row_bytes; /* Of all others; 0: not known. With them it is known how many
+    uint64_t pages;      /* That it may dirty. */
+    uint64_t run_pages;  /* Of long values: each lies on pages side by side. */
+    uint64_t row_bytes;  /* Of all others; 0: not known. With them it is known how many
                          * pages a commit can dirty at most in a tree of this size. */
-    bool urgent;        /* May use the reserve. */
-    bool frees;         /* Leads to less data: the quota does not apply. */
+    uint64_t long_pages; /* Of values that take two pages or more; for kept_bytes. */
+    bool urgent;         /* May use the reserve. */
+    bool frees;          /* Leads to less data: the quota does not apply. */
 };
 
 /* Begins a write transaction for which there is space.

@@ -745,6 +745,8 @@ static struct lmdb_demand demand_of(struct lmdb_store *ls, group_id group,
         d.pages += pages;
         if (pages > STATE_SMALL_ROW_PAGES) {
             d.run_pages += pages;
+            d.long_pages += lmdb_long_pages(ROW_HEAD_BYTES + rows[i].value.len,
+                                            ls->state.pages.bytes);
         } else if (rows[i].deleted) {
             d.row_bytes++; /* It adds nothing, but 0 would mean "not known". */
         } else {

@@ -334,6 +334,7 @@ static struct lmdb_demand demand_of(const struct log_rows_write *w, size_t page_
 
             d.pages += run;
             d.run_pages += run;
+            d.long_pages += lmdb_long_pages(len, page_bytes);
             len = 0;
         }
         d.row_bytes += LOG_ROWS_KEY_BYTES + ROW_NODE_BYTES + len;

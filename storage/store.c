@@ -17,6 +17,7 @@
 #include "storage/lmdb_store.h"
 #include "storage/log_v1.h"
 #include "storage/recover.h"
+#include "storage/store_memory.h"
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define STORE_MAP_BYTES (1ULL << 30)
@@ -236,6 +237,7 @@ static const struct store_ops lmdb_ops = {
     .scrub = lmdb_scrub,
     .rows_check = lmdb_rows_check,
     .stats = store_stats,
+    .memory_add = store_memory_add,
     .close = store_close,
 };
 

@@ -264,6 +264,7 @@ typedef void store_discarded_fn(void *ctx, const char *dir, const char *file);
 
 /* ---- the table ---- */
 
+struct memory_usage;
 struct store;
 
 struct store_ops {
@@ -442,6 +443,8 @@ struct store_ops {
                            void *ctx);
 
     void (*stats)(struct store *s, struct store_stats *out);
+    /* Adds the memory of the store. Loop thread. May be NULL. */
+    void (*memory_add)(struct store *s, struct memory_usage *u);
     /* Closes files and frees the object. No verb may be running. */
     void (*close)(struct store *s);
 };

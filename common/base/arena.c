@@ -6,18 +6,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/arena_internal.h"
 #include "common/base/err.h"
 
 #define ARENA_ALIGN ((size_t)16)
 
 #define ARENA_SPOILED_BYTES ((size_t)4096) /* Of what a test build gives back. */
-
-struct arena_block {
-    struct arena_block *next;
-    size_t size_bytes; /* Of data[]. */
-    size_t used_bytes; /* Of data[]. */
-    _Alignas(16) uint8_t data[];
-};
 
 /* ---- what is held, in test builds ---- */
 

@@ -25,7 +25,8 @@ SIM_SRC     := $(filter-out tests/sim/%main.c tests/sim/test_%,$(wildcard tests/
   client/kvctl/cluster/rescue_decide.c client/kvctl/backup/backup_merge.c \
   jepsen/verdict.c $(patsubst %,jepsen/checker/%.c,append cycles keys pairs)
 # What libkv contains besides its own objects, so that it can be used alone.
-KVBASE_SRC  := $(wildcard rpc/*.c) $(IO_SRC) $(TLS_SRC) $(UTIL_SRC) $(filter-out %/crc32c.c,$(BASE_SRC))
+KVBASE_SRC  := $(wildcard rpc/*.c) $(IO_SRC) \
+  $(filter-out %/crc32c.c %/heap.c %/memory_usage.c,$(TLS_SRC) $(UTIL_SRC) $(BASE_SRC))
 LLHTTP_OBJ  := $(patsubst $(LLHTTP_DIR)/%.c,$(O)/llhttp/%.o,$(LLHTTP_SRC))
 
 LIBBASE    := $(O)/libbase.a

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "common/util/memory_usage.h"
 #include "rpc/admin/credentials.h"
 #include "rpc/admin/fault_tolerance.h"
 #include "server/admin/diagnostics.h"
@@ -522,6 +523,24 @@ static void write_node(struct node *n, struct buf *b)
     gauge(b, "ranges", ranges_count(n->ranges), "Range requests in flight.");
 }
 
+static void write_memory(struct node *n, struct buf *b)
+{
+    struct memory_usage u;
+
+    if (n->env->ops->memory == NULL) {
+        return;
+    }
+    n->env->ops->memory(n->env, &u);
+    gauge(b, "memory_anonymous_bytes", u.anonymous_bytes,
+          "Resident memory of the process that no file backs (RssAnon); 0 if unknown.");
+    family(b, "memory_resident_bytes", "gauge",
+           "The part of kvd_memory_anonymous_bytes that serves each purpose.");
+    for (enum memory_purpose p = 0; p < MEMORY_PURPOSES_COUNT; p++) {
+        line(b, "kvd_memory_resident_bytes{purpose=\"%s\"} %zu",
+             memory_purpose_label(p), u.resident_bytes[p]);
+    }
+}
+
 static void seconds_left(struct buf *b, const char *file, uint64_t until_ms,
                          uint64_t wall_ms)
 {
@@ -853,6 +872,7 @@ static void write_stages(const struct node *n, struct buf *b)
 static void write_all(struct node *n, struct buf *b, bool with_users)
 {
     write_node(n, b);
+    write_memory(n, b);
     write_requests(n->request_stats, b);
     write_latency(n->request_stats, b);
     write_groups(n, b);

@@ -511,3 +511,12 @@ void history_check(const struct history *h)
     }
     KV_ASSERT(taken == h->taken_bytes);
 }
+
+void history_memory_add(const struct history *h, struct memory_usage *u)
+{
+    memory_add_buf(u, MEMORY_HISTORY, &h->batch);
+    memory_add_buf(u, MEMORY_HISTORY, &h->splices);
+    for (const struct history_chunk *c = h->first; c != NULL; c = c->next) {
+        memory_add_filled(u, MEMORY_HISTORY, c, sizeof *c + c->len);
+    }
+}

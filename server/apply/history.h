@@ -17,6 +17,7 @@
 #define KV_SERVER_APPLY_HISTORY_H
 
 #include "common/util/buf.h"
+#include "common/util/memory_usage.h"
 #include "storage/store.h"
 
 enum history_cause {
@@ -147,5 +148,7 @@ bool history_take(struct kv_bytes *io_changes, struct history_change *out);
 
 /* Asserts that taken_bytes is right. */
 void history_check(const struct history *h);
+
+void history_memory_add(const struct history *h, struct memory_usage *u);
 
 #endif

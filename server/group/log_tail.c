@@ -230,3 +230,12 @@ void log_tail_check(const struct log_tail *t)
     KV_ASSERT(bytes == t->bytes);
     KV_ASSERT(chunks_bytes == t->chunks_bytes);
 }
+
+void log_tail_memory_add(const struct log_tail *t, struct memory_usage *u)
+{
+    memory_add(u, MEMORY_LOG_TAILS, t->slots);
+    memory_add(u, MEMORY_LOG_TAILS, t->spare);
+    for (const struct tail_chunk *c = t->first; c != NULL; c = c->next) {
+        memory_add_filled(u, MEMORY_LOG_TAILS, c, sizeof *c + c->used_bytes);
+    }
+}

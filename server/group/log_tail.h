@@ -17,6 +17,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "common/util/memory_usage.h"
 #include "raft/types.h"
 
 struct tail_chunk;
@@ -84,5 +85,7 @@ struct kv_bytes log_tail_get(const struct log_tail *t, raft_index index);
 
 /* Asserts that its sums are those of the records and chunks. */
 void log_tail_check(const struct log_tail *t);
+
+void log_tail_memory_add(const struct log_tail *t, struct memory_usage *u);
 
 #endif

@@ -639,3 +639,30 @@ struct history_disk_stats history_disk_stats(const struct history_disk *d)
 {
     return d == NULL ? (struct history_disk_stats){0} : d->stats;
 }
+
+/* ---- memory ---- */
+
+static void jobs_memory_add(const struct history_job *j, struct memory_usage *u)
+{
+    for (; j != NULL; j = j->next) {
+        memory_add(u, MEMORY_HISTORY, j);
+        memory_add_buf(u, MEMORY_HISTORY, &j->data);
+    }
+}
+
+void history_disk_memory_add(const struct history_disk *d, struct memory_usage *u)
+{
+    if (d == NULL) {
+        return;
+    }
+    memory_add(u, MEMORY_HISTORY, d);
+    for (const struct chain *c = d->chains; c < d->chains + KV_GROUPS_MAX; c++) {
+        memory_add(u, MEMORY_HISTORY, c->blocks);
+        memory_add_buf(u, MEMORY_HISTORY, &c->encoder.data);
+        memory_add_buf(u, MEMORY_HISTORY, &c->encoder.references);
+        memory_add_buf(u, MEMORY_HISTORY, &c->encoder.bases);
+    }
+    /* The block that is being read is left out, because a disk thread changes it. */
+    jobs_memory_add(d->writes, u);
+    jobs_memory_add(d->cache, u);
+}

@@ -19,6 +19,7 @@
 #ifndef KV_SERVER_HISTORY_HISTORY_DISK_H
 #define KV_SERVER_HISTORY_HISTORY_DISK_H
 
+#include "common/util/memory_usage.h"
 #include "server/apply/history.h"
 #include "server/group/group.h"
 #include "server/history/history_block.h"
@@ -85,5 +86,8 @@ struct history_disk_stats {
     uint64_t added_bytes;      /* Since the start. */
 };
 struct history_disk_stats history_disk_stats(const struct history_disk *d);
+
+/* Adds the index, the unwritten blocks and the cache. NULL is fine. */
+void history_disk_memory_add(const struct history_disk *d, struct memory_usage *u);
 
 #endif

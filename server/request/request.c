@@ -438,3 +438,15 @@ void request_pool_check(const struct request_pool *p, uint64_t now_ms, bool is_q
         KV_ASSERT(item->req.arena.used_bytes == 0);
     }
 }
+
+void request_pool_memory_add(const struct request_pool *p, struct memory_usage *u)
+{
+    for (const struct request_slab *s = p->slabs; s != NULL; s = s->next) {
+        uint32_t count = s == p->slabs ? p->slab_used : REQUEST_SLAB_COUNT;
+
+        memory_add_filled(u, MEMORY_REQUESTS, s, count * sizeof *s->items);
+        for (uint32_t i = 0; i < count; i++) {
+            memory_add_arena(u, MEMORY_REQUESTS, &s->items[i].req.arena);
+        }
+    }
+}

@@ -15,6 +15,7 @@
 #define KV_SERVER_REQUEST_REQUEST_H
 
 #include "common/base/arena.h"
+#include "common/util/memory_usage.h"
 #include "raft/types.h"
 #include "rpc/msg.h"
 #include "server/request/lane.h"
@@ -247,5 +248,8 @@ void request_pool_check(const struct request_pool *p, uint64_t now_ms, bool is_q
 /* Moves the phase; asserts that the move is in the table. */
 void request_move(struct request *req, enum request_phase to);
 const char *request_phase_text(enum request_phase phase);
+
+/* Adds the requests in use and those that the pool keeps for reuse. */
+void request_pool_memory_add(const struct request_pool *p, struct memory_usage *u);
 
 #endif

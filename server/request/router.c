@@ -824,3 +824,10 @@ void router_check(const struct router *r, bool is_quiet)
     KV_ASSERT(forwarded == r->forwards.count);
     KV_ASSERT_IMPLIES(is_quiet, waiting + forwarded == 0);
 }
+
+void router_memory_add(const struct router *r, struct memory_usage *u)
+{
+    memory_add(u, MEMORY_REQUESTS, r);
+    memory_add(u, MEMORY_REQUESTS, r->forwards.cells);
+    memory_add_buf(u, MEMORY_REQUESTS, &r->message);
+}

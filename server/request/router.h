@@ -14,6 +14,7 @@
 #ifndef KV_SERVER_REQUEST_ROUTER_H
 #define KV_SERVER_REQUEST_ROUTER_H
 
+#include "common/util/memory_usage.h"
 #include "server/node.h"
 
 enum {
@@ -72,5 +73,7 @@ void router_stats_get(const struct router *r, struct router_stats *out);
 /* While a restore runs only it gets at keys, and only where that is known: asked when a
  * request comes, and again when it has waited. True: it was refused. */
 KV_MUST_CHECK bool router_refuses_closed(struct node *n, struct request *req);
+
+void router_memory_add(const struct router *r, struct memory_usage *u);
 
 #endif

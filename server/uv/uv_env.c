@@ -16,6 +16,7 @@
 #include "common/base/hash.h"
 #include "server/node.h"
 #include "server/uv/uv_machine.h"
+#include "server/uv/uv_memory.h"
 #include "server/uv/uv_tunnel.h"
 #include "server/uv/uv_monitor.h"
 
@@ -316,6 +317,11 @@ static bool op_tls(struct env *env, struct env_tls *out)
     return uv_tls_state(&env_of(env)->tls, out);
 }
 
+static void op_memory(struct env *env, struct memory_usage *out)
+{
+    uv_memory_measure(env_of(env), out);
+}
+
 static void op_machine(struct env *env, struct diag *out)
 {
     const struct uv_env *e = env_of(env);
@@ -358,6 +364,7 @@ static const struct env_ops uv_env_ops = {
     .certificates = op_certificates,
     .tls = op_tls,
     .machine = op_machine,
+    .memory = op_memory,
     .log = op_log,
     .halt = op_halt,
 };

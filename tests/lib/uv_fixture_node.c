@@ -2,6 +2,7 @@
 #include "tests/lib/uv_fixture_node.h"
 
 #include "common/base/check.h"
+#include "server/node_memory.h"
 
 struct stub stub;
 
@@ -143,6 +144,12 @@ bool node_stopped(const struct node *n)
 {
     (void)n;
     return stub.stopped && stub.stop_at_once;
+}
+
+void node_memory_add(struct node *n, struct memory_usage *u)
+{
+    (void)n;
+    (void)u;
 }
 
 /* These two replace server/disk.c. */

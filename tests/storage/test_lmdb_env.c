@@ -123,6 +123,42 @@ static void long_value(struct context *l, size_t pages)
 
 /* ---- space ---- */
 
+/* Writes `count` rows with values of `bytes` in one commit. */
+static void rows_commit(struct context *l, uint32_t count, size_t bytes)
+{
+    struct lmdb_demand d = {.pages = 2048,
+                            .long_pages = count * lmdb_long_pages(bytes, LMDB_PAGE)};
+    MDB_val value = {bytes, arena_zalloc(&l->arena, bytes)};
+    MDB_txn *txn;
+
+    assert_int_equal(lmdb_write_begin(&l->env, &d, &txn), 0);
+    for (uint32_t i = 0; i < count; i++) {
+        MDB_val key = {sizeof i, &i};
+
+        assert_int_equal(mdb_put(txn, l->env.dbis[2], &key, &value, 0), 0);
+    }
+    assert_int_equal(lmdb_write_end(&l->env, txn, 0), 0);
+}
+
+static void kept_bytes_are_the_single_pages_of_the_largest_commit(void **state)
+{
+    struct context *l = *state;
+    const size_t one_page = LMDB_PAGE - 100;
+
+    rows_commit(l, 50, 5 * LMDB_PAGE);
+    assert_in_range(l->env.shared.kept_bytes, LMDB_PAGE, 10 * LMDB_PAGE);
+
+    rows_commit(l, 300, one_page);
+    rows_commit(l, 1, one_page);
+    assert_in_range(l->env.shared.kept_bytes, 300 * LMDB_PAGE, 320 * LMDB_PAGE);
+
+    /* Pages that replace others count too, although the file's use does not grow. */
+    assert_int_equal(context_reopen(l), 0);
+    assert_in_range(l->env.shared.kept_bytes, 0, 10 * LMDB_PAGE);
+    rows_commit(l, 200, one_page);
+    assert_in_range(l->env.shared.kept_bytes, 200 * LMDB_PAGE, 220 * LMDB_PAGE);
+}
+
 static void pages_are_counted(void **state)
 {
     struct context *l = *state;
@@ -425,6 +461,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CASE(pages_are_counted),
+        CASE(kept_bytes_are_the_single_pages_of_the_largest_commit),
         CASE(the_quota_is_what_is_used_and_what_may_be_dirtied),
         CASE(the_file_grows_in_steps_up_to_the_map),
         CASE(only_urgent_writes_use_the_ballast),

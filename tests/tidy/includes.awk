@@ -23,7 +23,7 @@ BEGIN {
     may["storage"] = util " storage/ " raft_public
     may["server"] = "common/ server/ rpc/ storage/store.h storage/state.h " \
                     "storage/failpoint.h storage/suspicion.h storage/store_verify.h " \
-                    "storage/log_view.h " raft_public
+                    "storage/log_view.h storage/state_memory.h " raft_public
     may["server/apply"] = util " server/apply/ rpc/ storage/store.h storage/state.h " \
                           raft_public
     may["server/redis/eval"] = util " server/redis/eval/ server/apply/ rpc/ storage/store.h common/tls/secret.h"
