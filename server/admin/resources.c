@@ -4,6 +4,7 @@
 #include "server/auth/auth.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/config/config_keys.h"
 
 enum {
     /* An operator may choose large node ids, and replica ids start above them. So the
@@ -38,7 +39,8 @@ static struct diag_resource node_ids_of(const struct map *m)
     for (uint32_t i = 0; i < m->nodes_count; i++) {
         last = KV_MAX(last, m->nodes[i].id);
     }
-    return (struct diag_resource){"node_ids", UINT32_MAX - last, NODE_IDS_WARN};
+    last = KV_MIN(last, (uint32_t)CONFIG_NODE_ID_MAX);
+    return (struct diag_resource){"node_ids", CONFIG_NODE_ID_MAX - last, NODE_IDS_WARN};
 }
 
 uint32_t resources_list(const struct node *n,

@@ -21,7 +21,7 @@
 
 /* Ordered by topic; see topics[] in config_help.c. */
 const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
-    {"id", CONFIG_U32, AT(node.id), 1, 999999999, "N",
+    {"id", CONFIG_U32, AT(node.id), 1, CONFIG_NODE_ID_MAX, "N",
      "this node's id, unique in the cluster; required unless --join is set"},
     {"data-dir", CONFIG_PATH, AT(data_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
      "directory for this node's data, created if missing; required"},

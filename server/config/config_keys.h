@@ -12,6 +12,10 @@
 #include "server/config/config.h"
 
 enum {
+    CONFIG_NODE_ID_MAX = 999999999,
+};
+
+enum {
     CONFIG_KEYS_COUNT = 44,
     CONFIG_KEY_CLUSTER = 2, /* Position of initial-cluster. */
     CONFIG_NAME_BYTES = 64, /* More than any name of ours. */

@@ -268,11 +268,11 @@ static void each_resource_warns_before_it_runs_out(void **state)
     const uint64_t start = UINT64_C(1) << ROLLBACK_START_SHIFT;
     uint32_t spare = KV_GROUPS_MAX - 1 - map_last_group(&n->map);
 
-    assert_true(metrics_have(net, metrics_write, "\"node_ids\"} 4294967292\n"));
+    assert_true(metrics_have(net, metrics_write, "\"node_ids\"} 999999996\n"));
     assert_true(metrics_have(net, metrics_write, "\"node_ids\"} 1000\n"));
     WARNS_AFTER(n, "group_ids", n->map.last_group, KV_GROUPS_MAX - 1 - (spare + 4) / 5,
                 1);
-    WARNS_AFTER(n, "node_ids", n->map.last_node, UINT32_MAX - 1000, 1);
+    WARNS_AFTER(n, "node_ids", n->map.last_node, 999999999 - 1000, 1);
     WARNS_AFTER(n, "replica_ids", n->map.next, UINT32_MAX - (16u << 20), 1);
     WARNS_AFTER(n, "starts", n->boot_nonce, 13421772 * start, start);
     WARNS_AFTER(n, "users", n->auth->users.count, 8000, 1);
