@@ -637,18 +637,18 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
     submit(range(RPC_KV_RANGE, "c", "c"));
     advance(40);
     expect(
-        "#13 at 1011\n"
+        "#13 at 1012\n"
         "+30 #6 TIMEOUT group 1: timed out while node 3 was reading from its disk; try "
         "again\n"
         "= reads+1 reads_cold+7 not_done+1 served+512 waiting:6");
     world->reads_held = false;
     settle();
-    expect("#7 at 1011 4 found rev=1007 ttl=2591799958\n"
-           "#8 at 1011 [t 4 ttl=2591799958]\n"
-           "#9 at 1011 count=3\n"
-           "#10 at 1011 succeeded\n"
-           "#11 at 1011 succeeded [1006 33]\n"
-           "#12 at 1011 stale age=40 33 found rev=1006\n"
+    expect("#7 at 1012 4 found rev=1007 ttl=2591799958\n"
+           "#8 at 1012 [t 4 ttl=2591799958]\n"
+           "#9 at 1012 count=3\n"
+           "#10 at 1012 succeeded\n"
+           "#11 at 1012 succeeded [1006 33]\n"
+           "#12 at 1012 stale age=40 33 found rev=1006\n"
            "= reads+6 served+983");
     step_size_set(0);
 }
@@ -722,15 +722,15 @@ static void a_read_reports_its_stage_times(void **state)
     advance(20);
     world->reads_held = false;
     settle();
-    expect("+27 #6 at 1011 1 found rev=1004 disk:20 peers:7\n"
-           "+27 #7 at 1011 33 found rev=1006 queue:7 disk:20\n"
+    expect("+27 #6 at 1012 1 found rev=1004 disk:20 peers:7\n"
+           "+27 #7 at 1012 33 found rev=1006 queue:7 disk:20\n"
            "= reads+2 reads_cold+2 served+3");
-    submit_local(1012, get("x"));
+    submit_local(1013, get("x"));
     advance(30);
     submit(put("x", "1"));
-    expect("+30 1012 KV_PUT x\n"
-           "+30 #9 at 1012\n"
-           "+30 #8 at 1012 1 found apply:30\n"
+    expect("+30 1013 KV_PUT x\n"
+           "+30 #9 at 1013\n"
+           "+30 #8 at 1013 1 found apply:30\n"
            "= proposals+1 reads+1 reads_following+1 served+1");
 }
 
