@@ -73,6 +73,14 @@ func randomBelow(n int) int { return int(binary.BigEndian.Uint32(randomBytes(4))
 
 func randomID() string { return hex.EncodeToString(randomBytes(16)) }
 
+// orderedID returns an idempotency key: the time in seconds, and 96 random bits. Nodes store
+// results in the order of their keys, so results of the same age then share pages on disk.
+func orderedID(now time.Time) string {
+	id := randomBytes(16)
+	binary.BigEndian.PutUint32(id, uint32(now.Unix()))
+	return hex.EncodeToString(id)
+}
+
 func randomBytes(count int) []byte {
 	out := make([]byte, count)
 	if _, err := rand.Read(out); err != nil {

@@ -92,7 +92,7 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 	}
 	usesIdem := q.write && idemMethods[q.method] && q.params["session"] == nil
 	if usesIdem && q.params["idem"] == nil {
-		q.params["idem"] = randomID()
+		q.params["idem"] = orderedID(time.Now())
 	}
 	attemptCtx, cancel := context.WithCancel(ctx)
 	defer cancel()

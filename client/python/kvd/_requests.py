@@ -5,6 +5,7 @@ import copy
 import math
 import os
 import re
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Literal
 
@@ -104,7 +105,9 @@ class Requests:
         stamp = None
         if writes_keys and params.get("session") is None:
             if params.get("idem") is None:
-                params["idem"] = os.urandom(16).hex()
+                # Nodes store results in the order of their keys. With the time first, results of
+                # the same age share pages on disk.
+                params["idem"] = f"{int(time.time()):08x}{os.urandom(12).hex()}"
             if params.get("stamp") is None:
                 stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:
