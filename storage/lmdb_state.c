@@ -188,27 +188,32 @@ static int neighbour_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val
     return order_check(cursor, key, is_behind);
 }
 
+/* Puts the cursor on the first row from `wanted` on. */
+static int row_seek(MDB_cursor *cursor, struct kv_bytes wanted, MDB_val *key,
+                    MDB_val *value)
+{
+    int rc;
+
+    *key = lmdb_val(wanted);
+    rc = mdb_cursor_get(cursor, key, value, MDB_SET_RANGE);
+    return rc == MDB_NOTFOUND ? KV_EDAMAGED : rc; /* The mark is behind every row. */
+}
+
 /* Is there truly no row at `wanted`? A flipped bit in a key, in a page's order or in a
  * branch page would make LMDB miss it: then the rows around the place are out of order
- * or fail their checksums. 0 or KV_EDAMAGED. The cursor is left on the row behind. */
-static int miss_check(MDB_cursor *cursor, struct kv_bytes wanted, MDB_val *key,
-                      MDB_val *value)
+ * or fail their checksums. 0 or KV_EDAMAGED. The cursor is on the row behind, from
+ * row_seek(), and is left there. */
+static int gap_check(MDB_cursor *cursor, struct kv_bytes wanted, MDB_val *key,
+                     MDB_val *value)
 {
     MDB_val before_key = lmdb_val(wanted);
     MDB_val before_value;
     int rc;
 
-    *key = lmdb_val(wanted);
-    rc = mdb_cursor_get(cursor, key, value, MDB_SET_RANGE);
-    if (rc == MDB_NOTFOUND) {
-        return KV_EDAMAGED; /* The mark is behind every row. */
-    }
-    if (rc == 0 && kv_bytes_compare(lmdb_bytes(key), wanted) < 0) {
+    if (kv_bytes_compare(lmdb_bytes(key), wanted) < 0) {
         return KV_EDAMAGED;
     }
-    if (rc == 0) {
-        rc = neighbour_check(cursor, key, value, wanted, true, NULL);
-    }
+    rc = neighbour_check(cursor, key, value, wanted, true, NULL);
     if (rc == 0) {
         rc = mdb_cursor_get(cursor, &before_key, &before_value, MDB_PREV);
         if (rc == MDB_NOTFOUND) {
@@ -228,6 +233,15 @@ static int miss_check(MDB_cursor *cursor, struct kv_bytes wanted, MDB_val *key,
     return rc == KV_EFORMAT ? KV_EDAMAGED : rc;
 }
 
+/* As gap_check(), wherever the cursor is. */
+static int miss_check(MDB_cursor *cursor, struct kv_bytes wanted, MDB_val *key,
+                      MDB_val *value)
+{
+    int rc = row_seek(cursor, wanted, key, value);
+
+    return rc != 0 ? rc : gap_check(cursor, wanted, key, value);
+}
+
 static int missing_row(struct lmdb_store *ls, MDB_txn *txn, struct kv_bytes wanted)
 {
     MDB_cursor *cursor;
@@ -245,6 +259,28 @@ static int missing_row(struct lmdb_store *ls, MDB_txn *txn, struct kv_bytes want
     return rc == 0 ? KV_ENOTFOUND : rc;
 }
 
+/* As mdb_get() and missing_row() together, for a row that probably does not exist: one
+ * descent of the tree serves both. Returns 0, KV_ENOTFOUND, KV_EDAMAGED or an LMDB
+ * code. */
+static int unlikely_row_get(struct lmdb_store *ls, MDB_txn *txn, struct kv_bytes wanted,
+                            MDB_val *out_value)
+{
+    MDB_cursor *cursor;
+    MDB_val key;
+    int rc = mdb_cursor_open(txn, ls->state.dbis[STATE_ROWS], &cursor);
+
+    if (rc != 0) {
+        return rc;
+    }
+    rc = row_seek(cursor, wanted, &key, out_value);
+    if (rc == 0 && !kv_bytes_equal(lmdb_bytes(&key), wanted)) {
+        rc = gap_check(cursor, wanted, &key, out_value);
+        rc = rc == 0 ? KV_ENOTFOUND : rc;
+    }
+    mdb_cursor_close(cursor);
+    return rc;
+}
+
 /* Finds a row in a read transaction; *out is a view into it. found: where rows were
  * found before, or NULL. 0, KV_ENOTFOUND, KV_EDAMAGED, an LMDB code. */
 static int row_find(struct lmdb_store *ls, MDB_txn *txn, struct hash_index *found,
@@ -258,12 +294,18 @@ static int row_find(struct lmdb_store *ls, MDB_txn *txn, struct hash_index *foun
     struct kv_bytes there;
     int rc;
 
-    if (found != NULL && hash_index_find(found, wanted, &there)) {
+    if (kind == ROW_RECEIPT) {
+        /* Most are missing. One that is found is about to be replaced or deleted, and
+         * would only displace a key from the index. */
+        found = NULL;
+        rc = unlikely_row_get(ls, txn, wanted, &value);
+    } else if (found != NULL && hash_index_find(found, wanted, &there)) {
         return row_decode(group, kind, key, there, out);
-    }
-    rc = mdb_get(txn, ls->state.dbis[STATE_ROWS], &mkey, &value);
-    if (rc == MDB_NOTFOUND) {
-        return missing_row(ls, txn, wanted);
+    } else {
+        rc = mdb_get(txn, ls->state.dbis[STATE_ROWS], &mkey, &value);
+        if (rc == MDB_NOTFOUND) {
+            return missing_row(ls, txn, wanted);
+        }
     }
     if (rc == 0 && lmdb_page_is_inline(&ls->state.pages, mkey.mv_size, value.mv_size)) {
         if (!lmdb_page_leaf_ok(&ls->state.pages, value.mv_data)) {
@@ -490,28 +532,47 @@ int lmdb_state_row_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
     return rc;
 }
 
-/* Writes or deletes the rows of a delta. */
+/* Writes or deletes one row of a delta. */
+static int row_write(struct lmdb_store *ls, MDB_cursor *cursor, group_id group,
+                     uint32_t generation, const struct row *r)
+{
+    uint8_t room[STATE_KEY_BYTES_MAX];
+    MDB_val key = lmdb_val(lmdb_state_key(group, generation, r->kind, r->key, room));
+    MDB_val value = {ROW_HEAD_BYTES + r->value.len, NULL};
+    int rc;
+
+    lmdb_defrag_note(&ls->state, &key);
+    if (!r->deleted) {
+        rc = mdb_cursor_put(cursor, &key, &value, MDB_RESERVE);
+        if (rc == 0) {
+            row_encode(group, r, value.mv_data);
+        }
+        return rc;
+    }
+    rc = mdb_cursor_get(cursor, &key, NULL, MDB_SET);
+    if (rc != 0) {
+        return rc == MDB_NOTFOUND ? 0 : rc; /* It came and went between checkpoints. */
+    }
+    return mdb_cursor_del(cursor, 0);
+}
+
+/* Writes or deletes the rows of a delta. They are in order and share a cursor, so a row
+ * on the leaf of the previous one needs no descent of the tree. */
 static int rows_write(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                       uint32_t generation, const struct row *rows, size_t count)
 {
-    int rc = 0;
+    MDB_cursor *cursor;
+    int rc = mdb_cursor_open(txn, ls->state.dbis[STATE_ROWS], &cursor);
 
+    if (rc != 0) {
+        return rc;
+    }
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        uint8_t room[STATE_KEY_BYTES_MAX];
-        MDB_val key;
-
         KV_ASSERT(row_fits(&rows[i]));
         store_warm_delta(ls, group, rows, count, i);
-        if (!rows[i].deleted) {
-            rc = lmdb_state_row_put(ls, txn, group, generation, &rows[i]);
-            continue;
-        }
-        key = lmdb_val(
-            lmdb_state_key(group, generation, rows[i].kind, rows[i].key, room));
-        lmdb_defrag_note(&ls->state, &key);
-        rc = mdb_del(txn, ls->state.dbis[STATE_ROWS], &key, NULL);
-        rc = rc == MDB_NOTFOUND ? 0 : rc; /* It came and went between checkpoints. */
+        rc = row_write(ls, cursor, group, generation, &rows[i]);
     }
+    mdb_cursor_close(cursor);
     return rc;
 }
 

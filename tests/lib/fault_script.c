@@ -102,7 +102,7 @@ static int state_write(struct store *s, group_id group, raft_index index,
     for (uint32_t i = first; rc == 0 && i < first + puts; i++) {
         char key[24];
         struct row row = {
-            .kind = i % 5 == 0 ? ROW_META : ROW_KV, .slot = 3, .rev = index};
+            .kind = i % 5 == 0 ? ROW_RECEIPT : ROW_KV, .slot = 3, .rev = index};
 
         snprintf(key, sizeof key, "key-%04u", i);
         row.key = kv_bytes_str(key);

@@ -34,7 +34,7 @@ const char *fault_script_name(const struct fault_script *f, uint32_t step);
 int fault_script_step(const struct fault_script *f, struct store *s, uint32_t step);
 
 /* Checkpoints `rows` small rows of a group at its entry `index`; "key-0000" and so on,
- * every fourth is deleted, every fifth of kind ROW_META. */
+ * every fourth is deleted, every fifth of kind ROW_RECEIPT. */
 int fault_script_fill(struct store *s, group_id group, raft_index index, uint32_t rows);
 
 #endif

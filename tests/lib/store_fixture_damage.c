@@ -69,6 +69,7 @@ static void read_log(struct store *s, group_id g, struct damage_reads *a)
 
 static void read_state(struct store *s, group_id g, struct damage_reads *a)
 {
+    static const uint8_t kinds[] = {ROW_KV, ROW_RECEIPT};
     struct state_meta meta = {0};
     struct row *rows = NULL;
     uint32_t count = 0;
@@ -81,20 +82,19 @@ static void read_state(struct store *s, group_id g, struct damage_reads *a)
     for (uint32_t i = 0; i < DAMAGE_KEYS; i++) {
         char key[24];
         struct row row = {0};
-        uint8_t kind = i % 5 == 0 ? ROW_META : ROW_KV;
+        uint8_t kind = i % 5 == 0 ? ROW_RECEIPT : ROW_KV;
 
         snprintf(key, sizeof key, "key-%04u", i);
         rc = s->ops->state_get(s, g, kind, kv_bytes_str(key), &arena, &row);
         hash = rc == 0 ? row_hash(&row) : 0;
         record(a, rc, &hash, sizeof hash);
     }
-    for (unsigned kind = ROW_KV; kind <= ROW_META; kind++) {
-        rc = s->ops->state_range(s,
-                                 &(struct store_span){.group = g,
-                                                      .kind = (uint8_t)kind,
-                                                      .rows_max = 10000,
-                                                      .bytes_max = SIZE_MAX},
-                                 &arena, &rows, &count);
+    for (size_t k = 0; k < KV_ARRAY_COUNT(kinds); k++) {
+        rc = s->ops->state_range(
+            s,
+            &(struct store_span){
+                .group = g, .kind = kinds[k], .rows_max = 10000, .bytes_max = SIZE_MAX},
+            &arena, &rows, &count);
         hash = 0;
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             uint64_t one = row_hash(&rows[i]);
