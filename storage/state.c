@@ -493,28 +493,55 @@ int state_put(struct state *st, const struct row *r)
     return 0;
 }
 
-int state_del(struct state *st, uint8_t kind, struct kv_bytes key, bool *out_existed)
+/* Replaces the row that `old` describes, if there is one, by a tombstone. */
+static int row_delete(struct state *st, uint8_t kind, struct kv_bytes key,
+                      const struct old_row *old)
 {
     struct row tombstone = {.kind = kind, .deleted = true, .key = key};
-    struct old_row old;
-    int rc;
 
     KV_ASSERT(row_fits(&tombstone));
-    rc = old_row_read(st, kind, key, true, &old);
-    if (rc != 0) {
-        return rc;
-    }
-    if (old.exists && !st->is_gathering) {
-        observe(st, &old, &tombstone);
-        rc = change(st, &tombstone, row_hash(&tombstone), &old);
+    if (old->exists && !st->is_gathering) {
+        int rc;
+
+        observe(st, old, &tombstone);
+        rc = change(st, &tombstone, row_hash(&tombstone), old);
         if (rc != 0) {
             return rc;
         }
-        meta_without(&st->meta, &old);
+        meta_without(&st->meta, old);
     }
     st->deletes_dropped += st->is_gathering;
-    *out_existed = old.exists;
     return 0;
+}
+
+int state_del(struct state *st, uint8_t kind, struct kv_bytes key, bool *out_existed)
+{
+    struct old_row old;
+    int rc = old_row_read(st, kind, key, true, &old);
+
+    if (rc == 0) {
+        rc = row_delete(st, kind, key, &old);
+    }
+    if (rc == 0) {
+        *out_existed = old.exists;
+    }
+    return rc;
+}
+
+int state_del_found(struct state *st, const struct row *found)
+{
+    struct old_row old = {0};
+
+    KV_ASSERT(!found->omitted);
+    /* A row that no delta has is unchanged since the store returned it. */
+    if (!old_row_known(st, found->kind, found->key, &old)) {
+        st->store_reads++;
+        old = (struct old_row){.exists = true,
+                               .hash = row_hash(found),
+                               .bytes = found->key.len + found->value.len,
+                               .row = *found};
+    }
+    return row_delete(st, found->kind, found->key, &old);
 }
 
 void state_trim(struct state *st)

@@ -131,6 +131,10 @@ KV_MUST_CHECK int state_put(struct state *st, const struct row *r);
 KV_MUST_CHECK int state_del(struct state *st, uint8_t kind, struct kv_bytes key,
                             bool *out_existed);
 
+/* As state_del(), without reading the store. state_range() must have returned `found`,
+ * and no checkpoint may have ended since. */
+KV_MUST_CHECK int state_del_found(struct state *st, const struct row *found);
+
 /* Sees each row of one kind that is about to change: as it is (NULL: there is none, or
  * it is replaced and was not looked at) and as it will be (`deleted`: not any more).
  * Views for the length of the call; the observer must not touch the state. NULL: nobody

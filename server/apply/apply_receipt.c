@@ -664,7 +664,6 @@ int apply_receipt_sweep(struct apply *a, const struct command *c, uint64_t time_
 
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         uint64_t until_ms = 0;
-        bool existed;
 
         if (!apply_receipt_until(rows[i].value, &until_ms)) {
             return KV_EFORMAT;
@@ -673,7 +672,7 @@ int apply_receipt_sweep(struct apply *a, const struct command *c, uint64_t time_
             a->receipts_expired++;
             rc = apply_attempt_is_record(rows[i].key)
                      ? apply_attempt_forget(a, &rows[i])
-                     : state_del(a->st, ROW_RECEIPT, rows[i].key, &existed);
+                     : state_del_found(a->st, &rows[i]);
         }
     }
     return rc;

@@ -433,6 +433,38 @@ static void a_change_asks_the_store_once_after_a_look(void **state)
     assert_int_equal(state_meta_get(f->state)->rows_count, 2);
 }
 
+/* One row is only in the store, which is then damaged; one is replaced after the range,
+ * and one is only in the delta. */
+static void rows_of_a_range_are_deleted_without_the_store(void **state)
+{
+    struct fixture *f = *state;
+    struct row *rows;
+    uint32_t count;
+    bool more;
+
+    put(f, "a", "1");
+    put(f, "b", "2");
+    checkpoint(f);
+    put(f, "c", "3");
+    assert_int_equal(state_range(f->state, ROW_KV, kv_bytes(NULL, 0), kv_bytes(NULL, 0),
+                                 10, 4096, &f->arena, &rows, &count, &more),
+                     0);
+    assert_int_equal(count, 3);
+    put(f, "b", "longer");
+    assert_true(mem_store_flip_row(f->disk, 0, ROW_KV, rows[0].key, 3));
+    for (uint32_t i = 0; i < count; i++) {
+        assert_int_equal(state_del_found(f->state, &rows[i]), 0);
+    }
+    assert_true(mem_store_flip_row(f->disk, 0, ROW_KV, rows[0].key, 3));
+    checkpoint(f);
+    value_is(f, "a", NULL);
+    value_is(f, "b", NULL);
+    value_is(f, "c", NULL);
+    assert_int_equal(state_meta_get(f->state)->state_hash, 0);
+    assert_int_equal(state_meta_get(f->state)->rows_count, 0);
+    assert_int_equal(state_meta_get(f->state)->rows_bytes, 0);
+}
+
 static void a_read_finds_what_a_get_finds(void **state)
 {
     struct fixture *f = *state;
@@ -652,6 +684,8 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(a_change_asks_the_store_once_after_a_look,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(the_lookups_of_a_digest_hide_no_later_change,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(rows_of_a_range_are_deleted_without_the_store,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(a_look_ends_with_a_checkpoint, setup, teardown),
         cmocka_unit_test_setup_teardown(
