@@ -10,6 +10,10 @@ void state_memory_add(const struct state *st, struct memory_usage *u)
     }
     memory_add(u, MEMORY_GROUPS, st);
     memory_add_arena(u, MEMORY_GROUPS, &st->scratch);
+    memory_add(u, MEMORY_DELTAS, st->gaps.items);
+    for (uint32_t i = 0; i < st->gaps.count; i++) {
+        memory_add(u, MEMORY_DELTAS, st->gaps.items[i]);
+    }
     for (size_t i = 0; i < KV_ARRAY_COUNT(st->deltas); i++) {
         memory_add_arena(u, MEMORY_DELTAS, &st->deltas[i].arena);
     }
