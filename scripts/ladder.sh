@@ -150,6 +150,9 @@ tier_long() {
   if part clients; then
     stage clients - e2e T=539 ROWS=. AT_ONCE=3
   fi
+  if part ageing; then
+    stage ageing - e2e T=546 CYCLES=20
+  fi
   if part links; then
     stage links - e2e T=524 ROWS=faults
     stage links-harmless - e2e T=524 ROWS=harmless
