@@ -208,11 +208,11 @@ static void merge_seek_deltas(struct merge *m, struct kv_bytes key)
 /* Reads a small batch from `key` on. */
 static int merge_fetch_first(struct merge *m, struct kv_bytes key)
 {
-    uint32_t count =
-        m->rows_left < STATE_BATCH_WHOLE ? m->rows_left + 1 : STATE_BATCH_FIRST;
+    uint32_t count = step_size(m->rows_left < STATE_BATCH_WHOLE ? m->rows_left + 1
+                                                                : STATE_BATCH_FIRST);
 
     m->work_bytes += STATE_SEEK_WORK_BYTES; /* Further batches count by their rows. */
-    return merge_fetch(m, key, step_size(count));
+    return merge_fetch(m, key, count);
 }
 
 /* ---- gaps ---- */
