@@ -21,7 +21,11 @@ from pathlib import Path
 import rpc
 
 ROUNDS_PER_SECOND = 6
-BATCH = 10  # Keys, sessions and locks per round. Each group forgets tokens after 10,000 locks.
+BATCH = 10  # Keys, sessions and locks per round.
+# A group remembers the tokens of 10,000 locks, and then one token for each slot of locks. These two
+# numbers let both tables reach their limits before the middle of the run.
+WRITES_PER_LOCK = 4
+LOCK_SLOTS = 256
 VALUE = b"v" * 256
 TTL_MS = 2000
 IDEM_TTL_MS = 20_000
@@ -82,11 +86,13 @@ def churn_sessions(client, names):
 
 
 def churn_locks(client, names):
-    """Each lock guards one write. Half are released, and the others expire."""
+    """Each lock guards a few writes. Half of the locks are released, and the others expire."""
     options = {"owner": "ageing", "ttl_ms": TTL_MS, "attempt": time.time_ns() // 1000}
-    grants = client.many([("lock.acquire", f"order/{name}", options) for name in names])
-    held = [(f"order/{name}", grant[b"token"]) for name, grant in zip(names, grants) if grant and grant[b"acquired"]]
-    client.many([("kv.put", f"stock/{token % 1000}", VALUE, {"fence": [lock, token]}) for lock, token in held])
+    locks = [f"order/{{{int(name) % LOCK_SLOTS}}}/{name}" for name in names]
+    grants = client.many([("lock.acquire", lock, options) for lock in locks])
+    held = [(lock, grant[b"token"]) for lock, grant in zip(locks, grants) if grant and grant[b"acquired"]]
+    client.many([("kv.put", f"stock/{(token + offset) % 1000}", VALUE, {"fence": [lock, token]})
+                 for lock, token in held for offset in range(WRITES_PER_LOCK)])
     client.many([("lock.release", lock, token) for lock, token in held[::2]])
 
 
