@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """tests/e2e/limits.py - the numbers of docs/limits.md are those of the source.
 
-limits.tsv has a line for each row of the page: its item, and a comma-separated expression for
-each number in its column "Limit". Sizes are in bytes and times in ms. An expression may use:
+limits.tsv has a line for each row that has a column "Limit": its item, and a comma-separated
+expression for each number in that column. Sizes are in bytes and times in ms. An expression may use:
 
     NAME                 an enum member or a macro, in any source file
     node.FIELD           a default of node_config_init()
@@ -64,7 +64,8 @@ def numbers(cell):
 
 def differences():
     page = pathlib.Path("docs/limits.md").read_text()
-    rows = [row for row in re.findall(r"^\| (.+?) \| (.+?) \|", page, re.M) if row[0] != "Item"]
+    tables = re.findall(r"^\| Item \| Limit \|.*\n((?:\|.*\n)+)", page, re.M)
+    rows = re.findall(r"^\| (.+?) \| (.+?) \|", "".join(tables), re.M)
     lines = pathlib.Path("tests/e2e/limits.tsv").read_text().splitlines()
     expressions = dict(line.split("\t") for line in lines)
     names = {"node": defaults("node_config_init"), "group": defaults("group_limits_init"),
