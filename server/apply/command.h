@@ -329,6 +329,12 @@ KV_MUST_CHECK int command_decode(struct kv_bytes payload, struct command *out);
  * the rows that it meets. Plain puts and deletes take effect in any case. */
 bool command_is_conditional(struct kv_bytes payload);
 
+/* Returns the kind of an encoded command, which must have at least two bytes. */
+static inline enum command_kind command_kind_of(struct kv_bytes payload)
+{
+    return (enum command_kind)payload.data[1];
+}
+
 const struct command_traits *command_traits(enum command_kind kind);
 
 static inline bool command_is(enum command_kind kind, unsigned flag)

@@ -22,7 +22,6 @@
 #include "server/peer/peers.h"
 
 enum {
-    KIND_AT = 1,          /* In the payload of every command. */
     PACE_STEPS = 64,      /* Bulk steps whose indexes a leader remembers. */
     PACE_WINDOW = 4,      /* Steps in a voter's log that it has not applied. */
     PACE_DELAY_MS = 1000, /* The longest delay of one step. */
@@ -138,7 +137,7 @@ void group_pace_applied(struct group *g, const struct raft_entry *entry,
                         const struct apply_result *result)
 {
     struct group_pace *p = g->pace_state;
-    enum command_kind kind = entry->payload.data[KIND_AT];
+    enum command_kind kind = command_kind_of(entry->payload);
     bool is_bulk = is_bulk_step(g, kind, result);
 
     if (kind == COMMAND_EXPIRE) {

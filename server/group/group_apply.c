@@ -385,7 +385,7 @@ static bool is_costly(const struct raft_entry *entry)
     if (entry->type != RAFT_ENTRY_COMMAND || entry->payload.len < 2) {
         return false;
     }
-    keys = command_traits((enum command_kind)entry->payload.data[1])->keys;
+    keys = command_traits(command_kind_of(entry->payload))->keys;
     return keys == COMMAND_KEYS_ALL || keys == COMMAND_KEYS_WIDE;
 }
 
@@ -454,7 +454,7 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
     group_backlog_set(g,
                       g->backlog_bytes - KV_MIN(g->backlog_bytes, entry.payload.len));
     if (entry.type == RAFT_ENTRY_COMMAND) {
-        if (entry.payload.data[1] == COMMAND_EXPIRE) {
+        if (command_kind_of(entry.payload) == COMMAND_EXPIRE) {
             group_store_expired(g);
         } else {
             group_store_touched(g);
