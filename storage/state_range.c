@@ -183,7 +183,9 @@ static const struct row *merge_next(struct merge *m)
         return NULL;
     }
     if (s != NULL && kv_bytes_equal(s->key, best->key)) {
-        m->work_bytes += s != best && !m->keys_only ? s->value.len : 0;
+        if (s != best && !m->keys_only) {
+            m->work_bytes += s->value.len; /* It was copied, but is not returned. */
+        }
         m->batch_at++;
     }
     if (f != NULL && kv_bytes_equal(f->key, best->key)) {
@@ -192,8 +194,10 @@ static const struct row *merge_next(struct merge *m)
     if (a != NULL && kv_bytes_equal(a->key, best->key)) {
         delta_cursor_next(&m->active);
     }
-    m->tombstones += best->deleted;
-    m->work_bytes += best->deleted || m->keys_only ? STATE_ROW_WORK_BYTES : 0;
+    if (best->deleted || m->keys_only) {
+        m->tombstones += best->deleted;
+        m->work_bytes += STATE_ROW_WORK_BYTES;
+    }
     return best;
 }
 
@@ -254,7 +258,7 @@ static void run_end(struct merge *m, struct kv_bytes end)
     const struct run *run = &m->run;
     bool is_long = run->has_jumped || run->tombstones >= gap_tombstones();
 
-    if (run->tombstones > 0 && is_long && !m->is_incomplete) {
+    if (is_long && !m->is_incomplete) {
         end.len = KV_MIN(end.len, (size_t)ROW_BEGIN_BYTES_MAX); /* No key is longer. */
         state_gaps_add(&m->st->gaps, (struct state_gap){m->kind, run->begin, end});
     }
@@ -301,7 +305,9 @@ static int merge_next_live(struct merge *m, size_t count, const struct row **out
     if (rc != 0) {
         return rc;
     }
-    run_end(m, r != NULL ? r->key : m->end);
+    if (m->run.tombstones > 0) {
+        run_end(m, r != NULL ? r->key : m->end);
+    }
     m->run = (struct run){0};
     *out_row = r;
     return 0;
