@@ -7,12 +7,17 @@
  * one of a slot is the slot's `ack`. A server keeps 128 results of a session per slot,
  * so a write that would be further than that behind the oldest one waits here, in the
  * same bucket.
+ *
+ * Writes of one key prefer the option ack_all, with which a server keeps one row of
+ * results per group instead of one per slot. They count as a slot of their own. If that
+ * has no room, as behind a write that gets no answer, a write uses its key's slot.
  */
 #include "client/client.h"
 
 #include "client/failover.h"
 #include "rpc/error_detail.h"
 #include "rpc/feature_level.h"
+#include "rpc/method.h"
 #include "rpc/slot.h"
 
 #define SESSION_TIME_MS_MAX 999999999999999ull
@@ -21,6 +26,11 @@ enum {
     SESSION_WINDOW = 128, /* Results that a server keeps (RECEIPT_RESULTS_MAX there). */
     ATTEMPT_RESTAMPS_MAX = 3,
     SESSION_DELRANGES = KV_SLOTS, /* A slot of their own: servers keep them apart. */
+    SESSION_ALL = KV_SLOTS + 1,   /* Likewise for the writes with ack_all. */
+    /* A server rewrites all of a row's results for each write. */
+    SESSION_ALL_WINDOW = 32,
+    /* Every move of slots copies the rows of ack_all, so brief sessions make none. */
+    SESSION_ALL_AFTER = 8,
 };
 
 /* ---- rings of calls ---- */
@@ -92,6 +102,22 @@ void kv_session_join(struct kv_call *call)
     }
 }
 
+/* `oldest` is the oldest open write of a slot, or NULL. */
+static bool window_has_room(const struct kv_call *oldest, uint64_t window)
+{
+    return oldest == NULL || oldest->newest + 1 - oldest->ordinal < window;
+}
+
+static bool may_ack_all(const struct kv_call *call)
+{
+    struct kv_client *c = call->client;
+
+    return c->cluster_level >= LEVEL_AGE && c->session.seq_next > SESSION_ALL_AFTER &&
+           (method_rows[call->request.method].options & RPC_OPT(ack_all)) != 0 &&
+           window_has_room(ring_find(&bucket_of(c, SESSION_ALL)->live, SESSION_ALL),
+                           SESSION_ALL_WINDOW);
+}
+
 bool kv_session_admit(struct kv_call *call)
 {
     struct kv_client *c = call->client;
@@ -102,10 +128,15 @@ bool kv_session_admit(struct kv_call *call)
     if (!is_numbered(call) || call->seq != 0) {
         return true;
     }
-    oldest = ring_find(&b->live, call->slot);
     waiting = ring_find(&b->waiting, call->slot);
+    /* A write must not overtake those that wait for a number in its slot. */
+    if (waiting == NULL && may_ack_all(call)) {
+        call->slot = SESSION_ALL;
+        b = bucket_of(c, SESSION_ALL);
+    }
+    oldest = ring_find(&b->live, call->slot);
     if ((waiting != NULL && waiting != call) ||
-        (oldest != NULL && oldest->newest + 1 - oldest->ordinal >= SESSION_WINDOW)) {
+        !window_has_room(oldest, SESSION_WINDOW)) {
         if (call->session_link.next == NULL) {
             call_link_append(&b->waiting, &call->session_link);
         }
@@ -221,6 +252,10 @@ void kv_session_stamp(struct kv_call *call)
     o->ack = ring_find(&bucket_of(c, call->slot)->live, call->slot)->seq;
     o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
               RPC_OPT_BIT(RPC_OPT_ack);
+    if (call->slot == SESSION_ALL) {
+        o->ack_all = true;
+        o->has |= RPC_OPT(ack_all);
+    }
     KV_ASSERT(o->ack <= o->seq);
 }
 

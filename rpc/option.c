@@ -281,6 +281,9 @@ static const char *deduplication_error(const struct rpc_options *o)
     if (!has_session && (o->has & (RPC_OPT(seq) | RPC_OPT(ack))) != 0) {
         return "options seq and ack need session";
     }
+    if (!has_session && (o->has & RPC_OPT(ack_all)) != 0) {
+        return "option ack_all needs session";
+    }
     if (o->ack > o->seq) {
         return "option ack must not exceed seq";
     }

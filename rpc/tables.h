@@ -181,7 +181,10 @@
       "The number of changes after `pos` that a node's poll has already fetched.")     \
     X(fail_fast, BOOL, 0, 0, 0,                                                        \
       "A node that is [cut off](#cut-off-nodes) from the quorum fails with "           \
-      "`NO_LEADER` at once, instead of waiting for a leader.")
+      "`NO_LEADER` at once, instead of waiting for a leader.")                         \
+    X(ack_all, BOOL, 0, 0, LEVEL_AGE,                                                  \
+      "`ack` covers the session's writes that have this option, in [all slots]"        \
+      "(#exactly-once). Must be the same in every retry.")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
@@ -214,13 +217,14 @@
      RPC_OPT(restore))
 #define RPC_TAKES_TXN      (RPC_TAKES_WRITE | RPC_OPT(one_slot))
 #define RPC_TAKES_END      (RPC_TAKES_ANY | RPC_OPT(w))
-#define RPC_TAKES_PUT      (RPC_TAKES_WRITE | RPC_OPT(ttl_ms) | RPC_OPT(if_rev))
+#define RPC_TAKES_ONE_KEY  (RPC_TAKES_WRITE | RPC_OPT(ack_all))
+#define RPC_TAKES_PUT      (RPC_TAKES_ONE_KEY | RPC_OPT(ttl_ms) | RPC_OPT(if_rev))
 #define RPC_TAKES_FILL                                                                 \
     (RPC_TAKES_PUT | RPC_OPT(fill) | RPC_OPT(long_ttl_ms) | RPC_OPT(lease))
-#define RPC_TAKES_DEL      (RPC_TAKES_WRITE | RPC_OPT(if_rev))
+#define RPC_TAKES_DEL      (RPC_TAKES_ONE_KEY | RPC_OPT(if_rev))
 #define RPC_TAKES_APPEND   (RPC_TAKES_WRITE | RPC_OPT(ttl_ms))
 #define RPC_TAKES_DELRANGE (RPC_TAKES_WRITE | RPC_OPT(limit) | RPC_OPT(prefix))
-#define RPC_TAKES_UPDATE   (RPC_TAKES_WRITE | RPC_OPT(ttl_ms) | RPC_OPT(keep_ttl))
+#define RPC_TAKES_UPDATE   (RPC_TAKES_ONE_KEY | RPC_OPT(ttl_ms) | RPC_OPT(keep_ttl))
 #define RPC_TAKES_RELEASE                                                              \
     (RPC_TAKES_ANY | RPC_OPT(owner) | RPC_OPT(attempt) | RPC_OPT(waiter))
 #define RPC_TAKES_CAMPAIGN                                                             \

@@ -64,13 +64,21 @@ bool apply_receipt_until(struct kv_bytes value, uint64_t *out_until_ms)
     return true;
 }
 
+/* Returns the slot in the key of the command's receipt. */
+static uint16_t receipt_slot(const struct apply *a, const struct command *c)
+{
+    if (c->session.ack_all || (c->kind == COMMAND_KV_DELRANGE && a->move.has_begun)) {
+        return MOVE_SLOT_GROUP;
+    }
+    return c->slot;
+}
+
 static int key_of(struct apply *a, const struct command *c, struct kv_bytes *out)
 {
     bool is_session = c->session.session != 0;
     size_t len = RECEIPT_KEY_HEAD_BYTES + (is_session ? 8 : c->idem.key.len);
     uint8_t *key = arena_alloc(&a->scratch, len);
-    uint16_t slot =
-        c->kind == COMMAND_KV_DELRANGE && a->move.has_begun ? MOVE_SLOT_GROUP : c->slot;
+    uint16_t slot = receipt_slot(a, c);
 
     if (key == NULL) {
         return KV_ENOMEM;
@@ -554,12 +562,13 @@ static bool has_seq(struct kv_bytes value, uint64_t seq)
     return false;
 }
 
-/* Writes the union of two rows of range deletes to `out`, without the expiry, and
- * returns its length. The other group's results have deleted no keys here. If they do
- * not all fit, the floor rises. */
+/* Writes the union of two group-wide rows to `out`, without the expiry, and returns its
+ * length. If the results do not all fit, the floor rises. */
 static size_t results_merge(const struct apply *a, struct kv_bytes own,
-                            struct kv_bytes other, uint8_t *out)
+                            const struct row *imported, uint8_t *out)
 {
+    struct kv_bytes other = imported->value;
+    bool are_delranges = is_of_delranges(imported->key, MOVE_SLOT_GROUP);
     uint64_t floor = KV_MAX(own.len > 0 ? kv_get_u64le(own.data + 9) : 0,
                             kv_get_u64le(other.data + 9));
     uint32_t count;
@@ -583,7 +592,9 @@ static size_t results_merge(const struct apply *a, struct kv_bytes own,
                              (size_t)(count - 1) * RECEIPT_RESULT_BYTES;
 
                 memcpy(p, result, RECEIPT_RESULT_BYTES);
-                kv_put_u64le(p + 26, is_own ? kv_get_u64le(result + 26) : 0);
+                if (are_delranges && !is_own) {
+                    kv_put_u64le(p + 26, 0); /* It has deleted no keys here. */
+                }
             }
         }
         floor = count > a->results_max ? lowest + 1 : floor;
@@ -626,8 +637,7 @@ static int group_wide_merge(struct apply *a, struct row *io_row, uint64_t *io_un
     if (merged == NULL) {
         return KV_ENOMEM;
     }
-    io_row->value =
-        kv_bytes(merged, results_merge(a, own.value, io_row->value, merged));
+    io_row->value = kv_bytes(merged, results_merge(a, own.value, io_row, merged));
     return 0;
 }
 

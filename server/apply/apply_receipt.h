@@ -12,7 +12,10 @@
  *          u64 seq, u64 hash of the request, u8 code, u8 flags, u64 rev, i64 number
  *
  * From a group's first move on, the receipts of range deletes have MOVE_SLOT_GROUP as
- * their slot, and every destination merges them with its own.
+ * their slot, and every destination merges them with its own. So have the receipts of
+ * writes with `ack_all`. A busy session then rewrites one row per group, which stays in
+ * memory, instead of reading, storing and sweeping a row for every slot. The client
+ * chooses, and repeats its choice in each retry, so no write looks for both rows.
  *
  * All behind the key is little-endian. `until` is the replicated time up to which the
  * row is kept: that of the last write, or its stamp if that is later, plus the
@@ -52,7 +55,7 @@ struct apply;
 struct apply_result;
 
 enum {
-    RECEIPT_RESULTS_MAX = 128, /* Of one session in one slot, not yet acknowledged. */
+    RECEIPT_RESULTS_MAX = 128,    /* Of one session in one row, not yet acknowledged. */
     RECEIPT_SWEEP_ROWS_MAX = 256, /* Looked at by one RECEIPT_SWEEP. */
     RECEIPT_VALUE_BYTES_MAX = 8 * 1024,
     /* Rows of server/redis/eval/eval_receipt.c: only `until` is where it is here. */

@@ -30,7 +30,8 @@ enum {
     COMMAND_PREFIX_EXACT = 2048,
     COMMAND_PREFIX_CONFIRMED = 4096,
     COMMAND_PREFIX_READS = 8192,
-    COMMAND_PREFIXES_KNOWN = 16383,
+    COMMAND_PREFIX_ACK_ALL = 16384,
+    COMMAND_PREFIXES_KNOWN = 32767,
     COMMAND_PREFIXES_CONDITIONAL = COMMAND_PREFIX_FENCE | COMMAND_PREFIX_IF_REV |
                                    COMMAND_PREFIX_LEASE | COMMAND_PREFIX_READS,
     COMMAND_SESSION_BYTES = 4 * 8,
@@ -72,6 +73,7 @@ static uint32_t prefix_mask(const struct command *c)
                       (c->reads.len > 0 ? COMMAND_PREFIX_READS : 0) |
                       (c->idem.is_wide ? COMMAND_PREFIX_WIDE_IDEM : 0) |
                       (c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
+                      (c->session.ack_all ? COMMAND_PREFIX_ACK_ALL : 0) |
                       (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
                       (c->fence.outer.len > 0 ? COMMAND_PREFIX_OUTER : 0) |
                       (c->fence.is_exact ? COMMAND_PREFIX_EXACT : 0) |
@@ -110,6 +112,9 @@ static bool prefixes_fit(enum command_kind kind, uint32_t mask)
            ((mask & COMMAND_PREFIX_LEASE) == 0 ||
             (kind == COMMAND_KV_PUT &&
              (mask & (COMMAND_PREFIX_TTL | COMMAND_PREFIX_LONG_TTL)) == 0)) &&
+           ((mask & COMMAND_PREFIX_ACK_ALL) == 0 ||
+            ((mask & COMMAND_PREFIX_SESSION) != 0 &&
+             command_traits(kind)->keys == COMMAND_KEYS_ONE)) &&
            ((mask & COMMAND_PREFIX_WIDE_IDEM) == 0 ||
             (mask & COMMAND_PREFIX_IDEM) != 0) &&
            ((mask & (COMMAND_PREFIX_OLDEST | COMMAND_PREFIX_OUTER |
@@ -859,6 +864,7 @@ static int read_prefixes(struct fields *r, uint8_t version, struct command *c)
         r->bad = r->bad || !read_set_is_valid(c->reads);
     }
     c->fence.is_exact = (mask & COMMAND_PREFIX_EXACT) != 0;
+    c->session.ack_all = (mask & COMMAND_PREFIX_ACK_ALL) != 0;
     c->idem.is_wide = (mask & COMMAND_PREFIX_WIDE_IDEM) != 0;
     r->bad = r->bad || version != version_of(mask) || !prefixes_fit(c->kind, mask) ||
              (mask & (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM)) ==

@@ -32,6 +32,8 @@
  *   4096 CONFIRMED  u64 command_fence.confirmed_rev; only of FENCE_MARK, with EXACT
  *   8192 READS  u32 bytes, and that many of server/apply/read_set.h; only of RUN and
  *               RUN_FREES. From LEVEL_AGE on
+ *   16384 ACK_ALL  no bytes: command_session.ack_all; only with SESSION, and only of
+ *               kinds that write one key. From LEVEL_AGE on
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -222,6 +224,7 @@ struct command_session {
     uint64_t seq;      /* Of this write; >= ack. */
     uint64_t ack;      /* All below it have ended at the client. */
     uint64_t stamp_ms; /* Cluster time of the first sending. */
+    bool ack_all;      /* `ack` covers all slots, so their results share a row. */
 };
 
 struct command_idem {

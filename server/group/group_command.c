@@ -16,6 +16,7 @@ static void prefixes_of(const struct group *g, const struct request *req,
             .seq = o->seq,
             .ack = (o->has & RPC_OPT_BIT(RPC_OPT_ack)) != 0 ? o->ack : o->seq,
             .stamp_ms = o->stamp,
+            .ack_all = o->ack_all,
         };
     }
     if (o->idem.len > 0) {

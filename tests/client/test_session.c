@@ -10,6 +10,7 @@
 
 enum {
     MANY = 300,
+    BRIEF_WRITES = 8, /* A session's first writes, which never have ack_all. */
     TIME_MS = 1000 * 1000,
 };
 
@@ -572,6 +573,72 @@ static void ack_is_the_oldest_of_the_slot_and_128_are_under_way(void **state)
     kv_mem_free(probes);
 }
 
+/* Returns the options of the write with this sequence number. */
+static struct rpc_options options_of(struct fake_server *s, uint64_t seq)
+{
+    struct rpc_options o = {0};
+
+    for (uint32_t i = 0; o.seq != seq; i++) {
+        o = options_at(s, i);
+    }
+    return o;
+}
+
+static void brief_session_end(struct rig *rig)
+{
+    for (uint32_t i = 0; i < BRIEF_WRITES; i++) {
+        assert_int_equal(rig_call(rig, incr_request()).error, 0);
+        assert_false(options_at(rig->server, i).ack_all);
+    }
+}
+
+static void ack_all_covers_32_writes_and_further_ones_use_their_slot(void **state)
+{
+    struct rig *rig = *state;
+    struct probe probes[32 + 2] = {{0}};
+    const char *keys[] = {"a", "b"};
+
+    fake_server_level(rig->server, LEVEL_AGE);
+    brief_session_end(rig);
+    fake_server_script(
+        rig->server,
+        (struct fake_step){.method = RPC_KV_INCR, .action = FAKE_OK_LATE, .ms = 30});
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(probes); i++) {
+        assert_int_equal(kv_start(rig->client, kv_incr(kv_str(keys[i % 2]), 1),
+                                  probe_on_done, &probes[i]),
+                         0);
+    }
+    rig_run(rig, probes, KV_ARRAY_COUNT(probes));
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(probes); i++) {
+        struct rpc_options o = options_of(rig->server, BRIEF_WRITES + 1 + i);
+
+        assert_int_equal(o.ack_all, i < 32);
+        assert_int_equal(o.ack, i < 32 ? BRIEF_WRITES + 1 : o.seq);
+    }
+}
+
+static void a_retry_keeps_ack_all(void **state)
+{
+    struct rig *rig = *state;
+
+    fake_server_level(rig->server, LEVEL_AGE);
+    brief_session_end(rig);
+    error_script(rig, KV_EUNKNOWN, NULL);
+    assert_int_equal(rig_call(rig, incr_request()).sendings, 2);
+    assert_true(options_at(rig->server, BRIEF_WRITES).ack_all);
+    assert_true(options_at(rig->server, BRIEF_WRITES + 1).ack_all);
+}
+
+static void an_older_cluster_gets_no_ack_all(void **state)
+{
+    struct rig *rig = *state;
+
+    fake_server_level(rig->server, LEVEL_AGE - 1);
+    brief_session_end(rig);
+    assert_int_equal(rig_call(rig, incr_request()).error, 0);
+    assert_false(options_at(rig->server, BRIEF_WRITES).ack_all);
+}
+
 /* Two slots that share a bucket of the client: each has its own oldest write. */
 static void each_slot_has_an_ack_of_its_own(void **state)
 {
@@ -739,6 +806,9 @@ int main(int argc, char **argv)
         WITH_RIG(a_floor_in_the_future_raises_only_the_attempts_of_its_slot),
         WITH_RIG(an_extension_carries_the_callers_attempt),
         WITH_RIG(an_older_cluster_gets_no_attempt),
+        WITH_RIG(ack_all_covers_32_writes_and_further_ones_use_their_slot),
+        WITH_RIG(a_retry_keeps_ack_all),
+        WITH_RIG(an_older_cluster_gets_no_ack_all),
         WITH_RIG(a_count_is_partial_only_on_request_and_from_level_15),
         WITH_RIG(leases_and_snapshots_are_refused_where_they_do_not_apply),
         WITH_RIG(a_token_says_what_was_seen_and_is_passed_on),

@@ -268,6 +268,7 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         FLAG_CASE(mark_now);
         FLAG_CASE(coalesce);
         FLAG_CASE(fail_fast);
+        FLAG_CASE(ack_all);
         FLAG_CASE(hashes);
         FLAG_CASE(reader);
         FLAG_CASE(dry_run);
@@ -301,7 +302,7 @@ static inline uint64_t needs(enum rpc_method method, uint64_t options)
     if (method == RPC_REDIS_WRITE && (options & BIT(stamp)) != 0) {
         options |= BIT(session); /* It takes no idem. */
     }
-    if ((options & (BIT(session) | BIT(seq) | BIT(ack))) != 0) {
+    if ((options & (BIT(session) | BIT(seq) | BIT(ack) | BIT(ack_all))) != 0) {
         return options | BIT(session) | BIT(seq) | BIT(stamp);
     }
     if ((options & (BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp))) != 0) {

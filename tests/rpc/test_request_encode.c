@@ -385,7 +385,7 @@ static void make_random(struct prng *p, struct buf *b)
     if (prng_below(p, 2) == 0) { /* Exactly once by one of the two. */
         options &= ~needs(method, RPC_OPT_BIT(RPC_OPT_idem_ttl_ms));
     } else {
-        options &= ~needs(method, RPC_OPT_BIT(RPC_OPT_ack));
+        options &= ~needs(method, RPC_OPT(ack) | RPC_OPT(ack_all));
     }
     options = needs(method, options);
     pack_head(b, method, count + (options != 0 ? 1 : 0));

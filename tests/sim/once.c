@@ -15,6 +15,7 @@
 #include "tests/sim/ask.h"
 #include "tests/sim/bank.h"
 #include "tests/sim/cross.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/ledger.h"
 #include "tests/sim/vanish.h"
 
@@ -215,6 +216,15 @@ static uint64_t choose_ack(struct sim_client *c, struct once *o)
     return o->ack;
 }
 
+/* Two of three writes of one key, so that a session has both kinds of rows. */
+static bool wants_ack_all(const struct sim *s, const struct once_write *w)
+{
+    const struct map *map = disks_newest_map(s);
+
+    return map != NULL && map->level >= LEVEL_AGE && w->q.options.seq % 3 != 0 &&
+           w->q.method != RPC_KV_TXN && w->q.method != RPC_KV_DELRANGE;
+}
+
 static void number_it(struct sim *s, struct sim_client *c, struct once *o,
                       struct once_write *w)
 {
@@ -235,6 +245,11 @@ static void number_it(struct sim *s, struct sim_client *c, struct once *o,
         p->ack = choose_ack(c, o);
         p->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
                   RPC_OPT_BIT(RPC_OPT_ack);
+        if (wants_ack_all(s, w)) {
+            p->ack_all = true;
+            p->has |= RPC_OPT(ack_all);
+            s->counts.once_ack_all++;
+        }
     }
     p->stamp = stamp_ms(s, c, o, w, keep_ms);
     p->has |= RPC_OPT_BIT(RPC_OPT_stamp);

@@ -95,6 +95,7 @@ struct sim_swarm {
     X(once_copies_old)       \
     X(once_other)            \
     X(once_delranges)        \
+    X(once_ack_all)          \
     X(once_looks)            \
     X(delranges)             \
     X(delrange_keys)         \

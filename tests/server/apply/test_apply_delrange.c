@@ -220,7 +220,7 @@ static void a_step_that_comes_again_deletes_nothing_more(void **state)
     struct command c = delrange("a", "z", 2);
     struct apply_result r;
 
-    c.session = (struct command_session){77, 5, 5, T0};
+    c.session = (struct command_session){77, 5, 5, T0, false};
     for (char key[2] = "a"; key[0] <= 'e'; key[0]++) {
         put(m, key);
     }
@@ -248,13 +248,13 @@ static void range_deletes_have_a_floor_of_their_own(void **state)
     incr.delta = 1;
     incr.slot = slot_of(incr.key);
     c.slot = incr.slot;
-    incr.session = (struct command_session){77, 9, 9, T0};
+    incr.session = (struct command_session){77, 9, 9, T0, false};
     assert_int_equal(run(m, &incr).code, 0);
-    c.session = (struct command_session){77, 8, 8, T0};
+    c.session = (struct command_session){77, 8, 8, T0, false};
     assert_int_equal(run(m, &c).code, 0);
-    incr.session = (struct command_session){77, 10, 9, T0};
+    incr.session = (struct command_session){77, 10, 9, T0, false};
     assert_int_equal(run(m, &incr).number, 2);
-    c.session = (struct command_session){77, 7, 7, T0};
+    c.session = (struct command_session){77, 7, 7, T0, false};
     assert_int_equal(run(m, &c).code, KV_ESESSION);
 }
 

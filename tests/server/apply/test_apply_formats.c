@@ -153,12 +153,14 @@ static const struct {
     {"b1 b48 h0 q77 b4 b3 w0 'root 'ann",
      {COMMAND_USER_SET, .key = B("ann"), .owner = B("root"), .rev_replaced = 77}},
     {"b2 b2 h9 b1 q1 q7 q7 q8 h1 'k",
-     {COMMAND_KV_DEL, 9, .key = B("k"), .session = {1, 7, 7, 8}}},
+     {COMMAND_KV_DEL, 9, .key = B("k"), .session = {1, 7, 7, 8, false}}},
+    {"b3 b2 h9 w16385 q1 q7 q7 q8 h1 'k",
+     {COMMAND_KV_DEL, 9, .key = B("k"), .session = {1, 7, 7, 8, true}}},
     {"b2 b2 h9 b6 q5 w1 h1 'i q1 h1 'l h1 'k",
      {COMMAND_KV_DEL, 9, .key = B("k"), .idem = {B("i"), 5, 1}, .fence = {B("l"), 1}}},
     {"b2 b1 h9 b61 q11 q13 q12 q14 q16 h4 'lock q17 w18 q15 h1 w0 'k",
      {COMMAND_KV_PUT, 9, .key = B("k"), .ttl_ms = 18, .has_if_rev = true, .if_rev = 17,
-      .session = {11, 13, 12, 14},
+      .session = {11, 13, 12, 14, false},
       .fence = {.lock = B("lock"), .token = 16, .oldest = 15}}},
     {"b2 b2 h9 b132 q3 h1 'l h19 q1 q2 h1 'o h1 'k",
      {COMMAND_KV_DEL, 9, .key = B("k"),
@@ -229,6 +231,8 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b3 b2 h9 w1024 q5 h1 'k h1 'k",
         "b3 b2 h9 w2048 h1 'k",
         "b3 b2 h9 w6148 q5 h1 'l q9 h1 'k",
+        "b3 b2 h9 w16384 h1 'k",
+        "b3 b7 h9 w16385 q1 q1 q1 q1 h1 h0 h0",
         "b3 b2 h9 w8192 w12 b1 h1 'k q0 h1 'k",
         "b3 b15 h9 w8192 w0",
         "b3 b15 h9 w8192 w11 b1 h0 q0",
@@ -241,7 +245,7 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b3 b12 h0 w6176 q4 q9 q5 h1 'l",
     };
     static const char *const later[] = {
-        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w16384 h1 'k",
+        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w32768 h1 'k",
         "b1 b0 h9",       "b1 b255 h9",
     };
     struct command c;

@@ -365,7 +365,7 @@ static void a_retry_finds_its_receipt_and_a_forgotten_one_is_refused(void **stat
     struct apply_result r;
 
     c.delta = 5;
-    c.session = (struct command_session){9, 1, 1, SOURCE_MS};
+    c.session = (struct command_session){9, 1, 1, SOURCE_MS, false};
     assert_int_equal(machine_run(p->from, &c).number, 5);
     begin_there(p, ATTEMPT);
     import_receipts(p, false);
@@ -374,7 +374,7 @@ static void a_retry_finds_its_receipt_and_a_forgotten_one_is_refused(void **stat
     assert_true(r.is_repeated);
     assert_int_equal(r.number, 5);
     /* By the destination's own clock, this stamp would be fresh. */
-    c.session = (struct command_session){10, 1, 1, HOUR_MS};
+    c.session = (struct command_session){10, 1, 1, HOUR_MS, false};
     r = machine_run(p->to, &c);
     assert_int_equal(r.code, KV_ESESSION);
     assert_int_equal(r.time_ms, SOURCE_MS);
@@ -404,7 +404,7 @@ static void a_repeated_range_delete_deletes_nothing_in_either_group(void **state
         .kind = COMMAND_KV_DELRANGE,
         .slot = KV_MIN(slot_of(kv_bytes_str("{go}")), slot_of(kv_bytes_str("{stay}"))),
         .rows_max = 10,
-        .session = {9, 1, 1, SOURCE_MS}};
+        .session = {9, 1, 1, SOURCE_MS, false}};
     struct apply_result r;
 
     (void)put(p->from, "{go}first", 0);
@@ -424,6 +424,54 @@ static void a_repeated_range_delete_deletes_nothing_in_either_group(void **state
     assert_true(r.is_repeated && r.more);
     assert_int_equal(r.number, 0);
     assert_true(is_stored(p->from, "{stay}later") && is_stored(p->to, "{go}later"));
+}
+
+static struct apply_result incr_with_ack_all(struct machine *m, const char *key,
+                                             uint64_t seq, uint64_t ack)
+{
+    struct command c = machine_command(COMMAND_KV_INCR, key);
+
+    c.delta = 5;
+    c.session = (struct command_session){9, seq, ack, m->time_ms, true};
+    return machine_run(m, &c);
+}
+
+static void the_results_of_ack_all_share_a_row_and_are_merged(void **state)
+{
+    struct pair *p = *state;
+    uint64_t rows_count = state_meta_get(p->from->st)->rows_count;
+    struct apply_result r;
+
+    (void)incr_with_ack_all(p->from, "{go}n", 1, 1);
+    (void)incr_with_ack_all(p->from, "{stay}n", 2, 1);
+    (void)incr_with_ack_all(p->from, "{go}n", 3, 2);
+    assert_int_equal(state_meta_get(p->from->st)->rows_count, rows_count + 2 + 1);
+    (void)incr_with_ack_all(p->to, "{there}n", 4, 1);
+    begin_there(p, ATTEMPT);
+    import_receipts(p, false);
+    (void)acquire(p, OFFSET);
+    p->to->time_ms = SOURCE_MS;
+
+    r = incr_with_ack_all(p->to, "{go}n", 3, 1);
+    assert_true(r.is_repeated);
+    assert_int_equal(r.number, 10);
+    r = incr_with_ack_all(p->to, "{there}n", 4, 1);
+    assert_true(r.is_repeated);
+    assert_int_equal(r.number, 5);
+    /* Only the source has seen the ack that discarded this result. */
+    assert_int_equal(incr_with_ack_all(p->to, "{go}n", 1, 1).code, KV_ESESSION);
+}
+
+static void ack_all_discards_no_result_of_a_write_without_it(void **state)
+{
+    struct pair *p = *state;
+    struct command c = machine_command(COMMAND_KV_INCR, "{go}n");
+
+    c.delta = 5;
+    c.session = (struct command_session){9, 1, 1, SOURCE_MS, false};
+    (void)machine_run(p->from, &c);
+    assert_int_equal(incr_with_ack_all(p->from, "{go}n", 2, 2).number, 10);
+    assert_true(machine_run(p->from, &c).is_repeated);
 }
 
 static void a_redis_session_keeps_its_later_batch(void **state)
@@ -506,6 +554,8 @@ int main(void)
         TEST(a_retry_finds_its_receipt_and_a_forgotten_one_is_refused),
         TEST(the_stamp_floor_does_not_end_an_idempotency_key),
         TEST(a_repeated_range_delete_deletes_nothing_in_either_group),
+        TEST(the_results_of_ack_all_share_a_row_and_are_merged),
+        TEST(ack_all_discards_no_result_of_a_write_without_it),
         TEST(a_redis_session_keeps_its_later_batch),
         TEST(a_range_stops_after_many_hidden_rows_and_resumes),
         TEST(malformed_steps_do_not_decode),

@@ -44,7 +44,7 @@ static struct command incr(uint64_t seq, uint64_t ack, int64_t delta)
 
     c.key = kv_bytes_str("{c}ounter");
     c.slot = slot_of(c.key);
-    c.session = (struct command_session){SESSION, seq, ack, T0};
+    c.session = (struct command_session){SESSION, seq, ack, T0, false};
     return c;
 }
 

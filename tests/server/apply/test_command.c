@@ -46,13 +46,13 @@ static const struct command *examples(size_t *out_count)
     command_slot_set(slots, 9999);
     c[6].slots = kv_bytes(slots, sizeof slots);
     c[7] = c[0];
-    c[7].session = (struct command_session){UINT64_MAX, 9, 9, 1234};
+    c[7].session = (struct command_session){UINT64_MAX, 9, 9, 1234, false};
     c[8] = c[1];
     c[8].idem = (struct command_idem){kv_bytes_str("order-1"), 77, 60000, false};
     c[9] = c[4];
     c[9].fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 3};
     c[10] = c[2];
-    c[10].session = (struct command_session){1, 2, 0, 0};
+    c[10].session = (struct command_session){1, 2, 0, 0, false};
     c[10].fence = c[9].fence;
     c[11] = (struct command){.kind = COMMAND_LOCK_ACQUIRE, .slot = 3};
     c[11].key = kv_bytes_str("lock");
@@ -221,7 +221,7 @@ static void the_body_is_the_same_whatever_the_prefix_says(void **state)
     len = command_bytes(&c);
     command_encode(&c, plain);
     assert_int_equal(command_decode(kv_bytes(plain, len), &back[0]), 0);
-    c.session = (struct command_session){1, 2, 1, 4};
+    c.session = (struct command_session){1, 2, 1, 4, false};
     c.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 3};
     len = command_bytes(&c);
     command_encode(&c, prefixed);
@@ -277,7 +277,7 @@ static void outer_fences_without_a_fence_are_refused(void **state)
 
     (void)state;
     c.key = kv_bytes_str("k");
-    c.session = (struct command_session){1, 2, 1, 4};
+    c.session = (struct command_session){1, 2, 1, 4, false};
     len = command_bytes(&c);
     command_encode(&c, out);
     out[4] = 1 | 1 << 7;
@@ -319,7 +319,7 @@ static void prefixes_that_no_encoder_writes_are_refused(void **state)
 
     (void)state;
     c.key = kv_bytes_str("k");
-    c.session = (struct command_session){1, 2, 1, 4};
+    c.session = (struct command_session){1, 2, 1, 4, false};
     len = command_bytes(&c);
     command_encode(&c, out);
     kv_put_u64le(out + 5, 0); /* No session. */

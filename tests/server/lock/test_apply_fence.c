@@ -329,7 +329,7 @@ static void below_the_floor_only_a_confirmed_mark_decides(void **state)
     struct apply_result result;
 
     (void)state;
-    c.session = (struct command_session){1, 1, 1, m->apply.time_ms};
+    c.session = (struct command_session){1, 1, 1, m->apply.time_ms, false};
     assert_int_equal(machine_run(m, &c).code, KV_ENOTFOUND);
     assert_int_equal(exact_put(m, "{l}", 69, 0), KV_ENOTFOUND);
     assert_int_equal(confirm(m, "{l}", 70, m->apply.entry_rev), 0);

@@ -146,7 +146,7 @@ static struct command numbered(struct kv_bytes body, uint64_t seq, uint64_t ack)
                             .slot = txn_first_slot(body),
                             .keeps_results = true,
                             .txn = body,
-                            .session = {7, seq, ack, machine->time_ms}};
+                            .session = {7, seq, ack, machine->time_ms, false}};
 }
 
 static void value_put(const char *name, size_t bytes)
