@@ -32,11 +32,13 @@ bool level_gate_check(const struct node *n, struct request *req)
         return true;
     }
     /* The majority may have raised the level since this node was cut off. */
-    if (!cut_off_refuses(n, req, NODE_META_GROUP)) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "%s feature level %u, the cluster has %u; run: kvctl cluster upgrade",
-            req->level_feature, req->level, n->map.level);
+    if (cut_off_refuses(n, req, NODE_META_GROUP)) {
+        return true;
     }
+    /* libkv adds ack_all to ordinary writes once any node has shown it the level, and
+     * cannot omit it in a retry. Another node, or this one later, serves the write. */
+    reply_error(req, req->rpc.options.ack_all ? KV_ENOLEADER : KV_EBADREQUEST,
+                "%s feature level %u, the cluster has %u; run: kvctl cluster upgrade",
+                req->level_feature, req->level, n->map.level);
     return true;
 }

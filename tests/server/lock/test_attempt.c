@@ -149,6 +149,28 @@ static void an_attempt_from_the_future_or_below_the_level_is_refused(void **stat
     assert_int_equal(info_of(net).holders.count, 0);
 }
 
+/* libkv adds the option once any node has shown it the level. */
+static void ack_all_below_the_level_may_be_retried(void **state)
+{
+    struct net *net = *state;
+    struct rpc_request q;
+    struct outcome said;
+
+    net_request_of(&q, RPC_KV_PUT);
+    q.key = kv_bytes_str("a");
+    q.options.session = 1;
+    q.options.seq = 1;
+    q.options.stamp = wall_of(net);
+    q.options.ack_all = true;
+    q.options.has = RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(stamp) | RPC_OPT(ack_all);
+    net->nodes[follower_of(net, "a")].node->map.level = LEVEL_AGE - 1;
+    said = deliver(net, q);
+    assert_int_equal(said.error, KV_ENOLEADER);
+    assert_has(said.text, "option ack_all needs feature level 18");
+    net->nodes[follower_of(net, "a")].node->map.level = LEVEL_AGE;
+    assert_int_equal(deliver(net, q).error, 0);
+}
+
 static void clocks_set(struct net *net, int64_t off_ms)
 {
     for (uint32_t id = 1; id <= NODES; id++) {
@@ -458,6 +480,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_superseded_attempt_changes_nothing),
                  REDIS_TEST(a_late_release_by_token_does_not_end_the_renewed_grant),
                  REDIS_TEST(an_attempt_older_than_a_forgotten_one_is_refused),
                  REDIS_TEST(an_attempt_from_the_future_or_below_the_level_is_refused),
+                 REDIS_TEST(ack_all_below_the_level_may_be_retried),
                  REDIS_TEST(a_lock_stays_usable_after_a_clock_was_ahead),
                  REDIS_TEST(a_campaign_with_another_value_is_refused),
                  REDIS_TEST(a_request_whose_client_has_given_up_is_not_executed),
