@@ -1,14 +1,19 @@
-"""tests/bench/churn.py PORT PID ranges|write - run by churn.sh."""
+"""tests/bench/churn.py PORT PID ranges|expiry|write - run by churn.sh."""
 import glob
 import multiprocessing
+import os
+import re
 import sys
 import time
+import urllib.request
 
 import msgpack
 from rpc import Conn
 
 PORT, PID = map(int, sys.argv[1:3])
 JOBS = 20000
+RESULTS = 300_000
+DAY_MS = 86_400_000
 conn = Conn(PORT)
 
 
@@ -84,7 +89,38 @@ def ranges():
     print(f"| Longest wait of a client under 900 polls of an empty queue | {ms:.1f} ms of CPU time |")
 
 
+def expired_count():
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    metrics = opener.open(f"http://127.0.0.1:{PORT + 2}/metrics").read().decode()
+    return sum(map(int, re.findall(r"^kvd_group_receipts_expired_total\S* (\d+)", metrics, re.M)))
+
+
+def expiry():
+    """Stores day-long results, of which a quarter has reached the end of its day 20 s later."""
+    due = time.time() + 20
+    before = cpu_us()
+    for first in range(0, RESULTS, 100):
+        left_ms = max(1, int((due - time.time()) * 1000))
+        many([("kv.put", f"paid/{n % 10000}", b"v" * 256,
+               {"idem": os.urandom(16).hex(), "idem_ttl_ms": DAY_MS if n % 4 else left_ms})
+              for n in range(first, first + 100)])
+    time.sleep(3)  # For the checkpoints.
+    put_us = (cpu_us() - before) / RESULTS
+    time.sleep(max(0, due - 1 - time.time()))
+    if expired_count() > 0:
+        raise SystemExit("churn: results expired during the puts; use an idle machine")
+    before = cpu_us()
+    while expired_count() < 0.9 * RESULTS / 4:
+        time.sleep(1)
+    time.sleep(3)
+    expiry_us = (cpu_us() - before) / expired_count()
+    print(f"| Expiry of one of {RESULTS:,} day-long idempotency keys | {expiry_us:.1f} µs of CPU time; "
+          f"its put took {put_us:.1f} µs |")
+
+
 if sys.argv[3] == "ranges":
     ranges()
+elif sys.argv[3] == "expiry":
+    expiry()
 else:
     many([("kv.put", "config", b"v" * 100000)] * 30)

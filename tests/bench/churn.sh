@@ -2,7 +2,8 @@
 # tests/bench/churn.sh - costs that must not grow with deleted keys or with restarts.
 #
 # Prints a Markdown table for one node: the CPU time for the first key of a prefix, the
-# longest iteration under polls of an empty queue, and the size of the log.
+# longest iteration under polls of an empty queue, the CPU time to expire an idempotency
+# key, and the size of the log.
 # shellcheck source=tests/bench/lib.sh
 . "$(dirname "$0")/lib.sh"
 
@@ -29,6 +30,7 @@ log_mib() {
 printf '| Measure | Result |\n|---|---|\n'
 quietly up 1
 churn ranges
+churn expiry
 for how in none stop kill; do
   log_mib $how
 done
