@@ -106,10 +106,16 @@ def expiry():
               for n in range(first, first + 100)])
     time.sleep(3)  # For the checkpoints.
     put_us = (cpu_us() - before) / RESULTS
-    time.sleep(max(0, due - 1 - time.time()))
-    if expired_count() > 0:
-        raise SystemExit("churn: results expired during the puts; use an idle machine")
     before = cpu_us()
+    if expired_count() > 0:
+        raise SystemExit("churn: results expired during the puts")
+    # A group that had no results looks for them five minutes after its start.
+    while True:
+        time.sleep(1)
+        used = cpu_us()
+        if expired_count() > 0:
+            break
+        before = used
     while expired_count() < 0.9 * RESULTS / 4:
         time.sleep(1)
     time.sleep(3)
