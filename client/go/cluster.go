@@ -39,6 +39,7 @@ type hello struct {
 	Time                   int64
 	StampMin               int64 `json:"stamp_min"`
 	FailFast               bool  `json:"fail_fast"`
+	AckAll                 bool  `json:"ack_all"`
 }
 
 // clusterOf returns the hex digits of a session token that identify its cluster.
@@ -100,6 +101,9 @@ func (l *line) acceptHello(got *answer) (node identity, refusal *answer) {
 		return identity{}, otherCluster()
 	}
 	l.times.start(&groupTime{h.Time, got.askedAt}, h.StampMin)
+	if h.AckAll { // A node that says otherwise may only lag behind.
+		l.writers.areSupported.Store(true)
+	}
 	node = identity{cluster: h.Cluster, at: time.Now(), takesFailFast: h.FailFast}
 	l.pool.identify(l.attempt.address, node)
 	return node, nil

@@ -90,9 +90,14 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 	if end, ok := ctx.Deadline(); ok && q.wait == 0 { // A poll stays open until its context ends.
 		q.timeout = shorter(q.timeout, time.Until(end))
 	}
-	usesIdem := q.write && idemMethods[q.method] && q.params["session"] == nil
-	if usesIdem && q.params["idem"] == nil {
-		q.params["idem"] = orderedID(time.Now())
+	isIdentified := q.write && idemMethods[q.method] && q.params["session"] == nil
+	if isIdentified && q.params["idem"] == nil {
+		if w := t.writers.take(&q); w != nil {
+			defer t.writers.giveBack(w)
+			w.number(q.params)
+		} else {
+			q.params["idem"] = orderedID(time.Now())
+		}
 	}
 	attemptCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -100,7 +105,7 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 		deadline: time.Now().Add(q.timeout), waitUntil: time.Now().Add(q.wait),
 		admission: t.admissions.of(&q), results: make(chan *attempt), pause: firstPause,
 		tried: map[*address]bool{}, refused: map[*address]bool{}, declined: map[*address]bool{}}
-	if usesIdem && q.params["stamp"] == nil {
+	if isIdentified && q.params["stamp"] == nil {
 		r.stamp = newStamp(&t.times, q.params)
 	}
 	if err := r.encode(); err != nil {

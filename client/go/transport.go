@@ -44,6 +44,7 @@ type transport struct {
 	hasOutage  atomic.Bool
 	token      atomic.Pointer[string] // The first session token from a node. It identifies the cluster.
 	times      groupTimes
+	writers    writers
 	clockSkew  atomic.Int64 // The cluster's clock less this machine's, in microseconds.
 }
 

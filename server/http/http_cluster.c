@@ -52,7 +52,8 @@ void http_cluster_hello(struct http_session *s)
     char token_hex[2 * sizeof token + 1];
     char body[256];
     /* A load balancer may pass the client's next request to any other node. */
-    bool all_take_fail_fast = n->map_known && n->map.level >= LEVEL_AGE;
+    const char *all_take_options =
+        n->map_known && n->map.level >= LEVEL_AGE ? "true" : "false";
     size_t token_bytes;
 
     if (cluster == 0) {
@@ -64,9 +65,9 @@ void http_cluster_hello(struct http_session *s)
     (void)snprintf(
         body, sizeof body,
         "{\"server\":\"kvd\",\"cluster\":\"%016llx\",\"token\":\"%s\","
-        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s}\n",
+        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s,\"ack_all\":%s}\n",
         (unsigned long long)cluster, token_hex, (unsigned long long)times_latest_ms(n),
-        (unsigned long long)stamp_min_ms(n), all_take_fail_fast ? "true" : "false");
+        (unsigned long long)stamp_min_ms(n), all_take_options, all_take_options);
     http_respond(s, 200, HTTP_JSON_TYPE, kv_bytes_str(body));
 }
 

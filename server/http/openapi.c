@@ -107,7 +107,8 @@ static const char poll_schema[] = OBJECT("'pos','events'",
 static const char hello_schema[] = OBJECT(
     "'server','cluster','token','time','stamp_min'",
     "'server':{'const':'kvd'},'cluster':" CLUSTER ",'token':" HEX ",'time':" UINT
-    ",'stamp_min':" UINT ",'fail_fast':{'type':'boolean'}");
+    ",'stamp_min':" UINT ",'fail_fast':{'type':'boolean'}"
+    ",'ack_all':{'type':'boolean'}");
 
 static const char error_schema[] = OBJECT("'error','message','outcome'",
     "'error':" STRING ",'message':" STRING ",'outcome':" WORDS("'not_done','unknown'")

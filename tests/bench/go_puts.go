@@ -1,7 +1,7 @@
 // tests/bench/go_puts.go - puts per second through the Go client, for versus.sh.
 //
-// The client has no option for a put without an idempotency key, or for a key's TTL. So
-// versus.sh compiles this file together with the client's sources, as one package.
+// The client has no option for a put that is not exactly-once. So versus.sh
+// compiles this file together with the client's sources, as one package.
 //
 // Prints what kvrival -W prints: done per_s p50_ms p99_ms p99.9_ms max_ms failed total.
 package main
@@ -22,7 +22,6 @@ type putLoad struct {
 	client           *Client
 	keys             int
 	value            string
-	options          []Option
 	countFrom, endAt time.Time
 
 	mutex         sync.Mutex
@@ -33,7 +32,7 @@ type putLoad struct {
 func (l *putLoad) run(random *rand.Rand) {
 	for began := time.Now(); began.Before(l.endAt); began = time.Now() {
 		key := fmt.Sprintf("bench/%010d", random.Intn(l.keys))
-		_, err := l.client.Put(context.Background(), key, l.value, l.options...)
+		_, err := l.client.Put(context.Background(), key, l.value)
 		l.record(began, time.Since(began), err)
 	}
 }
@@ -73,8 +72,7 @@ func main() {
 	valueBytes := flag.Int("v", 256, "bytes of a value")
 	warmup := flag.Duration("w", time.Second, "warm-up")
 	duration := flag.Duration("t", 5*time.Second, "duration after the warm-up")
-	isOnce := flag.Bool("S", false, "send idempotency keys, as the client does by default")
-	ttl := flag.Duration("ttl", stampWindow, "TTL of the idempotency keys")
+	isOnce := flag.Bool("S", false, "write exactly once, as the client does by default")
 	flag.Parse()
 	if *endpoints == "" {
 		log.Fatal("missing endpoints; pass -e 127.0.0.1:PORT,...")
@@ -87,8 +85,6 @@ func main() {
 	l := &putLoad{client: client, keys: *keys, value: string(randomBytes(*valueBytes))}
 	if !*isOnce {
 		delete(idemMethods, "kv.put")
-	} else if *ttl != stampWindow {
-		l.options = []Option{func(p params) { p["idem_ttl_ms"] = milliseconds(*ttl) }}
 	}
 	l.countFrom = time.Now().Add(*warmup)
 	l.endAt = l.countFrom.Add(*duration)

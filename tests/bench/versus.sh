@@ -345,7 +345,7 @@ load_run() {
   local op clients flight shared count=$keys size=$bytes timing=(-w "${5}e-3" -t "$6")
   if [[ $3 == go\ * ]]; then
     # shellcheck disable=SC2086
-    "$work/go/puts" -e "$2" -w "${5}ms" -t "${6}s" -ttl "${RETENTION_S}s" ${3#go} $4
+    "$work/go/puts" -e "$2" -w "${5}ms" -t "${6}s" ${3#go} $4
     return
   fi
   if [[ $3 != *:* ]]; then

@@ -52,19 +52,21 @@ static void hello_has_a_token_and_the_stamps_that_groups_accept(void **state)
     assert_response(web_hear(net, c), 200, "'more':false");
 }
 
-static void hello_offers_fail_fast_once_all_nodes_take_it(void **state)
+static void hello_offers_options_once_all_nodes_take_them(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
-    assert_response(web_call(net, c, "hello", "{}"), 200, "'fail_fast':true");
+    assert_response(web_call(net, c, "hello", "{}"), 200,
+                    "'fail_fast':true,'ack_all':true");
     net_isolate(net, 1, true);
     net_run_ms(net, 2000);
     assert_response(
         web_call(net, c, "kv.put", "{'key':'k','value':'v','fail_fast':true}"), 503,
         "'outcome':'not_done','cut_off_ms':");
     net->nodes[1].node->map.level = LEVEL_AGE - 1;
-    assert_response(web_call(net, c, "hello", "{}"), 200, "'fail_fast':false");
+    assert_response(web_call(net, c, "hello", "{}"), 200,
+                    "'fail_fast':false,'ack_all':false");
 }
 
 static void a_refused_stamp_names_the_slots_of_its_group(void **state)
@@ -97,5 +99,5 @@ static void a_refused_stamp_names_the_slots_of_its_group(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_request_for_another_cluster_has_no_effect),
                  REDIS_TEST(hello_has_a_token_and_the_stamps_that_groups_accept),
-                 REDIS_TEST(hello_offers_fail_fast_once_all_nodes_take_it),
+                 REDIS_TEST(hello_offers_options_once_all_nodes_take_them),
                  REDIS_TEST(a_refused_stamp_names_the_slots_of_its_group))
