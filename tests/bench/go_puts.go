@@ -1,6 +1,6 @@
 // tests/bench/go_puts.go - puts per second through the Go client, for versus.sh.
 //
-// The client has no option for a put that is not exactly-once. So versus.sh
+// The client has no option for a put that is not exactly-once. So go_puts.sh
 // compiles this file together with the client's sources, as one package.
 //
 // Prints what kvrival -W prints: done per_s p50_ms p99_ms p99.9_ms max_ms failed total.

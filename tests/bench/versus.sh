@@ -239,14 +239,8 @@ import asyncio, fleet_cluster as c
 asyncio.run(c.until(lambda: c.are_leaders_placed($(client_port 1)), 'the leaders are spread', 0.2))"
 }
 
-# Builds $work/go/puts from go_puts.go and the Go client.
 go_puts_build() {
-  local file
-  mkdir "$work/go" && cp client/go/go.mod tests/bench/go_puts.go "$work/go" || return
-  for file in client/go/*.go; do
-    [[ $file == *_test.go ]] || sed 's/^package kvd$/package main/' "$file" > "$work/go/${file##*/}"
-  done
-  GOFLAGS=-buildvcs=false GOPROXY=off GOCACHE=$(realpath "$BUILD")/go-cache env -C "$work/go" go build -o puts .
+  GOCACHE=$(realpath "$BUILD")/go-cache tests/bench/go_puts.sh build -o "$work/go/puts"
 }
 
 stage_start() {

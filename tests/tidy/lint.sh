@@ -70,5 +70,6 @@ lint mypy '^(?!tests/).*\.py$' 100 env MYPYPATH=scripts mypy --strict --cache-di
 lint eslint '\.[cm]?js$' 100 eslint --config "$here/eslint.config.js"
 lint gofmt '\.go$' 100 sh -c '! gofmt -d "$@" 2>&1 | grep .' gofmt
 # shellcheck disable=SC2016  # for the inner shell
-lint go '\.go$' 1 sh -c 'cd "${0%/*}" && GOFLAGS=-buildvcs=false go vet .'
+lint go '\.go$' 1 sh -c 'if [ "$0" = tests/bench/go_puts.go ]; then tests/bench/go_puts.sh vet
+  else cd "${0%/*}" && GOFLAGS=-buildvcs=false go vet .; fi'
 exit $failed
