@@ -164,7 +164,7 @@ bool user_decode(struct kv_bytes row, struct user *out)
     }
     out->roles_count = *at;
     for (uint32_t i = 0; i < out->roles_count; i++) {
-        if (!take_name(&row, &out->likes[i]) || !user_name_is_valid(out->likes[i])) {
+        if (!take_name(&row, &out->roles[i]) || !user_name_is_valid(out->roles[i])) {
             return false;
         }
     }
@@ -188,9 +188,9 @@ void user_encode(struct buf *b, const struct user *u)
     }
     append_number(b, u->roles_count, 1);
     for (uint32_t i = 0; i < u->roles_count; i++) {
-        KV_ASSERT(u->likes[i].len <= USER_NAME_BYTES_MAX);
-        append_number(b, u->likes[i].len, 1);
-        buf_append_bytes(b, u->likes[i]);
+        KV_ASSERT(u->roles[i].len <= USER_NAME_BYTES_MAX);
+        append_number(b, u->roles[i].len, 1);
+        buf_append_bytes(b, u->roles[i]);
     }
     buf_append_bytes(b, u->permissions);
 }

@@ -79,7 +79,7 @@ struct user {
     uint32_t connections_max, per_s_max; /* Per node; 0 for no limit. */
     uint32_t secrets_count, roles_count;
     struct user_secret secrets[USER_SECRETS_MAX];
-    struct kv_bytes likes[USER_ROLES_MAX]; /* Roles. Inheritance is not transitive. */
+    struct kv_bytes roles[USER_ROLES_MAX]; /* Roles. Inheritance is not transitive. */
     struct kv_bytes permissions;
 };
 

@@ -31,31 +31,32 @@ _Static_assert(KV_REQUEST_BYTES_MAX <= CROSS_PIECES * KV_VALUE_BYTES_MAX,
 
 /* ---- rows ---- */
 
-static struct kv_bytes piece_key(const struct try_id *id, uint8_t piece,
+static struct kv_bytes piece_key(const struct attempt_id *id, uint8_t piece,
                                  uint8_t room[CROSS_KEY_BYTES])
 {
     room[0] = CROSS_PREPARED;
-    *try_id_put(room + 1, id) = piece;
+    *attempt_id_put(room + 1, id) = piece;
     return kv_bytes(room, CROSS_KEY_BYTES);
 }
 
-static struct kv_bytes decision_key(const struct try_id *id,
+static struct kv_bytes decision_key(const struct attempt_id *id,
                                     uint8_t room[CROSS_KEY_BYTES])
 {
     room[0] = APPLY_DECISION;
-    (void)try_id_put(room + 1, id);
+    (void)attempt_id_put(room + 1, id);
     return kv_bytes(room, 1 + PART_ID_BYTES);
 }
 
-static struct kv_bytes reserved_key(const struct try_id *id,
+static struct kv_bytes reserved_key(const struct attempt_id *id,
                                     uint8_t room[CROSS_KEY_BYTES])
 {
     room[0] = CROSS_RESERVED;
-    (void)try_id_put(room + 1, id);
+    (void)attempt_id_put(room + 1, id);
     return kv_bytes(room, 1 + PART_ID_BYTES);
 }
 
-static int pieces_put(struct apply *a, const struct try_id *id, struct kv_bytes rest)
+static int pieces_put(struct apply *a, const struct attempt_id *id,
+                      struct kv_bytes rest)
 {
     struct row row = {.kind = ROW_TXN, .rev = a->entry_rev};
     uint8_t room[CROSS_KEY_BYTES];

@@ -205,11 +205,11 @@ void txn_locks_clear(struct txn_locks *l)
     }
 }
 
-struct prepared *txn_locks_find(const struct txn_locks *l, const struct try_id *id)
+struct prepared *txn_locks_find(const struct txn_locks *l, const struct attempt_id *id)
 {
     struct prepared *p = l->first;
 
-    while (p != NULL && !try_id_equal(&p->part.id, id)) {
+    while (p != NULL && !attempt_id_equal(&p->part.id, id)) {
         p = p->next;
     }
     return p;
@@ -217,14 +217,14 @@ struct prepared *txn_locks_find(const struct txn_locks *l, const struct try_id *
 
 const struct prepared *txn_locks_holder(const struct txn_locks *l,
                                         const struct claims *claims,
-                                        const struct try_id *own)
+                                        const struct attempt_id *own)
 {
     const struct prepared *oldest = NULL;
 
     for (const struct prepared *p = l->first; p != NULL; p = p->next) {
         if ((oldest == NULL || p->part.age < oldest->part.age) &&
             claims_meet(claims, &p->claims) != NULL &&
-            (own == NULL || !try_id_equal(own, &p->part.id))) {
+            (own == NULL || !attempt_id_equal(own, &p->part.id))) {
             oldest = p;
         }
     }

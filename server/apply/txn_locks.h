@@ -97,12 +97,12 @@ struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p);
 void txn_locks_remove(struct txn_locks *l, struct prepared *p);
 void txn_locks_clear(struct txn_locks *l);
 
-struct prepared *txn_locks_find(const struct txn_locks *l, const struct try_id *id);
+struct prepared *txn_locks_find(const struct txn_locks *l, const struct attempt_id *id);
 /* Returns the oldest part that conflicts with `claims`, or NULL. Ignores the part of
  * attempt `own`, which may be NULL. */
 const struct prepared *txn_locks_holder(const struct txn_locks *l,
                                         const struct claims *claims,
-                                        const struct try_id *own);
+                                        const struct attempt_id *own);
 /* Raises changed_rev to `rev` in each part that claims the key. */
 void txn_locks_key_changed(const struct txn_locks *l, struct kv_bytes key,
                            uint16_t slot, uint64_t rev);

@@ -69,7 +69,7 @@ static void sums_read(struct fields *f, struct txn_sum out[2])
 
 /* ---- parts ---- */
 
-uint8_t *try_id_put(uint8_t *p, const struct try_id *id)
+uint8_t *attempt_id_put(uint8_t *p, const struct attempt_id *id)
 {
     return fields_put_u64(fields_put_u64(fields_put_u16(p, id->group), id->term),
                           id->number);
@@ -83,7 +83,7 @@ size_t part_bytes(const struct part *p)
 
 struct kv_bytes part_encode(const struct part *p, uint8_t *out)
 {
-    uint8_t *at = try_id_put(out, &p->id);
+    uint8_t *at = attempt_id_put(out, &p->id);
 
     at = fields_put_u64(at, p->hash);
     at = fields_put_u64(at, p->age);

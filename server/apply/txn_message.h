@@ -3,7 +3,7 @@
  * The first group owns the transaction's first key and coordinates the two-phase
  * commit, unless it delegates the transaction (server/txn/coordinator.h). A part
  * consists of the compares and operations that fall into one group. A transaction may
- * need several attempts, each with its own struct try_id.
+ * need several attempts, each with its own struct attempt_id.
  *
  * The entries TXN_PREPARE, TXN_DECIDE and TXN_END, the methods txn.* and the ROW_TXN
  * rows share one little-endian format. Unused fields are zero.
@@ -71,7 +71,7 @@ enum {
 };
 
 /* Identifies an attempt. A term has at most one leader, so ids are never reused. */
-struct try_id {
+struct attempt_id {
     uint16_t group;
     uint64_t term, number;
 };
@@ -92,7 +92,7 @@ struct part_member {
 };
 
 struct part {
-    struct try_id id;
+    struct attempt_id id;
     uint64_t hash, age, rev;
     uint8_t flags;
     enum rpc_txn_list list; /* RPC_TXN_COMPARES: no list; END aborts the part. */
@@ -123,12 +123,13 @@ struct vote {
     struct txn_sum sums[2];
 };
 
-static inline bool try_id_equal(const struct try_id *a, const struct try_id *b)
+static inline bool attempt_id_equal(const struct attempt_id *a,
+                                    const struct attempt_id *b)
 {
     return a->number == b->number && a->term == b->term && a->group == b->group;
 }
 
-uint8_t *try_id_put(uint8_t *p, const struct try_id *id);
+uint8_t *attempt_id_put(uint8_t *p, const struct attempt_id *id);
 
 size_t part_bytes(const struct part *p);
 /* Writes part_bytes(p) bytes to `out` and returns them. */

@@ -7,14 +7,14 @@
  *   name    u16 first slot, then 's' and u64 session, or 'i' and the idempotency key
  *   key     u16be slot, 't', name
  *   value   u8 version, u64 until ms, then for each record u64 seq, string record
- *   record  u64 the receipt's revision (0 outside the first slot), try_id, results
+ *   record  u64 the receipt's revision (0 outside the first slot), attempt_id, results
  *   result  u8 verb, u8 flag, u64 rev, u64 number, string key, string value. For a
  *           range, `value` is the end, and `number` items follow
  *   item    u64 rev, string key, string value
  *   string  u16 length, bytes
  *
  * An idempotency key can be used again while a participant still has a record of its
- * earlier use. The revision ties the first record to the receipt, and the try_id ties
+ * earlier use. The revision ties the first record to the receipt, and the attempt_id ties
  * the others to the first. */
 #include "server/apply/txn_record.h"
 
@@ -177,7 +177,7 @@ int txn_record_put(struct apply *a, const struct part *p,
     uint32_t count = txn_reader_at(&r, p->txn, p->list);
     size_t bytes = 0;
 
-    end = try_id_put(fields_put_u64(record, is_first ? a->entry_rev : 0), &p->id);
+    end = attempt_id_put(fields_put_u64(record, is_first ? a->entry_rev : 0), &p->id);
     for (uint32_t i = 0; i < count; i++) {
         struct rpc_txn_op op;
 

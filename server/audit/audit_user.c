@@ -83,7 +83,7 @@ static uint32_t actions_at(struct kv_bytes permissions, struct kv_bytes prefix)
 static bool has_role(const struct user *u, struct kv_bytes name)
 {
     for (uint32_t i = 0; i < u->roles_count; i++) {
-        if (kv_bytes_equal(u->likes[i], name)) {
+        if (kv_bytes_equal(u->roles[i], name)) {
             return true;
         }
     }
@@ -106,10 +106,10 @@ static void difference_put(struct printer *t, const struct user *one,
         }
     }
     for (uint32_t i = 0; i < one->roles_count; i++) {
-        if (!has_role(other, one->likes[i])) {
+        if (!has_role(other, one->roles[i])) {
             word_begin(t);
             put(t, "like:");
-            audit_put_text(t->b, one->likes[i]);
+            audit_put_text(t->b, one->roles[i]);
         }
     }
 }

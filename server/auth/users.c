@@ -38,10 +38,10 @@ static void account_fill(const struct users *u, struct account *a,
         a->has_expiring_secret |= row.secrets[i].until_ms != 0;
     }
     for (uint32_t i = 0; i < row.roles_count; i++) {
-        const struct account *like = users_find(u, row.likes[i]);
+        const struct account *like = users_find(u, row.roles[i]);
 
         if (like != NULL) {
-            a->likes[a->roles_count++] = (uint16_t)(like - u->accounts);
+            a->roles[a->roles_count++] = (uint16_t)(like - u->accounts);
         }
     }
     if (old != NULL) {
@@ -117,7 +117,7 @@ struct kv_bytes users_permissions(const struct users *u, const struct account *a
     }
     memcpy(scratch, a->permissions.data, len);
     for (uint32_t i = 0; i < a->roles_count; i++) {
-        struct kv_bytes more = u->accounts[a->likes[i]].permissions;
+        struct kv_bytes more = u->accounts[a->roles[i]].permissions;
 
         memcpy(scratch + len, more.data, more.len);
         len += more.len;

@@ -11,7 +11,7 @@ struct account {
     struct user_item item;
     struct kv_bytes permissions;    /* Excluding those of its roles. */
     uint32_t roles_count;           /* Only roles that exist. */
-    uint16_t likes[USER_ROLES_MAX]; /* Indexes into users.accounts. */
+    uint16_t roles[USER_ROLES_MAX]; /* Indexes into users.accounts. */
     uint32_t connections, connections_max;
     uint32_t per_s_max;
     uint32_t requests; /* Since second_ms. */

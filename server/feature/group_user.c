@@ -218,7 +218,7 @@ static int revocation_time_check(struct user_change *s)
 static int roles_check(struct user_change *s)
 {
     for (uint32_t i = 0; i < s->row.roles_count; i++) {
-        struct kv_bytes name = s->row.likes[i];
+        struct kv_bytes name = s->row.roles[i];
         struct user like;
         uint64_t rev;
         int rc = user_get(s, name, &like, &rev);
@@ -254,7 +254,7 @@ static int role_in_use_check(struct user_change *s)
     rc = group_users_read(s->g, 0, &s->req->arena, &table, &rev);
     while (rc == 0 && user_item_next(&table, &item) && user_decode(item.row, &other)) {
         for (uint32_t i = 0; i < other.roles_count; i++) {
-            if (kv_bytes_equal(other.likes[i], q->key)) {
+            if (kv_bytes_equal(other.roles[i], q->key)) {
                 return rpc_error_set(
                     &s->error, KV_EBADREQUEST,
                     "user %.*s has the role %s; first run: kvctl user revoke %.*s "

@@ -167,7 +167,7 @@ static void permissions_print(struct buf *b, const struct user *row)
 
     for (uint32_t i = 0; i < row->roles_count; i++) {
         buf_printf(b, "%slike:", b->len > 0 ? " " : "");
-        buf_append_bytes(b, row->likes[i]);
+        buf_append_bytes(b, row->roles[i]);
     }
     while (user_permission_next(&rest, &right)) {
         const char *between = b->len > 0 ? " " : "";

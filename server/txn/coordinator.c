@@ -714,7 +714,7 @@ static void on_ends(struct cross *x)
         has_row = has_row || txn_rule_has_work(&x->shares[i].member, x->list);
     }
     if (has_row && g != NULL) {
-        group_txn_told(g, &x->id);
+        group_txn_decision_applied(g, &x->id);
     }
     if (x->req == NULL) {
         cross_free(x);

@@ -94,13 +94,13 @@ void coordinator_refuse_too_large(struct request *req);
 /* ---- for groups ---- */
 
 /* Returns true if the attempt is in progress here and not known to be decided. */
-bool coordinator_is_open(const struct node *n, const struct try_id *id);
+bool coordinator_is_open(const struct node *n, const struct attempt_id *id);
 /* Sends a decision to its participants, unless that is already in progress. Returns 0
  * or KV_ENOMEM. */
 KV_MUST_CHECK int coordinator_resume(struct node *n, const struct part *decision);
 /* Records a group's term. Attempts from its older terms get no locks. */
 void coordinator_term_observe(struct node *n, group_id group, raft_term term);
-bool coordinator_is_outdated(const struct node *n, const struct try_id *id);
+bool coordinator_is_outdated(const struct node *n, const struct attempt_id *id);
 /* Counts a conflict on a claim's key. */
 void coordinator_conflict_count(struct node *n, const struct claim *claim);
 /* Returns the most contended key of `claims`, as heat_find(). */

@@ -52,7 +52,7 @@ struct cross {
     uint32_t pending;  /* Replies outstanding in this phase. */
     uint64_t pause_ms; /* When the pause ends; 0 if not paused. */
 
-    struct try_id id;
+    struct attempt_id id;
     uint64_t age; /* The wait-die timestamp, which all attempts share. */
     uint64_t begin_ms;
     uint64_t round_ms; /* When the latest round of reads was sent. */

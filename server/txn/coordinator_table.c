@@ -150,19 +150,19 @@ void coordinator_submit(struct node *n, struct request *req)
     overlap_count(x);
 }
 
-static const struct cross *cross_find(const struct node *n, const struct try_id *id)
+static const struct cross *cross_find(const struct node *n, const struct attempt_id *id)
 {
     const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
 
     /* A transaction in these phases no longer drives its decision. */
-    while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COLLECT ||
+    while (x != NULL && (!attempt_id_equal(&x->id, id) || x->phase == CROSS_COLLECT ||
                          x->phase == CROSS_COUNT)) {
         x = x->next;
     }
     return x;
 }
 
-bool coordinator_is_open(const struct node *n, const struct try_id *id)
+bool coordinator_is_open(const struct node *n, const struct attempt_id *id)
 {
     const struct cross *x = cross_find(n, id);
 
@@ -204,7 +204,7 @@ void coordinator_term_observe(struct node *n, group_id group, raft_term term)
     }
 }
 
-bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
+bool coordinator_is_outdated(const struct node *n, const struct attempt_id *id)
 {
     return n->crosses != NULL && id->term < n->crosses->terms[id->group];
 }

@@ -94,7 +94,7 @@ bool group_read_claim_take(struct group *g, struct request *req)
     return true;
 }
 
-void group_read_claim_release(struct group *g, const struct try_id *id)
+void group_read_claim_release(struct group *g, const struct attempt_id *id)
 {
     struct prepared *claim = txn_locks_find(&g->apply.read_claims, id);
 

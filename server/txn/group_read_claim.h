@@ -25,7 +25,7 @@ struct read_claim_ages group_read_claim_ages(const struct group *g,
  * if `req` can be answered now. Otherwise group_read_answer() gets it again later. */
 bool group_read_claim_take(struct group *g, struct request *req);
 /* Releases the attempt's claim, if it has one. */
-void group_read_claim_release(struct group *g, const struct try_id *id);
+void group_read_claim_release(struct group *g, const struct attempt_id *id);
 
 /* Call before proposing an EXPIRE. Returns true if it has to wait. Younger readers then
  * wait until group_ttl_flush() has run without any claim. */

@@ -365,7 +365,7 @@ bool group_txn_applied(struct group *g, struct request *req, int code)
 
 struct query {
     group_id group;
-    struct try_id id;
+    struct attempt_id id;
     uint64_t rev;
 };
 
@@ -483,7 +483,7 @@ static int decisions_scan(struct group *g)
                 return KV_EFORMAT;
             }
             rc = coordinator_resume(g->node, &p);
-            (void)try_id_put(from + 1, &p.id);
+            (void)attempt_id_put(from + 1, &p.id);
         }
         begin = kv_bytes(from, sizeof from);
     }
@@ -503,7 +503,7 @@ static void forget_propose(struct group *g)
     c->forget_count = 0;
 }
 
-void group_txn_told(struct group *g, const struct try_id *id)
+void group_txn_decision_applied(struct group *g, const struct attempt_id *id)
 {
     struct group_txn *c = g->txn_state;
 
@@ -522,7 +522,7 @@ void group_txn_told(struct group *g, const struct try_id *id)
     if (c->forget_count == 0) {
         c->forget_ms = g->now_ms + CROSS_FORGET_MS;
     }
-    (void)try_id_put(c->forget + (size_t)c->forget_count++ * PART_ID_BYTES, id);
+    (void)attempt_id_put(c->forget + (size_t)c->forget_count++ * PART_ID_BYTES, id);
     if (c->forget_count >= step_size(PART_FORGET_MAX)) {
         forget_propose(g);
     }

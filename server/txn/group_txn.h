@@ -33,7 +33,7 @@ group_read_fn group_txn_serve;
 /* Notes that the log may hold a DECIDE for which no coordinator waits. */
 void group_txn_in_doubt(struct group *g);
 /* Notes that all participants have applied this decision, so it can be deleted. */
-void group_txn_told(struct group *g, const struct try_id *id);
+void group_txn_decision_applied(struct group *g, const struct attempt_id *id);
 /* Makes the next flush delete such decisions, instead of waiting for more. */
 void group_txn_forget_now(struct group *g);
 

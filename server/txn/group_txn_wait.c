@@ -84,7 +84,7 @@ static struct parked *parked_of(struct request *req)
 
 static const struct prepared *holder_find(const struct group *g,
                                           const struct claims *claims,
-                                          const struct try_id *own, bool is_write)
+                                          const struct attempt_id *own, bool is_write)
 {
     const struct prepared *held = txn_locks_holder(&g->apply.locks, claims, own);
     const struct prepared *coming =

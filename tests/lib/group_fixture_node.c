@@ -125,14 +125,14 @@ uint32_t coordinator_lock_wait_ms(const struct node *n)
     return node_timeout_ms(n, COORDINATOR_LOCK_WAIT_MS, 4);
 }
 
-bool coordinator_is_open(const struct node *n, const struct try_id *id)
+bool coordinator_is_open(const struct node *n, const struct attempt_id *id)
 {
     (void)n;
     (void)id;
     return stubs.is_open;
 }
 
-bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
+bool coordinator_is_outdated(const struct node *n, const struct attempt_id *id)
 {
     (void)n;
     (void)id;

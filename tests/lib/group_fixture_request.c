@@ -184,9 +184,9 @@ struct kv_bytes members(void)
     return kv_bytes(space, sizeof space);
 }
 
-struct try_id own_try(uint64_t number)
+struct attempt_id own_try(uint64_t number)
 {
-    return (struct try_id){FAKE_GROUP, group_term(me->group), number};
+    return (struct attempt_id){FAKE_GROUP, group_term(me->group), number};
 }
 
 struct request *decide(uint64_t number, const char *words)

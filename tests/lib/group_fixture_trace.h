@@ -197,7 +197,7 @@ struct request *end_part(uint64_t number, uint64_t rev);
 /* Returns a participant list: group 7, prepared at revision 77. */
 struct kv_bytes members(void);
 
-struct try_id own_try(uint64_t number);
+struct attempt_id own_try(uint64_t number);
 struct request *decide(uint64_t number, const char *words);
 
 /* Completes the oldest subrequest with a vote from group 7's leader in term 6. */

@@ -152,7 +152,7 @@ void user_row_encode(struct buf *out, struct user u, const char *words)
         len = strcspn(words, " ");
         right.prefix = kv_bytes(words + head + 1, len - KV_MIN(len, head + 1));
         if (strncmp(words, "like:", 5) == 0) {
-            u.likes[u.roles_count++] = right.prefix;
+            u.roles[u.roles_count++] = right.prefix;
             continue;
         }
         for (size_t i = 0; i < head; i++) {

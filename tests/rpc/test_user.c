@@ -93,7 +93,7 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     for (uint8_t i = 0; i < (uint8_t)USER_ROLES_MAX; i++) {
         u.secrets[i % USER_SECRETS_MAX] =
             (struct user_secret){(uint8_t)(1 + i % 2), i, {[15] = i}, {[31] = i}};
-        u.likes[i] = kv_bytes_str("a.b@c-d_0");
+        u.roles[i] = kv_bytes_str("a.b@c-d_0");
     }
     buf_init(&row, 2 * (size_t)USER_ROW_BYTES_MAX);
     buf_init(&again, USER_ROW_BYTES_MAX);
@@ -170,8 +170,8 @@ static void a_row_has_the_form_that_the_header_shows(void **state)
     assert_memory_equal(u.secrets[0].salt, SALT, USER_SALT_BYTES);
     assert_memory_equal(u.secrets[0].hash, HASH, USER_HASH_BYTES);
     assert_int_equal(u.roles_count, 2);
-    assert_bytes(u.likes[0], LITERAL("x"));
-    assert_bytes(u.likes[1], LITERAL("yz"));
+    assert_bytes(u.roles[0], LITERAL("x"));
+    assert_bytes(u.roles[1], LITERAL("yz"));
     assert_int_equal(user_actions_on(u.permissions, LITERAL("p/")),
                      USER_READ | USER_WRITE);
     assert_int_equal(user_actions_on(u.permissions, LITERAL("p.")), 0);

@@ -101,7 +101,7 @@ enum row_form {
 
 /* Ids of cross-group transactions. */
 struct ids {
-    struct try_id all[IDS_MAX];
+    struct attempt_id all[IDS_MAX];
     uint32_t count;
 };
 
@@ -134,10 +134,10 @@ static void ids_add(struct ids *ids, struct kv_bytes encoded_part)
     ids->all[ids->count++] = part.id;
 }
 
-static bool ids_contain(const struct ids *ids, const struct try_id *id)
+static bool ids_contain(const struct ids *ids, const struct attempt_id *id)
 {
     for (uint32_t i = 0; i < ids->count; i++) {
-        if (try_id_equal(&ids->all[i], id)) {
+        if (attempt_id_equal(&ids->all[i], id)) {
             return true;
         }
     }

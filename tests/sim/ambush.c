@@ -96,7 +96,7 @@ void ambush_ended(struct ambush *a, uint32_t group, struct kv_bytes part)
     }
     end = part_of(part);
     prepare = part_of(kv_bytes(a->prepare, a->prepare_len));
-    if (try_id_equal(&end.id, &prepare.id)) {
+    if (attempt_id_equal(&end.id, &prepare.id)) {
         KV_ASSERT(part.len == sizeof a->end);
         memcpy(a->end, part.data, part.len);
         a->echo = AMBUSH_PREPARE_IS_DUE;

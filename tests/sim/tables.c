@@ -147,7 +147,7 @@ void tables_draft_encode(const struct sim *s, uint32_t number, bool keeps,
         }
     }
     if (d->like != 0) {
-        u.likes[u.roles_count++] = kv_bytes_str(tables_name(d->like - 1));
+        u.roles[u.roles_count++] = kv_bytes_str(tables_name(d->like - 1));
     }
     buf_init(&permissions, USER_ROW_BYTES_MAX);
     for (uint32_t i = 0; i < TABLES_PREFIXES; i++) {

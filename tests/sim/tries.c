@@ -31,7 +31,7 @@ struct part_seen {
 
 struct try_seen {
     struct try_seen *next;
-    struct try_id id;
+    struct attempt_id id;
     uint64_t decided_rev; /* 0: undecided. */
     uint32_t decided_group;
     struct part_seen *parts;
@@ -85,11 +85,11 @@ void tries_close(struct sim *s)
     kv_mem_free(s->tries);
 }
 
-static struct try_seen *try_of(struct tries *all, const struct try_id *id)
+static struct try_seen *try_of(struct tries *all, const struct attempt_id *id)
 {
     struct try_seen **link = &all->buckets[id->number % TRIES_BUCKETS];
 
-    while (*link != NULL && !try_id_equal(&(*link)->id, id)) {
+    while (*link != NULL && !attempt_id_equal(&(*link)->id, id)) {
         link = &(*link)->next;
     }
     if (*link == NULL) {
@@ -125,7 +125,7 @@ static void observe(struct sim_node *n, bool is_on)
 
 static void broken(const struct applied *a, enum judge_number number, const char *what)
 {
-    const struct try_id *id = &a->try->id;
+    const struct attempt_id *id = &a->try->id;
 
     judge_fail(&a->s->judge, number,
                "group %u on node %u, revision %" PRIu64 ": try %u/%" PRIu64 "/%" PRIu64

@@ -91,7 +91,7 @@ static uint32_t like_find(const struct user *u, struct kv_bytes name)
 {
     uint32_t i = 0;
 
-    while (i < u->roles_count && !kv_bytes_equal(u->likes[i], name)) {
+    while (i < u->roles_count && !kv_bytes_equal(u->roles[i], name)) {
         i++;
     }
     return i;
@@ -155,7 +155,7 @@ int permissions_allow(struct ctl *ctl, struct user *u, struct user_permission gr
         return ctl_fail(CTL_USAGE, "a user can inherit from at most %d users or roles",
                         USER_ROLES_MAX);
     }
-    u->likes[u->roles_count++] = grant.prefix;
+    u->roles[u->roles_count++] = grant.prefix;
     return CTL_OK;
 }
 
@@ -174,8 +174,8 @@ int permissions_revoke(struct ctl *ctl, struct user *u, struct user_permission g
     *out_had = at < u->roles_count;
     if (*out_had) {
         u->roles_count--;
-        memmove(u->likes + at, u->likes + at + 1,
-                (u->roles_count - at) * sizeof *u->likes);
+        memmove(u->roles + at, u->roles + at + 1,
+                (u->roles_count - at) * sizeof *u->roles);
     }
     return CTL_OK;
 }
@@ -218,7 +218,7 @@ const char *permissions_text(struct ctl *ctl, const struct user *u)
     buf_init(&b, (size_t)16 * USER_ROW_BYTES_MAX);
     for (uint32_t i = 0; i < u->roles_count || user_permission_next(&rest, &grant);
          i++) {
-        grant = i < u->roles_count ? (struct user_permission){0, u->likes[i]} : grant;
+        grant = i < u->roles_count ? (struct user_permission){0, u->roles[i]} : grant;
         buf_append(&b, "; ", i > 0 ? 2 : 0);
         buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, grant)));
     }
@@ -230,13 +230,13 @@ const char *permissions_text(struct ctl *ctl, const struct user *u)
 
 void permissions_json_add(const struct user *u, json_t *out)
 {
-    json_t *likes = json_array(), *permissions = json_array();
+    json_t *roles = json_array(), *permissions = json_array();
     struct kv_bytes rest = u->permissions;
     struct user_permission grant;
 
     for (uint32_t i = 0; i < u->roles_count; i++) {
         (void)json_array_append_new(
-            likes, json_stringn((const char *)u->likes[i].data, u->likes[i].len));
+            roles, json_stringn((const char *)u->roles[i].data, u->roles[i].len));
     }
     while (user_permission_next(&rest, &grant)) {
         json_t *one = json_object(), *actions = json_array();
@@ -248,6 +248,6 @@ void permissions_json_add(const struct user *u, json_t *out)
         ctl_json_bytes(one, "prefix", kv_mem(grant.prefix.data, grant.prefix.len));
         (void)json_array_append_new(permissions, one);
     }
-    ctl_json_set(out, "like", likes);
+    ctl_json_set(out, "like", roles);
     ctl_json_set(out, "rights", permissions);
 }

@@ -97,7 +97,7 @@ int user_reason(struct ctl *ctl, const struct user *u, struct user_permission wa
     *out = own_reason(ctl, u->permissions, wanted);
     for (uint32_t i = 0; *out == NULL && i < u->roles_count; i++) {
         struct user_found like;
-        int status = like_read(ctl, u->likes[i], &like);
+        int status = like_read(ctl, u->roles[i], &like);
 
         if (status != CTL_OK) {
             return status;
@@ -253,7 +253,7 @@ static int can_all(struct ctl *ctl, const struct user_found *found)
         if (i == found->user.roles_count) {
             break;
         }
-        status = like_read(ctl, found->user.likes[i], &f);
+        status = like_read(ctl, found->user.roles[i], &f);
     }
     return status;
 }

@@ -126,7 +126,7 @@ static struct command cross_command(uint32_t number)
         return c;
     }
     if (number == FORGET_FIRST) {
-        (void)try_id_put(bytes, &(struct try_id){1, 1, DECIDE_FIRST});
+        (void)attempt_id_put(bytes, &(struct attempt_id){1, 1, DECIDE_FIRST});
         return (struct command){.kind = COMMAND_TXN_FORGET,
                                 .value = kv_bytes(bytes, PART_ID_BYTES)};
     }

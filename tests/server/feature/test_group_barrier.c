@@ -125,7 +125,7 @@ static void held_writes_are_limited_in_number_and_time(void **state)
 
 static void a_hold_is_answered_when_no_decision_is_left(void **state)
 {
-    struct try_id id = own_try(1);
+    struct attempt_id id = own_try(1);
 
     (void)state;
     submit(decide(1, "pa1"));
@@ -136,7 +136,7 @@ static void a_hold_is_answered_when_no_decision_is_left(void **state)
            "= reads+1 txn_decisions:1");
     (void)hold(130);
     advance(20);
-    group_txn_told(me->group, &id);
+    group_txn_decision_applied(me->group, &id);
     settle();
     expect("+20 1005 TXN_FORGET\n"
            "+20 #3 at 1005 found ticket\n"

@@ -35,7 +35,7 @@ static struct request *set_like(const char *name, const char *first, const char 
 {
     return set(name,
                &(struct user){.roles_count = 2,
-                              .likes = {kv_bytes_str(first), kv_bytes_str(second)}});
+                              .roles = {kv_bytes_str(first), kv_bytes_str(second)}});
 }
 
 static struct request *cut(const char *name, uint64_t from_ms)
@@ -273,10 +273,10 @@ static void rejects_nested_roles_and_deleting_a_used_role(void **state)
     (void)state;
     submit(set_plain("one"));
     submit(
-        set("two", &(struct user){.roles_count = 1, .likes = {kv_bytes_str("one")}}));
+        set("two", &(struct user){.roles_count = 1, .roles = {kv_bytes_str("one")}}));
     trace_clear();
     submit(
-        set("tri", &(struct user){.roles_count = 1, .likes = {kv_bytes_str("two")}}));
+        set("tri", &(struct user){.roles_count = 1, .roles = {kv_bytes_str("two")}}));
     submit(set("one", NULL));
     expect("#3 BAD_REQUEST user tri cannot have the role two, because roles cannot be "
            "nested; see kvctl user list\n"

@@ -232,7 +232,7 @@ static const struct prepared *holder_of(const struct at *a, int who, int g)
         set |= (a->w->tries[t].shares[g].held != 0 ? 1u : 0u) << t;
     }
     return txn_locks_holder(&a->m->tables[g][set], &a->m->claims[g][who],
-                            &(struct try_id){.number = (uint64_t)who});
+                            &(struct attempt_id){.number = (uint64_t)who});
 }
 
 static bool may_wait(const struct at *a, const struct prepared *holder, bool is_alone)

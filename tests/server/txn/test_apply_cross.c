@@ -295,7 +295,7 @@ static void large_parts_outlive_a_reload(void **state)
     assert_int_equal(rows_count(), rows + 1 + 2 + 1 + 2);
     reload();
     for (size_t i = 0; i < 4; i++) {
-        const struct try_id id = {OTHER, 9, i};
+        const struct attempt_id id = {OTHER, 9, i};
 
         assert_int_equal(txn_locks_find(&m->apply.locks, &id)->part.age, 100 + i);
         assert_int_equal(put(keys[i][1], ""), LOCKED);
@@ -619,7 +619,7 @@ static void decisions_are_forgotten_many_at_once(void **state)
         struct part p = decision(i, THEN, one(RPC_TXN_PUT, "k", ""));
 
         assert_int_equal(run(COMMAND_TXN_DECIDE, &p).code, 0);
-        at = i > 0 ? try_id_put(at, &p.id) : at;
+        at = i > 0 ? attempt_id_put(at, &p.id) : at;
     }
     assert_int_equal(prepare(1, branch()).code, 0);
     reload();

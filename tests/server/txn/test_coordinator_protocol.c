@@ -57,7 +57,7 @@ static void goes_on(void)
 static bool is_open(uint64_t number)
 {
     return coordinator_is_open(self,
-                               &(struct try_id){FAR, 1, self->boot_nonce + number});
+                               &(struct attempt_id){FAR, 1, self->boot_nonce + number});
 }
 
 static void all_groups_vote_and_then_get_the_decision(void **state)
@@ -388,7 +388,7 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
 
     (void)state;
     begin();
-    decision.id = (struct try_id){FAR, 1, self->boot_nonce + 9};
+    decision.id = (struct attempt_id){FAR, 1, self->boot_nonce + 9};
     (void)part_member_put(
         part_member_put(members, &(struct part_member){1, 41, 1 << RPC_TXN_THEN}),
         &(struct part_member){2, 42, 1 << RPC_TXN_ELSE});
@@ -421,12 +421,12 @@ static void recognizes_attempts_of_older_terms(void **state)
 {
     (void)state;
     begin();
-    assert_false(coordinator_is_outdated(self, &(struct try_id){2, 1, 1}));
+    assert_false(coordinator_is_outdated(self, &(struct attempt_id){2, 1, 1}));
     coordinator_term_observe(self, 2, 5);
     coordinator_term_observe(self, 2, 3);
-    assert_true(coordinator_is_outdated(self, &(struct try_id){2, 4, 1}));
-    assert_false(coordinator_is_outdated(self, &(struct try_id){2, 5, 1}));
-    assert_false(coordinator_is_outdated(self, &(struct try_id){1, 4, 1}));
+    assert_true(coordinator_is_outdated(self, &(struct attempt_id){2, 4, 1}));
+    assert_false(coordinator_is_outdated(self, &(struct attempt_id){2, 5, 1}));
+    assert_false(coordinator_is_outdated(self, &(struct attempt_id){1, 4, 1}));
 }
 
 static void only_a_plain_read_goes_without_an_entry(void **state)

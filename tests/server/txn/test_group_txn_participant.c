@@ -4,7 +4,7 @@
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
-static struct request *status_query(struct try_id id)
+static struct request *status_query(struct attempt_id id)
 {
     return part(RPC_TXN_ASK, (struct part){.id = id, .members = members()}, NULL);
 }
@@ -17,10 +17,10 @@ static struct request *read_part(enum rpc_txn_list list, uint64_t rev,
 
 static void acknowledge(uint64_t number)
 {
-    struct try_id id = own_try(number);
+    struct attempt_id id = own_try(number);
 
     fake_turn_begin(me);
-    group_txn_told(me->group, &id);
+    group_txn_decision_applied(me->group, &id);
     settle();
 }
 
@@ -137,7 +137,7 @@ static void a_try_is_void_unless_it_is_open_or_decided(void **state)
            "= proposals+2 reads+2 txn_decisions:1");
     stubs.is_open = true;
     submit(status_query(own_try(2)));
-    submit(status_query((struct try_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
+    submit(status_query((struct attempt_id){FAKE_GROUP, 1, 2})); /* Not of this term. */
     expect("#4 at 1005 done\n"
            "1006 TXN_ASK\n"
            "#5 at 1006 void\n"

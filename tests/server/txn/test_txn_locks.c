@@ -188,7 +188,7 @@ static void the_holder_is_the_oldest_other_part_that_shares_a_written_key(void *
 
 static void a_try_is_known_by_all_of_its_id(void **state)
 {
-    static const struct try_id others[] = {{2, 1, 1}, {1, 2, 1}, {1, 1, 2}};
+    static const struct attempt_id others[] = {{2, 1, 1}, {1, 2, 1}, {1, 1, 2}};
     const struct rpc_txn_op put = op_on(RPC_TXN_PUT, "k", "");
     uint8_t room[32];
     struct part p = {.id = {1, 1, 1}, .txn = body_of_ops(&put, 1, room)};
