@@ -528,7 +528,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     /* A request that never left this node cannot be a duplicate, and needs no
      * receipt. */
     if (req->origin == REQ_FROM_PEER || req->may_be_held) {
-        w.lane = o->session;
+        w.session = o->session;
         w.seq = o->seq;
         w.stamp_ms = o->stamp;
     }

@@ -44,7 +44,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     fake_eval_open(&f);
     f.head =
         (struct eval_head){.db = (data[0] & 12) != 12, .flags = data[0] & EVAL_RESP3};
-    f.world.lane = data[0] & 2;
+    f.world.session = data[0] & 2;
     f.world.has_api_effects = (data[0] & 128) == 0;
     f.slow_ms = 1; /* A script ends after some thousand instructions. */
     eval_head_encode(&f.body, &f.head);

@@ -116,7 +116,7 @@ struct eval_world {
 
     /* Deduplication of retries. A session has at most one batch in flight, so one
      * receipt per session and group suffices (eval_receipt.c). */
-    uint64_t lane; /* The session id, or 0 if the batch is never retried. */
+    uint64_t session; /* Its id, or 0 if the batch is never retried. */
     uint64_t seq, stamp_ms;
     uint64_t stamp_floor_ms; /* See move_rule_stamp_time(). */
     uint32_t retention_ms;

@@ -42,7 +42,8 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head,
     int rc;
 
     if (key.len == 0 || prefix + key.len > sizeof space || w->may_write ||
-        w->lane != 0 || w->is_fenced || (head->db == 0 && slot_of(key) != head->slot)) {
+        w->session != 0 || w->is_fenced ||
+        (head->db == 0 && slot_of(key) != head->slot)) {
         return false;
     }
     if (prefix > 0) {

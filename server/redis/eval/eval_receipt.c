@@ -76,14 +76,14 @@ static struct eval_key *session_row(struct eval *r)
 {
     uint8_t key[RECEIPT_KEY_HEAD_BYTES + 8] = {0xff, 0xff, 'l'};
 
-    kv_put_u64be(key + RECEIPT_KEY_HEAD_BYTES, r->world->lane);
+    kv_put_u64be(key + RECEIPT_KEY_HEAD_BYTES, r->world->session);
     return eval_row(r, ROW_RECEIPT, kv_bytes(key, sizeof key));
 }
 
 bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 {
     const struct eval_world *w = r->world;
-    const struct eval_key *k = w->lane == 0 ? NULL : session_row(r);
+    const struct eval_key *k = w->session == 0 ? NULL : session_row(r);
     uint64_t time_ms = move_rule_stamp_time(w->now_ms, w->stamp_floor_ms);
     struct receipt rec;
     bool is_there;
@@ -108,7 +108,7 @@ bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 void eval_receipt_keep(struct eval *r, uint32_t count)
 {
     const struct eval_world *w = r->world;
-    struct eval_key *k = w->lane == 0 || r->error != 0 ? NULL : session_row(r);
+    struct eval_key *k = w->session == 0 || r->error != 0 ? NULL : session_row(r);
     struct receipt rec = {.until_ms = KV_MAX(w->now_ms, w->stamp_ms) + w->retention_ms,
                           .number = w->seq,
                           .count = count,

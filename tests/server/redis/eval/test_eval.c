@@ -303,9 +303,9 @@ static void the_keys_of_a_body_are_named_as_rows_have_them(void **state)
 
 /* ---- deduplication ---- */
 
-static void lane_is_at(struct fake_eval *f, uint64_t seq)
+static void session_is_at(struct fake_eval *f, uint64_t seq)
 {
-    f->world.lane = 7;
+    f->world.session = 7;
     f->world.seq = seq;
     f->world.stamp_ms = f->world.now_ms;
 }
@@ -314,15 +314,15 @@ static void a_repeat_gets_the_first_answer_and_a_late_copy_none(void **state)
 {
     struct fake_eval *f = *state;
 
-    lane_is_at(f, 1);
+    session_is_at(f, 1);
     assert_eval(f, "incr a -> :1");
     assert_eval(f, "incr a -> :1");
     assert_int_equal(f->result.effects.len, 0);
-    lane_is_at(f, 2);
+    session_is_at(f, 2);
     assert_eval(f, "incr a -> :2");
-    lane_is_at(f, 1);
+    session_is_at(f, 1);
     assert_eval(f, "incr a -> ESESSION");
-    f->world.lane = 8;
+    f->world.session = 8;
     assert_eval(f, "incr a -> :3");
     assert_int_equal(fake_eval_rows(f, ROW_RECEIPT), 2);
 }
@@ -331,7 +331,7 @@ static void a_stamp_far_from_now_is_refused(void **state)
 {
     struct fake_eval *f = *state;
 
-    lane_is_at(f, 1);
+    session_is_at(f, 1);
     assert_eval(f, "incr a -> :1");
     fake_eval_advance(f, KV_RETENTION_MS);
     assert_eval(f, "incr a -> :1");
@@ -343,7 +343,7 @@ static void a_stamp_far_from_now_is_refused(void **state)
     assert_eval(f, "incr a -> :2");
 
     /* The stored result is kept for as long as a retry would be accepted. */
-    lane_is_at(f, 2);
+    session_is_at(f, 2);
     assert_eval(f, "incr a -> :3");
     f->world.stamp_ms += KV_STAMP_AHEAD_MS_MAX;
     f->world.seq = 1;
@@ -357,7 +357,7 @@ static void a_retry_of_a_command_with_a_long_reply_is_not_executed(void **state)
 
     fake_eval_add_with(f, "set a", many_bytes(EVAL_KEPT_BYTES_MAX));
     assert_eval(f, "ping -> +OK +PONG");
-    lane_is_at(f, 1);
+    session_is_at(f, 1);
     assert_eval(f, "getset a 1 -> xxx...");
     assert_eval(f, "getset a 1 -> -UNKNOWN the command was executed...");
 }

@@ -213,8 +213,8 @@ static void direct(struct reader *x, const char *line)
                                             .value = kv_bytes(w.v[2], w.len[2])});
     } else if (is_word(w.v[0], ":user") || is_word(w.v[0], ":anybody")) {
         user_set(x, &w);
-    } else if (is_word(w.v[0], ":lane")) {
-        f->world.lane = number;
+    } else if (is_word(w.v[0], ":session")) {
+        f->world.session = number;
         f->world.seq = to_number(w.v[2]);
         f->world.stamp_ms = f->world.now_ms + to_number(w.v[3]);
     } else if (is_word(w.v[0], ":reads") || is_word(w.v[0], ":writes")) {
