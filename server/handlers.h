@@ -29,7 +29,7 @@
 #include "rpc/msg.h"
 
 enum handler_flag {
-    /* A short request of this method has priority (server/request/lane.h). */
+    /* A short request of this method has priority (server/request/priority.h). */
     HANDLER_URGENT = 1,
     /* Urgent at any size, because queued requests may be waiting for it. At most one is
      * in flight in the cluster. */

@@ -474,9 +474,9 @@ static void write_network(struct node *n, struct buf *b)
             "Requests rejected with BUSY before they were decoded.");
     family(b, "lane_busy_total", "counter",
            "Requests rejected because of overload, by priority class.");
-    for (enum lane lane = 0; lane < LANES_COUNT; lane++) {
-        line(b, "kvd_lane_busy_total{lane=\"%s\"} %" PRIu64, lane_name(lane),
-             request_pool_refusals(n->requests)[lane]);
+    for (enum priority priority = 0; priority < PRIORITIES_COUNT; priority++) {
+        line(b, "kvd_lane_busy_total{lane=\"%s\"} %" PRIu64, priority_name(priority),
+             request_pool_refusals(n->requests)[priority]);
     }
     gauge(b, "requests_waiting_for_leader", r.waiting,
           "Requests waiting for a group to have a leader.");

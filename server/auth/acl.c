@@ -349,7 +349,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
         return 0;
     }
     /* Redis commands have already been counted individually. */
-    rc = lane_is_of_lease(q->method)
+    rc = priority_is_of_lease(q->method)
              ? principal_admit_lease(g, error)
              : principal_admit(g, req->origin == REQ_FROM_CONN, error);
     rc = rc == 0 && principal_is_root(g) ? root_check(n->auth, req, error) : rc;

@@ -247,7 +247,8 @@ uint32_t group_cold_count(const struct group *g)
 
 void group_cold_park(struct group *g, struct request *req)
 {
-    if (g->cold.is_refused && req->warm.rounds == 0 && req->lane != LANE_URGENT) {
+    if (g->cold.is_refused && req->warm.rounds == 0 &&
+        req->priority != PRIORITY_URGENT) {
         group_cold_skip(g);
         g->stats.busy++;
         admission_reply(req, group_cold_count(g),
@@ -282,7 +283,7 @@ static void reads_serve(struct group *g, struct request_list *l)
         bool waited, passes;
 
         if (!warm_is_done(g->node, req->warm.ticket) ||
-            (req->lane != LANE_URGENT && group_share_is_used(g))) {
+            (req->priority != PRIORITY_URGENT && group_share_is_used(g))) {
             return;
         }
         request_list_remove(l, req);

@@ -660,7 +660,7 @@ static void serve_batch(struct group *g, struct group_read_batch *b)
     while (b->requests.head != NULL) {
         struct request *req = b->requests.head;
 
-        if (req->lane != LANE_URGENT && group_share_is_used(g)) {
+        if (req->priority != PRIORITY_URGENT && group_share_is_used(g)) {
             return;
         }
         request_list_remove(&b->requests, req);

@@ -431,7 +431,7 @@ uint32_t group_store_admit(struct group *g, uint32_t max)
          req = req->next, count++) {
         size_t fitting;
 
-        if (req->lane == LANE_URGENT) {
+        if (req->priority == PRIORITY_URGENT) {
             continue;
         }
         if (g->now_ms < throttle_next_ms(t)) {

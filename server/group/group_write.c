@@ -76,17 +76,17 @@ static bool undurable_full(const struct group *g)
 /* Why a write cannot be taken now, or NULL. */
 static const char *write_refusal(const struct group *g, const struct request *req)
 {
-    enum lane lane = req->lane;
+    enum priority priority = req->priority;
 
     if (rpc_method_tells_values(req->rpc.method) && !reply_has_room(req)) {
         return "too many replies are unread; read them and try again";
     }
-    if (lane != LANE_URGENT && state_full(g->st)) {
+    if (priority != PRIORITY_URGENT && state_full(g->st)) {
         return "the leader's write buffer is full until a checkpoint completes; try "
                "again";
     }
-    if (g->queued.count >= lane_bound(lane, g->options.limits.queued_max) ||
-        (lane != LANE_URGENT && undurable_full(g))) {
+    if (g->queued.count >= priority_bound(priority, g->options.limits.queued_max) ||
+        (priority != PRIORITY_URGENT && undurable_full(g))) {
         return "too many writes are in flight; try again";
     }
     return NULL;

@@ -17,7 +17,7 @@
 
 #include "rpc/peer/peer.h"
 #include "server/node.h"
-#include "server/request/lane.h"
+#include "server/request/priority.h"
 
 #define PEERS_SECRET_MAX UINT32_MAX /* What `node add` gives out. */
 
@@ -101,7 +101,7 @@ struct peers_forward {
     uint32_t deadline_ms; /* Time left. */
     bool is_part;         /* Part of a range: serve only `group`. */
     group_id group;
-    enum lane lane;
+    enum priority priority;
     struct kv_bytes request; /* Copied. */
     /* Of a read in `group`. It is left out if the node is too old for it. */
     struct raft_confirmation confirmation;

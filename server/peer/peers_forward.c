@@ -28,7 +28,7 @@ int peers_forward(struct node *n, const struct peers_forward *f)
         return KV_ECLOSED;
     }
     if (n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len >
-        lane_bound(f->lane, FORWARD_QUEUE_BYTES_MAX)) {
+        priority_bound(f->priority, FORWARD_QUEUE_BYTES_MAX)) {
         return KV_EBUSY;
     }
     if (f->is_part) {
@@ -122,8 +122,8 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
         return 0;
     }
     req->origin = REQ_FROM_PEER;
-    req->asker =
-        (struct request_asker){p->node, p->nonce, body.id, req->lane == LANE_URGENT};
+    req->asker = (struct request_asker){p->node, p->nonce, body.id,
+                                        req->priority == PRIORITY_URGENT};
     req->deadline_ms =
         n->now_ms + KV_MIN(body.deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
     req->confirmation = body.confirmation;
@@ -139,8 +139,8 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
 /* Unsent bytes of a link, above which no request is carried out for that node. */
 static uint64_t answer_bound(const struct request_asker *to)
 {
-    return lane_bound(to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
-                      FORWARD_QUEUE_BYTES_MAX);
+    return priority_bound(to->is_urgent ? PRIORITY_URGENT : PRIORITY_ORDINARY,
+                          FORWARD_QUEUE_BYTES_MAX);
 }
 
 bool peers_forward_has_room(const struct node *n, const struct request_asker *to)
@@ -169,7 +169,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
             (to->is_urgent ? answer_bound(to) : FORWARD_VALUES_BYTES_MAX)) {
         struct rpc_error error;
 
-        admission_error(n, to->is_urgent ? LANE_URGENT : LANE_ORDINARY,
+        admission_error(n, to->is_urgent ? PRIORITY_URGENT : PRIORITY_ORDINARY,
                         FORWARD_VALUES_BYTES_MAX / 1024,
                         "the link to the forwarding node is congested; try again",
                         &error);

@@ -6,7 +6,7 @@
 #include "common/base/err.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
-#include "server/request/lane.h"
+#include "server/request/priority.h"
 
 #define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
 
@@ -23,7 +23,7 @@ bool redis_admits(struct redis_call *c)
     bool logs_in = c->command != NULL && (c->command->flags & CMD_LOGS_IN) != 0;
     /* As for native clients, permissions_check() counts these apart from other
      * requests. */
-    bool is_counted = c->s->is_multi || !lane_is_of_lease(redis_lock_method(c->a));
+    bool is_counted = c->s->is_multi || !priority_is_of_lease(redis_lock_method(c->a));
     struct rpc_error error;
 
     if (logs_in && c->s->head != NULL) { /* Commands in flight must keep their user. */

@@ -470,7 +470,7 @@ static void part_send(struct redis_part *p)
     if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
         struct rpc_error error;
 
-        admission_pool_error(n, LANE_ORDINARY, &error);
+        admission_pool_error(n, PRIORITY_ORDINARY, &error);
         part_refuse(p, p->count, KV_EBUSY, kv_bytes(error.text, error.len));
         part_end(p);
         return;

@@ -8,18 +8,18 @@
 #include "server/node.h"
 #include "server/request/reply.h"
 
-void admission_error(struct node *n, enum lane lane, uint64_t length, const char *cause,
-                     struct rpc_error *out)
+void admission_error(struct node *n, enum priority priority, uint64_t length,
+                     const char *cause, struct rpc_error *out)
 {
-    request_pool_refusals(n->requests)[lane]++;
-    rpc_error_overload_format(lane_wait_ms(lane, length), cause, out);
+    request_pool_refusals(n->requests)[priority]++;
+    rpc_error_overload_format(priority_wait_ms(priority, length), cause, out);
 }
 
-void admission_pool_error(struct node *n, enum lane lane, struct rpc_error *out)
+void admission_pool_error(struct node *n, enum priority priority, struct rpc_error *out)
 {
     admission_error(
-        n, lane, request_pool_bytes(n->requests) / 1024,
-        lane == LANE_BULK
+        n, priority, request_pool_bytes(n->requests) / 1024,
+        priority == PRIORITY_BULK
             ? "the node is under load and rejects large ranges, counts and range "
               "deletes; try again later"
             : "the node's memory for requests is used up; try again later",
@@ -35,32 +35,32 @@ void admission_reply(struct request *req, uint64_t length, const char *format, .
     va_start(args, format);
     (void)vsnprintf(cause, sizeof cause, format, args);
     va_end(args);
-    admission_error(req->node, req->lane, length, cause, &error);
+    admission_error(req->node, req->priority, length, cause, &error);
     reply_error(req, KV_EBUSY, "%s", error.text);
 }
 
 /* The txn.end of an aborted attempt outlives its transaction, so these can pile up at a
  * slow group. They must leave room for keepalives. A refused end is repeated, or its
  * part asks for the outcome. */
-static bool is_surplus_end(const struct node *n, enum lane lane,
+static bool is_surplus_end(const struct node *n, enum priority priority,
                            struct kv_bytes message)
 {
-    return lane == LANE_URGENT && !request_pool_has_half_reserve(n->requests) &&
+    return priority == PRIORITY_URGENT && !request_pool_has_half_reserve(n->requests) &&
            rpc_head_method(message) == RPC_TXN_END;
 }
 
 struct request *admission_admit(struct node *n, struct kv_bytes message,
                                 struct rpc_error *out_error)
 {
-    enum lane lane = lane_of_message(message);
+    enum priority priority = priority_of_message(message);
     struct request *req = NULL;
 
-    if (is_surplus_end(n, lane, message) ||
-        request_new_in(n->requests, lane, message, &req) != 0) {
-        admission_pool_error(n, lane, out_error);
+    if (is_surplus_end(n, priority, message) ||
+        request_new_in(n->requests, priority, message, &req) != 0) {
+        admission_pool_error(n, priority, out_error);
         return NULL;
     }
-    req->lane = lane;
+    req->priority = priority;
     return req;
 }
 
@@ -68,14 +68,14 @@ bool admission_refuses_bulk(struct node *n, struct request *req)
 {
     struct rpc_error error;
 
-    if (req->lane == LANE_BULK || !lane_is_bulk(&req->rpc, req->is_part)) {
+    if (req->priority == PRIORITY_BULK || !priority_is_bulk(&req->rpc, req->is_part)) {
         return false;
     }
-    req->lane = LANE_BULK;
-    if (request_fits_lane(req)) {
+    req->priority = PRIORITY_BULK;
+    if (request_fits_priority(req)) {
         return false;
     }
-    admission_pool_error(n, LANE_BULK, &error);
+    admission_pool_error(n, PRIORITY_BULK, &error);
     reply_error(req, KV_EBUSY, "%s", error.text);
     return true;
 }

@@ -1,7 +1,7 @@
 /* server/request/admission.h - admission control for an overloaded node.
  *
  * Every rejection due to load reads "BUSY <N> ms: <cause>", and the client should back
- * off for about N ms. The rejecting node counts it by priority class (lane.h).
+ * off for about N ms. The rejecting node counts it by priority class (priority.h).
  *
  * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_ADMISSION_H
@@ -19,10 +19,11 @@ KV_MUST_CHECK bool admission_refuses_bulk(struct node *n, struct request *req);
 
 /* Counts a rejection and formats its error. `length` is the size of the full queue, in
  * requests or KiB. */
-void admission_error(struct node *n, enum lane lane, uint64_t length, const char *cause,
-                     struct rpc_error *out);
+void admission_error(struct node *n, enum priority priority, uint64_t length,
+                     const char *cause, struct rpc_error *out);
 /* As admission_error(), for a full request pool. */
-void admission_pool_error(struct node *n, enum lane lane, struct rpc_error *out);
+void admission_pool_error(struct node *n, enum priority priority,
+                          struct rpc_error *out);
 /* Completes `req` with an admission_error(). */
 void admission_reply(struct request *req, uint64_t length, const char *format, ...)
     KV_PRINTF(3, 4);

@@ -259,8 +259,8 @@ bool conn_reply_has_room(const struct node *n, const struct request *req)
         return false;
     }
     unread = n->env->ops->conn_queued(n->env, c->id);
-    if (req->lane == LANE_URGENT && (lane_is_of_lease(req->rpc.method) ||
-                                     unread + c->out.len < CONN_OUTPUT_LEAST)) {
+    if (req->priority == PRIORITY_URGENT && (priority_is_of_lease(req->rpc.method) ||
+                                             unread + c->out.len < CONN_OUTPUT_LEAST)) {
         return true; /* Small; or whatever other clients leave unread. */
     }
     return unread + c->out.len + KV_RESPONSE_BYTES_MAX <= CONN_OUTPUT_BYTES_MAX &&
@@ -433,7 +433,7 @@ static bool rpc_is_full(const void *session)
 {
     const struct conn *c = session;
 
-    return c->inflight >= lane_bound(LANE_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
+    return c->inflight >= priority_bound(PRIORITY_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
            c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES ||
            principal_waits(c->principal);
 }

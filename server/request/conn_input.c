@@ -27,7 +27,7 @@ static bool conn_holds_back(const struct conn *c, const uint8_t *data, size_t le
         return false;
     }
     head = kv_bytes(data, KV_MIN(len, (size_t)CONN_HEAD_BYTES));
-    return lane_of_message(head) != LANE_URGENT &&
+    return priority_of_message(head) != PRIORITY_URGENT &&
            (len >= CONN_HEAD_BYTES || rpc_head_method(head) != RPC_UNKNOWN);
 }
 
@@ -73,11 +73,11 @@ static bool input_fits(const struct conn *c, size_t len)
 }
 
 /* Buffers part of the current message; returns false if memory is exhausted. Each
- * connection may buffer LANE_URGENT_BYTES_MAX regardless of the shared limit, so that
- * urgent requests are never dropped. */
+ * connection may buffer PRIORITY_URGENT_BYTES_MAX regardless of the shared limit, so
+ * that urgent requests are never dropped. */
 static bool conn_keep(struct conns *cs, struct conn *c, const uint8_t *data, size_t len)
 {
-    return (input_fits(c, len) || c->in.len + len <= LANE_URGENT_BYTES_MAX) &&
+    return (input_fits(c, len) || c->in.len + len <= PRIORITY_URGENT_BYTES_MAX) &&
            conn_append(cs, &c->in, data, len);
 }
 
@@ -125,7 +125,7 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
         struct rpc_error error;
 
         cs->stats.busy++;
-        admission_error(n, LANE_ORDINARY, cs->stats.input_bytes / 1024,
+        admission_error(n, PRIORITY_ORDINARY, cs->stats.input_bytes / 1024,
                         "the node's memory for input is used up; try again later",
                         &error);
         c->protocol->dropped(c->session, error.text);

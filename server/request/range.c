@@ -480,7 +480,7 @@ static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
     } else if (g->fanout.req != NULL && !range_admit(g)) {
         struct rpc_error error;
 
-        admission_error(n, g->fanout.req->lane, n->ranges->bytes / 1024,
+        admission_error(n, g->fanout.req->priority, n->ranges->bytes / 1024,
                         RANGE_BUSY_TEXT, &error);
         range_fail(g, KV_EBUSY, kv_bytes(error.text, error.len));
         parts_clear(g);

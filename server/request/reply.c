@@ -276,7 +276,7 @@ static int output_admit(const struct request *req, struct buf *b, size_t mark, i
     if (b->len - mark <= CONN_OUTPUT_SMALL_BYTES) {
         return code;
     }
-    if (req->is_write || req->lane == LANE_URGENT ||
+    if (req->is_write || req->priority == PRIORITY_URGENT ||
         b->len - mark <= conn_output_room(req->node)) {
         conn_output_add(req->node, b->len - mark);
         return code;

@@ -30,12 +30,13 @@ struct request_slab {
     struct pooled items[REQUEST_SLAB_COUNT];
 };
 
-/* count and bytes are within the urgent lane's bounds, and one block of an arena. */
+/* count and bytes are within the urgent priority's bounds, and one block of an
+ * arena. */
 struct request_pool {
     struct node *node;
     uint32_t requests_max; /* For ordinary requests, */
     size_t bytes_max;      /* as this. */
-    uint64_t refusals[LANES_COUNT];
+    uint64_t refusals[PRIORITIES_COUNT];
     uint32_t count; /* In use. */
     size_t bytes;   /* Of messages in use. */
     struct pooled *free;
@@ -69,7 +70,7 @@ void request_list_push(struct request_list *l, struct request *req)
 
 void request_list_push_read(struct request_list *l, struct request *req)
 {
-    if (req->lane != LANE_URGENT) {
+    if (req->priority != PRIORITY_URGENT) {
         request_list_push(l, req);
         return;
     }
@@ -80,14 +81,15 @@ void request_list_push_read(struct request_list *l, struct request *req)
 /* Its own acquire, and what was written with its token, must come before a release. */
 static bool may_pass(const struct request *release, const struct request *other)
 {
-    return other->passed < REQUEST_PASSED_MAX && other->lane != LANE_URGENT &&
+    return other->passed < REQUEST_PASSED_MAX && other->priority != PRIORITY_URGENT &&
            other->slot != release->slot && other->outer_fences.len == 0 &&
            !kv_bytes_equal(other->rpc.options.fence_lock, release->rpc.key);
 }
 
 void request_list_push_write(struct request_list *l, struct request *req)
 {
-    bool passes = req->lane == LANE_URGENT && lane_is_of_lease(req->rpc.method);
+    bool passes =
+        req->priority == PRIORITY_URGENT && priority_is_of_lease(req->rpc.method);
     struct request *before = l->tail;
 
     while (passes && before != NULL && may_pass(req, before)) {
@@ -285,37 +287,38 @@ static void pool_give(struct request_pool *p, struct pooled *item)
 }
 
 /* May there be so many, with so many bytes? */
-static bool pool_holds(const struct request_pool *p, enum lane lane, uint32_t count,
-                       size_t bytes)
+static bool pool_holds(const struct request_pool *p, enum priority priority,
+                       uint32_t count, size_t bytes)
 {
-    return count <= lane_bound(lane, p->requests_max) &&
-           bytes <= lane_bound(lane, p->bytes_max);
+    return count <= priority_bound(priority, p->requests_max) &&
+           bytes <= priority_bound(priority, p->bytes_max);
 }
 
 bool request_pool_has_half_reserve(const struct request_pool *p)
 {
-    return p->count < (p->requests_max + lane_bound(LANE_URGENT, p->requests_max)) / 2;
+    return p->count <
+           (p->requests_max + priority_bound(PRIORITY_URGENT, p->requests_max)) / 2;
 }
 
-bool request_fits_lane(const struct request *req)
+bool request_fits_priority(const struct request *req)
 {
     const struct request_pool *p = ((const struct pooled *)(const void *)req)->pool;
 
-    return pool_holds(p, req->lane, p->count, p->bytes);
+    return pool_holds(p, req->priority, p->count, p->bytes);
 }
 
 int request_new(struct request_pool *p, struct kv_bytes message, struct request **out)
 {
-    return request_new_in(p, LANE_ORDINARY, message, out);
+    return request_new_in(p, PRIORITY_ORDINARY, message, out);
 }
 
-int request_new_in(struct request_pool *p, enum lane lane, struct kv_bytes message,
-                   struct request **out)
+int request_new_in(struct request_pool *p, enum priority priority,
+                   struct kv_bytes message, struct request **out)
 {
     struct pooled *item;
     struct arena arena;
 
-    if (!pool_holds(p, lane, p->count + 1, p->bytes + message.len)) {
+    if (!pool_holds(p, priority, p->count + 1, p->bytes + message.len)) {
         return KV_EBUSY;
     }
     item = pool_take(p);
@@ -326,7 +329,7 @@ int request_new_in(struct request_pool *p, enum lane lane, struct kv_bytes messa
     item->req = (struct request){.magic = REQUEST_MAGIC,
                                  .phase = REQ_READING,
                                  .node = p->node,
-                                 .lane = lane,
+                                 .priority = priority,
                                  .arena = arena};
     if (arena_copy(&item->req.arena, message, &item->req.message) != 0) {
         pool_give(p, item);

@@ -18,7 +18,7 @@
 #include "common/util/memory_usage.h"
 #include "raft/types.h"
 #include "rpc/msg.h"
-#include "server/request/lane.h"
+#include "server/request/priority.h"
 #include "server/warm.h"
 #include "storage/store.h"
 
@@ -140,7 +140,7 @@ struct request {
     struct request_run run;
     uint16_t slot;
     group_id group;
-    enum lane lane;
+    enum priority priority;
     uint8_t passed; /* By so many urgent writes, in its group's queue. */
     bool is_write;
     bool is_part;      /* Part of a range: `group` is asked, not the key. */
@@ -193,7 +193,7 @@ void request_list_push(struct request_list *l, struct request *req);
 /* Behind `before`; NULL: it is the first. */
 void request_list_insert(struct request_list *l, struct request *before,
                          struct request *req);
-/* As a push; but an urgent read goes ahead of all other lanes. */
+/* As a push; but an urgent read goes ahead of all other priorities. */
 void request_list_push_read(struct request_list *l, struct request *req);
 /* The same; but a release passes the writes that have nothing to do with its lock. */
 void request_list_push_write(struct request_list *l, struct request *req);
@@ -209,7 +209,7 @@ struct request_list request_list_expire(struct request_list *l, uint64_t now_ms,
 
 struct request_pool; /* One per node; bounded in number and in bytes. */
 
-/* requests_max  of ordinary requests (lane.h); bytes_max: of all. */
+/* requests_max  of ordinary requests (priority.h); bytes_max: of all. */
 KV_MUST_CHECK int request_pool_new(struct node *n, uint32_t requests_max,
                                    size_t bytes_max, struct request_pool **out);
 void request_pool_free(struct request_pool *p);
@@ -218,13 +218,13 @@ void request_pool_free(struct request_pool *p);
  * 0, or KV_EBUSY when the number or the memory budget is used up. */
 KV_MUST_CHECK int request_new(struct request_pool *p, struct kv_bytes message,
                               struct request **out);
-/* The same, with the room of another lane than the ordinary one. */
-KV_MUST_CHECK int request_new_in(struct request_pool *p, enum lane lane,
+/* The same, with the room of another priority than the ordinary one. */
+KV_MUST_CHECK int request_new_in(struct request_pool *p, enum priority priority,
                                  struct kv_bytes message, struct request **out);
 /* Returns true while more than half of the headroom for urgent requests is free. */
 bool request_pool_has_half_reserve(const struct request_pool *p);
-/* Would the pool have taken it in the lane that it is in now? */
-bool request_fits_lane(const struct request *req);
+/* Would the pool have taken it in the priority that it is in now? */
+bool request_fits_priority(const struct request *req);
 /* Gives it back; reply.c only. Must be REQ_REPLIED and in no list. */
 void request_free(struct request *req);
 /* It has its turn soon (common/base/prefetch.h): the request itself, which may be NULL;
@@ -235,7 +235,7 @@ void request_fetch_rest(const struct request *req);
 uint32_t request_pool_count(const struct request_pool *p);
 /* Bytes of the budget that they hold. */
 size_t request_pool_bytes(const struct request_pool *p);
-/* Requests that were refused for load, by lane; admission.c counts them. */
+/* Requests that were refused for load, by priority; admission.c counts them. */
 uint64_t *request_pool_refusals(struct request_pool *p);
 
 /* Calls `found` for each request in use. */

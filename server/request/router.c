@@ -55,8 +55,8 @@ int router_new(struct node *n, uint32_t requests_max, struct router **out)
     if (r == NULL) {
         return KV_ENOMEM;
     }
-    if (idmap_init(&r->forwards, (uint32_t)lane_bound(LANE_URGENT, requests_max)) !=
-        0) {
+    if (idmap_init(&r->forwards,
+                   (uint32_t)priority_bound(PRIORITY_URGENT, requests_max)) != 0) {
         kv_mem_free(r);
         return KV_ENOMEM;
     }
@@ -114,7 +114,8 @@ static void wait_push(struct node *n, struct request *req, uint32_t list)
 {
     struct router *r = n->router;
 
-    if (r->waiting[list].count >= lane_bound(req->lane, n->config.waiting_max)) {
+    if (r->waiting[list].count >=
+        priority_bound(req->priority, n->config.waiting_max)) {
         admission_reply(req, r->waiting[list].count,
                         "too many requests are waiting for a leader; try again later");
         return;
@@ -312,7 +313,7 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
         .deadline_ms = (uint32_t)KV_MAX(theirs, (uint64_t)1),
         .is_part = req->is_part,
         .group = req->group,
-        .lane = req->lane,
+        .priority = req->priority,
         .request = forward_message(n, req, leader),
     };
     uint32_t position = node_position(n, leader);
@@ -346,7 +347,7 @@ uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
     struct peers_forward f = {.node = node,
                               .id = n->router->forward_id + 1,
                               .deadline_ms = deadline_ms,
-                              .lane = LANE_URGENT,
+                              .priority = PRIORITY_URGENT,
                               .request = message};
 
     return peers_forward(n, &f) == 0 ? ++n->router->forward_id : 0;

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
-#include "server/request/lane.h"
+#include "server/request/priority.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"
 
@@ -51,7 +51,7 @@ static bool is_refused_after_pause(const struct sim *s, const struct rpc_reply *
 
 void flood_judge(struct sim *s, const struct sim_client *c, const struct rpc_reply *r)
 {
-    if (!lane_is_of_lease(c->method)) {
+    if (!priority_is_of_lease(c->method)) {
         return;
     }
     s->counts.flood_leases += (s->swarm.kinds >> KINDS_flood & 1) != 0 && r->error == 0;

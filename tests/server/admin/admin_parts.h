@@ -189,7 +189,7 @@ const struct node_address *node_address_find(const struct node *n, uint32_t node
 
 /* ---- counts ---- */
 
-static uint64_t parts_refusals[LANES_COUNT] = {211, 212, 213};
+static uint64_t parts_refusals[PRIORITIES_COUNT] = {211, 212, 213};
 
 RETURNS(uint64_t *, request_pool_refusals(struct request_pool *p), parts_refusals)
 RETURNS(uint32_t, request_pool_count(const struct request_pool *p), 214)

@@ -342,10 +342,10 @@ static void too_many_cold_reads_are_refused(void **state)
     fake_settle(w);
     assert_int_equal(fake_reply_of(w, last)->error, KV_EBUSY);
 
-    /* A keepalive has this lane, and waits for room in the queue. */
+    /* A keepalive has this priority, and waits for room in the queue. */
     fake_turn_begin(f);
     urgent = fake_request(f, RPC_KV_GET, "b", NULL);
-    urgent->lane = LANE_URGENT;
+    urgent->priority = PRIORITY_URGENT;
     last = urgent->conn;
     group_submit(f->group, urgent);
     fake_turn_end(f);

@@ -474,7 +474,7 @@ static void an_iteration_serves_its_budget_and_urgent_reads(void **state)
            "= reads+1 served+2");
     stubs.net_paused = true;
     urgent = get("c");
-    urgent->lane = LANE_URGENT;
+    urgent->priority = PRIORITY_URGENT;
     queue(get("c"));
     submit(urgent);
     while (world->head->msg.to != me->group->self) {

@@ -199,7 +199,7 @@ static void writes_are_refused_for_load(void **state)
     queue(put("a", "3"));
     queue(put("a", "4"));
     req = put("a", "5");
-    req->lane = LANE_URGENT;
+    req->priority = PRIORITY_URGENT;
     queue(req);
     stubs.hides_entries = true;
     settle();

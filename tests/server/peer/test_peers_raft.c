@@ -279,29 +279,30 @@ static void a_fetch_returns_an_entry_only_if_index_and_hash_match(void **state)
 
 /* ---- requests ---- */
 
-static int forward(uint32_t node, enum lane lane, group_id part_of)
+static int forward(uint32_t node, enum priority priority, group_id part_of)
 {
     static const uint8_t nil = 0xc0;
-    struct peers_forward f = {node,    44,   250,       part_of != 0,
-                              part_of, lane, {&nil, 1}, {0}};
+    struct peers_forward f = {node,    44,       250,       part_of != 0,
+                              part_of, priority, {&nil, 1}, {0}};
 
     return peers_forward(self, &f);
 }
 
-static void each_lane_has_its_room_on_a_link(void **state)
+static void each_priority_has_its_room_on_a_link(void **state)
 {
     start_linked();
-    assert_int_equal(forward(9, LANE_ORDINARY, 0), KV_ECLOSED);
-    for (enum lane lane = LANE_ORDINARY; lane < LANES_COUNT; lane++) {
-        struct request_asker to = {.node = 3, .is_urgent = lane == LANE_URGENT};
+    assert_int_equal(forward(9, PRIORITY_ORDINARY, 0), KV_ECLOSED);
+    for (enum priority priority = PRIORITY_ORDINARY; priority < PRIORITIES_COUNT;
+         priority++) {
+        struct request_asker to = {.node = 3, .is_urgent = priority == PRIORITY_URGENT};
 
         (void)state;
-        fx.queued = lane_bound(lane, FORWARD_BYTES) - 1;
+        fx.queued = priority_bound(priority, FORWARD_BYTES) - 1;
         assert_true(peers_forward_has_room(self, &to));
         fx.queued++;
-        assert_int_equal(peers_forward_has_room(self, &to), lane == LANE_BULK);
-        assert_int_equal(forward(3, lane, lane == LANE_BULK ? FAR : 0), 0);
-        assert_int_equal(forward(3, lane, 0), KV_EBUSY);
+        assert_int_equal(peers_forward_has_room(self, &to), priority == PRIORITY_BULK);
+        assert_int_equal(forward(3, priority, priority == PRIORITY_BULK ? FAR : 0), 0);
+        assert_int_equal(forward(3, priority, 0), KV_EBUSY);
         run_loop();
     }
     assert_trace("link 1 to 3: FORWARD 44 flags=0 left=250\n"
@@ -314,7 +315,7 @@ static void each_lane_has_its_room_on_a_link(void **state)
     run_loop();
     assert_trace("link 1 to 3: CHANNELS\n");
     close_link(101, false); /* It is being dialled. */
-    assert_int_equal(forward(1, LANE_ORDINARY, 0), KV_ECLOSED);
+    assert_int_equal(forward(1, PRIORITY_ORDINARY, 0), KV_ECLOSED);
     assert_false(peers_channels(self, 1, kv_bytes_str("x")));
     assert_false(peers_forward_has_room(self, &(struct request_asker){.node = 1}));
 }
@@ -341,7 +342,7 @@ static void large_answers_to_reads_give_way(void **state)
     reply(2, 1024, false, false);
     reply(3, 1025, true, false);
     reply(4, 1025, false, false);
-    fx.queued = lane_bound(LANE_URGENT, FORWARD_BYTES);
+    fx.queued = priority_bound(PRIORITY_URGENT, FORWARD_BYTES);
     reply(5, 1025, false, true);
     fx.queued++;
     reply(6, 1025, false, true);
@@ -354,8 +355,8 @@ static void large_answers_to_reads_give_way(void **state)
         "link 1 to 3: REPLY 5 KV_EBUSY\n"
         "link 1 to 3: REPLY 6 KV_EBUSY 163 ms: the link to the forwarding node is "
         "congested; try again\n");
-    assert_int_equal(request_pool_refusals(self->requests)[LANE_URGENT], 1);
-    assert_int_equal(request_pool_refusals(self->requests)[LANE_ORDINARY], 1);
+    assert_int_equal(request_pool_refusals(self->requests)[PRIORITY_URGENT], 1);
+    assert_int_equal(request_pool_refusals(self->requests)[PRIORITY_ORDINARY], 1);
 }
 
 static void forward_comes(uint64_t link, uint64_t id, const char *request)
@@ -429,7 +430,7 @@ int main(int argc, char **argv)
         PEER_TEST(a_link_has_room_for_its_window_less_what_is_queued),
         PEER_TEST(a_node_speaks_for_its_own_replicas_only),
         PEER_TEST(a_fetch_returns_an_entry_only_if_index_and_hash_match),
-        PEER_TEST(each_lane_has_its_room_on_a_link),
+        PEER_TEST(each_priority_has_its_room_on_a_link),
         PEER_TEST(large_answers_to_reads_give_way),
         PEER_TEST(detects_duplicate_forwards_of_one_process),
         PEER_TEST(quorum_frames_need_room_and_the_process_that_asked),

@@ -237,10 +237,11 @@ static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
                  "unread=8388609\n");
 }
 
-static bool has_room(uint64_t conn, enum lane lane, enum rpc_method method)
+static bool has_room(uint64_t conn, enum priority priority, enum rpc_method method)
 {
     return conn_reply_has_room(
-        self, &(struct request){.conn = conn, .lane = lane, .rpc.method = method});
+        self,
+        &(struct request){.conn = conn, .priority = priority, .rpc.method = method});
 }
 
 static void reply_capacity_depends_on_unread_output(void **state)
@@ -249,13 +250,13 @@ static void reply_capacity_depends_on_unread_output(void **state)
 
     (void)state;
     begin(3);
-    assert_false(has_room(7, LANE_URGENT, RPC_LOCK_KEEPALIVE));
+    assert_false(has_room(7, PRIORITY_URGENT, RPC_LOCK_KEEPALIVE));
     assert_null(conn_notify_begin(self, 7));
     clients.unread[1] = CONN_OUTPUT_BYTES_MAX - KV_RESPONSE_BYTES_MAX;
-    assert_true(has_room(1, LANE_ORDINARY, RPC_KV_GET));
+    assert_true(has_room(1, PRIORITY_ORDINARY, RPC_KV_GET));
     clients.unread[1]++;
-    assert_false(has_room(1, LANE_ORDINARY, RPC_KV_GET));
-    assert_true(has_room(1, LANE_URGENT, RPC_LOCK_KEEPALIVE));
+    assert_false(has_room(1, PRIORITY_ORDINARY, RPC_KV_GET));
+    assert_true(has_room(1, PRIORITY_URGENT, RPC_LOCK_KEEPALIVE));
     leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES);
     assert_non_null(conn_notify_begin(self, 1));
     leaves_unread(1, 1);
@@ -263,18 +264,18 @@ static void reply_capacity_depends_on_unread_output(void **state)
     assert_null(conn_notify_begin(self, 2));
     for (int over = 0; over < 2; over++) { /* Total at half the budget, then above. */
         leaves_unread(1, 1 + (uint64_t)over);
-        assert_int_equal(has_room(1, LANE_ORDINARY, RPC_KV_GET), !over);
+        assert_int_equal(has_room(1, PRIORITY_ORDINARY, RPC_KV_GET), !over);
         assert_int_equal(conn_notify_begin(self, 1) != NULL, !over);
         assert_int_equal(conn_resp_unread(self, 1, &is_tight), 1 + over);
         assert_int_equal(is_tight, over);
     }
-    assert_true(has_room(3, LANE_ORDINARY, RPC_KV_GET));
+    assert_true(has_room(3, PRIORITY_ORDINARY, RPC_KV_GET));
     assert_non_null(conn_notify_begin(self, 3));
     assert_true(conn_resp_unread(self, 3, &is_tight) == 0 && !is_tight);
     clients.unread[1] = LEAST - 1;
-    assert_true(has_room(1, LANE_URGENT, RPC_CLUSTER_STATUS));
+    assert_true(has_room(1, PRIORITY_URGENT, RPC_CLUSTER_STATUS));
     clients.unread[1]++;
-    assert_false(has_room(1, LANE_URGENT, RPC_CLUSTER_STATUS));
+    assert_false(has_room(1, PRIORITY_URGENT, RPC_CLUSTER_STATUS));
     run_loop();
     assert_int_equal(conn_resp_out(self, 2)->max,
                      CONN_OUTPUT_BYTES_MAX - (SHARE / 2 - 1));
@@ -335,8 +336,8 @@ static void a_client_may_disconnect_with_replies_pending(void **state)
 
 static void with_all_requests_open_only_urgent_ones_are_taken(void **state)
 {
-    const uint64_t urgent =
-        lane_bound(LANE_URGENT, KV_INFLIGHT_PER_CONN_MAX) - KV_INFLIGHT_PER_CONN_MAX;
+    const uint64_t urgent = priority_bound(PRIORITY_URGENT, KV_INFLIGHT_PER_CONN_MAX) -
+                            KV_INFLIGHT_PER_CONN_MAX;
 
     (void)state;
     begin(2);

@@ -176,7 +176,8 @@ static void a_request_may_go_around_and_end(void **state)
 
 static void at_most_64_releases_overtake_a_write(void **state)
 {
-    static struct request put = {.lane = LANE_ORDINARY, .slot = 1}, releases[66];
+    static struct request put = {.priority = PRIORITY_ORDINARY, .slot = 1},
+                          releases[66];
     struct request_list list = {0};
 
     (void)state;
@@ -184,7 +185,7 @@ static void at_most_64_releases_overtake_a_write(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(releases); i++) {
         rpc_request_init(&releases[i].rpc, RPC_LOCK_RELEASE, 0);
         releases[i].rpc.key = kv_bytes_str("lock");
-        releases[i].lane = LANE_URGENT;
+        releases[i].priority = PRIORITY_URGENT;
         request_list_push_write(&list, &releases[i]);
     }
     for (size_t i = 0; i <= KV_ARRAY_COUNT(releases); i++) {
