@@ -8,7 +8,7 @@ tidy: $(PRODUCT) $(LIBJEPSEN) ## check includes, layers, the purity of raft/, ba
 
 tidy-source: ## run the checks of tidy that need no release build
 	@$(RUNG) -n tidy 'tests/tidy/tidy.sh includes features text size head readmes paths' \
-	  'tests/tidy/tidy.sh memory banned mirror scripts guards tiers waits steps mutants'
+	  'tests/tidy/tidy.sh memory banned mirror scripts guards tiers waits plain steps mutants'
 
 selftest: $(LIBBASE) $(LIBRAFT) ## plant one violation of each rule and check that tidy finds it
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n selftest -t 3600 -j 1 tests/tidy/selftest.sh

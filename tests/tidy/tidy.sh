@@ -287,6 +287,10 @@ check_waits() { # no end-to-end script discards the timeout of a wait
     sed -E 's/^([^:]*:[0-9]*):.*/\1: a timeout here goes unnoticed, put `must` in front/'
 }
 
+check_plain() { # a call with an effect has its own statement, and ?: is not nested
+  "$here/plain.py" 2>&1
+}
+
 check_steps() { # tests/SIZES.md lists each step_size() of the server, and only what exists
   "$here/steps.py" 2>&1
 }
