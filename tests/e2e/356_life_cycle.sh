@@ -1,12 +1,12 @@
 #!/bin/bash
-# tests/e2e/356_life_cycle.sh - each life-cycle state of server/admin/README.md shows in its signals, and its advice ends it.
+# tests/e2e/356_life_cycle.sh - each life-cycle state of docs/monitoring-reference.md shows in its signals, and its advice ends it.
 # Tier: ci
 #
 # kvctl runs as on a node's own machine, where it knows only that node's kvd.conf.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 
-rows=$(sed -n '/^| State of the node |/,/^$/p' server/admin/README.md | tail -n +3 | tr -d '`')
+rows=$(sed -n '/^| State of the node |/,/^$/p' docs/monitoring-reference.md | tail -n +3 | tr -d '`')
 [ "${KV_TEST_LONG:-}" = 1 ] || rows=$(grep -vE '^. (Restored|From an abandoned|Is a copy)' <<< "$rows")
 plan $((2 * $(wc -l <<< "$rows") + 5))
 

@@ -1,6 +1,6 @@
 /* tests/server/test_condition.c - sick nodes, and the table "States and signals" of
- * server/admin/README.md, which supplies the expected values. Its life-cycle states are
- * tested in tests/e2e/356_life_cycle.sh.
+ * docs/monitoring-reference.md, which supplies the expected values. Its life-cycle
+ * states are tested in tests/e2e/356_life_cycle.sh.
  * Tier: ci */
 #include <jansson.h>
 #include <stdlib.h>
@@ -409,10 +409,11 @@ static void signals_check(const struct state_row *row)
     int status;
 
     snprintf(head, sizeof head, "| %s |", row->name);
-    assert_int_equal(sscanf(text_from("server/admin/README.md", head) + strlen(head),
-                            "%15s | %7s | `%31[^`]` | `%47[^`]` %7s | %47s", writes,
-                            ready, finding, metric, value, alert),
-                     6);
+    assert_int_equal(
+        sscanf(text_from("docs/monitoring-reference.md", head) + strlen(head),
+               "%15s | %7s | `%31[^`]` | `%47[^`]` %7s | %47s", writes, ready, finding,
+               metric, value, alert),
+        6);
     assert_signal(!has_finding(net, finding), "the finding beforehand");
     assert_signal(!has_metric(net, at, metric, value), "the metric beforehand");
     row->enter(net);
@@ -450,7 +451,7 @@ static void signals_check(const struct state_row *row)
 
 static void each_state_shows_in_its_signals(void **state)
 {
-    const char *line = text_from("server/admin/README.md", "| State | Writes |");
+    const char *line = text_from("docs/monitoring-reference.md", "| State | Writes |");
     size_t lines = 0;
 
     (void)state;
