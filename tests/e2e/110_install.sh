@@ -3,7 +3,7 @@
 # Tier: long
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
-plan 25
+plan 26
 
 dest=$work/dest
 export NOBODY=127.0.0.1:$((PORT_BASE + 10)) # No node listens there.
@@ -45,6 +45,13 @@ use_static() {
 }
 ok "a program links with the shared library" use_shared
 ok "and with the static one" use_static
+# DESTDIR changes no path here, but keeps make from running ldconfig.
+guide_commands() (
+  make install DESTDIR=/ PREFIX="$work/home/.local" && cp "$work/use.c" "$work/home/program.c" || exit
+  commands=$(awk -v RS='```' '$1 == "sh" && /PKG_CONFIG_PATH/ { sub(/^sh/, ""); print }' docs/libkv.md)
+  cd "$work/home" && HOME=$PWD sh -ec "$commands" && ./shared && rm .local/lib/libkv.so* && ./static
+)
+ok "the commands of docs/libkv.md link a program under another prefix" guide_commands
 # Compiled when struct kv_options ended before `user`: nothing behind it may be written.
 cat > "$work/old.c" << 'C'
 #include <kv.h>
