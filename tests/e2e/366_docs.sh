@@ -2,7 +2,7 @@
 # tests/e2e/366_docs.sh - the reference pages are current and complete, and all links resolve.
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
-plan 9
+plan 11
 
 # undocumented KIND PAGE: prints the released names of KIND that begin no table row of PAGE.
 undocumented() {
@@ -68,6 +68,26 @@ unlisted_pages() {
   done
 }
 
+# The packages lack the source. The index and the pages that are about the source may link to it freely.
+source_links() {
+  grep -oE '\]\(\.\./[^)]*\.md(#[^)]*)?\)' docs/*.md | sed -E 's,^docs/(.*):\]\(\.\./(.*)\)$,\1\t\2,' |
+    grep -vE '^(README|architecture|benchmarks)\.md' | sort -u
+}
+listed_links() { awk -F '\t' '!/^#/ && $3 != "" { print $1 FS $2 }' "$e2e/source_links.tsv" | sort; }
+unlisted_source_links() {
+  diff <(listed_links) <(source_links) | sed -n \
+    -e 's,^> \(.*\),\1: move what users need into docs/; or name the algorithm in tests/e2e/source_links.tsv,p' \
+    -e 's,^< \(.*\),\1: no such link; remove it from tests/e2e/source_links.tsv,p'
+}
+
+unlisted_simulator_modules() {
+  local file name
+  for file in tests/sim/*.[ch]; do
+    name=${file##*/}
+    grep -qE "^\| (\`[a-z_]+\`, )*\`${name%.?}\`" tests/sim/README.md || echo "$file: not in the modules of tests/sim/README.md"
+  done
+}
+
 wrong_limits() { "$python" "$e2e/limits.py" 2>&1; }
 
 ok "the reference pages match the programs" "$python" scripts/reference.py "$BIN" --check
@@ -78,5 +98,7 @@ is "every relative link and anchor in Markdown files resolves" "" broken_links
 is "every link and picture of the packaged manual resolves" "" broken_packaged_links
 is "every page that other files cite exists" "" missing_pages
 is "the index links to every page" "" unlisted_pages
+is "the manual links to the source's READMEs only for listed algorithms" "" unlisted_source_links
+is "the simulator's README lists every module" "" unlisted_simulator_modules
 is "the page of limits has the numbers of the source" "" wrong_limits
 done_testing
