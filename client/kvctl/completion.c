@@ -64,8 +64,10 @@ static const char *brief_text(struct ctl *ctl, const struct help_option *o)
     size_t len = strcspn(o->text, ";");
     const char *aside = memmem(o->text, len, " (", 2);
 
-    return ctl_text(ctl, "%.*s",
-                    (int)(aside != NULL ? aside - o->text : (ptrdiff_t)len), o->text);
+    if (aside != NULL) {
+        len = (size_t)(aside - o->text);
+    }
+    return ctl_text(ctl, "%.*s", (int)len, o->text);
 }
 
 /* Returns an option's long and short form, separated by `between`: "--output|-o". */
@@ -73,8 +75,10 @@ static const char *spellings(struct ctl *ctl, int option, char between)
 {
     const struct ctl_option_syntax *s = &ctl_option_syntax[option];
 
-    return s->letter == 0 ? ctl_text(ctl, "--%s", s->name)
-                          : ctl_text(ctl, "--%s%c-%c", s->name, between, s->letter);
+    if (s->letter == 0) {
+        return ctl_text(ctl, "--%s", s->name);
+    }
+    return ctl_text(ctl, "--%s%c-%c", s->name, between, s->letter);
 }
 
 /* Returns the spellings of all options that take a value. */
@@ -87,7 +91,7 @@ static const char *valued(struct ctl *ctl, char between)
             list = ctl_text(ctl, "%s%c%s", list, between, spellings(ctl, i, between));
         }
     }
-    return list + (list[0] != '\0');
+    return list[0] != '\0' ? list + 1 : list;
 }
 
 /* Prints text in single quotes. Only fish treats a backslash there as an escape. */
@@ -126,8 +130,11 @@ static void values_print(struct ctl *ctl)
 static void offer_print(struct ctl *ctl, const char *name, const char *text,
                         bool is_zsh)
 {
+    if (is_zsh) {
+        name = ctl_text(ctl, "%s:%s", name, text);
+    }
     putchar(' ');
-    quoted_print(is_zsh ? ctl_text(ctl, "%s:%s", name, text) : name, false);
+    quoted_print(name, false);
 }
 
 static void options_print(struct ctl *ctl, const struct ctl_command *command,
@@ -240,7 +247,12 @@ static void fish_options_print(struct ctl *ctl, const char *when,
         if (choices[o->option] != NULL) {
             printf(" -a '%s'", choices[o->option]);
         }
-        printf("%s -d ", takes_file(o) ? " -r -F" : s->has_value ? " -x" : "");
+        if (takes_file(o)) {
+            printf(" -r -F");
+        } else if (s->has_value) {
+            printf(" -x");
+        }
+        printf(" -d ");
         quoted_print(brief_text(ctl, o), true);
         putchar('\n');
     }

@@ -116,6 +116,7 @@ int ctl_command_unknown(const char *word)
                         "\"%s\" begins with a typographic dash; use two hyphens: --%s",
                         word, word + 3);
     }
+    /* Exact names, ours and those of other stores, go before guesses at a typo. */
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         if (strcasecmp(c->name, word) == 0) {
             return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: kvctl %s", word,
@@ -155,27 +156,34 @@ static const char *prefix_hint(struct ctl *ctl, const char *word)
 {
     const char *name = ctl->command->name, *prefix = ctl->values[CTL_OPT_PREFIX];
     bool is_get = strcmp(name, "get") == 0;
+    const char *separator, *keys_only = "";
 
     if (!suggest_one_of(name, " get range count del watch ") ||
         !(suggest_one_of(word, " prefix recurse recursive ") ||
           (is_get && suggest_one_of(word, " keys keys-only limit ")))) {
         return NULL;
     }
-    prefix = prefix != NULL ? prefix : ctl->words_count == 1 ? ctl->words[0] : "P";
+    if (prefix == NULL) {
+        prefix = ctl->words_count == 1 ? ctl->words[0] : "P";
+    }
+    separator = prefix[0] == '-' ? "=" : " ";
+    if (ctl_has(ctl, CTL_OPT_KEYS_ONLY) && suggest_one_of(name, " get range ")) {
+        keys_only = " --keys-only";
+    }
     return ctl_text(ctl, "use: kvctl %s --prefix%s%s%s", is_get ? "range" : name,
-                    prefix[0] == '-' ? "=" : " ", ctl_quoted(ctl, prefix),
-                    ctl_has(ctl, CTL_OPT_KEYS_ONLY) &&
-                            suggest_one_of(name, " get range ")
-                        ? " --keys-only"
-                        : "");
+                    separator, ctl_quoted(ctl, prefix), keys_only);
 }
 
 const char *ctl_option_hint(struct ctl *ctl, const char *word, bool is_unknown)
 {
     const struct ctl_command *c = ctl->command;
-    const char *meant = c != NULL ? prefix_hint(ctl, word) : NULL;
+    const char *meant = NULL;
+    const char *remark = is_unknown ? " (-- ends the options)" : "";
     int best = INT_MAX;
 
+    if (c != NULL) {
+        meant = prefix_hint(ctl, word);
+    }
     if (meant != NULL) {
         return meant;
     }
@@ -196,8 +204,11 @@ const char *ctl_option_hint(struct ctl *ctl, const char *word, bool is_unknown)
             nearer(word, ctl_option_syntax[i].name, &best, &meant);
         }
     }
-    return meant != NULL ? ctl_text(ctl, "did you mean: --%s", meant)
-                         : ctl_text(ctl, "see: kvctl help%s%s%s", c != NULL ? " " : "",
-                                    c != NULL ? c->name : "",
-                                    is_unknown ? " (-- ends the options)" : "");
+    if (meant != NULL) {
+        return ctl_text(ctl, "did you mean: --%s", meant);
+    }
+    if (c == NULL) {
+        return ctl_text(ctl, "see: kvctl help%s", remark);
+    }
+    return ctl_text(ctl, "see: kvctl help %s%s", c->name, remark);
 }

@@ -39,7 +39,11 @@ static bool file_read(void *ctx, const char *name, struct kv_bytes *out)
     for (size_t len = 1; in != NULL && len > 0 && code == 0;) {
         len = fread(piece, 1, sizeof piece, in);
         buf_append(&f->file, piece, len);
-        code = ferror(in) != 0 ? errno : f->file.error != 0 ? EFBIG : 0;
+        if (ferror(in) != 0) {
+            code = errno;
+        } else if (f->file.error != 0) {
+            code = EFBIG;
+        }
     }
     if (in != NULL) {
         (void)fclose(in);
@@ -60,7 +64,10 @@ static int dir_list(struct directory *f, const char *given)
     struct stat st;
     DIR *dir;
 
-    f->path = stat(inner, &st) == 0 ? inner : given;
+    f->path = given;
+    if (stat(inner, &st) == 0) {
+        f->path = inner;
+    }
     dir = opendir(f->path);
     if (dir == NULL) {
         return ctl_fail(
@@ -98,13 +105,12 @@ static int writer_find(struct directory *f)
         for (uint64_t back = 0; back < count && f->status == CTL_OK; back++) {
             char name[AUDIT_NAME_BYTES];
             struct kv_bytes line;
-            const uint8_t *end =
-                file_read(f, audit_file_name(chain, f->newest[i] - back, name),
-                          &line) &&
-                        line.len > 0
-                    ? memchr(line.data, '\n', line.len)
-                    : NULL;
+            const uint8_t *end = NULL;
 
+            audit_file_name(chain, f->newest[i] - back, name);
+            if (file_read(f, name, &line) && line.len > 0) {
+                end = memchr(line.data, '\n', line.len);
+            }
             line.len = end == NULL ? 0 : (size_t)(end - line.data);
             if (audit_opening_parse(line, &f->writer) &&
                 audit_line_follows(line, &f->writer.before, secret_hash)) {
@@ -112,13 +118,13 @@ static int writer_find(struct directory *f)
             }
         }
     }
-    return f->status != CTL_OK
-               ? f->status
-               : ctl_fail(
-                     CTL_NO,
-                     "line 1 of every file in %s was changed or removed, so the node "
-                     "that wrote them cannot be identified",
-                     f->path);
+    if (f->status != CTL_OK) {
+        return f->status;
+    }
+    return ctl_fail(CTL_NO,
+                    "line 1 of every file in %s was changed or removed, so the node "
+                    "that wrote them cannot be identified",
+                    f->path);
 }
 
 static void verdict_print(const struct directory *f, enum audit_chain chain,
@@ -142,12 +148,15 @@ static void verdict_print(const struct directory *f, enum audit_chain chain,
     } else if (v->last_n == 0) {
         printf("node %u, %s: no lines\n", f->writer.node, files);
     } else {
+        const char *sealed = "none is sealed yet";
+
+        if (v->sealed_n >= v->first_n) {
+            sealed = ctl_text(f->ctl, "sealed up to n=%llu",
+                              (unsigned long long)v->sealed_n);
+        }
         printf("node %u, %s: n=%llu to n=%llu are intact; %s%s\n", f->writer.node,
                files, (unsigned long long)v->first_n, (unsigned long long)v->last_n,
-               v->sealed_n < v->first_n ? "none is sealed yet"
-                                        : ctl_text(f->ctl, "sealed up to n=%llu",
-                                                   (unsigned long long)v->sealed_n),
-               v->is_torn ? "; an incomplete line follows" : "");
+               sealed, v->is_torn ? "; an incomplete line follows" : "");
     }
 }
 
@@ -164,14 +173,15 @@ static int directory_id_check(const struct directory *f, struct kv_bytes seals)
         }
         has_others = true;
     }
-    return !has_others
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_NO,
-                     "all seals of node %u belong to another data directory, so %s is "
-                     "forged or from another cluster. If the node was just replaced, "
-                     "check again in 10 minutes",
-                     f->writer.node, f->path);
+    if (has_others) {
+        return ctl_fail(
+            CTL_NO,
+            "all seals of node %u belong to another data directory, so %s is "
+            "forged or from another cluster. If the node was just replaced, "
+            "check again in 10 minutes",
+            f->writer.node, f->path);
+    }
+    return CTL_OK;
 }
 
 static int chains_check(struct directory *f, struct kv_bytes seals)
@@ -194,9 +204,14 @@ static int chains_check(struct directory *f, struct kv_bytes seals)
             return f->status;
         }
         verdict_print(f, (enum audit_chain)i, &v);
-        status = v.finding[0] != '\0' ? CTL_NO : status;
+        if (v.finding[0] != '\0') {
+            status = CTL_NO;
+        }
     }
-    return status != CTL_OK ? status : directory_id_check(f, seals);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return directory_id_check(f, seals);
 }
 
 static struct kv_request seals_request(uint32_t node)
@@ -214,15 +229,20 @@ static int check(struct ctl *ctl)
     int status = dir_list(&f, ctl->words[1]);
 
     buf_init(&f.file, 4 * (size_t)AUDIT_FILE_BYTES);
-    status = status != CTL_OK ? status : writer_find(&f);
-    status = status != CTL_OK ? status : ctl_open(ctl);
-    status =
-        status != CTL_OK ? status : ctl_call(ctl, seals_request(f.writer.node), &r);
+    if (status == CTL_OK) {
+        status = writer_find(&f);
+    }
+    if (status == CTL_OK) {
+        status = ctl_open(ctl);
+    }
+    if (status == CTL_OK) {
+        status = ctl_call(ctl, seals_request(f.writer.node), &r);
+    }
     if (status == CTL_OK) {
         status = dir_list(&f, ctl->words[1]); /* The node may have started a file. */
-        status = status != CTL_OK
-                     ? status
-                     : chains_check(&f, kv_bytes(r->value.data, r->value.len));
+        if (status == CTL_OK) {
+            status = chains_check(&f, kv_bytes(r->value.data, r->value.len));
+        }
         kv_result_free(r);
     }
     buf_close(&f.file);

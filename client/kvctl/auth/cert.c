@@ -29,7 +29,10 @@ void cert_print(struct cert *c, const char *format, ...)
 
 int cert_status(int rc, const char *why)
 {
-    return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "%s", why);
+    if (rc != 0) {
+        return ctl_fail(CTL_DATA, "%s", why);
+    }
+    return CTL_OK;
 }
 
 const char *cert_path(const struct cert *c, const char *name)
@@ -98,11 +101,12 @@ int cert_begin(struct ctl *ctl, const char *key_file, struct cert *out)
     if (out->signers.cluster[0] != '\0') {
         memcpy(out->cluster, out->signers.cluster, sizeof out->cluster);
     }
-    return status != CTL_OK || out->cluster[0] != '\0'
-               ? status
-               : ctl_fail(CTL_USAGE,
-                          "%s: name the directory after the cluster, using " NAME_RULE,
-                          out->dir);
+    if (status == CTL_OK && out->cluster[0] == '\0') {
+        return ctl_fail(CTL_USAGE,
+                        "%s: name the directory after the cluster, using " NAME_RULE,
+                        out->dir);
+    }
+    return status;
 }
 
 int cert_end(struct cert *c, int status)
@@ -150,9 +154,11 @@ int cert_dir_done(struct cert *c, const char *name)
         return ctl_fail(CTL_DATA, "%s", why);
     }
     until = ctl_date(ctl, o.name.until_ms);
-    whom = o.name.kind == TLS_NODE  ? (o.hosts[0] != '\0' ? o.hosts : "this machine")
-           : o.name.user[0] != '\0' ? o.name.user
-                                    : "you";
+    if (o.name.kind == TLS_NODE) {
+        whom = o.hosts[0] != '\0' ? o.hosts : "this machine";
+    } else {
+        whom = o.name.user[0] != '\0' ? o.name.user : "you";
+    }
     if (o.name.kind == TLS_ROOT) {
         cert_print(
             c,
@@ -169,10 +175,12 @@ int cert_dir_done(struct cert *c, const char *name)
     ctl_json_set(one, "uri", json_string(uri));
     ctl_json_set(one, "until_ms", json_integer((json_int_t)o.name.until_ms));
     (void)json_array_append_new(c->directories, one);
-    return o.name.kind != TLS_NODE && file_exists(ctl, c->dir, "url") &&
-                   !file_exists(ctl, path, "url")
-               ? file_copy(ctl, c->dir, path, "url")
-               : CTL_OK;
+    /* With the nodes' URL, a client's subdirectory can serve as a context. */
+    if (o.name.kind != TLS_NODE && file_exists(ctl, c->dir, "url") &&
+        !file_exists(ctl, path, "url")) {
+        return file_copy(ctl, c->dir, path, "url");
+    }
+    return CTL_OK;
 }
 
 /* Creates a new numbered directory in old/. */
@@ -220,15 +228,21 @@ int cert_dir_make(struct cert *c, const char *name, struct tls_cert_params *orde
     order->wants_new_key = true;
     if (file_exists(c->ctl, path, "tls.key")) {
         status = old_make(c, name, &old);
-        status = status != CTL_OK ? status : file_copy(c->ctl, path, old, "tls.key");
+        if (status == CTL_OK) {
+            status = file_copy(c->ctl, path, old, "tls.key");
+        }
         if (status == CTL_OK && file_exists(c->ctl, path, "tls.crt")) {
             status = file_copy(c->ctl, path, old, "tls.crt");
         }
     }
-    status = status != CTL_OK
-                 ? status
-                 : cert_status(tls_make_dir(c->dir, order, path, why), why);
-    return status != CTL_OK ? status : cert_dir_done(c, name);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = cert_status(tls_make_dir(c->dir, order, path, why), why);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return cert_dir_done(c, name);
 }
 
 int cert_reissue(struct cert *c, const char *name)
@@ -249,14 +263,14 @@ int cert_reissue(struct cert *c, const char *name)
 
 static bool signers_meet(const struct tls_signers *a, const struct tls_signers *b)
 {
-    bool meet = false;
-
     for (uint32_t i = 0; i < a->count; i++) {
         for (uint32_t k = 0; k < b->count; k++) {
-            meet = meet || memcmp(a->all[i].hash, b->all[k].hash, TLS_HASH_BYTES) == 0;
+            if (memcmp(a->all[i].hash, b->all[k].hash, TLS_HASH_BYTES) == 0) {
+                return true;
+            }
         }
     }
-    return meet;
+    return false;
 }
 
 bool cert_is_trusted_by(const struct cert *c, const char *directory)
@@ -264,9 +278,13 @@ bool cert_is_trusted_by(const struct cert *c, const char *directory)
     char why[TLS_WHY_BYTES];
     struct tls_signers ours, theirs;
 
-    return tls_signers_read(c->dir, NULL, &ours, why) == 0 &&
-           tls_signers_read(directory, NULL, &theirs, why) == 0 &&
-           signers_meet(&ours, &theirs);
+    if (tls_signers_read(c->dir, NULL, &ours, why) != 0) {
+        return false;
+    }
+    if (tls_signers_read(directory, NULL, &theirs, why) != 0) {
+        return false;
+    }
+    return signers_meet(&ours, &theirs);
 }
 
 static int context_refresh(struct cert *c, const char *directory)
@@ -285,14 +303,19 @@ static int context_refresh(struct cert *c, const char *directory)
     if (status != CTL_OK || tls_cert_params_read(directory, &o, why) != 0) {
         return status;
     }
-    from = cert_path(c, o.name.kind == TLS_ROOT
-                            ? USER_ROOT
-                            : ctl_text(c->ctl, "user-%s", o.name.user));
+    if (o.name.kind == TLS_ROOT) {
+        from = cert_path(c, USER_ROOT);
+    } else {
+        from = cert_path(c, ctl_text(c->ctl, "user-%s", o.name.user));
+    }
     if (!file_exists(c->ctl, from, "tls.key")) {
         return CTL_OK;
     }
     status = file_copy(c->ctl, from, directory, "tls.key");
-    return status != CTL_OK ? status : file_copy(c->ctl, from, directory, "tls.crt");
+    if (status != CTL_OK) {
+        return status;
+    }
+    return file_copy(c->ctl, from, directory, "tls.crt");
 }
 
 int cert_contexts_refresh(struct cert *c)
@@ -315,7 +338,10 @@ bool cert_host_is_local(const char *host)
 
 const char *cert_host_text(struct ctl *ctl, const char *host)
 {
-    return strchr(host, ':') != NULL ? ctl_text(ctl, "[%s]", host) : host;
+    if (strchr(host, ':') == NULL) {
+        return host;
+    }
+    return ctl_text(ctl, "[%s]", host);
 }
 
 void cert_copy_print(struct cert *c, const char *name, const char *files)

@@ -30,27 +30,38 @@ struct place {
 static const char *ports_cut(struct ctl *ctl, const char **io_host)
 {
     const char *text = *io_host;
-    const char *end = text[0] == '[' ? strchr(text, ']') : strchr(text, ':');
-    int bracket = text[0] == '[';
+    bool has_brackets = text[0] == '[';
+    const char *end = strchr(text, has_brackets ? ']' : ':');
 
     if (end == NULL || tls_host_is_valid(text)) {
         return "";
     }
-    *io_host = ctl_text(ctl, "%.*s", (int)(end - text) - bracket, text + bracket);
-    return end + bracket;
+    if (has_brackets) {
+        *io_host = ctl_text(ctl, "%.*s", (int)(end - text) - 1, text + 1);
+        return end + 1;
+    }
+    *io_host = ctl_text(ctl, "%.*s", (int)(end - text), text);
+    return end;
 }
 
 static bool ports_parse(struct ctl *ctl, const char *ports, struct place *p)
 {
     size_t len = ports[0] == ':' ? strcspn(ports + 1, ":") : 0;
+    const char *client;
 
-    return ports[0] == '\0' ||
-           (ctl_number_parse(ctl_text(ctl, "%.*s", (int)len, ports + 1), UINT16_MAX - 1,
-                             &p->client_port) &&
-            p->client_port != 0 &&
-            (ports[1 + len] == '\0' ||
-             (ctl_number_parse(ports + 2 + len, UINT16_MAX, &p->peer_port) &&
-              p->peer_port != 0)));
+    if (ports[0] == '\0') {
+        return true;
+    }
+    client = ctl_text(ctl, "%.*s", (int)len, ports + 1);
+    if (!ctl_number_parse(client, UINT16_MAX - 1, &p->client_port) ||
+        p->client_port == 0) {
+        return false;
+    }
+    if (ports[1 + len] == '\0') {
+        return true;
+    }
+    return ctl_number_parse(ports + 2 + len, UINT16_MAX, &p->peer_port) &&
+           p->peer_port != 0;
 }
 
 static int place_parse(struct ctl *ctl, const char *word, struct place *out)
@@ -70,13 +81,16 @@ static int place_parse(struct ctl *ctl, const char *word, struct place *out)
         }
         out->hosts =
             ctl_text(ctl, "%s%s%s", out->hosts, out->first[0] != '\0' ? "+" : "", host);
-        out->first = out->first[0] != '\0' ? out->first : host;
+        if (out->first[0] == '\0') {
+            out->first = host;
+        }
         rest = rest[len] == '+' ? rest + len + 1 : NULL;
     }
-    return strlen(out->hosts) < TLS_HOSTS_BYTES
-               ? CTL_OK
-               : ctl_fail(CTL_USAGE, "the host names of %s exceed %d bytes in total",
-                          out->first, TLS_HOSTS_BYTES - 1);
+    if (strlen(out->hosts) >= TLS_HOSTS_BYTES) {
+        return ctl_fail(CTL_USAGE, "the host names of %s exceed %d bytes in total",
+                        out->first, TLS_HOSTS_BYTES - 1);
+    }
+    return CTL_OK;
 }
 
 static int places_parse(struct ctl *ctl, struct place *out, uint32_t count)
@@ -90,10 +104,16 @@ static int places_parse(struct ctl *ctl, struct place *out, uint32_t count)
             return status;
         }
         for (uint32_t k = 0; k < i; k++) {
-            port += strcmp(out[k].first, p->first) == 0 ? PORT_STEP : 0;
+            if (strcmp(out[k].first, p->first) == 0) {
+                port += PORT_STEP;
+            }
         }
-        p->client_port = p->client_port != 0 ? p->client_port : port;
-        p->peer_port = p->peer_port != 0 ? p->peer_port : p->client_port + 1;
+        if (p->client_port == 0) {
+            p->client_port = port;
+        }
+        if (p->peer_port == 0) {
+            p->peer_port = p->client_port + 1;
+        }
     }
     return CTL_OK;
 }
@@ -147,8 +167,11 @@ static bool context_is_unfinished(const struct cert *c, const char *name)
     if (!is_unfinished(c) || home == NULL) {
         return false;
     }
-    directory = strchr(name, '/') != NULL ? file_path(c->ctl, name)
-                                          : ctl_text(c->ctl, "%s/%s", home, name);
+    if (strchr(name, '/') != NULL) {
+        directory = file_path(c->ctl, name);
+    } else {
+        directory = ctl_text(c->ctl, "%s/%s", home, name);
+    }
     return file_names(c->ctl, directory)[0] == NULL || cert_is_trusted_by(c, directory);
 }
 
@@ -176,7 +199,10 @@ static int context_choose(struct cert *c, const char **out_name, const char **ou
             "context del %s",
             *out_name, ctl_quoted(ctl, *out_name));
     }
-    return status != CTL_OK ? status : context_home_make(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return context_home_make(ctl);
 }
 
 static int context_write(struct cert *c, const char *name, const char *directory)
@@ -187,12 +213,16 @@ static int context_write(struct cert *c, const char *name, const char *directory
     for (size_t i = 0; status == CTL_OK && i < KV_ARRAY_COUNT(files); i++) {
         status = file_copy(c->ctl, cert_path(c, USER_ROOT), directory, files[i]);
     }
-    status = status != CTL_OK ? status : context_use(c->ctl, name);
-    if (status == CTL_OK) {
-        cert_print(c, "kvctl now uses the context \"%s\", as root", name);
-        context_warn(c->ctl);
+    if (status != CTL_OK) {
+        return status;
     }
-    return status;
+    status = context_use(c->ctl, name);
+    if (status != CTL_OK) {
+        return status;
+    }
+    cert_print(c, "kvctl now uses the context \"%s\", as root", name);
+    context_warn(c->ctl);
+    return CTL_OK;
 }
 
 static int create_check(const struct cert *c, uint32_t count)
@@ -226,9 +256,10 @@ static int create_check(const struct cert *c, uint32_t count)
             "...",
             c->dir);
     }
-    return count <= NODES_MAX
-               ? CTL_OK
-               : ctl_fail(CTL_USAGE, "a cluster can have at most %d nodes", NODES_MAX);
+    if (count > NODES_MAX) {
+        return ctl_fail(CTL_USAGE, "a cluster can have at most %d nodes", NODES_MAX);
+    }
+    return CTL_OK;
 }
 
 /* Writes the CA, unless an interrupted run has done so, and all certificates. */
@@ -258,14 +289,17 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
 
     for (uint32_t i = 0; i < count; i++) {
         hosts[i] = places[i].hosts;
-        url = i >= CTL_ENDPOINTS_MAX ? url
-                                     : ctl_text(ctl, "%s%s%s:%u", url, i > 0 ? "," : "",
-                                                cert_host_text(ctl, places[i].first),
-                                                (unsigned)places[i].client_port);
+        if (i < CTL_ENDPOINTS_MAX) {
+            url = ctl_text(ctl, "%s%s%s:%u", url, i > 0 ? "," : "",
+                           cert_host_text(ctl, places[i].first),
+                           (unsigned)places[i].client_port);
+        }
     }
     (void)chmod(cert_path(c, "."), 0700); /* The directory may already exist. */
     status = certificates_write(c, hosts, count);
-    status = status != CTL_OK ? status : file_put(ctl, c->dir, "url", url);
+    if (status == CTL_OK) {
+        status = file_put(ctl, c->dir, "url", url);
+    }
     if (status == CTL_OK) {
         cert_print(
             c,
@@ -290,12 +324,20 @@ static int create(struct ctl *ctl)
 
     cert_init(ctl, &c);
     status = create_check(&c, count);
-    status = status != CTL_OK ? status : places_parse(ctl, places, count);
-    status = status != CTL_OK ? status : context_choose(&c, &context, &directory);
-    status = status != CTL_OK ? status : create_write(&c, places, count);
+    if (status == CTL_OK) {
+        status = places_parse(ctl, places, count);
+    }
+    if (status == CTL_OK) {
+        status = context_choose(&c, &context, &directory);
+    }
+    if (status == CTL_OK) {
+        status = create_write(&c, places, count);
+    }
     if (status == CTL_OK) {
         starts_print(&c, places, count);
-        status = directory != NULL ? context_write(&c, context, directory) : CTL_OK;
+        if (directory != NULL) {
+            status = context_write(&c, context, directory);
+        }
     }
     if (status == CTL_OK) {
         (void)unlink(cert_path(&c, UNFINISHED));
@@ -323,7 +365,10 @@ static int issue(struct cert *c, const char *name, struct tls_cert_params *o)
     o->name.from_ms = ctl_clock_ms();
     o->name.until_ms = ms != 0 ? o->name.from_ms + ms : 0;
     status = cert_dir_make(c, name, o);
-    return status != CTL_OK ? status : cert_contexts_refresh(c);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return cert_contexts_refresh(c);
 }
 
 static int node_issue(struct cert *c)
@@ -335,7 +380,7 @@ static int node_issue(struct cert *c)
     const char *name;
     uint64_t id = 0;
     bool is_known;
-    int status;
+    int status = CTL_OK;
 
     if (!ctl_number_parse(ctl->words[2], UINT32_MAX, &id) || id == 0) {
         return ctl_fail(
@@ -351,21 +396,29 @@ static int node_issue(struct cert *c)
             "the host of node %u is missing; use: kvctl cert node %s %u HOST",
             (unsigned)id, c->typed, (unsigned)id);
     }
-    status = ctl->words_count < 4 ? CTL_OK : place_parse(ctl, ctl->words[3], &place);
-    if (status == CTL_OK && place.hosts != NULL) {
+    if (ctl->words_count >= 4) {
+        status = place_parse(ctl, ctl->words[3], &place);
+        if (status != CTL_OK) {
+            return status;
+        }
         (void)snprintf(o.hosts, sizeof o.hosts, "%s", place.hosts);
     }
     o.name = (struct tls_name){.kind = TLS_NODE, .node = (uint32_t)id};
-    status = status != CTL_OK ? status : issue(c, name, &o);
-    if (status == CTL_OK && is_known) {
+    status = issue(c, name, &o);
+    if (status != CTL_OK) {
+        return status;
+    }
+    /* A node that had a certificate needs only the new files. A new node needs the
+     * whole directory. */
+    if (is_known) {
         cert_print(c, "Next (kvd reloads the files after 10 s, or on SIGHUP):");
         cert_copy_print(c, name, "*");
-    } else if (status == CTL_OK && !cert_host_is_local(place.first)) {
+    } else if (!cert_host_is_local(place.first)) {
         cert_print(c, "Next:");
         cert_print(c, "  scp -rp %s/%s %s:/etc/kvd/tls", c->typed, name,
                    cert_host_text(ctl, place.first));
     }
-    return status;
+    return CTL_OK;
 }
 
 static int user_issue(struct cert *c)
@@ -422,15 +475,20 @@ static int root_issue(struct cert *c)
 static int renew_all(struct cert *c)
 {
     struct ctl *ctl = c->ctl;
-    const char *const *names = ctl->words_count > 2 ? ctl->words + 2 : cert_dirs(c);
+    const char *const *names = ctl->words + 2;
     bool has_nodes = false;
     int status = CTL_OK;
 
+    if (ctl->words_count <= 2) {
+        names = cert_dirs(c);
+    }
     for (const char *const *name = names; status == CTL_OK && *name != NULL; name++) {
         has_nodes = has_nodes || strncmp(*name, "node", 4) == 0;
         status = cert_reissue(c, *name);
     }
-    status = status != CTL_OK ? status : cert_contexts_refresh(c);
+    if (status == CTL_OK) {
+        status = cert_contexts_refresh(c);
+    }
     if (status == CTL_OK && has_nodes && ctl->words_count == 2) {
         cert_copies_print(c, "*");
     } else if (status == CTL_OK && has_nodes) {
@@ -448,11 +506,19 @@ static int signing(struct ctl *ctl)
     struct cert c;
     int status = cert_begin(ctl, TLS_CA_KEY, &c);
 
-    return cert_end(&c, status != CTL_OK            ? status
-                        : strcmp(word, "node") == 0 ? node_issue(&c)
-                        : strcmp(word, "user") == 0 ? user_issue(&c)
-                        : strcmp(word, "root") == 0 ? root_issue(&c)
-                                                    : renew_all(&c));
+    if (status != CTL_OK) {
+        return cert_end(&c, status);
+    }
+    if (strcmp(word, "node") == 0) {
+        status = node_issue(&c);
+    } else if (strcmp(word, "user") == 0) {
+        status = user_issue(&c);
+    } else if (strcmp(word, "root") == 0) {
+        status = root_issue(&c);
+    } else {
+        status = renew_all(&c);
+    }
+    return cert_end(&c, status);
 }
 
 int ctl_cert(struct ctl *ctl)

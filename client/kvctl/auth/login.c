@@ -33,8 +33,10 @@ static const char *name_of(struct ctl *ctl)
     if (!address_next(&list, &first) || address_parse(first, host, &port) != NULL) {
         return ctl->url.user;
     }
-    return ctl_text(ctl, "%s@%.100s%s", ctl->url.user, host,
-                    port == USUAL_PORT ? "" : ctl_text(ctl, ":%u", port));
+    if (port == USUAL_PORT) {
+        return ctl_text(ctl, "%s@%.100s", ctl->url.user, host);
+    }
+    return ctl_text(ctl, "%s@%.100s:%u", ctl->url.user, host, port);
 }
 
 /* Returns the endpoints to save. If the given endpoint is a node's advertised address,
@@ -50,8 +52,9 @@ static const char *hosts_of(struct ctl *ctl, const struct kv_cluster *map)
 
         if (strcmp(address, ctl->endpoints) == 0) {
             is_node = true;
-        } else if (count++ < CTL_ENDPOINTS_MAX) {
+        } else if (count < CTL_ENDPOINTS_MAX) {
             hosts = ctl_text(ctl, "%s,%s", hosts, address);
+            count++;
         }
     }
     return is_node ? hosts : ctl->endpoints;
@@ -59,10 +62,13 @@ static const char *hosts_of(struct ctl *ctl, const struct kv_cluster *map)
 
 static int ca_save(struct ctl *ctl, const char *directory)
 {
-    const char *pem = ctl->url.ca_file[0] != '\0' ? file_text(ctl, ctl->url.ca_file)
-                      : ctl->url.has_ca_hash      ? kv_authority_pem(ctl->client)
-                                                  : "";
+    const char *pem = "";
 
+    if (ctl->url.ca_file[0] != '\0') {
+        pem = file_text(ctl, ctl->url.ca_file);
+    } else if (ctl->url.has_ca_hash) {
+        pem = kv_authority_pem(ctl->client);
+    }
     if (pem == NULL || (pem[0] == '\0' && ctl->url.has_ca_hash)) {
         return ctl_fail(CTL_DATA, "the CA certificate is not available; try again");
     }
@@ -87,12 +93,18 @@ static int login_keep(struct ctl *ctl, const char *name, const char *directory,
      * URL. */
     (void)unlink(ctl_text(ctl, "%s/secret", directory));
     status = ca_save(ctl, directory);
-    status = status != CTL_OK
-                 ? status
-                 : file_put(ctl, directory, "url", ctl_url(ctl, hosts, false));
-    status =
-        status != CTL_OK ? status : file_put(ctl, directory, "secret", ctl->url.secret);
-    return status != CTL_OK ? status : context_use(ctl, name);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = file_put(ctl, directory, "url", ctl_url(ctl, hosts, false));
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = file_put(ctl, directory, "secret", ctl->url.secret);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return context_use(ctl, name);
 }
 
 static void current_print(struct ctl *ctl, const char *name, const char *user)
@@ -121,30 +133,39 @@ int ctl_login(struct ctl *ctl)
     const struct kv_result *r = NULL;
     int status = ctl_secret_refuse(url);
 
-    if (status == CTL_OK && strchr(url, '@') == NULL) {
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (strchr(url, '@') == NULL) {
         return ctl_fail(
             CTL_USAGE,
             "the URL has no user; use: kvctl login kvds://USER@HOST:PORT. To use a "
             "certificate instead: kvctl context DIR/");
     }
-    url = strstr(url, "://") != NULL ? url : ctl_text(ctl, "kvds://%s", url);
-    status = status != CTL_OK ? status : ctl_endpoints_typed(ctl, url, "login");
+    if (strstr(url, "://") == NULL) {
+        url = ctl_text(ctl, "kvds://%s", url);
+    }
+    status = ctl_endpoints_typed(ctl, url, "login");
     if (status != CTL_OK) {
         return status;
     }
     name = name_of(ctl);
     status = context_dir(ctl, name, &directory);
-    if (status == CTL_OK && file_exists(ctl, directory, "tls.key")) {
+    if (status != CTL_OK) {
+        return status;
+    }
+    /* A login would overwrite the URL and the CA that belong to that key. */
+    if (file_exists(ctl, directory, "tls.key")) {
         return ctl_fail(
             CTL_USAGE,
             "context %s already holds a certificate key; choose another name with "
             "--context NAME",
             name);
     }
-    status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, &r);
-    status = status != CTL_OK
-                 ? status
-                 : login_keep(ctl, name, directory, hosts_of(ctl, r->cluster));
+    status = cluster_find(ctl, FIND_QUIET, &r);
+    if (status == CTL_OK) {
+        status = login_keep(ctl, name, directory, hosts_of(ctl, r->cluster));
+    }
     if (status == CTL_OK) {
         current_print(ctl, name, ctl->url.user);
     }
@@ -169,8 +190,11 @@ static bool context_read(struct ctl *ctl, const char *directory, const char **ou
     *out_hosts = ctl_escape(ctl, kv_mem(url.hosts.data, url.hosts.len));
     *out_user = ctl_text(ctl, "%s", url.user);
     if (url.user[0] == '\0' && tls_cert_params_read(directory, &o, why) == 0) {
-        *out_user =
-            o.name.kind == TLS_ROOT ? USER_ROOT : ctl_text(ctl, "%s", o.name.user);
+        if (o.name.kind == TLS_ROOT) {
+            *out_user = USER_ROOT;
+        } else {
+            *out_user = ctl_text(ctl, "%s", o.name.user);
+        }
     }
     url_wipe(&url);
     return true;
@@ -236,14 +260,16 @@ static int context_delete(struct ctl *ctl, const char *name)
                                         "url"};
     const char *current = context_current(ctl);
     const char *directory = NULL;
-    int status =
-        strchr(name, '/') == NULL
-            ? context_dir(ctl, name, &directory)
-            : ctl_fail(CTL_USAGE,
-                       "%s is a path, and kvctl deletes only its own contexts; to stop "
-                       "using it: kvctl context none",
-                       name);
+    int status;
 
+    if (strchr(name, '/') != NULL) {
+        return ctl_fail(
+            CTL_USAGE,
+            "%s is a path, and kvctl deletes only its own contexts; to stop "
+            "using it: kvctl context none",
+            name);
+    }
+    status = context_dir(ctl, name, &directory);
     if (status != CTL_OK) {
         return status;
     }
@@ -251,15 +277,15 @@ static int context_delete(struct ctl *ctl, const char *name)
         (void)unlink(ctl_text(ctl, "%s/%s", directory, files[i]));
     }
     if (rmdir(directory) != 0) {
-        return errno == ENOENT
-                   ? ctl_fail(CTL_NO, "there is no context %s; see: kvctl context",
-                              name)
-                   : ctl_fail(CTL_DATA, "cannot delete %s: %s", directory,
-                              strerror(errno));
+        if (errno == ENOENT) {
+            return ctl_fail(CTL_NO, "there is no context %s; see: kvctl context", name);
+        }
+        return ctl_fail(CTL_DATA, "cannot delete %s: %s", directory, strerror(errno));
     }
-    return current != NULL && strcmp(current, name) == 0
-               ? context_use(ctl, CONTEXT_NONE)
-               : CTL_OK;
+    if (current != NULL && strcmp(current, name) == 0) {
+        return context_use(ctl, CONTEXT_NONE);
+    }
+    return CTL_OK;
 }
 
 int ctl_context(struct ctl *ctl)
@@ -273,18 +299,28 @@ int ctl_context(struct ctl *ctl)
         return context_list(ctl);
     }
     if (ctl->words_count == 2) {
-        return strcmp(name, "del") == 0
-                   ? context_delete(ctl, ctl->words[1])
-                   : ctl_fail(CTL_USAGE, "too many arguments; usage: kvctl context %s",
-                              ctl->command->words);
+        if (strcmp(name, "del") != 0) {
+            return ctl_fail(CTL_USAGE, "too many arguments; usage: kvctl context %s",
+                            ctl->command->words);
+        }
+        return context_delete(ctl, ctl->words[1]);
     }
     status = ctl_secret_refuse(name);
-    status = status != CTL_OK || is_none ? status : context_dir(ctl, name, &directory);
-    if (status == CTL_OK && !is_none && !context_read(ctl, directory, &user, &hosts)) {
-        return ctl_fail(CTL_NO, "there is no context %s (%s/url); see: kvctl context",
-                        name, directory);
+    if (status != CTL_OK) {
+        return status;
     }
-    status = status != CTL_OK ? status : context_use(ctl, name);
+    if (!is_none) {
+        status = context_dir(ctl, name, &directory);
+        if (status != CTL_OK) {
+            return status;
+        }
+        if (!context_read(ctl, directory, &user, &hosts)) {
+            return ctl_fail(CTL_NO,
+                            "there is no context %s (%s/url); see: kvctl context", name,
+                            directory);
+        }
+    }
+    status = context_use(ctl, name);
     if (status == CTL_OK) {
         current_print(ctl, is_none ? NULL : name, user);
     }

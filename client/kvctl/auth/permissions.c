@@ -13,15 +13,17 @@ uint32_t permissions_actions_parse(const char *text, size_t len)
 
     for (size_t at = 0; at <= len;) {
         size_t part = KV_MIN(strcspn(text + at, ",+"), len - at);
-        uint32_t found =
-            part == 3 && strncasecmp(text + at, "all", 3) == 0 ? USER_ALL : 0;
+        uint32_t found = 0;
 
+        if (part == 3 && strncasecmp(text + at, "all", 3) == 0) {
+            found = USER_ALL;
+        }
         for (uint32_t bit = 1; bit < USER_ACTIONS; bit <<= 1) {
             const char *word = user_action_word(bit);
 
-            found |= strlen(word) == part && strncasecmp(text + at, word, part) == 0
-                         ? bit
-                         : 0;
+            if (strlen(word) == part && strncasecmp(text + at, word, part) == 0) {
+                found |= bit;
+            }
         }
         if (found == 0) {
             return 0;
@@ -50,7 +52,7 @@ static int word_wrong(struct ctl *ctl, const char *word)
 int permissions_parse(struct ctl *ctl, const char *word, struct user_permission *out)
 {
     size_t head = strcspn(word, ":");
-    const char *prefix = word + head + (word[head] == ':');
+    const char *prefix = word[head] == ':' ? word + head + 1 : "";
     size_t len = strlen(prefix);
     uint8_t *bytes = arena_alloc(&ctl->arena, len + 1);
 
@@ -78,11 +80,11 @@ int permissions_parse(struct ctl *ctl, const char *word, struct user_permission 
         return ctl_fail(CTL_DATA, "out of memory");
     }
     out->prefix = kv_bytes(bytes, ctl_unescape(prefix, bytes, len));
-    return out->prefix.len <= KV_KEY_BYTES_MAX
-               ? CTL_OK
-               : ctl_fail(CTL_USAGE,
-                          "the prefix has %zu bytes, but a key has at most %d",
-                          out->prefix.len, (int)KV_KEY_BYTES_MAX);
+    if (out->prefix.len > KV_KEY_BYTES_MAX) {
+        return ctl_fail(CTL_USAGE, "the prefix has %zu bytes, but a key has at most %d",
+                        out->prefix.len, (int)KV_KEY_BYTES_MAX);
+    }
+    return CTL_OK;
 }
 
 /* ---- changing ---- */
@@ -113,10 +115,14 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_permission
     while (user_permission_next(&rest, &grant)) {
         if (kv_bytes_equal(grant.prefix, change.prefix)) {
             *out_before |= grant.actions;
-            grant.actions = (uint16_t)(gives ? grant.actions | change.actions
-                                             : grant.actions & ~change.actions);
+            if (gives) {
+                grant.actions |= change.actions;
+            } else {
+                grant.actions &= (uint16_t)~change.actions;
+            }
             is_given = true;
         }
+        /* An entry that has lost its last action is dropped. */
         if (grant.actions != 0) {
             user_permission_append(&b, grant);
             count++;
@@ -127,9 +133,10 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_permission
         count++;
     }
     u->permissions = kv_bytes("", 0);
-    rc = b.error != 0 || b.len == 0
-             ? b.error
-             : arena_copy(&ctl->arena, buf_bytes(&b), &u->permissions);
+    rc = b.error;
+    if (rc == 0 && b.len > 0) {
+        rc = arena_copy(&ctl->arena, buf_bytes(&b), &u->permissions);
+    }
     buf_close(&b);
     if (count > USER_PERMISSIONS_MAX || u->permissions.len > USER_ROW_BYTES_MAX) {
         return ctl_fail(
@@ -138,7 +145,10 @@ static int prefix_change(struct ctl *ctl, struct user *u, struct user_permission
             "to a role: kvctl user add ROLE --no-login",
             USER_PERMISSIONS_MAX, USER_ROW_BYTES_MAX);
     }
-    return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+    if (rc != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    return CTL_OK;
 }
 
 int permissions_allow(struct ctl *ctl, struct user *u, struct user_permission grant)
@@ -190,22 +200,24 @@ static const char *bytes_text(struct ctl *ctl, struct kv_bytes bytes)
 const char *permissions_one_text(struct ctl *ctl, struct user_permission grant)
 {
     uint32_t on_keys = grant.actions & ~(uint32_t)USER_ADMIN;
-    const char *text = on_keys == grant.actions ? ""
-                       : on_keys != 0           ? "admin; "
-                                                : "admin";
+    const char *text = "";
 
     if (grant.actions == 0) {
         return ctl_text(ctl, "like %s", bytes_text(ctl, grant.prefix));
     }
+    if (on_keys == 0) {
+        return "admin";
+    }
+    if (on_keys != grant.actions) {
+        text = "admin; ";
+    }
     for (uint32_t rest = on_keys; rest != 0; rest &= rest - 1) {
         text = ctl_text(ctl, "%s%s ", text, user_action_word(rest));
     }
-    return on_keys == 0
-               ? text
-               : ctl_text(ctl, "%s%s", text,
-                          grant.prefix.len == 0
-                              ? "(all keys)"
-                              : ctl_quoted(ctl, bytes_text(ctl, grant.prefix)));
+    if (grant.prefix.len == 0) {
+        return ctl_text(ctl, "%s(all keys)", text);
+    }
+    return ctl_text(ctl, "%s%s", text, ctl_quoted(ctl, bytes_text(ctl, grant.prefix)));
 }
 
 const char *permissions_text(struct ctl *ctl, const struct user *u)
@@ -218,12 +230,19 @@ const char *permissions_text(struct ctl *ctl, const struct user *u)
     buf_init(&b, (size_t)16 * USER_ROW_BYTES_MAX);
     for (uint32_t i = 0; i < u->roles_count || user_permission_next(&rest, &grant);
          i++) {
-        grant = i < u->roles_count ? (struct user_permission){0, u->roles[i]} : grant;
-        buf_append(&b, "; ", i > 0 ? 2 : 0);
+        if (i < u->roles_count) {
+            grant = (struct user_permission){0, u->roles[i]};
+        }
+        if (i > 0) {
+            buf_append(&b, "; ", 2);
+        }
         buf_append_bytes(&b, kv_bytes_str(permissions_one_text(ctl, grant)));
     }
-    text = b.len == 0 ? "no permissions"
-                      : ctl_text(ctl, "%.*s", (int)b.len, (const char *)b.data);
+    if (b.len == 0) {
+        text = "no permissions";
+    } else {
+        text = ctl_text(ctl, "%.*s", (int)b.len, (const char *)b.data);
+    }
     buf_close(&b);
     return text;
 }

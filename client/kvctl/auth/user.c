@@ -25,14 +25,19 @@ enum {
 static int limit_take(struct ctl *ctl, enum ctl_option option, uint32_t *out)
 {
     const char *given = ctl->values[option];
-    size_t len = given == NULL ? 0 : strlen(given);
-    bool has_unit =
-        option == CTL_OPT_LIMIT && len > 2 && strcasecmp(given + len - 2, "/s") == 0;
     uint64_t number = 0;
+    size_t len;
 
-    if (given != NULL && strcmp(given, "off") != 0 &&
-        !ctl_number_parse(ctl_text(ctl, "%.*s", (int)len - 2 * has_unit, given),
-                          UINT32_MAX, &number)) {
+    if (given == NULL || strcmp(given, "off") == 0) {
+        *out = 0;
+        return CTL_OK;
+    }
+    len = strlen(given);
+    if (option == CTL_OPT_LIMIT && len > 2 && strcasecmp(given + len - 2, "/s") == 0) {
+        len -= 2;
+    }
+    if (!ctl_number_parse(ctl_text(ctl, "%.*s", (int)len, given), UINT32_MAX,
+                          &number)) {
         return ctl_fail(
             CTL_USAGE,
             "\"%s\" is not a valid limit; for example: --limit 1000/s --connections "
@@ -59,9 +64,14 @@ static int arguments_take(struct change *c, bool also_reserved)
         return ctl_fail(CTL_USAGE, "\"%s\" is not a duration; for example: --for 24h",
                         span);
     }
-    status = status != CTL_OK ? status : limit_take(ctl, CTL_OPT_LIMIT, &c->per_s_max);
-    return status != CTL_OK ? status
-                            : limit_take(ctl, CTL_OPT_CONNECTIONS, &c->connections_max);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = limit_take(ctl, CTL_OPT_LIMIT, &c->per_s_max);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return limit_take(ctl, CTL_OPT_CONNECTIONS, &c->connections_max);
 }
 
 static int password_check(const char *password)
@@ -69,34 +79,41 @@ static int password_check(const char *password)
     size_t chars = 0;
 
     for (const char *at = password; *at != '\0'; at++) {
-        chars += ((uint8_t)*at & 0xc0) != 0x80;
+        if (((uint8_t)*at & 0xc0) != 0x80) { /* Not a continuation byte of UTF-8. */
+            chars++;
+        }
     }
     if (secret_is_generated(kv_bytes_str(password))) {
         return ctl_fail(CTL_USAGE, "a password must not begin with " SECRET_PREFIX
                                    ", which marks generated secrets; choose another");
     }
-    return chars >= USER_PASSWORD_CHARS_MIN
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_USAGE,
-                     "a password must have at least %d characters; choose a longer "
-                     "one, or omit --password to generate a secret",
-                     USER_PASSWORD_CHARS_MIN);
+    if (chars < USER_PASSWORD_CHARS_MIN) {
+        return ctl_fail(CTL_USAGE,
+                        "a password must have at least %d characters; choose a longer "
+                        "one, or omit --password to generate a secret",
+                        USER_PASSWORD_CHARS_MIN);
+    }
+    return CTL_OK;
 }
 
 static int password_take(struct change *c)
 {
     char first[USER_SECRET_BYTES_MAX + 1] = "", again[USER_SECRET_BYTES_MAX + 1] = "";
     bool is_typed = isatty(STDIN_FILENO);
-    int status =
-        is_typed
-            ? ctl_secret_ask(ctl_text(c->ctl, "new password for %s: ", c->name), first)
-            : ctl_secret_read(c->ctl, "-", first);
+    int status;
 
-    status = status != CTL_OK ? status : password_check(first);
-    status = status != CTL_OK || !is_typed
-                 ? status
-                 : ctl_secret_ask("repeat the password: ", again);
+    if (is_typed) {
+        status =
+            ctl_secret_ask(ctl_text(c->ctl, "new password for %s: ", c->name), first);
+    } else {
+        status = ctl_secret_read(c->ctl, "-", first);
+    }
+    if (status == CTL_OK) {
+        status = password_check(first);
+    }
+    if (status == CTL_OK && is_typed) {
+        status = ctl_secret_ask("repeat the password: ", again);
+    }
     if (status == CTL_OK && is_typed && strcmp(first, again) != 0) {
         status = ctl_fail(CTL_USAGE, "the passwords do not match; nothing was changed");
     }
@@ -114,8 +131,10 @@ static int secret_new(struct change *c)
     bool is_password = ctl_has(c->ctl, CTL_OPT_PASSWORD);
     int status = CTL_OK;
 
-    if (!secret_random(c->secret.salt, sizeof c->secret.salt) ||
-        (!is_password && !secret_make(c->text))) {
+    if (!secret_random(c->secret.salt, sizeof c->secret.salt)) {
+        return ctl_fail(CTL_DATA, "cannot generate random numbers");
+    }
+    if (!is_password && !secret_make(c->text)) {
         return ctl_fail(CTL_DATA, "cannot generate random numbers");
     }
     if (is_password) {
@@ -125,7 +144,11 @@ static int secret_new(struct change *c)
                     kv_bytes_str(c->text), c->secret.hash);
     }
     c->secret.kind = is_password ? USER_SECRET_PASSWORD : USER_SECRET_GENERATED;
-    c->secret.until_ms = c->for_ms == 0 ? 0 : ctl_clock_ms() + c->for_ms;
+    if (c->for_ms == 0) {
+        c->secret.until_ms = 0;
+    } else {
+        c->secret.until_ms = ctl_clock_ms() + c->for_ms;
+    }
     return status;
 }
 
@@ -163,11 +186,15 @@ static int edit_add(struct change *c)
             "user allow %s PERMISSION. To issue a new secret: kvctl user secret %s",
             c->name, c->name, c->name);
     }
-    /* Reject certificates that were issued to an earlier user of this name. */
-    u->certificates_from_ms =
-        c->secret.kind == 0 ? USER_NEVER : ctl_clock_ms() / 1000 * 1000;
+    if (c->secret.kind == 0) { /* A role. */
+        u->certificates_from_ms = USER_NEVER;
+        u->secrets_count = 0;
+    } else {
+        /* Reject certificates that were issued to an earlier user of this name. */
+        u->certificates_from_ms = ctl_clock_ms() / 1000 * 1000;
+        u->secrets_count = 1;
+    }
     u->secrets[0] = c->secret;
-    u->secrets_count = c->secret.kind != 0;
     (void)edit_limit(c);
     return edit_allow(c);
 }
@@ -188,9 +215,10 @@ static int edit_revoke(struct change *c)
                 "changed. Current permissions: %s",
                 c->name, c->ctl->words[2 + i], permissions_text(c->ctl, &before));
         }
-        status = status != CTL_OK ? status
-                                  : permissions_revoke(c->ctl, &c->found.user,
-                                                       c->permissions[i], &still);
+        if (status != CTL_OK) {
+            return status;
+        }
+        status = permissions_revoke(c->ctl, &c->found.user, c->permissions[i], &still);
         if (status != CTL_OK) {
             return status;
         }
@@ -269,9 +297,9 @@ static int login_find(struct change *c)
     for (size_t i = 0; has_ca && i < r->door->authorities_count; i++) {
         const struct kv_authority *a = &r->door->authorities[i];
 
-        ca = a->signs_node
-                 ? ctl_text(ctl, "/?ca=%s", ctl_hex(ctl, a->hash, sizeof a->hash))
-                 : ca;
+        if (a->signs_node) {
+            ca = ctl_text(ctl, "/?ca=%s", ctl_hex(ctl, a->hash, sizeof a->hash));
+        }
     }
     c->login = ctl_text(ctl, "kvds://%s@%s%s", c->name, ctl->endpoints, ca);
     kv_result_free(r);
@@ -282,20 +310,22 @@ static const char *cut_text(const struct change *c)
 {
     const char *name = c->name;
 
-    return strcmp(name, USER_ROOT) == 0
-               ? "all root certificates are revoked, including yours. Next: kvctl cert "
-                 "root DIR, then review the users: kvctl user list"
-           : user_name_is_reserved(kv_bytes_str(name))
-               ? ctl_text(
-                     c->ctl,
-                     "the node is excluded until it has a new certificate: kvctl cert "
-                     "node DIR %s. Clients trust the old certificate until you run: "
-                     "kvctl cert rotate DIR",
-                     name + strlen(USER_NODE_PREFIX))
-               : ctl_text(c->ctl,
-                          "secrets and certificates are revoked, and connections are "
-                          "closed. Next: kvctl user secret %s",
-                          name);
+    if (strcmp(name, USER_ROOT) == 0) {
+        return "all root certificates are revoked, including yours. Next: kvctl cert "
+               "root DIR, then review the users: kvctl user list";
+    }
+    if (user_name_is_reserved(kv_bytes_str(name))) {
+        return ctl_text(
+            c->ctl,
+            "the node is excluded until it has a new certificate: kvctl cert "
+            "node DIR %s. Clients trust the old certificate until you run: "
+            "kvctl cert rotate DIR",
+            name + strlen(USER_NODE_PREFIX));
+    }
+    return ctl_text(c->ctl,
+                    "secrets and certificates are revoked, and connections are "
+                    "closed. Next: kvctl user secret %s",
+                    name);
 }
 
 static void change_print(const struct change *c)
@@ -307,19 +337,26 @@ static void change_print(const struct change *c)
     (void)user_decode(c->tried, &u);
     if (ctl->format == CTL_JSON) {
         out = user_json(c->name, &u, c->rev);
-        ctl_json_set(out, "deleted", c->deletes ? json_true() : NULL);
-        ctl_json_set(out, "secret", c->text[0] != '\0' ? json_string(c->text) : NULL);
+        if (c->deletes) {
+            ctl_json_set(out, "deleted", json_true());
+        }
+        if (c->text[0] != '\0') {
+            ctl_json_set(out, "secret", json_string(c->text));
+        }
         ctl_json_set(out, "login", json_string(c->login));
         ctl_json_print(out);
-    } else if (c->deletes || c->edit == edit_cut) {
-        printf("%s: %s\n", c->name, c->deletes ? "deleted" : cut_text(c));
+    } else if (c->deletes) {
+        printf("%s: deleted\n", c->name);
+    } else if (c->edit == edit_cut) {
+        printf("%s: %s\n", c->name, cut_text(c));
     } else {
         printf("%s\n", user_text(ctl, c->name, &u));
     }
     if (ctl->format != CTL_JSON && c->login != NULL) {
-        printf("%s%s%sOn %s's machine: kvctl login '%s'\n",
-               c->text[0] != '\0' ? "secret, shown only now: " : "", c->text,
-               c->text[0] != '\0' ? "    " : "", c->name, c->login);
+        if (c->text[0] != '\0') {
+            printf("secret, shown only now: %s    ", c->text);
+        }
+        printf("On %s's machine: kvctl login '%s'\n", c->name, c->login);
         if (u.secrets_count > 1) {
             printf("the previous secret expires %s\n",
                    ctl_date(ctl, u.secrets[u.secrets_count - 2].until_ms));
@@ -362,12 +399,16 @@ static int change_run(struct change *c)
     s.map = map->cluster;
     s.views = arena_zalloc(&c->ctl->arena, (s.map->nodes_count + 1) * sizeof *s.views);
     c->is_own = strcmp(kv_user(c->ctl->client), c->name) == 0;
-    status = s.views == NULL       ? ctl_fail(CTL_DATA, "out of memory")
-             : c->secret.kind != 0 ? login_find(c)
-                                   : CTL_OK;
+    if (s.views == NULL) {
+        status = ctl_fail(CTL_DATA, "out of memory");
+    } else if (c->secret.kind != 0) {
+        status = login_find(c);
+    }
     /* Connecting has taken several round trips, and the change takes two more. */
     ctl_deadline_renew(c->ctl);
-    status = status != CTL_OK ? status : change_make(c);
+    if (status == CTL_OK) {
+        status = change_make(c);
+    }
     if (status == CTL_OK) {
         change_print(c);
         status = change_wait(c, &s);
@@ -384,8 +425,10 @@ static int change_run(struct change *c)
         uv_sleep((unsigned)(1000 - ctl_clock_ms() % 1000));
     }
     kv_result_free(map);
-    return status == CTL_OK && c->edit == edit_revoke && !c->is_own ? remaining_warn(c)
-                                                                    : status;
+    if (status == CTL_OK && c->edit == edit_revoke && !c->is_own) {
+        return remaining_warn(c);
+    }
+    return status;
 }
 
 static int change(struct ctl *ctl, int (*edit)(struct change *c))
@@ -398,9 +441,15 @@ static int change(struct ctl *ctl, int (*edit)(struct change *c))
 
     c.only_grants = edit == edit_add || edit == edit_allow ||
                     (edit == edit_secret && !ctl_has(ctl, CTL_OPT_NOW));
-    status = status != CTL_OK ? status : ctl_endpoints(ctl);
-    status = status != CTL_OK || !has_secret ? status : secret_new(&c);
-    status = status != CTL_OK ? status : change_run(&c);
+    if (status == CTL_OK) {
+        status = ctl_endpoints(ctl);
+    }
+    if (status == CTL_OK && has_secret) {
+        status = secret_new(&c);
+    }
+    if (status == CTL_OK) {
+        status = change_run(&c);
+    }
     secret_wipe(c.text, sizeof c.text);
     return status;
 }
@@ -409,35 +458,44 @@ static int change(struct ctl *ctl, int (*edit)(struct change *c))
 
 static int add(struct ctl *ctl)
 {
-    return ctl_has(ctl, CTL_OPT_NO_LOGIN) &&
-                   (ctl_has(ctl, CTL_OPT_PASSWORD) || ctl_has(ctl, CTL_OPT_FOR))
-               ? ctl_fail(
-                     CTL_USAGE,
-                     "--no-login creates a role, which has no secret; omit --password "
-                     "and --for")
-               : change(ctl, edit_add);
+    if (ctl_has(ctl, CTL_OPT_NO_LOGIN) &&
+        (ctl_has(ctl, CTL_OPT_PASSWORD) || ctl_has(ctl, CTL_OPT_FOR))) {
+        return ctl_fail(
+            CTL_USAGE,
+            "--no-login creates a role, which has no secret; omit --password "
+            "and --for");
+    }
+    return change(ctl, edit_add);
 }
 
 static int limit(struct ctl *ctl)
 {
-    return ctl_has(ctl, CTL_OPT_LIMIT) || ctl_has(ctl, CTL_OPT_CONNECTIONS)
-               ? change(ctl, edit_limit)
-               : ctl_fail(
-                     CTL_USAGE,
-                     "no limit was given; for example: kvctl user limit %s --limit "
-                     "1000/s --connections 50",
-                     ctl->words[1]);
+    if (!ctl_has(ctl, CTL_OPT_LIMIT) && !ctl_has(ctl, CTL_OPT_CONNECTIONS)) {
+        return ctl_fail(CTL_USAGE,
+                        "no limit was given; for example: kvctl user limit %s --limit "
+                        "1000/s --connections 50",
+                        ctl->words[1]);
+    }
+    return change(ctl, edit_limit);
 }
 
 static int other(struct ctl *ctl)
 {
     const char *word = ctl->words[0];
 
-    return change(ctl, strcmp(word, "allow") == 0    ? edit_allow
-                       : strcmp(word, "revoke") == 0 ? edit_revoke
-                       : strcmp(word, "secret") == 0 ? edit_secret
-                       : strcmp(word, "cut") == 0    ? edit_cut
-                                                     : edit_del);
+    if (strcmp(word, "allow") == 0) {
+        return change(ctl, edit_allow);
+    }
+    if (strcmp(word, "revoke") == 0) {
+        return change(ctl, edit_revoke);
+    }
+    if (strcmp(word, "secret") == 0) {
+        return change(ctl, edit_secret);
+    }
+    if (strcmp(word, "cut") == 0) {
+        return change(ctl, edit_cut);
+    }
+    return change(ctl, edit_del);
 }
 
 #define OPTIONS_SECRET (CTL_BIT(FOR) | CTL_BIT(PASSWORD))

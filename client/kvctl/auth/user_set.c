@@ -23,15 +23,19 @@ static int row_encode(struct ctl *ctl, const struct user *u, struct kv_bytes *ou
 
     buf_init(&b, USER_ROW_BYTES_MAX);
     user_encode(&b, u);
-    rc = b.error != 0 ? b.error : arena_copy(&ctl->arena, buf_bytes(&b), out);
+    rc = b.error;
+    if (rc == 0) {
+        rc = arena_copy(&ctl->arena, buf_bytes(&b), out);
+    }
     buf_close(&b);
-    return rc == 0
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_USAGE,
-                     "a user's record can have at most %d bytes; move some permissions "
-                     "to a role: kvctl user add ROLE --no-login",
-                     USER_ROW_BYTES_MAX);
+    if (rc != 0) {
+        return ctl_fail(
+            CTL_USAGE,
+            "a user's record can have at most %d bytes; move some permissions "
+            "to a role: kvctl user add ROLE --no-login",
+            USER_ROW_BYTES_MAX);
+    }
+    return CTL_OK;
 }
 
 static const struct kv_result *ask(struct ctl *ctl, struct kv_request request)
@@ -53,7 +57,7 @@ static int unknown_fail(const struct change *c)
 static int row_read(struct change *c, bool *out_is_done)
 {
     const struct kv_result *r = ask(c->ctl, kv_user_list(kv_str(c->name)));
-    int status;
+    int status = CTL_OK;
 
     if (r->error == 0) {
         status = user_take(c->ctl, r, c->name, &c->found);
@@ -63,7 +67,9 @@ static int row_read(struct change *c, bool *out_is_done)
         c->rev = c->found.table_rev;
     } else if (c->is_unknown) {
         *out_is_done = c->is_own && r->error == KV_ERR_DENIED;
-        status = *out_is_done ? CTL_OK : unknown_fail(c);
+        if (!*out_is_done) {
+            status = unknown_fail(c);
+        }
         c->rev = 0;
     } else {
         status = ctl_result_fail(c->ctl, r);
@@ -83,7 +89,10 @@ static int row_write(struct change *c, bool *out_is_done)
     for (uint32_t i = 0; i < shown.secrets_count; i++) {
         memset(shown.secrets[i].hash, 0, USER_HASH_BYTES);
     }
-    status = status != CTL_OK ? status : row_encode(c->ctl, &shown, &c->tried);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = row_encode(c->ctl, &shown, &c->tried);
     if (status != CTL_OK) {
         return status;
     }
@@ -95,7 +104,9 @@ static int row_write(struct change *c, bool *out_is_done)
     c->is_unknown = c->is_unknown || (r->error != 0 && r->outcome == KV_UNKNOWN);
     *out_is_done = r->error == 0 && r->swapped;
     c->rev = r->rev;
-    status = r->error == 0 || c->is_unknown ? CTL_OK : ctl_result_fail(c->ctl, r);
+    if (r->error != 0 && !c->is_unknown) {
+        status = ctl_result_fail(c->ctl, r);
+    }
     kv_result_free(r);
     return status;
 }
@@ -108,22 +119,28 @@ int change_make(struct change *c)
         bool is_done = false;
         int status = row_read(c, &is_done);
 
-        if (status == CTL_OK && !is_done) {
-            status =
-                c->found.rev == 0 && !may_lack ? user_missing(c->name) : c->edit(c);
-            status = status != CTL_OK ? status : row_write(c, &is_done);
+        if (status != CTL_OK || is_done) {
+            return status;
         }
+        if (c->found.rev == 0 && !may_lack) {
+            return user_missing(c->name);
+        }
+        status = c->edit(c);
+        if (status != CTL_OK) {
+            return status;
+        }
+        status = row_write(c, &is_done);
         if (status != CTL_OK || is_done) {
             return status;
         }
         if (ctl_left_ms(c->ctl) <= CHANGE_POLL_MS) {
-            return c->is_unknown
-                       ? unknown_fail(c)
-                       : ctl_fail(
-                             CTL_REFUSED,
-                             "user %s is being changed concurrently, or the contacted "
-                             "node is behind; try again",
-                             c->name);
+            if (c->is_unknown) {
+                return unknown_fail(c);
+            }
+            return ctl_fail(CTL_REFUSED,
+                            "user %s is being changed concurrently, or the contacted "
+                            "node is behind; try again",
+                            c->name);
         }
         uv_sleep(CHANGE_POLL_MS);
     }

@@ -15,21 +15,35 @@ int user_missing(const char *name)
 int user_name_check(const char *name, bool also_reserved)
 {
     if (user_name_is_reserved(kv_bytes_str(name))) {
-        return also_reserved
-                   ? CTL_OK
-                   : ctl_fail(
-                         CTL_USAGE,
-                         "%s is not a user: it logs in by certificate (kvctl help "
-                         "cert), has all permissions, and supports only kvctl user cut",
-                         name);
+        if (!also_reserved) {
+            return ctl_fail(
+                CTL_USAGE,
+                "%s is not a user: it logs in by certificate (kvctl help "
+                "cert), has all permissions, and supports only kvctl user cut",
+                name);
+        }
+        return CTL_OK;
     }
-    return user_name_is_valid(kv_bytes_str(name))
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_USAGE,
-                     "\"%s\" is not a valid user name; use 1 to 64 characters of a-z "
-                     "0-9 . _ @ -",
-                     name);
+    if (!user_name_is_valid(kv_bytes_str(name))) {
+        return ctl_fail(
+            CTL_USAGE,
+            "\"%s\" is not a valid user name; use 1 to 64 characters of a-z "
+            "0-9 . _ @ -",
+            name);
+    }
+    return CTL_OK;
+}
+
+static bool item_decode(struct ctl *ctl, struct kv_bytes *io_table,
+                        struct user_item *out_item, struct user_found *out)
+{
+    if (!user_item_next(io_table, out_item)) {
+        return false;
+    }
+    if (arena_copy(&ctl->arena, out_item->row, &out->row) != 0) {
+        return false;
+    }
+    return user_decode(out->row, &out->user);
 }
 
 /* Decodes the next user and advances *io_table. */
@@ -37,9 +51,7 @@ static int item_take(struct ctl *ctl, struct kv_bytes *io_table, struct user_fou
 {
     struct user_item item;
 
-    if (!user_item_next(io_table, &item) ||
-        arena_copy(&ctl->arena, item.row, &out->row) != 0 ||
-        !user_decode(out->row, &out->user)) {
+    if (!item_decode(ctl, io_table, &item, out)) {
         return ctl_fail(CTL_DATA,
                         "cannot decode the user table; is kvd newer than kvctl?");
     }
@@ -54,7 +66,10 @@ int user_take(struct ctl *ctl, const struct kv_result *r, const char *name,
     struct kv_bytes table = kv_bytes(r->value.data, r->value.len);
 
     *out = (struct user_found){.name = name, .table_rev = r->rev};
-    return table.len == 0 ? CTL_OK : item_take(ctl, &table, out);
+    if (table.len == 0) {
+        return CTL_OK;
+    }
+    return item_take(ctl, &table, out);
 }
 
 static int user_read(struct ctl *ctl, const char *name, struct user_found *out)
@@ -103,7 +118,9 @@ int user_reason(struct ctl *ctl, const struct user *u, struct user_permission wa
             return status;
         }
         *out = own_reason(ctl, like.user.permissions, wanted);
-        *out = *out == NULL ? NULL : ctl_text(ctl, "%s, like %s", *out, like.name);
+        if (*out != NULL) {
+            *out = ctl_text(ctl, "%s, like %s", *out, like.name);
+        }
     }
     return CTL_OK;
 }
@@ -118,11 +135,15 @@ static const char *joined(struct ctl *ctl, const char *a, const char *between,
 
 static const char *limits_text(struct ctl *ctl, const struct user *u)
 {
-    return joined(
-        ctl, u->per_s_max == 0 ? "" : ctl_text(ctl, "%u requests/s", u->per_s_max),
-        ", ",
-        u->connections_max == 0 ? ""
-                                : ctl_text(ctl, "%u connections", u->connections_max));
+    const char *requests = "", *connections = "";
+
+    if (u->per_s_max != 0) {
+        requests = ctl_text(ctl, "%u requests/s", u->per_s_max);
+    }
+    if (u->connections_max != 0) {
+        connections = ctl_text(ctl, "%u connections", u->connections_max);
+    }
+    return joined(ctl, requests, ", ", connections);
 }
 
 static const char *logins_text(struct ctl *ctl, const struct user *u)
@@ -131,20 +152,23 @@ static const char *logins_text(struct ctl *ctl, const struct user *u)
 
     for (uint32_t i = 0; i < u->secrets_count; i++) {
         const struct user_secret *s = &u->secrets[i];
-        const char *kind = s->kind == USER_SECRET_PASSWORD ? "password" : "secret";
+        const char *login = s->kind == USER_SECRET_PASSWORD ? "password" : "secret";
 
-        text = joined(ctl, text, ", ",
-                      s->until_ms == 0
-                          ? kind
-                          : ctl_text(ctl, "%s %s %s", kind,
-                                     s->until_ms > ctl_clock_ms() ? "until" : "expired",
-                                     ctl_date(ctl, s->until_ms)));
+        if (s->until_ms != 0) {
+            const char *state = s->until_ms > ctl_clock_ms() ? "until" : "expired";
+
+            login = ctl_text(ctl, "%s %s %s", login, state, ctl_date(ctl, s->until_ms));
+        }
+        text = joined(ctl, text, ", ", login);
     }
-    return text[0] != '\0' ? text
-           : u->certificates_from_ms == USER_NEVER
-               ? "none (role)"
-               : ctl_text(ctl, "certificates since %s",
-                          ctl_date(ctl, u->certificates_from_ms));
+    if (text[0] != '\0') {
+        return text;
+    }
+    if (u->certificates_from_ms == USER_NEVER) {
+        return "none (role)";
+    }
+    return ctl_text(ctl, "certificates since %s",
+                    ctl_date(ctl, u->certificates_from_ms));
 }
 
 const char *user_text(struct ctl *ctl, const char *name, const struct user *u)
@@ -152,6 +176,15 @@ const char *user_text(struct ctl *ctl, const char *name, const struct user *u)
     return ctl_text(
         ctl, "%s: %s", name,
         joined(ctl, permissions_text(ctl, u), "; at each node ", limits_text(ctl, u)));
+}
+
+/* Returns JSON's null if `ms` is `none_ms`. */
+static json_t *time_json(uint64_t ms, uint64_t none_ms)
+{
+    if (ms == none_ms) {
+        return json_null();
+    }
+    return json_integer((json_int_t)ms);
 }
 
 json_t *user_json(const char *name, const struct user *u, uint64_t rev)
@@ -165,9 +198,7 @@ json_t *user_json(const char *name, const struct user *u, uint64_t rev)
         ctl_json_set(
             one, "kind",
             json_string(s->kind == USER_SECRET_PASSWORD ? "password" : "secret"));
-        ctl_json_set(one, "until_ms",
-                     s->until_ms == 0 ? json_null()
-                                      : json_integer((json_int_t)s->until_ms));
+        ctl_json_set(one, "until_ms", time_json(s->until_ms, 0));
         (void)json_array_append_new(secrets, one);
     }
     ctl_json_set(out, "user", json_string(name));
@@ -175,9 +206,7 @@ json_t *user_json(const char *name, const struct user *u, uint64_t rev)
     permissions_json_add(u, out);
     ctl_json_set(out, "secrets", secrets);
     ctl_json_set(out, "certificates_from_ms",
-                 u->certificates_from_ms == USER_NEVER
-                     ? json_null()
-                     : json_integer((json_int_t)u->certificates_from_ms));
+                 time_json(u->certificates_from_ms, USER_NEVER));
     ctl_json_set(out, "limit_per_s", json_integer(u->per_s_max));
     ctl_json_set(out, "connections", json_integer(u->connections_max));
     return out;
@@ -193,7 +222,7 @@ static int table_print(struct ctl *ctl, struct kv_bytes table)
     ctl_table_begin(&t, ctl, USERS_MAX, heads, 4);
     while (table.len > 0) {
         struct user_found f;
-        const char *limits;
+        const char *limits, *permissions = "all permissions";
         int status = item_take(ctl, &table, &f);
 
         if (status != CTL_OK) {
@@ -204,11 +233,12 @@ static int table_print(struct ctl *ctl, struct kv_bytes table)
             continue;
         }
         limits = limits_text(ctl, &f.user);
-        ctl_table_row(&t, (const char *[]){f.name, logins_text(ctl, &f.user),
-                                           limits[0] != '\0' ? limits : "-",
-                                           user_name_is_reserved(kv_bytes_str(f.name))
-                                               ? "all permissions"
-                                               : permissions_text(ctl, &f.user)});
+        if (!user_name_is_reserved(kv_bytes_str(f.name))) {
+            permissions = permissions_text(ctl, &f.user);
+        }
+        ctl_table_row(&t,
+                      (const char *[]){f.name, logins_text(ctl, &f.user),
+                                       limits[0] != '\0' ? limits : "-", permissions});
     }
     if (ctl->format != CTL_JSON) {
         ctl_table_print(&t);
@@ -218,22 +248,34 @@ static int table_print(struct ctl *ctl, struct kv_bytes table)
 
 int user_list(struct ctl *ctl)
 {
-    const char *name = ctl->words_count > 1 ? ctl->words[1] : "";
-    int status = ctl->words_count > 1 ? user_name_check(name, true) : CTL_OK;
+    const char *name = "";
     const struct kv_result *r;
+    int status = CTL_OK;
 
-    status = status != CTL_OK ? status : cluster_find(ctl, FIND_STATE, NULL);
-    status = status != CTL_OK ? status : ctl_call(ctl, kv_user_list(kv_str(name)), &r);
+    if (ctl->words_count > 1) {
+        name = ctl->words[1];
+        status = user_name_check(name, true);
+    }
     if (status != CTL_OK) {
         return status;
     }
-    status =
-        r->value.len > 0 ? table_print(ctl, kv_bytes(r->value.data, r->value.len))
-        : name[0] != '\0'
-            ? user_missing(name)
-            : ctl_fail(
-                  CTL_OK,
-                  "there are no users yet; create one: kvctl user add NAME all:PREFIX");
+    status = cluster_find(ctl, FIND_STATE, NULL);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_call(ctl, kv_user_list(kv_str(name)), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (r->value.len > 0) {
+        status = table_print(ctl, kv_bytes(r->value.data, r->value.len));
+    } else if (name[0] != '\0') {
+        status = user_missing(name);
+    } else {
+        status = ctl_fail(
+            CTL_OK,
+            "there are no users yet; create one: kvctl user add NAME all:PREFIX");
+    }
     kv_result_free(r);
     return status;
 }
@@ -282,8 +324,11 @@ static int can_one(struct ctl *ctl, const struct user_found *f,
         out = json_object();
         ctl_json_set(out, "user", json_string(f->name));
         ctl_json_set(out, "can", json_boolean(rest == 0));
-        ctl_json_set(out, rest == 0 ? "by" : "lacks",
-                     json_string(rest == 0 ? reasons : user_action_word(rest)));
+        if (rest == 0) {
+            ctl_json_set(out, "by", json_string(reasons));
+        } else {
+            ctl_json_set(out, "lacks", json_string(user_action_word(rest)));
+        }
         cluster_find_json_print(ctl, out);
     } else if (rest == 0) {
         printf("yes: %s\n", reasons);
@@ -315,13 +360,25 @@ int user_can(struct ctl *ctl)
             ctl->words[1], ctl->words[1]);
     }
     /* A watch reveals values, so it also needs the read permission. */
-    wanted.actions |= (wanted.actions & USER_WATCH) != 0 ? USER_READ : 0;
-    status = status != CTL_OK ? status : cluster_find(ctl, FIND_STATE, NULL);
-    status = status != CTL_OK ? status : user_read(ctl, ctl->words[1], &f);
+    if ((wanted.actions & USER_WATCH) != 0) {
+        wanted.actions |= USER_READ;
+    }
     if (status != CTL_OK) {
         return status;
     }
-    return f.rev == 0       ? user_missing(f.name)
-           : action == NULL ? can_all(ctl, &f)
-                            : can_one(ctl, &f, wanted);
+    status = cluster_find(ctl, FIND_STATE, NULL);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = user_read(ctl, ctl->words[1], &f);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (f.rev == 0) {
+        return user_missing(f.name);
+    }
+    if (action == NULL) {
+        return can_all(ctl, &f);
+    }
+    return can_one(ctl, &f, wanted);
 }

@@ -33,9 +33,11 @@ struct summary {
 static const char *some(struct ctl *ctl, uint64_t count, const char *what,
                         const char *rest)
 {
-    return count == 0 ? ""
-                      : ctl_text(ctl, ", %llu %s%s%s", (unsigned long long)count, what,
-                                 count == 1 ? "" : "s", rest);
+    if (count == 0) {
+        return "";
+    }
+    return ctl_text(ctl, ", %llu %s%s%s", (unsigned long long)count, what,
+                    count == 1 ? "" : "s", rest);
 }
 
 /* `took` is inserted after the size. */
@@ -44,6 +46,7 @@ static const char *summary_text(struct ctl *ctl, const struct summary *s,
 {
     const struct backup_counts *c = &s->tally->counts;
     double bytes = (double)s->tally->bytes;
+    bool is_small = bytes < 1e6;
     char moment[BACKUP_TIME_BYTES];
 
     backup_time_text(s->end->moment_ms, moment);
@@ -51,8 +54,8 @@ static const char *summary_text(struct ctl *ctl, const struct summary *s,
                     "%llu key%s%s%s, %.1f %s%s, as of %.10s %.12s UTC, within %.1f ms",
                     (unsigned long long)c->keys, c->keys == 1 ? "" : "s",
                     some(ctl, c->changes, "change", " during the backup"),
-                    some(ctl, c->users, "user", ""), bytes / (bytes < 1e6 ? 1e3 : 1e6),
-                    bytes < 1e6 ? "kB" : "MB", took, moment, moment + 11,
+                    some(ctl, c->users, "user", ""), bytes / (is_small ? 1e3 : 1e6),
+                    is_small ? "kB" : "MB", took, moment, moment + 11,
                     (double)s->end->took_us / 1000);
 }
 
@@ -119,9 +122,13 @@ static int make(struct backup *b, const char *where, uint32_t keep)
         status = backup_take(b);
         ctl_progress_end(&b->progress);
     }
-    status = status == CTL_OK ? backup_out_end(&b->out, b->end.moment_ms) : status;
     if (status == CTL_OK) {
-        status = keep > 0 ? backup_out_prune(&b->out, keep, &deleted) : CTL_OK;
+        status = backup_out_end(&b->out, b->end.moment_ms);
+    }
+    if (status == CTL_OK) {
+        if (keep > 0) {
+            status = backup_out_prune(&b->out, keep, &deleted);
+        }
         made_print(b, deleted);
         if (b->out.is_file) { /* A piped backup may never have been stored. */
             (void)fflush(stdout);
@@ -155,10 +162,19 @@ static int make_run(struct ctl *ctl, const char *where)
     b->ctl = ctl;
     b->progress.what = "keys";
     status = ctl_loop_open(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
     /* The users and the map are copied from the state of one node. */
-    status = status == CTL_OK ? cluster_find(ctl, FIND_QUIET, NULL) : status;
-    status = status == CTL_OK ? backup_prepare(b) : status;
-    return status == CTL_OK ? make(b, where, (uint32_t)keep) : status;
+    status = cluster_find(ctl, FIND_QUIET, NULL);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_prepare(b);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return make(b, where, (uint32_t)keep);
 }
 
 /* ---- backup verify FILE ---- */
@@ -215,14 +231,19 @@ static int verify(struct ctl *ctl, int fd, const char *file)
     return CTL_OK;
 }
 
-static int verify_run(struct ctl *ctl, const char *file)
+static bool is_directory(const char *path)
 {
     struct stat about;
+
+    return stat(path, &about) == 0 && S_ISDIR(about.st_mode);
+}
+
+static int verify_run(struct ctl *ctl, const char *file)
+{
     int status;
     int fd;
 
-    if (ctl_has(ctl, CTL_OPT_AT) ||
-        (stat(file, &about) == 0 && S_ISDIR(about.st_mode))) {
+    if (ctl_has(ctl, CTL_OPT_AT) || is_directory(file)) {
         status = source_file(ctl, file, &fd);
         if (status == CTL_OK) {
             status = ctl_backup_verify_dir(ctl, fd);
@@ -260,12 +281,25 @@ static const char *stray_option(const struct ctl *ctl, ctl_bits allowed)
     return NULL;
 }
 
+/* True for a directory, or for a new name that does not look like that of a file. */
+static bool can_be_directory(const char *where)
+{
+    struct stat about;
+
+    if (where[0] == '\0' || strcmp(where, "-") == 0) {
+        return false;
+    }
+    if (stat(where, &about) == 0) {
+        return S_ISDIR(about.st_mode);
+    }
+    return fnmatch("*.jsonl", where, 0) != 0;
+}
+
 static int follow_word(struct ctl *ctl)
 {
     const char *where = ctl->words[0];
     const char *stray = stray_option(ctl, CTL_BIT(FOLLOW) | CTL_BIT(EVERY) |
                                               CTL_BIT(KEEP_FOR) | CTL_BIT(FAST));
-    struct stat about;
 
     if (stray != NULL) {
         return ctl_fail(
@@ -274,9 +308,7 @@ static int follow_word(struct ctl *ctl)
             "--every 10s --keep-for 7d",
             stray);
     }
-    if (where[0] == '\0' || strcmp(where, "-") == 0 ||
-        (stat(where, &about) == 0 ? !S_ISDIR(about.st_mode)
-                                  : fnmatch("*.jsonl", where, 0) == 0)) {
+    if (!can_be_directory(where)) {
         return ctl_fail(
             CTL_USAGE,
             "--follow needs a directory, but \"%s\" is not one; for example: kvctl "
@@ -297,12 +329,12 @@ int ctl_backup(struct ctl *ctl)
     const char *first = ctl->words[0], *stray;
 
     if (ctl_has(ctl, CTL_OPT_UNMONITOR)) {
-        return ctl->words_count == 0 && stray_option(ctl, CTL_BIT(UNMONITOR)) == NULL
-                   ? ctl_backup_unmonitor(ctl)
-                   : ctl_fail(
-                         CTL_USAGE,
-                         "--unmonitor takes no other argument; usage: kvctl backup "
-                         "--unmonitor");
+        if (ctl->words_count != 0 || stray_option(ctl, CTL_BIT(UNMONITOR)) != NULL) {
+            return ctl_fail(CTL_USAGE,
+                            "--unmonitor takes no other argument; usage: kvctl backup "
+                            "--unmonitor");
+        }
+        return ctl_backup_unmonitor(ctl);
     }
     if (ctl->words_count == 0) {
         return ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl backup %s",

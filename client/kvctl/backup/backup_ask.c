@@ -28,17 +28,16 @@ int backup_denied(const struct backup *b, const char *what)
 {
     const char *name = kv_user(b->ctl->client);
 
-    return name[0] == '\0'
-               ? ctl_fail(
-                     CTL_AUTH,
-                     "DENIED a backup needs %s, which requires a login. See: kvctl "
-                     "help login",
-                     what)
-               : ctl_fail(
-                     CTL_AUTH,
-                     "DENIED a backup needs %s, which user %s lacks; grant it with: "
-                     "kvctl user allow %s read,watch: admin",
-                     what, name, name);
+    if (name[0] == '\0') {
+        return ctl_fail(CTL_AUTH,
+                        "DENIED a backup needs %s, which requires a login. See: kvctl "
+                        "help login",
+                        what);
+    }
+    return ctl_fail(CTL_AUTH,
+                    "DENIED a backup needs %s, which user %s lacks; grant it with: "
+                    "kvctl user allow %s read,watch: admin",
+                    what, name, name);
 }
 
 int backup_other_cluster(const struct backup *b)
@@ -83,9 +82,14 @@ int backup_errors_check(struct backup *b)
     if (b->watch_error == KV_ERR_DENIED) {
         return backup_denied(b, "permission to watch all keys");
     }
-    return b->watch_error == 0                  ? CTL_OK
-           : b->watch_error == KV_ERR_COMPACTED ? BACKUP_RESTART
-                                                : ctl_result_fail(b->ctl, &said);
+    if (b->watch_error == KV_ERR_COMPACTED) {
+        /* The nodes no longer have the changes that the watch has missed. */
+        return BACKUP_RESTART;
+    }
+    if (b->watch_error != 0) {
+        return ctl_result_fail(b->ctl, &said);
+    }
+    return CTL_OK;
 }
 
 /* Writes buffered output and runs the event loop for at most `ms`. */
@@ -124,10 +128,11 @@ int backup_drain(struct backup *b, size_t to_bytes)
 
 uint64_t backup_pause_us(const struct backup *b, uint64_t began_us)
 {
-    return ctl_has(b->ctl, CTL_OPT_FAST)
-               ? 0
-               : KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
-                        (uint64_t)ASK_PAUSE_US_MAX);
+    if (ctl_has(b->ctl, CTL_OPT_FAST)) {
+        return 0;
+    }
+    return KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
+                  (uint64_t)ASK_PAUSE_US_MAX);
 }
 
 int backup_pace(struct backup *b, uint64_t began_us)
@@ -136,7 +141,10 @@ int backup_pace(struct backup *b, uint64_t began_us)
 
     b->pause_us += backup_pause_us(b, began_us);
     status = backup_pause(b, &b->pause_us);
-    return status == CTL_OK ? backup_drain(b, ASK_WAITING_BYTES) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return backup_drain(b, ASK_WAITING_BYTES);
 }
 
 static bool is_transient(int error)
@@ -167,17 +175,19 @@ static int fail(struct backup *b, const struct kv_result *failed)
         for (size_t i = 0; is_reliable && i < r->cluster->groups_count; i++) {
             const struct kv_group *g = &r->cluster->groups[i];
 
-            group = group == 0 && g->leader == 0 ? g->id : group;
+            if (group == 0 && g->leader == 0) {
+                group = g->id;
+            }
         }
         kv_result_free(r);
     }
-    return group == 0
-               ? ctl_result_fail(b->ctl, failed)
-               : ctl_fail(
-                     CTL_REFUSED,
-                     "group %u has no leader, and a backup needs all groups; check "
-                     "that a majority of its nodes is up: kvctl status",
-                     group);
+    if (group == 0) {
+        return ctl_result_fail(b->ctl, failed);
+    }
+    return ctl_fail(CTL_REFUSED,
+                    "group %u has no leader, and a backup needs all groups; check "
+                    "that a majority of its nodes is up: kvctl status",
+                    group);
 }
 
 /* A continuous backup retries without a limit, between its other work. */
@@ -214,11 +224,14 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
             kv_result_free(*out);
             return BACKUP_RESTART;
         }
-        status = b->stall != NULL ? continuous_fail(b, *out)
-                 : b->has_started && is_transient((*out)->error) &&
-                         backup_now_us() < until_us
-                     ? backup_pause(b, &pause_us)
-                     : fail(b, *out);
+        if (b->stall != NULL) {
+            status = continuous_fail(b, *out);
+        } else if (b->has_started && is_transient((*out)->error) &&
+                   backup_now_us() < until_us) {
+            status = backup_pause(b, &pause_us);
+        } else {
+            status = fail(b, *out);
+        }
         kv_result_free(*out);
     }
     return status;
@@ -241,7 +254,9 @@ int backup_watch_wait(struct backup *b, enum backup_phase phase)
                 b->watch_why[0] != '\0' ? ": " : "", b->watch_why);
         }
         status = loop_step(b, ASK_POLL_MS);
-        until_us = b->writer.tally.lines > lines ? backup_now_us() + most_us : until_us;
+        if (b->writer.tally.lines > lines) {
+            until_us = backup_now_us() + most_us;
+        }
     }
     return status;
 }

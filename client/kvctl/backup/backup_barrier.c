@@ -145,7 +145,9 @@ int backup_barrier_take(struct backup *b)
 
     if (level < LEVEL_CROSS) { /* The feature level may have been raised since. */
         status = revs_read(b, revs);
-        status = status == CTL_OK ? level_ask(b, &level) : status;
+        if (status == CTL_OK) {
+            status = level_ask(b, &level);
+        }
     }
     if (status == CTL_OK && level >= LEVEL_CROSS) {
         status = revs_hold(b, revs);

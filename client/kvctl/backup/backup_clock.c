@@ -16,8 +16,10 @@ uint64_t backup_clock_ms(const struct backup_clock *clock)
     int64_t steady_ms = (int64_t)(uv_hrtime() / 1000000) + clock->offset_ms;
     int64_t wall_ms = (int64_t)ctl_clock_ms();
 
-    return (uint64_t)(llabs(wall_ms - steady_ms) <= BACKUP_STEP_MS ? wall_ms
-                                                                   : steady_ms);
+    if (llabs(wall_ms - steady_ms) <= BACKUP_STEP_MS) {
+        return (uint64_t)wall_ms;
+    }
+    return (uint64_t)steady_ms;
 }
 
 struct backup_clock backup_clock_choose(struct backup_clock old, int64_t wall_ms,

@@ -66,9 +66,10 @@ int backup_dir_file_compare(const void *one, const void *other)
 {
     const struct backup_dir_file *a = one, *b = other;
 
-    return a->first_ms != b->first_ms
-               ? (a->first_ms > b->first_ms) - (a->first_ms < b->first_ms)
-               : a->is_base - b->is_base;
+    if (a->first_ms != b->first_ms) {
+        return a->first_ms < b->first_ms ? -1 : 1;
+    }
+    return a->is_base - b->is_base;
 }
 
 static void entry_add(struct backup_dir *d, const char *name)
@@ -84,15 +85,23 @@ static void entry_add(struct backup_dir *d, const char *name)
     }
 }
 
-int backup_dir_list(struct backup_dir *d)
+/* Adds the directory's entries to d->list and d->others. Returns 0 or an errno. */
+static int entries_read(struct backup_dir *d)
 {
     int fd = openat(d->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *directory = fd < 0 ? NULL : fdopendir(fd);
-    int error = directory == NULL ? errno : 0;
+    DIR *directory;
+    int error = 0;
 
-    buf_reset(&d->list);
-    buf_reset(&d->others);
-    while (directory != NULL && error == 0) {
+    if (fd < 0) {
+        return errno;
+    }
+    directory = fdopendir(fd);
+    if (directory == NULL) {
+        error = errno;
+        (void)close(fd);
+        return error;
+    }
+    while (error == 0) {
         const struct dirent *e;
 
         errno = 0;
@@ -102,21 +111,30 @@ int backup_dir_list(struct backup_dir *d)
             break;
         }
         entry_add(d, e->d_name);
-        error = d->list.error != 0 || d->others.error != 0 ? ENOMEM : 0;
+        if (d->list.error != 0 || d->others.error != 0) {
+            error = ENOMEM;
+        }
     }
-    if (directory != NULL) {
-        (void)closedir(directory);
-    } else if (fd >= 0) {
-        (void)close(fd);
-    }
+    (void)closedir(directory);
+    return error;
+}
+
+int backup_dir_list(struct backup_dir *d)
+{
+    int error;
+
+    buf_reset(&d->list);
+    buf_reset(&d->others);
+    error = entries_read(d);
     d->files = (struct backup_dir_file *)(void *)d->list.data;
     d->count = d->list.len / sizeof *d->files;
     if (d->count > 0) {
         qsort(d->files, d->count, sizeof *d->files, backup_dir_file_compare);
     }
-    return error == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "cannot list %s: %s", d->path, strerror(error));
+    if (error != 0) {
+        return ctl_fail(CTL_DATA, "cannot list %s: %s", d->path, strerror(error));
+    }
+    return CTL_OK;
 }
 
 void backup_dir_init(struct backup_dir *d, const char *path, int fd)
@@ -129,9 +147,11 @@ void backup_dir_init(struct backup_dir *d, const char *path, int fd)
 int backup_dir_open(struct backup_dir *d, struct ctl *ctl, const char *path)
 {
     size_t len = strlen(path);
-    const char *slashed =
-        len > 0 && path[len - 1] == '/' ? path : ctl_text(ctl, "%s/", path);
+    const char *slashed = path;
 
+    if (len == 0 || path[len - 1] != '/') {
+        slashed = ctl_text(ctl, "%s/", path);
+    }
     backup_dir_init(d, slashed, open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (d->fd < 0) {
         return ctl_fail(CTL_DATA, "cannot open the directory %s: %s", path,
@@ -163,13 +183,13 @@ void backup_dir_close(struct backup_dir *d)
 
 int backup_dir_path_check(const struct backup_dir *d)
 {
-    return backup_path_names(d->path, d->fd)
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_DATA,
-                     "the directory %s was moved, removed or unmounted; to continue "
-                     "at this path, run this command again",
-                     d->path);
+    if (!backup_path_names(d->path, d->fd)) {
+        return ctl_fail(CTL_DATA,
+                        "the directory %s was moved, removed or unmounted; to continue "
+                        "at this path, run this command again",
+                        d->path);
+    }
+    return CTL_OK;
 }
 
 const char *backup_chain_compare(const struct backup_dir_file *chain, size_t count,
@@ -181,11 +201,13 @@ const char *backup_chain_compare(const struct backup_dir_file *chain, size_t cou
                     : k == d->count ? -1
                                     : backup_dir_file_compare(&chain[i], &d->files[k]);
 
-        if (order != 0 || chain[i].bytes != d->files[k].bytes) {
-            *out_file = order > 0 ? &d->files[k] : &chain[i];
-            return order > 0   ? " was not written by this backup"
-                   : order < 0 ? " was removed"
-                               : " has changed its size";
+        if (order > 0) {
+            *out_file = &d->files[k];
+            return " was not written by this backup";
+        }
+        if (order < 0 || chain[i].bytes != d->files[k].bytes) {
+            *out_file = &chain[i];
+            return order < 0 ? " was removed" : " has changed its size";
         }
     }
     return NULL;
@@ -233,7 +255,9 @@ uint64_t backup_dir_expired_ms(const struct backup_dir *d, uint64_t now_ms,
         if (file->is_base && age_ms >= keep_ms) {
             return file->first_ms;
         }
-        *out_wait_ms = file->is_base ? keep_ms - age_ms : *out_wait_ms;
+        if (file->is_base) {
+            *out_wait_ms = keep_ms - age_ms;
+        }
     }
     return 0;
 }

@@ -45,9 +45,11 @@ static bool tally_line(struct backup_tally *t, const struct backup_line *line)
     if (line->kind == BACKUP_AGAIN) {
         t->counts = (struct backup_counts){0};
         t->highest_len = 0;
+    } else if (line->kind == BACKUP_USER) {
+        t->counts.users++;
+    } else if (line->kind == BACKUP_FILTER) {
+        t->counts.parts++;
     }
-    t->counts.users += line->kind == BACKUP_USER;
-    t->counts.parts += line->kind == BACKUP_FILTER;
     if (line->kind != BACKUP_KEY && line->kind != BACKUP_GONE) {
         return false;
     }
@@ -233,6 +235,7 @@ void backup_write_line(struct backup_writer *w, const struct backup_line *line)
     put(b, "}");
     line_close(w, mark);
     (void)tally_line(&w->tally, line);
+    /* Regular checksums let a reader say which part of a file is damaged. */
     if (w->tally.bytes - w->checked_bytes >= step_size(CHECK_EVERY_BYTES)) {
         mark = b->len;
         put_format(b, "{\"check\":\"%016" PRIx64 "\",\"lines\":%" PRIu64 "}",
@@ -314,7 +317,10 @@ static bool is_start_of(struct kv_view text, const char *whole)
 
 static struct kv_view without_bom(struct kv_view text)
 {
-    return begins(text, BOM) ? kv_mem((const char *)text.data + 3, text.len - 3) : text;
+    if (begins(text, BOM)) {
+        return kv_mem((const char *)text.data + 3, text.len - 3);
+    }
+    return text;
 }
 
 bool backup_has_magic(struct kv_view first)
@@ -367,7 +373,9 @@ static bool text_fill(struct backup_reader *r)
         r->has_io_error = true;
         return fail(r, "cannot be read: %s", strerror(errno));
     }
-    r->len += got > 0 ? (size_t)got : 0;
+    if (got > 0) {
+        r->len += (size_t)got;
+    }
     r->is_drained = got == 0;
     return true;
 }
@@ -408,15 +416,25 @@ static bool text_next(struct backup_reader *r, struct kv_view *out, bool *out_ha
             }
             continue;
         }
-        len = end != NULL ? (size_t)(end - p) : len;
-        r->at += len + (end != NULL);
-        r->tally.bytes += len + (end != NULL);
-        r->tally.lines += len > 0 || end != NULL;
-        len -= len > 0 && p[len - 1] == '\r';
+        if (end != NULL) {
+            len = (size_t)(end - p);
+            r->at++; /* For the newline. */
+            r->tally.bytes++;
+        }
+        r->at += len;
+        r->tally.bytes += len;
+        if (len > 0 || end != NULL) {
+            r->tally.lines++;
+        }
+        if (len > 0 && p[len - 1] == '\r') {
+            len--;
+        }
         if (len > 0 || end == NULL) {
             *out = kv_mem(p, len);
             *out_has_end = end != NULL || !r->is_drained;
-            r->has_bad_point |= looks_like_point(*out, *out_has_end);
+            if (looks_like_point(*out, *out_has_end)) {
+                r->has_bad_point = true;
+            }
             return true;
         }
         looked = 0;
@@ -484,9 +502,12 @@ static bool time_get(const struct backup_reader *r, const char *name, uint64_t *
 {
     struct kv_view text = string_of(r, name);
     struct tm t = {0};
-    const char *rest =
-        text.len == 0 ? NULL : strptime(text.data, "%Y-%m-%dT%H:%M:%S.", &t);
+    const char *rest;
 
+    if (text.len == 0) {
+        return false;
+    }
+    rest = strptime(text.data, "%Y-%m-%dT%H:%M:%S.", &t);
     if (rest == NULL || strspn(rest, "0123456789") != 3 || t.tm_year < 70) {
         return false;
     }
@@ -512,10 +533,11 @@ static void text_drop(struct kv_view *text, size_t len)
 
 static inline bool scan_literal(struct kv_view *text, const char *literal)
 {
-    bool is_there = begins(*text, literal);
-
-    text_drop(text, is_there ? strlen(literal) : 0);
-    return is_there;
+    if (!begins(*text, literal)) {
+        return false;
+    }
+    text_drop(text, strlen(literal));
+    return true;
 }
 
 static bool scan_number(struct kv_view *text, uint64_t *out)
@@ -542,10 +564,16 @@ static size_t text_unescape(struct kv_view *text, uint8_t *room, size_t most)
     size_t len = 0;
 
     for (; p < end && *p != '"' && len < most; p++) {
-        if (*p == '\\' && (p + 1 == end || unescaped[p[1]] == 0)) {
-            break;
+        uint8_t byte = *p;
+
+        if (byte == '\\') {
+            if (p + 1 == end || unescaped[p[1]] == 0) {
+                break;
+            }
+            p++;
+            byte = unescaped[*p];
         }
-        room[len++] = *p == '\\' ? unescaped[*++p] : *p;
+        room[len++] = byte;
     }
     *text = kv_mem(p, (size_t)(end - p));
     return len;
@@ -557,10 +585,13 @@ static bool scan_field(struct kv_view *text, uint8_t *room, size_t most,
                        struct kv_view *out)
 {
     bool is_base64 = scan_literal(text, "_b64");
-    const char *quote =
-        scan_literal(text, "\":\"") ? memchr(text->data, '"', text->len) : NULL;
+    const char *quote;
     struct kv_bytes raw;
 
+    if (!scan_literal(text, "\":\"")) {
+        return false;
+    }
+    quote = memchr(text->data, '"', text->len);
     if (quote == NULL) {
         return false;
     }
@@ -570,8 +601,12 @@ static bool scan_field(struct kv_view *text, uint8_t *room, size_t most,
         return scan_literal(text, "\"");
     }
     text_drop(text, raw.len + 1);
-    *out = kv_mem(is_base64 ? room : raw.data, raw.len);
-    return is_base64 ? base64_decode(raw, room, most, &out->len) : raw.len <= most;
+    if (is_base64) {
+        *out = kv_mem(room, raw.len);
+        return base64_decode(raw, room, most, &out->len);
+    }
+    *out = kv_mem(raw.data, raw.len);
+    return raw.len <= most;
 }
 
 static bool has_prefix(const struct backup_reader *r, struct kv_view key)
@@ -595,16 +630,25 @@ static bool row_scan(struct backup_reader *r, struct kv_view text,
         out->kind = BACKUP_SKIPPED;
         return true;
     }
-    out->kind = scan_literal(&text, ",\"gone\":true") ? BACKUP_GONE : BACKUP_KEY;
-    return is_key &&
-           (out->kind == BACKUP_GONE ||
-            (scan_literal(&text, ",\"value") &&
-             scan_field(&text, r->bytes + KEY_CAPACITY, KV_VALUE_BYTES_MAX,
-                        &out->value))) &&
-           scan_literal(&text, REV_BYTES) && scan_number(&text, &out->rev) &&
-           (!scan_literal(&text, ",\"until\":") ||
-            scan_number(&text, &out->until_ms)) &&
-           scan_literal(&text, "}") && text.len == 0;
+    out->kind = BACKUP_KEY;
+    if (scan_literal(&text, ",\"gone\":true")) {
+        out->kind = BACKUP_GONE;
+    }
+    if (!is_key) {
+        return false;
+    }
+    if (out->kind == BACKUP_KEY && !(scan_literal(&text, ",\"value") &&
+                                     scan_field(&text, r->bytes + KEY_CAPACITY,
+                                                KV_VALUE_BYTES_MAX, &out->value))) {
+        return false;
+    }
+    if (!scan_literal(&text, REV_BYTES) || !scan_number(&text, &out->rev)) {
+        return false;
+    }
+    if (scan_literal(&text, ",\"until\":") && !scan_number(&text, &out->until_ms)) {
+        return false;
+    }
+    return scan_literal(&text, "}") && text.len == 0;
 }
 
 /* ---- reading: lines ---- */
@@ -663,12 +707,15 @@ static bool head_read(struct backup_reader *r, bool is_changes)
                     LEVEL_NEWEST);
     }
     r->has_head = true;
-    return (hex_get(r, "id", &r->head.id) && r->head.id > 0 &&
-            hex_get(r, "cluster", &r->head.cluster) &&
-            time_get(r, "began", &r->head.began_ms) &&
-            (!is_changes ||
-             (hex_get(r, "after", &r->head.after) && r->head.after > 0))) ||
-           damaged(r);
+    if (!hex_get(r, "id", &r->head.id) || r->head.id == 0 ||
+        !hex_get(r, "cluster", &r->head.cluster) ||
+        !time_get(r, "began", &r->head.began_ms)) {
+        return damaged(r);
+    }
+    if (is_changes && (!hex_get(r, "after", &r->head.after) || r->head.after == 0)) {
+        return damaged(r);
+    }
+    return true;
 }
 
 static bool check_read(struct backup_reader *r, uint64_t hash)
@@ -716,20 +763,28 @@ static bool end_read(struct backup_reader *r, struct kv_view text)
     uint64_t lines = r->tally.lines;
     bool has_end;
 
-    if (text.len < END_CHECK_BYTES || !state_get(r) ||
-        !time_get(r, "moment", &r->end.moment_ms) ||
+    if (text.len < END_CHECK_BYTES || !state_get(r)) {
+        return damaged(r);
+    }
+    if (!time_get(r, "moment", &r->end.moment_ms) ||
         !number_get(r, "took_us", &r->end.took_us) ||
         (has(r, "link") &&
          !(hex_get(r, "link", &r->end.link) && hex_get(r, "after", &r->end.after)))) {
         return damaged(r);
     }
-    if (!check_read(r, checked_line_hash(r, text)) || !text_next(r, &text, &has_end)) {
+    if (!check_read(r, checked_line_hash(r, text))) {
         return false;
     }
-    return text.len == 0 || fail(r,
-                                 "damaged: data follows the end marker in line %" PRIu64
-                                 "; were two files concatenated?",
-                                 lines);
+    if (!text_next(r, &text, &has_end)) {
+        return false;
+    }
+    if (text.len > 0) {
+        return fail(r,
+                    "damaged: data follows the end marker in line %" PRIu64
+                    "; were two files concatenated?",
+                    lines);
+    }
+    return true;
 }
 
 static bool point_read(struct backup_reader *r, struct kv_view text)
@@ -771,10 +826,14 @@ static bool row_read(struct backup_reader *r, struct backup_line *out)
     if (has(r, "part")) {
         out->kind = BACKUP_FILTER;
         out->is_bits = r->head.has_bits && has(r, "bits_b64");
-        return bytes_get(r, "filter", "filter_b64", true, &out->key) &&
-               number_get(r, "part", &out->part) &&
-               (out->is_bits ? bits_get(r, &out->value)
-                             : bytes_get(r, "value", "value_b64", false, &out->value));
+        if (!bytes_get(r, "filter", "filter_b64", true, &out->key) ||
+            !number_get(r, "part", &out->part)) {
+            return false;
+        }
+        if (out->is_bits) {
+            return bits_get(r, &out->value);
+        }
+        return bytes_get(r, "value", "value_b64", false, &out->value);
     }
     if (has(r, "again")) {
         out->kind = BACKUP_AGAIN;
@@ -819,7 +878,9 @@ static bool json_parse(struct backup_reader *r, struct kv_view *out)
             return not_a_backup(r, *out);
         }
     }
-    *out = r->has_head ? *out : without_bom(*out);
+    if (!r->has_head) {
+        *out = without_bom(*out);
+    }
     if (out->len == 0) {
         return fail(r, "incomplete: the file ends after line %" PRIu64, r->tally.lines);
     }
@@ -833,7 +894,10 @@ static bool json_parse(struct backup_reader *r, struct kv_view *out)
         return fail(r, "incomplete: the file ends within line %" PRIu64,
                     r->tally.lines);
     }
-    return r->json != NULL || damaged(r);
+    if (r->json == NULL) {
+        return damaged(r);
+    }
+    return true;
 }
 
 bool backup_read(struct backup_reader *r, struct backup_line *out)
@@ -843,14 +907,20 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
     *out = (struct backup_line){.kind = BACKUP_HEAD};
     while (line_next(r, &text)) {
         uint64_t before = r->tally.hash;
-        bool is_scanned = r->has_head && !r->is_incomplete && row_scan(r, text, out);
+        bool is_scanned = false;
 
+        if (r->has_head && !r->is_incomplete) {
+            is_scanned = row_scan(r, text, out);
+        }
         if (!is_scanned) {
+            /* The fast path may have set some fields before it gave up. */
             *out = (struct backup_line){.kind = BACKUP_HEAD};
             if (!json_parse(r, &text)) {
                 return false;
             }
         }
+        /* These two lines contain their own checksum, so only a part of them is
+         * hashed. */
         if (r->has_head && r->head.after == 0 && begins(text, END_BYTES)) {
             out->kind = BACKUP_END;
             return end_read(r, text);
@@ -867,14 +937,20 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
             if (!is_scanned && !row_read(r, out)) {
                 return damaged(r);
             }
+            /* row_scan() has already applied the prefix to the lines that it
+             * decoded. */
             if (!is_scanned && out->kind != BACKUP_USER &&
                 out->kind != BACKUP_USERS_RESET && out->kind != BACKUP_AGAIN &&
                 !has_prefix(r, out->key)) {
                 out->kind = BACKUP_SKIPPED;
             }
-            out->is_later = tally_line(&r->tally, out) || r->head.after != 0;
+            out->is_later = tally_line(&r->tally, out);
+            if (r->head.after != 0) {
+                out->is_later = true; /* A change file follows the keys of a base. */
+            }
             return true;
         }
+        /* A checksum line covers the lines before it, and is not returned. */
         if (!check_read(r, before)) {
             return false;
         }

@@ -34,7 +34,9 @@ static void rows_forget(struct backup *b, struct kv_view key)
     (void)json_object_del(rows, "head");
     json_object_foreach(rows, part, row)
     {
-        b->row_copies -= json_is_string(row);
+        if (json_is_string(row)) {
+            b->row_copies--;
+        }
     }
     (void)json_object_deln(b->rows, key.data, key.len);
 }
@@ -61,10 +63,12 @@ void backup_filter_note(struct backup *b, const struct backup_line *line)
 
     if (line->kind == BACKUP_KEY && line->value.len > head_len &&
         memcmp(line->value.data, FILTER_HEAD, head_len) == 0) {
-        b->is_starved |=
-            json_object_setn_new_nocheck(
-                b->filters, line->key.data, line->key.len,
-                json_stringn_nocheck(line->value.data, line->value.len)) != 0;
+        json_t *head = json_stringn_nocheck(line->value.data, line->value.len);
+
+        if (json_object_setn_new_nocheck(b->filters, line->key.data, line->key.len,
+                                         head) != 0) {
+            b->is_starved = true;
+        }
     } else if (json_object_size(b->filters) + json_object_size(b->rows) > 0) {
         (void)json_object_deln(b->filters, line->key.data, line->key.len);
         rows_forget(b, line->key);
@@ -79,6 +83,7 @@ static json_t *rows_find(struct backup *b, struct kv_view key, struct kv_bytes h
     json_t *rows = json_object_getn(b->rows, key.data, key.len);
     const json_t *before = json_object_get(rows, "head");
     size_t before_len = json_string_length(before);
+    json_t *head_copy;
 
     if (b->rows == NULL) {
         return NULL;
@@ -94,11 +99,14 @@ static json_t *rows_find(struct backup *b, struct kv_view key, struct kv_bytes h
             rows = NULL;
         }
     }
-    b->is_starved |=
-        json_object_set_new(rows, "head",
-                            json_stringn_nocheck((const char *)head.data, head.len)) !=
-            0 ||
-        json_object_set_new(rows, "file", json_integer((json_int_t)b->head.id)) != 0;
+    head_copy = json_stringn_nocheck((const char *)head.data, head.len);
+    if (json_object_set_new(rows, "head", head_copy) != 0) {
+        b->is_starved = true;
+        return rows;
+    }
+    if (json_object_set_new(rows, "file", json_integer((json_int_t)b->head.id)) != 0) {
+        b->is_starved = true;
+    }
     return rows;
 }
 
@@ -136,20 +144,29 @@ static void row_update(struct backup *b, json_t *rows, struct backup_line line)
     const char *copy = json_string_value(before);
     bool copies = copy != NULL || b->row_copies < step_size(FILTER_COPIES_MAX);
     uint8_t bits[BACKUP_ROW_BYTES];
+    json_t *record;
 
-    if (copy != NULL ? memcmp(copy, row, BACKUP_ROW_BYTES) == 0
-                     : before != NULL && json_integer_value(before) == hash) {
+    if (copy != NULL && memcmp(copy, row, BACKUP_ROW_BYTES) == 0) {
+        return;
+    }
+    if (copy == NULL && before != NULL && json_integer_value(before) == hash) {
         return;
     }
     if (b->head.has_bits && !json_is_integer(before)) {
         line_shorten(&line, copy, bits);
     }
     backup_write_line(&b->writer, &line);
-    b->row_copies += copies && copy == NULL;
-    b->is_starved |= json_object_setn_new_nocheck(
-                         rows, part, sizeof line.part,
-                         copies ? json_stringn_nocheck(row, BACKUP_ROW_BYTES)
-                                : json_integer(hash)) != 0;
+    if (copies && copy == NULL) {
+        b->row_copies++;
+    }
+    if (copies) {
+        record = json_stringn_nocheck(row, BACKUP_ROW_BYTES);
+    } else {
+        record = json_integer(hash);
+    }
+    if (json_object_setn_new_nocheck(rows, part, sizeof line.part, record) != 0) {
+        b->is_starved = true;
+    }
 }
 
 /* Handles a filter whose bits are missing. If the key still has the same head, it never
@@ -204,13 +221,16 @@ static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes hea
 {
     struct kv_request request = kv_request_make(KV_OP_FILTER_DUMP, key);
     uint8_t *asked = kv_mem_zalloc(4 + head.len);
-    int status = asked == NULL ? ctl_fail(CTL_DATA, "out of memory") : CTL_OK;
+    int status = CTL_OK;
     json_t *rows = rows_find(b, key, head);
     size_t members = 2; /* Of `rows`: "head", "file" and the rows that were read. */
     uint32_t lost = b->filters_lost;
     bool more = true;
 
-    if (asked != NULL) {
+    /* The request holds the number of the first part to return, and the head. */
+    if (asked == NULL) {
+        status = ctl_fail(CTL_DATA, "out of memory");
+    } else {
         memcpy(asked + 4, head.data, head.len);
     }
     request.value = kv_mem(asked, 4 + head.len);
@@ -228,9 +248,13 @@ static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes hea
         members += r->value.len / (4 + BACKUP_ROW_BYTES);
         more = r->value.len > 0 && next > kv_get_u32be(asked);
         kv_put_u32be(asked, next);
-        status = r->value.data == NULL ? filter_miss(b, key, head) : CTL_OK;
+        if (r->value.data == NULL) {
+            status = filter_miss(b, key, head);
+        }
         kv_result_free(r);
-        status = status == CTL_OK ? backup_pace(b, began_us) : status;
+        if (status == CTL_OK) {
+            status = backup_pace(b, began_us);
+        }
     }
     *out_is_stale = json_object_size(rows) > members && b->filters_lost == lost;
     kv_mem_free(asked);

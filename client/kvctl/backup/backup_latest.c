@@ -29,10 +29,12 @@ bool backup_latest_put(struct backup_latest *l, const struct backup_change *chan
                        bool is_for_base)
 {
     struct backup_held *old = name_table_find(&l->keys, 0, change->key);
-    struct backup_held *held = l->keys.count < l->order_cap || order_grow(l)
-                                   ? kv_mem_realloc(NULL, held_bytes(change))
-                                   : NULL;
+    struct backup_held *held;
 
+    if (l->keys.count >= l->order_cap && !order_grow(l)) {
+        return false;
+    }
+    held = kv_mem_realloc(NULL, held_bytes(change));
     if (held == NULL) {
         return false;
     }

@@ -87,7 +87,9 @@ static int list_open(struct ctl *ctl, const char *path, struct list **out)
     l->ctl = ctl;
     l->periods = json_array();
     l->problems = json_array();
-    l->points = ctl_has(ctl, CTL_OPT_ALL) ? json_array() : NULL;
+    if (ctl_has(ctl, CTL_OPT_ALL)) {
+        l->points = json_array();
+    }
     l->walk.dir = &l->dir;
     l->walk.until_ms = UINT64_MAX;
     l->walk.on_point = on_point;
@@ -107,7 +109,9 @@ static int list_close(struct list *l, int status)
     if (l == NULL) {
         return status;
     }
-    status = status == CTL_OK && json_array_size(l->problems) > 0 ? CTL_DATA : status;
+    if (status == CTL_OK && json_array_size(l->problems) > 0) {
+        status = CTL_DATA;
+    }
     json_decref(l->periods);
     json_decref(l->problems);
     json_decref(l->points);
@@ -166,9 +170,11 @@ static void periods_print(const struct list *l)
     json_array_foreach(l->periods, i, item)
     {
         const char *cluster = text_of(item, "cluster");
-        const char *before =
-            i > 0 ? text_of(json_array_get(l->periods, i - 1), "cluster") : cluster;
+        const char *before = cluster;
 
+        if (i > 0) {
+            before = text_of(json_array_get(l->periods, i - 1), "cluster");
+        }
         if (strcmp(before, cluster) != 0) {
             printf("gap; the cluster changes from %s to %s\n", before, cluster);
         } else if (i > 0) {
@@ -220,7 +226,11 @@ int ctl_backup_list(struct ctl *ctl)
 
 static int key_count(void *ctx, const struct backup_line *l)
 {
-    *(uint64_t *)ctx += l->kind == BACKUP_KEY;
+    uint64_t *keys = ctx;
+
+    if (l->kind == BACKUP_KEY) {
+        (*keys)++;
+    }
     return CTL_OK;
 }
 
@@ -258,8 +268,12 @@ int ctl_backup_verify_dir(struct ctl *ctl, int fd)
         status = list_open(ctl, path, &l);
         status = list_close(l, status);
     }
-    status = status != CTL_OK ? status : source_open(&s, ctl, path, fd, kv_nil());
-    status = status != CTL_OK ? status : source_walk(&s, key_count, &keys);
+    if (status == CTL_OK) {
+        status = source_open(&s, ctl, path, fd, kv_nil());
+    }
+    if (status == CTL_OK) {
+        status = source_walk(&s, key_count, &keys);
+    }
     if (status == CTL_OK) {
         verified_print(ctl, &s, keys);
     }

@@ -122,11 +122,15 @@ static void cell_set(struct log *l, struct cell *c, uint32_t state,
 {
     struct changes *from, *to;
 
-    c->before = c->point == l->point ? c->before : c->now;
+    if (c->point != l->point) {
+        c->before = c->now;
+    }
     c->point = l->point;
     from = &l->changes[change_of(c)];
     from->count--;
-    from->example.hash = from->example.hash == c->key ? 0 : from->example.hash;
+    if (from->example.hash == c->key) {
+        from->example.hash = 0;
+    }
     c->now = state;
     to = &l->changes[change_of(c)];
     to->count++;
@@ -147,7 +151,9 @@ static bool line_apply(struct log *l, const struct backup_line *line)
     if (held->hash != 0) {
         struct cell *c = cell_find(l->cells, l->cells_count, held->hash);
 
-        l->cells_used += c->key == 0;
+        if (c->key == 0) {
+            l->cells_used++;
+        }
         c->key = held->hash;
         cell_set(l, c, l->held_state, held);
         held->hash = 0;
@@ -201,7 +207,10 @@ static int point_read(struct log *l)
                             "out of memory; use a prefix that has fewer keys");
         }
     }
-    return is_read ? CTL_OK : ctl_fail(CTL_DATA, "%s: %s", l->path, l->reader.why);
+    if (!is_read) {
+        return ctl_fail(CTL_DATA, "%s: %s", l->path, l->reader.why);
+    }
+    return CTL_OK;
 }
 
 /* ---- output ---- */
@@ -211,7 +220,11 @@ static void point_print_json(const struct log *l, const char *before, bool is_ga
     json_t *json = json_object(), *examples = json_object();
 
     backup_point_json(&l->walk.end, json);
-    ctl_json_set(json, "before", before != NULL ? json_string(before) : json_null());
+    if (before != NULL) {
+        ctl_json_set(json, "before", json_string(before));
+    } else {
+        ctl_json_set(json, "before", json_null());
+    }
     ctl_json_set(json, "gap", json_boolean(is_gap));
     for (int i = 0; i < SAME; i++) {
         const struct changes *c = &l->changes[i];
@@ -260,16 +273,24 @@ static void on_point(struct backup_walk *w, bool is_next)
     struct log *l = w->ctx;
     const struct changes *c = l->changes;
     char time[BACKUP_TIME_BYTES];
-    const char *before =
-        l->point++ > 0 ? backup_time_text(backup_point_ms(&l->before), time) : NULL;
+    const char *before = NULL;
 
+    if (l->point > 0) {
+        before = backup_time_text(backup_point_ms(&l->before), time);
+    }
+    l->point++;
     memset(l->changes, 0, sizeof l->changes);
     l->status = point_read(l);
     l->keys += c[ADDED].count - c[DELETED].count;
     if (l->status == CTL_OK &&
         c[DELETED].count + c[CHANGED].count + c[ADDED].count > 0) {
-        (l->ctl->format == CTL_JSON ? point_print_json : point_print_text)(
-            l, before, before != NULL && !is_next);
+        bool is_gap = before != NULL && !is_next;
+
+        if (l->ctl->format == CTL_JSON) {
+            point_print_json(l, before, is_gap);
+        } else {
+            point_print_text(l, before, is_gap);
+        }
         l->has_printed = true;
         l->status = ctl_flush(CTL_OK);
     }
@@ -325,7 +346,9 @@ int ctl_backup_log(struct ctl *ctl)
                     .fd = -1};
     int status = backup_dir_open(&l.dir, ctl, ctl->words[1]);
 
-    status = status != CTL_OK ? status : log_run(&l);
+    if (status == CTL_OK) {
+        status = log_run(&l);
+    }
     file_close(&l);
     kv_mem_free(l.cells);
     backup_dir_close(&l.dir);

@@ -77,8 +77,12 @@ int backup_map_take(struct backup *b)
             ctl_say("waiting for the resharding job to end; see: kvctl moves");
         }
         status = backup_pause(b, &pause_us);
-        status = status == CTL_OK ? slots_take(b, &has_job) : status;
-        until_us = b->layout > layout ? backup_now_us() + JOB_WAIT_US : until_us;
+        if (status == CTL_OK) {
+            status = slots_take(b, &has_job);
+        }
+        if (b->layout > layout) {
+            until_us = backup_now_us() + JOB_WAIT_US;
+        }
     }
     return status;
 }

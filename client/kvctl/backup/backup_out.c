@@ -29,16 +29,20 @@ enum {
 static int cannot(const struct backup_out *o, const char *what, const char *path)
 {
     int error = errno;
+    const char *remedy;
 
-    return ctl_fail(
-        CTL_DATA, "cannot %s %s: %s%s", what, path, strerror(error),
-        o->is_continuous && error == ENOENT
-            ? ". The directory was moved or removed; run this command again"
-        : o->is_continuous
-            ? ". Earlier recovery points are intact; make space or repair the "
-              "directory, and run this command again"
-        : o->is_file ? ". No backup was written; older backups are unchanged"
-                     : ". The backup is incomplete");
+    if (o->is_continuous && error == ENOENT) {
+        remedy = ". The directory was moved or removed; run this command again";
+    } else if (o->is_continuous) {
+        remedy = ". Earlier recovery points are intact; make space or repair the "
+                 "directory, and run this command again";
+    } else if (o->is_file) {
+        remedy = ". No backup was written; older backups are unchanged";
+    } else {
+        remedy = ". The backup is incomplete";
+    }
+    return ctl_fail(CTL_DATA, "cannot %s %s: %s%s", what, path, strerror(error),
+                    remedy);
 }
 
 static const char *shown(const struct backup_out *o)
@@ -52,16 +56,23 @@ bool backup_path_names(const char *path, int fd)
 {
     struct stat named, opened;
 
-    return fd >= 0 && stat(path, &named) == 0 && fstat(fd, &opened) == 0 &&
-           named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+    if (fd < 0 || stat(path, &named) != 0) {
+        return false;
+    }
+    if (fstat(fd, &opened) != 0) {
+        return false;
+    }
+    return named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
 }
 
 bool backup_out_is_dir(const char *where)
 {
     struct stat st;
 
-    return (where[0] != '\0' && where[strlen(where) - 1] == '/') ||
-           (strcmp(where, "-") != 0 && stat(where, &st) == 0 && S_ISDIR(st.st_mode));
+    if (where[0] != '\0' && where[strlen(where) - 1] == '/') {
+        return true;
+    }
+    return strcmp(where, "-") != 0 && stat(where, &st) == 0 && S_ISDIR(st.st_mode);
 }
 
 /* Sets o->part only for a file that this call has created and locked, so that no other
@@ -104,12 +115,15 @@ static int part_open(struct backup_out *o, const char *part)
 
 static int stream_open(struct backup_out *o, const char *where)
 {
-    bool is_stdout = strcmp(where, "-") == 0;
     struct stat st;
 
-    o->path = is_stdout ? "to stdout" : where;
-    o->fd = is_stdout ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
-                      : open(where, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+    if (strcmp(where, "-") == 0) {
+        o->path = "to stdout";
+        o->fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
+    } else {
+        o->path = where;
+        o->fd = open(where, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+    }
     if (o->fd < 0 || fstat(o->fd, &st) != 0) {
         return cannot(o, "write", o->path);
     }
@@ -149,8 +163,11 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
     o->cluster = cluster;
     if (backup_out_is_dir(where)) {
         o->is_file = true;
-        o->directory =
-            where[strlen(where) - 1] == '/' ? where : ctl_text(ctl, "%s/", where);
+        if (where[strlen(where) - 1] == '/') {
+            o->directory = where;
+        } else {
+            o->directory = ctl_text(ctl, "%s/", where);
+        }
         if (mkdir(where, 0700) != 0 && errno != EEXIST) {
             return cannot(o, "create the directory", where);
         }
@@ -187,13 +204,13 @@ void backup_out_close(struct backup_out *o)
 
 static int overflow(const struct backup_out *o)
 {
-    return o->text.is_starved
-               ? ctl_fail(CTL_DATA, "out of memory; the backup is incomplete")
-               : ctl_fail(
-                     CTL_DATA,
-                     "the output cannot keep up with the cluster's changes, and %d MiB "
-                     "are buffered. The backup is incomplete; write to a file instead",
-                     BACKUP_WAITING_BYTES_MAX >> 20);
+    if (o->text.is_starved) {
+        return ctl_fail(CTL_DATA, "out of memory; the backup is incomplete");
+    }
+    return ctl_fail(CTL_DATA,
+                    "the output cannot keep up with the cluster's changes, and %d MiB "
+                    "are buffered. The backup is incomplete; write to a file instead",
+                    BACKUP_WAITING_BYTES_MAX >> 20);
 }
 
 int backup_out_write(struct backup_out *o, int wait_ms)
@@ -240,9 +257,13 @@ int backup_out_rewind(struct backup_out *o)
     KV_ASSERT(o->part != NULL);
     buf_reset(&o->text);
     o->sent = 0;
-    return ftruncate(o->fd, 0) == 0 && lseek(o->fd, 0, SEEK_SET) == 0
-               ? CTL_OK
-               : cannot(o, "truncate", o->part);
+    if (ftruncate(o->fd, 0) != 0) {
+        return cannot(o, "truncate", o->part);
+    }
+    if (lseek(o->fd, 0, SEEK_SET) != 0) {
+        return cannot(o, "truncate", o->part);
+    }
+    return CTL_OK;
 }
 
 /* ---- finishing ---- */
@@ -250,28 +271,38 @@ int backup_out_rewind(struct backup_out *o)
 static int directory_fsync(const struct backup_out *o)
 {
     char path[PATH_MAX];
-    int fd, error;
+    int fd, rc, error;
 
     (void)snprintf(path, sizeof path, "%s", o->path);
     fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    /* An unreadable directory cannot be opened for fsync, so use syncfs. */
-    error = (fd >= 0 ? fsync(fd) : syncfs(o->fd)) == 0 ? 0 : errno;
+    if (fd >= 0) {
+        rc = fsync(fd);
+    } else {
+        /* An unreadable directory cannot be opened for fsync, so use syncfs. */
+        rc = syncfs(o->fd);
+    }
+    error = rc == 0 ? 0 : errno;
     if (fd >= 0) {
         (void)close(fd);
     }
-    return error == 0 || error == EINVAL
-               ? CTL_OK
-               : ctl_fail(CTL_DATA,
-                          "%s is complete, but fsync of its directory failed: %s",
-                          o->path, strerror(error));
+    if (error != 0 && error != EINVAL) {
+        return ctl_fail(CTL_DATA,
+                        "%s is complete, but fsync of its directory failed: %s",
+                        o->path, strerror(error));
+    }
+    return CTL_OK;
 }
 
 int backup_out_fsync(struct backup_out *o)
 {
     KV_ASSERT(backup_out_waiting(o) == 0);
-    return o->may_block || fsync(o->fd) == 0 || errno == EINVAL
-               ? CTL_OK
-               : cannot(o, "fsync", shown(o));
+    if (o->may_block) {
+        return CTL_OK;
+    }
+    if (fsync(o->fd) != 0 && errno != EINVAL) {
+        return cannot(o, "fsync", shown(o));
+    }
+    return CTL_OK;
 }
 
 int backup_out_end(struct backup_out *o, uint64_t moment_ms)
@@ -318,10 +349,12 @@ static bool others_list(const struct backup_out *o, struct buf *out)
         return false;
     }
     for (const struct dirent *e; (e = readdir(directory)) != NULL;) {
-        int order = fnmatch(ours, e->d_name, 0) == 0
-                        ? strcmp(e->d_name, o->path + strlen(o->directory))
-                        : 0;
+        int order;
 
+        if (fnmatch(ours, e->d_name, 0) != 0) {
+            continue;
+        }
+        order = strcmp(e->d_name, o->path + strlen(o->directory));
         if (order > 0) {
             ctl_say(
                 "warning: %s%s is dated after the new backup, so --keep ignores it; "
@@ -362,8 +395,11 @@ static bool may_have_keys(const char *path)
 static size_t last_with_keys(const struct backup_out *o, const char *const *paths,
                              size_t count)
 {
-    size_t i = count == 0 || may_have_keys(o->path) ? count : 0;
+    size_t i = 0;
 
+    if (count == 0 || may_have_keys(o->path)) {
+        return count;
+    }
     while (i < count && !may_have_keys(paths[i])) {
         i++;
     }

@@ -27,7 +27,9 @@ static void key_write(struct backup *b, const struct backup_line *line)
 {
     backup_write_line(&b->writer, line);
     backup_filter_note(b, line);
-    b->has_capped_ttl |= backup_ttl_is_capped(&b->head, line);
+    if (backup_ttl_is_capped(&b->head, line)) {
+        b->has_capped_ttl = true;
+    }
 }
 
 void backup_change_write(void *ctx, const struct backup_change *c)
@@ -75,7 +77,9 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         change.group = b->slots[kv_slot(batch->events[i].key)];
         backup_merge_change(&b->merge, &change);
     }
-    b->is_starved |= batch->events_count > 0 && pos.len == 0;
+    if (batch->events_count > 0 && pos.len == 0) {
+        b->is_starved = true;
+    }
     /* A multi-group watch that is still starting may have the position of only some
      * groups. */
     if (batch->text[0] == '\0' && token_is_valid(pos, 0)) {
@@ -134,6 +138,7 @@ int backup_page_take(struct backup *b)
     for (size_t i = 0; i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
 
+        /* A leased key is deleted when its lock ends, and a backup has no locks. */
         if ((kv_item_ttl_ms(item) & KV_TTL_LEASED) != 0) {
             continue;
         }
@@ -151,7 +156,10 @@ int backup_page_take(struct backup *b)
         backup_merge_page_end(&b->merge, r->more, kv_bytes(r->next.data, r->next.len));
     }
     kv_result_free(r);
-    return status == CTL_OK ? backup_errors_check(b) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return backup_errors_check(b);
 }
 
 static int scan(struct backup *b)
@@ -214,10 +222,11 @@ int backup_cluster_read(struct backup *b)
             "might miss data; use a newer kvctl",
             b->head.level, LEVEL_NEWEST);
     }
-    return b->head.cluster != 0
-               ? CTL_OK
-               : ctl_fail(CTL_REFUSED,
-                          "the cluster is not bootstrapped yet. See: kvctl status");
+    if (b->head.cluster == 0) {
+        return ctl_fail(CTL_REFUSED,
+                        "the cluster is not bootstrapped yet. See: kvctl status");
+    }
+    return CTL_OK;
 }
 
 void backup_head_renew(struct backup *b)
@@ -255,10 +264,43 @@ int backup_prepare(struct backup *b)
     if (status != CTL_OK) {
         return status;
     }
-    status = r->error != 0 ? backup_denied(b, "permission to read all keys") : CTL_OK;
+    if (r->error != 0) {
+        status = backup_denied(b, "permission to read all keys");
+    }
     kv_result_free(r);
     backup_head_renew(b);
-    return status == CTL_OK ? backup_users_take(b, false) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return backup_users_take(b, false);
+}
+
+/* Writes the keys, the users and the changes up to the barrier. The caller stops the
+ * watch. */
+static int keys_take(struct backup *b)
+{
+    int status = backup_map_take(b);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = watch_begin(b);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = scan(b);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_barrier_take(b);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_users_take(b, true);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return backup_watch_wait(b, BACKUP_LAST);
 }
 
 static int try_once(struct backup *b)
@@ -270,18 +312,19 @@ static int try_once(struct backup *b)
     b->is_starved = b->filters == NULL;
     b->sources_count = 0;
     b->is_unverified = false;
-    status = backup_map_take(b);
-    status = status == CTL_OK ? watch_begin(b) : status;
-    status = status == CTL_OK ? scan(b) : status;
-    status = status == CTL_OK ? backup_barrier_take(b) : status;
-    status = status == CTL_OK ? backup_users_take(b, true) : status;
-    status = status == CTL_OK ? backup_watch_wait(b, BACKUP_LAST) : status;
+    status = keys_take(b);
     kv_watch_stop(b->watch);
     b->watch = NULL;
     b->watch_error = 0;
-    status = status == CTL_OK ? backup_errors_check(b) : status;
-    status = status == CTL_OK ? backup_filters_take(b) : status;
-    status = status == CTL_OK ? backup_sources_verify(b) : status;
+    if (status == CTL_OK) {
+        status = backup_errors_check(b);
+    }
+    if (status == CTL_OK) {
+        status = backup_filters_take(b);
+    }
+    if (status == CTL_OK) {
+        status = backup_sources_verify(b);
+    }
     backup_merge_close(&b->merge);
     json_decref(b->filters);
     return status;
@@ -301,7 +344,10 @@ static int restart(struct backup *b)
             &b->writer,
             &(struct backup_line){.kind = BACKUP_AGAIN, .key = kv_str("COMPACTED")});
     }
-    return status == CTL_OK ? backup_drain(b, 0) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return backup_drain(b, 0);
 }
 
 int backup_take(struct backup *b)
@@ -314,7 +360,9 @@ int backup_take(struct backup *b)
     for (int failures = 0, unverified = 0; status == BACKUP_RESTART;) {
         bool has_moved = false;
 
-        unverified += b->is_unverified;
+        if (b->is_unverified) {
+            unverified++;
+        }
         if (unverified == TAKE_UNVERIFIED_TRIES) {
             return ctl_fail(
                 CTL_REFUSED,
@@ -322,8 +370,11 @@ int backup_take(struct backup *b)
                 unverified, b->watch_why);
         }
         status = backup_map_has_changed(b, &has_moved);
-        /* A job has a limited number of handoffs. */
-        failures += !has_moved && !b->is_unverified;
+        /* A handoff does not count as a failure, because a job has a limited number of
+         * them. */
+        if (!has_moved && !b->is_unverified) {
+            failures++;
+        }
         if (status == CTL_OK && failures == TAKE_TRIES) {
             status = BACKUP_RESTART;
             break;
@@ -331,8 +382,12 @@ int backup_take(struct backup *b)
         if (has_moved) {
             (void)snprintf(b->watch_why, sizeof b->watch_why, BACKUP_MOVED);
         }
-        status = status == CTL_OK ? restart(b) : status;
-        status = status == CTL_OK ? try_once(b) : status;
+        if (status == CTL_OK) {
+            status = restart(b);
+        }
+        if (status == CTL_OK) {
+            status = try_once(b);
+        }
     }
     if (status == BACKUP_RESTART) {
         return ctl_fail(

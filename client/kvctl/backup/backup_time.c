@@ -46,7 +46,9 @@ static bool time_finish(struct tm *t, const char **io_text, int64_t *out_ms)
     const char *p = *io_text;
     int day = t->tm_mday;
 
-    t->tm_sec -= t->tm_sec == 60; /* A leap second. */
+    if (t->tm_sec == 60) {
+        t->tm_sec = 59; /* A leap second. */
+    }
     *out_ms = (int64_t)timegm(t) * 1000;
     if ((p[0] == '.' || p[0] == ',') && strspn(p + 1, DIGITS) > 0) {
         for (int64_t unit = 100; strspn(++p, DIGITS) > 0; unit /= 10) {
@@ -60,10 +62,13 @@ static bool time_finish(struct tm *t, const char **io_text, int64_t *out_ms)
 bool backup_time_of_name(const char *text, uint64_t *out_ms)
 {
     struct tm t = {0};
-    const char *rest =
-        strspn(text, DIGITS) == 8 ? strptime(text, "%Y%m%dT%H%M%S", &t) : NULL;
+    const char *rest;
     int64_t ms;
 
+    if (strspn(text, DIGITS) != 8) {
+        return false;
+    }
+    rest = strptime(text, "%Y%m%dT%H%M%S", &t);
     if (rest == NULL || !time_finish(&t, &rest, &ms) || rest[0] != 'Z') {
         return false;
     }
@@ -84,7 +89,10 @@ static bool offset_parse(const char *text, long *out_s)
     if ((text[0] != '+' && text[0] != '-') || strspn(text + 1, DIGITS) < 2) {
         return false;
     }
-    minutes = text + 3 + (text[3] == ':');
+    minutes = text + 3;
+    if (minutes[0] == ':') {
+        minutes++;
+    }
     if (minutes[0] != '\0' &&
         (strspn(minutes, DIGITS) != 2 || minutes[0] > '5' || minutes[2] != '\0')) {
         return false;
@@ -133,10 +141,14 @@ static void date_output_rewrite(char text[TIME_TEXT_BYTES])
     for (size_t i = 0; i < KV_ARRAY_COUNT(forms); i++) {
         struct tm t = {0};
         const char *zone = strptime(text, forms[i][0], &t);
-        size_t zone_len = zone != NULL ? strcspn(zone, " ") : 0;
-        const char *rest =
-            zone != NULL ? strptime(zone + zone_len, forms[i][1], &t) : NULL;
+        size_t zone_len;
+        const char *rest;
 
+        if (zone == NULL) {
+            continue;
+        }
+        zone_len = strcspn(zone, " ");
+        rest = strptime(zone + zone_len, forms[i][1], &t);
         if (rest != NULL && rest[0] == '\0') {
             char iso[TIME_TEXT_BYTES] = "";
             size_t len = strftime(iso, sizeof iso, "%Y-%m-%d %T ", &t);
@@ -164,28 +176,46 @@ static const char *epoch_parse(const char *text, uint64_t *out_ms)
     return NULL;
 }
 
+/* Says what is wrong with a text that does not begin with a date. */
+static const char *undated_problem(const char *text)
+{
+    struct tm t = {0};
+
+    if (strptime(text, "%H:%M", &t) != NULL) {
+        return "has no date";
+    }
+    if (text[0] != '\0' && text[strspn(text, DIGITS)] == '\0') {
+        return "has no unit";
+    }
+    return "is not a time";
+}
+
 static const char *date_parse(const char *text, uint64_t *out_ms)
 {
     struct tm t = {0};
     long offset_s;
-    const char *rest =
-        strspn(text, DIGITS) == 4 ? strptime(text, "%Y-%m-%d", &t) : NULL;
+    const char *rest = NULL;
     int64_t ms;
 
+    if (strspn(text, DIGITS) == 4) {
+        rest = strptime(text, "%Y-%m-%d", &t);
+    }
     if (rest == NULL) {
-        return strptime(text, "%H:%M", &t) != NULL ? "has no date"
-               : text[0] != '\0' && text[strspn(text, DIGITS)] == '\0'
-                   ? "has no unit"
-                   : "is not a time";
+        return undated_problem(text);
     }
     if (rest[0] == '\0') {
         return "has no time of day";
     }
-    rest = strchr("Tt ", rest[0]) != NULL ? strptime(rest + 1, "%H:%M", &t) : NULL;
+    if (strchr("Tt ", rest[0]) == NULL) {
+        return "is not a time";
+    }
+    rest = strptime(rest + 1, "%H:%M", &t);
     if (rest != NULL && (rest[0] == '.' || rest[0] == ',')) {
         return "is not a time"; /* It would be a fraction of a minute. */
     }
-    rest = rest != NULL && rest[0] == ':' ? strptime(rest, ":%S", &t) : rest;
+    if (rest != NULL && rest[0] == ':') {
+        rest = strptime(rest, ":%S", &t);
+    }
     if (rest == NULL || !time_finish(&t, &rest, &ms)) {
         return "is not a time";
     }
@@ -206,6 +236,7 @@ const char *backup_time_parse(const char *text, uint64_t now_ms, uint64_t *out_m
 {
     struct kv_bytes bare = parse_bare(kv_bytes_str(text));
     char copy[TIME_TEXT_BYTES];
+    const char *duration;
     uint64_t ago_ms = 0;
 
     if (bare.len == 0 || bare.len >= sizeof copy) {
@@ -218,11 +249,15 @@ const char *backup_time_parse(const char *text, uint64_t now_ms, uint64_t *out_m
     if (bare.len > 4 && strcasecmp(copy + bare.len - 4, " ago") == 0) {
         copy[bare.len - 4] = '\0';
     }
+    duration = copy[0] == '-' ? copy + 1 : copy;
     if (strcasecmp(copy, "now") == 0 ||
-        (copy[0] != '+' && backup_duration_parse(copy + (copy[0] == '-'), &ago_ms))) {
+        (copy[0] != '+' && backup_duration_parse(duration, &ago_ms))) {
         *out_ms = now_ms - KV_MIN(now_ms, ago_ms);
         return NULL;
     }
     date_output_rewrite(copy);
-    return copy[0] == '@' ? epoch_parse(copy + 1, out_ms) : date_parse(copy, out_ms);
+    if (copy[0] == '@') {
+        return epoch_parse(copy + 1, out_ms);
+    }
+    return date_parse(copy, out_ms);
 }

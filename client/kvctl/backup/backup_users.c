@@ -17,7 +17,9 @@ static bool has_removal(const struct backup *b, struct kv_bytes table)
     struct user_item item;
 
     while (user_item_next(&table, &item)) {
-        left -= written_find(b, &item) != NULL;
+        if (written_find(b, &item) != NULL) {
+            left--;
+        }
     }
     return left > 0;
 }
@@ -25,6 +27,7 @@ static bool has_removal(const struct backup *b, struct kv_bytes table)
 static void user_write(struct backup *b, const struct user_item *item)
 {
     const json_t *written = written_find(b, item);
+    json_t *row;
 
     if (written != NULL &&
         kv_bytes_equal(item->row, kv_bytes(json_string_value(written),
@@ -35,11 +38,14 @@ static void user_write(struct backup *b, const struct user_item *item)
                                       .kind = BACKUP_USER,
                                       .key = kv_mem(item->name.data, item->name.len),
                                       .value = kv_mem(item->row.data, item->row.len)});
-    b->is_starved |=
-        b->users != NULL &&
-        json_object_setn_new_nocheck(
-            b->users, (const char *)item->name.data, item->name.len,
-            json_stringn_nocheck((const char *)item->row.data, item->row.len)) != 0;
+    if (b->users == NULL) {
+        return;
+    }
+    row = json_stringn_nocheck((const char *)item->row.data, item->row.len);
+    if (json_object_setn_new_nocheck(b->users, (const char *)item->name.data,
+                                     item->name.len, row) != 0) {
+        b->is_starved = true;
+    }
 }
 
 /* `r` is the result of user.list. */
@@ -81,14 +87,19 @@ int backup_users_take(struct backup *b, bool writes)
     }
     has_news = r->error == 0 && r->door->users_rev > b->users_rev;
     kv_result_free(r);
+    if (!has_news) {
+        return CTL_OK;
+    }
     request.with_hashes = true;
-    status = has_news ? backup_ask(b, request, KV_ERR_DENIED, &r) : CTL_OK;
-    if (status != CTL_OK || !has_news) {
+    status = backup_ask(b, request, KV_ERR_DENIED, &r);
+    if (status != CTL_OK) {
         return status;
     }
-    status = r->error != 0 ? backup_denied(b, "permission to read the users")
-             : writes      ? table_write(b, r)
-                           : CTL_OK;
+    if (r->error != 0) {
+        status = backup_denied(b, "permission to read the users");
+    } else if (writes) {
+        status = table_write(b, r);
+    }
     kv_result_free(r);
     return status;
 }

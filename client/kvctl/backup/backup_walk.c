@@ -84,7 +84,9 @@ static void point_visit(struct backup_walk *w, size_t index,
     w->head = r->head;
     w->end = r->end;
     w->end.pos.data = memcpy(w->pos, r->end.pos.data, r->end.pos.len);
-    w->base = file->is_base ? index : w->base;
+    if (file->is_base) {
+        w->base = index;
+    }
     w->file = index;
     w->problem[0] = '\0';
     w->is_broken = false;
@@ -168,7 +170,9 @@ static void file_read(struct backup_walk *w, size_t index)
 
     if (fd < 0) {
         problem_add(w, "%s: cannot be read: %s", path, strerror(errno));
-        w->is_broken |= !file->is_base;
+        if (!file->is_base) {
+            w->is_broken = true;
+        }
         return;
     }
     if (!backup_reader_open(&r, fd, kv_nil())) {
@@ -182,7 +186,9 @@ static void file_read(struct backup_walk *w, size_t index)
             is_usable = changes_read(w, index, &r, path);
         }
     }
-    w->is_broken |= !file->is_base && !is_usable;
+    if (!file->is_base && !is_usable) {
+        w->is_broken = true;
+    }
     backup_reader_close(&r);
     (void)close(fd);
 }
@@ -316,6 +322,8 @@ int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t a
             "%s is before the first recovery point in %s; to use that point: --at %s",
             at, dir->path, next);
     }
+    /* An exact time names one point, so other clusters, later damage and gaps do not
+     * matter. */
     if (at_ms == backup_point_ms(&w->end)) {
         return CTL_OK;
     }

@@ -42,14 +42,14 @@ static int space_check(const struct drill *d)
         return CTL_OK; /* The node will report a full disk. */
     }
     has = (uint64_t)about.f_bavail * about.f_frsize;
-    return has >= wanted
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_REFUSED,
-                     "a drill of %s needs %llu MB in %s, but only %llu MB are free. "
-                     "Set TMPDIR to a directory with more space",
-                     d->source.name, (unsigned long long)wanted / MB + 1, source_dir(),
-                     (unsigned long long)has / MB);
+    if (has < wanted) {
+        return ctl_fail(CTL_REFUSED,
+                        "a drill of %s needs %llu MB in %s, but only %llu MB are free. "
+                        "Set TMPDIR to a directory with more space",
+                        d->source.name, (unsigned long long)wanted / MB + 1,
+                        source_dir(), (unsigned long long)has / MB);
+    }
+    return CTL_OK;
 }
 
 static int node_fill(struct drill *d)
@@ -57,7 +57,10 @@ static int node_fill(struct drill *d)
     struct ctl *ctl = d->ctl;
     int status = space_check(d);
 
-    status = status != CTL_OK ? status : local_run(&d->local);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = local_run(&d->local);
     if (status != CTL_OK) {
         return status;
     }
@@ -66,8 +69,10 @@ static int node_fill(struct drill *d)
         ctl->timeout_ms = DRILL_TIMEOUT_MS;
     }
     status = ctl_open(ctl);
-    return status != CTL_OK ? status
-                            : restore_fill(&d->putter, &d->source, false, &d->keys);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return restore_fill(&d->putter, &d->source, false, &d->keys);
 }
 
 /* Records the drill in the backup's cluster. Stays silent if the endpoints are
@@ -85,8 +90,13 @@ static bool note_leave(struct drill *d)
     r = kv_wait(d->own.client, request);
     is_its = r->error == 0 && r->cluster->id == d->source.head.cluster;
     kv_result_free(r);
-    return is_its && ctl_note(&d->own, "drill", ctl_clock_ms(), &is_noted) == CTL_OK &&
-           is_noted;
+    if (!is_its) {
+        return false;
+    }
+    if (ctl_note(&d->own, "drill", ctl_clock_ms(), &is_noted) != CTL_OK) {
+        return false;
+    }
+    return is_noted;
 }
 
 static void report(struct drill *d, const char *directory, uint64_t took_ms,
@@ -122,7 +132,9 @@ static int drill_run(struct drill *d)
     uint64_t took_ms;
     bool is_gone;
 
-    status = status != CTL_OK ? status : node_fill(d);
+    if (status == CTL_OK) {
+        status = node_fill(d);
+    }
     took_ms = uv_hrtime() / NS_PER_MS - began_ms;
     kv_free(d->ctl->client);
     d->ctl->client = NULL;
@@ -130,7 +142,10 @@ static int drill_run(struct drill *d)
     if (status == CTL_OK) {
         report(d, directory, took_ms, is_gone);
     }
-    return status == CTL_OK && !is_gone ? CTL_DATA : status;
+    if (status == CTL_OK && !is_gone) {
+        return CTL_DATA;
+    }
+    return status;
 }
 
 int ctl_drill(struct ctl *ctl)
@@ -154,9 +169,15 @@ int ctl_drill(struct ctl *ctl)
     }
     status = source_open(&d->source, ctl, ctl->words[1], fd, kv_nil());
     (void)close(fd);
-    status = status != CTL_OK ? status : putter_init(&d->putter, ctl, &d->source);
-    status = status != CTL_OK ? status : ctl_loop_open(ctl);
-    status = status != CTL_OK ? status : drill_run(d);
+    if (status == CTL_OK) {
+        status = putter_init(&d->putter, ctl, &d->source);
+    }
+    if (status == CTL_OK) {
+        status = ctl_loop_open(ctl);
+    }
+    if (status == CTL_OK) {
+        status = drill_run(d);
+    }
     source_close(&d->source);
     kv_free(d->own.client);
     url_wipe(&d->own.url);

@@ -101,17 +101,22 @@ static bool is_scanning(const struct follow *f)
 /* Returns when to ask for the next mark. */
 static uint64_t mark_at_us(const struct follow *f)
 {
-    return f->mark != MARK_NONE                 ? UINT64_MAX
-           : f->base.is_open && !is_scanning(f) ? 0
-           : f->changes.is_open                 ? f->point_at_us
-                                                : UINT64_MAX;
+    if (f->mark != MARK_NONE) {
+        return UINT64_MAX;
+    }
+    if (f->base.is_open && !is_scanning(f)) {
+        return 0; /* The base needs only a mark to end. */
+    }
+    return f->changes.is_open ? f->point_at_us : UINT64_MAX;
 }
 
 static int cluster_check(struct follow *f)
 {
     int status = backup_cluster_read(&f->changes.backup);
 
-    status = status == CTL_OK ? follow_rollback_check(f) : status;
+    if (status == CTL_OK) {
+        status = follow_rollback_check(f);
+    }
     f->check_at_us = backup_now_us() + CHECK_US;
     if (status == CTL_OK) {
         f->stall[0] = '\0';
@@ -125,7 +130,10 @@ static int mark_ask(struct follow *f)
     uint64_t now_us = backup_now_us();
     int status = cluster_check(f);
 
-    status = status == CTL_OK ? backup_errors_check(&f->changes.backup) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_errors_check(&f->changes.backup);
     if (status != CTL_OK) {
         return status;
     }
@@ -166,17 +174,21 @@ static int page_take(struct follow *f)
     if (status == CTL_OK && !f->changes.is_open) {
         f->progress_us = backup_now_us();
     }
-    return status == CTL_OK ? backup_out_write(&b->out, 0) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return backup_out_write(&b->out, 0);
 }
 
 /* Waits for changes, at most until `until_us`. Under load, waking up for each small
  * notification costs more than its changes do, so more of them gather in the socket. */
 static void changes_wait(struct follow *f, uint64_t now_us, uint64_t until_us)
 {
-    uint64_t ms = f->is_walking
-                      ? 0
-                      : KV_MIN((until_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX);
+    uint64_t ms = 0;
 
+    if (!f->is_walking) {
+        ms = KV_MIN((until_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX);
+    }
     ctl_loop_turn(f->ctl, ms);
     if (f->mark == MARK_NONE && f->queue.len > 0 && f->queue.len < GATHER_BYTES &&
         ms > GATHER_MS) {
@@ -191,9 +203,15 @@ static int follow_step(struct follow *f)
     int status = backup_errors_check(b);
     uint64_t now_us = backup_now_us(), next_us = mark_at_us(f);
 
-    status = status == CTL_OK ? follow_queue_write(f) : status;
-    if (status != CTL_OK || f->mark == MARK_RECEIVED) {
-        return status != CTL_OK ? status : mark_take(f);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = follow_queue_write(f);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (f->mark == MARK_RECEIVED) {
+        return mark_take(f);
     }
     if (now_us < f->retry_at_us) {
         changes_wait(f, now_us, f->retry_at_us);
@@ -208,6 +226,8 @@ static int follow_step(struct follow *f)
     if (!f->is_stopping && f->pos.len > 0 && follow_base_is_due(f)) {
         return follow_base_begin(f);
     }
+    /* The watch stops when its queue is full or it polls. If a mark is due, mark_ask()
+     * starts it instead. */
     if (b->watch == NULL && now_us >= b->watch_at_us && now_us < next_us) {
         return follow_watch_start(f);
     }
@@ -221,6 +241,7 @@ static int follow_step(struct follow *f)
         f->has_paged = false;
         return mark_ask(f);
     }
+    /* A mark may be overdue because the cluster was rolled back or replaced. */
     if (f->mark == MARK_ASKED && now_us >= f->check_at_us) {
         return cluster_check(f);
     }
@@ -277,7 +298,10 @@ static bool follow_turn(void *ctx)
 {
     struct follow *f = ctx;
 
-    return f->status == CTL_OK && status_take(f, follow_step(f));
+    if (f->status != CTL_OK) {
+        return false;
+    }
+    return status_take(f, follow_step(f));
 }
 
 /* After a signal, makes a point that has every write acknowledged before the signal.
@@ -363,9 +387,12 @@ static int options_parse(struct follow *f)
     const struct ctl *ctl = f->ctl;
     const char *every = ctl->values[CTL_OPT_EVERY],
                *keep = ctl->values[CTL_OPT_KEEP_FOR];
-    uint32_t every_ms = ctl_has(ctl, CTL_OPT_EVERY) ? ctl_time_parse(every) : EVERY_MS;
+    uint32_t every_ms = EVERY_MS;
     char span[TEXT_AMOUNT_BYTES];
 
+    if (ctl_has(ctl, CTL_OPT_EVERY)) {
+        every_ms = ctl_time_parse(every);
+    }
     if (every_ms < EVERY_MS_MIN || every_ms > FOLLOW_EVERY_MS_MAX) {
         return ctl_fail(
             CTL_USAGE,
@@ -394,6 +421,37 @@ static int options_parse(struct follow *f)
     return CTL_OK;
 }
 
+/* Connects, checks the cluster and the user's permissions, and opens the directory. */
+static int follow_prepare(struct follow *f)
+{
+    struct backup *b = &f->changes.backup;
+    int status = options_parse(f);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_loop_open(f->ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = cluster_find(f->ctl, FIND_QUIET, NULL);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_prepare(b);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (b->head.level < LEVEL_PROGRESS) {
+        return ctl_fail(
+            CTL_REFUSED,
+            "a continuous backup needs feature level %d, but the cluster has %u; "
+            "upgrade every node, then run: kvctl cluster upgrade",
+            LEVEL_PROGRESS, b->head.level);
+    }
+    return follow_resume(f, f->ctl->words[0]);
+}
+
 int ctl_backup_follow(struct ctl *ctl)
 {
     struct follow *f = arena_zalloc(&ctl->arena, sizeof *f);
@@ -414,19 +472,10 @@ int ctl_backup_follow(struct ctl *ctl)
     b->users = json_object();
     b->is_starved = b->filters == NULL || b->rows == NULL || b->users == NULL;
     ctl->is_long_running = true;
-    status = options_parse(f);
-    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
-    status = status == CTL_OK ? cluster_find(ctl, FIND_QUIET, NULL) : status;
-    status = status == CTL_OK ? backup_prepare(b) : status;
-    if (status == CTL_OK && b->head.level < LEVEL_PROGRESS) {
-        status = ctl_fail(
-            CTL_REFUSED,
-            "a continuous backup needs feature level %d, but the cluster has %u; "
-            "upgrade every node, then run: kvctl cluster upgrade",
-            LEVEL_PROGRESS, b->head.level);
+    status = follow_prepare(f);
+    if (status == CTL_OK) {
+        status = follow_run(f);
     }
-    status = status == CTL_OK ? follow_resume(f, ctl->words[0]) : status;
-    status = status == CTL_OK ? follow_run(f) : status;
     follow_watch_stop(f);
     follow_files_close(f);
     backup_dir_close(&f->dir);
@@ -447,17 +496,18 @@ int ctl_backup_unmonitor(struct ctl *ctl)
     /* Only the receiving node records this, and tells the nodes that it reaches. */
     int status = cluster_find(ctl, FIND_STATE, NULL);
 
-    if (status == CTL_OK) {
-        status = ctl_call(ctl, point_request(ctl_clock_ms(), 0), &r);
+    if (status != CTL_OK) {
+        return status;
     }
-    if (status == CTL_OK) {
-        kv_result_free(r);
-        if (ctl->format == CTL_JSON) {
-            cluster_find_json_print(ctl, json_pack("{sb}", "monitored", false));
-        } else {
-            printf(
-                "The cluster expects no recovery points until it records a new one.\n");
-        }
+    status = ctl_call(ctl, point_request(ctl_clock_ms(), 0), &r);
+    if (status != CTL_OK) {
+        return status;
     }
-    return status;
+    kv_result_free(r);
+    if (ctl->format == CTL_JSON) {
+        cluster_find_json_print(ctl, json_pack("{sb}", "monitored", false));
+    } else {
+        printf("The cluster expects no recovery points until it records a new one.\n");
+    }
+    return CTL_OK;
 }

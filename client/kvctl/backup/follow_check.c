@@ -61,8 +61,9 @@ int follow_point_withdraw(struct follow *f, int status)
 
     if (sent != CTL_OK) { /* After a signal, no last point may continue the chain. */
         follow_files_close(f);
+        return sent;
     }
-    return sent != CTL_OK ? sent : status;
+    return status;
 }
 
 /* ---- the chain ---- */
@@ -70,6 +71,7 @@ int follow_point_withdraw(struct follow *f, int status)
 static int damage_report(struct follow *f, const char *what, const char *rest)
 {
     struct backup *b = &f->changes.backup;
+    int status = BACKUP_RESTART;
 
     (void)snprintf(b->watch_why, sizeof b->watch_why, "%.450s%.50s", what, rest);
     follow_watch_stop(f); /* Its callback would replace the reason. */
@@ -77,15 +79,14 @@ static int damage_report(struct follow *f, const char *what, const char *rest)
     f->points = 0;
     f->is_damaged = true;
     f->verify_at_us = 0;
-    return follow_point_withdraw(
-        f,
-        f->damages < DAMAGES_MAX
-            ? BACKUP_RESTART
-            : ctl_fail(
-                  CTL_DATA,
-                  "%s, and new bases do not help; stop whatever else writes to %s, or "
-                  "use another directory",
-                  b->watch_why, f->dir.path));
+    if (f->damages >= DAMAGES_MAX) {
+        status = ctl_fail(
+            CTL_DATA,
+            "%s, and new bases do not help; stop whatever else writes to %s, or "
+            "use another directory",
+            b->watch_why, f->dir.path);
+    }
+    return follow_point_withdraw(f, status);
 }
 
 /* `now` is a new listing of the directory. */
@@ -129,13 +130,20 @@ int follow_files_check(struct follow *f)
     int status = backup_dir_path_check(&f->dir);
 
     f->files_at_us = backup_now_us() + FOLLOW_CHECK_US;
-    status = status == CTL_OK ? follow_lock(f, f->dir.path)
-                              : follow_point_withdraw(f, status);
-    f->wants_base |= faccessat(f->dir.fd, FOLLOW_NEW_BASE, F_OK, 0) == 0;
+    if (status == CTL_OK) {
+        status = follow_lock(f, f->dir.path);
+    } else {
+        status = follow_point_withdraw(f, status);
+    }
+    if (faccessat(f->dir.fd, FOLLOW_NEW_BASE, F_OK, 0) == 0) {
+        f->wants_base = true;
+    }
     if (status == CTL_OK && f->changes.is_open) {
         backup_dir_init(&now, f->dir.path, fcntl(f->dir.fd, F_DUPFD_CLOEXEC, 0));
         status = backup_dir_list(&now);
-        status = status == CTL_OK ? chain_compare(f, &now) : status;
+        if (status == CTL_OK) {
+            status = chain_compare(f, &now);
+        }
         backup_dir_close(&now);
     }
     return status;
@@ -177,7 +185,9 @@ int follow_verify(struct follow *f)
             w.problem[0] != '\0' ? w.problem : "the last recovery point cannot be read",
             "");
     }
-    f->wants_base |= f->dir.files[w.base].first_ms != base_ms;
+    if (f->dir.files[w.base].first_ms != base_ms) {
+        f->wants_base = true; /* The walk had to use an older base. */
+    }
     return CTL_OK;
 }
 
@@ -249,6 +259,8 @@ int follow_clock_check(struct follow *f)
     } else if (old.is_disputed && !clock->is_disputed) {
         ctl_say("this machine's clock agrees with the nodes' clocks again");
     }
+    /* If this run ends before its next base, the next run must not continue the
+     * chain. */
     if (clock->is_disputed || step_ms != 0) {
         int fd = openat(f->dir.fd, FOLLOW_WRONG_CLOCK,
                         O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -257,6 +269,7 @@ int follow_clock_check(struct follow *f)
             (void)close(fd);
         }
     }
+    /* Without a position, no file is open whose times the step could affect. */
     if (step_ms == 0 || f->pos.len == 0) {
         return CTL_OK;
     }

@@ -61,7 +61,10 @@ static int chain_add(struct follow *f, struct backup_dir_file file)
 {
     backup_dir_file_stat(&f->dir, &file);
     buf_append(&f->chain, &file, sizeof file);
-    return f->chain.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+    if (f->chain.error != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    return CTL_OK;
 }
 
 /* Writes and fsyncs all lines. A new file gets the name of the point at `point_ms`. */
@@ -77,7 +80,10 @@ static int file_commit(struct follow *f, struct follow_file *file, uint64_t poin
         backup_dir_file_path(&f->dir, &file->name, file->path);
         out->path = file->path;
     }
-    status = status == CTL_OK ? backup_out_end(out, point_ms) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_out_end(out, point_ms);
     if (status != CTL_OK) {
         return status;
     }
@@ -155,26 +161,44 @@ int follow_base_reject(struct follow *f, int status)
     return BACKUP_RETRY;
 }
 
-/* `end` is the point. Its link is 0 unless the change file has the point too. */
-static int base_end(struct follow *f, struct backup_end *end)
+/* Writes what follows the keys of the base, and gives the file its name. */
+static int base_commit(struct follow *f, struct backup_end *end)
 {
-    char time[BACKUP_TIME_BYTES], size[TEXT_AMOUNT_BYTES];
     struct backup *b = &f->base.backup;
     int status;
 
     b->end.rev = end->rev;
     status = backup_users_take(b, true);
-    status = status == CTL_OK ? backup_filters_take(b) : status;
-    if (status == CTL_OK) {
-        status = follow_base_reject(f, backup_sources_verify(b)); /* Of the filters. */
+    if (status != CTL_OK) {
+        return status;
     }
-    status = status == CTL_OK ? backup_errors_check(b) : status;
-    if (status == CTL_OK) {
-        end->after = f->last.link;
-        end->link = end->link != 0 ? end->link : b->head.id;
-        backup_write_end(&b->writer, end);
-        status = file_commit(f, &f->base, backup_point_ms(end));
+    status = backup_filters_take(b);
+    if (status != CTL_OK) {
+        return status;
     }
+    status = follow_base_reject(f, backup_sources_verify(b)); /* Of the filters. */
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_errors_check(b);
+    if (status != CTL_OK) {
+        return status;
+    }
+    end->after = f->last.link;
+    if (end->link == 0) {
+        end->link = b->head.id;
+    }
+    backup_write_end(&b->writer, end);
+    return file_commit(f, &f->base, backup_point_ms(end));
+}
+
+/* `end` is the point. Its link is 0 unless the change file has the point too. */
+static int base_end(struct follow *f, struct backup_end *end)
+{
+    char time[BACKUP_TIME_BYTES], size[TEXT_AMOUNT_BYTES];
+    const struct backup *b = &f->base.backup;
+    int status = base_commit(f, end);
+
     follow_base_close(f); /* After a failure too: keys cannot follow the filters. */
     if (status != CTL_OK) {
         return status;
@@ -217,15 +241,29 @@ static int changes_point(struct follow *f, struct backup_end *end)
     int status = backup_users_take(b, true);
     bool has_rows;
 
-    status = status == CTL_OK ? backup_filters_take(b) : status;
-    status = status == CTL_OK ? backup_errors_check(b) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_filters_take(b);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_errors_check(b);
+    if (status != CTL_OK) {
+        return status;
+    }
     has_rows = b->writer.tally.lines > f->point_lines;
     /* The rows reach the disk before their point. A reader can then tell damage before
      * a point from an end that a power loss has torn. */
-    status = status == CTL_OK ? backup_out_write(&b->out, 0) : status;
-    status = status == CTL_OK && has_rows ? backup_out_fsync(&b->out) : status;
+    status = backup_out_write(&b->out, 0);
     if (status != CTL_OK) {
         return status;
+    }
+    if (has_rows) {
+        status = backup_out_fsync(&b->out);
+        if (status != CTL_OK) {
+            return status;
+        }
     }
     if (pos_is_due(f, end, has_rows)) {
         f->saved = f->marked_pos;
@@ -235,7 +273,9 @@ static int changes_point(struct follow *f, struct backup_end *end)
     }
     end->link = backup_write_point(&b->writer, &line);
     f->point_lines = b->writer.tally.lines;
-    f->has_rows |= has_rows;
+    if (has_rows) {
+        f->has_rows = true;
+    }
     status = file_commit(f, &f->changes, backup_point_ms(end));
     if (status == CTL_OK) {
         f->last = *end;
@@ -284,10 +324,17 @@ int follow_point_write(struct follow *f)
         return status;
     }
     point_describe(f, &end);
-    status = f->changes.is_open ? changes_point(f, &end) : CTL_OK;
-    if (status != CTL_OK || f->mark_ends_base) {
-        return status != CTL_OK ? status : base_end(f, &end);
+    if (f->changes.is_open) {
+        status = changes_point(f, &end);
+        if (status != CTL_OK) {
+            return status;
+        }
     }
+    if (f->mark_ends_base) {
+        return base_end(f, &end);
+    }
+    /* Besides its size and age, a file ends when its header no longer fits: the header
+     * states the feature level, and whether lines may list bits. */
     if (b->writer.tally.bytes >= step_size(FILE_BYTES) ||
         b->head.level != f->file_level ||
         (json_object_size(b->rows) > 0 && !b->head.has_bits) ||
@@ -316,8 +363,12 @@ int follow_prune(struct follow *f)
         &f->dir, backup_clock_ms(&b->out.clock), f->keep_ms,
         f->has_clock_jumped ? b->head.every_ms : FOLLOW_EVERY_MS_MAX, &wait_ms);
     status = backup_dir_prune(&f->dir, from_ms, &is_done);
-    f->prune_at_us =
-        is_done ? now_us + KV_MIN(wait_ms, (uint64_t)FOLLOW_DAY_MS) * 1000 : 0;
+    if (is_done) {
+        f->prune_at_us = now_us + KV_MIN(wait_ms, (uint64_t)FOLLOW_DAY_MS) * 1000;
+    } else {
+        f->prune_at_us =
+            0; /* A reader holds the directory, so the next point retries. */
+    }
     return status;
 }
 
@@ -335,7 +386,10 @@ static int dir_lock(struct follow *f, const char *path)
             path, strerror(errno));
     }
     status = follow_lock(f, path);
-    status = status == CTL_OK ? backup_dir_open(&f->dir, f->ctl, path) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_dir_open(&f->dir, f->ctl, path);
     if (status != CTL_OK) {
         return status;
     }
@@ -352,19 +406,35 @@ static int dir_lock(struct follow *f, const char *path)
     return CTL_OK;
 }
 
+/* Returns 0 or an errno. */
+static int file_and_dir_fsync(int fd, int dir_fd)
+{
+    if (fsync(fd) != 0) {
+        return errno;
+    }
+    if (fsync(dir_fd) != 0) {
+        return errno;
+    }
+    return 0;
+}
+
 /* The previous process may have been killed before its last point was on disk. */
 static int last_point_fsync(struct follow *f, const struct backup_dir_file *file)
 {
     char path[PATH_MAX];
     int fd = backup_dir_file_open(&f->dir, file, path);
-    int error = fd >= 0 && fsync(fd) == 0 && fsync(f->dir.fd) == 0 ? 0 : errno;
+    int error;
 
-    if (fd >= 0) {
+    if (fd < 0) {
+        error = errno;
+    } else {
+        error = file_and_dir_fsync(fd, f->dir.fd);
         (void)close(fd);
     }
-    return error == 0 || error == EINVAL
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "cannot fsync %s: %s", path, strerror(error));
+    if (error != 0 && error != EINVAL) {
+        return ctl_fail(CTL_DATA, "cannot fsync %s: %s", path, strerror(error));
+    }
+    return CTL_OK;
 }
 
 static int chain_continue(struct follow *f, const struct backup_walk *w)
@@ -380,24 +450,34 @@ static int chain_continue(struct follow *f, const struct backup_walk *w)
     f->base_bytes = files[w->base].bytes;
     for (size_t i = w->base + 1; i < f->dir.count; i++) {
         f->changes_bytes += files[i].bytes;
-        f->wants_base |= files[i].is_base; /* The walk could not use it. */
+        if (files[i].is_base) {
+            f->wants_base = true; /* The walk could not use it. */
+        }
     }
     for (size_t i = w->base; i < f->dir.count && status == CTL_OK; i++) {
         status = chain_add(f, files[i]);
     }
-    f->wants_base |=
-        backup_clock_ms(&f->changes.backup.out.clock) > f->last_ms + STOP_MS_MAX;
+    if (backup_clock_ms(&f->changes.backup.out.clock) > f->last_ms + STOP_MS_MAX) {
+        f->wants_base = true;
+    }
     ctl_say("resuming after the recovery point %s",
             backup_time_text(backup_point_ms(&w->end), time));
-    return status == CTL_OK ? changes_begin(f) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return changes_begin(f);
 }
 
 int follow_resume(struct follow *f, const char *path)
 {
     uint64_t cluster = f->changes.backup.head.cluster;
     struct backup_walk *w = arena_zalloc(&f->ctl->arena, sizeof *w);
-    int status = w != NULL ? dir_lock(f, path) : ctl_fail(CTL_DATA, "out of memory");
+    int status;
 
+    if (w == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = dir_lock(f, path);
     if (status != CTL_OK) {
         return status;
     }
@@ -421,6 +501,8 @@ int follow_resume(struct follow *f, const char *path)
                 f->dir.path);
         return follow_point_withdraw(f, CTL_OK);
     }
+    /* New files must sort after all existing ones, even after those that are
+     * unusable. */
     f->last_ms =
         KV_MAX(backup_point_ms(&w->end), f->dir.files[f->dir.count - 1].first_ms);
     if (w->problem[0] != '\0' ||
@@ -438,5 +520,8 @@ int follow_resume(struct follow *f, const char *path)
     } else {
         status = chain_continue(f, w);
     }
-    return status == CTL_OK ? follow_prune(f) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return follow_prune(f);
 }

@@ -71,9 +71,10 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
 
         backup_change_push(&f->queue, &change);
     }
-    b->is_starved |=
-        f->queue.error != 0 ||
-        (batch->pos.len == 0 && (batch->events_count > 0 || batch->marked));
+    if (f->queue.error != 0 ||
+        (batch->pos.len == 0 && (batch->events_count > 0 || batch->marked))) {
+        b->is_starved = true;
+    }
     if (batch->pos.len > 0 && batch->pos.len <= sizeof f->pos.data) {
         f->pos.len = batch->pos.len;
         memcpy(f->pos.data, batch->pos.data, batch->pos.len);
@@ -124,10 +125,11 @@ static int file_flush(struct follow_file *file)
 {
     struct backup_out *out = &file->backup.out;
 
-    return file->is_open &&
-                   (backup_out_waiting(out) >= WRITE_BYTES || out->text.error != 0)
-               ? backup_out_write(out, 0)
-               : CTL_OK;
+    if (file->is_open &&
+        (backup_out_waiting(out) >= WRITE_BYTES || out->text.error != 0)) {
+        return backup_out_write(out, 0);
+    }
+    return CTL_OK;
 }
 
 static bool base_has_passed(const struct follow *f, struct kv_bytes key)
@@ -147,7 +149,10 @@ static int held_write(struct follow *f, const struct backup_held *held)
         backup_change_write(&f->base.backup, &held->change);
     }
     status = file_flush(&f->changes);
-    return status == CTL_OK ? file_flush(&f->base) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return file_flush(&f->base);
 }
 
 static int change_hold(struct follow *f, const struct backup_change *change)

@@ -105,6 +105,23 @@ static void line_wrong(struct import *im, int status, uint64_t line, const char 
     }
 }
 
+static int failure_status(const struct kv_result *r)
+{
+    if (r->outcome == KV_UNKNOWN) {
+        return CTL_UNKNOWN;
+    }
+    switch (r->error) {
+    case KV_ERR_CONNECT:
+        return CTL_CONNECT;
+    case KV_ERR_DENIED:
+        return CTL_AUTH;
+    case KV_ERR_BAD_REQUEST:
+        return CTL_USAGE;
+    default:
+        return CTL_REFUSED;
+    }
+}
+
 static void on_put(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct import_slot *slot = ctx;
@@ -115,18 +132,15 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
     uv_stop(im->loop); /* Lets the caller of uv_run() check its condition. */
     if (r->error == 0) {
         slot->line = 0;
-        im->imported += !im->put.has_if_rev || r->swapped;
-        im->left.there += im->put.has_if_rev && !r->swapped;
+        if (im->put.has_if_rev && !r->swapped) {
+            im->left.there++;
+        } else {
+            im->imported++;
+        }
         return;
     }
     /* The slot stays occupied, so that lines_done() excludes this line. */
-    line_wrong(im,
-               r->outcome == KV_UNKNOWN         ? CTL_UNKNOWN
-               : r->error == KV_ERR_CONNECT     ? CTL_CONNECT
-               : r->error == KV_ERR_DENIED      ? CTL_AUTH
-               : r->error == KV_ERR_BAD_REQUEST ? CTL_USAGE
-                                                : CTL_REFUSED,
-               slot->line, r->text);
+    line_wrong(im, failure_status(r), slot->line, r->text);
 }
 
 static uint64_t hash_of(struct kv_view key)
@@ -150,7 +164,9 @@ static void import_look(struct import *im)
         im->is_dropped = im->ctl->ended_by != 0; /* A second signal. */
         im->ctl->ended_by = signal;
         im->is_ended = true;
-        im->status = im->status != CTL_OK ? im->status : CTL_UNKNOWN;
+        if (im->status == CTL_OK) {
+            im->status = CTL_UNKNOWN;
+        }
     }
 }
 
@@ -165,8 +181,11 @@ static struct import_slot *slot_take(struct import *im, uint64_t hash)
         for (uint32_t i = 0; i < im->flight_max; i++) {
             struct import_slot *slot = &im->slots[i];
 
-            clashes = clashes || (slot->line != 0 && slot->hash == hash);
-            found = slot->line == 0 ? slot : found;
+            if (slot->line == 0) {
+                found = slot;
+            } else if (slot->hash == hash) {
+                clashes = true;
+            }
         }
         if (found != NULL && !clashes) {
             return found;
@@ -180,9 +199,13 @@ static struct import_slot *slot_take(struct import *im, uint64_t hash)
 static void lost_count(struct import *im)
 {
     for (uint32_t i = 0; i < RECORD_LOSSES; i++) {
-        if ((im->record.lost & 1u << i) != 0 && im->lost[i].count++ == 0) {
+        if ((im->record.lost & 1u << i) == 0) {
+            continue;
+        }
+        if (im->lost[i].count == 0) {
             im->lost[i].line = im->objects.begin;
         }
+        im->lost[i].count++;
     }
 }
 
@@ -202,7 +225,9 @@ static void record_put(struct import *im)
     while (rc == KV_ERR_BUSY && im->flight > 0 && !im->is_ended) {
         (void)uv_run(im->loop, UV_RUN_ONCE); /* 64 MiB are queued for a node. */
         import_look(im);
-        rc = im->is_ended ? rc : kv_start(im->client, request, on_put, slot);
+        if (!im->is_ended) {
+            rc = kv_start(im->client, request, on_put, slot);
+        }
     }
     if (rc != 0) { /* Only the first failure is reported. */
         line_wrong(im, CTL_DATA, im->objects.begin, kv_last_error(im->client));
@@ -303,10 +328,16 @@ static bool input_read(struct import *im)
 {
     bool is_first = im->bytes_read == 0;
     size_t took = 0;
+    bool has_input;
 
     im->text_at = 0;
     im->text_end = 0;
-    if (is_first ? !input_begin(im) : !raw_read(im)) {
+    if (is_first) {
+        has_input = input_begin(im);
+    } else {
+        has_input = raw_read(im);
+    }
+    if (!has_input) {
         return false;
     }
     took =
@@ -326,7 +357,10 @@ static enum objects_found object_find(struct import *im)
 
     while (found == OBJECTS_NONE) {
         if (im->text_at == im->text_end && !input_read(im)) {
-            return im->is_ended ? OBJECTS_NONE : objects_end(&im->objects);
+            if (im->is_ended) {
+                return OBJECTS_NONE;
+            }
+            return objects_end(&im->objects);
         }
         im->text_at += objects_take(&im->objects, im->text + im->text_at,
                                     im->text_end - im->text_at, &found);
@@ -413,8 +447,10 @@ static int import_open(struct import *im)
         kv_keep_slow_connections(im->client, ctl->timeout_ms);
         return CTL_OK;
     }
-    return rc == KV_ERR_INVALID ? ctl_endpoints_wrong(ctl)
-                                : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+    if (rc == KV_ERR_INVALID) {
+        return ctl_endpoints_wrong(ctl);
+    }
+    return ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
 }
 
 /* Opens the file or stdin. Returns CTL_OK, or prints an error and returns an exit
@@ -425,12 +461,19 @@ static int input_open(struct import *im)
     int status = source_file(im->ctl, path, &im->file);
     struct stat about = {0};
 
-    im->name = strcmp(path, "-") == 0 ? "stdin" : ctl_escape(im->ctl, kv_str(path));
-    if (status == CTL_OK && fstat(im->file, &about) == 0 && S_ISREG(about.st_mode)) {
+    if (strcmp(path, "-") == 0) {
+        im->name = "stdin";
+    } else {
+        im->name = ctl_escape(im->ctl, kv_str(path));
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (fstat(im->file, &about) == 0 && S_ISREG(about.st_mode)) {
         im->file_bytes = (uint64_t)about.st_size;
     }
-    im->is_backup = status == CTL_OK && S_ISDIR(about.st_mode);
-    return status;
+    im->is_backup = S_ISDIR(about.st_mode);
+    return CTL_OK;
 }
 
 static void left_print(const struct import *im, uint64_t count, const char *why)

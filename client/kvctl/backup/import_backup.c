@@ -23,7 +23,9 @@ static int line_put(void *ctx, const struct backup_line *l)
     if (l->kind == BACKUP_SKIPPED) {
         return putter_turn(&m->putter);
     }
-    m->chosen += l->kind == BACKUP_KEY;
+    if (l->kind == BACKUP_KEY) {
+        m->chosen++;
+    }
     return putter_put(&m->putter, l);
 }
 
@@ -73,10 +75,18 @@ int import_backup(struct ctl *ctl, int fd, struct kv_view first)
     }
     m->prefix = kv_str(ctl->words_count > 1 ? ctl->words[1] : "");
     status = source_open_prefix(&m->source, ctl, ctl->words[0], fd, first, m->prefix);
-    status = status != CTL_OK ? status : putter_init(&m->putter, ctl, &m->source);
-    status = status != CTL_OK ? status : ctl_fence(ctl, &m->putter.put);
-    status = status != CTL_OK ? status : ctl_loop_open(ctl);
-    status = status != CTL_OK ? status : ctl_open(ctl);
+    if (status == CTL_OK) {
+        status = putter_init(&m->putter, ctl, &m->source);
+    }
+    if (status == CTL_OK) {
+        status = ctl_fence(ctl, &m->putter.put);
+    }
+    if (status == CTL_OK) {
+        status = ctl_loop_open(ctl);
+    }
+    if (status == CTL_OK) {
+        status = ctl_open(ctl);
+    }
     if (status == CTL_OK) {
         m->putter.put.has_if_rev = ctl_has(ctl, CTL_OPT_MISSING);
         status = putter_end(&m->putter, source_walk(&m->source, line_put, m));

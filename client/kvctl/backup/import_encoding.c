@@ -52,9 +52,11 @@ const char *utf_detect(struct ctl *ctl, struct kv_bytes head, const char *comman
 
         if (head.len >= row->at + row->len &&
             memcmp(head.data + row->at, row->bytes, row->len) == 0) {
-            return row->filter == NULL ? row->what
-                                       : ctl_text(ctl, "%s; try: %s FILE | kvctl %s -",
-                                                  row->what, row->filter, command);
+            if (row->filter == NULL) {
+                return row->what;
+            }
+            return ctl_text(ctl, "%s; try: %s FILE | kvctl %s -", row->what,
+                            row->filter, command);
         }
     }
     return NULL;

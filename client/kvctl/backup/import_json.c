@@ -73,9 +73,13 @@ static enum objects_list list_of(const struct objects *o)
     const char *name = o->text + o->name;
     size_t left = o->len - o->name;
 
-    return left > 5 && memcmp(name, "\"kvs\"", 5) == 0     ? OBJECTS_KVS
-           : left > 7 && memcmp(name, "\"items\"", 7) == 0 ? OBJECTS_ITEMS
-                                                           : OBJECTS_LINES;
+    if (left > 5 && memcmp(name, "\"kvs\"", 5) == 0) {
+        return OBJECTS_KVS;
+    }
+    if (left > 7 && memcmp(name, "\"items\"", 7) == 0) {
+        return OBJECTS_ITEMS;
+    }
+    return OBJECTS_LINES;
 }
 
 static enum objects_found in_string(struct objects *o, char c)
@@ -123,8 +127,11 @@ static enum objects_found in_object(struct objects *o, char c)
             return OBJECTS_NONE;
         }
     }
-    o->depth += is_open;
-    o->depth -= c == '}' || c == ']';
+    if (is_open) {
+        o->depth++;
+    } else if (c == '}' || c == ']') {
+        o->depth--;
+    }
     return o->depth == 0 ? OBJECTS_ONE : OBJECTS_NONE;
 }
 
@@ -142,7 +149,10 @@ static enum objects_found step(struct objects *o, char c)
         return OBJECTS_NONE;
     }
     /* Leave space for a frame's "null" and for an object's first character. */
-    return o->len + 8 >= o->room ? OBJECTS_LONG : in_object(o, c);
+    if (o->len + 8 >= o->room) {
+        return OBJECTS_LONG;
+    }
+    return in_object(o, c);
 }
 
 size_t objects_take(struct objects *o, const char *in, size_t len,
@@ -154,8 +164,12 @@ size_t objects_take(struct objects *o, const char *in, size_t len,
     while (at < len && *out == OBJECTS_NONE) {
         char c = in[at++];
 
-        *out = o->line <= o->skip ? OBJECTS_NONE : step(o, c);
-        o->line += c == o->newline;
+        if (o->line > o->skip) {
+            *out = step(o, c);
+        }
+        if (c == o->newline) {
+            o->line++;
+        }
     }
     if (*out == OBJECTS_ONE) {
         o->end = o->line;
@@ -186,13 +200,16 @@ enum objects_found objects_end(struct objects *o)
         return OBJECTS_NONE;
     }
     o->begin = o->listing;
-    o->resume = o->frame_len > 0 ? o->resume : o->line;
+    if (o->frame_len == 0) {
+        o->resume = o->line;
+    }
     return OBJECTS_CUT;
 }
 
 uint64_t objects_lines(const struct objects *o)
 {
-    return o->depth > 0 || o->in_text || o->frame_len > 0 || o->line == o->end
-               ? o->resume - 1
-               : o->line - 1;
+    if (o->depth > 0 || o->in_text || o->frame_len > 0 || o->line == o->end) {
+        return o->resume - 1;
+    }
+    return o->line - 1;
 }

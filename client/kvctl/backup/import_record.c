@@ -94,17 +94,21 @@ static const char *words_of(struct ctl *ctl, struct kv_view text)
  * "". */
 static const char *table_hint(struct ctl *ctl, struct kv_view text)
 {
-    const char *format = memchr(text.data, '\t', text.len) != NULL  ? "--itsv"
-                         : memchr(text.data, ';', text.len) != NULL ? "--icsv --ifs ';'"
-                         : memchr(text.data, ',', text.len) != NULL ? "--icsv"
-                                                                    : NULL;
+    const char *format;
 
-    return format == NULL
-               ? ""
-               : ctl_text(ctl,
-                          ". For columns named key and value: mlr %s --ojsonl "
-                          "-S cat FILE | kvctl import -",
-                          format);
+    if (memchr(text.data, '\t', text.len) != NULL) {
+        format = "--itsv";
+    } else if (memchr(text.data, ';', text.len) != NULL) {
+        format = "--icsv --ifs ';'";
+    } else if (memchr(text.data, ',', text.len) != NULL) {
+        format = "--icsv";
+    } else {
+        return "";
+    }
+    return ctl_text(ctl,
+                    ". For columns named key and value: mlr %s --ojsonl "
+                    "-S cat FILE | kvctl import -",
+                    format);
 }
 
 static const char *error_text(struct ctl *ctl, const struct objects *o,
@@ -112,6 +116,7 @@ static const char *error_text(struct ctl *ctl, const struct objects *o,
 {
     uint64_t line = o->begin + (uint64_t)KV_MAX(error->line, 1) - 1;
     struct kv_view text = objects_text(o);
+    const char *place = "";
 
     if (memchr(text.data, '\0', text.len) != NULL) {
         return "contains NUL bytes; this part of the file is damaged, or UTF-16 "
@@ -126,11 +131,11 @@ static const char *error_text(struct ctl *ctl, const struct objects *o,
     case json_error_out_of_memory:
         return "out of memory";
     default:
+        if (line != o->begin) {
+            place = ctl_text(ctl, " in line %llu", (unsigned long long)line);
+        }
         return ctl_text(ctl, "invalid JSON: %s%s. " LINE_LOOKS,
-                        ctl_escape(ctl, kv_str(error->text)),
-                        line == o->begin
-                            ? ""
-                            : ctl_text(ctl, " in line %llu", (unsigned long long)line));
+                        ctl_escape(ctl, kv_str(error->text)), place);
     }
 }
 
@@ -146,11 +151,17 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
         return NULL;
     }
     if (found == OBJECTS_TEXT && memchr(text.data, '\0', text.len) == NULL) {
+        const char *hint = "";
+
+        if (o->end ==
+            0) { /* No object precedes this line, so it may be a table's header. */
+            hint = table_hint(ctl, text);
+        }
         *out_why = ctl_text(
             ctl,
             "\"%s\" is not a JSON object; is the file plain text or CSV? " LINE_LOOKS
             "%s",
-            words_of(ctl, text), o->end == 0 ? table_hint(ctl, text) : "");
+            words_of(ctl, text), hint);
         return NULL;
     }
     /* Other programs write integers that exceed jansson's range. */
@@ -158,10 +169,12 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
         text.data, text.len,
         JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, &error);
     if (object == NULL) {
-        *out_why = found == OBJECTS_LONG &&
-                           json_error_code(&error) == json_error_premature_end_of_input
-                       ? "the JSON object exceeds 8 MiB; a value has at most 1 MiB"
-                       : error_text(ctl, o, &error);
+        if (found == OBJECTS_LONG &&
+            json_error_code(&error) == json_error_premature_end_of_input) {
+            *out_why = "the JSON object exceeds 8 MiB; a value has at most 1 MiB";
+        } else {
+            *out_why = error_text(ctl, o, &error);
+        }
     }
     return object;
 }
@@ -184,14 +197,15 @@ static bool is_default(const json_t *value)
 {
     const char *text = json_string_value(value);
 
-    return text == NULL ? json_number_value(value) == 0
-                        : text[0] == '\0' || strcmp(text, "0") == 0 ||
-                              strcmp(text, "default") == 0;
+    if (text == NULL) {
+        return json_number_value(value) == 0;
+    }
+    return text[0] == '\0' || strcmp(text, "0") == 0 || strcmp(text, "default") == 0;
 }
 
 /* Suggests a jq command that converts an object without a key field; otherwise "". */
-static const char *shape_hint(struct ctl *ctl, const json_t *object,
-                              enum objects_list list, const char *name)
+static const char *shape_hint(const json_t *object, enum objects_list list,
+                              const char *name)
 {
     const json_t *value = json_object_get(object, name);
 
@@ -202,14 +216,13 @@ static const char *shape_hint(struct ctl *ctl, const json_t *object,
     if (list == OBJECTS_LINES && json_is_object(json_array_get(value, 0))) {
         return ". For an array in a field: jq -c '.FIELD[]' FILE | kvctl import -";
     }
-    return ctl_text(ctl,
-                    ". For records: jq -c '%s{key: \"user/\\(.id)\", value: tojson}' "
-                    "FILE%s",
-                    list == OBJECTS_ARRAY ? ".[] | " : "",
-                    list == OBJECTS_ARRAY
-                        ? ""
-                        : "; for one object of names and values: jq -c "
-                          "'to_entries[] | .value |= tostring' FILE");
+    if (list == OBJECTS_ARRAY) {
+        return ". For records: jq -c '.[] | {key: \"user/\\(.id)\", value: tojson}' "
+               "FILE";
+    }
+    return ". For records: jq -c '{key: \"user/\\(.id)\", value: tojson}' FILE; for "
+           "one object of names and values: jq -c 'to_entries[] | .value |= tostring' "
+           "FILE";
 }
 
 static const char *field_unknown(struct ctl *ctl, const json_t *object,
@@ -238,7 +251,7 @@ static const char *field_unknown(struct ctl *ctl, const json_t *object,
         }
     }
     return ctl_text(ctl, "unknown field \"%s\". " LINE_LOOKS "%s", shown,
-                    shape_hint(ctl, object, list, name));
+                    shape_hint(object, list, name));
 }
 
 /* Returns NULL, or an error text for a field that the format does not have. */
@@ -260,7 +273,9 @@ static const char *fields_check(struct ctl *ctl, const json_t *object, enum form
         if (row == NULL) {
             return field_unknown(ctl, object, list, name);
         }
-        *out_lost |= is_default(value) ? 0 : row->lost;
+        if (!is_default(value)) {
+            *out_lost |= row->lost;
+        }
     }
     return NULL;
 }
@@ -316,9 +331,10 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
     }
     *out = kv_mem(data, is_long ? 0 : len);
     *p->is_long = *p->is_long || is_long;
-    return is_long && !p->may_be_long
-               ? ctl_text(ctl, "\"%s\" is longer than %zu bytes", name, p->most)
-               : NULL;
+    if (is_long && !p->may_be_long) {
+        return ctl_text(ctl, "\"%s\" is longer than %zu bytes", name, p->most);
+    }
+    return NULL;
 }
 
 /* Decides whether another store's strings are still base64. Returns NULL, or an error
@@ -370,9 +386,11 @@ static const char *part_read(struct ctl *ctl, const json_t *object,
     if (p->is_foreign) {
         why = coding_read(ctl, p, text, r);
     }
-    return why != NULL ? why
-                       : string_read(ctl, p, p->name, text,
-                                     p->is_foreign && r->coding == RECORD_BASE64, out);
+    if (why != NULL) {
+        return why;
+    }
+    return string_read(ctl, p, p->name, text,
+                       p->is_foreign && r->coding == RECORD_BASE64, out);
 }
 
 /* Reads the TTL; 0 if there is none. Returns NULL or an error text. */
@@ -398,12 +416,20 @@ const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list
 {
     enum form form = form_of(object, list);
     bool is_api = form == CONSUL_API;
-    const struct part key = {is_api ? "Key" : "key", "key_b64",  form == ETCD,
-                             RECORD_KEY_MAX,         out->bytes, form != KVCTL,
-                             &out->is_long};
-    const struct part value = {
-        is_api ? "Value" : "value",      "value_b64",   form != KVCTL, RECORD_VALUE_MAX,
-        out->bytes + RECORD_KEY_MAX + 2, form != KVCTL, &out->is_long};
+    const struct part key = {.name = is_api ? "Key" : "key",
+                             .coded = "key_b64",
+                             .is_foreign = form == ETCD,
+                             .most = RECORD_KEY_MAX,
+                             .bytes = out->bytes,
+                             .may_be_long = form != KVCTL,
+                             .is_long = &out->is_long};
+    const struct part value = {.name = is_api ? "Value" : "value",
+                               .coded = "value_b64",
+                               .is_foreign = form != KVCTL,
+                               .most = RECORD_VALUE_MAX,
+                               .bytes = out->bytes + RECORD_KEY_MAX + 2,
+                               .may_be_long = form != KVCTL,
+                               .is_long = &out->is_long};
     const json_t *text = json_object_get(object, value.name);
     const char *why;
 
@@ -428,9 +454,14 @@ const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list
     /* Consul's API writes an empty value as null, and etcd omits it. */
     if ((is_api && json_is_null(text)) || (form == ETCD && text == NULL)) {
         out->value = kv_mem("", 0);
-        out->lost |= text == NULL ? RECORD_LOSS(VALUE) : 0;
+        if (text == NULL) {
+            out->lost |= RECORD_LOSS(VALUE);
+        }
     } else {
         why = part_read(ctl, object, &value, out, &out->value);
     }
-    return why == NULL ? ttl_read(object, &out->ttl_ms) : why;
+    if (why != NULL) {
+        return why;
+    }
+    return ttl_read(object, &out->ttl_ms);
 }

@@ -129,7 +129,7 @@ static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id,
 {
     struct kv_request request = kv_request_make(op, kv_nil());
     const struct kv_result *r;
-    const char *told;
+    const char *told = "";
     int status;
 
     request.lock_token = id;
@@ -137,8 +137,12 @@ static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id,
     if (status != CTL_OK) {
         return status;
     }
-    status = r->error != 0 ? ctl_result_fail(ctl, r) : CTL_OK;
-    told = r->told.len > 0 ? ctl_escape(ctl, r->told) : "";
+    if (r->error != 0) {
+        status = ctl_result_fail(ctl, r);
+    }
+    if (r->told.len > 0) {
+        told = ctl_escape(ctl, r->told);
+    }
     out->epoch = r->epoch;
     out->was_so = strstr(told, "already") != NULL;
     out->is_waiting = ctl_restore_id_find(told) == MAP_AWAITS_RESTORE;
@@ -152,7 +156,10 @@ int ctl_restore_close(struct ctl *ctl, uint64_t id, bool *out_again)
     int status = closed_set(ctl, KV_OP_CLOSE, id, &reply);
 
     *out_again = reply.was_so;
-    return status == CTL_OK ? epoch_wait(ctl, reply.epoch, "closed") : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return epoch_wait(ctl, reply.epoch, "closed");
 }
 
 int ctl_restore_undo_close(struct ctl *ctl, uint64_t id)
@@ -160,7 +167,10 @@ int ctl_restore_undo_close(struct ctl *ctl, uint64_t id)
     struct closed_reply reply = {0};
     int status = closed_set(ctl, KV_OP_OPEN, id, &reply);
 
-    return status == CTL_OK ? epoch_wait(ctl, reply.epoch, "open") : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return epoch_wait(ctl, reply.epoch, "open");
 }
 
 int ctl_restore_open(struct ctl *ctl, uint64_t id)
@@ -171,14 +181,20 @@ int ctl_restore_open(struct ctl *ctl, uint64_t id)
     if (status == CTL_OK && reply.is_waiting) {
         status = closed_set(ctl, KV_OP_OPEN, MAP_AWAITS_RESTORE, &reply);
     }
-    return status == CTL_OK ? epoch_wait(ctl, reply.epoch, "open") : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return epoch_wait(ctl, reply.epoch, "open");
 }
 
 uint64_t ctl_restore_id_find(const char *error)
 {
     const char *id = strstr(error, "(id ");
 
-    return id == NULL ? 0 : strtoull(id + strlen("(id "), NULL, 16);
+    if (id == NULL) {
+        return 0;
+    }
+    return strtoull(id + strlen("(id "), NULL, 16);
 }
 
 /* The error for a wrong ID contains the right one. */
@@ -193,8 +209,14 @@ int ctl_restore_which(struct ctl *ctl, uint64_t *out_id)
     if (status != CTL_OK) {
         return status;
     }
-    *out_id = r->error == KV_ERR_BAD_REQUEST ? ctl_restore_id_find(r->text) : 0;
-    status = r->error != 0 && *out_id == 0 ? ctl_result_fail(ctl, r) : CTL_OK;
+    if (r->error == KV_ERR_BAD_REQUEST) {
+        *out_id = ctl_restore_id_find(r->text);
+    } else {
+        *out_id = 0;
+    }
+    if (r->error != 0 && *out_id == 0) {
+        status = ctl_result_fail(ctl, r);
+    }
     kv_result_free(r);
     return status;
 }

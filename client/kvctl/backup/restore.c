@@ -135,10 +135,14 @@ static int empty_probe(struct restore *re)
     if (status != CTL_OK) {
         return status;
     }
-    if (!says_closed(r)) {
-        status = r->error != 0 ? ctl_result_fail(re->ctl, r) : empty_check(re, r);
-    } else if (ctl_restore_id_find(r->text) == MAP_AWAITS_RESTORE) {
-        status = awaited_check(re);
+    if (says_closed(r)) {
+        if (ctl_restore_id_find(r->text) == MAP_AWAITS_RESTORE) {
+            status = awaited_check(re);
+        }
+    } else if (r->error != 0) {
+        status = ctl_result_fail(re->ctl, r);
+    } else {
+        status = empty_check(re, r);
     }
     kv_result_free(r);
     return status;
@@ -149,7 +153,10 @@ static int cluster_check(struct restore *re)
     const struct kv_result *r;
     int status = empty_probe(re);
 
-    status = status != CTL_OK ? status : restore_call(re->ctl, kv_status(), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = restore_call(re->ctl, kv_status(), &r);
     if (status != CTL_OK) {
         return status;
     }
@@ -169,7 +176,10 @@ static int cluster_check(struct restore *re)
                      LEVEL_NUMBERS, r->cluster->level));
     }
     kv_result_free(r);
-    return status != CTL_OK ? status : restore_users_check(re->ctl, &re->source);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return restore_users_check(re->ctl, &re->source);
 }
 
 struct first {
@@ -317,7 +327,9 @@ static int restore_run(struct restore *re)
     bool can_resume = false;
     int status = cluster_check(re);
 
-    status = status != CTL_OK ? status : cluster_close(re, &can_resume);
+    if (status == CTL_OK) {
+        status = cluster_close(re, &can_resume);
+    }
     if (status == CTL_OK && re->is_resumed) {
         ctl_say("resuming an interrupted restore of this backup");
     }
@@ -328,6 +340,7 @@ static int restore_run(struct restore *re)
         status = restore_users_put(ctl, &re->source, re->users, re->kept);
     }
     if (status != CTL_OK) {
+        /* Opening the cluster now would show a partial restore to its clients. */
         if (can_resume) {
             ctl_say("the cluster stays closed; resume with: kvctl restore %s",
                     re->source.word);
@@ -344,10 +357,14 @@ static int restore_run(struct restore *re)
             re->source.word);
     }
     report(re);
+    /* The old cluster had a continuous backup, so this one should get one too. */
     if (re->source.head.every_ms != 0) {
         status = ctl_points_expect(ctl, re->source.head.every_ms);
     }
-    return status != CTL_OK ? status : ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
 }
 
 /* Reads the cluster's ID. This fails early, before a long file is verified, if the
@@ -357,7 +374,9 @@ static int cluster_id_read(struct restore *re)
     const struct kv_result *r;
     int status = cluster_find(re->ctl, FIND_QUIET, NULL);
 
-    status = status != CTL_OK ? status : ctl_call(re->ctl, kv_status(), &r);
+    if (status == CTL_OK) {
+        status = ctl_call(re->ctl, kv_status(), &r);
+    }
     if (status == CTL_OK) {
         re->cluster = r->cluster->id;
         kv_result_free(r);
@@ -376,7 +395,10 @@ static int abandon(struct ctl *ctl)
     uint64_t id = 0;
     int status = cluster_find(ctl, FIND_CHANGE, NULL);
 
-    status = status != CTL_OK ? status : ctl_restore_which(ctl, &id);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_restore_which(ctl, &id);
     if (status != CTL_OK) {
         return status;
     }
@@ -386,6 +408,7 @@ static int abandon(struct ctl *ctl)
     }
     id_text = ctl_text(ctl, "%016llx", (unsigned long long)id);
     is_named = ctl->words_count > 0 && strcmp(ctl->words[0], id_text) == 0;
+    /* A cluster that was bootstrapped closed has this ID instead of a backup's. */
     if (!is_named && id == MAP_AWAITS_RESTORE) {
         return refuse(ctl_text(
             ctl,
@@ -421,7 +444,10 @@ static int restore(struct ctl *ctl)
     *re = (struct restore){
         .ctl = ctl, .source = {.fd = -1}, .began_ms = uv_hrtime() / NS_PER_MS};
     status = putter_init(&re->putter, ctl, &re->source);
-    status = status != CTL_OK ? status : source_file(ctl, ctl->words[0], &fd);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = source_file(ctl, ctl->words[0], &fd);
     if (status != CTL_OK) {
         return status;
     }
@@ -430,15 +456,24 @@ static int restore(struct ctl *ctl)
         status = source_open(&re->source, ctl, ctl->words[0], fd, kv_nil());
     }
     (void)close(fd);
-    re->rev_max = status == CTL_OK ? source_rev_max(&re->source) : 0;
+    if (status == CTL_OK) {
+        re->rev_max = source_rev_max(&re->source);
+    }
     if (!ctl_has(ctl, CTL_OPT_TIMEOUT)) {
         ctl->timeout_ms = RESTORE_TIMEOUT_MS;
     }
     re->users = json_array();
     re->kept = json_array();
-    status = status != CTL_OK ? status : ctl_loop_open(ctl);
-    status = status != CTL_OK ? status : ctl_open(ctl);
-    status = status != CTL_OK ? status : restore_run(re);
+    if (status == CTL_OK) {
+        /* Until now, a signal has ended kvctl at once, even during the verification. */
+        status = ctl_loop_open(ctl);
+    }
+    if (status == CTL_OK) {
+        status = ctl_open(ctl);
+    }
+    if (status == CTL_OK) {
+        status = restore_run(re);
+    }
     json_decref(re->users);
     json_decref(re->kept);
     source_close(&re->source);
@@ -450,8 +485,9 @@ int ctl_restore(struct ctl *ctl)
     if (ctl_has(ctl, CTL_OPT_ABANDON)) {
         return abandon(ctl);
     }
-    return ctl->words_count > 0
-               ? restore(ctl)
-               : ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl restore %s",
-                          ctl->command->words);
+    if (ctl->words_count == 0) {
+        return ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl restore %s",
+                        ctl->command->words);
+    }
+    return restore(ctl);
 }

@@ -75,9 +75,13 @@ static int persistent_put(void *ctx, const struct backup_line *l)
     if (f->is_resumed && !filter_is_head(l->value)) { /* A filter may lack bits. */
         status = is_there(f, l->key, &is_done);
     }
-    return status != CTL_OK ? status
-           : is_done        ? putter_turn(f->putter)
-                            : putter_put(f->putter, l);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (is_done) {
+        return putter_turn(f->putter);
+    }
+    return putter_put(f->putter, l);
 }
 
 static int expiring_put(void *ctx, const struct backup_line *l)
@@ -87,7 +91,9 @@ static int expiring_put(void *ctx, const struct backup_line *l)
     if (l->kind == BACKUP_KEY && l->until_ms == 0) {
         return putter_turn(f->putter);
     }
-    f->expiring += l->kind == BACKUP_KEY;
+    if (l->kind == BACKUP_KEY) {
+        f->expiring++;
+    }
     return putter_put(f->putter, l);
 }
 

@@ -42,6 +42,7 @@ uint64_t filter_hash(struct kv_view value, uint64_t seed)
 int filters_note(struct filters *f, const struct backup_line *l)
 {
     const uint8_t *head = l->value.data;
+    json_t *noted;
 
     if (!filter_is_head(l->value)) {
         return CTL_OK;
@@ -51,14 +52,16 @@ int filters_note(struct filters *f, const struct backup_line *l)
         f->unloaded = json_object();
         f->added = json_object();
     }
-    return json_object_setn_new_nocheck(f->unloaded, l->key.data, l->key.len,
-                                        json_true()) == 0 &&
-                   json_object_setn_new_nocheck(
-                       f->heads, l->key.data, l->key.len,
-                       json_pack("[Ib]", (json_int_t)(filter_hash(l->value, 0) >> 1),
-                                 kv_get_u64le(head + FILTER_ITEMS_AT) == 0)) == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "out of memory");
+    if (json_object_setn_new_nocheck(f->unloaded, l->key.data, l->key.len,
+                                     json_true()) != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    noted = json_pack("[Ib]", (json_int_t)(filter_hash(l->value, 0) >> 1),
+                      kv_get_u64le(head + FILTER_ITEMS_AT) == 0);
+    if (json_object_setn_new_nocheck(f->heads, l->key.data, l->key.len, noted) != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    return CTL_OK;
 }
 
 /* Makes `key` the current filter. Its rows are loaded only if its head was noted and
@@ -140,7 +143,10 @@ static int row_put(struct filters *f, struct ctl *ctl, const struct backup_line 
     kv_put_u32be(number, (uint32_t)KV_MIN(l->part, (uint64_t)UINT32_MAX));
     buf_append(&f->parts, number, sizeof number);
     buf_append(&f->parts, l->value.data, l->value.len);
-    return f->parts.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+    if (f->parts.error != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    return CTL_OK;
 }
 
 static int added_put(struct filters *f, struct ctl *ctl)
@@ -158,7 +164,9 @@ static int added_put(struct filters *f, struct ctl *ctl)
         {
             memcpy(&l.part, part, sizeof l.part);
             l.value = kv_mem(json_string_value(row), BACKUP_ROW_BYTES);
-            status = status == CTL_OK ? row_put(f, ctl, &l) : status;
+            if (status == CTL_OK) {
+                status = row_put(f, ctl, &l);
+            }
         }
     }
     (void)json_object_clear(f->added);
@@ -191,7 +199,9 @@ static bool bits_add(struct filters *f, const struct backup_line *l)
         KV_ASSERT(bit / 8 < sizeof row); /* The reader has checked it. */
         row[bit / 8] |= (uint8_t)(1U << bit % 8);
     }
-    f->added_rows += before == NULL;
+    if (before == NULL) {
+        f->added_rows++;
+    }
     return json_object_setn_new_nocheck(
                rows, part, sizeof l->part,
                json_stringn_nocheck((const char *)row, sizeof row)) == 0;
@@ -206,15 +216,19 @@ int filters_put(struct filters *f, struct ctl *ctl, const struct backup_line *l)
         !bits_add(f, l)) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    return f->added_rows > step_size(FILTER_ADDED_ROWS_MAX) ? added_put(f, ctl)
-                                                            : CTL_OK;
+    if (f->added_rows > step_size(FILTER_ADDED_ROWS_MAX)) {
+        return added_put(f, ctl);
+    }
+    return CTL_OK;
 }
 
 int filters_end(struct filters *f, struct ctl *ctl, int status)
 {
     void *at;
 
-    status = status == CTL_OK ? added_put(f, ctl) : status;
+    if (status == CTL_OK) {
+        status = added_put(f, ctl);
+    }
     if (status == CTL_OK && f->parts.len > 0) {
         status = parts_load(f, ctl);
     }

@@ -29,8 +29,10 @@ static int by_key(const void *one, const void *other)
     const struct later_row *a = one;
     const struct later_row *b = other;
 
-    return a->hash[0] != b->hash[0] ? compare(a->hash[0], b->hash[0])
-                                    : compare(a->hash[1], b->hash[1]);
+    if (a->hash[0] != b->hash[0]) {
+        return compare(a->hash[0], b->hash[0]);
+    }
+    return compare(a->hash[1], b->hash[1]);
 }
 
 void later_end(struct later *l)
@@ -75,10 +77,12 @@ bool later_add(struct later *l, struct kv_view key, uint64_t line)
 bool later_has(const struct later *l, struct kv_view key, uint64_t line)
 {
     struct later_row wanted = row_of(key, line);
-    const struct later_row *row =
-        l->count == 0 ? NULL
-                      : bsearch(&wanted, l->rows, l->count, sizeof wanted, by_key);
+    const struct later_row *row;
 
+    if (l->count == 0) {
+        return false;
+    }
+    row = bsearch(&wanted, l->rows, l->count, sizeof wanted, by_key);
     return row != NULL && row->line > line;
 }
 

@@ -40,15 +40,20 @@ void sum_add(struct sum *s, struct kv_view key, struct kv_view value)
     uint64_t seed = kv_hash64(key.data, key.len);
 
     s->count++;
-    s->hash += filter_is_head(value) ? filter_hash(value, seed)
-                                     : kv_hash64_seed(value.data, value.len, seed);
+    if (filter_is_head(value)) {
+        s->hash += filter_hash(value, seed);
+    } else {
+        s->hash += kv_hash64_seed(value.data, value.len, seed);
+    }
 }
 
 const char *restore_count(struct ctl *ctl, uint64_t count, const char *one)
 {
-    const char *rest =
-        one == NULL ? "" : ctl_text(ctl, " %s%s", one, count == 1 ? "" : "s");
+    const char *rest = "";
 
+    if (one != NULL) {
+        rest = ctl_text(ctl, " %s%s", one, count == 1 ? "" : "s");
+    }
     for (; count >= 1000; count /= 1000) {
         rest = ctl_text(ctl, ",%03u%s", (unsigned)(count % 1000), rest);
     }
@@ -90,8 +95,11 @@ static void slot_end(struct putter_slot *slot, const struct kv_result *r)
 
     if (r->error != 0 && fails_first(p)) {
         /* ctl_result_fail() would mistake the file name for the key. */
-        p->status = r->outcome == KV_UNKNOWN ? ctl_fail(CTL_UNKNOWN, "%s", r->text)
-                                             : ctl_result_fail(p->ctl, r);
+        if (r->outcome == KV_UNKNOWN) {
+            p->status = ctl_fail(CTL_UNKNOWN, "%s", r->text);
+        } else {
+            p->status = ctl_result_fail(p->ctl, r);
+        }
     }
     p->flight--;
     p->flight_bytes -= slot->bytes;
@@ -131,9 +139,12 @@ static void on_get(struct kv_client *client, const struct kv_result *r, void *ct
 {
     struct putter_slot *slot = ctx;
     struct putter *p = slot->putter;
-    const char *difference = r->error == 0 ? read_back_compare(slot, r) : NULL;
+    const char *difference = NULL;
 
     (void)client;
+    if (r->error == 0) {
+        difference = read_back_compare(slot, r);
+    }
     if (difference != NULL && fails_first(p)) {
         p->status = ctl_fail(
             CTL_DATA, "verification failed: key \"%s\" was written but reads back %s",
@@ -209,7 +220,9 @@ static void loop_run(struct putter *p, uv_run_mode mode)
     signal = ctl_loop_signal(p->ctl);
     if (signal != 0) {
         p->ctl->ended_by = signal;
-        p->status = fails_first(p) ? CTL_UNKNOWN : p->status;
+        if (fails_first(p)) {
+            p->status = CTL_UNKNOWN;
+        }
     }
     if (p->status == CTL_OK) {
         p->progress.percent = (int)(p->source->at * 100 / p->source->bytes);
@@ -229,9 +242,11 @@ int putter_turn(struct putter *p)
 static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
 {
     uint64_t moment_ms = p->source->end.moment_ms;
-    uint64_t left_ms = l->until_ms > moment_ms ? l->until_ms - moment_ms : 1;
 
-    return l->until_ms == 0 ? 0 : left_ms;
+    if (l->until_ms == 0) {
+        return 0;
+    }
+    return l->until_ms > moment_ms ? l->until_ms - moment_ms : 1;
 }
 
 static void flight_wait(struct putter *p)
@@ -255,7 +270,9 @@ static int key_put(struct putter *p, const struct backup_line *l)
     }
     request.key = l->key;
     request.value = l->value;
-    p->capped += backup_ttl_is_capped(&p->source->head, l);
+    if (backup_ttl_is_capped(&p->source->head, l)) {
+        p->capped++;
+    }
     request.deadline_ms = p->ctl->timeout_ms;
     slot = p->free;
     slot->bytes = l->key.len + l->value.len;
@@ -285,15 +302,23 @@ int putter_put(struct putter *p, const struct backup_line *l)
 
     if (l->kind == BACKUP_KEY) {
         status = filters_note(&p->filters, l);
-        return status != CTL_OK ? status : key_put(p, l);
+        if (status != CTL_OK) {
+            return status;
+        }
+        return key_put(p, l);
     }
     flight_wait(p);
-    return p->status != CTL_OK ? p->status : filters_put(&p->filters, p->ctl, l);
+    if (p->status != CTL_OK) {
+        return p->status;
+    }
+    return filters_put(&p->filters, p->ctl, l);
 }
 
 int putter_end(struct putter *p, int status)
 {
-    p->status = status != CTL_OK ? status : p->status;
+    if (status != CTL_OK) {
+        p->status = status;
+    }
     flight_wait(p);
     p->status = filters_end(&p->filters, p->ctl, p->status);
     ctl_progress_end(&p->progress);

@@ -27,7 +27,10 @@ enum {
 
 static const char *name_of(struct ctl *ctl, const char *path)
 {
-    return strcmp(path, "-") == 0 ? "stdin" : ctl_escape(ctl, kv_str(path));
+    if (strcmp(path, "-") == 0) {
+        return "stdin";
+    }
+    return ctl_escape(ctl, kv_str(path));
 }
 
 /* Without --at, *out_ms is UINT64_MAX. */
@@ -36,38 +39,45 @@ static int at_parse(const struct ctl *ctl, uint64_t *out_ms)
     const char *text = ctl->values[CTL_OPT_AT], *why;
 
     *out_ms = UINT64_MAX;
-    why = ctl_has(ctl, CTL_OPT_AT) ? backup_time_parse(text, ctl_clock_ms(), out_ms)
-                                   : NULL;
-    return why == NULL
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_USAGE,
-                     "--at \"%s\" %s; write a time such as \"2027-01-05 "
-                     "14:02:30Z\", \"2027-01-05 15:02+01:00\" or @1799157750, or an "
-                     "age such as 10m",
-                     text, why);
+    if (!ctl_has(ctl, CTL_OPT_AT)) {
+        return CTL_OK;
+    }
+    why = backup_time_parse(text, ctl_clock_ms(), out_ms);
+    if (why != NULL) {
+        return ctl_fail(CTL_USAGE,
+                        "--at \"%s\" %s; write a time such as \"2027-01-05 "
+                        "14:02:30Z\", \"2027-01-05 15:02+01:00\" or @1799157750, or an "
+                        "age such as 10m",
+                        text, why);
+    }
+    return CTL_OK;
 }
 
 int source_file(struct ctl *ctl, const char *path, int *out_fd)
 {
-    int fd = strcmp(path, "-") == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
-                                    : open(path, O_RDONLY | O_CLOEXEC);
     struct stat about;
     uint64_t at_ms;
     int status = CTL_OK;
+    int fd;
 
+    if (strcmp(path, "-") == 0) {
+        fd = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0);
+    } else {
+        fd = open(path, O_RDONLY | O_CLOEXEC);
+    }
     if (fd < 0) {
         return ctl_fail(CTL_USAGE, "cannot open %s: %s", name_of(ctl, path),
                         strerror(errno));
     }
     if (ctl_has(ctl, CTL_OPT_AT)) {
-        status =
-            fstat(fd, &about) == 0 && S_ISDIR(about.st_mode)
-                ? at_parse(ctl, &at_ms)
-                : ctl_fail(CTL_USAGE,
-                           "--at needs the directory of a continuous backup, but %s "
-                           "is a file, which holds one point in time",
-                           name_of(ctl, path));
+        if (fstat(fd, &about) == 0 && S_ISDIR(about.st_mode)) {
+            status = at_parse(ctl, &at_ms);
+        } else {
+            status = ctl_fail(CTL_USAGE,
+                              "--at needs the directory of a continuous backup, but %s "
+                              "is a file, which holds one point in time",
+                              name_of(ctl, path));
+        }
     }
     if (status != CTL_OK) {
         (void)close(fd);
@@ -93,9 +103,12 @@ static int read_some(const struct source *s, int fd, uint8_t *to, size_t room,
     do {
         len = read(fd, to, room);
     } while (len < 0 && errno == EINTR);
-    *out_len = len < 0 ? 0 : (size_t)len;
-    return len < 0 ? ctl_fail(CTL_DATA, "cannot read %s: %s", s->name, strerror(errno))
-                   : CTL_OK;
+    if (len < 0) {
+        *out_len = 0;
+        return ctl_fail(CTL_DATA, "cannot read %s: %s", s->name, strerror(errno));
+    }
+    *out_len = (size_t)len;
+    return CTL_OK;
 }
 
 static int copy_fail(const struct source *s)
@@ -115,7 +128,9 @@ static int copy_write(const struct source *s, struct kv_view bytes)
         if (len < 0 && errno != EINTR) {
             return copy_fail(s);
         }
-        at += len < 0 ? 0 : (size_t)len;
+        if (len > 0) {
+            at += (size_t)len;
+        }
     }
     return CTL_OK;
 }
@@ -141,7 +156,9 @@ static int copy_make(struct source *s, int fd, struct kv_view first)
     status = copy_write(s, first);
     while (status == CTL_OK && len > 0) {
         status = read_some(s, fd, buffer, SOURCE_BUFFER_BYTES, &len);
-        status = status != CTL_OK ? status : copy_write(s, kv_mem(buffer, len));
+        if (status == CTL_OK) {
+            status = copy_write(s, kv_mem(buffer, len));
+        }
     }
     return status;
 }
@@ -224,6 +241,8 @@ static int file_pass(struct pass *p, int fd, const char *name, uint64_t last,
         p->progress.shown_ms = 0;
         status = ctl_fail(CTL_DATA, "%s: %s", name, r.why);
     } else if (status == CTL_OK && *io_hash == 0) {
+        /* This is the first pass over a single file. Later passes must find the same
+         * checksum. */
         *io_hash = r.tally.hash;
         s->head = r.head;
         s->end = r.end;
@@ -241,9 +260,10 @@ static int source_pass(struct pass *p)
     int status = CTL_OK;
 
     if (s->dir.path == NULL) {
-        return lseek(s->fd, s->begin, SEEK_SET) < 0
-                   ? ctl_fail(CTL_DATA, "cannot read %s: %s", s->name, strerror(errno))
-                   : file_pass(p, s->fd, s->name, UINT64_MAX, &s->hash);
+        if (lseek(s->fd, s->begin, SEEK_SET) < 0) {
+            return ctl_fail(CTL_DATA, "cannot read %s: %s", s->name, strerror(errno));
+        }
+        return file_pass(p, s->fd, s->name, UINT64_MAX, &s->hash);
     }
     for (size_t i = s->base; i <= s->last && status == CTL_OK; i++) {
         struct backup_dir_file *file = &s->dir.files[i];
@@ -313,12 +333,17 @@ static int line_note(struct pass *p, const struct backup_line *l)
                              l->is_bits ? 0 : p->line);
     } else if (l->kind == BACKUP_KEY || l->kind == BACKUP_GONE) {
         s->until_ms_max = KV_MAX(s->until_ms_max, l->until_ms);
-        is_noted = !l->is_later || later_add(&s->later, l->key, p->line);
+        if (l->is_later) {
+            is_noted = later_add(&s->later, l->key, p->line);
+        }
     }
     if (p->line % SOURCE_SHOW_LINES == 0) {
         ctl_progress_show(&p->progress, p->line);
     }
-    return is_noted ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+    if (!is_noted) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    return CTL_OK;
 }
 
 static int source_check(struct source *s)
@@ -344,11 +369,12 @@ static int source_check(struct source *s)
     }
     json_decref(s->rows_of_users);
     s->rows_of_users = NULL;
-    return status != CTL_OK || s->users.error == 0
-               ? status
-               : ctl_fail(CTL_DATA,
-                          "%s: its users exceed the size limit or the available memory",
-                          s->name);
+    if (status == CTL_OK && s->users.error != 0) {
+        return ctl_fail(CTL_DATA,
+                        "%s: its users exceed the size limit or the available memory",
+                        s->name);
+    }
+    return status;
 }
 
 /* ---- the source ---- */
@@ -358,11 +384,20 @@ static int point_choose(struct source *s, const char *path)
     char time[BACKUP_TIME_BYTES], age[TEXT_AMOUNT_BYTES];
     struct backup_walk *w = arena_zalloc(&s->ctl->arena, sizeof *w);
     uint64_t at_ms, point_ms, now_ms = ctl_clock_ms();
-    int status =
-        w != NULL ? at_parse(s->ctl, &at_ms) : ctl_fail(CTL_DATA, "out of memory");
+    int status;
 
-    status = status != CTL_OK ? status : backup_dir_open(&s->dir, s->ctl, path);
-    status = status != CTL_OK ? status : backup_walk_choose(w, &s->dir, at_ms);
+    if (w == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = at_parse(s->ctl, &at_ms);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_dir_open(&s->dir, s->ctl, path);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = backup_walk_choose(w, &s->dir, at_ms);
     if (status != CTL_OK) {
         return status;
     }
@@ -401,7 +436,10 @@ int source_open_prefix(struct source *s, struct ctl *ctl, const char *path, int 
     (void)fstat(fd, &about);
     if (S_ISDIR(about.st_mode)) {
         status = point_choose(s, path);
-        return status != CTL_OK ? status : source_check(s);
+        if (status != CTL_OK) {
+            return status;
+        }
+        return source_check(s);
     }
     if (first.len == 0) {
         status = head_read(s, fd, head, &first);
@@ -412,7 +450,10 @@ int source_open_prefix(struct source *s, struct ctl *ctl, const char *path, int 
     } else if (status == CTL_OK) {
         status = copy_make(s, fd, first);
     }
-    return status != CTL_OK ? status : source_check(s);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return source_check(s);
 }
 
 void source_close(struct source *s)
@@ -438,10 +479,11 @@ const char *source_time_remark(struct ctl *ctl, const struct backup_end *end)
 {
     char start[BACKUP_TIME_BYTES];
 
-    return end->link == 0 || end->took_us < SOURCE_LONG_INTERVAL_US
-               ? ""
-               : ctl_text(ctl, " (may lack writes since %s)",
-                          backup_time_text(end->moment_ms, start));
+    if (end->link == 0 || end->took_us < SOURCE_LONG_INTERVAL_US) {
+        return "";
+    }
+    return ctl_text(ctl, " (may lack writes since %s)",
+                    backup_time_text(end->moment_ms, start));
 }
 
 static uint64_t file_rev_max(const struct backup_dir *dir, size_t index)
@@ -449,9 +491,11 @@ static uint64_t file_rev_max(const struct backup_dir *dir, size_t index)
     char path[PATH_MAX];
     int fd = backup_dir_file_open(dir, &dir->files[index], path);
     struct backup_reader r = {0};
-    uint64_t rev =
-        fd >= 0 && backup_reader_open(&r, fd, kv_nil()) ? backup_reader_rev_max(&r) : 0;
+    uint64_t rev = 0;
 
+    if (fd >= 0 && backup_reader_open(&r, fd, kv_nil())) {
+        rev = backup_reader_rev_max(&r);
+    }
     if (fd < 0 || r.why[0] != '\0') {
         ctl_say(
             "warning: %s: %s. It may record higher fencing tokens than this cluster "
@@ -492,11 +536,14 @@ static int key_visit(struct pass *p, const struct backup_line *l)
     struct source *s = p->source;
 
     s->at = p->bytes;
-    return l->kind == BACKUP_SKIPPED ||
-                   (l->kind == BACKUP_KEY && p->line > s->void_lines &&
-                    !later_has(&s->later, l->key, p->line))
-               ? p->take(p->ctx, l)
-               : CTL_OK;
+    if (l->kind == BACKUP_SKIPPED) {
+        return p->take(p->ctx, l);
+    }
+    if (l->kind != BACKUP_KEY || p->line <= s->void_lines ||
+        later_has(&s->later, l->key, p->line)) {
+        return CTL_OK;
+    }
+    return p->take(p->ctx, l);
 }
 
 static int row_visit(struct pass *p, const struct backup_line *l)
@@ -504,11 +551,16 @@ static int row_visit(struct pass *p, const struct backup_line *l)
     const struct later *rows = &p->source->later_rows;
     uint8_t key[8 + KV_KEY_BYTES_MAX];
 
-    return l->kind == BACKUP_FILTER && p->line > p->source->void_lines &&
-                   !later_has(rows, row_key(l->key, l->part, key), p->line) &&
-                   !later_has(rows, row_key(l->key, SOURCE_ALL_ROWS, key), p->line)
-               ? p->take(p->ctx, l)
-               : CTL_OK;
+    if (l->kind != BACKUP_FILTER || p->line <= p->source->void_lines) {
+        return CTL_OK;
+    }
+    if (later_has(rows, row_key(l->key, l->part, key), p->line)) {
+        return CTL_OK; /* A later line replaces the row. */
+    }
+    if (later_has(rows, row_key(l->key, SOURCE_ALL_ROWS, key), p->line)) {
+        return CTL_OK; /* A later line resets the filter. */
+    }
+    return p->take(p->ctx, l);
 }
 
 int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_line *l),
@@ -525,5 +577,8 @@ int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_lin
 
     s->at = s->bytes;
     /* A filter's last head can follow its rows, but must be put before them. */
-    return status == CTL_OK && s->later_rows.count > 0 ? source_pass(&rows) : status;
+    if (status != CTL_OK || s->later_rows.count == 0) {
+        return status;
+    }
+    return source_pass(&rows);
 }

@@ -20,11 +20,15 @@ static enum pass pass_of(const struct user_item *item)
     struct user user;
 
     if (user_name_is_reserved(item->name)) {
-        return kv_bytes_equal(item->name, kv_bytes_str(USER_ROOT)) ? PASS_ROOT
-                                                                   : PASS_NEVER;
+        if (kv_bytes_equal(item->name, kv_bytes_str(USER_ROOT))) {
+            return PASS_ROOT;
+        }
+        return PASS_NEVER;
     }
-    return user_decode(item->row, &user) && user.roles_count > 0 ? PASS_LIKE
-                                                                 : PASS_PLAIN;
+    if (user_decode(item->row, &user) && user.roles_count > 0) {
+        return PASS_LIKE;
+    }
+    return PASS_PLAIN;
 }
 
 uint32_t restore_users_count(const struct source *s)
@@ -34,7 +38,9 @@ uint32_t restore_users_count(const struct source *s)
     uint32_t count = 0;
 
     while (user_item_next(&table, &item)) {
-        count += pass_of(&item) < PASS_ROOT;
+        if (pass_of(&item) < PASS_ROOT) {
+            count++;
+        }
     }
     return count;
 }

@@ -181,10 +181,13 @@ static int probe(struct ctl *ctl, struct search *s, bool *out_is_done)
 {
     struct kv_request request = kv_map();
     const struct kv_result *r;
-    int status = ctl->client == NULL ? ctl_open(ctl) : CTL_OK;
+    int status = CTL_OK;
 
-    if (status != CTL_OK) {
-        return status;
+    if (ctl->client == NULL) {
+        status = ctl_open(ctl);
+        if (status != CTL_OK) {
+            return status;
+        }
     }
     request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 4 + 1, (uint32_t)PROBE_MS);
     status = ctl_wait(ctl, request, &r);
@@ -200,7 +203,9 @@ static int probe(struct ctl *ctl, struct search *s, bool *out_is_done)
         return CTL_OK;
     }
     *out_is_done = ctl_error_is_final(r->error);
-    status = r->error == KV_ERR_DENIED ? ctl_result_fail(ctl, r) : CTL_OK;
+    if (r->error == KV_ERR_DENIED) {
+        status = ctl_result_fail(ctl, r);
+    }
     kv_result_free(r);
     return status;
 }
@@ -265,7 +270,10 @@ static int map_take(struct ctl *ctl, const struct search *s,
 static uint32_t minority_node(const struct search *s)
 {
     if (s->map != NULL) {
-        return view_is_minority(s->map->cluster) ? s->map->cluster->node : 0;
+        if (view_is_minority(s->map->cluster)) {
+            return s->map->cluster->node;
+        }
+        return 0;
     }
     return s->best != NULL && s->best->is_minority ? s->best->id : 0;
 }
@@ -306,7 +314,10 @@ int cluster_find_leaders(struct ctl *ctl, const char *key, struct status *s,
     struct kv_group *groups;
     int status = search_run(ctl, &found);
 
-    status = status != CTL_OK ? status : map_take(ctl, &found, out);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = map_take(ctl, &found, out);
     if (status != CTL_OK) {
         return status;
     }
@@ -328,6 +339,7 @@ int cluster_find_leaders(struct ctl *ctl, const char *key, struct status *s,
         if (known != NULL) {
             groups[i].leader = known->leader;
         }
+        /* The leader may exist on the other side of a partition. */
         if (groups[i].leader == 0 && ctl->view_of == 0 && is_shown) {
             ctl->view_of = map->node;
             ctl->view_group = id;
@@ -396,7 +408,10 @@ int cluster_find_view(struct ctl *ctl, bool wants_auth, struct status *s,
         *out = NULL;
         return unformed_view(ctl, &found, s);
     }
-    return wants_auth ? view_auth(ctl, s, out) : view_all(ctl, s, out);
+    if (wants_auth) {
+        return view_auth(ctl, s, out);
+    }
+    return view_all(ctl, s, out);
 }
 
 /* ---- saying whose view it is ---- */
@@ -418,7 +433,9 @@ void cluster_find_doubt(struct ctl *ctl, const struct status *s)
         for (size_t k = 0; k < g->nodes_count; k++) {
             const struct node_view *v = view_node(s, g->nodes[k]);
 
-            responses += v != NULL && v->is_up;
+            if (v != NULL && v->is_up) {
+                responses++;
+            }
         }
         if (g->leader == 0 && g->nodes_count > 0 && 2 * responses <= g->nodes_count) {
             ctl->view_of = newest->id;
@@ -438,11 +455,14 @@ void cluster_find_json_print(const struct ctl *ctl, json_t *object)
 void cluster_find_report(struct ctl *ctl, int status)
 {
     bool is_refusal = status == CTL_NO || status == CTL_USAGE || status == CTL_REFUSED;
+    const char *group = "";
 
     if (ctl->view_of == 0 || !(is_refusal || (status == CTL_OK && !ctl->is_change))) {
         return;
     }
+    if (ctl->view_group != 0) {
+        group = ctl_text(ctl, " of group %u", ctl->view_group);
+    }
     ctl_say("this is the view of node %u, which may be cut off from the majority%s",
-            ctl->view_of,
-            ctl->view_group == 0 ? "" : ctl_text(ctl, " of group %u", ctl->view_group));
+            ctl->view_of, group);
 }

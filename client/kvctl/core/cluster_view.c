@@ -47,13 +47,13 @@ static void on_node_auth(struct kv_client *client, const struct kv_result *r, vo
     struct kv_bytes copy = {0};
 
     view->code = r->error;
-    view->has_auth =
-        r->door != NULL &&
-        (r->door->authorities_count == 0 ||
-         arena_copy(&view->ctl->arena,
-                    kv_bytes(r->door->authorities,
-                             r->door->authorities_count * sizeof *r->door->authorities),
-                    &copy) == 0);
+    view->has_auth = r->door != NULL;
+    if (view->has_auth && r->door->authorities_count > 0) {
+        size_t bytes = r->door->authorities_count * sizeof *r->door->authorities;
+
+        view->has_auth = arena_copy(&view->ctl->arena,
+                                    kv_bytes(r->door->authorities, bytes), &copy) == 0;
+    }
     if (view->has_auth) {
         view->auth = *r->door;
         view->auth.authorities = (const struct kv_authority *)(const void *)copy.data;
@@ -80,6 +80,7 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
         kv_close(client, NULL, NULL);
         return;
     }
+    /* The result is freed when this callback returns, so its arrays are copied. */
     count = r->cluster->groups_count;
     view->groups = arena_zalloc(arena, (count + 1) * sizeof *view->groups);
     for (size_t i = 0; view->groups != NULL && i < count; i++) {
@@ -119,6 +120,7 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     view->silent = ids_copy(view, r->cluster->silent, &view->silent_count);
     view->silent_s = ids_copy(view, r->cluster->silent_s, &view->silent_count);
     view->heal_ms = r->cluster->heal_ms;
+    /* With wants_auth, views_ask() sends a second request through this client. */
     if (!view->wants_auth) {
         kv_close(client, NULL, NULL);
     }
@@ -159,12 +161,12 @@ static void view_ask(struct node_view *view, uv_loop_t *loop, uint32_t deadline_
 
 static bool views_wait(const struct node_view *views, size_t count)
 {
-    bool waits = false;
-
     for (size_t i = 0; i < count; i++) {
-        waits = waits || (!views[i].is_up && views[i].code == 0);
+        if (!views[i].is_up && views[i].code == 0) {
+            return true;
+        }
     }
-    return waits;
+    return false;
 }
 
 static void auth_status_request(struct node_view *views, size_t count)
@@ -222,14 +224,15 @@ static void waiting_ask(struct node_view *v)
         own = diag_node_find(report, v->id);
     }
     kv_result_free(r);
-    v->waiting =
-        own != NULL && diag_is_waiting(&own->diag)
-            ? own->diag.waiting
-            : ctl_text(
-                  v->ctl,
-                  "for its cluster; see its log; if the cluster has lost its disk: "
-                  "kvctl node replace %u",
-                  v->id);
+    if (own != NULL && diag_is_waiting(&own->diag)) {
+        v->waiting = own->diag.waiting;
+    } else {
+        v->waiting =
+            ctl_text(v->ctl,
+                     "for its cluster; see its log; if the cluster has lost its disk: "
+                     "kvctl node replace %u",
+                     v->id);
+    }
 }
 
 /* Marks the node as down if the response came from a different node or cluster. */
@@ -239,11 +242,12 @@ static void view_verify(struct node_view *view, uint64_t cluster)
         view->is_up = view->has_auth = false;
         view->groups_count = 0;
         view->is_empty = view->id == view->node->id && view->epoch == 0;
-        view->error =
-            view->is_empty
-                ? ctl_text(view->ctl, "empty disk (mounted?): kvctl node replace %u",
-                           view->id)
-                : "another node responds at this address";
+        if (view->is_empty) {
+            view->error = ctl_text(
+                view->ctl, "empty disk (mounted?): kvctl node replace %u", view->id);
+        } else {
+            view->error = "another node responds at this address";
+        }
     }
 }
 
@@ -269,8 +273,11 @@ static bool endpoint_view_take(struct status *s, const struct node_view *end)
 static int loop_new(uv_loop_t **out)
 {
     uv_loop_t *loop = kv_mem_zalloc(sizeof *loop);
-    int rc = loop == NULL ? UV_ENOMEM : uv_loop_init(loop);
+    int rc = UV_ENOMEM;
 
+    if (loop != NULL) {
+        rc = uv_loop_init(loop);
+    }
     if (rc != 0) {
         kv_mem_free(loop);
         return ctl_fail(CTL_DATA, "cannot create an event loop: %s", uv_strerror(rc));
@@ -410,7 +417,9 @@ size_t view_leaders_count(const struct kv_group *groups, size_t count)
     size_t known = 0;
 
     for (size_t i = 0; i < count; i++) {
-        known += groups[i].leader != 0;
+        if (groups[i].leader != 0) {
+            known++;
+        }
     }
     return known;
 }
@@ -477,7 +486,9 @@ static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
         status = views_ask(NULL, 0, ends, count, wants_auth);
         idle++;
         for (size_t i = 0; i < count; i++) {
-            idle = endpoint_view_take(s, &ends[i]) ? 0 : idle;
+            if (endpoint_view_take(s, &ends[i])) {
+                idle = 0;
+            }
         }
     }
     return status;
@@ -522,6 +533,8 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
         is_indirect[i] = endpoint_view_take(s, &ends[i]);
         s->is_indirect = s->is_indirect || is_indirect[i];
     }
+    /* An endpoint that has reached an otherwise unreachable node may be a load
+     * balancer, which can reach the other nodes too. */
     for (size_t i = 0; status == CTL_OK && i < ends_count; i++) {
         if (is_indirect[i]) {
             status = balancer_ask(ctl, s, ends[i].address, wants_auth);
@@ -620,12 +633,12 @@ static int merge(struct ctl *ctl, struct status *s)
 
 bool view_has(const struct kv_group *g, uint32_t node)
 {
-    bool has = false;
-
     for (size_t i = 0; i < g->nodes_count; i++) {
-        has = has || g->nodes[i] == node;
+        if (g->nodes[i] == node) {
+            return true;
+        }
     }
-    return has;
+    return false;
 }
 
 const struct kv_group *view_group(const struct kv_group *groups, size_t count,
@@ -650,7 +663,10 @@ static int view_of_map(struct ctl *ctl, struct status *s, bool wants_auth,
         return ctl_fail(CTL_DATA, "out of memory");
     }
     status = ask_nodes(ctl, s, wants_auth);
-    return status != CTL_OK ? status : merge(ctl, s);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return merge(ctl, s);
 }
 
 /* Returns a newer map than s->map if that came from a node that has missed a change,
@@ -675,14 +691,16 @@ static const struct kv_result *newer_map_ask(const struct status *s)
 static int view_collect(struct ctl *ctl, struct status *s, bool wants_auth,
                         const struct kv_result **out)
 {
-    const struct kv_result *newer;
+    const struct kv_result *newer = NULL;
     int status = ctl_call(ctl, kv_map(), out);
 
     if (status != CTL_OK) {
         return status;
     }
     status = view_of_map(ctl, s, wants_auth, *out);
-    newer = status == CTL_OK ? newer_map_ask(s) : NULL;
+    if (status == CTL_OK) {
+        newer = newer_map_ask(s);
+    }
     if (newer != NULL) {
         kv_result_free(*out);
         *out = newer;
@@ -734,7 +752,10 @@ const struct kv_result *view_moves(struct status *s)
             asked = v;
         }
     }
-    r = asked != NULL ? view_call(asked, kv_moves()) : NULL;
+    if (asked == NULL) {
+        return NULL;
+    }
+    r = view_call(asked, kv_moves());
     if (r != NULL) {
         s->moves = r->moves;
         s->moves_count = r->moves_count;
@@ -805,10 +826,11 @@ static const char *pending_group(struct ctl *ctl, const struct status *s,
 
 const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding)
 {
-    return sharding->moves_left == 0
-               ? "no slots left to move, finishing"
-               : ctl_text(ctl, "%u move%s (%u slots) to go", sharding->moves_left,
-                          sharding->moves_left == 1 ? "" : "s", sharding->slots_left);
+    if (sharding->moves_left == 0) {
+        return "no slots left to move, finishing";
+    }
+    return ctl_text(ctl, "%u move%s (%u slots) to go", sharding->moves_left,
+                    sharding->moves_left == 1 ? "" : "s", sharding->slots_left);
 }
 
 /* Returns a removed node that the map still lists although it is not leaving, or 0. */
@@ -833,7 +855,7 @@ int view_pending(struct ctl *ctl, const struct view_goal *goal, const char **out
                  bool *out_is_job)
 {
     uint64_t epoch = goal->epoch;
-    uint32_t awaited = goal->awaited, staying;
+    uint32_t awaited = goal->awaited, staying = 0;
     bool awaits_job = awaited == VIEW_AWAIT_ALL || awaited == VIEW_AWAIT_JOB;
     const struct kv_result *r;
     const struct node_view *newest;
@@ -848,10 +870,15 @@ int view_pending(struct ctl *ctl, const struct view_goal *goal, const char **out
         epoch = KV_MAX(epoch, s.map->epoch);
     }
     *out_is_job = awaits_job && view_has_job(s.sharding);
-    *out = *out_is_job ? ctl_text(ctl, "resharding: %s", view_job_left(ctl, s.sharding))
-                       : view_pending_epoch(ctl, &s, epoch);
+    if (*out_is_job) {
+        *out = ctl_text(ctl, "resharding: %s", view_job_left(ctl, s.sharding));
+    } else {
+        *out = view_pending_epoch(ctl, &s, epoch);
+    }
     newest = view_newest(&s);
-    staying = (*out)[0] == '\0' ? staying_find(&s, goal) : 0;
+    if ((*out)[0] == '\0') {
+        staying = staying_find(&s, goal);
+    }
     if (staying != 0 && (!newest->is_up || newest->epoch != s.map->epoch)) {
         /* The nodes and their states are from different maps, so it may have left. */
         *out = ctl_text(ctl, "node %u is still in the cluster map", staying);

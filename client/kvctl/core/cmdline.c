@@ -65,7 +65,10 @@ uint32_t ctl_time_parse(const char *text)
 {
     uint64_t ms = 0;
 
-    return parse_time(text, 1000, &ms) && ms <= KV_TTL_MS_MAX ? (uint32_t)ms : 0;
+    if (!parse_time(text, 1000, &ms) || ms > KV_TTL_MS_MAX) {
+        return 0;
+    }
+    return (uint32_t)ms;
 }
 
 size_t ctl_hex_read(struct kv_view text, uint8_t *out)

@@ -31,23 +31,37 @@ bool file_exists(struct ctl *ctl, const char *dir, const char *name)
 /* Reads the whole file. Returns its length, or -1 with errno set. */
 static ssize_t file_bytes(const char *path, uint8_t out[FILE_BYTES_MAX])
 {
-    int fd =
-        strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
     size_t len = 0;
     ssize_t got = 1;
-    int cause;
+    int fd, cause;
 
+    if (strcmp(path, "-") == 0) {
+        fd = dup(STDIN_FILENO);
+    } else {
+        fd = open(path, O_RDONLY | O_CLOEXEC);
+    }
     if (fd < 0) {
         return -1;
     }
     while (got > 0 && len < FILE_BYTES_MAX) {
         got = read(fd, out + len, FILE_BYTES_MAX - len);
-        len += got > 0 ? (size_t)got : 0;
+        if (got > 0) {
+            len += (size_t)got;
+        }
     }
     cause = got > 0 ? EFBIG : errno;
     (void)close(fd);
     errno = cause;
     return got == 0 ? (ssize_t)len : -1;
+}
+
+/* Returns false if the bytes are not text, or if memory runs out. */
+static bool text_decode(struct kv_bytes bytes, struct buf *out)
+{
+    if (buf_grow(out, 2 * bytes.len + 1) != 0) {
+        return false;
+    }
+    return parse_decode(bytes, out) && out->error == 0;
 }
 
 char *file_text(struct ctl *ctl, const char *path)
@@ -61,8 +75,7 @@ char *file_text(struct ctl *ctl, const char *path)
         return NULL;
     }
     buf_init(&text, 2 * sizeof bytes);
-    if (buf_grow(&text, 2 * (size_t)len + 1) == 0 &&
-        parse_decode(kv_bytes(bytes, (size_t)len), &text) && text.error == 0) {
+    if (text_decode(kv_bytes(bytes, (size_t)len), &text)) {
         while (text.len > 0 && text.data[text.len - 1] == '\n') {
             text.len--;
         }
@@ -83,9 +96,10 @@ static int bytes_write(const char *dir, const char *name, struct kv_bytes bytes)
     bool is_secret = strcmp(name, "secret") == 0 || strcmp(name, "tls.key") == 0;
     char why[TLS_WHY_BYTES];
 
-    return tls_make_file(dir, name, bytes, is_secret, why) == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "%s", why);
+    if (tls_make_file(dir, name, bytes, is_secret, why) != 0) {
+        return ctl_fail(CTL_DATA, "%s", why);
+    }
+    return CTL_OK;
 }
 
 int file_put(struct ctl *ctl, const char *dir, const char *name, const char *line)
@@ -108,10 +122,14 @@ int file_copy(struct ctl *ctl, const char *from, const char *to, const char *nam
 {
     uint8_t bytes[FILE_BYTES_MAX];
     ssize_t len = file_bytes(ctl_text(ctl, "%s/%s", from, name), bytes);
-    int status = len < 0 ? ctl_fail(CTL_DATA, "cannot read %s/%s: %s", from, name,
-                                    strerror(errno))
-                         : bytes_write(to, name, kv_bytes(bytes, (size_t)len));
+    int status;
 
+    if (len < 0) {
+        status =
+            ctl_fail(CTL_DATA, "cannot read %s/%s: %s", from, name, strerror(errno));
+    } else {
+        status = bytes_write(to, name, kv_bytes(bytes, (size_t)len));
+    }
     secret_wipe(bytes, sizeof bytes);
     return status;
 }
@@ -124,11 +142,15 @@ static int by_name(const void *a, const void *b)
 const char *const *file_names(struct ctl *ctl, const char *dir)
 {
     static const char *const none[] = {NULL};
-    DIR *directory = dir == NULL ? NULL : opendir(dir);
+    DIR *directory;
     const struct dirent *e;
     const char **names;
     size_t capacity = 0, count = 0;
 
+    if (dir == NULL) {
+        return none;
+    }
+    directory = opendir(dir);
     if (directory == NULL) {
         return none;
     }
@@ -154,10 +176,13 @@ const char *file_path(struct ctl *ctl, const char *typed)
 {
     char path[PATH_MAX];
 
-    return access(typed, F_OK) != 0 &&
-                   parse_home(typed, getenv("HOME"), path, sizeof path)
-               ? ctl_text(ctl, "%s", path)
-               : typed;
+    if (access(typed, F_OK) == 0) {
+        return typed;
+    }
+    if (!parse_home(typed, getenv("HOME"), path, sizeof path)) {
+        return typed;
+    }
+    return ctl_text(ctl, "%s", path);
 }
 
 /* ---- contexts ---- */
@@ -167,9 +192,13 @@ const char *context_home(struct ctl *ctl)
     const char *config = getenv("XDG_CONFIG_HOME");
     const char *home = getenv("HOME");
 
-    return config != NULL && config[0] == '/' ? ctl_text(ctl, "%s/kvctl", config)
-           : home != NULL && home[0] != '\0'  ? ctl_text(ctl, "%s/.config/kvctl", home)
-                                              : NULL;
+    if (config != NULL && config[0] == '/') {
+        return ctl_text(ctl, "%s/kvctl", config);
+    }
+    if (home != NULL && home[0] != '\0') {
+        return ctl_text(ctl, "%s/.config/kvctl", home);
+    }
+    return NULL;
 }
 
 static int no_home_fail(void)
@@ -193,17 +222,25 @@ int context_dir(struct ctl *ctl, const char *name, const char **out)
                         "\"%s\" is not a valid context name; see: kvctl context", name);
     }
     *out = ctl_text(ctl, "%s/%s", home != NULL ? home : "", name);
-    return home != NULL ? CTL_OK : no_home_fail();
+    if (home == NULL) {
+        return no_home_fail();
+    }
+    return CTL_OK;
 }
 
 const char *context_current(struct ctl *ctl)
 {
     const char *home = context_home(ctl);
-    const char *name =
-        home == NULL ? NULL : file_text(ctl, ctl_text(ctl, "%s/.current", home));
+    const char *name;
 
-    return name != NULL && name[0] != '\0' && strcmp(name, CONTEXT_NONE) != 0 ? name
-                                                                              : NULL;
+    if (home == NULL) {
+        return NULL;
+    }
+    name = file_text(ctl, ctl_text(ctl, "%s/.current", home));
+    if (name == NULL || name[0] == '\0' || strcmp(name, CONTEXT_NONE) == 0) {
+        return NULL;
+    }
+    return name;
 }
 
 int context_home_make(struct ctl *ctl)
@@ -214,12 +251,16 @@ int context_home_make(struct ctl *ctl)
         return no_home_fail();
     }
     for (size_t len = 1; len <= strlen(home); len++) {
-        const char *part = home[len] == '/' || home[len] == '\0'
-                               ? ctl_text(ctl, "%.*s", (int)len, home)
-                               : NULL;
+        const char *part;
 
-        if (part != NULL && access(part, F_OK) != 0 && mkdir(part, 0700) != 0 &&
-            errno != EEXIST) {
+        if (home[len] != '/' && home[len] != '\0') {
+            continue;
+        }
+        part = ctl_text(ctl, "%.*s", (int)len, home);
+        if (access(part, F_OK) == 0) {
+            continue;
+        }
+        if (mkdir(part, 0700) != 0 && errno != EEXIST) {
             return ctl_fail(
                 CTL_DATA,
                 "cannot create the directory %s: %s; set XDG_CONFIG_HOME to store "
@@ -238,8 +279,10 @@ int context_use(struct ctl *ctl, const char *name)
     if (strchr(name, '/') != NULL && realpath(file_path(ctl, name), path) != NULL) {
         name = path;
     }
-    return status != CTL_OK ? status
-                            : file_put(ctl, context_home(ctl), ".current", name);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return file_put(ctl, context_home(ctl), ".current", name);
 }
 
 void context_warn(struct ctl *ctl)

@@ -71,9 +71,9 @@ static const char *endpoints_read(struct ctl *ctl, const char *directory)
     if (parse_decode(kv_bytes(bytes, len), &text) && text.error == 0) {
         struct kv_bytes bare = parse_trim(kv_bytes(text.data, text.len));
 
-        found = bare.len == 0
-                    ? NULL
-                    : ctl_text(ctl, "%.*s", (int)bare.len, (const char *)bare.data);
+        if (bare.len > 0) {
+            found = ctl_text(ctl, "%.*s", (int)bare.len, (const char *)bare.data);
+        }
     }
     buf_close(&text);
     if (found != NULL) {
@@ -91,13 +91,19 @@ static const char *make_up(struct ctl *ctl, const char *directory)
     struct stat here;
 
     if (directory == NULL ||
-        access(ctl_text(ctl, "%s/scripts/cluster.sh", directory), X_OK) != 0 ||
-        stat(directory, &there) != 0 || stat(".", &here) != 0) {
+        access(ctl_text(ctl, "%s/scripts/cluster.sh", directory), X_OK) != 0) {
         return NULL;
     }
-    return there.st_ino == here.st_ino && there.st_dev == here.st_dev
-               ? "make up"
-               : ctl_text(ctl, "make -C '%s' up", directory);
+    if (stat(directory, &there) != 0) {
+        return NULL;
+    }
+    if (stat(".", &here) != 0) {
+        return NULL;
+    }
+    if (there.st_ino == here.st_ino && there.st_dev == here.st_dev) {
+        return "make up";
+    }
+    return ctl_text(ctl, "make -C '%s' up", directory);
 }
 
 const char *ctl_hint_up(struct ctl *ctl)
@@ -107,10 +113,11 @@ const char *ctl_hint_up(struct ctl *ctl)
     if (ctl->endpoints_from == installed_conf) {
         return "Is kvd running on this machine? See: systemctl status kvd";
     }
-    return command == NULL
-               ? "Start kvd there, or specify running nodes with: --endpoints "
-                 "HOST:PORT,..."
-               : ctl_text(ctl, "Is the cluster up? Try: %s", command);
+    if (command == NULL) {
+        return "Start kvd there, or specify running nodes with: --endpoints "
+               "HOST:PORT,...";
+    }
+    return ctl_text(ctl, "Is the cluster up? Try: %s", command);
 }
 
 /* Returns the name of a variable that looks like a misspelled KVCTL_ENDPOINTS, or
@@ -177,11 +184,12 @@ static int context_take(struct ctl *ctl, const char *name)
                 "%s",
                 name, ctl_quoted(ctl, path));
         }
-        return cause == ENOENT
-                   ? ctl_fail(CTL_USAGE,
-                              "context %s does not exist (%s); see: kvctl context",
-                              name, path)
-                   : ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(cause));
+        if (cause == ENOENT) {
+            return ctl_fail(CTL_USAGE,
+                            "context %s does not exist (%s); see: kvctl context", name,
+                            path);
+        }
+        return ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(cause));
     }
     status = url_take(ctl, text, path);
     ctl->context = name;
@@ -192,12 +200,13 @@ static int context_take(struct ctl *ctl, const char *name)
 static bool list_has(const char *list, struct kv_bytes wanted)
 {
     struct kv_bytes rest = kv_bytes_str(list), item;
-    bool has = false;
 
     while (address_next(&rest, &item)) {
-        has = has || kv_bytes_equal(item, wanted);
+        if (kv_bytes_equal(item, wanted)) {
+            return true;
+        }
     }
-    return has;
+    return false;
 }
 
 /* Handles endpoints that are given together with a context. They get the context's
@@ -208,8 +217,11 @@ static int both_take(struct ctl *ctl, const char *context)
     const char *hosts = ctl->endpoints, *from = ctl->endpoints_from;
     struct kv_bytes rest = kv_bytes_str(hosts), item;
     bool is_own = ctl->url.scheme == URL_BARE;
-    int status = is_own ? context_take(ctl, context) : CTL_OK;
+    int status = CTL_OK;
 
+    if (is_own) {
+        status = context_take(ctl, context);
+    }
     while (status == CTL_OK && is_own && address_next(&rest, &item)) {
         is_own = list_has(ctl->endpoints, item);
     }
@@ -235,9 +247,10 @@ static const char *renewal_of(struct ctl *ctl, const struct tls_name *name)
     if (up != NULL) {
         return up;
     }
-    return name->kind == TLS_ROOT
-               ? ctl_text(ctl, "kvctl cert root %s", name->cluster)
-               : ctl_text(ctl, "kvctl cert user %s %s", name->cluster, name->user);
+    if (name->kind == TLS_ROOT) {
+        return ctl_text(ctl, "kvctl cert root %s", name->cluster);
+    }
+    return ctl_text(ctl, "kvctl cert user %s %s", name->cluster, name->user);
 }
 
 /* Warns on stderr during the warning period of the certificate or of an intermediate
@@ -290,11 +303,12 @@ static int secret_take(struct ctl *ctl)
     struct url *url = &ctl->url;
 
     if (url->user[0] == '\0') {
-        return file == NULL
-                   ? certificate_check(ctl)
-                   : ctl_fail(CTL_USAGE,
-                              "--secret-file needs a user name; specify it with: "
-                              "--endpoints kvds://USER@HOST:PORT");
+        if (file != NULL) {
+            return ctl_fail(CTL_USAGE,
+                            "--secret-file needs a user name; specify it with: "
+                            "--endpoints kvds://USER@HOST:PORT");
+        }
+        return certificate_check(ctl);
     }
     if (file == NULL && url->secret[0] != '\0') {
         return CTL_OK;
@@ -308,24 +322,28 @@ static int secret_take(struct ctl *ctl)
     if (file != NULL) {
         return ctl_secret_read(ctl, file_path(ctl, file), url->secret);
     }
-    return isatty(STDIN_FILENO)
-               ? ctl_secret_ask(ctl_text(ctl, "secret of %s: ", url->user), url->secret)
-               : ctl_fail(CTL_USAGE,
-                          "cannot prompt for the secret of %s without a terminal; use "
-                          "--secret-file FILE (- is stdin)",
-                          url->user);
+    if (!isatty(STDIN_FILENO)) {
+        return ctl_fail(CTL_USAGE,
+                        "cannot prompt for the secret of %s without a terminal; use "
+                        "--secret-file FILE (- is stdin)",
+                        url->user);
+    }
+    return ctl_secret_ask(ctl_text(ctl, "secret of %s: ", url->user), url->secret);
 }
 
 static const char *local_read(struct ctl *ctl)
 {
     const char *text = endpoints_read(ctl, own_dir(ctl));
 
-    return text != NULL ? text : endpoints_read(ctl, ".");
+    if (text != NULL) {
+        return text;
+    }
+    return endpoints_read(ctl, ".");
 }
 
 static int nothing_found(struct ctl *ctl)
 {
-    const char *command;
+    const char *command, *remedy = "specify them";
 
     if (ctl->endpoints_from != NULL) {
         return ctl_fail(
@@ -335,13 +353,18 @@ static int nothing_found(struct ctl *ctl)
             ctl->endpoints_from);
     }
     command = make_up(ctl, own_dir(ctl));
-    command = command == NULL ? make_up(ctl, ".") : command;
+    if (command == NULL) {
+        command = make_up(ctl, ".");
+    }
+    if (command != NULL) {
+        remedy =
+            ctl_text(ctl, "start a cluster with: %s, or specify endpoints", command);
+    }
     return ctl_fail(
         CTL_CONNECT,
-        "no endpoints are configured; %s%s%s with: --endpoints HOST:PORT,... (or, "
+        "no endpoints are configured; %s with: --endpoints HOST:PORT,... (or, "
         "for example: export KVCTL_ENDPOINTS=127.0.0.1:7410)",
-        command == NULL ? "" : "start a cluster with: ", command == NULL ? "" : command,
-        command == NULL ? "specify them" : ", or specify endpoints");
+        remedy);
 }
 
 /* Returns the configuration file of this machine's node, or NULL. Only an installed
@@ -354,11 +377,14 @@ static const char *installed_path(void)
     if (variable("KVD_CONF") != NULL) {
         return variable("KVD_CONF");
     }
-    return readlink("/proc/self/exe", path, sizeof path - 1) > 0 &&
-                   strstr(path, "/bin/kvctl") != NULL &&
-                   access(installed_conf, F_OK) == 0
-               ? installed_conf
-               : NULL;
+    if (readlink("/proc/self/exe", path, sizeof path - 1) <= 0 ||
+        strstr(path, "/bin/kvctl") == NULL) {
+        return NULL;
+    }
+    if (access(installed_conf, F_OK) != 0) {
+        return NULL;
+    }
+    return installed_conf;
 }
 
 /* Selects this machine's node. With TLS, uses the context `login` next to its
@@ -367,11 +393,12 @@ static int installed_take(struct ctl *ctl, const char *path)
 {
     const char *text = file_text(ctl, path);
     const char *slash = strrchr(path, '/');
-    const char *login = slash == NULL
-                            ? "./login"
-                            : ctl_text(ctl, "%.*s/login", (int)(slash - path), path);
+    const char *login = "./login";
     struct installed node;
 
+    if (slash != NULL) {
+        login = ctl_text(ctl, "%.*s/login", (int)(slash - path), path);
+    }
     if (text == NULL || !installed_parse(kv_bytes_str(text), &node)) {
         ctl->endpoints_from =
             ctl_text(ctl, "%s: %s", path,
@@ -406,21 +433,27 @@ static int default_take(struct ctl *ctl, bool takes_current)
     text = local_read(ctl);
     if (text != NULL) {
         local = ctl_text(ctl, "%s/%s", ctl->cluster_dir, local_context);
-        return file_exists(ctl, local, "url")
-                   ? context_take(ctl, local)
-                   : url_take(ctl, text, ctl->endpoints_from);
+        if (file_exists(ctl, local, "url")) {
+            return context_take(ctl, local);
+        }
+        return url_take(ctl, text, ctl->endpoints_from);
     }
     /* If the local cluster's file is unreadable, do not fall back to another
      * cluster. */
     if (ctl->endpoints_from != NULL) {
         return nothing_found(ctl);
     }
-    text = takes_current ? context_current(ctl) : NULL;
+    if (takes_current) {
+        text = context_current(ctl);
+    }
     if (text != NULL) {
         return context_take(ctl, text);
     }
     text = installed_path();
-    return text != NULL ? installed_take(ctl, text) : nothing_found(ctl);
+    if (text != NULL) {
+        return installed_take(ctl, text);
+    }
+    return nothing_found(ctl);
 }
 
 /* ---- interface ---- */
@@ -440,19 +473,30 @@ int ctl_endpoints(struct ctl *ctl)
     }
     if (text != NULL) {
         status = url_take(ctl, text, given != NULL ? "--endpoints" : "KVCTL_ENDPOINTS");
-        status = status == CTL_OK && is_named ? both_take(ctl, context) : status;
+        if (status == CTL_OK && is_named) {
+            status = both_take(ctl, context);
+        }
     } else {
-        status =
-            is_named ? context_take(ctl, context) : default_take(ctl, context == NULL);
+        if (is_named) {
+            status = context_take(ctl, context);
+        } else {
+            status = default_take(ctl, context == NULL);
+        }
     }
-    return status != CTL_OK ? status : secret_take(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return secret_take(ctl);
 }
 
 int ctl_endpoints_typed(struct ctl *ctl, const char *url, const char *from)
 {
     int status = url_take(ctl, url, from);
 
-    return status != CTL_OK ? status : secret_take(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return secret_take(ctl);
 }
 
 int ctl_endpoints_as(struct ctl *ctl, const char *context)
@@ -465,7 +509,10 @@ int ctl_endpoints_as(struct ctl *ctl, const char *context)
     } else {
         status = context_take(ctl, context);
     }
-    return status != CTL_OK ? status : secret_take(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return secret_take(ctl);
 }
 
 static bool context_lists(struct ctl *ctl, const char *directory, const char *hosts)
@@ -473,11 +520,12 @@ static bool context_lists(struct ctl *ctl, const char *directory, const char *ho
     const char *text = file_text(ctl, ctl_text(ctl, "%s/url", directory));
     struct kv_bytes rest = kv_bytes_str(hosts), item;
     struct url url;
-    bool lists = text != NULL && url_parse(kv_bytes_str(text), &url) == NULL;
+    bool lists = false;
 
-    text = lists
-               ? ctl_text(ctl, "%.*s", (int)url.hosts.len, (const char *)url.hosts.data)
-               : "";
+    if (text != NULL && url_parse(kv_bytes_str(text), &url) == NULL) {
+        lists = true;
+        text = ctl_text(ctl, "%.*s", (int)url.hosts.len, (const char *)url.hosts.data);
+    }
     while (lists && address_next(&rest, &item)) {
         lists = list_has(text, item);
     }
@@ -499,18 +547,27 @@ const char *ctl_context_for_endpoints(struct ctl *ctl)
     if (context_lists(ctl, beside, ctl->endpoints)) {
         return beside;
     }
-    return current != NULL && context_dir(ctl, current, &directory) == CTL_OK &&
-                   context_lists(ctl, directory, ctl->endpoints)
-               ? current
-               : NULL;
+    if (current == NULL || context_dir(ctl, current, &directory) != CTL_OK) {
+        return NULL;
+    }
+    if (context_lists(ctl, directory, ctl->endpoints)) {
+        return current;
+    }
+    return NULL;
 }
 
 const char *ctl_endpoints_first(struct ctl *ctl)
 {
-    return variable("KVCTL_ENDPOINTS") != NULL ? "KVCTL_ENDPOINTS"
-           : variable("KVCTL_CONTEXT") != NULL ? "KVCTL_CONTEXT"
-           : local_read(ctl) != NULL           ? ctl->endpoints_from
-                                               : NULL;
+    if (variable("KVCTL_ENDPOINTS") != NULL) {
+        return "KVCTL_ENDPOINTS";
+    }
+    if (variable("KVCTL_CONTEXT") != NULL) {
+        return "KVCTL_CONTEXT";
+    }
+    if (local_read(ctl) != NULL) {
+        return ctl->endpoints_from;
+    }
+    return NULL;
 }
 
 const char *ctl_url(struct ctl *ctl, const char *hosts, bool with_secret)
@@ -520,7 +577,11 @@ const char *ctl_url(struct ctl *ctl, const char *hosts, bool with_secret)
 
     ctl->url.hosts = kv_bytes_str(hosts);
     buf_init(&text, URL_BYTES_MAX);
-    (with_secret ? url_print_whole : url_print)(&ctl->url, &text);
+    if (with_secret) {
+        url_print_whole(&ctl->url, &text);
+    } else {
+        url_print(&ctl->url, &text);
+    }
     out = ctl_text(ctl, "%s", text.error == 0 ? (const char *)text.data : "");
     secret_wipe(text.data, text.len);
     buf_close(&text);
@@ -541,23 +602,29 @@ static const char *path_absolute(struct ctl *ctl, const char *path)
 {
     char whole[PATH_MAX];
 
-    return realpath(path, whole) != NULL ? ctl_text(ctl, "%s", whole) : path;
+    if (realpath(path, whole) == NULL) {
+        return path;
+    }
+    return ctl_text(ctl, "%s", whole);
 }
 
 void ctl_variables(struct ctl *ctl, const char *out[2])
 {
     const char *context = ctl->context;
-    const char *ca = ctl->tls_dir != NULL && file_exists(ctl, ctl->tls_dir, "ca.crt")
-                         ? ctl_text(ctl, "%s/ca.crt", ctl->tls_dir)
-                         : ctl_text(ctl, "%s", ctl->url.ca_file);
+    const char *ca;
 
     if (context != NULL && !ctl->is_secret_typed) {
-        out[0] = ctl_text(ctl, "KVCTL_CONTEXT=%s",
-                          strchr(context, '/') != NULL
-                              ? path_absolute(ctl, file_path(ctl, context))
-                              : context);
+        if (strchr(context, '/') != NULL) {
+            context = path_absolute(ctl, file_path(ctl, context));
+        }
+        out[0] = ctl_text(ctl, "KVCTL_CONTEXT=%s", context);
         out[1] = "KVCTL_ENDPOINTS";
         return;
+    }
+    if (ctl->tls_dir != NULL && file_exists(ctl, ctl->tls_dir, "ca.crt")) {
+        ca = ctl_text(ctl, "%s/ca.crt", ctl->tls_dir);
+    } else {
+        ca = ctl_text(ctl, "%s", ctl->url.ca_file);
     }
     if (ca[0] != '\0') {
         (void)snprintf(ctl->url.ca_file, sizeof ctl->url.ca_file, "%s",

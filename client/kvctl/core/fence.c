@@ -77,7 +77,9 @@ const char *ctl_outer_fences_variable(struct ctl *ctl)
     if (text == NULL || !fence_parse(text, &fence)) {
         return "KVCTL_OUTER_FENCES";
     }
-    outer = outer == NULL ? "" : outer;
+    if (outer == NULL) {
+        outer = "";
+    }
     return ctl_text(ctl, "KVCTL_OUTER_FENCES=%s%s%s", ctl_held_format(ctl, fence.held),
                     outer[0] != '\0' ? "," : "", outer);
 }
@@ -123,14 +125,16 @@ int ctl_fence(struct ctl *ctl, struct kv_request *request)
     const char *text = ctl_has(ctl, CTL_OPT_FENCE) ? ctl->values[CTL_OPT_FENCE]
                                                    : getenv("KVCTL_FENCE");
     const struct ctl_fences *f;
-    int status;
+    int status = CTL_OK;
 
     /* An empty variable means no fence. An empty --fence is rejected as malformed,
      * because it comes from a lock that was not acquired. */
     if (text == NULL || (text[0] == '\0' && !ctl_has(ctl, CTL_OPT_FENCE))) {
         return CTL_OK;
     }
-    status = ctl->fences == NULL ? fences_load(ctl, text) : CTL_OK;
+    if (ctl->fences == NULL) {
+        status = fences_load(ctl, text);
+    }
     f = ctl->fences;
     if (f == NULL) {
         return status;

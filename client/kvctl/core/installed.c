@@ -66,9 +66,9 @@ static void entry_find(struct kv_bytes list, uint32_t first, uint32_t id,
         const uint8_t *equal = memchr(item.data, '=', item.len);
         const uint8_t *host = equal == NULL ? item.data : equal + 1;
         const uint8_t *peer = memrchr(item.data, ':', item.len);
+        uint32_t item_id = equal == NULL ? first : id_read(item);
 
-        if ((equal == NULL ? first : id_read(item)) == id && peer != NULL &&
-            peer > host) {
+        if (item_id == id && peer != NULL && peer > host) {
             *out = kv_bytes(host, (size_t)(peer - host));
         }
     }
@@ -86,12 +86,21 @@ bool installed_parse(struct kv_bytes text, struct installed *out)
     while (setting_next(&rest, name, &value)) {
         (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(value.len, sizeof word),
                        (const char *)value.data);
-        id = suggest_one_of(name, " id join ") ? id_read(value) : id;
-        listen = strcmp(name, "listen") == 0 ? value : listen;
-        out->has_tls |= strcmp(name, "tls") == 0;
-        out->is_insecure |= strcmp(name, "insecure") == 0 &&
-                            suggest_one_of(word, " true yes on 1 y enabled ");
+        if (suggest_one_of(name, " id join ")) {
+            id = id_read(value);
+        }
+        if (strcmp(name, "listen") == 0) {
+            listen = value;
+        }
+        if (strcmp(name, "tls") == 0) {
+            out->has_tls = true;
+        }
+        if (strcmp(name, "insecure") == 0 &&
+            suggest_one_of(word, " true yes on 1 y enabled ")) {
+            out->is_insecure = true;
+        }
     }
+    /* This needs a second pass, because the ID may follow the list of nodes. */
     while (id != 0 && setting_next(&text, name, &value)) {
         uint32_t first = id_read(kv_bytes_str(name));
 
@@ -102,7 +111,7 @@ bool installed_parse(struct kv_bytes text, struct installed *out)
     }
     value = listen.len > 0 ? listen : entry;
     if (value.len == 0 && !has_list && id != 0 && id <= (UINT16_MAX - 7400) / 10) {
-        port = (uint16_t)(7400 + 10 * id);
+        port = (uint16_t)(7400 + 10 * id); /* The default client port of this ID. */
     } else if (value.len == 0 || address_parse(value, host, &port) != NULL) {
         return false;
     }

@@ -46,9 +46,11 @@ static const char *kvd_find(struct ctl *ctl)
     ssize_t len = readlink("/proc/self/exe", own, sizeof own);
     const char *slash = len > 0 ? memrchr(own, '/', (size_t)len) : NULL;
     const char *list = getenv("PATH");
-    const char *path =
-        slash == NULL ? "" : ctl_text(ctl, "%.*s/kvd", (int)(slash - own), own);
+    const char *path = "";
 
+    if (slash != NULL) {
+        path = ctl_text(ctl, "%.*s/kvd", (int)(slash - own), own);
+    }
     while (!is_program(path)) {
         size_t part;
 
@@ -56,8 +58,13 @@ static const char *kvd_find(struct ctl *ctl)
             return NULL;
         }
         part = strcspn(list, ":");
-        path = part == 0 ? "" : ctl_text(ctl, "%.*s/kvd", (int)part, list);
-        list += part + (list[part] == ':');
+        if (part > 0) {
+            path = ctl_text(ctl, "%.*s/kvd", (int)part, list);
+        }
+        list += part;
+        if (list[0] == ':') {
+            list++;
+        }
     }
     return path;
 }
@@ -80,17 +87,24 @@ static int port_hold(const char *host, uint16_t port)
 {
     struct sockaddr_in a = address_of(host, port);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int on = 1;
+    int on = 1, error;
 
-    if (fd >= 0 && (bind(fd, (const struct sockaddr *)&a, sizeof a) != 0 ||
-                    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0)) {
-        int error = errno;
-
-        (void)close(fd);
-        errno = error;
+    if (fd < 0) {
         return -1;
     }
+    if (bind(fd, (const struct sockaddr *)&a, sizeof a) != 0) {
+        goto fail;
+    }
+    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0) {
+        goto fail;
+    }
     return fd;
+
+fail:
+    error = errno;
+    (void)close(fd);
+    errno = error;
+    return -1;
 }
 
 static void ports_drop(struct local *l)
@@ -160,6 +174,13 @@ static void path_of(const struct local *l, uint32_t id, const char *name,
     (void)snprintf(out, PATH_MAX, "%s/n%u%s", l->directory, id, name);
 }
 
+static void redirect_or_exit(int from, int to)
+{
+    if (from < 0 || dup2(from, to) < 0) {
+        _exit(CANNOT_RUN);
+    }
+}
+
 /* Runs in the forked process. setsid() shields the node from the terminal's signals. */
 static void node_exec(const char *const *words, int log, pid_t parent)
 {
@@ -169,11 +190,19 @@ static void node_exec(const char *const *words, int log, pid_t parent)
     int input = open("/dev/null", O_RDONLY | O_CLOEXEC);
 
     /* SIGKILL also terminates a paused node. */
-    if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent || setsid() < 0 ||
-        input < 0 || dup2(input, STDIN_FILENO) < 0 || dup2(log, STDOUT_FILENO) < 0 ||
-        dup2(log, STDERR_FILENO) < 0) {
+    if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0) {
         _exit(CANNOT_RUN);
     }
+    /* kvctl may have exited before that signal was requested. */
+    if (getppid() != parent) {
+        _exit(CANNOT_RUN);
+    }
+    if (setsid() < 0) {
+        _exit(CANNOT_RUN);
+    }
+    redirect_or_exit(input, STDIN_FILENO);
+    redirect_or_exit(log, STDOUT_FILENO);
+    redirect_or_exit(log, STDERR_FILENO);
     for (size_t i = 0; i < KV_ARRAY_COUNT(foreign); i++) {
         (void)unsetenv(foreign[i]);
     }
@@ -190,7 +219,10 @@ int local_partition(const struct local *l, uint32_t nodes)
     (void)snprintf(path, sizeof path, "%s/partition", l->directory);
     (void)snprintf(next, sizeof next, "%s/partition.new", l->directory);
     if (nodes == 0) {
-        return unlink(path) == 0 || errno == ENOENT ? 0 : errno;
+        if (unlink(path) != 0 && errno != ENOENT) {
+            return errno;
+        }
+        return 0;
     }
     file = fopen(next, "we");
     if (file == NULL) {
@@ -203,7 +235,13 @@ int local_partition(const struct local *l, uint32_t nodes)
             }
         }
     }
-    return fclose(file) == 0 && rename(next, path) == 0 ? 0 : errno;
+    if (fclose(file) != 0) {
+        return errno;
+    }
+    if (rename(next, path) != 0) {
+        return errno;
+    }
+    return 0;
 }
 
 int local_start(struct local *l, uint32_t id)
@@ -234,6 +272,7 @@ int local_start(struct local *l, uint32_t id)
         KV_ASSERT(i < LOCAL_FLAGS_MAX);
         words[count++] = l->options.flags[i];
     }
+    /* The node's directory already exists if this is a restart. */
     path_of(l, id, "", path);
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
         return errno;
@@ -264,8 +303,11 @@ static void node_reap(struct local_node *n, int flags)
     } while (pid < 0 && errno == EINTR);
     if (pid != 0) {
         n->pid = 0;
-        n->ended =
-            WIFEXITED(status) ? WEXITSTATUS(status) : BY_SIGNAL + WTERMSIG(status);
+        if (WIFEXITED(status)) {
+            n->ended = WEXITSTATUS(status);
+        } else {
+            n->ended = BY_SIGNAL + WTERMSIG(status);
+        }
     }
 }
 
@@ -298,13 +340,24 @@ void local_log_trim(const struct local *l, uint32_t id, uint64_t bytes_max)
     struct stat st;
 
     path_of(l, id, "/log", path);
-    if (stat(path, &st) == 0 && (uint64_t)st.st_size > bytes_max &&
-        truncate(path, 0) != 0) {
+    if (stat(path, &st) != 0 || (uint64_t)st.st_size <= bytes_max) {
+        return;
+    }
+    if (truncate(path, 0) != 0) {
         return; /* The next call tries again. */
     }
 }
 
 /* ---- waiting ---- */
+
+/* Returns false with errno set on failure. */
+static bool request_send(int fd, const struct sockaddr_in *to, const char *request)
+{
+    if (connect(fd, (const struct sockaddr *)to, sizeof *to) != 0) {
+        return false;
+    }
+    return send(fd, request, strlen(request), MSG_NOSIGNAL) > 0;
+}
 
 /* Returns 0 if the node is ready, EAGAIN if not yet, or another errno. */
 static int node_ask(const struct local *l, uint32_t id)
@@ -325,8 +378,7 @@ static int node_ask(const struct local *l, uint32_t id)
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &most, sizeof most);
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &most, sizeof most);
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
-    if (connect(fd, (const struct sockaddr *)&a, sizeof a) == 0 &&
-        send(fd, ask, sizeof ask - 1, MSG_NOSIGNAL) > 0) {
+    if (request_send(fd, &a, ask)) {
         (void)recv(fd, got, sizeof got - 1, MSG_WAITALL);
     } else if (errno == ENETUNREACH) {
         error = errno;
@@ -443,7 +495,10 @@ int local_open(struct local *l, struct ctl *ctl, const struct local_options *opt
             "build it with: make");
     }
     status = ports_take(l);
-    return status == CTL_OK ? local_dir_take(l) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return local_dir_take(l);
 }
 
 void local_point(const struct local *l, struct ctl *ctl)

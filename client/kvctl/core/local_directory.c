@@ -45,11 +45,13 @@ static bool is_marked(const char *directory, int fd)
 {
     char wanted[MARK_BYTES], found[MARK_BYTES];
     size_t len = mark_make(directory, fd, wanted);
-    int mark = len == 0 ? -1
-                        : openat(fd, mark_name,
-                                 O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    int mark;
     bool is;
 
+    if (len == 0) {
+        return false;
+    }
+    mark = openat(fd, mark_name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (mark < 0) {
         return false;
     }
@@ -64,11 +66,13 @@ static bool mark_write(const char *directory, int fd)
     char text[MARK_BYTES];
     size_t len = mark_make(directory, fd, text);
     int mark = openat(fd, mark_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    bool is_done = mark >= 0 && write(mark, text, len) == (ssize_t)len;
+    bool is_done;
 
-    if (mark >= 0) {
-        (void)close(mark);
+    if (mark < 0) {
+        return false;
     }
+    is_done = write(mark, text, len) == (ssize_t)len;
+    (void)close(mark);
     return is_done;
 }
 
@@ -79,7 +83,10 @@ static int on_entry(const char *path, const struct stat *st, int kind, struct FT
     if (at->level == 0 || (at->level == 1 && strcmp(path + at->base, mark_name) == 0)) {
         return 0;
     }
-    return remove(path) == 0 || errno == ENOENT ? 0 : -1;
+    if (remove(path) != 0 && errno != ENOENT) {
+        return -1;
+    }
+    return 0;
 }
 
 int local_dir_delete(const char *directory, int lock)
@@ -89,7 +96,10 @@ int local_dir_delete(const char *directory, int lock)
         return errno == ENOENT ? 0 : errno;
     }
     (void)unlinkat(lock, mark_name, 0);
-    return rmdir(directory) == 0 ? 0 : errno;
+    if (rmdir(directory) != 0) {
+        return errno;
+    }
+    return 0;
 }
 
 static void sweep(struct ctl *ctl, const char *parent, const char *prefix)
@@ -119,6 +129,24 @@ static void sweep(struct ctl *ctl, const char *parent, const char *prefix)
     }
 }
 
+/* Creates, locks and marks a directory from the template `path`. Returns false with
+ * errno set on failure. */
+static bool temporary_make(struct local *l, char *path)
+{
+    if (mkdtemp(path) == NULL) {
+        return false;
+    }
+    l->directory = ctl_text(l->ctl, "%s", path);
+    l->lock = open(path, DIR_FLAGS | O_NOFOLLOW);
+    if (l->lock < 0) {
+        return false;
+    }
+    if (flock(l->lock, LOCK_EX | LOCK_NB) != 0) {
+        return false;
+    }
+    return mark_write(path, l->lock);
+}
+
 static int temporary_take(struct local *l)
 {
     const char *set = getenv("TMPDIR");
@@ -129,12 +157,7 @@ static int temporary_take(struct local *l)
     sweep(l->ctl, parent, prefix);
     (void)snprintf(path, sizeof path, "%s%s%sXXXXXX", parent,
                    parent[strlen(parent) - 1] == '/' ? "" : "/", prefix);
-    if (mkdtemp(path) != NULL) {
-        l->directory = ctl_text(l->ctl, "%s", path);
-        l->lock = open(path, DIR_FLAGS | O_NOFOLLOW);
-    }
-    if (l->lock < 0 || flock(l->lock, LOCK_EX | LOCK_NB) != 0 ||
-        !mark_write(path, l->lock)) {
+    if (!temporary_make(l, path)) {
         return ctl_fail(
             CTL_DATA,
             "cannot create a directory in %s: %s; set TMPDIR to use another location",
@@ -182,5 +205,8 @@ static int kept_take(struct local *l)
 
 int local_dir_take(struct local *l)
 {
-    return l->options.keep != NULL ? kept_take(l) : temporary_take(l);
+    if (l->options.keep != NULL) {
+        return kept_take(l);
+    }
+    return temporary_take(l);
 }

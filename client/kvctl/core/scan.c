@@ -66,7 +66,11 @@ void ctl_resume_print(struct ctl *ctl, const struct ctl_progress *p, const char 
             (unsigned long long)p->count, done);
     for (const char *c = ctl_escape(ctl, from); *c != '\0'; c++) {
         /* Keep the shell quoting intact. */
-        fprintf(stderr, *c == '\'' ? "\\x27" : "%c", *c);
+        if (*c == '\'') {
+            fprintf(stderr, "\\x27");
+        } else {
+            fprintf(stderr, "%c", *c);
+        }
     }
     fprintf(stderr, "'\n");
 }

@@ -23,18 +23,28 @@ static int argument_refuse(void)
 /* Matches by shape instead of parsing, to catch otherwise malformed URLs too. */
 bool ctl_secret_is_in(const char *word)
 {
-    const char *scheme = word == NULL ? NULL : strstr(word, "://");
-    const char *rest = scheme != NULL ? scheme + 3 : word;
-    const char *colon = rest == NULL ? NULL : strchr(rest, ':');
-    const char *query = rest == NULL ? NULL : strstr(rest, "?ca=");
-    const char *at = colon == NULL ? NULL : strchr(colon, '@');
+    const char *scheme, *rest, *colon, *query, *at;
 
+    if (word == NULL) {
+        return false;
+    }
+    scheme = strstr(word, "://");
+    rest = scheme != NULL ? scheme + 3 : word;
+    colon = strchr(rest, ':');
+    if (colon == NULL) {
+        return false;
+    }
+    query = strstr(rest, "?ca=");
+    at = strchr(colon, '@');
     return at != NULL && (query == NULL || at < query);
 }
 
 int ctl_secret_refuse(const char *word)
 {
-    return ctl_secret_is_in(word) ? argument_refuse() : CTL_OK;
+    if (ctl_secret_is_in(word)) {
+        return argument_refuse();
+    }
+    return CTL_OK;
 }
 
 /* Copies the secret to `out` and wipes `text`. Surrounding spaces may be part of a
@@ -43,20 +53,24 @@ static int secret_keep(char *text, const char *from, char *out)
 {
     struct kv_bytes bare = parse_bare(kv_bytes_str(text));
     struct kv_bytes secret = secret_is_generated(bare) ? bare : kv_bytes_str(text);
-    const char *wrong = secret.len == 0                      ? "is empty"
-                        : secret.len > USER_SECRET_BYTES_MAX ? "has more than 256 bytes"
-                        : memchr(secret.data, '\n', secret.len)
-                            ? "has more than one line"
-                            : NULL;
+    const char *wrong = NULL;
 
-    if (wrong == NULL) {
+    if (secret.len == 0) {
+        wrong = "is empty";
+    } else if (secret.len > USER_SECRET_BYTES_MAX) {
+        wrong = "has more than 256 bytes";
+    } else if (memchr(secret.data, '\n', secret.len) != NULL) {
+        wrong = "has more than one line";
+    } else {
         memcpy(out, secret.data, secret.len);
         out[secret.len] = '\0';
     }
     secret_wipe(text, strlen(text));
-    return wrong == NULL ? CTL_OK
-                         : ctl_fail(CTL_USAGE, "%s %s; it must contain only the secret",
-                                    from, wrong);
+    if (wrong != NULL) {
+        return ctl_fail(CTL_USAGE, "%s %s; it must contain only the secret", from,
+                        wrong);
+    }
+    return CTL_OK;
 }
 
 int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
@@ -65,11 +79,13 @@ int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
     const char *from = strcmp(path, "-") == 0 ? "stdin" : path;
 
     if (text == NULL) {
-        return secret_is_generated(kv_bytes_str(path)) &&
-                       strlen(path) == SECRET_TEXT_BYTES - 1
-                   ? argument_refuse()
-                   : ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from,
-                              strerror(errno));
+        /* The user may have passed the secret itself, which must not be echoed. */
+        if (secret_is_generated(kv_bytes_str(path)) &&
+            strlen(path) == SECRET_TEXT_BYTES - 1) {
+            return argument_refuse();
+        }
+        return ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from,
+                        strerror(errno));
     }
     return secret_keep(text, from, out);
 }

@@ -44,7 +44,9 @@ static size_t partial_show(struct terminal_filter *f, bool is_final, char *out)
     while (f->partial_len > 0 && (is_final || !is_incomplete(f))) {
         size_t len = parse_char_len(f->partial, f->partial_len);
 
-        len = len == 0 ? 1 : len;
+        if (len == 0) {
+            len = 1;
+        }
         shown += char_show(f->partial, len, out + shown);
         f->partial_len -= len;
         memmove(f->partial, f->partial + len, f->partial_len);
@@ -68,7 +70,10 @@ static ssize_t filter_write(void *cookie, const char *bytes, size_t len)
             used = 0;
         }
     }
-    return fflush(f->original) == 0 ? (ssize_t)len : 0;
+    if (fflush(f->original) != 0) {
+        return 0;
+    }
+    return (ssize_t)len;
 }
 
 bool terminal_filter_open(struct terminal_filter *f, FILE **stream)

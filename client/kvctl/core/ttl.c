@@ -32,7 +32,10 @@ int ctl_call_with_ttls(struct ctl *ctl, struct kv_request *io_request,
     }
     kv_result_free(*out_result);
     io_request->change |= KV_CHANGE_LONG_TTL;
-    return status == CTL_OK ? ctl_call(ctl, *io_request, out_result) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return ctl_call(ctl, *io_request, out_result);
 }
 
 void ctl_say_ttls_capped(void)
