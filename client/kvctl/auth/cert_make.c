@@ -5,6 +5,7 @@
 
 #include "client/kvctl/auth/cert.h"
 #include "client/kvctl/auth/commands.h"
+#include "common/base/duration.h"
 #include "common/util/parse.h"
 
 /* Exists while `cert create` runs, so that it can be repeated after a crash. */
@@ -355,7 +356,7 @@ static int issue(struct cert *c, const char *name, struct tls_cert_params *o)
     int status;
 
     if (ttl != NULL &&
-        (!parse_time(ttl, 1000, &ms) || ms < 1000 || ms > days * TLS_DAY_MS)) {
+        (!parse_time(ttl, MS_PER_S, &ms) || ms < MS_PER_S || ms > days * TLS_DAY_MS)) {
         return ctl_fail(
             CTL_USAGE,
             "\"%s\" is not a duration from 1s to %ud; for example: --ttl 24h", ttl,

@@ -11,6 +11,7 @@
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/secret.h"
+#include "common/base/duration.h"
 #include "common/tls/make.h"
 #include "common/tls/secret.h"
 #include "common/util/parse.h"
@@ -59,7 +60,7 @@ static int arguments_take(struct change *c, bool also_reserved)
                                    &c->permissions[c->permissions_count++]);
     }
     if (status == CTL_OK && span != NULL &&
-        (!parse_time(span, 1000, &c->for_ms) || c->for_ms == 0 ||
+        (!parse_time(span, MS_PER_S, &c->for_ms) || c->for_ms == 0 ||
          c->for_ms > SECRET_DAYS_MAX * TLS_DAY_MS)) {
         return ctl_fail(CTL_USAGE, "\"%s\" is not a duration; for example: --for 24h",
                         span);
@@ -191,7 +192,7 @@ static int edit_add(struct change *c)
         u->secrets_count = 0;
     } else {
         /* Reject certificates that were issued to an earlier user of this name. */
-        u->certificates_from_ms = ctl_clock_ms() / 1000 * 1000;
+        u->certificates_from_ms = ctl_clock_ms() / MS_PER_S * MS_PER_S;
         u->secrets_count = 1;
     }
     u->secrets[0] = c->secret;
@@ -266,7 +267,7 @@ static int edit_cut(struct change *c)
     struct user *u = &c->found.user;
 
     u->certificates_from_ms =
-        KV_MAX(u->certificates_from_ms, (ctl_clock_ms() / 1000 + 1) * 1000);
+        KV_MAX(u->certificates_from_ms, (ctl_clock_ms() / MS_PER_S + 1) * MS_PER_S);
     u->secrets_count = 0;
     return CTL_OK;
 }
@@ -422,7 +423,7 @@ static int change_run(struct change *c)
     /* Wait for the next second, so that no certificate of the deleted user is valid for
      * a new user of this name. */
     if (status == CTL_OK && c->edit == edit_del) {
-        uv_sleep((unsigned)(1000 - ctl_clock_ms() % 1000));
+        uv_sleep((unsigned)(MS_PER_S - ctl_clock_ms() % MS_PER_S));
     }
     kv_result_free(map);
     if (status == CTL_OK && c->edit == edit_revoke && !c->is_own) {

@@ -8,11 +8,8 @@
 
 #include "client/kvctl/auth/user.h"
 #include "client/kvctl/core/call.h"
+#include "common/io/monotonic.h"
 #include "common/util/text.h"
-
-enum {
-    NS_PER_MS = 1000 * 1000,
-};
 
 /* ---- writing ---- */
 
@@ -173,10 +170,10 @@ static const char *nodes_behind(const struct change *c, const struct status *s)
 
 int change_wait(const struct change *c, struct status *s)
 {
-    uint64_t until_ms = uv_hrtime() / NS_PER_MS + c->ctl->timeout_ms;
+    uint64_t until_ms = monotonic_ms() + c->ctl->timeout_ms;
 
     for (;;) {
-        uint64_t now_ms = uv_hrtime() / NS_PER_MS;
+        uint64_t now_ms = monotonic_ms();
         char span[TEXT_AMOUNT_BYTES];
         const char *behind;
         int status;

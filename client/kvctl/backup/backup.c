@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <uv.h>
 
 #include "client/kvctl/backup/backup_take.h"
 #include "client/kvctl/backup/commands.h"
@@ -14,6 +13,7 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
+#include "common/base/duration.h"
 
 enum {
     KEEP_MAX = 1000 * 1000,
@@ -56,7 +56,7 @@ static const char *summary_text(struct ctl *ctl, const struct summary *s,
                     some(ctl, c->changes, "change", " during the backup"),
                     some(ctl, c->users, "user", ""), bytes / (is_small ? 1e3 : 1e6),
                     is_small ? "kB" : "MB", took, moment, moment + 11,
-                    (double)s->end->took_us / 1000);
+                    (double)s->end->took_us / US_PER_MS);
 }
 
 static json_t *summary_json(struct ctl *ctl, const struct summary *s)
@@ -96,7 +96,7 @@ static void made_print(struct backup *b, uint32_t deleted)
                               b->out.is_file ? b->out.path : NULL};
     uint64_t took_ms = ctl_clock_ms() - KV_MIN(ctl_clock_ms(), b->head.began_ms);
     const char *text =
-        summary_text(ctl, &s, ctl_text(ctl, " in %.1f s", (double)took_ms / 1000));
+        summary_text(ctl, &s, ctl_text(ctl, " in %.1f s", (double)took_ms / MS_PER_S));
     json_t *json;
 
     if (!b->out.is_file) { /* stdout may carry the backup. */

@@ -1,11 +1,12 @@
 /* client/kvctl/backup/backup_ask.c - a backup's requests, retries and throttling. Every
  * wait keeps the watch and the output running. */
 #include <stdio.h>
-#include <uv.h>
 
 #include "client/kvctl/backup/backup_take.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 
 enum {
     /* The pause after a page, as a multiple of the page's duration. */
@@ -18,11 +19,6 @@ enum {
     ASK_POLL_MS = 100,
     ASK_PIPE_MS = 5,
 };
-
-uint64_t backup_now_us(void)
-{
-    return uv_hrtime() / 1000;
-}
 
 int backup_denied(const struct backup *b, const char *what)
 {
@@ -106,12 +102,12 @@ static int loop_step(struct backup *b, uint64_t ms)
 
 int backup_pause(struct backup *b, uint64_t *io_us)
 {
-    uint64_t until_us = backup_now_us() + *io_us;
+    uint64_t until_us = monotonic_us() + *io_us;
     int status = CTL_OK;
 
-    while (status == CTL_OK && *io_us >= 1000) {
-        status = loop_step(b, *io_us / 1000);
-        *io_us = until_us - KV_MIN(until_us, backup_now_us());
+    while (status == CTL_OK && *io_us >= US_PER_MS) {
+        status = loop_step(b, *io_us / US_PER_MS);
+        *io_us = until_us - KV_MIN(until_us, monotonic_us());
     }
     return status;
 }
@@ -131,7 +127,7 @@ uint64_t backup_pause_us(const struct backup *b, uint64_t began_us)
     if (ctl_has(b->ctl, CTL_OPT_FAST)) {
         return 0;
     }
-    return KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
+    return KV_MIN(ASK_PAUSE_PAGES * (monotonic_us() - began_us),
                   (uint64_t)ASK_PAUSE_US_MAX);
 }
 
@@ -207,7 +203,7 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
                const struct kv_result **out)
 {
     uint64_t until_us =
-        backup_now_us() + (uint64_t)b->ctl->timeout_ms * 1000 * ASK_TIMEOUTS;
+        monotonic_us() + (uint64_t)b->ctl->timeout_ms * US_PER_MS * ASK_TIMEOUTS;
     int status = CTL_OK;
 
     request.deadline_ms =
@@ -227,7 +223,7 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
         if (b->stall != NULL) {
             status = continuous_fail(b, *out);
         } else if (b->has_started && is_transient((*out)->error) &&
-                   backup_now_us() < until_us) {
+                   monotonic_us() < until_us) {
             status = backup_pause(b, &pause_us);
         } else {
             status = fail(b, *out);
@@ -239,14 +235,14 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
 
 int backup_watch_wait(struct backup *b, enum backup_phase phase)
 {
-    uint64_t most_us = ((uint64_t)b->ctl->timeout_ms + ASK_WATCH_MS) * 1000;
-    uint64_t until_us = backup_now_us() + most_us;
+    uint64_t most_us = ((uint64_t)b->ctl->timeout_ms + ASK_WATCH_MS) * US_PER_MS;
+    uint64_t until_us = monotonic_us() + most_us;
     int status = CTL_OK;
 
     while (status == CTL_OK && b->merge.phase == phase) {
         uint64_t lines = b->writer.tally.lines;
 
-        if (backup_now_us() > until_us) {
+        if (monotonic_us() > until_us) {
             return ctl_fail(
                 CTL_REFUSED,
                 "the backup's watch makes no progress%s%s. The backup is incomplete; "
@@ -255,7 +251,7 @@ int backup_watch_wait(struct backup *b, enum backup_phase phase)
         }
         status = loop_step(b, ASK_POLL_MS);
         if (b->writer.tally.lines > lines) {
-            until_us = backup_now_us() + most_us;
+            until_us = monotonic_us() + most_us;
         }
     }
     return status;

@@ -7,6 +7,8 @@
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
 enum {
@@ -27,19 +29,19 @@ static int revs_read(struct backup *b, uint64_t *revs)
 {
     /* This range covers all groups but cannot contain a key. */
     struct kv_request request = kv_range(kv_str(""), kv_mem("\0", 1));
-    uint64_t until_us = backup_now_us() + BARRIER_READS_US;
+    uint64_t until_us = monotonic_us() + BARRIER_READS_US;
 
     request.limit = 1;
     request.level = KV_LEVEL_LINEARIZABLE;
     b->end.took_us = UINT64_MAX;
     for (int i = 0; i < BARRIER_READS && b->end.took_us > BARRIER_READ_GOOD_US &&
-                    (i == 0 || backup_now_us() < until_us);
+                    (i == 0 || monotonic_us() < until_us);
          i++) {
         uint64_t moment_ms = backup_clock_ms(&b->out.clock);
-        uint64_t began_us = backup_now_us();
+        uint64_t began_us = monotonic_us();
         const struct kv_result *r;
         int status = backup_ask(b, request, 0, &r);
-        uint64_t took_us = backup_now_us() - began_us;
+        uint64_t took_us = monotonic_us() - began_us;
 
         if (status != CTL_OK) {
             return status;
@@ -75,7 +77,7 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
                     uint32_t *out_group)
 {
     struct kv_request request = kv_request_make(KV_OP_MOMENT, kv_nil());
-    uint64_t began_us = backup_now_us();
+    uint64_t began_us = monotonic_us();
     const struct kv_result *r;
     struct kv_bytes token;
     int status;
@@ -88,7 +90,7 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
     if (status != CTL_OK) {
         return status;
     }
-    b->end.took_us = backup_now_us() - began_us;
+    b->end.took_us = monotonic_us() - began_us;
     token = kv_bytes(r->value.data, r->value.len);
     if (r->error != 0) {
         status = backup_denied(b, "the admin permission for the backup barrier");
@@ -112,7 +114,7 @@ static int revs_hold(struct backup *b, uint64_t *revs)
     for (int tries = 1; status == BARRIER_RETRY; tries++) {
         /* A group refuses a new hold for as long as the last one lasted. The jitter
          * below keeps two backups from retrying in lockstep. */
-        uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * 1000) +
+        uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * US_PER_MS) +
                             ((uint64_t)BARRIER_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
 
         if (tries == BARRIER_HOLDS) {

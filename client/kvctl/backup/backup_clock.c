@@ -2,18 +2,18 @@
 #include "client/kvctl/backup/backup_clock.h"
 
 #include <stdlib.h>
-#include <uv.h>
 
 #include "client/kvctl/core/out.h"
+#include "common/io/monotonic.h"
 
 int64_t backup_clock_wall_offset_ms(void)
 {
-    return (int64_t)(ctl_clock_ms() - uv_hrtime() / 1000000);
+    return (int64_t)(ctl_clock_ms() - monotonic_ms());
 }
 
 uint64_t backup_clock_ms(const struct backup_clock *clock)
 {
-    int64_t steady_ms = (int64_t)(uv_hrtime() / 1000000) + clock->offset_ms;
+    int64_t steady_ms = (int64_t)monotonic_ms() + clock->offset_ms;
     int64_t wall_ms = (int64_t)ctl_clock_ms();
 
     if (llabs(wall_ms - steady_ms) <= BACKUP_STEP_MS) {

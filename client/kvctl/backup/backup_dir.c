@@ -14,6 +14,7 @@
 
 #include "client/kvctl/backup/backup_out.h"
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
 
 enum {
     DIR_LIST_BYTES_MAX = 1024 * 1024 * 1024,
@@ -56,7 +57,7 @@ void backup_dir_file_stat(const struct backup_dir *d, struct backup_dir_file *fi
     (void)fstatat(d->fd, name_of(file, name), &st, 0);
     file->bytes = (uint64_t)st.st_size;
     file->modified_ns =
-        (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
+        (uint64_t)st.st_mtim.tv_sec * NS_PER_S + (uint64_t)st.st_mtim.tv_nsec;
 }
 
 /* ---- listing ---- */

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/hash.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
@@ -265,7 +266,7 @@ uint64_t backup_write_point(struct backup_writer *w, const struct backup_end *en
     char point[BACKUP_TIME_BYTES];
 
     put_format(w->out, POINT_BYTES ":\"%s\",\"took_ms\":%" PRIu64,
-               backup_time_text(backup_point_ms(end), point), end->took_us / 1000);
+               backup_time_text(backup_point_ms(end), point), end->took_us / US_PER_MS);
     if (end->pos.len > 0) {
         put_format(w->out, ",\"rev\":%" PRIu64, end->rev);
         put_field(w->out, ",\"w", kv_str(end->w), true);
@@ -511,7 +512,7 @@ static bool time_get(const struct backup_reader *r, const char *name, uint64_t *
     if (rest == NULL || strspn(rest, "0123456789") != 3 || t.tm_year < 70) {
         return false;
     }
-    *out = (uint64_t)timegm(&t) * 1000 + strtoull(rest, NULL, 10);
+    *out = (uint64_t)timegm(&t) * MS_PER_S + strtoull(rest, NULL, 10);
     return true;
 }
 
@@ -801,7 +802,7 @@ static bool point_read(struct backup_reader *r, struct kv_view text)
         return false;
     }
     r->end.moment_ms = point_ms - took_ms;
-    r->end.took_us = took_ms * 1000;
+    r->end.took_us = took_ms * US_PER_MS;
     r->end.link = r->tally.hash;
     r->has_bad_point = false;
     return true;

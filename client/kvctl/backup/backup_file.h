@@ -44,6 +44,7 @@
 
 #include "client/kv.h"
 #include "client/kvctl/backup/backup_time.h"
+#include "common/base/duration.h"
 #include "common/util/buf.h"
 #include "rpc/limits.h"
 
@@ -105,7 +106,7 @@ struct backup_end {
 /* The time that names a recovery point. It contains no write that began later. */
 static inline uint64_t backup_point_ms(const struct backup_end *end)
 {
-    return end->moment_ms + end->took_us / 1000;
+    return end->moment_ms + end->took_us / US_PER_MS;
 }
 
 struct backup_line {

@@ -14,6 +14,7 @@
 #include "client/kvctl/backup/backup_take.h"
 #include "common/base/hash.h"
 #include "common/base/step_size.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
 /* The first bytes of a Bloom filter's value (server/redis/eval/object.h). */
@@ -235,7 +236,7 @@ static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes hea
     }
     request.value = kv_mem(asked, 4 + head.len);
     while (status == CTL_OK && more) {
-        uint64_t began_us = backup_now_us();
+        uint64_t began_us = monotonic_us();
         const struct kv_result *r;
         uint32_t next;
 

@@ -5,6 +5,7 @@
 
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/restore.h"
+#include "common/base/duration.h"
 #include "common/util/text.h"
 
 struct list {
@@ -165,7 +166,8 @@ static void periods_print(const struct list *l)
     json_array_foreach(l->points, i, item)
     {
         printf("%s  point, within %lld ms\n", text_of(item, "point"),
-               (long long)json_integer_value(json_object_get(item, "took_us")) / 1000);
+               (long long)json_integer_value(json_object_get(item, "took_us")) /
+                   US_PER_MS);
     }
     json_array_foreach(l->periods, i, item)
     {

@@ -5,11 +5,13 @@
  * ahead if the job is stuck or has gone too long without a handoff. That is safe in any
  * case, because the barrier fails unless the table is still current. */
 #include "client/kvctl/backup/backup_take.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
 enum {
     JOB_POLL_US = 250 * 1000,
-    JOB_WAIT_US = 10 * 60 * 1000 * 1000, /* For one handoff. */
+    JOB_WAIT_US = 10 * S_PER_MINUTE * US_PER_S, /* For one handoff. */
 };
 
 /* Sets *out_has_job if a resharding job is in progress. */
@@ -56,7 +58,7 @@ static int stuck_check(struct backup *b, bool *out)
 
 int backup_map_take(struct backup *b)
 {
-    uint64_t until_us = backup_now_us() + JOB_WAIT_US;
+    uint64_t until_us = monotonic_us() + JOB_WAIT_US;
     bool has_job = false, is_stuck = false;
     int status = slots_take(b, &has_job);
 
@@ -67,7 +69,7 @@ int backup_map_take(struct backup *b)
         if (status != CTL_OK || is_stuck) {
             break;
         }
-        if (backup_now_us() > until_us) {
+        if (monotonic_us() > until_us) {
             ctl_say(
                 "the resharding job has moved no slots for 10 minutes, so the backup "
                 "does not wait for it any longer");
@@ -81,7 +83,7 @@ int backup_map_take(struct backup *b)
             status = slots_take(b, &has_job);
         }
         if (b->layout > layout) {
-            until_us = backup_now_us() + JOB_WAIT_US;
+            until_us = monotonic_us() + JOB_WAIT_US;
         }
     }
     return status;

@@ -4,6 +4,8 @@
 
 #include "client/kvctl/backup/backup_take.h"
 #include "client/kvctl/core/loop.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
 enum {
@@ -62,7 +64,7 @@ static int source_fail(struct backup *b, struct backup_source *s,
     if (s->silent_us == 0) {
         s->silent_us = began_us;
     }
-    if (backup_now_us() - s->silent_us >= (uint64_t)SILENCE_MS * 1000) {
+    if (monotonic_us() - s->silent_us >= (uint64_t)SILENCE_MS * US_PER_MS) {
         return source_reject(b, s, "it does not answer");
     }
     return CTL_OK;
@@ -71,7 +73,7 @@ static int source_fail(struct backup *b, struct backup_source *s,
 /* True if the node has had the same rows since it was first read. */
 static bool rows_are_kept(const struct backup_source *s, const struct kv_result *r)
 {
-    uint64_t age_ms = (backup_now_us() - s->first_us) / 1000;
+    uint64_t age_ms = (monotonic_us() - s->first_us) / US_PER_MS;
 
     return r->value.len == 8 &&
            kv_get_u64le(r->value.data) > age_ms + age_ms / CLOCK_RATE_PART;
@@ -80,7 +82,7 @@ static bool rows_are_kept(const struct backup_source *s, const struct kv_result 
 static int source_ask(struct backup *b, struct backup_source *s, bool *out_has_passed)
 {
     struct kv_request request = kv_request_make(KV_OP_CHECK_ROWS, kv_nil());
-    uint64_t began_us = backup_now_us();
+    uint64_t began_us = monotonic_us();
     const struct kv_result *r;
     int status;
 

@@ -6,6 +6,7 @@
 
 #include "client/kvctl/core/ttl.h"
 #include "common/base/step_size.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
 enum {
@@ -116,7 +117,7 @@ int backup_page_take(struct backup *b)
     struct kv_bytes from = backup_merge_page_begin(&b->merge, &token);
     struct kv_request request = kv_range(kv_mem(from.data, from.len), kv_str(""));
     struct kv_extension extension = {.leased = b->head.level >= LEVEL_ATTEMPTS};
-    uint64_t began_us = backup_now_us();
+    uint64_t began_us = monotonic_us();
     const struct kv_result *r;
     uint64_t now_ms;
     int status;
@@ -167,7 +168,7 @@ static int scan(struct backup *b)
     int status = CTL_OK;
 
     while (status == CTL_OK && b->merge.phase != BACKUP_MOMENT) {
-        uint64_t began_us = backup_now_us();
+        uint64_t began_us = monotonic_us();
 
         status = backup_page_take(b);
         ctl_progress_show(&b->progress, b->writer.tally.counts.keys);
@@ -235,7 +236,7 @@ void backup_head_renew(struct backup *b)
     b->head.has_bits = json_object_size(b->rows) > 0;
     b->head.began_ms = ctl_clock_ms();
     if (uv_random(NULL, NULL, &b->head.id, sizeof b->head.id, 0, NULL) != 0) {
-        b->head.id = uv_hrtime() ^ b->head.began_ms << 20;
+        b->head.id = monotonic_ns() ^ b->head.began_ms << 20;
     }
     b->head.id = b->head.id >> 1 | 1;
 }

@@ -60,7 +60,7 @@ struct backup {
     json_t *users;               /* Name -> row. */
     uint64_t users_rev;          /* Of `users`; 0: the file has no users yet. */
     struct backup_latest latest; /* Also serves the base that is in progress. */
-    /* For narrow links (follow_watch.c), in backup_now_us(): */
+    /* For narrow links (follow_watch.c), in monotonic_us(): */
     uint64_t queued_us;      /* When the queue was last empty. */
     uint64_t polls_until_us; /* Until then, the watch stops at each mark. */
     uint64_t watch_at_us;    /* Until then, only a recovery point starts the watch. */
@@ -101,8 +101,6 @@ int backup_users_take(struct backup *b, bool writes);
 
 /* ---- backup_ask.c ---- */
 
-/* Monotonic time. */
-uint64_t backup_now_us(void);
 /* Reports that the user lacks `what`, and returns CTL_AUTH. */
 int backup_denied(const struct backup *b, const char *what);
 /* Reports that the endpoints have changed their cluster, and returns CTL_CONNECT. */

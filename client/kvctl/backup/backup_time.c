@@ -7,6 +7,7 @@
 #include <strings.h>
 #include <time.h>
 
+#include "common/base/duration.h"
 #include "common/util/parse.h"
 
 #define DIGITS "0123456789"
@@ -18,14 +19,15 @@ enum {
 
 static const char *time_format(uint64_t ms, bool is_name, char out[BACKUP_TIME_BYTES])
 {
-    time_t s = (time_t)(ms / 1000);
+    time_t s = (time_t)(ms / MS_PER_S);
     struct tm t = {0};
     size_t len;
 
     (void)gmtime_r(&s, &t);
     len = strftime(out, BACKUP_TIME_BYTES,
                    is_name ? "%Y%m%dT%H%M%S" : "%Y-%m-%dT%H:%M:%S", &t);
-    (void)snprintf(out + len, BACKUP_TIME_BYTES - len, ".%03uZ", (unsigned)(ms % 1000));
+    (void)snprintf(out + len, BACKUP_TIME_BYTES - len, ".%03uZ",
+                   (unsigned)(ms % MS_PER_S));
     return out;
 }
 
@@ -49,7 +51,7 @@ static bool time_finish(struct tm *t, const char **io_text, int64_t *out_ms)
     if (t->tm_sec == 60) {
         t->tm_sec = 59; /* A leap second. */
     }
-    *out_ms = (int64_t)timegm(t) * 1000;
+    *out_ms = (int64_t)timegm(t) * MS_PER_S;
     if ((p[0] == '.' || p[0] == ',') && strspn(p + 1, DIGITS) > 0) {
         for (int64_t unit = 100; strspn(++p, DIGITS) > 0; unit /= 10) {
             *out_ms += (*p - '0') * unit;
@@ -227,7 +229,7 @@ static const char *date_parse(const char *text, uint64_t *out_ms)
         return "has a time zone that is neither Z, an offset, nor this machine's zone "
                "on that date";
     }
-    ms -= (int64_t)offset_s * 1000;
+    ms -= (int64_t)offset_s * MS_PER_S;
     *out_ms = ms < 0 ? 0 : (uint64_t)ms;
     return NULL;
 }

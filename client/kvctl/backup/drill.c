@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
-#include <uv.h>
 
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/notes.h"
@@ -15,12 +14,13 @@
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/local.h"
 #include "client/kvctl/core/loop.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 
 enum {
     DRILL_TIMEOUT_MS = 60 * 1000, /* Per request to the temporary node. */
     DRILL_SPACE = 3, /* Multiple of the backup's size, for log, state and reserve. */
     MB = 1000 * 1000,
-    NS_PER_MS = 1000 * 1000,
 };
 
 struct drill {
@@ -118,7 +118,7 @@ static void report(struct drill *d, const char *directory, uint64_t took_ms,
     printf("restored into a temporary node in %s: %s in %llu s, read back and "
            "verified.%s\n",
            ctl_escape(d->ctl, kv_str(directory)), restore_count(d->ctl, d->keys, "key"),
-           (unsigned long long)(took_ms + 500) / 1000,
+           (unsigned long long)(took_ms + MS_PER_S / 2) / MS_PER_S,
            is_gone ? " The node was deleted." : "");
 }
 
@@ -126,7 +126,7 @@ static int drill_run(struct drill *d)
 {
     const struct local_options options = {
         .name = "drill", .parent = source_dir(), .nodes = 1};
-    uint64_t began_ms = uv_hrtime() / NS_PER_MS;
+    uint64_t began_ms = monotonic_ms();
     int status = local_open(&d->local, d->ctl, &options);
     const char *directory = d->local.directory;
     uint64_t took_ms;
@@ -135,7 +135,7 @@ static int drill_run(struct drill *d)
     if (status == CTL_OK) {
         status = node_fill(d);
     }
-    took_ms = uv_hrtime() / NS_PER_MS - began_ms;
+    took_ms = monotonic_ms() - began_ms;
     kv_free(d->ctl->client);
     d->ctl->client = NULL;
     is_gone = local_close(&d->local);

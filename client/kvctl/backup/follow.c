@@ -12,6 +12,8 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "common/util/text.h"
 #include "rpc/feature_level.h"
 
@@ -63,7 +65,7 @@ static void point_report(struct follow *f)
                 backup_time_text(f->last_ms, time));
     }
     f->has_said_stall = false;
-    f->progress_us = backup_now_us() + (uint64_t)every_ms * 1000;
+    f->progress_us = monotonic_us() + (uint64_t)every_ms * US_PER_MS;
     if (f->ctl->format == CTL_JSON) {
         json_t *json = json_object();
 
@@ -80,7 +82,7 @@ static void stall_report(struct follow *f)
 {
     const char *why = f->stall[0] != '\0' ? f->stall : f->changes.backup.watch_why;
 
-    if (!f->has_said_stall && backup_now_us() > f->progress_us + STALL_US) {
+    if (!f->has_said_stall && monotonic_us() > f->progress_us + STALL_US) {
         f->has_said_stall = true;
         ctl_say("the next recovery point is overdue, and kvctl keeps trying: %s. See: "
                 "kvctl check",
@@ -117,7 +119,7 @@ static int cluster_check(struct follow *f)
     if (status == CTL_OK) {
         status = follow_rollback_check(f);
     }
-    f->check_at_us = backup_now_us() + CHECK_US;
+    f->check_at_us = monotonic_us() + CHECK_US;
     if (status == CTL_OK) {
         f->stall[0] = '\0';
     }
@@ -126,8 +128,8 @@ static int cluster_check(struct follow *f)
 
 static int mark_ask(struct follow *f)
 {
-    uint64_t every_us = (uint64_t)f->changes.backup.head.every_ms * 1000;
-    uint64_t now_us = backup_now_us();
+    uint64_t every_us = (uint64_t)f->changes.backup.head.every_ms * US_PER_MS;
+    uint64_t now_us = monotonic_us();
     int status = cluster_check(f);
 
     if (status != CTL_OK) {
@@ -161,18 +163,18 @@ static int mark_take(struct follow *f)
 static int page_take(struct follow *f)
 {
     struct backup *b = &f->base.backup;
-    uint64_t began_us = backup_now_us();
+    uint64_t began_us = monotonic_us();
     int status;
 
     if (b->merge.phase != BACKUP_MOMENT) {
         status = backup_page_take(b);
-        f->page_at_us = backup_now_us() + backup_pause_us(b, began_us);
+        f->page_at_us = monotonic_us() + backup_pause_us(b, began_us);
     } else {
         status = follow_base_reject(f, backup_sources_poll(b));
-        f->page_at_us = backup_now_us() + BACKUP_POLL_US;
+        f->page_at_us = monotonic_us() + BACKUP_POLL_US;
     }
     if (status == CTL_OK && !f->changes.is_open) {
-        f->progress_us = backup_now_us();
+        f->progress_us = monotonic_us();
     }
     if (status != CTL_OK) {
         return status;
@@ -187,7 +189,7 @@ static void changes_wait(struct follow *f, uint64_t now_us, uint64_t until_us)
     uint64_t ms = 0;
 
     if (!f->is_walking) {
-        ms = KV_MIN((until_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX);
+        ms = KV_MIN((until_us - now_us) / US_PER_MS + 1, (uint64_t)WAIT_MS_MAX);
     }
     ctl_loop_turn(f->ctl, ms);
     if (f->mark == MARK_NONE && f->queue.len > 0 && f->queue.len < GATHER_BYTES &&
@@ -201,7 +203,7 @@ static int follow_step(struct follow *f)
 {
     struct backup *b = &f->changes.backup;
     int status = backup_errors_check(b);
-    uint64_t now_us = backup_now_us(), next_us = mark_at_us(f);
+    uint64_t now_us = monotonic_us(), next_us = mark_at_us(f);
 
     if (status != CTL_OK) {
         return status;
@@ -286,7 +288,7 @@ static bool status_take(struct follow *f, int status)
         gap_begin(f);
     }
     if (status == BACKUP_RESTART || status == BACKUP_RETRY) {
-        f->retry_at_us = backup_now_us() + RETRY_US;
+        f->retry_at_us = monotonic_us() + RETRY_US;
     } else if (f->status == CTL_OK) {
         f->status = status;
     }
@@ -319,9 +321,9 @@ static void last_point_make(struct follow *f)
     f->point_at_us = f->retry_at_us = 0;
     /* A request that gets no response must leave time for two more. */
     ctl->timeout_ms = ctl_node_ms(ctl);
-    until_us = backup_now_us() + (uint64_t)ctl->timeout_ms * 2500;
+    until_us = monotonic_us() + (uint64_t)ctl->timeout_ms * (5 * US_PER_MS / 2);
     ctl->given |= CTL_BIT(FAST);
-    while (f->changes.is_open && f->last.link == link && backup_now_us() < until_us) {
+    while (f->changes.is_open && f->last.link == link && monotonic_us() < until_us) {
         f->status = CTL_OK;
         if (!follow_turn(f) && (ctl->ended_by == 0 || ctl->ended_by == SIGINT)) {
             return;
@@ -351,7 +353,7 @@ static int follow_run(struct follow *f)
 
     f->changes.backup.stall = f->stall;
     f->dir.turn = (struct backup_turn){follow_turn, f};
-    f->progress_us = backup_now_us();
+    f->progress_us = monotonic_us();
     f->verify_at_us = f->progress_us + FOLLOW_CHECK_US;
     ctl_loop_hold(f->ctl, true);
     while (follow_turn(f)) {

@@ -23,6 +23,7 @@
 
 #include "client/kvctl/backup/backup_dir.h"
 #include "client/kvctl/backup/backup_take.h"
+#include "common/base/duration.h"
 
 /* Empty files in the directory. A user creates the first to request a base. The second
  * tells the next run that its clock may differ from the one that dated the chain. */
@@ -30,9 +31,8 @@
 #define FOLLOW_WRONG_CLOCK "wrong-clock"
 
 enum {
-    FOLLOW_EVERY_MS_MAX = 3600 * 1000,
+    FOLLOW_EVERY_MS_MAX = MS_PER_HOUR,
     FOLLOW_CHECK_US = 10 * 1000 * 1000, /* Between checks of the files. */
-    FOLLOW_DAY_MS = 24 * 3600 * 1000,
 };
 
 enum follow_mark {
@@ -95,7 +95,7 @@ struct follow {
     int64_t wall_offset_ms; /* The wall clock's offset, unless it has been stepped. */
     bool has_clock_jumped;
 
-    /* ---- the schedule, in backup_now_us() ---- */
+    /* ---- the schedule, in monotonic_us() ---- */
     uint64_t point_at_us, check_at_us, page_at_us;
     uint64_t files_at_us, verify_at_us, clock_at_us, prune_at_us;
     uint64_t retry_at_us; /* After a failure, no request is sent before this time. */

@@ -9,6 +9,8 @@
 
 #include "client/kvctl/backup/follow.h"
 #include "client/kvctl/backup/notes.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "common/util/text.h"
 #include "rpc/admin/diagnostics.h"
 
@@ -129,7 +131,7 @@ int follow_files_check(struct follow *f)
     struct backup_dir now; /* A walk may be using the listing in f->dir. */
     int status = backup_dir_path_check(&f->dir);
 
-    f->files_at_us = backup_now_us() + FOLLOW_CHECK_US;
+    f->files_at_us = monotonic_us() + FOLLOW_CHECK_US;
     if (status == CTL_OK) {
         status = follow_lock(f, f->dir.path);
     } else {
@@ -151,7 +153,7 @@ int follow_files_check(struct follow *f)
 
 int follow_verify(struct follow *f)
 {
-    uint64_t began_us = backup_now_us(), base_ms = f->base_ms, link = f->last.link;
+    uint64_t began_us = monotonic_us(), base_ms = f->base_ms, link = f->last.link;
     struct backup_walk w;
     char path[PATH_MAX];
     int status;
@@ -163,8 +165,7 @@ int follow_verify(struct follow *f)
     if (status != CTL_OK) {
         return status;
     }
-    f->verify_at_us =
-        began_us + (uint64_t)FOLLOW_DAY_MS * 1000; /* Steps may lower it. */
+    f->verify_at_us = began_us + MS_PER_DAY * US_PER_MS; /* Steps may lower it. */
     backup_walk_to(&w, &f->dir, backup_point_ms(&f->last));
     if (w.end.link == link && !f->has_said_foreign &&
         backup_walk_find_foreign(&w, path)) {
@@ -175,7 +176,7 @@ int follow_verify(struct follow *f)
     }
     f->verify_at_us =
         KV_MIN(f->verify_at_us, began_us + FOLLOW_CHECK_US +
-                                    VERIFY_PAUSES * (backup_now_us() - began_us));
+                                    VERIFY_PAUSES * (monotonic_us() - began_us));
     if (f->status != CTL_OK || !f->changes.is_open || f->base_ms != base_ms) {
         return CTL_OK; /* The steps have left this chain meanwhile. */
     }
@@ -218,7 +219,7 @@ static int64_t nodes_offset_ms(const struct kv_result *r, int64_t unknown_ms)
     }
     if (count > 0) {
         qsort(report.nodes, count, sizeof *report.nodes, by_clock);
-        offset_ms = (int64_t)(report.wall_at_ms - backup_now_us() / 1000 +
+        offset_ms = (int64_t)(report.wall_at_ms - monotonic_ms() +
                               (uint64_t)report.nodes[count / 2].clock_ms);
     }
     arena_close(&arena);
@@ -229,7 +230,7 @@ bool follow_clock_is_due(const struct follow *f)
 {
     return llabs(backup_clock_wall_offset_ms() - f->wall_offset_ms) > BACKUP_STEP_MS ||
            (f->changes.backup.out.clock.is_disputed &&
-            backup_now_us() >= f->clock_at_us);
+            monotonic_us() >= f->clock_at_us);
 }
 
 int follow_clock_check(struct follow *f)
@@ -250,7 +251,7 @@ int follow_clock_check(struct follow *f)
     *clock = backup_clock_choose(old, wall_ms, nodes_ms);
     step_ms = clock->offset_ms - old.offset_ms;
     f->wall_offset_ms = clock->is_disputed ? wall_ms : clock->offset_ms;
-    f->clock_at_us = backup_now_us() + DISPUTE_US;
+    f->clock_at_us = monotonic_us() + DISPUTE_US;
     if (clock->is_disputed && !old.is_disputed) {
         ctl_say("warning: this machine's clock is %s %s the nodes' clocks, so no files "
                 "are deleted; correct the wrong clock",

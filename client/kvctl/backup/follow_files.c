@@ -8,7 +8,9 @@
 #include <unistd.h>
 
 #include "client/kvctl/backup/follow.h"
+#include "common/base/duration.h"
 #include "common/base/step_size.h"
+#include "common/io/monotonic.h"
 #include "common/util/text.h"
 
 enum {
@@ -16,14 +18,14 @@ enum {
     /* A change file is closed at this size, or at this age unless the cluster was
      * idle. */
     FILE_BYTES = 64 * 1024 * 1024,
-    FILE_MS = 3600 * 1000,
+    FILE_MS = MS_PER_HOUR,
     /* Locks advance the position without changing a key, and it is large with many
      * groups. Such a position is written only this often. */
-    POS_MS = 60 * 1000,
+    POS_MS = MS_PER_MINUTE,
     CLOCK_BEHIND_MS = 1000,
-    BASE_AGE_MS_MAX = 7 * FOLLOW_DAY_MS,
+    BASE_AGE_MS_MAX = 7 * MS_PER_DAY,
     /* A longer stop may be a step of all clocks, which would shorten the TTLs. */
-    STOP_MS_MAX = 30 * 60 * 1000,
+    STOP_MS_MAX = 30 * MS_PER_MINUTE,
     FUSE_MAGIC = 0x65735546,
 };
 
@@ -128,7 +130,7 @@ bool follow_base_is_due(const struct follow *f)
     uint64_t bytes = f->changes_bytes + f->changes.backup.writer.tally.bytes;
     uint64_t age_ms_max = f->keep_ms == 0 || f->keep_ms > BASE_AGE_MS_MAX
                               ? BASE_AGE_MS_MAX
-                              : KV_MAX(f->keep_ms, (uint64_t)FOLLOW_DAY_MS);
+                              : KV_MAX(f->keep_ms, (uint64_t)MS_PER_DAY);
 
     return !f->base.is_open &&
            (!f->changes.is_open || f->wants_base ||
@@ -308,7 +310,7 @@ static void point_describe(struct follow *f, struct backup_end *out)
     f->has_said_clock = point_ms > f->marked_ms + CLOCK_BEHIND_MS;
     *out = f->changes.backup.end;
     out->moment_ms = KV_MIN(f->asked_ms, f->marked_ms);
-    out->took_us = (point_ms - out->moment_ms) * 1000;
+    out->took_us = (point_ms - out->moment_ms) * US_PER_MS;
     out->pos = kv_mem(f->marked_pos.data, f->marked_pos.len);
     (void)token_every(kv_bytes(out->pos.data, out->pos.len), rev_raise,
                       (const void *)&rev);
@@ -348,7 +350,7 @@ int follow_point_write(struct follow *f)
 int follow_prune(struct follow *f)
 {
     const struct backup *b = &f->changes.backup;
-    uint64_t now_us = backup_now_us(), from_ms, wait_ms;
+    uint64_t now_us = monotonic_us(), from_ms, wait_ms;
     bool is_done = false;
     int status;
 
@@ -364,7 +366,7 @@ int follow_prune(struct follow *f)
         f->has_clock_jumped ? b->head.every_ms : FOLLOW_EVERY_MS_MAX, &wait_ms);
     status = backup_dir_prune(&f->dir, from_ms, &is_done);
     if (is_done) {
-        f->prune_at_us = now_us + KV_MIN(wait_ms, (uint64_t)FOLLOW_DAY_MS) * 1000;
+        f->prune_at_us = now_us + KV_MIN(wait_ms, (uint64_t)MS_PER_DAY) * US_PER_MS;
     } else {
         f->prune_at_us =
             0; /* A reader holds the directory, so the next point retries. */

@@ -12,6 +12,7 @@
 
 #include "client/kvctl/backup/follow.h"
 #include "common/base/step_size.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
 enum {
@@ -32,7 +33,7 @@ enum {
 static void watch_pace(struct follow *f, bool is_marked)
 {
     struct backup *b = &f->changes.backup;
-    uint64_t now_us = backup_now_us();
+    uint64_t now_us = monotonic_us();
     bool begins = b->head.level >= LEVEL_COALESCE && now_us >= b->polls_until_us &&
                   now_us >= b->queued_us + CONGESTED_US &&
                   b->latest.replaced_bytes > b->latest.bytes + CONGESTED_BYTES;
@@ -64,7 +65,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         return;
     }
     if (f->queue.len == 0) {
-        b->queued_us = backup_now_us();
+        b->queued_us = monotonic_us();
     }
     for (size_t i = 0; i < batch->events_count; i++) {
         struct backup_change change = backup_change_of(batch, i, now_ms);
@@ -97,7 +98,7 @@ int follow_watch_start(struct follow *f)
 {
     struct backup *b = &f->changes.backup;
     struct kv_watch_options options;
-    bool mark_now = f->mark == MARK_ASKED || backup_now_us() < b->polls_until_us;
+    bool mark_now = f->mark == MARK_ASKED || monotonic_us() < b->polls_until_us;
 
     follow_watch_stop(f);
     b->watch_at_us = 0;

@@ -10,7 +10,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
-#include <uv.h>
 
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/notes.h"
@@ -18,6 +17,8 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 #include "rpc/map.h"
 
@@ -26,14 +27,13 @@ enum {
     RESTORE_PROBE_MS = 300,
     RESTORE_NAMES_SHOWN = 50,
     RESTORE_REV_SHIFT = 20, /* Initial revisions are multiples of 2^20. */
-    NS_PER_MS = 1000 * 1000,
 };
 
 struct restore {
     struct ctl *ctl;
     struct source source;
     struct putter putter;
-    uint64_t began_ms; /* From uv_hrtime(). */
+    uint64_t began_ms; /* From monotonic_ms(). */
     uint64_t cluster;
     uint64_t rev_max; /* Clients of the old cluster may hold tokens up to this. */
     uint64_t keys;
@@ -282,7 +282,7 @@ static bool is_above_majority(const char *w)
 static void report(const struct restore *re)
 {
     const struct backup_end *end = &re->source.end;
-    uint64_t took_ms = uv_hrtime() / NS_PER_MS - re->began_ms;
+    uint64_t took_ms = monotonic_ms() - re->began_ms;
     char moment[BACKUP_TIME_BYTES];
 
     backup_time_text(source_time_ms(&re->source), moment);
@@ -299,7 +299,7 @@ static void report(const struct restore *re)
     }
     printf("restored %s in %llu s, as of %.10s %.12s UTC%s; read back and verified\n",
            restore_count(re->ctl, re->keys, "key"),
-           (unsigned long long)(took_ms + 500) / 1000, moment, moment + 11,
+           (unsigned long long)(took_ms + MS_PER_S / 2) / MS_PER_S, moment, moment + 11,
            source_time_remark(re->ctl, end));
     names_print(
         "restored users:", re->users,
@@ -441,8 +441,8 @@ static int restore(struct ctl *ctl)
     if (re == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    *re = (struct restore){
-        .ctl = ctl, .source = {.fd = -1}, .began_ms = uv_hrtime() / NS_PER_MS};
+    *re =
+        (struct restore){.ctl = ctl, .source = {.fd = -1}, .began_ms = monotonic_ms()};
     status = putter_init(&re->putter, ctl, &re->source);
     if (status != CTL_OK) {
         return status;

@@ -9,6 +9,7 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
 #include "common/base/hash.h"
+#include "common/io/monotonic.h"
 
 enum {
     PUTTER_FLIGHT = 256,
@@ -18,7 +19,6 @@ enum {
     /* Tolerated difference between the leader's clock and ours. */
     PUTTER_DRIFT_MS = 1000,
     PUTTER_DRIFT_DIVISOR = 1000 * 1000,
-    NS_PER_MS = 1000 * 1000,
 };
 
 struct putter_slot {
@@ -28,7 +28,7 @@ struct putter_slot {
     /* For reading back: */
     struct sum sum;   /* count is 0 if the key is not read back. */
     uint64_t ttl_ms;  /* The TTL of the put. */
-    uint64_t sent_at; /* Time of the put, in ms of uv_hrtime(). */
+    uint64_t sent_at; /* Time of the put, from monotonic_ms(). */
     size_t key_len;
     uint8_t key[KV_KEY_BYTES_MAX];
 };
@@ -114,7 +114,7 @@ static const char *read_back_compare(const struct putter_slot *slot,
 {
     /* The relative part covers a TTL that the server cut at the latest expiry time. */
     uint64_t drift_ms = PUTTER_DRIFT_MS + slot->ttl_ms / PUTTER_DRIFT_DIVISOR;
-    uint64_t passed_ms = uv_hrtime() / NS_PER_MS - slot->sent_at + drift_ms;
+    uint64_t passed_ms = monotonic_ms() - slot->sent_at + drift_ms;
     uint64_t left_ms = kv_result_ttl_ms(r);
     struct sum sum = {0};
 
@@ -281,7 +281,7 @@ static int key_put(struct putter *p, const struct backup_line *l)
         KV_ASSERT(l->key.len <= sizeof slot->key);
         sum_add(&slot->sum, l->key, l->value);
         slot->ttl_ms = ttl_ms;
-        slot->sent_at = uv_hrtime() / NS_PER_MS;
+        slot->sent_at = monotonic_ms();
         slot->key_len = l->key.len;
         memcpy(slot->key, l->key.data, l->key.len);
     }

@@ -9,7 +9,7 @@
  *    that detached themselves with setsid().
  *  - If kvctl dies, even by SIGKILL, the command is stopped as by ctl_child_stop().
  *
- * Times are milliseconds of uv_hrtime().
+ * Times are those of monotonic_ms().
  *
  * Threads:  one.
  */

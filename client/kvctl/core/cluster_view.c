@@ -9,12 +9,12 @@
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "common/io/monotonic.h"
 #include "common/util/address.h"
 
 enum {
     IDLE_ROUNDS_MAX = 3, /* Load balancer rounds that reach no new node. */
     RACE_GRACE_MS = 20,  /* For the scheduling of nodes on a fast network. */
-    NS_PER_MS = 1000 * 1000,
 };
 
 /* Keeps only the cause, because libkv's whole log line is too long for a table cell. */
@@ -378,7 +378,7 @@ static void views_abandon(struct node_view *views, size_t count)
 
 int view_race(struct node_view *views, size_t count, view_test *wins, const void *ctx)
 {
-    uint64_t began_ms = uv_hrtime() / NS_PER_MS, took_ms = 0, limit_ms = UINT32_MAX;
+    uint64_t began_ms = monotonic_ms(), took_ms = 0, limit_ms = UINT32_MAX;
     uv_loop_t *loop = NULL;
     uv_timer_t timer;
     int status = loop_new(&loop);
@@ -393,7 +393,7 @@ int view_race(struct node_view *views, size_t count, view_test *wins, const void
     while (views_wait(views, count) && took_ms < limit_ms) {
         (void)uv_timer_start(&timer, on_race_timer, limit_ms - took_ms, 0);
         (void)uv_run(loop, UV_RUN_ONCE);
-        took_ms = uv_hrtime() / NS_PER_MS - began_ms;
+        took_ms = monotonic_ms() - began_ms;
         limit_ms =
             KV_MIN(limit_ms, race_limit_ms(views, count, wins, ctx, took_ms + 1));
     }

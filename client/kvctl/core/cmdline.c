@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
 #include "rpc/limits.h"
@@ -65,7 +66,7 @@ uint32_t ctl_time_parse(const char *text)
 {
     uint64_t ms = 0;
 
-    if (!parse_time(text, 1000, &ms) || ms > KV_TTL_MS_MAX) {
+    if (!parse_time(text, MS_PER_S, &ms) || ms > KV_TTL_MS_MAX) {
         return 0;
     }
     return (uint32_t)ms;

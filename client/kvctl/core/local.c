@@ -16,6 +16,8 @@
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 
 enum {
     PORT_BASE = 15000,
@@ -24,7 +26,6 @@ enum {
     SERVE_MS = 120 * 1000,
     POLL_MS = 50,
     ASK_US = 200 * 1000,
-    NS_PER_MS = 1000 * 1000,
     LOG_TAIL_BYTES = 1024,
     WORD_BYTES = 32,
     CANNOT_RUN = 127, /* Exit statuses, as in a shell. */
@@ -415,21 +416,17 @@ static const char *log_last_line(const struct local *l, uint32_t id)
     return ctl_text(l->ctl, "%.*s", (int)(tail + len - line), line);
 }
 
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / NS_PER_MS;
-}
-
 /* Sleeps for one poll interval. Returns false if a signal arrived. */
 static bool poll_sleep(struct ctl *ctl)
 {
-    uint64_t until = now_ms() + POLL_MS;
+    uint64_t until = monotonic_ms() + POLL_MS;
 
     if (ctl->loop == NULL) {
         uv_sleep(POLL_MS);
         return true;
     }
-    for (uint64_t now = now_ms(); now < until && ctl->ended_by == 0; now = now_ms()) {
+    for (uint64_t now = monotonic_ms(); now < until && ctl->ended_by == 0;
+         now = monotonic_ms()) {
         ctl_loop_turn(ctl, until - now);
         ctl->ended_by = ctl_loop_signal(ctl);
     }
@@ -438,7 +435,7 @@ static bool poll_sleep(struct ctl *ctl)
 
 int local_run(struct local *l)
 {
-    uint64_t until = now_ms() + SERVE_MS;
+    uint64_t until = monotonic_ms() + SERVE_MS;
     uint32_t next = 1;
 
     for (uint32_t id = 1; id <= l->options.nodes; id++) {
@@ -464,9 +461,9 @@ int local_run(struct local *l)
             return ctl_fail(CTL_CONNECT, "cannot reach " LOCAL_HOST ": %s. See: %s",
                             strerror(error),
                             error == ENETUNREACH ? "ip address show lo" : "ulimit -n");
-        } else if (now_ms() > until) {
+        } else if (monotonic_ms() > until) {
             return ctl_fail(CTL_CONNECT, "node %u is not ready after %d s: %s", next,
-                            SERVE_MS / 1000, log_last_line(l, next));
+                            (int)(SERVE_MS / MS_PER_S), log_last_line(l, next));
         } else if (!poll_sleep(l->ctl)) {
             return CTL_UNKNOWN;
         }

@@ -3,14 +3,13 @@
 
 #include <stdio.h>
 #include <unistd.h>
-#include <uv.h>
 
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/terminal.h"
+#include "common/io/monotonic.h"
 
 enum {
     SCAN_PROGRESS_MS = 200,
-    NS_PER_MS = 1000 * 1000,
 };
 
 /* ---- progress ---- */
@@ -26,7 +25,7 @@ static void progress_print(const struct ctl_progress *p)
 
 void ctl_progress_show(struct ctl_progress *p, uint64_t count)
 {
-    uint64_t now_ms = uv_hrtime() / NS_PER_MS;
+    uint64_t now_ms = monotonic_ms();
 
     p->count = count;
     if (isatty(STDERR_FILENO) && now_ms >= p->shown_ms + SCAN_PROGRESS_MS) {
