@@ -51,12 +51,12 @@ static void file_begin(const char *dir, uint64_t after)
                    after == 0 ? "base" : "changes");
     file = fopen(path, "we");
     must(file != NULL);
-    backup_write_head(&writer, &text,
-                      &(struct backup_head){.level = LEVEL_PROGRESS,
-                                            .id = 1,
-                                            .cluster = 1,
-                                            .every_ms = EVERY_MS,
-                                            .after = after});
+    backup_write_header(&writer, &text,
+                        &(struct backup_header){.level = LEVEL_PROGRESS,
+                                                .id = 1,
+                                                .cluster = 1,
+                                                .every_ms = EVERY_MS,
+                                                .after = after});
 }
 
 static void file_end(void)

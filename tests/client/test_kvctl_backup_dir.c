@@ -184,12 +184,12 @@ static void file_make(struct series *s, const char *script, uint64_t cluster)
     f->first = s->points_count;
     f->last = f->first - 1;
     buf_init(&b, FILE_BYTES);
-    backup_write_head(&w, &b,
-                      &(struct backup_head){.level = LEVEL_PROGRESS,
-                                            .id = s->ms,
-                                            .cluster = cluster,
-                                            .every_ms = EVERY_MS,
-                                            .after = f->is_base ? 0 : s->link});
+    backup_write_header(&w, &b,
+                        &(struct backup_header){.level = LEVEL_PROGRESS,
+                                                .id = s->ms,
+                                                .cluster = cluster,
+                                                .every_ms = EVERY_MS,
+                                                .after = f->is_base ? 0 : s->link});
     for (int i = 0; f->is_base && i < KEYS; i++) {
         if (s->keys[i] != '.') {
             row_write(s, &w, (char[]){(char)('a' + i), '=', s->keys[i], '\0'});
@@ -289,7 +289,7 @@ static struct outcome load(uint64_t at_ms)
         rest_add(&o, '@', item.name.data, u.connections_max, kv_str(""));
     }
     o.ms = source_time_ms(&s);
-    o.id = s.head.id;
+    o.id = s.header.id;
     source_close(&s);
     arena_close(&ctl.arena);
     (void)close(fd);

@@ -19,7 +19,7 @@
         text, sizeof(text) - 1 \
     }
 
-static const struct backup_head head = {
+static const struct backup_header header = {
     .level = LEVEL_NEWEST, .id = 7, .cluster = UINT64_MAX, .began_ms = 1797735641007};
 static const struct backup_end end = {
     .moment_ms = 1797735641207, .took_us = 410, .rev = 14, .w = "2 of 3"};
@@ -40,14 +40,14 @@ static struct backup_reader r;
 static struct kv_view prefix;
 
 /* Writes a checksum after every few lines. */
-static void text_make(const struct backup_head *h, const struct backup_line *all,
+static void text_make(const struct backup_header *h, const struct backup_line *all,
                       size_t count)
 {
     struct backup_writer w;
 
     buf_close(&text);
     step_size_set(200);
-    backup_write_head(&w, &text, h);
+    backup_write_header(&w, &text, h);
     for (size_t i = 0; i < count; i++) {
         backup_write_line(&w, &all[i]);
     }
@@ -62,7 +62,7 @@ static int setup(void **state)
     (void)state;
     prefix = kv_nil();
     buf_init(&text, 4 * (size_t)BACKUP_LINE_BYTES_MAX);
-    text_make(&head, lines, KV_ARRAY_COUNT(lines));
+    text_make(&header, lines, KV_ARRAY_COUNT(lines));
     return 0;
 }
 
@@ -83,7 +83,7 @@ static bool is_whole(const void *data, size_t len, const struct backup_line *wan
 {
     int fd = memfd_create("backup", MFD_CLOEXEC);
     size_t first = KV_MIN(len, (size_t)5);
-    struct backup_line l = {.kind = BACKUP_HEAD};
+    struct backup_line l = {.kind = BACKUP_HEADER};
     bool is_good = backup_reader_open(&r, fd, kv_mem(data, first));
 
     assert_int_equal(pwrite(fd, (const char *)data + first, len - first, 0),
@@ -93,7 +93,7 @@ static bool is_whole(const void *data, size_t len, const struct backup_line *wan
         is_good = backup_read(&r, &l);
         if (want != NULL && l.kind == BACKUP_SKIPPED) {
             assert_int_equal(want++->kind, BACKUP_SKIPPED);
-        } else if (want != NULL && is_good && l.kind != BACKUP_HEAD &&
+        } else if (want != NULL && is_good && l.kind != BACKUP_HEADER &&
                    l.kind != BACKUP_END) {
             assert_int_equal(l.kind, want->kind);
             assert_view(l.key, want->key);
@@ -121,8 +121,8 @@ static void a_backup_file_round_trips(void **state)
     (void)state;
     assert_true(backup_has_magic(kv_mem(text.data, 32)));
     assert_true(is_whole(text.data, text.len, lines));
-    assert_true(r.head.id == 7 && r.head.cluster == UINT64_MAX);
-    assert_true(r.head.began_ms == head.began_ms && r.head.level == LEVEL_NEWEST);
+    assert_true(r.header.id == 7 && r.header.cluster == UINT64_MAX);
+    assert_true(r.header.began_ms == header.began_ms && r.header.level == LEVEL_NEWEST);
     assert_memory_equal(&r.end, &end, offsetof(struct backup_end, pos));
     assert_int_equal(r.end.pos.len, 0);
     assert_true(r.tally.counts.keys == 3 && r.tally.counts.changes == 2);
@@ -147,7 +147,7 @@ static void the_longest_lines_are_read(void **state)
 
     (void)state;
     memset(quotes, '"', sizeof quotes);
-    text_make(&head, big, 2);
+    text_make(&header, big, 2);
     assert_true(is_whole(text.data, text.len, big));
 }
 
@@ -179,7 +179,7 @@ static void text_make_spaced(void)
 
     buf_reset(&text);
     step_size_set(UINT32_MAX); /* No checksum line follows a changed line. */
-    backup_write_head(&w, &text, &head);
+    backup_write_header(&w, &text, &header);
     for (size_t i = 0; i < KV_ARRAY_COUNT(lines); i++) {
         uint64_t hash = w.tally.hash;
         size_t at = text.len;
@@ -224,7 +224,7 @@ static void decodes_only_the_values_of_the_prefix(void **state)
     (void)state;
     for (int i = 0; i < 3; i++) {
         memset(value, "x\t\1"[i], sizeof value); /* Plain, escaped and base64. */
-        text_make(&head, &line, 1);
+        text_make(&header, &line, 1);
         prefix = kv_str("k");
         assert_refused(kv_mem(text.data, text.len), "damaged");
         prefix = kv_str("other");
@@ -272,19 +272,19 @@ static void accepts_a_byte_order_mark_and_crlf_line_endings(void **state)
 
 static void reads_a_newer_level_if_min_client_allows_it(void **state)
 {
-    struct backup_head newer = head;
+    struct backup_header newer = header;
 
     (void)state;
     newer.level++;
     newer.min_client = LEVEL_NEWEST;
     text_make(&newer, lines, KV_ARRAY_COUNT(lines));
     assert_true(is_whole(text.data, text.len, lines));
-    assert_true(r.head.level == newer.level && r.head.min_client == LEVEL_NEWEST);
+    assert_true(r.header.level == newer.level && r.header.min_client == LEVEL_NEWEST);
 }
 
 static void identifies_other_file_formats(void **state)
 {
-    struct backup_head newer = head;
+    struct backup_header newer = header;
 
     (void)state;
     assert_refused((struct kv_view)V("\xff\xfe{\0\"\0"), "UTF-16");
@@ -294,7 +294,7 @@ static void identifies_other_file_formats(void **state)
     newer.level++;
     text_make(&newer, lines, 0);
     assert_refused(kv_mem(text.data, text.len), "newer kvctl");
-    newer = head;
+    newer = header;
     newer.min_client = LEVEL_NEWEST + 1;
     text_make(&newer, lines, 0);
     assert_refused(kv_mem(text.data, text.len), "newer kvctl");

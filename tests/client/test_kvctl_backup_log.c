@@ -118,11 +118,11 @@ static void file_write(struct model *m, const char *dir, bool is_base,
     FILE *file;
 
     buf_init(&text, BACKUP_LINE_BYTES_MAX);
-    backup_write_head(&m->writer, &text,
-                      &(struct backup_head){.level = LEVEL_PROGRESS,
-                                            .id = 1,
-                                            .every_ms = 1,
-                                            .after = is_base ? 0 : m->end.link});
+    backup_write_header(&m->writer, &text,
+                        &(struct backup_header){.level = LEVEL_PROGRESS,
+                                                .id = 1,
+                                                .every_ms = 1,
+                                                .after = is_base ? 0 : m->end.link});
     if (is_base) {
         base_write(m, !is_beside);
     } else {

@@ -141,11 +141,11 @@ static void backup_add(struct backup_writer *w, char *word)
 
 static void backup_make(const char *path, char *rest)
 {
-    const struct backup_head head = {.level = LEVEL_NOTES,
-                                     .id = 0xbac1,
-                                     .cluster = number_of(word_next(&rest)),
-                                     .began_ms =
-                                         MODEL_DATE_MS - 2 * (uint64_t)BACKUP_AGE_MS};
+    const struct backup_header header = {.level = LEVEL_NOTES,
+                                         .id = 0xbac1,
+                                         .cluster = number_of(word_next(&rest)),
+                                         .began_ms = MODEL_DATE_MS -
+                                                     2 * (uint64_t)BACKUP_AGE_MS};
     const struct backup_end end = {.moment_ms = MODEL_DATE_MS - BACKUP_AGE_MS,
                                    .took_us = 2345,
                                    .rev = number_of(word_next(&rest)),
@@ -154,7 +154,7 @@ static void backup_make(const char *path, char *rest)
     struct buf b;
 
     buf_init(&b, MODEL_BYTES);
-    backup_write_head(&w, &b, &head);
+    backup_write_header(&w, &b, &header);
     for (char *word = word_next(&rest); word != NULL; word = word_next(&rest)) {
         backup_add(&w, word);
     }

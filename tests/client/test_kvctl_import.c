@@ -449,7 +449,7 @@ static void identifies_other_formats_by_their_first_bytes(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const char *what = detect(kv_bytes(rows[i].bytes, rows[i].len));
 
-        assert_true(rows[i].len <= UTF_HEAD);
+        assert_true(rows[i].len <= UTF_DETECT_BYTES);
         assert_non_null(what);
         assert_non_null(strstr(what, rows[i].what));
         assert_null(detect(kv_bytes(rows[i].bytes, rows[i].len - 1)));

@@ -33,7 +33,7 @@ enum {
 /* Writes the file "b"; returns its bytes. */
 static size_t backup_make(const struct backup_line *lines, size_t count)
 {
-    const struct backup_head head = {.level = 1, .id = 7, .cluster = 9};
+    const struct backup_header header = {.level = 1, .id = 7, .cluster = 9};
     const struct backup_end end = {.moment_ms = MOMENT_MS, .w = "1 of 1"};
     FILE *file = fopen("b", "we");
     struct backup_writer w;
@@ -42,7 +42,7 @@ static size_t backup_make(const struct backup_line *lines, size_t count)
 
     assert_non_null(file);
     buf_init(&b, FILE_BYTES);
-    backup_write_head(&w, &b, &head);
+    backup_write_header(&w, &b, &header);
     for (size_t i = 0; i < count; i++) {
         backup_write_line(&w, &lines[i]);
     }

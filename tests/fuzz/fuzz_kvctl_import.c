@@ -78,7 +78,7 @@ struct reading {
 static struct reading backup_take(struct kv_view all, bool skips, uint64_t points_max)
 {
     int nothing = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    struct backup_line l = {.kind = BACKUP_HEAD};
+    struct backup_line l = {.kind = BACKUP_HEADER};
     struct reading out = {0};
     struct backup_reader r;
     bool is_open = backup_reader_open(&r, nothing, all);
@@ -93,7 +93,7 @@ static struct reading backup_take(struct kv_view all, bool skips, uint64_t point
         if (l.kind == BACKUP_POINT || l.kind == BACKUP_END) {
             char time[BACKUP_TIME_BYTES];
 
-            KV_ASSERT((l.kind == BACKUP_POINT) == (r.head.after != 0));
+            KV_ASSERT((l.kind == BACKUP_POINT) == (r.header.after != 0));
             KV_ASSERT(r.end.pos.len <= KV_TOKEN_BYTES_MAX);
             KV_ASSERT(r.end.pos.len > 0 || l.kind == BACKUP_END);
             backup_time_text(backup_point_ms(&r.end), time);
@@ -102,7 +102,7 @@ static struct reading backup_take(struct kv_view all, bool skips, uint64_t point
             }
         }
     }
-    if (is_open && r.head.after != 0 && backup_reader_is_torn(&r)) {
+    if (is_open && r.header.after != 0 && backup_reader_is_torn(&r)) {
         KV_ASSERT(r.tally.bytes == all.len); /* Otherwise a point could follow. */
     }
     backup_reader_close(&r);

@@ -28,7 +28,7 @@ struct place {
 
 /* Splits "[::1]:7410:7411": leaves the host in *io_host and returns the ports. An IPv6
  * address without brackets has no ports. */
-static const char *ports_cut(struct ctl *ctl, const char **io_host)
+static const char *ports_split(struct ctl *ctl, const char **io_host)
 {
     const char *text = *io_host;
     bool has_brackets = text[0] == '[';
@@ -71,7 +71,7 @@ static int place_parse(struct ctl *ctl, const char *word, struct place *out)
     for (const char *rest = word; rest != NULL;) {
         size_t len = strcspn(rest, "+");
         const char *host = ctl_text(ctl, "%.*s", (int)len, rest);
-        const char *ports = ports_cut(ctl, &host);
+        const char *ports = ports_split(ctl, &host);
 
         if (!tls_host_is_valid(host) || !ports_parse(ctl, ports, out)) {
             return ctl_fail(

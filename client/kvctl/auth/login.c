@@ -224,7 +224,7 @@ static void context_row(struct ctl_table *t, const char *name, const char *direc
 
 static int context_list(struct ctl *ctl)
 {
-    static const char *const heads[] = {"", "CONTEXT", "USER", "NODES"};
+    static const char *const headings[] = {"", "CONTEXT", "USER", "NODES"};
     const char *home = context_home(ctl), *current = context_current(ctl);
     const char *const *names = file_names(ctl, home);
     struct ctl_table t;
@@ -238,7 +238,7 @@ static int context_list(struct ctl *ctl)
             CTL_OK,
             "there are no contexts; create one with kvctl login or kvctl cert create");
     }
-    ctl_table_begin(&t, ctl, count + 1, heads, 4);
+    ctl_table_begin(&t, ctl, count + 1, headings, 4);
     for (uint32_t i = 0; i < count; i++) {
         context_row(&t, names[i], ctl_text(ctl, "%s/%s", home, names[i]));
     }

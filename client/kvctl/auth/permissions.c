@@ -51,17 +51,17 @@ static int word_wrong(struct ctl *ctl, const char *word)
 
 int permissions_parse(struct ctl *ctl, const char *word, struct user_permission *out)
 {
-    size_t head = strcspn(word, ":");
-    const char *prefix = word[head] == ':' ? word + head + 1 : "";
+    size_t actions_len = strcspn(word, ":");
+    const char *prefix = word[actions_len] == ':' ? word + actions_len + 1 : "";
     size_t len = strlen(prefix);
     uint8_t *bytes = arena_alloc(&ctl->arena, len + 1);
 
-    *out = (struct user_permission){(uint16_t)permissions_actions_parse(word, head),
-                                    kv_bytes_str(prefix)};
+    *out = (struct user_permission){
+        (uint16_t)permissions_actions_parse(word, actions_len), kv_bytes_str(prefix)};
     if (strncmp(word, "like:", 5) == 0 && user_name_is_valid(out->prefix)) {
         return CTL_OK;
     }
-    if (out->actions == 0 || (word[head] != ':' && out->actions != USER_ADMIN)) {
+    if (out->actions == 0 || (word[actions_len] != ':' && out->actions != USER_ADMIN)) {
         return word_wrong(ctl, word);
     }
     if ((out->actions & USER_ADMIN) != 0 && len > 0) {
@@ -89,7 +89,7 @@ int permissions_parse(struct ctl *ctl, const char *word, struct user_permission 
 
 /* ---- changing ---- */
 
-static uint32_t like_find(const struct user *u, struct kv_bytes name)
+static uint32_t role_find(const struct user *u, struct kv_bytes name)
 {
     uint32_t i = 0;
 
@@ -158,7 +158,7 @@ int permissions_allow(struct ctl *ctl, struct user *u, struct user_permission gr
     if (grant.actions != 0) {
         return prefix_change(ctl, u, grant, true, &before);
     }
-    if (like_find(u, grant.prefix) < u->roles_count) {
+    if (role_find(u, grant.prefix) < u->roles_count) {
         return CTL_OK;
     }
     if (u->roles_count == USER_ROLES_MAX) {
@@ -180,7 +180,7 @@ int permissions_revoke(struct ctl *ctl, struct user *u, struct user_permission g
         *out_had = (before & grant.actions) != 0;
         return status;
     }
-    at = like_find(u, grant.prefix);
+    at = role_find(u, grant.prefix);
     *out_had = at < u->roles_count;
     if (*out_had) {
         u->roles_count--;

@@ -18,7 +18,8 @@
 
 enum {
     SECRET_DAYS_MAX = 100 * 365,
-    CUT_WAIT_MS_MAX = 10000, /* A later revocation time comes from a wrong clock. */
+    REVOCATION_WAIT_MS_MAX =
+        10000, /* A later revocation time comes from a wrong clock. */
 };
 
 /* ---- the command line ---- */
@@ -417,7 +418,7 @@ static int change_run(struct change *c)
     /* Wait for the revocation time to pass, so that the next certificate is valid. */
     while (c->edit == edit_cut && user_decode(c->tried, &u) &&
            u.certificates_from_ms > ctl_clock_ms() &&
-           u.certificates_from_ms <= ctl_clock_ms() + CUT_WAIT_MS_MAX) {
+           u.certificates_from_ms <= ctl_clock_ms() + REVOCATION_WAIT_MS_MAX) {
         uv_sleep(CHANGE_POLL_MS);
     }
     /* Wait for the next second, so that no certificate of the deleted user is valid for

@@ -153,14 +153,14 @@ static const char *nodes_behind(const struct change *c, const struct status *s)
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         const struct node_view *v = &s->views[i];
         bool is_down = v->code == KV_ERR_CONNECT || (!v->is_up && v->code == 0);
-        bool is_cut =
+        bool is_revoked =
             strcmp(c->name, ctl_text(c->ctl, USER_NODE_PREFIX "%u", v->node->id)) == 0;
         bool has_it = v->has_auth ? c->rev != 0 && v->auth.users_rev >= c->rev
                                   : c->is_own && v->code == KV_ERR_DENIED;
         /* A cut-off node still serves stale reads to a user who has been revoked. */
         bool is_excused = c->only_grants && view_is_cut_off(s, v);
 
-        if (!is_down && !is_cut && !has_it && !is_excused) {
+        if (!is_down && !is_revoked && !has_it && !is_excused) {
             list = ctl_text(c->ctl, "%s%s%u", list, list[0] != '\0' ? ", " : "",
                             v->node->id);
         }

@@ -85,7 +85,7 @@ static int user_read(struct ctl *ctl, const char *name, struct user_found *out)
     return status;
 }
 
-static int like_read(struct ctl *ctl, struct kv_bytes name, struct user_found *out)
+static int role_read(struct ctl *ctl, struct kv_bytes name, struct user_found *out)
 {
     return user_read(ctl, ctl_escape(ctl, kv_mem(name.data, name.len)), out);
 }
@@ -111,15 +111,15 @@ int user_reason(struct ctl *ctl, const struct user *u, struct user_permission wa
 {
     *out = own_reason(ctl, u->permissions, wanted);
     for (uint32_t i = 0; *out == NULL && i < u->roles_count; i++) {
-        struct user_found like;
-        int status = like_read(ctl, u->roles[i], &like);
+        struct user_found role;
+        int status = role_read(ctl, u->roles[i], &role);
 
         if (status != CTL_OK) {
             return status;
         }
-        *out = own_reason(ctl, like.user.permissions, wanted);
+        *out = own_reason(ctl, role.user.permissions, wanted);
         if (*out != NULL) {
-            *out = ctl_text(ctl, "%s, like %s", *out, like.name);
+            *out = ctl_text(ctl, "%s, like %s", *out, role.name);
         }
     }
     return CTL_OK;
@@ -216,10 +216,10 @@ json_t *user_json(const char *name, const struct user *u, uint64_t rev)
 
 static int table_print(struct ctl *ctl, struct kv_bytes table)
 {
-    static const char *const heads[] = {"USER", "LOGIN", "LIMITS", "PERMISSIONS"};
+    static const char *const headings[] = {"USER", "LOGIN", "LIMITS", "PERMISSIONS"};
     struct ctl_table t;
 
-    ctl_table_begin(&t, ctl, USERS_MAX, heads, 4);
+    ctl_table_begin(&t, ctl, USERS_MAX, headings, 4);
     while (table.len > 0) {
         struct user_found f;
         const char *limits, *permissions = "all permissions";
@@ -295,7 +295,7 @@ static int can_all(struct ctl *ctl, const struct user_found *found)
         if (i == found->user.roles_count) {
             break;
         }
-        status = like_read(ctl, found->user.roles[i], &f);
+        status = role_read(ctl, found->user.roles[i], &f);
     }
     return status;
 }

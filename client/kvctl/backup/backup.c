@@ -21,7 +21,7 @@ enum {
 
 /* Describes a complete backup. */
 struct summary {
-    const struct backup_head *head;
+    const struct backup_header *header;
     const struct backup_end *end;
     const struct backup_tally *tally;
     const char *file; /* NULL: a pipe. */
@@ -77,7 +77,7 @@ static json_t *summary_json(struct ctl *ctl, const struct summary *s)
     ctl_json_set(out, "took_us", json_integer((json_int_t)s->end->took_us));
     ctl_json_set(
         out, "cluster",
-        json_string(ctl_text(ctl, "%016llx", (unsigned long long)s->head->cluster)));
+        json_string(ctl_text(ctl, "%016llx", (unsigned long long)s->header->cluster)));
     return out;
 }
 
@@ -92,9 +92,9 @@ static void note(struct ctl *ctl, const struct backup_end *end)
 static void made_print(struct backup *b, uint32_t deleted)
 {
     struct ctl *ctl = b->ctl;
-    const struct summary s = {&b->head, &b->end, &b->writer.tally,
+    const struct summary s = {&b->header, &b->end, &b->writer.tally,
                               b->out.is_file ? b->out.path : NULL};
-    uint64_t took_ms = ctl_clock_ms() - KV_MIN(ctl_clock_ms(), b->head.began_ms);
+    uint64_t took_ms = ctl_clock_ms() - KV_MIN(ctl_clock_ms(), b->header.began_ms);
     const char *text =
         summary_text(ctl, &s, ctl_text(ctl, " in %.1f s", (double)took_ms / MS_PER_S));
     json_t *json;
@@ -116,7 +116,7 @@ static void made_print(struct backup *b, uint32_t deleted)
 static int make(struct backup *b, const char *where, uint32_t keep)
 {
     uint32_t deleted = 0;
-    int status = backup_out_open(&b->out, b->ctl, where, b->head.cluster);
+    int status = backup_out_open(&b->out, b->ctl, where, b->header.cluster);
 
     if (status == CTL_OK) {
         status = backup_take(b);
@@ -191,7 +191,7 @@ static void verified_note(struct ctl *ctl, const struct backup_reader *r)
     }
     request.deadline_ms = ctl->timeout_ms;
     result = kv_wait(ctl->client, request);
-    if (result->error == 0 && result->cluster->id == r->head.cluster) {
+    if (result->error == 0 && result->cluster->id == r->header.cluster) {
         note(ctl, &r->end);
     }
     kv_result_free(result);
@@ -200,14 +200,14 @@ static void verified_note(struct ctl *ctl, const struct backup_reader *r)
 static int verify(struct ctl *ctl, int fd, const char *file)
 {
     struct ctl_progress progress = {.what = "lines read"};
-    struct backup_line line = {.kind = BACKUP_HEAD};
+    struct backup_line line = {.kind = BACKUP_HEADER};
     struct backup_reader r;
-    const struct summary s = {&r.head, &r.end, &r.tally, file};
+    const struct summary s = {&r.header, &r.end, &r.tally, file};
     bool is_good = backup_reader_open(&r, fd, kv_nil());
 
     while (is_good && line.kind != BACKUP_END) {
         is_good = backup_read(&r, &line);
-        if (is_good && r.head.after != 0) {
+        if (is_good && r.header.after != 0) {
             (void)snprintf(r.why, sizeof r.why, BACKUP_DIR_IS_CHANGES);
             is_good = false;
         }

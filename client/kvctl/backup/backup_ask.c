@@ -43,17 +43,17 @@ int backup_other_cluster(const struct backup *b)
         "the endpoints now belong to another cluster than %016llx, for example after a "
         "restore. The recovery points are intact; back up the new cluster to another "
         "directory",
-        (unsigned long long)b->head.cluster);
+        (unsigned long long)b->header.cluster);
 }
 
 int backup_errors_check(struct backup *b)
 {
-    const struct kv_result said = {.op = KV_OP_RANGE,
-                                   .error = b->watch_error,
-                                   .outcome = KV_NOT_DONE,
-                                   .text = b->watch_why,
-                                   .sendings = 1,
-                                   .endpoint = ""};
+    const struct kv_result failed = {.op = KV_OP_RANGE,
+                                     .error = b->watch_error,
+                                     .outcome = KV_NOT_DONE,
+                                     .text = b->watch_why,
+                                     .sendings = 1,
+                                     .endpoint = ""};
 
     b->ctl->ended_by = ctl_loop_signal(b->ctl);
     if (b->ctl->ended_by != 0) {
@@ -83,7 +83,7 @@ int backup_errors_check(struct backup *b)
         return BACKUP_RESTART;
     }
     if (b->watch_error != 0) {
-        return ctl_result_fail(b->ctl, &said);
+        return ctl_result_fail(b->ctl, &failed);
     }
     return CTL_OK;
 }
@@ -235,8 +235,8 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
 
 int backup_watch_wait(struct backup *b, enum backup_phase phase)
 {
-    uint64_t most_us = ((uint64_t)b->ctl->timeout_ms + ASK_WATCH_MS) * US_PER_MS;
-    uint64_t until_us = monotonic_us() + most_us;
+    uint64_t wait_us_max = ((uint64_t)b->ctl->timeout_ms + ASK_WATCH_MS) * US_PER_MS;
+    uint64_t until_us = monotonic_us() + wait_us_max;
     int status = CTL_OK;
 
     while (status == CTL_OK && b->merge.phase == phase) {
@@ -251,7 +251,7 @@ int backup_watch_wait(struct backup *b, enum backup_phase phase)
         }
         status = loop_step(b, ASK_POLL_MS);
         if (b->writer.tally.lines > lines) {
-            until_us = monotonic_us() + most_us;
+            until_us = monotonic_us() + wait_us_max;
         }
     }
     return status;

@@ -73,8 +73,8 @@ static int level_ask(struct backup *b, uint32_t *out)
 /* ---- from LEVEL_CROSS on ---- */
 
 /* Returns BARRIER_RETRY if *out_group did not hold its writes in time. */
-static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
-                    uint32_t *out_group)
+static int hold_attempt(struct backup *b, uint32_t hold_ms, uint64_t *revs,
+                        uint32_t *out_group)
 {
     struct kv_request request = kv_request_make(KV_OP_MOMENT, kv_nil());
     uint64_t began_us = monotonic_us();
@@ -97,7 +97,7 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
     } else if (!r->found) {
         *out_group = r->ats_count > 0 ? r->ats[0].group : 0;
         status = BARRIER_RETRY;
-    } else if (token.len == 0 || !token_is_valid(token, b->head.cluster)) {
+    } else if (token.len == 0 || !token_is_valid(token, b->header.cluster)) {
         status = ctl_fail(CTL_REFUSED, "the endpoints belong to different clusters");
     } else {
         (void)token_raise(token, revs);
@@ -109,29 +109,29 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
 static int revs_hold(struct backup *b, uint64_t *revs)
 {
     uint32_t hold_ms = BARRIER_HOLD_MS_MIN, group = 0;
-    int status = hold_try(b, hold_ms, revs, &group);
+    int status = hold_attempt(b, hold_ms, revs, &group);
 
-    for (int tries = 1; status == BARRIER_RETRY; tries++) {
+    for (int attempts = 1; status == BARRIER_RETRY; attempts++) {
         /* A group refuses a new hold for as long as the last one lasted. The jitter
          * below keeps two backups from retrying in lockstep. */
         uint64_t pause_us = KV_MIN(b->end.took_us, (uint64_t)hold_ms * US_PER_MS) +
-                            ((uint64_t)BARRIER_PAUSE_US_MIN << KV_MIN(tries / 2, 4));
+                            ((uint64_t)BARRIER_PAUSE_US_MIN << KV_MIN(attempts / 2, 4));
 
-        if (tries == BARRIER_HOLDS) {
+        if (attempts == BARRIER_HOLDS) {
             return ctl_fail(
                 CTL_REFUSED,
                 "the backup barrier failed %d times; in the last attempt, group %u did "
                 "not pause its writes within %u ms. The backup is incomplete; look for "
                 "a slow node or disk: kvctl check",
-                tries, group, hold_ms);
+                attempts, group, hold_ms);
         }
-        pause_us += (b->head.id >> 4 * tries) % pause_us;
+        pause_us += (b->header.id >> 4 * attempts) % pause_us;
         hold_ms = KV_MIN(2 * hold_ms, (uint32_t)KV_MOMENT_HOLD_MS_MAX);
         status = backup_pause(b, &pause_us);
         if (status != CTL_OK) {
             return status;
         }
-        status = hold_try(b, hold_ms, revs, &group);
+        status = hold_attempt(b, hold_ms, revs, &group);
     }
     return status;
 }
@@ -142,7 +142,7 @@ int backup_barrier_take(struct backup *b)
 {
     uint64_t revs[KV_GROUPS_MAX] = {0};
     struct token_at ats[KV_GROUPS_MAX];
-    uint32_t level = b->head.level, count = 0;
+    uint32_t level = b->header.level, count = 0;
     int status = CTL_OK;
 
     if (level < LEVEL_CROSS) { /* The feature level may have been raised since. */

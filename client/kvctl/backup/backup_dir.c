@@ -264,7 +264,7 @@ uint64_t backup_dir_expired_ms(const struct backup_dir *d, uint64_t now_ms,
 }
 
 /* Returns false if a reader holds the directory. */
-static bool exclusive_try(struct backup_dir *d)
+static bool exclusive_trylock(struct backup_dir *d)
 {
     return flock(d->fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
 }
@@ -294,7 +294,7 @@ int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done)
     int status;
 
     *out_is_done = false;
-    if (!exclusive_try(d)) {
+    if (!exclusive_trylock(d)) {
         return CTL_OK;
     }
     backup_dir_unlock(d); /* Readers need not wait while a base is verified. */
@@ -310,7 +310,7 @@ int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done)
         backup_walk_to(&walk, d, d->files[kept].first_ms);
         kept = walk.end.link != 0 ? walk.base : 0;
     }
-    if (status == CTL_OK && exclusive_try(d)) {
+    if (status == CTL_OK && exclusive_trylock(d)) {
         *out_is_done = true;
         status = files_delete(d, kept);
         backup_dir_unlock(d);

@@ -100,13 +100,13 @@ int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done);
 struct backup_walk {
     struct backup_dir *dir;
     uint64_t until_ms; /* The walk ends at the first point after this time. */
-    /* Optional. on_point() finds the point in `head` and `end`; `is_next` is true
+    /* Optional. on_point() finds the point in `header` and `end`; `is_next` is true
      * unless a period begins with it. */
     void (*on_point)(struct backup_walk *w, bool is_next);
     void (*on_problem)(struct backup_walk *w, const char *problem);
     void *ctx;
     /* The last point visited; end.link is 0 if there was none. */
-    struct backup_head head;
+    struct backup_header header;
     struct backup_end end;
     size_t base, file; /* Indexes of the files that it is restored from. */
     uint8_t pos[KV_TOKEN_BYTES_MAX];

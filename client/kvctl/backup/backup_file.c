@@ -69,10 +69,11 @@ static bool tally_line(struct backup_tally *t, const struct backup_line *line)
     return is_later;
 }
 
-bool backup_ttl_is_capped(const struct backup_head *head,
+bool backup_ttl_is_capped(const struct backup_header *header,
                           const struct backup_line *line)
 {
-    return head->level < LEVEL_NUMBERS && line->until_ms >= head->began_ms + UINT32_MAX;
+    return header->level < LEVEL_NUMBERS &&
+           line->until_ms >= header->began_ms + UINT32_MAX;
 }
 
 /* ---- writing ---- */
@@ -159,54 +160,54 @@ static void put_field(struct buf *b, const char *name, struct kv_view bytes,
     put(b, "\"");
 }
 
-/* Adds the buffer's bytes from `mark` on to the checksum chain. */
-static void line_hash(struct backup_writer *w, size_t mark)
+/* Adds the buffer's bytes from `line_start` on to the checksum chain. */
+static void line_hash(struct backup_writer *w, size_t line_start)
 {
     if (w->out->error == 0) {
-        w->tally.hash =
-            kv_hash64_seed(w->out->data + mark, w->out->len - mark, w->tally.hash);
+        w->tally.hash = kv_hash64_seed(w->out->data + line_start,
+                                       w->out->len - line_start, w->tally.hash);
     }
 }
 
-static void line_close(struct backup_writer *w, size_t mark)
+static void line_close(struct backup_writer *w, size_t line_start)
 {
-    line_hash(w, mark);
+    line_hash(w, line_start);
     put(w->out, "\n");
     w->tally.lines++;
-    w->tally.bytes += w->out->len - mark;
+    w->tally.bytes += w->out->len - line_start;
 }
 
-void backup_write_head(struct backup_writer *w, struct buf *out,
-                       const struct backup_head *head)
+void backup_write_header(struct backup_writer *w, struct buf *out,
+                         const struct backup_header *header)
 {
-    size_t mark = out->len;
+    size_t line_start = out->len;
     char began[BACKUP_TIME_BYTES];
 
     *w = (struct backup_writer){.out = out};
-    backup_time_text(head->began_ms, began);
-    put(out, head->after != 0 ? CHANGES_BYTES : FIRST_BYTES);
+    backup_time_text(header->began_ms, began);
+    put(out, header->after != 0 ? CHANGES_BYTES : FIRST_BYTES);
     put_format(out, ",\"v\":%d,\"level\":%u",
-               head->has_bits ? BACKUP_VERSION_BITS : BACKUP_VERSION, head->level);
-    put_hex(out, "id", head->id);
-    put_hex(out, "cluster", head->cluster);
+               header->has_bits ? BACKUP_VERSION_BITS : BACKUP_VERSION, header->level);
+    put_hex(out, "id", header->id);
+    put_hex(out, "cluster", header->cluster);
     put_format(out, ",\"began\":\"%s\"", began);
-    if (head->min_client != 0) {
-        put_format(out, ",\"min_client\":%u", head->min_client);
+    if (header->min_client != 0) {
+        put_format(out, ",\"min_client\":%u", header->min_client);
     }
-    if (head->every_ms != 0) {
-        put_format(out, ",\"every_ms\":%u", head->every_ms);
+    if (header->every_ms != 0) {
+        put_format(out, ",\"every_ms\":%u", header->every_ms);
     }
-    if (head->after != 0) {
-        put_hex(out, "after", head->after);
+    if (header->after != 0) {
+        put_hex(out, "after", header->after);
     }
     put(out, "}");
-    line_close(w, mark);
+    line_close(w, line_start);
 }
 
 void backup_write_line(struct backup_writer *w, const struct backup_line *line)
 {
     struct buf *b = w->out;
-    size_t mark = b->len;
+    size_t line_start = b->len;
 
     if (line->kind == BACKUP_KEY) {
         put_field(b, "{\"key", line->key, true);
@@ -234,35 +235,36 @@ void backup_write_line(struct backup_writer *w, const struct backup_line *line)
         put_field(b, "{\"again", line->key, true);
     }
     put(b, "}");
-    line_close(w, mark);
+    line_close(w, line_start);
     (void)tally_line(&w->tally, line);
     /* Regular checksums let a reader say which part of a file is damaged. */
     if (w->tally.bytes - w->checked_bytes >= step_size(CHECK_EVERY_BYTES)) {
-        mark = b->len;
+        line_start = b->len;
         put_format(b, "{\"check\":\"%016" PRIx64 "\",\"lines\":%" PRIu64 "}",
                    w->tally.hash, w->tally.lines);
-        line_close(w, mark);
+        line_close(w, line_start);
         w->checked_bytes = w->tally.bytes;
     }
 }
 
-/* Writes the last fields of an end line or a point, which began at `mark`. */
-static void checked_line_close(struct backup_writer *w, size_t mark, struct kv_view pos)
+/* Writes the last fields of an end line or a point, which began at `line_start`. */
+static void checked_line_close(struct backup_writer *w, size_t line_start,
+                               struct kv_view pos)
 {
     if (pos.len > 0) {
         put_field(w->out, ",\"pos", pos, false);
     }
-    line_hash(w, mark);
+    line_hash(w, line_start);
     put_hex(w->out, "check", w->tally.hash);
     put(w->out, "}\n");
     w->tally.lines++;
-    w->tally.bytes += w->out->len - mark;
+    w->tally.bytes += w->out->len - line_start;
     w->checked_bytes = w->tally.bytes;
 }
 
 uint64_t backup_write_point(struct backup_writer *w, const struct backup_end *end)
 {
-    size_t mark = w->out->len;
+    size_t line_start = w->out->len;
     char point[BACKUP_TIME_BYTES];
 
     put_format(w->out, POINT_BYTES ":\"%s\",\"took_ms\":%" PRIu64,
@@ -271,13 +273,13 @@ uint64_t backup_write_point(struct backup_writer *w, const struct backup_end *en
         put_format(w->out, ",\"rev\":%" PRIu64, end->rev);
         put_field(w->out, ",\"w", kv_str(end->w), true);
     }
-    checked_line_close(w, mark, end->pos);
+    checked_line_close(w, line_start, end->pos);
     return w->tally.hash;
 }
 
 void backup_write_end(struct backup_writer *w, const struct backup_end *end)
 {
-    size_t mark = w->out->len;
+    size_t line_start = w->out->len;
     char moment[BACKUP_TIME_BYTES];
 
     backup_time_text(end->moment_ms, moment);
@@ -290,7 +292,7 @@ void backup_write_end(struct backup_writer *w, const struct backup_end *end)
         put_hex(w->out, "link", end->link);
         put_hex(w->out, "after", end->after);
     }
-    checked_line_close(w, mark, end->pos);
+    checked_line_close(w, line_start, end->pos);
 }
 
 /* ---- reading: the text ---- */
@@ -454,20 +456,20 @@ static struct kv_view string_of(const struct backup_reader *r, const char *name)
 static bool bytes_get(const struct backup_reader *r, const char *name,
                       const char *coded, bool is_key, struct kv_view *out)
 {
-    size_t most = is_key ? KV_KEY_BYTES_MAX : KV_VALUE_BYTES_MAX;
+    size_t len_max = is_key ? KV_KEY_BYTES_MAX : KV_VALUE_BYTES_MAX;
 
     *out = string_of(r, name);
     if (out->data == NULL) {
         struct kv_view text = string_of(r, coded);
-        uint8_t *room = r->bytes + (is_key ? 0 : KEY_CAPACITY);
+        uint8_t *buffer = r->bytes + (is_key ? 0 : KEY_CAPACITY);
 
         if (text.data == NULL ||
-            !base64_decode(kv_bytes(text.data, text.len), room, most, &out->len)) {
+            !base64_decode(kv_bytes(text.data, text.len), buffer, len_max, &out->len)) {
             return false;
         }
-        out->data = room;
+        out->data = buffer;
     }
-    return out->len <= most && (out->len > 0 || !is_key);
+    return out->len <= len_max && (out->len > 0 || !is_key);
 }
 
 static bool bits_get(const struct backup_reader *r, struct kv_view *out)
@@ -557,14 +559,14 @@ static bool scan_number(struct kv_view *text, uint64_t *out)
 
 /* The inverse of put_text(). Stops at the closing quote, or at what it cannot
  * decode. */
-static size_t text_unescape(struct kv_view *text, uint8_t *room, size_t most)
+static size_t text_unescape(struct kv_view *text, uint8_t *buffer, size_t len_max)
 {
     static const uint8_t unescaped[256] = {
         ['"'] = '"', ['\\'] = '\\', ['t'] = '\t', ['n'] = '\n', ['r'] = '\r'};
     const uint8_t *p = text->data, *end = p + text->len;
     size_t len = 0;
 
-    for (; p < end && *p != '"' && len < most; p++) {
+    for (; p < end && *p != '"' && len < len_max; p++) {
         uint8_t byte = *p;
 
         if (byte == '\\') {
@@ -574,15 +576,15 @@ static size_t text_unescape(struct kv_view *text, uint8_t *room, size_t most)
             p++;
             byte = unescaped[*p];
         }
-        room[len++] = byte;
+        buffer[len++] = byte;
     }
     *text = kv_mem(p, (size_t)(end - p));
     return len;
 }
 
-/* Decodes what put_field() writes after the name. *out has up to `most` bytes, in the
- * text or in `room`. */
-static bool scan_field(struct kv_view *text, uint8_t *room, size_t most,
+/* Decodes what put_field() writes after the name. *out has up to `len_max` bytes, in
+ * the text or in `buffer`. */
+static bool scan_field(struct kv_view *text, uint8_t *buffer, size_t len_max,
                        struct kv_view *out)
 {
     bool is_base64 = scan_literal(text, "_b64");
@@ -598,16 +600,16 @@ static bool scan_field(struct kv_view *text, uint8_t *room, size_t most,
     }
     raw = kv_bytes(text->data, (size_t)(quote - (const char *)text->data));
     if (!is_base64 && memchr(raw.data, '\\', raw.len) != NULL) {
-        *out = kv_mem(room, text_unescape(text, room, most));
+        *out = kv_mem(buffer, text_unescape(text, buffer, len_max));
         return scan_literal(text, "\"");
     }
     text_drop(text, raw.len + 1);
     if (is_base64) {
-        *out = kv_mem(room, raw.len);
-        return base64_decode(raw, room, most, &out->len);
+        *out = kv_mem(buffer, raw.len);
+        return base64_decode(raw, buffer, len_max, &out->len);
     }
     *out = kv_mem(raw.data, raw.len);
-    return raw.len <= most;
+    return raw.len <= len_max;
 }
 
 static bool has_prefix(const struct backup_reader *r, struct kv_view key)
@@ -683,7 +685,7 @@ static bool not_a_backup(struct backup_reader *r, struct kv_view text)
     return fail(r, "not a backup: it does not begin with " FIRST_BYTES);
 }
 
-static bool head_read(struct backup_reader *r, bool is_changes)
+static bool header_read(struct backup_reader *r, bool is_changes)
 {
     uint64_t version;
     uint64_t level;
@@ -694,12 +696,12 @@ static bool head_read(struct backup_reader *r, bool is_changes)
         (has(r, "every_ms") && !number_get(r, "every_ms", &every_ms))) {
         return damaged(r);
     }
-    r->head.level = (uint32_t)KV_MIN(level, (uint64_t)UINT32_MAX);
-    r->head.min_client = (uint32_t)KV_MIN(min_client, (uint64_t)UINT32_MAX);
-    r->head.every_ms = (uint32_t)KV_MIN(every_ms, (uint64_t)UINT32_MAX);
-    r->head.has_bits = is_changes && version == BACKUP_VERSION_BITS;
-    if ((version != BACKUP_VERSION && !r->head.has_bits) ||
-        backup_level_needed(&r->head) > LEVEL_NEWEST) {
+    r->header.level = (uint32_t)KV_MIN(level, (uint64_t)UINT32_MAX);
+    r->header.min_client = (uint32_t)KV_MIN(min_client, (uint64_t)UINT32_MAX);
+    r->header.every_ms = (uint32_t)KV_MIN(every_ms, (uint64_t)UINT32_MAX);
+    r->header.has_bits = is_changes && version == BACKUP_VERSION_BITS;
+    if ((version != BACKUP_VERSION && !r->header.has_bits) ||
+        backup_level_needed(&r->header) > LEVEL_NEWEST) {
         return fail(r,
                     "written by a newer kvd (format version %" PRIu64
                     ", feature level %" PRIu64
@@ -707,13 +709,14 @@ static bool head_read(struct backup_reader *r, bool is_changes)
                     version, level, is_changes ? BACKUP_VERSION_BITS : BACKUP_VERSION,
                     LEVEL_NEWEST);
     }
-    r->has_head = true;
-    if (!hex_get(r, "id", &r->head.id) || r->head.id == 0 ||
-        !hex_get(r, "cluster", &r->head.cluster) ||
-        !time_get(r, "began", &r->head.began_ms)) {
+    r->has_header = true;
+    if (!hex_get(r, "id", &r->header.id) || r->header.id == 0 ||
+        !hex_get(r, "cluster", &r->header.cluster) ||
+        !time_get(r, "began", &r->header.began_ms)) {
         return damaged(r);
     }
-    if (is_changes && (!hex_get(r, "after", &r->head.after) || r->head.after == 0)) {
+    if (is_changes &&
+        (!hex_get(r, "after", &r->header.after) || r->header.after == 0)) {
         return damaged(r);
     }
     return true;
@@ -721,9 +724,9 @@ static bool head_read(struct backup_reader *r, bool is_changes)
 
 static bool check_read(struct backup_reader *r, uint64_t hash)
 {
-    uint64_t said;
+    uint64_t stated;
 
-    if (!hex_get(r, "check", &said) || said != hash) {
+    if (!hex_get(r, "check", &stated) || stated != hash) {
         return fail(
             r, "damaged: lines %" PRIu64 " to %" PRIu64 " do not match their checksum",
             r->checked_lines + 1, r->tally.lines);
@@ -736,7 +739,7 @@ static bool check_read(struct backup_reader *r, uint64_t hash)
 static bool state_get(struct backup_reader *r)
 {
     struct kv_view w = string_of(r, "w"), pos = string_of(r, "pos_b64");
-    uint8_t *room = r->bytes + KEY_CAPACITY + VALUE_CAPACITY;
+    uint8_t *buffer = r->bytes + KEY_CAPACITY + VALUE_CAPACITY;
 
     if (w.data == NULL || w.len >= sizeof r->end.w ||
         !number_get(r, "rev", &r->end.rev)) {
@@ -748,8 +751,8 @@ static bool state_get(struct backup_reader *r)
         r->end.w[i] = (char)(c >= ' ' && c <= '~' ? c : '?');
     }
     r->end.w[w.len] = '\0';
-    r->end.pos = kv_mem(room, 0);
-    return pos.data == NULL || base64_decode(kv_bytes(pos.data, pos.len), room,
+    r->end.pos = kv_mem(buffer, 0);
+    return pos.data == NULL || base64_decode(kv_bytes(pos.data, pos.len), buffer,
                                              KV_TOKEN_BYTES_MAX, &r->end.pos.len);
 }
 
@@ -818,7 +821,7 @@ static bool row_read(struct backup_reader *r, struct backup_line *out)
                (out->kind == BACKUP_GONE ||
                 bytes_get(r, "value", "value_b64", false, &out->value));
     }
-    if (r->head.after != 0 && has(r, "reset")) {
+    if (r->header.after != 0 && has(r, "reset")) {
         out->kind =
             json_object_size(r->json) == 1 ? BACKUP_USERS_RESET : BACKUP_FILTER_RESET;
         return out->kind == BACKUP_USERS_RESET ||
@@ -826,7 +829,7 @@ static bool row_read(struct backup_reader *r, struct backup_line *out)
     }
     if (has(r, "part")) {
         out->kind = BACKUP_FILTER;
-        out->is_bits = r->head.has_bits && has(r, "bits_b64");
+        out->is_bits = r->header.has_bits && has(r, "bits_b64");
         if (!bytes_get(r, "filter", "filter_b64", true, &out->key) ||
             !number_get(r, "part", &out->part)) {
             return false;
@@ -851,7 +854,7 @@ static bool line_next(struct backup_reader *r, struct kv_view *out)
     bool has_end;
 
     while (text_next(r, out, &has_end)) {
-        if (!r->has_head || !has_end ||
+        if (!r->has_header || !has_end ||
             !((r->skips_keys && begins(*out, "{\"key")) ||
               (r->skips_filters && begins(*out, "{\"filter")))) {
             r->is_incomplete = !has_end;
@@ -868,7 +871,7 @@ static bool json_parse(struct backup_reader *r, struct kv_view *out)
     bool has_end = !r->is_incomplete;
     json_error_t error;
 
-    if (!r->has_head && !backup_has_magic(*out)) {
+    if (!r->has_header && !backup_has_magic(*out)) {
         *out = without_bom(*out);
         if (out->len == 0) {
             return fail(r, "incomplete: the file is empty");
@@ -879,7 +882,7 @@ static bool json_parse(struct backup_reader *r, struct kv_view *out)
             return not_a_backup(r, *out);
         }
     }
-    if (!r->has_head) {
+    if (!r->has_header) {
         *out = without_bom(*out);
     }
     if (out->len == 0) {
@@ -905,34 +908,34 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
 {
     struct kv_view text;
 
-    *out = (struct backup_line){.kind = BACKUP_HEAD};
+    *out = (struct backup_line){.kind = BACKUP_HEADER};
     while (line_next(r, &text)) {
         uint64_t before = r->tally.hash;
         bool is_scanned = false;
 
-        if (r->has_head && !r->is_incomplete) {
+        if (r->has_header && !r->is_incomplete) {
             is_scanned = row_scan(r, text, out);
         }
         if (!is_scanned) {
             /* The fast path may have set some fields before it gave up. */
-            *out = (struct backup_line){.kind = BACKUP_HEAD};
+            *out = (struct backup_line){.kind = BACKUP_HEADER};
             if (!json_parse(r, &text)) {
                 return false;
             }
         }
         /* These two lines contain their own checksum, so only a part of them is
          * hashed. */
-        if (r->has_head && r->head.after == 0 && begins(text, END_BYTES)) {
+        if (r->has_header && r->header.after == 0 && begins(text, END_BYTES)) {
             out->kind = BACKUP_END;
             return end_read(r, text);
         }
-        if (r->head.after != 0 && begins(text, POINT_BYTES)) {
+        if (r->header.after != 0 && begins(text, POINT_BYTES)) {
             out->kind = BACKUP_POINT;
             return point_read(r, text);
         }
         r->tally.hash = kv_hash64_seed(text.data, text.len, before);
-        if (!r->has_head) {
-            return head_read(r, begins(text, CHANGES_BYTES));
+        if (!r->has_header) {
+            return header_read(r, begins(text, CHANGES_BYTES));
         }
         if (!begins(text, "{\"check\"")) {
             if (!is_scanned && !row_read(r, out)) {
@@ -946,7 +949,7 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
                 out->kind = BACKUP_SKIPPED;
             }
             out->is_later = tally_line(&r->tally, out);
-            if (r->head.after != 0) {
+            if (r->header.after != 0) {
                 out->is_later = true; /* A change file follows the keys of a base. */
             }
             return true;

@@ -57,7 +57,7 @@ enum {
 };
 
 enum backup_kind {
-    BACKUP_HEAD,
+    BACKUP_HEADER,
     BACKUP_KEY,
     BACKUP_GONE,
     BACKUP_FILTER,
@@ -73,7 +73,7 @@ enum backup_kind {
 };
 
 /* Times are in ms since 1970, by the clock of the kvctl that wrote the backup. */
-struct backup_head {
+struct backup_header {
     uint32_t level; /* The cluster's feature level. */
     uint64_t id;    /* Identifies this backup; never 0. */
     uint64_t cluster;
@@ -85,9 +85,9 @@ struct backup_head {
 };
 
 /* The feature level that kvctl must know to write or read this backup. */
-static inline uint32_t backup_level_needed(const struct backup_head *head)
+static inline uint32_t backup_level_needed(const struct backup_header *header)
 {
-    return head->min_client != 0 ? head->min_client : head->level;
+    return header->min_client != 0 ? header->min_client : header->level;
 }
 
 /* The end of a backup, or a recovery point. */
@@ -140,7 +140,7 @@ struct backup_tally {
 
 /* Below LEVEL_NUMBERS nodes report at most UINT32_MAX ms of a TTL. Returns true if the
  * line's key may therefore have had a longer TTL than the line records. */
-bool backup_ttl_is_capped(const struct backup_head *head,
+bool backup_ttl_is_capped(const struct backup_header *header,
                           const struct backup_line *line);
 
 /* ---- writing; out->error records an overflow ---- */
@@ -152,8 +152,8 @@ struct backup_writer {
 };
 
 /* Initializes or resets the writer, and writes the header. */
-void backup_write_head(struct backup_writer *w, struct buf *out,
-                       const struct backup_head *head);
+void backup_write_header(struct backup_writer *w, struct buf *out,
+                         const struct backup_header *header);
 /* Writes a line of any kind but HEAD, END and POINT. */
 void backup_write_line(struct backup_writer *w, const struct backup_line *line);
 void backup_write_end(struct backup_writer *w, const struct backup_end *end);
@@ -171,8 +171,8 @@ struct backup_turn {
 };
 
 struct backup_reader {
-    struct backup_head head; /* Valid once HEAD has been read. */
-    struct backup_end end;   /* Valid once END or POINT has been read. */
+    struct backup_header header; /* Valid once HEAD has been read. */
+    struct backup_end end;       /* Valid once END or POINT has been read. */
     struct backup_tally tally;
     char why[256];      /* Error text, such as "incomplete: the file is empty". */
     bool is_incomplete; /* The file has ended at or within the last line read. */
@@ -183,7 +183,7 @@ struct backup_reader {
     struct backup_turn turn;
     /* Private: */
     int fd;
-    bool has_head, is_drained, has_io_error;
+    bool has_header, is_drained, has_io_error;
     bool has_bad_point; /* A line that looks like a point has not been accepted. */
     uint64_t checked_lines;
     uint8_t *text; /* [at, len) is read but not yet parsed. */

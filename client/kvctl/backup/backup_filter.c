@@ -51,7 +51,7 @@ void backup_filters_trim(struct backup *b)
         const json_t *file = json_object_get(json_object_iter_value(at), "file");
 
         next = json_object_iter_next(b->rows, at);
-        if ((uint64_t)json_integer_value(file) != b->head.id) {
+        if ((uint64_t)json_integer_value(file) != b->header.id) {
             rows_forget(b,
                         kv_mem(json_object_iter_key(at), json_object_iter_key_len(at)));
         }
@@ -105,7 +105,8 @@ static json_t *rows_find(struct backup *b, struct kv_view key, struct kv_bytes h
         b->is_starved = true;
         return rows;
     }
-    if (json_object_set_new(rows, "file", json_integer((json_int_t)b->head.id)) != 0) {
+    if (json_object_set_new(rows, "file", json_integer((json_int_t)b->header.id)) !=
+        0) {
         b->is_starved = true;
     }
     return rows;
@@ -153,7 +154,7 @@ static void row_update(struct backup *b, json_t *rows, struct backup_line line)
     if (copy == NULL && before != NULL && json_integer_value(before) == hash) {
         return;
     }
-    if (b->head.has_bits && !json_is_integer(before)) {
+    if (b->header.has_bits && !json_is_integer(before)) {
         line_shorten(&line, copy, bits);
     }
     backup_write_line(&b->writer, &line);
@@ -267,7 +268,7 @@ int backup_filters_take(struct backup *b)
     void *at = json_object_iter(b->filters);
     int status = CTL_OK;
 
-    if (at != NULL && b->head.level < LEVEL_NOTES) {
+    if (at != NULL && b->header.level < LEVEL_NOTES) {
         return ctl_fail(
             CTL_REFUSED,
             "the cluster has Bloom filters, which cannot be backed up at its feature "

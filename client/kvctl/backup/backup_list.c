@@ -30,7 +30,7 @@ static void on_point(struct backup_walk *w, bool is_next)
     backup_time_text(backup_point_ms(&w->end), time);
     if (!is_next) {
         (void)snprintf(cluster, sizeof cluster, "%016llx",
-                       (unsigned long long)w->head.cluster);
+                       (unsigned long long)w->header.cluster);
         (void)json_array_append_new(l->periods,
                                     json_pack("{ss ss si ss}", "from", time, "to", time,
                                               "points", 0, "cluster", cluster));
@@ -252,7 +252,7 @@ static void verified_print(struct ctl *ctl, const struct source *s, uint64_t key
     json =
         json_pack("{sI si sI ss}", "keys", (json_int_t)keys, "users",
                   (int)restore_users_count(s), "bytes", (json_int_t)s->bytes, "cluster",
-                  ctl_text(ctl, "%016llx", (unsigned long long)s->head.cluster));
+                  ctl_text(ctl, "%016llx", (unsigned long long)s->header.cluster));
     ctl_json_bytes(json, "file", kv_str(s->dir.path));
     source_time_json(s, json);
     ctl_json_print(json);

@@ -186,7 +186,7 @@ static void file_close(struct log *l)
 static int point_read(struct log *l)
 {
     const struct backup_dir_file *file = &l->dir.files[l->walk.file];
-    struct backup_line line = {.kind = BACKUP_HEAD};
+    struct backup_line line = {.kind = BACKUP_HEADER};
     bool is_read = true;
 
     if (l->fd < 0 || l->file != l->walk.file) {

@@ -94,7 +94,7 @@ int backup_map_has_changed(struct backup *b, bool *out)
     const struct kv_result *r;
     int status;
 
-    if (b->head.level < LEVEL_RESHARD) {
+    if (b->header.level < LEVEL_RESHARD) {
         *out = false;
         return CTL_OK;
     }

@@ -84,7 +84,7 @@ static void release(struct backup_merge *m)
 static void done_check(struct backup_merge *m)
 {
     for (uint32_t g = 0; g < m->groups_end; g++) {
-        if (m->told[g] < m->goal[g]) {
+        if (m->position[g] < m->goal[g]) {
             return;
         }
     }
@@ -100,7 +100,7 @@ void backup_merge_position(struct backup_merge *m, struct kv_bytes pos)
     if (pos.len == 0) {
         return;
     }
-    end = token_raise(pos, m->told);
+    end = token_raise(pos, m->position);
     m->groups_end = KV_MAX(m->groups_end, end);
     m->cluster = token_cluster(pos);
     if (m->phase == BACKUP_UNPLACED) {
@@ -119,7 +119,7 @@ struct kv_bytes backup_merge_page_begin(struct backup_merge *m,
 
     KV_ASSERT(m->phase == BACKUP_BETWEEN || m->phase == BACKUP_PAGE);
     m->phase = BACKUP_PAGE;
-    *out_token = kv_bytes(m->token, token_pack(m->cluster, m->told, end, m->token));
+    *out_token = kv_bytes(m->token, token_pack(m->cluster, m->position, end, m->token));
     return kv_bytes(m->cursor, m->cursor_len);
 }
 
@@ -142,7 +142,7 @@ bool backup_merge_barrier(struct backup_merge *m, const struct token_at *ats,
 {
     KV_ASSERT(m->phase == BACKUP_MOMENT);
     for (uint32_t i = 0; i < count; i++) {
-        if (ats[i].group >= KV_GROUPS_MAX || m->told[ats[i].group] == 0) {
+        if (ats[i].group >= KV_GROUPS_MAX || m->position[ats[i].group] == 0) {
             return false;
         }
         m->goal[ats[i].group] = ats[i].rev;

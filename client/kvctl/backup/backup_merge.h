@@ -55,8 +55,8 @@ struct backup_merge {
     uint8_t cursor[KV_BOUND_BYTES_MAX]; /* The scan has passed all keys below it. */
     uint32_t cluster;                   /* The folded cluster ID, as in tokens. */
     uint32_t groups_end;
-    uint64_t told[KV_GROUPS_MAX]; /* The watch's position. */
-    uint64_t goal[KV_GROUPS_MAX]; /* The barrier's revisions, from LAST on. */
+    uint64_t position[KV_GROUPS_MAX]; /* The watch's position. */
+    uint64_t goal[KV_GROUPS_MAX];     /* The barrier's revisions, from LAST on. */
     uint8_t token[KV_TOKEN_BYTES_MAX];
 };
 

@@ -23,7 +23,7 @@ enum {
     /* Start writeback after this many bytes, since a node may share the disk and a
      * large backlog would delay its fsyncs. */
     OUT_SYNC_BYTES = 8 * 1024 * 1024,
-    OUT_LOCK_TRIES = 8,
+    OUT_LOCK_ATTEMPTS = 8,
 };
 
 static int cannot(const struct backup_out *o, const char *what, const char *path)
@@ -82,7 +82,7 @@ static int part_open(struct backup_out *o, const char *part)
     const int flags = O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
 
     o->is_file = true;
-    for (int i = 0; i < OUT_LOCK_TRIES; i++) {
+    for (int i = 0; i < OUT_LOCK_ATTEMPTS; i++) {
         bool is_new;
 
         o->fd = open(part, flags | O_CREAT | O_EXCL, 0600);
@@ -219,13 +219,13 @@ int backup_out_write(struct backup_out *o, int wait_ms)
         return overflow(o);
     }
     while (backup_out_waiting(o) > 0) {
-        struct pollfd room = {.fd = o->fd, .events = POLLOUT};
+        struct pollfd writable = {.fd = o->fd, .events = POLLOUT};
         size_t len = backup_out_waiting(o);
         ssize_t wrote;
 
         /* O_NONBLOCK would affect other processes that share the pipe. A writable pipe
          * accepts PIPE_BUF bytes without blocking. */
-        if (o->may_block && poll(&room, 1, wait_ms) <= 0) {
+        if (o->may_block && poll(&writable, 1, wait_ms) <= 0) {
             break;
         }
         wait_ms = 0;
@@ -374,7 +374,7 @@ static bool others_list(const struct backup_out *o, struct buf *out)
 /* Returns true unless the file is a complete backup without keys. */
 static bool may_have_keys(const char *path)
 {
-    struct backup_line line = {.kind = BACKUP_HEAD};
+    struct backup_line line = {.kind = BACKUP_HEADER};
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     struct backup_reader r;
     bool is_read;

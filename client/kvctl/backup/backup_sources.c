@@ -32,7 +32,7 @@ static struct backup_source *source_get(struct backup *b, uint32_t node,
 
 void backup_sources_note(struct backup *b, const struct kv_result *r, uint64_t began_us)
 {
-    for (size_t i = 0; i < r->ats_count && b->head.level >= LEVEL_AGE; i++) {
+    for (size_t i = 0; i < r->ats_count && b->header.level >= LEVEL_AGE; i++) {
         struct backup_source *s = source_get(b, r->ats[i].node, began_us);
         uint32_t group = r->ats[i].group % KV_GROUPS_MAX;
 

@@ -10,8 +10,8 @@
 #include "rpc/feature_level.h"
 
 enum {
-    TAKE_TRIES = 3,
-    TAKE_UNVERIFIED_TRIES = 8, /* Enough for a rolling restart of seven nodes. */
+    TAKE_ATTEMPTS = 3,
+    TAKE_UNVERIFIED_ATTEMPTS = 8, /* Enough for a rolling restart of seven nodes. */
     TAKE_PAGE = 1000,
     TAKE_HELD_BYTES = 256 * 1024 * 1024,
 };
@@ -28,7 +28,7 @@ static void key_write(struct backup *b, const struct backup_line *line)
 {
     backup_write_line(&b->writer, line);
     backup_filter_note(b, line);
-    if (backup_ttl_is_capped(&b->head, line)) {
+    if (backup_ttl_is_capped(&b->header, line)) {
         b->has_capped_ttl = true;
     }
 }
@@ -94,8 +94,8 @@ void backup_watch_options(const struct backup *b, struct kv_watch_options *out)
     out->what = KV_WATCH_PREFIX;
     out->key = kv_str("");
     out->ttl = true;
-    out->long_ttl = b->head.level >= LEVEL_NUMBERS;
-    out->leased = b->head.level >= LEVEL_ATTEMPTS;
+    out->long_ttl = b->header.level >= LEVEL_NUMBERS;
+    out->leased = b->header.level >= LEVEL_ATTEMPTS;
 }
 
 static int watch_begin(struct backup *b)
@@ -116,7 +116,7 @@ int backup_page_take(struct backup *b)
     struct kv_bytes token;
     struct kv_bytes from = backup_merge_page_begin(&b->merge, &token);
     struct kv_request request = kv_range(kv_mem(from.data, from.len), kv_str(""));
-    struct kv_extension extension = {.leased = b->head.level >= LEVEL_ATTEMPTS};
+    struct kv_extension extension = {.leased = b->header.level >= LEVEL_ATTEMPTS};
     uint64_t began_us = monotonic_us();
     const struct kv_result *r;
     uint64_t now_ms;
@@ -124,7 +124,7 @@ int backup_page_take(struct backup *b)
 
     request.limit = step_size(TAKE_PAGE);
     request.with_ttl = true;
-    request.change = b->head.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
+    request.change = b->header.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
     /* A continuous backup outlives rollbacks, after which nodes refuse its token. */
     request.level = b->stall != NULL ? KV_LEVEL_LINEARIZABLE : KV_LEVEL_SESSION;
     if (kv_token_add(b->ctl->client, kv_mem(token.data, token.len)) != 0) {
@@ -185,15 +185,15 @@ static int scan(struct backup *b)
  * majority comes first, because only an operator sets that. */
 static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
 {
-    size_t most = 0;
+    size_t rank_max = 0;
 
     for (size_t i = 0; i < c->groups_count; i++) {
         const struct kv_group *g = &c->groups[i];
         size_t w = g->w != 0 ? g->w : g->nodes_count / 2 + 1;
         size_t rank = w > g->nodes_count / 2 + 1 ? w + KV_REPLICAS_MAX : w;
 
-        if (g->id != 0 && rank > most) {
-            most = rank;
+        if (g->id != 0 && rank > rank_max) {
+            rank_max = rank;
             (void)snprintf(out, BACKUP_W_BYTES, "%zu of %zu", w, g->nodes_count);
         }
     }
@@ -210,35 +210,35 @@ int backup_cluster_read(struct backup *b)
         return status;
     }
     if (r->cluster->id != 0) { /* A node that waits to join knows nothing. */
-        b->head.cluster = r->cluster->id;
-        b->head.level = KV_MAX(r->cluster->level, (uint32_t)LEVEL_FIRST);
-        b->head.min_client = (uint32_t)r->number;
+        b->header.cluster = r->cluster->id;
+        b->header.level = KV_MAX(r->cluster->level, (uint32_t)LEVEL_FIRST);
+        b->header.min_client = (uint32_t)r->number;
         w_describe(r->cluster, b->end.w);
     }
     kv_result_free(r);
-    if (backup_level_needed(&b->head) > LEVEL_NEWEST) {
+    if (backup_level_needed(&b->header) > LEVEL_NEWEST) {
         return ctl_fail(
             CTL_REFUSED,
             "the cluster is at feature level %u, but this kvctl supports only %d and "
             "might miss data; use a newer kvctl",
-            b->head.level, LEVEL_NEWEST);
+            b->header.level, LEVEL_NEWEST);
     }
-    if (b->head.cluster == 0) {
+    if (b->header.cluster == 0) {
         return ctl_fail(CTL_REFUSED,
                         "the cluster is not bootstrapped yet. See: kvctl status");
     }
     return CTL_OK;
 }
 
-void backup_head_renew(struct backup *b)
+void backup_header_renew(struct backup *b)
 {
     backup_filters_trim(b);
-    b->head.has_bits = json_object_size(b->rows) > 0;
-    b->head.began_ms = ctl_clock_ms();
-    if (uv_random(NULL, NULL, &b->head.id, sizeof b->head.id, 0, NULL) != 0) {
-        b->head.id = monotonic_ns() ^ b->head.began_ms << 20;
+    b->header.has_bits = json_object_size(b->rows) > 0;
+    b->header.began_ms = ctl_clock_ms();
+    if (uv_random(NULL, NULL, &b->header.id, sizeof b->header.id, 0, NULL) != 0) {
+        b->header.id = monotonic_ns() ^ b->header.began_ms << 20;
     }
-    b->head.id = b->head.id >> 1 | 1;
+    b->header.id = b->header.id >> 1 | 1;
 }
 
 void backup_forget(struct backup *b)
@@ -269,7 +269,7 @@ int backup_prepare(struct backup *b)
         status = backup_denied(b, "permission to read all keys");
     }
     kv_result_free(r);
-    backup_head_renew(b);
+    backup_header_renew(b);
     if (status != CTL_OK) {
         return status;
     }
@@ -304,7 +304,7 @@ static int keys_take(struct backup *b)
     return backup_watch_wait(b, BACKUP_LAST);
 }
 
-static int try_once(struct backup *b)
+static int attempt_run(struct backup *b)
 {
     int status;
 
@@ -339,7 +339,7 @@ static int restart(struct backup *b)
     ctl_say("restarting the backup: %s", b->watch_why);
     if (b->out.is_file) {
         status = backup_out_rewind(&b->out);
-        backup_write_head(&b->writer, &b->out.text, &b->head);
+        backup_write_header(&b->writer, &b->out.text, &b->header);
     } else {
         backup_write_line(
             &b->writer,
@@ -356,15 +356,15 @@ int backup_take(struct backup *b)
     int status;
 
     b->has_started = true;
-    backup_write_head(&b->writer, &b->out.text, &b->head);
-    status = try_once(b);
+    backup_write_header(&b->writer, &b->out.text, &b->header);
+    status = attempt_run(b);
     for (int failures = 0, unverified = 0; status == BACKUP_RESTART;) {
         bool has_moved = false;
 
         if (b->is_unverified) {
             unverified++;
         }
-        if (unverified == TAKE_UNVERIFIED_TRIES) {
+        if (unverified == TAKE_UNVERIFIED_ATTEMPTS) {
             return ctl_fail(
                 CTL_REFUSED,
                 "the backup failed %d times; in the last attempt, %s. See: kvctl check",
@@ -376,7 +376,7 @@ int backup_take(struct backup *b)
         if (!has_moved && !b->is_unverified) {
             failures++;
         }
-        if (status == CTL_OK && failures == TAKE_TRIES) {
+        if (status == CTL_OK && failures == TAKE_ATTEMPTS) {
             status = BACKUP_RESTART;
             break;
         }
@@ -387,7 +387,7 @@ int backup_take(struct backup *b)
             status = restart(b);
         }
         if (status == CTL_OK) {
-            status = try_once(b);
+            status = attempt_run(b);
         }
     }
     if (status == BACKUP_RESTART) {
@@ -396,7 +396,7 @@ int backup_take(struct backup *b)
             "the backup failed %d times because the groups changed or the nodes "
             "discarded changes before kvctl received them. Run it closer to a node, "
             "or with --fast",
-            TAKE_TRIES);
+            TAKE_ATTEMPTS);
     }
     if (status == CTL_OK && b->has_capped_ttl) {
         ctl_say_ttls_capped();

@@ -33,7 +33,7 @@ struct backup {
     struct ctl *ctl;
     struct backup_out out;
     struct backup_writer writer;
-    struct backup_head head;
+    struct backup_header header;
     struct backup_end end;
     struct ctl_progress progress;
     bool has_started;  /* From then on, transient failures are retried. */
@@ -68,14 +68,14 @@ struct backup {
 
 /* ---- backup_take.c ---- */
 
-/* Fills in b->head and checks that the user may read everything that a backup needs.
+/* Fills in b->header and checks that the user may read everything that a backup needs.
  * Call ctl_loop_open() and ctl_open() first. */
 int backup_prepare(struct backup *b);
 
-/* Reads the cluster's ID, feature level and write quorum into b->head and b->end. */
+/* Reads the cluster's ID, feature level and write quorum into b->header and b->end. */
 int backup_cluster_read(struct backup *b);
-/* Prepares b->head for a new file: gives it a new ID and the current time. */
-void backup_head_renew(struct backup *b);
+/* Prepares b->header for a new file: gives it a new ID and the current time. */
+void backup_header_renew(struct backup *b);
 
 /* Discards what `b` keeps between recovery points. Call it when the change file and the
  * base are abandoned, and at the end. */

@@ -16,7 +16,7 @@ enum {
 /* The latest time for which the walk's point may be chosen. */
 static uint64_t point_lasts_until(const struct backup_walk *w)
 {
-    return backup_point_ms(&w->end) + 2 * (uint64_t)w->head.every_ms + WALK_SLACK_MS;
+    return backup_point_ms(&w->end) + 2 * (uint64_t)w->header.every_ms + WALK_SLACK_MS;
 }
 
 /* ---- walking ---- */
@@ -81,7 +81,7 @@ static void point_visit(struct backup_walk *w, size_t index,
     file->lines = r->tally.lines;
     file->bytes = r->tally.bytes;
     file->hash = r->tally.hash;
-    w->head = r->head;
+    w->header = r->header;
     w->end = r->end;
     w->end.pos.data = memcpy(w->pos, r->end.pos.data, r->end.pos.len);
     if (file->is_base) {
@@ -99,14 +99,14 @@ static void point_visit(struct backup_walk *w, size_t index,
 static void base_read(struct backup_walk *w, size_t index, struct backup_reader *r,
                       const char *path)
 {
-    struct backup_line line = {.kind = BACKUP_HEAD};
+    struct backup_line line = {.kind = BACKUP_HEADER};
 
     while (line.kind != BACKUP_END) {
         if (!backup_read(r, &line)) {
             problem_add(w, "%s: %s", path, r->why);
             return;
         }
-        if (r->head.every_ms == 0 || r->head.after != 0) {
+        if (r->header.every_ms == 0 || r->header.after != 0) {
             problem_add(w, "%s: not a base of a continuous backup", path);
             return;
         }
@@ -134,7 +134,7 @@ static bool changes_read(struct backup_walk *w, size_t index, struct backup_read
     char why[sizeof r->why];
     bool is_read = backup_read(r, &line);
 
-    if (is_read && (r->head.after == 0 || r->head.after != w->end.link)) {
+    if (is_read && (r->header.after == 0 || r->header.after != w->end.link)) {
         if (w->problem[0] == '\0') { /* Otherwise its base is the cause. */
             link_mismatch(w, path);
         }
@@ -217,7 +217,7 @@ void backup_walk_run(struct backup_walk *w, size_t from)
 static uint64_t last_point_read(const struct backup_dir *dir, size_t index,
                                 uint64_t skipped_cluster)
 {
-    struct backup_line line = {.kind = BACKUP_HEAD};
+    struct backup_line line = {.kind = BACKUP_HEADER};
     char path[PATH_MAX];
     int fd = backup_dir_file_open(dir, &dir->files[index], path);
     struct backup_reader r;
@@ -231,7 +231,7 @@ static uint64_t last_point_read(const struct backup_dir *dir, size_t index,
     r.skips_keys = r.skips_filters = true;
     r.turn = dir->turn;
     while (is_open && line.kind != BACKUP_END && backup_read(&r, &line) &&
-           r.head.cluster != skipped_cluster) {
+           r.header.cluster != skipped_cluster) {
         if (line.kind == BACKUP_POINT || line.kind == BACKUP_END) {
             point_ms = backup_point_ms(&r.end);
         }
@@ -258,7 +258,7 @@ bool backup_walk_find_foreign(const struct backup_walk *w, char out_path[PATH_MA
 {
     for (size_t i = 0; i < w->dir->count; i++) {
         if (w->dir->files[i].is_base &&
-            last_point_read(w->dir, i, w->head.cluster) != 0) {
+            last_point_read(w->dir, i, w->header.cluster) != 0) {
             backup_dir_file_path(w->dir, &w->dir->files[i], out_path);
             return true;
         }
@@ -333,7 +333,7 @@ int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t a
             "%s belongs to another cluster than the last usable recovery point for "
             "this time; see: kvctl backup list %s. To use that point, of cluster "
             "%016llx: --at %s",
-            path, dir->path, (unsigned long long)w->head.cluster, last);
+            path, dir->path, (unsigned long long)w->header.cluster, last);
     }
     if (w->problem[0] != '\0') {
         return ctl_fail(CTL_DATA,

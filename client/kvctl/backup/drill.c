@@ -88,7 +88,7 @@ static bool note_leave(struct drill *d)
     }
     request.deadline_ms = d->own.timeout_ms;
     r = kv_wait(d->own.client, request);
-    is_its = r->error == 0 && r->cluster->id == d->source.head.cluster;
+    is_its = r->error == 0 && r->cluster->id == d->source.header.cluster;
     kv_result_free(r);
     if (!is_its) {
         return false;

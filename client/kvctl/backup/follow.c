@@ -57,7 +57,7 @@ static void on_recorded(struct kv_client *client, const struct kv_result *r, voi
 
 static void point_report(struct follow *f)
 {
-    uint32_t every_ms = f->changes.backup.head.every_ms;
+    uint32_t every_ms = f->changes.backup.header.every_ms;
     char time[BACKUP_TIME_BYTES];
 
     if (f->has_said_stall) {
@@ -128,7 +128,7 @@ static int cluster_check(struct follow *f)
 
 static int mark_ask(struct follow *f)
 {
-    uint64_t every_us = (uint64_t)f->changes.backup.head.every_ms * US_PER_MS;
+    uint64_t every_us = (uint64_t)f->changes.backup.header.every_ms * US_PER_MS;
     uint64_t now_us = monotonic_us();
     int status = cluster_check(f);
 
@@ -419,7 +419,7 @@ static int options_parse(struct follow *f)
         ctl_say("keeping the recovery points of the last %s",
                 text_span(f->keep_ms, span));
     }
-    f->changes.backup.head.every_ms = every_ms;
+    f->changes.backup.header.every_ms = every_ms;
     return CTL_OK;
 }
 
@@ -444,12 +444,12 @@ static int follow_prepare(struct follow *f)
     if (status != CTL_OK) {
         return status;
     }
-    if (b->head.level < LEVEL_PROGRESS) {
+    if (b->header.level < LEVEL_PROGRESS) {
         return ctl_fail(
             CTL_REFUSED,
             "a continuous backup needs feature level %d, but the cluster has %u; "
             "upgrade every node, then run: kvctl cluster upgrade",
-            LEVEL_PROGRESS, b->head.level);
+            LEVEL_PROGRESS, b->header.level);
     }
     return follow_resume(f, f->ctl->words[0]);
 }

@@ -59,7 +59,7 @@ int follow_lock(struct follow *f, const char *dir)
 
 int follow_point_withdraw(struct follow *f, int status)
 {
-    int sent = ctl_points_expect(f->ctl, f->changes.backup.head.every_ms);
+    int sent = ctl_points_expect(f->ctl, f->changes.backup.header.every_ms);
 
     if (sent != CTL_OK) { /* After a signal, no last point may continue the chain. */
         follow_files_close(f);

@@ -50,12 +50,12 @@ static int file_open(struct follow *f, struct follow_file *file, uint64_t after)
                    after == 0 ? "base" : "changes");
     status = backup_out_open_part(&b->out, f->ctl, file->part);
     file->is_open = true;
-    b->head = f->changes.backup.head;
-    b->head.after = after;
-    backup_head_renew(b);
+    b->header = f->changes.backup.header;
+    b->header.after = after;
+    backup_header_renew(b);
     b->out.clock = clock;
-    b->head.began_ms = backup_clock_ms(&clock);
-    backup_write_head(&b->writer, &b->out.text, &b->head);
+    b->header.began_ms = backup_clock_ms(&clock);
+    backup_write_header(&b->writer, &b->out.text, &b->header);
     return status;
 }
 
@@ -102,7 +102,7 @@ static int changes_begin(struct follow *f)
     b->users_rev = 0;
     f->saved.len = 0;
     f->point_lines = b->writer.tally.lines;
-    f->file_level = b->head.level;
+    f->file_level = b->header.level;
     f->has_rows = false;
     return status;
 }
@@ -188,7 +188,7 @@ static int base_commit(struct follow *f, struct backup_end *end)
     }
     end->after = f->last.link;
     if (end->link == 0) {
-        end->link = b->head.id;
+        end->link = b->header.id;
     }
     backup_write_end(&b->writer, end);
     return file_commit(f, &f->base, backup_point_ms(end));
@@ -338,9 +338,9 @@ int follow_point_write(struct follow *f)
     /* Besides its size and age, a file ends when its header no longer fits: the header
      * states the feature level, and whether lines may list bits. */
     if (b->writer.tally.bytes >= step_size(FILE_BYTES) ||
-        b->head.level != f->file_level ||
-        (json_object_size(b->rows) > 0 && !b->head.has_bits) ||
-        (f->has_rows && f->last_ms >= b->head.began_ms + FILE_MS)) {
+        b->header.level != f->file_level ||
+        (json_object_size(b->rows) > 0 && !b->header.has_bits) ||
+        (f->has_rows && f->last_ms >= b->header.began_ms + FILE_MS)) {
         f->changes_bytes += b->writer.tally.bytes;
         status = changes_begin(f);
     }
@@ -363,7 +363,7 @@ int follow_prune(struct follow *f)
     }
     from_ms = backup_dir_expired_ms(
         &f->dir, backup_clock_ms(&b->out.clock), f->keep_ms,
-        f->has_clock_jumped ? b->head.every_ms : FOLLOW_EVERY_MS_MAX, &wait_ms);
+        f->has_clock_jumped ? b->header.every_ms : FOLLOW_EVERY_MS_MAX, &wait_ms);
     status = backup_dir_prune(&f->dir, from_ms, &is_done);
     if (is_done) {
         f->prune_at_us = now_us + KV_MIN(wait_ms, (uint64_t)MS_PER_DAY) * US_PER_MS;
@@ -472,7 +472,7 @@ static int chain_continue(struct follow *f, const struct backup_walk *w)
 
 int follow_resume(struct follow *f, const char *path)
 {
-    uint64_t cluster = f->changes.backup.head.cluster;
+    uint64_t cluster = f->changes.backup.header.cluster;
     struct backup_walk *w = arena_zalloc(&f->ctl->arena, sizeof *w);
     int status;
 
@@ -484,13 +484,13 @@ int follow_resume(struct follow *f, const char *path)
         return status;
     }
     backup_walk_to(w, &f->dir, UINT64_MAX);
-    if (w->end.link != 0 && w->head.cluster != cluster) {
+    if (w->end.link != 0 && w->header.cluster != cluster) {
         status = ctl_fail(
             CTL_REFUSED,
             "%s holds the continuous backup of cluster %016llx, but the endpoints "
             "belong to another cluster, %016llx. No file was changed; check the "
             "endpoints, or use another directory",
-            f->dir.path, (unsigned long long)w->head.cluster,
+            f->dir.path, (unsigned long long)w->header.cluster,
             (unsigned long long)cluster);
         return follow_point_withdraw(f, status);
     }

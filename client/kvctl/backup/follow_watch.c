@@ -34,7 +34,7 @@ static void watch_pace(struct follow *f, bool is_marked)
 {
     struct backup *b = &f->changes.backup;
     uint64_t now_us = monotonic_us();
-    bool begins = b->head.level >= LEVEL_COALESCE && now_us >= b->polls_until_us &&
+    bool begins = b->header.level >= LEVEL_COALESCE && now_us >= b->polls_until_us &&
                   now_us >= b->queued_us + CONGESTED_US &&
                   b->latest.replaced_bytes > b->latest.bytes + CONGESTED_BYTES;
 
@@ -110,7 +110,7 @@ int follow_watch_start(struct follow *f)
                                   &b->watch) != 0) {
         return ctl_fail(CTL_DATA, "%s", kv_last_error(f->ctl->client));
     }
-    if (b->head.level >= LEVEL_COALESCE) {
+    if (b->header.level >= LEVEL_COALESCE) {
         kv_watch_coalesce(b->watch);
     }
     return CTL_OK;

@@ -24,8 +24,8 @@ enum {
     IO_OBJECT_MAX = 8 * 1024 * 1024, /* A value of 1 MiB, each byte as \u00XX. */
     IO_SHOW_LINES = 16,              /* Objects between progress updates. */
     IO_BUFFER_BYTES = 64 * 1024,
-    IO_FLIGHT = 64, /* Default number of puts in flight. */
-    IO_FLIGHT_MAX = 1024,
+    IO_IN_FLIGHT = 64, /* Default number of puts in flight. */
+    IO_IN_FLIGHT_MAX = 1024,
 };
 
 /* ---- puts in flight ---- */
@@ -57,7 +57,7 @@ struct import {
     struct objects objects;
     struct record record;
     /* Line from which to read the current object again; 0 once its put has started. */
-    uint64_t hand;
+    uint64_t current_resume;
     struct kv_bytes prefix;
     uint64_t imported;
     struct {
@@ -67,8 +67,8 @@ struct import {
     bool is_foreign; /* The input is a dump of another store. */
     bool is_partial; /* The dump is marked as incomplete. */
     bool is_backup;
-    uint32_t flight;
-    uint32_t flight_max;
+    uint32_t in_flight;
+    uint32_t in_flight_max;
     bool is_ended;   /* No more objects are read. */
     bool is_dropped; /* Puts in flight are abandoned. */
     bool is_refused; /* The whole file was rejected. */
@@ -78,15 +78,16 @@ struct import {
         uint64_t count;
         uint64_t line; /* First line with this loss. */
     } lost[RECORD_LOSSES];
-    struct import_slot slots[IO_FLIGHT_MAX];
+    struct import_slot slots[IO_IN_FLIGHT_MAX];
 };
 
 /* Returns the number of leading lines that are certainly imported. */
 static uint64_t lines_done(const struct import *im)
 {
-    uint64_t least = im->hand != 0 ? im->hand : objects_lines(&im->objects) + 1;
+    uint64_t least =
+        im->current_resume != 0 ? im->current_resume : objects_lines(&im->objects) + 1;
 
-    for (uint32_t i = 0; i < im->flight_max; i++) {
+    for (uint32_t i = 0; i < im->in_flight_max; i++) {
         if (im->slots[i].line != 0 && im->slots[i].resume < least) {
             least = im->slots[i].resume;
         }
@@ -128,7 +129,7 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
     struct import *im = slot->im;
 
     (void)client;
-    im->flight--;
+    im->in_flight--;
     uv_stop(im->loop); /* Lets the caller of uv_run() check its condition. */
     if (r->error == 0) {
         slot->line = 0;
@@ -178,7 +179,7 @@ static struct import_slot *slot_take(struct import *im, uint64_t hash)
         struct import_slot *found = NULL;
         bool clashes = false;
 
-        for (uint32_t i = 0; i < im->flight_max; i++) {
+        for (uint32_t i = 0; i < im->in_flight_max; i++) {
             struct import_slot *slot = &im->slots[i];
 
             if (slot->line == 0) {
@@ -222,7 +223,7 @@ static void record_put(struct import *im)
     request.key = im->record.key;
     request.value = im->record.value;
     rc = kv_start(im->client, request, on_put, slot);
-    while (rc == KV_ERR_BUSY && im->flight > 0 && !im->is_ended) {
+    while (rc == KV_ERR_BUSY && im->in_flight > 0 && !im->is_ended) {
         (void)uv_run(im->loop, UV_RUN_ONCE); /* 64 MiB are queued for a node. */
         import_look(im);
         if (!im->is_ended) {
@@ -233,10 +234,12 @@ static void record_put(struct import *im)
         line_wrong(im, CTL_DATA, im->objects.begin, kv_last_error(im->client));
         return;
     }
-    *slot = (struct import_slot){
-        .im = im, .line = im->objects.begin, .resume = im->hand, .hash = hash};
-    im->hand = 0;
-    im->flight++;
+    *slot = (struct import_slot){.im = im,
+                                 .line = im->objects.begin,
+                                 .resume = im->current_resume,
+                                 .hash = hash};
+    im->current_resume = 0;
+    im->in_flight++;
     lost_count(im);
 }
 
@@ -306,7 +309,7 @@ static bool input_begin(struct import *im)
 {
     const char *what;
 
-    while (im->raw_len < UTF_HEAD && raw_read(im)) {
+    while (im->raw_len < UTF_DETECT_BYTES && raw_read(im)) {
     }
     if (!im->is_ended && backup_has_magic(kv_mem(im->raw, im->raw_len))) {
         im->is_backup = true;
@@ -379,7 +382,7 @@ static void object_next(struct import *im)
         im->is_ended = true;
         return;
     }
-    im->hand = im->objects.resume;
+    im->current_resume = im->objects.resume;
     object = record_parse(im->ctl, &im->objects, found, &why);
     if (object != NULL) {
         why = record_read(im->ctl, object, im->objects.list, &im->record);
@@ -389,7 +392,7 @@ static void object_next(struct import *im)
     if (why != NULL) {
         line_wrong(im, CTL_DATA, im->objects.begin, why);
     } else if (im->record.is_frame || record_is_left(im)) {
-        im->hand = 0;
+        im->current_resume = 0;
     } else {
         record_put(im);
     }
@@ -416,7 +419,7 @@ static void import_run(struct import *im)
             import_progress(im);
         }
     }
-    while (im->flight > 0 && !im->is_dropped) {
+    while (im->in_flight > 0 && !im->is_dropped) {
         (void)uv_run(im->loop, UV_RUN_ONCE);
         import_look(im);
     }
@@ -564,7 +567,7 @@ static int import_all(struct import *im)
 int ctl_import(struct ctl *ctl)
 {
     struct import *im = arena_zalloc(&ctl->arena, sizeof *im);
-    uint64_t flight = IO_FLIGHT;
+    uint64_t in_flight = IO_IN_FLIGHT;
     uint64_t skip = 0;
     char *object;
     int status;
@@ -575,10 +578,10 @@ int ctl_import(struct ctl *ctl)
                         ctl->values[CTL_OPT_SKIP]);
     }
     if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
-        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], IO_FLIGHT_MAX, &flight) ||
-         flight == 0)) {
+        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], IO_IN_FLIGHT_MAX, &in_flight) ||
+         in_flight == 0)) {
         return ctl_fail(CTL_USAGE, "--flight must be a number from 1 to %d",
-                        IO_FLIGHT_MAX);
+                        IO_IN_FLIGHT_MAX);
     }
     object = arena_alloc(&ctl->arena, IO_OBJECT_MAX);
     if (im != NULL) {
@@ -603,7 +606,7 @@ int ctl_import(struct ctl *ctl)
         return status;
     }
     im->ctl = ctl;
-    im->flight_max = (uint32_t)flight;
+    im->in_flight_max = (uint32_t)in_flight;
     im->progress.what = "lines done"; /* Includes the lines skipped by --skip. */
     status = import_all(im);
     if (im->file >= 0) {

@@ -12,13 +12,13 @@
 /* ---- import_encoding.c ---- */
 
 enum {
-    UTF_HEAD = 20, /* Bytes needed to detect a file's type. */
+    UTF_DETECT_BYTES = 20, /* Bytes needed to detect a file's type. */
 };
 
-/* Detects unsupported file types from the first UTF_HEAD bytes, or from all of a
- * shorter file. Returns NULL, or a description and remedy that complete "FILE is ...".
- * `command` is the kvctl command to suggest, such as "import". */
-const char *utf_detect(struct ctl *ctl, struct kv_bytes head, const char *command);
+/* Detects unsupported file types from the first UTF_DETECT_BYTES bytes, or from all of
+ * a shorter file. Returns NULL, or a description and remedy that complete "FILE is
+ * ...". `command` is the kvctl command to suggest, such as "import". */
+const char *utf_detect(struct ctl *ctl, struct kv_bytes start, const char *command);
 
 /* Converts `in` to UTF-8, writing at most 3 bytes for every 2. Returns the number of
  * bytes consumed, which excludes an incomplete character. `high` is the file's
@@ -28,11 +28,11 @@ size_t utf_decode(int high, struct kv_bytes in, char *out, size_t *out_len);
 /* ---- import_json.c ---- */
 
 enum objects_found {
-    OBJECTS_NONE, /* More input is needed. */
-    OBJECTS_ONE,  /* An object, complete or cut off at a syntax error. */
-    OBJECTS_LONG, /* The start of an object that exceeds the buffer. */
-    OBJECTS_TEXT, /* The start of a line that is not an object. */
-    OBJECTS_CUT,  /* The input ended inside an array. */
+    OBJECTS_NONE,     /* More input is needed. */
+    OBJECTS_ONE,      /* An object, complete or cut off at a syntax error. */
+    OBJECTS_LONG,     /* The start of an object that exceeds the buffer. */
+    OBJECTS_TEXT,     /* The start of a line that is not an object. */
+    OBJECTS_UNCLOSED, /* The input ended inside an array. */
 };
 
 enum objects_list {
@@ -47,15 +47,15 @@ enum objects_list {
  * frame_len bytes. The frame is returned after its elements, with null in place of the
  * array. */
 struct objects {
-    /* The caller's buffer of `room` bytes. The object starts at frame_len. */
+    /* The caller's buffer of `capacity` bytes. The object starts at frame_len. */
     char *text;
-    size_t room;
+    size_t capacity;
     size_t len;
     size_t frame_len;
     enum objects_list list;
-    char newline;  /* '\n', or '\r' if the file has no '\n'. */
-    char before;   /* The last character outside strings. */
-    uint32_t mark; /* BOM bytes matched; concatenated files have several BOMs. */
+    char newline;    /* '\n', or '\r' if the file has no '\n'. */
+    char before;     /* The last character outside strings. */
+    uint32_t bom_at; /* BOM bytes matched; concatenated files have several BOMs. */
     uint32_t depth;
     bool in_string;
     bool in_escape;
@@ -69,7 +69,7 @@ struct objects {
     uint64_t listing; /* First line of the array. */
 };
 
-void objects_init(struct objects *o, char *text, size_t room, uint64_t skip);
+void objects_init(struct objects *o, char *text, size_t capacity, uint64_t skip);
 /* Consumes input until something is found. Returns the number of bytes consumed. */
 size_t objects_take(struct objects *o, const char *in, size_t len,
                     enum objects_found *out);

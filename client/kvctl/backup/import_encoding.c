@@ -45,13 +45,13 @@ static const struct magic_row {
      NULL},
 };
 
-const char *utf_detect(struct ctl *ctl, struct kv_bytes head, const char *command)
+const char *utf_detect(struct ctl *ctl, struct kv_bytes start, const char *command)
 {
     for (size_t i = 0; i < KV_ARRAY_COUNT(magic_rows); i++) {
         const struct magic_row *row = &magic_rows[i];
 
-        if (head.len >= row->at + row->len &&
-            memcmp(head.data + row->at, row->bytes, row->len) == 0) {
+        if (start.len >= row->at + row->len &&
+            memcmp(start.data + row->at, row->bytes, row->len) == 0) {
             if (row->filter == NULL) {
                 return row->what;
             }

@@ -10,10 +10,10 @@ enum {
     DOS_END = 0x1a, /* DOS `copy a+b c` appends this byte. */
 };
 
-void objects_init(struct objects *o, char *text, size_t room, uint64_t skip)
+void objects_init(struct objects *o, char *text, size_t capacity, uint64_t skip)
 {
     *o = (struct objects){
-        .text = text, .room = room, .newline = '\n', .skip = skip, .line = 1};
+        .text = text, .capacity = capacity, .newline = '\n', .skip = skip, .line = 1};
 }
 
 static bool is_blank(char c)
@@ -49,10 +49,10 @@ static void list_end(struct objects *o)
 /* Handles a character between objects. */
 static void between(struct objects *o, char c)
 {
-    static const char mark[] = "\xef\xbb\xbf";
+    static const char bom[] = "\xef\xbb\xbf";
 
-    if (c == mark[o->mark]) {
-        o->mark = (o->mark + 1) % 3;
+    if (c == bom[o->bom_at]) {
+        o->bom_at = (o->bom_at + 1) % 3;
     } else if (c == '[' && o->list == OBJECTS_LINES) {
         o->list = OBJECTS_ARRAY;
         o->listing = o->line;
@@ -138,7 +138,8 @@ static enum objects_found in_object(struct objects *o, char c)
 static enum objects_found step(struct objects *o, char c)
 {
     if (o->in_text) {
-        if (c == o->newline || o->len == o->frame_len + TEXT_MAX || o->len == o->room) {
+        if (c == o->newline || o->len == o->frame_len + TEXT_MAX ||
+            o->len == o->capacity) {
             return OBJECTS_TEXT;
         }
         o->text[o->len++] = c;
@@ -149,7 +150,7 @@ static enum objects_found step(struct objects *o, char c)
         return OBJECTS_NONE;
     }
     /* Leave space for a frame's "null" and for an object's first character. */
-    if (o->len + 8 >= o->room) {
+    if (o->len + 8 >= o->capacity) {
         return OBJECTS_LONG;
     }
     return in_object(o, c);
@@ -203,7 +204,7 @@ enum objects_found objects_end(struct objects *o)
     if (o->frame_len == 0) {
         o->resume = o->line;
     }
-    return OBJECTS_CUT;
+    return OBJECTS_UNCLOSED;
 }
 
 uint64_t objects_lines(const struct objects *o)

@@ -146,7 +146,7 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
     json_error_t error;
     json_t *object;
 
-    if (found == OBJECTS_CUT) {
+    if (found == OBJECTS_UNCLOSED) {
         *out_why = "the array that begins here is not closed; is the file truncated?";
         return NULL;
     }
@@ -302,12 +302,12 @@ struct part {
     const char *name;  /* The field with the plain text. */
     const char *coded; /* The field with base64. */
     bool is_foreign;   /* `name` also holds base64, unless a tool decoded it. */
-    size_t most;       /* Maximum length in bytes. */
+    size_t len_max;    /* Maximum length in bytes. */
     uint8_t *bytes;    /* Buffer for decoding. */
-    /* Skip the record instead of failing if it exceeds `most`: other stores have higher
-     * limits, and their dumps are hard to edit. */
+    /* Skip the record instead of failing if it exceeds `len_max`: other stores have
+     * higher limits, and their dumps are hard to edit. */
     bool may_be_long;
-    bool *is_long; /* Set if it exceeds `most`. */
+    bool *is_long; /* Set if it exceeds `len_max`. */
 };
 
 static const char *string_read(struct ctl *ctl, const struct part *p, const char *name,
@@ -315,7 +315,7 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
 {
     const void *data = json_string_value(json);
     size_t len = json_string_length(json);
-    bool is_long = is_base64 ? len > BASE64_LEN(p->most) : len > p->most;
+    bool is_long = is_base64 ? len > BASE64_LEN(p->len_max) : len > p->len_max;
 
     if (data == NULL) {
         return ctl_text(ctl, "\"%s\" must be a string: \"%s\":\"...\"", name, name);
@@ -327,12 +327,12 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
                                           : "");
         }
         data = p->bytes;
-        is_long = len > p->most;
+        is_long = len > p->len_max;
     }
     *out = kv_mem(data, is_long ? 0 : len);
     *p->is_long = *p->is_long || is_long;
     if (is_long && !p->may_be_long) {
-        return ctl_text(ctl, "\"%s\" is longer than %zu bytes", name, p->most);
+        return ctl_text(ctl, "\"%s\" is longer than %zu bytes", name, p->len_max);
     }
     return NULL;
 }
@@ -419,14 +419,14 @@ const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list
     const struct part key = {.name = is_api ? "Key" : "key",
                              .coded = "key_b64",
                              .is_foreign = form == ETCD,
-                             .most = RECORD_KEY_MAX,
+                             .len_max = RECORD_KEY_MAX,
                              .bytes = out->bytes,
                              .may_be_long = form != KVCTL,
                              .is_long = &out->is_long};
     const struct part value = {.name = is_api ? "Value" : "value",
                                .coded = "value_b64",
                                .is_foreign = form != KVCTL,
-                               .most = RECORD_VALUE_MAX,
+                               .len_max = RECORD_VALUE_MAX,
                                .bytes = out->bytes + RECORD_KEY_MAX + 2,
                                .may_be_long = form != KVCTL,
                                .is_long = &out->is_long};

@@ -129,7 +129,7 @@ static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id,
 {
     struct kv_request request = kv_request_make(op, kv_nil());
     const struct kv_result *r;
-    const char *told = "";
+    const char *text = "";
     int status;
 
     request.lock_token = id;
@@ -141,11 +141,11 @@ static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id,
         status = ctl_result_fail(ctl, r);
     }
     if (r->told.len > 0) {
-        told = ctl_escape(ctl, r->told);
+        text = ctl_escape(ctl, r->told);
     }
     out->epoch = r->epoch;
-    out->was_so = strstr(told, "already") != NULL;
-    out->is_waiting = ctl_restore_id_find(told) == MAP_AWAITS_RESTORE;
+    out->was_so = strstr(text, "already") != NULL;
+    out->is_waiting = ctl_restore_id_find(text) == MAP_AWAITS_RESTORE;
     kv_result_free(r);
     return status;
 }

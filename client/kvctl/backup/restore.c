@@ -73,7 +73,7 @@ static int empty_check(const struct restore *re, const struct kv_result *r)
             ctl_escape(ctl, r->items_count > 0 ? r->items[0].key : r->next), s->word));
     }
     /* In the backup's own cluster, revisions only increase. */
-    for (size_t i = 0; i < r->ats_count && re->cluster != s->head.cluster; i++) {
+    for (size_t i = 0; i < r->ats_count && re->cluster != s->header.cluster; i++) {
         if (r->ats[i].rev < re->rev_max) {
             return refuse(ctl_text(
                 ctl,
@@ -160,12 +160,12 @@ static int cluster_check(struct restore *re)
     if (status != CTL_OK) {
         return status;
     }
-    if (r->cluster->level < re->source.head.level) {
+    if (r->cluster->level < re->source.header.level) {
         status = refuse(ctl_text(
             re->ctl,
             "the backup needs feature level %u, but this cluster is at %u. First run: "
             "kvctl cluster upgrade",
-            re->source.head.level, r->cluster->level));
+            re->source.header.level, r->cluster->level));
     } else if (r->cluster->level < LEVEL_NUMBERS &&
                re->source.until_ms_max > re->source.end.moment_ms + KV_TTL_MS_MAX) {
         status = refuse(
@@ -222,7 +222,8 @@ static int foreign_keys_check(struct restore *re, const struct kv_result *r)
         "key \"%s\" was written before the cluster was closed and does not match the "
         "backup. To reopen the cluster with its current data: kvctl restore --abandon "
         "%016llx",
-        ctl_escape(re->ctl, first.item->key), (unsigned long long)re->source.head.id));
+        ctl_escape(re->ctl, first.item->key),
+        (unsigned long long)re->source.header.id));
 }
 
 /* Closes the cluster and checks it again, since a key may have been written after the
@@ -230,7 +231,7 @@ static int foreign_keys_check(struct restore *re, const struct kv_result *r)
  * run could succeed. */
 static int cluster_close(struct restore *re, bool *out_can_resume)
 {
-    uint64_t id = re->source.head.id;
+    uint64_t id = re->source.header.id;
     const struct kv_result *r = NULL;
     int status = ctl_restore_close(re->ctl, id, &re->is_resumed);
 
@@ -254,7 +255,7 @@ static int cluster_close(struct restore *re, bool *out_can_resume)
 
 /* ---- output ---- */
 
-static void names_print(const char *before, const json_t *names, const char *behind)
+static void names_print(const char *before, const json_t *names, const char *after)
 {
     size_t count = json_array_size(names);
 
@@ -268,7 +269,7 @@ static void names_print(const char *before, const json_t *names, const char *beh
     if (count > RESTORE_NAMES_SHOWN) {
         printf(" and %zu more", count - RESTORE_NAMES_SHOWN);
     }
-    printf("%s\n", behind);
+    printf("%s\n", after);
 }
 
 /* Returns true if `w`, such as "3 of 3", is not what a cluster has by default. */
@@ -312,7 +313,7 @@ static void report(const struct restore *re)
             end->w);
     }
     printf("The cluster is open. Restart the clients of the old cluster.\n");
-    if (re->source.head.every_ms != 0) {
+    if (re->source.header.every_ms != 0) {
         printf(
             "This cluster has no continuous backup yet, and kvctl check warns until it "
             "has. Start one in a new directory: kvctl backup DIR/ --follow\n");
@@ -348,7 +349,7 @@ static int restore_run(struct restore *re)
         }
         return status;
     }
-    status = ctl_restore_open(ctl, re->source.head.id);
+    status = ctl_restore_open(ctl, re->source.header.id);
     if (status != CTL_OK) {
         return ctl_fail(
             status,
@@ -358,8 +359,8 @@ static int restore_run(struct restore *re)
     }
     report(re);
     /* The old cluster had a continuous backup, so this one should get one too. */
-    if (re->source.head.every_ms != 0) {
-        status = ctl_points_expect(ctl, re->source.head.every_ms);
+    if (re->source.header.every_ms != 0) {
+        status = ctl_points_expect(ctl, re->source.header.every_ms);
     }
     if (status != CTL_OK) {
         return status;

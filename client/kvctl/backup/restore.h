@@ -41,7 +41,7 @@ struct source {
     const char *name;      /* The file's name, escaped for messages. */
     const char *word;      /* The arguments that select it, quoted for a shell. */
     struct kv_view prefix; /* Of the keys that it yields. */
-    struct backup_head head;
+    struct backup_header header;
     struct backup_end end;
     uint64_t bytes;
     struct buf users;      /* An encoded user table, in file order. */
@@ -137,8 +137,8 @@ struct putter {
     struct ctl_progress progress;
     int status; /* The first failure. */
     struct putter_slot *free;
-    uint32_t flight;
-    uint64_t flight_bytes, turns;
+    uint32_t in_flight;
+    uint64_t in_flight_bytes, turns;
 };
 
 /* Parses --flight. The putter must outlive ctl's client. */

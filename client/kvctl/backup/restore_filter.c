@@ -24,7 +24,7 @@ enum {
     FILTER_ITEMS_AT = FILTER_ID_END + 8 + 4 + 8, /* Item count of the first layer. */
     FILTER_PARTS_BYTES = 32 * (4 + BACKUP_ROW_BYTES), /* Per request. */
     FILTER_ADDED_ROWS_MAX = 16384,                    /* 64 MiB. */
-    FILTER_TRIES = 5,
+    FILTER_ATTEMPTS = 5,
 };
 
 bool filter_is_head(struct kv_view value)
@@ -97,7 +97,7 @@ static int parts_load(struct filters *f, struct ctl *ctl)
 
     load.value = kv_mem(f->parts.data, f->parts.len);
     load.deadline_ms = ctl->timeout_ms;
-    for (int i = 0; i < FILTER_TRIES && status == CTL_OK; i++) {
+    for (int i = 0; i < FILTER_ATTEMPTS && status == CTL_OK; i++) {
         kv_result_free(r);
         r = NULL;
         status = ctl_loop_call(ctl, load, &r);

@@ -12,8 +12,8 @@
 #include "common/io/monotonic.h"
 
 enum {
-    PUTTER_FLIGHT = 256,
-    PUTTER_FLIGHT_MAX = 1024,
+    PUTTER_IN_FLIGHT = 256,
+    PUTTER_IN_FLIGHT_MAX = 1024,
     PUTTER_BYTES = 8 * 1024 * 1024, /* In flight; more would only queue at the nodes. */
     PUTTER_TURN_LINES = 32,
     /* Tolerated difference between the leader's clock and ours. */
@@ -101,8 +101,8 @@ static void slot_end(struct putter_slot *slot, const struct kv_result *r)
             p->status = ctl_result_fail(p->ctl, r);
         }
     }
-    p->flight--;
-    p->flight_bytes -= slot->bytes;
+    p->in_flight--;
+    p->in_flight_bytes -= slot->bytes;
     slot->next = p->free;
     p->free = slot;
 }
@@ -187,16 +187,17 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
 
 int putter_init(struct putter *p, struct ctl *ctl, const struct source *source)
 {
-    uint64_t flight = PUTTER_FLIGHT;
+    uint64_t in_flight = PUTTER_IN_FLIGHT;
     struct putter_slot *slots;
 
     if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
-        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], PUTTER_FLIGHT_MAX, &flight) ||
-         flight == 0)) {
+        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], PUTTER_IN_FLIGHT_MAX,
+                           &in_flight) ||
+         in_flight == 0)) {
         return ctl_fail(CTL_USAGE, "--flight must be a number from 1 to %d",
-                        PUTTER_FLIGHT_MAX);
+                        PUTTER_IN_FLIGHT_MAX);
     }
-    slots = arena_zalloc(&ctl->arena, flight * sizeof *slots);
+    slots = arena_zalloc(&ctl->arena, in_flight * sizeof *slots);
     if (slots == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
@@ -204,7 +205,7 @@ int putter_init(struct putter *p, struct ctl *ctl, const struct source *source)
                          .source = source,
                          .put = kv_put(kv_nil(), kv_nil()),
                          .progress = {.what = "keys written"}};
-    for (uint64_t i = 0; i < flight; i++) {
+    for (uint64_t i = 0; i < in_flight; i++) {
         slots[i].putter = p;
         slots[i].next = p->free;
         p->free = &slots[i];
@@ -249,9 +250,9 @@ static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
     return l->until_ms > moment_ms ? l->until_ms - moment_ms : 1;
 }
 
-static void flight_wait(struct putter *p)
+static void puts_wait(struct putter *p)
 {
-    while (p->flight > 0 && p->ctl->ended_by == 0) {
+    while (p->in_flight > 0 && p->ctl->ended_by == 0) {
         loop_run(p, UV_RUN_ONCE);
     }
 }
@@ -262,7 +263,8 @@ static int key_put(struct putter *p, const struct backup_line *l)
     struct kv_request request = kv_with_ttl(p->put, ttl_ms);
     struct putter_slot *slot;
 
-    while (p->status == CTL_OK && (p->free == NULL || p->flight_bytes > PUTTER_BYTES)) {
+    while (p->status == CTL_OK &&
+           (p->free == NULL || p->in_flight_bytes > PUTTER_BYTES)) {
         loop_run(p, UV_RUN_ONCE);
     }
     if (p->status != CTL_OK) {
@@ -270,7 +272,7 @@ static int key_put(struct putter *p, const struct backup_line *l)
     }
     request.key = l->key;
     request.value = l->value;
-    if (backup_ttl_is_capped(&p->source->head, l)) {
+    if (backup_ttl_is_capped(&p->source->header, l)) {
         p->capped++;
     }
     request.deadline_ms = p->ctl->timeout_ms;
@@ -291,8 +293,8 @@ static int key_put(struct putter *p, const struct backup_line *l)
         return p->status;
     }
     p->free = slot->next;
-    p->flight++;
-    p->flight_bytes += slot->bytes;
+    p->in_flight++;
+    p->in_flight_bytes += slot->bytes;
     return putter_turn(p);
 }
 
@@ -307,7 +309,7 @@ int putter_put(struct putter *p, const struct backup_line *l)
         }
         return key_put(p, l);
     }
-    flight_wait(p);
+    puts_wait(p);
     if (p->status != CTL_OK) {
         return p->status;
     }
@@ -319,7 +321,7 @@ int putter_end(struct putter *p, int status)
     if (status != CTL_OK) {
         p->status = status;
     }
-    flight_wait(p);
+    puts_wait(p);
     p->status = filters_end(&p->filters, p->ctl, p->status);
     ctl_progress_end(&p->progress);
     p->progress.shown_ms = 0;
@@ -331,6 +333,6 @@ void putter_warn(const struct putter *p)
     if (p->capped > 0) {
         ctl_say("the TTL of %s may be too short: a backup of feature level %u records "
                 "at most 49 days; set longer TTLs again with EXPIRE",
-                restore_count(p->ctl, p->capped, "key"), p->source->head.level);
+                restore_count(p->ctl, p->capped, "key"), p->source->header.level);
     }
 }

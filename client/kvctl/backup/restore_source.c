@@ -16,7 +16,7 @@
 
 enum {
     SOURCE_BUFFER_BYTES = 64 * 1024,
-    SOURCE_HEAD_BYTES = 32, /* What backup_has_magic() needs. */
+    SOURCE_MAGIC_BYTES = 32, /* What backup_has_magic() needs. */
     SOURCE_SHOW_LINES = 4096,
     SOURCE_LONG_INTERVAL_US = 1000 * 1000,
 };
@@ -95,13 +95,13 @@ const char *source_dir(void)
 }
 
 /* *out_len is 0 at the end of the file. */
-static int read_some(const struct source *s, int fd, uint8_t *to, size_t room,
+static int read_some(const struct source *s, int fd, uint8_t *to, size_t capacity,
                      size_t *out_len)
 {
     ssize_t len;
 
     do {
-        len = read(fd, to, room);
+        len = read(fd, to, capacity);
     } while (len < 0 && errno == EINTR);
     if (len < 0) {
         *out_len = 0;
@@ -163,8 +163,9 @@ static int copy_make(struct source *s, int fd, struct kv_view first)
     return status;
 }
 
-/* Reads the first bytes into `head`, and fails if they are not those of a backup. */
-static int head_read(const struct source *s, int fd, uint8_t *head, struct kv_view *out)
+/* Reads the first bytes into `start`, and fails if they are not those of a backup. */
+static int magic_read(const struct source *s, int fd, uint8_t *start,
+                      struct kv_view *out)
 {
     const char *command =
         strcmp(s->ctl->command->name, "restore") == 0 ? "restore" : "backup drill";
@@ -172,16 +173,17 @@ static int head_read(const struct source *s, int fd, uint8_t *head, struct kv_vi
     size_t len = 1;
     int status = CTL_OK;
 
-    *out = kv_mem(head, 0);
-    while (status == CTL_OK && len > 0 && out->len < SOURCE_HEAD_BYTES) {
-        status = read_some(s, fd, head + out->len, SOURCE_HEAD_BYTES - out->len, &len);
+    *out = kv_mem(start, 0);
+    while (status == CTL_OK && len > 0 && out->len < SOURCE_MAGIC_BYTES) {
+        status =
+            read_some(s, fd, start + out->len, SOURCE_MAGIC_BYTES - out->len, &len);
         out->len += len;
     }
     if (status != CTL_OK || backup_has_magic(*out)) {
         return status;
     }
-    what = utf_detect(s->ctl, kv_bytes(head, out->len), command);
-    if (what == NULL && parse_utf16_high(kv_bytes(head, out->len)) >= 0) {
+    what = utf_detect(s->ctl, kv_bytes(start, out->len), command);
+    if (what == NULL && parse_utf16_high(kv_bytes(start, out->len)) >= 0) {
         what = ctl_text(
             s->ctl,
             "encoded as UTF-16; try: iconv -f UTF-16 -t UTF-8 FILE | kvctl %s -",
@@ -216,7 +218,7 @@ static int file_pass(struct pass *p, int fd, const char *name, uint64_t last,
                      uint64_t *io_hash)
 {
     uint64_t lines = p->line, bytes = p->bytes;
-    struct backup_line l = {.kind = BACKUP_HEAD};
+    struct backup_line l = {.kind = BACKUP_HEADER};
     struct source *s = p->source;
     struct backup_reader r;
     bool is_read = backup_reader_open(&r, fd, kv_mem("", 0));
@@ -230,7 +232,7 @@ static int file_pass(struct pass *p, int fd, const char *name, uint64_t last,
         is_read = backup_read(&r, &l);
         p->line = lines + r.tally.lines;
         p->bytes = bytes + r.tally.bytes;
-        if (is_read && r.head.after != 0 && s->dir.path == NULL) {
+        if (is_read && r.header.after != 0 && s->dir.path == NULL) {
             status = ctl_fail(CTL_DATA, "%s: " BACKUP_DIR_IS_CHANGES, name);
         } else if (is_read) {
             status = p->visit(p, &l);
@@ -244,7 +246,7 @@ static int file_pass(struct pass *p, int fd, const char *name, uint64_t last,
         /* This is the first pass over a single file. Later passes must find the same
          * checksum. */
         *io_hash = r.tally.hash;
-        s->head = r.head;
+        s->header = r.header;
         s->end = r.end;
         s->end.pos = kv_nil();
     } else if (status == CTL_OK && r.tally.hash != *io_hash) {
@@ -403,8 +405,9 @@ static int point_choose(struct source *s, const char *path)
     }
     s->base = w->base;
     s->last = w->file;
-    s->head = w->head;
-    s->head.id = w->end.link >> 1 | 1; /* A restore resumes only with the same point. */
+    s->header = w->header;
+    s->header.id =
+        w->end.link >> 1 | 1; /* A restore resumes only with the same point. */
     s->end = w->end;
     point_ms = backup_point_ms(&s->end);
     s->word = ctl_text(s->ctl, "%s --at %s", s->word, backup_time_text(point_ms, time));
@@ -423,7 +426,7 @@ int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
 int source_open_prefix(struct source *s, struct ctl *ctl, const char *path, int fd,
                        struct kv_view first, struct kv_view prefix)
 {
-    uint8_t head[SOURCE_HEAD_BYTES];
+    uint8_t start[SOURCE_MAGIC_BYTES];
     struct stat about = {0};
     int status = CTL_OK;
 
@@ -442,7 +445,7 @@ int source_open_prefix(struct source *s, struct ctl *ctl, const char *path, int 
         return source_check(s);
     }
     if (first.len == 0) {
-        status = head_read(s, fd, head, &first);
+        status = magic_read(s, fd, start, &first);
     }
     if (status == CTL_OK && S_ISREG(about.st_mode)) {
         s->begin = lseek(fd, 0, SEEK_CUR) - (off_t)first.len;

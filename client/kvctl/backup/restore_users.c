@@ -10,7 +10,7 @@
 /* The order of restoring: a user or role must exist before others inherit from it. */
 enum pass {
     PASS_PLAIN,
-    PASS_LIKE,
+    PASS_WITH_ROLES,
     PASS_ROOT,
     PASS_NEVER,
 };
@@ -26,7 +26,7 @@ static enum pass pass_of(const struct user_item *item)
         return PASS_NEVER;
     }
     if (user_decode(item->row, &user) && user.roles_count > 0) {
-        return PASS_LIKE;
+        return PASS_WITH_ROLES;
     }
     return PASS_PLAIN;
 }

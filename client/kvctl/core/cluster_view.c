@@ -254,13 +254,13 @@ static void view_verify(struct node_view *view, uint64_t cluster)
 /* Prefers a response through an endpoint, because from this machine the advertised
  * addresses may be unreachable or belong to another cluster. Returns true if the node
  * had not responded at its advertised address. */
-static bool endpoint_view_take(struct status *s, const struct node_view *end)
+static bool endpoint_view_take(struct status *s, const struct node_view *endpoint)
 {
-    for (size_t i = 0; end->is_up && i < s->map->nodes_count; i++) {
+    for (size_t i = 0; endpoint->is_up && i < s->map->nodes_count; i++) {
         struct node_view *view = &s->views[i], before = *view;
 
-        if (end->id == view->node->id && end->cluster == s->map->id) {
-            *view = *end;
+        if (endpoint->id == view->node->id && endpoint->cluster == s->map->id) {
+            *view = *endpoint;
             view->node = before.node;
             view->address = before.address;
             view->is_endpoint = true;
@@ -305,8 +305,8 @@ static void reasons_ask(struct node_view *views, size_t count)
 }
 
 /* Queries the addresses of both arrays in parallel. */
-static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
-                     size_t ends_count, bool wants_auth)
+static int views_ask(struct node_view *views, size_t count, struct node_view *endpoints,
+                     size_t endpoints_count, bool wants_auth)
 {
     uv_loop_t *loop = NULL;
     int status = loop_new(&loop);
@@ -314,23 +314,23 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
     if (status != CTL_OK) {
         return status;
     }
-    for (size_t i = 0; i < count + ends_count; i++) {
-        struct node_view *view = i < count ? &views[i] : &ends[i - count];
+    for (size_t i = 0; i < count + endpoints_count; i++) {
+        struct node_view *view = i < count ? &views[i] : &endpoints[i - count];
 
         view->wants_auth = wants_auth;
         view_ask(view, loop, ctl_node_ms(view->ctl));
     }
     /* Requested last, so that the authentication status is as recent as possible. */
     if (wants_auth) {
-        while (views_wait(views, count) || views_wait(ends, ends_count)) {
+        while (views_wait(views, count) || views_wait(endpoints, endpoints_count)) {
             (void)uv_run(loop, UV_RUN_ONCE);
         }
         auth_status_request(views, count);
-        auth_status_request(ends, ends_count);
+        auth_status_request(endpoints, endpoints_count);
     }
     loop_free(loop);
     reasons_ask(views, count);
-    reasons_ask(ends, ends_count);
+    reasons_ask(endpoints, endpoints_count);
     return CTL_OK;
 }
 
@@ -471,22 +471,22 @@ static bool misses_a_node(const struct status *s)
 }
 
 /* Connects repeatedly to an endpoint that may be a load balancer. */
-static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
+static int balancer_ask(struct ctl *ctl, struct status *s, const char *address,
                         bool wants_auth)
 {
     size_t count = KV_MIN(s->map->nodes_count, (size_t)CTL_ENDPOINTS_MAX);
-    struct node_view ends[CTL_ENDPOINTS_MAX];
+    struct node_view endpoints[CTL_ENDPOINTS_MAX];
     int status = CTL_OK;
 
     for (uint32_t idle = 0; status == CTL_OK && idle < IDLE_ROUNDS_MAX &&
                             misses_a_node(s) && ctl_left_ms(ctl) > 1;) {
         for (size_t i = 0; i < count; i++) {
-            ends[i] = (struct node_view){.ctl = ctl, .address = endpoint};
+            endpoints[i] = (struct node_view){.ctl = ctl, .address = address};
         }
-        status = views_ask(NULL, 0, ends, count, wants_auth);
+        status = views_ask(NULL, 0, endpoints, count, wants_auth);
         idle++;
         for (size_t i = 0; i < count; i++) {
-            if (endpoint_view_take(s, &ends[i])) {
+            if (endpoint_view_take(s, &endpoints[i])) {
                 idle = 0;
             }
         }
@@ -498,10 +498,10 @@ static int balancer_ask(struct ctl *ctl, struct status *s, const char *endpoint,
 static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
 {
     struct kv_bytes list = kv_bytes_str(ctl->endpoints);
-    struct node_view ends[CTL_ENDPOINTS_MAX];
+    struct node_view endpoints[CTL_ENDPOINTS_MAX];
     bool is_indirect[CTL_ENDPOINTS_MAX];
     struct kv_bytes item;
-    size_t ends_count = 0;
+    size_t endpoints_count = 0;
     int status;
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
@@ -510,34 +510,36 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
                                .node = &s->map->nodes[i],
                                .address = view_address(ctl, &s->map->nodes[i])};
     }
-    while (ends_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
-        ends[ends_count++] = (struct node_view){
+    while (endpoints_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
+        endpoints[endpoints_count++] = (struct node_view){
             .ctl = ctl,
             .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data)};
     }
-    status = views_ask(s->views, s->map->nodes_count, ends, ends_count, wants_auth);
+    status = views_ask(s->views, s->map->nodes_count, endpoints, endpoints_count,
+                       wants_auth);
     for (size_t i = 0; i < s->map->nodes_count; i++) {
         view_verify(&s->views[i], s->map->id);
     }
     s->is_indirect = false;
     s->waiting_count = 0;
     s->foreign = NULL;
-    for (size_t i = 0; i < ends_count; i++) {
-        if (ends[i].waiting != NULL) {
+    for (size_t i = 0; i < endpoints_count; i++) {
+        if (endpoints[i].waiting != NULL) {
             s->waiting[s->waiting_count++] =
-                (struct waiting_node){ends[i].id, ends[i].waiting};
+                (struct waiting_node){endpoints[i].id, endpoints[i].waiting};
         }
-        if (ends[i].is_up && ends[i].epoch != 0 && ends[i].cluster != s->map->id) {
-            s->foreign = ends[i].address;
+        if (endpoints[i].is_up && endpoints[i].epoch != 0 &&
+            endpoints[i].cluster != s->map->id) {
+            s->foreign = endpoints[i].address;
         }
-        is_indirect[i] = endpoint_view_take(s, &ends[i]);
+        is_indirect[i] = endpoint_view_take(s, &endpoints[i]);
         s->is_indirect = s->is_indirect || is_indirect[i];
     }
     /* An endpoint that has reached an otherwise unreachable node may be a load
      * balancer, which can reach the other nodes too. */
-    for (size_t i = 0; status == CTL_OK && i < ends_count; i++) {
+    for (size_t i = 0; status == CTL_OK && i < endpoints_count; i++) {
         if (is_indirect[i]) {
-            status = balancer_ask(ctl, s, ends[i].address, wants_auth);
+            status = balancer_ask(ctl, s, endpoints[i].address, wants_auth);
         }
     }
     return status;

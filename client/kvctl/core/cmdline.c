@@ -45,7 +45,7 @@ int ctl_word_run(struct ctl *ctl, const struct ctl_word *words, size_t count)
     return words[i].run(ctl);
 }
 
-bool ctl_number_parse(const char *text, uint64_t most, uint64_t *out)
+bool ctl_number_parse(const char *text, uint64_t max, uint64_t *out)
 {
     unsigned long long value;
     char *end = NULL;
@@ -55,7 +55,7 @@ bool ctl_number_parse(const char *text, uint64_t most, uint64_t *out)
     }
     errno = 0;
     value = strtoull(text, &end, 10);
-    if (errno != 0 || *end != '\0' || value > most) {
+    if (errno != 0 || *end != '\0' || value > max) {
         return false;
     }
     *out = value;

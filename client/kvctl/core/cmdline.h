@@ -135,8 +135,8 @@ struct ctl_word {
  * of arguments, and runs it. Returns its exit status, or CTL_USAGE after a message. */
 int ctl_word_run(struct ctl *ctl, const struct ctl_word *words, size_t count);
 
-/* Parses a decimal integer from 0 to `most`. Returns false for any other text. */
-bool ctl_number_parse(const char *text, uint64_t most, uint64_t *out);
+/* Parses a decimal integer from 0 to `max`. Returns false for any other text. */
+bool ctl_number_parse(const char *text, uint64_t max, uint64_t *out);
 
 /* Parses a duration such as "500ms", "5s", "2m", "1.5h", "7d" or "3" (seconds). Returns
  * milliseconds, or 0 if the text is invalid or exceeds the maximum TTL. */

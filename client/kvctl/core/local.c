@@ -22,7 +22,7 @@
 enum {
     PORT_BASE = 15000,
     PORT_STEP = 100,
-    PORT_TRIES = 50,
+    PORT_ATTEMPTS = 50,
     SERVE_MS = 120 * 1000,
     POLL_MS = 50,
     ASK_US = 200 * 1000,
@@ -144,7 +144,7 @@ static int ports_take(struct local *l)
     uint32_t first = l->options.port_base != 0 ? l->options.port_base : PORT_BASE;
     int error = EADDRINUSE;
 
-    for (uint32_t i = 0; i < PORT_TRIES && error == EADDRINUSE; i++) {
+    for (uint32_t i = 0; i < PORT_ATTEMPTS && error == EADDRINUSE; i++) {
         l->port_base = (uint16_t)(first + i * PORT_STEP);
         error = ports_hold(l);
     }
@@ -366,7 +366,7 @@ static int node_ask(const struct local *l, uint32_t id)
     static const char ask[] = "GET /readyz?brief HTTP/1.1\r\nHost: " LOCAL_HOST
                               "\r\nConnection: close\r\n\r\n";
     static const char yes[] = "HTTP/1.1 200";
-    static const struct timeval most = {.tv_usec = ASK_US};
+    static const struct timeval timeout = {.tv_usec = ASK_US};
     static const struct linger at_once = {.l_onoff = 1};
     struct sockaddr_in a = address_of(LOCAL_HOST, local_port(l, id, LOCAL_HTTP));
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -376,8 +376,8 @@ static int node_ask(const struct local *l, uint32_t id)
     if (fd < 0) {
         return errno;
     }
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &most, sizeof most);
-    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &most, sizeof most);
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
     if (request_send(fd, &a, ask)) {
         (void)recv(fd, got, sizeof got - 1, MSG_WAITALL);

@@ -2,9 +2,9 @@
  * nodes.
  *
  * A directory counts as abandoned, and is deleted, if this user owns it, no process has
- * locked it, and its file `mark` contains the directory's own name and inode. Copied,
- * renamed and --keep directories therefore never qualify. The mark is written after
- * locking and deleted last. */
+ * locked it, and its marker file "mark" contains the directory's own name and inode.
+ * Copied, renamed and --keep directories therefore never qualify. The marker is written
+ * after locking and deleted last. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -21,58 +21,58 @@
 #include "client/kvctl/core/out.h"
 
 enum {
-    MARK_BYTES = 512,
+    MARKER_BYTES = 512,
     WALK_FILES = 16,
     DIR_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC,
 };
 
-static const char mark_name[] = "mark";
+static const char marker_name[] = "mark";
 
-/* Formats the mark. Returns its length, or 0 if another user owns the directory. */
-static size_t mark_make(const char *directory, int fd, char out[MARK_BYTES])
+/* Formats the marker. Returns its length, or 0 if another user owns the directory. */
+static size_t marker_make(const char *directory, int fd, char out[MARKER_BYTES])
 {
     struct stat st;
 
     if (fstat(fd, &st) != 0 || st.st_uid != geteuid()) {
         return 0;
     }
-    (void)snprintf(out, MARK_BYTES, "kvctl deletes %s (%llu) once nobody locks it\n",
+    (void)snprintf(out, MARKER_BYTES, "kvctl deletes %s (%llu) once nobody locks it\n",
                    strrchr(directory, '/') + 1, (unsigned long long)st.st_ino);
     return strlen(out);
 }
 
-static bool is_marked(const char *directory, int fd)
+static bool has_marker(const char *directory, int fd)
 {
-    char wanted[MARK_BYTES], found[MARK_BYTES];
-    size_t len = mark_make(directory, fd, wanted);
-    int mark;
+    char wanted[MARKER_BYTES], found[MARKER_BYTES];
+    size_t len = marker_make(directory, fd, wanted);
+    int marker;
     bool is;
 
     if (len == 0) {
         return false;
     }
-    mark = openat(fd, mark_name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (mark < 0) {
+    marker = openat(fd, marker_name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (marker < 0) {
         return false;
     }
-    is = read(mark, found, sizeof found) == (ssize_t)len &&
+    is = read(marker, found, sizeof found) == (ssize_t)len &&
          memcmp(found, wanted, len) == 0;
-    (void)close(mark);
+    (void)close(marker);
     return is;
 }
 
-static bool mark_write(const char *directory, int fd)
+static bool marker_write(const char *directory, int fd)
 {
-    char text[MARK_BYTES];
-    size_t len = mark_make(directory, fd, text);
-    int mark = openat(fd, mark_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    char text[MARKER_BYTES];
+    size_t len = marker_make(directory, fd, text);
+    int marker = openat(fd, marker_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     bool is_done;
 
-    if (mark < 0) {
+    if (marker < 0) {
         return false;
     }
-    is_done = write(mark, text, len) == (ssize_t)len;
-    (void)close(mark);
+    is_done = write(marker, text, len) == (ssize_t)len;
+    (void)close(marker);
     return is_done;
 }
 
@@ -80,7 +80,8 @@ static int on_entry(const char *path, const struct stat *st, int kind, struct FT
 {
     (void)st;
     (void)kind;
-    if (at->level == 0 || (at->level == 1 && strcmp(path + at->base, mark_name) == 0)) {
+    if (at->level == 0 ||
+        (at->level == 1 && strcmp(path + at->base, marker_name) == 0)) {
         return 0;
     }
     if (remove(path) != 0 && errno != ENOENT) {
@@ -95,7 +96,7 @@ int local_dir_delete(const char *directory, int lock)
     if (nftw(directory, on_entry, WALK_FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0) {
         return errno == ENOENT ? 0 : errno;
     }
-    (void)unlinkat(lock, mark_name, 0);
+    (void)unlinkat(lock, marker_name, 0);
     if (rmdir(directory) != 0) {
         return errno;
     }
@@ -119,7 +120,7 @@ static void sweep(struct ctl *ctl, const char *parent, const char *prefix)
         if (fd < 0) {
             continue;
         }
-        if (is_marked(directory, fd) && flock(fd, LOCK_EX | LOCK_NB) == 0) {
+        if (has_marker(directory, fd) && flock(fd, LOCK_EX | LOCK_NB) == 0) {
             (void)local_dir_delete(directory, fd); /* The next run retries. */
         }
         (void)close(fd);
@@ -144,7 +145,7 @@ static bool temporary_make(struct local *l, char *path)
     if (flock(l->lock, LOCK_EX | LOCK_NB) != 0) {
         return false;
     }
-    return mark_write(path, l->lock);
+    return marker_write(path, l->lock);
 }
 
 static int temporary_take(struct local *l)
