@@ -71,7 +71,11 @@ struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text)
     size_t at = 0;
 
     for (; at < text.len && text.data[at] >= '0' && text.data[at] <= '9'; at++) {
-        number = at < 19 ? number * 10 + (uint64_t)(text.data[at] - '0') : UINT64_MAX;
+        if (at < 19) {
+            number = number * 10 + (uint64_t)(text.data[at] - '0');
+        } else { /* More digits could overflow. */
+            number = UINT64_MAX;
+        }
     }
     for (int cause = RPC_CAUSE_OTHER + 1; cause < RPC_CAUSES_COUNT && at > 0; cause++) {
         size_t len = strlen(rows[cause].phrase);

@@ -19,9 +19,10 @@ enum {
 
 uint32_t map_last_group(const struct map *m)
 {
-    return m->last_group != 0 || m->groups_count == 0
-               ? m->last_group
-               : m->groups[m->groups_count - 1].id;
+    if (m->last_group != 0 || m->groups_count == 0) {
+        return m->last_group;
+    }
+    return m->groups[m->groups_count - 1].id;
 }
 
 bool map_group_is_retired(const struct map *m, uint32_t id)
@@ -43,8 +44,10 @@ struct map_work *map_work_left(const struct map *m, struct arena *scratch)
             ids[count++] = m->groups[i].id;
         }
     }
-    if (w == NULL || pairs == NULL ||
-        ring_build(ids, count, m->vnodes, scratch, w->target) != 0) {
+    if (w == NULL || pairs == NULL) {
+        return NULL;
+    }
+    if (ring_build(ids, count, m->vnodes, scratch, w->target) != 0) {
         return NULL;
     }
     for (uint32_t s = 0; s < KV_SLOTS; s++) {
@@ -58,7 +61,9 @@ struct map_work *map_work_left(const struct map *m, struct arena *scratch)
         if (from != to) {
             w->outgoing[from]++;
             w->slots++;
-            w->moves += (pairs[pair / 8] >> (pair % 8) & 1) == 0;
+            if ((pairs[pair / 8] >> (pair % 8) & 1) == 0) {
+                w->moves++;
+            }
             pairs[pair / 8] |= (uint8_t)(1u << (pair % 8));
         }
     }
@@ -212,19 +217,22 @@ static bool enum_decode(const msgpack_object *o, uint32_t count, uint8_t *out)
 
 static bool groups_decode(const msgpack_object *o, struct map *m)
 {
-    bool ok = unpack_is_array(o, m->groups_count);
-
-    for (uint32_t i = 0; ok && i < m->groups_count; i++) {
+    if (!unpack_is_array(o, m->groups_count)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < m->groups_count; i++) {
         const msgpack_object *items = o->via.array.ptr[i].via.array.ptr;
         struct map_group *g = &m->groups[i];
 
-        ok = unpack_is_array(&o->via.array.ptr[i], GROUP_ITEMS) &&
-             enum_decode(&items[0], MAP_GROUP_STATES_COUNT, &g->state) &&
-             unpack_uint(&items[1], UINT64_MAX, &g->version) &&
-             unpack_uint(&items[2], UINT64_MAX, &g->handoff.index) &&
-             unpack_uint(&items[3], UINT64_MAX, &g->handoff.term);
+        if (!unpack_is_array(&o->via.array.ptr[i], GROUP_ITEMS) ||
+            !enum_decode(&items[0], MAP_GROUP_STATES_COUNT, &g->state) ||
+            !unpack_uint(&items[1], UINT64_MAX, &g->version) ||
+            !unpack_uint(&items[2], UINT64_MAX, &g->handoff.index) ||
+            !unpack_uint(&items[3], UINT64_MAX, &g->handoff.term)) {
+            return false;
+        }
     }
-    return ok;
+    return true;
 }
 
 static bool table_decode(const msgpack_object *o, struct map *m)

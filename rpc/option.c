@@ -50,8 +50,10 @@ static int decode_u32(const struct parse *p, const struct option_row *row,
                     rpc_method_kind(p->method) == RPC_KIND_LOCK;
     uint32_t most = is_lease ? KV_OPTION_MS_MAX : (uint32_t)row->most;
 
-    return unpack_u32(o, most, out) && *out >= row->least ? 0
-                                                          : refuse_range(p, row, most);
+    if (!unpack_u32(o, most, out) || *out < row->least) {
+        return refuse_range(p, row, most);
+    }
+    return 0;
 }
 
 static int decode_u64(const struct parse *p, const struct option_row *row,
@@ -60,14 +62,19 @@ static int decode_u64(const struct parse *p, const struct option_row *row,
     if (!unpack_uint(o, UINT64_MAX, out)) {
         return MUST_BE(p, row, "%s", "a non-negative int");
     }
-    return *out >= row->least && *out <= row->most ? 0
-                                                   : refuse_range(p, row, row->most);
+    if (*out < row->least || *out > row->most) {
+        return refuse_range(p, row, row->most);
+    }
+    return 0;
 }
 
 static int decode_bool(const struct parse *p, const struct option_row *row,
                        const msgpack_object *o, bool *out)
 {
-    return unpack_bool(o, out) ? 0 : MUST_BE(p, row, "%s", "true or false");
+    if (!unpack_bool(o, out)) {
+        return MUST_BE(p, row, "%s", "true or false");
+    }
+    return 0;
 }
 
 static bool unpack_bounded(const struct option_row *row, const msgpack_object *o,
@@ -85,7 +92,10 @@ static int decode_event_filter(const struct parse *p, const struct option_row *r
     *out = kv_bytes_equal(name, kv_bytes_str("put"))   ? RPC_ONLY_PUT
            : kv_bytes_equal(name, kv_bytes_str("del")) ? RPC_ONLY_DEL
                                                        : 0;
-    return *out != 0 ? 0 : MUST_BE(p, row, "%s", "put or del");
+    if (*out == 0) {
+        return MUST_BE(p, row, "%s", "put or del");
+    }
+    return 0;
 }
 
 static int decode_locks(const struct parse *p, const struct option_row *row,
@@ -101,7 +111,9 @@ static int decode_locks(const struct parse *p, const struct option_row *row,
     }
     for (uint32_t i = 0; ok && i < o->via.array.size; i++) {
         ok = unpack_lock(&o->via.array.ptr[i], &one);
-        end = ok ? rpc_under_put(end, &one) : end;
+        if (ok) {
+            end = rpc_under_put(end, &one);
+        }
     }
     if (!ok) {
         return MUST_BE(p, row,
@@ -146,9 +158,10 @@ static int decode_prefix(const struct parse *p, const struct option_row *row,
         return decode_bool(p, row, o, out);
     }
     *out = unpack_bounded(row, o, &p->options->prefix_bytes);
-    return *out
-               ? 0
-               : MUST_BE(p, row, "true, false, or up to %u bytes", (unsigned)row->most);
+    if (!*out) {
+        return MUST_BE(p, row, "true, false, or up to %u bytes", (unsigned)row->most);
+    }
+    return 0;
 }
 
 static int decode_trace(const struct parse *p, const struct option_row *row,
@@ -181,14 +194,16 @@ static int decode_value(const struct parse *p, const struct option_row *row,
         return decode_u64(p, row, o, member);
     case OPTION_TYPE_BYTES:
     case OPTION_TYPE_TOKEN:
-        return unpack_bounded(row, o, member)
-                   ? 0
-                   : MUST_BE(p, row, "bin or str of %u to %u bytes",
-                             (unsigned)row->least, (unsigned)row->most);
+        if (!unpack_bounded(row, o, member)) {
+            return MUST_BE(p, row, "bin or str of %u to %u bytes", (unsigned)row->least,
+                           (unsigned)row->most);
+        }
+        return 0;
     case OPTION_TYPE_CONSISTENCY:
-        return unpack_bytes(o, &name) && method_find_level(name, member)
-                   ? 0
-                   : MUST_BE(p, row, "%s", "linearizable, quorum, session or stale");
+        if (!unpack_bytes(o, &name) || !method_find_level(name, member)) {
+            return MUST_BE(p, row, "%s", "linearizable, quorum, session or stale");
+        }
+        return 0;
     case OPTION_TYPE_EVENT_FILTER:
         return decode_event_filter(p, row, o, member);
     case OPTION_TYPE_LOCKS:
@@ -196,13 +211,13 @@ static int decode_value(const struct parse *p, const struct option_row *row,
     case OPTION_TYPE_FENCE:
         return decode_fence(p, row, o);
     case OPTION_TYPE_LEASE:
-        return unpack_lock(o, member)
-                   ? 0
-                   : MUST_BE(
-                         p, row,
-                         "[lock, token] with a lock of 1 to %u bytes and a token of "
-                         "at least 1",
-                         (unsigned)row->most);
+        if (!unpack_lock(o, member)) {
+            return MUST_BE(p, row,
+                           "[lock, token] with a lock of 1 to %u bytes and a token of "
+                           "at least 1",
+                           (unsigned)row->most);
+        }
+        return 0;
     case OPTION_TYPE_PREFIX:
         return decode_prefix(p, row, o, member);
     case OPTION_TYPE_TRACE:
@@ -240,9 +255,10 @@ static int decode_pair(const struct parse *p, const msgpack_object_kv *pair,
     option = option_find(name);
     if (option == RPC_OPTIONS_COUNT) {
         /* hello ignores unknown options, for the sake of newer clients. */
-        return p->method == RPC_HELLO
-                   ? 0
-                   : REFUSE(p, "unknown option %s", text_quote(name, quoted));
+        if (p->method == RPC_HELLO) {
+            return 0;
+        }
+        return REFUSE(p, "unknown option %s", text_quote(name, quoted));
     }
     if ((*io_seen & RPC_OPT_BIT(option)) != 0) {
         return REFUSE(p, "option %s is given twice", option_rows[option].name);
@@ -294,8 +310,10 @@ static const char *deduplication_error(const struct rpc_options *o)
     if (!has_idem && (o->has & RPC_OPT(idem_ttl_ms)) != 0) {
         return "option idem_ttl_ms needs idem";
     }
-    return has_stamp && !has_session && !has_idem ? "option stamp needs session or idem"
-                                                  : NULL;
+    if (has_stamp && !has_session && !has_idem) {
+        return "option stamp needs session or idem";
+    }
+    return NULL;
 }
 
 int rpc_options_decode(struct rpc_decoder *d, const msgpack_object *map,
@@ -322,7 +340,10 @@ int rpc_options_decode(struct rpc_decoder *d, const msgpack_object *map,
         }
     }
     why = deduplication_error(io);
-    return why == NULL ? 0 : REFUSE(&p, "%s", why);
+    if (why != NULL) {
+        return REFUSE(&p, "%s", why);
+    }
+    return 0;
 }
 
 int rpc_options_refuse(const struct rpc_options *options, uint32_t levels,

@@ -97,7 +97,10 @@ static int scan_byte(struct resp_scan *s, uint8_t byte)
     switch ((enum scan_state)s->state) {
     case AT_BEGIN:
         *s = (struct resp_scan){.seen = 1, .is_inline = byte != '*'};
-        return s->is_inline ? scan_line(s, byte) : scan_go(s, IN_COUNT);
+        if (s->is_inline) {
+            return scan_line(s, byte);
+        }
+        return scan_go(s, IN_COUNT);
     case IN_LINE:
         return scan_line(s, byte);
     case IN_COUNT:
@@ -116,7 +119,8 @@ static int scan_byte(struct resp_scan *s, uint8_t byte)
     case AT_BULK_CR:
         return scan_expect(s, byte, '\r', AT_BULK_LF);
     case AT_BULK_LF:
-        return scan_expect(s, byte, '\n', --s->args_left == 0 ? AT_BEGIN : AT_ARG);
+        s->args_left--;
+        return scan_expect(s, byte, '\n', s->args_left == 0 ? AT_BEGIN : AT_ARG);
     case IN_BULK:
         break;
     }
@@ -136,7 +140,10 @@ static size_t short_number(struct kv_bytes in, uint8_t type, size_t *io_at)
         number = 10 * number + (size_t)(in.data[at] - '0');
     }
     *io_at = at + 2;
-    return at + 2 <= in.len && memcmp(in.data + at, "\r\n", 2) == 0 ? number : 0;
+    if (at + 2 > in.len || memcmp(in.data + at, "\r\n", 2) != 0) {
+        return 0;
+    }
+    return number;
 }
 
 /* Fast path: returns the length of a complete, ordinary command, otherwise 0. */
@@ -152,17 +159,24 @@ static size_t whole_bytes(struct kv_bytes in)
             return 0;
         }
     }
-    return count > 0 && at <= KV_RESP_COMMAND_BYTES_MAX ? at : 0;
+    if (count == 0 || at > KV_RESP_COMMAND_BYTES_MAX) {
+        return 0;
+    }
+    return at;
 }
 
 int resp_scan_feed(struct resp_scan *s, const uint8_t *data, size_t len,
                    size_t *out_used)
 {
-    size_t at = s->state == AT_BEGIN ? whole_bytes(kv_bytes(data, len)) : 0;
-    int rc = at > 0 ? 0 : KV_EAGAIN;
+    size_t at = 0;
+    int rc = KV_EAGAIN;
 
+    if (s->state == AT_BEGIN) {
+        at = whole_bytes(kv_bytes(data, len));
+    }
     if (at > 0) {
         *s = (struct resp_scan){.seen = (uint32_t)at};
+        rc = 0;
     }
     while (at < len && rc == KV_EAGAIN) {
         if (s->state == IN_BULK) {
@@ -171,7 +185,9 @@ int resp_scan_feed(struct resp_scan *s, const uint8_t *data, size_t len,
             at += take;
             s->seen += take;
             s->number -= take;
-            s->state = s->number == 0 ? AT_BULK_CR : IN_BULK;
+            if (s->number == 0) {
+                s->state = AT_BULK_CR;
+            }
         } else {
             s->seen++;
             rc = scan_byte(s, data[at++]);
@@ -263,7 +279,9 @@ bool resp_line_convert(struct kv_bytes line, struct buf *out)
         buf_reset(&word);
         ok = line_word(line, &at, &word);
         resp_bulk(o, buf_bytes(&word));
-        out->error = word.error != 0 ? word.error : out->error;
+        if (word.error != 0) {
+            out->error = word.error;
+        }
         count++;
     }
     buf_close(&word);
@@ -328,7 +346,10 @@ bool resp_is(struct kv_bytes arg, const char *word)
     for (; i < arg.len && word[i] != '\0'; i++) {
         uint8_t c = arg.data[i];
 
-        if ((c >= 'A' && c <= 'Z' ? c | 0x20 : c) != (uint8_t)word[i]) {
+        if (c >= 'A' && c <= 'Z') {
+            c |= 0x20;
+        }
+        if (c != (uint8_t)word[i]) {
             return false;
         }
     }

@@ -186,8 +186,14 @@ void resp_nil_array(struct resp_out o)
 
 void resp_list(struct resp_out o, enum resp_list kind, size_t count)
 {
-    number_line(o, (char)(o.is_3 ? kind : RESP_ARRAY),
-                (int64_t)(kind == RESP_MAP && !o.is_3 ? 2 * count : count));
+    /* RESP2 has only arrays, in which a map alternates keys and values. */
+    if (!o.is_3) {
+        if (kind == RESP_MAP) {
+            count *= 2;
+        }
+        kind = RESP_ARRAY;
+    }
+    number_line(o, (char)kind, (int64_t)count);
 }
 
 void resp_list_before(struct resp_out o, size_t mark, enum resp_list kind, size_t count)
@@ -255,7 +261,10 @@ bool resp_skip(struct kv_bytes *io)
             return false;
         }
         if (is_list(item.type)) {
-            left += (uint64_t)item.number * (item.type == RESP_MAP ? 2 : 1);
+            left += (uint64_t)item.number;
+        }
+        if (item.type == RESP_MAP) { /* Its number counts pairs. */
+            left += (uint64_t)item.number;
         }
     }
     return true;

@@ -190,8 +190,13 @@ static void options_copy(struct buf *b, struct kv_bytes message, const char *nam
     enter_last(&rest); /* The options. */
     buf_append(b, message.data, message.len - rest.len);
     (void)take_head(&rest);
-    for (pairs = rest; pairs.len > 0; (void)take_item(&pairs)) {
-        count += !key_is(take_item(&pairs), name);
+    for (pairs = rest; pairs.len > 0;) {
+        struct kv_bytes key = take_item(&pairs);
+
+        (void)take_item(&pairs); /* Its value. */
+        if (!key_is(key, name)) {
+            count++;
+        }
     }
     pack_map(b, count);
     while (rest.len > 0) {

@@ -23,7 +23,11 @@ static bool take_name(struct kv_bytes *io, struct kv_bytes *out)
 {
     const uint8_t *len = take(io, 1);
 
-    *out = kv_bytes(len == NULL ? NULL : take(io, *len), len == NULL ? 0 : *len);
+    if (len == NULL) {
+        *out = kv_bytes(NULL, 0);
+        return false;
+    }
+    *out = kv_bytes(take(io, *len), *len);
     return out->data != NULL;
 }
 
@@ -72,12 +76,15 @@ bool user_name_is_reserved(struct kv_bytes name)
 struct kv_bytes user_by_name(struct kv_bytes by, struct kv_bytes *out_permissions)
 {
     struct kv_bytes name;
-    bool is_whole = take_name(&by, &name);
 
-    if (out_permissions != NULL) {
-        *out_permissions = is_whole ? by : kv_bytes(NULL, 0);
+    if (!take_name(&by, &name)) {
+        name = kv_bytes(NULL, 0);
+        by = kv_bytes(NULL, 0);
     }
-    return is_whole ? name : kv_bytes(NULL, 0);
+    if (out_permissions != NULL) {
+        *out_permissions = by;
+    }
+    return name;
 }
 
 const char *user_action_word(uint32_t actions)
@@ -143,9 +150,12 @@ static bool take_secret(struct kv_bytes *io, struct user_secret *out)
 
 bool user_decode(struct kv_bytes row, struct user *out)
 {
-    const uint8_t *at =
-        row.len > USER_ROW_BYTES_MAX ? NULL : take(&row, USER_HEAD_BYTES + 1);
+    const uint8_t *at;
 
+    if (row.len > USER_ROW_BYTES_MAX) {
+        return false;
+    }
+    at = take(&row, USER_HEAD_BYTES + 1);
     if (at == NULL || at[0] != USER_FORMAT || at[USER_HEAD_BYTES] > USER_SECRETS_MAX) {
         return false;
     }
@@ -197,8 +207,12 @@ void user_encode(struct buf *b, const struct user *u)
 
 bool user_item_next(struct kv_bytes *io_table, struct user_item *out)
 {
-    const uint8_t *at = take_name(io_table, &out->name) ? take(io_table, 12) : NULL;
+    const uint8_t *at;
 
+    if (!take_name(io_table, &out->name)) {
+        return false;
+    }
+    at = take(io_table, 12);
     if (at == NULL) {
         return false;
     }
@@ -224,7 +238,9 @@ uint32_t user_actions_on(struct kv_bytes permissions, struct kv_bytes key)
     uint32_t actions = 0;
 
     while (user_permission_next(&permissions, &right)) {
-        actions |= begins_with(key, right.prefix) ? right.actions : 0;
+        if (begins_with(key, right.prefix)) {
+            actions |= right.actions;
+        }
     }
     return actions;
 }

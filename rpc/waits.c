@@ -25,9 +25,12 @@ static struct kv_bytes take(struct kv_bytes *io_rest, size_t len)
 
 bool rpc_under_next(struct kv_bytes *io_rest, struct rpc_under *out)
 {
-    size_t len =
-        io_rest->len < RPC_UNDER_HEAD_BYTES ? 0 : kv_get_u16le(io_rest->data + 8);
+    size_t len;
 
+    if (io_rest->len < RPC_UNDER_HEAD_BYTES) {
+        return false;
+    }
+    len = kv_get_u16le(io_rest->data + 8);
     if (len == 0 || len > KV_LOCK_NAME_BYTES_MAX ||
         len > io_rest->len - RPC_UNDER_HEAD_BYTES) {
         return false;

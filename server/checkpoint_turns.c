@@ -47,7 +47,9 @@ uint64_t checkpoint_turns_begin_ms(const struct checkpoint_turns *t, uint32_t se
         return UINT64_MAX;
     }
     for (const struct checkpoint_peer *p = t->peers; p < t->peers + KV_NODES_MAX; p++) {
-        if (p->ticket != 0 && (p->ticket == own ? p->node < self : p->ticket < own)) {
+        bool is_ahead = p->ticket < own || (p->ticket == own && p->node < self);
+
+        if (p->ticket != 0 && is_ahead) {
             at_ms = KV_MAX(at_ms, p->until_ms);
         }
     }

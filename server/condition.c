@@ -23,8 +23,10 @@ static uint32_t behind_count(const struct node *n)
     uint32_t count = 0;
 
     for (group_id id = 0; !n->has_caught_up && id < n->groups_end; id++) {
-        count += n->groups[id] != NULL && !node_group_is_unwanted(n, id) &&
-                 group_age_ms(n->groups[id]) == RPC_AGE_UNKNOWN;
+        if (n->groups[id] != NULL && !node_group_is_unwanted(n, id) &&
+            group_age_ms(n->groups[id]) == RPC_AGE_UNKNOWN) {
+            count++;
+        }
     }
     return count;
 }
@@ -43,17 +45,26 @@ struct condition condition_get(const struct node *n)
 {
     struct condition c = of_disk(n);
 
-    c.behind = c.is_full ? 0 : behind_count(n);
+    if (!c.is_full) {
+        c.behind = behind_count(n);
+    }
     for (group_id id = 0; id < n->groups_end; id++) {
-        c.damaged += n->groups[id] != NULL && is_damaged(n->groups[id]);
+        if (n->groups[id] != NULL && is_damaged(n->groups[id])) {
+            c.damaged++;
+        }
     }
     return c;
 }
 
 bool condition_may_lead(const struct node *n, uint32_t node)
 {
-    return !status_broadcast_is_full(n, node) &&
-           !(node == n->config.id ? of_disk(n).is_stuck : peers_is_stuck(n, node));
+    if (status_broadcast_is_full(n, node)) {
+        return false;
+    }
+    if (node == n->config.id) {
+        return !of_disk(n).is_stuck;
+    }
+    return !peers_is_stuck(n, node);
 }
 
 bool condition_is_avoided(const struct node *n, uint32_t node)
@@ -81,9 +92,13 @@ static bool lacks_space(const struct node *n, group_id group, const raft_id *vot
     for (uint32_t i = 0; i < count; i++) {
         uint32_t node = node_of_replica(n, group, voters[i]);
 
-        full += status_broadcast_is_full(n, node);
-        able += (node == n->config.id || peers_is_responsive(n, node)) &&
-                condition_may_lead(n, node);
+        if (status_broadcast_is_full(n, node)) {
+            full++;
+        }
+        if ((node == n->config.id || peers_is_responsive(n, node)) &&
+            condition_may_lead(n, node)) {
+            able++;
+        }
     }
     return full > 0 && able < KV_MAX(w, count / 2 + 1);
 }
@@ -102,9 +117,10 @@ enum condition_space condition_space(const struct node *n, const struct group *g
         return CONDITION_SPACE_HERE;
     }
     successor = handover_successor(n, g);
-    return successor != 0 && condition_may_lead(n, successor)
-               ? CONDITION_SPACE_ELSEWHERE
-               : CONDITION_SPACE_NONE;
+    if (successor != 0 && condition_may_lead(n, successor)) {
+        return CONDITION_SPACE_ELSEWHERE;
+    }
+    return CONDITION_SPACE_NONE;
 }
 
 bool condition_tick(struct node *n)

@@ -54,8 +54,11 @@ static int log_sweep_run(struct disk_job *job)
 {
     struct store *s = job->store;
     bool flush_more = false;
-    int rc = job->u.sweep.flush ? s->ops->log_flush(s, &flush_more) : 0;
+    int rc = 0;
 
+    if (job->u.sweep.flush) {
+        rc = s->ops->log_flush(s, &flush_more);
+    }
     if (rc == 0) {
         rc = s->ops->log_sweep(s, &job->u.sweep.more);
     }
@@ -71,7 +74,9 @@ static int sweep_run(struct disk_job *job)
     if ((rc == 0 || rc == KV_ENOSPACE) && s->ops->reclaim != NULL) {
         int reclaim_rc = s->ops->reclaim(s, job->u.sweep.now_ms, &job->u.sweep.reclaim);
 
-        rc = reclaim_rc != 0 ? reclaim_rc : rc;
+        if (reclaim_rc != 0) {
+            return reclaim_rc;
+        }
     }
     return rc;
 }

@@ -54,9 +54,11 @@ void node_check(const struct node *n, bool is_quiet)
             group_check(n->groups[id], is_quiet);
             group_timer_check(n, n->groups[id], id);
             group_raft_status(n->groups[id], &status);
-            leading += group_is_leader(n->groups[id]);
-            handing_over +=
-                status.role == RAFT_LEADER && !group_is_leader(n->groups[id]);
+            if (group_is_leader(n->groups[id])) {
+                leading++;
+            } else if (status.role == RAFT_LEADER) {
+                handing_over++;
+            }
         }
     }
     KV_ASSERT(balance_leading(n) >= leading);

@@ -39,10 +39,13 @@ static bool hello_login(struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
     struct login_error error;
-    int rc = req->principal == NULL || o->user.len + o->secret.len == 0
-                 ? principal_greet(req->principal, &error.rpc)
-                 : principal_login(req->principal, o->user, o->secret, req, &error);
+    int rc;
 
+    if (req->principal == NULL || o->user.len + o->secret.len == 0) {
+        rc = principal_greet(req->principal, &error.rpc);
+    } else {
+        rc = principal_login(req->principal, o->user, o->secret, req, &error);
+    }
     if (rc != 0 && rc != KV_EAGAIN) {
         reply_error(req, rc, "%s", error.rpc.text);
     }
@@ -73,7 +76,9 @@ void node_hello(struct node *n, struct request *req)
         hello.cluster = bootstrap_cluster_for_clients(n);
         hello.time_ms = times_latest_ms(n);
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
-        hello.level = n->map_known && !n->is_displaced ? n->map.level : 0;
+        if (n->map_known && !n->is_displaced) {
+            hello.level = n->map.level;
+        }
         hello.user = principal_name(req->principal);
         if (o->leaders && req->origin == REQ_FROM_CONN && !n->is_displaced) {
             leader_cache_subscribe(n, req->conn);
@@ -149,7 +154,9 @@ void node_cluster_status(struct node *n, struct request *req)
         reply_error(req, KV_EBUSY, "out of memory for the reply");
         return;
     }
-    cluster.min_client = n->map.level >= LEVEL_RESHARD ? LEVEL_RESHARD : 0;
+    if (n->map.level >= LEVEL_RESHARD) {
+        cluster.min_client = LEVEL_RESHARD;
+    }
     for (i = 0; i < n->map.groups_count; i++) {
         node_group_status(n, n->map.groups[i].id, &groups[count++]);
     }
@@ -167,23 +174,41 @@ void node_cluster_status(struct node *n, struct request *req)
     buf_close(&b);
 }
 
-void node_cluster_moves(struct node *n, struct request *req)
+/* Lists the moves of replicas in the request's arena. Returns NULL if that is full. */
+static struct rpc_move *moves_list(struct node *n, struct request *req,
+                                   uint32_t *out_count)
 {
-    struct rpc_at at = node_at(n);
     struct rpc_move *moves =
         arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof *moves);
-    struct reshard_status reshard;
-    bool ok = moves != NULL && reshard_status_get(n, &reshard) == 0;
     uint32_t count = 0;
     group_id group = 0;
     struct move move;
+
+    if (moves == NULL) {
+        return NULL;
+    }
+    for (; moves_next(n, &group, &move); count++) {
+        moves[count] = move.told;
+        if (arena_copy(&req->arena, move.told.why, &moves[count].why) != 0) {
+            return NULL;
+        }
+    }
+    *out_count = count;
+    return moves;
+}
+
+void node_cluster_moves(struct node *n, struct request *req)
+{
+    struct rpc_at at = node_at(n);
+    struct rpc_move *moves = NULL;
+    struct reshard_status reshard;
+    uint32_t count = 0;
     struct buf b;
 
-    while (ok && moves_next(n, &group, &move)) {
-        moves[count] = move.told;
-        ok = arena_copy(&req->arena, move.told.why, &moves[count++].why) == 0;
+    if (reshard_status_get(n, &reshard) == 0) {
+        moves = moves_list(n, req, &count);
     }
-    if (!ok) {
+    if (moves == NULL) {
         reply_error(req, KV_EBUSY, "out of memory for the reply");
         return;
     }
@@ -219,7 +244,7 @@ void node_cluster_point(struct node *n, struct request *req)
     const struct rpc_request *q = &req->rpc;
     uint64_t wall_ms = n->env->ops->wall_ms(n->env);
     struct rpc_change change = {.epoch = n->map.epoch, .level = n->map.level};
-    const char *told = "this recovery point or a later one is recorded";
+    const char *outcome = "this recovery point or a later one is recorded";
     struct rpc_at at = node_at(n);
     struct buf b;
 
@@ -231,12 +256,12 @@ void node_cluster_point(struct node *n, struct request *req)
         return;
     }
     if (recovery_point_report(n, q->token, q->count)) {
-        told = q->count != 0 ? "the recovery point is recorded"
-                             : "recovery points are no longer monitored";
+        outcome = q->count != 0 ? "the recovery point is recorded"
+                                : "recovery points are no longer monitored";
         /* The next report may go to another node, which must order it after this. */
         status_broadcast_now(n);
     }
-    change.told = kv_bytes_str(told);
+    change.told = kv_bytes_str(outcome);
     buf_init(&b, 4096);
     rpc_reply_change(&b, 0, &at, &change);
     reply_encoded(req, &b);

@@ -27,8 +27,10 @@ uint64_t pause_deadline_ms(const struct node *n)
 {
     uint64_t limit_ms = n->pause.limit_ms;
 
-    return limit_ms == UINT64_MAX ? UINT64_MAX
-                                  : limit_ms - PAUSE_GAP_MS + PAUSE_TICK_MS;
+    if (limit_ms == UINT64_MAX) {
+        return UINT64_MAX;
+    }
+    return limit_ms - PAUSE_GAP_MS + PAUSE_TICK_MS;
 }
 
 void pause_tick(struct node *n)

@@ -99,10 +99,15 @@ static void on_saved(struct node *n, struct disk_job *job)
 
     t->is_writing = false;
     t->no_space = job->result == KV_ENOSPACE;
-    t->is_due = t->is_due || t->no_space;
-    t->next_ms = n->now_ms + (t->no_space ? TIMES_FULL_MS : TIMES_PAUSE_MS);
-    t->term_next_ms = t->no_space ? t->next_ms : n->now_ms + TIMES_TERM_PAUSE_MS;
-    if (job->result != 0 && !t->no_space) {
+    if (t->no_space) {
+        t->is_due = true;
+        t->next_ms = n->now_ms + TIMES_FULL_MS;
+        t->term_next_ms = t->next_ms;
+        return;
+    }
+    t->next_ms = n->now_ms + TIMES_PAUSE_MS;
+    t->term_next_ms = n->now_ms + TIMES_TERM_PAUSE_MS;
+    if (job->result != 0) {
         node_halt(n, job->result, "%s failed: %s", disk_kind_text(job->kind),
                   kv_err_text(job->result));
     }
@@ -141,7 +146,10 @@ uint64_t times_latest_ms(const struct node *n)
             time_ms = KV_MAX(time_ms, clock_at(group_clock(g, &term), n->now_ms));
         }
     }
-    return time_ms != 0 ? time_ms : n->env->ops->wall_ms(n->env);
+    if (time_ms == 0) {
+        return n->env->ops->wall_ms(n->env);
+    }
+    return time_ms;
 }
 
 struct clock times_saved(const struct node *n, group_id group, raft_term term)
@@ -190,7 +198,10 @@ uint64_t times_deadline_ms(const struct node *n)
 {
     const struct times *t = n->times;
 
-    return t->is_due && !t->is_writing ? write_ms(t) : UINT64_MAX;
+    if (!t->is_due || t->is_writing) {
+        return UINT64_MAX;
+    }
+    return write_ms(t);
 }
 
 bool times_are_saved(const struct node *n)

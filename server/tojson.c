@@ -7,8 +7,10 @@
 
 json_t *tojson_uint(uint64_t value)
 {
-    return value <= INT64_MAX ? json_integer((json_int_t)value)
-                              : json_real((double)value);
+    if (value > INT64_MAX) {
+        return json_real((double)value);
+    }
+    return json_integer((json_int_t)value);
 }
 
 json_t *tojson_hex64(uint64_t value)
@@ -22,7 +24,7 @@ json_t *tojson_text(const char *text)
 {
     struct kv_bytes rest = kv_bytes_str(text != NULL ? text : "");
     struct buf utf8;
-    json_t *string;
+    json_t *string = NULL;
 
     if (parse_is_utf8(rest)) {
         return json_stringn((const char *)rest.data, rest.len);
@@ -40,7 +42,9 @@ json_t *tojson_text(const char *text)
         }
         rest = kv_bytes(rest.data + len, rest.len - len);
     }
-    string = utf8.error == 0 ? json_stringn((const char *)utf8.data, utf8.len) : NULL;
+    if (utf8.error == 0) {
+        string = json_stringn((const char *)utf8.data, utf8.len);
+    }
     buf_close(&utf8);
     return string;
 }

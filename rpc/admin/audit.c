@@ -31,7 +31,10 @@ static size_t number_parse(struct kv_bytes text, uint64_t *out)
          len++) {
         *out = *out * 10 + (uint64_t)(text.data[len] - '0');
     }
-    return len > DIGITS_MAX || (len > 1 && text.data[0] == '0') ? 0 : len;
+    if (len > DIGITS_MAX || (len > 1 && text.data[0] == '0')) {
+        return 0;
+    }
+    return len;
 }
 
 static struct kv_bytes hash_print(const uint8_t *hash, char out[HEX_BYTES])
@@ -92,7 +95,10 @@ uint64_t audit_file_number(enum audit_chain chain, const char *name)
         return 0;
     }
     digits = number_parse(kv_bytes_str(name + stem), &number);
-    return digits > 0 && strcmp(name + stem + digits, AUDIT_ENDING) == 0 ? number : 0;
+    if (digits == 0 || strcmp(name + stem + digits, AUDIT_ENDING) != 0) {
+        return 0;
+    }
+    return number;
 }
 
 /* ---- writing ---- */
@@ -201,7 +207,9 @@ void audit_line_end(struct buf *b, size_t mark, audit_sha256 *sha256,
     put(b, HASH_HEAD);
     buf_append_bytes(b, hash_print(next.hash, hash));
     put(b, "\"}\n");
-    *io_head = b->error == 0 ? next : *io_head;
+    if (b->error == 0) {
+        *io_head = next;
+    }
 }
 
 /* ---- reading ---- */
@@ -240,8 +248,10 @@ static struct kv_bytes field_find(struct kv_bytes line, const char *name)
     size_t len = (size_t)snprintf(text, sizeof text, ",\"%s\":", name);
     const uint8_t *at = line.len == 0 ? NULL : memmem(line.data, line.len, text, len);
 
-    return at == NULL ? kv_bytes(NULL, 0)
-                      : kv_bytes(at + len, line.len - (size_t)(at - line.data) - len);
+    if (at == NULL) {
+        return kv_bytes(NULL, 0);
+    }
+    return kv_bytes(at + len, line.len - (size_t)(at - line.data) - len);
 }
 
 bool audit_line_number(struct kv_bytes line, const char *name, uint64_t *out)

@@ -65,7 +65,9 @@ static bool seals_agree(struct walk *w)
                      (unsigned long long)KV_MAX(w->v->sealed_n + 1, w->v->first_n),
                      (unsigned long long)w->head.n);
     }
-    w->v->sealed_n = is_named ? w->head.n : w->v->sealed_n;
+    if (is_named) {
+        w->v->sealed_n = w->head.n;
+    }
     return true;
 }
 
@@ -102,22 +104,26 @@ static bool chain_begin(struct walk *w, struct kv_bytes line, uint64_t number)
 {
     struct audit_opening o;
 
-    if (number > 1 && !audit_opening_parse(line, &o)) {
-        return found(w, "%s line 1: was changed, removed or added", w->name);
+    if (number > 1) {
+        if (!audit_opening_parse(line, &o)) {
+            return found(w, "%s line 1: was changed, removed or added", w->name);
+        }
+        w->head = o.before;
     }
-    w->head = number > 1 ? o.before : w->head;
     w->v->first_n = w->head.n + 1;
     return seals_agree(w);
 }
 
-static bool is_ours(struct walk *w, struct kv_bytes line)
+static bool opening_check(struct walk *w, struct kv_bytes line)
 {
     struct audit_opening o;
 
-    return (audit_opening_parse(line, &o) && o.node == w->c->node &&
-            o.directory == w->c->directory) ||
-           found(w, "%s: does not belong to this data directory of node %u", w->name,
-                 w->c->node);
+    if (!audit_opening_parse(line, &o) || o.node != w->c->node ||
+        o.directory != w->c->directory) {
+        return found(w, "%s: does not belong to this data directory of node %u",
+                     w->name, w->c->node);
+    }
+    return true;
 }
 
 static bool file_check(struct walk *w, uint64_t number)
@@ -135,8 +141,10 @@ static bool file_check(struct walk *w, uint64_t number)
             return line_blame(w, line, rest);
         }
         (void)audit_line_parse(line, &w->head);
-        if ((w->line == 1 && !is_ours(w, line)) ||
-            (w->head.n == w->seal_n && !seals_agree(w))) {
+        if (w->line == 1 && !opening_check(w, line)) {
+            return false;
+        }
+        if (w->head.n == w->seal_n && !seals_agree(w)) {
             return false;
         }
         w->v->last_n = w->head.n;
@@ -152,14 +160,14 @@ void audit_check(const struct audit_check *c, struct audit_verdict *out)
 {
     struct walk w = {.c = c, .v = out};
     uint32_t kept = audit_files_max(c->chain);
+    uint64_t oldest = c->newest > kept ? c->newest - kept + 1 : 1;
     char next[AUDIT_NAME_BYTES];
 
     *out = (struct audit_verdict){0};
     if (!seals_agree(&w)) {
         return;
     }
-    for (uint64_t i = c->newest > kept ? c->newest - kept + 1 : 1; i <= c->newest;
-         i++) {
+    for (uint64_t i = oldest; i <= c->newest; i++) {
         if (!file_check(&w, i)) {
             return;
         }

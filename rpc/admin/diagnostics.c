@@ -16,9 +16,10 @@ const uint64_t diag_bucket_us[DIAG_BUCKETS] = {
 uint64_t diag_connections_limit(uint64_t connections_max, uint64_t auth)
 {
     /* A quarter is reserved for logins and administrators. */
-    return auth == RPC_AUTH_REQUIRED && connections_max > 1
-               ? connections_max - KV_MAX(connections_max / 4, 1)
-               : connections_max;
+    if (auth == RPC_AUTH_REQUIRED && connections_max > 1) {
+        return connections_max - KV_MAX(connections_max / 4, 1);
+    }
+    return connections_max;
 }
 
 const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes)
@@ -29,9 +30,10 @@ const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes)
     if (limit_bytes < KV_MEMORY_LIMIT_BYTES_MIN) {
         return "raise the limit to at least 256 MiB, and restart the node";
     }
-    return budget_bytes > limit_bytes / 2
-               ? "lower --memory-bytes to half of the limit, and restart the node"
-               : NULL;
+    if (budget_bytes > limit_bytes / 2) {
+        return "lower --memory-bytes to half of the limit, and restart the node";
+    }
+    return NULL;
 }
 
 enum kind {
@@ -427,7 +429,9 @@ static void struct_write(struct buf *b, const struct shape *s, const void *base)
     uint32_t count = 0;
 
     for (uint32_t k = 0; k < s->count; k++) {
-        count += !is_empty(&s->fields[k], base);
+        if (!is_empty(&s->fields[k], base)) {
+            count++;
+        }
     }
     pack_map(b, count);
     for (uint32_t k = 0; k < s->count; k++) {
@@ -505,8 +509,9 @@ static int text_read(const msgpack_object *o, size_t most, struct arena *arena,
         return KV_ENOMEM;
     }
     for (size_t i = 0; i < text.len; i++) {
-        copy[i] =
-            (char)(text.data[i] >= ' ' && text.data[i] <= '~' ? text.data[i] : '?');
+        bool is_printable = text.data[i] >= ' ' && text.data[i] <= '~';
+
+        copy[i] = (char)(is_printable ? text.data[i] : '?');
     }
     *out = copy;
     return 0;
@@ -553,6 +558,26 @@ static int struct_read(const struct shape *s, const msgpack_object *o,
 static int value_read(const struct field *f, const msgpack_object *o,
                       struct arena *arena, void *base);
 
+static int row_read(const struct field *const *columns, uint32_t width,
+                    const msgpack_object *o, struct arena *arena, void *row)
+{
+    if (!unpack_is_array(o, width)) {
+        return KV_EPROTO;
+    }
+    for (uint32_t k = 0; k < width; k++) {
+        int rc;
+
+        if (columns[k] == NULL) {
+            continue; /* A later version has added this column. */
+        }
+        rc = value_read(columns[k], &o->via.array.ptr[k], arena, row);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    return 0;
+}
+
 /* `list` holds the column names, followed by `count` rows. */
 static int rows_read(const struct shape *s, const msgpack_object *list, uint32_t count,
                      struct arena *arena, void *rows)
@@ -561,31 +586,31 @@ static int rows_read(const struct shape *s, const msgpack_object *list, uint32_t
     uint32_t width = list[0].via.array.size;
     bool seen[FIELDS_MAX] = {false};
     uint64_t before = 0;
-    int rc = 0;
 
     for (uint32_t k = 0; k < width; k++) {
         if (!field_find(s, &list[0].via.array.ptr[k], seen, &columns[k])) {
             return KV_EPROTO;
         }
     }
-    for (uint32_t i = 0; i < count && rc == 0; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         void *row = place_of(rows, i * s->bytes);
+        int rc;
 
         texts_empty(s, row);
-        rc = unpack_is_array(&list[i + 1], width) ? 0 : KV_EPROTO;
-        for (uint32_t k = 0; k < width && rc == 0; k++) {
-            if (columns[k] != NULL) {
-                rc = value_read(columns[k], &list[i + 1].via.array.ptr[k], arena, row);
-            }
+        rc = row_read(columns, width, &list[i + 1], arena, row);
+        if (rc != 0) {
+            return rc;
         }
-        if (rc == 0 && s->ascends) {
+        if (s->ascends) {
             uint64_t id = *(const uint64_t *)part_of(row, s->fields[0].at);
 
-            rc = id <= UINT32_MAX && (i == 0 || id > before) ? 0 : KV_EPROTO;
+            if (id > UINT32_MAX || (i > 0 && id <= before)) {
+                return KV_EPROTO;
+            }
             before = id;
         }
     }
-    return rc;
+    return 0;
 }
 
 static int list_read(const struct field *f, const msgpack_object *o,
@@ -617,14 +642,18 @@ static int value_read(const struct field *f, const msgpack_object *o,
                       struct arena *arena, void *base)
 {
     void *at = place_of(base, f->at);
+    bool is_valid = false;
 
     switch (f->kind) {
     case KIND_NUMBER:
-        return unpack_uint(o, UINT64_MAX, at) ? 0 : KV_EPROTO;
+        is_valid = unpack_uint(o, UINT64_MAX, at);
+        break;
     case KIND_SIGNED:
-        return unpack_int(o, at) ? 0 : KV_EPROTO;
+        is_valid = unpack_int(o, at);
+        break;
     case KIND_FLAG:
-        return unpack_bool(o, at) ? 0 : KV_EPROTO;
+        is_valid = unpack_bool(o, at);
+        break;
     case KIND_TEXT:
         return text_read(o, text_max(f), arena, at);
     case KIND_IDS:
@@ -636,24 +665,33 @@ static int value_read(const struct field *f, const msgpack_object *o,
     case KIND_LIST:
         return list_read(f, o, arena, base);
     }
-    KV_UNREACHABLE();
+    return is_valid ? 0 : KV_EPROTO;
 }
 
 static int struct_read(const struct shape *s, const msgpack_object *o,
                        struct arena *arena, void *base)
 {
     bool seen[FIELDS_MAX] = {false};
-    int rc = o->type == MSGPACK_OBJECT_MAP ? 0 : KV_EPROTO;
 
-    for (uint32_t i = 0; rc == 0 && i < o->via.map.size; i++) {
+    if (o->type != MSGPACK_OBJECT_MAP) {
+        return KV_EPROTO;
+    }
+    for (uint32_t i = 0; i < o->via.map.size; i++) {
         const struct field *f;
+        int rc;
 
         if (!field_find(s, &o->via.map.ptr[i].key, seen, &f)) {
             return KV_EPROTO;
         }
-        rc = f != NULL ? value_read(f, &o->via.map.ptr[i].val, arena, base) : 0;
+        if (f == NULL) {
+            continue; /* A later version has added this field. */
+        }
+        rc = value_read(f, &o->via.map.ptr[i].val, arena, base);
+        if (rc != 0) {
+            return rc;
+        }
     }
-    return rc;
+    return 0;
 }
 
 int diag_decode(struct kv_bytes bytes, struct arena *arena, struct diag_report *out)

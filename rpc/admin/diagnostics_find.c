@@ -91,8 +91,12 @@ bool diag_job_is_stuck(const struct diag_report *r)
 
 bool diag_group_is_transient(const struct diag_report *r, const struct diag_group *g)
 {
-    const struct diag_target *t = g->slots == 0 ? diag_target_find(r, g->id) : NULL;
+    const struct diag_target *t;
 
+    if (g->slots != 0) {
+        return false;
+    }
+    t = diag_target_find(r, g->id);
     return t != NULL && t->state != MAP_GROUP_ACTIVE && !diag_job_is_stuck(r);
 }
 

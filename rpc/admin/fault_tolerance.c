@@ -30,8 +30,22 @@ struct domains {
 
 static const struct diag_replica *replica_on(const struct diag_node *n, uint64_t group)
 {
-    return n != NULL && n->answer == DIAG_RECEIVED ? diag_replica_find(&n->diag, group)
-                                                   : NULL;
+    if (n == NULL || n->answer != DIAG_RECEIVED) {
+        return NULL;
+    }
+    return diag_replica_find(&n->diag, group);
+}
+
+static bool is_newer(const struct diag_replica *a, bool a_leads,
+                     const struct diag_replica *b, bool b_leads)
+{
+    if (a->commit != b->commit) {
+        return a->commit > b->commit;
+    }
+    if (a_leads != b_leads) {
+        return a_leads;
+    }
+    return a->term > b->term;
 }
 
 const struct diag_replica *fault_tolerance_view(const struct diag_report *r,
@@ -48,9 +62,7 @@ const struct diag_replica *fault_tolerance_view(const struct diag_report *r,
         if (x == NULL || x->voters.count == 0) {
             continue;
         }
-        if (best == NULL || (x->commit != best->commit ? x->commit > best->commit
-                             : leads != best_leads     ? leads
-                                                       : x->term > best->term)) {
+        if (best == NULL || is_newer(x, leads, best, best_leads)) {
             best = x;
             best_leads = leads;
         }
@@ -198,7 +210,9 @@ static struct domains domains_of(const struct voter_set *s, bool by_zone)
         }
         u.members[u.count] = 1u << i;
         for (uint32_t k = i + 1; by_zone && k < s->count; k++) {
-            u.members[u.count] |= share_zone(s->nodes[i], s->nodes[k]) ? 1u << k : 0;
+            if (share_zone(s->nodes[i], s->nodes[k])) {
+                u.members[u.count] |= 1u << k;
+            }
         }
         left &= ~u.members[u.count++];
     }
@@ -217,8 +231,12 @@ static bool is_enough(const struct voter_set *s, uint32_t set, uint32_t half)
 static bool is_available(const struct voter_set *s, uint32_t alive)
 {
     for (uint32_t i = 0; i < s->count; i++) {
-        uint32_t set = (s->reaches[i] & alive) | (alive == s->healthy ? s->weak[i] : 0);
+        uint32_t set = s->reaches[i] & alive;
 
+        /* Indirect and impaired links count only while no further node fails. */
+        if (alive == s->healthy) {
+            set |= s->weak[i];
+        }
         if (((alive & s->half[0]) >> i & 1) != 0 && is_enough(s, set, 0) &&
             is_enough(s, set, 1)) {
             return true;
@@ -269,7 +287,10 @@ static int32_t tolerance_if_whole(const struct diag_report *r,
         g->wanted.count > 0 ? g->wanted.count : KV_MAX(view->voters.count, least);
     uint64_t need = KV_MAX(KV_MIN(view->w, count), count / 2 + 1);
 
-    return count == 0 ? FAULT_TOLERANCE_NODES_MAX : (int32_t)(count - need);
+    if (count == 0) {
+        return FAULT_TOLERANCE_NODES_MAX;
+    }
+    return (int32_t)(count - need);
 }
 
 static bool is_too_old(const struct diag_report *r, const struct diag_replica *view)
@@ -293,7 +314,9 @@ static bool has_zones(const struct diag_report *r)
         if (first != NULL && has_zone(n) && !share_zone(first, n)) {
             return true;
         }
-        first = first == NULL && has_zone(n) ? n : first;
+        if (first == NULL && has_zone(n)) {
+            first = n;
+        }
     }
     return false;
 }
@@ -316,12 +339,16 @@ struct fault_tolerance fault_tolerance_find(const struct diag_report *r,
         if (diag_group_is_transient(r, g)) {
             continue;
         }
-        view = view != NULL ? view : &unseen;
+        if (view == NULL) {
+            view = &unseen;
+        }
         if (is_too_old(r, view)) {
             return (struct fault_tolerance){0};
         }
         voter_set_fill(&s, r, view, without);
-        s.healthy = view != &unseen ? s.healthy : 0;
+        if (view == &unseen) { /* No node reports a replica that could vote. */
+            s.healthy = 0;
+        }
         if (tolerance_lower(&s, false, &out.nodes)) {
             out.group = (uint32_t)g->id;
         }
@@ -330,7 +357,12 @@ struct fault_tolerance fault_tolerance_find(const struct diag_report *r,
         }
         out.nodes_whole = KV_MIN(out.nodes_whole, tolerance_if_whole(r, g, view));
     }
+    if (r->groups_count == 0) {
+        return (struct fault_tolerance){0};
+    }
     out.nodes_whole = KV_MAX(out.nodes_whole, out.nodes);
-    out.zones = out.has_zones ? out.zones : 0;
-    return r->groups_count > 0 ? out : (struct fault_tolerance){0};
+    if (!out.has_zones) {
+        out.zones = 0;
+    }
+    return out;
 }

@@ -27,7 +27,9 @@ static const char *text_make(struct checker *j, const char *format, va_list args
 
     (void)vsnprintf(text, sizeof text, format, args);
     for (char *at = text; *at != '\0'; at++) {
-        *at = (char)(*at >= ' ' && *at <= '~' ? *at : '?');
+        if (*at < ' ' || *at > '~') {
+            *at = '?';
+        }
     }
     if (arena_copy(j->arena, kv_bytes(text, strlen(text) + 1), &copy) != 0) {
         j->is_out_of_memory = true;
@@ -51,14 +53,19 @@ static const char *list_text(struct checker *j, const struct health_list *l,
                              const char *noun)
 {
     const uint32_t shown = KV_MIN(l->count, (uint32_t)KV_ARRAY_COUNT(l->first));
-    const char *text = health_text(j, "%s%s", noun, l->count == 1 ? "" : "s");
+    const char *text = health_text(j, "%s%s", noun, health_plural(l->count));
 
     for (uint32_t i = 0; i < shown; i++) {
-        text = l->first[i] == 0 ? health_text(j, "%s meta", text)
-                                : health_text(j, "%s %" PRIu64, text, l->first[i]);
+        if (l->first[i] == 0) {
+            text = health_text(j, "%s meta", text);
+        } else {
+            text = health_text(j, "%s %" PRIu64, text, l->first[i]);
+        }
     }
-    return shown < l->count ? health_text(j, "%s and %u more", text, l->count - shown)
-                            : text;
+    if (shown < l->count) {
+        text = health_text(j, "%s and %u more", text, l->count - shown);
+    }
+    return text;
 }
 
 const char *health_nodes(struct checker *j, const struct health_list *l)
@@ -75,9 +82,10 @@ const char *health_span(struct checker *j, uint64_t ms)
 {
     char text[TEXT_AMOUNT_BYTES];
 
-    return ms >= 2 * HEALTH_DAY_MS
-               ? health_text(j, "%" PRIu64 " days", ms / HEALTH_DAY_MS)
-               : health_text(j, "%s", text_span(ms, text));
+    if (ms >= 2 * HEALTH_DAY_MS) {
+        return health_text(j, "%" PRIu64 " days", ms / HEALTH_DAY_MS);
+    }
+    return health_text(j, "%s", text_span(ms, text));
 }
 
 const char *health_size(struct checker *j, uint64_t bytes)
@@ -95,11 +103,13 @@ const char *health_verdict(const struct fault_tolerance *s,
     } else if (s->nodes > 0) {
         (void)snprintf(out, HEALTH_VERDICT_BYTES,
                        "This cluster can lose %d more node%s.", s->nodes,
-                       s->nodes == 1 ? "" : "s");
+                       health_plural((uint64_t)s->nodes));
+    } else if (s->nodes == 0) {
+        (void)snprintf(out, HEALTH_VERDICT_BYTES,
+                       "This cluster cannot lose another node.");
     } else {
-        (void)snprintf(out, HEALTH_VERDICT_BYTES, "%s",
-                       s->nodes == 0 ? "This cluster cannot lose another node."
-                                     : "This cluster has too few healthy nodes.");
+        (void)snprintf(out, HEALTH_VERDICT_BYTES,
+                       "This cluster has too few healthy nodes.");
     }
     return out;
 }
@@ -147,8 +157,13 @@ static void finding_show(struct checker *j, uint32_t at, struct health_finding *
     uint32_t before = 0, all = 0;
 
     for (uint32_t i = 0; i < j->count; i++) {
-        all += is_alike(&j->findings[i], &f);
-        before = i < at ? all : before;
+        if (!is_alike(&j->findings[i], &f)) {
+            continue;
+        }
+        all++;
+        if (i < at) {
+            before++;
+        }
     }
     if (before == HEALTH_EACH_MAX && all > before + 1) {
         f.node = 0;
@@ -220,9 +235,11 @@ int health_check(const struct diag_report *r, struct arena *arena, struct health
     }
     out->spare = fault_tolerance_find(r, 0);
     health_of_cluster(&j);
-    out->verdict = j.may_serve_elsewhere
-                       ? "The unreachable nodes may still be serving."
-                       : health_text(&j, "%s", health_verdict(&out->spare, verdict));
+    if (j.may_serve_elsewhere) {
+        out->verdict = "The unreachable nodes may still be serving.";
+    } else {
+        out->verdict = health_text(&j, "%s", health_verdict(&out->spare, verdict));
+    }
     health_of_fault_tolerance(&j);
     health_of_machines(&j);
     health_of_expiry(&j);
@@ -277,6 +294,8 @@ int health_without(const struct diag_report *r, uint32_t node, struct arena *are
                    node);
     }
     out->verdict = verdict_without(&j, node);
-    out->worst = out->worst < HEALTH_WARN ? HEALTH_OK : out->worst;
+    if (out->worst < HEALTH_WARN) {
+        out->worst = HEALTH_OK;
+    }
     return checker_end(&j, HEALTH_WARN);
 }

@@ -33,7 +33,16 @@ static const char see_no_state[] = "follow the advice for the groups that wait";
 /* Returns the severity of a condition that normally clears by itself. */
 static enum health_severity transient_severity(const struct checker *j)
 {
-    return j->is_strict ? HEALTH_WARN : HEALTH_NOTE;
+    return health_warn_if(j->is_strict);
+}
+
+/* Returns the replica of the group that the node with this id reports, or NULL. */
+static const struct diag_replica *replica_on(const struct diag_report *r, uint64_t node,
+                                             uint64_t group)
+{
+    const struct diag_node *n = diag_node_find(r, node);
+
+    return n != NULL ? diag_replica_find(&n->diag, group) : NULL;
 }
 
 static bool has_majority_answered(const struct checker *j, struct diag_ids voters)
@@ -43,7 +52,9 @@ static bool has_majority_answered(const struct checker *j, struct diag_ids voter
     for (uint32_t k = 0; k < voters.count; k++) {
         const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
 
-        up += n != NULL && n->answer != DIAG_NONE;
+        if (n != NULL && n->answer != DIAG_NONE) {
+            up++;
+        }
     }
     return up > voters.count / 2;
 }
@@ -55,8 +66,7 @@ static bool all_have_majorities(const struct checker *j)
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         const struct diag_replica *view = j->views[i];
 
-        if (!has_majority_answered(j, view != NULL ? view->voters
-                                                   : j->r->groups[i].wanted)) {
+        if (!has_majority_answered(j, health_voters(j, i))) {
             return false;
         }
         if (view != NULL && view->voters_old.count > 0 &&
@@ -90,7 +100,9 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
         }
         h.is_reported = true;
         h.silent_ms = KV_MAX(h.silent_ms, p->silent_ms);
-        h.trouble = h.trouble[0] != '\0' ? h.trouble : text_or_empty(p->trouble);
+        if (h.trouble[0] == '\0') {
+            h.trouble = text_or_empty(p->trouble);
+        }
         /* A node that started during the outage knows only a lower bound. */
         if (f->uptime_ms > START_MS && p->silent_ms < f->uptime_ms - START_MS) {
             exact_ms = KV_MIN(exact_ms, p->silent_ms);
@@ -104,11 +116,10 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
 static const char *down_advice(struct checker *j, const struct diag_node *n,
                                bool is_down, bool is_rejected)
 {
-    const char *first = health_text(j, "%s kvd on %s",
-                                    is_down       ? "start"
-                                    : is_rejected ? "check the log of"
-                                                  : "check the network, or start",
-                                    text_or_empty(n->host));
+    const char *action = is_down       ? "start"
+                         : is_rejected ? "check the log of"
+                                       : "check the network, or start";
+    const char *first = health_text(j, "%s kvd on %s", action, text_or_empty(n->host));
 
     if (j->has_waiting || !all_have_majorities(j)) {
         return first;
@@ -118,12 +129,28 @@ static const char *down_advice(struct checker *j, const struct diag_node *n,
                        n->id);
 }
 
+/* Returns the state of a silent node, with its duration and cause if they are known. */
+static const char *down_text(struct checker *j, enum reach_state state,
+                             const struct peer_reports *h)
+{
+    const char *text = reach_word(state);
+
+    if (h->is_reported) {
+        text = health_text(j, "%s for %s", text, health_span(j, h->silent_ms));
+    }
+    if (h->trouble[0] != '\0') {
+        return health_text(j, "%s: %s", text, h->trouble);
+    }
+    if (state != REACH_DOWN) {
+        return health_text(j, "%s: stopped, or cut off", text);
+    }
+    return text;
+}
+
 static void of_silent_node(struct checker *j, const struct diag_node *n)
 {
     struct peer_reports h = peer_reports_of(j->r, n->id);
     enum reach_state state = reach_of(&j->out->reach, j->r, n).state;
-    const char *why =
-        h.trouble[0] != '\0' || state == REACH_DOWN ? h.trouble : "stopped, or cut off";
     /* A short outage may be a restart. Tolerate it only if another node may fail. */
     bool is_new = !j->has_waiting && h.is_reported && h.silent_ms < HEALTH_SILENT_MS &&
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
@@ -149,10 +176,7 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
                (struct topic){is_new ? transient_severity(j) : HEALTH_WARN, "node-down",
                               n->id},
                down_advice(j, n, state == REACH_DOWN, h.trouble[0] != '\0'),
-               "node %" PRIu64 " is %s%s%s%s%s%s", n->id, reach_word(state),
-               h.is_reported ? " for " : "",
-               h.is_reported ? health_span(j, h.silent_ms) : "",
-               why[0] != '\0' ? ": " : "", why,
+               "node %" PRIu64 " is %s%s", n->id, down_text(j, state, &h),
                n->state == MAP_AWAY ? "; its replicas were moved to other nodes" : "");
 }
 
@@ -181,14 +205,20 @@ static void of_twin(struct checker *j, const struct diag_node *n)
 static void of_waiting(struct checker *j, const struct diag_node *n)
 {
     const char *reason = n->diag.waiting, *end = strstr(reason, "; ");
-    bool is_down = n->answer == DIAG_NONE && n->state != MAP_JOINING;
+    struct topic topic = {j->is_unformed ? HEALTH_BAD : HEALTH_WARN, "waiting", n->id};
+    size_t condition_len = strlen(reason);
+    const char *remedy = "";
 
-    j->out->down += is_down;
-    health_add(j,
-               (struct topic){j->is_unformed ? HEALTH_BAD : HEALTH_WARN,
-                              is_down ? "node-down" : "waiting", n->id},
-               end != NULL ? end + 2 : "", "node %" PRIu64 " is waiting: %.*s", n->id,
-               (int)(end != NULL ? (size_t)(end - reason) : strlen(reason)), reason);
+    if (end != NULL) {
+        condition_len = (size_t)(end - reason);
+        remedy = end + 2;
+    }
+    if (n->answer == DIAG_NONE && n->state != MAP_JOINING) {
+        topic.id = "node-down";
+        j->out->down++;
+    }
+    health_add(j, topic, remedy, "node %" PRIu64 " is waiting: %.*s", n->id,
+               (int)condition_len, reason);
 }
 
 static void of_nodes(struct checker *j)
@@ -214,7 +244,7 @@ static void of_nodes(struct checker *j)
         }
     }
     if (!j->is_unformed) {
-        health_ok(j, "node-down", "%u node%s up", answers, answers == 1 ? "" : "s");
+        health_ok(j, "node-down", "%u node%s up", answers, health_plural(answers));
     }
 }
 
@@ -275,8 +305,12 @@ static bool of_newest_copies(struct checker *j)
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         uint64_t group = j->r->groups[i].id;
-        uint64_t node = j->leaders[i] == 0 ? awaited_node(j->r, group) : 0;
+        uint64_t node;
 
+        if (j->leaders[i] != 0) {
+            continue;
+        }
+        node = awaited_node(j->r, group);
         if (node != 0 && (first == 0 || node == first)) {
             first = node;
             health_list_add(&waiting, group);
@@ -302,8 +336,10 @@ static bool is_intact_majority(const struct checker *j, uint64_t group,
         const struct diag_replica *x =
             n != NULL ? diag_replica_find(&n->diag, group) : NULL;
 
-        intact += x != NULL && !x->is_rollback_suspected && !x->is_damaged &&
-                  !diag_is_waiting(&n->diag);
+        if (x != NULL && !x->is_rollback_suspected && !x->is_damaged &&
+            !diag_is_waiting(&n->diag)) {
+            intact++;
+        }
     }
     return intact > voters.count / 2;
 }
@@ -339,7 +375,9 @@ static struct coverage coverage_of(const struct diag_report *r, uint64_t group)
         const struct diag_replica *x = diag_replica_find(&r->nodes[i].diag, group);
         uint64_t id = r->nodes[i].id;
 
-        c.stateless += x != NULL && x->is_stateless;
+        if (x != NULL && x->is_stateless) {
+            c.stateless++;
+        }
         /* A new replica has neither a configuration nor a state. */
         if (x == NULL || x->is_damaged || x->voters.count == 0) {
             continue;
@@ -386,6 +424,9 @@ static void of_lost_state(struct checker *j, uint64_t group)
     struct topic topic = {HEALTH_BAD, "no-state", 0};
     const char *name = health_groups(j, &(struct health_list){{group}, 1});
 
+    /* An election needs a voter with a state, the entries that update it, and a feature
+     * level at which it can fetch them. The first that is missing decides the
+     * advice. */
     if (c.node == 0 && c.learner != 0) {
         health_add(j, topic,
                    "start all stopped nodes; if no voter has a state, rescue the "
@@ -439,32 +480,58 @@ static bool of_lost_states(struct checker *j)
 
 static bool is_majority_unreachable(const struct checker *j, uint32_t at)
 {
-    struct diag_ids voters =
-        j->views[at] != NULL ? j->views[at]->voters : j->r->groups[at].wanted;
+    struct diag_ids voters = health_voters(j, at);
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < j->out->reach.count; i++) {
-        count += j->out->reach.nodes[i].state == REACH_UNREACHABLE &&
-                 diag_ids_have(voters, j->r->nodes[i].id);
+        if (j->out->reach.nodes[i].state == REACH_UNREACHABLE &&
+            diag_ids_have(voters, j->r->nodes[i].id)) {
+            count++;
+        }
     }
     return count > voters.count / 2;
+}
+
+static const char *no_leader_advice(const struct checker *j)
+{
+    /* If all groups have a majority, an election is merely in progress. */
+    bool lacks_majority = j->out->down > 0 && !all_have_majorities(j);
+
+    if (j->has_waiting && lacks_majority) {
+        return "follow the advice for the waiting nodes; if most disks are lost: "
+               "kvctl help rescue";
+    }
+    if (j->has_waiting) {
+        return see_waiting;
+    }
+    if (lacks_majority) {
+        return "check the network, and start the nodes that are down; "
+               "only on permanent quorum loss: kvctl help rescue";
+    }
+    return "kvctl status";
 }
 
 static void of_leaders(struct checker *j)
 {
     struct health_list without = {0};
-    bool lacks_copy = of_newest_copies(j);
-    bool lacks_state = !lacks_copy && of_lost_states(j);
-    /* If all groups have a majority, an election is merely in progress. */
-    bool lacks_majority = j->out->down > 0 && !all_have_majorities(j);
+    const char *advice;
     uint32_t led = 0;
 
+    /* A cause that has its own finding also has a more specific remedy. */
+    if (of_newest_copies(j)) {
+        advice = see_newest_copy;
+    } else if (of_lost_states(j)) {
+        advice = see_no_state;
+    } else {
+        advice = no_leader_advice(j);
+    }
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         const struct diag_group *g = &j->r->groups[i];
 
-        led += j->leaders[i] != 0;
-        if (j->leaders[i] == 0 && !diag_group_is_transient(j->r, g) &&
-            (j->views[i] != NULL || !is_hidden(j, g))) {
+        if (j->leaders[i] != 0) {
+            led++;
+        } else if (!diag_group_is_transient(j->r, g) &&
+                   (j->views[i] != NULL || !is_hidden(j, g))) {
             health_list_add(&without, g->id);
             j->may_serve_elsewhere |= !j->has_waiting && is_majority_unreachable(j, i);
         }
@@ -472,20 +539,10 @@ static void of_leaders(struct checker *j)
     j->out->leaderless = without.count;
     if (without.count > 0) {
         j->out->may_settle = j->out->down == 0 && !j->has_waiting;
-        health_add(
-            j, (struct topic){HEALTH_BAD, "no-leader", 0},
-            lacks_copy    ? see_newest_copy
-            : lacks_state ? see_no_state
-            : j->has_waiting && lacks_majority
-                ? "follow the advice for the waiting nodes; if most disks are lost: "
-                  "kvctl help rescue"
-            : j->has_waiting ? see_waiting
-            : lacks_majority ? "check the network, and start the nodes that are down; "
-                               "only on permanent quorum loss: kvctl help rescue"
-                             : "kvctl status",
-            "%s %s no leader and cannot accept writes%s", health_groups(j, &without),
-            without.count == 1 ? "has" : "have",
-            j->may_serve_elsewhere ? " through the reachable nodes" : "");
+        health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0}, advice,
+                   "%s %s no leader and cannot accept writes%s",
+                   health_groups(j, &without), without.count == 1 ? "has" : "have",
+                   j->may_serve_elsewhere ? " through the reachable nodes" : "");
     } else if (led > 0) {
         health_ok(j, "no-leader", "%u groups have a leader", led);
     }
@@ -495,9 +552,7 @@ static bool is_behind(const struct checker *j, const struct diag_node *n, uint32
 {
     const struct diag_replica *view = j->views[at];
     const struct diag_replica *x = diag_replica_find(&n->diag, view->group);
-    const struct diag_node *leader = diag_node_find(j->r, j->leaders[at]);
-    const struct diag_replica *leading =
-        leader != NULL ? diag_replica_find(&leader->diag, view->group) : NULL;
+    const struct diag_replica *leading = replica_on(j->r, j->leaders[at], view->group);
 
     if (j->is_strict) {
         return x == NULL || x->leader == 0 ||
@@ -512,15 +567,14 @@ static bool is_behind(const struct checker *j, const struct diag_node *n, uint32
 /* Returns true if a running node has an undamaged replica of the group. */
 static bool has_source(const struct diag_report *r, uint64_t group)
 {
-    bool has = false;
-
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         const struct diag_replica *x = diag_replica_find(&r->nodes[i].diag, group);
 
-        has = has || r->nodes[i].answer == DIAG_UNSUPPORTED ||
-              (x != NULL && !x->is_damaged);
+        if (r->nodes[i].answer == DIAG_UNSUPPORTED || (x != NULL && !x->is_damaged)) {
+            return true;
+        }
     }
-    return has;
+    return false;
 }
 
 /* Returns true if an undamaged replica runs, but cannot become the leader. */
@@ -531,7 +585,10 @@ static bool is_source_stuck(const struct checker *j, uint64_t group)
     if (c.stateless == 0 || fault_tolerance_leader(j->r, group) != 0) {
         return false;
     }
-    return c.node != 0 ? c.gap_last != 0 : c.learner != 0;
+    if (c.node == 0) {
+        return c.learner != 0; /* It has a state, but does not vote. */
+    }
+    return c.gap_last != 0; /* Entries that the voter needs are gone. */
 }
 
 /* A node whose replica of `meta` is damaged may know no groups. */
@@ -555,6 +612,20 @@ static void of_unsaved(struct checker *j, const struct diag_node *n,
     }
 }
 
+static const char *damaged_advice(bool is_awaited, bool is_stuck, bool is_repairable)
+{
+    if (is_awaited) {
+        return see_newest_copy;
+    }
+    if (is_stuck) {
+        return see_no_state;
+    }
+    if (is_repairable) {
+        return "running replicas repair it; check the node's log and test its disk";
+    }
+    return "no undamaged replica is running: start one, or see: kvctl help restore";
+}
+
 static void of_damaged(struct checker *j, const struct diag_node *n)
 {
     struct health_list damaged = {0}, conflicts = {0}, unsaved = {0};
@@ -564,6 +635,7 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         const struct diag_replica *x = &n->diag.replicas[i];
         bool is_listed = j->r->groups_count == 0;
 
+        /* Damage matters only in groups of the map, if the report has one. */
         for (uint32_t k = 0; x->is_damaged && k < j->r->groups_count; k++) {
             is_listed = is_listed || j->r->groups[k].id == x->group;
         }
@@ -590,16 +662,10 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
                    n->id, health_groups(j, &conflicts));
     }
     if (damaged.count > 0) {
-        health_add(
-            j, (struct topic){HEALTH_BAD, "damaged", n->id},
-            is_awaited ? see_newest_copy
-            : is_stuck ? see_no_state
-            : is_repairable
-                ? "running replicas repair it; check the node's log and test its disk"
-                : "no undamaged replica is running: start one, or see: kvctl help "
-                  "restore",
-            "node %" PRIu64 " has damaged data in %s", n->id,
-            health_groups(j, &damaged));
+        health_add(j, (struct topic){HEALTH_BAD, "damaged", n->id},
+                   damaged_advice(is_awaited, is_stuck, is_repairable),
+                   "node %" PRIu64 " has damaged data in %s", n->id,
+                   health_groups(j, &damaged));
     }
 }
 
@@ -668,8 +734,7 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
             "node %" PRIu64
             ": suspected rollback: its data directory was copied or restored, or "
             "changed by chmod, chown or relabeling without a clean stop; it cannot "
-            "vote "
-            "until it has reached all other nodes",
+            "vote until it has reached all other nodes",
             n->id);
     }
 }
@@ -717,9 +782,8 @@ static void of_expiry(struct checker *j)
     uint64_t overdue_ms = 0;
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        const struct diag_node *n = diag_node_find(j->r, j->leaders[i]);
         const struct diag_replica *r =
-            n != NULL ? diag_replica_find(&n->diag, j->r->groups[i].id) : NULL;
+            replica_on(j->r, j->leaders[i], j->r->groups[i].id);
 
         if (r != NULL && r->overdue_ms >= OVERDUE_MS) {
             health_list_add(&late, r->group);
@@ -790,6 +854,6 @@ void health_of_fault_tolerance(struct checker *j)
                    health_groups(j, &(struct health_list){{s->zones_group}, 1}));
     } else if (s->has_zones && s->zones > 0) {
         health_ok(j, "no-spare-zone", "can lose %d zone%s", s->zones,
-                  s->zones == 1 ? "" : "s");
+                  health_plural((uint64_t)s->zones));
     }
 }

@@ -70,6 +70,24 @@ static inline const char *text_or_empty(const char *text)
     return text != NULL ? text : "";
 }
 
+/* Returns the severity of a condition that needs action only in some cases. */
+static inline enum health_severity health_warn_if(bool needs_action)
+{
+    return needs_action ? HEALTH_WARN : HEALTH_NOTE;
+}
+
+/* Returns the ending of a noun that follows `count`. */
+static inline const char *health_plural(uint64_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+/* Returns the voters of r->groups[at], or the desired ones if no replica reports. */
+static inline struct diag_ids health_voters(const struct checker *j, uint32_t at)
+{
+    return j->views[at] != NULL ? j->views[at]->voters : j->r->groups[at].wanted;
+}
+
 /* The finding about an impaired node also explains its lag and its missing answers. */
 static inline bool health_is_impaired(const struct checker *j,
                                       const struct diag_node *n)

@@ -15,20 +15,23 @@ static struct health_list list_of(const struct checker *j, uint64_t set)
 
 static bool has_slow_lookups(const struct diag_report *r)
 {
-    bool has = false;
-
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        has = has || r->nodes[i].diag.lookup_ms > 0;
+        if (r->nodes[i].diag.lookup_ms > 0) {
+            return true;
+        }
     }
-    return has;
+    return false;
 }
 
 static const char *network_advice(const struct checker *j)
 {
-    return j->out->reach.partitioned != 0 ? "end the test partition"
-           : has_slow_lookups(j->r)
-               ? "check the name servers first"
-               : "check the network and firewalls between their peer ports";
+    if (j->out->reach.partitioned != 0) {
+        return "end the test partition";
+    }
+    if (has_slow_lookups(j->r)) {
+        return "check the name servers first";
+    }
+    return "check the network and firewalls between their peer ports";
 }
 
 static uint64_t via_of(const struct diag_node *a, const struct diag_node *b)
@@ -43,7 +46,10 @@ static const char *via_text(struct checker *j, const struct diag_node *a,
 {
     uint64_t via = KV_MAX(via_of(a, b), via_of(b, a));
 
-    return via != 0 ? health_text(j, "node %" PRIu64, via) : "a third node";
+    if (via == 0) {
+        return "a third node";
+    }
+    return health_text(j, "node %" PRIu64, via);
 }
 
 /* ---- impaired nodes and links ---- */
@@ -179,27 +185,35 @@ static void of_broken_links(struct checker *j, uint32_t i)
 {
     const struct diag_node *a = &j->r->nodes[i];
     struct health_list others = {0};
-    const char *trouble = "";
+    const char *trouble = "", *verb = "cannot reach", *advice = network_advice(j);
 
     for (uint32_t k = 0; k < j->out->reach.count; k++) {
         const struct diag_node *b = &j->r->nodes[k];
 
-        if (reports_link(j, i, k)) {
-            health_list_add(&others, b->id);
-            trouble = trouble[0] != '\0' ? trouble : trouble_of(a, b);
-            trouble = trouble[0] != '\0' ? trouble : trouble_of(b, a);
+        if (!reports_link(j, i, k)) {
+            continue;
+        }
+        health_list_add(&others, b->id);
+        if (trouble[0] == '\0') {
+            trouble = trouble_of(a, b);
+        }
+        if (trouble[0] == '\0') {
+            trouble = trouble_of(b, a);
         }
     }
-    if (others.count > 0) {
-        health_add(j, (struct topic){HEALTH_WARN, "link-down", a->id},
-                   trouble[0] != '\0' ? "check the logs of both nodes"
-                                      : network_advice(j),
-                   "node %" PRIu64 " %s %s, which %s running%s%s", a->id,
-                   j->out->reach.nodes[i].state == REACH_CUT_OFF ? "is cut off from"
-                                                                 : "cannot reach",
-                   health_nodes(j, &others), others.count == 1 ? "is" : "are",
-                   trouble[0] != '\0' ? ": " : "", trouble);
+    if (others.count == 0) {
+        return;
     }
+    if (j->out->reach.nodes[i].state == REACH_CUT_OFF) {
+        verb = "is cut off from";
+    }
+    if (trouble[0] != '\0') {
+        advice = "check the logs of both nodes";
+        trouble = health_text(j, ": %s", trouble);
+    }
+    health_add(j, (struct topic){HEALTH_WARN, "link-down", a->id}, advice,
+               "node %" PRIu64 " %s %s, which %s running%s", a->id, verb,
+               health_nodes(j, &others), others.count == 1 ? "is" : "are", trouble);
 }
 
 void health_of_links(struct checker *j)
@@ -210,10 +224,14 @@ void health_of_links(struct checker *j)
     uint32_t asked = 0;
 
     if (reach->is_minority && !j->has_waiting && running.count > 0) {
+        const char *advice =
+            "check the network first, and the status page of another node";
+
+        if (reach->partitioned != 0) {
+            advice = network_advice(j);
+        }
         health_add(j, (struct topic){HEALTH_BAD, "minority", health_list_one(&running)},
-                   reach->partitioned != 0
-                       ? network_advice(j)
-                       : "check the network first, and the status page of another node",
+                   advice,
                    "%s %s cut off from the majority, or the other nodes are stopped",
                    health_nodes(j, &running), running.count == 1 ? "is" : "are");
     }
@@ -221,7 +239,9 @@ void health_of_links(struct checker *j)
         of_impaired_node(j, &j->r->nodes[i]);
         of_broken_links(j, i);
         of_weak_links(j, i);
-        asked += j->r->nodes[i].diag.peers_count > 0;
+        if (j->r->nodes[i].diag.peers_count > 0) {
+            asked++;
+        }
     }
     if (partitioned.count > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "test-partition", 0},

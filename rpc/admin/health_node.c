@@ -42,13 +42,15 @@ static void add_for_nodes(struct checker *j, struct topic t,
 
 static enum health_severity unless_trial(const struct checker *j)
 {
-    return j->is_trial ? HEALTH_NOTE : HEALTH_WARN;
+    return health_warn_if(!j->is_trial);
 }
 
 static uint32_t percent(uint64_t part, uint64_t whole)
 {
-    return whole == 0 ? 0
-                      : (uint32_t)(100 * (double)KV_MIN(part, whole) / (double)whole);
+    if (whole == 0) {
+        return 0;
+    }
+    return (uint32_t)(100 * (double)KV_MIN(part, whole) / (double)whole);
 }
 
 /* ---- disks ---- */
@@ -74,12 +76,11 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
         health_add(j, (struct topic){HEALTH_WARN, "disk-full", n->id}, help,
                    "node %" PRIu64 " has used %u %% of its quota", n->id, quota);
     } else if (disk > FULL_PERCENT) {
-        health_add(j,
-                   (struct topic){f->disk_free_bytes < TRIAL_FREE_BYTES
-                                      ? HEALTH_WARN
-                                      : unless_trial(j),
-                                  "disk-full", n->id},
-                   help, "node %" PRIu64 ": disk is %u %% full, %s free", n->id, disk,
+        enum health_severity severity =
+            health_warn_if(!j->is_trial || f->disk_free_bytes < TRIAL_FREE_BYTES);
+
+        health_add(j, (struct topic){severity, "disk-full", n->id}, help,
+                   "node %" PRIu64 ": disk is %u %% full, %s free", n->id, disk,
                    health_size(j, f->disk_free_bytes));
     }
     return KV_MAX(disk, quota);
@@ -88,6 +89,8 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
 static void of_syncs(struct checker *j, const struct diag_node *n)
 {
     struct health_list led = {0};
+    bool is_lasting = n->diag.sync_slow_ms >= 10 * HEALTH_MINUTE_MS;
+    const char *effect = "";
 
     if (n->diag.sync_p99_us <= DIAG_SYNC_SLOW_US) {
         return;
@@ -97,17 +100,13 @@ static void of_syncs(struct checker *j, const struct diag_node *n)
             health_list_add(&led, j->r->groups[i].id);
         }
     }
-    health_add(
-        j,
-        (struct topic){n->diag.sync_slow_ms >= 10 * HEALTH_MINUTE_MS ? HEALTH_WARN
-                                                                     : HEALTH_NOTE,
-                       "disk-slow", n->id},
-        "check iostat -x 1; move the data directory to a faster disk",
-        "node %" PRIu64 ": fsync takes %" PRIu64 " ms (p99)%s", n->id,
-        n->diag.sync_p99_us / 1000,
-        led.count > 0
-            ? health_text(j, "; this delays writes to %s", health_groups(j, &led))
-            : "");
+    if (led.count > 0) {
+        effect = health_text(j, "; this delays writes to %s", health_groups(j, &led));
+    }
+    health_add(j, (struct topic){health_warn_if(is_lasting), "disk-slow", n->id},
+               "check iostat -x 1; move the data directory to a faster disk",
+               "node %" PRIu64 ": fsync takes %" PRIu64 " ms (p99)%s", n->id,
+               n->diag.sync_p99_us / 1000, effect);
 }
 
 static bool is_hung(const struct diag *f)
@@ -172,7 +171,7 @@ static void of_damage(struct checker *j, const struct diag_node *n)
                    "check the node's log; test its disk and memory, then restart it",
                    "node %" PRIu64 " has found %" PRIu64
                    " damaged record%s since startup",
-                   n->id, f->damages, f->damages == 1 ? "" : "s");
+                   n->id, f->damages, health_plural(f->damages));
     }
     if (f->repairs > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "damage-found", n->id},
@@ -180,7 +179,7 @@ static void of_damage(struct checker *j, const struct diag_node *n)
                    "data directory",
                    "node %" PRIu64 " has set aside a damaged state file %" PRIu64
                    " time%s",
-                   n->id, f->repairs, f->repairs == 1 ? "" : "s");
+                   n->id, f->repairs, health_plural(f->repairs));
     }
     if (f->rebuild_lacks_space && !diag_is_waiting(f)) {
         health_add(j, (struct topic){HEALTH_BAD, "disk-full", n->id},
@@ -201,16 +200,18 @@ static void of_damage(struct checker *j, const struct diag_node *n)
 static void of_discarded(struct checker *j, const struct diag_node *n)
 {
     uint64_t count = n->diag.discarded_files;
+    const char *more = "";
 
+    if (count > 1) {
+        more = health_text(j, ", and %" PRIu64 " more such file%s", count - 1,
+                           health_plural(count - 1));
+    }
     if (count > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "discarded", n->id},
                    "recover the keys that you need with kvctl import FILE --missing, "
                    "compare the values of the others, and delete the file",
                    "node %" PRIu64 " has the keys of a discarded replica in %s%s",
-                   n->id, text_or_empty(n->diag.discarded_file),
-                   count == 1 ? ""
-                              : health_text(j, ", and %" PRIu64 " more such file%s",
-                                            count - 1, count == 2 ? "" : "s"));
+                   n->id, text_or_empty(n->diag.discarded_file), more);
     }
 }
 
@@ -334,10 +335,15 @@ static void of_clocks(struct checker *j)
         if (n->answer != DIAG_RECEIVED) {
             continue;
         }
-        low = first == NULL || ms - error_ms < low ? ms - error_ms : low;
-        high = first == NULL || ms + error_ms > high ? ms + error_ms : high;
-        first = first == NULL ? n : first;
+        if (first == NULL) {
+            first = n;
+            low = ms - error_ms;
+            high = ms + error_ms;
+        }
+        low = KV_MIN(low, ms - error_ms);
+        high = KV_MAX(high, ms + error_ms);
         is_one_machine = is_one_machine && health_share_machine(first, n);
+        /* Each offset is taken at the end of its error range that shrinks the skew. */
         if (ahead == NULL || ms - error_ms > ahead_ms) {
             ahead = n;
             ahead_ms = ms - error_ms;
@@ -358,9 +364,9 @@ static void of_clocks(struct checker *j)
     } else if (j->r->nodes_count > 1) {
         health_ok(j, "clocks", "clocks within %.0f ms", KV_MAX(high - low, 1));
     }
+    /* Nodes on one machine share a clock, so they agree even if it is wrong. */
     add_for_nodes(
-        j,
-        (struct topic){is_one_machine ? HEALTH_NOTE : HEALTH_WARN, "clock-unsynced", 0},
+        j, (struct topic){health_warn_if(!is_one_machine), "clock-unsynced", 0},
         is_unsynced, "the clock is not synchronized", "timedatectl set-ntp true");
 }
 
@@ -378,6 +384,7 @@ struct certificate {
 static uint64_t of_certificate(struct checker *j, struct certificate c)
 {
     uint64_t now_ms = j->r->wall_at_ms;
+    uint64_t warn_ms = c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * HEALTH_DAY_MS;
 
     if (c.until_at_ms == 0) {
         return UINT64_MAX;
@@ -387,8 +394,7 @@ static uint64_t of_certificate(struct checker *j, struct certificate c)
                    "%s has expired", c.name);
         return 0;
     }
-    if (c.until_at_ms - now_ms <=
-        (c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * HEALTH_DAY_MS)) {
+    if (c.until_at_ms - now_ms <= warn_ms) {
         health_add(j, (struct topic){HEALTH_WARN, "certificate", c.node}, c.command,
                    "%s expires in %s", c.name, health_span(j, c.until_at_ms - now_ms));
     }
@@ -401,7 +407,10 @@ const char *health_cert_dir(const struct diag *f)
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
                               "0123456789._-");
 
-    return len > 0 && name[len] == '\0' && name[0] != '-' ? name : "DIR";
+    if (len == 0 || name[len] != '\0' || name[0] == '-') {
+        return "DIR";
+    }
+    return name;
 }
 
 static void of_certificates(struct checker *j)
@@ -429,6 +438,7 @@ static void of_certificates(struct checker *j)
                                     "replace public.crt and public.key",
                                     f->public_until_at_ms, id, f->public_warn_ms});
         least = KV_MIN(least, left);
+        /* All nodes share the CA, so only its earliest expiry is reported. */
         if (f->authority_until_at_ms != 0 &&
             (authority.until_at_ms == 0 ||
              f->authority_until_at_ms < authority.until_at_ms)) {

@@ -56,8 +56,8 @@ static void of_note(struct checker *j, const char *name, uint64_t days,
     bool is_due = age_ms > days * HEALTH_DAY_MS;
 
     if (at_ms == 0) {
-        health_add(j, (struct topic){is_due ? HEALTH_WARN : HEALTH_NOTE, name, 0},
-                   command, "there has been no %s yet", name);
+        health_add(j, (struct topic){health_warn_if(is_due), name, 0}, command,
+                   "there has been no %s yet", name);
     } else if (is_due) {
         health_add(j, (struct topic){HEALTH_WARN, name, 0}, command,
                    "the last %s is %s old", name, health_span(j, age_ms));
@@ -112,10 +112,13 @@ static void of_versions(struct checker *j)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *x = &j->r->nodes[i];
 
-        any = x->answer == DIAG_RECEIVED ? x : any;
+        if (x->answer == DIAG_RECEIVED) {
+            any = x;
+        }
         if (x->answer == DIAG_UNSUPPORTED) {
             health_list_add(&old, x->id);
         }
+        /* Finds the two nodes whose versions have differed for the longest time. */
         for (uint32_t k = 0; k < i && x->answer != DIAG_NONE; k++) {
             const struct diag_node *y = &j->r->nodes[k];
             uint64_t ms = KV_MIN(uptime_of(x), uptime_of(y));
@@ -136,13 +139,11 @@ static void of_versions(struct checker *j)
                    health_nodes(j, &old));
     }
     if (a != NULL && b != NULL) {
-        health_add(j,
-                   (struct topic){longest > HEALTH_DAY_MS ? HEALTH_WARN : HEALTH_NOTE,
-                                  "versions", 0},
-                   "restart the older nodes with the new kvd, one at a time",
-                   "mixed versions for %s: node %" PRIu64 " runs %s, node %" PRIu64
-                   " %s",
-                   health_span(j, longest), a->id, version_of(a), b->id, version_of(b));
+        health_add(
+            j, (struct topic){health_warn_if(longest > HEALTH_DAY_MS), "versions", 0},
+            "restart the older nodes with the new kvd, one at a time",
+            "mixed versions for %s: node %" PRIu64 " runs %s, node %" PRIu64 " %s",
+            health_span(j, longest), a->id, version_of(a), b->id, version_of(b));
     } else if (any != NULL) {
         health_ok(j, "versions", "version %s", version_of(any));
     }
@@ -160,12 +161,11 @@ static void of_level(struct checker *j)
         return;
     }
     if (most > j->r->level) {
-        health_add(
-            j,
-            (struct topic){ms > HEALTH_DAY_MS ? HEALTH_WARN : HEALTH_NOTE, "level", 0},
-            "kvctl cluster upgrade",
-            "the cluster is at feature level %" PRIu64 "; %" PRIu64 " is available",
-            j->r->level, most);
+        health_add(j, (struct topic){health_warn_if(ms > HEALTH_DAY_MS), "level", 0},
+                   "kvctl cluster upgrade",
+                   "the cluster is at feature level %" PRIu64 "; %" PRIu64
+                   " is available",
+                   j->r->level, most);
     }
     health_ok(j, "level", "feature level %" PRIu64, j->r->level);
 }
@@ -202,8 +202,10 @@ static void of_balance(struct checker *j)
         }
         has_preferred |=
             n->diag.wants_to_lead && !n->is_reader && n->diag.replicas_count > 0;
-        voters += n->answer != DIAG_NONE && !n->is_reader &&
-                  (n->answer == DIAG_UNSUPPORTED || n->diag.replicas_count > 0);
+        if (n->answer != DIAG_NONE && !n->is_reader &&
+            (n->answer == DIAG_UNSUPPORTED || n->diag.replicas_count > 0)) {
+            voters++;
+        }
     }
     if (voters < 2 || j->r->groups_count == 0) {
         return;
@@ -214,8 +216,10 @@ static void of_balance(struct checker *j)
         uint32_t leads = 0;
 
         for (uint32_t k = 0; k < n->diag.replicas_count; k++) {
-            leads += n->diag.replicas[k].leader == n->id &&
-                     n->diag.replicas[k].leader_ms >= 10 * HEALTH_MINUTE_MS;
+            if (n->diag.replicas[k].leader == n->id &&
+                n->diag.replicas[k].leader_ms >= 10 * HEALTH_MINUTE_MS) {
+                leads++;
+            }
         }
         /* A recently started node has not had time to take over leaderships. */
         for (uint32_t k = 0; k < j->r->nodes_count; k++) {
@@ -245,23 +249,33 @@ static bool share_zone(const struct diag_node *a, const struct diag_node *b)
 
 typedef bool share_fn(const struct diag_node *a, const struct diag_node *b);
 
+static bool all_share(const struct diag_report *r, struct diag_ids voters,
+                      share_fn *share)
+{
+    const struct diag_node *first = diag_node_find(r, voters.ids[0]);
+
+    if (first == NULL) {
+        return false;
+    }
+    for (uint32_t k = 1; k < voters.count; k++) {
+        const struct diag_node *n = diag_node_find(r, voters.ids[k]);
+
+        if (n == NULL || !share(first, n)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Returns the groups with several voters that all share a machine or zone. */
 static struct health_list groups_that(const struct checker *j, share_fn *share)
 {
     struct health_list l = {0};
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        struct diag_ids voters =
-            j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
-        const struct diag_node *first =
-            voters.count > 1 ? diag_node_find(j->r, voters.ids[0]) : NULL;
+        struct diag_ids voters = health_voters(j, i);
 
-        for (uint32_t k = 1; k < voters.count && first != NULL; k++) {
-            const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
-
-            first = n != NULL && share(first, n) ? first : NULL;
-        }
-        if (first != NULL) {
+        if (voters.count > 1 && all_share(j->r, voters, share)) {
             health_list_add(&l, j->r->groups[i].id);
         }
     }
@@ -298,7 +312,9 @@ static void of_replication_factor(struct checker *j)
         if (j->r->nodes[i].state == MAP_JOINING && !j->r->nodes[i].is_reader) {
             return; /* An automatic factor rises when the node has joined. */
         }
-        nodes += j->r->nodes[i].state == MAP_HERE && !j->r->nodes[i].is_reader;
+        if (j->r->nodes[i].state == MAP_HERE && !j->r->nodes[i].is_reader) {
+            nodes++;
+        }
     }
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         copies = KV_MAX(copies, j->r->groups[i].wanted.count);
@@ -316,7 +332,7 @@ static void of_replication_factor(struct checker *j)
 
 enum health_severity health_of_ignored(const struct diag_ignored *setting)
 {
-    return strcmp(setting->name, "initial-cluster") == 0 ? HEALTH_WARN : HEALTH_NOTE;
+    return health_warn_if(strcmp(setting->name, "initial-cluster") == 0);
 }
 
 static void of_settings(struct checker *j, const struct diag_node *n)

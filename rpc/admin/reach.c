@@ -31,7 +31,9 @@ static void running_find(const struct diag_report *r, struct reach *out)
     for (uint32_t i = 0; i < out->count; i++) {
         const struct diag_node *n = &r->nodes[i];
 
-        out->running |= n->answer != DIAG_NONE ? bit(i) : 0;
+        if (n->answer != DIAG_NONE) {
+            out->running |= bit(i);
+        }
         if (!n->is_reader && (n->state == MAP_HERE || n->state == MAP_LEAVING)) {
             voting |= bit(i);
             voters++;
@@ -39,10 +41,17 @@ static void running_find(const struct diag_report *r, struct reach *out)
         for (uint32_t k = 0; k < out->count; k++) {
             const struct diag_peer *p = diag_peer_find(&n->diag, r->nodes[k].id);
 
-            if (p != NULL) {
-                out->running |= diag_peer_is_up(p) ? bit(k) : 0;
-                out->partitioned |= p->is_partitioned ? bit(i) : 0;
-                refusing |= p->is_port_closed ? bit(k) : 0;
+            if (p == NULL) {
+                continue;
+            }
+            if (diag_peer_is_up(p)) {
+                out->running |= bit(k);
+            }
+            if (p->is_partitioned) {
+                out->partitioned |= bit(i);
+            }
+            if (p->is_port_closed) {
+                refusing |= bit(k);
             }
         }
     }
@@ -50,12 +59,18 @@ static void running_find(const struct diag_report *r, struct reach *out)
     KV_ASSERT(out->count <= KV_NODES_MAX);
     for (uint32_t i = 0; i < out->count; i++) {
         const struct diag_node *n = &r->nodes[i];
-        bool is_down = n->is_port_closed || diag_is_waiting(&n->diag) ||
-                       (has_majority && (refusing & bit(i)) != 0);
 
-        if ((out->running & bit(i)) == 0) {
-            out->nodes[i].state = is_down ? REACH_DOWN : REACH_UNREACHABLE;
-            unreachable |= is_down ? 0 : bit(i);
+        if ((out->running & bit(i)) != 0) {
+            continue;
+        }
+        /* A firewall can refuse connections too, so the refusals that peers see count
+         * only if a majority is running. */
+        if (n->is_port_closed || diag_is_waiting(&n->diag) ||
+            (has_majority && (refusing & bit(i)) != 0)) {
+            out->nodes[i].state = REACH_DOWN;
+        } else {
+            out->nodes[i].state = REACH_UNREACHABLE;
+            unreachable |= bit(i);
         }
     }
     out->is_minority = is_majority(unreachable & voting, voters);
@@ -72,9 +87,10 @@ static uint64_t missed_ms(const struct diag_node *a, const struct diag_node *b)
     if (p->is_partitioned) {
         return REACH_SILENT_MS;
     }
-    return KV_MAX(1, b->answer == DIAG_RECEIVED
-                         ? KV_MIN(p->silent_ms, b->diag.uptime_ms)
-                         : p->silent_ms);
+    if (b->answer == DIAG_RECEIVED) {
+        return KV_MAX(1, KV_MIN(p->silent_ms, b->diag.uptime_ms));
+    }
+    return KV_MAX(1, p->silent_ms);
 }
 
 static void links_find(const struct diag_report *r, struct reach *out, uint32_t at)
@@ -91,14 +107,20 @@ static void links_find(const struct diag_report *r, struct reach *out, uint32_t 
             diag_is_waiting(&a->diag) != diag_is_waiting(&b->diag)) {
             continue;
         }
+        if (ms >= REACH_SILENT_MS) {
+            n->broken |= bit(i);
+        }
         if (ms > 0) {
-            n->broken |= ms >= REACH_SILENT_MS ? bit(i) : 0;
-        } else if (diag_link_is_indirect(a, b)) {
+            continue;
+        }
+        if (diag_link_is_indirect(a, b)) {
             n->indirect |= bit(i);
         } else if (a->diag.peers_count > 0 || b->diag.peers_count > 0) {
             n->direct |= bit(i);
         }
-        n->impaired |= ms == 0 && diag_link_is_impaired(a, b) ? bit(i) : 0;
+        if (diag_link_is_impaired(a, b)) {
+            n->impaired |= bit(i);
+        }
     }
     n->state = n->broken != 0     ? REACH_PARTIAL
                : n->indirect != 0 ? REACH_INDIRECT
@@ -111,7 +133,9 @@ static void cut_off_find(const struct diag_report *r, struct diag_ids voters,
     uint64_t running = 0;
 
     for (uint32_t i = 0; i < out->count; i++) {
-        running |= diag_ids_have(voters, r->nodes[i].id) ? out->running & bit(i) : 0;
+        if (diag_ids_have(voters, r->nodes[i].id)) {
+            running |= out->running & bit(i);
+        }
     }
     for (uint32_t i = 0; i < out->count && is_majority(running, voters.count); i++) {
         if (!is_majority(running & ~out->nodes[i].broken, voters.count)) {
@@ -148,20 +172,21 @@ void reach_find(const struct diag_report *r, struct reach *out)
 
 bool reach_has(const struct reach *reach, enum reach_state state)
 {
-    bool has = false;
-
     for (uint32_t i = 0; i < reach->count; i++) {
-        has = has || reach->nodes[i].state == state;
+        if (reach->nodes[i].state == state) {
+            return true;
+        }
     }
-    return has;
+    return false;
 }
 
 struct reach_node reach_of(const struct reach *reach, const struct diag_report *r,
                            const struct diag_node *n)
 {
-    return n != NULL && n < r->nodes + reach->count
-               ? reach->nodes[n - r->nodes]
-               : (struct reach_node){.state = REACH_UNREACHABLE};
+    if (n == NULL || n >= r->nodes + reach->count) {
+        return (struct reach_node){.state = REACH_UNREACHABLE};
+    }
+    return reach->nodes[n - r->nodes];
 }
 
 /* ---- text ---- */

@@ -109,5 +109,8 @@ int peer_generation_decode(struct rpc_decoder *d, struct kv_bytes body,
         return KV_EPROTO;
     }
     memset((uint8_t *)out + at, 0, sizeof *out - at);
-    return at == fields_end(out) && out->state <= GENERATION_RESCUED ? 0 : KV_EPROTO;
+    if (at != fields_end(out) || out->state > GENERATION_RESCUED) {
+        return KV_EPROTO;
+    }
+    return 0;
 }

@@ -27,7 +27,10 @@ static int list_unpack(struct rpc_decoder *d, struct kv_bytes body, uint64_t *ou
         return KV_EPROTO;
     }
     *out = items[1].via.array;
-    return out->size > PEER_QUESTIONS_MAX ? KV_ETOOLARGE : 0;
+    if (out->size > PEER_QUESTIONS_MAX) {
+        return KV_ETOOLARGE;
+    }
+    return 0;
 }
 
 void peer_read_index_encode(struct buf *b, const struct peer_read_index *ask)

@@ -39,10 +39,16 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
     bool has_point = status->has_reshard && status->point.stamp != 0;
     bool has_disk = status->has_reshard &&
                     (status->checkpoint_ticket != 0 || status->commit_ms != 0);
+    uint32_t items = STATUS_ITEMS + more;
 
     KV_ASSERT(status->groups_count <= KV_GROUPS_MAX);
-    pack_array(b, STATUS_ITEMS + more + (has_point ? POINT_ITEMS : 0) +
-                      (has_disk ? DISK_ITEMS : 0));
+    if (has_point) {
+        items += POINT_ITEMS;
+    }
+    if (has_disk) {
+        items += DISK_ITEMS;
+    }
+    pack_array(b, items);
     pack_uint(b, status->epoch);
     pack_uint(b, status->missed);
     pack_bool(b, status->is_full);
@@ -121,23 +127,29 @@ static bool group_decode(const msgpack_object *o, bool has_reshard,
                          struct peer_status_group *g)
 {
     const msgpack_object *items = o->via.array.ptr;
-    bool ok = unpack_is_array(o, GROUP_ITEMS + (has_reshard ? RESHARD_ITEMS : 0)) &&
-              unpack_u32(&items[0], KV_GROUPS_MAX - 1, &g->group) &&
-              unpack_u32(&items[1], UINT32_MAX, &g->flags) &&
-              unpack_u32(&items[2], RAFT_REPLICAS_MAX, &g->w) &&
-              unpack_uint(&items[3], UINT64_MAX, &g->bytes) &&
-              unpack_uint(&items[4], g->bytes, &g->copied) &&
-              unpack_u32(&items[5], UINT32_MAX, &g->age_ms) &&
-              unpack_u32(&items[6], UINT32_MAX, &g->still_ms) &&
-              is_list(&items[7], RAFT_REPLICAS_MAX) &&
-              (!has_reshard || (unpack_uint(&items[8], UINT64_MAX, &g->version) &&
-                                unpack_uint(&items[9], UINT64_MAX, &g->rev)));
 
-    g->voters_count = ok ? items[7].via.array.size : 0;
-    for (uint32_t i = 0; ok && i < g->voters_count; i++) {
-        ok = unpack_u32(&items[7].via.array.ptr[i], UINT32_MAX, &g->voters[i]);
+    if (!unpack_is_array(o, GROUP_ITEMS + (has_reshard ? RESHARD_ITEMS : 0)) ||
+        !unpack_u32(&items[0], KV_GROUPS_MAX - 1, &g->group) ||
+        !unpack_u32(&items[1], UINT32_MAX, &g->flags) ||
+        !unpack_u32(&items[2], RAFT_REPLICAS_MAX, &g->w) ||
+        !unpack_uint(&items[3], UINT64_MAX, &g->bytes) ||
+        !unpack_uint(&items[4], g->bytes, &g->copied) ||
+        !unpack_u32(&items[5], UINT32_MAX, &g->age_ms) ||
+        !unpack_u32(&items[6], UINT32_MAX, &g->still_ms) ||
+        !is_list(&items[7], RAFT_REPLICAS_MAX)) {
+        return false;
     }
-    return ok;
+    if (has_reshard && (!unpack_uint(&items[8], UINT64_MAX, &g->version) ||
+                        !unpack_uint(&items[9], UINT64_MAX, &g->rev))) {
+        return false;
+    }
+    g->voters_count = items[7].via.array.size;
+    for (uint32_t i = 0; i < g->voters_count; i++) {
+        if (!unpack_u32(&items[7].via.array.ptr[i], UINT32_MAX, &g->voters[i])) {
+            return false;
+        }
+    }
+    return true;
 }
 
 int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena *arena,
@@ -152,6 +164,7 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
         return rc;
     }
     *out = (struct peer_status){0};
+    /* The length of the list tells which of the optional parts are present. */
     if (list.size == STATUS_ITEMS + RESHARD_ITEMS + DISK_ITEMS ||
         list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + DISK_ITEMS) {
         list.size -= DISK_ITEMS;
@@ -161,12 +174,18 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
     }
     has_point = list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS;
     out->has_reshard = has_point || list.size == STATUS_ITEMS + RESHARD_ITEMS;
-    if ((out->has_reshard
-             ? !unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||
-                   !move_decode(&list.ptr[5], &out->move)
-             : list.size != STATUS_ITEMS) ||
-        (has_point && !point_decode(&list.ptr[6], &out->point)) ||
-        !unpack_uint(&list.ptr[0], UINT64_MAX, &out->epoch) ||
+    if (!out->has_reshard && list.size != STATUS_ITEMS) {
+        return KV_EPROTO;
+    }
+    if (out->has_reshard &&
+        (!unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||
+         !move_decode(&list.ptr[5], &out->move))) {
+        return KV_EPROTO;
+    }
+    if (has_point && !point_decode(&list.ptr[6], &out->point)) {
+        return KV_EPROTO;
+    }
+    if (!unpack_uint(&list.ptr[0], UINT64_MAX, &out->epoch) ||
         !unpack_u32(&list.ptr[1], UINT32_MAX, &out->missed) ||
         !unpack_bool(&list.ptr[2], &out->is_full) ||
         !is_list(&list.ptr[3], KV_GROUPS_MAX)) {

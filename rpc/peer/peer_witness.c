@@ -20,7 +20,7 @@ int peer_witness_decode(struct rpc_decoder *d, struct kv_bytes body,
 {
     const msgpack_object *items;
     struct peer_witness w;
-    size_t digests_count;
+    size_t digests_count = 0;
     int rc = peer_unpack_array(d, body, 5, &items);
 
     if (rc != 0) {
@@ -33,9 +33,9 @@ int peer_witness_decode(struct rpc_decoder *d, struct kv_bytes body,
         !unpack_bytes(&items[4], &w.digests)) {
         return KV_EPROTO;
     }
-    digests_count = w.verb == PEER_WITNESS_REPORT || w.verb == PEER_WITNESS_EARLY_REPORT
-                        ? w.count
-                        : 0;
+    if (w.verb == PEER_WITNESS_REPORT || w.verb == PEER_WITNESS_EARLY_REPORT) {
+        digests_count = w.count;
+    }
     if (w.first == 0 || w.count == 0 ||
         w.digests.len != digests_count * PEER_WITNESS_DIGEST_BYTES) {
         return KV_EPROTO;

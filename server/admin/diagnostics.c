@@ -40,7 +40,9 @@ static void *builder_alloc(struct builder *m, size_t count, size_t size)
 {
     void *items = arena_zalloc(m->arena, (count + 1) * size);
 
-    m->has_failed = m->has_failed || items == NULL;
+    if (items == NULL) {
+        m->has_failed = true;
+    }
     return items;
 }
 
@@ -56,8 +58,12 @@ static const char *text_of(struct builder *m, struct kv_bytes bytes)
 
 static struct diag_ids ids_of(struct builder *m, const uint32_t *from, uint32_t count)
 {
-    uint32_t *ids = count == 0 ? NULL : builder_alloc(m, count, sizeof *ids);
+    uint32_t *ids;
 
+    if (count == 0) {
+        return (struct diag_ids){0};
+    }
+    ids = builder_alloc(m, count, sizeof *ids);
     if (ids == NULL) {
         return (struct diag_ids){0};
     }
@@ -153,9 +159,11 @@ static const char *twin_of(struct builder *m, uint32_t node)
     const struct peer_hello *twin = peers_twin(m->node, node);
     char address[ADDRESS_TEXT_BYTES];
 
-    return twin == NULL ? ""
-                        : text_of(m, kv_bytes_str(address_print(
-                                         twin->host, twin->client_port, address)));
+    if (twin == NULL) {
+        return "";
+    }
+    return text_of(m,
+                   kv_bytes_str(address_print(twin->host, twin->client_port, address)));
 }
 
 static void impairment_fill(const struct node *n, uint32_t id, struct diag_peer *out)
@@ -446,17 +454,17 @@ static void moves_fill(struct builder *m, struct diag_report *r)
     struct move move;
 
     while (moves != NULL && moves_next(n, &group, &move)) {
-        const struct rpc_move *told = &move.told;
+        const struct rpc_move *status = &move.told;
 
         moves[r->moves_count++] =
-            (struct diag_move){.group = told->group,
+            (struct diag_move){.group = status->group,
                                .state = moves_state_word(move.state),
-                               .why = text_of(m, told->why),
-                               .age_ms = told->age_ms,
-                               .bytes = told->bytes,
-                               .copied = told->copied,
-                               .from = ids_of(m, told->from, told->from_count),
-                               .to = ids_of(m, told->to, told->to_count)};
+                               .why = text_of(m, status->why),
+                               .age_ms = status->age_ms,
+                               .bytes = status->bytes,
+                               .copied = status->copied,
+                               .from = ids_of(m, status->from, status->from_count),
+                               .to = ids_of(m, status->to, status->to_count)};
     }
     r->moves = moves;
 }
@@ -468,7 +476,9 @@ static void job_fill(struct builder *m, struct diag_report *r)
     struct diag_target *targets;
     struct diag_job *job;
 
-    m->has_failed |= reshard_status_get(m->node, &status) != 0;
+    if (reshard_status_get(m->node, &status) != 0) {
+        m->has_failed = true;
+    }
     if (!status.has_job) {
         return;
     }
@@ -506,8 +516,9 @@ static uint64_t created_at_ms(const struct node *n)
     for (group_id id = 0; id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
             group_stats_get(n->groups[id], &stats);
-            first_ms =
-                stats.created_ms == 0 ? first_ms : KV_MIN(first_ms, stats.created_ms);
+            if (stats.created_ms != 0) {
+                first_ms = KV_MIN(first_ms, stats.created_ms);
+            }
         }
     }
     return first_ms == UINT64_MAX ? 0 : first_ms;
@@ -524,16 +535,19 @@ static void notes_fill(struct builder *m, struct diag_report *out)
     out->is_restoring = map->closed != 0;
     out->notes = notes;
     for (enum map_note i = 0; notes != NULL && i < MAP_NOTES_COUNT; i++) {
-        /* A recovery point counts as a backup. */
-        uint64_t at_ms =
-            KV_MAX(map->notes_ms[i], i == MAP_NOTE_BACKUP ? point_at_ms : 0);
+        uint64_t at_ms = map->notes_ms[i];
 
+        if (i == MAP_NOTE_BACKUP) { /* A recovery point counts as a backup. */
+            at_ms = KV_MAX(at_ms, point_at_ms);
+        }
         if (at_ms != 0) {
             notes[out->notes_count++] = (struct diag_note){map_note_name(i), at_ms};
         }
     }
     out->point_every_ms = recovery_point_every_ms(m->node);
-    out->point_at_ms = out->point_every_ms != 0 ? point_at_ms : 0;
+    if (out->point_every_ms != 0) {
+        out->point_at_ms = point_at_ms;
+    }
 }
 
 int diag_own_report(struct node *n, bool with_map, struct arena *arena,

@@ -94,10 +94,13 @@ static uint64_t next_round_ms(const struct diag_collect *g, uint64_t now_ms)
     uint64_t first = UINT64_MAX;
 
     for (uint32_t i = 0; i < DIAG_COLLECT_CONSUMERS; i++) {
-        if (now_ms < g->active_until_ms[i]) {
-            first = KV_MIN(first,
-                           g->begin_ms == 0 ? 0 : g->begin_ms + consumers[i].every_ms);
+        if (now_ms >= g->active_until_ms[i]) {
+            continue;
         }
+        if (g->begin_ms == 0) {
+            return 0; /* The first round is due at once. */
+        }
+        first = KV_MIN(first, g->begin_ms + consumers[i].every_ms);
     }
     return first;
 }
@@ -257,7 +260,9 @@ static void round_begin(struct node *n)
         } else if (peers_is_responsive(n, query.node)) {
             query.answer = DIAG_UNSUPPORTED; /* Its version would reject the request. */
         }
-        g->awaited += query.id != 0;
+        if (query.id != 0) {
+            g->awaited++;
+        }
         g->queries[g->queries_count++] = query;
     }
     buf_close(&b);
@@ -402,9 +407,15 @@ uint64_t diag_collect_deadline_ms(const struct node *n)
     const struct diag_collect *g = n->diag_collect;
     uint64_t due_ms;
 
-    if (g == NULL || g->in_round) {
-        return g == NULL ? UINT64_MAX : g->wake_ms;
+    if (g == NULL) {
+        return UINT64_MAX;
+    }
+    if (g->in_round) {
+        return g->wake_ms;
     }
     due_ms = next_round_ms(g, n->now_ms);
-    return due_ms == UINT64_MAX ? n->now_ms : KV_MAX(due_ms, n->now_ms);
+    if (due_ms == UINT64_MAX) {
+        return n->now_ms; /* No consumer is active, so the next tick frees `g`. */
+    }
+    return KV_MAX(due_ms, n->now_ms);
 }

@@ -13,13 +13,14 @@ static bool warning_add(struct expiry *out, const char *which, uint64_t until_ms
 {
     size_t len = strlen(out->words);
     bool has_ended = until_ms <= wall_ms;
-    uint64_t days = has_ended ? 0 : (until_ms - wall_ms + DAY_MS - 1) / DAY_MS;
     char left[32] = "has expired";
 
     if (!has_ended && until_ms - wall_ms > warn_ms) {
         return false;
     }
     if (!has_ended) {
+        uint64_t days = (until_ms - wall_ms + DAY_MS - 1) / DAY_MS;
+
         (void)snprintf(left, sizeof left, "expires in %u day%s", (unsigned)days,
                        days == 1 ? "" : "s");
     }
@@ -35,12 +36,15 @@ void expiry_check(const struct env_tls *tls, uint64_t wall_ms, struct expiry *ou
     const struct tls_warnings *warn = &tls->warnings;
 
     *out = (struct expiry){0};
-    out->is_rejected_by_clients |=
-        warn->is_intermediate_first
-            ? warning_add(out, "intermediate CA", tls->own.until_ms, warn->own_ms,
-                          wall_ms, "put the renewed certificate into tls.crt", "")
-            : warning_add(out, "node", tls->own.until_ms, warn->own_ms, wall_ms,
-                          "kvctl cert renew ", tls->own.cluster);
+    if (warn->is_intermediate_first) {
+        out->is_rejected_by_clients =
+            warning_add(out, "intermediate CA", tls->own.until_ms, warn->own_ms,
+                        wall_ms, "put the renewed certificate into tls.crt", "");
+    } else {
+        out->is_rejected_by_clients =
+            warning_add(out, "node", tls->own.until_ms, warn->own_ms, wall_ms,
+                        "kvctl cert renew ", tls->own.cluster);
+    }
     out->is_rejected_by_clients |=
         warning_add(out, "CA", tls->authority_until_ms, warn->authority_ms, wall_ms,
                     "kvctl cert rotate ", tls->own.cluster);

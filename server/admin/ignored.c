@@ -40,7 +40,10 @@ static bool check_initial_cluster(const struct node *n, struct ignored_setting *
         const struct node_address *a = &n->config.nodes[i];
 
         if (map_node_find(&n->map, a->id) == NULL && !was_member(n, a->id)) {
-            first = count++ == 0 ? a : first;
+            if (first == NULL) {
+                first = a;
+            }
+            count++;
         }
     }
     if (first == NULL) {
@@ -152,7 +155,9 @@ uint32_t ignored_find(const struct node *n,
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(settings); i++) {
         out[count].name = settings[i].name;
-        count += settings[i].check(n, &out[count]);
+        if (settings[i].check(n, &out[count])) {
+            count++;
+        }
     }
     return count;
 }

@@ -231,7 +231,9 @@ static int line_format(struct dump *d, raft_index index)
         time_print(&d->line, entry.time_ms);
         bool is_known = entry_text_print(&d->line, &entry);
 
-        d->unreadable += !is_known;
+        if (!is_known) {
+            d->unreadable++;
+        }
     } else if (rc == KV_EDAMAGED || rc == KV_EFORMAT) {
         /* The entries after it may be intact. */
         buf_printf(&d->line, "%" PRIu64 " - - %s", index,

@@ -20,6 +20,7 @@ enum {
     SYNCS = 3,
     SYNC_SLOW_US = 50 * 1000,
     DISK_FULL_PERCENT = 80,
+    LINE_BYTES = 128, /* For a line that contains only numbers and fixed text. */
     PATH_BYTES = CONFIG_PATH_BYTES + 32,
 };
 
@@ -38,16 +39,17 @@ static bool is_locked(const char *dir)
 {
     struct flock all = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     char path[PATH_BYTES];
-    bool is;
+    bool is_held;
     int fd;
 
     snprintf(path, sizeof path, "%s/LOCK", dir);
     fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    is = fd >= 0 && fcntl(fd, F_OFD_GETLK, &all) == 0 && all.l_type != F_UNLCK;
-    if (fd >= 0) {
-        (void)close(fd);
+    if (fd < 0) {
+        return false;
     }
-    return is;
+    is_held = fcntl(fd, F_OFD_GETLK, &all) == 0 && all.l_type != F_UNLCK;
+    (void)close(fd);
+    return is_held;
 }
 
 /* Opens an unnamed temporary file in `dir`. Returns -1 and sets errno on failure. */
@@ -66,29 +68,42 @@ static int scratch_open(const char *dir)
     return fd;
 }
 
+/* Writes and syncs the first block of a file. Returns 0 or an errno. */
+static int block_sync(int fd)
+{
+    static const uint8_t block[4096];
+
+    errno = ENOSPC; /* A short write does not set errno. */
+    if (pwrite(fd, block, sizeof block, 0) != (ssize_t)sizeof block) {
+        return errno;
+    }
+    if (fdatasync(fd) != 0) {
+        return errno;
+    }
+    return 0;
+}
+
 /* Raises *out_us to the duration of the slowest fsync. Returns 0 or an errno. */
 static int syncs_time(const char *dir, uint32_t *out_us)
 {
-    static const uint8_t block[4096];
     int fd = scratch_open(dir);
-    int error = fd < 0 ? errno : 0;
+    int error;
 
+    if (fd < 0) {
+        return errno;
+    }
     /* The first write allocates the block, so it is not timed. */
-    for (int i = 0; error == 0 && i <= SYNCS; i++) {
+    error = block_sync(fd);
+    for (int i = 0; error == 0 && i < SYNCS; i++) {
         uint64_t begin = now_us();
 
-        errno = ENOSPC; /* A short write does not set errno. */
-        if (pwrite(fd, block, sizeof block, 0) != (ssize_t)sizeof block ||
-            fdatasync(fd) != 0) {
-            error = errno;
-        } else if (i > 0) {
+        error = block_sync(fd);
+        if (error == 0) {
             *out_us = KV_MAX(*out_us,
                              (uint32_t)KV_MIN(now_us() - begin, (uint64_t)UINT32_MAX));
         }
     }
-    if (fd >= 0) {
-        (void)close(fd);
-    }
+    (void)close(fd);
     return error;
 }
 
@@ -131,12 +146,16 @@ void preflight_probe(const struct config *c, struct preflight *out)
     static const char *const parts[] = {"log", "state", "state/data.mdb", "LOCK"};
     char path[PATH_BYTES];
     struct stat st;
-    bool is_missing = lstat(c->data_dir, &st) != 0 && errno == ENOENT;
+    const char *dir = c->data_dir;
 
-    snprintf(path, sizeof path, "%s", c->data_dir);
-    *out = (struct preflight){.is_new = true,
-                              .failed = is_missing ? "create" : "write to"};
-    snprintf(out->dir, sizeof out->dir, "%s", is_missing ? dirname(path) : c->data_dir);
+    *out = (struct preflight){.is_new = true, .failed = "write to"};
+    /* A missing directory would be created, so its parent is probed instead. */
+    if (lstat(c->data_dir, &st) != 0 && errno == ENOENT) {
+        snprintf(path, sizeof path, "%s", c->data_dir);
+        dir = dirname(path);
+        out->failed = "create";
+    }
+    snprintf(out->dir, sizeof out->dir, "%s", dir);
     out->level = preflight_level_read(c->data_dir);
     out->is_in_use = is_locked(c->data_dir);
     for (size_t i = 0; out->error == 0 && i < KV_ARRAY_COUNT(parts); i++) {
@@ -167,20 +186,34 @@ static void line_print(FILE *to, const char *mark, const char *format, ...)
     fprintf(to, "%-2s %s\n", mark, shown);
 }
 
+/* Prints the marker "ok" and `text`, or "!", `text` and `warning` if that is not
+ * NULL. */
+static void result_print(FILE *to, const char *text, const char *warning)
+{
+    if (warning == NULL) {
+        line_print(to, "ok", "%s", text);
+    } else {
+        line_print(to, "!", "%s; %s", text, warning);
+    }
+}
+
 static void disk_print(const struct preflight *p, FILE *to)
 {
     const struct diag *m = &p->machine;
     bool is_full = m->disk_free_bytes < m->disk_bytes / 100 * (100 - DISK_FULL_PERCENT);
     bool is_slow = p->sync_us > SYNC_SLOW_US;
+    char text[LINE_BYTES];
 
-    line_print(to, is_full ? "!" : "ok", "disk: %.1f of %.1f GB free%s",
-               (double)m->disk_free_bytes / 1e9, (double)m->disk_bytes / 1e9,
-               is_full ? "; writes are rejected when the disk is full" : "");
+    snprintf(text, sizeof text, "disk: %.1f of %.1f GB free",
+             (double)m->disk_free_bytes / 1e9, (double)m->disk_bytes / 1e9);
+    result_print(to, text,
+                 is_full ? "writes are rejected when the disk is full" : NULL);
     if (p->error == 0) {
-        line_print(
-            to, is_slow ? "!" : "ok", "disk: the slowest of %d fsyncs took %.1f ms%s",
-            SYNCS, p->sync_us / 1e3,
-            is_slow ? "; every write waits for an fsync, so use a faster disk" : "");
+        snprintf(text, sizeof text, "disk: the slowest of %d fsyncs took %.1f ms",
+                 SYNCS, p->sync_us / 1e3);
+        result_print(to, text,
+                     is_slow ? "every write waits for an fsync, so use a faster disk"
+                             : NULL);
     }
 }
 
@@ -207,6 +240,7 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
             c->data_dir, p->level, LEVEL_NEWEST);
         return false;
     }
+    /* Only a new node is refused a network disk; an existing one gets a warning. */
     if (is_remote && p->is_new && !c->network_disk) {
         line_print(
             to, "NO",
@@ -257,21 +291,62 @@ static const char *conclusion(const struct preflight *p, bool is_usable,
         return "A node is running on this data directory; this node can start after it "
                "stops.\n";
     }
-    return stored == VERDICT_REBUILD
-               ? "This node needs other replicas to rebuild its state.\n"
-               : "This node can start.\n";
+    if (stored == VERDICT_REBUILD) {
+        return "This node needs other replicas to rebuild its state.\n";
+    }
+    return "This node can start.\n";
 }
 
 static void memory_print(const struct node_config *c, FILE *to)
 {
     const char *remedy = diag_memory_remedy(c->memory_limit_bytes, c->memory_bytes_max);
+    char text[LINE_BYTES];
 
-    if (c->memory_limit_bytes != 0) {
-        line_print(to, remedy != NULL ? "!" : "ok",
-                   "memory: a limit of %llu MiB, and a budget of %zu MiB%s%s",
-                   (unsigned long long)(c->memory_limit_bytes >> 20),
-                   c->memory_bytes_max >> 20, remedy != NULL ? "; " : "",
-                   remedy != NULL ? remedy : "");
+    if (c->memory_limit_bytes == 0) {
+        return;
+    }
+    snprintf(text, sizeof text, "memory: a limit of %llu MiB, and a budget of %zu MiB",
+             (unsigned long long)(c->memory_limit_bytes >> 20),
+             c->memory_bytes_max >> 20);
+    result_print(to, text, remedy);
+}
+
+static void settings_print(const struct config *c, FILE *to)
+{
+    if (c->insecure) {
+        line_print(to, "!",
+                   "settings: node %u, insecure: anyone who can connect may read and "
+                   "write all data",
+                   c->node.id);
+    } else if (c->tls_dir[0] != '\0') {
+        line_print(to, "ok", "settings: node %u, certificates loaded", c->node.id);
+    } else {
+        line_print(to, "ok", "settings: node %u, listening on loopback only",
+                   c->node.id);
+    }
+}
+
+static void files_print(const struct config *c, const struct preflight *p, FILE *to)
+{
+    if (p->files_short != 0) {
+        line_print(to, "!",
+                   "open files: enough for %u clients only; raise the limit with "
+                   "ulimit -n or LimitNOFILE",
+                   c->node.max_connections);
+    } else {
+        line_print(to, "ok", "open files: enough for %u clients",
+                   c->node.max_connections);
+    }
+}
+
+static void clock_print(const struct preflight *p, FILE *to)
+{
+    if (p->machine.is_clock_unsynced) {
+        line_print(to, "!",
+                   "clock: not synchronized; certificates and backups depend on it, so "
+                   "run chrony or systemd-timesyncd");
+    } else {
+        line_print(to, "ok", "clock: synchronized");
     }
 }
 
@@ -281,11 +356,7 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
     enum verdict stored;
     bool is_usable;
 
-    line_print(to, c->insecure ? "!" : "ok", "settings: node %u, %s", c->node.id,
-               c->insecure
-                   ? "insecure: anyone who can connect may read and write all data"
-               : c->tls_dir[0] != '\0' ? "certificates loaded"
-                                       : "listening on loopback only");
+    settings_print(c, to);
     is_usable = dir_print(c, p, to);
     stored = stored_print(c, p, to);
     is_usable = is_usable && stored < VERDICT_RESTORE;
@@ -294,18 +365,9 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
                address_print(c->peer.host, c->peer.port, peer),
                address_print(c->http.host, c->http.port, http),
                p->is_in_use ? ", not checked while a node is running" : "");
-    line_print(to, p->files_short != 0 ? "!" : "ok",
-               "open files: enough for %u clients%s", c->node.max_connections,
-               p->files_short != 0
-                   ? " only; raise the limit with ulimit -n or LimitNOFILE"
-                   : "");
+    files_print(c, p, to);
     memory_print(&c->node, to);
-    line_print(
-        to, p->machine.is_clock_unsynced ? "!" : "ok", "clock: %s",
-        p->machine.is_clock_unsynced
-            ? "not synchronized; certificates and backups depend on it, so run chrony "
-              "or systemd-timesyncd"
-            : "synchronized");
+    clock_print(p, to);
     fputs(conclusion(p, is_usable, stored), to);
     return is_usable;
 }

@@ -10,6 +10,17 @@ enum {
     SETTLE_MS = 3000, /* Time for an indirect link to come up. */
 };
 
+static const char *silence_cause(const struct node *n, uint32_t id,
+                                 enum reach_state state)
+{
+    const char *trouble = peers_trouble(n, id);
+
+    if (state == REACH_DOWN) {
+        return "its port refuses connections";
+    }
+    return trouble[0] != '\0' ? trouble : "it is stopped, or the network is cut";
+}
+
 static void changes_log(struct reach_log *log, struct node *n,
                         const struct diag_report *r)
 {
@@ -30,11 +41,7 @@ static void changes_log(struct reach_log *log, struct node *n,
         if (state != REACH_UP && (state > log->states[i] || id != log->ids[i])) {
             node_log(n, LOG_WARN,
                      "peer=%u node=%u is=%s why=\"%s\" next=\"kvctl check\"", id,
-                     n->config.id, reach_word(state),
-                     state == REACH_DOWN ? "its port refuses connections"
-                     : peers_trouble(n, id)[0] != '\0'
-                         ? peers_trouble(n, id)
-                         : "it is stopped, or the network is cut");
+                     n->config.id, reach_word(state), silence_cause(n, id, state));
         }
         /* A firewall that limits its refusals would make the two states alternate. */
         if (state == REACH_UP || state > log->states[i] || id != log->ids[i]) {
@@ -46,12 +53,14 @@ static void changes_log(struct reach_log *log, struct node *n,
         return;
     }
     log->is_minority = reach.is_minority;
-    node_log(n, reach.is_minority ? LOG_WARN : LOG_INFO, "node=%u minority=%s",
-             n->config.id,
-             reach.is_minority
-                 ? "yes why=\"this node is cut off, or the others are stopped\" "
-                   "next=\"check the network, then run kvctl status\""
-                 : "no");
+    if (reach.is_minority) {
+        node_log(n, LOG_WARN,
+                 "node=%u minority=yes why=\"this node is cut off, or the others are "
+                 "stopped\" next=\"check the network, then run kvctl status\"",
+                 n->config.id);
+    } else {
+        node_log(n, LOG_INFO, "node=%u minority=no", n->config.id);
+    }
 }
 
 void reach_log_update(struct reach_log *log, struct node *n)

@@ -26,7 +26,9 @@ static struct diag_resource group_ids_of(const struct map *m)
     uint32_t last = map_last_group(m), present = 0;
 
     for (uint32_t i = 0; i < m->groups_count; i++) {
-        present += m->groups[i].id != MAP_GROUP_META;
+        if (m->groups[i].id != MAP_GROUP_META) {
+            present++;
+        }
     }
     return share_of("group_ids", last - present, KV_GROUPS_MAX - 1 - present);
 }

@@ -21,7 +21,9 @@ bool service_open(struct service *s, const char *name)
         return false;
     }
     memcpy(s->address.sun_path, name, len);
-    s->address.sun_path[0] = name[0] == '@' ? '\0' : '/';
+    if (name[0] == '@') { /* An abstract socket; see unix(7). */
+        s->address.sun_path[0] = '\0';
+    }
     s->address_len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
     s->fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     s->is_open = s->fd >= 0;
@@ -38,8 +40,10 @@ void service_close(struct service *s)
 
 static bool notify(const struct service *s, const char *text)
 {
-    return s->is_open &&
-           sendto(s->fd, text, strlen(text), MSG_NOSIGNAL,
+    if (!s->is_open) {
+        return false;
+    }
+    return sendto(s->fd, text, strlen(text), MSG_NOSIGNAL,
                   (const struct sockaddr *)&s->address, s->address_len) >= 0;
 }
 
@@ -55,7 +59,10 @@ void service_ready(struct service *s, const char *status)
     }
     snprintf(text, sizeof text, "%sSTATUS=%s\n", s->told[0] == '\0' ? "READY=1\n" : "",
              line);
-    if (strcmp(line, s->told) != 0 && notify(s, text)) {
+    if (strcmp(line, s->told) == 0) {
+        return;
+    }
+    if (notify(s, text)) {
         memcpy(s->told, line, sizeof line);
     }
 }

@@ -29,9 +29,11 @@ int audit_new(struct node *n, struct audit **out)
         return KV_ENOMEM;
     }
     a->node = n;
-    a->replayed = n->store->ops->log_load(n->store, NODE_META_GROUP, &log) == 0
-                      ? log.last.pos.index
-                      : UINT64_MAX;
+    if (n->store->ops->log_load(n->store, NODE_META_GROUP, &log) == 0) {
+        a->replayed = log.last.pos.index;
+    } else {
+        a->replayed = UINT64_MAX;
+    }
     buf_init(&a->line, AUDIT_LINE_BYTES_MAX - AUDIT_FRAME_BYTES);
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
         buf_init(&a->queues[chain], AUDIT_QUEUE_BYTES_MAX);
@@ -41,8 +43,11 @@ int audit_new(struct node *n, struct audit **out)
     a->writer.directory = a->durable.directory = n->identity.incarnation;
     a->writer.file_bytes = n->config.audit_file_bytes;
     a->seal_ms = n->now_ms + n->config.audit_seal_ms;
-    a->has_decoder = rpc_decoder_init(&a->decoder) == 0;
-    return a->has_decoder ? 0 : KV_ENOMEM;
+    if (rpc_decoder_init(&a->decoder) != 0) {
+        return KV_ENOMEM;
+    }
+    a->has_decoder = true;
+    return 0;
 }
 
 void audit_free(struct audit *a)
@@ -133,7 +138,7 @@ void audit_count(struct audit *a, enum audit_tally_kind kind)
     struct audit_tally *t = &a->tallies[kind];
     struct kv_bytes fields = buf_bytes(&a->line);
     uint64_t hash;
-    uint8_t *copy;
+    uint8_t *copy = NULL;
 
     if (a->line.error != 0) {
         audit_lose(a, AUDIT_USE);
@@ -146,9 +151,12 @@ void audit_count(struct audit *a, enum audit_tally_kind kind)
             return;
         }
     }
-    t->end_ms =
-        t->count + t->others == 0 ? a->node->now_ms + AUDIT_TALLY_MS : t->end_ms;
-    copy = t->count < AUDIT_TALLY_MAX ? kv_mem_zalloc(fields.len) : NULL;
+    if (t->count + t->others == 0) { /* The first line begins the minute. */
+        t->end_ms = a->node->now_ms + AUDIT_TALLY_MS;
+    }
+    if (t->count < AUDIT_TALLY_MAX) {
+        copy = kv_mem_zalloc(fields.len);
+    }
     if (copy == NULL) {
         t->others++;
         return;
@@ -201,7 +209,10 @@ static bool is_stopping(const struct audit *a)
 
 static uint64_t tally_due_ms(const struct audit *a, const struct audit_tally *t)
 {
-    return t->count + t->others == 0 ? UINT64_MAX : is_stopping(a) ? 0 : t->end_ms;
+    if (t->count + t->others == 0) {
+        return UINT64_MAX;
+    }
+    return is_stopping(a) ? 0 : t->end_ms;
 }
 
 /* ---- writing ---- */
@@ -219,7 +230,10 @@ static uint64_t write_due_ms(const struct audit *a)
     if (bytes + a->dropped[AUDIT_USE] + a->dropped[AUDIT_ADMIN] > 0) {
         return is_stopping(a) ? 0 : a->write_ms;
     }
-    return a->error != 0 && !is_stopping(a) ? a->write_ms + AUDIT_RETRY_MS : UINT64_MAX;
+    if (a->error != 0 && !is_stopping(a)) {
+        return a->write_ms + AUDIT_RETRY_MS;
+    }
+    return UINT64_MAX;
 }
 
 static void write_begin(struct audit *a)
@@ -284,7 +298,11 @@ static uint64_t seal_due_ms(const struct audit *a)
          a->durable.heads[AUDIT_ADMIN].n == a->sealed.heads[AUDIT_ADMIN].n)) {
         return UINT64_MAX;
     }
-    return !is_stopping(a) ? a->seal_ms : a->is_writing ? UINT64_MAX : 0;
+    if (!is_stopping(a)) {
+        return a->seal_ms;
+    }
+    /* A stopping node seals at once, but first lets a write complete. */
+    return a->is_writing ? UINT64_MAX : 0;
 }
 
 static void seal_done(struct node *n, void *owner, const struct rpc_reply *reply)
@@ -304,20 +322,20 @@ static void seal_begin(struct audit *a)
 {
     struct node *n = a->node;
     uint8_t seal[AUDIT_SEAL_BYTES];
+    uint64_t timeout_ms = node_timeout_ms(n, 2 * AUDIT_STOP_MS, 3);
     struct rpc_request q;
 
     a->asked = a->durable;
     a->is_sealing = true;
-    a->stop_seals += is_stopping(a);
+    if (is_stopping(a)) {
+        a->stop_seals++;
+        timeout_ms = AUDIT_STOP_MS;
+    }
     a->seal_ms = n->now_ms + n->config.audit_seal_ms;
     audit_seal_encode(&a->asked, seal);
     rpc_request_init(&q, RPC_AUDIT_SEAL, 0);
     q.value = kv_bytes(seal, sizeof seal);
-    subrequest_group(n, NODE_META_GROUP, &q,
-                     n->now_ms + (is_stopping(a)
-                                      ? AUDIT_STOP_MS
-                                      : node_timeout_ms(n, 2 * AUDIT_STOP_MS, 3)),
-                     seal_done, a);
+    subrequest_group(n, NODE_META_GROUP, &q, n->now_ms + timeout_ms, seal_done, a);
 }
 
 /* ---- timers ---- */
@@ -326,7 +344,9 @@ void audit_tick(struct audit *a)
 {
     uint64_t now_ms = a->node->now_ms;
 
-    a->stop_ms = a->stop_ms == 0 && is_stopping(a) ? now_ms : a->stop_ms;
+    if (a->stop_ms == 0 && is_stopping(a)) {
+        a->stop_ms = now_ms;
+    }
     for (int kind = 0; kind < TALLY_KINDS; kind++) {
         if (now_ms >= tally_due_ms(a, &a->tallies[kind])) {
             tally_flush(a, (enum audit_tally_kind)kind);
@@ -352,11 +372,16 @@ uint64_t audit_deadline_ms(const struct audit *a)
 
 bool audit_is_drained(const struct node *n)
 {
-    const struct audit *a = n->auth != NULL ? n->auth->audit : NULL;
+    const struct audit *a;
 
-    return a == NULL ||
-           (a->stop_ms != 0 && n->now_ms >= a->stop_ms + AUDIT_STOP_MS_MAX) ||
-           (!a->is_writing && !a->is_sealing && audit_deadline_ms(a) == UINT64_MAX);
+    if (n->auth == NULL || n->auth->audit == NULL) {
+        return true;
+    }
+    a = n->auth->audit;
+    if (a->stop_ms != 0 && n->now_ms >= a->stop_ms + AUDIT_STOP_MS_MAX) {
+        return true;
+    }
+    return !a->is_writing && !a->is_sealing && audit_deadline_ms(a) == UINT64_MAX;
 }
 
 /* ---- logins ---- */

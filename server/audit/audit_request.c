@@ -83,6 +83,18 @@ static void refusal_count(struct audit *a, const struct audit_who *who, const ch
 
 /* ---- when a request is authorized ---- */
 
+static bool who_copy(struct arena *arena, const struct audit_who *who,
+                     struct audit_who *out)
+{
+    if (arena_copy(arena, who->name, &out->name) != 0) {
+        return false;
+    }
+    if (arena_copy(arena, who->person, &out->person) != 0) {
+        return false;
+    }
+    return arena_copy(arena, who->from, &out->from) == 0;
+}
+
 static bool note_make(struct note_builder *x)
 {
     struct request *req = x->req;
@@ -94,12 +106,12 @@ static bool note_make(struct note_builder *x)
     }
     who = audit_who_of(req->principal);
     note = arena_alloc(&req->arena, sizeof *note);
-    if (note != NULL) {
-        *note = (struct audit_note){.chain = AUDIT_USE, .items_end = &note->items};
+    if (note == NULL) {
+        x->is_lost = true;
+        return false;
     }
-    if (note == NULL || arena_copy(&req->arena, who.name, &note->who.name) != 0 ||
-        arena_copy(&req->arena, who.person, &note->who.person) != 0 ||
-        arena_copy(&req->arena, who.from, &note->who.from) != 0) {
+    *note = (struct audit_note){.chain = AUDIT_USE, .items_end = &note->items};
+    if (!who_copy(&req->arena, &who, &note->who)) {
         x->is_lost = true;
         return false;
     }
@@ -110,23 +122,32 @@ static bool note_make(struct note_builder *x)
 /* The bytes that `item` points to must live as long as the request's arena. */
 static void item_add(struct note_builder *x, struct audit_item item)
 {
-    struct audit_item *kept =
-        note_make(x) ? arena_alloc(&x->req->arena, sizeof *kept) : NULL;
+    struct audit_item *kept;
 
-    x->is_lost |= kept == NULL;
-    if (kept != NULL) {
-        *kept = item;
-        *x->req->note->items_end = kept;
-        x->req->note->items_end = &kept->next;
+    if (!note_make(x)) {
+        return;
     }
+    kept = arena_alloc(&x->req->arena, sizeof *kept);
+    if (kept == NULL) {
+        x->is_lost = true;
+        return;
+    }
+    *kept = item;
+    *x->req->note->items_end = kept;
+    x->req->note->items_end = &kept->next;
 }
 
 static void item_consider(struct note_builder *x, struct audit_item item)
 {
+    uint32_t actions;
+
     item.has_key = true;
-    if (item.has_end ? (user_actions_within(x->permissions, item.key, item.end) &
-                        USER_AUDIT) != 0
-                     : is_audited(x->permissions, item.key)) {
+    if (item.has_end) {
+        actions = user_actions_within(x->permissions, item.key, item.end);
+    } else {
+        actions = user_actions_on(x->permissions, item.key);
+    }
+    if ((actions & USER_AUDIT) != 0) {
         item_add(x, item);
     }
 }
@@ -185,6 +206,12 @@ static void keys_consider(struct note_builder *x)
     }
 }
 
+/* Returns the argument for "%.*s", which must not be NULL even if the length is 0. */
+static const char *chars_of(struct kv_bytes text)
+{
+    return text.len > 0 ? (const char *)text.data : "";
+}
+
 /* Describes the parameters, except for user rows and join secrets. */
 static void admin_describe(const struct request *req, char out[WHAT_BYTES])
 {
@@ -195,6 +222,7 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
 
     out[0] = '\0';
     if (q->method == RPC_USER_SET || q->method == RPC_USER_LIST) {
+        /* Only the name of an existing user is logged, not any bytes that were sent. */
         if (users_find(&req->node->auth->users, q->key) != NULL) {
             (void)snprintf(out, WHAT_BYTES, "%.*s%s", (int)q->key.len,
                            (const char *)q->key.data,
@@ -210,15 +238,13 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
         (void)snprintf(out, WHAT_BYTES, "replicas %u w %u%s", q->count, q->w, dry);
     } else if (q->method == RPC_CLUSTER_SET_GROUPS) {
         (void)snprintf(out, WHAT_BYTES, "groups %.*s%s%s",
-                       (int)KV_MIN(more.len, (size_t)GROUP_IDS_BYTES),
-                       more.len > 0 ? (const char *)more.data : "",
+                       (int)KV_MIN(more.len, (size_t)GROUP_IDS_BYTES), chars_of(more),
                        more.len > GROUP_IDS_BYTES ? "..." : "", dry);
     } else if (q->method == RPC_CLUSTER_CANCEL_GROUPS) {
         (void)snprintf(out, WHAT_BYTES, "resharding job%s", dry);
     } else if (q->method == RPC_CLUSTER_NOTE) {
         (void)snprintf(out, WHAT_BYTES, "%.*s %llu%s",
-                       (int)KV_MIN(q->value.len, (size_t)16),
-                       q->value.len > 0 ? (const char *)q->value.data : "",
+                       (int)KV_MIN(q->value.len, (size_t)16), chars_of(q->value),
                        (unsigned long long)q->token, dry);
     } else if (q->method == RPC_CLUSTER_CLOSE || q->method == RPC_CLUSTER_OPEN) {
         (void)snprintf(out, WHAT_BYTES, "restore %016llx%s",
@@ -233,8 +259,7 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
         (void)snprintf(out, WHAT_BYTES, "%u ms%s", q->count, dry);
     } else {
         (void)snprintf(out, WHAT_BYTES, "node %u%s%s%.*s", q->node, dry,
-                       more.len > 0 ? " " : "", (int)more.len,
-                       more.len > 0 ? (const char *)more.data : "");
+                       more.len > 0 ? " " : "", (int)more.len, chars_of(more));
     }
 }
 
@@ -265,7 +290,9 @@ void audit_request(struct request *req, int code, struct kv_bytes denied)
 
         /* A continuous backup dumps filters for each point, which must not displace the
          * records of the admin chain. */
-        chain = q->method == RPC_BF_DUMP ? AUDIT_USE : admin_chain(req->principal);
+        if (q->method != RPC_BF_DUMP) {
+            chain = admin_chain(req->principal);
+        }
         if (what != NULL) {
             admin_describe(req, what);
         }
@@ -363,7 +390,10 @@ static void report_log(struct unit *u, struct kv_bytes report)
             key_log(u, command, record.key);
         }
     }
-    audit_lose_lines(u->audit, AUDIT_USE, (uint64_t)lost + (report.len > 0 ? 1 : 0));
+    audit_lose_lines(u->audit, AUDIT_USE, lost);
+    if (report.len > 0) { /* The rest of the report could not be decoded. */
+        audit_lose(u->audit, AUDIT_USE);
+    }
 }
 
 /* Logs the keys that a command names. */
@@ -378,10 +408,12 @@ static void command_log(const struct unit *u, struct resp_args a)
     }
     keys = eval_command_keys(c, a);
     if (u->code == KV_EDENIED) {
-        refusal_count(u->audit, u->who, c->name,
-                      keys.first < keys.end ? key_of(u, a.v[keys.first], scratch)
-                                            : kv_bytes(NULL, 0),
-                      u->code);
+        struct kv_bytes first = {0};
+
+        if (keys.first < keys.end) {
+            first = key_of(u, a.v[keys.first], scratch);
+        }
+        refusal_count(u->audit, u->who, c->name, first, u->code);
         return;
     }
     if (eval_command_walks(c)) {
@@ -409,10 +441,15 @@ static int answer_code(struct kv_bytes *io, struct resp_args a, bool is_multi)
     const struct eval_command *c = eval_command_unwrap(&a);
     struct kv_bytes first = *io;
     struct resp_item item = {0};
-    bool is_there = resp_next(&first, &item) && resp_skip(io);
 
-    if (!is_there || item.type != '-') {
-        return is_there && !(is_multi && item.type == '_') ? 0 : KV_EAGAIN;
+    if (!resp_next(&first, &item)) {
+        return KV_EAGAIN;
+    }
+    if (!resp_skip(io)) {
+        return KV_EAGAIN;
+    }
+    if (item.type != '-') {
+        return is_multi && item.type == '_' ? KV_EAGAIN : 0;
     }
     /* A script can write and then return any error text. */
     if ((c != NULL && (c->flags & CMD_SCRIPT) != 0) ||
@@ -436,11 +473,17 @@ static void commands_log(struct unit *u, struct kv_bytes commands,
     int rc = 0;
 
     arena_init(&scratch, 4096, 0);
-    while (commands.len > 0 && (rc = resp_split(&commands, &scratch, &a)) == 0) {
+    while (commands.len > 0) {
+        rc = resp_split(&commands, &scratch, &a);
+        if (rc != 0) {
+            break;
+        }
         if (!in_multi) { /* The commands after kvd.exec share its reply. */
             in_multi = a.count > 0 && resp_is(a.v[0], "kvd.exec");
-            u->code =
-                reply->error != 0 ? reply->error : answer_code(&answers, a, in_multi);
+            u->code = reply->error;
+            if (u->code == 0) {
+                u->code = answer_code(&answers, a, in_multi);
+            }
         }
         if (u->code != KV_EAGAIN) {
             command_log(u, a);
@@ -464,7 +507,9 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
     }
     (void)user_by_name(req->rpc.options.by, &u.permissions);
     u.db = head.db;
-    u.rev = reply->error == 0 ? reply->at.rev : 0;
+    if (reply->error == 0) {
+        u.rev = reply->at.rev;
+    }
     if (reply->error == 0 && reply->at.audit.len > 0) {
         report_log(&u, reply->at.audit);
     } else {
@@ -515,13 +560,14 @@ void audit_command(const struct principal *g, const struct eval_command *command
     who = audit_who_of(g);
     if (code != 0) {
         refusal_count(g->auth->audit, &who, did, name, code);
-    } else if (action == USER_ADMIN || (principal_permissions(g, &permissions) &&
-                                        is_audited(permissions, name))) {
+    } else if (action == USER_ADMIN) {
         b = audit_begin(g->auth->audit, &who, did);
-        audit_put_string(b, action == USER_ADMIN ? "what" : "key", name);
+        audit_put_string(b, "what", name);
         audit_put_outcome(b, 0);
-        audit_queue(g->auth->audit, action == USER_ADMIN ? admin_chain(g) : AUDIT_USE,
-                    (struct audit_record){0});
+        audit_queue(g->auth->audit, admin_chain(g), (struct audit_record){0});
+    } else if (principal_permissions(g, &permissions) &&
+               is_audited(permissions, name)) {
+        key_log(&(struct unit){.audit = g->auth->audit, .who = &who}, did, name);
     }
 }
 
@@ -530,10 +576,14 @@ void audit_subscription(const struct principal *g, const struct eval_command *co
 {
     struct audit_who who;
     struct unit u = {.who = &who};
+    bool is_logged;
 
-    if (g != NULL && principal_permissions(g, &u.permissions) &&
-        (is_prefix ? has_audited(u.permissions, key)
-                   : is_audited(u.permissions, key))) {
+    if (g == NULL || !principal_permissions(g, &u.permissions)) {
+        return;
+    }
+    is_logged =
+        is_prefix ? has_audited(u.permissions, key) : is_audited(u.permissions, key);
+    if (is_logged) {
         who = audit_who_of(g);
         u.audit = g->auth->audit;
         key_log(&u, command->name, name);

@@ -75,7 +75,9 @@ static uint32_t actions_at(struct kv_bytes permissions, struct kv_bytes prefix)
     uint32_t actions = 0;
 
     while (user_permission_next(&permissions, &permission)) {
-        actions |= kv_bytes_equal(permission.prefix, prefix) ? permission.actions : 0;
+        if (kv_bytes_equal(permission.prefix, prefix)) {
+            actions |= permission.actions;
+        }
     }
     return actions;
 }
@@ -138,10 +140,11 @@ static void secrets_put(struct printer *t, const struct user *old,
             verb_put(t,
                      s->kind == USER_SECRET_GENERATED ? "secret" : "secret --password");
         } else if (was->until_ms != s->until_ms) {
-            verb_put(t, s->until_ms != 0 &&
-                                (was->until_ms == 0 || s->until_ms < was->until_ms)
-                            ? "an old secret ends sooner"
-                            : "an old secret ends later");
+            bool is_sooner =
+                s->until_ms != 0 && (was->until_ms == 0 || s->until_ms < was->until_ms);
+
+            verb_put(t, is_sooner ? "an old secret ends sooner"
+                                  : "an old secret ends later");
         }
     }
     for (uint32_t i = 0; i < old->secrets_count; i++) {
@@ -182,10 +185,13 @@ static void change_put(struct printer *t, const struct apply_user *u)
     t->verb = "revoke";
     difference_put(t, &old, &now);
     if (!is_added && now.certificates_from_ms != old.certificates_from_ms) {
-        verb_put(t, now.certificates_from_ms == USER_NEVER ? "no certificate counts"
-                    : now.certificates_from_ms > old.certificates_from_ms
-                        ? "cut"
-                        : "more certificates count");
+        if (now.certificates_from_ms == USER_NEVER) {
+            verb_put(t, "no certificate counts");
+        } else if (now.certificates_from_ms > old.certificates_from_ms) {
+            verb_put(t, "cut");
+        } else {
+            verb_put(t, "more certificates count");
+        }
     }
     secrets_put(t, &old, &now);
     limit_put(t, "--connections", old.connections_max, now.connections_max, "");

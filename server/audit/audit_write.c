@@ -70,31 +70,41 @@ static int tail_take(struct writing *x, struct store_tail tail)
     char name[AUDIT_NAME_BYTES];
     int rc = x->s->ops->audit_tail(x->s, audit_file_name(x->chain, x->end.file, name),
                                    &tail);
-    const uint8_t *last = rc == 0 ? memrchr(tail.data, '\n', tail.len) : NULL;
-    size_t whole = last == NULL ? 0 : (size_t)(last - tail.data) + 1;
+    const uint8_t *last;
+    size_t whole;
 
     if (rc != 0) {
         return rc;
     }
+    last = memrchr(tail.data, '\n', tail.len);
+    whole = last == NULL ? 0 : (size_t)(last - tail.data) + 1;
     x->end.bytes = tail.file_bytes - (tail.len - whole);
     if (whole < tail.len || whole == 0) {
         rc = file_cut(x, x->end.file, x->end.bytes);
-        x->state->torn_bytes += rc == 0 ? tail.len - whole : 0;
+        if (rc != 0) {
+            return rc;
+        }
+        x->state->torn_bytes += tail.len - whole;
     }
     head_find(&x->end, tail.data, whole);
-    return rc == 0 && whole == 0 ? KV_EAGAIN : rc;
+    return whole == 0 ? KV_EAGAIN : 0;
 }
 
 static int end_find(struct writing *x)
 {
     struct store_tail tail = {.data = kv_mem_zalloc(TAIL_BYTES), .len = TAIL_BYTES};
-    int rc = tail.data == NULL ? KV_ENOMEM : KV_EAGAIN;
+    int rc;
 
-    while (rc == KV_EAGAIN) {
+    if (tail.data == NULL) {
+        return KV_ENOMEM;
+    }
+    do {
         x->end = (struct audit_end){0};
         rc = x->s->ops->audit_list(x->s, file_found, x);
-        rc = rc != 0 || x->end.file == 0 ? rc : tail_take(x, tail);
-    }
+        if (rc == 0 && x->end.file != 0) {
+            rc = tail_take(x, tail);
+        }
+    } while (rc == KV_EAGAIN);
     kv_mem_free(tail.data);
     if (rc == 0) {
         oldest_remove(x);
@@ -177,7 +187,9 @@ static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
         if (is_logged(&r, &x->end)) {
             continue;
         }
-        x->end.users_rev = r.users_rev != 0 ? r.users_rev : x->end.users_rev;
+        if (r.users_rev != 0) {
+            x->end.users_rev = r.users_rev;
+        }
         mark = line_begin(x, r.wall_ms);
         buf_append_bytes(&x->piece, fields);
         line_end(x, mark);
@@ -193,7 +205,6 @@ static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
     struct kv_bytes rest = *io;
     char name[AUDIT_NAME_BYTES];
     uint64_t count;
-    int rc = 0;
 
     x->end = state->end;
     if (is_full || x->end.file == 0 || x->end.bytes >= x->w->file_bytes) {
@@ -202,11 +213,13 @@ static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
     }
     count = piece_make(x, &rest);
     if (count + state->untold + state->torn_bytes > 0) {
-        rc = x->piece.error != 0
-                 ? x->piece.error
-                 : x->s->ops->audit_append(x->s,
-                                           audit_file_name(x->chain, x->end.file, name),
-                                           x->end.bytes, buf_bytes(&x->piece));
+        int rc;
+
+        if (x->piece.error != 0) {
+            return x->piece.error;
+        }
+        rc = x->s->ops->audit_append(x->s, audit_file_name(x->chain, x->end.file, name),
+                                     x->end.bytes, buf_bytes(&x->piece));
         if (rc != 0) {
             return rc;
         }
@@ -219,7 +232,7 @@ static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
         x->w->written += count;
     }
     *io = rest;
-    return rc;
+    return 0;
 }
 
 static void chain_write(struct writing *x)
@@ -227,19 +240,29 @@ static void chain_write(struct writing *x)
     struct audit_chain_state *state = x->state;
     struct kv_bytes rest = buf_bytes(&state->batch), fields;
     struct audit_record r;
-    int rc = state->is_found ? 0 : end_find(x);
+    int rc = 0;
 
+    if (!state->is_found) {
+        rc = end_find(x);
+    }
     while (rc == 0 && rest.len + state->untold + state->torn_bytes > 0) {
         rc = piece_write(x, &rest, false);
         /* Another process changed the file. Preserve it as evidence and start a new
          * one. */
-        rc = rc == KV_ELOST ? piece_write(x, &rest, true) : rc;
+        if (rc == KV_ELOST) {
+            rc = piece_write(x, &rest, true);
+        }
     }
+    /* Records remain only after a failure. A later line reports their number. */
     while (record_next(&rest, &r, &fields)) {
-        state->untold += !is_logged(&r, &state->end);
-        x->w->lost += !is_logged(&r, &state->end);
+        if (!is_logged(&r, &state->end)) {
+            state->untold++;
+            x->w->lost++;
+        }
     }
-    x->w->error = rc != 0 ? rc : x->w->error;
+    if (rc != 0) {
+        x->w->error = rc;
+    }
     buf_close(&state->batch);
 }
 

@@ -40,33 +40,50 @@ static bool is_word(struct kv_bytes text)
     return text.len <= USER_NAME_BYTES_MAX;
 }
 
+/* Returns the prefix to suggest for a permission on `key`: up to its last slash. */
+static struct kv_bytes prefix_suggest(struct kv_bytes key)
+{
+    const uint8_t *slash;
+
+    if (key.len == 0) {
+        return kv_bytes_str("");
+    }
+    slash = memrchr(key.data, '/', key.len);
+    if (slash != NULL) {
+        key.len = (size_t)(slash - key.data) + 1;
+    }
+    return is_word(key) ? key : kv_bytes_str("PREFIX");
+}
+
 static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_bytes key)
 {
     const char *action = user_action_word(lacking);
-    const uint8_t *slash = key.len == 0 ? NULL : memrchr(key.data, '/', key.len);
-    size_t prefix = slash == NULL ? key.len : (size_t)(slash - key.data) + 1;
     char quoted[TEXT_QUOTE_BYTES];
-    struct kv_bytes shown = is_word(key) ? key : kv_bytes_str(text_quote(key, quoted));
-    struct kv_bytes advised = is_word(kv_bytes(key.data, prefix))
-                                  ? kv_bytes(key.data, prefix)
-                                  : kv_bytes_str("PREFIX");
+    struct kv_bytes shown = key, advised = prefix_suggest(key);
 
     *a->denied = key;
-    shown = key.len == 0 ? kv_bytes_str("all keys") : shown;
+    if (key.len == 0) {
+        shown = kv_bytes_str("all keys");
+    } else if (!is_word(key)) {
+        shown = kv_bytes_str(text_quote(key, quoted));
+    }
     return rpc_error_set(
         a->error, KV_EDENIED,
         "user %.*s lacks the %s permission on %.*s; grant it with: kvctl user allow "
         "%.*s %s:%.*s",
         (int)a->name.len, (const char *)a->name.data, action, (int)shown.len,
         (const char *)shown.data, (int)a->name.len, (const char *)a->name.data, action,
-        (int)advised.len, advised.len > 0 ? (const char *)advised.data : "");
+        (int)advised.len, (const char *)advised.data);
 }
 
 static int need_key(const struct acl_check *a, uint32_t actions, struct kv_bytes key)
 {
     uint32_t lacking = actions & ~user_actions_on(a->permissions, key);
 
-    return lacking == 0 ? 0 : refuse_key(a, lacking, key);
+    if (lacking != 0) {
+        return refuse_key(a, lacking, key);
+    }
+    return 0;
 }
 
 /* Advances *io_last to the next prefix, in key order, that permits `action` on part of
@@ -87,8 +104,11 @@ static bool part_next(const struct acl_check *a, uint32_t action, struct kv_byte
             least = permission.prefix;
         }
     }
-    *io_last = least.len > 0 ? least : *io_last;
-    return least.len > 0;
+    if (least.len == 0) {
+        return false;
+    }
+    *io_last = least;
+    return true;
 }
 
 /* Rejects a partly permitted range and lists the permitted prefixes. A filtered result
@@ -108,7 +128,9 @@ static int refuse_part(const struct acl_check *a, uint32_t action,
                                 (const char *)last.data);
     }
     *a->denied = begin;
-    last = last.len > 0 ? last : kv_bytes_str("PREFIX");
+    if (last.len == 0) {
+        last = kv_bytes_str("PREFIX");
+    }
     return rpc_error_set(
         a->error, KV_EDENIED,
         "user %.*s may %s only part of this range%s%s; try: kvctl %s --prefix %.*s",
@@ -125,9 +147,10 @@ static int need_range(const struct acl_check *a, uint32_t actions,
     if (lacking == 0) {
         return 0;
     }
-    return (user_actions_within(a->permissions, begin, end) & action) != 0
-               ? refuse_part(a, action, begin, end)
-               : refuse_key(a, action, begin);
+    if ((user_actions_within(a->permissions, begin, end) & action) != 0) {
+        return refuse_part(a, action, begin, end);
+    }
+    return refuse_key(a, action, begin);
 }
 
 /* ---- methods ---- */
@@ -135,7 +158,10 @@ static int need_range(const struct acl_check *a, uint32_t actions,
 /* A short TTL is equivalent to a delete. */
 static uint32_t put_needs(uint32_t actions, uint64_t ttl_ms)
 {
-    return actions | (ttl_ms != 0 ? USER_DELETE : 0);
+    if (ttl_ms != 0) {
+        actions |= USER_DELETE;
+    }
+    return actions;
 }
 
 /* The end of the lease deletes the key. */
@@ -144,7 +170,10 @@ static int need_lease(const struct acl_check *a, struct kv_bytes key,
 {
     int rc = need_key(a, USER_WRITE | USER_DELETE, key);
 
-    return rc != 0 ? rc : need_key(a, USER_LOCK, lease->lock);
+    if (rc != 0) {
+        return rc;
+    }
+    return need_key(a, USER_LOCK, lease->lock);
 }
 
 static int need_op(const struct acl_check *a, const struct rpc_txn_op *op)
@@ -210,28 +239,35 @@ static int need_lock(const struct acl_check *a, const struct rpc_request *q,
     return rc;
 }
 
+static int need_admin(const struct acl_check *a)
+{
+    if ((user_actions_on(a->permissions, kv_bytes(NULL, 0)) & USER_ADMIN) != 0) {
+        return 0;
+    }
+    return rpc_error_set(a->error, KV_EDENIED,
+                         "user %.*s lacks the admin permission; grant it with: kvctl "
+                         "user allow %.*s admin",
+                         (int)a->name.len, (const char *)a->name.data, (int)a->name.len,
+                         (const char *)a->name.data);
+}
+
 static int need_method(const struct acl_check *a, const struct rpc_request *q)
 {
     uint32_t actions = rpc_method_needs(q->method);
 
     if (actions == RPC_NEEDS_ADMIN) {
-        return (user_actions_on(a->permissions, kv_bytes(NULL, 0)) & USER_ADMIN) != 0
-                   ? 0
-                   : rpc_error_set(
-                         a->error, KV_EDENIED,
-                         "user %.*s lacks the admin permission; grant it with: kvctl "
-                         "user allow %.*s admin",
-                         (int)a->name.len, (const char *)a->name.data, (int)a->name.len,
-                         (const char *)a->name.data);
+        return need_admin(a);
     }
     switch (rpc_method_kind(q->method)) {
     case RPC_KIND_KEY:
         if (q->options.lease.token != 0) {
             return need_lease(a, q->key, &q->options.lease);
         }
-        actions = q->method == RPC_KV_CAS && !q->has_replacement
-                      ? USER_READ | USER_DELETE
-                      : put_needs(actions, q->options.ttl_ms | q->options.long_ttl_ms);
+        if (q->method == RPC_KV_CAS && !q->has_replacement) {
+            actions = USER_READ | USER_DELETE; /* It deletes the key if it matches. */
+        } else {
+            actions = put_needs(actions, q->options.ttl_ms | q->options.long_ttl_ms);
+        }
         if ((q->options.has & RPC_OPT_BIT(RPC_OPT_fill_ms)) != 0) {
             actions |= USER_WRITE; /* A fill token blocks other clients. */
         }
@@ -241,8 +277,10 @@ static int need_method(const struct acl_check *a, const struct rpc_request *q)
     case RPC_KIND_RANGE:
         return need_range(a, actions, q->begin, q->end);
     case RPC_KIND_WATCH: /* A permission on a prefix covers all keys under it. */
-        return q->is_range ? need_range(a, actions, q->begin, q->end)
-                           : need_key(a, actions, q->key);
+        if (q->is_range) {
+            return need_range(a, actions, q->begin, q->end);
+        }
+        return need_key(a, actions, q->key);
     case RPC_KIND_LOCK:
         return need_lock(a, q, q->key);
     case RPC_KIND_RUN:
@@ -294,13 +332,14 @@ static bool is_of_users(enum rpc_method method)
  * valid after authentication becomes required. */
 static int refuse_anonymous(const struct node *n, struct rpc_error *error)
 {
-    return rpc_error_set(
-        error, KV_EDENIED, "%s",
-        n->auth == NULL
-            ? "users require TLS, which is off on this node; see kvctl cert create and "
-              "kvd --tls"
-            : "listing or changing users requires an administrator's login; create one "
-              "with: kvctl cert root");
+    if (n->auth == NULL) {
+        return rpc_error_set(error, KV_EDENIED,
+                             "users require TLS, which is off on this node; see kvctl "
+                             "cert create and kvd --tls");
+    }
+    return rpc_error_set(error, KV_EDENIED,
+                         "listing or changing users requires an administrator's login; "
+                         "create one with: kvctl cert root");
 }
 
 /* While the user table may be outdated, root gets only node-local methods and stale
@@ -330,7 +369,41 @@ static int facts_restrict(struct request *req, struct acl_check *a)
         is_admin =
             (user_actions_on(a->permissions, kv_bytes(NULL, 0)) & USER_ADMIN) != 0;
     }
-    return is_admin ? 0 : by_attach(req, a, kv_bytes(NULL, 0));
+    if (is_admin) {
+        return 0;
+    }
+    return by_attach(req, a, kv_bytes(NULL, 0));
+}
+
+/* Checks a request of a principal that has a list of permissions. */
+static int user_check(struct request *req, const struct acl_check *a)
+{
+    const struct rpc_request *q = &req->rpc;
+    int rc = need_method(a, q);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (q->options.fence_lock.len > 0) {
+        rc = need_lock(a, q, q->options.fence_lock);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    /* These list only the locks that the permissions cover. */
+    if (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST) {
+        rc = by_attach(req, a, a->permissions);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    /* A batch needs the permissions for its evaluation, the others only the name. */
+    if (q->method == RPC_USER_SET ||
+        (req->origin == REQ_FROM_REDIS && !req->run.is_own)) {
+        return by_attach(
+            req, a, request_is_redis_batch(req) ? a->permissions : kv_bytes(NULL, 0));
+    }
+    return 0;
 }
 
 static int principal_check(struct node *n, struct request *req, struct rpc_error *error,
@@ -348,32 +421,32 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
     if (rpc_method_needs(q->method) == RPC_NEEDS_NOTHING && !principal_is_plain(g)) {
         return 0;
     }
-    /* Redis commands have already been counted individually. */
-    rc = priority_is_of_lease(q->method)
-             ? principal_admit_lease(g, error)
-             : principal_admit(g, req->origin == REQ_FROM_CONN, error);
-    rc = rc == 0 && principal_is_root(g) ? root_check(n->auth, req, error) : rc;
-    if (rc == 0 && q->method == RPC_CLUSTER_FACTS) {
+    if (priority_is_of_lease(q->method)) {
+        rc = principal_admit_lease(g, error);
+    } else {
+        /* Redis commands have already been counted individually. */
+        rc = principal_admit(g, req->origin == REQ_FROM_CONN, error);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if (principal_is_root(g)) {
+        rc = root_check(n->auth, req, error);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    if (q->method == RPC_CLUSTER_FACTS) {
         return facts_restrict(req, &a);
     }
-    if (rc != 0 || !principal_permissions(g, &a.permissions)) {
-        return rc == 0 && q->method == RPC_USER_SET && a.name.len > 0
-                   ? by_attach(req, &a, kv_bytes(NULL, 0))
-                   : rc;
+    if (principal_permissions(g, &a.permissions)) {
+        return user_check(req, &a);
     }
-    rc = need_method(&a, q);
-    if (rc == 0 && q->options.fence_lock.len > 0) {
-        rc = need_lock(&a, q, q->options.fence_lock);
+    /* The principal is unrestricted, but a change of a user records who made it. */
+    if (q->method == RPC_USER_SET && a.name.len > 0) {
+        return by_attach(req, &a, kv_bytes(NULL, 0));
     }
-    if (rc == 0 && (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST)) {
-        rc = by_attach(req, &a, a.permissions);
-    }
-    if (rc == 0 && (q->method == RPC_USER_SET ||
-                    (req->origin == REQ_FROM_REDIS && !req->run.is_own))) {
-        rc = by_attach(req, &a,
-                       request_is_redis_batch(req) ? a.permissions : kv_bytes(NULL, 0));
-    }
-    return rc;
+    return 0;
 }
 
 bool permissions_check(struct node *n, struct request *req)
@@ -387,10 +460,11 @@ bool permissions_check(struct node *n, struct request *req)
     if (req->origin == REQ_FROM_PEER) {
         return true; /* The forwarding node has checked it. */
     }
-    if (rpc_method_needs(method) == RPC_NEEDS_NODE || req->rpc.options.by.len > 0) {
+    if (req->rpc.options.by.len > 0) {
+        rc = rpc_error_set(&error, KV_EDENIED, "option by is reserved for nodes");
+    } else if (rpc_method_needs(method) == RPC_NEEDS_NODE) {
         rc = rpc_error_set(&error, KV_EDENIED, "%s is reserved for nodes",
-                           req->rpc.options.by.len > 0 ? "option by"
-                                                       : rpc_method_name(method));
+                           rpc_method_name(method));
     } else if (n->auth != NULL) {
         rc = principal_check(n, req, &error, &denied);
         is_by_table = rc == KV_EDENIED && principal_name(req->principal).len > 0;
@@ -401,16 +475,21 @@ bool permissions_check(struct node *n, struct request *req)
     if (req->principal != NULL) {
         audit_request(req, rc, denied);
     }
-    req->principal = method == RPC_HELLO && rc == 0 ? req->principal : NULL;
-    if (rc != 0) {
-        if (n->auth != NULL) {
-            n->auth->stats.denied += rc == KV_EDENIED;
-        }
-        req->defaults = NULL;
-        /* The majority may have granted the permission since this node was cut off. */
-        if (!is_by_table || !cut_off_refuses(n, req, NODE_META_GROUP)) {
-            reply_error(req, rc, "%s", error.text);
-        }
+    /* Only a hello uses its principal after this check. */
+    if (method != RPC_HELLO || rc != 0) {
+        req->principal = NULL;
     }
-    return rc == 0;
+    if (rc == 0) {
+        return true;
+    }
+    if (n->auth != NULL && rc == KV_EDENIED) {
+        n->auth->stats.denied++;
+    }
+    req->defaults = NULL;
+    /* The majority may have granted the permission since this node was cut off. */
+    if (is_by_table && cut_off_refuses(n, req, NODE_META_GROUP)) {
+        return false;
+    }
+    reply_error(req, rc, "%s", error.text);
+    return false;
 }

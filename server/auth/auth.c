@@ -39,8 +39,10 @@ int auth_new(struct node *n, struct auth **out)
     }
     (*out)->node = n;
     (*out)->ends_ms = UINT64_MAX;
-    return audit_new(n, &(*out)->audit) != 0 ? KV_ENOMEM
-                                             : passwords_new(n, &(*out)->passwords);
+    if (audit_new(n, &(*out)->audit) != 0) {
+        return KV_ENOMEM;
+    }
+    return passwords_new(n, &(*out)->passwords);
 }
 
 void auth_free(struct auth *d)
@@ -116,10 +118,11 @@ static void fetch_done(struct node *n, void *owner, const struct rpc_reply *repl
      * announcement, because a rescue may have lost the revision. */
     if (d->wanted_rev <= KV_MAX(d->users.rev, d->asked_rev)) {
         d->wanted_rev = 0;
+        d->fetch_ms = n->now_ms + AUTH_FETCH_MS;
     } else {
         d->wanted_ms = n->now_ms;
+        d->fetch_ms = n->now_ms;
     }
-    d->fetch_ms = n->now_ms + (d->wanted_rev == 0 ? AUTH_FETCH_MS : 0);
     if (!had_heard) {
         principals_reauthorize(d);
     }
@@ -147,7 +150,9 @@ void auth_users_rev_seen(struct node *n, uint64_t users_rev)
     struct auth *d = n->auth;
 
     if (d != NULL && users_rev > KV_MAX(d->users.rev, d->wanted_rev)) {
-        d->wanted_ms = d->wanted_rev == 0 ? n->now_ms : d->wanted_ms;
+        if (d->wanted_rev == 0) {
+            d->wanted_ms = n->now_ms;
+        }
         d->wanted_rev = users_rev;
         d->fetch_ms = n->now_ms;
     }
@@ -210,13 +215,19 @@ uint64_t auth_deadline_ms(const struct node *n)
     if (d == NULL) {
         return UINT64_MAX;
     }
-    first = d->look_ms + (d->waiting_count > 0 ? 0 : AUTH_FETCH_MS);
-    first = may_fetch(d) ? KV_MIN(first, d->fetch_ms) : first;
+    first = d->look_ms;
+    if (d->waiting_count == 0) { /* No login can time out, so polling can wait. */
+        first += AUTH_FETCH_MS;
+    }
+    if (may_fetch(d)) {
+        first = KV_MIN(first, d->fetch_ms);
+    }
     first = KV_MIN(first, audit_deadline_ms(d->audit));
     oldest = d->principals[PRINCIPALS_OUTSIDE].head;
-    return oldest != NULL
-               ? KV_MIN(first, oldest->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS)
-               : first;
+    if (oldest != NULL) {
+        first = KV_MIN(first, oldest->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS);
+    }
+    return first;
 }
 
 void auth_on_job(struct node *n, struct disk_job *job)
@@ -263,9 +274,11 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
         return auth_refuse_stale(d, &out_error->rpc);
     }
     if (secret.len > 0 && secret.len <= USER_SECRET_BYTES_MAX) {
-        verdict = secret_is_generated(secret)
-                      ? generated_check(&row, secret, &place)
-                      : password_check(d->passwords, &attempt, &place);
+        if (secret_is_generated(secret)) {
+            verdict = generated_check(&row, secret, &place);
+        } else {
+            verdict = password_check(d->passwords, &attempt, &place);
+        }
     }
     *out_secret = row.secrets[place];
     if (verdict == PASSWORD_LATER) {
@@ -283,15 +296,17 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
         return 0;
     }
     d->stats.logins_refused++;
+    /* The secret may be right, and only missing from this node's table. */
     if (auth_table_may_lag(d)) {
         return auth_refuse_stale(d, &out_error->rpc);
     }
     out_error->is_wrong_secret = verdict != PASSWORD_TOO_OFTEN;
-    return rpc_error_set(
-        &out_error->rpc, KV_EDENIED, "%s",
-        verdict == PASSWORD_TOO_OFTEN
-            ? "too many wrong passwords from this address; wait a minute"
-            : "wrong user or secret");
+    if (verdict == PASSWORD_TOO_OFTEN) {
+        return rpc_error_set(
+            &out_error->rpc, KV_EDENIED,
+            "too many wrong passwords from this address; wait a minute");
+    }
+    return rpc_error_set(&out_error->rpc, KV_EDENIED, "wrong user or secret");
 }
 
 bool auth_is_revoked(const struct node *n, const struct tls_name *name)
@@ -325,11 +340,10 @@ bool auth_takes_certificate(const struct auth *d, const struct tls_name *name)
 void auth_certificate_log(struct auth *d, const struct env_from *from, const char *how,
                           int code)
 {
-    if (from->name.kind == TLS_ROOT || from->name.kind == TLS_USER) {
-        audit_login(
-            d, from,
-            kv_bytes_str(from->name.kind == TLS_ROOT ? USER_ROOT : from->name.user),
-            how, code);
+    if (from->name.kind == TLS_ROOT) {
+        audit_login(d, from, kv_bytes_str(USER_ROOT), how, code);
+    } else if (from->name.kind == TLS_USER) {
+        audit_login(d, from, kv_bytes_str(from->name.user), how, code);
     }
 }
 
@@ -342,8 +356,10 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
     int rc = KV_ENOLEADER;
 
     if (d == NULL || !from->is_tls) {
-        return n->config.auth != RPC_AUTH_REQUIRED || from->is_loopback ? 0
-                                                                        : KV_EDENIED;
+        if (n->config.auth == RPC_AUTH_REQUIRED && !from->is_loopback) {
+            return KV_EDENIED;
+        }
+        return 0;
     }
     credential_use_certificate(d, from, auth_wall_ms(d), false);
     if (user.len > 0) {
@@ -357,7 +373,10 @@ int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
         rc = auth_takes_certificate(d, &from->name) ? 0 : KV_EDENIED;
         auth_certificate_log(d, from, "http", rc);
     }
-    return n->config.auth == RPC_AUTH_OPTIONAL ? 0 : rc;
+    if (n->config.auth == RPC_AUTH_OPTIONAL) {
+        return 0;
+    }
+    return rc;
 }
 
 bool auth_http_is_admin(struct node *n, const struct env_from *from,
@@ -400,7 +419,9 @@ static void list_add(const struct account *a, bool with_hashes, struct buf *row,
     user_encode(row, &u);
     item.row = buf_bytes(row);
     user_item_append(table, &item);
-    table->error = row->error != 0 ? row->error : table->error;
+    if (row->error != 0) {
+        table->error = row->error;
+    }
 }
 
 static void list_encode(const struct users *u, const struct rpc_at *at,
@@ -418,7 +439,9 @@ static void list_encode(const struct users *u, const struct rpc_at *at,
     }
     rpc_reply_get(out, 0, at,
                   &(struct rpc_item){.value = buf_bytes(&table), .rev = u->rev});
-    out->error = table.error != 0 ? table.error : out->error;
+    if (table.error != 0) {
+        out->error = table.error;
+    }
     buf_close(&row);
     buf_close(&table);
 }
@@ -458,8 +481,10 @@ static void anonymous_list(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYT
                        (unsigned long long)(d->node->now_ms - p->gone_ms) / 1000);
         anonymous_add(list, p->address, when);
     }
+    /* The first and the last comma are dropped. An empty list has only one. */
     list[strlen(list) - 1] = '\0';
-    (void)snprintf(out, RPC_AUTH_ANONYMOUS_BYTES, "%s", list + (list[0] != '\0'));
+    (void)snprintf(out, RPC_AUTH_ANONYMOUS_BYTES, "%s",
+                   list[0] == '\0' ? "" : list + 1);
 }
 
 void auth_answer(struct node *n, struct request *req)
@@ -498,13 +523,15 @@ void auth_stats_get(const struct node *n, struct auth_stats *out)
 {
     const struct auth *d = n->auth;
 
-    *out = d != NULL ? d->stats : (struct auth_stats){0};
-    if (d != NULL) {
-        out->users_rev = d->users.rev;
-        out->users = d->users.count;
-        out->users_bytes = d->users.bytes;
-        out->strangers = d->principals[PRINCIPALS_OUTSIDE].count;
-        out->principals = out->strangers + d->principals[PRINCIPALS_INSIDE].count;
-        out->is_behind = auth_table_is_stale(d);
+    if (d == NULL) {
+        *out = (struct auth_stats){0};
+        return;
     }
+    *out = d->stats;
+    out->users_rev = d->users.rev;
+    out->users = d->users.count;
+    out->users_bytes = d->users.bytes;
+    out->strangers = d->principals[PRINCIPALS_OUTSIDE].count;
+    out->principals = out->strangers + d->principals[PRINCIPALS_INSIDE].count;
+    out->is_behind = auth_table_is_stale(d);
 }

@@ -102,9 +102,10 @@ static int by_user(const void *a, const void *b)
  * of that period. */
 static uint64_t rank_of(const struct diag_credential *c, uint64_t now_ms)
 {
-    return credential_warn_at_ms(c) <= now_ms
-               ? c->until_at_ms / 2
-               : UINT64_MAX / 2 + credential_warn_at_ms(c) / 2;
+    if (credential_warn_at_ms(c) <= now_ms) {
+        return c->until_at_ms / 2;
+    }
+    return UINT64_MAX / 2 + credential_warn_at_ms(c) / 2;
 }
 
 static int by_urgency(const void *a, const void *b, void *now_ms)

@@ -44,10 +44,16 @@ static uint64_t secret_warn_ms(uint64_t until_ms, uint64_t login_at_ms)
                   SECRET_WARN_MS_MAX);
 }
 
+/* A secret stores 0 if it does not expire. */
+static uint64_t expiry_of(uint64_t until_ms)
+{
+    return until_ms != 0 ? until_ms : UINT64_MAX;
+}
+
 void credential_use_secret(struct auth *d, const struct account *a,
                            const struct secret_use *secret)
 {
-    uint64_t until_ms = secret->until_ms != 0 ? secret->until_ms : UINT64_MAX;
+    uint64_t until_ms = expiry_of(secret->until_ms);
     char user[USER_NAME_BYTES_MAX + 1];
     struct diag_credential use = {.user = user,
                                   .address = secret->address,
@@ -96,11 +102,12 @@ static bool is_withdrawn(const struct auth *d, const struct credential_entry *e)
         return !certificate_is_known(d, &name);
     }
     a = users_find(&d->users, kv_bytes_str(e->user));
-    row = a != NULL ? users_row(a) : (struct user){0};
+    if (a == NULL) {
+        return true;
+    }
+    row = users_row(a);
     for (uint32_t i = 0; i < row.secrets_count; i++) {
-        uint64_t until_ms = row.secrets[i].until_ms;
-
-        if ((until_ms != 0 ? until_ms : UINT64_MAX) == e->use.until_at_ms) {
+        if (expiry_of(row.secrets[i].until_ms) == e->use.until_at_ms) {
             return false;
         }
     }

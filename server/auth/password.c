@@ -74,9 +74,11 @@ static uint64_t origin_of(const struct passwords *ps, const char *address)
 {
     uint8_t six[16];
 
-    return inet_pton(AF_INET6, address, six) == 1
-               ? kv_hash64_seed(six, 8, ps->pepper[0])
-               : kv_hash64_seed(address, strlen(address), ps->pepper[0]);
+    /* One IPv6 host can use a whole /64 network, so only that prefix counts. */
+    if (inet_pton(AF_INET6, address, six) == 1) {
+        return kv_hash64_seed(six, 8, ps->pepper[0]);
+    }
+    return kv_hash64_seed(address, strlen(address), ps->pepper[0]);
 }
 
 /* Returns the count of `of` in its current minute, after incrementing it if `adds`. A
@@ -87,17 +89,24 @@ static uint32_t tally(struct passwords *ps, uint64_t of, bool adds)
     struct tally *lowest = ways;
 
     for (struct tally *t = ways; t < ways + TALLY_WAYS; t++) {
-        t->count = ps->node->now_ms - t->begin_ms < PASSWORD_MINUTE_MS ? t->count : 0;
+        if (ps->node->now_ms - t->begin_ms >= PASSWORD_MINUTE_MS) {
+            t->count = 0;
+        }
         if (t->of == of && t->count > 0) {
-            t->count += adds;
+            if (adds) {
+                t->count++;
+            }
             return t->count;
         }
-        lowest = t->count < lowest->count ? t : lowest;
+        if (t->count < lowest->count) {
+            lowest = t;
+        }
     }
-    if (adds) {
-        *lowest = (struct tally){of, ps->node->now_ms, 1};
+    if (!adds) {
+        return 0;
     }
-    return adds;
+    *lowest = (struct tally){of, ps->node->now_ms, 1};
+    return 1;
 }
 
 /* ---- result cache ---- */
@@ -117,8 +126,10 @@ static void key_of(const struct passwords *ps, const struct password_try *t,
 static struct verdict *verdict_at(struct passwords *ps, const uint8_t *key,
                                   bool is_right)
 {
-    return is_right ? &ps->right[kv_get_u32le(key) % RIGHT_COUNT]
-                    : &ps->wrong[kv_get_u32le(key) % WRONG_COUNT];
+    if (is_right) {
+        return &ps->right[kv_get_u32le(key) % RIGHT_COUNT];
+    }
+    return &ps->wrong[kv_get_u32le(key) % WRONG_COUNT];
 }
 
 /* ---- job queue ---- */
@@ -142,7 +153,9 @@ static enum password_verdict queue_join(struct passwords *ps,
         if (secret_equal(w->key, key)) {
             return PASSWORD_LATER;
         }
-        of_origin += w->origin == origin;
+        if (w->origin == origin) {
+            of_origin++;
+        }
     }
     if (ps->count == PASSWORD_JOBS_MAX || of_origin >= PASSWORD_JOBS_OF_ADDRESS_MAX) {
         return PASSWORD_BUSY;

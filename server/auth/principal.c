@@ -35,10 +35,11 @@ static void list_join(struct principal *g, enum principal_place place)
  * timeout and does not count against the limit of pending logins. */
 static void list_update(struct principal *g)
 {
-    enum principal_place place = principal_is_outside(g) && g->conn != 0
-                                     ? PRINCIPALS_OUTSIDE
-                                     : PRINCIPALS_INSIDE;
+    enum principal_place place = PRINCIPALS_INSIDE;
 
+    if (principal_is_outside(g) && g->conn != 0) {
+        place = PRINCIPALS_OUTSIDE;
+    }
     if (place != g->place) {
         list_leave(g);
         list_join(g, place);
@@ -47,11 +48,11 @@ static void list_update(struct principal *g)
 
 static void become(struct principal *g, enum principal_state state, struct account *a)
 {
-    if (g->account != NULL) {
-        g->account->connections -= g->conn != 0;
+    if (g->account != NULL && g->conn != 0) {
+        g->account->connections--;
     }
-    if (a != NULL) {
-        a->connections += g->conn != 0;
+    if (a != NULL && g->conn != 0) {
+        a->connections++;
     }
     g->state = state;
     g->account = a;
@@ -94,12 +95,18 @@ static int capacity_check(const struct principal *g, const struct account *a,
                           struct rpc_error *out_error)
 {
     struct auth *d = g->auth;
-    uint32_t others =
-        d->principals[PRINCIPALS_INSIDE].count - (g->place == PRINCIPALS_INSIDE);
+    uint32_t others = d->principals[PRINCIPALS_INSIDE].count;
+    uint32_t others_of_user = a->connections;
     struct kv_bytes permissions = users_permissions(&d->users, a, d->permissions);
 
-    if (a->connections_max != 0 &&
-        a->connections - (g->account == a && g->conn != 0) >= a->connections_max) {
+    /* A connection that logs in again must not count against itself. */
+    if (g->place == PRINCIPALS_INSIDE) {
+        others--;
+    }
+    if (g->account == a && g->conn != 0) {
+        others_of_user--;
+    }
+    if (a->connections_max != 0 && others_of_user >= a->connections_max) {
         return rpc_error_set(
             out_error, KV_EBUSY,
             "user %.*s has reached the limit of %u connections to this node",
@@ -118,7 +125,9 @@ static int capacity_check(const struct principal *g, const struct account *a,
 
 static void expiry_track(struct auth *d, uint64_t until_ms)
 {
-    d->ends_ms = until_ms != 0 ? KV_MIN(d->ends_ms, until_ms) : d->ends_ms;
+    if (until_ms != 0) {
+        d->ends_ms = KV_MIN(d->ends_ms, until_ms);
+    }
 }
 
 static void certificate_try(struct principal *g)
@@ -174,7 +183,9 @@ static struct request *wait_end(struct principal *g)
 {
     struct request *hello = g->hello;
 
-    g->auth->waiting_count -= g->is_waiting;
+    if (g->is_waiting) {
+        g->auth->waiting_count--;
+    }
     g->is_waiting = false;
     g->hello = NULL;
     return hello;
@@ -198,19 +209,21 @@ static void recent_client_add(const struct principal *g)
 
 void principal_closed(struct principal *g)
 {
-    struct request *hello;
+    struct request *hello = NULL;
 
     if (g == NULL) {
         return;
     }
-    hello = g->hello != NULL ? wait_end(g) : NULL;
+    if (g->hello != NULL) {
+        hello = wait_end(g);
+    }
     if (g->state == PRINCIPAL_ANONYMOUS && !principal_is_outside(g) &&
         g->messages > 0) {
         recent_client_add(g);
     }
     credential_use_principal(g, false);
-    if (g->account != NULL) {
-        g->account->connections -= g->conn != 0;
+    if (g->account != NULL && g->conn != 0) {
+        g->account->connections--;
     }
     g->conn = 0;
     list_update(g);
@@ -240,11 +253,15 @@ void principal_release(struct principal *g)
 bool principal_takes(struct principal *g, size_t bytes, bool is_whole)
 {
     if (g->place == PRINCIPALS_INSIDE) {
-        g->messages = is_whole ? 1 : g->messages;
+        if (is_whole) {
+            g->messages = 1;
+        }
         g->bytes = 0;
         return true;
     }
-    g->messages += is_whole;
+    if (is_whole) {
+        g->messages++;
+    }
     g->bytes += (uint32_t)KV_MIN(bytes, (size_t)PRINCIPAL_INPUT_BYTES_MAX + 1);
     return g->bytes <= PRINCIPAL_INPUT_BYTES_MAX &&
            g->messages <= PRINCIPAL_MESSAGES_MAX;
@@ -259,20 +276,23 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
     int rc;
 
     out_error->is_wrong_secret = false;
-    rc = g->from.is_tls
-             ? auth_login(d, &g->from, user, secret, &which, out_error)
-             : rpc_error_set(
-                   &out_error->rpc, KV_EDENIED,
-                   "a login requires TLS; the secret was sent unencrypted, so change "
-                   "it");
+    if (g->from.is_tls) {
+        rc = auth_login(d, &g->from, user, secret, &which, out_error);
+    } else {
+        rc = rpc_error_set(
+            &out_error->rpc, KV_EDENIED,
+            "a login requires TLS; the secret was sent unencrypted, so change it");
+    }
     (void)wait_end(g);
-    if (rc == KV_EAGAIN) {
+    if (rc == KV_EAGAIN) { /* principals_wake() resumes it after the hashing. */
         g->is_waiting = true;
         g->hello = hello;
         d->waiting_count++;
         return rc;
     }
-    rc = rc != 0 ? rc : capacity_check(g, a, &out_error->rpc);
+    if (rc == 0) {
+        rc = capacity_check(g, a, &out_error->rpc);
+    }
     audit_login(d, &g->from, user, "secret", rc);
     if (rc != 0) {
         refuse(g, rc);
@@ -291,10 +311,11 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
 
 int principal_greet(const struct principal *g, struct rpc_error *out_error)
 {
-    return principal_is_outside(g) && g->from.name.kind == TLS_USER &&
-                   g->state == PRINCIPAL_ANONYMOUS && auth_table_may_lag(g->auth)
-               ? auth_refuse_stale(g->auth, out_error)
-               : 0;
+    if (principal_is_outside(g) && g->from.name.kind == TLS_USER &&
+        g->state == PRINCIPAL_ANONYMOUS && auth_table_may_lag(g->auth)) {
+        return auth_refuse_stale(g->auth, out_error);
+    }
+    return 0;
 }
 
 void principal_logout(struct principal *g)
@@ -331,9 +352,11 @@ static bool credential_is_valid(struct principal *g, const struct account *a)
 
 static void reauthorize(struct principal *g)
 {
-    struct account *a =
-        g->account == NULL ? NULL : users_find(&g->auth->users, g->account->item.name);
+    struct account *a = NULL;
 
+    if (g->account != NULL) {
+        a = users_find(&g->auth->users, g->account->item.name);
+    }
     if (g->state == PRINCIPAL_ANONYMOUS) {
         certificate_try(g);
     } else if (g->state != PRINCIPAL_REFUSED && credential_is_valid(g, a)) {
@@ -445,9 +468,13 @@ bool principal_waits(const struct principal *g)
 
 struct kv_bytes principal_name(const struct principal *g)
 {
-    return principal_is_root(g)              ? kv_bytes_str(USER_ROOT)
-           : g != NULL && g->account != NULL ? g->account->item.name
-                                             : kv_bytes(NULL, 0);
+    if (principal_is_root(g)) {
+        return kv_bytes_str(USER_ROOT);
+    }
+    if (g != NULL && g->account != NULL) {
+        return g->account->item.name;
+    }
+    return kv_bytes(NULL, 0);
 }
 
 bool principal_is_root(const struct principal *g)
@@ -574,8 +601,12 @@ void auth_check(const struct node *n, bool is_quiet)
                       g->account == users_find(&d->users, g->account->item.name));
             KV_ASSERT_IMPLIES(is_quiet, g->conn == 0);
             count++;
-            waiting += g->is_waiting;
-            connections += g->account != NULL && g->conn != 0;
+            if (g->is_waiting) {
+                waiting++;
+            }
+            if (g->account != NULL && g->conn != 0) {
+                connections++;
+            }
         }
         KV_ASSERT(count == d->principals[place].count);
     }

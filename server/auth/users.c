@@ -38,10 +38,10 @@ static void account_fill(const struct users *u, struct account *a,
         a->has_expiring_secret |= row.secrets[i].until_ms != 0;
     }
     for (uint32_t i = 0; i < row.roles_count; i++) {
-        const struct account *like = users_find(u, row.roles[i]);
+        const struct account *role = users_find(u, row.roles[i]);
 
-        if (like != NULL) {
-            a->roles[a->roles_count++] = (uint16_t)(like - u->accounts);
+        if (role != NULL) {
+            a->roles[a->roles_count++] = (uint16_t)(role - u->accounts);
         }
     }
     if (old != NULL) {
@@ -67,7 +67,9 @@ int users_init(struct users *u, struct kv_bytes table, uint64_t rev,
         table.data = memcpy(made.accounts + made.count, table.data, table.len);
     }
     for (uint32_t i = 0; i < made.count; i++) {
-        KV_ASSERT(user_item_next(&table, &made.accounts[i].item));
+        bool has_item = user_item_next(&table, &made.accounts[i].item);
+
+        KV_ASSERT(has_item); /* table_count() has checked the table. */
     }
     for (uint32_t i = 0; i < made.count; i++) {
         account_fill(&made, &made.accounts[i], before);
@@ -93,8 +95,11 @@ struct account *users_find(const struct users *u, struct kv_bytes name)
         if (order == 0) {
             return &u->accounts[middle];
         }
-        begin = order > 0 ? middle + 1 : begin;
-        end = order < 0 ? middle : end;
+        if (order > 0) {
+            begin = middle + 1;
+        } else {
+            end = middle;
+        }
     }
     return NULL;
 }
@@ -102,8 +107,9 @@ struct account *users_find(const struct users *u, struct kv_bytes name)
 struct user users_row(const struct account *a)
 {
     struct user row;
+    bool is_valid = user_decode(a->item.row, &row);
 
-    KV_ASSERT(user_decode(a->item.row, &row));
+    KV_ASSERT(is_valid); /* table_count() has checked the row. */
     return row;
 }
 

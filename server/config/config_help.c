@@ -137,12 +137,19 @@ static void entry_print(FILE *to, const char *name, const char *arg, const char 
     fprintf(to, "  --%s%s%s\n", name, arg[0] != '\0' ? " " : "", arg);
     while (help[0] != '\0') {
         size_t len = strlen(help);
-        const char *space =
-            len > HELP_COLUMNS ? memrchr(help, ' ', HELP_COLUMNS) : NULL;
+        const char *space = NULL;
 
-        len = space != NULL ? (size_t)(space - help) : len;
+        if (len > HELP_COLUMNS) {
+            space = memrchr(help, ' ', HELP_COLUMNS);
+        }
+        if (space != NULL) {
+            len = (size_t)(space - help);
+        }
         fprintf(to, "        %.*s\n", (int)len, help);
-        help += len + (space != NULL);
+        help += len;
+        if (space != NULL) {
+            help++; /* The line break replaces the space. */
+        }
     }
 }
 

@@ -41,9 +41,14 @@ static void name_normalize(const char *name, char out[CONFIG_NAME_BYTES])
 
     name += strspn(name, "-");
     for (; *name != '\0' && len < CONFIG_NAME_BYTES - 1; name++) {
-        char byte = strchr("_. ", *name) != NULL ? '-' : *name;
+        char byte = *name;
 
-        out[len++] = byte >= 'A' && byte <= 'Z' ? (char)(byte | 0x20) : byte;
+        if (strchr("_. ", byte) != NULL) {
+            byte = '-';
+        } else if (byte >= 'A' && byte <= 'Z') {
+            byte = (char)(byte | 0x20);
+        }
+        out[len++] = byte;
     }
     out[len] = '\0';
 }

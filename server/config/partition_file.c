@@ -43,13 +43,20 @@ static bool line_parse(const char *at, uint32_t self, struct node_partition *p)
             return false;
         }
         nodes[count] = (uint32_t)strtoul(at, NULL, 10);
-        own_side = nodes[count] == self ? side : own_side;
+        if (nodes[count] == self) {
+            own_side = side;
+        }
         sides[count++] = side;
         at += digits;
     }
     for (uint32_t i = 0; own_side != 0 && i < count; i++) {
-        if (sides[i] != own_side &&
-            (nodes[i] == self || nodes[i] == 0 || !node_add(p, nodes[i]))) {
+        if (sides[i] == own_side) {
+            continue;
+        }
+        if (nodes[i] == self || nodes[i] == 0) {
+            return false;
+        }
+        if (!node_add(p, nodes[i])) {
             return false;
         }
     }
@@ -63,8 +70,11 @@ bool partition_file_parse(struct kv_bytes file, uint32_t self,
     struct buf text;
     bool is_valid;
 
+    if (file.len > PARTITION_FILE_BYTES_MAX) {
+        return false;
+    }
     buf_init(&text, (size_t)2 * PARTITION_FILE_BYTES_MAX);
-    is_valid = file.len <= PARTITION_FILE_BYTES_MAX && parse_decode(file, &text);
+    is_valid = parse_decode(file, &text);
     buf_append(&text, "", 1);
     is_valid = is_valid && text.error == 0;
     for (char *rest = (char *)text.data; is_valid && rest != NULL;) {

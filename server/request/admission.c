@@ -17,13 +17,13 @@ void admission_error(struct node *n, enum priority priority, uint64_t length,
 
 void admission_pool_error(struct node *n, enum priority priority, struct rpc_error *out)
 {
-    admission_error(
-        n, priority, request_pool_bytes(n->requests) / 1024,
-        priority == PRIORITY_BULK
-            ? "the node is under load and rejects large ranges, counts and range "
-              "deletes; try again later"
-            : "the node's memory for requests is used up; try again later",
-        out);
+    const char *cause = "the node's memory for requests is used up; try again later";
+
+    if (priority == PRIORITY_BULK) {
+        cause = "the node is under load and rejects large ranges, counts and range "
+                "deletes; try again later";
+    }
+    admission_error(n, priority, request_pool_bytes(n->requests) / 1024, cause, out);
 }
 
 void admission_reply(struct request *req, uint64_t length, const char *format, ...)

@@ -77,8 +77,10 @@ static bool input_fits(const struct conn *c, size_t len)
  * that urgent requests are never dropped. */
 static bool conn_keep(struct conns *cs, struct conn *c, const uint8_t *data, size_t len)
 {
-    return (input_fits(c, len) || c->in.len + len <= PRIORITY_URGENT_BYTES_MAX) &&
-           conn_append(cs, &c->in, data, len);
+    if (!input_fits(c, len) && c->in.len + len > PRIORITY_URGENT_BYTES_MAX) {
+        return false;
+    }
+    return conn_append(cs, &c->in, data, len);
 }
 
 /* Buffers the one or two reads that arrived before the pause took effect, even above
@@ -129,9 +131,13 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
                         "the node's memory for input is used up; try again later",
                         &error);
         c->protocol->dropped(c->session, error.text);
-    } else if (!c->protocol->execute(c->session, c->in.len > 0 ? buf_bytes(&c->in)
-                                                               : kv_bytes(data, len))) {
-        conn_break(n, c, "not a request");
+    } else {
+        struct kv_bytes message =
+            c->in.len > 0 ? buf_bytes(&c->in) : kv_bytes(data, len);
+
+        if (!c->protocol->execute(c->session, message)) {
+            conn_break(n, c, "not a request");
+        }
     }
     conn_in_release(cs, c);
     c->is_dropping = false;
@@ -172,17 +178,20 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
     while (len > 0 && !c->is_closing &&
            !conn_waits(n, c, kv_bytes(data, len), is_its_turn)) {
         bool is_timed = c->in.len + len > WORK_SMALL_BYTES;
-        uint64_t begin_us = is_timed ? node_recent_us(n) : 0;
+        uint64_t begin_us = 0;
         size_t part;
         int rc;
 
+        if (is_timed) { /* Only large input counts against the work budget. */
+            begin_us = node_recent_us(n);
+        }
         rc = c->protocol->feed(c->session, data, len, &part, &c->is_dropping);
         if (c->principal != NULL &&
             !principal_takes(c->principal, rc == 0 ? part : len, rc == 0)) {
             conn_break(n, c, "too much input before authentication");
             return;
         }
-        if (rc == KV_EAGAIN) {
+        if (rc == KV_EAGAIN) { /* The message is incomplete. */
             partial_begin(n, c);
             if (c->is_dropping || c->is_excess || !conn_keep(cs, c, data, len)) {
                 c->is_dropping = true;
@@ -231,11 +240,16 @@ static void conn_first_data(struct node *n, struct conn *c, struct kv_bytes data
 {
     struct conns *cs = c->conns;
     bool has_waited = c->in.len > 0;
-    bool is_kept = !has_waited || conn_append(cs, &c->in, data.data, data.len);
-    struct kv_bytes first = has_waited ? buf_bytes(&c->in) : data;
-    int rc = cs->http->detect(first);
+    struct kv_bytes first = data;
+    bool is_kept = true;
     struct buf waiting;
+    int rc;
 
+    if (has_waited) {
+        is_kept = conn_append(cs, &c->in, data.data, data.len);
+        first = buf_bytes(&c->in);
+    }
+    rc = cs->http->detect(first);
     if (rc == KV_EAGAIN && !has_waited) {
         is_kept = conn_append(cs, &c->in, data.data, data.len);
     }
@@ -252,6 +266,7 @@ static void conn_first_data(struct node *n, struct conn *c, struct kv_bytes data
     waiting = c->in;
     cs->stats.input_bytes -= waiting.cap;
     buf_init(&c->in, waiting.max);
+    /* A connection starts with MessagePack-RPC, which needs no other session. */
     if ((!has_waited && !resp_begins(data.data[0])) ||
         conn_speak(n, c, rc == 0 ? cs->http : cs->resp, first)) {
         conn_feed(n, c, first.data, first.len, false);

@@ -96,7 +96,10 @@ static inline struct conn *conn_find(const struct node *n, uint64_t id)
     const struct conns *cs = n->conns;
     struct conn *c = idmap_find(&cs->table, id);
 
-    return c != NULL || cs->next == NULL ? c : idmap_find(&cs->next->table, id);
+    if (c == NULL && cs->next != NULL) {
+        c = idmap_find(&cs->next->table, id);
+    }
+    return c;
 }
 
 /* ---- conn_late.c ---- */

@@ -18,7 +18,9 @@ enum {
 
 static void late_begin(struct node *n, struct conn *c)
 {
-    n->pause.late_conns += !c->is_late;
+    if (!c->is_late) {
+        n->pause.late_conns++;
+    }
     c->is_late = true;
     c->late_bytes = 0;
     c->settled_ms = 0;

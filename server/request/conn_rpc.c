@@ -19,7 +19,9 @@ int conn_rpc_feed(struct conn_rpc *r, const uint8_t *data, size_t len, size_t *o
     size_t head, used;
     int rc;
 
-    r->head_len = begun == 0 ? 0 : r->head_len;
+    if (begun == 0) {
+        r->head_len = 0;
+    }
     head = KV_MIN(len, (size_t)CONN_RPC_HEAD_BYTES - r->head_len);
     memcpy(r->head + r->head_len, data, head);
     r->head_len = (uint8_t)(r->head_len + head);

@@ -60,7 +60,9 @@ static bool step_prepare(void *state, void *part, struct rpc_request *q)
     if (c->fanout.error.code != 0 || c->fanout.is_outdated || marks[LAST].is_end) {
         return false;
     }
-    q->begin = marks[LAST].len > 0 ? mark_key(&marks[LAST]) : q->begin;
+    if (marks[LAST].len > 0) {
+        q->begin = mark_key(&marks[LAST]);
+    }
     if (!c->is_partial) {
         return true;
     }
@@ -145,7 +147,9 @@ static void round_finish(void *state)
         result.keys += parts[i].marks[LAST].keys;
     }
     result.more = c->is_settling;
-    result.next = result.more ? mark_key(&c->low) : result.next;
+    if (result.more) {
+        result.next = mark_key(&c->low);
+    }
     result.ats = fanout_ats(f, &f->req->arena);
     if (result.ats == NULL ||
         !reply_token(f->req, result.ats, f->parts_count, &result.token)) {
@@ -172,7 +176,10 @@ void count_submit(struct node *n, struct request *req)
 {
     struct count *c;
 
-    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
+    if (admission_refuses_bulk(n, req)) {
+        return;
+    }
+    if (fanout_refuses(n, req)) {
         return;
     }
     c = fanout_new(&count_ops, req, &req->arena);

@@ -32,7 +32,9 @@ uint64_t cut_off_quorum_silence_ms(const uint64_t *silent_ms, uint32_t count)
         uint32_t heard_count = 0;
 
         for (uint32_t k = 0; k < count; k++) {
-            heard_count += silent_ms[k] <= silent_ms[i];
+            if (silent_ms[k] <= silent_ms[i]) {
+                heard_count++;
+            }
         }
         if (heard_count > count / 2) {
             shortest_ms = KV_MIN(shortest_ms, silent_ms[i]);
@@ -82,7 +84,9 @@ static bool cut_off_find(const struct node *n, group_id group, struct cut_off *o
 
         /* The map names no node for a voter whose disk was replaced. */
         silent_ms[i] = node != 0 ? peers_silent_ms(n, node) : n->now_ms - n->start_ms;
-        found.reached_count += silent_ms[i] <= limit_ms;
+        if (silent_ms[i] <= limit_ms) {
+            found.reached_count++;
+        }
     }
     found.voters_count = status.voters_count;
     found.duration_ms = cut_off_quorum_silence_ms(silent_ms, status.voters_count);

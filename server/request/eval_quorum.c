@@ -114,8 +114,15 @@ void eval_quorum_submit(struct node *n, struct request *req)
     struct eval_head head;
 
     if (q == NULL || !eval_head_decode(body, &head) || !n->map_known ||
-        n->map.level < LEVEL_API || !resp_skip(&rest) ||
-        (n->run == NULL && eval_new_within(n->config.memory_bytes_max, &n->run) != 0)) {
+        n->map.level < LEVEL_API) {
+        leader_submit(n, req);
+        return;
+    }
+    if (!resp_skip(&rest)) { /* Only the first command is evaluated here. */
+        leader_submit(n, req);
+        return;
+    }
+    if (n->run == NULL && eval_new_within(n->config.memory_bytes_max, &n->run) != 0) {
         leader_submit(n, req);
         return;
     }

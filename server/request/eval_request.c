@@ -13,6 +13,7 @@ static int bloom_body(struct request *req)
     bool reserves = q->method == RPC_BF_RESERVE;
     bool has_item = q->method == RPC_BF_ADD || q->method == RPC_BF_EXISTS ||
                     q->method == RPC_BF_DUMP || q->method == RPC_BF_LOAD;
+    uint32_t args_count = reserves ? 2 : has_item ? 1 : q->items_count;
     char space[RESP_NUMBER_BYTES];
     struct buf b;
     struct resp_out out = {.buf = &b};
@@ -21,7 +22,7 @@ static int bloom_body(struct request *req)
     buf_init(&b, 2 * KV_REQUEST_BYTES_MAX);
     eval_head_encode(&b,
                      &(struct eval_head){.flags = EVAL_RESP3, .slot = slot_of(q->key)});
-    resp_list(out, RESP_ARRAY, 2 + (reserves ? 2 : has_item ? 1 : q->items_count));
+    resp_list(out, RESP_ARRAY, 2 + args_count);
     resp_str(out, rpc_method_name(q->method));
     resp_bulk(out, q->key);
     if (reserves) {
@@ -33,8 +34,10 @@ static int bloom_body(struct request *req)
     for (uint32_t i = 0; i < q->items_count; i++) {
         resp_bulk(out, q->items[i]);
     }
-    rc =
-        b.error != 0 ? b.error : arena_copy(&req->arena, buf_bytes(&b), &req->run.body);
+    rc = b.error;
+    if (rc == 0) {
+        rc = arena_copy(&req->arena, buf_bytes(&b), &req->run.body);
+    }
     buf_close(&b);
     return rc;
 }
@@ -62,15 +65,16 @@ bool eval_request_failed(const struct request *req, struct rpc_error *out)
 
     while (!handler_is(req->rpc.method, HANDLER_RESP) && resp_next(&rest, &item)) {
         if (item.type == '-') {
-            size_t skip =
-                item.text.len > 4 && memcmp(item.text.data, "ERR ", 4) == 0 ? 4 : 0;
+            struct kv_bytes text = item.text;
             bool is_first = item.text.data == req->run.answers.data + 1;
 
+            if (text.len > 4 && memcmp(text.data, "ERR ", 4) == 0) {
+                text = kv_bytes(text.data + 4, text.len - 4);
+            }
             /* A filter that became full has already added the earlier items. */
             (void)rpc_error_set(out, is_first ? KV_EBADREQUEST : KV_EUNKNOWN,
                                 "%s: %.*s", rpc_method_name(req->rpc.method),
-                                (int)(item.text.len - skip),
-                                (const char *)item.text.data + skip);
+                                (int)text.len, (const char *)text.data);
             return true;
         }
     }

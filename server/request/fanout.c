@@ -19,7 +19,10 @@ static struct fanout_part *part_at(const struct fanout *f, uint32_t index)
 /* Returns the group that owns the whole range of the request, or 0. */
 static group_id owner_find(const struct map *map, const struct rpc_request *q)
 {
-    return slot_holds_range(q->begin, q->end) ? map->slots[slot_of(q->begin)] : 0;
+    if (!slot_holds_range(q->begin, q->end)) {
+        return 0;
+    }
+    return map->slots[slot_of(q->begin)];
 }
 
 static bool is_queried(group_id group, group_id owner)
@@ -109,7 +112,10 @@ bool fanout_replan(struct fanout *f, struct arena *arena)
         return false;
     }
     f->retry.count++;
-    f->retry.start_ms = n->now_ms + (n->map.layout == f->layout ? pause_ms : 0);
+    f->retry.start_ms = n->now_ms;
+    if (n->map.layout == f->layout) { /* This node has yet to learn the new layout. */
+        f->retry.start_ms += pause_ms;
+    }
     if (f->retry.start_ms + ROUTER_SWEEP_MS >= f->deadline_ms) {
         (void)rpc_error_set(&f->error, KV_ETIMEOUT,
                             "slots were still moving between groups at the deadline; "

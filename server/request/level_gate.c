@@ -21,8 +21,10 @@ bool level_gate_defers(const struct node *n, struct request *req)
 
 bool level_gate_check(const struct node *n, struct request *req)
 {
-    if (n->map_known ? n->map.level >= req->level
-                     : handler_is(req->rpc.method, HANDLER_AWAITS_MAP)) {
+    if (n->map_known && n->map.level >= req->level) {
+        return false;
+    }
+    if (!n->map_known && handler_is(req->rpc.method, HANDLER_AWAITS_MAP)) {
         return false;
     }
     if (n->map_known && req->origin == REQ_FROM_PEER && !req->is_write) {

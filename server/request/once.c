@@ -60,8 +60,11 @@ uint64_t once_stamp(const struct node *n, uint16_t slot)
     group_id id = group_of(n, slot);
     const struct group *g = n->map_known ? node_group(n, id) : NULL;
     raft_term term;
-    uint64_t time_ms = g == NULL ? 0 : clock_at(group_clock(g, &term), n->now_ms);
+    uint64_t time_ms = 0;
 
+    if (g != NULL) {
+        time_ms = clock_at(group_clock(g, &term), n->now_ms);
+    }
     if (o->groups[id].skew_ms != 0 && (g == NULL || !group_is_leader(g))) {
         return n->now_ms + o->groups[id].skew_ms;
     }
@@ -86,11 +89,37 @@ static uint64_t refusal_time_ms(int code, struct kv_bytes text)
     return rpc_cause_is_stamp(detail.cause) ? detail.number : 0;
 }
 
+/* Replaces the stamp of the request and of its message. Returns false, and changes
+ * nothing, if memory runs out. */
+static bool stamp_replace(struct request *req, uint64_t time_ms)
+{
+    struct buf stripped, stamped;
+    bool is_replaced = false;
+
+    buf_init(&stripped, KV_REQUEST_BYTES_MAX);
+    buf_init(&stamped, KV_REQUEST_BYTES_MAX);
+    rpc_option_strip(&stripped, req->message, "stamp");
+    if (stripped.error != 0) {
+        goto close;
+    }
+    rpc_option_add(&stamped, buf_bytes(&stripped), "stamp", time_ms);
+    if (stamped.error != 0) {
+        goto close;
+    }
+    if (arena_copy(&req->arena, buf_bytes(&stamped), &req->message) != 0) {
+        goto close;
+    }
+    req->rpc.options.stamp = time_ms;
+    is_replaced = true;
+close:
+    buf_close(&stripped);
+    buf_close(&stamped);
+    return is_replaced;
+}
+
 bool once_restamp(struct node *n, struct request *req, int code, struct kv_bytes text)
 {
     uint64_t time_ms = code == 0 ? 0 : refusal_time_ms(code, text);
-    struct buf stripped, stamped;
-    bool is_replaced;
 
     if (time_ms == 0) {
         return false;
@@ -100,18 +129,7 @@ bool once_restamp(struct node *n, struct request *req, int code, struct kv_bytes
         return false;
     }
     req->restamps_left--;
-    buf_init(&stripped, KV_REQUEST_BYTES_MAX);
-    buf_init(&stamped, KV_REQUEST_BYTES_MAX);
-    rpc_option_strip(&stripped, req->message, "stamp");
-    if (stripped.error == 0) {
-        rpc_option_add(&stamped, buf_bytes(&stripped), "stamp", time_ms);
-    }
-    is_replaced = stripped.error == 0 && stamped.error == 0 &&
-                  arena_copy(&req->arena, buf_bytes(&stamped), &req->message) == 0;
-    req->rpc.options.stamp = is_replaced ? time_ms : req->rpc.options.stamp;
-    buf_close(&stripped);
-    buf_close(&stamped);
-    return is_replaced;
+    return stamp_replace(req, time_ms);
 }
 
 bool once_resubmit(struct request *req, int code, struct kv_bytes text)
@@ -170,7 +188,9 @@ bool once_begin(struct node *n, enum once_scope scope, uint16_t slot,
     struct once_ticket *t = io_ticket;
     group_id group = group_of(n, slot);
 
-    o->session = o->session != 0 ? o->session : (n->env->ops->random(n->env) >> 2) + 1;
+    if (o->session == 0) {
+        o->session = (n->env->ops->random(n->env) >> 2) + 1;
+    }
     if (scope == ONCE_GROUP) {
         t->id = group_id_take(&o->groups[group]);
         t->session = o->session + ((uint64_t)group << 32 | t->id);
@@ -183,13 +203,19 @@ bool once_begin(struct node *n, enum once_scope scope, uint16_t slot,
         t->session = o->session + (t->id < KV_SLOTS ? 0 : t->id);
     }
     /* A slot that has moved has a group with another clock. */
-    t->resends = t->skew_ms != 0 && group == t->group ? t->resends : 0;
+    if (t->skew_ms == 0 || group != t->group) {
+        t->resends = 0;
+    }
     t->scope = (uint8_t)scope;
     t->group = group;
     t->seq = ++o->seq;
     /* Until this node learns of a handoff, two groups answer for one, so a resent write
      * uses the time that it was told. */
-    t->stamp_ms = t->skew_ms != 0 ? n->now_ms + t->skew_ms : once_stamp(n, slot);
+    if (t->skew_ms != 0) {
+        t->stamp_ms = n->now_ms + t->skew_ms;
+    } else {
+        t->stamp_ms = once_stamp(n, slot);
+    }
     t->skew_ms = 0;
     o->in_flight++;
     return true;

@@ -17,11 +17,12 @@ enum priority priority_of_message(struct kv_bytes message)
 {
     enum rpc_method method = rpc_head_method(message);
 
-    return handler_is(method, HANDLER_UNBLOCKS) ||
-                   (handler_is(method, HANDLER_URGENT) &&
-                    message.len <= PRIORITY_URGENT_BYTES_MAX)
-               ? PRIORITY_URGENT
-               : PRIORITY_ORDINARY;
+    if (handler_is(method, HANDLER_UNBLOCKS) ||
+        (handler_is(method, HANDLER_URGENT) &&
+         message.len <= PRIORITY_URGENT_BYTES_MAX)) {
+        return PRIORITY_URGENT;
+    }
+    return PRIORITY_ORDINARY;
 }
 
 bool priority_is_bulk(const struct rpc_request *q, bool is_part)
@@ -63,10 +64,11 @@ uint32_t priority_wait_ms(enum priority priority, uint64_t length)
 
 const char *priority_name(enum priority priority)
 {
-    static const char *const names[PRIORITIES_COUNT] = {[PRIORITY_ORDINARY] =
-                                                            "ordinary",
-                                                        [PRIORITY_URGENT] = "urgent",
-                                                        [PRIORITY_BULK] = "bulk"};
+    static const char *const names[PRIORITIES_COUNT] = {
+        [PRIORITY_ORDINARY] = "ordinary",
+        [PRIORITY_URGENT] = "urgent",
+        [PRIORITY_BULK] = "bulk",
+    };
 
     KV_ASSERT(priority < PRIORITIES_COUNT);
     return names[priority];

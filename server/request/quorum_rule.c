@@ -69,7 +69,9 @@ static uint32_t voters_in(const struct quorum_question *q, quorum_set set,
     uint32_t have = 0;
 
     for (uint32_t i = 0; i < q->count; i++) {
-        have += (set >> i & 1) != 0 && lists(voters, count, q->answers[i].replica);
+        if ((set >> i & 1) != 0 && lists(voters, count, q->answers[i].replica)) {
+            have++;
+        }
     }
     return have;
 }

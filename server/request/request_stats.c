@@ -8,9 +8,10 @@ const uint64_t request_stats_bucket_us[REQUEST_STATS_BUCKETS] = {
 
 static uint32_t code_slot(int code)
 {
-    return code >= KV_ERR_FIRST && code <= KV_ERR_LAST
-               ? (uint32_t)(code - KV_ERR_FIRST) + 1
-               : 0;
+    if (code < KV_ERR_FIRST || code > KV_ERR_LAST) {
+        return 0;
+    }
+    return (uint32_t)(code - KV_ERR_FIRST) + 1;
 }
 
 void request_stats_add(struct request_stats *s, enum rpc_method method, int code,

@@ -30,7 +30,9 @@ static int bounds_narrow(struct request *req, struct rpc_error *out_error)
             "and no prefix",
             rpc_method_name(q->method));
     }
-    q->begin = kv_bytes_compare(q->begin, prefix) < 0 ? prefix : q->begin;
+    if (kv_bytes_compare(q->begin, prefix) < 0) {
+        q->begin = prefix;
+    }
     while (len > 0 && prefix.data[len - 1] == 0xff) {
         len--;
     }
@@ -78,9 +80,11 @@ int resolve_options(const struct node *n, struct request *req,
     if (!has_prefix && !needs_stamp) {
         return 0;
     }
-    rc = o->prefix ? bounds_narrow(req, out_error) : 0;
-    if (rc != 0) {
-        return rc;
+    if (o->prefix) {
+        rc = bounds_narrow(req, out_error);
+        if (rc != 0) {
+            return rc;
+        }
     }
     if (needs_stamp) {
         o->stamp = once_stamp(n, resolve_first_slot(&req->rpc));
@@ -89,6 +93,7 @@ int resolve_options(const struct node *n, struct request *req,
     }
     o->has &= ~BIT(prefix);
     o->prefix = false;
+    /* The message may be forwarded, so it must carry the resolved options too. */
     buf_init(&b, KV_REQUEST_BYTES_MAX + 64);
     if (has_prefix) {
         rpc_request_encode(&b, &req->rpc);
@@ -99,9 +104,10 @@ int resolve_options(const struct node *n, struct request *req,
         rc = rpc_error_set(out_error, KV_ETOOLARGE,
                            "%s: the request and its stamp exceed %d bytes; send less",
                            rpc_method_name(req->rpc.method), KV_REQUEST_BYTES_MAX);
+    } else if (b.error != 0) {
+        rc = KV_ENOMEM;
     } else {
-        rc = b.error != 0 ? KV_ENOMEM
-                          : arena_copy(&req->arena, buf_bytes(&b), &req->message);
+        rc = arena_copy(&req->arena, buf_bytes(&b), &req->message);
     }
     buf_close(&b);
     return rc;

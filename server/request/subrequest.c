@@ -134,10 +134,15 @@ int subrequest_template_init(struct node *n, const struct rpc_request *q,
     KV_ASSERT(rpc_method_kind(q->method) == RPC_KIND_RANGE);
     subrequest_encode(q, &b);
     out->may_defer = false;
-    rc = b.error != 0 ? KV_ENOMEM : arena_copy(arena, buf_bytes(&b), &out->message);
+    if (b.error != 0) {
+        rc = KV_ENOMEM;
+    } else {
+        rc = arena_copy(arena, buf_bytes(&b), &out->message);
+    }
     buf_close(&b);
-    rc =
-        rc != 0 ? rc : rpc_request_decode(&n->decoder, out->message, &out->rpc, &error);
+    if (rc == 0) {
+        rc = rpc_request_decode(&n->decoder, out->message, &out->rpc, &error);
+    }
     KV_ASSERT(rc == 0 || rc == KV_ENOMEM);
     return rc;
 }

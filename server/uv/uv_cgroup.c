@@ -13,8 +13,8 @@
 #define UNLIMITED UINT64_MAX
 
 enum {
-    LINE_BYTES = 3 * PATH_MAX
-}; /* A line of mountinfo has two paths. */
+    LINE_BYTES = 3 * PATH_MAX, /* A line of mountinfo has two paths. */
+};
 
 /* The fields of a line of /proc/self/mountinfo. */
 struct mount {
@@ -30,7 +30,10 @@ static FILE *file_open(const char *dir, const char *name)
     char path[PATH_MAX];
     int len = snprintf(path, sizeof path, "%s/%s", dir, name);
 
-    return len < (int)sizeof path ? fopen(path, "re") : NULL;
+    if (len >= (int)sizeof path) {
+        return NULL;
+    }
+    return fopen(path, "re");
 }
 
 /* Reads a line without its newline, and drops what does not fit. */
@@ -64,7 +67,9 @@ static uint64_t number_read(const char *dir, const char *name, const char *label
             const char *digits = line + strlen(label);
 
             digits += strspn(digits, " ");
-            number = isdigit((uint8_t)*digits) ? strtoull(digits, NULL, 10) : number;
+            if (isdigit((uint8_t)*digits)) {
+                number = strtoull(digits, NULL, 10);
+            }
             break;
         }
     }
@@ -163,8 +168,10 @@ static uint64_t mount_limit(const char *root, const struct mount *m, const char 
     below = cgroup + top_len;
     /* A path that starts with "/.." is outside of the cgroup namespace. */
     if ((below[0] != '/' && below[0] != '\0') || strcmp(below, "/..") == 0 ||
-        strncmp(below, "/../", 4) == 0 ||
-        snprintf(dir, sizeof dir, "%s%s%s", root, m->point, below) >= (int)sizeof dir) {
+        strncmp(below, "/../", 4) == 0) {
+        return UNLIMITED;
+    }
+    if (snprintf(dir, sizeof dir, "%s%s%s", root, m->point, below) >= (int)sizeof dir) {
         return UNLIMITED;
     }
     for (char *end = dir + strlen(dir); end != NULL;

@@ -17,11 +17,11 @@ _Static_assert((int)UV_NET_MONITORING_MAX <= (int)UV_HANDSHAKE_SLOTS,
 
 static void log_refusal(const struct uv_sock *s, const char *why)
 {
-    uv_tls_refused(&s->net->e->tls,
-                   uv_sock_is_link(s)          ? "peer"
-                   : s->kind == UV_SOCK_CLIENT ? "client"
-                                               : "http",
-                   s->stream.fd, why);
+    const char *port = uv_sock_is_link(s)          ? "peer"
+                       : s->kind == UV_SOCK_CLIENT ? "client"
+                                                   : "http";
+
+    uv_tls_refused(&s->net->e->tls, port, s->stream.fd, why);
     if (s->kind == UV_SOCK_LINK_OUT && s->net->e->node != NULL) {
         node_link_denied(s->net->e->node, s->id);
     }
@@ -85,7 +85,9 @@ static void evict(struct uv_sock *s)
         admit(s);
         return;
     }
-    e->tls.refusals += s->phase == UV_SOCK_SHAKING;
+    if (s->phase == UV_SOCK_SHAKING) {
+        e->tls.refusals++;
+    }
     s->may_redial = false;
     uv_sock_close(s);
 }
@@ -95,26 +97,32 @@ static uint64_t stall_limit_ms(const struct uv_net *net, enum uv_sock_kind kind)
     struct tcp_info info;
     socklen_t len = sizeof info;
 
-    if (kind == UV_SOCK_CLIENT &&
-        uv_env_now_ms(net->e) < net->e->handshakes.grace_until_ms) {
+    if (kind != UV_SOCK_CLIENT) {
+        return UV_HANDSHAKE_STALL_MS;
+    }
+    if (uv_env_now_ms(net->e) < net->e->handshakes.grace_until_ms) {
         return UV_HANDSHAKE_GRACE_MS;
+    }
+    if (!net->clients.open) {
+        return UV_HANDSHAKE_STALL_MS;
+    }
+    if (getsockopt(net->clients.fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+        return UV_HANDSHAKE_STALL_MS;
     }
     /* For a listening socket, tcpi_unacked is the length of the accept backlog and
      * tcpi_sacked is its limit. */
-    return kind == UV_SOCK_CLIENT && net->clients.open &&
-                   getsockopt(net->clients.fd, IPPROTO_TCP, TCP_INFO, &info, &len) ==
-                       0 &&
-                   info.tcpi_unacked < info.tcpi_sacked / 8 * 7
-               ? UV_HANDSHAKE_GRACE_MS
-               : UV_HANDSHAKE_STALL_MS;
+    if (info.tcpi_unacked < info.tcpi_sacked / 8 * 7) {
+        return UV_HANDSHAKE_GRACE_MS;
+    }
+    return UV_HANDSHAKE_STALL_MS;
 }
 
 static uint64_t waited_ms(const struct uv_handshake *slot, uint64_t now_ms)
 {
-    bool is_silent =
-        slot->ticket == 0 && !slot->is_stepping && now_ms > slot->silent_ms;
-
-    return slot->waited_ms + (is_silent ? now_ms - slot->silent_ms : 0);
+    if (slot->ticket == 0 && !slot->is_stepping && now_ms > slot->silent_ms) {
+        return slot->waited_ms + (now_ms - slot->silent_ms);
+    }
+    return slot->waited_ms;
 }
 
 static bool is_stalled(const struct uv_handshake *slot, uint64_t now_ms,
@@ -192,7 +200,9 @@ static void records_decrypt(struct uv_sock *s, struct kv_bytes in)
         rc = tls_open(s->tls, &in, t->plain, UV_TLS_PLAIN_BYTES, &len, &s->out);
         if (s->out.len > mark) {
             /* Disconnect a peer that provokes TLS messages without reading them. */
-            rc = rc == 0 && s->writing ? KV_ECLOSED : rc;
+            if (rc == 0 && s->writing) {
+                rc = KV_ECLOSED;
+            }
             uv_sock_wrote(s, mark);
         }
         if (rc == 0 && len > 0) {
@@ -285,7 +295,9 @@ static bool step_newest(struct uv_handshakes *all, uint32_t kind, struct uv_step
     struct uv_handshake *places = slots_of(all, kind), *newest = places;
 
     for (uint32_t i = 1; i < UV_HANDSHAKE_SLOTS && all->counts[kind] > 0; i++) {
-        newest = places[i].ticket > newest->ticket ? &places[i] : newest;
+        if (places[i].ticket > newest->ticket) {
+            newest = &places[i];
+        }
     }
     if (newest->ticket == 0) {
         return false;
@@ -360,12 +372,12 @@ static void handshake_begin(struct uv_sock *s, struct kv_bytes bytes)
 void uv_handshake_begin(struct uv_sock *s)
 {
     struct uv_env *e = s->net->e;
+    uint64_t timeout_ms =
+        s->kind == UV_SOCK_MONITORING ? UV_SOCK_MONITORING_MS : UV_HANDSHAKE_MS;
 
     slot_acquire(&e->handshakes, s);
     s->is_wary = true;
-    uv_sock_deadline(s, uv_env_now_ms(e) + (s->kind == UV_SOCK_MONITORING
-                                                ? UV_SOCK_MONITORING_MS
-                                                : UV_HANDSHAKE_MS));
+    uv_sock_deadline(s, uv_env_now_ms(e) + timeout_ms);
     if (s->kind == UV_SOCK_LINK_OUT) {
         s->may_redial = e->tls.auth == RPC_AUTH_OPTIONAL;
         handshake_begin(s, kv_bytes(NULL, 0));
@@ -422,13 +434,16 @@ void uv_handshake_received(struct uv_sock *s, struct kv_bytes bytes)
 
 int uv_handshakes_start(struct uv_handshakes *all, struct uv_env *e)
 {
+    int rc;
+
     *all = (struct uv_handshakes){.e = e};
     all->places = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_HANDSHAKE_SLOTS *
                                 sizeof *all->places);
     if (all->places == NULL) {
         return KV_ENOMEM;
     }
-    KV_ASSERT(uv_timer_init(&e->loop, &all->retry) == 0);
+    rc = uv_timer_init(&e->loop, &all->retry);
+    KV_ASSERT(rc == 0);
     all->retry.data = all;
     return uv_handshake_worker_start(&all->steps, &e->loop, step_choose, all);
 }

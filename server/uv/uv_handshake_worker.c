@@ -31,10 +31,12 @@ static void batch_give(struct uv_handshake_worker *s,
            s->choose(s->ctx, &b->steps[b->count])) {
         buf_init(&b->steps[b->count++].out, OUT_BYTES_MAX);
     }
-    s->given = b->count > 0 ? b : NULL;
-    if (s->given != NULL) {
-        uv_sem_post(&s->go);
+    if (b->count == 0) {
+        s->given = NULL;
+        return;
     }
+    s->given = b;
+    uv_sem_post(&s->go);
 }
 
 /* Finishing a step may close the owner of a later step, so check each owner late. */
@@ -62,7 +64,7 @@ static void on_async(uv_async_t *async)
     if (back == NULL) {
         batch_give(s, &s->batches[0]);
     } else if (uv_sem_trywait(&s->done) == 0) {
-        batch_give(s, &s->batches[back == &s->batches[0]]);
+        batch_give(s, back == &s->batches[0] ? &s->batches[1] : &s->batches[0]);
         batch_finish(back, true);
     }
 }
@@ -90,15 +92,21 @@ void uv_handshake_worker_forget(struct uv_handshake_worker *s, const void *owner
 int uv_handshake_worker_start(struct uv_handshake_worker *s, uv_loop_t *loop,
                               bool (*choose)(void *ctx, struct uv_step *out), void *ctx)
 {
+    int rc;
+
     *s = (struct uv_handshake_worker){.choose = choose, .ctx = ctx};
-    KV_ASSERT(uv_sem_init(&s->go, 0) == 0 && uv_sem_init(&s->done, 0) == 0);
+    rc = uv_sem_init(&s->go, 0);
+    KV_ASSERT(rc == 0);
+    rc = uv_sem_init(&s->done, 0);
+    KV_ASSERT(rc == 0);
     if (uv_thread_create(&s->thread, thread_main, s) != 0) {
         uv_sem_destroy(&s->go);
         uv_sem_destroy(&s->done);
         return KV_ENOMEM;
     }
     /* Cannot fail: the loop's internal async handle has already created the eventfd. */
-    KV_ASSERT(uv_async_init(loop, &s->async, on_async) == 0);
+    rc = uv_async_init(loop, &s->async, on_async);
+    KV_ASSERT(rc == 0);
     s->async.data = s;
     s->is_open = true;
     return 0;

@@ -22,8 +22,8 @@ static void writer_main(void *arg)
             continue;
         }
         uv_mutex_unlock(&l->mutex);
-        (void)!write(l->sink->fd, l->queue,
-                     len); /* There is nowhere to report errors. */
+        /* There is nowhere to report errors. */
+        (void)!write(l->sink->fd, l->queue, len);
         uv_mutex_lock(&l->mutex);
         l->len -= len;
         memmove(l->queue, l->queue + len, l->len);
@@ -74,8 +74,10 @@ void uv_log_start(struct uv_log *l, struct log_sink *sink)
     l->sink = NULL;
     l->stop = false;
     l->len = 0;
-    if (fstat(sink->fd, &st) != 0 || !S_ISREG(st.st_mode) ||
-        uv_mutex_init(&l->mutex) != 0) {
+    if (fstat(sink->fd, &st) != 0 || !S_ISREG(st.st_mode)) {
+        return;
+    }
+    if (uv_mutex_init(&l->mutex) != 0) {
         return;
     }
     if (uv_cond_init(&l->cond) != 0) {

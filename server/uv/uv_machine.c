@@ -22,14 +22,19 @@
 static size_t text_read(const char *path, char *text, size_t bytes)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t got = fd < 0 ? 0 : read(fd, text, bytes - 1);
-    size_t len = got > 0 ? (size_t)got : 0;
+    ssize_t len;
 
-    if (fd >= 0) {
-        (void)close(fd);
+    text[0] = '\0';
+    if (fd < 0) {
+        return 0;
+    }
+    len = read(fd, text, bytes - 1);
+    (void)close(fd);
+    if (len < 0) {
+        return 0;
     }
     text[len] = '\0';
-    return len;
+    return (size_t)len;
 }
 
 /* Parses a line such as "VmRSS:   1234 kB" into bytes. */
@@ -37,7 +42,10 @@ static uint64_t status_bytes(const char *status, const char *name)
 {
     const char *line = strstr(status, name);
 
-    return line == NULL ? 0 : (uint64_t)strtoull(line + strlen(name), NULL, 10) * 1024;
+    if (line == NULL) {
+        return 0;
+    }
+    return (uint64_t)strtoull(line + strlen(name), NULL, 10) * 1024;
 }
 
 uint64_t uv_machine_anonymous_bytes(void)
@@ -112,13 +120,14 @@ static bool is_copied_on_write(int dir, const char *name)
 {
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
     unsigned flags = 0;
-    bool is = fd >= 0 && ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) == 0 &&
-              (flags & FS_NOCOW_FL) == 0;
+    int rc;
 
-    if (fd >= 0) {
-        (void)close(fd);
+    if (fd < 0) {
+        return false;
     }
-    return is;
+    rc = ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags);
+    (void)close(fd);
+    return rc == 0 && (flags & FS_NOCOW_FL) == 0;
 }
 
 static void disk_fill(int dir, struct diag *out)
@@ -143,9 +152,13 @@ static void disk_fill(int dir, struct diag *out)
 
 void uv_machine_disk_diag(const char *data_dir, struct diag *out)
 {
-    int dir = data_dir == NULL ? -1 : open(data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    int dir;
 
     out->data_dir = data_dir;
+    if (data_dir == NULL) {
+        return;
+    }
+    dir = open(data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (dir >= 0) {
         disk_fill(dir, out);
         (void)close(dir);

@@ -22,9 +22,7 @@ static void sockets_add(const struct uv_net *net, struct memory_usage *u)
         if (s == NULL) {
             continue;
         }
-        purpose = s->kind == UV_SOCK_LINK_IN || s->kind == UV_SOCK_LINK_OUT
-                      ? MEMORY_PEERS
-                      : MEMORY_CONNECTIONS;
+        purpose = uv_sock_is_link(s) ? MEMORY_PEERS : MEMORY_CONNECTIONS;
         memory_add(u, purpose, s);
         memory_add_buf(u, purpose, &s->out);
         memory_add_buf(u, purpose, &s->flying);

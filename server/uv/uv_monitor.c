@@ -104,7 +104,10 @@ int uv_monitor_start(struct uv_env *e, struct store *store)
 {
     struct uv_monitor *m = kv_mem_zalloc(sizeof *m);
 
-    if (m == NULL || uv_mutex_init(&m->mutex) != 0) {
+    if (m == NULL) {
+        return KV_ENOMEM;
+    }
+    if (uv_mutex_init(&m->mutex) != 0) {
         goto free_monitor;
     }
     if (uv_cond_init(&m->cond) != 0) {

@@ -32,8 +32,10 @@ static const char *store_advice(int code, const char *text, uint32_t node,
                "then kvctl import into a new cluster";
     case KV_ELOST:
     case KV_EDAMAGED:
-        return strchr(text, ';') != NULL ? ""
-                                         : verdict_advice(VERDICT_LOST, node, room);
+        if (strchr(text, ';') != NULL) {
+            return "";
+        }
+        return verdict_advice(VERDICT_LOST, node, room);
     default:
         return "";
     }
@@ -115,6 +117,24 @@ static int damaged_open(const struct uv_store *u, struct store_options o,
     return store_open(&o, out, text, TEXT_BYTES);
 }
 
+/* Prints why the store cannot be opened, and returns the exit status. */
+static int failure_print(const struct uv_store *u, int rc, const char *text,
+                         const char *final_advice)
+{
+    char room[VERDICT_ADVICE_BYTES];
+    const char *advice;
+
+    if (final_advice[0] != 0 &&
+        (rc == KV_EDAMAGED || rc == KV_ELOST || rc == KV_EFORMAT)) {
+        fprintf(stderr, "%skvd: --data-dir: %s: %s\n", u->prefix, text, final_advice);
+        return UV_ENV_EXIT_REPLACE;
+    }
+    advice = store_advice(rc, text, u->config->node.id, room);
+    fprintf(stderr, "%skvd: --data-dir: %s%s%s\n", u->prefix, text,
+            advice[0] != 0 ? "; " : "", advice);
+    return UV_ENV_EXIT_DATA;
+}
+
 int uv_store_open(const struct uv_store *u, struct store **out)
 {
     struct store_options o = {
@@ -133,16 +153,20 @@ int uv_store_open(const struct uv_store *u, struct store **out)
     char final_advice[REBUILD_ADVICE_BYTES] = "";
     char *rest = text;
     char *warning;
-    char room[VERDICT_ADVICE_BYTES];
     bool is_damaged = false;
-    /* The commands of a rescue take what they can read, also from a damaged file. */
-    int status = u->is_offline ? 0 : confirm(u, false, &is_damaged);
-    int rc;
+    int status;
+    int rc = KV_EDAMAGED;
 
-    if (status != 0) {
-        return status;
+    /* The commands of a rescue take what they can read, also from a damaged file. */
+    if (!u->is_offline) {
+        status = confirm(u, false, &is_damaged);
+        if (status != 0) {
+            return status;
+        }
     }
-    rc = is_damaged ? KV_EDAMAGED : store_open(&o, out, text, sizeof text);
+    if (!is_damaged) {
+        rc = store_open(&o, out, text, sizeof text);
+    }
     /* Damage also shows as an unknown format, or as a size that does not fit. */
     if (rc != 0 && rc != KV_EEXIST && rc != KV_EINVAL && rc != KV_ENOSPACE &&
         !is_damaged) {
@@ -154,18 +178,10 @@ int uv_store_open(const struct uv_store *u, struct store **out)
     if (is_damaged) {
         rc = damaged_open(u, o, out, text, final_advice);
     }
-    if (final_advice[0] != 0 &&
-        (rc == KV_EDAMAGED || rc == KV_ELOST || rc == KV_EFORMAT)) {
-        fprintf(stderr, "%skvd: --data-dir: %s: %s\n", u->prefix, text, final_advice);
-        return UV_ENV_EXIT_REPLACE;
-    }
     if (rc != 0) {
-        const char *advice = store_advice(rc, text, u->config->node.id, room);
-
-        fprintf(stderr, "%skvd: --data-dir: %s%s%s\n", u->prefix, text,
-                advice[0] != 0 ? "; " : "", advice);
-        return UV_ENV_EXIT_DATA;
+        return failure_print(u, rc, text, final_advice);
     }
+    /* After a success, `text` holds the store's warnings, one per line. */
     while ((warning = strsep(&rest, "\n")) != NULL) {
         if (warning[0] != 0) {
             uv_env_log(u->env, LOG_WARN, "data_dir=odd why=\"%s\"", warning);

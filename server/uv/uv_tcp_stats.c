@@ -15,8 +15,10 @@ bool uv_tcp_stats_get(int fd, struct env_link_stats *out)
     socklen_t len = sizeof info;
     int unread;
 
-    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0 ||
-        ioctl(fd, FIONREAD, &unread) != 0) {
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+        return false;
+    }
+    if (ioctl(fd, FIONREAD, &unread) != 0) {
         return false;
     }
     /* A receiver that delays its ACKs provokes retransmissions, and reports them as

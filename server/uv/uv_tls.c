@@ -39,7 +39,9 @@ void uv_tls_from(int fd, const struct tls *channel, struct env_from *out)
         (void)uv_inet_ntop(AF_INET6, v6, out->address, sizeof out->address);
         return;
     }
-    v4 = at.ss_family == AF_INET6 ? &v6->s6_addr[12] : v4;
+    if (at.ss_family == AF_INET6) { /* A mapped IPv4 address is its last 4 bytes. */
+        v4 = &v6->s6_addr[12];
+    }
     /* NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): getpeername */
     out->is_loopback = v4[0] == 127;
     (void)uv_inet_ntop(AF_INET, v4, out->address, sizeof out->address);
@@ -70,8 +72,12 @@ static const struct tls_authority *authority_own(const struct tls_context *c)
 
 static bool has_untrusted_ca(const struct uv_tls *t, const struct tls *channel)
 {
-    const uint8_t *hash = channel != NULL ? tls_peer_authority(channel) : NULL;
+    const uint8_t *hash;
 
+    if (channel == NULL) {
+        return false;
+    }
+    hash = tls_peer_authority(channel);
     return hash != NULL && authority_find(t, hash) == TLS_AUTHORITIES_MAX;
 }
 
@@ -122,11 +128,13 @@ void uv_tls_auth(const struct uv_tls *t, struct rpc_auth *out)
     }
     for (uint32_t i = 0; i < net->slots_cap; i++) {
         const struct uv_sock *s = net->slots[i];
-        uint32_t at = s != NULL && s->tls != NULL && s->phase == UV_SOCK_OPEN &&
-                              s->kind != UV_SOCK_MONITORING
-                          ? authority_find(t, tls_peer_authority(s->tls))
-                          : TLS_AUTHORITIES_MAX;
+        uint32_t at;
 
+        if (s == NULL || s->tls == NULL || s->phase != UV_SOCK_OPEN ||
+            s->kind == UV_SOCK_MONITORING) {
+            continue;
+        }
+        at = authority_find(t, tls_peer_authority(s->tls));
         if (at < TLS_AUTHORITIES_MAX) {
             out->authorities[at].connections++;
         }
@@ -222,6 +230,7 @@ void uv_tls_reload(struct uv_tls *t)
     const char *cluster = tls_context_info(t->context)->own.cluster;
     struct tls_context *next = NULL;
     char why[TLS_WHY_BYTES];
+    uint32_t closed;
     bool has_new_ca;
     int rc = context_read(t, &next, why);
 
@@ -247,9 +256,9 @@ void uv_tls_reload(struct uv_tls *t)
     t->context = next;
     t->reloads++;
     t->warn_ms = 0;
+    closed = connections_close_untrusted(t, has_new_ca);
     uv_env_log(t->e, LOG_INFO, "tls=reloaded authorities=%u connections_ended=%u",
-               tls_context_info(next)->authorities_count,
-               connections_close_untrusted(t, has_new_ca));
+               tls_context_info(next)->authorities_count, closed);
 }
 
 static void expiry_warn(struct uv_tls *t, uint64_t now_ms)

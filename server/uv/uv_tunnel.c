@@ -27,7 +27,11 @@ void uv_tunnel_copy(struct uv_sock *s, struct kv_bytes bytes)
 {
     struct uv_sock *mate = uv_sock_open_link(s->net, s->mate);
 
-    if (mate == NULL || uv_sock_send(s->net, s->mate, false, bytes) != 0) {
+    if (mate == NULL) {
+        uv_sock_close(s);
+        return;
+    }
+    if (uv_sock_send(s->net, s->mate, false, bytes) != 0) {
         uv_sock_close(s);
         return;
     }
