@@ -10,12 +10,13 @@
 #define KV_SERVER_LATENCY_H
 
 #include "common/base/check.h"
+#include "common/base/duration.h"
 #include "raft/types.h"
 
 enum {
-    LATENCY_MS_MAX = 2000,       /* Bounds every timeout that is derived from it. */
-    LATENCY_STEP_MS = 20,        /* Rounding down leaves a fast cluster at 0. */
-    LATENCY_KEEP_MS = 30 * 1000, /* How long the value of an idle group counts. */
+    LATENCY_MS_MAX = 2000,           /* Bounds every timeout that is derived from it. */
+    LATENCY_STEP_MS = 20,            /* Rounding down leaves a fast cluster at 0. */
+    LATENCY_KEEP_MS = 30 * MS_PER_S, /* How long the value of an idle group counts. */
 };
 
 /* Of one leadership. Starts zeroed. */

@@ -1,5 +1,6 @@
 /* server/node_methods.c - what a node answers by itself: hello, status, map,
  * sessions. */
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/msg.h"
@@ -165,7 +166,7 @@ void node_cluster_status(struct node *n, struct request *req)
 
         if (ms >= STATUS_BROADCAST_FRESH_MS) {
             cluster.silent[cluster.silent_count] = n->map.nodes[i].id;
-            cluster.silent_s[cluster.silent_count++] = (uint32_t)(ms / 1000);
+            cluster.silent_s[cluster.silent_count++] = (uint32_t)(ms / MS_PER_S);
         }
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
@@ -252,7 +253,7 @@ void node_cluster_point(struct node *n, struct request *req)
         reply_error(req, KV_EBADREQUEST,
                     "the time of this recovery point is %llu s ahead of the clock of "
                     "node %u; correct the wrong clock",
-                    (unsigned long long)(q->token - wall_ms) / 1000, n->config.id);
+                    (unsigned long long)(q->token - wall_ms) / MS_PER_S, n->config.id);
         return;
     }
     if (recovery_point_report(n, q->token, q->count)) {

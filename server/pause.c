@@ -1,6 +1,7 @@
 /* server/pause.c - detects a pause, and decides which writes to refuse after it. */
 #include "server/pause.h"
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"
@@ -12,7 +13,7 @@
 static void limits_renew(struct node *n)
 {
     n->pause.limit_ms = n->now_ms + PAUSE_GAP_MS;
-    n->pause.limit_us = node_recent_us(n) + (uint64_t)PAUSE_GAP_MS * 1000;
+    n->pause.limit_us = node_recent_us(n) + (uint64_t)PAUSE_GAP_MS * US_PER_MS;
 }
 
 void pause_init(struct node *n)
@@ -49,7 +50,7 @@ void pause_notice(struct node *n)
     node_log(n, LOG_WARN,
              "node=%u paused_s=%llu effect=\"the writes that waited meanwhile are "
              "refused\"",
-             n->config.id, (unsigned long long)(paused_ms / 1000));
+             n->config.id, (unsigned long long)(paused_ms / MS_PER_S));
     n->pause.count++;
     limits_renew(n);
     conns_late_begin(n);

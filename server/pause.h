@@ -18,11 +18,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/base/duration.h"
+
 struct node;
 struct request;
 
 enum {
-    PAUSE_GAP_MS = 60 * 1000, /* Well below KV_RETENTION_MS. */
+    PAUSE_GAP_MS = MS_PER_MINUTE, /* Well below KV_RETENTION_MS. */
     PAUSE_TICK_MS = 1000,
 };
 

@@ -122,6 +122,11 @@ uint32_t stages_slowest(const struct node *n, struct stages_slow out[STAGES_SLOW
     return count;
 }
 
+static uint32_t whole_ms(uint64_t us)
+{
+    return (uint32_t)(us / US_PER_MS);
+}
+
 static void slow_log(struct node *n, const struct stages_slow *slow)
 {
     char to[32] = "";
@@ -133,12 +138,11 @@ static void slow_log(struct node *n, const struct stages_slow *slow)
              "request=slow method=%s group=%u outcome=%s ms=%u queue=%u disk=%u "
              "peers=%u apply=%u answer=%u others=%llu%s%s%s",
              rpc_method_name(slow->method), slow->group,
-             slow->code == 0 ? "ok" : kv_err_word(slow->code),
-             (uint32_t)(slow->total_us / 1000), slow->us[TRACE_QUEUE] / 1000,
-             slow->us[TRACE_DISK] / 1000, slow->us[TRACE_PEERS] / 1000,
-             slow->us[TRACE_APPLY] / 1000, slow->us[TRACE_ANSWER] / 1000,
-             (unsigned long long)n->stages->unlogged, to,
-             slow->trace_id[0] != '\0' ? " trace=" : "", slow->trace_id);
+             slow->code == 0 ? "ok" : kv_err_word(slow->code), whole_ms(slow->total_us),
+             whole_ms(slow->us[TRACE_QUEUE]), whole_ms(slow->us[TRACE_DISK]),
+             whole_ms(slow->us[TRACE_PEERS]), whole_ms(slow->us[TRACE_APPLY]),
+             whole_ms(slow->us[TRACE_ANSWER]), (unsigned long long)n->stages->unlogged,
+             to, slow->trace_id[0] != '\0' ? " trace=" : "", slow->trace_id);
 }
 
 static void slow_record(const struct request *req, int code, uint64_t total_us)

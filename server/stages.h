@@ -13,6 +13,7 @@
 #ifndef KV_SERVER_STAGES_H
 #define KV_SERVER_STAGES_H
 
+#include "common/base/duration.h"
 #include "rpc/admin/diagnostics.h"
 #include "rpc/trace.h"
 #include "server/node.h"
@@ -21,11 +22,12 @@
 enum {
     STAGES_BUCKETS = 17,
     STAGES_SLOWEST = 32,
-    STAGES_SLOWEST_MS = 10 * 60 * 1000, /* How long a slow request is kept. */
-    STAGES_KEPT_US = 10 * 1000,         /* Faster requests are not kept. */
-    STAGES_SLOW_US = 500 * 1000,        /* Slower requests are logged. */
-    STAGES_LOG_MS = 10 * 1000,          /* Minimum interval between log lines. */
-    STAGES_SYNCS_MS = 30 * 1000, /* The fsync p99 covers one to two such intervals. */
+    STAGES_SLOWEST_MS = 10 * MS_PER_MINUTE, /* How long a slow request is kept. */
+    STAGES_KEPT_US = 10 * US_PER_MS,        /* Faster requests are not kept. */
+    STAGES_SLOW_US = 500 * US_PER_MS,       /* Slower requests are logged. */
+    STAGES_LOG_MS = 10 * MS_PER_S,          /* Minimum interval between log lines. */
+    /* The fsync p99 covers one to two such intervals. */
+    STAGES_SYNCS_MS = 30 * MS_PER_S,
 };
 
 enum stages_kind {

@@ -12,6 +12,7 @@
 #include <stdint.h>
 
 #include "common/base/check.h"
+#include "common/base/duration.h"
 
 enum {
     THROTTLE_DELAY_MS_MAX = 200, /* After one write. */
@@ -27,7 +28,7 @@ struct throttle {
 /* Returns the time before which no write may start. */
 static inline uint64_t throttle_next_ms(const struct throttle *t)
 {
-    return t->next_us / 1000;
+    return t->next_us / US_PER_MS;
 }
 
 /* Records a write, of which `fitting` more would fill the buffer. */
@@ -36,11 +37,11 @@ static inline void throttle_charge(struct throttle *t, uint64_t now_ms,
 {
     uint64_t end_ms = t->since_ms + t->expected_ms;
     uint64_t left_ms = now_ms < end_ms ? end_ms - now_ms : 2 * (now_ms - end_ms);
-    uint64_t delay_us = 1000 * (left_ms + t->expected_ms / 4) / (fitting + 1);
+    uint64_t delay_us = US_PER_MS * (left_ms + t->expected_ms / 4) / (fitting + 1);
     uint64_t from_ms = now_ms - KV_MIN(now_ms, (uint64_t)THROTTLE_CREDIT_MS);
 
-    t->next_us = KV_MAX(t->next_us, from_ms * 1000) +
-                 KV_MIN(delay_us, (uint64_t)THROTTLE_DELAY_MS_MAX * 1000);
+    t->next_us = KV_MAX(t->next_us, from_ms * US_PER_MS) +
+                 KV_MIN(delay_us, (uint64_t)THROTTLE_DELAY_MS_MAX * US_PER_MS);
 }
 
 #endif

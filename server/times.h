@@ -10,14 +10,15 @@
 #ifndef KV_SERVER_TIMES_H
 #define KV_SERVER_TIMES_H
 
+#include "common/base/duration.h"
 #include "server/clock.h"
 #include "server/node.h"
 
 enum {
-    TIMES_DRIFT_MS_MAX = 500,  /* A saved clock that is further off is rewritten. */
-    TIMES_PAUSE_MS = 1000,     /* Minimum interval between writes, */
-    TIMES_TERM_PAUSE_MS = 50,  /* unless an election has made a saved clock useless. */
-    TIMES_FULL_MS = 30 * 1000, /* Retry interval on a full disk. */
+    TIMES_DRIFT_MS_MAX = 500, /* A saved clock that is further off is rewritten. */
+    TIMES_PAUSE_MS = 1000,    /* Minimum interval between writes, */
+    TIMES_TERM_PAUSE_MS = 50, /* unless an election has made a saved clock useless. */
+    TIMES_FULL_MS = 30 * MS_PER_S, /* Retry interval on a full disk. */
 };
 
 /* Loads the saved clocks, and ignores them if they are damaged. Returns 0 or

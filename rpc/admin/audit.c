@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "common/base/duration.h"
 #include "common/util/encoding.h"
 #include "common/util/text.h"
 
@@ -163,14 +164,14 @@ void audit_put_bool(struct buf *b, const char *name, bool value)
 
 void audit_put_time(struct buf *b, const char *name, uint64_t ms)
 {
-    time_t seconds = (time_t)(ms / 1000);
+    time_t seconds = (time_t)(ms / MS_PER_S);
     char text[FIELD_BYTES];
     struct tm t = {0};
 
     (void)gmtime_r(&seconds, &t);
     (void)snprintf(text, sizeof text, "\"%04d-%02d-%02dT%02d:%02d:%02d.%03uZ\"",
                    t.tm_year + 1900, t.tm_mon + 1, t.tm_mday, t.tm_hour, t.tm_min,
-                   t.tm_sec, (unsigned)(ms % 1000));
+                   t.tm_sec, (unsigned)(ms % MS_PER_S));
     put_name(b, name);
     put(b, text);
 }

@@ -16,11 +16,12 @@
 #ifndef KV_RPC_ADMIN_CREDENTIALS_H
 #define KV_RPC_ADMIN_CREDENTIALS_H
 
+#include "common/base/duration.h"
 #include "rpc/admin/diagnostics.h"
 
 enum {
-    CREDENTIALS_DAILY_MS = 26 * 3600 * 1000,      /* Covers a daily job. */
-    CREDENTIALS_WEEKLY_MS = 8 * 24 * 3600 * 1000, /* Covers a weekly job. */
+    CREDENTIALS_DAILY_MS = 26 * MS_PER_HOUR, /* Covers a daily job. */
+    CREDENTIALS_WEEKLY_MS = 8 * MS_PER_DAY,  /* Covers a weekly job. */
 };
 
 /* Returns the Unix time at which the warning period starts. */

@@ -82,8 +82,8 @@ const char *health_span(struct checker *j, uint64_t ms)
 {
     char text[TEXT_AMOUNT_BYTES];
 
-    if (ms >= 2 * HEALTH_DAY_MS) {
-        return health_text(j, "%" PRIu64 " days", ms / HEALTH_DAY_MS);
+    if (ms >= 2 * MS_PER_DAY) {
+        return health_text(j, "%" PRIu64 " days", ms / MS_PER_DAY);
     }
     return health_text(j, "%s", text_span(ms, text));
 }

@@ -8,10 +8,8 @@
 
 #include <inttypes.h>
 
+#include "common/base/duration.h"
 #include "rpc/admin/health.h"
-
-#define HEALTH_MINUTE_MS UINT64_C(60000)
-#define HEALTH_DAY_MS    UINT64_C(86400000)
 
 enum {
     HEALTH_FINDINGS_MAX = 384,

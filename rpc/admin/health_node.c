@@ -89,7 +89,7 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
 static void of_syncs(struct checker *j, const struct diag_node *n)
 {
     struct health_list led = {0};
-    bool is_lasting = n->diag.sync_slow_ms >= 10 * HEALTH_MINUTE_MS;
+    bool is_lasting = n->diag.sync_slow_ms >= 10 * MS_PER_MINUTE;
     const char *effect = "";
 
     if (n->diag.sync_p99_us <= DIAG_SYNC_SLOW_US) {
@@ -106,7 +106,7 @@ static void of_syncs(struct checker *j, const struct diag_node *n)
     health_add(j, (struct topic){health_warn_if(is_lasting), "disk-slow", n->id},
                "check iostat -x 1; move the data directory to a faster disk",
                "node %" PRIu64 ": fsync takes %" PRIu64 " ms (p99)%s", n->id,
-               n->diag.sync_p99_us / 1000, effect);
+               n->diag.sync_p99_us / US_PER_MS, effect);
 }
 
 static bool is_hung(const struct diag *f)
@@ -163,7 +163,7 @@ static void of_file_systems(struct checker *j)
 static void of_damage(struct checker *j, const struct diag_node *n)
 {
     const struct diag *f = &n->diag;
-    double round_ms = 1000 * ((double)f->log_bytes + (double)f->state_bytes) /
+    double round_ms = MS_PER_S * ((double)f->log_bytes + (double)f->state_bytes) /
                       (double)KV_MAX(f->scrub_bytes_per_s, 1);
 
     if (f->damages > 0) {
@@ -187,8 +187,7 @@ static void of_damage(struct checker *j, const struct diag_node *n)
                    "state/damaged-*.mdb in its data directory",
                    "node %" PRIu64 " lacks the space to rebuild its state", n->id);
     }
-    if (f->scrub_bytes_per_s > 0 && f->scrub_rounds == 0 &&
-        f->uptime_ms > HEALTH_DAY_MS &&
+    if (f->scrub_bytes_per_s > 0 && f->scrub_rounds == 0 && f->uptime_ms > MS_PER_DAY &&
         (double)f->uptime_ms > (double)SCRUB_TIMES * round_ms) {
         health_add(j, (struct topic){HEALTH_WARN, "scrubber", n->id},
                    "check the node's log; raise --scrub-bytes-per-s",
@@ -384,7 +383,7 @@ struct certificate {
 static uint64_t of_certificate(struct checker *j, struct certificate c)
 {
     uint64_t now_ms = j->r->wall_at_ms;
-    uint64_t warn_ms = c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * HEALTH_DAY_MS;
+    uint64_t warn_ms = c.warn_ms != 0 ? c.warn_ms : CERTIFICATE_DAYS * MS_PER_DAY;
 
     if (c.until_at_ms == 0) {
         return UINT64_MAX;

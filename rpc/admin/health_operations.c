@@ -53,7 +53,7 @@ static void of_note(struct checker *j, const char *name, uint64_t days,
 {
     uint64_t at_ms = diag_note_at_ms(j->r, name);
     uint64_t age_ms = at_ms != 0 ? since(j->r, at_ms) : cluster_age_ms(j->r);
-    bool is_due = age_ms > days * HEALTH_DAY_MS;
+    bool is_due = age_ms > days * MS_PER_DAY;
 
     if (at_ms == 0) {
         health_add(j, (struct topic){health_warn_if(is_due), name, 0}, command,
@@ -76,7 +76,7 @@ static void of_recovery_point(struct checker *j)
             "run kvctl backup DIR/ --follow, after a restore with a new directory, and "
             "wait for its base; to do without: kvctl backup --unmonitor",
             "the continuous backup has no current recovery point");
-    } else if (age_ms > HEALTH_MINUTE_MS &&
+    } else if (age_ms > MS_PER_MINUTE &&
                age_ms > POINT_INTERVALS * j->r->point_every_ms) {
         health_add(
             j, (struct topic){HEALTH_WARN, "recovery-point", 0},
@@ -140,7 +140,7 @@ static void of_versions(struct checker *j)
     }
     if (a != NULL && b != NULL) {
         health_add(
-            j, (struct topic){health_warn_if(longest > HEALTH_DAY_MS), "versions", 0},
+            j, (struct topic){health_warn_if(longest > MS_PER_DAY), "versions", 0},
             "restart the older nodes with the new kvd, one at a time",
             "mixed versions for %s: node %" PRIu64 " runs %s, node %" PRIu64 " %s",
             health_span(j, longest), a->id, version_of(a), b->id, version_of(b));
@@ -161,7 +161,7 @@ static void of_level(struct checker *j)
         return;
     }
     if (most > j->r->level) {
-        health_add(j, (struct topic){health_warn_if(ms > HEALTH_DAY_MS), "level", 0},
+        health_add(j, (struct topic){health_warn_if(ms > MS_PER_DAY), "level", 0},
                    "kvctl cluster upgrade",
                    "the cluster is at feature level %" PRIu64 "; %" PRIu64
                    " is available",
@@ -217,7 +217,7 @@ static void of_balance(struct checker *j)
 
         for (uint32_t k = 0; k < n->diag.replicas_count; k++) {
             if (n->diag.replicas[k].leader == n->id &&
-                n->diag.replicas[k].leader_ms >= 10 * HEALTH_MINUTE_MS) {
+                n->diag.replicas[k].leader_ms >= 10 * MS_PER_MINUTE) {
                 leads++;
             }
         }
@@ -226,7 +226,7 @@ static void of_balance(struct checker *j)
             const struct diag_node *other = &j->r->nodes[k];
 
             if (other->answer == DIAG_RECEIVED &&
-                uptime_of(other) < 10 * HEALTH_MINUTE_MS) {
+                uptime_of(other) < 10 * MS_PER_MINUTE) {
                 leads = 0;
             }
         }

@@ -1,6 +1,7 @@
 /* server/admin/diagnostics_collect.c - polls all nodes and caches the report. */
 #include "server/admin/diagnostics_collect.h"
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "rpc/admin/credentials.h"
 #include "rpc/feature_level.h"
@@ -289,7 +290,7 @@ static void query_complete(struct node *n, struct query *query, struct kv_bytes 
     if (node != NULL && node->answer == DIAG_RECEIVED) {
         query->answer = DIAG_RECEIVED;
         query->diag = &node->diag;
-        query->trip_ms = (node_clock_us(n) - g->begin_us + 999) / 1000;
+        query->trip_ms = (node_clock_us(n) - g->begin_us + US_PER_MS - 1) / US_PER_MS;
         query->clock_ms =
             (int64_t)(node->diag.wall_at_ms - wall_ms + query->trip_ms / 2);
     }

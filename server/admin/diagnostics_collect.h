@@ -10,6 +10,7 @@
 #ifndef KV_SERVER_ADMIN_DIAGNOSTICS_COLLECT_H
 #define KV_SERVER_ADMIN_DIAGNOSTICS_COLLECT_H
 
+#include "common/base/duration.h"
 #include "rpc/admin/diagnostics.h"
 #include "server/node.h"
 
@@ -19,10 +20,10 @@ enum {
 };
 
 /* X(name, interval between rounds in ms, duration of polling after the last use) */
-#define DIAG_COLLECT_CONSUMER_MAP(X)     \
-    X(DIAG_COLLECT_PAGE, 1000, 5 * 1000) \
-    X(DIAG_COLLECT_REBUILD, 250, 1000)   \
-    X(DIAG_COLLECT_METRICS, 15 * 1000, 5 * 60 * 1000)
+#define DIAG_COLLECT_CONSUMER_MAP(X)         \
+    X(DIAG_COLLECT_PAGE, 1000, 5 * MS_PER_S) \
+    X(DIAG_COLLECT_REBUILD, 250, 1000)       \
+    X(DIAG_COLLECT_METRICS, 15 * MS_PER_S, 5 * MS_PER_MINUTE)
 
 enum diag_collect_consumer {
 #define DIAG_COLLECT_CONSUMER_ENUM(name, every_ms, for_ms) name,

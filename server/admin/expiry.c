@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-static const uint64_t DAY_MS = 24ull * 3600 * 1000;
+#include "common/base/duration.h"
 
 /* Appends a warning if the certificate expires within `warn_ms`. Returns true if it has
  * expired. */
@@ -19,7 +19,7 @@ static bool warning_add(struct expiry *out, const char *which, uint64_t until_ms
         return false;
     }
     if (!has_ended) {
-        uint64_t days = (until_ms - wall_ms + DAY_MS - 1) / DAY_MS;
+        uint64_t days = (until_ms - wall_ms + MS_PER_DAY - 1) / MS_PER_DAY;
 
         (void)snprintf(left, sizeof left, "expires in %u day%s", (unsigned)days,
                        days == 1 ? "" : "s");

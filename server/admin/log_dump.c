@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "common/util/parse.h"
 #include "rpc/map.h"
@@ -207,7 +208,7 @@ static void heading_print(struct dump *d)
 
 static void time_print(struct buf *b, uint64_t time_ms)
 {
-    time_t seconds = (time_t)(time_ms / 1000);
+    time_t seconds = (time_t)(time_ms / MS_PER_S);
     char text[64];
     struct tm utc;
 
@@ -216,7 +217,7 @@ static void time_print(struct buf *b, uint64_t time_ms)
         return;
     }
     (void)strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &utc);
-    buf_printf(b, "%s.%03uZ ", text, (unsigned)(time_ms % 1000));
+    buf_printf(b, "%s.%03uZ ", text, (unsigned)(time_ms % MS_PER_S));
 }
 
 /* Formats an entry in d->line. Returns 0, KV_ENOMEM or KV_EIO. */

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "common/io/monotonic.h"
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
 #include "rpc/feature_level.h"
@@ -18,21 +18,13 @@
 
 enum {
     SYNCS = 3,
-    SYNC_SLOW_US = 50 * 1000,
+    SYNC_SLOW_US = 50 * US_PER_MS,
     DISK_FULL_PERCENT = 80,
     LINE_BYTES = 128, /* For a line that contains only numbers and fixed text. */
     PATH_BYTES = CONFIG_PATH_BYTES + 32,
 };
 
 /* ---- probes ---- */
-
-static uint64_t now_us(void)
-{
-    struct timespec t = {0};
-
-    (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
-}
 
 /* Tests the lock of storage/datadir.c without acquiring it. */
 static bool is_locked(const char *dir)
@@ -95,12 +87,13 @@ static int syncs_time(const char *dir, uint32_t *out_us)
     /* The first write allocates the block, so it is not timed. */
     error = block_sync(fd);
     for (int i = 0; error == 0 && i < SYNCS; i++) {
-        uint64_t begin = now_us();
+        uint64_t begin = monotonic_us();
 
         error = block_sync(fd);
         if (error == 0) {
-            *out_us = KV_MAX(*out_us,
-                             (uint32_t)KV_MIN(now_us() - begin, (uint64_t)UINT32_MAX));
+            uint64_t us = monotonic_us() - begin;
+
+            *out_us = KV_MAX(*out_us, (uint32_t)KV_MIN(us, (uint64_t)UINT32_MAX));
         }
     }
     (void)close(fd);
@@ -210,7 +203,7 @@ static void disk_print(const struct preflight *p, FILE *to)
                  is_full ? "writes are rejected when the disk is full" : NULL);
     if (p->error == 0) {
         snprintf(text, sizeof text, "disk: the slowest of %d fsyncs took %.1f ms",
-                 SYNCS, p->sync_us / 1e3);
+                 SYNCS, (double)p->sync_us / US_PER_MS);
         result_print(to, text,
                      is_slow ? "every write waits for an fsync, so use a faster disk"
                              : NULL);

@@ -4,6 +4,7 @@
 #ifndef KV_SERVER_AUDIT_AUDIT_INTERNAL_H
 #define KV_SERVER_AUDIT_AUDIT_INTERNAL_H
 
+#include "common/base/duration.h"
 #include "server/audit/audit.h"
 #include "server/audit/audit_write.h"
 #include "server/auth/auth_internal.h"
@@ -11,7 +12,7 @@
 enum {
     AUDIT_QUEUE_BYTES_MAX = 4 * 1024 * 1024, /* Per chain, plus as much in flight. */
     AUDIT_TALLY_MAX = 256,                   /* Distinct lines per minute. */
-    AUDIT_TALLY_MS = 60 * 1000,
+    AUDIT_TALLY_MS = MS_PER_MINUTE,
 };
 
 /* Repeated lines are aggregated. Refusals have their own table, so that they cannot

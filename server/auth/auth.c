@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 
+#include "common/base/duration.h"
 #include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
@@ -223,7 +224,7 @@ uint64_t auth_deadline_ms(const struct node *n)
         first = KV_MIN(first, d->fetch_ms);
     }
     first = KV_MIN(first, audit_deadline_ms(d->audit));
-    oldest = d->principals[PRINCIPALS_OUTSIDE].head;
+    oldest = principals_first(d, PRINCIPALS_OUTSIDE);
     if (oldest != NULL) {
         first = KV_MIN(first, oldest->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS);
     }
@@ -467,8 +468,8 @@ static void anonymous_list(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYT
 {
     char list[RPC_AUTH_ANONYMOUS_BYTES] = ",";
 
-    for (const struct principal *g = d->principals[PRINCIPALS_INSIDE].head; g != NULL;
-         g = g->next) {
+    for (const struct principal *g = principals_first(d, PRINCIPALS_INSIDE); g != NULL;
+         g = principals_next(g)) {
         if (g->state == PRINCIPAL_ANONYMOUS && g->messages > 0 && g->conn != 0) {
             anonymous_add(list, g->from.address, "");
         }
@@ -478,7 +479,7 @@ static void anonymous_list(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYT
         char when[32];
 
         (void)snprintf(when, sizeof when, " %llu s ago",
-                       (unsigned long long)(d->node->now_ms - p->gone_ms) / 1000);
+                       (unsigned long long)(d->node->now_ms - p->gone_ms) / MS_PER_S);
         anonymous_add(list, p->address, when);
     }
     /* The first and the last comma are dropped. An empty list has only one. */

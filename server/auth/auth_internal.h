@@ -6,6 +6,7 @@
 #define KV_SERVER_AUTH_AUTH_INTERNAL_H
 
 #include "common/base/err.h"
+#include "common/util/dlist.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
 #include "server/auth/credential_table.h"
@@ -26,7 +27,7 @@ enum principal_state {
 };
 
 struct principal_list {
-    struct principal *head, *tail;
+    struct dlist items;
     uint32_t count;
 };
 
@@ -47,9 +48,9 @@ struct principal {
     bool is_waiting;
     struct env_from from;
 
-    struct principal *prev, *next;
-    uint64_t conn;   /* 0 after the connection has closed. */
-    int refusal;     /* In state REFUSED: the login's error code. */
+    struct dlist_link link; /* In auth.principals[place]. */
+    uint64_t conn;          /* 0 after the connection has closed. */
+    int refusal;            /* In state REFUSED: the login's error code. */
     bool has_secret; /* In state USER: logged in with the secret that has this salt. */
     uint8_t salt[USER_SALT_BYTES];
     uint64_t secret_until_ms; /* With has_secret: its expiry, or 0 for none. */
@@ -90,6 +91,18 @@ struct auth {
 static inline uint64_t auth_wall_ms(const struct auth *d)
 {
     return d->node->env->ops->wall_ms(d->node->env);
+}
+
+/* These return NULL at the end of a list. */
+static inline struct principal *principals_first(const struct auth *d,
+                                                 enum principal_place place)
+{
+    return DLIST_ITEM(d->principals[place].items.first, struct principal, link);
+}
+
+static inline struct principal *principals_next(const struct principal *g)
+{
+    return DLIST_ITEM(g->link.next, struct principal, link);
 }
 
 /* ---- auth.c ---- */

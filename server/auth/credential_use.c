@@ -4,7 +4,9 @@
 
 #include <stdio.h>
 
-static const uint64_t SECRET_WARN_MS_MAX = UINT64_C(60) * 24 * 3600 * 1000;
+#include "common/base/duration.h"
+
+static const uint64_t SECRET_WARN_MS_MAX = 60 * MS_PER_DAY;
 
 /* Returns true unless the certificate is revoked, or its user does not exist. */
 static bool certificate_is_known(const struct auth *d, const struct tls_name *name)
@@ -132,8 +134,8 @@ uint32_t auth_credentials_list(struct node *n, struct diag_credential *out)
     if (d == NULL) {
         return 0;
     }
-    for (const struct principal *g = d->principals[PRINCIPALS_INSIDE].head; g != NULL;
-         g = g->next) {
+    for (const struct principal *g = principals_first(d, PRINCIPALS_INSIDE); g != NULL;
+         g = principals_next(g)) {
         credential_use_principal(g, true);
     }
     return credential_table_list(&d->credentials, auth_wall_ms(d), out);

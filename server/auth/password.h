@@ -10,13 +10,14 @@
 #ifndef KV_SERVER_AUTH_PASSWORD_H
 #define KV_SERVER_AUTH_PASSWORD_H
 
+#include "common/base/duration.h"
 #include "server/node.h"
 
 enum {
     /* Wrong passwords per minute from one address (for IPv6, from one /64). */
     PASSWORD_WRONG_OF_USER_MAX = 10,
     PASSWORD_WRONG_MAX = 60,
-    PASSWORD_MINUTE_MS = 60 * 1000,
+    PASSWORD_MINUTE_MS = MS_PER_MINUTE,
     /* Queued hash jobs. */
     PASSWORD_JOBS_MAX = 64,
     PASSWORD_JOBS_OF_ADDRESS_MAX = 4,

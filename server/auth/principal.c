@@ -13,8 +13,7 @@ static void list_leave(struct principal *g)
 {
     struct principal_list *l = &g->auth->principals[g->place];
 
-    *(g->prev != NULL ? &g->prev->next : &l->head) = g->next;
-    *(g->next != NULL ? &g->next->prev : &l->tail) = g->prev;
+    dlist_remove(&l->items, &g->link);
     l->count--;
 }
 
@@ -23,10 +22,7 @@ static void list_join(struct principal *g, enum principal_place place)
     struct principal_list *l = &g->auth->principals[place];
 
     g->place = place;
-    g->prev = l->tail;
-    g->next = NULL;
-    *(l->tail != NULL ? &l->tail->next : &l->head) = g;
-    l->tail = g;
+    dlist_append(&l->items, &g->link);
     l->count++;
     g->outside_ms = g->auth->node->now_ms;
 }
@@ -173,7 +169,7 @@ struct principal *principal_new(struct node *n, uint64_t conn,
         auth_certificate_log(n->auth, &g->from, "certificate", KV_EDENIED);
     }
     if (outside->count > outside_max(n->auth)) {
-        disconnect(outside->head);
+        disconnect(principals_first(n->auth, PRINCIPALS_OUTSIDE));
     }
     return g;
 }
@@ -374,10 +370,10 @@ void principals_reauthorize(struct auth *d)
     d->ends_ms = UINT64_MAX;
     /* A principal that changes lists is appended, and may be visited twice. */
     for (int place = PRINCIPALS_COUNT - 1; place >= 0; place--) {
-        struct principal *g = d->principals[place].head;
+        struct principal *g = principals_first(d, (enum principal_place)place);
 
         for (uint32_t left = d->principals[place].count; left > 0; left--) {
-            struct principal *next = g->next;
+            struct principal *next = principals_next(g);
 
             reauthorize(g);
             g = next;
@@ -408,10 +404,10 @@ void principals_wake(struct auth *d, bool only_late)
 {
     for (int place = PRINCIPALS_COUNT - 1; place >= 0 && d->waiting_count > 0;
          place--) {
-        struct principal *g = d->principals[place].head;
+        struct principal *g = principals_first(d, (enum principal_place)place);
 
         for (uint32_t left = d->principals[place].count; left > 0; left--) {
-            struct principal *next = g->next;
+            struct principal *next = principals_next(g);
 
             if (g->is_waiting) {
                 wake(g, only_late);
@@ -425,7 +421,7 @@ void principals_tick(struct auth *d)
 {
     struct principal *g;
 
-    while ((g = d->principals[PRINCIPALS_OUTSIDE].head) != NULL &&
+    while ((g = principals_first(d, PRINCIPALS_OUTSIDE)) != NULL &&
            d->node->now_ms >= g->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS) {
         disconnect(g);
     }
@@ -592,8 +588,9 @@ void auth_check(const struct node *n, bool is_quiet)
     for (int place = 0; d != NULL && place < PRINCIPALS_COUNT; place++) {
         uint32_t count = 0;
 
-        for (const struct principal *g = d->principals[place].head; g != NULL;
-             g = g->next) {
+        for (const struct principal *g =
+                 principals_first(d, (enum principal_place)place);
+             g != NULL; g = principals_next(g)) {
             KV_ASSERT((place == PRINCIPALS_OUTSIDE) ==
                       (principal_is_outside(g) && g->conn != 0));
             KV_ASSERT((g->account != NULL) == (g->state == PRINCIPAL_USER));

@@ -14,13 +14,14 @@
 #ifndef KV_SERVER_AUTH_PRINCIPAL_H
 #define KV_SERVER_AUTH_PRINCIPAL_H
 
+#include "common/base/duration.h"
 #include "server/node.h"
 
 enum {
     /* Limits before a required login. The message limit also bounds the responses. */
     PRINCIPAL_INPUT_BYTES_MAX = 16 * 1024,
     PRINCIPAL_MESSAGES_MAX = 32,
-    PRINCIPAL_LOGIN_TIMEOUT_MS = 10 * 1000,
+    PRINCIPAL_LOGIN_TIMEOUT_MS = 10 * MS_PER_S,
 };
 
 struct principal;

@@ -3,6 +3,7 @@
 #include "server/auth/users.h"
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 
 _Static_assert(USERS_MAX <= UINT16_MAX, "an account index fits in uint16_t");
@@ -136,7 +137,7 @@ static bool spend(struct account *a, uint32_t *spent, uint64_t now_ms)
     if (a->per_s_max == 0) {
         return true;
     }
-    if (now_ms - a->second_ms >= 1000) {
+    if (now_ms - a->second_ms >= MS_PER_S) {
         a->second_ms = now_ms;
         a->requests = a->leases = 0;
     }

@@ -690,9 +690,9 @@ static void conns_look(struct node *n, struct conns *cs)
 
 static void port_tick(struct node *n, struct conns *cs)
 {
-    while (cs->partial_head != NULL &&
-           n->now_ms >= cs->partial_head->partial_ms + CONN_PARTIAL_MS_MAX) {
-        struct conn *c = cs->partial_head;
+    while (partial_oldest(cs) != NULL &&
+           n->now_ms >= partial_oldest(cs)->partial_ms + CONN_PARTIAL_MS_MAX) {
+        struct conn *c = partial_oldest(cs);
 
         /* The node has stopped reading, so the client is not to blame. But half a
          * message takes memory from others: it may stay only while there is enough. */
@@ -732,11 +732,11 @@ static uint64_t port_deadline_ms(const struct conns *cs)
 {
     uint64_t first = UINT64_MAX;
 
-    if (cs->resumable > 0 || cs->deferred_head != NULL) {
+    if (cs->resumable > 0 || !dlist_is_empty(&cs->deferred)) {
         return 0;
     }
-    if (cs->partial_head != NULL) {
-        first = cs->partial_head->partial_ms + CONN_PARTIAL_MS_MAX;
+    if (partial_oldest(cs) != NULL) {
+        first = partial_oldest(cs)->partial_ms + CONN_PARTIAL_MS_MAX;
     }
     if (cs->excess_count > 0) {
         first = KV_MIN(first, cs->excess[0]->partial_ms + CONN_EXCESS_MS);
@@ -782,7 +782,8 @@ static uint32_t partial_check(const struct conns *cs, uint64_t now_ms)
     uint64_t last_ms = 0;
     uint32_t count = 0;
 
-    for (const struct conn *c = cs->partial_head; c != NULL; c = c->next_partial) {
+    for (const struct conn *c = partial_oldest(cs); c != NULL;
+         c = DLIST_ITEM(c->partial_link.next, struct conn, partial_link)) {
         KV_ASSERT(c->is_partial && c->partial_ms >= last_ms);
         KV_ASSERT(now_ms <= c->partial_ms + CONN_PARTIAL_MS_MAX);
         last_ms = c->partial_ms;

@@ -155,7 +155,7 @@ static bool conn_waits(struct node *n, struct conn *c, struct kv_bytes input,
         if (c->in.len + input.len <= WORK_SMALL_BYTES || c->protocol->queues_input ||
             c->is_dropping || c->is_excess ||
             (work_budget_lasts(&cs->budget) &&
-             (is_its_turn || cs->deferred_head == NULL))) {
+             (is_its_turn || dlist_is_empty(&cs->deferred)))) {
             return false;
         }
         if (!input_fits(c, input.len)) {
@@ -323,8 +323,8 @@ static void port_resume(struct node *n, struct conns *cs)
     uint32_t cursor = 0;
     struct conn *c;
 
-    while (cs->deferred_head != NULL && work_budget_lasts(&cs->budget)) {
-        conn_resume(n, cs->deferred_head);
+    while (!dlist_is_empty(&cs->deferred) && work_budget_lasts(&cs->budget)) {
+        conn_resume(n, DLIST_ITEM(cs->deferred.first, struct conn, deferred_link));
     }
     if (cs->resumable == 0) {
         return;

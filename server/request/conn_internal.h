@@ -5,6 +5,7 @@
 #ifndef KV_SERVER_REQUEST_CONN_INTERNAL_H
 #define KV_SERVER_REQUEST_CONN_INTERNAL_H
 
+#include "common/util/dlist.h"
 #include "common/util/idmap.h"
 #include "server/auth/principal.h"
 #include "server/request/conn.h"
@@ -32,11 +33,11 @@ struct conn {
     uint32_t magic;
     uint64_t id;
     struct node *node;
-    struct conns *conns;                      /* The connections of its port. */
-    struct conn *prev_partial, *next_partial; /* Incomplete messages, oldest first. */
-    struct conn *next_dirty;                  /* To be flushed in this iteration. */
-    struct conn *prev_slow, *next_slow;       /* Connections with unread output. */
-    struct conn *prev_deferred, *next_deferred;
+    struct conns *conns;                /* The connections of its port. */
+    struct dlist_link partial_link;     /* Incomplete messages, oldest first. */
+    struct conn *next_dirty;            /* To be flushed in this iteration. */
+    struct conn *prev_slow, *next_slow; /* Connections with unread output. */
+    struct dlist_link deferred_link;
     struct conn_rpc rpc;
     const struct conn_protocol *protocol;
     void *session;
@@ -72,8 +73,8 @@ struct conns {
     struct buf response; /* The reply passed to conn_protocol.reply(). */
     struct idmap table;
     struct conn *dirty;
-    struct conn *partial_head, *partial_tail;
-    struct conn *deferred_head, *deferred_tail;
+    struct dlist partial;
+    struct dlist deferred;
     struct work_budget budget;
     struct conn *excess[CONN_EXCESS_MAX]; /* Oldest first, by partial_ms. */
     uint32_t excess_count;
@@ -122,6 +123,12 @@ static inline void conn_mark(struct conns *cs, struct conn *c)
     }
 }
 
+/* Returns the connection whose incomplete message is the oldest, or NULL. */
+static inline struct conn *partial_oldest(const struct conns *cs)
+{
+    return DLIST_ITEM(cs->partial.first, struct conn, partial_link);
+}
+
 static inline void partial_begin(struct node *n, struct conn *c)
 {
     struct conns *cs = c->conns;
@@ -131,14 +138,7 @@ static inline void partial_begin(struct node *n, struct conn *c)
     }
     c->is_partial = true;
     c->partial_ms = n->now_ms;
-    c->prev_partial = cs->partial_tail;
-    c->next_partial = NULL;
-    if (cs->partial_tail == NULL) {
-        cs->partial_head = c;
-    } else {
-        cs->partial_tail->next_partial = c;
-    }
-    cs->partial_tail = c;
+    dlist_append(&cs->partial, &c->partial_link);
 }
 
 static inline void partial_end(struct conns *cs, struct conn *c)
@@ -147,38 +147,20 @@ static inline void partial_end(struct conns *cs, struct conn *c)
         return;
     }
     c->is_partial = false;
-    if (c->prev_partial == NULL) {
-        cs->partial_head = c->next_partial;
-    } else {
-        c->prev_partial->next_partial = c->next_partial;
-    }
-    if (c->next_partial == NULL) {
-        cs->partial_tail = c->prev_partial;
-    } else {
-        c->next_partial->prev_partial = c->prev_partial;
-    }
+    dlist_remove(&cs->partial, &c->partial_link);
 }
 
 static inline void deferred_begin(struct conns *cs, struct conn *c)
 {
     c->is_deferred = true;
-    c->prev_deferred = cs->deferred_tail;
-    c->next_deferred = NULL;
-    *(cs->deferred_tail == NULL ? &cs->deferred_head
-                                : &cs->deferred_tail->next_deferred) = c;
-    cs->deferred_tail = c;
+    dlist_append(&cs->deferred, &c->deferred_link);
 }
 
 static inline void deferred_end(struct conns *cs, struct conn *c)
 {
     if (c->is_deferred) {
         c->is_deferred = false;
-        *(c->prev_deferred == NULL ? &cs->deferred_head
-                                   : &c->prev_deferred->next_deferred) =
-            c->next_deferred;
-        *(c->next_deferred == NULL ? &cs->deferred_tail
-                                   : &c->next_deferred->prev_deferred) =
-            c->prev_deferred;
+        dlist_remove(&cs->deferred, &c->deferred_link);
     }
 }
 

@@ -5,6 +5,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/io/monotonic.h"
+
 enum {
     LINE_WAIT_MS = 10,
 };
@@ -34,14 +36,14 @@ static void writer_main(void *arg)
 
 void uv_log_drain(struct uv_log *l, uint32_t timeout_ms)
 {
-    uint64_t now = uv_hrtime();
-    uint64_t end = now + (uint64_t)timeout_ms * 1000000;
+    uint64_t now = monotonic_ns();
+    uint64_t end = now + (uint64_t)timeout_ms * NS_PER_MS;
 
     if (l->sink == NULL) {
         return;
     }
     uv_mutex_lock(&l->mutex);
-    for (; l->len > 0 && now < end; now = uv_hrtime()) {
+    for (; l->len > 0 && now < end; now = monotonic_ns()) {
         (void)uv_cond_timedwait(&l->cond, &l->mutex, end - now);
     }
     uv_mutex_unlock(&l->mutex);

@@ -2,6 +2,7 @@
 #include "server/uv/uv_monitor.h"
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "server/admin/preflight.h"
 #include "server/uv/uv_env.h"
@@ -9,7 +10,7 @@
 #include "storage/store.h"
 
 enum {
-    CHECK_INTERVAL_NS = 200 * 1000 * 1000,
+    CHECK_INTERVAL_NS = 200 * NS_PER_MS,
     TEXT_BYTES = 512,
 };
 

@@ -3,12 +3,9 @@
 
 void uv_pace_remove(struct uv_pace *p, struct uv_sock *s)
 {
-    if (s->pace_prev == NULL && p->first != s) {
-        return;
+    if (s->pace_link.prev != NULL || p->waiting.first == &s->pace_link) {
+        dlist_remove(&p->waiting, &s->pace_link);
     }
-    *(s->pace_prev != NULL ? &s->pace_prev->pace_next : &p->first) = s->pace_next;
-    *(s->pace_next != NULL ? &s->pace_next->pace_prev : &p->last) = s->pace_prev;
-    s->pace_prev = s->pace_next = NULL;
 }
 
 void uv_pace_readable(struct uv_pace *p, struct uv_sock *s)
@@ -23,9 +20,7 @@ void uv_pace_readable(struct uv_pace *p, struct uv_sock *s)
         p->reads_left--;
     } else {
         uv_sock_read_end(s);
-        s->pace_prev = p->last;
-        *(p->last != NULL ? &p->last->pace_next : &p->first) = s;
-        p->last = s;
+        dlist_append(&p->waiting, &s->pace_link);
         return;
     }
     s->paced_reads++;
@@ -41,8 +36,10 @@ void uv_pace_renew(struct uv_pace *p, uint64_t now_us)
     p->accepts_max = (uint32_t)KV_MIN(clients, (uint64_t)UV_PACE_CLIENTS_MAX);
     p->reads_left = p->accepts_max * UV_PACE_NEW_READS;
     /* These sockets are still readable, so the next poll returns at once. */
-    for (; p->first != NULL && p->reads_left > 0; p->reads_left--) {
-        p->first->has_read_quota = true;
-        uv_sock_read_begin(p->first); /* Removes it from the queue. */
+    for (; !dlist_is_empty(&p->waiting) && p->reads_left > 0; p->reads_left--) {
+        struct uv_sock *s = DLIST_ITEM(p->waiting.first, struct uv_sock, pace_link);
+
+        s->has_read_quota = true;
+        uv_sock_read_begin(s); /* Removes it from the queue. */
     }
 }

@@ -29,7 +29,7 @@ struct uv_pace {
     uint64_t renewed_us;
     uint32_t accepts_max; /* Of each listener in this iteration. */
     uint32_t reads_left;
-    struct uv_sock *first, *last; /* Readable, and waiting for a later quota. */
+    struct dlist waiting; /* Readable sockets that wait for a later quota. */
 };
 
 /* Sets the next quota, and spends it on waiting sockets. Call once per iteration. */

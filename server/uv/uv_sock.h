@@ -18,6 +18,7 @@
 #include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "common/util/buf.h"
+#include "common/util/dlist.h"
 #include "rpc/limits.h"
 
 struct tls;
@@ -109,7 +110,7 @@ struct uv_sock {
 
     struct uv_sock *flush_next, *links_next;
     struct uv_sock *timed_prev, *timed_next;
-    struct uv_sock *pace_prev, *pace_next;
+    struct dlist_link pace_link;
 
     uint8_t *turn; /* In net->turns, if it dials a name; else NULL. */
 

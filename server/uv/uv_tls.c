@@ -6,13 +6,14 @@
 #include <sys/stat.h>
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "server/admin/expiry.h"
 #include "server/uv/uv_env.h"
 
 enum {
-    WARN_MS = 24 * 3600 * 1000,
+    WARN_MS = MS_PER_DAY,
 };
 
 _Static_assert((int)TLS_AUTHORITIES_MAX == (int)RPC_AUTH_AUTHORITIES_MAX,

@@ -123,7 +123,7 @@ static void first_reads_wait_in_order_but_established_clients_do_not(void **stat
             assert_int_equal(sock_of(conns[i])->paced_reads, i < read);
         }
     }
-    assert_null(edge.e.net.pace.first);
+    assert_true(dlist_is_empty(&edge.e.net.pace.waiting));
     (void)close(old);
 }
 
