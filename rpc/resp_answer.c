@@ -198,7 +198,7 @@ void resp_list(struct resp_out o, enum resp_list kind, size_t count)
 
 void resp_list_before(struct resp_out o, size_t mark, enum resp_list kind, size_t count)
 {
-    uint8_t head[RESP_NUMBER_BYTES];
+    uint8_t header[RESP_NUMBER_BYTES];
     size_t end = buf_mark(o.buf), len;
 
     resp_list(o, kind, count);
@@ -206,9 +206,9 @@ void resp_list_before(struct resp_out o, size_t mark, enum resp_list kind, size_
         return;
     }
     len = o.buf->len - end;
-    memcpy(head, o.buf->data + end, len);
+    memcpy(header, o.buf->data + end, len);
     memmove(o.buf->data + mark + len, o.buf->data + mark, end - mark);
-    memcpy(o.buf->data + mark, head, len);
+    memcpy(o.buf->data + mark, header, len);
 }
 
 static bool is_list(char type)

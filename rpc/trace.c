@@ -133,7 +133,7 @@ static struct kv_bytes take(struct kv_bytes *io_rest, size_t len)
 }
 
 /* Consumes the header of an array or map and returns its count. */
-static uint32_t take_head(struct kv_bytes *io_rest)
+static uint32_t take_header(struct kv_bytes *io_rest)
 {
     uint8_t first = take(io_rest, 1).data[0];
     struct kv_bytes digits;
@@ -166,7 +166,7 @@ static struct kv_bytes take_item(struct kv_bytes *io_rest)
 /* Advances to the last item of the array at *io_rest. */
 static void enter_last(struct kv_bytes *io_rest)
 {
-    for (uint32_t left = take_head(io_rest); left > 1; left--) {
+    for (uint32_t left = take_header(io_rest); left > 1; left--) {
         (void)take_item(io_rest);
     }
 }
@@ -189,7 +189,7 @@ static void options_copy(struct buf *b, struct kv_bytes message, const char *nam
     enter_last(&rest); /* The parameters. */
     enter_last(&rest); /* The options. */
     buf_append(b, message.data, message.len - rest.len);
-    (void)take_head(&rest);
+    (void)take_header(&rest);
     for (pairs = rest; pairs.len > 0;) {
         struct kv_bytes key = take_item(&pairs);
 

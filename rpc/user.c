@@ -3,7 +3,7 @@
 
 enum {
     USER_FORMAT = 1,
-    USER_HEAD_BYTES = 17,
+    USER_HEADER_BYTES = 17,
     USER_SECRET_BYTES = 9 + USER_SALT_BYTES + USER_HASH_BYTES,
 };
 
@@ -100,13 +100,13 @@ const char *user_action_word(uint32_t actions)
 
 bool user_permission_next(struct kv_bytes *io_permissions, struct user_permission *out)
 {
-    const uint8_t *head = take(io_permissions, 4);
+    const uint8_t *header = take(io_permissions, 4);
 
-    if (head == NULL) {
+    if (header == NULL) {
         return false;
     }
-    out->actions = kv_get_u16le(head);
-    out->prefix.len = kv_get_u16le(head + 2);
+    out->actions = kv_get_u16le(header);
+    out->prefix.len = kv_get_u16le(header + 2);
     out->prefix.data = take(io_permissions, out->prefix.len);
     return out->prefix.data != NULL && out->prefix.len <= KV_KEY_BYTES_MAX;
 }
@@ -155,14 +155,15 @@ bool user_decode(struct kv_bytes row, struct user *out)
     if (row.len > USER_ROW_BYTES_MAX) {
         return false;
     }
-    at = take(&row, USER_HEAD_BYTES + 1);
-    if (at == NULL || at[0] != USER_FORMAT || at[USER_HEAD_BYTES] > USER_SECRETS_MAX) {
+    at = take(&row, USER_HEADER_BYTES + 1);
+    if (at == NULL || at[0] != USER_FORMAT ||
+        at[USER_HEADER_BYTES] > USER_SECRETS_MAX) {
         return false;
     }
     *out = (struct user){.certificates_from_ms = kv_get_u64le(at + 1),
                          .connections_max = kv_get_u32le(at + 9),
                          .per_s_max = kv_get_u32le(at + 13),
-                         .secrets_count = at[USER_HEAD_BYTES]};
+                         .secrets_count = at[USER_HEADER_BYTES]};
     for (uint32_t i = 0; i < out->secrets_count; i++) {
         if (!take_secret(&row, &out->secrets[i])) {
             return false;

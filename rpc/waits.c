@@ -2,7 +2,7 @@
 #include "rpc/waits.h"
 
 enum {
-    WAIT_HEAD_BYTES = 20,
+    WAIT_HEADER_BYTES = 20,
 };
 
 uint8_t *rpc_under_put(uint8_t *p, const struct rpc_under *one)
@@ -42,40 +42,40 @@ bool rpc_under_next(struct kv_bytes *io_rest, struct rpc_under *out)
 
 void rpc_wait_append(struct buf *b, const struct rpc_wait *w)
 {
-    uint8_t head[WAIT_HEAD_BYTES] = {(uint8_t)w->kind, w->is_asked};
+    uint8_t header[WAIT_HEADER_BYTES] = {(uint8_t)w->kind, w->is_asked};
 
     KV_ASSERT(w->text.len <= KV_LOCK_NAME_BYTES_MAX);
     KV_ASSERT(w->under.len <= RPC_UNDER_BYTES_MAX);
-    kv_put_u16le(head + 2, w->number);
-    kv_put_u32le(head + 4, w->age_ms);
-    kv_put_u64le(head + 8, w->id);
-    kv_put_u16le(head + 16, (uint16_t)w->text.len);
-    kv_put_u16le(head + 18, (uint16_t)w->under.len);
-    buf_append(b, head, sizeof head);
+    kv_put_u16le(header + 2, w->number);
+    kv_put_u32le(header + 4, w->age_ms);
+    kv_put_u64le(header + 8, w->id);
+    kv_put_u16le(header + 16, (uint16_t)w->text.len);
+    kv_put_u16le(header + 18, (uint16_t)w->under.len);
+    buf_append(b, header, sizeof header);
     buf_append_bytes(b, w->text);
     buf_append_bytes(b, w->under);
 }
 
 bool rpc_wait_next(struct kv_bytes *io_rest, struct rpc_wait *out)
 {
-    const uint8_t *head = io_rest->data;
+    const uint8_t *header = io_rest->data;
     size_t text_len, under_len;
 
-    if (io_rest->len < WAIT_HEAD_BYTES) {
+    if (io_rest->len < WAIT_HEADER_BYTES) {
         return false;
     }
-    text_len = kv_get_u16le(head + 16);
-    under_len = kv_get_u16le(head + 18);
+    text_len = kv_get_u16le(header + 16);
+    under_len = kv_get_u16le(header + 18);
     if (text_len > KV_LOCK_NAME_BYTES_MAX || under_len > RPC_UNDER_BYTES_MAX ||
-        text_len + under_len > io_rest->len - WAIT_HEAD_BYTES) {
+        text_len + under_len > io_rest->len - WAIT_HEADER_BYTES) {
         return false;
     }
-    (void)take(io_rest, WAIT_HEAD_BYTES);
-    *out = (struct rpc_wait){.kind = (enum rpc_wait_kind)head[0],
-                             .is_asked = head[1] != 0,
-                             .number = kv_get_u16le(head + 2),
-                             .age_ms = kv_get_u32le(head + 4),
-                             .id = kv_get_u64le(head + 8)};
+    (void)take(io_rest, WAIT_HEADER_BYTES);
+    *out = (struct rpc_wait){.kind = (enum rpc_wait_kind)header[0],
+                             .is_asked = header[1] != 0,
+                             .number = kv_get_u16le(header + 2),
+                             .age_ms = kv_get_u32le(header + 4),
+                             .id = kv_get_u64le(header + 8)};
     out->text = take(io_rest, text_len);
     out->under = take(io_rest, under_len);
     return true;

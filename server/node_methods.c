@@ -70,7 +70,7 @@ void node_hello(struct node *n, struct request *req)
     if (!hello_login(req)) {
         return;
     }
-    if (!principal_is_outside(req->principal)) {
+    if (!principal_must_log_in(req->principal)) {
         at = node_at(n);
         hello.version = kv_bytes_str(KV_VERSION_STRING);
         hello.node = n->config.id;

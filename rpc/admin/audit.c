@@ -11,12 +11,12 @@
 #include "common/util/encoding.h"
 #include "common/util/text.h"
 
-#define LINE_HEAD "{\"n\":"
-#define HASH_HEAD ",\"h\":\""
+#define LINE_PREFIX "{\"n\":"
+#define HASH_PREFIX ",\"h\":\""
 
 enum {
     HEX_BYTES = 2 * AUDIT_HASH_BYTES,
-    TAIL_BYTES = sizeof HASH_HEAD - 1 + HEX_BYTES + 2,
+    TAIL_BYTES = sizeof HASH_PREFIX - 1 + HEX_BYTES + 2,
     DIGITS_MAX = 19,
     FIELD_BYTES = 96,
 };
@@ -190,7 +190,7 @@ size_t audit_line_begin(struct buf *b, const struct audit_head *head)
 {
     size_t mark = buf_mark(b);
 
-    put(b, LINE_HEAD);
+    put(b, LINE_PREFIX);
     put_digits(b, head->n + 1);
     return mark;
 }
@@ -205,7 +205,7 @@ void audit_line_end(struct buf *b, size_t mark, audit_sha256 *sha256,
         return;
     }
     next = head_after(io_head, kv_bytes(b->data + mark, b->len - mark), sha256);
-    put(b, HASH_HEAD);
+    put(b, HASH_PREFIX);
     buf_append_bytes(b, hash_print(next.hash, hash));
     put(b, "\"}\n");
     if (b->error == 0) {
@@ -217,16 +217,16 @@ void audit_line_end(struct buf *b, size_t mark, audit_sha256 *sha256,
 
 bool audit_line_parse(struct kv_bytes line, struct audit_head *out)
 {
-    const size_t head = sizeof LINE_HEAD - 1;
+    const size_t head = sizeof LINE_PREFIX - 1;
     const uint8_t *tail;
 
-    if (line.len <= head + TAIL_BYTES || memcmp(line.data, LINE_HEAD, head) != 0) {
+    if (line.len <= head + TAIL_BYTES || memcmp(line.data, LINE_PREFIX, head) != 0) {
         return false;
     }
     tail = line.data + line.len - TAIL_BYTES;
     return number_parse(kv_bytes(line.data + head, line.len - head), &out->n) > 0 &&
-           out->n > 0 && memcmp(tail, HASH_HEAD, sizeof HASH_HEAD - 1) == 0 &&
-           hash_parse(tail + sizeof HASH_HEAD - 1, out->hash) &&
+           out->n > 0 && memcmp(tail, HASH_PREFIX, sizeof HASH_PREFIX - 1) == 0 &&
+           hash_parse(tail + sizeof HASH_PREFIX - 1, out->hash) &&
            memcmp(line.data + line.len - 2, "\"}", 2) == 0;
 }
 

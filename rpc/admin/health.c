@@ -185,7 +185,7 @@ static int checker_begin(struct checker *j, const struct diag_report *r,
         .out = out,
         .views = arena_alloc(arena, (r->groups_count + 1) * sizeof(void *)),
         .leaders = arena_alloc(arena, (r->groups_count + 1) * sizeof *j->leaders),
-        .is_trial = r->nodes_count > 1,
+        .is_test_cluster = r->nodes_count > 1,
         .findings = arena_alloc(arena, HEALTH_FINDINGS_MAX * sizeof *j->findings),
     };
     if (j->views == NULL || j->leaders == NULL || j->findings == NULL) {
@@ -196,7 +196,7 @@ static int checker_begin(struct checker *j, const struct diag_report *r,
         j->leaders[i] = fault_tolerance_leader(r, r->groups[i].id);
     }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        j->is_trial = j->is_trial && health_is_local(&r->nodes[i]);
+        j->is_test_cluster = j->is_test_cluster && health_is_local(&r->nodes[i]);
         j->has_waiting |=
             r->nodes[i].answer != DIAG_NONE && diag_is_waiting(&r->nodes[i].diag);
     }

@@ -681,7 +681,7 @@ static bool has_conflict(const struct diag_report *r)
     return false;
 }
 
-static const char *doubtful_advice(const struct checker *j, const struct diag_node *n)
+static const char *rollback_advice(const struct checker *j, const struct diag_node *n)
 {
     if (diag_is_waiting(&n->diag)) {
         return see_waiting;
@@ -730,7 +730,7 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
     of_damaged(j, n);
     if (is_rollback_suspected) {
         health_add(
-            j, (struct topic){HEALTH_WARN, "doubtful", n->id}, doubtful_advice(j, n),
+            j, (struct topic){HEALTH_WARN, "doubtful", n->id}, rollback_advice(j, n),
             "node %" PRIu64
             ": suspected rollback: its data directory was copied or restored, or "
             "changed by chmod, chown or relabeling without a clean stop; it cannot "

@@ -142,9 +142,9 @@ static void of_credentials(struct checker *j)
         }
     }
     for (uint32_t i = 0; i < all.count; i++) {
-        bool is_cut = all.has_more && i + 1 == all.count;
+        bool hides_more = all.has_more && i + 1 == all.count;
 
-        warning_report(j, &all.first[i], is_cut ? "; more expire after it" : "");
+        warning_report(j, &all.first[i], hides_more ? "; more expire after it" : "");
     }
 }
 

@@ -25,7 +25,7 @@ struct checker {
     uint64_t *leaders; /* fault_tolerance_leader() of each of r->groups. */
     /* A test cluster of several nodes, all on loopback. Risks to data are only
      * notes. */
-    bool is_trial;
+    bool is_test_cluster;
     bool is_strict;   /* For health_without(): transient conditions are warnings. */
     uint32_t without; /* For health_without(): the node to stop. */
     bool has_waiting; /* A member waits, and its own remedy comes first. */

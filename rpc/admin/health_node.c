@@ -5,7 +5,7 @@
 
 enum {
     FULL_PERCENT = 80,
-    TRIAL_FREE_BYTES = 1000 * 1000 * 1000,
+    TEST_CLUSTER_FREE_BYTES = 1000 * 1000 * 1000,
     CLOCKS_MS = 500,
     FILES_LEAST = 4096,
     SWAP_BYTES = 16 * 1024 * 1024,
@@ -40,9 +40,9 @@ static void add_for_nodes(struct checker *j, struct topic t,
     }
 }
 
-static enum health_severity unless_trial(const struct checker *j)
+static enum health_severity unless_test_cluster(const struct checker *j)
 {
-    return health_warn_if(!j->is_trial);
+    return health_warn_if(!j->is_test_cluster);
 }
 
 static uint32_t percent(uint64_t part, uint64_t whole)
@@ -76,8 +76,8 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
         health_add(j, (struct topic){HEALTH_WARN, "disk-full", n->id}, help,
                    "node %" PRIu64 " has used %u %% of its quota", n->id, quota);
     } else if (disk > FULL_PERCENT) {
-        enum health_severity severity =
-            health_warn_if(!j->is_trial || f->disk_free_bytes < TRIAL_FREE_BYTES);
+        enum health_severity severity = health_warn_if(
+            !j->is_test_cluster || f->disk_free_bytes < TEST_CLUSTER_FREE_BYTES);
 
         health_add(j, (struct topic){severity, "disk-full", n->id}, help,
                    "node %" PRIu64 ": disk is %u %% full, %s free", n->id, disk,
@@ -141,7 +141,7 @@ static bool is_cow(const struct diag *f)
 
 static void of_file_systems(struct checker *j)
 {
-    struct topic t = {unless_trial(j), "file-system", 0};
+    struct topic t = {unless_test_cluster(j), "file-system", 0};
 
     add_for_nodes(j, t, is_on_network,
                   "the data directory is on a network file system, where fsync "
@@ -278,7 +278,7 @@ static void of_limits(struct checker *j, const struct diag_node *n)
     }
     /* A few idle pages in swap are harmless. */
     if (f->swap_bytes > SWAP_BYTES && f->swap_bytes > f->memory_bytes / 10) {
-        health_add(j, (struct topic){unless_trial(j), "swap", n->id},
+        health_add(j, (struct topic){unless_test_cluster(j), "swap", n->id},
                    "add memory, or disable swap with MemorySwapMax=0",
                    "node %" PRIu64 " has %s in swap, which causes stalls", n->id,
                    health_size(j, f->swap_bytes));

@@ -57,13 +57,13 @@ void service_ready(struct service *s, const char *status)
     for (size_t i = 0; status[i] != '\0' && i < sizeof line - 1; i++) {
         line[i] = status[i] >= ' ' && status[i] <= '~' ? status[i] : '?';
     }
-    snprintf(text, sizeof text, "%sSTATUS=%s\n", s->told[0] == '\0' ? "READY=1\n" : "",
+    snprintf(text, sizeof text, "%sSTATUS=%s\n", s->sent[0] == '\0' ? "READY=1\n" : "",
              line);
-    if (strcmp(line, s->told) == 0) {
+    if (strcmp(line, s->sent) == 0) {
         return;
     }
     if (notify(s, text)) {
-        memcpy(s->told, line, sizeof line);
+        memcpy(s->sent, line, sizeof line);
     }
 }
 

@@ -22,7 +22,7 @@ struct service {
     int fd;
     struct sockaddr_un address;
     socklen_t address_len;
-    char told[SERVICE_STATUS_BYTES]; /* The last status that was sent. */
+    char sent[SERVICE_STATUS_BYTES]; /* The last status that was sent. */
 };
 
 /* `name` is the value of NOTIFY_SOCKET: a path, or @ followed by an abstract socket

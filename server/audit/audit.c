@@ -37,7 +37,7 @@ int audit_new(struct node *n, struct audit **out)
     buf_init(&a->line, AUDIT_LINE_BYTES_MAX - AUDIT_FRAME_BYTES);
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
         buf_init(&a->queues[chain], AUDIT_QUEUE_BYTES_MAX);
-        buf_init(&a->writer.pens[chain].batch, AUDIT_QUEUE_BYTES_MAX);
+        buf_init(&a->writer.chains[chain].batch, AUDIT_QUEUE_BYTES_MAX);
     }
     a->writer.node = a->durable.node = n->config.id;
     a->writer.directory = a->durable.directory = n->identity.incarnation;
@@ -62,7 +62,7 @@ void audit_free(struct audit *a)
     }
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
         buf_close(&a->queues[chain]);
-        buf_close(&a->writer.pens[chain].batch);
+        buf_close(&a->writer.chains[chain].batch);
     }
     if (a->has_decoder) {
         rpc_decoder_close(&a->decoder);
@@ -239,12 +239,12 @@ static uint64_t write_due_ms(const struct audit *a)
 static void write_begin(struct audit *a)
 {
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
-        struct audit_chain_state *state = &a->writer.pens[chain];
+        struct audit_chain_state *state = &a->writer.chains[chain];
         struct buf empty = state->batch;
 
         state->batch = a->queues[chain];
         a->queues[chain] = empty;
-        state->untold += a->dropped[chain];
+        state->unreported += a->dropped[chain];
         a->dropped[chain] = 0;
     }
     a->writer.wall_ms = auth_wall_ms(a->node->auth);
@@ -263,7 +263,7 @@ void audit_on_job(struct node *n)
     n->auth->stats.audit_lines += w->written;
     n->auth->stats.audit_lost += w->lost;
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
-        const struct audit_end *end = &w->pens[chain].end;
+        const struct audit_end *end = &w->chains[chain].end;
 
         /* Seal after each rotation, or a flood could rotate lines out before any is
          * sealed. */

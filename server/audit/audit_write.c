@@ -20,7 +20,7 @@ struct writing {
     struct buf piece;
 };
 
-static int file_cut(const struct writing *x, uint64_t number, uint64_t bytes)
+static int file_truncate(const struct writing *x, uint64_t number, uint64_t bytes)
 {
     char name[AUDIT_NAME_BYTES];
 
@@ -31,7 +31,7 @@ static int file_cut(const struct writing *x, uint64_t number, uint64_t bytes)
 static void oldest_remove(const struct writing *x)
 {
     if (x->end.file > audit_files_max(x->chain)) {
-        (void)file_cut(x, x->end.file - audit_files_max(x->chain), 0);
+        (void)file_truncate(x, x->end.file - audit_files_max(x->chain), 0);
     }
 }
 
@@ -80,7 +80,7 @@ static int tail_take(struct writing *x, struct store_tail tail)
     whole = last == NULL ? 0 : (size_t)(last - tail.data) + 1;
     x->end.bytes = tail.file_bytes - (tail.len - whole);
     if (whole < tail.len || whole == 0) {
-        rc = file_cut(x, x->end.file, x->end.bytes);
+        rc = file_truncate(x, x->end.file, x->end.bytes);
         if (rc != 0) {
             return rc;
         }
@@ -178,7 +178,7 @@ static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
         line_end(x, mark);
     }
     count_put(x, "audit.torn", "bytes", x->state->torn_bytes);
-    count_put(x, "audit.lost", "lines", x->state->untold);
+    count_put(x, "audit.lost", "lines", x->state->unreported);
     while ((count == 0 || (x->piece.len < step_size(PIECE_BYTES) &&
                            x->end.bytes + x->piece.len < x->w->file_bytes)) &&
            record_next(io, &r, &fields)) {
@@ -212,7 +212,7 @@ static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
         x->end.bytes = 0;
     }
     count = piece_make(x, &rest);
-    if (count + state->untold + state->torn_bytes > 0) {
+    if (count + state->unreported + state->torn_bytes > 0) {
         int rc;
 
         if (x->piece.error != 0) {
@@ -228,7 +228,7 @@ static int piece_write(struct writing *x, struct kv_bytes *io, bool is_full)
         }
         x->end.bytes += x->piece.len;
         state->end = x->end;
-        state->untold = state->torn_bytes = 0;
+        state->unreported = state->torn_bytes = 0;
         x->w->written += count;
     }
     *io = rest;
@@ -245,7 +245,7 @@ static void chain_write(struct writing *x)
     if (!state->is_found) {
         rc = end_find(x);
     }
-    while (rc == 0 && rest.len + state->untold + state->torn_bytes > 0) {
+    while (rc == 0 && rest.len + state->unreported + state->torn_bytes > 0) {
         rc = piece_write(x, &rest, false);
         /* Another process changed the file. Preserve it as evidence and start a new
          * one. */
@@ -256,7 +256,7 @@ static void chain_write(struct writing *x)
     /* Records remain only after a failure. A later line reports their number. */
     while (record_next(&rest, &r, &fields)) {
         if (!is_logged(&r, &state->end)) {
-            state->untold++;
+            state->unreported++;
             x->w->lost++;
         }
     }
@@ -271,8 +271,10 @@ void audit_write(struct audit_writer *w, struct store *s)
     w->written = w->lost = 0;
     w->error = 0;
     for (int chain = AUDIT_CHAINS - 1; chain >= 0; chain--) { /* Admin chain first. */
-        struct writing x = {
-            .w = w, .s = s, .chain = (enum audit_chain)chain, .state = &w->pens[chain]};
+        struct writing x = {.w = w,
+                            .s = s,
+                            .chain = (enum audit_chain)chain,
+                            .state = &w->chains[chain]};
 
         buf_init(&x.piece, PIECE_BYTES + 2 * AUDIT_LINE_BYTES_MAX);
         chain_write(&x);

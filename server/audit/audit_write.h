@@ -31,7 +31,7 @@ struct audit_chain_state {
     struct buf batch; /* Input; emptied by the job. */
     bool is_found;    /* `end` was read from the disk. */
     struct audit_end end;
-    uint64_t untold;     /* Lost lines not yet recorded in the log. */
+    uint64_t unreported; /* Lost lines not yet recorded in the log. */
     uint64_t torn_bytes; /* Truncated bytes not yet recorded in the log. */
 };
 
@@ -40,7 +40,7 @@ struct audit_writer {
     uint64_t directory;
     uint64_t file_bytes; /* Size at which a new file is started. */
     uint64_t wall_ms;
-    struct audit_chain_state pens[AUDIT_CHAINS];
+    struct audit_chain_state chains[AUDIT_CHAINS];
     uint64_t written, lost; /* Output: line counts of this job. */
     int error;              /* Output: why lines were lost, or 0. */
 };

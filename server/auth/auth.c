@@ -49,8 +49,8 @@ int auth_new(struct node *n, struct auth **out)
 void auth_free(struct auth *d)
 {
     if (d != NULL) {
-        KV_ASSERT(d->principals[PRINCIPALS_OUTSIDE].count +
-                      d->principals[PRINCIPALS_INSIDE].count ==
+        KV_ASSERT(d->principals[PRINCIPALS_PENDING].count +
+                      d->principals[PRINCIPALS_ADMITTED].count ==
                   0);
         passwords_free(d->passwords);
         audit_free(d->audit);
@@ -224,9 +224,9 @@ uint64_t auth_deadline_ms(const struct node *n)
         first = KV_MIN(first, d->fetch_ms);
     }
     first = KV_MIN(first, audit_deadline_ms(d->audit));
-    oldest = principals_first(d, PRINCIPALS_OUTSIDE);
+    oldest = principals_first(d, PRINCIPALS_PENDING);
     if (oldest != NULL) {
-        first = KV_MIN(first, oldest->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS);
+        first = KV_MIN(first, oldest->listed_ms + PRINCIPAL_LOGIN_TIMEOUT_MS);
     }
     return first;
 }
@@ -242,7 +242,7 @@ void auth_on_job(struct node *n, struct disk_job *job)
 
 static enum password_verdict generated_check(const struct user *row,
                                              struct kv_bytes secret,
-                                             uint32_t *out_place)
+                                             uint32_t *out_index)
 {
     enum password_verdict verdict = PASSWORD_WRONG;
 
@@ -254,7 +254,7 @@ static enum password_verdict generated_check(const struct user *row,
         secret_hash(kv_bytes(s->salt, sizeof s->salt), secret, hash);
         if (secret_equal(hash, s->hash) && s->kind == USER_SECRET_GENERATED) {
             verdict = PASSWORD_RIGHT;
-            *out_place = i;
+            *out_index = i;
         }
     }
     return verdict;
@@ -267,21 +267,21 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
     const struct account *a =
         user_name_is_valid(user) ? users_find(&d->users, user) : NULL;
     struct user row = a != NULL ? users_row(a) : (struct user){0};
-    struct password_try attempt = {from->address, user, secret, &row};
+    struct password_attempt attempt = {from->address, user, secret, &row};
     enum password_verdict verdict = PASSWORD_WRONG;
-    uint32_t place = 0;
+    uint32_t secret_index = 0;
 
     if (auth_table_is_stale(d)) {
         return auth_refuse_stale(d, &out_error->rpc);
     }
     if (secret.len > 0 && secret.len <= USER_SECRET_BYTES_MAX) {
         if (secret_is_generated(secret)) {
-            verdict = generated_check(&row, secret, &place);
+            verdict = generated_check(&row, secret, &secret_index);
         } else {
-            verdict = password_check(d->passwords, &attempt, &place);
+            verdict = password_check(d->passwords, &attempt, &secret_index);
         }
     }
-    *out_secret = row.secrets[place];
+    *out_secret = row.secrets[secret_index];
     if (verdict == PASSWORD_LATER) {
         return KV_EAGAIN;
     }
@@ -468,8 +468,8 @@ static void anonymous_list(const struct auth *d, char out[RPC_AUTH_ANONYMOUS_BYT
 {
     char list[RPC_AUTH_ANONYMOUS_BYTES] = ",";
 
-    for (const struct principal *g = principals_first(d, PRINCIPALS_INSIDE); g != NULL;
-         g = principals_next(g)) {
+    for (const struct principal *g = principals_first(d, PRINCIPALS_ADMITTED);
+         g != NULL; g = principals_next(g)) {
         if (g->state == PRINCIPAL_ANONYMOUS && g->messages > 0 && g->conn != 0) {
             anonymous_add(list, g->from.address, "");
         }
@@ -532,7 +532,7 @@ void auth_stats_get(const struct node *n, struct auth_stats *out)
     out->users_rev = d->users.rev;
     out->users = d->users.count;
     out->users_bytes = d->users.bytes;
-    out->strangers = d->principals[PRINCIPALS_OUTSIDE].count;
-    out->principals = out->strangers + d->principals[PRINCIPALS_INSIDE].count;
+    out->strangers = d->principals[PRINCIPALS_PENDING].count;
+    out->principals = out->strangers + d->principals[PRINCIPALS_ADMITTED].count;
     out->is_behind = auth_table_is_stale(d);
 }

@@ -32,8 +32,8 @@ struct principal_list {
 };
 
 enum principal_place {
-    PRINCIPALS_OUTSIDE, /* Must still log in; oldest first. */
-    PRINCIPALS_INSIDE,  /* All others, including anonymous clients under --insecure. */
+    PRINCIPALS_PENDING,  /* Must still log in; oldest first. */
+    PRINCIPALS_ADMITTED, /* All others, including anonymous clients under --insecure. */
     PRINCIPALS_COUNT,
 };
 
@@ -55,7 +55,7 @@ struct principal {
     uint8_t salt[USER_SALT_BYTES];
     uint64_t secret_until_ms; /* With has_secret: its expiry, or 0 for none. */
     uint64_t opened_at_ms, login_at_ms; /* Wall times of the handshake and the login. */
-    uint64_t outside_ms;                /* When it joined its current list. */
+    uint64_t listed_ms;                 /* When it joined its current list. */
     struct request *hello; /* Held while is_waiting; NULL for a Redis client. */
 };
 

@@ -134,8 +134,8 @@ uint32_t auth_credentials_list(struct node *n, struct diag_credential *out)
     if (d == NULL) {
         return 0;
     }
-    for (const struct principal *g = principals_first(d, PRINCIPALS_INSIDE); g != NULL;
-         g = principals_next(g)) {
+    for (const struct principal *g = principals_first(d, PRINCIPALS_ADMITTED);
+         g != NULL; g = principals_next(g)) {
         credential_use_principal(g, true);
     }
     return credential_table_list(&d->credentials, auth_wall_ms(d), out);

@@ -20,7 +20,7 @@ enum {
 
 struct verdict {
     uint8_t key[SECRET_HASH_BYTES];
-    uint8_t place;
+    uint8_t secret_index;
 };
 
 struct tally {
@@ -111,7 +111,7 @@ static uint32_t tally(struct passwords *ps, uint64_t of, bool adds)
 
 /* ---- result cache ---- */
 
-static void key_of(const struct passwords *ps, const struct password_try *t,
+static void key_of(const struct passwords *ps, const struct password_attempt *t,
                    uint8_t key[SECRET_HASH_BYTES])
 {
     struct kv_bytes so_far = kv_bytes(key, SECRET_HASH_BYTES);
@@ -142,7 +142,7 @@ static void job_begin(struct passwords *ps)
 }
 
 static enum password_verdict queue_join(struct passwords *ps,
-                                        const struct password_try *t,
+                                        const struct password_attempt *t,
                                         const uint8_t *key, uint64_t origin)
 {
     uint32_t of_origin = 0;
@@ -181,7 +181,7 @@ void passwords_on_job(struct passwords *ps, struct disk_job *job)
     KV_ASSERT(job == &ps->job && ps->count > 0);
     if (w->hash.is_done) {
         memcpy(v->key, w->key, sizeof v->key);
-        v->place = w->hash.place;
+        v->secret_index = w->hash.place;
     }
     secret_wipe(w, sizeof *w);
     ps->first = (ps->first + 1) % PASSWORD_JOBS_MAX;
@@ -190,8 +190,9 @@ void passwords_on_job(struct passwords *ps, struct disk_job *job)
     }
 }
 
-enum password_verdict password_check(struct passwords *ps, const struct password_try *t,
-                                     uint32_t *out_place)
+enum password_verdict password_check(struct passwords *ps,
+                                     const struct password_attempt *t,
+                                     uint32_t *out_index)
 {
     uint64_t origin = origin_of(ps, t->address);
     uint64_t of_user = kv_hash64_seed(t->user.data, t->user.len, origin);
@@ -206,7 +207,7 @@ enum password_verdict password_check(struct passwords *ps, const struct password
     key_of(ps, t, key);
     v = verdict_at(ps, key, true);
     if (secret_equal(v->key, key)) {
-        *out_place = v->place;
+        *out_index = v->secret_index;
         return PASSWORD_RIGHT;
     }
     if (secret_equal(verdict_at(ps, key, false)->key, key)) {

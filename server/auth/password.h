@@ -31,7 +31,7 @@ enum password_verdict {
     PASSWORD_LATER, /* Call again after passwords_on_job(). */
 };
 
-struct password_try {
+struct password_attempt {
     const char *address;
     struct kv_bytes user, password;
     const struct user *row; /* Zeroed for a user who does not exist. */
@@ -43,10 +43,11 @@ struct passwords;
 KV_MUST_CHECK int passwords_new(struct node *n, struct passwords **out);
 void passwords_free(struct passwords *ps);
 
-/* For PASSWORD_RIGHT, *out_place is the index of the matching secret in the row. The
+/* For PASSWORD_RIGHT, *out_index is the index of the matching secret in the row. The
  * caller must check whether that secret has expired. */
-enum password_verdict password_check(struct passwords *ps, const struct password_try *t,
-                                     uint32_t *out_place);
+enum password_verdict password_check(struct passwords *ps,
+                                     const struct password_attempt *t,
+                                     uint32_t *out_index);
 void passwords_on_job(struct passwords *ps, struct disk_job *job);
 
 #endif

@@ -24,17 +24,17 @@ static void list_join(struct principal *g, enum principal_place place)
     g->place = place;
     dlist_append(&l->items, &g->link);
     l->count++;
-    g->outside_ms = g->auth->node->now_ms;
+    g->listed_ms = g->auth->node->now_ms;
 }
 
 /* Moves the principal to the list for its state. A closed connection has no login
  * timeout and does not count against the limit of pending logins. */
 static void list_update(struct principal *g)
 {
-    enum principal_place place = PRINCIPALS_INSIDE;
+    enum principal_place place = PRINCIPALS_ADMITTED;
 
-    if (principal_is_outside(g) && g->conn != 0) {
-        place = PRINCIPALS_OUTSIDE;
+    if (principal_must_log_in(g) && g->conn != 0) {
+        place = PRINCIPALS_PENDING;
     }
     if (place != g->place) {
         list_leave(g);
@@ -76,27 +76,27 @@ static void disconnect(struct principal *g)
 
 /* ---- login ---- */
 
-static uint32_t inside_max(const struct auth *d)
+static uint32_t admitted_max(const struct auth *d)
 {
     return (uint32_t)diag_connections_limit(d->node->config.max_connections,
                                             RPC_AUTH_REQUIRED);
 }
 
-static uint32_t outside_max(const struct auth *d)
+static uint32_t pending_max(const struct auth *d)
 {
-    return KV_MAX(d->node->config.max_connections - inside_max(d), 1u);
+    return KV_MAX(d->node->config.max_connections - admitted_max(d), 1u);
 }
 
 static int capacity_check(const struct principal *g, const struct account *a,
                           struct rpc_error *out_error)
 {
     struct auth *d = g->auth;
-    uint32_t others = d->principals[PRINCIPALS_INSIDE].count;
+    uint32_t others = d->principals[PRINCIPALS_ADMITTED].count;
     uint32_t others_of_user = a->connections;
     struct kv_bytes permissions = users_permissions(&d->users, a, d->permissions);
 
     /* A connection that logs in again must not count against itself. */
-    if (g->place == PRINCIPALS_INSIDE) {
+    if (g->place == PRINCIPALS_ADMITTED) {
         others--;
     }
     if (g->account == a && g->conn != 0) {
@@ -108,7 +108,7 @@ static int capacity_check(const struct principal *g, const struct account *a,
             "user %.*s has reached the limit of %u connections to this node",
             (int)a->item.name.len, (const char *)a->item.name.data, a->connections_max);
     }
-    if (d->node->config.auth == RPC_AUTH_REQUIRED && others >= inside_max(d) &&
+    if (d->node->config.auth == RPC_AUTH_REQUIRED && others >= admitted_max(d) &&
         (user_actions_on(permissions, kv_bytes(NULL, 0)) & USER_ADMIN) == 0) {
         return rpc_error_set(
             out_error, KV_EBUSY,
@@ -126,7 +126,7 @@ static void expiry_track(struct auth *d, uint64_t until_ms)
     }
 }
 
-static void certificate_try(struct principal *g)
+static void certificate_login(struct principal *g)
 {
     const struct tls_name *name = &g->from.name;
     struct auth *d = g->auth;
@@ -153,7 +153,7 @@ struct principal *principal_new(struct node *n, uint64_t conn,
                                 const struct env_from *from)
 {
     static const struct env_from plain = {.address = "127.0.0.1", .is_loopback = true};
-    struct principal_list *outside = &n->auth->principals[PRINCIPALS_OUTSIDE];
+    struct principal_list *pending = &n->auth->principals[PRINCIPALS_PENDING];
     struct principal *g = kv_mem_zalloc(sizeof *g);
 
     if (g == NULL) {
@@ -162,14 +162,14 @@ struct principal *principal_new(struct node *n, uint64_t conn,
     *g = (struct principal){
         .auth = n->auth, .holders = 1, .conn = conn, .from = from ? *from : plain};
     g->opened_at_ms = auth_wall_ms(n->auth);
-    list_join(g, PRINCIPALS_INSIDE);
+    list_join(g, PRINCIPALS_ADMITTED);
     list_update(g);
-    certificate_try(g);
+    certificate_login(g);
     if (g->state == PRINCIPAL_ANONYMOUS && !auth_table_is_stale(n->auth)) {
         auth_certificate_log(n->auth, &g->from, "certificate", KV_EDENIED);
     }
-    if (outside->count > outside_max(n->auth)) {
-        disconnect(principals_first(n->auth, PRINCIPALS_OUTSIDE));
+    if (pending->count > pending_max(n->auth)) {
+        disconnect(principals_first(n->auth, PRINCIPALS_PENDING));
     }
     return g;
 }
@@ -213,7 +213,7 @@ void principal_closed(struct principal *g)
     if (g->hello != NULL) {
         hello = wait_end(g);
     }
-    if (g->state == PRINCIPAL_ANONYMOUS && !principal_is_outside(g) &&
+    if (g->state == PRINCIPAL_ANONYMOUS && !principal_must_log_in(g) &&
         g->messages > 0) {
         recent_client_add(g);
     }
@@ -248,7 +248,7 @@ void principal_release(struct principal *g)
 
 bool principal_takes(struct principal *g, size_t bytes, bool is_whole)
 {
-    if (g->place == PRINCIPALS_INSIDE) {
+    if (g->place == PRINCIPALS_ADMITTED) {
         if (is_whole) {
             g->messages = 1;
         }
@@ -307,7 +307,7 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
 
 int principal_greet(const struct principal *g, struct rpc_error *out_error)
 {
-    if (principal_is_outside(g) && g->from.name.kind == TLS_USER &&
+    if (principal_must_log_in(g) && g->from.name.kind == TLS_USER &&
         g->state == PRINCIPAL_ANONYMOUS && auth_table_may_lag(g->auth)) {
         return auth_refuse_stale(g->auth, out_error);
     }
@@ -318,7 +318,7 @@ void principal_logout(struct principal *g)
 {
     if (g != NULL && (g->state != PRINCIPAL_REFUSED || g->conn != 0)) {
         become(g, PRINCIPAL_ANONYMOUS, NULL);
-        certificate_try(g);
+        certificate_login(g);
     }
 }
 
@@ -354,7 +354,7 @@ static void reauthorize(struct principal *g)
         a = users_find(&g->auth->users, g->account->item.name);
     }
     if (g->state == PRINCIPAL_ANONYMOUS) {
-        certificate_try(g);
+        certificate_login(g);
     } else if (g->state != PRINCIPAL_REFUSED && credential_is_valid(g, a)) {
         become(g, g->state, a);
     } else if (g->state != PRINCIPAL_REFUSED) {
@@ -421,8 +421,8 @@ void principals_tick(struct auth *d)
 {
     struct principal *g;
 
-    while ((g = principals_first(d, PRINCIPALS_OUTSIDE)) != NULL &&
-           d->node->now_ms >= g->outside_ms + PRINCIPAL_LOGIN_TIMEOUT_MS) {
+    while ((g = principals_first(d, PRINCIPALS_PENDING)) != NULL &&
+           d->node->now_ms >= g->listed_ms + PRINCIPAL_LOGIN_TIMEOUT_MS) {
         disconnect(g);
     }
 }
@@ -445,7 +445,7 @@ bool principal_has_certificate(const struct principal *g)
     return g != NULL && g->from.name.kind != TLS_NOBODY;
 }
 
-bool principal_is_outside(const struct principal *g)
+bool principal_must_log_in(const struct principal *g)
 {
     return g != NULL && (g->state == PRINCIPAL_REFUSED ||
                          (g->state == PRINCIPAL_ANONYMOUS &&
@@ -478,7 +478,8 @@ bool principal_is_root(const struct principal *g)
     return g != NULL && g->state == PRINCIPAL_ROOT;
 }
 
-static int refuse_outside(const struct principal *g, struct rpc_error *out_error)
+static int refuse_unauthenticated(const struct principal *g,
+                                  struct rpc_error *out_error)
 {
     const struct node *n = g->auth->node;
     const struct tls_name *name = &g->from.name;
@@ -529,8 +530,8 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
 static int admit(struct principal *g, bool (*spend)(struct account *a, uint64_t now_ms),
                  struct rpc_error *out_error)
 {
-    if (principal_is_outside(g)) {
-        return refuse_outside(g, out_error);
+    if (principal_must_log_in(g)) {
+        return refuse_unauthenticated(g, out_error);
     }
     if (g == NULL || g->account == NULL) {
         return 0;
@@ -563,7 +564,7 @@ bool principal_permissions(const struct principal *g, struct kv_bytes *out_permi
 {
     if (g == NULL || g->account == NULL) {
         *out_permissions = kv_bytes(NULL, 0);
-        return principal_is_outside(g);
+        return principal_must_log_in(g);
     }
     *out_permissions =
         users_permissions(&g->auth->users, g->account, g->auth->permissions);
@@ -591,8 +592,8 @@ void auth_check(const struct node *n, bool is_quiet)
         for (const struct principal *g =
                  principals_first(d, (enum principal_place)place);
              g != NULL; g = principals_next(g)) {
-            KV_ASSERT((place == PRINCIPALS_OUTSIDE) ==
-                      (principal_is_outside(g) && g->conn != 0));
+            KV_ASSERT((place == PRINCIPALS_PENDING) ==
+                      (principal_must_log_in(g) && g->conn != 0));
             KV_ASSERT((g->account != NULL) == (g->state == PRINCIPAL_USER));
             KV_ASSERT(g->account == NULL ||
                       g->account == users_find(&d->users, g->account->item.name));

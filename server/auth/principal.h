@@ -76,7 +76,7 @@ bool principal_is_plain(const struct principal *g);
 bool principal_has_tls(const struct principal *g);
 bool principal_has_certificate(const struct principal *g);
 /* Returns true if the client must log in before it is served. */
-bool principal_is_outside(const struct principal *g);
+bool principal_must_log_in(const struct principal *g);
 /* Returns true while the client's password is being hashed. None of its further
  * requests may start until then. */
 bool principal_waits(const struct principal *g);

@@ -5,9 +5,9 @@
  * which add up to more than twice the budget. The page cache needs what is left. */
 enum {
     BUDGET_PART = 8,
-    COMMIT_PART = 8,   /* LMDB's dirty pages, which it keeps for the next commit. */
-    COLD_PART = 4,     /* A larger state may not fit into the page cache. */
-    FLIGHT_PART = 256, /* Entries of one group on their way to a follower's disk. */
+    COMMIT_PART = 8,      /* LMDB's dirty pages, which it keeps for the next commit. */
+    COLD_PART = 4,        /* A larger state may not fit into the page cache. */
+    IN_FLIGHT_PART = 256, /* Entries of one group on their way to a follower's disk. */
 };
 
 void config_memory_fit(struct config *c, uint64_t limit_bytes, uint32_t page_bytes)
@@ -29,5 +29,5 @@ void config_memory_fit(struct config *c, uint64_t limit_bytes, uint32_t page_byt
     n->commit_bytes_max = (size_t)(bytes / COMMIT_PART);
     n->page_bytes = page_bytes;
     raft->flight_bytes_max =
-        (uint32_t)KV_MIN(raft->flight_bytes_max, bytes / FLIGHT_PART);
+        (uint32_t)KV_MIN(raft->flight_bytes_max, bytes / IN_FLIGHT_PART);
 }

@@ -369,7 +369,7 @@ static int authenticate(struct http_session *s, const struct http_head *h)
     struct login_error error;
     int rc = g == NULL ? 0 : login(s, h->headers[HTTP_AUTHORIZATION], &error);
 
-    if (rc == 0 && principal_is_outside(g)) {
+    if (rc == 0 && principal_must_log_in(g)) {
         rc = principal_admit(g, false, &error.rpc);
         audit_command(g, NULL, 0, kv_bytes(NULL, 0), rc);
         if (principal_is_plain(g)) {

@@ -322,7 +322,7 @@ static bool redis_command(void *session, struct kv_bytes command)
 static bool has_unauthenticated_input(const struct redis_session *s)
 {
     return s->principal != NULL && waiting_bytes(s) > 0 &&
-           principal_is_outside(s->principal);
+           principal_must_log_in(s->principal);
 }
 
 static bool redis_has_room(const void *session)

@@ -132,7 +132,7 @@ static bool hello_read(struct redis_call *c)
         }
         i += is_auth;
     }
-    if (principal_is_outside(c->s->principal)) {
+    if (principal_must_log_in(c->s->principal)) {
         resp_error(c->out, "NOAUTH HELLO must be called with the client already "
                            "authenticated, or with its option AUTH user secret");
         return false;

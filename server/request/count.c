@@ -13,12 +13,12 @@ enum {
     /* A partial count stops advancing after this fraction of its time. It must reply
      * by a third, when libkv asks another node. */
     STOP_DIVISOR = 6,
-    MARKS = 3,
-    LAST = MARKS - 1,
+    POSITIONS = 3,
+    LAST = POSITIONS - 1,
 };
 
 /* A position in the range, and one group's keys before it. */
-struct count_mark {
+struct count_position {
     uint64_t keys;
     bool is_end; /* Of the range. Otherwise the position is `key`. */
     size_t len;  /* 0: the beginning of the range. */
@@ -28,7 +28,7 @@ struct count_mark {
 /* The positions after one group's last steps, oldest first. */
 struct count_part {
     struct fanout_part base;
-    struct count_mark marks[MARKS];
+    struct count_position positions[POSITIONS];
 };
 
 /* Allocated in the request's arena. */
@@ -36,32 +36,34 @@ struct count {
     struct fanout fanout;
     bool is_partial;
     /* Of a partial count. Between rounds, `low` is the lowest of the groups' last
-     * marks, and each group's oldest mark is at or below it. */
-    struct count_mark low;
+     * positions, and each group's oldest position is at or below it. */
+    struct count_position low;
     uint64_t stop_ms;
     bool is_settling; /* Each group counts up to `low`. */
 };
 
-static struct kv_bytes mark_key(const struct count_mark *m)
+static struct kv_bytes position_key(const struct count_position *m)
 {
     return kv_bytes(m->key, m->len);
 }
 
-static bool is_below(const struct count_mark *a, const struct count_mark *b)
+static bool is_below(const struct count_position *a, const struct count_position *b)
 {
-    return !a->is_end && (b->is_end || kv_bytes_compare(mark_key(a), mark_key(b)) < 0);
+    return !a->is_end &&
+           (b->is_end || kv_bytes_compare(position_key(a), position_key(b)) < 0);
 }
 
 static bool step_prepare(void *state, void *part, struct rpc_request *q)
 {
     const struct count *c = state;
-    const struct count_mark *marks = ((const struct count_part *)part)->marks;
+    const struct count_position *positions =
+        ((const struct count_part *)part)->positions;
 
-    if (c->fanout.error.code != 0 || c->fanout.is_outdated || marks[LAST].is_end) {
+    if (c->fanout.error.code != 0 || c->fanout.is_outdated || positions[LAST].is_end) {
         return false;
     }
-    if (marks[LAST].len > 0) {
-        q->begin = mark_key(&marks[LAST]);
+    if (positions[LAST].len > 0) {
+        q->begin = position_key(&positions[LAST]);
     }
     if (!c->is_partial) {
         return true;
@@ -70,27 +72,28 @@ static bool step_prepare(void *state, void *part, struct rpc_request *q)
         KV_MIN(ROUND_KEYS / c->fanout.parts_count, (uint32_t)KV_RANGE_ITEMS_MAX);
     q->options.has |= RPC_OPT(step_keys);
     if (c->is_settling) {
-        q->end = mark_key(&c->low);
-        return is_below(&marks[LAST], &c->low);
+        q->end = position_key(&c->low);
+        return is_below(&positions[LAST], &c->low);
     }
-    /* The step makes marks[1] the oldest mark, so a group that is ahead waits. */
-    return !is_below(&c->low, &marks[1]);
+    /* The step makes positions[1] the oldest position, so a group that is ahead
+     * waits. */
+    return !is_below(&c->low, &positions[1]);
 }
 
 static bool step_gather(void *state, void *part, const struct rpc_reply *reply)
 {
     const struct count *c = state;
-    struct count_mark *marks = ((struct count_part *)part)->marks;
+    struct count_position *positions = ((struct count_part *)part)->positions;
 
     if (reply->error != 0) {
         return false;
     }
-    memmove(marks, marks + 1, LAST * sizeof *marks);
-    marks[LAST].keys += reply->count;
-    marks[LAST].is_end = !reply->more;
-    marks[LAST].len = KV_MIN(reply->next.len, sizeof marks->key);
-    if (marks[LAST].len > 0) {
-        memcpy(marks[LAST].key, reply->next.data, marks[LAST].len);
+    memmove(positions, positions + 1, LAST * sizeof *positions);
+    positions[LAST].keys += reply->count;
+    positions[LAST].is_end = !reply->more;
+    positions[LAST].len = KV_MIN(reply->next.len, sizeof positions->key);
+    if (positions[LAST].len > 0) {
+        memcpy(positions[LAST].key, reply->next.data, positions[LAST].len);
     }
     return !c->is_partial || c->is_settling;
 }
@@ -105,17 +108,17 @@ static bool round_plan(struct count *c)
     }
     c->low.is_end = true;
     for (uint32_t i = 0; i < c->fanout.parts_count; i++) {
-        if (is_below(&parts[i].marks[LAST], &c->low)) {
-            c->low = parts[i].marks[LAST];
+        if (is_below(&parts[i].positions[LAST], &c->low)) {
+            c->low = parts[i].positions[LAST];
         }
     }
     c->is_settling = !c->low.is_end && c->fanout.node->now_ms >= c->stop_ms;
     for (uint32_t i = 0; c->is_settling && i < c->fanout.parts_count; i++) {
-        struct count_mark *marks = parts[i].marks;
+        struct count_position *positions = parts[i].positions;
 
-        for (int back = LAST - 1; back >= 0 && is_below(&c->low, &marks[LAST]);
+        for (int back = LAST - 1; back >= 0 && is_below(&c->low, &positions[LAST]);
              back--) {
-            marks[LAST] = marks[back];
+            positions[LAST] = positions[back];
         }
     }
     return !c->low.is_end;
@@ -130,7 +133,7 @@ static void round_finish(void *state)
     struct buf b;
 
     if (fanout_replan(f, &f->req->arena)) {
-        c->low = (struct count_mark){0};
+        c->low = (struct count_position){0};
         c->is_settling = false;
         fanout_round(f);
         return;
@@ -144,11 +147,11 @@ static void round_finish(void *state)
         return;
     }
     for (uint32_t i = 0; i < f->parts_count; i++) {
-        result.keys += parts[i].marks[LAST].keys;
+        result.keys += parts[i].positions[LAST].keys;
     }
     result.more = c->is_settling;
     if (result.more) {
-        result.next = mark_key(&c->low);
+        result.next = position_key(&c->low);
     }
     result.ats = fanout_ats(f, &f->req->arena);
     if (result.ats == NULL ||

@@ -31,7 +31,7 @@ static void log_refusal(const struct uv_sock *s, const char *why)
 
 static struct uv_handshake *slots_of(const struct uv_handshakes *all, uint32_t kind)
 {
-    return &all->places[(size_t)kind * UV_HANDSHAKE_SLOTS];
+    return &all->slots[(size_t)kind * UV_HANDSHAKE_SLOTS];
 }
 
 static void slot_acquire(struct uv_handshakes *all, struct uv_sock *s)
@@ -292,11 +292,11 @@ static void step_finish(struct uv_step *step)
 
 static bool step_newest(struct uv_handshakes *all, uint32_t kind, struct uv_step *out)
 {
-    struct uv_handshake *places = slots_of(all, kind), *newest = places;
+    struct uv_handshake *slots = slots_of(all, kind), *newest = slots;
 
     for (uint32_t i = 1; i < UV_HANDSHAKE_SLOTS && all->counts[kind] > 0; i++) {
-        if (places[i].ticket > newest->ticket) {
-            newest = &places[i];
+        if (slots[i].ticket > newest->ticket) {
+            newest = &slots[i];
         }
     }
     if (newest->ticket == 0) {
@@ -305,9 +305,9 @@ static bool step_newest(struct uv_handshakes *all, uint32_t kind, struct uv_step
     *out = (struct uv_step){.owner = newest->sock,
                             .finish = step_finish,
                             .tls = newest->sock->tls,
-                            .came = newest->in};
+                            .in = newest->in};
     newest->sock->tls = NULL;
-    buf_init(&newest->in, out->came.max);
+    buf_init(&newest->in, out->in.max);
     newest->ticket = 0;
     newest->is_stepping = true;
     return true;
@@ -437,9 +437,9 @@ int uv_handshakes_start(struct uv_handshakes *all, struct uv_env *e)
     int rc;
 
     *all = (struct uv_handshakes){.e = e};
-    all->places = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_HANDSHAKE_SLOTS *
-                                sizeof *all->places);
-    if (all->places == NULL) {
+    all->slots = kv_mem_zalloc((size_t)UV_SOCK_KINDS_COUNT * UV_HANDSHAKE_SLOTS *
+                               sizeof *all->slots);
+    if (all->slots == NULL) {
         return KV_ENOMEM;
     }
     rc = uv_timer_init(&e->loop, &all->retry);
@@ -450,7 +450,7 @@ int uv_handshakes_start(struct uv_handshakes *all, struct uv_env *e)
 
 void uv_handshakes_stop(struct uv_handshakes *all)
 {
-    if (all->places != NULL) {
+    if (all->slots != NULL) {
         uv_handshake_worker_stop(&all->steps);
         uv_close((uv_handle_t *)&all->retry, NULL);
     }
@@ -458,6 +458,6 @@ void uv_handshakes_stop(struct uv_handshakes *all)
 
 void uv_handshakes_close(struct uv_handshakes *all)
 {
-    kv_mem_free(all->places);
-    all->places = NULL;
+    kv_mem_free(all->slots);
+    all->slots = NULL;
 }

@@ -50,7 +50,7 @@ struct uv_handshake {
 struct uv_handshakes {
     struct uv_env *e;
     struct uv_handshake
-        *places; /* UV_HANDSHAKE_SLOTS per socket kind; NULL without --tls. */
+        *slots; /* UV_HANDSHAKE_SLOTS per socket kind; NULL without --tls. */
     uint32_t counts[UV_SOCK_KINDS_COUNT];
     /* Until this time, a full backlog does not count as a flood. */
     uint64_t grace_until_ms;

@@ -15,7 +15,7 @@ static void thread_main(void *arg)
         for (uint32_t i = 0; i < s->given->count; i++) {
             struct uv_step *step = &s->given->steps[i];
 
-            step->rest = buf_bytes(&step->came);
+            step->rest = buf_bytes(&step->in);
             step->rc = tls_handshake(step->tls, &step->rest, &step->out);
         }
         uv_sem_post(&s->done);
@@ -50,7 +50,7 @@ static void batch_finish(struct uv_handshake_worker_batch *b, bool is_wanted)
         } else {
             tls_destroy(step->tls);
         }
-        buf_close(&step->came);
+        buf_close(&step->in);
         buf_close(&step->out);
     }
     b->count = 0;

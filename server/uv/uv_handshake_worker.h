@@ -29,7 +29,7 @@ struct uv_step {
     void *owner; /* NULL if the owner has closed; the channel is then freed. */
     void (*finish)(struct uv_step *step);
     struct tls *tls;
-    struct buf came; /* The input; closed after `finish`. */
+    struct buf in; /* The input; closed after `finish`. */
 
     /* The results of tls_handshake(), for `finish`: */
     int rc;

@@ -22,7 +22,7 @@ enum {
 /* Returns the remedy for the store's error `text`, or "". The store puts its own
  * remedy, if it has one, after a semicolon. */
 static const char *store_advice(int code, const char *text, uint32_t node,
-                                char room[VERDICT_ADVICE_BYTES])
+                                char scratch[VERDICT_ADVICE_BYTES])
 {
     switch (code) {
     case KV_EEXIST:
@@ -35,7 +35,7 @@ static const char *store_advice(int code, const char *text, uint32_t node,
         if (strchr(text, ';') != NULL) {
             return "";
         }
-        return verdict_advice(VERDICT_LOST, node, room);
+        return verdict_advice(VERDICT_LOST, node, scratch);
     default:
         return "";
     }
@@ -121,7 +121,7 @@ static int damaged_open(const struct uv_store *u, struct store_options o,
 static int failure_print(const struct uv_store *u, int rc, const char *text,
                          const char *final_advice)
 {
-    char room[VERDICT_ADVICE_BYTES];
+    char scratch[VERDICT_ADVICE_BYTES];
     const char *advice;
 
     if (final_advice[0] != 0 &&
@@ -129,7 +129,7 @@ static int failure_print(const struct uv_store *u, int rc, const char *text,
         fprintf(stderr, "%skvd: --data-dir: %s: %s\n", u->prefix, text, final_advice);
         return UV_ENV_EXIT_REPLACE;
     }
-    advice = store_advice(rc, text, u->config->node.id, room);
+    advice = store_advice(rc, text, u->config->node.id, scratch);
     fprintf(stderr, "%skvd: --data-dir: %s%s%s\n", u->prefix, text,
             advice[0] != 0 ? "; " : "", advice);
     return UV_ENV_EXIT_DATA;

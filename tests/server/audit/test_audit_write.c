@@ -26,7 +26,7 @@ static void writer_begin(struct fixture *d, uint64_t file_bytes)
     d->w = (struct audit_writer){
         .node = 7, .directory = 0xabc, .file_bytes = file_bytes, .wall_ms = 9000};
     for (int chain = 0; chain < AUDIT_CHAINS; chain++) {
-        buf_init(&d->w.pens[chain].batch, STEP_BYTES_MAX);
+        buf_init(&d->w.chains[chain].batch, STEP_BYTES_MAX);
     }
 }
 
@@ -53,7 +53,7 @@ static int teardown(void **state)
 static void add(struct fixture *d, enum audit_chain chain, const char *did,
                 struct audit_record r)
 {
-    struct buf *batch = &d->w.pens[chain].batch;
+    struct buf *batch = &d->w.chains[chain].batch;
 
     buf_reset(&d->text);
     audit_put_string(&d->text, "did", kv_bytes_str(did));
@@ -148,7 +148,7 @@ static void each_chain_numbers_its_lines_over_jobs_and_starts(void **state)
     assert_string_equal(lines_of(d, "1.jsonl"), "1" OPENS "|2,2,a|3,2,b|4,2,c|5,2,d|");
     assert_string_equal(lines_of(d, "admin-1.jsonl"),
                         "1" OPENS ",users:0|2,2,x,users:5|3,2,y,users:5|");
-    assert_int_equal(d->w.pens[AUDIT_USE].end.head.n, 5);
+    assert_int_equal(d->w.chains[AUDIT_USE].end.head.n, 5);
 }
 
 static void a_change_that_is_replayed_is_written_only_if_it_is_new(void **state)
@@ -266,8 +266,8 @@ static void a_batch_of_any_size_is_written_and_found_again(void **state)
     append(d, "1.jsonl", did);
     writer_begin(d, 1 << 24);
     assert_writes(d, 0, 0, 0);
-    assert_int_equal(d->w.pens[AUDIT_USE].end.head.n, 11);
-    assert_int_equal(d->w.pens[AUDIT_USE].end.bytes, file_of(d, "1.jsonl")->len);
+    assert_int_equal(d->w.chains[AUDIT_USE].end.head.n, 11);
+    assert_int_equal(d->w.chains[AUDIT_USE].end.bytes, file_of(d, "1.jsonl")->len);
 }
 
 static void without_memory_lines_are_counted_and_leave_no_gap(void **state)

@@ -142,7 +142,7 @@ static void handshakes_run_newest_first_and_alternate_between_ports(void **state
                     i == 0 ? edge.peer_port : edge.client_port);
         EDGE_UNTIL(&edge, all->tickets == i + 1);
         ids[i] =
-            all->places[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS : i - 1].sock->id;
+            all->slots[i == 0 ? UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS : i - 1].sock->id;
     }
     all->steps.is_open = true;
     uv_handshake_worker_wake(&all->steps);
@@ -160,7 +160,7 @@ static void handshakes_run_newest_first_and_alternate_between_ports(void **state
 
 static void a_socket_closed_during_its_step_gets_no_event(void **state)
 {
-    struct uv_handshake *place = edge.e.handshakes.places;
+    struct uv_handshake *place = edge.e.handshakes.slots;
     struct remote g, next;
 
     (void)state;
@@ -179,7 +179,7 @@ static void a_link_in_its_step_closes_when_the_ca_changes(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_handshake *place =
-        &edge.e.handshakes.places[UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS];
+        &edge.e.handshakes.slots[UV_SOCK_LINK_IN * UV_HANDSHAKE_SLOTS];
     struct remote g;
 
     (void)state;
@@ -195,7 +195,7 @@ static void a_link_in_its_step_closes_when_the_ca_changes(void **state)
 
 static void the_timeout_counts_only_time_spent_waiting_for_the_client(void **state)
 {
-    struct uv_handshake *place = edge.e.handshakes.places;
+    struct uv_handshake *place = edge.e.handshakes.slots;
     struct remote g;
 
     (void)state;
@@ -246,7 +246,7 @@ static void completed_handshakes_defer_the_eviction_of_stalled_ones(void **state
 {
     struct uv_handshakes *all = &edge.e.handshakes;
     struct uv_handshake *places =
-        &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_SLOTS];
+        &all->slots[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_SLOTS];
     int fds[UV_HANDSHAKE_SLOTS];
     struct remote g;
 

@@ -315,7 +315,7 @@ static void a_record_that_was_changed_ends_the_connection(void **state)
 
 static void the_waits_of_a_handshake_add_up(void **state)
 {
-    const struct uv_handshake *place = pool->places;
+    const struct uv_handshake *place = pool->slots;
 
     (void)state;
     for (uint64_t i = 0; i < 2; i++) {
