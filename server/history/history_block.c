@@ -72,8 +72,12 @@ static void literal_add(struct history_encoder *e, const uint8_t *bytes, size_t 
 
 static void reference_add(struct history_encoder *e, size_t from, size_t len)
 {
-    uint8_t *p = len > 0 ? buf_reserve(&e->references, REFERENCE_BYTES) : NULL;
+    uint8_t *p;
 
+    if (len == 0) {
+        return;
+    }
+    p = buf_reserve(&e->references, REFERENCE_BYTES);
     if (p != NULL) {
         kv_put_u32le(p, (uint32_t)e->batches_bytes);
         kv_put_u32le(p + 4, (uint32_t)from);
@@ -144,11 +148,15 @@ int history_encoder_add(struct history_encoder *e, const struct history *h)
         KV_ASSERT(history_take(&rest, &c));
         literal_add(e, done, (size_t)(c.value.data - done));
         done = c.value.data;
-        base = c.value.len >= BASE_BYTES_MIN ? base_of(e, c.key) : NULL;
+        if (c.value.len < BASE_BYTES_MIN) {
+            continue;
+        }
+        base = base_of(e, c.key);
         if (base == NULL) {
             continue;
         }
         at = e->batches_bytes;
+        /* References are possible only if the splice was made from this very base. */
         if (base->len > 0 && base->rev == s[i].base_rev &&
             (c.prev.len == 0 || c.prev.len == base->len)) {
             spliced_add(e, &c, s[i].payload, base);
@@ -160,10 +168,11 @@ int history_encoder_add(struct history_encoder *e, const struct history *h)
         *base = (struct base){base->key_at, base->key_len, batch.rev, at, c.value.len};
     }
     literal_add(e, done, (size_t)(end - done));
-    return e->data.error != 0 || e->references.error != 0 ||
-                   e->batches_bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEAD_BYTES
-               ? KV_ENOMEM
-               : 0;
+    if (e->data.error != 0 || e->references.error != 0 ||
+        e->batches_bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEAD_BYTES) {
+        return KV_ENOMEM;
+    }
+    return 0;
 }
 
 bool history_encoder_is_full(const struct history_encoder *e, size_t bytes)
@@ -193,10 +202,14 @@ int history_encoder_finish(struct history_encoder *e)
 /* Appends the decoded batches to `out`, which holds a head. */
 static int references_resolve(struct kv_bytes stored, struct buf *out)
 {
-    uint64_t count = stored.len < 4 ? 1 : kv_get_u32le(stored.data + stored.len - 4);
-    uint64_t table_bytes = count * REFERENCE_BYTES + 4;
     const uint8_t *p, *literal = stored.data, *literals_end;
+    uint64_t count, table_bytes;
 
+    if (stored.len < 4) {
+        return KV_EDAMAGED;
+    }
+    count = kv_get_u32le(stored.data + stored.len - 4);
+    table_bytes = count * REFERENCE_BYTES + 4;
     if (table_bytes > stored.len) {
         return KV_EDAMAGED;
     }
@@ -229,11 +242,11 @@ static int block_expand(struct history_job *j)
 
     buf_init(&j->data, HISTORY_BLOCK_BYTES_MAX);
     buf_append(&j->data, stored.data, HISTORY_BLOCK_HEAD_BYTES);
-    rc = j->data.error != 0
-             ? j->data.error
-             : references_resolve(
-                   kv_bytes(stored.data + HISTORY_BLOCK_HEAD_BYTES, j->block.bytes),
-                   &j->data);
+    rc = j->data.error;
+    if (rc == 0) {
+        rc = references_resolve(
+            kv_bytes(stored.data + HISTORY_BLOCK_HEAD_BYTES, j->block.bytes), &j->data);
+    }
     buf_close(&stored);
     return rc;
 }
@@ -310,19 +323,25 @@ static int block_read(struct store *s, struct history_job *j)
     if (memcmp(head, j->data.data, sizeof head) != 0) {
         return KV_EDAMAGED;
     }
-    rc = b->has_references ? block_expand(j) : 0;
-    if (rc != 0) {
-        return rc;
+    if (b->has_references) {
+        rc = block_expand(j);
+        if (rc != 0) {
+            return rc;
+        }
     }
-    return history_batches_are_valid(history_job_batches(j), b->begin.rev, b->end.rev)
-               ? 0
-               : KV_EDAMAGED;
+    if (!history_batches_are_valid(history_job_batches(j), b->begin.rev, b->end.rev)) {
+        return KV_EDAMAGED;
+    }
+    return 0;
 }
 
 void history_job_run(struct disk_job *job)
 {
     struct history_job *j = (struct history_job *)job;
 
-    j->result = job->kind == DISK_HISTORY ? block_write(job->store, j)
-                                          : block_read(job->store, j);
+    if (job->kind == DISK_HISTORY) {
+        j->result = block_write(job->store, j);
+    } else {
+        j->result = block_read(job->store, j);
+    }
 }

@@ -220,7 +220,11 @@ static void jobs_free(struct history_job *j)
 static void write_submit(struct history_disk *d, struct history_job *j)
 {
     j->job.kind = DISK_HISTORY;
-    *(d->writes == NULL ? &d->writes : &d->writes_tail->next) = j;
+    if (d->writes == NULL) {
+        d->writes = j;
+    } else {
+        d->writes_tail->next = j;
+    }
     d->writes_tail = j;
     d->writes_bytes += sizeof *j + j->data.cap;
     disk_submit(d->node->disk, &j->job);
@@ -231,7 +235,10 @@ static void budget_apply(struct history_disk *d)
     struct history_job *j;
 
     d->stats.bytes_max = budget_bytes(d);
-    j = d->stats.bytes > d->stats.bytes_max ? kv_mem_zalloc(sizeof *j) : NULL;
+    if (d->stats.bytes <= d->stats.bytes_max) {
+        return;
+    }
+    j = kv_mem_zalloc(sizeof *j);
     if (j != NULL) {
         buf_init(&j->data, HISTORY_BLOCK_BYTES_MAX);
         j->first_file = files_evict(d, 0);
@@ -249,7 +256,9 @@ static void write_done(struct history_disk *d, struct history_job *j)
         node_log(d->node, LOG_WARN, "watch_history=dropped error=\"%s\" retry_ms=%d",
                  kv_err_text(j->result), PAUSE_MS);
     }
-    d->is_failing = j->data.len == 0 ? d->is_failing : j->result != 0;
+    if (j->data.len > 0) { /* A job without data has only deleted files. */
+        d->is_failing = j->result != 0;
+    }
     if (j->result != 0) {
         d->pause_ms = d->node->now_ms + PAUSE_MS;
         budget_apply(d);
@@ -446,6 +455,7 @@ static void open_block_write(struct history_disk *d, struct chain *c)
         j = kv_mem_zalloc(sizeof *j);
     }
     if (j == NULL) {
+        /* Not even a gap can be written, so the older blocks no longer lead here. */
         c->count = 0;
     } else {
         j->data = c->encoder.data;
@@ -540,7 +550,10 @@ static int block_check(const struct history_block *b, uint64_t after, bool wants
     if (after < b->begin.rev || after >= b->end.rev) {
         return KV_EOVERFLOW;
     }
-    return b->is_gap || (wants_prev && after < b->prev_floor) ? KV_ECOMPACTED : 0;
+    if (b->is_gap || (wants_prev && after < b->prev_floor)) {
+        return KV_ECOMPACTED;
+    }
+    return 0;
 }
 
 int history_disk_find(const struct history_disk *d, struct history_query q)
@@ -568,7 +581,10 @@ uint64_t history_disk_floor(const struct history_disk *d, struct history_query q
         if (block_check(b, q.after - 1, q.wants_prev) != 0) {
             break;
         }
-        q.after = KV_MAX(b->begin.rev, q.wants_prev ? b->prev_floor : 0);
+        q.after = b->begin.rev;
+        if (q.wants_prev) {
+            q.after = KV_MAX(q.after, b->prev_floor);
+        }
     }
     return q.after;
 }
@@ -616,6 +632,7 @@ int history_disk_read(struct history_disk *d, struct history_query q,
     }
     c = &d->chains[q.group];
     if (q.after >= c->open.begin.rev) {
+        /* Only written blocks are read. This one may become a gap instead. */
         open_block_write(d, c);
         rc = history_disk_find(d, q);
         return rc != 0 ? rc : KV_EAGAIN;
@@ -632,7 +649,10 @@ int history_disk_read(struct history_disk *d, struct history_query q,
             return 0;
         }
     }
-    return d->reading != NULL || !is_written(d, b) ? KV_EAGAIN : read_submit(d, b);
+    if (d->reading != NULL || !is_written(d, b)) {
+        return KV_EAGAIN;
+    }
+    return read_submit(d, b);
 }
 
 struct history_disk_stats history_disk_stats(const struct history_disk *d)

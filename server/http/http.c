@@ -40,8 +40,13 @@ void *http_session_new(struct node *n, uint64_t conn, size_t bytes)
 {
     struct http_session *s;
 
-    n->http = n->http != NULL ? n->http : frontend_new(n);
-    s = n->http != NULL ? kv_mem_zalloc(bytes) : NULL;
+    if (n->http == NULL) {
+        n->http = frontend_new(n);
+    }
+    if (n->http == NULL) {
+        return NULL;
+    }
+    s = kv_mem_zalloc(bytes);
     if (s == NULL) {
         return NULL;
     }
@@ -142,22 +147,33 @@ void http_respond(struct http_session *s, int status, const char *headers,
     conn_resp_go_on(n, s->conn);
 }
 
+static const char *json_headers(const struct http_request *r, int status)
+{
+    if (status == 401) {
+        return HTTP_CHALLENGE HTTP_JSON_TYPE;
+    }
+    if (status != 405) {
+        return HTTP_JSON_TYPE;
+    }
+    if (r->is_raw) {
+        return HTTP_JSON_TYPE "Allow: GET, HEAD, PUT, DELETE\r\n";
+    }
+    if (r->method == RPC_UNKNOWN) {
+        return HTTP_JSON_TYPE "Allow: GET, HEAD\r\n";
+    }
+    return HTTP_JSON_TYPE "Allow: POST\r\n";
+}
+
 void http_respond_json(struct http_session *s, int status)
 {
     struct buf *body = &s->frontend->body;
-    const char *headers =
-        status == 401       ? HTTP_CHALLENGE HTTP_JSON_TYPE
-        : status != 405     ? HTTP_JSON_TYPE
-        : s->request.is_raw ? HTTP_JSON_TYPE "Allow: GET, HEAD, PUT, DELETE\r\n"
-        : s->request.method == RPC_UNKNOWN ? HTTP_JSON_TYPE "Allow: GET, HEAD\r\n"
-                                           : HTTP_JSON_TYPE "Allow: POST\r\n";
 
     if (body->error != 0) {
         http_respond(s, 500, HTTP_JSON_TYPE,
                      kv_bytes_str("{\"error\":\"UNKNOWN\",\"message\":\"no memory for "
                                   "the response\",\"outcome\":\"unknown\"}\n"));
     } else {
-        http_respond(s, status, headers, buf_bytes(body));
+        http_respond(s, status, json_headers(&s->request, status), buf_bytes(body));
     }
     http_buf_reset(body);
 }
@@ -230,8 +246,10 @@ static int chunks_feed(struct http_session *s, struct kv_bytes in, size_t *out_p
     if (rc != HPE_OK && rc != HPE_PAUSED) {
         return framing_error(s, 400, "the chunked encoding of the body is malformed");
     }
-    *out_part =
-        rc == HPE_OK ? in.len : (size_t)(llhttp_get_error_pos(&s->scanner) - text);
+    *out_part = in.len;
+    if (rc == HPE_PAUSED) {
+        *out_part = (size_t)(llhttp_get_error_pos(&s->scanner) - text);
+    }
     if (*out_part > HTTP_BODY_BYTES_MAX - s->request.scanned_bytes) {
         return framing_error(s, 413,
                              s->request.is_raw
@@ -266,9 +284,10 @@ static int head_feed(struct http_session *s, struct kv_bytes in, size_t *out_par
     }
     r->last_four = last;
     r->scanned_bytes += (uint32_t)len;
-    return r->scanned_bytes < HTTP_HEAD_BYTES_MAX
-               ? KV_EAGAIN
-               : framing_error(s, 431, "the request line and headers exceed 16 KiB");
+    if (r->scanned_bytes < HTTP_HEAD_BYTES_MAX) {
+        return KV_EAGAIN;
+    }
+    return framing_error(s, 431, "the request line and headers exceed 16 KiB");
 }
 
 static int session_feed(void *session, const uint8_t *data, size_t len,
@@ -301,7 +320,10 @@ static void session_dropped(void *session, const char *busy)
 {
     struct http_session *s = session;
 
-    s->request.keeps_alive &= s->state == HTTP_STATE_BODY;
+    if (s->state != HTTP_STATE_BODY) {
+        /* Without its header, a body has no known end. */
+        s->request.keeps_alive = false;
+    }
     http_refuse(s, 0, KV_EBUSY, "%s", busy);
 }
 
@@ -330,10 +352,31 @@ static bool hold(struct http_session *s, enum http_state state, struct kv_bytes 
     return true;
 }
 
+/* Keeps what the call needs until the body has arrived. */
+static void body_await(struct http_session *s, const struct http_head *h,
+                       struct kv_bytes target)
+{
+    struct node *n = s->frontend->node;
+
+    if (!hold(s, HTTP_STATE_BODY, h->headers[HTTP_IDEMPOTENCY_KEY])) {
+        return;
+    }
+    if (!hold(s, HTTP_STATE_BODY, target)) {
+        return;
+    }
+    http_wake_at(s, n->now_ms + CONN_PARTIAL_MS_MAX);
+    if (h->is_chunked) {
+        chunks_begin(&s->scanner, NULL);
+    }
+    if (h->headers[HTTP_EXPECT].data != NULL && !h->is_1_0) {
+        buf_append_bytes(conn_resp_out(n, s->conn),
+                         kv_bytes_str("HTTP/1.1 100 Continue\r\n\r\n"));
+    }
+}
+
 /* Returns false if the head is malformed. */
 static bool head_execute(struct http_session *s, struct kv_bytes bytes)
 {
-    struct node *n = s->frontend->node;
     struct kv_bytes target = {0};
     struct http_head h;
     const char *why = http_head_parse(bytes, &h);
@@ -348,16 +391,8 @@ static bool head_execute(struct http_session *s, struct kv_bytes bytes)
         (void)hold(s, HTTP_STATE_LOGIN, bytes);
     } else if (rc == 0 && !h.is_chunked && h.body_bytes == 0) {
         http_call_begin(s, h.headers[HTTP_IDEMPOTENCY_KEY], target, kv_bytes(NULL, 0));
-    } else if (rc == 0 && hold(s, HTTP_STATE_BODY, h.headers[HTTP_IDEMPOTENCY_KEY]) &&
-               hold(s, HTTP_STATE_BODY, target)) {
-        http_wake_at(s, n->now_ms + CONN_PARTIAL_MS_MAX);
-        if (h.is_chunked) {
-            chunks_begin(&s->scanner, NULL);
-        }
-        if (h.headers[HTTP_EXPECT].data != NULL && !h.is_1_0) {
-            buf_append_bytes(conn_resp_out(n, s->conn),
-                             kv_bytes_str("HTTP/1.1 100 Continue\r\n\r\n"));
-        }
+    } else if (rc == 0) {
+        body_await(s, &h, target);
     }
     return true;
 }
@@ -403,13 +438,14 @@ static bool session_execute(void *session, struct kv_bytes message)
 bool http_session_is_full(const void *session)
 {
     const struct http_session *s = session;
+    size_t unread_max =
+        s->is_monitoring ? HTTP_MONITORING_PAUSE_BYTES : CONN_OUTPUT_PAUSE_BYTES;
     bool is_tight;
 
-    return s->state != HTTP_STATE_BODY &&
-           (s->state != HTTP_STATE_HEAD ||
-            conn_resp_unread(s->frontend->node, s->conn, &is_tight) >
-                (s->is_monitoring ? HTTP_MONITORING_PAUSE_BYTES
-                                  : CONN_OUTPUT_PAUSE_BYTES));
+    if (s->state != HTTP_STATE_HEAD) {
+        return s->state != HTTP_STATE_BODY;
+    }
+    return conn_resp_unread(s->frontend->node, s->conn, &is_tight) > unread_max;
 }
 
 bool http_session_has_room(const void *session)
@@ -559,7 +595,8 @@ void http_turn_end(struct node *n)
 /* Returns when http_flush() has work, or UINT64_MAX. */
 uint64_t http_deadline_ms(const struct node *n)
 {
-    return n->http == NULL          ? UINT64_MAX
-           : n->http->ready != NULL ? 0
-                                    : n->http->sweep_ms;
+    if (n->http == NULL) {
+        return UINT64_MAX;
+    }
+    return n->http->ready != NULL ? 0 : n->http->sweep_ms;
 }

@@ -30,8 +30,9 @@ static void message_replace(struct http *frontend)
 
     frontend->message = frontend->spare;
     frontend->spare = before;
-    frontend->message.error =
-        before.error != 0 ? before.error : frontend->message.error;
+    if (before.error != 0) {
+        frontend->message.error = before.error;
+    }
     http_buf_reset(&frontend->spare);
 }
 
@@ -95,10 +96,11 @@ static void dedup_number(struct http_session *s, const struct rpc_request *q)
     struct http *frontend = s->frontend;
     struct node *n = frontend->node;
     uint16_t slot = resolve_first_slot(q);
-    const struct group *g = q->method != RPC_KV_TXN && n->map_known
-                                ? node_group(n, n->map.slots[slot])
-                                : NULL;
+    const struct group *g = NULL;
 
+    if (q->method != RPC_KV_TXN && n->map_known) {
+        g = node_group(n, n->map.slots[slot]);
+    }
     if ((g != NULL && group_is_leader(g)) ||
         frontend->message.len > KV_REQUEST_BYTES_MAX - CALL_DEDUP_BYTES) {
         return;
@@ -137,14 +139,15 @@ static void dedup_renumber(struct http_session *s, const struct request *req)
 static void submit(struct http_session *s, const struct buf *message, bool may_resend)
 {
     struct rpc_error error;
-    int rc = message->error != 0 ? rpc_error_set(&error, KV_EBUSY,
-                                                 "no memory for the request; try again")
-                                 : 0;
+    int rc;
 
     s->state = HTTP_STATE_CALL;
-    rc = rc != 0 ? rc
-                 : conn_submit(s->frontend->node, s->conn, buf_bytes(message),
-                               may_resend, &error);
+    if (message->error != 0) {
+        rc = rpc_error_set(&error, KV_EBUSY, "no memory for the request; try again");
+    } else {
+        rc = conn_submit(s->frontend->node, s->conn, buf_bytes(message), may_resend,
+                         &error);
+    }
     if (rc != 0) {
         dedup_release(s);
         http_refuse(s, 0, rc, "%s", error.text);
@@ -178,6 +181,7 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
         if (waiter != 0) {
             option_add(frontend, "waiter", waiter);
         }
+        /* http_call_cancel() needs the request to leave the lock's queue. */
         buf_append_bytes(&s->held, buf_bytes(&frontend->message));
     } else if (q->method == RPC_KV_TXN &&
                (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem) &&
@@ -232,9 +236,8 @@ void http_call_begin(struct http_session *s, struct kv_bytes idem,
     struct http *frontend = s->frontend;
     struct buf *message = &frontend->message;
     struct http_json_call call = {.method = s->request.method, .idem = idem};
-    const uint8_t *mark = target.len > 0 ? memchr(target.data, '?', target.len) : NULL;
-    size_t key_len = mark != NULL ? (size_t)(mark - target.data) : target.len;
-    struct kv_bytes query = {0};
+    struct kv_bytes key = target, query = {0};
+    const uint8_t *question = NULL;
     struct rpc_error error;
     int rc;
 
@@ -246,13 +249,19 @@ void http_call_begin(struct http_session *s, struct kv_bytes idem,
         http_cluster_hello(s);
         return;
     }
-    if (mark != NULL) {
-        query = kv_bytes(mark + 1, target.len - key_len - 1);
+    if (target.len > 0) {
+        question = memchr(target.data, '?', target.len);
     }
-    rc = s->request.is_raw
-             ? http_json_raw_request(&call, kv_bytes(target.data, key_len), query, body,
-                                     message, &error)
-             : http_json_request(&call, body, message, &error);
+    if (question != NULL) {
+        key.len = (size_t)(question - target.data);
+        query = kv_bytes(question + 1, target.len - key.len - 1);
+    }
+    if (s->request.is_raw) {
+        rc = http_json_raw_request(&call, key, query, body, message, &error);
+    } else {
+        rc = http_json_request(&call, body, message, &error);
+    }
+    /* `idem` and `target` may be views into `held`, so it is emptied only now. */
     buf_reset(&s->held);
     s->request.wait_end_ms =
         frontend->node->now_ms + (call.has_wait ? call.wait_ms : CALL_WATCH_WAIT_MS);
@@ -424,9 +433,11 @@ void http_call_reply(void *session, const struct request *req, struct kv_bytes r
     int code;
 
     KV_ASSERT(s->state == HTTP_STATE_CALL);
-    code = rpc_response_split(response, &msgid, &tail) == 0
-               ? rpc_tail_error(tail, &text)
-               : KV_ENOMEM;
+    if (rpc_response_split(response, &msgid, &tail) == 0) {
+        code = rpc_tail_error(tail, &text);
+    } else {
+        code = KV_ENOMEM;
+    }
     if (code != 0 && s->request.method == RPC_KV_WATCH) {
         watches_conn_closed(req->node, s->conn); /* It may be open without a reply. */
     }

@@ -42,7 +42,9 @@ static struct kv_bytes text_before(struct kv_bytes text, uint8_t stop)
 {
     const uint8_t *at = text.len > 0 ? memchr(text.data, stop, text.len) : NULL;
 
-    text.len = at != NULL ? (size_t)(at - text.data) : text.len;
+    if (at != NULL) {
+        text.len = (size_t)(at - text.data);
+    }
     while (text.len > 0 &&
            (text.data[text.len - 1] == ' ' || text.data[text.len - 1] == '\t')) {
         text.len--;
@@ -72,11 +74,15 @@ int http_detect(struct kv_bytes first)
     if (end == NULL) { /* No Redis key is as long as the limit. */
         return first.len < HTTP_HEAD_BYTES_MAX ? KV_EAGAIN : 0;
     }
-    len = (size_t)(end - first.data) - (end[-1] == '\r');
-    return len >= sizeof ending && memcmp(first.data + len - sizeof ending, ending,
-                                          sizeof ending - 1) == 0
-               ? 0
-               : KV_EPROTO;
+    len = (size_t)(end - first.data);
+    if (end[-1] == '\r') {
+        len--;
+    }
+    if (len < sizeof ending ||
+        memcmp(first.data + len - sizeof ending, ending, sizeof ending - 1) != 0) {
+        return KV_EPROTO;
+    }
+    return 0;
 }
 
 struct head_parse {
@@ -139,7 +145,9 @@ static int on_header_field(llhttp_t *parser, const char *at, size_t len)
     for (size_t i = 0; i < HTTP_HEADERS_COUNT && p->value == NULL; i++) {
         if ((at[0] | 0x20) == names[i][0] && text_is(kv_bytes(at, len), names[i])) {
             p->value = &p->head->headers[i];
-            p->head->repeated |= (uint32_t)(p->value->data != NULL) << i;
+            if (p->value->data != NULL) {
+                p->head->repeated |= 1u << i;
+            }
             *p->value = kv_bytes(at, 0);
         }
     }
@@ -153,8 +161,9 @@ static int on_header_value(llhttp_t *parser, const char *at, size_t len)
     p->head->accepts_html |= p->is_accept && memmem(at, len, "text/html", 9) != NULL;
     if (p->value != NULL && len > 0) {
         /* A value that is already there is continued on this line. */
-        p->head->repeated |= (uint32_t)(p->value->len > 0)
-                             << (p->value - p->head->headers);
+        if (p->value->len > 0) {
+            p->head->repeated |= 1u << (p->value - p->head->headers);
+        }
         *p->value = text_before(kv_bytes(at, len), '\r');
     }
     return 0;
@@ -211,21 +220,27 @@ const char *http_head_scan(llhttp_t *parser, struct kv_bytes bytes,
     parser->data = &p;
     rc = head_execute(parser, bytes);
     parser->data = NULL;
-    return p.is_complete  ? NULL
-           : rc == HPE_OK ? "the head is incomplete"
-                          : llhttp_get_error_reason(parser);
+    if (p.is_complete) {
+        return NULL;
+    }
+    if (rc == HPE_OK) {
+        return "the head is incomplete";
+    }
+    return llhttp_get_error_reason(parser);
 }
 
 bool http_head_split_target(struct http_head *h)
 {
-    size_t begin = text_begins(h->path, "http://")    ? strlen("http://")
-                   : text_begins(h->path, "https://") ? strlen("https://")
-                                                      : 0;
-    size_t end = begin;
+    size_t begin, end;
 
-    if (begin == 0) {
+    if (text_begins(h->path, "http://")) {
+        begin = strlen("http://");
+    } else if (text_begins(h->path, "https://")) {
+        begin = strlen("https://");
+    } else {
         return false;
     }
+    end = begin;
     while (end < h->path.len && h->path.data[end] != '/' && h->path.data[end] != '?') {
         end++;
     }
@@ -240,12 +255,17 @@ const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
     llhttp_t parser;
     const char *why = http_head_scan(&parser, bytes, out);
 
-    if (why != NULL || parser.http_major != 1) {
-        return why != NULL ? why : "the version must be 1.0 or 1.1";
+    if (why != NULL) {
+        return why;
     }
-    if (out->repeated != 0 || (headers[HTTP_HOST].data == NULL && !out->is_1_0)) {
-        return out->repeated != 0 ? "a header is repeated"
-                                  : "HTTP/1.1 requires a Host header";
+    if (parser.http_major != 1) {
+        return "the version must be 1.0 or 1.1";
+    }
+    if (out->repeated != 0) {
+        return "a header is repeated";
+    }
+    if (headers[HTTP_HOST].data == NULL && !out->is_1_0) {
+        return "HTTP/1.1 requires a Host header";
     }
     out->is_chunked = headers[HTTP_TRANSFER_ENCODING].data != NULL;
     if (out->is_chunked && (!text_is(headers[HTTP_TRANSFER_ENCODING], "chunked") ||
@@ -352,10 +372,12 @@ static int login(struct http_session *s, struct kv_bytes value,
     if (s->has_login && secret_equal(hash, s->login_hash)) {
         return 0;
     }
-    rc = http_basic_decode(value, space, &user, &secret)
-             ? principal_login(s->principal, user, secret, NULL, error)
-             : rpc_error_set(&error->rpc, KV_EDENIED,
-                             "the Authorization header must have Basic credentials");
+    if (http_basic_decode(value, space, &user, &secret)) {
+        rc = principal_login(s->principal, user, secret, NULL, error);
+    } else {
+        rc = rpc_error_set(&error->rpc, KV_EDENIED,
+                           "the Authorization header must have Basic credentials");
+    }
     secret_wipe(space, sizeof space);
     memcpy(s->login_hash, hash, sizeof hash);
     s->has_login = rc == 0;
@@ -367,8 +389,12 @@ static int authenticate(struct http_session *s, const struct http_head *h)
 {
     struct principal *g = s->principal;
     struct login_error error;
-    int rc = g == NULL ? 0 : login(s, h->headers[HTTP_AUTHORIZATION], &error);
+    int rc;
 
+    if (g == NULL) {
+        return 0; /* Authentication is off. */
+    }
+    rc = login(s, h->headers[HTTP_AUTHORIZATION], &error);
     if (rc == 0 && principal_must_log_in(g)) {
         rc = principal_admit(g, false, &error.rpc);
         audit_command(g, NULL, 0, kv_bytes(NULL, 0), rc);
@@ -426,6 +452,7 @@ static int route(struct http_session *s, const struct http_head *h,
                     text_quote(h->path, quoted));
         return KV_EBADREQUEST;
     }
+    /* A path that matched no method is the OpenAPI document, which takes GET. */
     if (!is_allowed) {
         http_refuse(s, 405, KV_EBADREQUEST, "%s is not allowed for %s; use %s",
                     llhttp_method_name(h->verb), text_quote(h->path, quoted),
@@ -507,14 +534,27 @@ int http_head_admit(struct http_session *s, const struct http_head *h,
         .keeps_alive = h->keeps_alive && !h->is_chunked && h->body_bytes == 0,
     };
     rc = browser_check(s, h);
-    rc = rc != 0 ? rc : authenticate(s, h);
-    rc = rc != 0 ? rc : route(s, h, out_target);
-    rc = rc != 0 ? rc : body_check(s, h);
-    rc = rc != 0 ? rc : meaning_check(s, h);
-    if (rc == 0) {
-        r->keeps_alive = h->keeps_alive;
-        r->body_bytes = (uint32_t)h->body_bytes;
-        r->idem_bytes = (uint32_t)h->headers[HTTP_IDEMPOTENCY_KEY].len;
+    if (rc != 0) {
+        return rc;
     }
-    return rc;
+    rc = authenticate(s, h);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = route(s, h, out_target);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = body_check(s, h);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = meaning_check(s, h);
+    if (rc != 0) {
+        return rc;
+    }
+    r->keeps_alive = h->keeps_alive;
+    r->body_bytes = (uint32_t)h->body_bytes;
+    r->idem_bytes = (uint32_t)h->headers[HTTP_IDEMPOTENCY_KEY].len;
+    return 0;
 }

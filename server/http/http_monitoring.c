@@ -93,15 +93,22 @@ static bool host_is_loopback(const char *host)
 static bool host_is_local(const struct node_config *c, struct kv_bytes value)
 {
     char text[ADDRESS_TEXT_BYTES + sizeof ":80"], host[ADDRESS_HOST_BYTES];
+    const char *why;
     uint16_t port;
 
-    if (value.len == 0 || value.len >= ADDRESS_TEXT_BYTES) {
-        return value.len == 0; /* Browsers always send a Host header. */
+    if (value.len == 0) {
+        return true; /* Browsers always send a Host header. */
+    }
+    if (value.len >= ADDRESS_TEXT_BYTES) {
+        return false;
     }
     (void)snprintf(text, sizeof text, "%.*s:80", (int)value.len,
                    (const char *)value.data);
-    if (address_parse(value, host, &port) != NULL &&
-        address_parse(kv_bytes_str(text), host, &port) != NULL) {
+    why = address_parse(value, host, &port);
+    if (why != NULL) { /* The value may omit the default port. */
+        why = address_parse(kv_bytes_str(text), host, &port);
+    }
+    if (why != NULL) {
         return false;
     }
     for (uint32_t i = 0; i < c->nodes_count; i++) {
@@ -125,8 +132,10 @@ static int login(struct monitoring_session *m, const struct http_head *h)
         (value.len == 0 || http_basic_decode(value, space, &user, &secret))) {
         rc = auth_http(m->session.frontend->node, &m->from, user, secret);
     }
-    m->sees_users =
-        rc == 0 && auth_http_is_admin(m->session.frontend->node, &m->from, user);
+    m->sees_users = false;
+    if (rc == 0) {
+        m->sees_users = auth_http_is_admin(m->session.frontend->node, &m->from, user);
+    }
     secret_wipe(space, sizeof space);
     if (rc == KV_EDENIED) {
         refuse(m, 401,
@@ -158,7 +167,9 @@ static int authorize(struct monitoring_session *m, const struct http_head *h,
         return 0;
     }
     if (m->is_health && strstr(*io_query, "verbose") == NULL) {
-        *io_query = is_local ? *io_query : "brief";
+        if (!is_local) {
+            *io_query = "brief";
+        }
         return 0;
     }
     if (m->from.is_tls) {
@@ -197,10 +208,11 @@ static const char *target_copy(struct http_head *h, char out_path[TARGET_BYTES_M
 {
     bool is_absolute = http_head_split_target(h);
     bool has_slash = h->path.len > 0 && h->path.data[0] == '/';
+    bool has_path = is_absolute ? h->headers[HTTP_HOST].len > 0 : has_slash;
     char *query;
 
     out_path[0] = '\0';
-    if (is_absolute ? h->headers[HTTP_HOST].len > 0 : has_slash) {
+    if (has_path) {
         (void)snprintf(out_path, TARGET_BYTES_MAX + 1, "%s%.*s", has_slash ? "" : "/",
                        (int)h->path.len, (const char *)h->path.data);
     }
@@ -218,10 +230,20 @@ static int resource_serve(struct monitoring_session *m, const struct http_head *
     struct http *frontend = m->session.frontend;
     struct buf *headers = &frontend->spare, *body = &frontend->body;
     struct node *n = frontend->node;
-    int status, rc = m->is_admitted ? 0 : authorize(m, h, path, &query);
+    int status;
 
-    if (rc != 0) {
-        return rc == KV_EAGAIN ? rc : 0;
+    if (h->accepts_html && strcmp(path, "/") == 0) {
+        path = "/index.html";
+    }
+    if (!m->is_admitted) {
+        int rc = authorize(m, h, path, &query);
+
+        if (rc == KV_EAGAIN) {
+            return KV_EAGAIN;
+        }
+        if (rc != 0) {
+            return 0; /* authorize() has responded. */
+        }
     }
     m->is_admitted = true;
     /* These paths take no query from the client, who must not choose what it sees. */
@@ -274,10 +296,7 @@ static void request_serve(struct monitoring_session *m)
         refuse(m, 400, "the path must begin with a slash");
     } else if (!has_host) {
         refuse(m, 400, "HTTP/1.1 requires exactly one valid Host header");
-    } else if (resource_serve(m, &h,
-                              h.accepts_html && strcmp(path, "/") == 0 ? "/index.html"
-                                                                       : path,
-                              query) == KV_EAGAIN) {
+    } else if (resource_serve(m, &h, path, query) == KV_EAGAIN) {
         s->state = HTTP_STATE_RETRY;
         http_wake_at(s, n->now_ms + 1);
         /* conn.c then stops reading, so a client that half-closes gets its response. */
@@ -332,16 +351,17 @@ static llhttp_errno_t line_scan(struct http_session *s, struct kv_bytes line)
     size_t begin = head->len, len = KV_MIN(line.len, HTTP_HEAD_BYTES_MAX + 1 - begin);
     bool is_whole = line.data[len - 1] == '\n';
 
-    buf_append(head, line.data, len - is_whole);
+    buf_append(head, line.data, is_whole ? len - 1 : len);
     if (is_whole) {
         bool has_cr = head->len > 0 && head->data[head->len - 1] == '\r';
 
         buf_append_bytes(head, kv_bytes_str(has_cr ? "\n" : "\r\n"));
     }
-    return head->error != 0
-               ? HPE_INTERNAL
-               : llhttp_execute(&s->scanner, (const char *)head->data + begin,
-                                head->len - begin);
+    if (head->error != 0) {
+        return HPE_INTERNAL;
+    }
+    return llhttp_execute(&s->scanner, (const char *)head->data + begin,
+                          head->len - begin);
 }
 
 static bool session_execute(void *session, struct kv_bytes line)

@@ -61,8 +61,10 @@ static struct kv_bytes notification_take(struct http *frontend,
     struct scan scan;
 
     scan_init(&scan, &scan_limits_response);
-    if (scan_feed(&scan, io_rest->data, io_rest->len, &one.len) != 0 ||
-        rpc_events_decode(&frontend->decoder, one, out) != 0) {
+    if (scan_feed(&scan, io_rest->data, io_rest->len, &one.len) != 0) {
+        return kv_bytes(NULL, 0);
+    }
+    if (rpc_events_decode(&frontend->decoder, one, out) != 0) {
         return kv_bytes(NULL, 0);
     }
     *io_rest = kv_bytes(io_rest->data + one.len, io_rest->len - one.len);
@@ -151,7 +153,10 @@ static uint64_t poll_end_ms(const struct http_session *s,
         end_ms += POLL_CATCH_UP_MS;
     }
     end_ms = KV_MIN(end_ms, state->overdue_ms);
-    return state->awaits_mark ? KV_MAX(end_ms, begin_ms + POLL_MARK_MS_MIN) : end_ms;
+    if (state->awaits_mark) {
+        end_ms = KV_MAX(end_ms, begin_ms + POLL_MARK_MS_MIN);
+    }
+    return end_ms;
 }
 
 void http_poll_step(struct http_session *s)
@@ -175,7 +180,9 @@ void http_poll_step(struct http_session *s)
         n->now_ms < end_ms) {
         buf_reset(body);
         buf_close(&s->held);
-        end_ms = state.is_behind ? KV_MIN(end_ms, s->request.wait_end_ms) : end_ms;
+        if (state.is_behind) {
+            end_ms = KV_MIN(end_ms, s->request.wait_end_ms);
+        }
         http_wake_at(s, KV_MAX(end_ms, n->now_ms + 1));
         return;
     }

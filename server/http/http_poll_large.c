@@ -130,7 +130,9 @@ void http_poll_large_add(const struct rpc_events *events, uint32_t *io_count,
         struct rpc_event event;
 
         rpc_event_get(events, i, &event);
-        put(out, *io_count > 0 ? "," : "");
+        if (*io_count > 0) {
+            put(out, ",");
+        }
         put_event(out, &event);
         ++*io_count;
     }

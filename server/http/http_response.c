@@ -46,11 +46,13 @@ static void append_status(struct buf *b, int status)
 {
     char line[64];
 
-    if (status != 200) {
-        (void)snprintf(line, sizeof line, "HTTP/1.1 %d %s\r\n", status,
-                       http_response_reason(status));
+    if (status == 200) {
+        append_text(b, "HTTP/1.1 200 OK\r\n");
+        return;
     }
-    append_text(b, status == 200 ? "HTTP/1.1 200 OK\r\n" : line);
+    (void)snprintf(line, sizeof line, "HTTP/1.1 %d %s\r\n", status,
+                   http_response_reason(status));
+    append_text(b, line);
 }
 
 static void append_number(struct buf *b, size_t number)
@@ -69,14 +71,18 @@ void http_response_append(struct buf *out, const struct http_response *r)
 {
     append_status(out, r->status);
     append_text(out, r->headers);
-    append_text(out, !r->keeps_alive ? "Connection: close\r\n"
-                     : r->is_1_0     ? "Connection: keep-alive\r\n"
-                                     : "");
+    if (!r->keeps_alive) {
+        append_text(out, "Connection: close\r\n");
+    } else if (r->is_1_0) {
+        append_text(out, "Connection: keep-alive\r\n");
+    }
     append_text(out, "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
                      "Content-Length: ");
     append_number(out, r->body.len);
     append_text(out, "\r\n\r\n");
-    buf_append(out, r->body.data, r->omits_body ? 0 : r->body.len);
+    if (!r->omits_body) {
+        buf_append_bytes(out, r->body);
+    }
 }
 
 /* kvd runs in the C locale, so the names are English. */

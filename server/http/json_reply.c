@@ -43,8 +43,12 @@ static void put_escape(struct buf *out, uint8_t code)
 {
     char text[] = "\\u00XX";
 
-    if (code == '"' || code == '\\' || code == '\n' || code == '\t') {
-        text[1] = (char)(code == '\n' ? 'n' : code == '\t' ? 't' : code);
+    if (code == '\n') {
+        put(out, "\\n");
+    } else if (code == '\t') {
+        put(out, "\\t");
+    } else if (code == '"' || code == '\\') {
+        text[1] = (char)code;
         buf_append(out, text, 2);
     } else {
         (void)encoding_hex(kv_bytes(&code, 1), text + 4);
@@ -67,8 +71,8 @@ static void put_string(struct buf *out, struct kv_bytes text)
 
         if (len == 0 || is_c1 || *p < ' ' || *p == 0x7f || *p == '"' || *p == '\\') {
             buf_append(out, text.data + written, at - written);
-            put_escape(out, p[is_c1]);
             len = is_c1 ? 2 : 1;
+            put_escape(out, p[len - 1]);
             written = at + len;
         }
         at += len;
@@ -124,7 +128,9 @@ static void put_array(struct buf *out, const msgpack_object_array *array,
 
     put(out, is_record ? "{" : "[");
     for (uint32_t i = 0; i < array->size && !(is_record && i == shape->count); i++) {
-        buf_append(out, ",", i > 0);
+        if (i > 0) {
+            put(out, ",");
+        }
         if (is_record) {
             put(out, "\"");
             put(out, shape->fields[i].name);
@@ -139,23 +145,30 @@ static void put_map(struct buf *out, const msgpack_object_map *map,
                     const struct result_shape *shape)
 {
     struct kv_bytes name = {0};
-    /* `at` is the first field on the wire. A reader wants the result before it. */
-    bool is_at_first = map->size > 0 && unpack_bytes(&map->ptr[0].key, &name) &&
-                       kv_bytes_equal(name, kv_bytes_str("at"));
+    uint32_t first = 0;
 
+    /* `at` is the first field on the wire. A reader wants the result before it. */
+    if (map->size > 0 && unpack_bytes(&map->ptr[0].key, &name) &&
+        kv_bytes_equal(name, kv_bytes_str("at"))) {
+        first = 1;
+    }
     put(out, "{");
     for (uint32_t i = 0; i < map->size; i++) {
-        const msgpack_object_kv *pair = &map->ptr[(i + is_at_first) % map->size];
-        const struct result_field *field;
+        const msgpack_object_kv *pair = &map->ptr[(first + i) % map->size];
+        const struct result_field *field = NULL;
         struct kv_bytes bytes;
 
         if (!unpack_bytes(&pair->key, &name)) {
             name = kv_bytes_str("");
         }
-        buf_append(out, ",", i > 0);
+        if (i > 0) {
+            put(out, ",");
+        }
         put_string(out, name);
         put(out, ":");
-        field = shape != NULL ? result_field_find(shape, shape->count, name) : NULL;
+        if (shape != NULL) {
+            field = result_field_find(shape, shape->count, name);
+        }
         if (field != NULL && field->type == RESULT_TOKEN &&
             unpack_bytes(&pair->val, &bytes)) {
             put_hex(out, bytes);
@@ -196,9 +209,10 @@ static void put_value(struct buf *out, const msgpack_object *o,
 /* Returns the code that a client sees, as rpc_reply_error() does. */
 static int wire_code(int code)
 {
-    return kv_err_word(code)[0] != '\0' ? code
-           : code == KV_ENOMEM          ? KV_EBUSY
-                                        : KV_EUNKNOWN;
+    if (kv_err_word(code)[0] != '\0') {
+        return code;
+    }
+    return code == KV_ENOMEM ? KV_EBUSY : KV_EUNKNOWN;
 }
 
 int http_json_status(int code)
@@ -296,7 +310,9 @@ int http_json_reply(enum rpc_method method, struct kv_bytes tail, struct buf *ou
         return http_json_error(rc, text, out);
     }
     rc = rpc_decoder_init(&decoder);
-    rc = rc != 0 ? rc : unpack_pair(&decoder, tail, &error, &result, &result_offset);
+    if (rc == 0) {
+        rc = unpack_pair(&decoder, tail, &error, &result, &result_offset);
+    }
     if (rc == 0) {
         put_value(out, &result, method_rows[method].result);
         put(out, "\n");
@@ -327,13 +343,18 @@ int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
     struct rpc_events events;
     int rc = rpc_decoder_init(&decoder);
 
-    rc = rc != 0 ? rc : rpc_events_decode(&decoder, notification, &events);
+    if (rc == 0) {
+        rc = rpc_events_decode(&decoder, notification, &events);
+    }
     for (uint32_t i = 0; rc == 0 && i < events.events.count; i++) {
         struct rpc_event event;
 
         rpc_event_get(&events, i, &event);
         if (rpc_event_is_change(event.type)) {
-            buf_append(out, ",", (*io_count)++ > 0);
+            if (*io_count > 0) {
+                put(out, ",");
+            }
+            (*io_count)++;
             put_value(out, (const msgpack_object *)events.events.objects + i,
                       &event_shape);
         }

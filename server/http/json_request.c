@@ -54,12 +54,16 @@ static int text_check(const struct convert *c, struct kv_bytes text)
 
         if (byte == '"') {
             for (i++; i < text.len && text.data[i] != '"'; i++) {
-                i += text.data[i] == '\\';
+                if (text.data[i] == '\\') {
+                    i++;
+                }
             }
         } else if (byte == ']' || byte == '}') {
             depth--;
         } else if (byte == '[' || byte == '{' || byte == ',') {
-            depth += byte != ',';
+            if (byte != ',') {
+                depth++;
+            }
             if (depth > DEPTH_MAX) {
                 return REFUSE(c, "the JSON is nested more than %d levels deep",
                               DEPTH_MAX);
@@ -229,8 +233,12 @@ static int field_set(struct convert *c, struct kv_bytes name, json_t *value)
 /* Like field_set(), but takes ownership of `value`, which is NULL without memory. */
 static int field_set_new(struct convert *c, struct kv_bytes name, json_t *value)
 {
-    int rc = value != NULL ? field_set(c, name, value) : refuse_memory(c);
+    int rc;
 
+    if (value == NULL) {
+        return refuse_memory(c);
+    }
+    rc = field_set(c, name, value);
     json_decref(value);
     return rc;
 }
@@ -351,10 +359,12 @@ static int pack_watched(struct convert *c)
     const json_t *prefix = field_get(c, "prefix");
     const json_t *begin = field_get(c, "begin");
     const json_t *end = field_get(c, "end");
-    int forms = (key != NULL) + (prefix != NULL) + (is_given(begin) || is_given(end));
+    bool has_name = key != NULL || prefix != NULL;
+    bool has_two_forms = (key != NULL && prefix != NULL) ||
+                         (has_name && (is_given(begin) || is_given(end)));
     int rc;
 
-    if (forms > 1 || (forms == 0 && !has_bound(c, begin) && !has_bound(c, end))) {
+    if (has_two_forms || (!has_name && !has_bound(c, begin) && !has_bound(c, end))) {
         return REFUSE(c, "give exactly one of %s", "key, prefix, or begin and end");
     }
     if (key != NULL) {
@@ -366,7 +376,10 @@ static int pack_watched(struct convert *c)
     }
     pack_array(c->out, 2);
     rc = pack_value(c, "begin", begin);
-    return rc != 0 ? rc : pack_value(c, "end", end);
+    if (rc != 0) {
+        return rc;
+    }
+    return pack_value(c, "end", end);
 }
 
 static int pack_params(struct convert *c, uint32_t count)
@@ -403,11 +416,13 @@ static int pack_params(struct convert *c, uint32_t count)
 /* The order is that of the table, so equal objects give equal requests. */
 static int pack_options(struct convert *c)
 {
-    uint32_t count = c->is_prefix;
+    uint32_t count = c->is_prefix ? 1 : 0;
     int rc = 0;
 
     for (uint32_t i = 0; i < c->count; i++) {
-        count += c->fields[i].is_option && c->values[i] != NULL;
+        if (c->fields[i].is_option && c->values[i] != NULL) {
+            count++;
+        }
     }
     pack_map(c->out, count);
     if (c->is_prefix) {
@@ -441,13 +456,20 @@ static int idem_set(struct convert *c)
     }
     if (c->values[i] == NULL) {
         c->values[i] = json_stringn_nocheck((const char *)key.data, key.len);
-        return c->values[i] != NULL ? 0 : refuse_memory(c);
+        if (c->values[i] == NULL) {
+            return refuse_memory(c);
+        }
+        return 0;
     }
     rc = value_bytes(c, "idem", c->values[i], &given);
-    return rc != 0 || kv_bytes_equal(given, key)
-               ? rc
-               : REFUSE(c, "%s differs from the field idem; send only one of them",
-                        "Idempotency-Key");
+    if (rc != 0) {
+        return rc;
+    }
+    if (!kv_bytes_equal(given, key)) {
+        return REFUSE(c, "%s differs from the field idem; send only one of them",
+                      "Idempotency-Key");
+    }
+    return 0;
 }
 
 /* Sets call->cluster from the field `cluster`. */
@@ -496,7 +518,10 @@ static int pack_request(struct convert *c)
     pack_str(c->out, rpc_method_name(c->call->method));
     pack_array(c->out, params_count + 1);
     rc = pack_params(c, params_count);
-    return rc != 0 ? rc : pack_options(c);
+    if (rc != 0) {
+        return rc;
+    }
+    return pack_options(c);
 }
 
 static void convert_begin(struct convert *c, struct http_json_call *call,
@@ -524,8 +549,12 @@ static int convert_end(struct convert *c, int rc)
     if (rc == 0) {
         rc = cluster_set(c);
     }
-    rc = rc != 0 ? rc : idem_set(c);
-    rc = rc != 0 ? rc : pack_request(c);
+    if (rc == 0) {
+        rc = idem_set(c);
+    }
+    if (rc == 0) {
+        rc = pack_request(c);
+    }
     if (rc == 0 && out->error != 0 && out->is_starved) {
         rc = refuse_memory(c);
     } else if (rc == 0 && (out->error != 0 || out->len - mark > KV_REQUEST_BYTES_MAX)) {
@@ -609,11 +638,14 @@ static int url_decode(struct convert *c, struct kv_bytes text, uint8_t plus,
 static struct kv_bytes url_split(struct kv_bytes *io_text, uint8_t separator)
 {
     const uint8_t *at = memchr(io_text->data, separator, io_text->len);
-    size_t len = at != NULL ? (size_t)(at - io_text->data) : io_text->len;
-    struct kv_bytes head = kv_bytes(io_text->data, len);
+    struct kv_bytes head = *io_text;
+    size_t taken = io_text->len;
 
-    len += at != NULL;
-    *io_text = kv_bytes(io_text->data + len, io_text->len - len);
+    if (at != NULL) {
+        head.len = (size_t)(at - io_text->data);
+        taken = head.len + 1;
+    }
+    *io_text = kv_bytes(io_text->data + taken, io_text->len - taken);
     return head;
 }
 
@@ -657,7 +689,9 @@ int http_json_raw_request(struct http_json_call *call, struct kv_bytes key,
     while (rc == 0 && query.len > 0) {
         struct kv_bytes pair = url_split(&query, '&');
 
-        rc = pair.len > 0 ? query_set(&c, pair) : 0;
+        if (pair.len > 0) {
+            rc = query_set(&c, pair);
+        }
     }
     return convert_end(&c, rc);
 }

@@ -151,13 +151,19 @@ static json_t *shape_schema(const struct result_shape *shape, enum rpc_method me
 
 static json_t *result_field_schema(const struct result_field *f, enum rpc_method method)
 {
-    const char *text =
-        f->type < KV_ARRAY_COUNT(result_schemas) ? result_schemas[f->type] : NULL;
-    json_t *schema = text != NULL        ? parse(text)
-                     : f->record != NULL ? shape_schema(f->record, method)
-                                         : json_object();
+    json_t *schema;
 
-    return f->is_list ? json_pack("{ssso}", "type", "array", "items", schema) : schema;
+    if (f->type < KV_ARRAY_COUNT(result_schemas) && result_schemas[f->type] != NULL) {
+        schema = parse(result_schemas[f->type]);
+    } else if (f->record != NULL) {
+        schema = shape_schema(f->record, method);
+    } else {
+        schema = json_object();
+    }
+    if (f->is_list) {
+        return json_pack("{ssso}", "type", "array", "items", schema);
+    }
+    return schema;
 }
 
 static json_t *shape_schema(const struct result_shape *shape, enum rpc_method method)
@@ -192,9 +198,10 @@ static json_t *shape_schema(const struct result_shape *shape, enum rpc_method me
 
 static json_t *result_content(enum rpc_method method)
 {
-    return json_content(method == RPC_KV_WATCH
-                            ? parse(poll_schema)
-                            : shape_schema(method_rows[method].result, method));
+    if (method == RPC_KV_WATCH) {
+        return json_content(parse(poll_schema));
+    }
+    return json_content(shape_schema(method_rows[method].result, method));
 }
 
 static json_t *responses(json_t *content)
@@ -269,6 +276,23 @@ static json_t *hello_path(void)
                      responses(json_content(parse(hello_schema))));
 }
 
+/* Describes an option in the query of /v1/kv/{key}, where a list is JSON. */
+static json_t *raw_parameter(const struct http_json_field *field)
+{
+    const char *form = "schema";
+    json_t *schema;
+
+    if (field->type == FIELD_BYTES) {
+        schema = parse(STRING);
+    } else if (field->type == FIELD_LIST) {
+        form = "content";
+        schema = json_content(field_schema(field));
+    } else {
+        schema = field_schema(field);
+    }
+    return json_pack("{ssssso}", "name", field->name, "in", "query", form, schema);
+}
+
 /* GET, PUT or DELETE /v1/kv/{key} */
 static json_t *raw_operation(enum rpc_method method, const char *id)
 {
@@ -277,18 +301,15 @@ static json_t *raw_operation(enum rpc_method method, const char *id)
     uint32_t count = http_json_fields(method, fields);
     json_t *list =
         parse("[{'name':'key','in':'path','required':true,'schema':" STRING "}]");
-    json_t *answers =
-        responses(method == RPC_KV_GET ? parse(raw) : result_content(method));
-    json_t *operation;
+    json_t *answers, *operation;
 
+    if (method == RPC_KV_GET) {
+        answers = responses(parse(raw));
+    } else {
+        answers = responses(result_content(method));
+    }
     for (uint32_t i = method_params_count(method); i < count; i++) {
-        bool is_json = fields[i].type == FIELD_LIST;
-        json_t *schema =
-            fields[i].type == FIELD_BYTES ? parse(STRING) : field_schema(&fields[i]);
-
-        tojson_append(&list, json_pack("{ssssso}", "name", fields[i].name, "in",
-                                       "query", is_json ? "content" : "schema",
-                                       is_json ? json_content(schema) : schema));
+        tojson_append(&list, raw_parameter(&fields[i]));
     }
     if (method == RPC_KV_GET) {
         tojson_set(&answers, "404", parse("{'description':'The key does not exist.'}"));
@@ -306,10 +327,12 @@ void openapi_write(struct buf *out)
     json_t *document = parse(head);
     json_t *components = json_object_get(document, "components");
     json_t *paths = json_object();
-    bool ok = json_object_set_new(json_object_get(components, "schemas"), "At",
-                                  shape_schema(&result_at, RPC_UNKNOWN)) == 0 &&
-              json_object_set_new(components, "responses", error_responses()) == 0;
+    int rc = json_object_set_new(json_object_get(components, "schemas"), "At",
+                                 shape_schema(&result_at, RPC_UNKNOWN));
 
+    if (rc == 0) {
+        rc = json_object_set_new(components, "responses", error_responses());
+    }
     for (uint32_t i = RPC_UNKNOWN + 1; i < RPC_METHODS_COUNT; i++) {
         char path[64];
 
@@ -324,7 +347,7 @@ void openapi_write(struct buf *out)
                          raw_operation(RPC_KV_PUT, "raw.put"), "delete",
                          raw_operation(RPC_KV_DEL, "raw.del")));
     tojson_set(&document, "paths", paths);
-    if (!ok) {
+    if (rc != 0) {
         json_decref(document);
         document = NULL;
     }

@@ -68,8 +68,12 @@ struct redis *redis_frontend(struct node *n)
 static void *redis_open(struct node *n, uint64_t conn, struct principal *principal)
 {
     struct redis *frontend = redis_frontend(n);
-    struct redis_session *s = frontend == NULL ? NULL : kv_mem_zalloc(sizeof *s);
+    struct redis_session *s;
 
+    if (frontend == NULL) {
+        return NULL;
+    }
+    s = kv_mem_zalloc(sizeof *s);
     if (s == NULL) {
         return NULL;
     }
@@ -249,9 +253,11 @@ static int redis_feed(void *session, const uint8_t *data, size_t len, size_t *ou
                       bool *io_drops)
 {
     struct redis_session *s = session;
-    int rc =
-        s->ignores_input ? KV_ECLOSED : resp_scan_feed(&s->scan, data, len, out_part);
+    int rc = KV_ECLOSED;
 
+    if (!s->ignores_input) {
+        rc = resp_scan_feed(&s->scan, data, len, out_part);
+    }
     if (rc == KV_EPROTO) {
         record_last(s, s->scan.why);
     }
@@ -268,6 +274,9 @@ static const char *redis_reject(void *session, int code)
 
 static void redis_dropped(void *session, const char *busy)
 {
+    const char *too_large =
+        "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n";
+    const char *no_memory = "-TRYAGAIN the node's memory for input is used up\r\n";
     struct redis_session *s = session;
 
     (void)busy;
@@ -275,12 +284,8 @@ static void redis_dropped(void *session, const char *busy)
         record_last(s, "no memory for an inline request");
         return;
     }
-    record_add(
-        s, RECORD_ERROR,
-        kv_bytes_str(
-            s->scan.is_too_large
-                ? "-ERR string exceeds maximum allowed size (proto-max-bulk-len)\r\n"
-                : "-TRYAGAIN the node's memory for input is used up\r\n"));
+    record_add(s, RECORD_ERROR,
+               kv_bytes_str(s->scan.is_too_large ? too_large : no_memory));
 }
 
 /* The error must not be taken for the reply to an earlier command. */
@@ -464,9 +469,14 @@ static void call(struct redis_call *c)
     c->command = eval_command_check(eval_command_again(&s->frontend->last, c->a.v[0]),
                                     c->a, c->out);
     if (s->principal != NULL && !redis_admits(c)) {
-        s->multi_failed |= s->is_multi && !c->is_deferred;
-        if (!c->is_deferred && c->command != NULL &&
-            strcmp(c->command->name, "exec") == 0) {
+        if (c->is_deferred) {
+            return;
+        }
+        if (s->is_multi) {
+            s->multi_failed = true;
+        }
+        /* A refused EXEC still ends its transaction. */
+        if (c->command != NULL && strcmp(c->command->name, "exec") == 0) {
             redis_multi_end(s);
         }
         return;
@@ -504,12 +514,15 @@ static void call(struct redis_call *c)
     } else if ((c->command->flags & CMD_WAITS) != 0 && s->head != NULL) {
         c->is_deferred = true;
     } else {
+        /* A walk's handler is called again with the result, but audited once. */
         if (s->principal != NULL && !s->has_fetched) {
             audit_walk(s->principal, c->command, s->db);
         }
         frontend_commands[c->command - eval_commands](c);
     }
-    s->frontend->calls[c->command - eval_commands] += !c->is_deferred;
+    if (!c->is_deferred) {
+        s->frontend->calls[c->command - eval_commands]++;
+    }
 }
 
 /* Calls the current command. Returns false if the command is deferred. */
@@ -523,13 +536,15 @@ static bool step(struct redis_session *s)
     bool has_failed = s->has_fetched && s->fetched.len > 0 && s->fetched.data[0] == '-';
     struct kv_bytes rest = has_failed ? buf_bytes(&s->fetched) : bytes;
 
+    /* An error of the input, or of the command's subrequest, is the reply. */
     if (record[4] != RECORD_COMMAND || has_failed) {
         const uint8_t *begin = rest.data;
 
+        /* The connection may close only after the earlier replies. */
         c.is_deferred = record[4] == RECORD_LAST && s->head != NULL;
-        buf_append(&frontend->text, begin,
-                   !c.is_deferred && resp_skip(&rest) ? (size_t)(rest.data - begin)
-                                                      : 0);
+        if (!c.is_deferred && resp_skip(&rest)) {
+            buf_append(&frontend->text, begin, (size_t)(rest.data - begin));
+        }
         s->multi_failed = s->is_multi;
     } else if (resp_split(&rest, &frontend->scratch, &c.a) != 0) {
         frontend->text.error = KV_ENOMEM;
@@ -573,9 +588,12 @@ static void session_flush(struct redis_session *s)
     redis_parts_send(s, true);
     while (waiting_bytes(s) > 0 && !s->is_waiting &&
            !(s->is_closing && s->ignores_input) &&
-           s->parts < 4 * step_size(REDIS_PARTS_MAX / 4) && redis_may_reply(s) &&
-           step(s)) {
-        if (--left == 0 ||
+           s->parts < 4 * step_size(REDIS_PARTS_MAX / 4) && redis_may_reply(s)) {
+        if (!step(s)) {
+            break;
+        }
+        left--;
+        if (left == 0 ||
             s->frontend->loop_work > 1024 * step_size(REDIS_LOOP_WORK_MAX / 1024)) {
             redis_wake(s);
             break;
@@ -619,8 +637,9 @@ void redis_flush(struct node *n)
 
         is_last = end == &s->next_ready;
         frontend->ready = s->next_ready;
-        frontend->ready_end =
-            frontend->ready == NULL ? &frontend->ready : frontend->ready_end;
+        if (frontend->ready == NULL) {
+            frontend->ready_end = &frontend->ready;
+        }
         s->is_ready = false;
         session_flush(s);
     }
@@ -634,11 +653,11 @@ uint64_t redis_deadline_ms(const struct node *n)
     if (frontend == NULL) {
         return UINT64_MAX;
     }
-    return frontend->ready != NULL || frontend->broadcast.len > 0 ||
-                   watch_mirror_has_news(n)
-               ? 0
-               : KV_MIN(frontend->sentinel_next_ms,
-                        redis_cursors_deadline_ms(frontend));
+    if (frontend->ready != NULL || frontend->broadcast.len > 0 ||
+        watch_mirror_has_news(n)) {
+        return 0;
+    }
+    return KV_MIN(frontend->sentinel_next_ms, redis_cursors_deadline_ms(frontend));
 }
 
 /* ---- invariants ---- */
@@ -652,10 +671,16 @@ static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
         KV_ASSERT((p->own == 0) == (p->state == PART_DONE));
         KV_ASSERT(p->state != PART_OPEN && (p->next != NULL || p == s->tail));
         parts++;
-        sent += p->state == PART_SENT;
-        parked += p->state == PART_PARKED;
         held += p->answer.len;
-        *io_dedup += p->state == PART_SENT && p->is_write;
+        if (p->state == PART_PARKED) {
+            parked++;
+        }
+        if (p->state == PART_SENT) {
+            sent++;
+        }
+        if (p->state == PART_SENT && p->is_write) {
+            (*io_dedup)++;
+        }
     }
     KV_ASSERT(parts == s->parts && parked == s->parked);
     KV_ASSERT(held == s->held_bytes);
@@ -676,7 +701,9 @@ void redis_check(const struct node *n, bool is_quiet)
     }
     for (const struct redis_session *s = frontend->sessions; s != NULL; s = s->next) {
         parts_check(s, &dedup);
-        open += !s->is_closed;
+        if (!s->is_closed) {
+            open++;
+        }
         in += waiting_bytes(s) + s->multi.len + s->watched.len;
         held += s->held_bytes;
         subscriptions += s->subscriptions.count;

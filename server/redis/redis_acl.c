@@ -30,8 +30,11 @@ bool redis_admits(struct redis_call *c)
         c->is_deferred = true;
         return false;
     }
-    if ((logs_in && !principal_is_plain(g)) || c->s->is_begun ||
-        principal_admit(g, is_counted, &error) == 0) {
+    /* A deferred command was admitted at its first call. */
+    if ((logs_in && !principal_is_plain(g)) || c->s->is_begun) {
+        return true;
+    }
+    if (principal_admit(g, is_counted, &error) == 0) {
         return true;
     }
     audit_command(g, c->command, 0, kv_bytes(NULL, 0), error.code);
@@ -119,9 +122,11 @@ bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes sec
         }
         return c->out.buf->len == 0;
     }
-    rc = c->s->is_closing
-             ? rpc_error_set(&error.rpc, KV_EDENIED, "gone")
-             : principal_login(c->s->principal, user, secret, NULL, &error);
+    if (c->s->is_closing) {
+        rc = rpc_error_set(&error.rpc, KV_EDENIED, "gone");
+    } else {
+        rc = principal_login(c->s->principal, user, secret, NULL, &error);
+    }
     /* Later commands must not run as the previous user. */
     c->is_last = c->s->is_closing;
     if (rc == KV_EAGAIN) {
@@ -153,8 +158,9 @@ void redis_cmd_auth(struct redis_call *c)
 
 struct kv_bytes redis_user(const struct redis_session *s)
 {
-    return principal_name(s->principal).len > 0 ? principal_name(s->principal)
-                                                : kv_bytes_str("default");
+    struct kv_bytes name = principal_name(s->principal);
+
+    return name.len > 0 ? name : kv_bytes_str("default");
 }
 
 /* ---- ACL ---- */
@@ -176,7 +182,9 @@ static void permissions_print(struct buf *b, const struct user *row)
             buf_printf(b, "%s%s", between, user_action_word(left));
             between = ",";
         }
-        buf_printf(b, "%s", right.actions == USER_ADMIN ? "" : ":");
+        if (right.actions != USER_ADMIN) {
+            buf_printf(b, ":");
+        }
         buf_append_bytes(b, right.prefix);
     }
 }
@@ -189,22 +197,27 @@ static void user_write(struct redis_call *c, const struct user_item *item)
     KV_ASSERT(user_decode(item->row, &row));
     buf_init(&line, 4 * (size_t)USER_ROW_BYTES_MAX);
     if (resp_is(c->a.v[1], "getuser")) {
+        bool may_log_in =
+            row.secrets_count > 0 || row.certificates_from_ms != USER_NEVER;
+
         resp_list(c->out, RESP_MAP, 2);
         resp_str(c->out, "flags");
         resp_list(c->out, RESP_ARRAY, 1);
-        resp_str(c->out, row.secrets_count > 0 || row.certificates_from_ms != USER_NEVER
-                             ? "on"
-                             : "off");
+        resp_str(c->out, may_log_in ? "on" : "off");
         resp_str(c->out, "rights");
     } else {
-        buf_printf(&line, "%s", resp_is(c->a.v[1], "list") ? "user " : "");
+        if (resp_is(c->a.v[1], "list")) {
+            buf_printf(&line, "user ");
+        }
         buf_append_bytes(&line, item->name);
     }
     if (!resp_is(c->a.v[1], "users")) {
         permissions_print(&line, &row);
     }
     resp_bulk(c->out, buf_bytes(&line));
-    c->out.buf->error = line.error != 0 ? line.error : c->out.buf->error;
+    if (line.error != 0) {
+        c->out.buf->error = line.error;
+    }
     buf_close(&line);
 }
 

@@ -39,9 +39,12 @@ struct subscription {
 /* Derives the kind from a command name such as PSUBSCRIBE or SUNSUBSCRIBE. */
 static enum channel_kind kind_of(const char *name)
 {
-    return name[0] == 'p' && name[2] != 'b'   ? CHANNEL_PATTERN
-           : name[0] == 's' && name[2] != 'b' ? CHANNEL_SHARD
-                                              : CHANNEL_PLAIN;
+    if (name[2] == 'b') {
+        return CHANNEL_PLAIN; /* PUBLISH, SUBSCRIBE */
+    }
+    return name[0] == 'p'   ? CHANNEL_PATTERN
+           : name[0] == 's' ? CHANNEL_SHARD
+                            : CHANNEL_PLAIN;
 }
 
 /* ---- channels ---- */
@@ -56,15 +59,19 @@ static struct channel *channel_get(struct redis *frontend, enum channel_kind kin
 {
     struct channel *ch = name_table_find(table_of(frontend, kind), (uint8_t)kind, name);
 
+    if (ch != NULL) {
+        return ch;
+    }
+    ch = kv_mem_zalloc(sizeof *ch + name.len);
     if (ch == NULL) {
-        ch = kv_mem_zalloc(sizeof *ch + name.len);
-        if (ch != NULL) {
-            memcpy(ch + 1, name.data, name.len);
-            ch->named = (struct named){.kind = (uint8_t)kind,
-                                       .name = kv_bytes(ch + 1, name.len)};
-            name_table_add(table_of(frontend, kind), &ch->named);
-            frontend->patterns_bytes += kind == CHANNEL_PATTERN ? name.len : 0;
-        }
+        return NULL;
+    }
+    memcpy(ch + 1, name.data, name.len);
+    ch->named =
+        (struct named){.kind = (uint8_t)kind, .name = kv_bytes(ch + 1, name.len)};
+    name_table_add(table_of(frontend, kind), &ch->named);
+    if (kind == CHANNEL_PATTERN) {
+        frontend->patterns_bytes += name.len;
     }
     return ch;
 }
@@ -74,8 +81,9 @@ static void channel_release(struct redis *frontend, struct channel *ch)
     if (ch->all == 0) {
         name_table_remove(table_of(frontend, (enum channel_kind)ch->named.kind),
                           &ch->named);
-        frontend->patterns_bytes -=
-            ch->named.kind == CHANNEL_PATTERN ? ch->named.name.len : 0;
+        if (ch->named.kind == CHANNEL_PATTERN) {
+            frontend->patterns_bytes -= ch->named.name.len;
+        }
         kv_mem_free(ch->there);
         kv_mem_free(ch);
     }
@@ -116,14 +124,22 @@ static bool is_recipient(const struct node *n, uint32_t position)
            n->map.level >= LEVEL_REDIS && n->phase != NODE_HALTED;
 }
 
+/* Sends the records in `b` to one peer. Returns false if they were not sent. */
+static bool records_send(struct node *n, uint32_t node, const struct buf *b)
+{
+    if (b->error != 0) {
+        return false;
+    }
+    return peers_channels(n, node, buf_bytes(b));
+}
+
 static void broadcast_send(struct redis *frontend)
 {
     struct node *n = frontend->node;
 
     for (uint32_t i = 0; i < n->nodes_end && frontend->broadcast.len > 0; i++) {
         if (is_recipient(n, i) &&
-            (frontend->broadcast.error != 0 ||
-             !peers_channels(n, n->nodes[i].id, buf_bytes(&frontend->broadcast)))) {
+            !records_send(n, n->nodes[i].id, &frontend->broadcast)) {
             frontend->synced_nodes &= ~((uint64_t)1 << i);
         }
     }
@@ -145,7 +161,7 @@ bool redis_record_send(struct node *n, uint32_t node, enum channel_kind kind,
     buf_init(&b, KV_PEER_BODY_BYTES_MAX);
     record_begin(&b, (uint8_t)kind, name);
     resp_bulk((struct resp_out){.buf = &b}, message);
-    is_sent = b.error == 0 && peers_channels(n, node, buf_bytes(&b));
+    is_sent = records_send(n, node, &b);
     buf_close(&b);
     return is_sent;
 }
@@ -180,13 +196,14 @@ static bool counts_send(struct redis *frontend, uint32_t node)
                 count_write(b, ch);
             }
             if (b->len >= 32 * step_size(BROADCAST_BYTES_ENOUGH / 32)) {
-                ok =
-                    b->error == 0 && peers_channels(frontend->node, node, buf_bytes(b));
+                ok = records_send(frontend->node, node, b);
                 buf_reset(b);
             }
         }
     }
-    ok = ok && b->error == 0 && peers_channels(frontend->node, node, buf_bytes(b));
+    if (ok) {
+        ok = records_send(frontend->node, node, b);
+    }
     redis_buf_reset(b);
     return ok;
 }
@@ -220,8 +237,12 @@ void redis_flush_peers(struct node *n)
 
 void redis_link_lost(struct node *n, uint32_t node)
 {
-    uint32_t position = n->redis == NULL ? UINT32_MAX : node_position(n, node);
+    uint32_t position;
 
+    if (n->redis == NULL) {
+        return;
+    }
+    position = node_position(n, node);
     if (position != UINT32_MAX) {
         n->redis->synced_nodes &= ~((uint64_t)1 << position);
         node_forget(n->redis, position);
@@ -357,8 +378,11 @@ void redis_publish_all(struct node *n, struct kv_bytes published)
     while (published.len > 0 && resp_next(&published, &name)) {
         enum channel_kind kind = name.type == '$' ? CHANNEL_PLAIN : CHANNEL_SHARD;
 
-        if ((kind == CHANNEL_PLAIN || resp_next(&published, &name)) &&
-            resp_next(&published, &message) && redis_frontend(n) != NULL) {
+        /* For SPUBLISH, the item that was read is the nil before the name. */
+        if (kind == CHANNEL_SHARD && !resp_next(&published, &name)) {
+            continue;
+        }
+        if (resp_next(&published, &message) && redis_frontend(n) != NULL) {
             (void)publish(n->redis, kind, name.text, message.text);
         }
     }
@@ -372,8 +396,9 @@ static int count_take(struct redis *frontend, uint32_t position, enum channel_ki
     if (ch == NULL) {
         return KV_ENOMEM;
     }
-    ch->there = ch->there != NULL ? ch->there
-                                  : kv_mem_zalloc(STORE_NODES_MAX * sizeof *ch->there);
+    if (ch->there == NULL) {
+        ch->there = kv_mem_zalloc(STORE_NODES_MAX * sizeof *ch->there);
+    }
     if (ch->there == NULL) {
         channel_release(frontend, ch);
         return KV_ENOMEM;
@@ -384,35 +409,57 @@ static int count_take(struct redis *frontend, uint32_t position, enum channel_ki
     return 0;
 }
 
+/* One record of a CHANNELS frame. `what` is a message or a count. */
+struct channels_record {
+    struct resp_item kind, name, what;
+};
+
+/* Removes the first record from `*io_body`. Returns false if it is malformed. */
+static bool record_take(struct kv_bytes *io_body, struct channels_record *out)
+{
+    struct resp_item *items[] = {&out->kind, &out->name, &out->what};
+    int64_t number_max;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(items); i++) {
+        if (!resp_next(io_body, items[i])) {
+            return false;
+        }
+    }
+    number_max = out->what.type == '$' ? KV_VALUE_BYTES_MAX : REDIS_CHANNELS_MAX;
+    return out->kind.type == ':' && out->kind.number >= 0 &&
+           out->kind.number <= CHANNEL_CURSOR_REPLY && out->name.type == '$' &&
+           out->name.text.len <= EVAL_CHANNEL_BYTES_MAX && out->what.number >= 0 &&
+           out->what.number <= number_max;
+}
+
 int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
 {
     struct redis *frontend = redis_frontend(n);
     uint32_t position = node_position(n, from);
-    int rc = frontend == NULL ? KV_ENOMEM : 0;
+    int rc = 0;
 
+    if (frontend == NULL) {
+        return KV_ENOMEM;
+    }
     while (rc == 0 && body.len > 0 && position != UINT32_MAX) {
-        struct resp_item kind, name, what;
+        struct channels_record r;
+        enum channel_kind kind;
 
-        if (!resp_next(&body, &kind) || !resp_next(&body, &name) ||
-            !resp_next(&body, &what) || kind.type != ':' || kind.number < 0 ||
-            kind.number > CHANNEL_CURSOR_REPLY || name.type != '$' ||
-            name.text.len > EVAL_CHANNEL_BYTES_MAX || what.number < 0 ||
-            what.number >
-                (what.type == '$' ? KV_VALUE_BYTES_MAX : REDIS_CHANNELS_MAX)) {
+        if (!record_take(&body, &r)) {
+            return KV_EPROTO;
+        }
+        kind = (enum channel_kind)r.kind.number;
+        if (kind > CHANNEL_KINDS && r.what.type != '$') {
             rc = KV_EPROTO;
-        } else if (kind.number > CHANNEL_KINDS) {
-            rc = what.type != '$'
-                     ? KV_EPROTO
-                     : redis_cursor_take(frontend, from, (enum channel_kind)kind.number,
-                                         name.text, what.text);
-        } else if (kind.number == CHANNEL_KINDS) {
+        } else if (kind > CHANNEL_KINDS) {
+            rc = redis_cursor_take(frontend, from, kind, r.name.text, r.what.text);
+        } else if (kind == CHANNEL_KINDS) {
             node_forget(frontend, position);
-        } else if (what.type == '$') {
-            (void)deliver(frontend, (enum channel_kind)kind.number, name.text,
-                          &what.text);
+        } else if (r.what.type == '$') {
+            (void)deliver(frontend, kind, r.name.text, &r.what.text);
         } else {
-            rc = count_take(frontend, position, (enum channel_kind)kind.number,
-                            name.text, (uint32_t)what.number);
+            rc = count_take(frontend, position, kind, r.name.text,
+                            (uint32_t)r.what.number);
         }
     }
     return rc;
@@ -450,10 +497,12 @@ static void subscription_count(struct subscription *sub, uint32_t change)
     sub->channel->all += change;
     sub->session->subscribed[sub->named.kind] += change;
     frontend->subscriptions += change;
-    frontend->key_subscriptions += redis_is_keyspace_name(sub->named.name) ? change : 0;
+    if (redis_is_keyspace_name(sub->named.name)) {
+        frontend->key_subscriptions += change;
+    }
     frontend->had_subscribers = true;
     if (is_key_pattern(sub->named.kind, sub->named.name) &&
-        sub->channel->here == (change == 1 ? 1 : 0)) {
+        ((change == 1 && sub->channel->here == 1) || sub->channel->here == 0)) {
         key_pattern_note(frontend, sub->channel);
     }
     count_write(&frontend->broadcast, sub->channel);
@@ -464,12 +513,14 @@ static bool subscribe(struct redis_session *s, enum channel_kind kind,
                       struct kv_bytes name)
 {
     struct channel *ch = channel_get(s->frontend, kind, name);
-    struct subscription *sub = ch == NULL ? NULL : kv_mem_zalloc(sizeof *sub);
+    struct subscription *sub;
 
+    if (ch == NULL) {
+        return false;
+    }
+    sub = kv_mem_zalloc(sizeof *sub);
     if (sub == NULL) {
-        if (ch != NULL) {
-            channel_release(s->frontend, ch);
-        }
+        channel_release(s->frontend, ch);
         return false;
     }
     *sub = (struct subscription){
@@ -522,7 +573,9 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
     if (kind != CHANNEL_PATTERN && !redis_is_keyspace_name(name)) {
         return (user_actions_on(permissions, name) & USER_WATCH) != 0;
     }
-    head.len = redis_is_keyspace_name(name) ? 0 : head.len;
+    if (redis_is_keyspace_name(name)) {
+        head.len = 0; /* Permissions apply to the keys, not to this name. */
+    }
     while (user_permission_next(&permissions, &right)) {
         if ((right.actions & USER_WATCH) != 0 &&
             memcmp(right.prefix.data, head.data, KV_MIN(right.prefix.len, head.len)) ==
@@ -548,12 +601,13 @@ void redis_reauthorize(void *session)
     }
 }
 
-/* `name` is NULL if there was no subscription. `less` is 1 if the subscription is about
- * to be removed. */
-static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t less)
+/* `name` is NULL if there was no subscription. With `is_leaving`, the subscription is
+ * about to be removed, and is not counted. */
+static void confirm(struct redis_call *c, const struct kv_bytes *name, bool is_leaving)
 {
     uint32_t shards = c->s->subscribed[CHANNEL_SHARD]; /* Counted separately. */
     bool is_shard = kind_of(c->command->name) == CHANNEL_SHARD;
+    uint32_t count = is_shard ? shards : c->s->subscriptions.count - shards;
 
     resp_list(c->out, RESP_PUSH, 3);
     resp_str(c->out, c->command->name);
@@ -562,7 +616,10 @@ static void confirm(struct redis_call *c, const struct kv_bytes *name, uint32_t 
     } else {
         resp_bulk(c->out, *name);
     }
-    resp_int(c->out, (is_shard ? shards : c->s->subscriptions.count - shards) - less);
+    if (is_leaving) {
+        count--;
+    }
+    resp_int(c->out, count);
 }
 
 static bool name_fits(struct redis_call *c, struct kv_bytes name)
@@ -619,7 +676,7 @@ void redis_cmd_subscribe(struct redis_call *c)
             return;
         }
         redis_audit_subscription(c, c->a.v[i], kind == CHANNEL_PATTERN);
-        confirm(c, &c->a.v[i], 0);
+        confirm(c, &c->a.v[i], false);
     }
 }
 
@@ -636,16 +693,17 @@ void redis_cmd_unsubscribe(struct redis_call *c)
             unsubscribe(sub);
         }
     }
-    for (sub = c->a.count == 1 ? name_table_next(mine, NULL) : NULL; sub != NULL;
+    /* Without arguments, the command ends all subscriptions of its kind. */
+    for (sub = name_table_next(mine, NULL); c->a.count == 1 && sub != NULL;
          sub = next) {
         next = name_table_next(mine, &sub->named);
         if (sub->named.kind == kind) {
-            confirm(c, &sub->named.name, 1);
+            confirm(c, &sub->named.name, true);
             unsubscribe(sub);
         }
     }
     if (c->out.buf->len == 0) {
-        confirm(c, NULL, 0);
+        confirm(c, NULL, false);
     }
 }
 
@@ -671,7 +729,9 @@ static void names_list(struct redis_call *c, enum channel_kind kind)
     }
     for (const struct named *ch = name_table_next(all, NULL); ch != NULL;
          ch = name_table_next(all, ch)) {
-        work += c->a.count == 2 ? 0 : c->a.v[2].len * ch->name.len;
+        if (c->a.count > 2) {
+            work += c->a.v[2].len * ch->name.len;
+        }
         if (work > 4 * (size_t)EVAL_WORK_MAX) {
             buf_reset(c->out.buf);
             resp_error(
@@ -696,22 +756,23 @@ void redis_cmd_pubsub(struct redis_call *c)
         resp_is(c->a.v[1], "shardchannels") || resp_is(c->a.v[1], "shardnumsub");
     enum channel_kind kind = is_shard ? CHANNEL_SHARD : CHANNEL_PLAIN;
 
-    if (redis_sub_is(c, is_shard ? "shardchannels" : "channels", -2) &&
+    if ((redis_sub_is(c, "channels", -2) || redis_sub_is(c, "shardchannels", -2)) &&
         c->a.count <= 3) {
         names_list(c, kind);
     } else if (redis_sub_is(c, "numpat", 2)) {
         resp_int(c->out, c->s->frontend->patterns.count);
-    } else if (redis_sub_is(c, is_shard ? "shardnumsub" : "numsub", -2)) {
+    } else if (redis_sub_is(c, "numsub", -2) || redis_sub_is(c, "shardnumsub", -2)) {
         resp_list(c->out, RESP_ARRAY, 2 * (size_t)(c->a.count - 2));
         for (uint32_t i = 2; i < c->a.count; i++) {
             const struct channel *ch =
                 name_table_find(&c->s->frontend->channels, (uint8_t)kind, c->a.v[i]);
 
             resp_bulk(c->out, c->a.v[i]);
-            resp_int(c->out,
-                     ch != NULL && principal_may(c->s->principal, USER_WATCH, c->a.v[i])
-                         ? ch->all
-                         : 0);
+            if (ch != NULL && principal_may(c->s->principal, USER_WATCH, c->a.v[i])) {
+                resp_int(c->out, ch->all);
+            } else {
+                resp_int(c->out, 0);
+            }
         }
     } else {
         redis_refuse_subcommand(c);

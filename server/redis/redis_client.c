@@ -107,9 +107,14 @@ static bool name_set(struct redis_call *c, char *name, struct kv_bytes text)
     return true;
 }
 
+static int resp_version(const struct redis_session *s)
+{
+    return s->is_3 ? 3 : 2;
+}
+
 static bool hello_read(struct redis_call *c)
 {
-    int64_t version = c->s->is_3 ? 3 : 2;
+    int64_t version = resp_version(c->s);
 
     if (c->a.count > 1 && !resp_parse_int(c->a.v[1], &version)) {
         resp_error(c->out, "ERR Protocol version is not an integer or out of range");
@@ -119,18 +124,21 @@ static bool hello_read(struct redis_call *c)
         resp_error(c->out, "NOPROTO unsupported protocol version");
         return false;
     }
-    for (uint32_t i = 2; i < c->a.count; i += 2) {
-        bool is_auth = resp_is(c->a.v[i], "auth") && i + 2 < c->a.count;
-
-        if (!is_auth && (!resp_is(c->a.v[i], "setname") || i + 1 == c->a.count)) {
+    for (uint32_t i = 2; i < c->a.count;) {
+        if (resp_is(c->a.v[i], "auth") && i + 2 < c->a.count) {
+            if (!redis_login(c, c->a.v[i + 1], c->a.v[i + 2])) {
+                return false;
+            }
+            i += 3;
+        } else if (resp_is(c->a.v[i], "setname") && i + 1 < c->a.count) {
+            if (!name_set(c, c->s->name, c->a.v[i + 1])) {
+                return false;
+            }
+            i += 2;
+        } else {
             resp_error(c->out, "ERR Syntax error in HELLO option");
             return false;
         }
-        if (is_auth ? !redis_login(c, c->a.v[i + 1], c->a.v[i + 2])
-                    : !name_set(c, c->s->name, c->a.v[i + 1])) {
-            return false;
-        }
-        i += is_auth;
     }
     if (principal_must_log_in(c->s->principal)) {
         resp_error(c->out, "NOAUTH HELLO must be called with the client already "
@@ -152,7 +160,7 @@ void redis_cmd_hello(struct redis_call *c)
     resp_str(c->out, "version");
     resp_str(c->out, REDIS_VERSION);
     resp_str(c->out, "proto");
-    resp_int(c->out, c->s->is_3 ? 3 : 2);
+    resp_int(c->out, resp_version(c->s));
     resp_str(c->out, "id");
     resp_int(c->out, (int64_t)c->s->conn);
     resp_str(c->out, "mode");
@@ -165,6 +173,9 @@ void redis_cmd_hello(struct redis_call *c)
 
 static void client_line(struct redis_call *c, const struct redis_session *s)
 {
+    const char *flags = s->is_multi ? "x" : s->subscriptions.count > 0 ? "P" : "N";
+    int queued = s->is_multi ? (int)s->multi_count : -1;
+
     buf_printf(
         c->out.buf,
         "id=%llu addr=?:0 name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u "
@@ -173,15 +184,11 @@ static void client_line(struct redis_call *c, const struct redis_session *s)
         "user=%.*s resp=%d lib-name=%s lib-ver=%s\n",
         (unsigned long long)s->conn, s->name,
         (unsigned long long)(c->n->now_ms - s->begin_ms) / 1000,
-        (unsigned long long)(c->n->now_ms - s->last_ms) / 1000,
-        s->is_multi                  ? "x"
-        : s->subscriptions.count > 0 ? "P"
-                                     : "N",
-        s->db, s->subscribed[CHANNEL_PLAIN], s->subscribed[CHANNEL_PATTERN],
-        s->subscribed[CHANNEL_SHARD], s->is_multi ? (int)s->multi_count : -1,
-        s->in.len - s->in_at, s->parts, s->held_bytes,
-        sizeof *s + s->in.cap + s->held_bytes, (int)redis_user(s).len,
-        (const char *)redis_user(s).data, s->is_3 ? 3 : 2, s->library, s->version);
+        (unsigned long long)(c->n->now_ms - s->last_ms) / 1000, flags, s->db,
+        s->subscribed[CHANNEL_PLAIN], s->subscribed[CHANNEL_PATTERN],
+        s->subscribed[CHANNEL_SHARD], queued, s->in.len - s->in_at, s->parts,
+        s->held_bytes, sizeof *s + s->in.cap + s->held_bytes, (int)redis_user(s).len,
+        (const char *)redis_user(s).data, resp_version(s), s->library, s->version);
 }
 
 void redis_cmd_client(struct redis_call *c)

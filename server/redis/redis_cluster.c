@@ -75,8 +75,12 @@ static struct topology topology_within(const struct node *n, uint64_t silent_ms)
         bool is_reachable =
             m->state != MAP_JOINING && peers_silent_ms(n, m->id) < silent_ms;
 
-        all += counts;
-        reachable += counts && is_reachable;
+        if (counts) {
+            all++;
+        }
+        if (counts && is_reachable) {
+            reachable++;
+        }
         if (is_reachable) {
             f.nodes[f.count++] = m;
         }
@@ -168,14 +172,15 @@ static void cluster_nodes(struct redis_call *c, const struct topology *f)
 
 static void cluster_info(struct redis_call *c, const struct topology *f)
 {
+    int slots_ok = f->is_up ? KV_SLOTS : 0;
+
     buf_printf(
         c->out.buf,
         "cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\n"
         "cluster_slots_pfail:0\r\ncluster_slots_fail:%d\r\ncluster_known_nodes:%u\r\n"
         "cluster_size:%u\r\ncluster_current_epoch:%llu\r\ncluster_my_epoch:%u\r\n",
-        f->is_up ? "ok" : "fail", KV_SLOTS, f->is_up ? KV_SLOTS : 0,
-        f->is_up ? 0 : KV_SLOTS, f->count, f->count,
-        (unsigned long long)c->n->map.epoch, c->n->config.id);
+        f->is_up ? "ok" : "fail", KV_SLOTS, slots_ok, KV_SLOTS - slots_ok, f->count,
+        f->count, (unsigned long long)c->n->map.epoch, c->n->config.id);
     redis_reply_text(c);
 }
 
@@ -198,8 +203,8 @@ void redis_cmd_cluster(struct redis_call *c)
     if (strcmp(c->s->library, "SE.Redis") == 0) {
         /* StackExchange.Redis rejects SELECT if the server is a cluster. */
         resp_error(c->out, "ERR This instance has cluster support disabled");
-        /* One client strips the first word before matching. */
     } else if (shows && !f.is_up) {
+        /* The error word is doubled, because one client strips it before matching. */
         resp_error(
             c->out,
             "CLUSTERDOWN CLUSTERDOWN this node cannot reach a majority of the nodes; "
@@ -260,24 +265,31 @@ void redis_sentinel_tick(struct redis *frontend)
 
     if (!redis_deliver_here(frontend, kv_bytes_str(REDIS_SWITCH_CHANNEL),
                             kv_bytes(NULL, 0))) {
+        /* Nobody is subscribed any more. The next subscription restarts the timer. */
         frontend->sentinel_next_ms = UINT64_MAX;
         kv_mem_free(frontend->sentinel);
         frontend->sentinel = NULL;
         return;
     }
     frontend->sentinel_next_ms = n->now_ms + SENTINEL_POLL_MS;
-    s = frontend->sentinel != NULL ? frontend->sentinel : kv_mem_zalloc(sizeof *s);
-    frontend->sentinel = s;
-    for (uint32_t i = 0; s != NULL && i < f.count; i++) {
+    if (frontend->sentinel == NULL) {
+        frontend->sentinel = kv_mem_zalloc(sizeof *s);
+    }
+    s = frontend->sentinel;
+    if (s == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < f.count; i++) {
         if (f.nodes[i]->id != n->config.id) {
             sentinel_note(s, f.nodes[i], n->now_ms);
         }
     }
-    for (uint32_t i = s == NULL ? 0 : s->count; i > 0; i--) {
+    for (uint32_t i = s->count; i > 0; i--) {
         struct sentinel_peer *p = &s->peers[i - 1];
         uint64_t confirm_ms = p->seen_ms + SENTINEL_POLL_MS + SENTINEL_CONFIRM_MS;
 
         if (!f.is_up || was_paused || n->phase != NODE_RUNNING) {
+            /* The silence may be this node's own fault, so it does not count. */
             p->seen_ms = n->now_ms;
         } else if (n->now_ms > confirm_ms &&
                    topology_within(n, n->now_ms - confirm_ms).is_up) {

@@ -24,7 +24,9 @@ static struct redis_part *blocking_part_find(const struct redis_session *s,
             ((p->head.flags | head.flags) & EVAL_LOOSE) != 0) {
             return p;
         }
-        batches += p->is_write && p->returns_values;
+        if (p->is_write && p->returns_values) {
+            batches++;
+        }
         bytes += p->body.len;
     }
     *out_is_full = batches >= REDIS_WINDOW_LEAST + s->window ||
@@ -85,15 +87,27 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
         return NULL;
     }
     if (p != NULL) {
-        c->is_deferred = is_alone || !may_join(c, p, head) || !join(s, p);
-        return c->is_deferred ? NULL : p;
+        if (is_alone || !may_join(c, p, head)) {
+            return NULL;
+        }
+        if (!join(s, p)) {
+            return NULL;
+        }
+        c->is_deferred = false;
+        return p;
     }
-    s->window = s->head == NULL && s->in_at == 0 ? 0 : s->window;
+    if (s->head == NULL && s->in_at == 0) {
+        s->window = 0; /* A new pipeline begins, whose replies may be larger. */
+    }
     p = redis_part_push(s, PART_OPEN);
     if (p == NULL) {
         return NULL;
     }
-    *(s->open == NULL ? &s->open : &s->open_last->next_open) = p;
+    if (s->open == NULL) {
+        s->open = p;
+    } else {
+        s->open_last->next_open = p;
+    }
     s->open_last = p->last_merged = p;
     p->head = head;
     p->head.flags |= EVAL_FREES;
@@ -134,11 +148,14 @@ bool redis_slot_of(const struct redis_call *c, uint16_t *out)
 {
     struct eval_keys keys = eval_command_keys(c->command, c->a);
 
-    if (c->s->db == 0 && keys.first == keys.end) {
+    if (c->s->db != 0) {
+        *out = c->s->frontend->slots[c->s->db];
+        return true;
+    }
+    if (keys.first == keys.end) {
         return false;
     }
-    *out =
-        c->s->db == 0 ? slot_of(c->a.v[keys.first]) : c->s->frontend->slots[c->s->db];
+    *out = slot_of(c->a.v[keys.first]);
     return true;
 }
 

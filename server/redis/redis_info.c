@@ -108,8 +108,9 @@ static uint64_t rows_bytes(const struct node *n)
     uint64_t bytes = 0;
 
     for (group_id id = 1; id < n->groups_end; id++) {
-        bytes +=
-            n->groups[id] == NULL ? 0 : group_state_meta(n->groups[id])->rows_bytes;
+        if (n->groups[id] != NULL) {
+            bytes += group_state_meta(n->groups[id])->rows_bytes;
+        }
     }
     return bytes;
 }
@@ -127,6 +128,7 @@ void redis_cmd_info(struct redis_call *c)
             redis_key_count_refresh(c, is_named(c, "keyspace"));
         }
     }
+    /* At this point, any output is the error of the key count. */
     if (c->is_deferred || c->out.buf->len > 0) {
         return;
     }
@@ -250,10 +252,10 @@ static void command_describe(struct resp_out out, const struct eval_command *com
     resp_int(out, command->key_first);
     resp_int(out, command->key_last);
     resp_int(out, command->key_step);
-    /* ACL categories, tips, key specifications, subcommands. */
-    for (int i = 0; i < 4; i++) {
-        resp_list(out, i == 0 ? RESP_SET : RESP_ARRAY, 0);
-    }
+    resp_list(out, RESP_SET, 0);   /* ACL categories. */
+    resp_list(out, RESP_ARRAY, 0); /* Tips. */
+    resp_list(out, RESP_ARRAY, 0); /* Key specifications. */
+    resp_list(out, RESP_ARRAY, 0); /* Subcommands. */
 }
 
 static void command_keys(struct redis_call *c)
@@ -261,20 +263,22 @@ static void command_keys(struct redis_call *c)
     struct resp_args a = {c->a.v + 2, c->a.count - 2};
     const struct eval_command *command =
         eval_command_check(eval_command_find(a.v[0]), a, c->out);
-    struct eval_keys keys =
-        command == NULL ? (struct eval_keys){0} : eval_command_keys(command, a);
+    struct eval_keys keys;
+    size_t count = 0;
 
-    if (command != NULL && keys.first == keys.end) {
-        resp_error(c->out, "ERR The command has no key arguments");
-    } else if (command != NULL) {
-        size_t count = 0;
-
-        for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
-            resp_bulk(c->out, a.v[i]);
-            count++;
-        }
-        resp_list_before(c->out, 0, RESP_ARRAY, count);
+    if (command == NULL) {
+        return;
     }
+    keys = eval_command_keys(command, a);
+    if (keys.first == keys.end) {
+        resp_error(c->out, "ERR The command has no key arguments");
+        return;
+    }
+    for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
+        resp_bulk(c->out, a.v[i]);
+        count++;
+    }
+    resp_list_before(c->out, 0, RESP_ARRAY, count);
 }
 
 static void command_all(struct redis_call *c)
@@ -284,10 +288,13 @@ static void command_all(struct redis_call *c)
 
     for (const struct eval_command *at = eval_commands;
          at < eval_commands + eval_commands_count; at++) {
-        count += is_shown(at);
-        if (is_shown(at) && redis_sub_is(c, "list", 2)) {
+        if (!is_shown(at)) {
+            continue;
+        }
+        count++;
+        if (redis_sub_is(c, "list", 2)) {
             resp_str(c->out, at->name);
-        } else if (is_shown(at) && !counts) {
+        } else if (!counts) {
             command_describe(c->out, at);
         }
     }

@@ -385,12 +385,12 @@ void redis_keyspace_deliver(struct redis *frontend, struct kv_bytes key,
 
 /* ---- redis_notify.c ---- */
 
-/* Returns true for a channel or pattern of keyspace notifications. */
 /* Returns true if a keyspace subscription would get the changes of all groups.
  * Otherwise the call is deferred or has an error reply. */
 bool redis_keyspace_is_ready(struct redis_call *c);
 /* Delivers the changes in the groups that this node has no replica of. */
 void redis_keyspace_flush(struct redis *frontend);
+/* Returns true for a channel or pattern of keyspace notifications. */
 bool redis_is_keyspace_name(struct kv_bytes name);
 
 /* ---- redis_cluster.c ---- */

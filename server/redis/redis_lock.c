@@ -41,6 +41,21 @@ static bool is_holder(const struct rpc_reply *reply, uint64_t token)
     return false;
 }
 
+static int64_t result_of(const struct rpc_request *request,
+                         const struct rpc_reply *reply)
+{
+    if (request->method == RPC_LOCK_ACQUIRE) {
+        return (int64_t)reply->lock_token;
+    }
+    if (request->method == RPC_LOCK_KEEPALIVE) {
+        return (int64_t)reply->ttl_ms;
+    }
+    if (request->method == RPC_LOCK_RELEASE) {
+        return reply->released;
+    }
+    return is_holder(reply, request->token);
+}
+
 static void request_on_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct redis_session *s = owner;
@@ -56,10 +71,7 @@ static void request_on_done(struct node *n, void *owner, const struct rpc_reply 
             reply->error_detail.len > 0 ? (const char *)reply->error_detail.data : "");
     }
     call->place = reply->place;
-    call->result = method == RPC_LOCK_ACQUIRE     ? (int64_t)reply->lock_token
-                   : method == RPC_LOCK_KEEPALIVE ? (int64_t)reply->ttl_ms
-                   : method == RPC_LOCK_RELEASE   ? reply->released
-                                                : is_holder(reply, call->request.token);
+    call->result = result_of(&call->request, reply);
     request_stats_add(n->request_stats, method, reply->error,
                       now_us - KV_MIN(now_us, call->begin_us));
     s->is_waiting = false;
@@ -176,7 +188,9 @@ bool redis_fence_check(struct redis_call *c)
     if (!is_held) {
         audit_command_refused(s->principal, c->all, s->db, call->error.code);
         error_write(c, &call->error);
-        s->ignores_input |= s->is_closing;
+        if (s->is_closing) {
+            s->ignores_input = true; /* Stop at the first failure. */
+        }
     }
     call_end(s);
     return is_held;
@@ -214,6 +228,14 @@ static uint64_t attempt_take(struct resp_args *io, uint32_t least)
     return (uint64_t)attempt;
 }
 
+static void attempt_set(struct rpc_options *o, uint64_t attempt)
+{
+    if (attempt != 0) {
+        o->attempt = attempt;
+        o->has |= RPC_OPT_BIT(RPC_OPT_attempt);
+    }
+}
+
 static void acquire_begin(struct redis_call *c)
 {
     struct resp_args a = c->a;
@@ -240,14 +262,16 @@ static void acquire_begin(struct redis_call *c)
         o->owner = kv_bytes(call->owner, a.v[3].len);
         o->ttl_ms = (uint32_t)ttl_ms;
         o->has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
-        call->wait_end_ms =
-            wait_ms == 0 || c->s->is_closing ? 0 : c->n->now_ms + (uint64_t)wait_ms;
-        o->wait_ms = call->wait_end_ms != 0 ? (uint32_t)wait_ms : 0;
-        o->attempt = attempt;
-        o->waiter = o->wait_ms != 0 ? lock_wait_waiter_new(c->n) : 0;
-        o->has |= (o->wait_ms != 0 ? RPC_OPT_BIT(RPC_OPT_wait_ms) : 0) |
-                  (o->attempt != 0 ? RPC_OPT_BIT(RPC_OPT_attempt) : 0) |
-                  (o->waiter != 0 ? RPC_OPT_BIT(RPC_OPT_waiter) : 0);
+        if (wait_ms != 0 && !c->s->is_closing) {
+            call->wait_end_ms = c->n->now_ms + (uint64_t)wait_ms;
+            o->wait_ms = (uint32_t)wait_ms;
+            o->has |= RPC_OPT_BIT(RPC_OPT_wait_ms);
+            o->waiter = lock_wait_waiter_new(c->n);
+        }
+        if (o->waiter != 0) {
+            o->has |= RPC_OPT_BIT(RPC_OPT_waiter);
+        }
+        attempt_set(o, attempt);
         request_send(c);
     }
 }
@@ -255,10 +279,13 @@ static void acquire_begin(struct redis_call *c)
 static void command_begin(struct redis_call *c, enum rpc_method method)
 {
     struct resp_args a = c->a;
-    uint64_t attempt = method == RPC_LOCK_RELEASE ? attempt_take(&a, 4) : 0;
+    uint64_t attempt = 0;
     struct redis_lock_call *call;
     int64_t token;
 
+    if (method == RPC_LOCK_RELEASE) {
+        attempt = attempt_take(&a, 4);
+    }
     if (c->a.v[2].len == 0 || c->a.v[2].len > KV_LOCK_NAME_BYTES_MAX) {
         resp_error(c->out, "ERR the lock's name must have 1 to %d bytes",
                    KV_LOCK_NAME_BYTES_MAX);
@@ -270,8 +297,7 @@ static void command_begin(struct redis_call *c, enum rpc_method method)
                    "that KVD LOCK returned",
                    method == RPC_LOCK_KEEPALIVE ? "RENEW" : "UNLOCK");
     } else if ((call = call_begin(c, method, a.v[2], (uint64_t)token)) != NULL) {
-        call->request.options.attempt = attempt;
-        call->request.options.has |= attempt != 0 ? RPC_OPT_BIT(RPC_OPT_attempt) : 0;
+        attempt_set(&call->request.options, attempt);
         request_send(c);
     }
 }
@@ -299,8 +325,8 @@ void redis_lock_command(struct redis_call *c, enum rpc_method method)
     struct redis_lock_call *call = s->lock_call;
 
     if (call == NULL) {
-        c->is_deferred =
-            s->head != NULL; /* An UNLOCK must not overtake a fenced write. */
+        /* An UNLOCK must not overtake a fenced write. */
+        c->is_deferred = s->head != NULL;
         if (!c->is_deferred) {
             command_begin(c, method);
         }
@@ -319,7 +345,9 @@ void redis_lock_command(struct redis_call *c, enum rpc_method method)
         resp_int(c->out, call->result);
         token_remember(s, call->request.key, (uint64_t)call->result);
     }
-    s->ignores_input |= s->is_closing && (call->error.code != 0 || call->is_cancelled);
+    if (s->is_closing && (call->error.code != 0 || call->is_cancelled)) {
+        s->ignores_input = true; /* Later commands may rely on the lock. */
+    }
     call_end(s);
 }
 

@@ -143,8 +143,12 @@ void redis_cmd_exec(struct redis_call *c)
         redis_multi_end(s);
         return;
     }
-    head.flags =
-        (s->is_3 ? EVAL_RESP3 : 0) | (s->has_slot || s->db != 0 ? 0 : EVAL_LOOSE);
+    if (s->is_3) {
+        head.flags |= EVAL_RESP3;
+    }
+    if (!s->has_slot && s->db == 0) {
+        head.flags |= EVAL_LOOSE;
+    }
     p = redis_part_open(c, head, true);
     if (p == NULL) {
         return;
@@ -206,7 +210,10 @@ void redis_cmd_watch(struct redis_call *c)
     struct redis_session *s = c->s;
     struct redis_part *p;
 
-    s->has_slot &= s->is_multi || s->watched_count > 0;
+    /* Only a transaction or a watched key ties the session to a slot. */
+    if (!s->is_multi && s->watched_count == 0) {
+        s->has_slot = false;
+    }
     if (s->is_multi) {
         resp_error(c->out, "ERR WATCH inside MULTI is not allowed");
     } else if (c->a.count > REDIS_PART_COMMANDS_MAX) {
@@ -225,7 +232,9 @@ void redis_cmd_watch(struct redis_call *c)
             redis_part_add(p, (struct resp_args){words, 3}, false);
         }
     }
-    s->has_slot &= s->is_multi || s->watched_count > 0 || c->is_deferred;
+    if (!s->is_multi && s->watched_count == 0 && !c->is_deferred) {
+        s->has_slot = false;
+    }
 }
 
 void redis_cmd_unwatch(struct redis_call *c)

@@ -22,16 +22,20 @@ enum {
 
 static const char *event_of(const struct history_change *change)
 {
-    const char *type =
-        change->cause == HISTORY_PUT ? eval_type_name(change->value) : "";
+    const char *type;
 
-    return change->cause == HISTORY_EXPIRE ? "expired"
-           : change->cause != HISTORY_PUT  ? "del"
-           : strcmp(type, "hash") == 0     ? "hset"
-           : strcmp(type, "set") == 0      ? "sadd"
-           : strcmp(type, "zset") == 0     ? "zadd"
-           : strcmp(type, "string") == 0   ? "set"
-                                           : "bf.add";
+    if (change->cause == HISTORY_EXPIRE) {
+        return "expired";
+    }
+    if (change->cause != HISTORY_PUT) {
+        return "del";
+    }
+    type = eval_type_name(change->value);
+    return strcmp(type, "hash") == 0     ? "hset"
+           : strcmp(type, "set") == 0    ? "sadd"
+           : strcmp(type, "zset") == 0   ? "zadd"
+           : strcmp(type, "string") == 0 ? "set"
+                                         : "bf.add";
 }
 
 static bool begins_with(struct kv_bytes key, struct kv_bytes prefix)
@@ -125,8 +129,10 @@ static bool mirror_notify(struct redis *frontend, struct kv_bytes notes)
         struct kv_bytes one = notes;
         struct rpc_events events;
 
-        if (scan_feed(&scan, notes.data, notes.len, &one.len) != 0 ||
-            rpc_events_decode(&frontend->node->decoder, one, &events) != 0) {
+        if (scan_feed(&scan, notes.data, notes.len, &one.len) != 0) {
+            return false;
+        }
+        if (rpc_events_decode(&frontend->node->decoder, one, &events) != 0) {
             return false;
         }
         for (uint32_t i = 0; i < events.events.count; i++) {
@@ -152,9 +158,11 @@ static bool mirror_notify(struct redis *frontend, struct kv_bytes notes)
 static int mirror_open(struct redis *frontend)
 {
     struct node *n = frontend->node;
-    int rc =
-        n->now_ms < frontend->mirror_retry_ms ? KV_ENOLEADER : watch_mirror_open(n);
+    int rc = KV_ENOLEADER;
 
+    if (n->now_ms >= frontend->mirror_retry_ms) {
+        rc = watch_mirror_open(n);
+    }
     if (rc != 0) {
         redis_on_gap(n);
     }
@@ -233,11 +241,17 @@ void redis_on_handoff(struct node *n, struct group *g)
 {
     const struct move_handoff *last = &group_move_state(g)->last;
     const struct group *peer = node_group(n, last->peer);
+    bool has_gap;
 
-    /* Events would be reordered if the local source has yet to apply an entry before
-     * RELEASE, and would stop silently if the destination has no local replica. */
-    if (last->is_inbound ? peer != NULL && group_rev(peer) + 1 < last->released_rev
-                         : peer == NULL) {
+    if (last->is_inbound) {
+        /* Events would be reordered if the local source has yet to apply an entry
+         * before RELEASE. */
+        has_gap = peer != NULL && group_rev(peer) + 1 < last->released_rev;
+    } else {
+        /* Events would stop silently if the destination has no local replica. */
+        has_gap = peer == NULL;
+    }
+    if (has_gap) {
         redis_on_gap(n);
     }
 }

@@ -14,21 +14,35 @@ enum {
     PART_SMALL_BYTES = 1024, /* A reply up to this size is always kept. */
 };
 
+static const char *error_word(int code)
+{
+    /* Clients do not automatically retry after an error word that they do not know. */
+    if (kv_err_outcome(code) != KV_OUTCOME_NOT_DONE) {
+        return "UNKNOWN";
+    }
+    switch (code) {
+    case KV_ENOLEADER:
+    case KV_ENOTLEADER:
+    case KV_ETIMEOUT:
+        return "CLUSTERDOWN";
+    case KV_EBUSY:
+    case KV_EDAMAGED:
+    case KV_ESESSION:
+        return "TRYAGAIN";
+    case KV_ENOSPACE:
+        return "OOM";
+    case KV_EDENIED:
+        return "NOPERM";
+    case KV_EFENCED:
+        return "FENCED";
+    default:
+        return "ERR";
+    }
+}
+
 void redis_error(struct resp_out out, const struct rpc_reply *reply)
 {
-    int code = reply->error;
-    /* Clients do not automatically retry after an error word that they do not know. */
-    const char *word =
-        kv_err_outcome(code) != KV_OUTCOME_NOT_DONE ? "UNKNOWN"
-        : code == KV_ENOLEADER || code == KV_ENOTLEADER || code == KV_ETIMEOUT
-            ? "CLUSTERDOWN"
-        : code == KV_EBUSY || code == KV_EDAMAGED || code == KV_ESESSION ? "TRYAGAIN"
-        : code == KV_ENOSPACE                                            ? "OOM"
-        : code == KV_EDENIED                                             ? "NOPERM"
-        : code == KV_EFENCED                                             ? "FENCED"
-                                                                         : "ERR";
-
-    resp_error(out, "%s %.*s", word, (int)reply->error_detail.len,
+    resp_error(out, "%s %.*s", error_word(reply->error), (int)reply->error_detail.len,
                reply->error_detail.len > 0 ? (const char *)reply->error_detail.data
                                            : "");
 }
@@ -60,7 +74,11 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
                              .lock = p->lock,
                              .body = p->body,
                              .answer = p->answer};
-    *(s->head == NULL ? &s->head : &s->tail->next) = p;
+    if (s->head == NULL) {
+        s->head = p;
+    } else {
+        s->tail->next = p;
+    }
     s->tail = p;
     s->parts++;
     return p;
@@ -128,15 +146,20 @@ static void hold(struct redis_part *p, struct kv_bytes answer)
 static bool has_room(struct redis_session *s, bool is_first)
 {
     bool is_tight = false;
-    size_t unread =
-        s->is_closing ? 0 : conn_resp_unread(s->frontend->node, s->conn, &is_tight);
+    size_t unread = 0;
 
+    if (!s->is_closing) {
+        unread = conn_resp_unread(s->frontend->node, s->conn, &is_tight);
+    }
     if (!is_first) {
         unread += s->held_bytes;
         is_tight |= s->frontend->held_bytes > s->frontend->bytes_max;
     }
-    s->is_stalled |= is_tight || unread >= REDIS_UNREAD_BYTES_MAX;
-    return !is_tight && unread < REDIS_UNREAD_BYTES_MAX;
+    if (is_tight || unread >= REDIS_UNREAD_BYTES_MAX) {
+        s->is_stalled = true;
+        return false;
+    }
+    return true;
 }
 
 bool redis_may_reply(struct redis_session *s)
@@ -153,7 +176,9 @@ void redis_gather(struct redis *frontend, struct buf *b, struct kv_bytes bytes)
         conns_stats_get(frontend->node->conns, &conns);
         b->is_starved = frontend->gathered_bytes + conns.output_bytes >
                         2 * frontend->bytes_max + b->len;
-        b->error = b->is_starved ? KV_ENOMEM : 0;
+        if (b->is_starved) {
+            b->error = KV_ENOMEM;
+        }
     }
     buf_append_bytes(b, bytes);
     frontend->gathered_bytes += b->len - before;
@@ -174,11 +199,10 @@ static void joined_answer(struct redis_session *s, const struct redis_part *last
         buf_append_bytes(out.buf, buf_bytes(&s->joined_error));
     } else if (s->joined_error.len > 0 || s->joined_error.error != 0) {
         resp_error(out, "UNKNOWN some keys were deleted, but others may still exist");
+    } else if (s->joined.error != 0 && s->joined.is_starved) {
+        resp_error(out, "TRYAGAIN the node's memory for replies is used up");
     } else if (s->joined.error != 0) {
-        resp_error(out, "%s",
-                   s->joined.is_starved
-                       ? "TRYAGAIN the node's memory for replies is used up"
-                       : "ERR the reply exceeds 16 MiB; request fewer keys");
+        resp_error(out, "ERR the reply exceeds 16 MiB; request fewer keys");
     } else if (last->join == JOIN_SUM) {
         resp_int(out, s->joined_count);
     } else {
@@ -194,6 +218,7 @@ static void join(struct redis_session *s, const struct redis_part *p)
     struct resp_item item = {0};
 
     if (!resp_next(&rest, &item) || item.type == '-') {
+        /* The first error is kept, but UNKNOWN takes precedence over any other. */
         if (s->joined_error.len == 0 ||
             (item.text.len > 0 && item.text.data[0] == 'U')) {
             buf_reset(&s->joined_error);
@@ -259,9 +284,10 @@ void redis_reply_queue(struct redis_session *s, struct kv_bytes answer)
         write_out(s, answer);
         return;
     }
-    p = s->tail->state == PART_DONE && s->tail->join == JOIN_NONE
-            ? s->tail
-            : redis_part_push(s, PART_DONE);
+    p = s->tail;
+    if (p->state != PART_DONE || p->join != JOIN_NONE) {
+        p = redis_part_push(s, PART_DONE);
+    }
     if (p != NULL) {
         hold(p, answer);
     }
@@ -288,7 +314,11 @@ static void replies_distribute(struct redis_part *p, struct kv_bytes answers,
                 redis_finish(s, false);
             }
         }
-        mine.len = is_one ? 0 : own < count ? mine.len - answers.len : mine.len;
+        if (is_one) {
+            mine.len = 0;
+        } else if (own < count) {
+            mine.len -= answers.len;
+        }
         if (p->join == JOIN_NONE && p->answer.len == 0 &&
             (mine.len <= PART_SMALL_BYTES || has_room(s, true)) && p == s->head) {
             write_out(s, mine);
@@ -310,10 +340,12 @@ static void part_end(struct redis_part *p)
         next->state = PART_DONE;
     }
     if (next != NULL) {
-        struct buf empty = next->body;
+        if (next != p) {
+            struct buf empty = next->body;
 
-        next->body = p->body;
-        p->body = next == p ? p->body : empty;
+            next->body = p->body;
+            p->body = empty;
+        }
         next->count = p->count;
         next->head = p->head;
         next->is_write = p->is_write;
@@ -342,8 +374,9 @@ static void part_refuse(struct redis_part *p, uint32_t count, int code,
         p, text.error == 0 ? buf_bytes(&text) : kv_bytes_str("-UNKNOWN no memory\r\n"),
         count, true);
     buf_close(&text);
-    p->session->ignores_input |=
-        p->session->is_closing; /* Stop at the first failure. */
+    if (p->session->is_closing) {
+        p->session->ignores_input = true; /* Stop at the first failure. */
+    }
 }
 
 /* Parses the number that follows the prefix `word` in `text`. */
@@ -369,15 +402,18 @@ static bool part_prepare_retry(struct node *n, struct redis_part *p,
     if (once_end(n, &p->once, reply->error, reply->error_detail) == ONCE_RESEND) {
         return true;
     }
-    if (!p->is_write &&
-        (reply->error == 0
-             ? reply->value.len > PART_SMALL_BYTES && !has_room(s, p == s->head)
-             : reply->error == KV_EBUSY && p != s->head)) {
+    /* A read is repeated later if there is no space for its reply now. */
+    if (!p->is_write && reply->error == 0 && reply->value.len > PART_SMALL_BYTES &&
+        !has_room(s, p == s->head)) {
         return true;
     }
-    if (p->tries++ < PART_TRIES_MAX && (p->head.flags & EVAL_LOOSE) != 0 &&
+    if (!p->is_write && reply->error == KV_EBUSY && p != s->head) {
+        return true;
+    }
+    if (p->tries < PART_TRIES_MAX && (p->head.flags & EVAL_LOOSE) != 0 &&
         reply->error == 0 && number_after(reply->value, "-" EVAL_ELSEWHERE, &number) &&
         number < KV_SLOTS) {
+        p->tries++;
         p->head.slot = (uint16_t)number;
         p->head.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
@@ -406,9 +442,11 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
 
         s->written[group / 64] |= (uint64_t)1 << (group % 64);
     }
-    s->window = reply->value.len > PART_LARGE_BYTES
-                    ? 0
-                    : KV_MIN(s->window + 1, (uint32_t)REDIS_PARTS_MAX);
+    if (reply->value.len > PART_LARGE_BYTES) {
+        s->window = 0;
+    } else {
+        s->window = KV_MIN(s->window + 1, (uint32_t)REDIS_PARTS_MAX);
+    }
     if (part_prepare_retry(n, p, reply)) {
         part_end(p);
         return;
@@ -426,6 +464,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     } else {
         replies_distribute(p, reply->value, count, false);
     }
+    /* The batch may have stopped early. Its remaining commands are sent again. */
     for (uint32_t i = 0; p->count > 0 && i < count; i++) {
         KV_ASSERT(resp_skip(&rest));
     }
@@ -464,6 +503,7 @@ static void part_send(struct redis_part *p)
         part_end(p);
         return;
     }
+    /* The header is rewritten in place, because its flags or slot may have changed. */
     buf_rewind(&p->body, 0);
     eval_head_encode(&p->body, &p->head);
     p->body.len = len;
@@ -528,8 +568,15 @@ void redis_parts_send(struct redis_session *s, bool parked)
         s->open = p->next_open;
         part_send(p);
     }
-    for (uint32_t left = parked ? s->parked : 0;
-         left > 0 && (p = parked_next(s)) != NULL; left--) {
+    if (!parked) {
+        return;
+    }
+    /* The count bounds the loop, because a part that is sent may be parked again. */
+    for (uint32_t left = s->parked; left > 0; left--) {
+        p = parked_next(s);
+        if (p == NULL) {
+            return;
+        }
         s->parked--;
         part_send(p);
     }

@@ -42,10 +42,16 @@ void redis_cursors_free(struct redis *frontend)
 
 static struct redis_cursor **cursor_find(struct redis *frontend, uint64_t cursor)
 {
-    struct redis_cursor **at =
-        frontend->cursors == NULL ? NULL : &frontend->cursors[cursor % REDIS_SCANS_MAX];
+    struct redis_cursor **at;
 
-    return at != NULL && *at != NULL && (*at)->cursor == cursor ? at : NULL;
+    if (frontend->cursors == NULL) {
+        return NULL;
+    }
+    at = &frontend->cursors[cursor % REDIS_SCANS_MAX];
+    if (*at == NULL || (*at)->cursor != cursor) {
+        return NULL;
+    }
+    return at;
 }
 
 /* Returns the entry for a new cursor, or NULL if memory runs out. */
@@ -68,7 +74,9 @@ static struct redis_cursor **cursor_alloc(struct redis *frontend)
         }
     }
     at = &frontend->cursors[frontend->cursor_next++ % REDIS_SCANS_MAX];
-    *at = *at != NULL ? *at : kv_mem_zalloc(sizeof **at);
+    if (*at == NULL) {
+        *at = kv_mem_zalloc(sizeof **at);
+    }
     return *at != NULL ? at : NULL;
 }
 
@@ -79,7 +87,9 @@ static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
 {
     const struct node *n = frontend->node;
 
-    at = at != NULL ? at : cursor_alloc(frontend);
+    if (at == NULL) {
+        at = cursor_alloc(frontend);
+    }
     if (at == NULL) {
         return 0;
     }
@@ -99,16 +109,20 @@ static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
 static void scan_answer(struct redis_call *c, struct redis_cursor **at)
 {
     const struct redis_walk *w = c->s->walk;
-    uint64_t cursor = w->is_complete ? 0 : cursor_save(c->s->frontend, at, w);
+    uint64_t cursor = 0;
     char space[RESP_NUMBER_BYTES];
 
-    if (w->is_complete && at != NULL) {
+    if (!w->is_complete) {
+        cursor = cursor_save(c->s->frontend, at, w);
+    } else if (at != NULL) {
         kv_mem_free(*at);
         *at = NULL;
     }
     resp_list(c->out, RESP_ARRAY, 2);
     resp_bulk(c->out, resp_print_int((int64_t)cursor, space));
-    c->out.buf->error = cursor == 0 && !w->is_complete ? KV_ENOMEM : c->out.buf->error;
+    if (cursor == 0 && !w->is_complete) {
+        c->out.buf->error = KV_ENOMEM;
+    }
     redis_walk_keys_answer(c);
 }
 
@@ -155,11 +169,13 @@ static bool cursor_ask(struct redis_walk *w)
     for (uint32_t i = 0; n->map.level >= LEVEL_API && i < n->map.nodes_count; i++) {
         uint32_t id = n->map.nodes[i].id;
 
-        if (id % CURSOR_NODES == (w->cursor >> CURSOR_NODE_SHIFT) % CURSOR_NODES &&
-            id != n->config.id) {
-            is_asked |=
-                redis_record_send(n, id, CHANNEL_CURSOR_ASK,
-                                  kv_bytes(name, sizeof name), kv_bytes_str(""));
+        if (id % CURSOR_NODES != (w->cursor >> CURSOR_NODE_SHIFT) % CURSOR_NODES ||
+            id == n->config.id) {
+            continue;
+        }
+        if (redis_record_send(n, id, CHANNEL_CURSOR_ASK, kv_bytes(name, sizeof name),
+                              kv_bytes_str(""))) {
+            is_asked = true;
         }
     }
     if (is_asked) {
@@ -176,7 +192,9 @@ static struct redis_walk *asking_remove(struct redis *frontend,
     struct redis_walk *w = *link;
 
     *link = w->next_asking;
-    frontend->asking_end = *link == NULL ? link : frontend->asking_end;
+    if (*link == NULL) {
+        frontend->asking_end = link;
+    }
     return w;
 }
 
@@ -260,14 +278,18 @@ void redis_cmd_scan(struct redis_call *c)
         scan_answer(c, at);
         return;
     }
-    w = eval_scan_options(c->a, 2, c->out, &scan) ? redis_walk_keys_new(c, &scan)
-                                                  : NULL;
+    if (!eval_scan_options(c->a, 2, c->out, &scan)) {
+        return;
+    }
+    w = redis_walk_keys_new(c, &scan);
     if (w == NULL) {
         return;
     }
     w->cursor = (uint64_t)cursor;
     is_marked = w->cursor >> CURSOR_MARK_SHIFT == 1;
-    w->restarts = is_marked ? w->cursor >> CURSOR_INDEX_BITS & CURSOR_RESTARTS_MAX : 0;
+    if (is_marked) {
+        w->restarts = w->cursor >> CURSOR_INDEX_BITS & CURSOR_RESTARTS_MAX;
+    }
     if (cursor == 0) {
         redis_walk_step(w);
     } else if (at != NULL) {

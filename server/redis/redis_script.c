@@ -65,8 +65,11 @@ static void cache_put(struct redis *frontend, struct kv_bytes key, struct kv_byt
     (void)fields_put_bytes(text_at, text);
     s->named.name = kv_bytes(s + 1, key.len);
     s->text = kv_bytes(text_at, text.len);
-    *(frontend->scripts_oldest == NULL ? &frontend->scripts_oldest
-                                       : &frontend->scripts_newest->newer) = s;
+    if (frontend->scripts_oldest == NULL) {
+        frontend->scripts_oldest = s;
+    } else {
+        frontend->scripts_newest->newer = s;
+    }
     frontend->scripts_newest = s;
     frontend->scripts_bytes += text.len;
     name_table_add(&frontend->scripts, &s->named);
@@ -144,7 +147,9 @@ static void text_put_in(struct redis_call *c, struct kv_bytes text)
     if (bytes < REDIS_PART_BYTES_ENOUGH && !c->s->has_fetched && !c->s->is_multi) {
         buf_reset(b);
         resp_command(b, c->all);
-        c->raw = b->error == 0 ? buf_bytes(b) : c->raw;
+        if (b->error == 0) {
+            c->raw = buf_bytes(b);
+        }
     }
 }
 
@@ -228,12 +233,14 @@ static void script_load(struct redis_call *c)
 
 static void script_exists(struct redis_call *c)
 {
-    struct redis_part *p = c->s->has_fetched ? NULL : fetch(c);
+    struct redis_part *p = NULL;
     struct kv_bytes rest = buf_bytes(&c->s->fetched);
     char space[SCRIPT_KEY_BYTES + 1];
 
     if (c->s->has_fetched) {
         resp_list(c->out, RESP_ARRAY, c->a.count - 2);
+    } else {
+        p = fetch(c);
     }
     for (uint32_t i = 2; i < c->a.count; i++) {
         struct kv_bytes words[] = {kv_bytes_str("exists"),

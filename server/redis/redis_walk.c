@@ -66,11 +66,13 @@ static void span_at(struct redis_walk *w, group_id group)
     w->db = 0;
     w->to = w->high;
     for (uint32_t db = 1; db <= WALK_OWN; db++) {
-        struct kv_bytes prefix = db == WALK_OWN ? kv_bytes_str(REDIS_OWN_PREFIX)
-                                                : eval_prefix((uint8_t)db, space);
+        struct kv_bytes prefix = kv_bytes_str(REDIS_OWN_PREFIX);
 
         if (!has_span(w, db, group)) {
             continue;
+        }
+        if (db != WALK_OWN) {
+            prefix = eval_prefix((uint8_t)db, space);
         }
         bound_set(&after, prefix);
         bound_after_prefix(&after);
@@ -166,9 +168,11 @@ static const struct map_group *span_next(struct redis_walk *w)
             redis_walk_next_group(w);
         }
         while (g->id == w->group) {
-            uint32_t databases =
-                w->databases & ~(w->stored_group == g->id ? w->stored_databases : 0);
+            uint32_t databases = w->databases;
 
+            if (w->stored_group == g->id) {
+                databases &= ~w->stored_databases;
+            }
             span_at(w, g->id);
             if (w->kind == WALK_WAIT ||
                 ((databases >> w->db & 1) != 0 && span_is_permitted(w))) {
@@ -219,8 +223,9 @@ void redis_walk_end(struct redis_walk *w, const struct rpc_reply *failed)
         struct rpc_reply reply = *failed;
 
         /* Earlier steps have deleted keys, so "not applied" would be wrong. */
-        reply.error =
-            w->kind == WALK_DELETE && w->counts[0] > 0 ? KV_EUNKNOWN : reply.error;
+        if (w->kind == WALK_DELETE && w->counts[0] > 0) {
+            reply.error = KV_EUNKNOWN;
+        }
         redis_error((struct resp_out){.buf = &s->fetched}, &reply);
         s->walk = NULL;
         redis_walk_free(w);
@@ -324,7 +329,10 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
         }
     }
     w->examined += (uint64_t)item.number;
-    return resp_next(&answer, &item) ? item.text : kv_bytes(NULL, 0);
+    if (!resp_next(&answer, &item)) {
+        return kv_bytes(NULL, 0);
+    }
+    return item.text;
 }
 
 /* Processes the reply to kvd.counts. An older node replies with an error, and its group
@@ -392,7 +400,9 @@ static void step_repeat(struct redis_walk *w)
 {
     const struct node *n = w->frontend->node;
 
-    w->outdated_ms = w->outdated_ms != 0 ? w->outdated_ms : n->now_ms;
+    if (w->outdated_ms == 0) {
+        w->outdated_ms = n->now_ms;
+    }
     if (n->now_ms - w->outdated_ms < n->config.redis_deadline_ms) {
         redis_walk_step(w);
         return;
@@ -416,6 +426,8 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
         return;
     }
     w->counts[0] += reply->deleted_count; /* Also if the step is repeated. */
+    /* A new layout invalidates the position, but an unknown outcome must be
+     * reported. */
     if ((g == NULL || n->map.layout != w->layout) &&
         (reply->error == 0 || kv_err_outcome(reply->error) == KV_OUTCOME_NOT_DONE)) {
         walk_restart(w);
@@ -455,12 +467,15 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
 static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                                    uint32_t databases)
 {
-    struct redis_walk *w = c->n->map_known ? kv_mem_zalloc(sizeof *w) : NULL;
+    struct redis_walk *w;
 
+    if (!c->n->map_known) {
+        resp_error(c->out, "CLUSTERDOWN the cluster has no map yet");
+        return NULL;
+    }
+    w = kv_mem_zalloc(sizeof *w);
     if (w == NULL) {
-        resp_error(c->out, "%s",
-                   c->n->map_known ? "TRYAGAIN no memory for the command"
-                                   : "CLUSTERDOWN the cluster has no map yet");
+        resp_error(c->out, "TRYAGAIN no memory for the command");
         return NULL;
     }
     *w = (struct redis_walk){.frontend = c->s->frontend,
@@ -510,10 +525,11 @@ void redis_walk_keys_answer(struct redis_call *c)
 
     if (w->found.error != 0) {
         buf_reset(c->out.buf);
-        resp_error(c->out, "%s",
-                   w->found.is_starved
-                       ? "TRYAGAIN the node's memory for replies is used up"
-                       : "ERR the matching keys exceed 16 MiB; use SCAN");
+        if (w->found.is_starved) {
+            resp_error(c->out, "TRYAGAIN the node's memory for replies is used up");
+        } else {
+            resp_error(c->out, "ERR the matching keys exceed 16 MiB; use SCAN");
+        }
     } else {
         resp_list(c->out, RESP_ARRAY, w->counts[0]);
         buf_append_bytes(c->out.buf, buf_bytes(&w->found));
@@ -542,12 +558,12 @@ void redis_cmd_keys(struct redis_call *c)
 void redis_cmd_randomkey(struct redis_call *c)
 {
     struct eval_scan scan = {.match = kv_bytes_str("*"), .count = WALK_STEP_KEYS};
-    struct redis_walk *w =
-        c->s->has_fetched ? c->s->walk : redis_walk_keys_new(c, &scan);
+    struct redis_walk *w = c->s->walk;
     struct resp_item item = {0};
     struct kv_bytes rest;
 
     if (!c->s->has_fetched) {
+        w = redis_walk_keys_new(c, &scan);
         if (w != NULL) {
             redis_walk_step(w);
         }
@@ -571,13 +587,15 @@ void redis_cmd_randomkey(struct redis_call *c)
  * add up the replies of all nodes. */
 void redis_cmd_dbsize(struct redis_call *c)
 {
-    struct redis_walk *w =
-        c->s->has_fetched ? c->s->walk : walk_new(c, WALK_COUNT, 1u << c->s->db);
+    struct redis_walk *w;
 
     if (c->s->has_fetched) {
-        resp_int(c->out, (int64_t)w->counts[c->s->db]);
+        resp_int(c->out, (int64_t)c->s->walk->counts[c->s->db]);
         walk_forget(c->s);
-    } else if (w != NULL) {
+        return;
+    }
+    w = walk_new(c, WALK_COUNT, 1u << c->s->db);
+    if (w != NULL) {
         w->only_led = c->s->db == 0;
         redis_walk_step(w);
     }
@@ -629,15 +647,30 @@ void redis_cmd_flush(struct redis_call *c)
     } else if (redis_refuses_late(c->s)) {
         resp_error(c->out, "TRYAGAIN " PAUSE_REFUSAL_TEXT);
     } else {
-        w = walk_new(c, WALK_DELETE,
-                     is_script                        ? 1u << WALK_OWN
-                     : resp_is(c->a.v[0], "flushall") ? (1u << EVAL_DATABASES) - 1
-                                                      : 1u << c->s->db);
+        uint32_t databases = 1u << c->s->db;
+
+        if (is_script) {
+            databases = 1u << WALK_OWN;
+        } else if (resp_is(c->a.v[0], "flushall")) {
+            databases = (1u << EVAL_DATABASES) - 1;
+        }
+        w = walk_new(c, WALK_DELETE, databases);
         if (w != NULL) {
-            w->needs = is_script ? 0 : w->needs;
+            if (is_script) {
+                w->needs = 0; /* The caller has checked the admin permission. */
+            }
             redis_walk_step(w);
         }
     }
+}
+
+/* Reads the last two arguments. Returns false if one is invalid. */
+static bool wait_read(struct resp_args a, int64_t *out_replicas, int64_t *out_ms)
+{
+    if (!resp_parse_int(a.v[a.count - 2], out_replicas)) {
+        return false;
+    }
+    return resp_parse_int(a.v[a.count - 1], out_ms) && *out_ms >= 0;
 }
 
 /* WAIT replicas ms, WAITAOF local replicas ms. The two are equivalent, because a
@@ -647,8 +680,7 @@ void redis_cmd_wait(struct redis_call *c)
     struct redis_walk *w = c->s->walk;
     int64_t replicas, ms;
 
-    if (!resp_parse_int(c->a.v[c->a.count - 2], &replicas) ||
-        !resp_parse_int(c->a.v[c->a.count - 1], &ms) || ms < 0) {
+    if (!wait_read(c->a, &replicas, &ms)) {
         resp_error(c->out, "ERR value is not an integer or out of range");
     } else if (c->s->has_fetched) {
         if (c->a.count == 4) {
@@ -662,9 +694,10 @@ void redis_cmd_wait(struct redis_call *c)
         if (w != NULL) {
             w->wanted = (uint64_t)KV_MAX(replicas, (int64_t)0) + 1;
             w->counts[0] = KV_REPLICAS_MAX;
-            w->end_ms = c->n->now_ms + (uint64_t)(ms == 0 || ms > NODE_DEADLINE_MS_MAX
-                                                      ? NODE_DEADLINE_MS_MAX
-                                                      : ms);
+            if (ms == 0 || ms > NODE_DEADLINE_MS_MAX) {
+                ms = NODE_DEADLINE_MS_MAX;
+            }
+            w->end_ms = c->n->now_ms + (uint64_t)ms;
             redis_walk_step(w);
         }
     }

@@ -25,7 +25,10 @@
  * the group is in the node's map. A retired group's events all precede the cut. */
 static inline bool mark_rule_fits(bool is_followed, uint64_t pos, uint64_t cut)
 {
-    return is_followed ? cut != 0 && pos <= cut : cut == 0;
+    if (!is_followed) {
+        return cut == 0;
+    }
+    return cut != 0 && pos <= cut;
 }
 
 /* May a watch that has taken the cut deliver an event with this revision? */

@@ -55,7 +55,9 @@ bool watches_fail_fast_update(struct watches *ws)
     ws->cut_off_check_ms = n->now_ms + FAIL_FAST_CHECK_MS;
     ws->cut_off_count = 0;
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        ws->cut_off_count += cut_off_is_from(n, n->map.groups[i].id);
+        if (cut_off_is_from(n, n->map.groups[i].id)) {
+            ws->cut_off_count++;
+        }
     }
     return ws->cut_off_count > before;
 }

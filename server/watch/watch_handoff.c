@@ -44,18 +44,20 @@ static bool has_slot(const struct move_handoff *h, uint16_t slot)
  * above `after`. Returns 0, KV_ENOTFOUND or a storage error. */
 static int acquire_before(struct group *g, uint64_t after, struct move_handoff *io)
 {
-    int rc = group_move_state(g)->version_rev > after ? 0 : KV_ENOTFOUND;
+    if (group_move_state(g)->version_rev <= after) {
+        return KV_ENOTFOUND;
+    }
+    do {
+        int rc = group_handoff_before(g, io->move, io);
 
-    while (rc == 0) {
-        rc = group_handoff_before(g, io->move, io);
-        if (rc == 0 && own_rev(io) <= after) {
+        if (rc != 0) {
+            return rc;
+        }
+        if (own_rev(io) <= after) {
             return KV_ENOTFOUND;
         }
-        if (rc == 0 && io->is_inbound) {
-            break;
-        }
-    }
-    return rc;
+    } while (!io->is_inbound);
+    return 0;
 }
 
 /* ---- limits ---- */
@@ -158,9 +160,11 @@ static uint32_t node_with_all_groups(struct node *n)
 
 bool watch_handoff_redirect(struct node *n, struct request *req)
 {
-    uint32_t node =
-        n->map.has_added && !watch_has_layout(&req->rpc) ? node_with_all_groups(n) : 0;
+    uint32_t node = 0;
 
+    if (n->map.has_added && !watch_has_layout(&req->rpc)) {
+        node = node_with_all_groups(n);
+    }
     if (node != 0) {
         router_send_to(n, req, node);
     }
@@ -239,8 +243,10 @@ static bool begin_in_slot(struct node *n, struct request *req, struct watch *w,
             rc = acquire_before(g, part->after, &h);
         } while (rc == 0 && !has_slot(&h, w->slot));
         if (rc == KV_ENOTFOUND) { /* The group has owned the slot since `after`. */
-            return part->after != 0 || part->limit == 0 ||
-                   refuse_moved(req, part->group);
+            if (part->after == 0 && part->limit != 0) {
+                return refuse_moved(req, part->group);
+            }
+            return true;
         }
         if (rc != 0) {
             return refuse_unread(req, part->group, rc);
@@ -249,9 +255,9 @@ static bool begin_in_slot(struct node *n, struct request *req, struct watch *w,
             part->after = h.acquired_rev;
             return true;
         }
-        g = node_replica_on(n, h.peer, n->config.id) != 0 ? node_group(n, h.peer)
-                                                          : NULL;
-        if (g == NULL) {
+        /* The position is before the RELEASE, so it continues in the source. */
+        g = node_group(n, h.peer);
+        if (g == NULL || node_replica_on(n, h.peer, n->config.id) == 0) {
             return refuse_moved(req, h.peer);
         }
         if (!group_can_show(g) || group_version(g) < h.move ||
@@ -275,7 +281,9 @@ static bool begin_in_group(struct node *n, struct request *req, struct watch *w,
     int rc;
 
     while ((rc = acquire_before(g, from, &h)) == 0) {
-        part->after = from != 0 ? from : h.acquired_rev - 1;
+        if (from == 0) {
+            part->after = h.acquired_rev - 1;
+        }
         if (token_rev(pos, h.peer) >= h.released_rev) {
             continue;
         }
@@ -308,8 +316,10 @@ bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
     if (req->rpc.options.pos.len == 0) {
         return true;
     }
-    return w->scope == WATCH_SLOT ? begin_in_slot(n, req, w, part)
-                                  : begin_in_group(n, req, w, part);
+    if (w->scope == WATCH_SLOT) {
+        return begin_in_slot(n, req, w, part);
+    }
+    return begin_in_group(n, req, w, part);
 }
 
 bool watch_handoff_check_order(struct node *n, struct request *req, struct watch *w)

@@ -98,9 +98,13 @@ static bool cut_fits(struct watches *ws, const struct watch_cut *cut,
     for (uint32_t id = 0; id < end; id++) {
         bool is_in_map = at < map->groups_count && map->groups[at].id == id;
 
-        fits = fits && mark_rule_fits(is_in_map && id != NODE_META_GROUP, ws->revs[id],
-                                      ws->cut_revs[id]);
-        at += is_in_map;
+        if (!mark_rule_fits(is_in_map && id != NODE_META_GROUP, ws->revs[id],
+                            ws->cut_revs[id])) {
+            fits = false;
+        }
+        if (is_in_map) {
+            at++;
+        }
         ws->revs[id] = ws->cut_revs[id] = 0;
     }
     return fits;
@@ -123,10 +127,11 @@ bool watch_cut_fits(struct watches *ws, const struct watch_cut *cut,
 {
     struct kv_bytes token = buf_bytes(&cut->token);
 
-    return w->scope == WATCH_ALL
-               ? cut_fits(ws, cut, pos)
-               : token_rev(token, ws->node->map.slots[w->slot]) != 0 &&
-                     slot_cut_fits(token, pos);
+    if (w->scope == WATCH_ALL) {
+        return cut_fits(ws, cut, pos);
+    }
+    return token_rev(token, ws->node->map.slots[w->slot]) != 0 &&
+           slot_cut_fits(token, pos);
 }
 
 /* ---- lists ---- */
@@ -191,7 +196,7 @@ int watch_mark_new(struct watches *ws, struct watch *w, const struct rpc_options
         .needs_later = o->mark_now,
         .begun_count = ws->snapshots.begun_count,
         .interval_ms = o->mark_ms,
-        .due_ms = n->now_ms + (o->mark_now ? 0 : o->mark_ms),
+        .due_ms = o->mark_now ? n->now_ms : n->now_ms + o->mark_ms,
     };
     if (target.len > 0 && !watch_ticket_redeem(ws, m, o->pos, target) &&
         token_check_passes(n, target, 0)) {
@@ -215,8 +220,10 @@ void watch_mark_free(struct watches *ws, struct watch *w)
 
 struct kv_bytes watch_mark_goal(const struct watch *w)
 {
-    return w->marks != NULL && w->marks->cut != NULL ? buf_bytes(&w->marks->cut->token)
-                                                     : kv_bytes(NULL, 0);
+    if (w->marks == NULL || w->marks->cut == NULL) {
+        return kv_bytes(NULL, 0);
+    }
+    return buf_bytes(&w->marks->cut->token);
 }
 
 bool watch_mark_holds(const struct watches *ws, const struct watch *w)
@@ -262,9 +269,10 @@ void watch_mark_advanced(struct watch *w)
 
 static uint64_t overdue_at_ms(const struct watches *ws, const struct watch_marks *m)
 {
-    return m->overdue_ms == 0
-               ? UINT64_MAX
-               : m->overdue_ms + node_timeout_ms(ws->node, 0, MARK_COMMITS * 3 / 2);
+    if (m->overdue_ms == 0) {
+        return UINT64_MAX;
+    }
+    return m->overdue_ms + node_timeout_ms(ws->node, 0, MARK_COMMITS * 3 / 2);
 }
 
 void watch_mark_end_if_overdue(struct watches *ws, struct watch *w)
@@ -361,10 +369,11 @@ static void slot_read_end(struct watches *ws, struct watch_marks *m,
 static void on_slot_read(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct slot_read *read = owner;
-    struct watch_cut *cut = reply->error == 0 && reply->token.len > 0
-                                ? watch_cut_of_token(n, reply->token)
-                                : NULL;
+    struct watch_cut *cut = NULL;
 
+    if (reply->error == 0 && reply->token.len > 0) {
+        cut = watch_cut_of_token(n, reply->token);
+    }
     for (uint32_t i = 0; i < read->count; i++) {
         struct watch *w = idmap_find(&n->watches->table, read->ids[i]);
         struct watch_marks *m =
@@ -437,16 +446,21 @@ enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct
 {
     struct watch_marks *m = w->marks;
 
-    if (b ==
-        NULL) { /* A slow client would not get its mark sooner from another node. */
-        m->overdue_ms = m->cut == NULL && ws->snapshots.is_failing ? m->overdue_ms : 0;
+    if (b == NULL) {
+        /* A slow client would not get its mark sooner from another node. */
+        if (m->cut != NULL || !ws->snapshots.is_failing) {
+            m->overdue_ms = 0;
+        }
         return MARK_STEP_BEHIND;
     }
-    m->is_withheld = m->is_withheld && watch_mark_holds(ws, w);
+    if (m->is_withheld && !watch_mark_holds(ws, w)) {
+        m->is_withheld = false;
+    }
     if (m->cut == NULL && !watch_mark_is_pending(w)) {
         m->overdue_ms = 0;
         return MARK_STEP_DONE;
     }
+    /* The option mark_ms, or the pause after a failed read, delays the mark. */
     if (ws->node->now_ms < m->due_ms) {
         watch_mark_move(ws, m, MARK_LATER);
         ws->snapshots.later_ms = KV_MIN(ws->snapshots.later_ms, m->due_ms);
@@ -467,6 +481,7 @@ enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct
     if (!token_covers(watch_token(ws, w), watch_mark_goal(w))) {
         return MARK_STEP_BEHIND;
     }
+    /* The client needs no mark if it has neither received an event nor asked. */
     if (m->is_owed && !mark_write(ws, w, b)) {
         return MARK_STEP_BEHIND;
     }
@@ -494,8 +509,10 @@ static void on_snapshot(struct node *n, void *owner, const struct rpc_reply *rep
     struct watch_snapshots *s = &ws->snapshots;
 
     s->ended_ms = n->now_ms;
-    s->is_failing = reply->error != 0 || reply->token.len == 0 ||
-                    !relay_pos_set(&s->running->token, reply->token);
+    s->is_failing = reply->error != 0 || reply->token.len == 0;
+    if (!s->is_failing) {
+        s->is_failing = !relay_pos_set(&s->running->token, reply->token);
+    }
     if (s->is_failing) {
         watch_cut_release(&s->running);
         s->phase = SNAPSHOT_IDLE;
@@ -570,7 +587,9 @@ static void snapshot_begin(struct watches *ws)
     for (uint32_t i = 0; i < cut->keys_count; i++) {
         keys[i] = (struct snapshot_keys){cut->keys[i].begin, cut->keys[i].end, false};
     }
-    wait_ms = s->is_failing ? MARK_PROBE_MS : KV_MIN(wait_ms, (uint32_t)MARK_PROBE_MS);
+    if (s->is_failing || wait_ms > MARK_PROBE_MS) {
+        wait_ms = MARK_PROBE_MS;
+    }
     snapshot_token_submit(n, keys, cut->keys_count,
                           n->now_ms + node_timeout_ms(n, wait_ms, MARK_COMMITS),
                           on_snapshot, ws);
@@ -591,8 +610,10 @@ static uint64_t snapshot_due_ms(const struct watches *ws)
     if (s->phase != SNAPSHOT_IDLE || s->lists[MARK_WAITING].head == NULL) {
         return UINT64_MAX;
     }
-    return s->ended_ms +
-           (s->is_failing ? MARK_PAUSE_MS_MAX : KV_MIN(pause_ms, pause_ms_max));
+    if (s->is_failing) {
+        return s->ended_ms + MARK_PAUSE_MS_MAX;
+    }
+    return s->ended_ms + KV_MIN(pause_ms, pause_ms_max);
 }
 
 void watch_marks_tick(struct watches *ws)
@@ -643,7 +664,10 @@ uint64_t watch_marks_deadline_ms(const struct watches *ws)
     if (s->lists[MARK_TO_READ].head != NULL) {
         return ws->node->now_ms;
     }
-    return s->lists[MARK_LATER].head != NULL ? KV_MIN(first, s->later_ms) : first;
+    if (s->lists[MARK_LATER].head != NULL) {
+        first = KV_MIN(first, s->later_ms);
+    }
+    return first;
 }
 
 void watch_marks_close(struct watches *ws)

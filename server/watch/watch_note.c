@@ -36,11 +36,12 @@ size_t watch_note_bytes(const struct watch_note *note)
 
 bool watch_note_has_room(const struct watch_note *note, uint32_t count, size_t bytes)
 {
+    size_t bytes_max =
+        note->table != NULL ? NOTE_COALESCED_BYTES : step_size(WATCH_NOTE_BYTES);
+
     return note->added_count == 0 ||
            (note->added_count + count <= step_size(NOTE_EVENTS) &&
-            watch_note_bytes(note) + bytes <= (note->table != NULL
-                                                   ? NOTE_COALESCED_BYTES
-                                                   : step_size(WATCH_NOTE_BYTES)));
+            watch_note_bytes(note) + bytes <= bytes_max);
 }
 
 static size_t event_bytes(const struct rpc_event *event)
@@ -81,8 +82,9 @@ void watch_note_add(struct watch_note *note, const struct rpc_event *event)
         cell = (cell + 1) % NOTE_CELLS;
     }
     note->held_bytes += event_bytes(event);
-    note->held_bytes -=
-        t->cells[cell] != NULL ? event_bytes(&t->cells[cell]->event) : 0;
+    if (t->cells[cell] != NULL) {
+        note->held_bytes -= event_bytes(&t->cells[cell]->event);
+    }
     t->held[note->held_count] = (struct note_held){*event, cell};
     t->cells[cell] = &t->held[note->held_count++];
 }

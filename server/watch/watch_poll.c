@@ -57,16 +57,19 @@ static struct request *poll_end(struct watches *ws, struct watch_poll *p)
 static void poll_answer(struct watches *ws, struct watch_poll *p)
 {
     const struct watch *w = p->sink.watch;
+    struct rpc_at at = {.node = ws->node->config.id, .level = RPC_STALE};
+    struct kv_bytes pos = kv_bytes(NULL, 0);
     struct buf b;
 
+    if (watch_sink_is_split(&p->sink)) {
+        at.rev = p->sink.skip_count;
+    }
+    if (w != NULL) {
+        pos = watch_token(ws, w);
+    }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
-    rpc_reply_poll(
-        &b,
-        &(struct rpc_at){.node = ws->node->config.id,
-                         .rev = watch_sink_is_split(&p->sink) ? p->sink.skip_count : 0,
-                         .level = RPC_STALE},
-        buf_bytes(&p->sink.notes), w != NULL ? watch_token(ws, w) : kv_bytes(NULL, 0),
-        w == NULL || w->list != WATCH_IDLE);
+    rpc_reply_poll(&b, &at, buf_bytes(&p->sink.notes), pos,
+                   w == NULL || w->list != WATCH_IDLE);
     reply_encoded(poll_end(ws, p), &b);
     buf_close(&b);
 }
@@ -78,19 +81,36 @@ uint32_t watch_polls_max(const struct node *n)
            POLLS_SHARE;
 }
 
+/* Returns a new poll in ws->polls, or NULL if it does not fit or its key is taken. */
+static struct watch_poll *poll_new(struct watches *ws, uint64_t key)
+{
+    uint32_t most = watch_polls_max(ws->node);
+    struct watch_poll *p;
+
+    if (ws->polls.cells == NULL && (most == 0 || idmap_init(&ws->polls, most) != 0)) {
+        return NULL;
+    }
+    if (idmap_find(&ws->polls, key) != NULL) {
+        return NULL;
+    }
+    p = kv_mem_zalloc(sizeof *p);
+    if (p == NULL) {
+        return NULL;
+    }
+    if (idmap_add(&ws->polls, key, p) != 0) {
+        kv_mem_free(p);
+        return NULL;
+    }
+    return p;
+}
+
 void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w)
 {
     struct node *n = ws->node;
     uint64_t key = key_of(&req->asker);
-    uint32_t most = watch_polls_max(n);
-    struct watch_poll *p = NULL;
+    struct watch_poll *p = poll_new(ws, key);
 
-    if (ws->polls.cells != NULL || (most > 0 && idmap_init(&ws->polls, most) == 0)) {
-        p = kv_mem_zalloc(sizeof *p);
-    }
-    if (p == NULL || idmap_find(&ws->polls, key) != NULL ||
-        idmap_add(&ws->polls, key, p) != 0) {
-        kv_mem_free(p);
+    if (p == NULL) {
         watch_remove(ws, w);
         reply_error(req, KV_EBUSY, "node %u serves too many watches for other nodes",
                     n->config.id);

@@ -16,11 +16,12 @@ enum {
 int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
 {
     struct node *n = ws->node;
-    struct watch_relay *r = NULL;
+    struct watch_relay *r;
 
-    if (ws->asks.cells != NULL || idmap_init(&ws->asks, WATCHES_MAX) == 0) {
-        r = kv_mem_zalloc(sizeof *r);
+    if (ws->asks.cells == NULL && idmap_init(&ws->asks, WATCHES_MAX) != 0) {
+        return KV_ENOMEM;
     }
+    r = kv_mem_zalloc(sizeof *r);
     if (r == NULL) {
         return KV_ENOMEM;
     }
@@ -30,8 +31,10 @@ int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
         return KV_ENOMEM;
     }
     r->req = req;
-    r->open_ms = KV_MIN(n->now_ms + RELAY_ANSWER_MS,
-                        req != NULL ? req->deadline_ms : UINT64_MAX);
+    r->open_ms = n->now_ms + RELAY_ANSWER_MS;
+    if (req != NULL) {
+        r->open_ms = KV_MIN(r->open_ms, req->deadline_ms);
+    }
     r->next = ws->relays;
     if (r->next != NULL) {
         r->next->relay->prev = w;
@@ -56,7 +59,9 @@ struct request *watch_relay_free(struct watches *ws, struct watch *w,
 
     relay_feed_leave(ws, w);
     if (req != NULL) {
-        w->end_code = w->end_code != 0 ? w->end_code : KV_ENOLEADER;
+        if (w->end_code == 0) {
+            w->end_code = KV_ENOLEADER;
+        }
         watch_relay_why(w, ws->node, out_error);
     }
     relay_parts_free(ws, w);
@@ -100,12 +105,18 @@ static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
         /* Changes of other keys would move the position past the awaited cut. */
         bool may_move = !watch_mark_waits(ws, w);
 
-        wait = may_move && r->is_reader ? relay_feed_read(ws, w) : WATCH_IDLE;
+        wait = WATCH_IDLE;
+        if (may_move && r->is_reader) {
+            wait = relay_feed_read(ws, w);
+        }
         if (may_move) {
             relay_parts_deliver(ws, w);
         }
-        step = w->marks == NULL || w->end_code != 0 ? MARK_STEP_DONE
-                                                    : watch_mark_step(ws, w, b);
+        if (w->marks == NULL || w->end_code != 0) {
+            step = MARK_STEP_DONE;
+        } else {
+            step = watch_mark_step(ws, w, b);
+        }
     }
     if (r->is_reader) {
         if (step == MARK_STEP_BEHIND) {
@@ -127,7 +138,7 @@ static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
         return b == NULL ? WATCH_BLOCKED : WATCH_IDLE;
     }
     if (relay_feed_is_reached(ws->node, w)) {
-        return WATCH_NEXT_TURN;
+        return WATCH_NEXT_TURN; /* Its next step makes it a reader. */
     }
     wait = relay_parts_poll(ws, w);
     return step == MARK_STEP_BEHIND ? WATCH_BLOCKED : wait;
@@ -150,7 +161,7 @@ enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
         relay_parts_free(ws, w);
     } else if (r->parts == NULL && r->feed != NULL &&
                !relay_feed_source(r->feed)->relay->is_open) {
-        can_step = false;
+        can_step = false; /* Once the feed is open, it may save this relay's polls. */
     } else {
         can_step = relay_parts_update(ws, w);
     }
@@ -161,7 +172,7 @@ enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
         *out_opened = r->req;
         r->req = NULL;
         if (r->filled == NULL) {
-            return WATCH_READY;
+            return WATCH_READY; /* The reply to kv.watch must precede the events. */
         }
     }
     if (w->end_code == 0 &&
@@ -170,8 +181,11 @@ enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
 
         watch_over(ws, w, is_compacted ? KV_ECOMPACTED : KV_ENOLEADER, 0);
     }
-    if (w->end_code != 0 || !can_step) {
-        return w->end_code != 0 ? WATCH_IDLE : WATCH_BLOCKED;
+    if (w->end_code != 0) {
+        return WATCH_IDLE;
+    }
+    if (!can_step) {
+        return WATCH_BLOCKED;
     }
     if (r->is_open && r->filled == NULL) {
         return client_advance(ws, w);
@@ -219,9 +233,10 @@ bool watch_relay_is_behind(const struct watch *w)
 /* Returns the position of the feed with which a reader advances, or an empty one. */
 static struct kv_bytes resting_pos(const struct watch_relay *r)
 {
-    return r->is_reader && !r->is_pending
-               ? buf_bytes(&relay_feed_source(r->feed)->relay->pos)
-               : kv_bytes(NULL, 0);
+    if (!r->is_reader || r->is_pending) {
+        return kv_bytes(NULL, 0);
+    }
+    return buf_bytes(&relay_feed_source(r->feed)->relay->pos);
 }
 
 bool watch_relay_has_moved(const struct watch *w)
@@ -236,14 +251,18 @@ struct kv_bytes watch_relay_pos(struct watches *ws, const struct watch *w)
 {
     struct kv_bytes own = buf_bytes(&w->relay->pos), shared = resting_pos(w->relay);
 
-    return shared.len == 0 ? own
-                           : kv_bytes(ws->token, token_merge(own, shared, ws->token));
+    if (shared.len == 0) {
+        return own;
+    }
+    return kv_bytes(ws->token, token_merge(own, shared, ws->token));
 }
 
 void watch_relay_told(struct watches *ws, struct watch *w)
 {
     struct watch_relay *r = w->relay;
 
-    r->has_moved =
-        resting_pos(r).len > 0 && !relay_pos_merge(ws, &r->pos, resting_pos(r));
+    r->has_moved = false;
+    if (resting_pos(r).len > 0 && !relay_pos_merge(ws, &r->pos, resting_pos(r))) {
+        r->has_moved = true;
+    }
 }

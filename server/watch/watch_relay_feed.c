@@ -79,8 +79,10 @@ struct watch *relay_feed_source(const struct relay_feed *f)
 
 struct kv_bytes relay_feed_floor(const struct node *n, const struct relay_feed *f)
 {
-    return watch_relay_is_current(n, f->source) ? buf_bytes(&f->floor)
-                                                : kv_bytes(NULL, 0);
+    if (!watch_relay_is_current(n, f->source)) {
+        return kv_bytes(NULL, 0);
+    }
+    return buf_bytes(&f->floor);
 }
 
 /* ---- readers ---- */
@@ -91,8 +93,12 @@ static void reader_catch_up(struct watches *ws, struct watch_relay *r)
     struct kv_bytes pos = feed_pos(r->feed);
 
     r->has_moved = r->has_moved || !token_covers(buf_bytes(&r->pos), pos);
-    /* Without memory it keeps its position, and has fallen behind. */
-    r->next_note = relay_pos_merge(ws, &r->pos, pos) ? r->feed->end : 0;
+    if (relay_pos_merge(ws, &r->pos, pos)) {
+        r->next_note = r->feed->end;
+    } else {
+        /* Without memory it keeps its position, and has fallen behind. */
+        r->next_note = 0;
+    }
     r->is_pending = true;
     r->feed->resting_count--;
 }
@@ -128,15 +134,19 @@ static uint64_t note_find(struct watches *ws, const struct relay_feed *f,
     uint64_t number = f->end;
 
     for (uint32_t id = 0; id < feed_end; id++) {
-        behind_count += ws->revs[id] < ws->cut_revs[id];
+        if (ws->revs[id] < ws->cut_revs[id]) {
+            behind_count++;
+        }
     }
     while (behind_count > 0) {
         const struct feed_note *note;
 
         KV_ASSERT(number > f->first);
         note = note_at(f, --number);
-        behind_count -= note->need_begin <= ws->revs[note->group] &&
-                        ws->revs[note->group] < note->need_end;
+        if (note->need_begin <= ws->revs[note->group] &&
+            ws->revs[note->group] < note->need_end) {
+            behind_count--;
+        }
     }
     memset(ws->revs, 0, pos_end * sizeof *ws->revs);
     memset(ws->cut_revs, 0, feed_end * sizeof *ws->cut_revs);
@@ -146,9 +156,12 @@ static uint64_t note_find(struct watches *ws, const struct relay_feed *f,
 bool relay_feed_is_reached(const struct node *n, const struct watch *w)
 {
     const struct watch_relay *r = w->relay;
-    struct kv_bytes floor =
-        r->feed != NULL ? relay_feed_floor(n, r->feed) : kv_bytes(NULL, 0);
+    struct kv_bytes floor;
 
+    if (r->feed == NULL) {
+        return false;
+    }
+    floor = relay_feed_floor(n, r->feed);
     return floor.len > 0 && token_covers(buf_bytes(&r->pos), floor);
 }
 
@@ -223,7 +236,10 @@ static bool notification_write(struct watches *ws, struct watch *w, struct buf *
             break;
         }
         if (note_write(&writer, note)) {
-            next += next == *io_number;
+            /* The reader's next note stays at the first one that was skipped. */
+            if (next == *io_number) {
+                next++;
+            }
         } else if (writer.holds) {
             *io_number = f->end;
             break;
@@ -243,7 +259,10 @@ enum watch_list_id relay_feed_read(struct watches *ws, struct watch *w)
     struct buf *b = NULL;
 
     while (number < r->feed->end) {
-        b = r->split_rev != 0 && b != NULL ? b : watch_out(ws, w);
+        /* The rest of a split revision follows even if the buffer is full. */
+        if (r->split_rev == 0 || b == NULL) {
+            b = watch_out(ws, w);
+        }
         if (b == NULL || !notification_write(ws, w, b, &number)) {
             relay_end_if_split(ws, w);
             return WATCH_BLOCKED;
@@ -281,7 +300,9 @@ static void notes_limit(struct watches *ws, const struct relay_feed *own)
         struct relay_feed *largest = NULL;
 
         for (struct relay_feed *f = ws->feeds; f != NULL; f = f->next) {
-            if (f->end - f->first > (f == own ? 1u : 0u) &&
+            uint64_t kept_count = f == own ? 1 : 0;
+
+            if (f->end - f->first > kept_count &&
                 (largest == NULL || f->notes_bytes > largest->notes_bytes)) {
                 largest = f;
             }
@@ -397,7 +418,10 @@ bool relay_feed_append(struct watches *ws, struct relay_feed *f,
         buf_rewind(pos, pos->len);
         return false;
     }
-    note = ring_reserve(f) ? note_new(from->events) : NULL;
+    if (!ring_reserve(f)) {
+        return false;
+    }
+    note = note_new(from->events);
     if (note == NULL) {
         return false;
     }
@@ -433,7 +457,9 @@ static void pos_prune(struct watches *ws, struct relay_feed *f)
     bool is_set;
 
     for (uint32_t id = 0; id < end; id++) {
-        ws->revs[id] = map_group_is_retired(&n->map, id) ? 0 : ws->revs[id];
+        if (map_group_is_retired(&n->map, id)) {
+            ws->revs[id] = 0;
+        }
     }
     is_set =
         relay_pos_set(&f->source->relay->pos,
@@ -466,10 +492,11 @@ struct kv_bytes relay_feed_wanted(const struct node *n, const struct relay_feed 
                                   uint64_t *out_since_ms)
 {
     *out_since_ms = f->wanted_ms;
-    return n->now_ms < f->wanted_ms + FEED_WANT_MS &&
-                   !token_covers(feed_pos(f), buf_bytes(&f->wanted))
-               ? buf_bytes(&f->wanted)
-               : kv_bytes(NULL, 0);
+    if (n->now_ms >= f->wanted_ms + FEED_WANT_MS ||
+        token_covers(feed_pos(f), buf_bytes(&f->wanted))) {
+        return kv_bytes(NULL, 0);
+    }
+    return buf_bytes(&f->wanted);
 }
 
 void relay_feed_want(struct watches *ws, struct relay_feed *f, struct kv_bytes pos)
@@ -663,7 +690,10 @@ static struct relay_feed *feed_get(struct watches *ws, const struct watch *w)
         feeds_merge(ws, w);
         f = feed_find(ws, w, &count);
     }
-    return f != NULL ? f : feed_new(ws, w, &w->node);
+    if (f == NULL) {
+        f = feed_new(ws, w, &w->node);
+    }
+    return f;
 }
 
 void relay_feed_follow(struct watches *ws, struct watch *w)

@@ -166,11 +166,20 @@ static void part_fail(struct watches *ws, struct relay_part *p, int code,
     bool is_compacted = code == KV_ECOMPACTED || code == KV_EOVERFLOW;
 
     part_reset(ws, p);
-    p->compacted = is_compacted ? p->compacted + 1 : 0;
+    if (is_compacted) {
+        p->compacted++;
+    } else {
+        p->compacted = 0;
+    }
     p->failures++;
     p->replica++;
-    p->due_ms = n->now_ms + (p->replica % count == 0 ? RELAY_RETRY_MS : 0);
-    p->stuck_ms = p->stuck_ms != 0 ? p->stuck_ms : n->now_ms;
+    p->due_ms = n->now_ms;
+    if (p->replica % count == 0) {
+        p->due_ms += RELAY_RETRY_MS;
+    }
+    if (p->stuck_ms == 0) {
+        p->stuck_ms = n->now_ms;
+    }
     if (w->end_code != 0) {
         return;
     }
@@ -224,6 +233,7 @@ static void part_on_reply(struct node *n, void *owner, const struct rpc_reply *r
     } else if (p->skip_count != 0 && (notes.len == 0 || reply->pos.len == 0)) {
         part_fail(ws, p, KV_EBUSY, kv_bytes_str("a replica stopped within a revision"));
     } else if (p->skip_count != 0) {
+        /* The next poll appends the rest of the split revision to this answer. */
         p->state = RELAY_IDLE;
         p->due_ms = 0;
     }
@@ -253,7 +263,9 @@ void watches_on_peer_lost(struct node *n, uint32_t node)
     uint32_t cursor = 0;
 
     while (ws->relays != NULL && (p = idmap_next(&ws->asks, &cursor)) != NULL) {
-        p->due_ms = p->node == node ? n->now_ms : p->due_ms;
+        if (p->node == node) {
+            p->due_ms = n->now_ms;
+        }
     }
 }
 
@@ -292,9 +304,16 @@ static void poll_make(const struct relay_part *p, struct rpc_request *out)
     o->wait_ms = p->is_behind || p->is_hurried ? 0 : POLL_WAIT_MS;
     o->deadline_ms = POLL_WAIT_MS + RELAY_ANSWER_MS;
     o->has = RPC_OPT(prev) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(pos) |
-             RPC_OPT(wait_ms) | RPC_OPT(deadline_ms) |
-             (o->leased ? RPC_OPT(leased) : 0) | (w->only != 0 ? RPC_OPT(only) : 0) |
-             (w->scope == WATCH_SLOT ? 0 : RPC_OPT(group) | RPC_OPT(layout));
+             RPC_OPT(wait_ms) | RPC_OPT(deadline_ms);
+    if (o->leased) {
+        o->has |= RPC_OPT(leased);
+    }
+    if (w->only != 0) {
+        o->has |= RPC_OPT(only);
+    }
+    if (w->scope != WATCH_SLOT) {
+        o->has |= RPC_OPT(group) | RPC_OPT(layout);
+    }
 }
 
 /* Identifies the cut across which a replica must omit nothing; 0 if there is none. */
@@ -302,7 +321,10 @@ static uint64_t cut_id(const struct watch *w)
 {
     struct kv_bytes goal = watch_mark_goal(w);
 
-    return w->coalesces && goal.len > 0 ? kv_hash64(goal.data, goal.len) | 1 : 0;
+    if (!w->coalesces || goal.len == 0) {
+        return 0;
+    }
+    return kv_hash64(goal.data, goal.len) | 1;
 }
 
 /* Lets the replica omit changes, unless the cut does not fit into the position. */
@@ -325,21 +347,28 @@ static void part_ask(struct watches *ws, struct relay_part *p)
     uint8_t room[KV_TOKEN_BYTES_MAX];
 
     p->is_hurried = p->may_hurry;
+    /* A partial answer may have omitted changes for another mark. */
     if (p->asked_cut != cut_id(p->watch)) {
         part_reset(ws, p);
         p->asked_cut = cut_id(p->watch);
     }
     poll_make(p, &q);
     q.options.skip = p->skip_count;
-    q.options.has |=
-        n->map.level >= LEVEL_COALESCE && q.options.pos.len > 0 ? RPC_OPT(skip) : 0;
+    if (n->map.level >= LEVEL_COALESCE && q.options.pos.len > 0) {
+        q.options.has |= RPC_OPT(skip);
+    }
     if (p->watch->coalesces && q.options.pos.len > 0) {
         poll_coalesce(p->watch, &q.options, room);
     }
     p->node = part_node(n, p);
-    p->ask = ws->asks.count == ws->asks.max ? 0
-             : p->node == n->config.id      ? RELAY_LOCAL_ASK | ++ws->last_id
-                                            : poll_send(n, p->node, &q);
+    if (ws->asks.count == ws->asks.max) {
+        p->ask = 0;
+    } else if (p->node == n->config.id) {
+        ws->last_id++;
+        p->ask = RELAY_LOCAL_ASK | ws->last_id;
+    } else {
+        p->ask = poll_send(n, p->node, &q);
+    }
     if (p->ask == 0 || idmap_add(&ws->asks, p->ask, p) != 0) {
         part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica cannot be reached"));
         return;
@@ -372,10 +401,13 @@ static bool parts_are_current(const struct node *n, const struct watch *w)
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
         group_id id = n->map.groups[i].id;
 
-        if (relay_covers(n, w, id) &&
-            (count == r->parts_count || r->parts[count++].group != id)) {
+        if (!relay_covers(n, w, id)) {
+            continue;
+        }
+        if (count == r->parts_count || r->parts[count].group != id) {
             return false;
         }
+        count++;
     }
     return count == r->parts_count && w->layout == n->map.layout;
 }
@@ -394,7 +426,9 @@ void relay_parts_free(struct watches *ws, struct watch *w)
     }
     ws->stats.bytes -= r->parts_count * sizeof *r->parts;
     w->bytes -= r->parts_count * sizeof *r->parts;
-    ws->catch_up_count -= relay_is_catch_up(w) ? r->parts_count : 0;
+    if (relay_is_catch_up(w)) {
+        ws->catch_up_count -= r->parts_count;
+    }
     kv_mem_free(r->parts);
     r->parts = NULL;
     r->parts_count = 0;
@@ -433,7 +467,9 @@ static void parts_make(struct watches *ws, struct watch *w)
     }
     ws->stats.bytes += r->parts_count * sizeof *r->parts;
     w->bytes += r->parts_count * sizeof *r->parts;
-    ws->catch_up_count += relay_is_catch_up(w) ? r->parts_count : 0;
+    if (relay_is_catch_up(w)) {
+        ws->catch_up_count += r->parts_count;
+    }
 }
 
 /* ---- events ---- */
@@ -481,7 +517,9 @@ static bool note_write(struct watches *ws, struct watch *w, struct relay_note no
         }
     }
     if (is_whole || !writer.holds) {
-        is_whole = relay_writer_advance(&writer, note.group, note.rev) && is_whole;
+        if (!relay_writer_advance(&writer, note.group, note.rev)) {
+            is_whole = false;
+        }
     }
     if (!relay_writer_end(&writer)) {
         return false;
@@ -511,6 +549,23 @@ static void part_back_off(const struct node *n, struct relay_part *p)
         KV_MIN(p->backoff_ms + RELAY_RETRY_MS, (uint32_t)RELAY_BACKOFF_MS_MAX);
 }
 
+/* Decodes and removes the first notification of `*io_rest`. Returns false if it is
+ * malformed or has no event. */
+static bool notification_take(struct node *n, struct scan *scan,
+                              struct kv_bytes *io_rest, struct rpc_events *out)
+{
+    struct kv_bytes one = *io_rest;
+
+    if (scan_feed(scan, io_rest->data, io_rest->len, &one.len) != 0) {
+        return false;
+    }
+    if (rpc_events_decode(&n->decoder, one, out) != 0) {
+        return false;
+    }
+    *io_rest = kv_bytes(io_rest->data + one.len, io_rest->len - one.len);
+    return out->events.count > 0;
+}
+
 /* Passes on as much of a part's answer as fits into `b`, which may be NULL. */
 static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
 {
@@ -527,23 +582,27 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
 
     scan_init(&scan, &scan_limits_response);
     while (is_written && rest.len > 0) {
-        struct kv_bytes one = rest;
         struct rpc_events events;
         struct rpc_event first;
 
-        is_written =
-            scan_feed(&scan, rest.data, rest.len, &one.len) == 0 &&
-            rpc_events_decode(&n->decoder, one, &events) == 0 &&
-            events.events.count > 0 &&
-            note_write(ws, w, note_of(n, p, &events, events.pos), b, &is_withheld);
+        is_written = notification_take(n, &scan, &rest, &events);
+        if (is_written) {
+            is_written =
+                note_write(ws, w, note_of(n, p, &events, events.pos), b, &is_withheld);
+        }
         if (is_written) {
             rpc_event_get(&events, 0, &first);
-            code = first.type == RPC_EVENT_END ? rpc_error_read(first.value, &text) : 0;
-            rest = kv_bytes(rest.data + one.len, rest.len - one.len);
+            code = 0;
+            if (first.type == RPC_EVENT_END) {
+                code = rpc_error_read(first.value, &text);
+            }
         }
     }
-    is_written = is_written &&
-                 note_write(ws, w, note_of(n, p, NULL, answer_pos(p)), b, &is_withheld);
+    /* The answer's own position counts only after all of its events. */
+    if (is_written) {
+        is_written =
+            note_write(ws, w, note_of(n, p, NULL, answer_pos(p)), b, &is_withheld);
+    }
     relay_end_if_split(ws, w);
     ws->looked_bytes += p->answer.len;
     has_advanced = token_rev(buf_bytes(&r->pos), p->group) != before;
@@ -560,6 +619,7 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
     }
     part_reset(ws, p);
     if (!is_written) {
+        /* The dropped events are fetched again. */
         p->is_behind = true;
         p->backoff_ms = is_withheld ? 0 : RELAY_RETRY_MS;
     } else if ((p->is_behind || p->is_hurried) && !has_advanced &&
@@ -624,18 +684,27 @@ bool relay_parts_lag(const struct watch_relay *r)
 
 /* ---- polling ---- */
 
+static bool replica_is_stalled(const struct node *n, const struct relay_part *p)
+{
+    const struct group *g = node_group(n, p->group);
+
+    if (p->node != n->config.id) {
+        return peers_is_stuck(n, p->node) || peers_is_slow(n, p->node);
+    }
+    return g != NULL && group_age_ms(g) > node_timeout_ms(n, RELAY_STALLED_MS, 4);
+}
+
 /* A replica with a hung disk or a slow link still answers polls, but shows changes
  * late. Returns true if the part has left such a replica for the leader. */
 static bool part_leave_stalled(struct watches *ws, struct relay_part *p)
 {
     const struct node *n = ws->node;
-    const struct group *g = node_group(n, p->group);
-    bool is_stalled =
-        p->node != n->config.id
-            ? peers_is_stuck(n, p->node) || peers_is_slow(n, p->node)
-            : g != NULL && group_age_ms(g) > node_timeout_ms(n, RELAY_STALLED_MS, 4);
-    uint32_t leader = is_stalled ? leader_cache_find(n, p->group) : 0;
+    uint32_t leader;
 
+    if (!replica_is_stalled(n, p)) {
+        return false;
+    }
+    leader = leader_cache_find(n, p->group);
     if (leader == 0 || leader == p->node || p->failures > 0 ||
         map_group_find(&n->map, (uint16_t)p->group) == NULL ||
         (leader != n->config.id && !peers_is_responsive(n, leader)) ||
@@ -672,16 +741,21 @@ static bool parts_compare(struct watches *ws, struct watch *w)
     const struct node *n = ws->node;
     struct watch_relay *r = w->relay;
     uint64_t since_ms = 0;
-    struct kv_bytes goal = r->filled != NULL
-                               ? relay_feed_wanted(n, r->filled, &since_ms)
-                               : watch_mark_goal(w);
-    uint32_t pos_end, goal_end;
+    struct kv_bytes goal;
+    uint32_t pos_end = 0, goal_end;
 
+    if (r->filled != NULL) {
+        goal = relay_feed_wanted(n, r->filled, &since_ms);
+    } else {
+        goal = watch_mark_goal(w);
+    }
     if (goal.len == 0 && r->feed != NULL) {
         goal = relay_feed_floor(n, r->feed);
     }
     goal_end = token_raise(goal, ws->cut_revs);
-    pos_end = goal_end > 0 ? token_raise(buf_bytes(&r->pos), ws->revs) : 0;
+    if (goal_end > 0) {
+        pos_end = token_raise(buf_bytes(&r->pos), ws->revs);
+    }
     for (struct relay_part *p = r->parts; p < r->parts + r->parts_count; p++) {
         uint64_t rev = ws->cut_revs[p->group];
         const struct group *g = node_group(n, p->group);
@@ -709,7 +783,9 @@ enum watch_list_id relay_parts_poll(struct watches *ws, struct watch *w)
 
         if (is_closed || (needs_only_goal && !p->lacks_goal)) {
             p->stuck_ms = p->failures = 0;
-            wait = is_closed ? WATCH_BLOCKED : wait;
+            if (is_closed) {
+                wait = WATCH_BLOCKED;
+            }
             continue;
         }
         if (p->state == RELAY_ASKED && p->may_hurry && !p->is_hurried &&

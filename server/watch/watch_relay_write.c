@@ -66,8 +66,9 @@ bool relay_writer_add(struct relay_writer *writer, group_id group,
     if (own.ttl_ms != 0 && !own.leased) {
         own.ttl_ms -= KV_MIN(age_ms, own.ttl_ms - 1);
     }
-    own.ttl_ms =
-        w->wants_long_ttl ? own.ttl_ms : KV_MIN(own.ttl_ms, (uint64_t)UINT32_MAX);
+    if (!w->wants_long_ttl) {
+        own.ttl_ms = KV_MIN(own.ttl_ms, (uint64_t)UINT32_MAX);
+    }
     own.leased = own.leased && w->wants_leased;
     watch_note_add(&writer->note, &own);
     writer->split_rev = event->rev;
@@ -85,7 +86,9 @@ bool relay_writer_advance(struct relay_writer *writer, group_id group, uint64_t 
     *pos = mark_rule_advance(*pos, rev, cut);
     writer->is_at_cut = writer->watch->scope == WATCH_SLOT && cut != 0 && *pos >= cut;
     writer->groups_end = KV_MAX(writer->groups_end, group + 1);
-    writer->split_rev = writer->split_rev > *pos ? writer->split_rev : 0;
+    if (writer->split_rev <= *pos) {
+        writer->split_rev = 0;
+    }
     return *pos >= rev;
 }
 

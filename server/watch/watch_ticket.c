@@ -81,8 +81,12 @@ static struct watch_marks *ticket_new(struct watches *ws, const struct watch_mar
     size_t own_bytes =
         sizeof(struct watch_ticket) + m->keys->begin.len + m->keys->end.len;
     size_t bytes = own_bytes + sizeof(struct watch_cut) + m->watch->relay->pos.len;
-    struct watch_ticket *t = room_make(ws, bytes) ? kv_mem_zalloc(own_bytes) : NULL;
+    struct watch_ticket *t;
 
+    if (!room_make(ws, bytes)) {
+        return NULL;
+    }
+    t = kv_mem_zalloc(own_bytes);
     if (t == NULL || idmap_add(&ws->tickets, id_of(m), t) != 0) {
         kv_mem_free(t);
         return NULL;
@@ -99,9 +103,11 @@ void watch_ticket_keep(struct watches *ws, struct watch_marks *ticket,
                        const struct watch_cut *cut)
 {
     struct watch_ticket *t = (struct watch_ticket *)ticket;
-    struct watch_cut *copy =
-        cut != NULL ? watch_cut_of_token(ws->node, buf_bytes(&cut->token)) : NULL;
+    struct watch_cut *copy = NULL;
 
+    if (cut != NULL) {
+        copy = watch_cut_of_token(ws->node, buf_bytes(&cut->token));
+    }
     if (copy != NULL) {
         copy->last_group = cut->last_group;
     }
@@ -137,7 +143,9 @@ bool watch_ticket_redeem(struct watches *ws, struct watch_marks *m, struct kv_by
     } else if (t->cut != NULL && watch_cut_fits(ws, t->cut, m->watch, pos)) {
         m->cut = t->cut;
         m->cut->refs++;
-        m->overdue_ms = ((struct watch_ticket *)t)->has_new_cut ? 0 : m->overdue_ms;
+        if (((struct watch_ticket *)t)->has_new_cut) {
+            m->overdue_ms = 0;
+        }
     } else {
         watch_cut_release(&t->cut);
     }
@@ -172,10 +180,16 @@ struct kv_bytes watch_ticket_issue(struct watches *ws, struct watch *w,
         watch_ticket_drop(ws, m);
         return watch_mark_goal(w);
     }
-    m->serial = m->serial != 0 ? m->serial : n->env->ops->random(n->env) >> 9 | 1;
-    m->overdue_ms = m->overdue_ms != 0 ? m->overdue_ms : n->now_ms + MARK_OVERDUE_MS;
+    if (m->serial == 0) {
+        m->serial = n->env->ops->random(n->env) >> 9 | 1;
+    }
+    if (m->overdue_ms == 0) {
+        m->overdue_ms = n->now_ms + MARK_OVERDUE_MS;
+    }
     t = watch_ticket_find(ws, id_of(m));
-    t = t != NULL ? t : ticket_new(ws, m);
+    if (t == NULL) {
+        t = ticket_new(ws, m);
+    }
     if (t != NULL) {
         ticket_update(ws, t, m);
     }

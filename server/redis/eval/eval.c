@@ -154,7 +154,9 @@ void *eval_alloc(struct eval *r, size_t bytes)
 {
     void *p = arena_alloc(&r->arena, bytes);
 
-    r->error = p == NULL ? KV_ENOMEM : r->error;
+    if (p == NULL) {
+        r->error = KV_ENOMEM;
+    }
     return p;
 }
 
@@ -182,9 +184,13 @@ static void memory_check(struct eval *r, const struct buf *b)
 
 void eval_score(struct eval *r, struct resp_out out, double score)
 {
-    if (out.buf->error == 0 &&
-        eval_spend(r,
-                   resp_double_is_short(score) ? EVAL_WORK_MEMBER : EVAL_WORK_DIGITS)) {
+    uint64_t work;
+
+    if (out.buf->error != 0) {
+        return;
+    }
+    work = resp_double_is_short(score) ? EVAL_WORK_MEMBER : EVAL_WORK_DIGITS;
+    if (eval_spend(r, work)) {
         resp_double(out, score);
     }
 }
@@ -234,9 +240,10 @@ void eval_call(struct eval *r, struct resp_args a)
 
 static bool command_next(struct eval *r, struct resp_args *out)
 {
-    int rc = resp_split(&r->rest, &r->arena, out);
-
-    r->error = rc == 0 && out->count == 0 ? KV_EPROTO : rc;
+    r->error = resp_split(&r->rest, &r->arena, out);
+    if (r->error == 0 && out->count == 0) {
+        r->error = KV_EPROTO;
+    }
     return r->error == 0;
 }
 
@@ -244,10 +251,13 @@ static bool command_next(struct eval *r, struct resp_args *out)
 static bool watched_key_changed(struct eval *r, struct resp_args a)
 {
     for (uint32_t i = 2; i + 1 < a.count; i += 2) {
-        bool fits = a.v[i].len >= KV_KEY_BYTES_MIN && a.v[i].len <= KV_KEY_BYTES_MAX;
-        const struct eval_key *k = fits ? eval_row(r, ROW_KV, a.v[i]) : NULL;
+        const struct eval_key *k;
         int64_t rev;
 
+        if (a.v[i].len < KV_KEY_BYTES_MIN || a.v[i].len > KV_KEY_BYTES_MAX) {
+            return true;
+        }
+        k = eval_row(r, ROW_KV, a.v[i]);
         if (k == NULL || !resp_parse_int(a.v[i + 1], &rev) ||
             k->row.rev != (uint64_t)rev) {
             return true;
@@ -261,16 +271,20 @@ void eval_cmd_exec(struct eval *r, struct resp_args a)
 {
     struct resp_args next;
     int64_t count;
+    bool is_valid = resp_parse_int(a.v[1], &count) && count >= 0;
 
-    if (!resp_parse_int(a.v[1], &count) || count < 0 || watched_key_changed(r, a)) {
+    if (!is_valid || watched_key_changed(r, a)) {
         resp_nil_array(r->out);
         r->rest.len = 0;
         return;
     }
     resp_list(r->out, RESP_ARRAY, (size_t)count);
-    for (; count > 0 && !eval_has_failed(r) && command_next(r, &next); count--) {
+    for (; count > 0 && !eval_has_failed(r); count--) {
         size_t mark = buf_mark(&r->answers);
 
+        if (!command_next(r, &next)) {
+            break;
+        }
         eval_audit_command_begin(r, next);
         eval_call(r, next);
         if (!eval_has_failed(r) && r->answers.len > mark &&
@@ -369,13 +383,18 @@ static uint32_t rows_max(const struct eval *r)
 static bool effects_fit(struct eval *r)
 {
     uint32_t puts = 0;
+    size_t written_bytes;
 
     for (const struct eval_key *k = r->changed; k != NULL; k = k->next_changed) {
-        puts += k->exists;
+        if (k->exists) {
+            puts++;
+        }
     }
-    return puts < EFFECTS_MAX && r->rows <= rows_max(r) &&
-           effects_encode(r, r->changed) <=
-               EVAL_WRITTEN_BYTES_MAX - BATCH_RECEIPT_BYTES &&
+    if (puts >= EFFECTS_MAX || r->rows > rows_max(r)) {
+        return false;
+    }
+    written_bytes = effects_encode(r, r->changed);
+    return written_bytes <= EVAL_WRITTEN_BYTES_MAX - BATCH_RECEIPT_BYTES &&
            r->effects.error == 0 &&
            r->effects.len <= EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES;
 }
@@ -417,15 +436,21 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
                     ? ", or raise --memory-bytes to 32M"
                     : "");
         }
-        if (r->error != 0 || (r->failure[0] == '\0' && effects_fit(r))) {
+        if (r->error != 0) {
+            return count;
+        }
+        if (r->failure[0] == '\0' && effects_fit(r)) {
             return count;
         }
         memory_check(r, &r->effects);
         if (r->error != 0) {
             return count;
         }
+        /* There is no undo log, so the batch is evaluated again: up to the failed
+         * command, or half of it if its effects were too large. */
         most = r->failure[0] != '\0' ? count : count / 2;
     }
+    /* The first command fails alone. If it has an error already, that one stays. */
     eval_fail(
         r,
         "ERR a command, MULTI or script may change at most %u keys, write at most "
@@ -474,7 +499,10 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
                                     .answers = buf_bytes(&r->answers),
                                     .audit = buf_bytes(&r->audit.report),
                                     .work = r->work};
-        return r->error != 0 ? r->error : r->answers.error;
+        if (r->error != 0) {
+            return r->error;
+        }
+        return r->answers.error;
     }
     r->work = 0;
     prng_init(&r->prng, w->seed);
@@ -487,6 +515,7 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
         } else {
             count = evaluate(r, head, body);
         }
+        /* The effects so far are encoded; only the receipt's row is added. */
         end = r->changed_end;
         eval_receipt_keep(r, count);
         (void)effects_encode(r, *end);
@@ -499,9 +528,13 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
                                 .published = buf_bytes(&r->published),
                                 .audit = buf_bytes(&r->audit.report),
                                 .work = r->work};
-    return r->error != 0                                         ? r->error
-           : r->answers.error != 0 || r->audit.report.error != 0 ? KV_ENOMEM
-                                                                 : r->effects.error;
+    if (r->error != 0) {
+        return r->error;
+    }
+    if (r->answers.error != 0 || r->audit.report.error != 0) {
+        return KV_ENOMEM;
+    }
+    return r->effects.error;
 }
 
 /* ---- bodies ---- */
@@ -538,14 +571,18 @@ void eval_keys_each(struct kv_bytes body, struct arena *arena,
     }
     prefix = eval_prefix(head.db, (char *)space).len;
     body = commands_of(body);
-    for (uint32_t n = 0;
-         n < BATCH_COMMANDS_MAX && resp_split(&body, arena, &a) == 0 && a.count > 0;
-         n++) {
-        const struct eval_command *c = eval_command_find(a.v[0]);
-        struct eval_keys keys = c != NULL && eval_arity_fits(c, a)
-                                    ? eval_command_keys(c, a)
-                                    : (struct eval_keys){0};
+    for (uint32_t n = 0; n < BATCH_COMMANDS_MAX; n++) {
+        const struct eval_command *c;
+        struct eval_keys keys;
 
+        if (resp_split(&body, arena, &a) != 0 || a.count == 0) {
+            return;
+        }
+        c = eval_command_find(a.v[0]);
+        if (c == NULL || !eval_arity_fits(c, a)) {
+            continue;
+        }
+        keys = eval_command_keys(c, a);
         for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
             if (prefix + a.v[i].len > 0 && prefix + a.v[i].len <= sizeof space) {
                 (void)fields_put_bytes(space + prefix, a.v[i]);

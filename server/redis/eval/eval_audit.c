@@ -31,7 +31,9 @@ uint32_t eval_audit_read_header(struct kv_bytes *io)
     struct fields f = fields_of(*io);
     uint32_t lost = fields_u32(&f);
 
-    *io = f.bad ? *io : kv_bytes(f.at, f.left);
+    if (!f.bad) {
+        *io = kv_bytes(f.at, f.left);
+    }
     return lost;
 }
 
@@ -144,12 +146,18 @@ void eval_audit_walk(struct eval *r, const struct eval_command *c)
 
 void eval_audit_command_begin(struct eval *r, struct resp_args a)
 {
-    const struct eval_command *c = r->world->has_user ? eval_command_unwrap(&a) : NULL;
+    const struct eval_command *c = NULL;
     uint8_t key[KV_KEY_BYTES_MAX];
     struct eval_keys keys;
     size_t prefix;
 
-    r->audit.command = c == NULL || (c->flags & CMD_OURS) != 0 ? NULL : c->name;
+    if (r->world->has_user) {
+        c = eval_command_unwrap(&a);
+    }
+    r->audit.command = NULL;
+    if (c != NULL && (c->flags & CMD_OURS) == 0) {
+        r->audit.command = c->name;
+    }
     r->audit.is_applied = false;
     if (c == NULL || !is_recording(r)) {
         return;
@@ -195,8 +203,10 @@ static bool outcomes_set(struct eval *r, enum eval_audit_outcome outcome,
 
 void eval_audit_denied(struct eval *r, struct kv_bytes key)
 {
-    if (r->audit.command != NULL && !eval_has_failed(r) &&
-        !outcomes_set(r, EVAL_AUDIT_DENIED, &key)) {
+    if (r->audit.command == NULL || eval_has_failed(r)) {
+        return;
+    }
+    if (!outcomes_set(r, EVAL_AUDIT_DENIED, &key)) {
         record_append(
             r, (struct eval_audit_record){.outcome = EVAL_AUDIT_DENIED_KEY,
                                           .command = kv_bytes_str(r->audit.command),

@@ -199,12 +199,16 @@ bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
 static struct eval_key *filter_find(struct eval *r, const struct eval_key *k,
                                     struct filter *out)
 {
-    struct eval_key *owner = k->object == NULL && filter_decode(k->row.value, out)
-                                 ? owner_find(r, k->named.name, out)
-                                 : NULL;
+    struct eval_key *owner;
 
-    return owner != NULL && kv_bytes_equal(owner->row.value, k->named.name) ? owner
-                                                                            : NULL;
+    if (k->object != NULL || !filter_decode(k->row.value, out)) {
+        return NULL;
+    }
+    owner = owner_find(r, k->named.name, out);
+    if (owner == NULL || !kv_bytes_equal(owner->row.value, k->named.name)) {
+        return NULL;
+    }
+    return owner;
 }
 
 static bool filter_read(struct eval *r, const struct eval_key *k, struct filter *out)
@@ -285,9 +289,10 @@ static bool layer_has(struct eval *r, const struct filter *f, uint32_t layer,
     uint8_t *space = NULL;
     bool has = true;
 
-    row = eval_spend(r, 5 * EVAL_WORK_MEMBER + item.len / 8)
-              ? eval_row(r, ROW_BLOOM, bits_key(f->owner_key, layer, number, key))
-              : NULL;
+    if (!eval_spend(r, 5 * EVAL_WORK_MEMBER + item.len / 8)) {
+        return false;
+    }
+    row = eval_row(r, ROW_BLOOM, bits_key(f->owner_key, layer, number, key));
     if (row != NULL && sets) {
         space = eval_key_resize(r, row, BLOOM_ROW_BYTES);
     }
@@ -325,11 +330,12 @@ static void filter_add(struct eval *r, struct eval_key *k, struct filter *f,
         return;
     }
     if (last->items == last->capacity) {
-        if (f->expansion == 0 || f->count == BLOOM_LAYERS_MAX) {
-            eval_refuse(
-                r, f->expansion == 0
-                       ? "ERR non scaling filter is full"
-                       : "ERR the filter is full: it has the maximum of 32 layers");
+        if (f->expansion == 0) {
+            eval_refuse(r, "ERR non scaling filter is full");
+            return;
+        }
+        if (f->count == BLOOM_LAYERS_MAX) {
+            eval_refuse(r, "ERR the filter is full: it has the maximum of 32 layers");
             return;
         }
         layer_add(f, KV_MAX(last->capacity * f->expansion, (uint64_t)1));
@@ -357,17 +363,25 @@ static const char *reserve_read(struct resp_args a, struct filter *f, int64_t *c
     for (uint32_t i = 4; i < a.count; i++) {
         if (resp_is(a.v[i], "nonscaling")) {
             scales = false;
-        } else if (!resp_is(a.v[i], "expansion") || ++i == a.count) {
+            continue;
+        }
+        if (!resp_is(a.v[i], "expansion") || i + 1 == a.count) {
             return EVAL_SYNTAX_ERROR;
-        } else if (!resp_parse_int(a.v[i], &expansion) || expansion < 1 ||
-                   expansion > BLOOM_EXPANSION_MAX) {
+        }
+        i++;
+        if (!resp_parse_int(a.v[i], &expansion) || expansion < 1 ||
+            expansion > BLOOM_EXPANSION_MAX) {
             return "ERR the expansion must be from 1 to 32768";
         }
     }
-    f->expansion = !scales         ? 0
-                   : expansion > 0 ? (uint32_t)expansion
-                                   : BLOOM_EXPANSION_DEFAULT;
-    return !scales && expansion > 0 ? "ERR Nonscaling filters cannot expand" : NULL;
+    if (!scales && expansion > 0) {
+        return "ERR Nonscaling filters cannot expand";
+    }
+    if (scales && expansion == 0) {
+        expansion = BLOOM_EXPANSION_DEFAULT;
+    }
+    f->expansion = (uint32_t)expansion;
+    return NULL;
 }
 
 void eval_cmd_bf_reserve(struct eval *r, struct resp_args a)
@@ -375,20 +389,27 @@ void eval_cmd_bf_reserve(struct eval *r, struct resp_args a)
     struct filter f = {0};
     int64_t capacity = 0;
     const char *error = reserve_read(a, &f, &capacity);
-    struct eval_key *k = error == NULL ? eval_key_of(r, a.v[1], OBJECT_BLOOM) : NULL;
+    struct eval_key *k;
 
-    if (error != NULL || (k != NULL && k->exists)) {
-        eval_refuse(r, error != NULL ? error : "ERR item exists");
-    } else if (k != NULL) {
-        layer_add(&f, (uint64_t)capacity);
-        if (f.layers[0].capacity < (uint64_t)capacity) {
-            resp_error(r->out,
-                       "ERR at this error rate the capacity must be at most %llu",
-                       (unsigned long long)f.layers[0].capacity);
-        } else if (filter_make(r, k, &f)) {
-            eval_event(r, k, "bf.reserve");
-            resp_simple(r->out, "OK");
-        }
+    if (error != NULL) {
+        eval_refuse(r, error);
+        return;
+    }
+    k = eval_key_of(r, a.v[1], OBJECT_BLOOM);
+    if (k == NULL) {
+        return;
+    }
+    if (k->exists) {
+        eval_refuse(r, "ERR item exists");
+        return;
+    }
+    layer_add(&f, (uint64_t)capacity);
+    if (f.layers[0].capacity < (uint64_t)capacity) {
+        resp_error(r->out, "ERR at this error rate the capacity must be at most %llu",
+                   (unsigned long long)f.layers[0].capacity);
+    } else if (filter_make(r, k, &f)) {
+        eval_event(r, k, "bf.reserve");
+        resp_simple(r->out, "OK");
     }
 }
 
@@ -401,7 +422,10 @@ void eval_cmd_bf_items(struct eval *r, struct resp_args a)
     struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_BLOOM);
     uint32_t changes = r->changes;
 
-    if (k == NULL || (k->exists && !filter_read(r, k, &f))) {
+    if (k == NULL) {
+        return;
+    }
+    if (k->exists && !filter_read(r, k, &f)) {
         return;
     }
     if (!k->exists && adds) {
@@ -434,15 +458,23 @@ void eval_cmd_bf_info(struct eval *r, struct resp_args a)
     uint64_t values[KV_ARRAY_COUNT(words)] = {0};
     struct filter f;
 
+    if (k == NULL) {
+        return;
+    }
+    /* An argument selects one value. Several arguments match none. */
     while (a.count > 2 && first < end &&
            (a.count > 3 || !resp_is(a.v[2], words[first]))) {
         first++;
     }
-    if (k != NULL && (!k->exists || first == end)) {
-        eval_refuse(r, k->exists ? "ERR Invalid information value" : "ERR not found");
+    if (!k->exists) {
+        eval_refuse(r, "ERR not found");
         return;
     }
-    if (k == NULL || !filter_read(r, k, &f)) {
+    if (first == end) {
+        eval_refuse(r, "ERR Invalid information value");
+        return;
+    }
+    if (!filter_read(r, k, &f)) {
         return;
     }
     for (uint32_t i = 0; i < f.count; i++) {
@@ -452,7 +484,10 @@ void eval_cmd_bf_info(struct eval *r, struct resp_args a)
     }
     values[2] = f.count;
     values[4] = f.expansion;
-    end = a.count > 2 ? first + 1 : end;
+    if (a.count > 2) {
+        end = first + 1;
+    }
+    /* In RESP2, a selected value comes without its name. */
     resp_list(r->out, a.count > 2 && !r->out.is_3 ? RESP_ARRAY : RESP_MAP, end - first);
     for (uint32_t i = first; i < end; i++) {
         if (a.count == 2 || r->out.is_3) {
@@ -473,10 +508,12 @@ void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
     uint8_t begin[BLOOM_KEY_BYTES], end[BLOOM_KEY_BYTES];
     struct eval_range range = {.kind = ROW_BLOOM,
                                .rows_max = step_size(BLOOM_SWEEP_ROWS)};
-    struct eval_key *owner =
-        is_owner_key(a.v[1]) ? eval_row(r, ROW_BLOOM, a.v[1]) : NULL;
+    struct eval_key *owner = NULL;
     const struct eval_key *head = NULL;
 
+    if (is_owner_key(a.v[1])) {
+        owner = eval_row(r, ROW_BLOOM, a.v[1]);
+    }
     resp_simple(r->out, "OK");
     if (owner != NULL && owner->row.value.len > 0) {
         head = eval_row(r, ROW_KV, owner->row.value);
@@ -536,8 +573,10 @@ void eval_cmd_bf_dump(struct eval *r, struct resp_args a)
     range.begin = part_key(&f, KV_MIN(kv_get_u32be(a.v[2].data), f.count << 16), begin);
     range.end = part_key(&f, f.count << 16, end);
     r->error = r->world->range(r->world->ctx, &range, &r->arena);
-    parts = r->error == 0 ? eval_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1)
-                          : NULL;
+    if (r->error != 0) {
+        return;
+    }
+    parts = eval_alloc(r, (size_t)range.count * BLOOM_PART_BYTES + 1);
     if (parts == NULL) {
         return;
     }
@@ -593,8 +632,11 @@ void eval_cmd_bf_load(struct eval *r, struct resp_args a)
         uint8_t key[BLOOM_KEY_BYTES];
         struct eval_key *row =
             eval_row(r, ROW_BLOOM, part_key(&f, kv_get_u32be(parts.data + at), key));
-        uint8_t *space = row != NULL ? eval_key_resize(r, row, BLOOM_ROW_BYTES) : NULL;
+        uint8_t *space = NULL;
 
+        if (row != NULL) {
+            space = eval_key_resize(r, row, BLOOM_ROW_BYTES);
+        }
         for (size_t i = 0; space != NULL && i < BLOOM_ROW_BYTES; i++) {
             space[i] |= parts.data[at + 4 + i];
         }

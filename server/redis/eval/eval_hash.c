@@ -20,7 +20,9 @@ void eval_cmd_hset(struct eval *r, struct resp_args a)
     for (uint32_t i = 2; i < a.count; i += 2) {
         struct member *old = object_find(o, a.v[i]);
 
-        added += old == NULL;
+        if (old == NULL) {
+            added++;
+        }
         if (old == NULL || !is_nx) {
             object_set(o, old,
                        (struct member){.named.name = a.v[i], .value = a.v[i + 1]});
@@ -104,11 +106,14 @@ void eval_cmd_hincrby(struct eval *r, struct resp_args a)
 {
     struct eval_key *k;
     struct object *o = eval_object(r, a.v[1], OBJECT_HASH, &k);
-    struct member *old = o == NULL ? NULL : object_find(o, a.v[2]);
+    struct member *old;
     struct kv_bytes sum;
 
-    if (o == NULL ||
-        !sum_of(r, old == NULL ? kv_bytes_str("0") : old->value, a, &sum)) {
+    if (o == NULL) {
+        return;
+    }
+    old = object_find(o, a.v[2]);
+    if (!sum_of(r, old == NULL ? kv_bytes_str("0") : old->value, a, &sum)) {
         return;
     }
     object_set(o, old, (struct member){.named.name = a.v[2], .value = sum});

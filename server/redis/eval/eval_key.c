@@ -9,8 +9,11 @@ bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
 {
     const struct eval_world *w = r->world;
     int64_t now_ms = (int64_t)w->now_ms, ms;
-    int64_t base_ms = time.is_absolute ? now_ms - (int64_t)w->wall_ms(w->ctx) : now_ms;
+    int64_t base_ms = now_ms;
 
+    if (time.is_absolute) {
+        base_ms -= (int64_t)w->wall_ms(w->ctx);
+    }
     if (number == INT64_MAX || __builtin_mul_overflow(number, time.unit_ms, &ms) ||
         __builtin_add_overflow(ms, base_ms, &out->until_ms)) {
         resp_error(r->out, "ERR invalid expire time in '%s' command",
@@ -41,18 +44,19 @@ static bool conditions_read(struct eval *r, struct resp_args a, struct condition
 {
     *c = (struct conditions){0};
     for (uint32_t i = 3; i < a.count; i++) {
-        bool *flag = resp_is(a.v[i], "nx")   ? &c->nx
-                     : resp_is(a.v[i], "xx") ? &c->xx
-                     : resp_is(a.v[i], "gt") ? &c->gt
-                     : resp_is(a.v[i], "lt") ? &c->lt
-                                             : NULL;
-
-        if (flag == NULL) {
+        if (resp_is(a.v[i], "nx")) {
+            c->nx = true;
+        } else if (resp_is(a.v[i], "xx")) {
+            c->xx = true;
+        } else if (resp_is(a.v[i], "gt")) {
+            c->gt = true;
+        } else if (resp_is(a.v[i], "lt")) {
+            c->lt = true;
+        } else {
             resp_error(r->out, "ERR Unsupported option %.*s", (int)a.v[i].len,
                        (const char *)a.v[i].data);
             return false;
         }
-        *flag = true;
     }
     if (c->nx && (c->xx || c->gt || c->lt)) {
         eval_refuse(r, "ERR NX and XX, GT or LT options at the same time are not "
@@ -66,6 +70,27 @@ static bool conditions_read(struct eval *r, struct resp_args a, struct condition
     return true;
 }
 
+/* Returns whether an existing key may get this expiry. A key without a TTL counts as
+ * expiring later than any time. */
+static bool conditions_hold(const struct eval *r, struct conditions c,
+                            const struct eval_row *row, struct eval_expiry expiry)
+{
+    int64_t old_ms, new_ms;
+
+    /* Two conversions of one Unix time to group time may differ. */
+    if (row->until_ms != 0 && row->unix_ms != 0 && expiry.unix_ms != 0) {
+        old_ms = (int64_t)row->unix_ms;
+        new_ms = expiry.unix_ms;
+    } else {
+        old_ms = (int64_t)binding_until_resolve(row->until_ms, r->world->now_ms);
+        new_ms = expiry.until_ms;
+    }
+    if (old_ms == 0) {
+        return !c.xx && !c.gt;
+    }
+    return !c.nx && (!c.gt || new_ms > old_ms) && (!c.lt || new_ms < old_ms);
+}
+
 /* EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT */
 void eval_cmd_expire(struct eval *r, struct resp_args a)
 {
@@ -73,27 +98,24 @@ void eval_cmd_expire(struct eval *r, struct resp_args a)
                              .is_absolute = a.v[0].len > strlen("pexpire")};
     struct conditions c;
     struct eval_expiry expiry;
-    int64_t number, new_ms, old_ms;
+    int64_t number;
     struct eval_key *k;
-    bool holds, by_unix;
+    bool holds;
 
-    if (!conditions_read(r, a, &c) || !eval_int(r, a.v[2], &number) ||
-        !eval_until(r, a.v[0], number, time, &expiry)) {
+    if (!conditions_read(r, a, &c)) {
+        return;
+    }
+    if (!eval_int(r, a.v[2], &number)) {
+        return;
+    }
+    if (!eval_until(r, a.v[0], number, time, &expiry)) {
         return;
     }
     k = eval_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
     if (k == NULL) {
         return;
     }
-    /* Two conversions of one Unix time to group time may differ. */
-    by_unix = k->row.until_ms != 0 && k->row.unix_ms != 0 && expiry.unix_ms != 0;
-    old_ms =
-        (int64_t)(by_unix ? k->row.unix_ms
-                          : binding_until_resolve(k->row.until_ms, r->world->now_ms));
-    new_ms = by_unix ? expiry.unix_ms : expiry.until_ms;
-    holds = k->exists && (old_ms == 0 ? !c.xx && !c.gt
-                                      : !c.nx && (!c.gt || new_ms > old_ms) &&
-                                            (!c.lt || new_ms < old_ms));
+    holds = k->exists && conditions_hold(r, c, &k->row, expiry);
     if (holds) {
         eval_key_expire_at(r, k, expiry);
     }
@@ -105,6 +127,8 @@ void eval_cmd_ttl(struct eval *r, struct resp_args a)
 {
     const struct eval_world *w = r->world;
     const struct eval_key *k = eval_key(r, a.v[1]);
+    bool is_absolute = a.v[0].len > strlen("pttl");
+    bool is_in_seconds = (a.v[0].data[0] | 0x20) != 'p';
     uint64_t ms;
 
     if (k == NULL) {
@@ -116,10 +140,14 @@ void eval_cmd_ttl(struct eval *r, struct resp_args a)
     }
     ms = binding_until_resolve(k->row.until_ms, w->now_ms);
     ms -= KV_MIN(ms, w->now_ms);
-    if (a.v[0].len > strlen("pttl")) {
-        ms = k->row.unix_ms != 0 ? k->row.unix_ms : ms + w->wall_ms(w->ctx);
+    if (is_absolute && k->row.unix_ms != 0) {
+        ms = k->row.unix_ms;
+    } else if (is_absolute) {
+        ms += w->wall_ms(w->ctx);
     }
-    ms = (a.v[0].data[0] | 0x20) == 'p' ? ms : (ms + 500) / 1000;
+    if (is_in_seconds) {
+        ms = (ms + 500) / 1000;
+    }
     resp_int(r->out, (int64_t)KV_MIN(ms, (uint64_t)INT64_MAX));
 }
 
@@ -153,7 +181,9 @@ void eval_cmd_del(struct eval *r, struct resp_args a)
 
         if (k != NULL && k->exists) {
             count++;
-            r->work_max += is_exempt && !k->is_changed ? 2 * EVAL_WORK_ROW : 0;
+            if (is_exempt && !k->is_changed) {
+                r->work_max += 2 * EVAL_WORK_ROW;
+            }
             eval_key_del(r, k);
         }
     }
@@ -167,18 +197,28 @@ void eval_cmd_exists(struct eval *r, struct resp_args a)
     for (uint32_t i = 1; i < a.count && eval_spend(r, 0); i++) {
         const struct eval_key *k = eval_key(r, a.v[i]);
 
-        count += k != NULL && k->exists;
+        if (k != NULL && k->exists) {
+            count++;
+        }
     }
     resp_int(r->out, count);
 }
 
 static const char *type_name(enum object_type type)
 {
-    return type == OBJECT_HASH    ? "hash"
-           : type == OBJECT_SET   ? "set"
-           : type == OBJECT_ZSET  ? "zset"
-           : type == OBJECT_BLOOM ? "MBbloom--"
-                                  : "string";
+    switch (type) {
+    case OBJECT_HASH:
+        return "hash";
+    case OBJECT_SET:
+        return "set";
+    case OBJECT_ZSET:
+        return "zset";
+    case OBJECT_BLOOM:
+        return "MBbloom--";
+    case OBJECT_STRING:
+        break;
+    }
+    return "string";
 }
 
 const char *eval_type_name(struct kv_bytes value)
@@ -190,8 +230,13 @@ void eval_cmd_type(struct eval *r, struct resp_args a)
 {
     const struct eval_key *k = eval_key(r, a.v[1]);
 
-    if (k != NULL) {
-        resp_simple(r->out, k->exists ? type_name(eval_key_type(r, k)) : "none");
+    if (k == NULL) {
+        return;
+    }
+    if (k->exists) {
+        resp_simple(r->out, type_name(eval_key_type(r, k)));
+    } else {
+        resp_simple(r->out, "none");
     }
 }
 
@@ -225,9 +270,13 @@ static void duplicate(struct eval *r, struct eval_key *from, struct eval_key *to
 void eval_cmd_rename(struct eval *r, struct resp_args a)
 {
     struct eval_key *from = eval_key(r, a.v[1]);
-    struct eval_key *to = from == NULL ? NULL : eval_key_for(r, a.v[2], USER_WRITE);
+    struct eval_key *to;
     bool is_nx = !resp_is(a.v[0], "rename"), moves;
 
+    if (from == NULL) {
+        return;
+    }
+    to = eval_key_for(r, a.v[2], USER_WRITE);
     if (to == NULL) {
         return;
     }
@@ -253,9 +302,13 @@ void eval_cmd_rename(struct eval *r, struct resp_args a)
 void eval_cmd_copy(struct eval *r, struct resp_args a)
 {
     struct eval_key *from = eval_key(r, a.v[1]);
-    struct eval_key *to = from == NULL ? NULL : eval_key_for(r, a.v[2], USER_WRITE);
+    struct eval_key *to;
     bool replaces = a.count == 4 && resp_is(a.v[3], "replace");
 
+    if (from == NULL) {
+        return;
+    }
+    to = eval_key_for(r, a.v[2], USER_WRITE);
     if (to == NULL) {
         return;
     }
@@ -300,9 +353,11 @@ void eval_time_reply(struct eval *r, uint64_t wall_us, struct resp_out out)
     char space[RESP_NUMBER_BYTES];
 
     /* After a large step backward, TIME must agree with the clock of EXPIREAT. */
-    r->time_us = wall_us > r->time_us || wall_us + second_us < r->time_us
-                     ? wall_us
-                     : r->time_us + 1;
+    if (wall_us > r->time_us || wall_us + second_us < r->time_us) {
+        r->time_us = wall_us;
+    } else {
+        r->time_us++;
+    }
     resp_list(out, RESP_ARRAY, 2);
     resp_bulk(out, resp_print_int((int64_t)(r->time_us / second_us), space));
     resp_bulk(out, resp_print_int((int64_t)(r->time_us % second_us), space));

@@ -75,13 +75,18 @@ static bool cursor_read(struct eval *r, struct kv_bytes arg)
 void eval_cmd_members_scan(struct eval *r, struct resp_args a)
 {
     struct eval_scan scan;
-    struct object *o = cursor_read(r, a.v[2]) && eval_scan_options(a, 3, r->out, &scan)
-                           ? object_for(r, a, NULL)
-                           : NULL;
+    struct object *o;
     struct resp_out plain = {.buf = r->out.buf};
     struct member **list;
     size_t mark, count = 0;
 
+    if (!cursor_read(r, a.v[2])) {
+        return;
+    }
+    if (!eval_scan_options(a, 3, r->out, &scan)) {
+        return;
+    }
+    o = object_for(r, a, NULL);
     if (o == NULL) {
         return;
     }
@@ -95,11 +100,13 @@ void eval_cmd_members_scan(struct eval *r, struct resp_args a)
             continue;
         }
         resp_bulk(plain, list[i]->named.name);
-        count += o->type == OBJECT_SET || scan.no_values ? 1 : 2;
+        count++;
         if (o->type == OBJECT_ZSET) {
             eval_score(r, plain, list[i]->score);
+            count++;
         } else if (o->type == OBJECT_HASH && !scan.no_values) {
             resp_bulk(plain, list[i]->value);
+            count++;
         }
     }
     resp_list_before(r->out, mark, RESP_ARRAY, count);
@@ -129,9 +136,12 @@ static bool draw_read(struct eval *r, struct resp_args a, struct draw *d)
     } else if (a.count > 2 && !eval_int(r, a.v[2], &d->count)) {
         return false;
     }
-    if (d->count < (d->pops ? 0 : -RANDOM_COUNT_MAX)) {
-        eval_refuse(r, d->pops ? "ERR value is out of range, must be positive"
-                               : "ERR value is out of range");
+    if (d->pops && d->count < 0) {
+        eval_refuse(r, "ERR value is out of range, must be positive");
+        return false;
+    }
+    if (d->count < -RANDOM_COUNT_MAX) {
+        eval_refuse(r, "ERR value is out of range");
         return false;
     }
     return true;
@@ -151,35 +161,55 @@ static void draw_answer(struct eval *r, const struct object *o, const struct mem
     }
 }
 
+/* Returns how many members to draw from `all`. */
+static uint32_t draw_count(const struct draw *d, uint32_t all)
+{
+    if (d->count >= 0) {
+        return (uint32_t)KV_MIN(d->count, (int64_t)all);
+    }
+    return all > 0 ? (uint32_t)-d->count : 0;
+}
+
 /* HRANDFIELD, SRANDMEMBER, ZRANDMEMBER, SPOP */
 void eval_cmd_random(struct eval *r, struct resp_args a)
 {
     struct eval_key *k;
     struct draw d;
-    struct object *o = draw_read(r, a, &d) ? object_for(r, a, &k) : NULL;
-    struct member **list = o == NULL ? NULL : object_list(o);
-    uint32_t all = o == NULL ? 0 : o->count, count;
+    struct object *o;
+    struct member **list;
+    uint32_t all, count;
 
+    if (!draw_read(r, a, &d)) {
+        return;
+    }
+    o = object_for(r, a, &k);
     if (o == NULL) {
         return;
     }
-    count = (uint32_t)(d.count < 0 && all > 0 ? -d.count
-                       : d.count < 0          ? 0
-                                              : KV_MIN(d.count, (int64_t)all));
+    list = object_list(o);
+    all = o->count;
+    count = draw_count(&d, all);
+    /* Without a count argument, the reply is one member instead of a list. */
     if (a.count > 2) {
-        resp_list(r->out, d.pops ? RESP_SET : RESP_ARRAY,
-                  d.with_values && !r->out.is_3 ? 2 * count : count);
+        uint32_t items = d.with_values && !r->out.is_3 ? 2 * count : count;
+
+        resp_list(r->out, d.pops ? RESP_SET : RESP_ARRAY, items);
     } else if (count == 0) {
         resp_nil(r->out);
     }
-    for (uint32_t at = 0;
-         count > 0 && eval_spend(r, d.count < 0 ? RANDOM_WORK_DRAW : EVAL_WORK_MEMBER);
-         at++) {
-        struct member *m =
-            list[d.count < 0 || a.count == 2 ? prng_below(&r->prng, all) : at];
+    for (uint32_t at = 0; count > 0; at++) {
+        struct member *m;
 
-        if (d.count >= 0 && a.count > 2 && prng_below(&r->prng, all - at) >= count) {
-            continue; /* Selection sampling: the probability is wanted / remaining. */
+        if (!eval_spend(r, d.count < 0 ? RANDOM_WORK_DRAW : EVAL_WORK_MEMBER)) {
+            break;
+        }
+        if (d.count < 0 || a.count == 2) {
+            m = list[prng_below(&r->prng, all)];
+        } else if (prng_below(&r->prng, all - at) < count) {
+            /* Selection sampling: the probability is wanted / remaining. */
+            m = list[at];
+        } else {
+            continue;
         }
         draw_answer(r, o, m, d.with_values);
         count--;

@@ -50,7 +50,9 @@ static void receipt_write(struct eval *r, struct eval_key *k, struct receipt rec
 {
     uint8_t *value, *p;
 
-    rec.answers.len = rec.answers.len > EVAL_KEPT_BYTES_MAX ? 0 : rec.answers.len;
+    if (rec.answers.len > EVAL_KEPT_BYTES_MAX) {
+        rec.answers.len = 0;
+    }
     value = eval_alloc(r, RECEIPT_HEAD_BYTES + rec.answers.len);
     if (value != NULL) {
         p = fields_put_u64(fields_put_u8(value, RECEIPT_VERSION_RUN), rec.until_ms);
@@ -83,11 +85,14 @@ static struct eval_key *session_row(struct eval *r)
 bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 {
     const struct eval_world *w = r->world;
-    const struct eval_key *k = w->session == 0 ? NULL : session_row(r);
+    const struct eval_key *k = NULL;
     uint64_t time_ms = move_rule_stamp_time(w->now_ms, w->stamp_floor_ms);
     struct receipt rec;
     bool is_there;
 
+    if (w->session != 0) {
+        k = session_row(r);
+    }
     if (k == NULL) {
         return r->error != 0;
     }
@@ -108,20 +113,25 @@ bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
 void eval_receipt_keep(struct eval *r, uint32_t count)
 {
     const struct eval_world *w = r->world;
-    struct eval_key *k = w->session == 0 || r->error != 0 ? NULL : session_row(r);
+    struct eval_key *k;
     struct receipt rec = {.until_ms = KV_MAX(w->now_ms, w->stamp_ms) + w->retention_ms,
                           .number = w->seq,
                           .count = count,
                           .answers = buf_bytes(&r->answers)};
     struct receipt old;
 
-    if (k != NULL) {
-        if (receipt_read(r, k, &old)) {
-            /* This row also rejects duplicates of the previous batch. */
-            rec.until_ms = KV_MAX(rec.until_ms, old.until_ms);
-        }
-        receipt_write(r, k, rec);
+    if (w->session == 0 || r->error != 0) {
+        return;
     }
+    k = session_row(r);
+    if (k == NULL) {
+        return;
+    }
+    if (receipt_read(r, k, &old)) {
+        /* This row also rejects duplicates of the previous batch. */
+        rec.until_ms = KV_MAX(rec.until_ms, old.until_ms);
+    }
+    receipt_write(r, k, rec);
 }
 
 /* ---- KVD ---- */
@@ -176,6 +186,7 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
         return;
     }
     if (receipt_read(r, k, &old)) {
+        /* The hash tells a retry from another command that reuses the name. */
         if (old.number == rec.number) {
             receipt_answer(r, &old);
             r->audit.is_applied = true;
@@ -189,6 +200,7 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
     }
     eval_call(r, a);
     rec.answers = kv_bytes(r->answers.data + mark, r->answers.len - mark);
+    /* An error that changed nothing gets no receipt, so a retry executes again. */
     if (!eval_has_failed(r) && rec.answers.len > 0 &&
         (rec.answers.data[0] != '-' || r->changes != changes)) {
         receipt_write(r, k, rec);

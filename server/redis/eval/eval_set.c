@@ -21,7 +21,9 @@ void eval_cmd_sadd(struct eval *r, struct resp_args a)
         return;
     }
     for (uint32_t i = 2; i < a.count; i++) {
-        added += set_add(o, a.v[i]);
+        if (set_add(o, a.v[i])) {
+            added++;
+        }
     }
     if (added > 0) {
         eval_object_changed(r, k, "sadd");
@@ -77,10 +79,15 @@ static void combine(struct object *result, struct object *other, char how)
 void eval_cmd_sets(struct eval *r, struct resp_args a)
 {
     uint32_t first = (eval_command_find(a.v[0])->flags & CMD_W) != 0 ? 2 : 1;
-    struct object *result = a.count == 2 ? eval_object(r, a.v[1], OBJECT_SET, NULL)
-                                         : eval_object_new(r, OBJECT_SET);
+    struct object *result;
     struct member **list;
 
+    /* A single set is its own result, and needs no copy. */
+    if (a.count == 2) {
+        result = eval_object(r, a.v[1], OBJECT_SET, NULL);
+    } else {
+        result = eval_object_new(r, OBJECT_SET);
+    }
     for (uint32_t i = first; result != NULL && a.count > 2 && i < a.count; i++) {
         struct object *other = eval_object(r, a.v[i], OBJECT_SET, NULL);
 

@@ -88,7 +88,10 @@ void eval_cmd_getrange(struct eval *r, struct resp_args a)
     int64_t first, last, len;
     bool is_empty;
 
-    if (!eval_int(r, a.v[2], &first) || !eval_int(r, a.v[3], &last)) {
+    if (!eval_int(r, a.v[2], &first)) {
+        return;
+    }
+    if (!eval_int(r, a.v[3], &last)) {
         return;
     }
     k = eval_key_of(r, a.v[1], OBJECT_STRING);
@@ -97,12 +100,19 @@ void eval_cmd_getrange(struct eval *r, struct resp_args a)
     }
     len = (int64_t)string_of(k).len;
     is_empty = first < 0 && last < 0 && first > last;
-    first = KV_MAX(first < 0 ? first + len : first, (int64_t)0);
-    last = KV_MAX(last < 0 ? last + len : last, (int64_t)0);
+    if (first < 0) {
+        first = KV_MAX(first + len, (int64_t)0);
+    }
+    if (last < 0) {
+        last = KV_MAX(last + len, (int64_t)0);
+    }
     last = KV_MIN(last, len - 1);
-    resp_bulk(r->out, is_empty || first > last ? kv_bytes(NULL, 0)
-                                               : kv_bytes(string_of(k).data + first,
-                                                          (size_t)(last - first + 1)));
+    if (is_empty || first > last) {
+        resp_bulk(r->out, kv_bytes(NULL, 0));
+    } else {
+        resp_bulk(r->out,
+                  kv_bytes(string_of(k).data + first, (size_t)(last - first + 1)));
+    }
 }
 
 /* ---- SET and its variants ---- */
@@ -127,8 +137,30 @@ static bool time_read(struct eval *r, struct kv_bytes command, struct kv_bytes a
 {
     int64_t number;
 
-    return eval_int(r, arg, &number) &&
-           eval_until(r, command, number > 0 ? number : INT64_MAX, time, out);
+    if (!eval_int(r, arg, &number)) {
+        return false;
+    }
+    /* eval_until() refuses INT64_MAX with the error for an invalid time. */
+    return eval_until(r, command, number > 0 ? number : INT64_MAX, time, out);
+}
+
+/* Sets an option that has no value. Returns false if the command lacks that option. */
+static bool flag_set(struct set_options *o, struct kv_bytes word, bool is_set)
+{
+    if (is_set && resp_is(word, "nx")) {
+        o->nx = true;
+    } else if (is_set && resp_is(word, "xx")) {
+        o->xx = true;
+    } else if (is_set && resp_is(word, "get")) {
+        o->get = true;
+    } else if (is_set && resp_is(word, "keepttl")) {
+        o->keep = true;
+    } else if (!is_set && resp_is(word, "persist")) {
+        o->persist = true;
+    } else {
+        return false;
+    }
+    return true;
 }
 
 /* Parses the options of SET (`first` is 3) or GETEX (`first` is 2). */
@@ -138,6 +170,7 @@ static bool options_read(struct eval *r, struct resp_args a, uint32_t first,
     struct eval_time time = {0}, next;
     struct kv_bytes when = {0};
     bool is_set = first == 3, ok = true;
+    bool has_two_conditions, has_two_ttls;
 
     *o = (struct set_options){0};
     for (uint32_t i = first; ok && i < a.count; i++) {
@@ -151,38 +184,44 @@ static bool options_read(struct eval *r, struct resp_args a, uint32_t first,
             o->has_ifeq = true;
             o->ifeq = a.v[++i];
         } else {
-            bool *flag = !is_set ? (resp_is(a.v[i], "persist") ? &o->persist : NULL)
-                         : resp_is(a.v[i], "nx")      ? &o->nx
-                         : resp_is(a.v[i], "xx")      ? &o->xx
-                         : resp_is(a.v[i], "get")     ? &o->get
-                         : resp_is(a.v[i], "keepttl") ? &o->keep
-                                                      : NULL;
-
-            ok = flag != NULL;
-            *(ok ? flag : &o->persist) = true;
+            ok = flag_set(o, a.v[i], is_set);
         }
     }
-    if (!ok || o->nx + o->xx + o->has_ifeq > 1 ||
-        o->has_time + o->keep + o->persist > 1) {
+    has_two_conditions = (o->nx && o->xx) || (o->has_ifeq && (o->nx || o->xx));
+    /* No command has both KEEPTTL and PERSIST. */
+    has_two_ttls = o->has_time && (o->keep || o->persist);
+    if (!ok || has_two_conditions || has_two_ttls) {
         eval_refuse(r, EVAL_SYNTAX_ERROR);
         return false;
     }
-    return !o->has_time || time_read(r, a.v[0], when, time, &o->expiry);
+    if (!o->has_time) {
+        return true;
+    }
+    return time_read(r, a.v[0], when, time, &o->expiry);
 }
 
 static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
                 const struct set_options *o)
 {
-    struct eval_key *k = o->get || o->has_ifeq ? eval_key_of(r, name, OBJECT_STRING)
-                         : o->nx || o->xx || o->keep ? eval_key_for(r, name, USER_WRITE)
-                                                     : eval_key_blind(r, name);
+    struct eval_key *k;
     bool holds;
 
+    /* Only an option that reveals the old value needs the read permission. */
+    if (o->get || o->has_ifeq) {
+        k = eval_key_of(r, name, OBJECT_STRING);
+    } else if (o->nx || o->xx || o->keep) {
+        k = eval_key_for(r, name, USER_WRITE);
+    } else {
+        k = eval_key_blind(r, name);
+    }
     if (k == NULL) {
         return;
     }
-    holds = o->has_ifeq ? k->exists && kv_bytes_equal(string_of(k), o->ifeq)
-                        : !(o->nx && k->exists) && !(o->xx && !k->exists);
+    if (o->has_ifeq) {
+        holds = k->exists && kv_bytes_equal(string_of(k), o->ifeq);
+    } else {
+        holds = k->exists ? !o->nx : !o->xx;
+    }
     if (o->get) {
         answer(r, k);
     } else if (holds) {
@@ -191,7 +230,9 @@ static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
         resp_nil(r->out);
     }
     if (holds) {
-        k->row.until_ms = o->keep ? k->row.until_ms : 0;
+        if (!o->keep) {
+            k->row.until_ms = 0;
+        }
         string_put(r, k, value);
         eval_event(r, k, "set");
         if (o->has_time) {
@@ -235,7 +276,10 @@ void eval_cmd_mset(struct eval *r, struct resp_args a)
         return;
     }
     for (uint32_t i = 1; is_nx && i < a.count; i += 2) {
-        k = eval_spend(r, 0) ? eval_key_for(r, a.v[i], USER_WRITE) : NULL;
+        k = NULL;
+        if (eval_spend(r, 0)) {
+            k = eval_key_for(r, a.v[i], USER_WRITE);
+        }
         if (k == NULL || k->exists) {
             resp_int(r->out, 0);
             return;
@@ -253,9 +297,12 @@ void eval_cmd_mset(struct eval *r, struct resp_args a)
 void eval_cmd_getex(struct eval *r, struct resp_args a)
 {
     struct set_options o;
-    struct eval_key *k =
-        options_read(r, a, 2, &o) ? eval_key_of(r, a.v[1], OBJECT_STRING) : NULL;
+    struct eval_key *k;
 
+    if (!options_read(r, a, 2, &o)) {
+        return;
+    }
+    k = eval_key_of(r, a.v[1], OBJECT_STRING);
     if (k == NULL) {
         return;
     }
@@ -383,6 +430,13 @@ bool eval_add_int(struct eval *r, int64_t a, int64_t b, struct kv_bytes *out)
     return true;
 }
 
+static bool is_float(struct kv_bytes text)
+{
+    double number;
+
+    return resp_parse_double(text, &number);
+}
+
 static long double float_of(struct kv_bytes text)
 {
     char space[FLOAT_BYTES];
@@ -398,13 +452,12 @@ bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
 {
     char *space = eval_alloc(r, FLOAT_BYTES);
     long double sum;
-    double valid;
     size_t len;
 
     if (space == NULL) {
         return false;
     }
-    if (!resp_parse_double(a, &valid) || !resp_parse_double(b, &valid)) {
+    if (!is_float(a) || !is_float(b)) {
         eval_refuse(r, EVAL_NOT_A_FLOAT);
         return false;
     }
@@ -417,8 +470,13 @@ bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_bytes b,
     while (space[len - 1] == '0') {
         len--;
     }
-    *out = kv_bytes(space, len - (space[len - 1] == '.'));
-    *out = kv_bytes_equal(*out, kv_bytes_str("-0")) ? kv_bytes_str("0") : *out;
+    if (space[len - 1] == '.') {
+        len--;
+    }
+    *out = kv_bytes(space, len);
+    if (kv_bytes_equal(*out, kv_bytes_str("-0"))) {
+        *out = kv_bytes_str("0");
+    }
     return true;
 }
 
@@ -438,8 +496,13 @@ void eval_cmd_incr(struct eval *r, struct resp_args a)
         return;
     }
     k = eval_key_of(r, a.v[1], OBJECT_STRING);
-    if (k != NULL && (!k->exists || eval_int(r, string_of(k), &number)) &&
-        eval_add_int(r, number, is_down ? -delta : delta, &sum)) {
+    if (k == NULL) {
+        return;
+    }
+    if (k->exists && !eval_int(r, string_of(k), &number)) {
+        return;
+    }
+    if (eval_add_int(r, number, is_down ? -delta : delta, &sum)) {
         string_put(r, k, sum);
         eval_event(r, k, "incrby");
         resp_line(r->out, ':', sum);

@@ -26,11 +26,16 @@ const uint32_t eval_commands_count = KV_ARRAY_COUNT(eval_commands);
 static int name_compare(struct kv_bytes name, const char *ours)
 {
     for (size_t i = 0; i < name.len; i++) {
-        int c = name.data[i] >= 'A' && name.data[i] <= 'Z' ? name.data[i] | 0x20
-                                                           : name.data[i];
+        int c = name.data[i];
 
-        if (ours[i] == '\0' || c != ours[i]) {
-            return ours[i] == '\0' ? 1 : c - ours[i];
+        if (c >= 'A' && c <= 'Z') {
+            c |= 0x20;
+        }
+        if (ours[i] == '\0') {
+            return 1;
+        }
+        if (c != ours[i]) {
+            return c - ours[i];
         }
     }
     return ours[name.len] == '\0' ? 0 : -1;
@@ -38,8 +43,11 @@ static int name_compare(struct kv_bytes name, const char *ours)
 
 const struct eval_command *eval_command_find(struct kv_bytes name)
 {
-    uint32_t begin = 0, end = name.len > NAME_BYTES_MAX ? 0 : eval_commands_count;
+    uint32_t begin = 0, end = eval_commands_count;
 
+    if (name.len > NAME_BYTES_MAX) {
+        return NULL;
+    }
     while (begin < end) {
         uint32_t middle = (begin + end) / 2;
         int order = name_compare(name, eval_commands[middle].name);
@@ -47,8 +55,11 @@ const struct eval_command *eval_command_find(struct kv_bytes name)
         if (order == 0) {
             return &eval_commands[middle];
         }
-        begin = order > 0 ? middle + 1 : begin;
-        end = order < 0 ? middle : end;
+        if (order > 0) {
+            begin = middle + 1;
+        } else {
+            end = middle;
+        }
     }
     return NULL;
 }
@@ -110,7 +121,10 @@ const struct eval_command *eval_command_unwrap(struct resp_args *io)
     if (io->count > 3 && resp_is(io->v[0], "kvd") && resp_is(io->v[1], "once")) {
         *io = (struct resp_args){io->v + 3, io->count - 3};
     }
-    c = io->count > 0 ? eval_command_find(io->v[0]) : NULL;
+    if (io->count == 0) {
+        return NULL;
+    }
+    c = eval_command_find(io->v[0]);
     return c != NULL && eval_arity_fits(c, *io) ? c : NULL;
 }
 
@@ -120,9 +134,10 @@ static uint32_t counted_keys_end(struct resp_args a)
 {
     int64_t count;
 
-    return resp_parse_int(a.v[2], &count) && count > 0 && count <= a.count - 3
-               ? 3 + (uint32_t)count
-               : 0;
+    if (!resp_parse_int(a.v[2], &count) || count <= 0 || count > a.count - 3) {
+        return 0;
+    }
+    return 3 + (uint32_t)count;
 }
 
 struct eval_keys eval_command_keys(const struct eval_command *c, struct resp_args a)

@@ -257,7 +257,9 @@ struct eval_keys eval_command_keys(const struct eval_command *c, struct resp_arg
 
 static inline uint32_t eval_keys_next(struct eval_keys keys, uint32_t i)
 {
-    return i + keys.step + (i + keys.step == keys.skip ? 1 : 0);
+    uint32_t next = i + keys.step;
+
+    return next == keys.skip ? next + 1 : next;
 }
 
 #endif

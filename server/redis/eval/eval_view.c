@@ -66,12 +66,13 @@ static bool row_read(struct eval *r, struct eval_key *k)
         return false;
     }
     k->exists = rc == 0 && !eval_row_is_expired(w, &k->row);
-    if (!k->exists) {
+    if (k->exists) {
+        k->has_before = k->named.kind != ROW_RECEIPT;
+    } else {
+        /* An expired key may or may not have been deleted when the entry is applied. */
         k->row = (struct eval_row){0};
+        k->has_before = k->named.kind == ROW_BLOOM;
     }
-    /* An expired key may or may not have been deleted when the entry is applied. */
-    k->has_before =
-        k->exists ? k->named.kind != ROW_RECEIPT : k->named.kind == ROW_BLOOM;
     k->before = k->row.value;
     k->until_before_ms = k->row.until_ms;
     r->work += EVAL_WORK_ROW + k->row.value.len / 4;
@@ -138,9 +139,13 @@ static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t 
         return NULL;
     }
     (void)fields_put_bytes(space + prefix.len, name);
-    return eval_needs(r, actions, key) && is_in_slot(r, key)
-               ? row_find(r, ROW_KV, key, is_blind)
-               : NULL;
+    if (!eval_needs(r, actions, key)) {
+        return NULL;
+    }
+    if (!is_in_slot(r, key)) {
+        return NULL;
+    }
+    return row_find(r, ROW_KV, key, is_blind);
 }
 
 struct eval_key *eval_key(struct eval *r, struct kv_bytes name)
@@ -163,7 +168,9 @@ enum object_type eval_key_type(struct eval *r, const struct eval_key *k)
     if (k->object != NULL) {
         return k->object->type;
     }
-    r->work += object_has_magic(k->row.value) ? k->row.value.len / 2 : 0;
+    if (object_has_magic(k->row.value)) {
+        r->work += k->row.value.len / 2;
+    }
     return object_type_of(k->row.value);
 }
 
@@ -183,8 +190,10 @@ struct eval_key *eval_key_of(struct eval *r, struct kv_bytes name,
 struct kv_bytes eval_key_value(struct eval *r, struct eval_key *k)
 {
     r->work += EVAL_WORK_MEMBER;
-    return k->exists && k->object != NULL && k->is_changed ? object_pack(k->object)
-                                                           : k->row.value;
+    if (k->exists && k->object != NULL && k->is_changed) {
+        return object_pack(k->object);
+    }
+    return k->row.value;
 }
 
 /* ---- changes ---- */
@@ -196,10 +205,12 @@ void eval_key_changed(struct eval *r, struct eval_key *k)
     KV_ASSERT(r->may_write);
     r->changes++;
     if (r->world->has_user && k->named.kind == ROW_KV) {
-        (void)eval_needs(r,
-                         (k->exists ? USER_WRITE : 0) |
-                             (!k->exists || has_new_expiry ? USER_DELETE : 0),
-                         k->named.name);
+        uint32_t actions = k->exists ? USER_WRITE : USER_DELETE;
+
+        if (has_new_expiry) {
+            actions |= USER_DELETE;
+        }
+        (void)eval_needs(r, actions, k->named.name);
     }
     k->row.rev = k->exists ? r->world->rev : 0;
     if (!k->is_changed) {
@@ -219,8 +230,11 @@ void eval_event(struct eval *r, const struct eval_key *k, const char *name)
         k->index > UINT16_MAX) {
         return;
     }
-    r->needs_events |= k->index != r->events_count++ ||
-                       (strcmp(name, "set") != 0 && strcmp(name, "del") != 0);
+    if (k->index != r->events_count ||
+        (strcmp(name, "set") != 0 && strcmp(name, "del") != 0)) {
+        r->needs_events = true;
+    }
+    r->events_count++;
     effect_event_encode(&r->events,
                         (struct effect_event){(uint16_t)k->index, kv_bytes_str(name)});
 }
@@ -237,9 +251,12 @@ void eval_key_encode(struct eval *r, struct eval_key *k)
     k->row.value = e.value;
     if (r->world->has_api_effects && k->has_before && k->exists && e.kind == ROW_KV &&
         r->error == 0) {
-        effect_encode_splice(&r->effects, &e, k->before,
-                             k->object != NULL ? object_hints(k->object, k->before)
-                                               : (struct effect_hints){0});
+        struct effect_hints hints = {0};
+
+        if (k->object != NULL) {
+            hints = object_hints(k->object, k->before);
+        }
+        effect_encode_splice(&r->effects, &e, k->before, hints);
     } else {
         effect_encode(&r->effects, &e, k->has_before ? &k->before : NULL);
     }
@@ -363,10 +380,14 @@ void eval_object_changed(struct eval *r, struct eval_key *k, const char *event)
 
 void eval_object_store(struct eval *r, struct resp_args a, struct object *o)
 {
-    struct eval_key *k = o->count > 0
-                             ? eval_key_blind(r, a.v[1])
-                             : eval_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
+    struct eval_key *k;
 
+    /* An empty result deletes the key, and that is a change only if the key exists. */
+    if (o->count > 0) {
+        k = eval_key_blind(r, a.v[1]);
+    } else {
+        k = eval_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
+    }
     if (k != NULL && o->count > 0) {
         k->row = (struct eval_row){0};
         k->space = NULL;

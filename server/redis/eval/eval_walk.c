@@ -24,7 +24,10 @@ static bool class_has(struct kv_bytes p, size_t *io_at, uint8_t c)
     size_t at = *io_at;
     bool is_not = at < p.len && p.data[at] == '^', has = false;
 
-    for (at += is_not; at < p.len && p.data[at] != ']'; at++) {
+    if (is_not) {
+        at++;
+    }
+    for (; at < p.len && p.data[at] != ']'; at++) {
         uint8_t low = p.data[at], high = low;
 
         if (low == '\\' && at + 1 < p.len) {
@@ -102,9 +105,12 @@ bool eval_scan_options(struct resp_args a, uint32_t first, struct resp_out out,
         } else if (has_value && resp_is(a.v[i], "type") && first == 2) {
             scan->type = a.v[++i];
         } else if (has_value && resp_is(a.v[i], "count")) {
-            error = !resp_parse_int(a.v[++i], &count) ? EVAL_NOT_AN_INT
-                    : count < 1                       ? EVAL_SYNTAX_ERROR
-                                                      : NULL;
+            i++;
+            if (!resp_parse_int(a.v[i], &count)) {
+                error = EVAL_NOT_AN_INT;
+            } else if (count < 1) {
+                error = EVAL_SYNTAX_ERROR;
+            }
         } else if (resp_is(a.v[i], "novalues") && resp_is(a.v[0], "hscan")) {
             scan->no_values = true;
         } else {
@@ -155,7 +161,10 @@ static struct kv_bytes key_after(struct eval *r, struct kv_bytes key)
 static struct kv_bytes range_next(struct eval *r, const struct eval_range *range,
                                   uint32_t count)
 {
-    return count > 0 ? key_after(r, range->rows[count - 1].key) : range->next;
+    if (count == 0) {
+        return range->next;
+    }
+    return key_after(r, range->rows[count - 1].key);
 }
 
 /* ---- for the front end ---- */
@@ -192,9 +201,11 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
         }
     }
     resp_int(r->out, examined);
-    resp_bulk(r->out, range.more || examined < range.count
-                          ? range_next(r, &range, examined)
-                          : kv_bytes(NULL, 0));
+    if (range.more || examined < range.count) {
+        resp_bulk(r->out, range_next(r, &range, examined));
+    } else {
+        resp_bulk(r->out, kv_bytes(NULL, 0));
+    }
     resp_list_before(r->out, mark, RESP_ARRAY, found + 2);
 }
 
@@ -208,8 +219,12 @@ void eval_cmd_counts(struct eval *r, struct resp_args a)
 
     _Static_assert((int)EVAL_DATABASES == (int)STORE_DATABASES, "a count per database");
     (void)a;
-    resp_list(r->out, RESP_ARRAY, is_known ? EVAL_DATABASES : 0);
-    for (uint32_t db = 0; is_known && db < EVAL_DATABASES; db++) {
+    if (!is_known) {
+        resp_list(r->out, RESP_ARRAY, 0);
+        return;
+    }
+    resp_list(r->out, RESP_ARRAY, EVAL_DATABASES);
+    for (uint32_t db = 0; db < EVAL_DATABASES; db++) {
         resp_int(r->out, (int64_t)counts.keys[db]);
     }
 }
@@ -258,14 +273,29 @@ static bool database_read(struct eval *r, struct kv_bytes match)
     if (!database_range(r, match, &range)) {
         return false;
     }
-    while (range.more && eval_spend(r, 0) && range_read(r, &range)) {
+    while (range.more && eval_spend(r, 0)) {
+        if (!range_read(r, &range)) {
+            return false;
+        }
         for (uint32_t i = 0; i < range.count && !eval_has_failed(r); i++) {
             (void)eval_row(r, ROW_KV, range.rows[i].key);
             r->work += range.rows[i].value.len / 4;
         }
-        range.begin = range.more ? range_next(r, &range, range.count) : range.begin;
+        if (range.more) {
+            range.begin = range_next(r, &range, range.count);
+        }
     }
     return !eval_has_failed(r);
+}
+
+/* Returns a key's value if the scan tests types; otherwise saves the packing. */
+static struct kv_bytes value_to_match(struct eval *r, const struct eval_scan *scan,
+                                      struct eval_key *k)
+{
+    if (scan->type.len == 0) {
+        return kv_bytes(NULL, 0);
+    }
+    return eval_key_value(r, k);
 }
 
 enum action {
@@ -293,9 +323,7 @@ static size_t database_each(struct eval *r, const struct eval_scan *scan,
             continue;
         }
         name = kv_bytes(key.data + prefix, key.len - prefix);
-        if (!row_matches(r, scan, name,
-                         scan->type.len > 0 ? eval_key_value(r, k)
-                                            : kv_bytes(NULL, 0))) {
+        if (!row_matches(r, scan, name, value_to_match(r, scan, k))) {
             continue;
         }
         count++;
@@ -402,11 +430,15 @@ static bool key_list(struct eval *r, const struct eval_scan *scan, struct kv_byt
     char space[EVAL_PREFIX_BYTES];
     size_t prefix = eval_prefix(r->head.db, space).len;
     struct kv_bytes name = kv_bytes(key.data + prefix, key.len - prefix);
-    const struct eval_key *k =
-        row_matches(r, scan, name, value) && eval_may(r, USER_READ, key)
-            ? eval_row(r, ROW_KV, key)
-            : NULL;
+    const struct eval_key *k;
 
+    if (!row_matches(r, scan, name, value)) {
+        return false;
+    }
+    if (!eval_may(r, USER_READ, key)) {
+        return false;
+    }
+    k = eval_row(r, ROW_KV, key);
     if (k == NULL || !k->exists || k->is_changed != is_changed) {
         return false;
     }
@@ -431,22 +463,29 @@ static size_t page_list(struct eval *r, const struct eval_scan *scan,
             return 0;
         }
         for (uint32_t i = 0; i < range->count && eval_spend(r, 0); i++) {
-            found += key_list(r, scan, range->rows[i].key, range->rows[i].value, false);
+            if (key_list(r, scan, range->rows[i].key, range->rows[i].value, false)) {
+                found++;
+            }
+            /* The page ends early, and the cursor continues after this row. */
             if (r->work >= enough && i + 1 < range->count) {
                 range->count = i + 1;
                 range->more = true;
             }
         }
-        range->begin = range->more ? range_next(r, range, range->count) : range->end;
+        if (range->more) {
+            range->begin = range_next(r, range, range->count);
+        } else {
+            range->begin = range->end;
+        }
     }
     for (struct eval_key *k = r->changed; k != NULL && eval_spend(r, 2);
          k = k->next_changed) {
         if (k->exists && k->named.kind == ROW_KV &&
             kv_bytes_compare(k->named.name, begin) >= 0 &&
             kv_bytes_compare(k->named.name, range->begin) < 0) {
-            found += key_list(
-                r, scan, k->named.name,
-                scan->type.len > 0 ? eval_key_value(r, k) : kv_bytes(NULL, 0), true);
+            if (key_list(r, scan, k->named.name, value_to_match(r, scan, k), true)) {
+                found++;
+            }
         }
     }
     return found;
@@ -459,9 +498,15 @@ void eval_cmd_scan(struct eval *r, struct resp_args a)
     struct eval_range range;
     struct eval_scan scan;
     struct kv_bytes names = {0};
+    int64_t cursor = 0;
 
-    if (!eval_scan_options(a, 2, r->out, &scan) ||
-        !database_range(r, scan.match, &range) || !cursor_seek(r, a.v[1], &range)) {
+    if (!eval_scan_options(a, 2, r->out, &scan)) {
+        return;
+    }
+    if (!database_range(r, scan.match, &range)) {
+        return;
+    }
+    if (!cursor_seek(r, a.v[1], &range)) {
         return;
     }
     found = page_list(r, &scan, &range);
@@ -473,8 +518,10 @@ void eval_cmd_scan(struct eval *r, struct resp_args a)
         &r->arena, kv_bytes(r->answers.data + mark, r->answers.len - mark), &names);
     buf_rewind(&r->answers, mark);
     resp_list(r->out, RESP_ARRAY, 2);
-    resp_bulk(r->out,
-              resp_print_int(range.more ? cursor_save(r, range.begin) : 0, space));
+    if (range.more) {
+        cursor = cursor_save(r, range.begin);
+    }
+    resp_bulk(r->out, resp_print_int(cursor, space));
     resp_list(r->out, RESP_ARRAY, found);
     buf_append_bytes(&r->answers, names);
 }

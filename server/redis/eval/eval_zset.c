@@ -38,13 +38,15 @@ static bool add_options_read(struct eval *r, struct resp_args a, struct add_opti
         error = EVAL_SYNTAX_ERROR;
     } else if (o->nx && o->xx) {
         error = "ERR XX and NX options at the same time are not compatible";
-    } else if (o->nx + o->gt + o->lt > 1) {
+    } else if ((o->gt && o->lt) || (o->nx && (o->gt || o->lt))) {
         error = "ERR GT, LT, and/or NX options at the same time are not compatible";
     } else if (o->incr && a.count - o->first > 2) {
         error = "ERR INCR option supports a single increment-element pair";
     }
     for (uint32_t i = o->first; error == NULL && i < a.count; i += 2) {
-        error = resp_parse_double(a.v[i], &score) ? NULL : EVAL_NOT_A_FLOAT;
+        if (!resp_parse_double(a.v[i], &score)) {
+            error = EVAL_NOT_A_FLOAT;
+        }
     }
     if (error != NULL) {
         eval_refuse(r, error);
@@ -52,33 +54,47 @@ static bool add_options_read(struct eval *r, struct resp_args a, struct add_opti
     return error == NULL;
 }
 
+/* Returns whether the options allow this score. `old` is NULL for a new member. */
+static bool add_options_hold(const struct add_options *o, const struct member *old,
+                             double score)
+{
+    if (old == NULL) {
+        return !o->xx;
+    }
+    return !o->nx && (!o->gt || score > old->score) && (!o->lt || score < old->score);
+}
+
 /* ZADD, ZINCRBY */
 void eval_cmd_zadd(struct eval *r, struct resp_args a)
 {
     struct add_options opt;
     struct eval_key *k;
-    struct object *o =
-        add_options_read(r, a, &opt) ? eval_object(r, a.v[1], OBJECT_ZSET, &k) : NULL;
+    struct object *o;
     int64_t added = 0, changed = 0;
     bool holds = false;
     double score = 0;
 
+    if (!add_options_read(r, a, &opt)) {
+        return;
+    }
+    o = eval_object(r, a.v[1], OBJECT_ZSET, &k);
     if (o == NULL) {
         return;
     }
     for (uint32_t i = opt.first; i < a.count && score_read(r, a.v[i], &score); i += 2) {
         struct member *old = object_find(o, a.v[i + 1]);
+        double base = opt.incr && old != NULL && !opt.nx ? old->score : 0;
 
-        score += opt.incr && old != NULL && !opt.nx ? old->score : 0;
+        score += base; /* Adding 0 turns -0 into 0. */
         if (isnan(score)) {
             eval_refuse(r, "ERR resulting score is not a number (NaN)");
             return;
         }
-        holds = old == NULL ? !opt.xx
-                            : !opt.nx && (!opt.gt || score > old->score) &&
-                                  (!opt.lt || score < old->score);
+        holds = add_options_hold(&opt, old, score);
         if (holds && (old == NULL || old->score != score)) {
-            added += old == NULL;
+            if (old == NULL) {
+                added++;
+            }
             changed++;
             object_set(o, old,
                        (struct member){.named.name = a.v[i + 1], .score = score});
@@ -136,7 +152,11 @@ void eval_cmd_zrank(struct eval *r, struct resp_args a)
     }
     m = object_find(o, a.v[2]);
     if (m == NULL) {
-        (with_score ? resp_nil_array : resp_nil)(r->out);
+        if (with_score) {
+            resp_nil_array(r->out);
+        } else {
+            resp_nil(r->out);
+        }
         return;
     }
     for (list = object_list(o); list[rank] != m; rank++) {
@@ -178,30 +198,53 @@ static enum by by_of(struct kv_bytes command)
 {
     const char *name = eval_command_find(command)->name;
 
-    return strstr(name, "lex") != NULL                                    ? BY_LEX
-           : strstr(name, "score") != NULL || strcmp(name, "zcount") == 0 ? BY_SCORE
-                                                                          : BY_RANK;
+    if (strstr(name, "lex") != NULL) {
+        return BY_LEX;
+    }
+    if (strstr(name, "score") != NULL || strcmp(name, "zcount") == 0) {
+        return BY_SCORE;
+    }
+    return BY_RANK;
 }
 
 static bool bound_read(struct eval *r, enum by by, struct kv_bytes arg, struct bound *b)
 {
-    b->mark = (char)(arg.len > 0 ? arg.data[0] : 0);
-    b->name = arg.len > 0 ? kv_bytes(arg.data + 1, arg.len - 1) : arg;
+    b->mark = 0;
+    b->name = arg;
+    if (arg.len > 0) {
+        b->mark = (char)arg.data[0];
+        b->name = kv_bytes(arg.data + 1, arg.len - 1);
+    }
     if (by == BY_RANK) {
         return eval_int(r, arg, &b->rank);
     }
     if (by == BY_SCORE) {
-        b->mark = b->mark == '(' ? '(' : '[';
-        if (resp_parse_double(b->mark == '(' ? b->name : arg, &b->score)) {
-            return true;
+        if (b->mark != '(') {
+            b->mark = '[';
         }
-    } else if (b->mark == '(' || b->mark == '[' ||
-               (arg.len == 1 && (b->mark == '-' || b->mark == '+'))) {
+        if (!resp_parse_double(b->mark == '(' ? b->name : arg, &b->score)) {
+            eval_refuse(r, "ERR min or max is not a float");
+            return false;
+        }
         return true;
     }
-    eval_refuse(r, by == BY_SCORE ? "ERR min or max is not a float"
-                                  : "ERR min or max not valid string range item");
+    if (b->mark == '(' || b->mark == '[' ||
+        (arg.len == 1 && (b->mark == '-' || b->mark == '+'))) {
+        return true;
+    }
+    eval_refuse(r, "ERR min or max not valid string range item");
     return false;
+}
+
+static int bound_compare(const struct member *m, enum by by, const struct bound *b)
+{
+    if (by == BY_LEX) {
+        return kv_bytes_compare(m->named.name, b->name);
+    }
+    if (m->score == b->score) {
+        return 0;
+    }
+    return m->score < b->score ? -1 : 1;
 }
 
 /* Counts the members below the bound; with `or_at`, also those equal to it. */
@@ -209,13 +252,17 @@ static uint32_t count_below(struct object *o, enum by by, const struct bound *b,
                             bool or_at)
 {
     struct member **list = object_list(o);
-    uint32_t begin = b->mark == '+' ? o->count : 0, end = b->mark == '-' ? 0 : o->count;
+    uint32_t begin = 0, end = o->count;
 
+    if (b->mark == '-') {
+        return 0;
+    }
+    if (b->mark == '+') {
+        return o->count;
+    }
     while (begin < end) {
         uint32_t middle = begin + (end - begin) / 2;
-        const struct member *m = list[middle];
-        int order = by == BY_LEX ? kv_bytes_compare(m->named.name, b->name)
-                                 : (m->score > b->score) - (m->score < b->score);
+        int order = bound_compare(list[middle], by, b);
 
         if (order < 0 || (order == 0 && or_at)) {
             begin = middle + 1;
@@ -236,8 +283,13 @@ static void range_place(struct object *o, struct range *g)
         g->end = KV_MAX(g->begin, g->end);
         return;
     }
-    first = KV_MAX(first < 0 ? first + count : first, (int64_t)0);
-    last = KV_MIN(last < 0 ? last + count : last, count - 1);
+    if (first < 0) {
+        first = KV_MAX(first + count, (int64_t)0);
+    }
+    if (last < 0) {
+        last += count;
+    }
+    last = KV_MIN(last, count - 1);
     if (first <= last) {
         g->begin = (uint32_t)(g->is_reverse ? count - 1 - last : first);
         g->end = g->begin + (uint32_t)(last - first + 1);
@@ -249,12 +301,15 @@ static struct object *range_find(struct eval *r, struct resp_args a, struct rang
                                  struct eval_key **out_key)
 {
     uint32_t low = g->is_reverse && g->by != BY_RANK ? 3 : 2;
-    struct object *o = NULL;
+    struct object *o;
 
-    if (bound_read(r, g->by, a.v[low], &g->low) &&
-        bound_read(r, g->by, a.v[5 - low], &g->high)) {
-        o = eval_object(r, a.v[1], OBJECT_ZSET, out_key);
+    if (!bound_read(r, g->by, a.v[low], &g->low)) {
+        return NULL;
     }
+    if (!bound_read(r, g->by, a.v[5 - low], &g->high)) {
+        return NULL;
+    }
+    o = eval_object(r, a.v[1], OBJECT_ZSET, out_key);
     if (o != NULL) {
         range_place(o, g);
     }
@@ -304,8 +359,10 @@ static bool range_options_read(struct eval *r, struct resp_args a, struct range 
             g->with_scores = true;
         } else if (resp_is(a.v[i], "limit") && i + 2 < a.count) {
             g->has_limit = true;
-            if (!eval_int(r, a.v[i + 1], &g->offset) ||
-                !eval_int(r, a.v[i + 2], &g->limit)) {
+            if (!eval_int(r, a.v[i + 1], &g->offset)) {
+                return false;
+            }
+            if (!eval_int(r, a.v[i + 2], &g->limit)) {
                 return false;
             }
             i += 2;
@@ -335,8 +392,12 @@ void eval_cmd_zrange(struct eval *r, struct resp_args a)
 {
     struct range g = {.by = by_of(a.v[0]),
                       .is_reverse = (a.v[0].data[2] | 0x20) == 'e'};
-    struct object *o = range_options_read(r, a, &g) ? range_find(r, a, &g, NULL) : NULL;
+    struct object *o;
 
+    if (!range_options_read(r, a, &g)) {
+        return;
+    }
+    o = range_find(r, a, &g, NULL);
     if (o == NULL) {
         return;
     }
@@ -374,10 +435,12 @@ void eval_cmd_zpop(struct eval *r, struct resp_args a)
     struct eval_key *k;
     struct object *o;
 
-    if (a.count > 3 ||
-        (a.count == 3 && (!resp_parse_int(a.v[2], &count) || count < 0))) {
-        eval_refuse(r, a.count > 3 ? EVAL_SYNTAX_ERROR
-                                   : "ERR value is out of range, must be positive");
+    if (a.count > 3) {
+        eval_refuse(r, EVAL_SYNTAX_ERROR);
+        return;
+    }
+    if (a.count == 3 && (!resp_parse_int(a.v[2], &count) || count < 0)) {
+        eval_refuse(r, "ERR value is out of range, must be positive");
         return;
     }
     o = eval_object(r, a.v[1], OBJECT_ZSET, &k);
@@ -399,6 +462,11 @@ struct mix {
     char how;         /* 'u' sum, 'i' min, 'a' max: the second letter. */
 };
 
+static bool is_aggregate(struct kv_bytes word)
+{
+    return resp_is(word, "sum") || resp_is(word, "min") || resp_is(word, "max");
+}
+
 static bool mix_read(struct eval *r, struct resp_args a, struct mix *o)
 {
     bool ok;
@@ -418,17 +486,32 @@ static bool mix_read(struct eval *r, struct resp_args a, struct mix *o)
         if (resp_is(a.v[i], "weights") && o->sets < a.count - i) {
             o->weights = i + 1;
             i += o->sets;
+        } else if (resp_is(a.v[i], "aggregate") && i + 1 < a.count &&
+                   is_aggregate(a.v[i + 1])) {
+            i++;
+            o->how = (char)(a.v[i].data[1] | 0x20);
         } else {
-            ok = resp_is(a.v[i++], "aggregate") && i < a.count &&
-                 (resp_is(a.v[i], "sum") || resp_is(a.v[i], "min") ||
-                  resp_is(a.v[i], "max"));
-            o->how = (char)(ok ? a.v[i].data[1] | 0x20 : 0);
+            ok = false;
         }
     }
     if (!ok) {
         eval_refuse(r, EVAL_SYNTAX_ERROR);
     }
     return ok;
+}
+
+/* As in Redis, 0 replaces the NaN of 0 * inf or inf - inf. */
+static double zero_if_nan(double score)
+{
+    return isnan(score) ? 0 : score;
+}
+
+static double aggregate(char how, double a, double b)
+{
+    if (how == 'u') {
+        return zero_if_nan(a + b);
+    }
+    return how == 'i' ? fmin(a, b) : fmax(a, b);
 }
 
 /* Aggregates `from` into `result`. Without `adds`, updates only existing members. */
@@ -439,17 +522,16 @@ static void store_take(struct object *result, struct object *from, double weight
 
     for (uint32_t i = 0; i < from->count; i++) {
         struct member *old = object_find(result, list[i]->named.name);
-        double score = weight * (from->type == OBJECT_SET ? 1 : list[i]->score);
+        double score = from->type == OBJECT_SET ? 1 : list[i]->score;
 
-        score = isnan(score) ? 0 : score;
+        score = zero_if_nan(weight * score);
         if (old != NULL) {
-            score = how == 'u' ? score + old->score
-                               : (how == 'i' ? fmin : fmax)(score, old->score);
+            score = aggregate(how, score, old->score);
         }
         if (old != NULL || adds) {
-            object_set(result, old,
-                       (struct member){.named.name = list[i]->named.name,
-                                       .score = isnan(score) ? 0 : score});
+            object_set(
+                result, old,
+                (struct member){.named.name = list[i]->named.name, .score = score});
         }
     }
 }
@@ -465,16 +547,34 @@ static void store_intersect(struct object *result, struct object *other)
     }
 }
 
+/* Returns the members of a source key, which may be a set or a sorted set. */
+static struct object *source_find(struct eval *r, struct kv_bytes name)
+{
+    const struct eval_key *k = eval_key(r, name);
+    enum object_type type;
+
+    if (k == NULL) {
+        return NULL;
+    }
+    type = eval_key_type(r, k);
+    return eval_object(r, name, type == OBJECT_SET ? OBJECT_SET : OBJECT_ZSET, NULL);
+}
+
 /* ZUNIONSTORE, ZINTERSTORE */
 void eval_cmd_zstore(struct eval *r, struct resp_args a)
 {
     bool unites = resp_is(a.v[0], "zunionstore");
     struct mix opt;
-    struct object *result =
-        mix_read(r, a, &opt) ? eval_object_new(r, OBJECT_ZSET) : NULL;
-    struct eval_key *k;
+    struct object *result;
 
-    for (uint32_t i = 0; result != NULL && i < opt.sets; i++) {
+    if (!mix_read(r, a, &opt)) {
+        return;
+    }
+    result = eval_object_new(r, OBJECT_ZSET);
+    if (result == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < opt.sets; i++) {
         struct object *from;
         double weight = 1;
 
@@ -482,12 +582,10 @@ void eval_cmd_zstore(struct eval *r, struct resp_args a)
             eval_refuse(r, "ERR weight value is not a float");
             return;
         }
-        k = eval_spend(r, 0) ? eval_key(r, a.v[3 + i]) : NULL;
-        from = k == NULL ? NULL
-                         : eval_object(r, a.v[3 + i],
-                                       eval_key_type(r, k) == OBJECT_SET ? OBJECT_SET
-                                                                         : OBJECT_ZSET,
-                                       NULL);
+        if (!eval_spend(r, 0)) {
+            return;
+        }
+        from = source_find(r, a.v[3 + i]);
         if (from == NULL) {
             return;
         }
@@ -496,8 +594,6 @@ void eval_cmd_zstore(struct eval *r, struct resp_args a)
             store_intersect(result, from);
         }
     }
-    if (result != NULL) {
-        resp_int(r->out, result->count);
-        eval_object_store(r, a, result);
-    }
+    resp_int(r->out, result->count);
+    eval_object_store(r, a, result);
 }

@@ -36,14 +36,17 @@ static struct kv_bytes after_head(struct kv_bytes value)
 
 struct kv_bytes object_string(struct kv_bytes value)
 {
-    return object_has_magic(value) && value.data[OBJECT_MAGIC_BYTES] == OBJECT_STRING
-               ? after_head(value)
-               : value;
+    if (object_has_magic(value) && value.data[OBJECT_MAGIC_BYTES] == OBJECT_STRING) {
+        return after_head(value);
+    }
+    return value;
 }
 
 static size_t text_bytes(struct kv_bytes text)
 {
-    return text.len + (text.len < 128 ? 1 : text.len < 128 * 128 ? 2 : 3);
+    size_t length_bytes = text.len < 128 ? 1 : text.len < 128 * 128 ? 2 : 3;
+
+    return length_bytes + text.len;
 }
 
 static uint8_t *text_write(uint8_t *p, struct kv_bytes text)
@@ -87,9 +90,14 @@ static struct member member_read(struct fields *f, enum object_type type)
 
 static size_t member_bytes(enum object_type type, const struct member *m)
 {
-    return text_bytes(m->named.name) + (type == OBJECT_HASH   ? text_bytes(m->value)
-                                        : type == OBJECT_ZSET ? sizeof m->score
-                                                              : 0);
+    size_t bytes = text_bytes(m->named.name);
+
+    if (type == OBJECT_HASH) {
+        bytes += text_bytes(m->value);
+    } else if (type == OBJECT_ZSET) {
+        bytes += sizeof m->score;
+    }
+    return bytes;
 }
 
 enum object_type object_type_of(struct kv_bytes value)
@@ -117,7 +125,9 @@ static void *object_alloc(struct object *o, size_t bytes)
 {
     void *p = arena_alloc(o->arena, bytes);
 
-    *o->error = p == NULL ? KV_ENOMEM : *o->error;
+    if (p == NULL) {
+        *o->error = KV_ENOMEM;
+    }
     return p;
 }
 
@@ -144,8 +154,12 @@ static bool grow(struct object *o)
 
 static void append(struct object *o, const struct member *from)
 {
-    struct member *m = o->used < o->cap || grow(o) ? object_alloc(o, sizeof *m) : NULL;
+    struct member *m;
 
+    if (o->used >= o->cap && !grow(o)) {
+        return;
+    }
+    m = object_alloc(o, sizeof *m);
     if (m == NULL) {
         return;
     }
@@ -241,7 +255,9 @@ struct member *object_find(struct object *o, struct kv_bytes name)
     if (o->lookups == OBJECT_LINEAR_LOOKUPS) {
         index_make(o);
     }
-    o->lookups += !is_indexed(o);
+    if (!is_indexed(o)) {
+        o->lookups++;
+    }
     if (is_indexed(o)) {
         *o->work +=
             o->used > OBJECT_CACHED_MEMBERS ? OBJECT_WORK_FAR : OBJECT_WORK_MEMBER;
@@ -309,10 +325,11 @@ static void order(struct object *o)
     qsort(sorted, late, sizeof(struct member *), compare_pointers);
     *o->work += (uint64_t)late * OBJECT_WORK_SORT;
     while (late > 0) {
-        bool is_old =
-            old > 0 && object_compare(o->members[old - 1], sorted[late - 1]) > 0;
-
-        o->members[--at] = is_old ? o->members[--old] : sorted[--late];
+        if (old > 0 && object_compare(o->members[old - 1], sorted[late - 1]) > 0) {
+            o->members[--at] = o->members[--old];
+        } else {
+            o->members[--at] = sorted[--late];
+        }
     }
     *o->work += (uint64_t)(o->used - at) * 4;
     o->ordered = o->used;
@@ -325,7 +342,9 @@ struct member **object_list(struct object *o)
     if (o->count < o->used) {
         for (uint32_t i = 0; i < o->used; i++) {
             if (!o->members[i]->is_removed) {
-                ordered += i < o->ordered;
+                if (i < o->ordered) {
+                    ordered++;
+                }
                 o->members[kept++] = o->members[i];
             }
         }

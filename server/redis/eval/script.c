@@ -52,12 +52,18 @@ static bool limits_check(struct script *s, uint64_t work)
     struct eval *r = s->eval;
     struct eval_clock *clock = &r->clock;
     const struct eval_world *w = r->world;
-    uint64_t now_ms = w->cpu_us == NULL ? 0 : w->wall_ms(w->ctx);
+    uint64_t now_ms;
 
-    if (w->cpu_us != NULL && now_ms != clock->wall_ms && clock->wall_ms != 0) {
+    if (w->cpu_us == NULL) {
+        return eval_spend(r, work);
+    }
+    now_ms = w->wall_ms(w->ctx);
+    if (now_ms != clock->wall_ms && clock->wall_ms != 0) {
         uint64_t cpu_us = w->cpu_us(w->ctx);
 
-        clock->begin_cpu_us = clock->begin_cpu_us == 0 ? cpu_us : clock->begin_cpu_us;
+        if (clock->begin_cpu_us == 0) {
+            clock->begin_cpu_us = cpu_us;
+        }
         r->work =
             KV_MAX(r->work, clock->begin_work + (cpu_us - clock->begin_cpu_us) *
                                                     (EVAL_WORK_MAX / EVAL_CPU_US_MAX));
@@ -111,7 +117,9 @@ static void work_add(struct script *s, uint64_t work)
     if (s->is_compiling) {
         r->work_max += work;
         r->clock.compile_work += work;
-        r->clock.begin_work += r->clock.compile_work > EVAL_WORK_MAX ? work : 0;
+        if (r->clock.compile_work > EVAL_WORK_MAX) {
+            r->clock.begin_work += work;
+        }
     }
 }
 
@@ -125,7 +133,9 @@ static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
         (bytes >= SCRIPT_LARGE_BYTES || ++s->allocations % SCRIPT_POLL_COUNT == 0)) {
         ok = limits_check(s, 0);
     }
-    count = ok ? count : 1;
+    if (!ok) {
+        count = 1; /* The next instruction raises the error. */
+    }
     if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
         (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
     }
@@ -149,9 +159,14 @@ static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
         s->eval->error = KV_ENOMEM;
         return NULL;
     }
-    work_add(s, bytes > old_bytes ? EVAL_WORK_MEMBER + bytes / 4 : 0);
+    if (bytes > old_bytes) {
+        work_add(s, EVAL_WORK_MEMBER + bytes / 4);
+    }
     s->memory += bytes - old_bytes;
-    return p == NULL && bytes > 0 ? old : p; /* Lua assumes that shrinking succeeds. */
+    if (p == NULL && bytes > 0) {
+        return old; /* Lua assumes that shrinking succeeds. */
+    }
+    return p;
 }
 
 /* ---- running ---- */
@@ -172,7 +187,9 @@ static const char *script_read(lua_State *lua, void *ctx, size_t *out_len)
     (void)lua;
     *out_len = KV_MIN(s->text.len, (size_t)SCRIPT_READ_BYTES);
     work_add(s, *out_len * EVAL_WORK_MEMBER);
-    *out_len = limits_check(s, 0) ? *out_len : 0;
+    if (!limits_check(s, 0)) {
+        *out_len = 0; /* Lua takes this for the end of the text. */
+    }
     s->text = kv_bytes(at + *out_len, s->text.len - *out_len);
     return (const char *)at;
 }
@@ -298,14 +315,15 @@ static bool has_code(struct kv_bytes text)
 /* Fails the command with the Lua error that is its argument. */
 static int script_failed(lua_State *lua)
 {
-    struct kv_bytes text;
+    struct kv_bytes text = kv_bytes_str("the script failed");
 
     if (lua_istable(lua, 1)) {
         lua_pushliteral(lua, "err");
         lua_rawget(lua, 1);
     }
-    text = lua_isstring(lua, -1) ? script_text(lua, -1)
-                                 : kv_bytes_str("the script failed");
+    if (lua_isstring(lua, -1)) {
+        text = script_text(lua, -1);
+    }
     eval_fail(script_of(lua)->eval, "%s%.*s", has_code(text) ? "" : "ERR ",
               (int)text.len, (const char *)text.data);
     return 0;
@@ -418,7 +436,9 @@ static void flags_apply(struct eval *r, struct kv_bytes flags)
         if (i == KV_ARRAY_COUNT(known)) {
             shebang_refuse(r, "Unexpected flag in script shebang", flag);
         }
-        r->may_write = r->may_write && i != 0;
+        if (i == 0) {
+            r->may_write = false;
+        }
     }
 }
 
@@ -482,10 +502,12 @@ static void script_call(struct eval *r, struct resp_args a, struct kv_bytes text
     if (!eval_int(r, a.v[2], &keys)) {
         return;
     }
-    if (keys < 0 || keys > s.args.count) {
-        eval_refuse(r, keys < 0
-                           ? "ERR Number of keys can't be negative"
-                           : "ERR Number of keys can't be greater than number of args");
+    if (keys < 0) {
+        eval_refuse(r, "ERR Number of keys can't be negative");
+        return;
+    }
+    if (keys > s.args.count) {
+        eval_refuse(r, "ERR Number of keys can't be greater than number of args");
         return;
     }
     s.keys_count = (uint32_t)keys;
@@ -498,9 +520,11 @@ static void script_call(struct eval *r, struct resp_args a, struct kv_bytes text
 /* EVAL, EVAL_RO */
 void eval_cmd_eval(struct eval *r, struct resp_args a)
 {
-    struct script_source *source =
-        a.v[1].len < EVAL_SCRIPT_SHARED_BYTES ? NULL : eval_alloc(r, sizeof *source);
+    struct script_source *source = NULL;
 
+    if (a.v[1].len >= EVAL_SCRIPT_SHARED_BYTES) {
+        source = eval_alloc(r, sizeof *source);
+    }
     if (source != NULL) {
         *source = (struct script_source){.next = r->sources, .text = a.v[1]};
         r->sources = source;

@@ -58,7 +58,11 @@ static size_t escaped_bytes(struct kv_bytes text)
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
 
-        bytes += c < ' ' || c == 0x7f ? 5 : c == '"' || c == '\\' || c == '/' ? 1 : 0;
+        if (c < ' ' || c == 0x7f) {
+            bytes += 5; /* As \u00XX. */
+        } else if (c == '"' || c == '\\' || c == '/') {
+            bytes++;
+        }
     }
     return bytes;
 }
@@ -71,11 +75,14 @@ static size_t measure(lua_State *lua, struct sparse sparse, int depth)
     int type = lua_type(lua, -1);
     size_t bytes = 2 * (size_t)JSON_VALUE_BYTES, count = 0, holes;
     double index_max = 0;
+    uint64_t work = 10 * EVAL_WORK_MEMBER;
 
-    script_spend(lua,
-                 10 * EVAL_WORK_MEMBER + (type == LUA_TSTRING ? 6 * lua_objlen(lua, -1)
-                                          : type == LUA_TNUMBER ? JSON_WORK_NUMBER
-                                                                : 0));
+    if (type == LUA_TSTRING) {
+        work += 6 * lua_objlen(lua, -1);
+    } else if (type == LUA_TNUMBER) {
+        work += JSON_WORK_NUMBER;
+    }
+    script_spend(lua, work);
     if (type == LUA_TSTRING) {
         return JSON_VALUE_BYTES + escaped_bytes(script_text(lua, -1));
     }
@@ -118,7 +125,9 @@ void script_json_reserve(lua_State *lua)
         s->json_bytes = bytes;
         /* If memory is short, fail here rather than in the library. */
         trial = kv_mem_realloc(NULL, JSON_BUFFER_FACTOR * bytes);
-        s->eval->error = trial == NULL ? KV_ENOMEM : s->eval->error;
+        if (trial == NULL) {
+            s->eval->error = KV_ENOMEM;
+        }
         kv_mem_free(trial);
     }
     script_spend(lua, 0);
@@ -155,10 +164,11 @@ static bool accept_char(struct decoder *d, char c)
 
 static bool accept_word(struct decoder *d, const char *word)
 {
-    bool matches = strncmp(d->at, word, strlen(word)) == 0;
-
-    d->at += matches ? strlen(word) : 0;
-    return matches;
+    if (strncmp(d->at, word, strlen(word)) != 0) {
+        return false;
+    }
+    d->at += strlen(word);
+    return true;
 }
 
 /* Reads \uXXXX. */
@@ -186,8 +196,11 @@ static void decode_unicode(struct decoder *d, luaL_Buffer *out)
     uint32_t trailing;
 
     if (code >= 0xd800 && code <= 0xdfff) {
-        uint32_t low = code < 0xdc00 ? decode_utf16_unit(d) : 0;
+        uint32_t low = 0;
 
+        if (code < 0xdc00) {
+            low = decode_utf16_unit(d);
+        }
         if (low < 0xdc00 || low > 0xdfff) {
             decode_fail(d, "a surrogate pair");
         }
@@ -229,9 +242,13 @@ static void decode_string(struct decoder *d)
 /* Returns false for the extensions of strtod(): +1, 01, 0x1, inf and nan. */
 static bool is_json_number(const char *at)
 {
-    at += *at == '-';
-    return *at == '0' ? isdigit((unsigned char)at[1]) == 0 && (at[1] | 0x20) != 'x'
-                      : isdigit((unsigned char)*at) != 0;
+    if (*at == '-') {
+        at++;
+    }
+    if (*at == '0') {
+        return isdigit((unsigned char)at[1]) == 0 && (at[1] | 0x20) != 'x';
+    }
+    return isdigit((unsigned char)*at) != 0;
 }
 
 static void decode_number(struct decoder *d)
@@ -240,8 +257,11 @@ static void decode_number(struct decoder *d)
                          *d->at == '+' || strncasecmp(d->at, "inf", 3) == 0 ||
                          strncasecmp(d->at, "nan", 3) == 0;
     char *end = NULL;
-    double number = may_be_number ? strtod(d->at, &end) : 0;
+    double number = 0;
 
+    if (may_be_number) {
+        number = strtod(d->at, &end);
+    }
     if (end == NULL || end == d->at ||
         !(d->accepts_invalid_numbers || is_json_number(d->at))) {
         decode_fail(d, "a value");

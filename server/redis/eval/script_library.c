@@ -54,7 +54,12 @@ static size_t offset_arg(lua_State *lua, size_t len)
 {
     lua_Integer at = luaL_optinteger(lua, 3, 1);
 
-    at = at < 0 ? at + (lua_Integer)len : at - 1;
+    /* Lua counts from 1, or from the end if the position is negative. */
+    if (at < 0) {
+        at += (lua_Integer)len;
+    } else {
+        at--;
+    }
     return at < 0 ? 0 : KV_MIN((size_t)at, len);
 }
 
@@ -98,9 +103,11 @@ static int string_find(lua_State *lua)
 /* Each match costs the length of the replacement, even if that expands to nothing. */
 static int string_gsub(lua_State *lua)
 {
-    size_t each = lua_type(lua, 3) == LUA_TSTRING ? script_text(lua, 3).len
-                                                  : 3 * (size_t)PATTERN_STEPS_MATCH;
+    size_t each = 3 * (size_t)PATTERN_STEPS_MATCH;
 
+    if (lua_type(lua, 3) == LUA_TSTRING) {
+        each = script_text(lua, 3).len;
+    }
     pattern_spend(lua, text_arg(lua, 2), 0, PATTERN_STEPS_MATCH + 2 * (uint32_t)each);
     return call_wrapped(lua);
 }
@@ -108,9 +115,10 @@ static int string_gsub(lua_State *lua)
 static int string_gmatch(lua_State *lua)
 {
     int top = lua_gettop(lua);
+    const char *pattern = luaL_checkstring(lua, 2);
 
     /* In gmatch, ^ is an ordinary character. */
-    lua_pushstring(lua, luaL_checkstring(lua, 2)[0] == '^' ? "%" : "");
+    lua_pushstring(lua, pattern[0] == '^' ? "%" : "");
     lua_pushvalue(lua, 2);
     lua_concat(lua, 2);
     pattern_spend(lua, script_text(lua, -1), 0, 1);
@@ -174,13 +182,14 @@ static int table_foreach(lua_State *lua)
  * be far below 1, and the end of a table with holes far above its size. */
 static int table_moves(lua_State *lua)
 {
-    int64_t at;
+    int64_t at = INT32_MAX;
 
     luaL_checktype(lua, 1, LUA_TTABLE);
-    at = lua_type(lua, 2) == LUA_TNUMBER || lua_gettop(lua) > 2
-             ? (int)luaL_optinteger(lua, 2, 1)
-         : lua_isstring(lua, 2) ? (int)lua_tointeger(lua, 2)
-                                : INT32_MAX;
+    if (lua_type(lua, 2) == LUA_TNUMBER || lua_gettop(lua) > 2) {
+        at = (int)luaL_optinteger(lua, 2, 1);
+    } else if (lua_isstring(lua, 2)) {
+        at = (int)lua_tointeger(lua, 2);
+    }
     script_spend(lua,
                  8 * (uint64_t)KV_MAX((int64_t)lua_objlen(lua, 1) - at, (int64_t)0));
     return call_wrapped(lua);
@@ -188,17 +197,25 @@ static int table_moves(lua_State *lua)
 
 static int table_insert(lua_State *lua)
 {
-    return lua_gettop(lua) == 2 ? call_wrapped(lua) : table_moves(lua);
+    if (lua_gettop(lua) == 2) {
+        return call_wrapped(lua); /* Appending shifts nothing. */
+    }
+    return table_moves(lua);
 }
 
 static int math_random(lua_State *lua)
 {
     struct prng *prng = &script_of(lua)->eval->prng;
     int count = lua_gettop(lua);
-    lua_Number low = count > 1 ? floor(luaL_checknumber(lua, 1)) : 1;
-    lua_Number high = count > 0 ? floor(luaL_checknumber(lua, count > 1 ? 2 : 1)) : 1;
-    lua_Number share = (lua_Number)(prng_next(prng) >> 11) * 0x1p-53;
+    lua_Number low = 1, high = 1, share;
 
+    if (count == 1) {
+        high = floor(luaL_checknumber(lua, 1));
+    } else if (count > 1) {
+        low = floor(luaL_checknumber(lua, 1));
+        high = floor(luaL_checknumber(lua, 2));
+    }
+    share = (lua_Number)(prng_next(prng) >> 11) * 0x1p-53;
     luaL_argcheck(lua, low <= high, count, "interval is empty");
     lua_pushnumber(lua, count == 0 ? share : floor(share * (high - low + 1)) + low);
     return 1;
@@ -317,7 +334,9 @@ static int global_missing(lua_State *lua)
         {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
     const char *name = luaL_checkstring(lua, 2);
 
-    name = strlen(name) == lua_objlen(lua, 2) ? name : "";
+    if (strlen(name) != lua_objlen(lua, 2)) {
+        name = ""; /* A name that contains a NUL must not match a library. */
+    }
     if (strcmp(name, "redis") == 0 || strcmp(name, "server") == 0) {
         script_open_redis(lua);
     } else if (strcmp(name, "table") == 0) {

@@ -41,12 +41,18 @@ static bool is_of_class(uint8_t c, uint8_t letter)
     static int (*const tests[])(int) = {isalpha, iscntrl, isdigit, islower, ispunct,
                                         isspace, isupper, isalnum, isxdigit};
     const char *known = memchr(letters, tolower(letter), sizeof letters - 1);
+    bool is_member;
 
     if (known == NULL && tolower(letter) != 'z') {
         return c == letter;
     }
-    return (known == NULL ? c == 0 : tests[known - letters](c) != 0) ==
-           (islower(letter) != 0);
+    if (known == NULL) {
+        is_member = c == 0;
+    } else {
+        is_member = tests[known - letters](c) != 0;
+    }
+    /* An uppercase letter names the complement of the class. */
+    return is_member == (islower(letter) != 0);
 }
 
 /* Returns the end of the item at `p`: a character, a class or a set. */
@@ -54,12 +60,20 @@ static size_t item_end(struct trial *t, size_t p)
 {
     size_t at = p + 1;
 
-    if (pattern_at(t, p) != '[') {
-        return at + (pattern_at(t, p) == '%');
+    if (pattern_at(t, p) == '%') {
+        return at + 1;
     }
-    at += pattern_at(t, at) == '^';
+    if (pattern_at(t, p) != '[') {
+        return at;
+    }
+    if (pattern_at(t, at) == '^') {
+        at++;
+    }
     do {
-        at += pattern_at(t, at) == '%' ? 2 : 1;
+        if (pattern_at(t, at) == '%') {
+            at++;
+        }
+        at++;
     } while (at < t->pattern.len && pattern_at(t, at) != ']');
     t->steps += at - p;
     return at + 1;
@@ -70,12 +84,13 @@ static bool item_takes(struct trial *t, size_t p, size_t end, uint8_t c)
     bool is_not = pattern_at(t, p + 1) == '^';
 
     t->steps += end - p;
-    if (pattern_at(t, p) != '[') {
-        return pattern_at(t, p) == '%'
-                   ? is_of_class(c, pattern_at(t, p + 1))
-                   : pattern_at(t, p) == '.' || pattern_at(t, p) == c;
+    if (pattern_at(t, p) == '%') {
+        return is_of_class(c, pattern_at(t, p + 1));
     }
-    for (p += 1 + is_not; p + 1 < end; p++) {
+    if (pattern_at(t, p) != '[') {
+        return pattern_at(t, p) == '.' || pattern_at(t, p) == c;
+    }
+    for (p += is_not ? 2 : 1; p + 1 < end; p++) {
         bool has = pattern_at(t, p) == c;
 
         if (pattern_at(t, p) == '%') {
@@ -97,33 +112,54 @@ static bool takes_at(struct trial *t, size_t p, size_t end, size_t at)
            item_takes(t, p, end, t->text.data[at]);
 }
 
-/* Matches %bxy, %f[set] or %1. Returns the end of the match or NO_MATCH, and advances
- * *io_p past the item. */
-static size_t special(struct trial *t, size_t *io_p, size_t at)
+/* The next three functions match the item at *io_p and advance *io_p past it. They
+ * return the end of the match or NO_MATCH. */
+
+/* %f[set] */
+static size_t frontier(struct trial *t, size_t *io_p, size_t at)
+{
+    size_t set = *io_p + 2;
+    uint8_t previous = at == 0 ? 0 : t->text.data[at - 1];
+    uint8_t current = at < t->text.len ? t->text.data[at] : 0;
+
+    *io_p = item_end(t, set);
+    if (item_takes(t, set, *io_p, previous)) {
+        return NO_MATCH;
+    }
+    if (!item_takes(t, set, *io_p, current)) {
+        return NO_MATCH;
+    }
+    return at;
+}
+
+/* %bxy */
+static size_t balance(struct trial *t, size_t *io_p, size_t at)
 {
     const uint8_t *text = t->text.data;
-    size_t p = *io_p, len, open = 1;
+    uint8_t opening = pattern_at(t, *io_p + 2), closing = pattern_at(t, *io_p + 3);
+    size_t open = 1;
+
+    *io_p += 4;
+    if (at >= t->text.len || text[at] != opening) {
+        return NO_MATCH;
+    }
+    for (at++; at < t->text.len && open > 0; at++, t->steps++) {
+        if (text[at] == closing) {
+            open--;
+        } else if (text[at] == opening) {
+            open++;
+        }
+    }
+    return open == 0 ? at : NO_MATCH;
+}
+
+/* %1 */
+static size_t back_reference(struct trial *t, size_t *io_p, size_t at)
+{
+    const uint8_t *text = t->text.data;
+    size_t p = *io_p, len;
     uint32_t number = (uint32_t)(pattern_at(t, p + 1) - '1');
 
-    if (pattern_at(t, p + 1) == 'f') {
-        *io_p = item_end(t, p + 2);
-        return !item_takes(t, p + 2, *io_p, at == 0 ? 0 : text[at - 1]) &&
-                       item_takes(t, p + 2, *io_p, at < t->text.len ? text[at] : 0)
-                   ? at
-                   : NO_MATCH;
-    }
-    if (pattern_at(t, p + 1) == 'b') {
-        *io_p = p + 4;
-        if (at >= t->text.len || text[at] != pattern_at(t, p + 2)) {
-            return NO_MATCH;
-        }
-        for (at++; at < t->text.len && open > 0; at++, t->steps++) {
-            open = text[at] == pattern_at(t, p + 3)
-                       ? open - 1
-                       : open + (text[at] == pattern_at(t, p + 2));
-        }
-        return open == 0 ? at : NO_MATCH;
-    }
     *io_p = p + 2;
     if (number >= t->count || t->captures[number].end == UNCLOSED) {
         *io_p = t->pattern.len;
@@ -131,11 +167,23 @@ static size_t special(struct trial *t, size_t *io_p, size_t at)
     }
     len = t->captures[number].end - t->captures[number].begin;
     t->steps += KV_MIN(len, t->text.len) / 8;
-    return t->captures[number].end >= t->captures[number].begin &&
-                   len <= t->text.len - at &&
-                   memcmp(text + t->captures[number].begin, text + at, len) == 0
-               ? at + len
-               : NO_MATCH;
+    if (t->captures[number].end < t->captures[number].begin || len > t->text.len - at ||
+        memcmp(text + t->captures[number].begin, text + at, len) != 0) {
+        return NO_MATCH;
+    }
+    return at + len;
+}
+
+static size_t special(struct trial *t, size_t *io_p, size_t at)
+{
+    switch (pattern_at(t, *io_p + 1)) {
+    case 'f':
+        return frontier(t, io_p, at);
+    case 'b':
+        return balance(t, io_p, at);
+    default:
+        return back_reference(t, io_p, at);
+    }
 }
 
 static size_t match(struct trial *t, size_t p, size_t at);
@@ -143,7 +191,8 @@ static size_t match(struct trial *t, size_t p, size_t at);
 /* NOLINTBEGIN(misc-no-recursion): PATTERN_DEPTH_MAX */
 static size_t deeper(struct trial *t, size_t p, size_t at)
 {
-    t->steps += ++t->depth > PATTERN_DEPTH_MAX ? t->most + 1 : 1;
+    t->depth++;
+    t->steps += t->depth > PATTERN_DEPTH_MAX ? t->most + 1 : 1;
     at = match(t, p, at);
     t->depth--;
     return at;
@@ -159,11 +208,20 @@ static size_t capture(struct trial *t, size_t p, size_t at)
         if (t->count == PATTERN_CAPTURES_MAX) {
             return at;
         }
-        t->captures[t->count].begin =
-            is_position ? 1 : at; /* A position capture matches no text. */
-        t->captures[t->count++].end = is_position ? 0 : UNCLOSED;
-        end = deeper(t, p + 1 + is_position, at);
-        t->count -= end == NO_MATCH;
+        if (is_position) {
+            /* A position capture matches no text, so it ends before it begins. */
+            t->captures[t->count].begin = 1;
+            t->captures[t->count].end = 0;
+            p++;
+        } else {
+            t->captures[t->count].begin = at;
+            t->captures[t->count].end = UNCLOSED;
+        }
+        t->count++;
+        end = deeper(t, p + 1, at);
+        if (end == NO_MATCH) {
+            t->count--;
+        }
         return end;
     }
     while (open > 0 && t->captures[open - 1].end != UNCLOSED) {
@@ -174,7 +232,11 @@ static size_t capture(struct trial *t, size_t p, size_t at)
     }
     t->captures[open - 1].end = at;
     end = deeper(t, p + 1, at);
-    t->captures[open - 1].end = end == NO_MATCH ? UNCLOSED : at;
+    if (end == NO_MATCH) {
+        t->captures[open - 1].end = UNCLOSED;
+    } else {
+        t->captures[open - 1].end = at;
+    }
     return end;
 }
 
@@ -182,6 +244,7 @@ static size_t capture(struct trial *t, size_t p, size_t at)
 static size_t repeat(struct trial *t, size_t p, size_t end, size_t at)
 {
     uint8_t how = pattern_at(t, end);
+    size_t least = how == '+' ? 1 : 0;
     size_t taken = 0, found = NO_MATCH;
 
     if (how == '-') {
@@ -193,7 +256,7 @@ static size_t repeat(struct trial *t, size_t p, size_t end, size_t at)
     while ((how != '?' || taken == 0) && takes_at(t, p, end, at + taken)) {
         taken++;
     }
-    for (taken++; found == NO_MATCH && taken > (how == '+' ? 1 : 0); taken--) {
+    for (taken++; found == NO_MATCH && taken > least; taken--) {
         found = deeper(t, end + 1, at + taken - 1);
     }
     return found;
@@ -220,7 +283,10 @@ static size_t match(struct trial *t, size_t p, size_t at)
         if (pattern_at(t, end) != 0 && strchr("*+-?", pattern_at(t, end)) != NULL) {
             return repeat(t, p, end, at);
         }
-        at = takes_at(t, p, end, at) ? at + 1 : NO_MATCH;
+        if (!takes_at(t, p, end, at)) {
+            return NO_MATCH;
+        }
+        at++;
         p = end;
     }
     return at;
@@ -241,12 +307,18 @@ uint64_t script_pattern_steps(struct kv_bytes pattern, struct kv_bytes text,
         size_t end;
 
         t.count = 0;
-        end = deeper(&t, is_anchored, from);
-        t.steps += end != NO_MATCH ? each : 0;
+        end = deeper(&t, is_anchored ? 1 : 0, from);
+        if (end != NO_MATCH) {
+            t.steps += each;
+        }
         if (is_anchored || (end != NO_MATCH && each == 0)) {
             break;
         }
-        from = end != NO_MATCH && end > from ? end : from + 1;
+        if (end != NO_MATCH && end > from) {
+            from = end;
+        } else {
+            from++;
+        }
     }
     return t.steps;
 }

@@ -34,14 +34,19 @@ static void push_answer(lua_State *lua, struct kv_bytes *io)
     } else if (item.type == '_' && script_of(lua)->is_3) {
         lua_pushnil(lua);
     } else if (item.type == '_' || item.type == '#') {
+        /* As in Redis, a nil becomes false unless the script asked for RESP3. */
         lua_pushboolean(lua, item.number == 1);
     } else if (item.type == ',') {
-        lua_pushnumber(lua, resp_parse_double(item.text, &number) ? number : 0);
+        if (!resp_parse_double(item.text, &number)) {
+            number = 0;
+        }
+        lua_pushnumber(lua, number);
         wrap(lua, "double");
     } else if (item.type == RESP_ARRAY || item.type == RESP_MAP ||
                item.type == RESP_SET) {
         luaL_checkstack(lua, 4, "answer");
         lua_newtable(lua);
+        /* An array has its indexes as keys, and a set has true as every value. */
         for (int64_t i = 1; i <= item.number; i++) {
             if (item.type == RESP_ARRAY) {
                 lua_pushnumber(lua, (lua_Number)i);
@@ -75,9 +80,10 @@ static const char *args_error(lua_State *lua)
             return "Lua redis lib command arguments must be strings or integers";
         }
     }
-    return lua_gettop(lua) == 0
-               ? "Please specify at least one argument for this redis lib call"
-               : NULL;
+    if (lua_gettop(lua) == 0) {
+        return "Please specify at least one argument for this redis lib call";
+    }
+    return NULL;
 }
 
 /* Copies the arguments from the stack, because changed keys keep views into them. */
@@ -93,10 +99,13 @@ static struct resp_args call_args(lua_State *lua, struct eval *r)
     a.v = eval_alloc(r, a.count * sizeof *a.v);
     script_spend(lua, (uint64_t)a.count * EVAL_WORK_MEMBER);
     for (int i = 1; i <= (int)a.count; i++) {
-        struct kv_bytes text = lua_type(lua, i) == LUA_TNUMBER
-                                   ? resp_print_double(lua_tonumber(lua, i), space)
-                                   : script_text(lua, i);
+        struct kv_bytes text;
 
+        if (lua_type(lua, i) == LUA_TNUMBER) {
+            text = resp_print_double(lua_tonumber(lua, i), space);
+        } else {
+            text = script_text(lua, i);
+        }
         if (text.len > KV_VALUE_BYTES_MAX) {
             eval_fail_too_large(r);
         } else {
@@ -166,7 +175,10 @@ static void trial_key_copy(struct eval *r, struct eval *trial, struct kv_bytes n
     eval_audit_key(r, key); /* The result may depend on the key's value. */
     trial->head.slot = slot_of(key);
     k = name_table_find(&r->keys, ROW_KV, key);
-    copy = k != NULL && k->is_changed ? eval_row(trial, ROW_KV, key) : NULL;
+    if (k == NULL || !k->is_changed) {
+        return;
+    }
+    copy = eval_row(trial, ROW_KV, key);
     if (copy != NULL) {
         copy->exists = k->exists;
         copy->row = k->row;
@@ -185,7 +197,9 @@ static bool is_denied(struct eval *r, struct eval *trial, const struct eval_comm
     trial->world = r->world;
     eval_begin(trial);
     eval_audit_begin(trial);
-    trial->error = trial->error != 0 ? trial->error : buf_grow(&trial->answers, 1);
+    if (trial->error == 0) {
+        trial->error = buf_grow(&trial->answers, 1);
+    }
     trial->head = r->head;
     trial->out = (struct resp_out){.buf = &trial->answers};
     trial->in_script = trial->may_write = true;
@@ -197,7 +211,9 @@ static bool is_denied(struct eval *r, struct eval *trial, const struct eval_comm
     }
     eval_call(trial, a);
     r->work += trial->work;
-    r->error = r->error != 0 ? r->error : trial->error;
+    if (r->error == 0) {
+        r->error = trial->error;
+    }
     return trial->failure[0] != '\0' ||
            (trial->answers.len > 7 && memcmp(trial->answers.data, "-NOPERM", 7) == 0);
 }
@@ -233,7 +249,9 @@ static int redis_error_reply(lua_State *lua)
 {
     const char *text = luaL_checkstring(lua, 1);
 
-    text += text[0] == '-';
+    if (text[0] == '-') {
+        text++;
+    }
     lua_pushfstring(lua, "%s%s", strchr(text, ' ') == NULL ? "ERR " : "", text);
     wrap(lua, "err");
     return 1;
