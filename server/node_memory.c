@@ -57,7 +57,8 @@ static void redis_add(const struct redis *r, struct memory_usage *u)
     for (uint32_t i = 0; i < r->inputs_count; i++) {
         memory_add_buf(u, MEMORY_CONNECTIONS, &r->inputs[i]);
     }
-    for (const struct redis_session *s = r->sessions; s != NULL; s = s->next) {
+    for (const struct redis_session *s = redis_session_first(r); s != NULL;
+         s = redis_session_next(s)) {
         memory_add_buf(u, MEMORY_CONNECTIONS, &s->in);
         memory_add_buf(u, MEMORY_CONNECTIONS, &s->multi);
         memory_add_buf(u, MEMORY_CONNECTIONS, &s->fetched);
@@ -75,7 +76,8 @@ static void http_add(const struct http *h, struct memory_usage *u)
     memory_add_buf(u, MEMORY_CONNECTIONS, &h->message);
     memory_add_buf(u, MEMORY_CONNECTIONS, &h->spare);
     memory_add_buf(u, MEMORY_CONNECTIONS, &h->body);
-    for (const struct http_session *s = h->sessions; s != NULL; s = s->next) {
+    for (const struct http_session *s = http_session_first(h); s != NULL;
+         s = http_session_next(s)) {
         memory_add_buf(u, MEMORY_CONNECTIONS, &s->held);
     }
 }

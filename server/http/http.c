@@ -53,11 +53,7 @@ void *http_session_new(struct node *n, uint64_t conn, size_t bytes)
     s->frontend = n->http;
     s->conn = conn;
     buf_init(&s->held, CONN_OUTPUT_BYTES_MAX);
-    s->next = n->http->sessions;
-    if (s->next != NULL) {
-        s->next->prev = s;
-    }
-    n->http->sessions = s;
+    dlist_prepend(&n->http->sessions, &s->link);
     return s;
 }
 
@@ -83,10 +79,7 @@ void http_session_close(void *session)
 
 static void session_free(struct http_session *s)
 {
-    *(s->prev != NULL ? &s->prev->next : &s->frontend->sessions) = s->next;
-    if (s->next != NULL) {
-        s->next->prev = s->prev;
-    }
+    dlist_remove(&s->frontend->sessions, &s->link);
     if (s->state == HTTP_STATE_LOGIN || s->is_monitoring) {
         secret_wipe(s->held.data, s->held.len);
     }
@@ -99,9 +92,8 @@ void http_free(struct http *frontend)
     if (frontend == NULL) {
         return;
     }
-    for (struct http_session *s = frontend->sessions, *next; s != NULL; s = next) {
-        next = s->next;
-        session_free(s);
+    while (!dlist_is_empty(&frontend->sessions)) {
+        session_free(http_session_first(frontend));
     }
     rpc_decoder_close(&frontend->decoder);
     buf_close(&frontend->message);
@@ -513,7 +505,8 @@ void http_wake_at(struct http_session *s, uint64_t deadline_ms)
 static void sweep(struct http *frontend)
 {
     frontend->sweep_ms = UINT64_MAX;
-    for (struct http_session *s = frontend->sessions; s != NULL; s = s->next) {
+    for (struct http_session *s = http_session_first(frontend); s != NULL;
+         s = http_session_next(s)) {
         if (s->request.deadline_ms > frontend->node->now_ms) {
             http_wake_at(s, s->request.deadline_ms);
         } else if (s->request.deadline_ms != 0) {

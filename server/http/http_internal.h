@@ -8,6 +8,7 @@
 #include <llhttp.h>
 
 #include "common/tls/secret.h"
+#include "common/util/dlist.h"
 #include "server/auth/principal.h"
 #include "server/http/http.h"
 #include "server/http/http_response.h"
@@ -99,7 +100,8 @@ struct http_request {
 
 struct http_session {
     struct http *frontend;
-    struct http_session *prev, *next, *next_ready;
+    struct dlist_link link; /* In the list of all sessions. */
+    struct http_session *next_ready;
     uint64_t conn;
     struct principal *principal; /* NULL if authentication is off. */
     enum http_state state;
@@ -114,7 +116,8 @@ struct http_session {
 
 struct http {
     struct node *node;
-    struct http_session *sessions, *ready, **ready_end;
+    struct dlist sessions; /* The newest is first. */
+    struct http_session *ready, **ready_end;
     struct work_budget budget; /* For conversions to JSON. */
     uint64_t sweep_ms;         /* When the sessions' deadlines are checked next. */
     struct rpc_decoder decoder;
@@ -124,6 +127,17 @@ struct http {
     struct buf openapi; /* Generated for the first request. */
     uint64_t salt;      /* Of http_session.login_hash. */
 };
+
+/* These iterate over all sessions, and return NULL at the end. */
+static inline struct http_session *http_session_first(const struct http *frontend)
+{
+    return DLIST_ITEM(frontend->sessions.first, struct http_session, link);
+}
+
+static inline struct http_session *http_session_next(const struct http_session *s)
+{
+    return DLIST_ITEM(s->link.next, struct http_session, link);
+}
 
 /* ---- http.c ---- */
 

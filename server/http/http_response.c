@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "common/base/duration.h"
+
 static void append_text(struct buf *b, const char *text)
 {
     buf_append_bytes(b, kv_bytes_str(text));
@@ -88,7 +90,7 @@ void http_response_append(struct buf *out, const struct http_response *r)
 /* kvd runs in the C locale, so the names are English. */
 void http_response_date(uint64_t wall_ms, char out[HTTP_DATE_BYTES])
 {
-    time_t now = (time_t)(wall_ms / 1000);
+    time_t now = (time_t)(wall_ms / MS_PER_S);
     struct tm utc = {0};
 
     (void)gmtime_r(&now, &utc);

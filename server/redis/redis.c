@@ -90,11 +90,7 @@ static void *redis_open(struct node *n, uint64_t conn, struct principal *princip
     buf_init(&s->multi, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->watched, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->fence_lock, KV_LOCK_NAME_BYTES_MAX);
-    s->next = frontend->sessions;
-    if (s->next != NULL) {
-        s->next->prev = s;
-    }
-    frontend->sessions = s;
+    dlist_prepend(&frontend->sessions, &s->link);
     frontend->sessions_count++;
     return s;
 }
@@ -127,10 +123,7 @@ static void session_free(struct redis_session *s)
     for (size_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
         buf_close(all[i]);
     }
-    *(s->prev != NULL ? &s->prev->next : &frontend->sessions) = s->next;
-    if (s->next != NULL) {
-        s->next->prev = s->prev;
-    }
+    dlist_remove(&frontend->sessions, &s->link);
     kv_mem_free(s);
 }
 
@@ -139,9 +132,8 @@ void redis_free(struct redis *frontend)
     if (frontend == NULL) {
         return;
     }
-    for (struct redis_session *s = frontend->sessions, *next; s != NULL; s = next) {
-        next = s->next;
-        session_free(s);
+    while (!dlist_is_empty(&frontend->sessions)) {
+        session_free(redis_session_first(frontend));
     }
     while (frontend->inputs_count > 0) {
         buf_close(&frontend->inputs[--frontend->inputs_count]);
@@ -373,7 +365,8 @@ void redis_on_pause(struct node *n)
     if (n->redis == NULL) {
         return;
     }
-    for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
+    for (struct redis_session *s = redis_session_first(n->redis); s != NULL;
+         s = redis_session_next(s)) {
         s->is_late = true;
     }
 }
@@ -699,7 +692,8 @@ void redis_check(const struct node *n, bool is_quiet)
     if (frontend == NULL) {
         return;
     }
-    for (const struct redis_session *s = frontend->sessions; s != NULL; s = s->next) {
+    for (const struct redis_session *s = redis_session_first(frontend); s != NULL;
+         s = redis_session_next(s)) {
         parts_check(s, &dedup);
         if (!s->is_closed) {
             open++;
@@ -712,7 +706,9 @@ void redis_check(const struct node *n, bool is_quiet)
               subscriptions == frontend->subscriptions);
     KV_ASSERT(in == frontend->in_bytes && held == frontend->held_bytes);
     KV_ASSERT(dedup <= once_in_flight(n));
-    KV_ASSERT_IMPLIES(frontend->sessions == NULL, frontend->gathered_bytes == 0);
-    KV_ASSERT_IMPLIES(is_quiet, frontend->sessions == NULL || frontend->ready != NULL ||
+    KV_ASSERT_IMPLIES(dlist_is_empty(&frontend->sessions),
+                      frontend->gathered_bytes == 0);
+    KV_ASSERT_IMPLIES(is_quiet, dlist_is_empty(&frontend->sessions) ||
+                                    frontend->ready != NULL ||
                                     frontend->asking != NULL);
 }

@@ -23,7 +23,7 @@ enum {
 /* A channel or pattern that has a subscriber on some node. */
 struct channel {
     struct named named;
-    struct subscription *first;
+    struct dlist subscriptions; /* Of this node's clients. */
     uint32_t here, all;
     /* Counts by node position; NULL if no peer ever had a subscriber. */
     uint32_t *there;
@@ -33,7 +33,7 @@ struct subscription {
     struct named named; /* In its session's table. */
     struct channel *channel;
     struct redis_session *session;
-    struct subscription *prev, *next; /* Of the channel. */
+    struct dlist_link link; /* In the channel's list. */
 };
 
 /* Derives the kind from a command name such as PSUBSCRIBE or SUNSUBSCRIBE. */
@@ -259,8 +259,8 @@ static void channel_deliver(struct redis *frontend, const struct channel *ch,
     static const char *const words[] = {"message", "pmessage", "smessage"};
     bool is_pattern = ch->named.kind == CHANNEL_PATTERN;
 
-    for (const struct subscription *sub = ch->first; sub != NULL; sub = sub->next) {
-        struct redis_session *s = sub->session;
+    for (struct dlist_link *at = ch->subscriptions.first; at != NULL; at = at->next) {
+        struct redis_session *s = DLIST_ITEM(at, struct subscription, link)->session;
         struct resp_out out = {&frontend->push, s->is_3};
         bool is_tight = false;
 
@@ -523,12 +523,8 @@ static bool subscribe(struct redis_session *s, enum channel_kind kind,
         channel_release(s->frontend, ch);
         return false;
     }
-    *sub = (struct subscription){
-        .named = ch->named, .channel = ch, .session = s, .next = ch->first};
-    if (ch->first != NULL) {
-        ch->first->prev = sub;
-    }
-    ch->first = sub;
+    *sub = (struct subscription){.named = ch->named, .channel = ch, .session = s};
+    dlist_prepend(&ch->subscriptions, &sub->link);
     name_table_add(&s->subscriptions, &sub->named);
     subscription_count(sub, 1);
     if (kv_bytes_equal(name, kv_bytes_str(REDIS_SWITCH_CHANNEL))) {
@@ -539,10 +535,7 @@ static bool subscribe(struct redis_session *s, enum channel_kind kind,
 
 static void unsubscribe(struct subscription *sub)
 {
-    *(sub->prev != NULL ? &sub->prev->next : &sub->channel->first) = sub->next;
-    if (sub->next != NULL) {
-        sub->next->prev = sub->prev;
-    }
+    dlist_remove(&sub->channel->subscriptions, &sub->link);
     name_table_remove(&sub->session->subscriptions, &sub->named);
     subscription_count(sub, UINT32_MAX);
     channel_release(sub->session->frontend, sub->channel);

@@ -1,6 +1,8 @@
 /* server/redis/redis_client.c - connection commands such as HELLO and CLIENT. */
 #include "server/redis/redis_internal.h"
 
+#include "common/base/duration.h"
+
 void redis_cmd_ok(struct redis_call *c)
 {
     resp_simple(c->out, "OK");
@@ -183,8 +185,8 @@ static void client_line(struct redis_call *c, const struct redis_session *s)
         "tot-mem=%zu "
         "user=%.*s resp=%d lib-name=%s lib-ver=%s\n",
         (unsigned long long)s->conn, s->name,
-        (unsigned long long)(c->n->now_ms - s->begin_ms) / 1000,
-        (unsigned long long)(c->n->now_ms - s->last_ms) / 1000, flags, s->db,
+        (unsigned long long)(c->n->now_ms - s->begin_ms) / MS_PER_S,
+        (unsigned long long)(c->n->now_ms - s->last_ms) / MS_PER_S, flags, s->db,
         s->subscribed[CHANNEL_PLAIN], s->subscribed[CHANNEL_PATTERN],
         s->subscribed[CHANNEL_SHARD], queued, s->in.len - s->in_at, s->parts,
         s->held_bytes, sizeof *s + s->in.cap + s->held_bytes, (int)redis_user(s).len,
@@ -216,8 +218,8 @@ void redis_cmd_client(struct redis_call *c)
         bool sees_all = resp_is(c->a.v[1], "list") &&
                         principal_may(s->principal, USER_ADMIN, kv_bytes(NULL, 0));
 
-        for (const struct redis_session *at = s->frontend->sessions; at != NULL;
-             at = at->next) {
+        for (const struct redis_session *at = redis_session_first(s->frontend);
+             at != NULL; at = redis_session_next(at)) {
             if (at == s || (!at->is_closing && sees_all)) {
                 client_line(c, at);
             }

@@ -1,6 +1,7 @@
 /* server/redis/redis_info.c - server commands such as INFO, CONFIG and COMMAND. */
 #include "server/redis/redis_internal.h"
 
+#include "common/base/duration.h"
 #include "server/group/group.h"
 #include "server/request/conn.h"
 
@@ -47,7 +48,7 @@ static bool section(struct redis_call *c, const char *word, const char *title)
 static void info_node(struct redis_call *c)
 {
     const struct node *n = c->n;
-    unsigned long long up_s = (n->now_ms - n->start_ms) / 1000;
+    unsigned long long up_s = (n->now_ms - n->start_ms) / MS_PER_S;
     struct map_node space;
     struct conns_stats conns;
     char name[41];
@@ -61,7 +62,7 @@ static void info_node(struct redis_call *c)
             "\r\nredis_mode:standalone\r\narch_bits:%zu\r\nrun_id:%.24s%016llx\r\n"
             "tcp_port:%u\r\nuptime_in_seconds:%llu\r\nuptime_in_days:%llu\r\n",
             8 * sizeof(void *), name, (unsigned long long)n->boot_nonce,
-            redis_own_address(n, &space)->client_port, up_s, up_s / 86400);
+            redis_own_address(n, &space)->client_port, up_s, up_s / S_PER_DAY);
     }
     if (section(c, "clients", "Clients")) {
         buf_printf(c->out.buf,

@@ -10,6 +10,7 @@
 #define KV_SERVER_REDIS_REDIS_INTERNAL_H
 
 #include "common/base/err.h"
+#include "common/util/dlist.h"
 #include "rpc/feature_level.h"
 #include "server/auth/principal.h"
 #include "server/redis/redis.h"
@@ -120,7 +121,7 @@ struct redis_sentinel;
 
 struct redis_session {
     struct redis *frontend;
-    struct redis_session *prev, *next; /* In the list of all sessions. */
+    struct dlist_link link; /* In the list of all sessions. */
     struct redis_session *next_ready;
     uint64_t conn;
     struct principal *principal; /* NULL if authentication is off. */
@@ -178,7 +179,8 @@ struct redis_session {
 
 struct redis {
     struct node *node;
-    struct redis_session *sessions, *ready, **ready_end;
+    struct dlist sessions; /* The newest is first. */
+    struct redis_session *ready, **ready_end;
     uint32_t sessions_count;
     size_t in_bytes, held_bytes; /* Totals over all sessions. */
     size_t bytes_max;            /* The limit for each of these totals. */
@@ -229,6 +231,17 @@ struct redis {
     uint64_t sentinel_next_ms;            /* UINT64_MAX while nobody is subscribed. */
     uint64_t calls[REDIS_COMMANDS_COUNT]; /* For INFO commandstats. */
 };
+
+/* These iterate over all sessions, and return NULL at the end. */
+static inline struct redis_session *redis_session_first(const struct redis *frontend)
+{
+    return DLIST_ITEM(frontend->sessions.first, struct redis_session, link);
+}
+
+static inline struct redis_session *redis_session_next(const struct redis_session *s)
+{
+    return DLIST_ITEM(s->link.next, struct redis_session, link);
+}
 
 /* One call of the current command's handler. */
 struct redis_call {

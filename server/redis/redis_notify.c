@@ -171,7 +171,8 @@ static int mirror_open(struct redis *frontend)
     }
     if (rc != KV_EAGAIN && frontend->awaits_mirror) {
         frontend->awaits_mirror = false;
-        for (struct redis_session *s = frontend->sessions; s != NULL; s = s->next) {
+        for (struct redis_session *s = redis_session_first(frontend); s != NULL;
+             s = redis_session_next(s)) {
             if (s->is_begun) {
                 redis_wake(s);
             }
@@ -217,7 +218,8 @@ void redis_on_gap(struct node *n)
     if (n->redis == NULL || n->redis->key_subscriptions == 0) {
         return;
     }
-    for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
+    for (struct redis_session *s = redis_session_first(n->redis); s != NULL;
+         s = redis_session_next(s)) {
         for (const struct named *sub = name_table_next(&s->subscriptions, NULL);
              sub != NULL; sub = name_table_next(&s->subscriptions, sub)) {
             if (redis_is_keyspace_name(sub->name)) {

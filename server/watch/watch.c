@@ -51,8 +51,8 @@ void watches_close(struct watches *ws)
         return;
     }
     watch_mirror_close(ws->node);
-    while (ws->relays != NULL) {
-        watch_remove(ws, ws->relays);
+    while (!dlist_is_empty(&ws->relays)) {
+        watch_remove(ws, watch_relay_first(ws));
     }
     watch_polls_expire(ws, UINT64_MAX);
 }

@@ -692,7 +692,7 @@ static void ready_write(struct watches *ws)
 bool watches_flush(struct node *n)
 {
     struct watches *ws = n->watches;
-    bool has_peers = ws->relays != NULL || ws->polls_head != NULL;
+    bool has_peers = !dlist_is_empty(&ws->relays) || !dlist_is_empty(&ws->polls_by_age);
     struct watch *w;
 
     for (group_id id = 0; watches_have_matched_enough(ws) && id < n->groups_end; id++) {
@@ -730,7 +730,7 @@ uint64_t watches_deadline_ms(const struct node *n)
     if (ws->lists[WATCH_BLOCKED].head != NULL) {
         first = KV_MIN(first, ws->look_ms);
     }
-    if (ws->relays != NULL) {
+    if (!dlist_is_empty(&ws->relays)) {
         first = KV_MIN(first, ws->relays_ms);
     }
     marks_ms = ws->stats.open > 0 ? watch_marks_deadline_ms(ws) : UINT64_MAX;

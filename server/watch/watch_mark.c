@@ -138,19 +138,12 @@ bool watch_cut_fits(struct watches *ws, const struct watch_cut *cut,
 
 void watch_mark_move(struct watches *ws, struct watch_marks *m, enum mark_list_id list)
 {
-    struct mark_list *from = &ws->snapshots.lists[m->list];
-    struct mark_list *to = &ws->snapshots.lists[list];
-
     if (m->list != MARK_UNLISTED) {
-        *(m->prev == NULL ? &from->head : &m->prev->next) = m->next;
-        *(m->next == NULL ? &from->tail : &m->next->prev) = m->prev;
+        dlist_remove(&ws->snapshots.lists[m->list], &m->link);
     }
     m->list = list;
     if (list != MARK_UNLISTED) {
-        m->prev = to->tail;
-        m->next = NULL;
-        *(m->prev == NULL ? &to->head : &m->prev->next) = m;
-        to->tail = m;
+        dlist_append(&ws->snapshots.lists[list], &m->link);
     }
 }
 
@@ -168,7 +161,7 @@ static void list_wake(struct watches *ws, enum mark_list_id list,
 {
     struct watch_marks *m;
 
-    while ((m = ws->snapshots.lists[list].head) != NULL) {
+    while ((m = watch_marks_first(ws, list)) != NULL) {
         if (m->watch != NULL) {
             marks_wake(ws, m);
         } else {
@@ -391,17 +384,16 @@ static void on_slot_read(struct node *n, void *owner, const struct rpc_reply *re
  * that follow it, as the readers of a feed do. */
 static void slot_read_begin(struct watches *ws)
 {
-    const struct mark_list *list = &ws->snapshots.lists[MARK_TO_READ];
-    struct watch_marks *first = list->head;
+    struct watch_marks *first = watch_marks_first(ws, MARK_TO_READ);
     struct snapshot_keys keys = {first->keys->begin, first->keys->end,
                                  first->keys->is_key};
-    struct watch_marks *m = list->head->next;
+    struct watch_marks *m = watch_marks_next(first);
     struct slot_read *read;
     uint32_t count = 1;
 
     while (m != NULL && count < step_size(MARK_READERS_MAX) &&
            watch_node_covers(first->keys, m->keys)) {
-        m = m->next;
+        m = watch_marks_next(m);
         count++;
     }
     read = kv_mem_zalloc(sizeof *read + count * sizeof *read->ids);
@@ -410,7 +402,7 @@ static void slot_read_begin(struct watches *ws)
         return;
     }
     while (read->count < count) {
-        m = list->head;
+        m = watch_marks_first(ws, MARK_TO_READ);
         m->is_reading = true;
         read->ids[read->count++] = m->id;
         watch_mark_move(ws, m, MARK_UNLISTED);
@@ -522,7 +514,8 @@ static void on_snapshot(struct node *n, void *owner, const struct rpc_reply *rep
     }
     s->took_ms = (uint32_t)(n->now_ms - s->begun_ms);
     s->phase = SNAPSHOT_REACHING;
-    for (struct watch_marks *m = s->lists[MARK_RUNNING].head; m != NULL; m = m->next) {
+    for (struct watch_marks *m = watch_marks_first(ws, MARK_RUNNING); m != NULL;
+         m = watch_marks_next(m)) {
         if (m->watch != NULL && m->watch->relay->is_reader) {
             relay_feed_want(ws, m->watch->relay->feed, buf_bytes(&s->running->token));
         }
@@ -543,7 +536,7 @@ static void keys_choose(struct watches *ws, struct watch_cut *cut)
 {
     struct watch_marks *m;
 
-    while ((m = ws->snapshots.lists[MARK_WAITING].head) != NULL) {
+    while ((m = watch_marks_first(ws, MARK_WAITING)) != NULL) {
         const struct watch_node *keys = m->keys;
 
         if (!cut_has_keys(cut, keys)) {
@@ -580,8 +573,8 @@ static void snapshot_begin(struct watches *ws)
     ws->stats.snapshots++;
     keys_choose(ws, cut);
     /* The others advance in the queue, and would be last again after a restart. */
-    for (struct watch_marks *m = s->lists[MARK_WAITING].head;
-         m != NULL && !s->is_failing; m = m->next) {
+    for (struct watch_marks *m = watch_marks_first(ws, MARK_WAITING);
+         m != NULL && !s->is_failing; m = watch_marks_next(m)) {
         m->overdue_ms = n->now_ms + MARK_OVERDUE_MS;
     }
     for (uint32_t i = 0; i < cut->keys_count; i++) {
@@ -607,7 +600,7 @@ static uint64_t snapshot_due_ms(const struct watches *ws)
     uint32_t pause_ms = MARK_PAUSE_MS_MIN + MARK_PAUSE_FACTOR * s->took_ms +
                         KV_MAX(marks_ms, users_count / MARK_MANY_WATCHES_PER_MS);
 
-    if (s->phase != SNAPSHOT_IDLE || s->lists[MARK_WAITING].head == NULL) {
+    if (s->phase != SNAPSHOT_IDLE || dlist_is_empty(&s->lists[MARK_WAITING])) {
         return UINT64_MAX;
     }
     if (s->is_failing) {
@@ -622,10 +615,10 @@ void watch_marks_tick(struct watches *ws)
     uint64_t now_ms = ws->node->now_ms;
     struct watch_marks *m, *next;
 
-    if (s->lists[MARK_LATER].head != NULL && now_ms >= s->later_ms) {
+    if (!dlist_is_empty(&s->lists[MARK_LATER]) && now_ms >= s->later_ms) {
         s->later_ms = UINT64_MAX;
-        for (m = s->lists[MARK_LATER].head; m != NULL; m = next) {
-            next = m->next;
+        for (m = watch_marks_first(ws, MARK_LATER); m != NULL; m = next) {
+            next = watch_marks_next(m);
             if (m->due_ms <= now_ms) {
                 marks_wake(ws, m);
             } else {
@@ -635,7 +628,7 @@ void watch_marks_tick(struct watches *ws)
         }
     }
     watch_tickets_expire(ws);
-    while (s->lists[MARK_TO_READ].head != NULL) {
+    while (!dlist_is_empty(&s->lists[MARK_TO_READ])) {
         slot_read_begin(ws);
     }
     if (now_ms >= snapshot_due_ms(ws)) {
@@ -661,10 +654,10 @@ uint64_t watch_marks_deadline_ms(const struct watches *ws)
     uint64_t first = s->phase == SNAPSHOT_REACHING ? s->ended_ms + MARK_REACH_MS
                                                    : snapshot_due_ms(ws);
 
-    if (s->lists[MARK_TO_READ].head != NULL) {
+    if (!dlist_is_empty(&s->lists[MARK_TO_READ])) {
         return ws->node->now_ms;
     }
-    if (s->lists[MARK_LATER].head != NULL) {
+    if (!dlist_is_empty(&s->lists[MARK_LATER])) {
         first = KV_MIN(first, s->later_ms);
     }
     return first;

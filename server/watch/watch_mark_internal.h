@@ -27,7 +27,7 @@ struct watch_marks {
     struct watch *watch; /* NULL for a ticket. */
     uint64_t id;         /* Of the watch or the ticket. */
     const struct watch_node *keys;
-    struct watch_marks *prev, *next;
+    struct dlist_link link; /* In `list`. */
     enum mark_list_id list;
     bool is_owed;         /* The client has unmarked events, or has asked for a mark. */
     bool is_withheld;     /* An event waits for a cut. */
@@ -43,6 +43,18 @@ struct watch_marks {
     uint64_t epoch;  /* Of the latest map with which the cut was compared. */
     uint64_t serial; /* Of a poll's ticket, or 0. */
 };
+
+/* These iterate over a list, and return NULL at the end. */
+static inline struct watch_marks *watch_marks_first(const struct watches *ws,
+                                                    enum mark_list_id list)
+{
+    return DLIST_ITEM(ws->snapshots.lists[list].first, struct watch_marks, link);
+}
+
+static inline struct watch_marks *watch_marks_next(const struct watch_marks *m)
+{
+    return DLIST_ITEM(m->link.next, struct watch_marks, link);
+}
 
 /* ---- watch_mark.c ---- */
 

@@ -19,6 +19,7 @@
 #include "rpc/token.h"
 #include "server/apply/history.h"
 #include "server/history/history_disk.h"
+#include "common/util/dlist.h"
 #include "common/util/idmap.h"
 #include "server/request/request.h"
 #include "server/watch/watch.h"
@@ -141,9 +142,7 @@ struct watch_snapshots {
     uint64_t begun_ms, ended_ms;
     uint32_t took_ms;  /* Of the last one that succeeded. */
     uint64_t later_ms; /* When MARK_LATER is checked next. */
-    struct mark_list {
-        struct watch_marks *head, *tail;
-    } lists[MARK_LISTS_COUNT];
+    struct dlist lists[MARK_LISTS_COUNT];
 };
 
 struct watches {
@@ -169,9 +168,9 @@ struct watches {
     uint64_t cut_off_check_ms;  /* When they are counted next. */
     uint32_t hints;             /* Rotates the nodes that redirects name. */
     struct idmap polls;         /* Those that this node serves; made for the first. */
-    struct watch_poll *polls_head, *polls_tail;
+    struct dlist polls_by_age;  /* The oldest is first. */
     struct idmap asks; /* The polls of this node's relays; made for the first. */
-    struct watch *relays;
+    struct dlist relays;
     uint64_t relays_ms;      /* When they are checked next. */
     uint32_t catch_up_count; /* Parts of the clients' relays over all groups. */
     struct relay_feed *feeds;
@@ -281,6 +280,9 @@ void watch_handoff_on_reset(struct watches *ws, struct watch *w,
 
 /* ---- watch_relay.c ---- */
 
+/* These iterate over the watches that are relays, and return NULL at the end. */
+struct watch *watch_relay_first(const struct watches *ws);
+struct watch *watch_relay_next(const struct watch *w);
 /* Makes `w`, which has no parts, a relay. It takes `req`, which is NULL without a
  * client. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watch_relay_new(struct watches *ws, struct watch *w,

@@ -28,7 +28,7 @@ struct watch_poll {
     struct request *req;
     uint64_t key;
     uint64_t end_ms;
-    struct watch_poll *prev, *next; /* Oldest first. */
+    struct dlist_link link; /* In polls_by_age. */
 };
 
 static uint64_t key_of(const struct request_asker *asker)
@@ -38,13 +38,18 @@ static uint64_t key_of(const struct request_asker *asker)
     return kv_hash64(words, sizeof words) | 1;
 }
 
+/* Returns NULL if there is no poll. */
+static struct watch_poll *poll_oldest(const struct watches *ws)
+{
+    return DLIST_ITEM(ws->polls_by_age.first, struct watch_poll, link);
+}
+
 /* Frees the poll and its watch, and returns its request. */
 static struct request *poll_end(struct watches *ws, struct watch_poll *p)
 {
     struct request *req = p->req;
 
-    *(p->prev == NULL ? &ws->polls_head : &p->prev->next) = p->next;
-    *(p->next == NULL ? &ws->polls_tail : &p->next->prev) = p->prev;
+    dlist_remove(&ws->polls_by_age, &p->link);
     (void)idmap_remove(&ws->polls, p->key);
     if (p->sink.watch != NULL) {
         watch_remove(ws, p->sink.watch);
@@ -122,11 +127,9 @@ void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w)
                              .sink.skip_count = req->rpc.options.skip,
                              .req = req,
                              .key = key,
-                             .end_ms = n->now_ms + POLL_WAIT_MS,
-                             .prev = ws->polls_tail};
+                             .end_ms = n->now_ms + POLL_WAIT_MS};
     buf_init(&p->sink.notes, KV_RESPONSE_BYTES_MAX - POLL_REPLY_HEAD_BYTES);
-    *(p->prev == NULL ? &ws->polls_head : &p->prev->next) = p;
-    ws->polls_tail = p;
+    dlist_append(&ws->polls_by_age, &p->link);
     w->sink = &p->sink;
     request_move(req, REQ_WAITING);
     watch_move(ws, w, WATCH_READY);
@@ -144,9 +147,12 @@ void watch_poll_written(struct watches *ws, struct watch_sink *sink)
 
 void watch_poll_cancel(struct watches *ws, const struct request_asker *asker)
 {
-    struct watch_poll *p =
-        ws->polls_head != NULL ? idmap_find(&ws->polls, key_of(asker)) : NULL;
+    struct watch_poll *p;
 
+    if (dlist_is_empty(&ws->polls_by_age)) {
+        return;
+    }
+    p = idmap_find(&ws->polls, key_of(asker));
     if (p != NULL) {
         poll_answer(ws, p);
     }
@@ -154,12 +160,16 @@ void watch_poll_cancel(struct watches *ws, const struct request_asker *asker)
 
 void watch_polls_expire(struct watches *ws, uint64_t now_ms)
 {
-    while (ws->polls_head != NULL && ws->polls_head->end_ms <= now_ms) {
-        poll_answer(ws, ws->polls_head);
+    struct watch_poll *p;
+
+    while ((p = poll_oldest(ws)) != NULL && p->end_ms <= now_ms) {
+        poll_answer(ws, p);
     }
 }
 
 uint64_t watch_polls_deadline_ms(const struct watches *ws)
 {
-    return ws->polls_head != NULL ? ws->polls_head->end_ms : UINT64_MAX;
+    const struct watch_poll *p = poll_oldest(ws);
+
+    return p != NULL ? p->end_ms : UINT64_MAX;
 }

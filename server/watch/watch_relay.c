@@ -13,6 +13,23 @@ enum {
     RELAY_CHECK_MS = 100,
 };
 
+static struct watch *watch_of(struct dlist_link *link)
+{
+    const struct watch_relay *r = DLIST_ITEM(link, struct watch_relay, link);
+
+    return r != NULL ? r->watch : NULL;
+}
+
+struct watch *watch_relay_first(const struct watches *ws)
+{
+    return watch_of(ws->relays.first);
+}
+
+struct watch *watch_relay_next(const struct watch *w)
+{
+    return watch_of(w->relay->link.next);
+}
+
 int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
 {
     struct node *n = ws->node;
@@ -35,11 +52,8 @@ int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
     if (req != NULL) {
         r->open_ms = KV_MIN(r->open_ms, req->deadline_ms);
     }
-    r->next = ws->relays;
-    if (r->next != NULL) {
-        r->next->relay->prev = w;
-    }
-    ws->relays = w;
+    r->watch = w;
+    dlist_prepend(&ws->relays, &r->link);
     ws->relays_ms = KV_MIN(ws->relays_ms, r->open_ms);
     ws->stats.bytes += sizeof *r;
     w->bytes += sizeof *r;
@@ -65,10 +79,7 @@ struct request *watch_relay_free(struct watches *ws, struct watch *w,
         watch_relay_why(w, ws->node, out_error);
     }
     relay_parts_free(ws, w);
-    *(r->prev == NULL ? &ws->relays : &r->prev->relay->next) = r->next;
-    if (r->next != NULL) {
-        r->next->relay->prev = r->prev;
-    }
+    dlist_remove(&ws->relays, &r->link);
     buf_close(&r->pos);
     kv_mem_free(r);
     return req;
@@ -202,7 +213,7 @@ void watch_relays_tick(struct watches *ws)
 
     ws->relays_ms = n->now_ms + RELAY_CHECK_MS;
     relay_feeds_tick(ws);
-    for (struct watch *w = ws->relays; w != NULL; w = w->relay->next) {
+    for (struct watch *w = watch_relay_first(ws); w != NULL; w = watch_relay_next(w)) {
         struct watch_relay *r = w->relay;
         bool is_due = relay_parts_expire(ws, w) || !r->is_open ||
                       r->epoch != n->map.epoch || n->phase != NODE_RUNNING;

@@ -17,8 +17,9 @@ enum {
 };
 
 struct watch_relay {
-    struct watch *prev, *next; /* Of all relays. */
-    struct request *req;       /* Of the client, until it is answered. */
+    struct watch *watch;
+    struct dlist_link link; /* In the list of all relays. */
+    struct request *req;    /* Of the client, until it is answered. */
     struct buf pos;
     bool is_open, has_moved;
     bool is_overdue;          /* It ends because its mark is. */

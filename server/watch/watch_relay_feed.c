@@ -393,7 +393,8 @@ static void readers_wake(struct watches *ws, struct relay_feed *f,
             watch_index_match(&f->index, note->events[i].key, on_match, ws);
             continue;
         }
-        for (struct watch *w = ws->relays; w != NULL; w = w->relay->next) {
+        for (struct watch *w = watch_relay_first(ws); w != NULL;
+             w = watch_relay_next(w)) {
             if (w->relay->feed == f && w->relay->is_reader) {
                 reader_wake(ws, w);
             }
@@ -481,7 +482,7 @@ void relay_feed_set_settled(struct watches *ws, struct relay_feed *f, bool is_se
     if (!relay_pos_set(&f->floor, feed_pos(f))) {
         return;
     }
-    for (struct watch *w = ws->relays; w != NULL; w = w->relay->next) {
+    for (struct watch *w = watch_relay_first(ws); w != NULL; w = watch_relay_next(w)) {
         if (w->relay->feed == f && !w->relay->is_reader) {
             watch_move(ws, w, WATCH_READY);
         }
@@ -597,7 +598,7 @@ static void feed_free(struct watches *ws, struct relay_feed *f)
     bool has_failed = f->source->end_code == KV_ENOLEADER;
     struct relay_feed **link = &ws->feeds;
 
-    for (struct watch *w = ws->relays; w != NULL; w = w->relay->next) {
+    for (struct watch *w = watch_relay_first(ws); w != NULL; w = watch_relay_next(w)) {
         struct watch_relay *r = w->relay;
 
         if (r->feed != f) {

@@ -243,9 +243,13 @@ bool watches_on_peer_reply(struct node *n, uint32_t from, uint64_t id,
                            struct kv_bytes tail)
 {
     struct watches *ws = n->watches;
-    struct relay_part *p = ws->relays != NULL ? idmap_find(&ws->asks, id) : NULL;
+    struct relay_part *p;
     struct rpc_reply reply;
 
+    if (dlist_is_empty(&ws->relays)) {
+        return false;
+    }
+    p = idmap_find(&ws->asks, id);
     if (p == NULL || p->node != from) {
         return false;
     }
@@ -262,7 +266,8 @@ void watches_on_peer_lost(struct node *n, uint32_t node)
     struct relay_part *p;
     uint32_t cursor = 0;
 
-    while (ws->relays != NULL && (p = idmap_next(&ws->asks, &cursor)) != NULL) {
+    while (!dlist_is_empty(&ws->relays) &&
+           (p = idmap_next(&ws->asks, &cursor)) != NULL) {
         if (p->node == node) {
             p->due_ms = n->now_ms;
         }

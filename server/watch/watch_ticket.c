@@ -59,7 +59,6 @@ static void ticket_free(struct watches *ws, struct watch_marks *t)
 /* Frees the oldest tickets that do not wait. Returns false if that is not enough. */
 static bool room_make(struct watches *ws, size_t bytes)
 {
-    const struct mark_list *kept = &ws->snapshots.lists[MARK_KEPT];
     uint32_t most = 2 * ws->node->config.max_connections;
 
     if (ws->tickets.cells == NULL && idmap_init(&ws->tickets, most) != 0) {
@@ -67,10 +66,12 @@ static bool room_make(struct watches *ws, size_t bytes)
     }
     while (ws->tickets.count >= step_size(ws->tickets.max) ||
            ws->tickets_bytes + bytes > ws->bytes_max / TICKETS_SHARE) {
-        if (kept->head == NULL) {
+        struct watch_marks *oldest = watch_marks_first(ws, MARK_KEPT);
+
+        if (oldest == NULL) {
             return false;
         }
-        ticket_free(ws, kept->head);
+        ticket_free(ws, oldest);
     }
     return true;
 }
@@ -214,7 +215,7 @@ void watch_tickets_expire(struct watches *ws)
 {
     struct watch_marks *t;
 
-    while ((t = ws->snapshots.lists[MARK_KEPT].head) != NULL &&
+    while ((t = watch_marks_first(ws, MARK_KEPT)) != NULL &&
            ((struct watch_ticket *)t)->kept_ms + TICKET_KEEP_MS <= ws->node->now_ms) {
         ticket_free(ws, t);
     }

@@ -29,7 +29,7 @@ static bool is_quiet(struct net *net, void *ctx)
 
     (void)ctx;
     return request_pool_count(n->requests) == 0 &&
-           (n->redis == NULL || n->redis->sessions == NULL);
+           (n->redis == NULL || redis_session_first(n->redis) == NULL);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)

@@ -37,11 +37,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     net_run_ms(net, 20);
     KV_ASSERT(c->in.len == 0 || memcmp(c->in.data, "HTTP/1.1 ", 9) == 0);
-    KV_ASSERT(n->http->sessions == NULL ||
-              n->http->sessions->held.len <= HTTP_HEAD_BYTES_MAX);
+    KV_ASSERT(http_session_first(n->http) == NULL ||
+              http_session_first(n->http)->held.len <= HTTP_HEAD_BYTES_MAX);
     net_disconnect(net, c);
     net_run_ms(net, 10);
-    KV_ASSERT(n->http->sessions == NULL);
+    KV_ASSERT(http_session_first(n->http) == NULL);
     node_check(n, false);
     if (++runs % 4096 == 0) {
         net_free(net); /* Logs do not grow for ever. */

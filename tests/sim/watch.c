@@ -359,7 +359,8 @@ static void cover_relays(struct sim *s, const struct node *n)
 {
     const struct relay_feed *last = NULL;
 
-    for (const struct watch *w = n->watches->relays; w != NULL; w = w->relay->next) {
+    for (const struct watch *w = watch_relay_first(n->watches); w != NULL;
+         w = watch_relay_next(w)) {
         const struct watch_relay *r = w->relay;
 
         s->counts.watch_feeds_shared += r->is_reader && r->feed == last;

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "common/tls/secret.h"
 #include "common/base/step_size.h"
@@ -139,7 +140,7 @@ bool eval_spend(struct eval *r, uint64_t work)
             r,
             "ERR the script exceeds %d ms of CPU time or %d million units of work; "
             "nothing was changed; split it into smaller steps",
-            EVAL_CPU_US_MAX / 1000, EVAL_WORK_MAX / 1000000);
+            (int)(EVAL_CPU_US_MAX / US_PER_MS), EVAL_WORK_MAX / 1000000);
     } else if (r->work > r->work_max) {
         eval_fail(
             r,

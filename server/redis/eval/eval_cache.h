@@ -5,18 +5,19 @@
 #ifndef KV_SERVER_REDIS_EVAL_EVAL_CACHE_H
 #define KV_SERVER_REDIS_EVAL_EVAL_CACHE_H
 
+#include "common/util/dlist.h"
 #include "common/util/name_table.h"
 
 /* The first member of a stored object. The caller sets `named` and `bytes`. */
 struct eval_cache_item {
     struct named named;
-    struct eval_cache_item *older, *newer;
+    struct dlist_link link;
     size_t bytes;
 };
 
 struct eval_cache {
     struct name_table items;
-    struct eval_cache_item *oldest, *newest;
+    struct dlist by_use; /* The least recently used item is first. */
     size_t bytes, bytes_max;
     void (*item_free)(void *item);
 };

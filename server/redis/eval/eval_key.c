@@ -1,4 +1,5 @@
 /* server/redis/eval/eval_key.c - generic key commands, TTLs, keyless commands. */
+#include "common/base/duration.h"
 #include "server/apply/binding_rule.h"
 #include "server/redis/eval/eval_internal.h"
 
@@ -94,7 +95,7 @@ static bool conditions_hold(const struct eval *r, struct conditions c,
 /* EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT */
 void eval_cmd_expire(struct eval *r, struct resp_args a)
 {
-    struct eval_time time = {.unit_ms = (a.v[0].data[0] | 0x20) == 'p' ? 1 : 1000,
+    struct eval_time time = {.unit_ms = (a.v[0].data[0] | 0x20) == 'p' ? 1 : MS_PER_S,
                              .is_absolute = a.v[0].len > strlen("pexpire")};
     struct conditions c;
     struct eval_expiry expiry;
@@ -146,7 +147,7 @@ void eval_cmd_ttl(struct eval *r, struct resp_args a)
         ms += w->wall_ms(w->ctx);
     }
     if (is_in_seconds) {
-        ms = (ms + 500) / 1000;
+        ms = (ms + MS_PER_S / 2) / MS_PER_S;
     }
     resp_int(r->out, (int64_t)KV_MIN(ms, (uint64_t)INT64_MAX));
 }
@@ -349,18 +350,17 @@ void eval_cmd_ping(struct eval *r, struct resp_args a)
 
 void eval_time_reply(struct eval *r, uint64_t wall_us, struct resp_out out)
 {
-    const uint64_t second_us = 1000000;
     char space[RESP_NUMBER_BYTES];
 
     /* After a large step backward, TIME must agree with the clock of EXPIREAT. */
-    if (wall_us > r->time_us || wall_us + second_us < r->time_us) {
+    if (wall_us > r->time_us || wall_us + US_PER_S < r->time_us) {
         r->time_us = wall_us;
     } else {
         r->time_us++;
     }
     resp_list(out, RESP_ARRAY, 2);
-    resp_bulk(out, resp_print_int((int64_t)(r->time_us / second_us), space));
-    resp_bulk(out, resp_print_int((int64_t)(r->time_us % second_us), space));
+    resp_bulk(out, resp_print_int((int64_t)(r->time_us / US_PER_S), space));
+    resp_bulk(out, resp_print_int((int64_t)(r->time_us % US_PER_S), space));
 }
 
 void eval_cmd_time(struct eval *r, struct resp_args a)

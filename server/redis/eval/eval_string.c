@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/base/duration.h"
 #include "server/apply/fields.h"
 #include "server/redis/eval/eval_internal.h"
 
@@ -126,9 +127,9 @@ struct set_options {
 static bool time_option(struct kv_bytes word, struct eval_time *out)
 {
     *out = (struct eval_time){
-        .unit_ms = resp_is(word, "ex") || resp_is(word, "exat") ? 1000 : 1,
+        .unit_ms = resp_is(word, "ex") || resp_is(word, "exat") ? MS_PER_S : 1,
         .is_absolute = resp_is(word, "exat") || resp_is(word, "pxat")};
-    return out->unit_ms == 1000 || out->is_absolute || resp_is(word, "px");
+    return out->unit_ms == MS_PER_S || out->is_absolute || resp_is(word, "px");
 }
 
 /* Parses a time, which must be positive. */
@@ -252,7 +253,7 @@ void eval_cmd_set(struct eval *r, struct resp_args a)
 
 void eval_cmd_setex(struct eval *r, struct resp_args a)
 {
-    struct eval_time time = {.unit_ms = resp_is(a.v[0], "setex") ? 1000 : 1};
+    struct eval_time time = {.unit_ms = resp_is(a.v[0], "setex") ? MS_PER_S : 1};
     struct set_options o = {.has_time = true};
 
     if (time_read(r, a.v[0], a.v[2], time, &o.expiry)) {

@@ -265,7 +265,7 @@ static void slow_senders_are_disconnected(void **state)
     for (size_t i = 1; i < KV_ARRAY_COUNT(texts); i++) {
         assert_response(web_hear(net, c[i]), 408, "'TIMEOUT','message':'the ");
     }
-    assert_null(net->nodes[1].node->http->sessions);
+    assert_null(http_session_first(net->nodes[1].node->http));
 }
 
 static void a_slow_reader_gets_no_more_until_it_reads(void **state)

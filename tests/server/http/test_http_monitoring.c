@@ -207,7 +207,7 @@ static void each_wait_has_its_timeout(void **state)
     web_send(net, c, "A: more input does not extend it\r\n");
     assert_closes_after(net, c, 5000);
     assert_response(web_hear(net, c), 408, "timed out");
-    assert_null(net->nodes[1].node->http->sessions);
+    assert_null(http_session_first(net->nodes[1].node->http));
 }
 
 static void a_new_connection_evicts_the_least_recently_used(void **state)

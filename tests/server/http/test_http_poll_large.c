@@ -178,7 +178,8 @@ static void a_revision_may_exceed_the_memory_for_output(void **state)
 static bool poll_has_events(struct net *net, void *ctx)
 {
     (void)ctx;
-    return net->nodes[1].node->http->sessions->held.len > CONN_OUTPUT_SMALL_BYTES;
+    return http_session_first(net->nodes[1].node->http)->held.len >
+           CONN_OUTPUT_SMALL_BYTES;
 }
 
 /* The poll's own relay may hold another group's revision until the poll has ended. */

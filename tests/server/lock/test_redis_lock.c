@@ -149,7 +149,8 @@ static void a_waiter_that_disconnects_leaves_the_queue(void **state)
         net_disconnect(net, b);
         net_run_ms(net, 50);
         assert_int_equal(info(net).waiting, 0);
-        assert_true(node == 1 || net->nodes[node].node->redis->sessions == NULL);
+        assert_true(node == 1 ||
+                    redis_session_first(net->nodes[node].node->redis) == NULL);
     }
     assert_string_equal(with_token(net, a, "unlock", token, ""), ":1");
     assert_int_equal(info(net).holders.count, 0);

@@ -332,7 +332,7 @@ static void what_a_client_has_sent_before_it_went_is_done(void **state)
     net_disconnect(net, c);
     net_run_ms(net, 500);
     assert_asks(net_connect(net, 2), "get a\nget b", "2 1");
-    assert_null(net->nodes[1].node->redis->sessions);
+    assert_null(redis_session_first(net->nodes[1].node->redis));
 }
 
 static void multi_is_all_or_nothing(void **state)

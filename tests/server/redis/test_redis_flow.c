@@ -118,7 +118,8 @@ static void input_add(struct net *net, const char *step, uint32_t times)
     step_expand(&expanded, step);
     (void)step_encode(&b, (const char *)expanded.data);
     while (times-- > 0) {
-        assert_true(redis_protocol.execute(redis_of(net)->sessions, buf_bytes(&b)));
+        assert_true(
+            redis_protocol.execute(redis_session_first(redis_of(net)), buf_bytes(&b)));
     }
     buf_close(&expanded);
     buf_close(&b);
@@ -135,7 +136,7 @@ static void reading_stops_and_goes_on_at_the_bounds_of_input(void **state)
     for (int less = 1; less >= 0; less--) {
         assert_no_errors(net, c, send_step(net, c, "ping"));
         redis = redis_of(net);
-        s = redis->sessions;
+        s = redis_session_first(redis);
         input_add(net, less ? "select <65504*x>" : "select <65505*x>", 1);
         assert_int_equal(redis->in_bytes, REDIS_INPUT_BYTES_LEAST - less);
         assert_int_equal(redis_protocol.has_room(s), less);

@@ -384,7 +384,7 @@ static void pipelined_commands_complete_after_a_disconnect(void **state)
     net_run_ms(net, 0);
     net_disconnect(net, c);
     net_run_ms(net, 500);
-    assert_null(net->nodes[1].node->redis->sessions);
+    assert_null(redis_session_first(net->nodes[1].node->redis));
     assert_asks(net_connect(net, 1), "get e", "1");
 }
 
@@ -567,7 +567,8 @@ static void memory_is_released_after_large_commands(void **state)
     redis = net->nodes[1].node->redis;
     assert_true(redis->text.cap + redis->push.cap + redis->broadcast.cap <=
                 3 * (size_t)REDIS_SPARE_BYTES_MAX);
-    for (const struct redis_session *s = redis->sessions; s != NULL; s = s->next) {
+    for (const struct redis_session *s = redis_session_first(redis); s != NULL;
+         s = redis_session_next(s)) {
         assert_true(s->in.cap + s->joined.cap + s->multi.cap + s->fetched.cap <=
                     4 * (size_t)REDIS_SPARE_BYTES_MAX);
     }
@@ -721,7 +722,7 @@ static void without_memory_each_command_has_its_answer_or_an_error(void **state)
             net_disconnect(net, c);
             net_run_ms(net, 5);
             assert_true(n->redis == NULL ||
-                        (n->redis->sessions == NULL &&
+                        (redis_session_first(n->redis) == NULL &&
                          n->redis->channels.count + n->redis->patterns.count == 0));
             redis_free(n->redis); /* The next instance has no cached buffers. */
             n->redis = NULL;

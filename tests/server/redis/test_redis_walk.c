@@ -260,7 +260,7 @@ static void a_client_may_go_in_the_middle_of_a_walk(void **state)
     net_run_ms(net, 1);
     net_disconnect(net, c);
     net_run_ms(net, 500);
-    assert_null(net->nodes[1].node->redis->sessions);
+    assert_null(redis_session_first(net->nodes[1].node->redis));
     say(net, net_connect(net, 2), "info\nflushall\n");
     net_run_ms(net, 1);
     net_kill(net, 2);
