@@ -66,7 +66,7 @@ static void redis_add(const struct redis *r, struct memory_usage *u)
         for (const struct redis_part *p = s->head; p != NULL; p = p->next) {
             memory_add(u, MEMORY_REQUESTS, p);
             memory_add_buf(u, MEMORY_REQUESTS, &p->body);
-            memory_add_buf(u, MEMORY_REQUESTS, &p->answer);
+            memory_add_buf(u, MEMORY_REQUESTS, &p->replies);
         }
     }
 }

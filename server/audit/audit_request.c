@@ -500,9 +500,9 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
 {
     struct unit u = {.audit = audit_of(req), .who = &req->note->who};
     struct kv_bytes body = req->rpc.value;
-    struct eval_head head;
+    struct eval_header head;
 
-    if (!eval_head_decode(body, &head)) {
+    if (!eval_header_decode(body, &head)) {
         return;
     }
     (void)user_by_name(req->rpc.options.by, &u.permissions);
@@ -513,9 +513,9 @@ static void run_answered(const struct request *req, const struct rpc_reply *repl
     if (reply->error == 0 && reply->at.audit.len > 0) {
         report_log(&u, reply->at.audit);
     } else {
-        commands_log(&u,
-                     kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES),
-                     reply);
+        commands_log(
+            &u, kv_bytes(body.data + EVAL_HEADER_BYTES, body.len - EVAL_HEADER_BYTES),
+            reply);
     }
 }
 

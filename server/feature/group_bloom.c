@@ -62,14 +62,14 @@ static void sweep_done(struct node *n, void *owner, const struct rpc_reply *repl
 static void sweep_submit(struct group *g, struct kv_bytes owner_key)
 {
     struct kv_bytes words[] = {kv_bytes_str("kvd.sweep"), owner_key};
-    struct eval_head head = {.flags = EVAL_FREES};
+    struct eval_header head = {.flags = EVAL_FREES};
     struct rpc_request q;
     struct buf body;
 
     /* Only the rows of an imported filter belong to a slot. */
     (void)eval_bloom_slot(owner_key, kv_bytes(NULL, 0), &head.slot);
     buf_init(&body, 1024);
-    eval_head_encode(&body, &head);
+    eval_header_encode(&body, &head);
     resp_command(&body, (struct resp_args){words, KV_ARRAY_COUNT(words)});
     rpc_request_init(&q, RPC_REDIS_WRITE, 0);
     q.value = buf_bytes(&body);
@@ -96,8 +96,8 @@ static int is_orphan(struct group *g, const struct row *owner, bool *out)
     rc = owner->value.len == 0
              ? KV_ENOTFOUND
              : state_get(g->st, ROW_KV, owner->value, &g->records_arena, &head);
-    *out =
-        rc == KV_ENOTFOUND || (rc == 0 && !eval_bloom_is_head(owner->key, head.value));
+    *out = rc == KV_ENOTFOUND ||
+           (rc == 0 && !eval_bloom_is_header(owner->key, head.value));
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
 

@@ -318,7 +318,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
         *out = (struct eval_result){0}; /* The request may be evaluated again. */
     }
     req->run.count = out->count;
-    req->run.answers = out->answers;
+    req->run.answers = out->replies;
     req->run.audit = out->audit;
     return rc;
 }
@@ -474,7 +474,7 @@ static int reads_keep(const struct view *s, struct command *c)
 static int keep(struct group *g, struct request *req, const struct eval_result *result,
                 raft_index index, struct command *c)
 {
-    int rc = arena_copy(&req->arena, result->answers, &req->run.answers);
+    int rc = arena_copy(&req->arena, result->replies, &req->run.answers);
 
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->published, &req->run.published);
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->audit, &req->run.audit);

@@ -1,6 +1,6 @@
 /* server/history/history_block.c - encodes, writes, reads and verifies history blocks.
  *
- * The head, little-endian:
+ * The header, little-endian:
  *
  *    0  u32 CRC32C of bytes 4 to 63     24  u64 begin.rev
  *    4  u32 CRC32C of the batches       32  u64 begin.hash
@@ -12,9 +12,9 @@
  * A block with references has the magic "KVH2". Its batches lack the repeated bytes,
  * and are followed by the references and their u32 count. A reference is u32 offset,
  * u32 source offset, u32 length, all in the decoded batches, and in ascending order of
- * offset. The checksum and the size in the head include the references.
+ * offset. The checksum and the size in the header include the references.
  *
- * Another format of the head or of the batches needs another magic. */
+ * Another format of the header or of the batches needs another magic. */
 #include "server/history/history_block.h"
 
 #include "common/base/crc.h"
@@ -60,7 +60,7 @@ void history_encoder_close(struct history_encoder *e)
 void history_encoder_reserve(struct history_encoder *e, size_t bytes)
 {
     KV_ASSERT(e->data.len == 0);
-    (void)buf_grow(&e->data, HISTORY_BLOCK_HEAD_BYTES + bytes);
+    (void)buf_grow(&e->data, HISTORY_BLOCK_HEADER_BYTES + bytes);
     buf_reset(&e->data);
 }
 
@@ -137,7 +137,7 @@ int history_encoder_add(struct history_encoder *e, const struct history *h)
     struct history_change c;
 
     if (e->data.len == 0) {
-        (void)buf_reserve(&e->data, HISTORY_BLOCK_HEAD_BYTES);
+        (void)buf_reserve(&e->data, HISTORY_BLOCK_HEADER_BYTES);
     }
     KV_ASSERT(history_batch_take(&rest, &batch));
     for (size_t i = 0; i < h->splices.len / sizeof *s; i++) {
@@ -169,7 +169,7 @@ int history_encoder_add(struct history_encoder *e, const struct history *h)
     }
     literal_add(e, done, (size_t)(end - done));
     if (e->data.error != 0 || e->references.error != 0 ||
-        e->batches_bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEAD_BYTES) {
+        e->batches_bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEADER_BYTES) {
         return KV_ENOMEM;
     }
     return 0;
@@ -187,7 +187,7 @@ int history_encoder_finish(struct history_encoder *e)
     uint8_t count[4];
 
     if (e->data.len == 0) {
-        (void)buf_reserve(&e->data, HISTORY_BLOCK_HEAD_BYTES);
+        (void)buf_reserve(&e->data, HISTORY_BLOCK_HEADER_BYTES);
     }
     if (e->references.len > 0) {
         kv_put_u32le(count, (uint32_t)(e->references.len / REFERENCE_BYTES));
@@ -199,7 +199,7 @@ int history_encoder_finish(struct history_encoder *e)
 
 /* ---- decoding ---- */
 
-/* Appends the decoded batches to `out`, which holds a head. */
+/* Appends the decoded batches to `out`, which holds a header. */
 static int references_resolve(struct kv_bytes stored, struct buf *out)
 {
     const uint8_t *p, *literal = stored.data, *literals_end;
@@ -216,7 +216,8 @@ static int references_resolve(struct kv_bytes stored, struct buf *out)
     literals_end = stored.data + stored.len - table_bytes;
     for (p = literals_end; count > 0; count--, p += REFERENCE_BYTES) {
         uint64_t at = kv_get_u32le(p), from = kv_get_u32le(p + 4);
-        uint64_t len = kv_get_u32le(p + 8), done = out->len - HISTORY_BLOCK_HEAD_BYTES;
+        uint64_t len = kv_get_u32le(p + 8),
+                 done = out->len - HISTORY_BLOCK_HEADER_BYTES;
         uint8_t *to;
 
         if (at < done || at - done > (size_t)(literals_end - literal) ||
@@ -229,7 +230,7 @@ static int references_resolve(struct kv_bytes stored, struct buf *out)
         if (to == NULL) {
             return KV_ENOMEM;
         }
-        memcpy(to, out->data + HISTORY_BLOCK_HEAD_BYTES + from, len);
+        memcpy(to, out->data + HISTORY_BLOCK_HEADER_BYTES + from, len);
     }
     buf_append(out, literal, (size_t)(literals_end - literal));
     return out->error;
@@ -241,25 +242,26 @@ static int block_expand(struct history_job *j)
     int rc;
 
     buf_init(&j->data, HISTORY_BLOCK_BYTES_MAX);
-    buf_append(&j->data, stored.data, HISTORY_BLOCK_HEAD_BYTES);
+    buf_append(&j->data, stored.data, HISTORY_BLOCK_HEADER_BYTES);
     rc = j->data.error;
     if (rc == 0) {
         rc = references_resolve(
-            kv_bytes(stored.data + HISTORY_BLOCK_HEAD_BYTES, j->block.bytes), &j->data);
+            kv_bytes(stored.data + HISTORY_BLOCK_HEADER_BYTES, j->block.bytes),
+            &j->data);
     }
     buf_close(&stored);
     return rc;
 }
 
-/* ---- heads and jobs ---- */
+/* ---- headers and jobs ---- */
 
-static uint32_t head_crc(const uint8_t *head)
+static uint32_t header_crc(const uint8_t *header)
 {
-    return kv_crc32c(0, head + 4, HISTORY_BLOCK_HEAD_BYTES - 4);
+    return kv_crc32c(0, header + 4, HISTORY_BLOCK_HEADER_BYTES - 4);
 }
 
-static void head_encode(const struct history_block *b, const uint8_t *batches,
-                        uint8_t *out)
+static void header_encode(const struct history_block *b, const uint8_t *batches,
+                          uint8_t *out)
 {
     kv_put_u32le(out + 4, kv_crc32c(0, batches, b->bytes));
     kv_put_u32le(out + 8, b->has_references ? BLOCK_MAGIC_REFERENCES : BLOCK_MAGIC);
@@ -271,26 +273,26 @@ static void head_encode(const struct history_block *b, const uint8_t *batches,
     kv_put_u64le(out + 40, b->end.rev);
     kv_put_u64le(out + 48, b->end.hash);
     kv_put_u64le(out + 56, b->prev_floor);
-    kv_put_u32le(out, head_crc(out));
+    kv_put_u32le(out, header_crc(out));
 }
 
-bool history_block_decode(const uint8_t head[HISTORY_BLOCK_HEAD_BYTES],
+bool history_block_decode(const uint8_t header[HISTORY_BLOCK_HEADER_BYTES],
                           struct history_block *out)
 {
     struct history_block b = {
-        .group = kv_get_u32le(head + 12),
-        .bytes = kv_get_u32le(head + 16),
-        .is_gap = kv_get_u32le(head + 20) != 0,
-        .has_references = kv_get_u32le(head + 8) == BLOCK_MAGIC_REFERENCES,
-        .begin = {kv_get_u64le(head + 24), kv_get_u64le(head + 32)},
-        .end = {kv_get_u64le(head + 40), kv_get_u64le(head + 48)},
-        .prev_floor = kv_get_u64le(head + 56),
+        .group = kv_get_u32le(header + 12),
+        .bytes = kv_get_u32le(header + 16),
+        .is_gap = kv_get_u32le(header + 20) != 0,
+        .has_references = kv_get_u32le(header + 8) == BLOCK_MAGIC_REFERENCES,
+        .begin = {kv_get_u64le(header + 24), kv_get_u64le(header + 32)},
+        .end = {kv_get_u64le(header + 40), kv_get_u64le(header + 48)},
+        .prev_floor = kv_get_u64le(header + 56),
     };
 
-    if (kv_get_u32le(head) != head_crc(head) ||
-        (kv_get_u32le(head + 8) != BLOCK_MAGIC && !b.has_references) ||
+    if (kv_get_u32le(header) != header_crc(header) ||
+        (kv_get_u32le(header + 8) != BLOCK_MAGIC && !b.has_references) ||
         b.group >= KV_GROUPS_MAX || b.begin.rev >= b.end.rev ||
-        b.bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEAD_BYTES) {
+        b.bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEADER_BYTES) {
         return false;
     }
     *out = b;
@@ -305,22 +307,22 @@ static int block_write(struct store *s, struct history_job *j)
     if (j->data.len == 0) {
         return 0;
     }
-    head_encode(&j->block, j->data.data + HISTORY_BLOCK_HEAD_BYTES, j->data.data);
+    header_encode(&j->block, j->data.data + HISTORY_BLOCK_HEADER_BYTES, j->data.data);
     return s->ops->history_write(s, j->block.at, buf_bytes(&j->data));
 }
 
 static int block_read(struct store *s, struct history_job *j)
 {
     const struct history_block *b = &j->block;
-    const uint8_t *batches = j->data.data + HISTORY_BLOCK_HEAD_BYTES;
-    uint8_t head[HISTORY_BLOCK_HEAD_BYTES];
+    const uint8_t *batches = j->data.data + HISTORY_BLOCK_HEADER_BYTES;
+    uint8_t header[HISTORY_BLOCK_HEADER_BYTES];
     int rc = s->ops->history_read(s, b->at, j->data.data, j->data.len);
 
     if (rc != 0) {
         return rc;
     }
-    head_encode(b, batches, head); /* Also rejects an intact but different block. */
-    if (memcmp(head, j->data.data, sizeof head) != 0) {
+    header_encode(b, batches, header); /* Also rejects an intact but different block. */
+    if (memcmp(header, j->data.data, sizeof header) != 0) {
         return KV_EDAMAGED;
     }
     if (b->has_references) {

@@ -16,7 +16,7 @@
 #include "server/disk.h"
 
 enum {
-    HISTORY_BLOCK_HEAD_BYTES = 64,
+    HISTORY_BLOCK_HEADER_BYTES = 64,
     HISTORY_BLOCK_BYTES_MAX = 80 * 1024 * 1024, /* More than the largest batch. */
 };
 
@@ -32,7 +32,7 @@ struct history_block {
     uint64_t prev_floor;             /* Batches after it have previous values. */
     struct store_offset at;          /* Not stored. */
     group_id group;
-    uint32_t bytes; /* After the head. */
+    uint32_t bytes; /* After the header. */
     bool is_gap;    /* The batches are missing. */
     bool has_references;
 };
@@ -67,7 +67,7 @@ struct history_job {
     struct history_job *next;
     uint64_t first_file; /* 0: delete nothing. */
     struct history_block block;
-    struct buf data; /* Room for the head, then the batches; empty: write nothing. */
+    struct buf data; /* Room for the header, then the batches; empty: write nothing. */
     int result;      /* Out: 0, KV_EDAMAGED or an error of the store; never fatal. */
 };
 
@@ -76,12 +76,12 @@ void history_job_run(struct disk_job *job);
 /* Returns the batches that a job has read. */
 static inline struct kv_bytes history_job_batches(const struct history_job *j)
 {
-    return kv_bytes(j->data.data + HISTORY_BLOCK_HEAD_BYTES,
-                    j->data.len - HISTORY_BLOCK_HEAD_BYTES);
+    return kv_bytes(j->data.data + HISTORY_BLOCK_HEADER_BYTES,
+                    j->data.len - HISTORY_BLOCK_HEADER_BYTES);
 }
 
-/* Decodes a head, except for `at`. Returns false if it is not valid. */
-bool history_block_decode(const uint8_t head[HISTORY_BLOCK_HEAD_BYTES],
+/* Decodes a header, except for `at`. Returns false if it is not valid. */
+bool history_block_decode(const uint8_t header[HISTORY_BLOCK_HEADER_BYTES],
                           struct history_block *out);
 
 #endif

@@ -10,8 +10,8 @@ enum {
     FILE_PART = 16,  /* A file takes this part of the bytes and of the blocks. */
     BLOCKS_MAX = 128 * 1024, /* Bounds the index and the time to build it. */
     QUOTA_PART = 4,          /* History takes at most this part of the quota, */
-    ROOM_PART = 8,           /* and this part of the free space */
-    ROOM_BYTES_MIN = 128 * 1024 * 1024, /* above this amount. */
+    FREE_PART = 8,           /* and this part of the free space */
+    FREE_BYTES_MIN = 128 * 1024 * 1024, /* above this amount. */
     QUEUE_PART = 4, /* Of the memory budget, for unwritten blocks. */
     CACHE_BLOCKS_MAX = 16,
     CACHE_BYTES_MAX = 8 * 1024 * 1024, /* Or one block. */
@@ -196,10 +196,10 @@ static uint64_t budget_bytes(const struct history_disk *d)
         bytes = KV_MIN(bytes, store.state_bytes_max / QUOTA_PART);
     }
     if (store.state_room_bytes != 0) {
-        uint64_t room = store.state_room_bytes + d->stats.bytes;
+        uint64_t free_bytes = store.state_room_bytes + d->stats.bytes;
 
-        room -= KV_MIN(room, (uint64_t)ROOM_BYTES_MIN);
-        bytes = KV_MIN(bytes, room / ROOM_PART);
+        free_bytes -= KV_MIN(free_bytes, (uint64_t)FREE_BYTES_MIN);
+        bytes = KV_MIN(bytes, free_bytes / FREE_PART);
     }
     return bytes;
 }
@@ -344,7 +344,7 @@ static void file_found(void *ctx, uint64_t number, uint64_t bytes)
     }
 }
 
-/* Adds the file's blocks to the index, up to the first torn or damaged head. */
+/* Adds the file's blocks to the index, up to the first torn or damaged header. */
 static void file_scan(struct history_disk *d, struct history_file *f)
 {
     struct store *s = d->node->store;
@@ -353,9 +353,9 @@ static void file_scan(struct history_disk *d, struct history_file *f)
     uint8_t window[SCAN_BYTES];
     struct history_block b;
 
-    while (at.offset + HISTORY_BLOCK_HEAD_BYTES <= f->bytes &&
+    while (at.offset + HISTORY_BLOCK_HEADER_BYTES <= f->bytes &&
            f->blocks < BLOCKS_MAX / FILE_PART) {
-        if (at.offset + HISTORY_BLOCK_HEAD_BYTES > end) {
+        if (at.offset + HISTORY_BLOCK_HEADER_BYTES > end) {
             begin = at.offset;
             end = KV_MIN(begin + sizeof window, f->bytes);
             if (s->ops->history_read(s, at, window, (size_t)(end - begin)) != 0) {
@@ -363,13 +363,13 @@ static void file_scan(struct history_disk *d, struct history_file *f)
             }
         }
         if (!history_block_decode(window + (at.offset - begin), &b) ||
-            at.offset + HISTORY_BLOCK_HEAD_BYTES + b.bytes > f->bytes) {
+            at.offset + HISTORY_BLOCK_HEADER_BYTES + b.bytes > f->bytes) {
             return;
         }
         b.at = at;
         chain_push(&d->chains[b.group], &b);
         f->blocks++;
-        at.offset += HISTORY_BLOCK_HEAD_BYTES + b.bytes;
+        at.offset += HISTORY_BLOCK_HEADER_BYTES + b.bytes;
     }
 }
 
@@ -450,7 +450,7 @@ static void open_block_write(struct history_disk *d, struct chain *c)
         is_queue_full(d)) {
         open_block_lose(c);
     }
-    if (d->stats.bytes_max >= HISTORY_BLOCK_HEAD_BYTES &&
+    if (d->stats.bytes_max >= HISTORY_BLOCK_HEADER_BYTES &&
         history_encoder_finish(&c->encoder) == 0) {
         j = kv_mem_zalloc(sizeof *j);
     }
@@ -463,7 +463,7 @@ static void open_block_write(struct history_disk *d, struct chain *c)
         j->first_file = files_evict(d, j->data.len);
         j->block = c->open;
         j->block.has_references = c->encoder.references.len > 0;
-        j->block.bytes = (uint32_t)(j->data.len - HISTORY_BLOCK_HEAD_BYTES);
+        j->block.bytes = (uint32_t)(j->data.len - HISTORY_BLOCK_HEADER_BYTES);
         j->block.at = files_append(d, j->data.len);
         chain_push(c, &j->block);
         write_submit(d, j);
@@ -608,8 +608,8 @@ static int read_submit(struct history_disk *d, const struct history_block *b)
     if (j == NULL) {
         return KV_EOVERFLOW;
     }
-    buf_init(&j->data, HISTORY_BLOCK_HEAD_BYTES + b->bytes);
-    if (buf_reserve(&j->data, HISTORY_BLOCK_HEAD_BYTES + b->bytes) == NULL) {
+    buf_init(&j->data, HISTORY_BLOCK_HEADER_BYTES + b->bytes);
+    if (buf_reserve(&j->data, HISTORY_BLOCK_HEADER_BYTES + b->bytes) == NULL) {
         jobs_free(j);
         return KV_EOVERFLOW;
     }

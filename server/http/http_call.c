@@ -415,7 +415,7 @@ void http_call_convert(struct http_session *s)
 
     /* JSON can be six times as large as the result that was admitted. */
     if (conn_output_is_exceeded(n)) {
-        http_wake_at(s, n->now_ms + HTTP_ROOM_MS);
+        http_wake_at(s, n->now_ms + HTTP_MEMORY_CHECK_MS);
         return;
     }
     status = http_json_reply(s->request.method, buf_bytes(&s->held), body);

@@ -387,22 +387,22 @@ static int login(struct http_session *s, struct kv_bytes value,
 /* Every failure closes the connection, so no request runs as an earlier user. */
 static int authenticate(struct http_session *s, const struct http_head *h)
 {
-    struct principal *g = s->principal;
+    struct principal *principal = s->principal;
     struct login_error error;
     int rc;
 
-    if (g == NULL) {
+    if (principal == NULL) {
         return 0; /* Authentication is off. */
     }
     rc = login(s, h->headers[HTTP_AUTHORIZATION], &error);
-    if (rc == 0 && principal_must_log_in(g)) {
-        rc = principal_admit(g, false, &error.rpc);
-        audit_command(g, NULL, 0, kv_bytes(NULL, 0), rc);
-        if (principal_is_plain(g)) {
+    if (rc == 0 && principal_must_log_in(principal)) {
+        rc = principal_admit(principal, false, &error.rpc);
+        audit_command(principal, NULL, 0, kv_bytes(NULL, 0), rc);
+        if (principal_is_plain(principal)) {
             (void)rpc_error_set(&error.rpc, rc,
                                 "this port requires TLS; use https://. The request was "
                                 "sent unencrypted");
-        } else if (!principal_has_certificate(g)) {
+        } else if (!principal_has_certificate(principal)) {
             (void)rpc_error_set(&error.rpc, rc,
                                 "authentication is required; send Basic credentials or "
                                 "a client certificate");
@@ -410,8 +410,8 @@ static int authenticate(struct http_session *s, const struct http_head *h)
     }
     if (rc != 0 && rc != KV_EAGAIN) {
         s->request.keeps_alive = false;
-        http_refuse(s, rc == KV_EDENIED && principal_has_tls(g) ? 401 : 0, rc, "%s",
-                    error.rpc.text);
+        http_refuse(s, rc == KV_EDENIED && principal_has_tls(principal) ? 401 : 0, rc,
+                    "%s", error.rpc.text);
     }
     return rc;
 }

@@ -19,7 +19,8 @@
 #define HTTP_JSON_TYPE "Content-Type: application/json\r\n"
 
 enum {
-    HTTP_ROOM_MS = 20, /* Between two checks whether there is memory for a response. */
+    HTTP_MEMORY_CHECK_MS =
+        20, /* Between two checks whether there is memory for a response. */
     HTTP_HEAD_BYTES_MAX = PRINCIPAL_INPUT_BYTES_MAX, /* Request line and headers. */
     HTTP_BODY_BYTES_MAX = 3 * 1024 * 1024,           /* Includes chunk framing. */
 };
@@ -95,7 +96,7 @@ struct http_request {
     uint64_t poll_begin_ms;
     uint64_t pos_hash;  /* Of a watch's position. */
     bool is_consistent; /* The watch has that option, */
-    bool is_mark_owed;  /* and needs a mark even without events. */
+    bool needs_mark;    /* and needs a mark even without events. */
 };
 
 struct http_session {

@@ -39,7 +39,7 @@ void http_poll_begin(struct http_session *s, const struct rpc_options *o)
 
     s->request.poll_begin_ms = s->frontend->node->now_ms;
     s->request.is_consistent = o->consistent;
-    s->request.is_mark_owed = token_unmarked_split(&pos, &target) || o->mark_now;
+    s->request.needs_mark = token_unmarked_split(&pos, &target) || o->mark_now;
     s->request.pos_hash = kv_hash64(pos.data, pos.len);
 }
 
@@ -129,15 +129,15 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
 static void body_end(struct http_session *s, const struct poll_result *result,
                      bool awaits_mark)
 {
-    uint8_t room[KV_TOKEN_BYTES_MAX], ticket[TOKEN_ONE_BYTES_MAX];
+    uint8_t space[KV_TOKEN_BYTES_MAX], ticket[TOKEN_ONE_BYTES_MAX];
     struct kv_bytes pos = result->pos, target = {0};
 
     if (s->request.is_consistent && !result->has_mark && pos.len > 0 &&
-        (awaits_mark || s->request.is_mark_owed || result->events_count > 0)) {
+        (awaits_mark || s->request.needs_mark || result->events_count > 0)) {
         if (awaits_mark) {
             target = watches_poll_target(s->frontend->node, s->conn, ticket);
         }
-        pos = kv_bytes(room, token_unmarked_make(pos, target, room));
+        pos = kv_bytes(space, token_unmarked_make(pos, target, space));
     }
     http_json_events_end(pos, result->has_mark, &s->frontend->body);
 }
@@ -171,7 +171,7 @@ void http_poll_step(struct http_session *s)
 
     /* conn_output_room() also counts what this poll's relay holds until it ends. */
     if (s->held.len > CONN_OUTPUT_SMALL_BYTES && conn_output_is_exceeded(n)) {
-        http_wake_at(s, n->now_ms + HTTP_ROOM_MS);
+        http_wake_at(s, n->now_ms + HTTP_MEMORY_CHECK_MS);
         return;
     }
     http_json_events_begin(body);

@@ -83,7 +83,7 @@ static void put_uint(struct buf *out, uint64_t number)
 
 static void put_bytes(struct buf *out, bool is_present, struct kv_bytes bytes)
 {
-    uint8_t *room;
+    uint8_t *space;
 
     if (!is_present) {
         put(out, "null");
@@ -96,10 +96,10 @@ static void put_bytes(struct buf *out, bool is_present, struct kv_bytes bytes)
         return;
     }
     put(out, "{\"b64\":\"");
-    room = buf_reserve(out, BASE64_LEN(bytes.len) + 1);
-    if (room != NULL) {
-        base64_encode(bytes, (char *)room);
-        room[BASE64_LEN(bytes.len)] = '"';
+    space = buf_reserve(out, BASE64_LEN(bytes.len) + 1);
+    if (space != NULL) {
+        base64_encode(bytes, (char *)space);
+        space[BASE64_LEN(bytes.len)] = '"';
     }
     put(out, "}");
 }

@@ -85,28 +85,28 @@ static void put_string(struct buf *out, struct kv_bytes text)
 
 static void put_bytes(struct buf *out, struct kv_bytes bytes)
 {
-    uint8_t *room;
+    uint8_t *space;
 
     if (parse_is_utf8(bytes)) {
         put_string(out, bytes);
         return;
     }
     put(out, "{\"b64\":\"");
-    room = buf_reserve(out, BASE64_LEN(bytes.len) + 1);
-    if (room != NULL) {
-        base64_encode(bytes, (char *)room);
-        room[BASE64_LEN(bytes.len)] = '"';
+    space = buf_reserve(out, BASE64_LEN(bytes.len) + 1);
+    if (space != NULL) {
+        base64_encode(bytes, (char *)space);
+        space[BASE64_LEN(bytes.len)] = '"';
     }
     put(out, "}");
 }
 
 static void put_hex(struct buf *out, struct kv_bytes bytes)
 {
-    uint8_t *room = buf_reserve(out, 2 * bytes.len + 2);
+    uint8_t *space = buf_reserve(out, 2 * bytes.len + 2);
 
-    if (room != NULL) {
-        room[0] = '"';
-        *encoding_hex(bytes, (char *)room + 1) = '"';
+    if (space != NULL) {
+        space[0] = '"';
+        *encoding_hex(bytes, (char *)space + 1) = '"';
     }
 }
 

@@ -262,7 +262,7 @@ static int value_bytes(struct convert *c, const char *name, const json_t *value,
                        struct kv_bytes *out)
 {
     struct kv_bytes text;
-    uint8_t *room;
+    uint8_t *space;
     size_t len;
 
     if (json_is_string(value)) {
@@ -270,14 +270,14 @@ static int value_bytes(struct convert *c, const char *name, const json_t *value,
         return 0;
     }
     text = string_bytes(json_object_get(value, "b64"));
-    room = scratch_reserve(c, text.len);
-    if (room == NULL) {
+    space = scratch_reserve(c, text.len);
+    if (space == NULL) {
         return refuse_memory(c);
     }
-    if (!base64_decode(text, room, text.len, &len)) {
+    if (!base64_decode(text, space, text.len, &len)) {
         return REFUSE(c, "field %s: b64 must be standard base64 with padding", name);
     }
-    *out = kv_bytes(room, len);
+    *out = kv_bytes(space, len);
     return 0;
 }
 
@@ -317,7 +317,7 @@ static int pack_value(struct convert *c, const char *name, const json_t *value)
 static int pack_field(struct convert *c, uint32_t i)
 {
     struct kv_bytes text = string_bytes(c->values[i]);
-    uint8_t *room;
+    uint8_t *space;
 
     if (c->fields[i].type != FIELD_HEX) {
         return pack_value(c, c->fields[i].name, c->values[i]);
@@ -326,8 +326,8 @@ static int pack_field(struct convert *c, uint32_t i)
     if (text.len == 0 && strcmp(c->fields[i].name, "pos") == 0) {
         return refuse_type(c, &c->fields[i]);
     }
-    room = scratch_reserve(c, text.len / 2);
-    if (room == NULL) {
+    space = scratch_reserve(c, text.len / 2);
+    if (space == NULL) {
         return refuse_memory(c);
     }
     for (size_t at = 0; at < text.len; at += 2) {
@@ -336,9 +336,9 @@ static int pack_field(struct convert *c, uint32_t i)
         if (byte < 0) {
             return refuse_type(c, &c->fields[i]);
         }
-        room[at / 2] = (uint8_t)byte;
+        space[at / 2] = (uint8_t)byte;
     }
-    pack_bin(c->out, kv_bytes(room, text.len / 2));
+    pack_bin(c->out, kv_bytes(space, text.len / 2));
     return 0;
 }
 
@@ -611,10 +611,10 @@ static json_t *raw_string(struct kv_bytes bytes)
 static int url_decode(struct convert *c, struct kv_bytes text, uint8_t plus,
                       struct kv_bytes *out)
 {
-    uint8_t *room = scratch_reserve(c, text.len);
+    uint8_t *space = scratch_reserve(c, text.len);
     size_t len = 0;
 
-    if (room == NULL) {
+    if (space == NULL) {
         return refuse_memory(c);
     }
     for (size_t i = 0; i < text.len; i++) {
@@ -628,9 +628,9 @@ static int url_decode(struct convert *c, struct kv_bytes text, uint8_t plus,
             return REFUSE(c, "the URL has a %% without two hex digits; write it as %s",
                           "%25");
         }
-        room[len++] = (uint8_t)byte;
+        space[len++] = (uint8_t)byte;
     }
-    *out = kv_bytes(room, len);
+    *out = kv_bytes(space, len);
     return 0;
 }
 

@@ -9,7 +9,7 @@
 #include "server/watch/watch.h"
 
 enum {
-    RECORD_HEAD_BYTES = 5,
+    RECORD_HEADER_BYTES = 5,
     REDIS_SCRATCH_BLOCK_BYTES = 4096,
     REDIS_LOOP_WORK_MAX = 4 * 1024 * 1024,
     REDIS_WORK_COMMAND = 256,
@@ -58,7 +58,7 @@ struct redis *redis_frontend(struct node *n)
     }
     frontend->slots[EVAL_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
     arena_init(&frontend->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
-    buf_init(&frontend->text, REDIS_ANSWER_BYTES_MAX);
+    buf_init(&frontend->text, REDIS_REPLY_BYTES_MAX);
     buf_init(&frontend->broadcast, KV_PEER_BODY_BYTES_MAX);
     buf_init(&frontend->push, KV_RESPONSE_BYTES_MAX);
     n->redis = frontend;
@@ -84,9 +84,9 @@ static void *redis_open(struct node *n, uint64_t conn, struct principal *princip
     s->is_late = conn_is_late(n, conn);
     s->subscriptions.seed = frontend->seed;
     buf_init(&s->in, 3 * (size_t)REDIS_INPUT_BYTES_MAX);
-    buf_init(&s->joined, REDIS_ANSWER_BYTES_MAX);
+    buf_init(&s->joined, REDIS_REPLY_BYTES_MAX);
     buf_init(&s->joined_error, REDIS_SPARE_BYTES_MAX);
-    buf_init(&s->fetched, REDIS_ANSWER_BYTES_MAX);
+    buf_init(&s->fetched, REDIS_REPLY_BYTES_MAX);
     buf_init(&s->multi, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->watched, KV_RESP_COMMAND_BYTES_MAX);
     buf_init(&s->fence_lock, KV_LOCK_NAME_BYTES_MAX);
@@ -213,15 +213,15 @@ static void record_add(struct redis_session *s, enum record kind, struct kv_byte
     if (s->in.cap == 0 && s->frontend->inputs_count > 0) {
         s->in = s->frontend->inputs[--s->frontend->inputs_count];
     }
-    p = buf_reserve(&s->in, RECORD_HEAD_BYTES + bytes.len);
+    p = buf_reserve(&s->in, RECORD_HEADER_BYTES + bytes.len);
     if (p == NULL) {
         redis_finish(s, false); /* Later replies would be mismatched. */
         return;
     }
     kv_put_u32le(p, (uint32_t)bytes.len);
     p[4] = (uint8_t)kind;
-    memcpy(p + RECORD_HEAD_BYTES, bytes.data, bytes.len);
-    s->frontend->in_bytes += RECORD_HEAD_BYTES + bytes.len;
+    memcpy(p + RECORD_HEADER_BYTES, bytes.data, bytes.len);
+    s->frontend->in_bytes += RECORD_HEADER_BYTES + bytes.len;
     redis_wake(s);
 }
 
@@ -523,7 +523,8 @@ static bool step(struct redis_session *s)
 {
     struct redis *frontend = s->frontend;
     const uint8_t *record = s->in.data + s->in_at;
-    struct kv_bytes bytes = kv_bytes(record + RECORD_HEAD_BYTES, kv_get_u32le(record));
+    struct kv_bytes bytes =
+        kv_bytes(record + RECORD_HEADER_BYTES, kv_get_u32le(record));
     struct redis_call c = {
         .n = frontend->node, .s = s, .raw = bytes, .out = {&frontend->text, s->is_3}};
     bool has_failed = s->has_fetched && s->fetched.len > 0 && s->fetched.data[0] == '-';
@@ -560,8 +561,8 @@ static bool step(struct redis_session *s)
         redis_finish(s, false);
     }
     frontend->commands++;
-    frontend->in_bytes -= RECORD_HEAD_BYTES + bytes.len;
-    s->in_at += RECORD_HEAD_BYTES + bytes.len;
+    frontend->in_bytes -= RECORD_HEADER_BYTES + bytes.len;
+    s->in_at += RECORD_HEADER_BYTES + bytes.len;
     s->has_fetched = false;
     redis_buf_reset(&s->fetched);
     return true;
@@ -664,7 +665,7 @@ static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
         KV_ASSERT((p->own == 0) == (p->state == PART_DONE));
         KV_ASSERT(p->state != PART_OPEN && (p->next != NULL || p == s->tail));
         parts++;
-        held += p->answer.len;
+        held += p->replies.len;
         if (p->state == PART_PARKED) {
             parked++;
         }

@@ -19,7 +19,7 @@ static void refuse(struct redis_call *c, const struct rpc_error *error)
 
 bool redis_admits(struct redis_call *c)
 {
-    struct principal *g = c->s->principal;
+    struct principal *principal = c->s->principal;
     bool logs_in = c->command != NULL && (c->command->flags & CMD_LOGS_IN) != 0;
     /* As for native clients, permissions_check() counts these apart from other
      * requests. */
@@ -31,15 +31,15 @@ bool redis_admits(struct redis_call *c)
         return false;
     }
     /* A deferred command was admitted at its first call. */
-    if ((logs_in && !principal_is_plain(g)) || c->s->is_begun) {
+    if ((logs_in && !principal_is_plain(principal)) || c->s->is_begun) {
         return true;
     }
-    if (principal_admit(g, is_counted, &error) == 0) {
+    if (principal_admit(principal, is_counted, &error) == 0) {
         return true;
     }
-    audit_command(g, c->command, 0, kv_bytes(NULL, 0), error.code);
+    audit_command(principal, c->command, 0, kv_bytes(NULL, 0), error.code);
     buf_reset(c->out.buf);
-    if (principal_is_plain(g)) {
+    if (principal_is_plain(principal)) {
         resp_error(
             c->out,
             "DENIED this port requires TLS; use redis-cli --tls or a rediss:// URL. "
@@ -83,24 +83,24 @@ bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)
 void redis_audit_subscription(const struct redis_call *c, struct kv_bytes name,
                               bool is_pattern)
 {
-    struct kv_bytes head = is_pattern ? eval_glob_head(name, name.len) : name;
+    struct kv_bytes literal = is_pattern ? eval_glob_prefix(name, name.len) : name;
     char key[EVAL_PREFIX_BYTES + KV_KEY_BYTES_MAX];
 
     if (c->s->principal == NULL) {
         return;
     }
     if (!redis_is_keyspace_name(name)) {
-        audit_subscription(c->s->principal, c->command, name, head, is_pattern);
+        audit_subscription(c->s->principal, c->command, name, literal, is_pattern);
         return;
     }
     for (unsigned db = 0; db < EVAL_DATABASES; db++) {
         size_t skip = (size_t)snprintf(key, sizeof key, "__keyspace@%u__:", db);
 
-        if (head.len >= skip && memcmp(head.data, key, skip) == 0) {
+        if (literal.len >= skip && memcmp(literal.data, key, skip) == 0) {
             size_t at = eval_prefix((uint8_t)db, key).len;
-            size_t len = KV_MIN(head.len - skip, (size_t)KV_KEY_BYTES_MAX);
+            size_t len = KV_MIN(literal.len - skip, (size_t)KV_KEY_BYTES_MAX);
 
-            memcpy(key + at, head.data + skip, len);
+            memcpy(key + at, literal.data + skip, len);
             audit_subscription(c->s->principal, c->command, name,
                                kv_bytes(key, at + len), is_pattern);
             return;

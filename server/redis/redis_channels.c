@@ -473,7 +473,7 @@ static bool is_key_pattern(uint8_t kind, struct kv_bytes name)
 }
 
 /* Called when a keyspace pattern gains its first or loses its last local subscriber. */
-static void key_pattern_note(struct redis *frontend, const struct channel *ch)
+static void key_patterns_update(struct redis *frontend, const struct channel *ch)
 {
     uint32_t at = 0;
 
@@ -503,7 +503,7 @@ static void subscription_count(struct subscription *sub, uint32_t change)
     frontend->had_subscribers = true;
     if (is_key_pattern(sub->named.kind, sub->named.name) &&
         ((change == 1 && sub->channel->here == 1) || sub->channel->here == 0)) {
-        key_pattern_note(frontend, sub->channel);
+        key_patterns_update(frontend, sub->channel);
     }
     count_write(&frontend->broadcast, sub->channel);
     broadcast_send_if_full(frontend);
@@ -557,7 +557,7 @@ void redis_unsubscribe_all(struct redis_session *s)
 static bool may_subscribe(const struct redis_session *s, uint8_t kind,
                           struct kv_bytes name)
 {
-    struct kv_bytes permissions, head = eval_glob_head(name, name.len);
+    struct kv_bytes permissions, literal = eval_glob_prefix(name, name.len);
     struct user_permission right;
 
     if (!principal_permissions(s->principal, &permissions)) {
@@ -567,12 +567,12 @@ static bool may_subscribe(const struct redis_session *s, uint8_t kind,
         return (user_actions_on(permissions, name) & USER_WATCH) != 0;
     }
     if (redis_is_keyspace_name(name)) {
-        head.len = 0; /* Permissions apply to the keys, not to this name. */
+        literal.len = 0; /* Permissions apply to the keys, not to this name. */
     }
     while (user_permission_next(&permissions, &right)) {
         if ((right.actions & USER_WATCH) != 0 &&
-            memcmp(right.prefix.data, head.data, KV_MIN(right.prefix.len, head.len)) ==
-                0) {
+            memcmp(right.prefix.data, literal.data,
+                   KV_MIN(right.prefix.len, literal.len)) == 0) {
             return true;
         }
     }

@@ -227,8 +227,8 @@ void redis_cmd_cluster(struct redis_call *c)
 
 /* ---- SENTINEL ---- */
 
-static void sentinel_note(struct redis_sentinel *s, const struct map_node *m,
-                          uint64_t now_ms)
+static void sentinel_remember(struct redis_sentinel *s, const struct map_node *m,
+                              uint64_t now_ms)
 {
     uint32_t i = 0;
 
@@ -281,7 +281,7 @@ void redis_sentinel_tick(struct redis *frontend)
     }
     for (uint32_t i = 0; i < f.count; i++) {
         if (f.nodes[i]->id != n->config.id) {
-            sentinel_note(s, f.nodes[i], n->now_ms);
+            sentinel_remember(s, f.nodes[i], n->now_ms);
         }
     }
     for (uint32_t i = s->count; i > 0; i--) {

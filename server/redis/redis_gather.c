@@ -8,10 +8,11 @@
 #include "common/base/step_size.h"
 #include "rpc/slot.h"
 
-/* Returns the batch that a command with `head` must not overtake. If there is none,
+/* Returns the batch that a command with `header` must not overtake. If there is none,
  * returns NULL and sets *out_is_full if the session's window is full. */
 static struct redis_part *blocking_part_find(const struct redis_session *s,
-                                             struct eval_head head, bool *out_is_full)
+                                             struct eval_header header,
+                                             bool *out_is_full)
 {
     uint32_t batches = 0;
     size_t bytes = 0;
@@ -20,8 +21,8 @@ static struct redis_part *blocking_part_find(const struct redis_session *s,
         if (p->state == PART_DONE || p->state == PART_MERGED) {
             continue;
         }
-        if (p->head.slot == head.slot ||
-            ((p->head.flags | head.flags) & EVAL_LOOSE) != 0) {
+        if (p->header.slot == header.slot ||
+            ((p->header.flags | header.flags) & EVAL_LOOSE) != 0) {
             return p;
         }
         if (p->is_write && p->returns_values) {
@@ -45,13 +46,13 @@ static bool is_quorum_read(const struct redis_call *c)
 }
 
 static bool may_join(const struct redis_call *c, const struct redis_part *p,
-                     struct eval_head head)
+                     struct eval_header header)
 {
     if (c->s->is_late && p->is_write != c->is_write) {
         return false; /* The writes will be refused, but the reads are served. */
     }
-    return p->state == PART_OPEN && !p->is_alone && p->head.db == head.db &&
-           ((p->head.flags ^ head.flags) & EVAL_RESP3) == 0 &&
+    return p->state == PART_OPEN && !p->is_alone && p->header.db == header.db &&
+           ((p->header.flags ^ header.flags) & EVAL_RESP3) == 0 &&
            p->is_quorum == is_quorum_read(c) && p->max_age_ms == c->s->max_age_ms &&
            p->count < 2 * step_size(REDIS_PART_COMMANDS_MAX / 2) && c->raw.len > 0 &&
            p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
@@ -75,19 +76,19 @@ static bool join(struct redis_session *s, struct redis_part *p)
     return true;
 }
 
-struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
+struct redis_part *redis_part_open(struct redis_call *c, struct eval_header header,
                                    bool is_alone)
 {
     struct redis_session *s = c->s;
     bool is_full = false;
-    struct redis_part *p = blocking_part_find(s, head, &is_full);
+    struct redis_part *p = blocking_part_find(s, header, &is_full);
 
     c->is_deferred = true;
     if (is_full || s->parts >= 4 * step_size(REDIS_PARTS_MAX / 4)) {
         return NULL;
     }
     if (p != NULL) {
-        if (is_alone || !may_join(c, p, head)) {
+        if (is_alone || !may_join(c, p, header)) {
             return NULL;
         }
         if (!join(s, p)) {
@@ -109,13 +110,13 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
         s->open_last->next_open = p;
     }
     s->open_last = p->last_merged = p;
-    p->head = head;
-    p->head.flags |= EVAL_FREES;
+    p->header = header;
+    p->header.flags |= EVAL_FREES;
     p->is_alone = is_alone;
     p->max_age_ms = s->max_age_ms;
     p->is_quorum = is_quorum_read(c);
     p->count = p->own = 1;
-    eval_head_encode(&p->body, &head);
+    eval_header_encode(&p->body, &header);
     c->is_deferred = false;
     return p;
 }
@@ -130,11 +131,11 @@ void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write)
 
 struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
 {
-    struct redis_part *p = redis_part_open(c, (struct eval_head){.slot = slot}, true);
+    struct redis_part *p = redis_part_open(c, (struct eval_header){.slot = slot}, true);
 
     if (p != NULL) {
         p->join = JOIN_FETCH;
-        p->head.flags = 0;
+        p->header.flags = 0;
         p->max_age_ms = 0;
         p->is_quorum = false;
         p->count = p->own = 0;
@@ -174,7 +175,7 @@ static bool spreads(const struct redis_call *c, uint16_t slot)
 }
 
 /* Sends one part per key. If a key must wait, the command later resumes there. */
-static void spread(struct redis_call *c, struct eval_head head)
+static void spread(struct redis_call *c, struct eval_header header)
 {
     struct redis_session *s = c->s;
 
@@ -191,8 +192,8 @@ static void spread(struct redis_call *c, struct eval_head head)
         struct kv_bytes words[] = {c->a.v[0], c->a.v[s->spread_at]};
         struct redis_part *p;
 
-        head.slot = slot_of(words[1]);
-        p = redis_part_open(c, head, true);
+        header.slot = slot_of(words[1]);
+        p = redis_part_open(c, header, true);
         if (p == NULL) {
             return;
         }
@@ -206,16 +207,16 @@ static void spread(struct redis_call *c, struct eval_head head)
 
 void redis_cmd_keyed(struct redis_call *c)
 {
-    struct eval_head head = {.db = c->s->db, .flags = c->s->is_3 ? EVAL_RESP3 : 0};
+    struct eval_header header = {.db = c->s->db, .flags = c->s->is_3 ? EVAL_RESP3 : 0};
     struct redis_part *p;
 
-    if (!redis_slot_of(c, &head.slot)) {
-        head.flags |= EVAL_LOOSE;
-    } else if (spreads(c, head.slot)) {
-        spread(c, head);
+    if (!redis_slot_of(c, &header.slot)) {
+        header.flags |= EVAL_LOOSE;
+    } else if (spreads(c, header.slot)) {
+        spread(c, header);
         return;
     }
-    p = redis_part_open(c, head, c->token != 0 || (head.flags & EVAL_LOOSE) != 0);
+    p = redis_part_open(c, header, c->token != 0 || (header.flags & EVAL_LOOSE) != 0);
     if (p == NULL) {
         return;
     }
@@ -229,6 +230,6 @@ void redis_cmd_keyed(struct redis_call *c)
     p->token = c->token;
     buf_append_bytes(&p->lock, c->lock);
     if (c->is_write && (c->command->flags & CMD_FREES) == 0) {
-        p->head.flags &= (uint8_t)~EVAL_FREES;
+        p->header.flags &= (uint8_t)~EVAL_FREES;
     }
 }

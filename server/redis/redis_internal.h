@@ -26,7 +26,7 @@ enum {
     REDIS_INPUT_BYTES_MAX = 16 * 1024 * 1024,
     REDIS_INPUT_BYTES_LEAST = 64 * 1024,      /* Guaranteed to each session. */
     REDIS_UNREAD_BYTES_MAX = 8 * 1024 * 1024, /* Above this, no command starts. */
-    REDIS_ANSWER_BYTES_MAX = 16 * 1024 * 1024,
+    REDIS_REPLY_BYTES_MAX = 16 * 1024 * 1024,
     REDIS_PARTS_MAX = 256,
     /* A write batch that returns values cannot be repeated, and its reply size is
      * unknown. This many may be in flight initially and after a large reply; each small
@@ -87,15 +87,15 @@ struct redis_part {
     bool is_alone;  /* No other command may join the batch. */
     bool is_quorum; /* All commands are quorum reads. */
     bool is_own;    /* See request_run.is_own. */
-    struct eval_head head;
+    struct eval_header header;
     uint32_t count; /* Top-level commands in `body` that have no reply yet. */
     uint32_t own;   /* How many of the first commands reply through this part. */
-    uint32_t tries;
+    uint32_t retries;
     uint32_t max_age_ms;     /* For a stale read; 0 if linearizable. */
     struct once_ticket once; /* Of a write. */
     uint64_t begin_us;
     uint64_t token; /* The token of KVD FENCE, or 0. */
-    struct buf lock, body, answer;
+    struct buf lock, body, replies;
 };
 
 enum channel_kind {
@@ -307,7 +307,7 @@ struct kv_bytes redis_user(const struct redis_session *s);
 /* ---- redis_part.c ---- */
 
 /* Queues a reply of the front end itself, after all earlier replies. */
-void redis_reply_queue(struct redis_session *s, struct kv_bytes answer);
+void redis_reply_queue(struct redis_session *s, struct kv_bytes reply);
 /* Returns false if too many replies are unread; redis_drained() wakes the session. */
 bool redis_may_reply(struct redis_session *s);
 /* Appends to a reply that is assembled from many. Marks `b` as starved instead if all
@@ -329,7 +329,7 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply);
 /* Returns the part to whose body the caller must append one command; the command is
  * already counted. Returns NULL, and defers the call, if it must wait for another
  * part. */
-struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
+struct redis_part *redis_part_open(struct redis_call *c, struct eval_header header,
                                    bool is_alone);
 /* Defers the call and returns a part whose reply goes to s->fetched, or NULL if the
  * call must wait. Keys in the part must include their database prefix. */

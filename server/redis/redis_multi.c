@@ -88,7 +88,7 @@ void redis_multi_queue(struct redis_call *c)
         resp_error(
             c->out,
             "ERR a transaction cannot change the database; send SELECT before MULTI");
-    } else if (!is_select && c->command->carry_out == NULL) {
+    } else if (!is_select && c->command->execute == NULL) {
         resp_error(c->out, "ERR Command not allowed inside a transaction");
     } else if (!keys_fit(c)) {
         resp_error(c->out, CROSSSLOT);
@@ -127,7 +127,7 @@ void redis_cmd_discard(struct redis_call *c)
 void redis_cmd_exec(struct redis_call *c)
 {
     struct redis_session *s = c->s;
-    struct eval_head head = {
+    struct eval_header header = {
         .db = s->db, .slot = s->has_slot ? s->multi_slot : s->frontend->slots[s->db]};
     char space[RESP_NUMBER_BYTES];
     struct redis_part *p;
@@ -144,12 +144,12 @@ void redis_cmd_exec(struct redis_call *c)
         return;
     }
     if (s->is_3) {
-        head.flags |= EVAL_RESP3;
+        header.flags |= EVAL_RESP3;
     }
     if (!s->has_slot && s->db == 0) {
-        head.flags |= EVAL_LOOSE;
+        header.flags |= EVAL_LOOSE;
     }
-    p = redis_part_open(c, head, true);
+    p = redis_part_open(c, header, true);
     if (p == NULL) {
         return;
     }
@@ -159,7 +159,7 @@ void redis_cmd_exec(struct redis_call *c)
     resp_bulk(body, resp_print_int(s->multi_count, space));
     buf_append_bytes(&p->body, buf_bytes(&s->watched));
     buf_append_bytes(&p->body, buf_bytes(&s->multi));
-    p->head = head;
+    p->header = header;
     p->returns_values = true;
     /* A stale read could reach a replica that lags the revisions of WATCH. */
     p->is_write = s->multi_writes || (s->watched_count > 0 && s->max_age_ms > 0);
@@ -182,7 +182,7 @@ static struct kv_bytes row_key(struct redis_call *c, uint32_t i)
     return kv_bytes(key, prefix + c->a.v[i].len);
 }
 
-static void watch_note(struct redis_call *c)
+static void watched_keys_add(struct redis_call *c)
 {
     struct redis_session *s = c->s;
     struct resp_out watched = {.buf = &s->watched};
@@ -222,7 +222,7 @@ void redis_cmd_watch(struct redis_call *c)
     } else if (!keys_fit(c)) {
         resp_error(c->out, CROSSSLOT);
     } else if (s->has_fetched) {
-        watch_note(c);
+        watched_keys_add(c);
     } else {
         p = redis_fetch(c, s->multi_slot);
         for (uint32_t i = 1; p != NULL && i < c->a.count; i++) {

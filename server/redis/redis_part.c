@@ -9,7 +9,7 @@
 
 enum {
     PARTS_SPARE_MAX = 1024,
-    PART_TRIES_MAX = 2, /* Retries with a corrected slot. */
+    PART_RETRIES_MAX = 2, /* Retries with a corrected slot. */
     PART_LARGE_BYTES = 64 * 1024,
     PART_SMALL_BYTES = 1024, /* A reply up to this size is always kept. */
 };
@@ -67,13 +67,13 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
         }
         buf_init(&p->lock, KV_LOCK_NAME_BYTES_MAX);
         buf_init(&p->body, KV_RUN_BYTES_MAX);
-        buf_init(&p->answer, 2 * (size_t)REDIS_ANSWER_BYTES_MAX);
+        buf_init(&p->replies, 2 * (size_t)REDIS_REPLY_BYTES_MAX);
     }
     *p = (struct redis_part){.session = s,
                              .state = state,
                              .lock = p->lock,
                              .body = p->body,
-                             .answer = p->answer};
+                             .replies = p->replies};
     if (s->head == NULL) {
         s->head = p;
     } else {
@@ -88,7 +88,7 @@ static void part_free(struct redis_part *p)
 {
     buf_close(&p->lock);
     buf_close(&p->body);
-    buf_close(&p->answer);
+    buf_close(&p->replies);
     kv_mem_free(p);
 }
 
@@ -121,29 +121,29 @@ void redis_parts_free(struct redis *frontend)
 
 /* ---- replies ---- */
 
-static void write_out(struct redis_session *s, struct kv_bytes answer)
+static void write_out(struct redis_session *s, struct kv_bytes reply)
 {
-    if (!s->is_closing && answer.len > 0) {
-        buf_append_bytes(conn_resp_out(s->frontend->node, s->conn), answer);
-        conn_output_add(s->frontend->node, answer.len);
+    if (!s->is_closing && reply.len > 0) {
+        buf_append_bytes(conn_resp_out(s->frontend->node, s->conn), reply);
+        conn_output_add(s->frontend->node, reply.len);
     }
 }
 
-static void hold(struct redis_part *p, struct kv_bytes answer)
+static void hold(struct redis_part *p, struct kv_bytes reply)
 {
-    size_t before = p->answer.len;
+    size_t before = p->replies.len;
 
-    buf_append_bytes(&p->answer, answer);
-    p->session->held_bytes += p->answer.len - before;
-    p->session->frontend->held_bytes += p->answer.len - before;
-    if (p->answer.error != 0) {
+    buf_append_bytes(&p->replies, reply);
+    p->session->held_bytes += p->replies.len - before;
+    p->session->frontend->held_bytes += p->replies.len - before;
+    if (p->replies.error != 0) {
         /* Later replies would be mismatched. */
         redis_finish(p->session, false);
     }
 }
 
 /* With `is_first`, for the head of the queue, buffered replies do not count. */
-static bool has_room(struct redis_session *s, bool is_first)
+static bool has_output_space(struct redis_session *s, bool is_first)
 {
     bool is_tight = false;
     size_t unread = 0;
@@ -164,7 +164,7 @@ static bool has_room(struct redis_session *s, bool is_first)
 
 bool redis_may_reply(struct redis_session *s)
 {
-    return has_room(s, s->head == NULL);
+    return has_output_space(s, s->head == NULL);
 }
 
 void redis_gather(struct redis *frontend, struct buf *b, struct kv_bytes bytes)
@@ -191,7 +191,7 @@ void redis_gathered(struct redis *frontend, struct buf *b)
 }
 
 /* Writes the combined reply of a command that was split by key. */
-static void joined_answer(struct redis_session *s, const struct redis_part *last)
+static void joined_reply(struct redis_session *s, const struct redis_part *last)
 {
     struct resp_out out = {.buf = conn_resp_out(s->frontend->node, s->conn)};
 
@@ -214,7 +214,7 @@ static void joined_answer(struct redis_session *s, const struct redis_part *last
 /* Adds one key's reply to the combined reply. */
 static void join(struct redis_session *s, const struct redis_part *p)
 {
-    struct kv_bytes rest = buf_bytes(&p->answer);
+    struct kv_bytes rest = buf_bytes(&p->replies);
     struct resp_item item = {0};
 
     if (!resp_next(&rest, &item) || item.type == '-') {
@@ -222,7 +222,7 @@ static void join(struct redis_session *s, const struct redis_part *p)
         if (s->joined_error.len == 0 ||
             (item.text.len > 0 && item.text.data[0] == 'U')) {
             buf_reset(&s->joined_error);
-            buf_append_bytes(&s->joined_error, buf_bytes(&p->answer));
+            buf_append_bytes(&s->joined_error, buf_bytes(&p->replies));
         }
     } else {
         s->joined_count += item.number;
@@ -232,7 +232,7 @@ static void join(struct redis_session *s, const struct redis_part *p)
         return;
     }
     if (!s->is_closing) {
-        joined_answer(s, p);
+        joined_reply(s, p);
     }
     s->joined_count = 0;
     redis_gathered(s->frontend, &s->joined);
@@ -246,26 +246,26 @@ static void drain(struct redis_session *s)
         struct redis_part *p = s->head;
 
         kv_prefetch(p->next, sizeof *p);
-        if (p->answer.len > PART_SMALL_BYTES && !has_room(s, true)) {
+        if (p->replies.len > PART_SMALL_BYTES && !has_output_space(s, true)) {
             return;
         }
         if (p->join == JOIN_NONE) {
-            write_out(s, buf_bytes(&p->answer));
+            write_out(s, buf_bytes(&p->replies));
         } else if (p->state != PART_DONE) {
             return;
         } else if (p->join != JOIN_FETCH) {
             join(s, p);
         } else {
-            buf_append_bytes(&s->fetched, buf_bytes(&p->answer));
+            buf_append_bytes(&s->fetched, buf_bytes(&p->replies));
             s->has_fetched = true;
             s->is_waiting = false;
             if (s->fetched.error != 0) {
                 redis_finish(s, false);
             }
         }
-        s->held_bytes -= p->answer.len;
-        s->frontend->held_bytes -= p->answer.len;
-        redis_buf_reset(&p->answer);
+        s->held_bytes -= p->replies.len;
+        s->frontend->held_bytes -= p->replies.len;
+        redis_buf_reset(&p->replies);
         if (p->state != PART_DONE) {
             return;
         }
@@ -273,15 +273,15 @@ static void drain(struct redis_session *s)
     }
 }
 
-void redis_reply_queue(struct redis_session *s, struct kv_bytes answer)
+void redis_reply_queue(struct redis_session *s, struct kv_bytes reply)
 {
     struct redis_part *p;
 
-    if (answer.len == 0 || s->is_closing) {
+    if (reply.len == 0 || s->is_closing) {
         return;
     }
     if (s->head == NULL) {
-        write_out(s, answer);
+        write_out(s, reply);
         return;
     }
     p = s->tail;
@@ -289,15 +289,15 @@ void redis_reply_queue(struct redis_session *s, struct kv_bytes answer)
         p = redis_part_push(s, PART_DONE);
     }
     if (p != NULL) {
-        hold(p, answer);
+        hold(p, reply);
     }
 }
 
 /* ---- batch completion ---- */
 
-/* Distributes `count` replies to `p` and its merged parts. With `is_one`, `answers` is
+/* Distributes `count` replies to `p` and its merged parts. With `is_one`, `replies` is
  * one reply that all commands get. */
-static void replies_distribute(struct redis_part *p, struct kv_bytes answers,
+static void replies_distribute(struct redis_part *p, struct kv_bytes replies,
                                uint32_t count, bool is_one)
 {
     struct redis_session *s = p->session;
@@ -305,22 +305,23 @@ static void replies_distribute(struct redis_part *p, struct kv_bytes answers,
     p->count -= count;
     for (; count > 0; p = p->next_merged) {
         uint32_t own = KV_MIN(p->own, count);
-        struct kv_bytes mine = answers;
+        struct kv_bytes mine = replies;
 
         for (uint32_t i = 0; i < own && (is_one || own < count); i++) {
             if (is_one) {
-                hold(p, answers);
-            } else if (!resp_skip(&answers)) {
+                hold(p, replies);
+            } else if (!resp_skip(&replies)) {
                 redis_finish(s, false);
             }
         }
         if (is_one) {
             mine.len = 0;
         } else if (own < count) {
-            mine.len -= answers.len;
+            mine.len -= replies.len;
         }
-        if (p->join == JOIN_NONE && p->answer.len == 0 &&
-            (mine.len <= PART_SMALL_BYTES || has_room(s, true)) && p == s->head) {
+        if (p->join == JOIN_NONE && p->replies.len == 0 &&
+            (mine.len <= PART_SMALL_BYTES || has_output_space(s, true)) &&
+            p == s->head) {
             write_out(s, mine);
         } else {
             hold(p, mine);
@@ -347,7 +348,7 @@ static void part_end(struct redis_part *p)
             p->body = empty;
         }
         next->count = p->count;
-        next->head = p->head;
+        next->header = p->header;
         next->is_write = p->is_write;
         next->returns_values = p->returns_values;
         next->max_age_ms = p->max_age_ms;
@@ -404,21 +405,21 @@ static bool part_prepare_retry(struct node *n, struct redis_part *p,
     }
     /* A read is repeated later if there is no space for its reply now. */
     if (!p->is_write && reply->error == 0 && reply->value.len > PART_SMALL_BYTES &&
-        !has_room(s, p == s->head)) {
+        !has_output_space(s, p == s->head)) {
         return true;
     }
     if (!p->is_write && reply->error == KV_EBUSY && p != s->head) {
         return true;
     }
-    if (p->tries < PART_TRIES_MAX && (p->head.flags & EVAL_LOOSE) != 0 &&
+    if (p->retries < PART_RETRIES_MAX && (p->header.flags & EVAL_LOOSE) != 0 &&
         reply->error == 0 && number_after(reply->value, "-" EVAL_ELSEWHERE, &number) &&
         number < KV_SLOTS) {
-        p->tries++;
-        p->head.slot = (uint16_t)number;
-        p->head.flags &= (uint8_t)~EVAL_LOOSE;
+        p->retries++;
+        p->header.slot = (uint16_t)number;
+        p->header.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
     }
-    p->tries = 0;
+    p->retries = 0;
     return false;
 }
 
@@ -429,7 +430,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     uint32_t count =
         (uint32_t)KV_MIN(KV_MAX(reply->count, (uint64_t)1), (uint64_t)p->count);
     struct kv_bytes rest =
-        kv_bytes(p->body.data + EVAL_HEAD_BYTES, p->body.len - EVAL_HEAD_BYTES);
+        kv_bytes(p->body.data + EVAL_HEADER_BYTES, p->body.len - EVAL_HEADER_BYTES);
     uint64_t now_us = node_recent_us(n); /* reply.c has just read the clock. */
 
     redis_session_fetch(s);
@@ -469,8 +470,8 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         KV_ASSERT(resp_skip(&rest));
     }
     if (p->count > 0) {
-        memmove(p->body.data + EVAL_HEAD_BYTES, rest.data, rest.len);
-        buf_rewind(&p->body, EVAL_HEAD_BYTES + rest.len);
+        memmove(p->body.data + EVAL_HEADER_BYTES, rest.data, rest.len);
+        buf_rewind(&p->body, EVAL_HEADER_BYTES + rest.len);
     }
     part_end(p);
 }
@@ -480,7 +481,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
 /* Gives a write a session and sequence number, so that the router can retry it. */
 static void part_number(struct node *n, struct redis_part *p, struct rpc_options *o)
 {
-    (void)once_begin(n, ONCE_GROUP, p->head.slot, &p->once);
+    (void)once_begin(n, ONCE_GROUP, p->header.slot, &p->once);
     o->session = p->once.session;
     o->seq = p->once.seq;
     o->stamp = p->once.stamp_ms;
@@ -505,7 +506,7 @@ static void part_send(struct redis_part *p)
     }
     /* The header is rewritten in place, because its flags or slot may have changed. */
     buf_rewind(&p->body, 0);
-    eval_head_encode(&p->body, &p->head);
+    eval_header_encode(&p->body, &p->header);
     p->body.len = len;
     if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
         struct rpc_error error;
@@ -549,7 +550,7 @@ static struct redis_part *parked_next(struct redis_session *s)
 {
     for (struct redis_part *p = s->head; p != NULL && s->parked > 0; p = p->next) {
         if (p->state == PART_PARKED && (p == s->head || p->is_write) &&
-            has_room(s, p == s->head)) {
+            has_output_space(s, p == s->head)) {
             return p;
         }
     }

@@ -17,8 +17,8 @@ enum {
     CURSOR_NODES = 64,
     CURSOR_RANDOM_SHIFT = 22,
     CURSOR_RANDOM_BITS = 30,
-    CURSOR_MARK_SHIFT = 52,
-    POSITION_HEAD_BYTES = 12,
+    CURSOR_TAG_SHIFT = 52,
+    POSITION_HEADER_BYTES = 12,
 };
 
 _Static_assert(REDIS_SCANS_MAX == 1 << CURSOR_INDEX_BITS,
@@ -94,7 +94,7 @@ static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
         return 0;
     }
     **at = (struct redis_cursor){
-        .cursor = (uint64_t)1 << CURSOR_MARK_SHIFT |
+        .cursor = (uint64_t)1 << CURSOR_TAG_SHIFT |
                   n->env->ops->random(n->env) >> (64 - CURSOR_RANDOM_BITS)
                                                      << CURSOR_RANDOM_SHIFT |
                   (uint64_t)(n->config.id % CURSOR_NODES) << CURSOR_NODE_SHIFT |
@@ -106,7 +106,7 @@ static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
     return (*at)->cursor;
 }
 
-static void scan_answer(struct redis_call *c, struct redis_cursor **at)
+static void scan_reply(struct redis_call *c, struct redis_cursor **at)
 {
     const struct redis_walk *w = c->s->walk;
     uint64_t cursor = 0;
@@ -123,7 +123,7 @@ static void scan_answer(struct redis_call *c, struct redis_cursor **at)
     if (cursor == 0 && !w->is_complete) {
         c->out.buf->error = KV_ENOMEM;
     }
-    redis_walk_keys_answer(c);
+    redis_walk_keys_reply(c);
 }
 
 static void scan_continue(struct redis_walk *w, const struct redis_cursor *at)
@@ -203,16 +203,16 @@ static struct redis_walk *asking_remove(struct redis *frontend,
 static void cursor_reply(struct redis *frontend, uint32_t node, struct kv_bytes name)
 {
     struct redis_cursor **at = cursor_find(frontend, kv_get_u64le(name.data));
-    uint8_t bytes[POSITION_HEAD_BYTES + KV_BOUND_BYTES_MAX];
+    uint8_t bytes[POSITION_HEADER_BYTES + KV_BOUND_BYTES_MAX];
 
     if (at == NULL) {
         return;
     }
     kv_put_u64le(bytes, (*at)->layout);
     kv_put_u32le(bytes + sizeof(uint64_t), (*at)->group);
-    (void)fields_put_bytes(bytes + POSITION_HEAD_BYTES, bound_bytes(&(*at)->from));
+    (void)fields_put_bytes(bytes + POSITION_HEADER_BYTES, bound_bytes(&(*at)->from));
     (void)redis_record_send(frontend->node, node, CHANNEL_CURSOR_REPLY, name,
-                            kv_bytes(bytes, POSITION_HEAD_BYTES + (*at)->from.len));
+                            kv_bytes(bytes, POSITION_HEADER_BYTES + (*at)->from.len));
     if (!(*at)->is_taken && frontend->cursors_taken_count < REDIS_SCANS_TAKEN_MAX) {
         (*at)->is_taken = true;
         frontend->cursors_taken[frontend->cursors_taken_count++] =
@@ -227,7 +227,7 @@ int redis_cursor_take(struct redis *frontend, uint32_t node, enum channel_kind k
     struct redis_cursor at = {0};
 
     if (name.len != sizeof at.cursor ||
-        (kind == CHANNEL_CURSOR_REPLY && position.len < POSITION_HEAD_BYTES)) {
+        (kind == CHANNEL_CURSOR_REPLY && position.len < POSITION_HEADER_BYTES)) {
         return KV_EPROTO;
     }
     if (kind == CHANNEL_CURSOR_ASK) {
@@ -240,8 +240,8 @@ int redis_cursor_take(struct redis *frontend, uint32_t node, enum channel_kind k
     if (*link != NULL) {
         at.layout = kv_get_u64le(position.data);
         at.group = kv_get_u32le(position.data + sizeof(uint64_t));
-        bound_set(&at.from, kv_bytes(position.data + POSITION_HEAD_BYTES,
-                                     position.len - POSITION_HEAD_BYTES));
+        bound_set(&at.from, kv_bytes(position.data + POSITION_HEADER_BYTES,
+                                     position.len - POSITION_HEADER_BYTES));
         (*link)->layout = frontend->node->map.layout; /* It may have changed. */
         scan_continue(asking_remove(frontend, link), &at);
     }
@@ -267,7 +267,7 @@ void redis_cmd_scan(struct redis_call *c)
     struct redis_walk *w;
     struct eval_scan scan;
     int64_t cursor;
-    bool is_marked;
+    bool is_tagged;
 
     if (!resp_parse_int(c->a.v[1], &cursor) || cursor < 0) {
         resp_error(c->out, "ERR invalid cursor");
@@ -275,7 +275,7 @@ void redis_cmd_scan(struct redis_call *c)
     }
     at = cursor_find(c->s->frontend, (uint64_t)cursor);
     if (c->s->has_fetched) {
-        scan_answer(c, at);
+        scan_reply(c, at);
         return;
     }
     if (!eval_scan_options(c->a, 2, c->out, &scan)) {
@@ -286,15 +286,15 @@ void redis_cmd_scan(struct redis_call *c)
         return;
     }
     w->cursor = (uint64_t)cursor;
-    is_marked = w->cursor >> CURSOR_MARK_SHIFT == 1;
-    if (is_marked) {
+    is_tagged = w->cursor >> CURSOR_TAG_SHIFT == 1;
+    if (is_tagged) {
         w->restarts = w->cursor >> CURSOR_INDEX_BITS & CURSOR_RESTARTS_MAX;
     }
     if (cursor == 0) {
         redis_walk_step(w);
     } else if (at != NULL) {
         scan_continue(w, *at);
-    } else if (!is_marked || !cursor_ask(w)) {
+    } else if (!is_tagged || !cursor_ask(w)) {
         scan_restart(w);
     }
 }

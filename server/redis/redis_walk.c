@@ -246,7 +246,7 @@ static void step_keys(struct redis_walk *w, struct buf *body)
     uint64_t count = KV_MIN(w->wanted - w->examined, (uint64_t)WALK_STEP_KEYS);
     char space[RESP_NUMBER_BYTES];
 
-    eval_head_encode(body, &(struct eval_head){.db = (uint8_t)w->db});
+    eval_header_encode(body, &(struct eval_header){.db = (uint8_t)w->db});
     resp_list(out, RESP_ARRAY, 6);
     resp_str(out, "kvd.keys");
     resp_bulk(out, bound_bytes(&w->from));
@@ -284,7 +284,7 @@ void redis_walk_step(struct redis_walk *w)
     if (w->kind == WALK_KEYS) {
         step_keys(w, &body);
     } else if (asks_stored(w)) {
-        eval_head_encode(&body, &(struct eval_head){0});
+        eval_header_encode(&body, &(struct eval_header){0});
         resp_command(&body, (struct resp_args){&counts, 1});
     } else if (w->kind == WALK_COUNT && n->map.level >= LEVEL_ATTEMPTS) {
         /* Each step has its own deadline, which must suffice for reads from disk. */
@@ -292,7 +292,7 @@ void redis_walk_step(struct redis_walk *w)
         q.options.has = RPC_OPT(step_keys);
     } else if (w->kind == WALK_WAIT) {
         /* A replica with this entry has all earlier ones. */
-        eval_head_encode(&body, &(struct eval_head){.flags = EVAL_FREES});
+        eval_header_encode(&body, &(struct eval_header){.flags = EVAL_FREES});
         resp_command(&body, (struct resp_args){&ping, 1});
         q.options.w = (uint32_t)KV_MIN(w->wanted, (uint64_t)g->replicas_count);
         q.options.deadline_ms = NODE_DEADLINE_MS_MAX;
@@ -316,20 +316,20 @@ void redis_walk_step(struct redis_walk *w)
 }
 
 /* Processes the reply to kvd.keys. Returns the key to continue from, or nothing. */
-static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
+static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes reply)
 {
-    const uint8_t *begin = answer.data;
+    const uint8_t *begin = reply.data;
     struct resp_item item = {0};
 
-    for (; resp_next(&answer, &item) && item.type != ':'; begin = answer.data) {
+    for (; resp_next(&reply, &item) && item.type != ':'; begin = reply.data) {
         if (item.type == '$') {
             redis_gather(w->frontend, &w->found,
-                         kv_bytes(begin, (size_t)(answer.data - begin)));
+                         kv_bytes(begin, (size_t)(reply.data - begin)));
             w->counts[0]++;
         }
     }
     w->examined += (uint64_t)item.number;
-    if (!resp_next(&answer, &item)) {
+    if (!resp_next(&reply, &item)) {
         return kv_bytes(NULL, 0);
     }
     return item.text;
@@ -337,7 +337,7 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
 
 /* Processes the reply to kvd.counts. An older node replies with an error, and its group
  * is then counted like one whose counts are not known. */
-static void stored_take(struct redis_walk *w, struct kv_bytes answer)
+static void stored_take(struct redis_walk *w, struct kv_bytes reply)
 {
     int64_t most = KV_MIN(KEY_COUNT_KEYS_MAX / w->frontend->node->map.groups_count,
                           (uint32_t)KEY_COUNT_GROUP_KEYS_MAX);
@@ -345,7 +345,7 @@ static void stored_take(struct redis_walk *w, struct kv_bytes answer)
 
     w->stored_group = w->group;
     w->stored_databases = 0;
-    for (uint32_t db = 0; db < EVAL_DATABASES && resp_next(&answer, &item);) {
+    for (uint32_t db = 0; db < EVAL_DATABASES && resp_next(&reply, &item);) {
         if (item.type != ':') {
             continue;
         }
@@ -486,7 +486,7 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                              .layout = c->n->map.layout,
                              .begin_ms = c->n->now_ms};
     buf_init(&w->filter, REDIS_SPARE_BYTES_MAX);
-    buf_init(&w->found, REDIS_ANSWER_BYTES_MAX - REDIS_SPARE_BYTES_MAX);
+    buf_init(&w->found, REDIS_REPLY_BYTES_MAX - REDIS_SPARE_BYTES_MAX);
     c->s->walk = w;
     c->s->is_waiting = c->is_deferred = true;
     return w;
@@ -502,15 +502,15 @@ struct redis_walk *redis_walk_keys_new(struct redis_call *c,
                                        const struct eval_scan *scan)
 {
     struct redis_walk *w = walk_new(c, WALK_KEYS, 1u << c->s->db);
-    struct kv_bytes match = scan->match, head;
+    struct kv_bytes match = scan->match, literal;
 
     if (w == NULL) {
         return NULL;
     }
     w->low.len = eval_prefix(c->s->db, (char *)w->low.bytes).len;
-    head = eval_glob_head(match, KV_KEY_BYTES_MAX - w->low.len);
-    (void)fields_put_bytes(w->low.bytes + w->low.len, head);
-    w->low.len += head.len;
+    literal = eval_glob_prefix(match, KV_KEY_BYTES_MAX - w->low.len);
+    (void)fields_put_bytes(w->low.bytes + w->low.len, literal);
+    w->low.len += literal.len;
     w->from = w->high = w->low;
     bound_after_prefix(&w->high);
     w->wanted = KV_MIN(scan->count, (uint32_t)WALK_SCAN_KEYS_MAX);
@@ -519,7 +519,7 @@ struct redis_walk *redis_walk_keys_new(struct redis_call *c,
     return w;
 }
 
-void redis_walk_keys_answer(struct redis_call *c)
+void redis_walk_keys_reply(struct redis_call *c)
 {
     struct redis_walk *w = c->s->walk;
 
@@ -544,7 +544,7 @@ void redis_cmd_keys(struct redis_call *c)
     struct redis_walk *w;
 
     if (c->s->has_fetched) {
-        redis_walk_keys_answer(c);
+        redis_walk_keys_reply(c);
     } else if (eval_scan_options((struct resp_args){words, 3}, 1, c->out, &scan)) {
         w = redis_walk_keys_new(c, &scan);
         if (w != NULL) {

@@ -74,7 +74,7 @@ struct redis_walk *redis_walk_keys_new(struct redis_call *c,
                                        const struct eval_scan *scan);
 
 /* Replies with the keys that the session's walk has found, and frees the walk. */
-void redis_walk_keys_answer(struct redis_call *c);
+void redis_walk_keys_reply(struct redis_call *c);
 
 /* Moves the walk's position to the start of the next group. */
 void redis_walk_next_group(struct redis_walk *w);

@@ -74,7 +74,7 @@ static void evaluate(struct node *n, struct request *req)
     }
     n->served_bytes += result.work;
     req->run.count = result.count;
-    req->run.answers = result.answers;
+    req->run.answers = result.replies;
     req->run.audit = result.audit;
     reply_result(req, &(struct reply_result){.at = q->at});
     eval_result_release(n->run);
@@ -109,11 +109,11 @@ void eval_quorum_submit(struct node *n, struct request *req)
 {
     struct kv_bytes body = req->rpc.value;
     struct kv_bytes rest =
-        kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES);
+        kv_bytes(body.data + EVAL_HEADER_BYTES, body.len - EVAL_HEADER_BYTES);
     struct eval_quorum *q = arena_zalloc(&req->arena, sizeof *q);
-    struct eval_head head;
+    struct eval_header head;
 
-    if (q == NULL || !eval_head_decode(body, &head) || !n->map_known ||
+    if (q == NULL || !eval_header_decode(body, &head) || !n->map_known ||
         n->map.level < LEVEL_API) {
         leader_submit(n, req);
         return;
@@ -151,7 +151,7 @@ void eval_quorum_take(struct node *n, struct request *req, const struct reply_re
     q->at = r->at;
     q->bytes += r->value.len;
     q->missing = f->next;
-    if (!is_snapshot || q->bytes > EVAL_ANSWER_BYTES_MAX) {
+    if (!is_snapshot || q->bytes > EVAL_REPLY_BYTES_MAX) {
         leader_submit(n, req);
     } else if (q->missing != NULL) {
         fetch_next(n, req);

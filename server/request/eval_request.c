@@ -20,8 +20,8 @@ static int bloom_body(struct request *req)
     int rc;
 
     buf_init(&b, 2 * KV_REQUEST_BYTES_MAX);
-    eval_head_encode(&b,
-                     &(struct eval_head){.flags = EVAL_RESP3, .slot = slot_of(q->key)});
+    eval_header_encode(
+        &b, &(struct eval_header){.flags = EVAL_RESP3, .slot = slot_of(q->key)});
     resp_list(out, RESP_ARRAY, 2 + args_count);
     resp_str(out, rpc_method_name(q->method));
     resp_bulk(out, q->key);
@@ -44,12 +44,12 @@ static int bloom_body(struct request *req)
 
 void eval_request_submit(struct node *n, struct request *req)
 {
-    struct eval_head head;
+    struct eval_header head;
 
     req->run.body = req->rpc.value;
     if (!handler_is(req->rpc.method, HANDLER_RESP) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
-    } else if (!eval_head_decode(req->run.body, &head)) {
+    } else if (!eval_header_decode(req->run.body, &head)) {
         reply_error(req, KV_EBADREQUEST, "the command batch is malformed");
     } else {
         req->slot = head.slot;

@@ -185,7 +185,7 @@ int watch_mark_new(struct watches *ws, struct watch *w, const struct rpc_options
         .watch = w,
         .id = w->id,
         .keys = &w->node,
-        .is_owed = o->mark_now,
+        .needs_mark = o->mark_now,
         .needs_later = o->mark_now,
         .begun_count = ws->snapshots.begun_count,
         .interval_ms = o->mark_ms,
@@ -231,7 +231,7 @@ bool watch_mark_holds(const struct watches *ws, const struct watch *w)
 
 bool watch_mark_is_pending(const struct watch *w)
 {
-    return w->marks != NULL && (w->marks->is_owed || w->marks->is_withheld);
+    return w->marks != NULL && (w->marks->needs_mark || w->marks->is_withheld);
 }
 
 bool watch_mark_waits(const struct watches *ws, const struct watch *w)
@@ -248,7 +248,7 @@ void watch_count_events(struct watches *ws, struct watch *w, uint32_t count)
 {
     ws->stats.events += count;
     if (w->marks != NULL && count > 0) {
-        w->marks->is_owed = true;
+        w->marks->needs_mark = true;
     }
 }
 
@@ -315,7 +315,7 @@ static bool cut_take(struct watches *ws, struct watch *w)
 
     if (cut == NULL || !cut_has_keys(cut, &w->node) ||
         (m->needs_later && !mark_rule_is_later(cut->number, m->begun_count)) ||
-        (!m->is_owed &&
+        (!m->needs_mark &&
          token_covers(buf_bytes(&w->relay->pos), buf_bytes(&cut->token))) ||
         !cut_fits(ws, cut, buf_bytes(&w->relay->pos))) {
         return false;
@@ -427,7 +427,7 @@ static bool mark_write(struct watches *ws, struct watch *w, struct buf *b)
         return false;
     }
     watch_told(ws, w);
-    m->is_owed = m->needs_later = false;
+    m->needs_mark = m->needs_later = false;
     m->due_ms = ws->node->now_ms + m->interval_ms;
     ws->stats.marks++;
     watch_ticket_drop(ws, m);
@@ -474,7 +474,7 @@ enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct
         return MARK_STEP_BEHIND;
     }
     /* The client needs no mark if it has neither received an event nor asked. */
-    if (m->is_owed && !mark_write(ws, w, b)) {
+    if (m->needs_mark && !mark_write(ws, w, b)) {
         return MARK_STEP_BEHIND;
     }
     watch_cut_release(&m->cut);

@@ -29,7 +29,7 @@ struct watch_marks {
     const struct watch_node *keys;
     struct dlist_link link; /* In `list`. */
     enum mark_list_id list;
-    bool is_owed;         /* The client has unmarked events, or has asked for a mark. */
+    bool needs_mark;      /* The client has unmarked events, or has asked for a mark. */
     bool is_withheld;     /* An event waits for a cut. */
     bool needs_later;     /* The mark must be later than the request, */
     uint64_t begun_count; /* when this many snapshots had begun. */

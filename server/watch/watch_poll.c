@@ -18,7 +18,7 @@
 #include "server/watch/watch_parts.h"
 
 enum {
-    POLL_REPLY_HEAD_BYTES = KV_TOKEN_BYTES_MAX + 256,
+    POLL_REPLY_HEADER_BYTES = KV_TOKEN_BYTES_MAX + 256,
     POLLS_SHARE = 4,   /* Polls may take a quarter of the node's requests, */
     POLL_BYTES = 1024, /* and of their memory, which is half of the node's. */
 };
@@ -128,7 +128,7 @@ void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w)
                              .req = req,
                              .key = key,
                              .end_ms = n->now_ms + POLL_WAIT_MS};
-    buf_init(&p->sink.notes, KV_RESPONSE_BYTES_MAX - POLL_REPLY_HEAD_BYTES);
+    buf_init(&p->sink.notes, KV_RESPONSE_BYTES_MAX - POLL_REPLY_HEADER_BYTES);
     dlist_append(&ws->polls_by_age, &p->link);
     w->sink = &p->sink;
     request_move(req, REQ_WAITING);

@@ -220,7 +220,7 @@ static bool notification_write(struct watches *ws, struct watch *w, struct buf *
 {
     struct watch_relay *r = w->relay;
     const struct relay_feed *f = r->feed;
-    size_t room = conn_output_room(ws->node);
+    size_t output_bytes_max = conn_output_room(ws->node);
     uint64_t next = r->next_note;
     struct relay_writer writer;
     bool has_room = true;
@@ -230,7 +230,7 @@ static bool notification_write(struct watches *ws, struct watch *w, struct buf *
         const struct feed_note *note = note_at(f, *io_number);
 
         has_room = writer.split_rev != 0 || writer.holds ||
-                   b->len + writer.note.held_bytes + note->bytes <= room;
+                   b->len + writer.note.held_bytes + note->bytes <= output_bytes_max;
         if (!has_room ||
             !watch_note_has_room(&writer.note, note->events_count, note->bytes)) {
             break;
@@ -558,8 +558,8 @@ static bool is_same_kind(const struct watch *a, const struct watch *b)
            a->wants_ttl == b->wants_ttl;
 }
 
-/* Starts a feed of `keys` with the options of `like`. Returns NULL without memory. */
-static struct relay_feed *feed_new(struct watches *ws, const struct watch *like,
+/* Starts a feed of `keys` with the options of `model`. Returns NULL without memory. */
+static struct relay_feed *feed_new(struct watches *ws, const struct watch *model,
                                    const struct watch_node *keys)
 {
     struct relay_feed *f = kv_mem_zalloc(sizeof *f);
@@ -567,7 +567,7 @@ static struct relay_feed *feed_new(struct watches *ws, const struct watch *like,
     if (f == NULL || watch_index_init(&f->index) != 0) {
         goto fail;
     }
-    f->source = watch_add_bare(ws, like, keys);
+    f->source = watch_add_bare(ws, model, keys);
     if (f->source == NULL) {
         goto fail;
     }
@@ -633,7 +633,7 @@ static void feed_free(struct watches *ws, struct relay_feed *f)
 static void feeds_merge(struct watches *ws, const struct watch *w)
 {
     const struct watch_node *nodes[FEEDS_WIDE_MAX + 1] = {&w->node};
-    uint8_t room[KV_BOUND_BYTES_MAX];
+    uint8_t space[KV_BOUND_BYTES_MAX];
     const struct relay_feed *merged;
     struct relay_feed *next;
     struct watch_node keys;
@@ -644,7 +644,7 @@ static void feeds_merge(struct watches *ws, const struct watch *w)
             nodes[count++] = &f->source->node;
         }
     }
-    watch_nodes_merge_closest(nodes, count, room, &keys);
+    watch_nodes_merge_closest(nodes, count, space, &keys);
     merged = feed_new(ws, w, &keys);
     for (struct relay_feed *f = ws->feeds; merged != NULL && f != NULL; f = next) {
         next = f->next;

@@ -334,14 +334,14 @@ static uint64_t cut_id(const struct watch *w)
 
 /* Lets the replica omit changes, unless the cut does not fit into the position. */
 static void poll_coalesce(const struct watch *w, struct rpc_options *o,
-                          uint8_t room[KV_TOKEN_BYTES_MAX])
+                          uint8_t space[KV_TOKEN_BYTES_MAX])
 {
     struct kv_bytes goal = watch_mark_goal(w);
-    size_t len = token_unmarked_make(o->pos, goal, room);
+    size_t len = token_unmarked_make(o->pos, goal, space);
 
     o->coalesce = len > o->pos.len + goal.len;
     o->has |= RPC_OPT(coalesce);
-    o->pos = kv_bytes(room, len);
+    o->pos = kv_bytes(space, len);
 }
 
 static void part_ask(struct watches *ws, struct relay_part *p)
@@ -349,7 +349,7 @@ static void part_ask(struct watches *ws, struct relay_part *p)
     struct node *n = ws->node;
     struct rpc_request q;
     struct request *req;
-    uint8_t room[KV_TOKEN_BYTES_MAX];
+    uint8_t space[KV_TOKEN_BYTES_MAX];
 
     p->is_hurried = p->may_hurry;
     /* A partial answer may have omitted changes for another mark. */
@@ -363,7 +363,7 @@ static void part_ask(struct watches *ws, struct relay_part *p)
         q.options.has |= RPC_OPT(skip);
     }
     if (p->watch->coalesces && q.options.pos.len > 0) {
-        poll_coalesce(p->watch, &q.options, room);
+        poll_coalesce(p->watch, &q.options, space);
     }
     p->node = part_node(n, p);
     if (ws->asks.count == ws->asks.max) {

@@ -17,7 +17,7 @@
 enum {
     TICKET_KEEP_MS = 60 * 1000,
     TICKET_WAITED_UNIT_MS = 100,
-    TICKET_FIRST_TRY_MS = 2000, /* For a mark that is overdue at another node. */
+    TICKET_FIRST_ATTEMPT_MS = 2000, /* For a mark that is overdue at another node. */
     TICKETS_SHARE = 4, /* They take at most a quarter of the watches' memory. */
 };
 
@@ -57,7 +57,7 @@ static void ticket_free(struct watches *ws, struct watch_marks *t)
 }
 
 /* Frees the oldest tickets that do not wait. Returns false if that is not enough. */
-static bool room_make(struct watches *ws, size_t bytes)
+static bool tickets_evict(struct watches *ws, size_t bytes)
 {
     uint32_t most = 2 * ws->node->config.max_connections;
 
@@ -84,7 +84,7 @@ static struct watch_marks *ticket_new(struct watches *ws, const struct watch_mar
     size_t bytes = own_bytes + sizeof(struct watch_cut) + m->watch->relay->pos.len;
     struct watch_ticket *t;
 
-    if (!room_make(ws, bytes)) {
+    if (!tickets_evict(ws, bytes)) {
         return NULL;
     }
     t = kv_mem_zalloc(own_bytes);
@@ -125,7 +125,7 @@ bool watch_ticket_redeem(struct watches *ws, struct watch_marks *m, struct kv_by
 {
     uint64_t rev = token_rev(target, NODE_META_GROUP);
     uint64_t waited_ms = KV_MIN((rev & 0xff) * TICKET_WAITED_UNIT_MS,
-                                (uint64_t)MARK_OVERDUE_MS - TICKET_FIRST_TRY_MS);
+                                (uint64_t)MARK_OVERDUE_MS - TICKET_FIRST_ATTEMPT_MS);
     struct watch_marks *t;
 
     if (rev == 0) {
@@ -171,7 +171,7 @@ static void ticket_update(struct watches *ws, struct watch_marks *t,
 }
 
 struct kv_bytes watch_ticket_issue(struct watches *ws, struct watch *w,
-                                   uint8_t room[TOKEN_ONE_BYTES_MAX])
+                                   uint8_t space[TOKEN_ONE_BYTES_MAX])
 {
     struct watch_marks *m = w->marks, *t;
     struct node *n = ws->node;
@@ -196,9 +196,9 @@ struct kv_bytes watch_ticket_issue(struct watches *ws, struct watch *w,
     }
     waited_ms =
         KV_MIN(n->now_ms + MARK_OVERDUE_MS - m->overdue_ms, (uint64_t)MARK_OVERDUE_MS);
-    return kv_bytes(room, token_make(bootstrap_cluster(n), NODE_META_GROUP,
-                                     m->serial << 8 | waited_ms / TICKET_WAITED_UNIT_MS,
-                                     room));
+    return kv_bytes(
+        space, token_make(bootstrap_cluster(n), NODE_META_GROUP,
+                          m->serial << 8 | waited_ms / TICKET_WAITED_UNIT_MS, space));
 }
 
 void watch_ticket_drop(struct watches *ws, struct watch_marks *m)

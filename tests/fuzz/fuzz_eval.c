@@ -28,7 +28,7 @@ static uint64_t send_body(struct fake_eval *f)
     f->world.stamp_ms = f->world.now_ms;
     rc = fake_eval_body(f, buf_bytes(&f->body));
     KV_ASSERT(rc == 0 || rc == KV_EPROTO || rc == KV_ENOMEM);
-    buf_rewind(&f->body, EVAL_HEAD_BYTES);
+    buf_rewind(&f->body, EVAL_HEADER_BYTES);
     fake_eval_advance(f, 1);
     return f->result.work;
 }
@@ -43,11 +43,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     fake_eval_open(&f);
     f.head =
-        (struct eval_head){.db = (data[0] & 12) != 12, .flags = data[0] & EVAL_RESP3};
+        (struct eval_header){.db = (data[0] & 12) != 12, .flags = data[0] & EVAL_RESP3};
     f.world.session = data[0] & 2;
     f.world.has_api_effects = (data[0] & 128) == 0;
     f.slow_ms = 1; /* A script ends after some thousand instructions. */
-    eval_head_encode(&f.body, &f.head);
+    eval_header_encode(&f.body, &f.head);
     for (size_t at = 1; at < len && work < WORK_MAX;) {
         const uint8_t *end = data[at] == '*' ? NULL : memchr(data + at, '\n', len - at);
         struct kv_bytes line =

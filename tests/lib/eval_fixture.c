@@ -188,7 +188,7 @@ static void fake_eval_apply(struct fake_eval *f)
 int fake_eval_body(struct fake_eval *f, struct kv_bytes body)
 {
     int rc = eval_evaluate(f->run, &f->world, body, &f->result);
-    struct kv_bytes rest = f->result.answers;
+    struct kv_bytes rest = f->result.replies;
 
     if (rc == 0) {
         for (uint32_t i = 0; i < f->result.count; i++) {
@@ -209,7 +209,7 @@ void fake_eval_add(struct fake_eval *f, const char *format, ...)
     KV_ASSERT(vsnprintf(line, sizeof line, format, args) < (int)sizeof line);
     va_end(args);
     if (f->body.len == 0) {
-        eval_head_encode(&f->body, &f->head);
+        eval_header_encode(&f->body, &f->head);
     }
     KV_ASSERT(resp_line_convert(kv_bytes_str(line), &f->body));
 }
@@ -235,9 +235,9 @@ void fake_eval_print(struct buf *text, struct kv_bytes answers)
 const char *fake_eval_run(struct fake_eval *f)
 {
     buf_reset(&f->text);
-    while (f->body.len > EVAL_HEAD_BYTES) {
-        uint8_t *first = f->body.data + EVAL_HEAD_BYTES;
-        struct kv_bytes rest = kv_bytes(first, f->body.len - EVAL_HEAD_BYTES);
+    while (f->body.len > EVAL_HEADER_BYTES) {
+        uint8_t *first = f->body.data + EVAL_HEADER_BYTES;
+        struct kv_bytes rest = kv_bytes(first, f->body.len - EVAL_HEADER_BYTES);
         int rc = fake_eval_body(f, buf_bytes(&f->body));
         struct resp_args a;
 
@@ -247,14 +247,14 @@ const char *fake_eval_run(struct fake_eval *f)
                    : rc == KV_EPROTO ? "EPROTO"
                                      : "ERROR";
         }
-        fake_eval_print(&f->text, f->result.answers);
+        fake_eval_print(&f->text, f->result.replies);
         for (uint32_t i = 0; i < f->result.count && rest.len > 0; i++) {
             KV_ASSERT(resp_split(&rest, &f->arena, &a) == 0);
             rest.len = resp_is(a.v[0], "kvd.exec") ? 0 : rest.len;
         }
         arena_reset(&f->arena);
         memmove(first, rest.data, rest.len);
-        buf_rewind(&f->body, EVAL_HEAD_BYTES + rest.len);
+        buf_rewind(&f->body, EVAL_HEADER_BYTES + rest.len);
     }
     buf_reset(&f->body);
     buf_append(&f->text, "", 1);

@@ -42,7 +42,7 @@ struct fake_row {
 
 struct fake_eval {
     struct eval_world world;
-    struct eval_head head;
+    struct eval_header head;
     struct eval *run;
     struct eval_result result; /* The last one. */
     struct fake_row *rows;

@@ -20,7 +20,7 @@ enum {
     BATCH_MEMORY_MAX = 96 * 1024 * 1024,
     BATCH_BUDGETS_MAX = 3, /* And at most this multiple of the memory budget. */
     BATCH_SPARE_BYTES_MAX = 64 * 1024, /* A buffer's capacity between batches. */
-    BATCH_ANSWER_BYTES_ENOUGH = 1024 * 1024,
+    BATCH_REPLY_BYTES_ENOUGH = 1024 * 1024,
     BATCH_AUDIT_BYTES_ENOUGH = 64 * 1024,
     BATCH_RECEIPT_BYTES = EVAL_KEPT_BYTES_MAX + 1024,
 };
@@ -34,7 +34,7 @@ int eval_new(struct eval **out)
     if (r == NULL) {
         return KV_ENOMEM;
     }
-    buf_init(&r->answers, EVAL_ANSWER_BYTES_MAX);
+    buf_init(&r->replies, EVAL_REPLY_BYTES_MAX);
     buf_init(&r->effects, EVAL_EFFECTS_BYTES_MAX);
     buf_init(&r->events, EVAL_EFFECTS_BYTES_MAX);
     buf_init(&r->published, EVAL_EFFECTS_BYTES_MAX);
@@ -61,7 +61,7 @@ int eval_new_within(size_t budget_bytes, struct eval **out)
 void eval_free(struct eval *r)
 {
     if (r != NULL) {
-        buf_close(&r->answers);
+        buf_close(&r->replies);
         buf_close(&r->effects);
         buf_close(&r->events);
         buf_close(&r->published);
@@ -84,7 +84,7 @@ static void buffer_reset(struct buf *b)
 /* Keeps the audit report, which also covers a command that was rolled back. */
 static void results_discard(struct eval *r)
 {
-    buffer_reset(&r->answers);
+    buffer_reset(&r->replies);
     buffer_reset(&r->effects);
     buffer_reset(&r->events);
     buffer_reset(&r->published);
@@ -196,31 +196,31 @@ void eval_score(struct eval *r, struct resp_out out, double score)
     }
 }
 
-static void answers_check(struct eval *r)
+static void replies_check(struct eval *r)
 {
-    memory_check(r, &r->answers);
+    memory_check(r, &r->replies);
     memory_check(r, &r->published);
-    if (r->answers.error != 0 || r->published.error != 0) {
+    if (r->replies.error != 0 || r->published.error != 0) {
         eval_fail(
             r,
             "ERR the reply exceeds %d bytes; nothing was changed; request less data "
             "at a time",
-            EVAL_ANSWER_BYTES_MAX);
+            EVAL_REPLY_BYTES_MAX);
     }
 }
 
-static void carry_out(struct eval *r, const struct eval_command *c, struct resp_args a)
+static void execute(struct eval *r, const struct eval_command *c, struct resp_args a)
 {
-    size_t mark = buf_mark(&r->answers);
+    size_t mark = buf_mark(&r->replies);
 
     if ((c->flags & CMD_W) != 0 && !r->may_write) {
         eval_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
     } else {
         eval_audit_walk(r, c);
-        c->carry_out(r, a);
+        c->execute(r, a);
     }
-    r->work += EVAL_WORK_COMMAND + (r->answers.len - mark) / 2;
-    answers_check(r);
+    r->work += EVAL_WORK_COMMAND + (r->replies.len - mark) / 2;
+    replies_check(r);
 }
 
 void eval_call(struct eval *r, struct resp_args a)
@@ -229,12 +229,12 @@ void eval_call(struct eval *r, struct resp_args a)
         eval_command_check(eval_command_find(a.v[0]), a, r->out);
 
     if (c != NULL &&
-        (c->carry_out == NULL || (r->in_script && (c->flags & CMD_SCRIPT) != 0))) {
+        (c->execute == NULL || (r->in_script && (c->flags & CMD_SCRIPT) != 0))) {
         eval_refuse(r, "ERR This Redis command is not allowed from script");
     } else if (c != NULL && eval_spend(r, 0)) {
-        carry_out(r, c, a);
+        execute(r, c, a);
     }
-    answers_check(r);
+    replies_check(r);
 }
 
 /* ---- MULTI ---- */
@@ -281,18 +281,18 @@ void eval_cmd_exec(struct eval *r, struct resp_args a)
     }
     resp_list(r->out, RESP_ARRAY, (size_t)count);
     for (; count > 0 && !eval_has_failed(r); count--) {
-        size_t mark = buf_mark(&r->answers);
+        size_t mark = buf_mark(&r->replies);
 
         if (!command_next(r, &next)) {
             break;
         }
         eval_audit_command_begin(r, next);
         eval_call(r, next);
-        if (!eval_has_failed(r) && r->answers.len > mark &&
-            r->answers.data[mark] == '-') {
+        if (!eval_has_failed(r) && r->replies.len > mark &&
+            r->replies.data[mark] == '-') {
             eval_fail(r, "EXECABORT Transaction discarded because of: %.*s",
-                      (int)(r->answers.len - mark - 3),
-                      (const char *)r->answers.data + mark + 1);
+                      (int)(r->replies.len - mark - 3),
+                      (const char *)r->replies.data + mark + 1);
         }
     }
     r->rest.len = 0;
@@ -302,21 +302,21 @@ void eval_cmd_exec(struct eval *r, struct resp_args a)
 
 static void top_level_execute(struct eval *r)
 {
-    size_t mark = buf_mark(&r->answers);
+    size_t mark = buf_mark(&r->replies);
     const struct eval_command *c;
     struct resp_args a;
 
     r->work_max = r->work + EVAL_WORK_MAX;
-    r->audit.top_level_mark = buf_mark(&r->audit.report);
+    r->audit.top_level_offset = buf_mark(&r->audit.report);
     if (!command_next(r, &a)) {
         return;
     }
     eval_audit_command_begin(r, a);
     c = eval_command_again(&r->last, a.v[0]);
-    if (c == NULL || c->carry_out == NULL || !eval_arity_fits(c, a)) {
+    if (c == NULL || c->execute == NULL || !eval_arity_fits(c, a)) {
         eval_call(r, a); /* Writes the error; the sender has another kvd version. */
     } else {
-        carry_out(r, c, a);
+        execute(r, c, a);
     }
     script_state_close(r);
     eval_audit_outcome_set(r, mark);
@@ -330,23 +330,23 @@ static uint32_t batch_execute(struct eval *r, uint32_t most)
     uint32_t count = 0;
 
     do {
-        size_t mark = buf_mark(&r->answers), published = buf_mark(&r->published);
+        size_t mark = buf_mark(&r->replies), published = buf_mark(&r->published);
         uint32_t changes = r->changes;
 
         top_level_execute(r);
         if (r->error != 0 || (r->failure[0] != '\0' && r->changes != changes) ||
-            (r->answers.error != 0 && count > 0)) {
+            (r->replies.error != 0 && count > 0)) {
             break;
         }
         if (r->failure[0] != '\0') {
-            buf_rewind(&r->answers, mark);
+            buf_rewind(&r->replies, mark);
             buf_rewind(&r->published, published);
             eval_refuse(r, r->failure);
             r->failure[0] = '\0';
         }
         count++;
     } while (count < most && r->rest.len > 0 && r->work < enough &&
-             r->answers.len < BATCH_ANSWER_BYTES_ENOUGH &&
+             r->replies.len < BATCH_REPLY_BYTES_ENOUGH &&
              r->audit.report.len < BATCH_AUDIT_BYTES_ENOUGH);
     return count;
 }
@@ -402,20 +402,22 @@ static bool effects_fit(struct eval *r)
 
 static struct kv_bytes commands_of(struct kv_bytes body)
 {
-    return kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES);
+    return kv_bytes(body.data + EVAL_HEADER_BYTES, body.len - EVAL_HEADER_BYTES);
 }
 
-static void begin(struct eval *r, const struct eval_head *head, struct kv_bytes body)
+static void begin(struct eval *r, const struct eval_header *header,
+                  struct kv_bytes body)
 {
     eval_begin(r);
-    (void)buf_grow(&r->answers, 1); /* Ensures that r->answers.data is not NULL. */
-    r->head = *head;
-    r->out = (struct resp_out){&r->answers, (head->flags & EVAL_RESP3) != 0};
+    (void)buf_grow(&r->replies, 1); /* Ensures that r->replies.data is not NULL. */
+    r->header = *header;
+    r->out = (struct resp_out){&r->replies, (header->flags & EVAL_RESP3) != 0};
     r->rest = commands_of(body);
 }
 
 /* Returns the number of top-level commands that have a reply. */
-static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes body)
+static uint32_t evaluate(struct eval *r, struct eval_header header,
+                         struct kv_bytes body)
 {
     char failure[sizeof r->failure];
     uint32_t most = step_size(BATCH_COMMANDS_MAX);
@@ -423,7 +425,7 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
     while (most > 0) {
         uint32_t count;
 
-        begin(r, &head, body);
+        begin(r, &header, body);
         eval_audit_begin(r);
         count = batch_execute(r, most);
         if (r->error == KV_ENOMEM && r->arena.taken_bytes > r->arena.max_bytes / 2) {
@@ -460,7 +462,7 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         rows_max(r), EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
     eval_audit_outcome_set(r, 0);
     memcpy(failure, r->failure, sizeof failure);
-    begin(r, &head, body);
+    begin(r, &header, body);
     eval_refuse(r, failure);
     return 1;
 }
@@ -483,38 +485,38 @@ static void refuse_fenced(struct eval *r)
 int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes body,
                   struct eval_result *out)
 {
-    struct eval_head head;
+    struct eval_header header;
     uint32_t count = 1;
 
     *out = (struct eval_result){0};
-    if (!eval_head_decode(body, &head)) {
+    if (!eval_header_decode(body, &header)) {
         return KV_EPROTO;
     }
     r->world = w;
     r->work = 0;
-    buf_reset(&r->answers);
+    buf_reset(&r->replies);
     buf_reset(&r->audit.report);
-    if (eval_get_alone(r, &head, commands_of(body))) {
+    if (eval_get_alone(r, &header, commands_of(body))) {
         eval_audit_begin(r);
         *out = (struct eval_result){.count = 1,
-                                    .answers = buf_bytes(&r->answers),
+                                    .replies = buf_bytes(&r->replies),
                                     .audit = buf_bytes(&r->audit.report),
                                     .work = r->work};
         if (r->error != 0) {
             return r->error;
         }
-        return r->answers.error;
+        return r->replies.error;
     }
     r->work = 0;
     prng_init(&r->prng, w->seed);
-    begin(r, &head, body);
+    begin(r, &header, body);
     if (!eval_receipt_repeat(r, &count)) {
         struct eval_key **end;
 
         if (w->is_fenced) {
             refuse_fenced(r);
         } else {
-            count = evaluate(r, head, body);
+            count = evaluate(r, header, body);
         }
         /* The effects so far are encoded; only the receipt's row is added. */
         end = r->changed_end;
@@ -523,7 +525,7 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
         events_encode(r);
     }
     *out = (struct eval_result){.count = count,
-                                .answers = buf_bytes(&r->answers),
+                                .replies = buf_bytes(&r->replies),
                                 .effects = buf_bytes(&r->effects),
                                 .changed = r->changed,
                                 .published = buf_bytes(&r->published),
@@ -532,7 +534,7 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
     if (r->error != 0) {
         return r->error;
     }
-    if (r->answers.error != 0 || r->audit.report.error != 0) {
+    if (r->replies.error != 0 || r->audit.report.error != 0) {
         return KV_ENOMEM;
     }
     return r->effects.error;
@@ -540,16 +542,16 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
 
 /* ---- bodies ---- */
 
-void eval_head_encode(struct buf *b, const struct eval_head *h)
+void eval_header_encode(struct buf *b, const struct eval_header *h)
 {
-    uint8_t *p = buf_reserve(b, EVAL_HEAD_BYTES);
+    uint8_t *p = buf_reserve(b, EVAL_HEADER_BYTES);
 
     if (p != NULL) {
         (void)fields_put_u16(fields_put_u8(fields_put_u8(p, h->db), h->flags), h->slot);
     }
 }
 
-bool eval_head_decode(struct kv_bytes body, struct eval_head *out)
+bool eval_header_decode(struct kv_bytes body, struct eval_header *out)
 {
     struct fields f = fields_of(body);
 
@@ -563,14 +565,14 @@ void eval_keys_each(struct kv_bytes body, struct arena *arena,
                     void (*found)(void *ctx, struct kv_bytes key), void *ctx)
 {
     uint8_t space[KV_KEY_BYTES_MAX];
-    struct eval_head head;
+    struct eval_header header;
     struct resp_args a;
     size_t prefix;
 
-    if (!eval_head_decode(body, &head)) {
+    if (!eval_header_decode(body, &header)) {
         return;
     }
-    prefix = eval_prefix(head.db, (char *)space).len;
+    prefix = eval_prefix(header.db, (char *)space).len;
     body = commands_of(body);
     for (uint32_t n = 0; n < BATCH_COMMANDS_MAX; n++) {
         const struct eval_command *c;

@@ -20,7 +20,7 @@
 #include "storage/store.h"
 
 enum {
-    EVAL_HEAD_BYTES = 4,
+    EVAL_HEADER_BYTES = 4,
     EVAL_DATABASES = 16,
     EVAL_PREFIX_BYTES = 8, /* Holds "{db15}". */
 
@@ -33,7 +33,7 @@ enum {
     EVAL_CURSOR_CACHE_BYTES = 4 * 1024 * 1024,  /* Cursors of SCAN in scripts. */
     /* EVALSHA finds a script of at least this size that the batch has run with EVAL. */
     EVAL_SCRIPT_SHARED_BYTES = 128,
-    EVAL_ANSWER_BYTES_MAX = 3 * 1024 * 1024,
+    EVAL_REPLY_BYTES_MAX = 3 * 1024 * 1024,
     EVAL_EFFECTS_BYTES_MAX = KV_REQUEST_BYTES_MAX,
     EVAL_WRITTEN_BYTES_MAX = 16 * 1024 * 1024, /* The rows that the effects produce. */
     EVAL_KEPT_BYTES_MAX = 64 * 1024,           /* The replies in a receipt. */
@@ -61,7 +61,7 @@ enum {
     "ERR scripts are disabled; to run them, start every node without --disable-scripts"
 #endif
 
-struct eval_head {
+struct eval_header {
     uint8_t db;
     uint8_t flags;
     uint16_t slot;
@@ -142,7 +142,7 @@ struct eval_key {
 /* The result of an evaluation; valid until the next call. */
 struct eval_result {
     uint32_t count; /* The number of top-level commands executed; at least 1. */
-    struct kv_bytes answers;
+    struct kv_bytes replies;
     struct kv_bytes effects;
     const struct eval_key *changed; /* The effects as a list of rows. */
     /* Bulk strings: pairs of channel and message. A nil precedes a SPUBLISH. */
@@ -199,8 +199,8 @@ KV_MUST_CHECK bool eval_audit_read_record(struct kv_bytes *io,
 
 /* ---- bodies and keys ---- */
 
-void eval_head_encode(struct buf *b, const struct eval_head *h);
-KV_MUST_CHECK bool eval_head_decode(struct kv_bytes body, struct eval_head *out);
+void eval_header_encode(struct buf *b, const struct eval_header *h);
+KV_MUST_CHECK bool eval_header_decode(struct kv_bytes body, struct eval_header *out);
 
 /* Returns the key prefix of a database, such as "{db1}", as a view into `space`. The
  * prefix of database 0 is empty. */
@@ -213,7 +213,7 @@ void eval_keys_each(struct kv_bytes body, struct arena *arena,
 /* Matches a glob pattern with * ? [a-z] and \, in time O(pattern.len * text.len). */
 bool eval_glob(struct kv_bytes pattern, struct kv_bytes text);
 /* Returns the literal prefix of a pattern, truncated to `most` bytes. */
-struct kv_bytes eval_glob_head(struct kv_bytes pattern, size_t most);
+struct kv_bytes eval_glob_prefix(struct kv_bytes pattern, size_t most);
 
 /* "string", "hash", "set", "zset" or "MBbloom--" */
 const char *eval_type_name(struct kv_bytes value);
@@ -241,6 +241,6 @@ void eval_script_name(struct kv_bytes text, char out[41]);
  * and for a filter that was created in the group and whose rows are being deleted. */
 bool eval_bloom_slot(struct kv_bytes owner_key, struct kv_bytes value, uint16_t *out);
 /* Returns true if `value` is the header of the filter with this owner row. */
-bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value);
+bool eval_bloom_is_header(struct kv_bytes owner_key, struct kv_bytes value);
 
 #endif

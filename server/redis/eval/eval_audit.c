@@ -20,7 +20,7 @@ enum {
     NAME_BYTES_MAX = KV_MAX((int)KV_KEY_BYTES_MAX, (int)EVAL_CHANNEL_BYTES_MAX),
 };
 
-_Static_assert(EVAL_ANSWER_BYTES_MAX + EVAL_AUDIT_BYTES_MAX + 1024 <=
+_Static_assert(EVAL_REPLY_BYTES_MAX + EVAL_AUDIT_BYTES_MAX + 1024 <=
                    KV_RESPONSE_BYTES_MAX,
                "the replies and their report fit into one response");
 
@@ -66,7 +66,7 @@ void eval_audit_begin(struct eval *r)
 
     buf_reset(&r->audit.report);
     r->audit.command = NULL;
-    r->audit.top_level_mark = 0;
+    r->audit.top_level_offset = 0;
     r->audit.has_audited_keys =
         w->has_user &&
         (user_actions_within(w->permissions, all, all) & USER_AUDIT) != 0;
@@ -79,7 +79,7 @@ void eval_audit_begin(struct eval *r)
         return;
     }
     (void)fields_put_u32(header, 0);
-    r->audit.top_level_mark = HEADER_BYTES;
+    r->audit.top_level_offset = HEADER_BYTES;
 }
 
 static void record_append(struct eval *r, struct eval_audit_record record)
@@ -163,7 +163,7 @@ void eval_audit_command_begin(struct eval *r, struct resp_args a)
         return;
     }
     r->audit.recorded = (struct name_table){.seed = r->keys.seed, .arena = &r->arena};
-    prefix = eval_prefix(r->head.db, (char *)key).len;
+    prefix = eval_prefix(r->header.db, (char *)key).len;
     keys = eval_command_keys(c, a);
     for (uint32_t i = keys.first; i < keys.end; i = eval_keys_next(keys, i)) {
         struct kv_bytes name = a.v[i];
@@ -181,9 +181,9 @@ static bool outcomes_set(struct eval *r, enum eval_audit_outcome outcome,
                          const struct kv_bytes *denied)
 {
     struct buf *report = &r->audit.report;
-    struct kv_bytes rest = kv_bytes(report->data + r->audit.top_level_mark,
-                                    report->len - r->audit.top_level_mark);
-    uint8_t *at = report->data + r->audit.top_level_mark, *match = NULL;
+    struct kv_bytes rest = kv_bytes(report->data + r->audit.top_level_offset,
+                                    report->len - r->audit.top_level_offset);
+    uint8_t *at = report->data + r->audit.top_level_offset, *match = NULL;
     struct eval_audit_record record;
 
     for (; eval_audit_read_record(&rest, &record);
@@ -216,9 +216,9 @@ void eval_audit_denied(struct eval *r, struct kv_bytes key)
 
 void eval_audit_outcome_set(struct eval *r, size_t mark)
 {
-    bool is_error_reply = r->answers.len > mark && r->answers.data[mark] == '-';
+    bool is_error_reply = r->replies.len > mark && r->replies.data[mark] == '-';
 
-    if (r->audit.report.len > r->audit.top_level_mark &&
+    if (r->audit.report.len > r->audit.top_level_offset &&
         (eval_has_failed(r) || (is_error_reply && !r->audit.is_applied))) {
         (void)outcomes_set(r, EVAL_AUDIT_FAILED, NULL);
     }

@@ -37,7 +37,7 @@ enum {
     BLOOM_LAYERS_MAX = 32,
     BLOOM_EXPANSION_MAX = 32768,
     BLOOM_ID_BYTES = 10,
-    BLOOM_HEAD_BYTES = OBJECT_HEAD_BYTES + BLOOM_ID_BYTES + 8 + 4,
+    BLOOM_HEADER_BYTES = OBJECT_HEADER_BYTES + BLOOM_ID_BYTES + 8 + 4,
     BLOOM_LAYER_BYTES = 8 + 8 + 4 + 1,
     BLOOM_OWNER_BYTES = 1 + BLOOM_ID_BYTES,
     BLOOM_IMPORTED_BYTES = 1 + 2 + BLOOM_ID_BYTES,
@@ -78,7 +78,7 @@ static bool filter_decode(struct kv_bytes value, struct filter *out)
     struct kv_bytes id;
     uint64_t bits;
 
-    (void)fields_bytes(&f, OBJECT_HEAD_BYTES, 0, SIZE_MAX);
+    (void)fields_bytes(&f, OBJECT_HEADER_BYTES, 0, SIZE_MAX);
     id = fields_bytes(&f, BLOOM_ID_BYTES, 0, SIZE_MAX);
     (void)fields_put_bytes(out->id, id);
     bits = fields_u64(&f);
@@ -100,14 +100,15 @@ static bool filter_decode(struct kv_bytes value, struct filter *out)
 
 static void filter_store(struct eval *r, struct eval_key *k, const struct filter *f)
 {
-    uint8_t *p = eval_key_resize(r, k, BLOOM_HEAD_BYTES + f->count * BLOOM_LAYER_BYTES);
+    uint8_t *p =
+        eval_key_resize(r, k, BLOOM_HEADER_BYTES + f->count * BLOOM_LAYER_BYTES);
     uint64_t bits;
 
     if (p == NULL) {
         return;
     }
     memcpy(&bits, &f->rate, sizeof bits);
-    p = fields_put_bytes(object_head(p, OBJECT_BLOOM), kv_bytes(f->id, sizeof f->id));
+    p = fields_put_bytes(object_header(p, OBJECT_BLOOM), kv_bytes(f->id, sizeof f->id));
     p = fields_put_u32(fields_put_u64(p, bits), f->expansion);
     for (uint32_t i = 0; i < f->count; i++) {
         p = fields_put_u64(fields_put_u64(p, f->layers[i].capacity),
@@ -184,7 +185,7 @@ bool eval_bloom_slot(struct kv_bytes owner_key, struct kv_bytes value, uint16_t 
     return true;
 }
 
-bool eval_bloom_is_head(struct kv_bytes owner_key, struct kv_bytes value)
+bool eval_bloom_is_header(struct kv_bytes owner_key, struct kv_bytes value)
 {
     struct filter f;
 
@@ -509,17 +510,17 @@ void eval_cmd_bf_sweep(struct eval *r, struct resp_args a)
     struct eval_range range = {.kind = ROW_BLOOM,
                                .rows_max = step_size(BLOOM_SWEEP_ROWS)};
     struct eval_key *owner = NULL;
-    const struct eval_key *head = NULL;
+    const struct eval_key *header = NULL;
 
     if (is_owner_key(a.v[1])) {
         owner = eval_row(r, ROW_BLOOM, a.v[1]);
     }
     resp_simple(r->out, "OK");
     if (owner != NULL && owner->row.value.len > 0) {
-        head = eval_row(r, ROW_KV, owner->row.value);
+        header = eval_row(r, ROW_KV, owner->row.value);
     }
     if (owner == NULL || !owner->exists || eval_has_failed(r) ||
-        (head != NULL && eval_bloom_is_head(a.v[1], head->row.value))) {
+        (header != NULL && eval_bloom_is_header(a.v[1], header->row.value))) {
         return;
     }
     range.begin = bits_key(a.v[1], 0, 0, begin);

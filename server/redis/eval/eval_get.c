@@ -30,20 +30,20 @@ static struct kv_bytes name_of(struct kv_bytes commands)
     return kv_bytes(p + at + 2, len);
 }
 
-bool eval_get_alone(struct eval *r, const struct eval_head *head,
+bool eval_get_alone(struct eval *r, const struct eval_header *header,
                     struct kv_bytes commands)
 {
     const struct eval_world *w = r->world;
-    struct resp_out out = {&r->answers, (head->flags & EVAL_RESP3) != 0};
+    struct resp_out out = {&r->replies, (header->flags & EVAL_RESP3) != 0};
     uint8_t space[KV_KEY_BYTES_MAX];
     struct kv_bytes key = name_of(commands);
-    size_t prefix = eval_prefix(head->db, (char *)space).len;
+    size_t prefix = eval_prefix(header->db, (char *)space).len;
     struct eval_row row;
     int rc;
 
     if (key.len == 0 || prefix + key.len > sizeof space || w->may_write ||
         w->session != 0 || w->is_fenced ||
-        (head->db == 0 && slot_of(key) != head->slot)) {
+        (header->db == 0 && slot_of(key) != header->slot)) {
         return false;
     }
     if (prefix > 0) {
@@ -62,6 +62,6 @@ bool eval_get_alone(struct eval *r, const struct eval_head *head,
     } else {
         return false;
     }
-    r->work += EVAL_WORK_COMMAND + EVAL_WORK_ROW + r->answers.len * 3 / 4;
+    r->work += EVAL_WORK_COMMAND + EVAL_WORK_ROW + r->replies.len * 3 / 4;
     return true;
 }

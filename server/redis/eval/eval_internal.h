@@ -36,7 +36,7 @@ struct eval_audit {
     bool has_audited_keys; /* The user has the audit permission on some prefix. */
     const char *command;   /* The client's command; NULL for a node's own command. */
     struct name_table recorded; /* The keys that have a record for `command`. */
-    size_t top_level_mark;      /* The top-level command's first record. */
+    size_t top_level_offset;    /* The top-level command's first record. */
     bool is_applied; /* The command took effect even if its reply is an error. */
 };
 
@@ -51,10 +51,10 @@ struct eval_clock {
 struct eval {
     const struct eval_command *last; /* For eval_command_again(). */
     const struct eval_world *world;
-    struct eval_head head;
+    struct eval_header header;
     struct kv_bytes rest; /* The commands that remain in the body. */
-    struct resp_out out;  /* Into `answers`. */
-    struct buf answers, effects, published;
+    struct resp_out out;  /* Into `replies`. */
+    struct buf replies, effects, published;
     struct buf events; /* Keyspace events, encoded as in effect.h. */
     uint32_t events_count;
     bool needs_events;  /* The events cannot be inferred from the effects. */
@@ -125,13 +125,13 @@ void eval_audit_walk(struct eval *r, const struct eval_command *c);
 /* Records a denied access to `key`, which may be empty. */
 void eval_audit_denied(struct eval *r, struct kv_bytes key);
 /* Sets the outcome of the top-level command's records. Its reply begins at offset
- * `mark` of r->answers. */
+ * `mark` of r->replies. */
 void eval_audit_outcome_set(struct eval *r, size_t mark);
 
 /* ---- eval_get.c ---- */
 
 /* Returns true if `commands` is a single GET, whose reply or error is then in `r`. */
-bool eval_get_alone(struct eval *r, const struct eval_head *head,
+bool eval_get_alone(struct eval *r, const struct eval_header *header,
                     struct kv_bytes commands);
 
 /* ---- eval_view.c ---- */

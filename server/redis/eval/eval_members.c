@@ -93,7 +93,7 @@ void eval_cmd_members_scan(struct eval *r, struct resp_args a)
     list = object_list(o);
     resp_list(r->out, RESP_ARRAY, 2);
     resp_str(r->out, "0");
-    mark = buf_mark(&r->answers);
+    mark = buf_mark(&r->replies);
     for (uint32_t i = 0;
          i < o->count && eval_spend(r, scan.match.len * list[i]->named.name.len); i++) {
         if (!eval_glob(scan.match, list[i]->named.name)) {
@@ -147,8 +147,8 @@ static bool draw_read(struct eval *r, struct resp_args a, struct draw *d)
     return true;
 }
 
-static void draw_answer(struct eval *r, const struct object *o, const struct member *m,
-                        bool with_values)
+static void draw_reply(struct eval *r, const struct object *o, const struct member *m,
+                       bool with_values)
 {
     if (with_values && r->out.is_3) {
         resp_list(r->out, RESP_ARRAY, 2);
@@ -211,7 +211,7 @@ void eval_cmd_random(struct eval *r, struct resp_args a)
         } else {
             continue;
         }
-        draw_answer(r, o, m, d.with_values);
+        draw_reply(r, o, m, d.with_values);
         count--;
         if (d.pops) {
             object_remove(o, m);

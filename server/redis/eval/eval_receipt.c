@@ -20,15 +20,15 @@
 #include "server/redis/eval/eval_internal.h"
 
 enum {
-    RECEIPT_KEY_HEAD_BYTES = 3,
-    RECEIPT_HEAD_BYTES = 1 + 8 + 8 + 4,
+    RECEIPT_KEY_HEADER_BYTES = 3,
+    RECEIPT_HEADER_BYTES = 1 + 8 + 8 + 4,
 };
 
 struct receipt {
     uint64_t until_ms;
     uint64_t number;
     uint32_t count;
-    struct kv_bytes answers;
+    struct kv_bytes replies;
 };
 
 /* Ignores an expired receipt, because an entry that deletes it may be in flight. */
@@ -41,7 +41,7 @@ static bool receipt_read(const struct eval *r, const struct eval_key *k,
     out->until_ms = fields_u64(&f);
     out->number = fields_u64(&f);
     out->count = fields_u32(&f);
-    out->answers = kv_bytes(f.at, f.left);
+    out->replies = kv_bytes(f.at, f.left);
     return !f.bad && version == RECEIPT_VERSION_RUN &&
            out->until_ms >= r->world->gone_ms;
 }
@@ -50,22 +50,22 @@ static void receipt_write(struct eval *r, struct eval_key *k, struct receipt rec
 {
     uint8_t *value, *p;
 
-    if (rec.answers.len > EVAL_KEPT_BYTES_MAX) {
-        rec.answers.len = 0;
+    if (rec.replies.len > EVAL_KEPT_BYTES_MAX) {
+        rec.replies.len = 0;
     }
-    value = eval_alloc(r, RECEIPT_HEAD_BYTES + rec.answers.len);
+    value = eval_alloc(r, RECEIPT_HEADER_BYTES + rec.replies.len);
     if (value != NULL) {
         p = fields_put_u64(fields_put_u8(value, RECEIPT_VERSION_RUN), rec.until_ms);
         p = fields_put_u32(fields_put_u64(p, rec.number), rec.count);
-        p = fields_put_bytes(p, rec.answers);
+        p = fields_put_bytes(p, rec.replies);
         eval_key_put(r, k, kv_bytes(value, (size_t)(p - value)));
     }
 }
 
-static void receipt_answer(struct eval *r, const struct receipt *rec)
+static void receipt_reply(struct eval *r, const struct receipt *rec)
 {
-    buf_append_bytes(&r->answers, rec->answers);
-    for (uint32_t i = 0; rec->answers.len == 0 && i < rec->count; i++) {
+    buf_append_bytes(&r->replies, rec->replies);
+    for (uint32_t i = 0; rec->replies.len == 0 && i < rec->count; i++) {
         eval_refuse(
             r, "UNKNOWN the command was executed, but its reply was too large to store "
                "for a retry; read the keys");
@@ -76,9 +76,9 @@ static void receipt_answer(struct eval *r, const struct receipt *rec)
 
 static struct eval_key *session_row(struct eval *r)
 {
-    uint8_t key[RECEIPT_KEY_HEAD_BYTES + 8] = {0xff, 0xff, 'l'};
+    uint8_t key[RECEIPT_KEY_HEADER_BYTES + 8] = {0xff, 0xff, 'l'};
 
-    kv_put_u64be(key + RECEIPT_KEY_HEAD_BYTES, r->world->session);
+    kv_put_u64be(key + RECEIPT_KEY_HEADER_BYTES, r->world->session);
     return eval_row(r, ROW_RECEIPT, kv_bytes(key, sizeof key));
 }
 
@@ -98,7 +98,7 @@ bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
     }
     is_there = receipt_read(r, k, &rec);
     if (is_there && rec.number == w->seq) {
-        receipt_answer(r, &rec);
+        receipt_reply(r, &rec);
         *out_count = rec.count;
         return true;
     }
@@ -117,7 +117,7 @@ void eval_receipt_keep(struct eval *r, uint32_t count)
     struct receipt rec = {.until_ms = KV_MAX(w->now_ms, w->stamp_ms) + w->retention_ms,
                           .number = w->seq,
                           .count = count,
-                          .answers = buf_bytes(&r->answers)};
+                          .replies = buf_bytes(&r->replies)};
     struct receipt old;
 
     if (w->session == 0 || r->error != 0) {
@@ -138,7 +138,7 @@ void eval_receipt_keep(struct eval *r, uint32_t count)
 
 static uint64_t hash_of(const struct eval *r, struct resp_args a)
 {
-    uint64_t hash = (uint64_t)r->head.db << 1 | r->out.is_3;
+    uint64_t hash = (uint64_t)r->header.db << 1 | r->out.is_3;
     const struct eval_command *c = eval_command_find(a.v[0]);
 
     if (r->world->has_user) { /* A user must not get another user's reply. */
@@ -155,12 +155,12 @@ static uint64_t hash_of(const struct eval *r, struct resp_args a)
 /* KVD ONCE name command... */
 static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
 {
-    uint8_t key[RECEIPT_KEY_HEAD_BYTES + KV_IDEM_BYTES_MAX] = {
-        (uint8_t)(r->head.slot >> 8), (uint8_t)r->head.slot, RECEIPT_ONCE};
+    uint8_t key[RECEIPT_KEY_HEADER_BYTES + KV_IDEM_BYTES_MAX] = {
+        (uint8_t)(r->header.slot >> 8), (uint8_t)r->header.slot, RECEIPT_ONCE};
     struct receipt rec = {.until_ms = r->world->now_ms + KV_IDEM_TTL_MS_MAX,
                           .number = hash_of(r, a),
                           .count = 1};
-    size_t mark = buf_mark(&r->answers);
+    size_t mark = buf_mark(&r->replies);
     uint32_t changes = r->changes;
     struct receipt old;
     struct eval_key *k;
@@ -180,15 +180,15 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
                     "permission on some prefix");
         return;
     }
-    (void)fields_put_bytes(key + RECEIPT_KEY_HEAD_BYTES, name);
-    k = eval_row(r, ROW_RECEIPT, kv_bytes(key, RECEIPT_KEY_HEAD_BYTES + name.len));
+    (void)fields_put_bytes(key + RECEIPT_KEY_HEADER_BYTES, name);
+    k = eval_row(r, ROW_RECEIPT, kv_bytes(key, RECEIPT_KEY_HEADER_BYTES + name.len));
     if (k == NULL) {
         return;
     }
     if (receipt_read(r, k, &old)) {
         /* The hash tells a retry from another command that reuses the name. */
         if (old.number == rec.number) {
-            receipt_answer(r, &old);
+            receipt_reply(r, &old);
             r->audit.is_applied = true;
         } else {
             eval_refuse(
@@ -199,10 +199,10 @@ static void once(struct eval *r, struct kv_bytes name, struct resp_args a)
         return;
     }
     eval_call(r, a);
-    rec.answers = kv_bytes(r->answers.data + mark, r->answers.len - mark);
+    rec.replies = kv_bytes(r->replies.data + mark, r->replies.len - mark);
     /* An error that changed nothing gets no receipt, so a retry executes again. */
-    if (!eval_has_failed(r) && rec.answers.len > 0 &&
-        (rec.answers.data[0] != '-' || r->changes != changes)) {
+    if (!eval_has_failed(r) && rec.replies.len > 0 &&
+        (rec.replies.data[0] != '-' || r->changes != changes)) {
         receipt_write(r, k, rec);
     }
 }

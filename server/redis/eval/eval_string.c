@@ -25,10 +25,10 @@ static void string_put(struct eval *r, struct eval_key *k, struct kv_bytes text)
         eval_key_put(r, k, text);
         return;
     }
-    value = eval_alloc(r, OBJECT_HEAD_BYTES + text.len);
+    value = eval_alloc(r, OBJECT_HEADER_BYTES + text.len);
     if (value != NULL) {
-        (void)fields_put_bytes(object_head(value, OBJECT_STRING), text);
-        eval_key_put(r, k, kv_bytes(value, OBJECT_HEAD_BYTES + text.len));
+        (void)fields_put_bytes(object_header(value, OBJECT_STRING), text);
+        eval_key_put(r, k, kv_bytes(value, OBJECT_HEADER_BYTES + text.len));
     }
 }
 
@@ -39,7 +39,7 @@ static void string_replace(struct eval *r, struct eval_key *k, struct kv_bytes t
     eval_event(r, k, "set");
 }
 
-static void answer(struct eval *r, const struct eval_key *k)
+static void string_reply(struct eval *r, const struct eval_key *k)
 {
     if (k->exists) {
         resp_bulk(r->out, string_of(k));
@@ -55,19 +55,19 @@ void eval_cmd_get(struct eval *r, struct resp_args a)
     const struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_STRING);
 
     if (k != NULL) {
-        answer(r, k);
+        string_reply(r, k);
     }
 }
 
 void eval_cmd_mget(struct eval *r, struct resp_args a)
 {
     resp_list(r->out, RESP_ARRAY, a.count - 1);
-    for (uint32_t i = 1; i < a.count && r->answers.error == 0 && eval_spend(r, 0);
+    for (uint32_t i = 1; i < a.count && r->replies.error == 0 && eval_spend(r, 0);
          i++) {
         const struct eval_key *k = eval_key(r, a.v[i]);
 
         if (k != NULL && eval_key_type(r, k) == OBJECT_STRING) {
-            answer(r, k);
+            string_reply(r, k);
         } else {
             resp_nil(r->out);
         }
@@ -224,7 +224,7 @@ static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
         holds = k->exists ? !o->nx : !o->xx;
     }
     if (o->get) {
-        answer(r, k);
+        string_reply(r, k);
     } else if (holds) {
         resp_simple(r->out, "OK");
     } else {
@@ -292,7 +292,7 @@ void eval_cmd_mset(struct eval *r, struct resp_args a)
             string_replace(r, k, a.v[i + 1]);
         }
     }
-    buf_append_bytes(&r->answers, kv_bytes_str(is_nx ? ":1\r\n" : "+OK\r\n"));
+    buf_append_bytes(&r->replies, kv_bytes_str(is_nx ? ":1\r\n" : "+OK\r\n"));
 }
 
 void eval_cmd_getex(struct eval *r, struct resp_args a)
@@ -307,7 +307,7 @@ void eval_cmd_getex(struct eval *r, struct resp_args a)
     if (k == NULL) {
         return;
     }
-    answer(r, k);
+    string_reply(r, k);
     if (k->exists && o.has_time) {
         eval_key_expire_at(r, k, o.expiry);
     } else if (o.persist && k->row.until_ms != 0) {
@@ -322,7 +322,7 @@ void eval_cmd_getdel(struct eval *r, struct resp_args a)
     struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_STRING);
 
     if (k != NULL) {
-        answer(r, k);
+        string_reply(r, k);
         if (k->exists) {
             eval_key_del(r, k);
         }

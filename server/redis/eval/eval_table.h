@@ -217,7 +217,7 @@ struct eval_command {
     const char *family;
     int8_t arity, key_first, key_last, key_step;
     uint16_t flags;
-    void (*carry_out)(struct eval *r, struct resp_args a); /* NULL: front end only. */
+    void (*execute)(struct eval *r, struct resp_args a); /* NULL: front end only. */
 };
 
 extern const struct eval_command eval_commands[];

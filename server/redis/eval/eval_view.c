@@ -108,16 +108,16 @@ struct eval_key *eval_row(struct eval *r, uint8_t kind, struct kv_bytes key)
 
 static bool is_in_slot(struct eval *r, struct kv_bytes key)
 {
-    uint16_t slot = r->head.db == 0 ? slot_of(key) : r->head.slot;
+    uint16_t slot = r->header.db == 0 ? slot_of(key) : r->header.slot;
 
-    if (slot == r->head.slot) {
-        r->head.flags &= (uint8_t)~EVAL_LOOSE;
+    if (slot == r->header.slot) {
+        r->header.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
     }
-    if ((r->head.flags & EVAL_LOOSE) != 0) {
+    if ((r->header.flags & EVAL_LOOSE) != 0) {
         eval_fail(r, EVAL_ELSEWHERE "%u", slot);
         buf_rewind(&r->audit.report,
-                   r->audit.top_level_mark); /* The command is resent. */
+                   r->audit.top_level_offset); /* The command is resent. */
     } else {
         eval_fail(r, "CROSSSLOT Keys in request don't hash to the same slot");
     }
@@ -128,14 +128,14 @@ static struct eval_key *key_find(struct eval *r, struct kv_bytes name, uint32_t 
                                  bool is_blind)
 {
     uint8_t space[KV_KEY_BYTES_MAX];
-    struct kv_bytes prefix = eval_prefix(r->head.db, (char *)space);
+    struct kv_bytes prefix = eval_prefix(r->header.db, (char *)space);
     struct kv_bytes key = kv_bytes(space, prefix.len + name.len);
 
     if (key.len < KV_KEY_BYTES_MIN || key.len > KV_KEY_BYTES_MAX) {
         eval_fail(
             r,
             "ERR the key has %zu bytes; in database %u a key must have %d to %zu bytes",
-            name.len, r->head.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
+            name.len, r->header.db, prefix.len == 0, KV_KEY_BYTES_MAX - prefix.len);
         return NULL;
     }
     (void)fields_put_bytes(space + prefix.len, name);
@@ -331,7 +331,7 @@ struct object *eval_object_new(struct eval *r, enum object_type type)
         *o = (struct object){.type = type,
                              .arena = &r->arena,
                              .index = {.seed = r->keys.seed, .arena = &r->arena},
-                             .bytes = OBJECT_HEAD_BYTES,
+                             .bytes = OBJECT_HEADER_BYTES,
                              .work = &r->work,
                              .error = &r->error};
     }

@@ -79,7 +79,7 @@ bool eval_glob(struct kv_bytes pattern, struct kv_bytes text)
     return p == pattern.len;
 }
 
-struct kv_bytes eval_glob_head(struct kv_bytes pattern, size_t most)
+struct kv_bytes eval_glob_prefix(struct kv_bytes pattern, size_t most)
 {
     size_t len = 0;
 
@@ -176,7 +176,7 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
     struct eval_range range = {.kind = ROW_KV, .begin = a.v[1], .end = a.v[2]};
     struct eval_scan scan = {.match = a.v[4], .type = a.v[5]};
     char space[EVAL_PREFIX_BYTES];
-    size_t prefix = eval_prefix(r->head.db, space).len, mark = buf_mark(&r->answers);
+    size_t prefix = eval_prefix(r->header.db, space).len, mark = buf_mark(&r->replies);
     uint32_t examined = 0, found = 0;
     int64_t count;
 
@@ -236,10 +236,10 @@ static bool database_range(struct eval *r, struct kv_bytes match,
                            struct eval_range *range)
 {
     uint8_t *begin = eval_alloc(r, 2 * (EVAL_PREFIX_BYTES + match.len)), *end;
-    struct kv_bytes head;
+    struct kv_bytes literal;
     size_t len;
 
-    if (r->head.db == 0) {
+    if (r->header.db == 0) {
         eval_fail(
             r,
             "CROSSSLOT in database 0 a script or MULTI can access only one slot, not "
@@ -248,10 +248,10 @@ static bool database_range(struct eval *r, struct kv_bytes match,
     if (begin == NULL || eval_has_failed(r)) {
         return false;
     }
-    len = eval_prefix(r->head.db, (char *)begin).len;
-    head = eval_glob_head(match, KV_KEY_BYTES_MAX - len);
-    end = fields_put_bytes(begin + len, head);
-    len += head.len;
+    len = eval_prefix(r->header.db, (char *)begin).len;
+    literal = eval_glob_prefix(match, KV_KEY_BYTES_MAX - len);
+    end = fields_put_bytes(begin + len, literal);
+    len += literal.len;
     *range = (struct eval_range){.kind = ROW_KV,
                                  .begin = kv_bytes(begin, len),
                                  .rows_max = step_size(WALK_ROWS),
@@ -309,7 +309,7 @@ static size_t database_each(struct eval *r, const struct eval_scan *scan,
                             enum action action)
 {
     char space[EVAL_PREFIX_BYTES];
-    size_t prefix = eval_prefix(r->head.db, space).len, count = 0;
+    size_t prefix = eval_prefix(r->header.db, space).len, count = 0;
 
     if (!database_read(r, scan->match)) {
         return 0;
@@ -338,7 +338,7 @@ static size_t database_each(struct eval *r, const struct eval_scan *scan,
 
 static void database_list(struct eval *r, const struct eval_scan *scan)
 {
-    size_t mark = buf_mark(&r->answers);
+    size_t mark = buf_mark(&r->replies);
 
     resp_list_before(r->out, mark, RESP_ARRAY, database_each(r, scan, ACTION_LIST));
 }
@@ -367,7 +367,7 @@ struct cursor {
 
 static const struct cursor *cursor_find(struct eval *r, int64_t number)
 {
-    return eval_cache_find(&r->cursors, r->head.db, kv_bytes(&number, sizeof number));
+    return eval_cache_find(&r->cursors, r->header.db, kv_bytes(&number, sizeof number));
 }
 
 static int64_t cursor_save(struct eval *r, struct kv_bytes key)
@@ -388,7 +388,7 @@ static int64_t cursor_save(struct eval *r, struct kv_bytes key)
     }
     (void)fields_put_bytes((uint8_t *)(c + 1), key);
     *c =
-        (struct cursor){.item = {.named = {.kind = r->head.db,
+        (struct cursor){.item = {.named = {.kind = r->header.db,
                                            .name = kv_bytes(&c->number, sizeof number)},
                                  .bytes = sizeof *c + key.len},
                         .number = number,
@@ -428,7 +428,7 @@ static bool key_list(struct eval *r, const struct eval_scan *scan, struct kv_byt
                      struct kv_bytes value, bool is_changed)
 {
     char space[EVAL_PREFIX_BYTES];
-    size_t prefix = eval_prefix(r->head.db, space).len;
+    size_t prefix = eval_prefix(r->header.db, space).len;
     struct kv_bytes name = kv_bytes(key.data + prefix, key.len - prefix);
     const struct eval_key *k;
 
@@ -493,7 +493,7 @@ static size_t page_list(struct eval *r, const struct eval_scan *scan,
 
 void eval_cmd_scan(struct eval *r, struct resp_args a)
 {
-    size_t mark = buf_mark(&r->answers), found;
+    size_t mark = buf_mark(&r->replies), found;
     char space[RESP_NUMBER_BYTES];
     struct eval_range range;
     struct eval_scan scan;
@@ -510,20 +510,20 @@ void eval_cmd_scan(struct eval *r, struct resp_args a)
         return;
     }
     found = page_list(r, &scan, &range);
-    if (eval_has_failed(r) || r->answers.error != 0) {
+    if (eval_has_failed(r) || r->replies.error != 0) {
         return;
     }
     /* The cursor precedes the names in the reply, but is known only after them. */
     r->error = arena_copy(
-        &r->arena, kv_bytes(r->answers.data + mark, r->answers.len - mark), &names);
-    buf_rewind(&r->answers, mark);
+        &r->arena, kv_bytes(r->replies.data + mark, r->replies.len - mark), &names);
+    buf_rewind(&r->replies, mark);
     resp_list(r->out, RESP_ARRAY, 2);
     if (range.more) {
         cursor = cursor_save(r, range.begin);
     }
     resp_bulk(r->out, resp_print_int(cursor, space));
     resp_list(r->out, RESP_ARRAY, found);
-    buf_append_bytes(&r->answers, names);
+    buf_append_bytes(&r->replies, names);
 }
 
 /* ---- DBSIZE and FLUSHDB inside a script or MULTI ---- */

@@ -183,7 +183,7 @@ struct bound {
     int64_t rank;
     double score;
     struct kv_bytes name;
-    char mark; /* '[' inclusive, '(' exclusive; BY_LEX also has '-' and '+'. */
+    char symbol; /* '[' inclusive, '(' exclusive; BY_LEX also has '-' and '+'. */
 };
 
 struct range {
@@ -209,27 +209,27 @@ static enum by by_of(struct kv_bytes command)
 
 static bool bound_read(struct eval *r, enum by by, struct kv_bytes arg, struct bound *b)
 {
-    b->mark = 0;
+    b->symbol = 0;
     b->name = arg;
     if (arg.len > 0) {
-        b->mark = (char)arg.data[0];
+        b->symbol = (char)arg.data[0];
         b->name = kv_bytes(arg.data + 1, arg.len - 1);
     }
     if (by == BY_RANK) {
         return eval_int(r, arg, &b->rank);
     }
     if (by == BY_SCORE) {
-        if (b->mark != '(') {
-            b->mark = '[';
+        if (b->symbol != '(') {
+            b->symbol = '[';
         }
-        if (!resp_parse_double(b->mark == '(' ? b->name : arg, &b->score)) {
+        if (!resp_parse_double(b->symbol == '(' ? b->name : arg, &b->score)) {
             eval_refuse(r, "ERR min or max is not a float");
             return false;
         }
         return true;
     }
-    if (b->mark == '(' || b->mark == '[' ||
-        (arg.len == 1 && (b->mark == '-' || b->mark == '+'))) {
+    if (b->symbol == '(' || b->symbol == '[' ||
+        (arg.len == 1 && (b->symbol == '-' || b->symbol == '+'))) {
         return true;
     }
     eval_refuse(r, "ERR min or max not valid string range item");
@@ -254,10 +254,10 @@ static uint32_t count_below(struct object *o, enum by by, const struct bound *b,
     struct member **list = object_list(o);
     uint32_t begin = 0, end = o->count;
 
-    if (b->mark == '-') {
+    if (b->symbol == '-') {
         return 0;
     }
-    if (b->mark == '+') {
+    if (b->symbol == '+') {
         return o->count;
     }
     while (begin < end) {
@@ -278,8 +278,8 @@ static void range_place(struct object *o, struct range *g)
     int64_t count = o->count, first = g->low.rank, last = g->high.rank;
 
     if (g->by != BY_RANK) {
-        g->begin = count_below(o, g->by, &g->low, g->low.mark == '(');
-        g->end = count_below(o, g->by, &g->high, g->high.mark == '[');
+        g->begin = count_below(o, g->by, &g->low, g->low.symbol == '(');
+        g->end = count_below(o, g->by, &g->high, g->high.symbol == '[');
         g->end = KV_MAX(g->begin, g->end);
         return;
     }
@@ -316,8 +316,8 @@ static struct object *range_find(struct eval *r, struct resp_args a, struct rang
     return o;
 }
 
-static void range_answer(struct eval *r, struct object *o, const struct range *g,
-                         bool in_pairs)
+static void range_reply(struct eval *r, struct object *o, const struct range *g,
+                        bool in_pairs)
 {
     struct member **list = object_list(o);
     uint32_t count = g->end - g->begin;
@@ -409,7 +409,7 @@ void eval_cmd_zrange(struct eval *r, struct resp_args a)
         g.begin = (uint32_t)(g.is_reverse ? g.end - skip - count : g.begin + skip);
         g.end = g.begin + (uint32_t)count;
     }
-    range_answer(r, o, &g, g.with_scores && r->out.is_3);
+    range_reply(r, o, &g, g.with_scores && r->out.is_3);
 }
 
 /* ZCOUNT, ZLEXCOUNT; ZREMRANGEBYRANK, BYSCORE and BYLEX */
@@ -450,7 +450,7 @@ void eval_cmd_zpop(struct eval *r, struct resp_args a)
     count = KV_MIN(count, (int64_t)o->count);
     g.begin = g.is_reverse ? o->count - (uint32_t)count : 0;
     g.end = g.begin + (uint32_t)count;
-    range_answer(r, o, &g, a.count == 3 && r->out.is_3);
+    range_reply(r, o, &g, a.count == 3 && r->out.is_3);
     range_remove(r, k, &g, a.v[0]);
 }
 

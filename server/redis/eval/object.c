@@ -19,25 +19,25 @@ enum {
 
 bool object_has_magic(struct kv_bytes value)
 {
-    return value.len >= OBJECT_HEAD_BYTES &&
+    return value.len >= OBJECT_HEADER_BYTES &&
            memcmp(value.data, OBJECT_MAGIC, OBJECT_MAGIC_BYTES) == 0;
 }
 
-uint8_t *object_head(uint8_t *p, enum object_type type)
+uint8_t *object_header(uint8_t *p, enum object_type type)
 {
     p = fields_put_bytes(p, kv_bytes(OBJECT_MAGIC, OBJECT_MAGIC_BYTES));
     return fields_put_u8(p, type);
 }
 
-static struct kv_bytes after_head(struct kv_bytes value)
+static struct kv_bytes after_header(struct kv_bytes value)
 {
-    return kv_bytes(value.data + OBJECT_HEAD_BYTES, value.len - OBJECT_HEAD_BYTES);
+    return kv_bytes(value.data + OBJECT_HEADER_BYTES, value.len - OBJECT_HEADER_BYTES);
 }
 
 struct kv_bytes object_string(struct kv_bytes value)
 {
     if (object_has_magic(value) && value.data[OBJECT_MAGIC_BYTES] == OBJECT_STRING) {
-        return after_head(value);
+        return after_header(value);
     }
     return value;
 }
@@ -105,14 +105,14 @@ enum object_type object_type_of(struct kv_bytes value)
     enum object_type type;
     struct fields f;
 
-    if (!object_has_magic(value) || value.len == OBJECT_HEAD_BYTES) {
+    if (!object_has_magic(value) || value.len == OBJECT_HEADER_BYTES) {
         return OBJECT_STRING;
     }
     type = (enum object_type)value.data[OBJECT_MAGIC_BYTES];
     if (type != OBJECT_HASH && type != OBJECT_SET && type != OBJECT_ZSET) {
         return type == OBJECT_BLOOM ? OBJECT_BLOOM : OBJECT_STRING;
     }
-    f = fields_of(after_head(value));
+    f = fields_of(after_header(value));
     while (f.left > 0 && !f.bad) {
         (void)member_read(&f, type);
     }
@@ -176,7 +176,7 @@ static void append(struct object *o, const struct member *from)
 
 void object_unpack(struct object *o, struct kv_bytes value)
 {
-    struct fields f = fields_of(after_head(value));
+    struct fields f = fields_of(after_header(value));
 
     while (f.left > 0 && !f.bad && *o->error == 0) {
         struct member m = member_read(&f, o->type);
@@ -194,7 +194,7 @@ struct kv_bytes object_pack(struct object *o)
     if (value == NULL) {
         return kv_bytes(NULL, 0);
     }
-    p = object_head(value, o->type);
+    p = object_header(value, o->type);
     for (uint32_t i = 0; i < o->count; i++) {
         uint64_t bits;
 
@@ -215,7 +215,7 @@ struct effect_hints object_hints(struct object *o, struct kv_bytes old)
 {
     struct effect_hints hints = {object_alloc(o, (o->count + 1) * sizeof *hints.items),
                                  0};
-    size_t at = OBJECT_HEAD_BYTES, shift = 0;
+    size_t at = OBJECT_HEADER_BYTES, shift = 0;
 
     for (uint32_t i = 0; hints.items != NULL && i < o->count; i++) {
         const struct member *m = o->members[i];

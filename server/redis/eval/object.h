@@ -24,7 +24,7 @@
 
 enum {
     OBJECT_MAGIC_BYTES = 8,
-    OBJECT_HEAD_BYTES = OBJECT_MAGIC_BYTES + 1,
+    OBJECT_HEADER_BYTES = OBJECT_MAGIC_BYTES + 1,
 };
 
 enum object_type {
@@ -59,7 +59,7 @@ struct object {
 enum object_type object_type_of(struct kv_bytes value);
 bool object_has_magic(struct kv_bytes value);
 /* Writes the header and returns its end. */
-uint8_t *object_head(uint8_t *p, enum object_type type);
+uint8_t *object_header(uint8_t *p, enum object_type type);
 /* Returns the bytes of a STRING value, without a header. */
 struct kv_bytes object_string(struct kv_bytes value);
 

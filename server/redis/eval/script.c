@@ -297,7 +297,7 @@ static int script_main(lua_State *lua)
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
     (void)lua_setfenv(lua, -2);
     lua_call(lua, 0, 1);
-    script_answer(lua, 0);
+    script_reply(lua, 0);
     return 0;
 }
 

@@ -77,7 +77,7 @@ struct kv_bytes script_text(lua_State *lua, int index);
 /* Pushes the table `redis`. */
 void script_open_redis(lua_State *lua);
 /* Pops the value on top of the stack and writes it as a reply. */
-void script_answer(lua_State *lua, int depth);
+void script_reply(lua_State *lua, int depth);
 
 /* ---- script_library.c ---- */
 

@@ -7,7 +7,7 @@
 #include "server/redis/eval/script.h"
 
 enum {
-    ANSWER_DEPTH_MAX = 64,
+    REPLY_DEPTH_MAX = 64,
     REPL_ALL = 3, /* The largest argument of redis.set_repl. */
 };
 
@@ -21,8 +21,8 @@ static void wrap(lua_State *lua, const char *name)
 
 /* ---- replies to Lua values ---- */
 
-/* NOLINTNEXTLINE(misc-no-recursion): commands nest their answers twice at most. */
-static void push_answer(lua_State *lua, struct kv_bytes *io)
+/* NOLINTNEXTLINE(misc-no-recursion): commands nest their replies twice at most. */
+static void push_reply(lua_State *lua, struct kv_bytes *io)
 {
     struct resp_item item;
     double number = 0;
@@ -51,12 +51,12 @@ static void push_answer(lua_State *lua, struct kv_bytes *io)
             if (item.type == RESP_ARRAY) {
                 lua_pushnumber(lua, (lua_Number)i);
             } else {
-                push_answer(lua, io);
+                push_reply(lua, io);
             }
             if (item.type == RESP_SET) {
                 lua_pushboolean(lua, true);
             } else {
-                push_answer(lua, io);
+                push_reply(lua, io);
             }
             lua_rawset(lua, -3);
         }
@@ -124,18 +124,18 @@ static bool call(lua_State *lua)
     struct script *s = script_of(lua);
     struct eval *r = s->eval;
     struct resp_args a = call_args(lua, r);
-    size_t mark = buf_mark(&r->answers);
+    size_t mark = buf_mark(&r->replies);
     bool is_3 = r->out.is_3, ok;
-    struct kv_bytes answer;
+    struct kv_bytes reply;
 
     r->out.is_3 = s->is_3;
     eval_call(r, a);
     r->out.is_3 = is_3;
     script_spend(lua, 0);
-    answer = kv_bytes(r->answers.data + mark, r->answers.len - mark);
-    ok = answer.data[0] != '-';
-    buf_rewind(&r->answers, mark); /* The bytes stay valid until the next command. */
-    push_answer(lua, &answer);
+    reply = kv_bytes(r->replies.data + mark, r->replies.len - mark);
+    ok = reply.data[0] != '-';
+    buf_rewind(&r->replies, mark); /* The bytes stay valid until the next command. */
+    push_reply(lua, &reply);
     return ok;
 }
 
@@ -167,13 +167,13 @@ static int redis_pcall(lua_State *lua)
 static void trial_key_copy(struct eval *r, struct eval *trial, struct kv_bytes name)
 {
     uint8_t space[KV_KEY_BYTES_MAX];
-    size_t prefix = eval_prefix(r->head.db, (char *)space).len;
+    size_t prefix = eval_prefix(r->header.db, (char *)space).len;
     struct kv_bytes key = kv_bytes(space, KV_MIN(prefix + name.len, sizeof space));
     struct eval_key *k, *copy;
 
     (void)fields_put_bytes(space + prefix, kv_bytes(name.data, key.len - prefix));
     eval_audit_key(r, key); /* The result may depend on the key's value. */
-    trial->head.slot = slot_of(key);
+    trial->header.slot = slot_of(key);
     k = name_table_find(&r->keys, ROW_KV, key);
     if (k == NULL || !k->is_changed) {
         return;
@@ -198,10 +198,10 @@ static bool is_denied(struct eval *r, struct eval *trial, const struct eval_comm
     eval_begin(trial);
     eval_audit_begin(trial);
     if (trial->error == 0) {
-        trial->error = buf_grow(&trial->answers, 1);
+        trial->error = buf_grow(&trial->replies, 1);
     }
-    trial->head = r->head;
-    trial->out = (struct resp_out){.buf = &trial->answers};
+    trial->header = r->header;
+    trial->out = (struct resp_out){.buf = &trial->replies};
     trial->in_script = trial->may_write = true;
     trial->prng = r->prng;
     trial->work_max = r->work_max - KV_MIN(r->work, r->work_max);
@@ -215,7 +215,7 @@ static bool is_denied(struct eval *r, struct eval *trial, const struct eval_comm
         r->error = trial->error;
     }
     return trial->failure[0] != '\0' ||
-           (trial->answers.len > 7 && memcmp(trial->answers.data, "-NOPERM", 7) == 0);
+           (trial->replies.len > 7 && memcmp(trial->replies.data, "-NOPERM", 7) == 0);
 }
 
 static int redis_acl_check_cmd(lua_State *lua)
@@ -231,7 +231,7 @@ static int redis_acl_check_cmd(lua_State *lua)
     if (!eval_arity_fits(c, a)) {
         return luaL_error(lua, "Wrong number of args for redis.acl_check_cmd()");
     }
-    if (!is_allowed && c->carry_out != NULL && (c->flags & CMD_SCRIPT) == 0) {
+    if (!is_allowed && c->execute != NULL && (c->flags & CMD_SCRIPT) == 0) {
         r->error = eval_new(&trial);
     }
     if (trial != NULL) {
@@ -352,16 +352,16 @@ static bool field_is(lua_State *lua, const char *name, int type)
     return true;
 }
 
-/* NOLINTNEXTLINE(misc-no-recursion): ANSWER_DEPTH_MAX */
-static size_t answer_pairs(lua_State *lua, int depth, bool with_values)
+/* NOLINTNEXTLINE(misc-no-recursion): REPLY_DEPTH_MAX */
+static size_t reply_pairs(lua_State *lua, int depth, bool with_values)
 {
     size_t count = 0;
 
     for (lua_pushnil(lua); lua_next(lua, -2) != 0; count++) {
         lua_pushvalue(lua, -2);
-        script_answer(lua, depth + 1);
+        script_reply(lua, depth + 1);
         if (with_values) {
-            script_answer(lua, depth + 1);
+            script_reply(lua, depth + 1);
         } else {
             lua_pop(lua, 1);
         }
@@ -370,8 +370,8 @@ static size_t answer_pairs(lua_State *lua, int depth, bool with_values)
 }
 
 /* Leaves one more value on the stack. */
-/* NOLINTNEXTLINE(misc-no-recursion): ANSWER_DEPTH_MAX */
-static void answer_table(lua_State *lua, struct resp_out out, int depth)
+/* NOLINTNEXTLINE(misc-no-recursion): REPLY_DEPTH_MAX */
+static void reply_table(lua_State *lua, struct resp_out out, int depth)
 {
     size_t mark = buf_mark(out.buf);
     int count = 0;
@@ -383,20 +383,20 @@ static void answer_table(lua_State *lua, struct resp_out out, int depth)
     } else if (field_is(lua, "double", LUA_TNUMBER)) {
         eval_score(script_of(lua)->eval, out, lua_tonumber(lua, -1));
     } else if (field_is(lua, "map", LUA_TTABLE)) {
-        resp_list_before(out, mark, RESP_MAP, answer_pairs(lua, depth, true));
+        resp_list_before(out, mark, RESP_MAP, reply_pairs(lua, depth, true));
     } else if (field_is(lua, "set", LUA_TTABLE)) {
-        resp_list_before(out, mark, RESP_SET, answer_pairs(lua, depth, false));
+        resp_list_before(out, mark, RESP_SET, reply_pairs(lua, depth, false));
     } else {
         for (lua_rawgeti(lua, -1, 1); !lua_isnil(lua, -1);
              lua_rawgeti(lua, -1, ++count + 1)) {
-            script_answer(lua, depth + 1);
+            script_reply(lua, depth + 1);
         }
         resp_list_before(out, mark, RESP_ARRAY, (size_t)count);
     }
 }
 
-/* NOLINTNEXTLINE(misc-no-recursion): ANSWER_DEPTH_MAX */
-void script_answer(lua_State *lua, int depth)
+/* NOLINTNEXTLINE(misc-no-recursion): REPLY_DEPTH_MAX */
+void script_reply(lua_State *lua, int depth)
 {
     struct script *s = script_of(lua);
     struct resp_out out = s->eval->out;
@@ -406,7 +406,7 @@ void script_answer(lua_State *lua, int depth)
     if (!lua_checkstack(lua, 8) || out.buf->error != 0) {
         (void)luaL_error(lua, "the script's reply is too large");
     }
-    switch (depth > ANSWER_DEPTH_MAX ? LUA_TNONE : lua_type(lua, -1)) {
+    switch (depth > REPLY_DEPTH_MAX ? LUA_TNONE : lua_type(lua, -1)) {
     case LUA_TNONE:
         resp_error(out, "ERR reached lua stack limit");
         break;
@@ -418,7 +418,7 @@ void script_answer(lua_State *lua, int depth)
         resp_int(out, fabs(number) < 0x1p63 ? (int64_t)number : INT64_MIN);
         break;
     case LUA_TTABLE:
-        answer_table(lua, out, depth);
+        reply_table(lua, out, depth);
         lua_pop(lua, 1);
         break;
     default:

@@ -20,12 +20,12 @@ static const char *key_of(int number)
 static void filter_make(const char *key)
 {
     struct request *req = request_of(RPC_REDIS_WRITE, key, NULL);
-    uint8_t *space = alloc_in(req, EVAL_HEAD_BYTES + 64);
-    int len = snprintf((char *)space + EVAL_HEAD_BYTES, 64,
+    uint8_t *space = alloc_in(req, EVAL_HEADER_BYTES + 64);
+    int len = snprintf((char *)space + EVAL_HEADER_BYTES, 64,
                        "*3\r\n$6\r\nbf.add\r\n$3\r\n%s\r\n$1\r\nx\r\n", key);
 
     (void)fields_put_u16(space + 2, req->slot);
-    req->run.body = kv_bytes(space, EVAL_HEAD_BYTES + (size_t)len);
+    req->run.body = kv_bytes(space, EVAL_HEADER_BYTES + (size_t)len);
     submit(req);
 }
 

@@ -288,10 +288,10 @@ static struct request *run(bool writes, const char *key, const char *resp)
 {
     struct request *req =
         request_of(writes ? RPC_REDIS_WRITE : RPC_REDIS_READ, key, NULL);
-    uint8_t *space = alloc_in(req, EVAL_HEAD_BYTES + strlen(resp));
+    uint8_t *space = alloc_in(req, EVAL_HEADER_BYTES + strlen(resp));
 
     (void)fields_put_bytes(fields_put_u16(space + 2, req->slot), kv_bytes_str(resp));
-    req->run.body = kv_bytes(space, EVAL_HEAD_BYTES + strlen(resp));
+    req->run.body = kv_bytes(space, EVAL_HEADER_BYTES + strlen(resp));
     return req;
 }
 

@@ -38,7 +38,7 @@ static int setup(void **state)
     history_changing(&h, NULL, &row);
     assert_int_equal(history_commit(&h), 1);
     buf_init(&f->job.data, 4096);
-    assert_non_null(buf_reserve(&f->job.data, HISTORY_BLOCK_HEAD_BYTES));
+    assert_non_null(buf_reserve(&f->job.data, HISTORY_BLOCK_HEADER_BYTES));
     buf_append_bytes(&f->job.data, history_newest_bytes(&h));
     f->job.block = (struct history_block){
         .begin = {4, 44},
@@ -73,7 +73,7 @@ static void every_flipped_bit_is_detected(void **state)
         assert_true(mem_store_flip_history(f->store, bit));
         assert_int_equal(run(f, DISK_HISTORY_READ), KV_EDAMAGED);
         assert_int_equal(history_block_decode(f->job.data.data, &b),
-                         bit / 8 >= HISTORY_BLOCK_HEAD_BYTES);
+                         bit / 8 >= HISTORY_BLOCK_HEADER_BYTES);
         assert_true(mem_store_flip_history(f->store, bit));
     }
     assert_int_equal(run(f, DISK_HISTORY_READ), 0);
@@ -99,7 +99,7 @@ static void rejects_malformed_batches_with_a_valid_checksum(void **state)
     struct fixture *f = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(offsets); i++) {
-        uint8_t *byte = f->job.data.data + HISTORY_BLOCK_HEAD_BYTES + offsets[i];
+        uint8_t *byte = f->job.data.data + HISTORY_BLOCK_HEADER_BYTES + offsets[i];
 
         *byte ^= 0x40;
         assert_int_equal(run(f, DISK_HISTORY), 0);
@@ -123,7 +123,7 @@ static void rejects_references_outside_the_decoded_batches(void **state)
     f->job.block.has_references = true;
     f->job.block.bytes = sizeof batches + sizeof rows[0];
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        buf_rewind(&f->job.data, HISTORY_BLOCK_HEAD_BYTES);
+        buf_rewind(&f->job.data, HISTORY_BLOCK_HEADER_BYTES);
         buf_append(&f->job.data, batches, sizeof batches);
         buf_append(&f->job.data, rows[i], sizeof rows[i]);
         assert_int_equal(run(f, DISK_HISTORY), 0);

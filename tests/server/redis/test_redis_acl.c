@@ -52,7 +52,7 @@ static void no_command_reaches_another_users_keys(void **state)
             (void)hear(net, root, 2);
             (void)snprintf(rev, sizeof rev, "%s", ask(net, root, "kvd rev k"));
         }
-        if (command->key_first == 0 || command->carry_out == NULL ||
+        if (command->key_first == 0 || command->execute == NULL ||
             (command->flags & CMD_OURS) != 0) {
             continue;
         }

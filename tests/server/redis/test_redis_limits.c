@@ -573,7 +573,7 @@ static void memory_is_released_after_large_commands(void **state)
                     4 * (size_t)REDIS_SPARE_BYTES_MAX);
     }
     for (const struct redis_part *p = redis->spare; p != NULL; p = p->next) {
-        assert_true(p->body.cap + p->answer.cap <= 2 * (size_t)REDIS_SPARE_BYTES_MAX);
+        assert_true(p->body.cap + p->replies.cap <= 2 * (size_t)REDIS_SPARE_BYTES_MAX);
     }
 }
 

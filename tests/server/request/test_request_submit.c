@@ -581,7 +581,8 @@ static void a_bloom_filter_call_becomes_a_redis_command(void **state)
         req->rpc.items_count = rows[i].items;
         eval_request_submit(self, req);
         buf_reset(&b);
-        eval_head_encode(&b, &(struct eval_head){.flags = EVAL_RESP3, .slot = slot});
+        eval_header_encode(&b,
+                           &(struct eval_header){.flags = EVAL_RESP3, .slot = slot});
         buf_append_bytes(&b, kv_bytes_str(rows[i].command));
         assert_int_equal(req->run.body.len, b.len);
         assert_memory_equal(req->run.body.data, b.data, b.len);
@@ -601,7 +602,7 @@ static void commands_of_another_node_stay_as_they_are(void **state)
     self->map_known = true;
     self->map.level = LEVEL_REDIS;
     buf_init(&b, 4096);
-    eval_head_encode(&b, &(struct eval_head){.flags = EVAL_FREES, .slot = 77});
+    eval_header_encode(&b, &(struct eval_header){.flags = EVAL_FREES, .slot = 77});
     buf_append_bytes(&b, kv_bytes_str("*2\r\n$3\r\ndel\r\n$1\r\nf\r\n"));
     req->rpc.value = buf_bytes(&b);
     req->origin = REQ_FROM_PEER;

@@ -132,7 +132,7 @@ static void database_0_keeps_to_the_slot_of_the_batch(void **state)
 {
     struct fake_eval *f = *state;
 
-    f->head = (struct eval_head){.slot = slot_of(kv_bytes_str("a"))};
+    f->head = (struct eval_header){.slot = slot_of(kv_bytes_str("a"))};
     assert_eval(f, "mset a 1 b 2 -> -CROSSSLOT...");
     assert_eval(f, "dbsize -> -CROSSSLOT...");
     assert_eval(f, "msetnx a 1 {a}b 2 -> :1");
@@ -250,7 +250,7 @@ static void refuses_a_unit_that_needs_more_than_96_mib(void **state)
 static void a_body_has_a_database_a_slot_and_a_command(void **state)
 {
     static const struct {
-        struct eval_head head;
+        struct eval_header head;
         const char *commands;
         int rc;
     } rows[] = {
@@ -264,7 +264,7 @@ static void a_body_has_a_database_a_slot_and_a_command(void **state)
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         buf_reset(&f->body);
-        eval_head_encode(&f->body, &rows[i].head);
+        eval_header_encode(&f->body, &rows[i].head);
         buf_append_bytes(&f->body, kv_bytes_str(rows[i].commands));
         assert_int_equal(fake_eval_body(f, buf_bytes(&f->body)), rows[i].rc);
     }

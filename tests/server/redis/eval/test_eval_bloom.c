@@ -20,7 +20,7 @@ static uint32_t items(struct fake_eval *f, const char *command, int64_t first,
     for (int64_t at = first; at < first + count; at += BATCH) {
         const char *answer;
 
-        eval_head_encode(&f->body, &f->head);
+        eval_header_encode(&f->body, &f->head);
         resp_list(out, RESP_ARRAY, BATCH + 2);
         resp_str(out, command);
         resp_str(out, "f");
@@ -146,7 +146,7 @@ static struct kv_bytes dump(struct fake_eval *f, struct kv_bytes head, uint32_t 
     fake_eval_add_with(f, "bf.dump f", kv_bytes(asked, 4 + head.len));
     assert_int_equal(fake_eval_body(f, buf_bytes(&f->body)), 0);
     buf_reset(&f->body);
-    answers = f->result.answers;
+    answers = f->result.replies;
     assert_true(resp_next(&answers, &item));
     return item.type == '$' && item.number >= 0 ? item.text : kv_bytes(NULL, 0);
 }
@@ -197,7 +197,7 @@ static void a_filter_of_many_layers_is_dumped_and_loaded(void **state)
     kv_put_u32be(parts.data, 31u << 16);
     fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data, PART));
     assert_replies(f, "another layer", "-ERR the key does not hold a Bloom filter...");
-    head.data[OBJECT_HEAD_BYTES] ^= 1; /* No filter has this id. */
+    head.data[OBJECT_HEADER_BYTES] ^= 1; /* No filter has this id. */
     assert_null(dump(f, buf_bytes(&head), 0).data);
     buf_close(&head);
     buf_close(&parts);

@@ -170,7 +170,7 @@ static void each_command_is_in_a_transcript_or_refused(void **state)
     for (uint32_t i = 0; i < eval_commands_count; i++) {
         const struct eval_command *c = &eval_commands[i];
 
-        if (c->carry_out == NULL) {
+        if (c->execute == NULL) {
             fake_eval_add(f, "%s%.*s", c->name, 2 * (abs(c->arity) - 1), " 1 1 1 1");
             assert_replies(f, c->name, "-ERR This Redis command is not allowed...");
         } else if (!is_in_a_transcript(c->name)) {
@@ -252,7 +252,7 @@ static void check_report(struct fake_eval *f, const char *wrapper, const char *c
             key_set_add(&accessed, k->named.name);
         }
     }
-    has_failed = f->result.answers.data[0] == '-';
+    has_failed = f->result.replies.data[0] == '-';
     report = f->result.audit;
     assert_int_equal(eval_audit_read_header(&report), 0);
     while (eval_audit_read_record(&report, &record)) {

@@ -185,7 +185,7 @@ static const char *bulk_delete(struct fake_eval *f, int count)
     struct resp_out body = {.buf = &f->body};
     char key[32];
 
-    eval_head_encode(&f->body, &f->head);
+    eval_header_encode(&f->body, &f->head);
     resp_list(body, RESP_ARRAY, (size_t)count + 1);
     resp_str(body, "del");
     for (int i = 0; i < count; i++) {
@@ -197,7 +197,7 @@ static const char *bulk_delete(struct fake_eval *f, int count)
     assert_true(effects_are_valid(f->result.effects));
     buf_reset(&f->body);
     buf_reset(&f->text);
-    fake_eval_print(&f->text, f->result.answers);
+    fake_eval_print(&f->text, f->result.replies);
     buf_append(&f->text, "", 1);
     return (const char *)f->text.data;
 }

@@ -7,7 +7,7 @@
 struct outcome {
     int rc;
     bool is_short;
-    struct buf answers;
+    struct buf replies;
 };
 
 /* Evaluates the commands after replacing the command name at byte 8. */
@@ -18,18 +18,18 @@ static void evaluate(struct fake_eval *f, struct kv_bytes commands,
     struct buf body;
 
     buf_init(&body, FAKE_EVAL_BYTES_MAX);
-    eval_head_encode(&body, &f->head);
+    eval_header_encode(&body, &f->head);
     buf_append_bytes(&body, commands);
-    memcpy(body.data + EVAL_HEAD_BYTES + 8, spelling, 3);
+    memcpy(body.data + EVAL_HEADER_BYTES + 8, spelling, 3);
     f->run->last = NULL;
     out->rc = eval_evaluate(f->run, &f->world, buf_bytes(&body), &result);
     out->is_short = f->run->last == NULL && result.count == 1 && result.work > 0;
-    buf_init(&out->answers, FAKE_EVAL_BYTES_MAX);
-    assert_int_equal(buf_grow(&out->answers, 1), 0);
+    buf_init(&out->replies, FAKE_EVAL_BYTES_MAX);
+    assert_int_equal(buf_grow(&out->replies, 1), 0);
     if (out->rc == 0) {
         assert_int_equal(result.effects.len + result.published.len, 0);
         assert_null(result.changed);
-        buf_append_bytes(&out->answers, result.answers);
+        buf_append_bytes(&out->replies, result.replies);
     }
     eval_result_release(f->run);
     buf_close(&body);
@@ -44,11 +44,11 @@ static bool agree_on(struct fake_eval *f, struct kv_bytes commands)
     for (int i = 0; i < 2; i++) {
         evaluate(f, commands, i == 0 ? "get" : "GET", &other);
         assert_int_equal(other.rc, usual.rc);
-        assert_int_equal(other.answers.len, usual.answers.len);
-        assert_memory_equal(other.answers.data, usual.answers.data, usual.answers.len);
-        buf_close(&other.answers);
+        assert_int_equal(other.replies.len, usual.replies.len);
+        assert_memory_equal(other.replies.data, usual.replies.data, usual.replies.len);
+        buf_close(&other.replies);
     }
-    buf_close(&usual.answers);
+    buf_close(&usual.replies);
     return other.is_short;
 }
 
@@ -71,9 +71,9 @@ static void paths_agree_on_each_row_kind_protocol_and_database(void **state)
     struct fake_eval *f = *state;
 
     for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(dbs); i++) {
-        f->head = (struct eval_head){.db = dbs[i / 2],
-                                     .flags = i % 2 == 0 ? 0 : EVAL_RESP3,
-                                     .slot = slot_of(kv_bytes_str("a"))};
+        f->head = (struct eval_header){.db = dbs[i / 2],
+                                       .flags = i % 2 == 0 ? 0 : EVAL_RESP3,
+                                       .slot = slot_of(kv_bytes_str("a"))};
         f->world.may_write = true;
         fake_eval_add_with(f, "set {a}large", many_bytes(KV_VALUE_BYTES_MAX));
         (void)fake_eval_run(f);
@@ -106,7 +106,7 @@ static void paths_agree_on_keys_of_each_length(void **state)
         struct kv_bytes key = many_bytes(i / 2);
         size_t most = KV_KEY_BYTES_MAX - (i % 2) * strlen("{db1}");
 
-        f->head = (struct eval_head){.db = i % 2, .slot = slot_of(key)};
+        f->head = (struct eval_header){.db = i % 2, .slot = slot_of(key)};
         assert_int_equal(agree(f, key), key.len > 0 && key.len <= most);
     }
 }

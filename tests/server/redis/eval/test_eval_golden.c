@@ -77,13 +77,13 @@ static void faults_try(struct reader *x, uint32_t *left, int error)
             assert_true(has_failed);
             assert_int_equal(rc, error);
         } else if (got.count != want.count ||
-                   !kv_bytes_equal(got.answers, want.answers) ||
+                   !kv_bytes_equal(got.replies, want.replies) ||
                    !changes_are_equal(got.changed, want.changed) ||
                    !effects_are_valid(got.effects) ||
                    !kv_bytes_equal(got.published, want.published)) {
             fail_msg("with fault %u, step %llu answers %.*s", nth,
-                     (unsigned long long)x->steps, (int)got.answers.len,
-                     (const char *)got.answers.data);
+                     (unsigned long long)x->steps, (int)got.replies.len,
+                     (const char *)got.replies.data);
         }
         eval_free(r);
     }
@@ -128,7 +128,7 @@ static void unit_go(struct reader *x, struct buf *out)
         out_printf(out, " (%s)", kv_err_name(rc));
         return;
     }
-    rest = f->result.answers;
+    rest = f->result.replies;
     out_reply(out, &rest);
     for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         row_note(x, k);
@@ -152,7 +152,7 @@ static void commands_go(struct reader *x, struct kv_bytes rest, struct buf *out)
         rest.len = resp_is(a.v[0], "kvd.exec") ? 0 : rest.len;
         unit.len -= rest.len;
         buf_reset(&f->body);
-        eval_head_encode(&f->body, &f->head);
+        eval_header_encode(&f->body, &f->head);
         buf_append_bytes(&f->body, unit);
         unit_go(x, out);
         buf_append(out, " ;", rest.len > 0 ? 2 : 0);

@@ -210,7 +210,7 @@ static void loops_in_c_check_the_cpu_time(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(scripts); i++) {
         gives(f, scripts[i], TOO_LONG);
     }
-    eval_head_encode(&f->body, &f->head);
+    eval_header_encode(&f->body, &f->head);
     resp_list((struct resp_out){.buf = &f->body}, RESP_ARRAY, 3 + 2000);
     for (int i = 0; i < 3 + 2000; i++) {
         resp_str((struct resp_out){.buf = &f->body}, i == 0   ? "eval"
@@ -411,7 +411,7 @@ static void the_work_limit_does_not_depend_on_the_cache(void **state)
 
     assert_eval(f, "set n 1 -> +OK");
     for (int i = 0; i < 2; i++) {
-        eval_head_encode(&f->body, &f->head);
+        eval_header_encode(&f->body, &f->head);
         eval_add(f, long_script(text, 0));
         assert_replies(f, "a long script", i == 0 ? ":2" : ":3");
         work[i] = f->result.work;
@@ -448,7 +448,7 @@ static void an_interrupted_compilation_is_not_cached(void **state)
     (void)snprintf(text, sizeof text, "%*s", (int)sizeof text - 1, "return 1");
     for (int i = 0; i < 2; i++) {
         f->slow_ms = i == 0;
-        eval_head_encode(&f->body, &f->head);
+        eval_header_encode(&f->body, &f->head);
         eval_add(f, text);
         assert_replies(f, "a long script", i == 0 ? TOO_LONG : ":1");
     }
@@ -625,7 +625,7 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
         struct kv_bytes rest;
 
         buf_reset(&f->body);
-        eval_head_encode(&f->body, &f->head);
+        eval_header_encode(&f->body, &f->head);
         resp_list(body, RESP_ARRAY, 3 + TEXTS);
         resp_str(body, "eval");
         resp_str(body, script);
@@ -648,7 +648,7 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
         lua_setglobal(lua, "ARGV");
         assert_int_equal(luaL_dostring(lua, script), 0);
         assert_int_equal(fake_eval_body(f, buf_bytes(&f->body)), 0);
-        rest = f->result.answers;
+        rest = f->result.replies;
         assert_true(resp_next(&rest, &item) && item.number == TEXTS);
         for (int i = 0; i < TEXTS; i++) {
             lua_rawgeti(lua, 1, i + 1);
