@@ -17,6 +17,27 @@
 
 /* ---- cluster.upgrade ---- */
 
+/* Names the release whose highest feature level is `level`. */
+static const char *release_of_level(uint32_t level)
+{
+    switch (level) {
+    case LEVEL_FIRST:
+        return "0.1.0";
+    case LEVEL_CROSS:
+        return "0.2.0";
+    case LEVEL_API:
+        return "0.3.0";
+    case LEVEL_ATTEMPTS:
+        return "0.4.0";
+    case LEVEL_PROGRESS:
+        return "0.5.0";
+    case LEVEL_COALESCE:
+        return "0.6.0";
+    default:
+        return "an older kvd";
+    }
+}
+
 /* Returns the highest feature level that all nodes support, or 0 if the request was
  * refused. */
 static uint32_t level_supported(struct node *n, struct request *req)
@@ -28,7 +49,7 @@ static uint32_t level_supported(struct node *n, struct request *req)
         uint32_t supported = id == n->config.id ? level : peers_level(n, id);
 
         if (id == req->rpc.node) {
-            continue;
+            continue; /* The operator has excluded it with --without. */
         }
         if (supported == 0) {
             reply_error(
@@ -44,15 +65,7 @@ static uint32_t level_supported(struct node *n, struct request *req)
                 req, KV_EBADREQUEST,
                 "node %u runs %s (feature level %u); restart it with the new kvd and "
                 "try again, or if it is permanently down, add --without %u",
-                id,
-                supported == LEVEL_FIRST      ? "0.1.0"
-                : supported == LEVEL_CROSS    ? "0.2.0"
-                : supported == LEVEL_API      ? "0.3.0"
-                : supported == LEVEL_ATTEMPTS ? "0.4.0"
-                : supported == LEVEL_PROGRESS ? "0.5.0"
-                : supported == LEVEL_COALESCE ? "0.6.0"
-                                              : "an older kvd",
-                supported, id);
+                id, release_of_level(supported), supported, id);
             return 0;
         }
         level = KV_MIN(level, supported);
@@ -104,6 +117,23 @@ static bool w_check(const struct asked *a, uint32_t copies, uint32_t w)
     return true;
 }
 
+/* Responds if every group already has the requested number of replicas. The map still
+ * changes if the factor has followed the cluster's size until now. */
+static enum answer replicas_unchanged(const struct asked *a, bool was_automatic)
+{
+    const struct rpc_request *q = &a->req->rpc;
+    const char *w_hint = q->w != 0 ? "; to change W, run: kvctl cluster set-w" : "";
+
+    if (!was_automatic) {
+        return change_describe(a, NOTHING, "the replication factor is already %u%s",
+                               q->count, w_hint);
+    }
+    return change_describe(
+        a, CHANGED,
+        "the replication factor is already %u; it %s following the cluster's size%s",
+        q->count, q->options.dry_run ? "would stop" : "stops", w_hint);
+}
+
 static enum answer set_replicas(const struct asked *a)
 {
     const struct rpc_request *q = &a->req->rpc;
@@ -136,13 +166,7 @@ static enum answer set_replicas(const struct asked *a)
     }
     a->m->copies_min = 0;
     if (is_unchanged) {
-        return change_describe(
-            a, was_automatic ? CHANGED : NOTHING,
-            "the replication factor is already %u%s%s", q->count,
-            !was_automatic       ? ""
-            : q->options.dry_run ? "; it would stop following the cluster's size"
-                                 : "; it stops following the cluster's size",
-            q->w != 0 ? "; to change W, run: kvctl cluster set-w" : "");
+        return replicas_unchanged(a, was_automatic);
     }
     (void)change_copies(a->m, q->count, q->w, change_down(a));
     cost = change_cost(a);
@@ -160,6 +184,7 @@ static enum answer set_heal(const struct asked *a)
     uint32_t ms = a->req->rpc.count;
     enum answer answer = ms == a->m->heal_ms ? NOTHING : CHANGED;
     const char *is = a->req->rpc.options.dry_run ? "would be" : "are";
+    const char *condition = "";
     char span[TEXT_AMOUNT_BYTES];
 
     if (!change_has_level(a, LEVEL_NODES, "healing")) {
@@ -174,14 +199,15 @@ static enum answer set_heal(const struct asked *a)
         return change_describe(
             a, answer, "the replicas of an unreachable node %s left in place", is);
     }
+    if (a->m->copies < 3) {
+        condition = ", once groups have 3 replicas: kvctl cluster set-replicas 3";
+    } else if (change_holders(a->m) <= a->m->copies) {
+        condition = ", once there are more nodes than replicas: kvctl node add";
+    }
     return change_describe(
         a, answer,
         "the replicas of a node that is unreachable for %s %s rebuilt on other nodes%s",
-        text_span(ms, span), is,
-        a->m->copies < 3 ? ", once groups have 3 replicas: kvctl cluster set-replicas 3"
-        : change_holders(a->m) <= a->m->copies
-            ? ", once there are more nodes than replicas: kvctl node add"
-            : "");
+        text_span(ms, span), is, condition);
 }
 
 /* ---- cluster.cancel ---- */
@@ -220,14 +246,15 @@ static enum answer cancel(const struct asked *a)
     if (!change_has_level(a, LEVEL_NODES, "canceling a move")) {
         return REFUSED;
     }
-    if (wanted == NULL) {
+    if (wanted == NULL && id == NODE_META_GROUP) {
         return change_refuse(
             a,
-            id == NODE_META_GROUP
-                ? "r%u cannot be canceled, because meta follows the list of nodes; "
-                  "see: kvctl help node"
-                : "group %u does not exist; see: kvctl moves",
+            "r%u cannot be canceled, because meta follows the list of nodes; see: "
+            "kvctl help node",
             id);
+    }
+    if (wanted == NULL) {
+        return change_refuse(a, "group %u does not exist; see: kvctl moves", id);
     }
     if (!status_broadcast_of_group(a->n, id, &g) || g.voters_count > KV_REPLICAS_MAX) {
         return change_refuse(
@@ -236,6 +263,8 @@ static enum answer cancel(const struct asked *a)
             "are down and try again",
             id);
     }
+    /* Canceling writes the group's present voters into the map, so the map must still
+     * know the disk of each. */
     is_same = g.voters_count == wanted->replicas_count;
     for (uint32_t i = 0; i < g.voters_count; i++) {
         if (map_node_of_meta(a->m, g.voters[i]) == 0) {
@@ -306,16 +335,20 @@ static bool change_encode(struct request *req, const struct map *m, struct chang
 {
     struct kv_bytes copy;
     struct buf b;
-    bool ok;
+    int rc;
 
     buf_init(&b, COMMAND_MAP_BYTES_MAX);
     map_encode(&b, m);
-    ok = b.error == 0 && arena_copy(&req->arena, buf_bytes(&b), &copy) == 0;
-    buf_close(&b);
-    if (ok) {
-        out->map = copy;
+    rc = b.error;
+    if (rc == 0) {
+        rc = arena_copy(&req->arena, buf_bytes(&b), &copy);
     }
-    return ok;
+    buf_close(&b);
+    if (rc != 0) {
+        return false;
+    }
+    out->map = copy;
+    return true;
 }
 
 /* Computes the next map in *m. Returns false if the request was refused. */
@@ -354,7 +387,10 @@ void change_propose(struct node *n, struct map *m)
     buf_init(&map, COMMAND_MAP_BYTES_MAX);
     map_encode(&map, m);
     c.map = buf_bytes(&map);
-    rc = map.error != 0 ? map.error : map_validate(m, NULL);
+    rc = map.error;
+    if (rc == 0) {
+        rc = map_validate(m, NULL);
+    }
     if (rc == 0) {
         node_group_touch(n, NODE_META_GROUP);
         rc = group_propose(n->groups[NODE_META_GROUP], &c);

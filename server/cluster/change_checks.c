@@ -53,7 +53,9 @@ uint32_t change_holders(const struct map *m)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < m->nodes_count; i++) {
-        count += map_node_holds(&m->nodes[i]);
+        if (map_node_holds(&m->nodes[i])) {
+            count++;
+        }
     }
     return count;
 }
@@ -68,7 +70,9 @@ uint64_t change_down(const struct asked *a)
     uint64_t down = 0;
 
     for (uint32_t i = 0; i < a->m->nodes_count; i++) {
-        down |= (uint64_t)!change_is_here(a->n, a->m->nodes[i].id) << i;
+        if (!change_is_here(a->n, a->m->nodes[i].id)) {
+            down |= (uint64_t)1 << i;
+        }
     }
     return down;
 }
@@ -79,13 +83,13 @@ void change_list_add(char *list, const char *between, uint32_t number)
 {
     size_t used = strlen(list);
     size_t space = CHANGE_LIST_BYTES - used;
+    int len;
 
     if (used > 0 && list[used - 1] == '.') {
         return;
     }
-    if ((size_t)snprintf(list + used, space, "%s%u", used > 0 ? between : "", number) +
-            4 >=
-        space) {
+    len = snprintf(list + used, space, "%s%u", used > 0 ? between : "", number);
+    if ((size_t)len + 4 >= space) {
         memcpy(list + used, " ...", 5);
     }
 }
@@ -101,6 +105,7 @@ uint32_t change_groups_name(const uint64_t *groups, char *out)
 {
     char list[CHANGE_LIST_BYTES] = "";
     bool has_meta = bit_get(groups, NODE_META_GROUP);
+    const char *meta = "", *noun = "";
     uint32_t cursor = 1, count = 0;
     group_id first;
 
@@ -114,15 +119,14 @@ uint32_t change_groups_name(const uint64_t *groups, char *out)
             change_list_add(list, cursor - first > 2 ? " to " : " ", cursor - 1);
         }
     }
-    (void)snprintf(out, CHANGE_NAMES_BYTES, "%s%s%s",
-                   !has_meta   ? ""
-                   : count > 0 ? "meta and "
-                               : "meta",
-                   count == 0   ? ""
-                   : count == 1 ? "group "
-                                : "groups ",
-                   list);
-    return count + has_meta;
+    if (has_meta) {
+        meta = count > 0 ? "meta and " : "meta";
+    }
+    if (count > 0) {
+        noun = count == 1 ? "group " : "groups ";
+    }
+    (void)snprintf(out, CHANGE_NAMES_BYTES, "%s%s%s", meta, noun, list);
+    return has_meta ? count + 1 : count;
 }
 
 /* Gets the status of the i-th group, `meta` first. */
@@ -146,9 +150,13 @@ static bool votes(const struct node *n, const struct peer_status_group *g,
  * so that a brief loss of its link is ignored. */
 static bool is_available(const struct node *n, uint32_t node, uint32_t without)
 {
-    return node != 0 && node != without &&
-           (without != 0 ? change_is_here(n, node)
-                         : peers_silent_ms(n, node) < STATUS_BROADCAST_FRESH_MS);
+    if (node == 0 || node == without) {
+        return false;
+    }
+    if (without != 0) {
+        return change_is_here(n, node);
+    }
+    return peers_silent_ms(n, node) < STATUS_BROADCAST_FRESH_MS;
 }
 
 static uint32_t voters_available(const struct node *n,
@@ -157,7 +165,9 @@ static uint32_t voters_available(const struct node *n,
     uint32_t there = 0;
 
     for (uint32_t i = 0; i < g->voters_count; i++) {
-        there += is_available(n, node_of_replica(n, g->group, g->voters[i]), without);
+        if (is_available(n, node_of_replica(n, g->group, g->voters[i]), without)) {
+            there++;
+        }
     }
     return there;
 }
@@ -185,7 +195,9 @@ static struct missing missing_find(const struct node *n,
 
             change_list_add(missing.nodes, " or ", m->id);
             missing.count++;
-            missing.silent_count += !is_down && !change_is_here(n, m->id);
+            if (!is_down && !change_is_here(n, m->id)) {
+                missing.silent_count++;
+            }
         } else if (!votes(n, g, m->id) &&
                    members_list_has(desired.voters, desired.voters_count, m->meta)) {
             (void)snprintf(missing.late, sizeof missing.late,
@@ -242,7 +254,9 @@ static bool lacks_majority(const struct node *n, uint32_t without,
         if (g.voters_count > 0 && (without == 0 || votes(n, &g, without)) &&
             voters_available(n, &g, without) <= g.voters_count / 2) {
             groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
-            first = first.voters_count == 0 ? g : first;
+            if (first.voters_count == 0) {
+                first = g;
+            }
         }
     }
     if (first.voters_count == 0 || (without == 0 && first.group != NODE_META_GROUP)) {
@@ -282,8 +296,10 @@ uint32_t change_explicit_w(const struct node *n, uint32_t node, uint32_t *out_vo
             (node == 0 || (g.flags & PEER_STATUS_JOINT) != 0 ||
              (votes(n, &g, node) && voters_available(n, &g, node) < g.w))) {
             groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
-            *out_voters = w == 0 ? g.voters_count : *out_voters;
-            w = w == 0 ? g.w : w;
+            if (w == 0) {
+                *out_voters = g.voters_count;
+                w = g.w;
+            }
         }
     }
     (void)change_groups_name(groups, out_names);
@@ -306,7 +322,9 @@ struct cost change_cost(const struct asked *a)
 
         (void)status_broadcast_of_group(a->n, now->id, &g);
         cost.total += now->replicas_count;
-        cost.leaders += leader != 0 && map_replica_on_node(next, leader) == 0;
+        if (leader != 0 && map_replica_on_node(next, leader) == 0) {
+            cost.leaders++;
+        }
         for (uint32_t r = 0; r < next->replicas_count; r++) {
             if (map_node_of_replica(now, next->replicas[r].replica) == 0) {
                 gets[map_node_find(m, next->replicas[r].node) - m->nodes] = true;

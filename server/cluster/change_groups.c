@@ -92,6 +92,7 @@ static enum answer cluster_check(const struct asked *a, const uint64_t *wanted)
         return change_refuse(a, "a restore is in progress; try again when it is "
                                 "complete, or see: kvctl restore --abandon");
     }
+    /* The client chose the ids of new groups from the highest id that it knew. */
     if (a->req->rpc.count != map_last_group(m)) {
         return change_refuse(a, "groups were added since this request was planned; "
                                 "check them with kvctl ring, and try again");
@@ -277,14 +278,18 @@ enum answer change_ask_groups(const struct asked *a)
             a, "%s is not a list of group ids from 1 to %d; write it as in 1-8,10",
             text_quote(a->req->rpc.value, quoted), KV_GROUPS_MAX - 1);
     }
+    /* A repeated request succeeds, even where a new job would be refused. */
     if (is_target(a->m, wanted)) {
-        return change_describe(
-            a, NOTHING, "%s",
-            a->m->job == MAP_JOB_NONE
-                ? "the cluster already has these groups"
-                : "this job is already in progress; see: kvctl moves");
+        if (a->m->job == MAP_JOB_NONE) {
+            return change_describe(a, NOTHING, "the cluster already has these groups");
+        }
+        return change_describe(a, NOTHING,
+                               "this job is already in progress; see: kvctl moves");
     }
-    if (cluster_check(a, wanted) == REFUSED || w_check(a, &w) == REFUSED) {
+    if (cluster_check(a, wanted) == REFUSED) {
+        return REFUSED;
+    }
+    if (w_check(a, &w) == REFUSED) {
         return REFUSED;
     }
     job_begin(a->m, wanted, w);
@@ -308,11 +313,12 @@ enum answer change_ask_cancel_groups(const struct asked *a)
     if (!change_has_level(a, LEVEL_RESHARD, "resharding")) {
         return REFUSED;
     }
+    if (m->job == MAP_JOB_NONE) {
+        return change_describe(a, NOTHING, "no resharding job is in progress");
+    }
     if (m->job != MAP_JOB_RUNNING) {
-        return change_describe(a, NOTHING, "%s",
-                               m->job == MAP_JOB_NONE
-                                   ? "no resharding job is in progress"
-                                   : "the job is already canceled; see: kvctl moves");
+        return change_describe(a, NOTHING,
+                               "the job is already canceled; see: kvctl moves");
     }
     m->job = MAP_JOB_CANCELED;
     for (struct map_group *g = m->groups; g < m->groups + m->groups_count; g++) {
@@ -335,7 +341,9 @@ static void slots_switch(struct map *m)
     struct map_move *move = &m->move;
 
     for (uint32_t s = 0; s < KV_SLOTS; s++) {
-        m->slots[s] = map_move_has_slot(move, s) ? move->to : m->slots[s];
+        if (map_move_has_slot(move, s)) {
+            m->slots[s] = move->to;
+        }
     }
     group_in(m, move->from)->version = move->id;
     group_in(m, move->to)->version = move->id;

@@ -60,7 +60,9 @@ static struct map_node *node_in(struct map *m, uint32_t node)
  * (see bootstrap_join()). */
 static raft_id number_next(struct map *m, uint32_t node)
 {
-    m->next += m->next == node;
+    if (m->next == node) {
+        m->next++;
+    }
     return m->next++;
 }
 

@@ -49,10 +49,10 @@ static bool quorum_check(const struct asked *a, uint32_t node)
 static bool may_still_vote(const struct node *n, raft_id replica)
 {
     for (uint32_t i = 0; i <= n->map.groups_count; i++) {
+        group_id id = i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id;
         struct peer_status_group g;
 
-        if (!status_broadcast_of_group(
-                n, i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id, &g) ||
+        if (!status_broadcast_of_group(n, id, &g) ||
             (g.flags & PEER_STATUS_JOINT) != 0 ||
             members_list_has(g.voters, g.voters_count, replica)) {
             return true;
@@ -106,12 +106,15 @@ static bool new_node_parse(const struct asked *a, struct map_node *out)
     if (wrong == NULL && address_is_wildcard(host)) {
         wrong = "a wildcard host is not reachable";
     }
-    if (wrong != NULL || out->client_port == UINT16_MAX) {
+    if (wrong == NULL && out->client_port == UINT16_MAX) {
+        wrong = "the peer port (PORT + 1) would exceed 65535";
+    }
+    if (wrong != NULL) {
         (void)change_refuse(
             a,
             "invalid node address: %s; use the HOST:PORT at which clients reach the "
             "node",
-            wrong != NULL ? wrong : "the peer port (PORT + 1) would exceed 65535");
+            wrong);
         return false;
     }
     if (q->token == 0 || q->token > PEERS_SECRET_MAX) {
@@ -223,8 +226,13 @@ static enum answer refuse_healthy(const struct asked *a, uint32_t node)
  * lost if the request says so. Returns false if the request was refused. */
 static bool old_disk_give_up(const struct asked *a, const struct map_node *old)
 {
-    return (old->incarnation == RESCUE_NO_DIR || quorum_check(a, old->id)) &&
-           (!a->req->rpc.options.disk_is_gone || lost_replica_add(a, old));
+    if (old->incarnation != RESCUE_NO_DIR && !quorum_check(a, old->id)) {
+        return false;
+    }
+    if (!a->req->rpc.options.disk_is_gone) {
+        return true;
+    }
+    return lost_replica_add(a, old);
 }
 
 /* Computes the cost of a replacement. Returns the bytes to be copied. */
@@ -291,6 +299,8 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
             "kvctl node replace %u --with %s",
             node, node, address_print(now->host, now->client_port, address));
     }
+    /* The request is a repetition if the waiting disk is the admitted one, or if the
+     * node is up with a replica id that is higher than its initial one. */
     if (blank == now->incarnation ||
         (blank == 0 && now->meta > now->id && change_is_here(a->n, node))) {
         return change_describe(
@@ -325,19 +335,19 @@ enum answer change_ask_replace(const struct asked *a)
 {
     const struct rpc_request *q = &a->req->rpc;
     const struct map_node *now = map_node_find(&a->n->map, q->node);
+    bool is_plain = q->method == RPC_CLUSTER_REPLACE && !q->options.disk_is_gone;
 
     if (now == NULL) {
         return refuse_unknown_node(a, q->node);
     }
-    if (!change_has_level(a,
-                          q->method == RPC_CLUSTER_REPLACE && !q->options.disk_is_gone
-                              ? LEVEL_MEMBERS
-                              : LEVEL_NODES,
+    if (!change_has_level(a, is_plain ? LEVEL_MEMBERS : LEVEL_NODES,
                           "replacing a node")) {
         return REFUSED;
     }
-    return q->method == RPC_CLUSTER_REPLACE ? replace_disk(a, now)
-                                            : replace_machine(a, now);
+    if (q->method == RPC_CLUSTER_REPLACE) {
+        return replace_disk(a, now);
+    }
+    return replace_machine(a, now);
 }
 
 /* ---- cluster.add ---- */
@@ -372,8 +382,10 @@ static void note_factor(const struct asked *a)
     uint32_t nodes = 0, voters = 0, copies;
 
     for (uint32_t i = 0; i < m->nodes_count; i++) {
-        nodes += !m->nodes[i].is_reader &&
-                 (m->nodes[i].state == MAP_HERE || m->nodes[i].state == MAP_JOINING);
+        if (!m->nodes[i].is_reader &&
+            (m->nodes[i].state == MAP_HERE || m->nodes[i].state == MAP_JOINING)) {
+            nodes++;
+        }
     }
     copies = map_copies_default(nodes);
     if (copies <= m->copies) {
@@ -418,7 +430,7 @@ enum answer change_ask_add(const struct asked *a)
     if (node.id == 0) {
         node.id = KV_MAX(a->m->last_node, a->m->nodes[a->m->nodes_count - 1].id) + 1;
     }
-    if (node.id == 0) {
+    if (node.id == 0) { /* The increment has wrapped around. */
         return change_refuse(
             a, "no node ID is left above the highest one used; specify an ID");
     }
@@ -434,7 +446,9 @@ enum answer change_ask_add(const struct asked *a)
             KV_NODES_MAX);
     }
     for (uint32_t i = 0; i < a->m->nodes_count; i++) {
-        readers += a->m->nodes[i].is_reader;
+        if (a->m->nodes[i].is_reader) {
+            readers++;
+        }
     }
     if (q->options.reader && readers >= KV_READERS_MAX) {
         return change_refuse(
@@ -526,7 +540,7 @@ static bool factor_fit(const struct asked *a, uint32_t here, uint32_t going,
 {
     uint32_t copies = KV_MIN(a->m->copies, map_copies_for(a->m, here - going));
     char groups[CHANGE_NAMES_BYTES];
-    uint32_t voters = 0, w;
+    uint32_t voters = 0, w = 0;
 
     if (here - going < copies) {
         (void)change_refuse(
@@ -536,7 +550,9 @@ static bool factor_fit(const struct asked *a, uint32_t here, uint32_t going,
             here, a->m->copies, who, here - going >= 3 ? 3 : 1);
         return false;
     }
-    w = copies < a->m->copies ? change_explicit_w(a->n, 0, &voters, groups) : 0;
+    if (copies < a->m->copies) {
+        w = change_explicit_w(a->n, 0, &voters, groups);
+    }
     if (w != 0) {
         (void)change_refuse(
             a,
@@ -549,16 +565,49 @@ static bool factor_fit(const struct asked *a, uint32_t here, uint32_t going,
     return true;
 }
 
+/* Checks that the cluster can continue without those of `nodes` that are down, and
+ * records their disks as lost if the request says so. Returns false if the request was
+ * refused. */
+static bool leaving_disks_give_up(const struct asked *a, const uint32_t *nodes,
+                                  uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (!change_is_here(a->n, nodes[i]) && !quorum_check(a, nodes[i])) {
+            return false;
+        }
+    }
+    if (!a->req->rpc.options.disk_is_gone) {
+        return true;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (change_is_here(a->n, nodes[i])) {
+            (void)refuse_healthy(a, nodes[i]);
+            return false;
+        }
+        if (!lost_replica_add(a, map_node_find(&a->n->map, nodes[i]))) {
+            return false;
+        }
+        /* Reject the old disk if it ever returns. */
+        (void)change_replace(a->m, nodes[i], RESCUE_NO_DIR);
+    }
+    return true;
+}
+
 enum answer change_ask_remove(const struct asked *a)
 {
     uint32_t nodes[RAFT_REPLICAS_MAX];
     uint32_t here = change_holders(a->m);
-    uint32_t count, left = 0, staying = 0, going = 0;
+    uint32_t count, left = 0, going = 0;
+    bool is_repetition = true;
     char who[CHANGE_NAMES_BYTES], list[CHANGE_LIST_BYTES] = "";
 
-    count = change_has_level(a, LEVEL_NODES, "adding or removing a node")
-                ? leaving_nodes_parse(a, nodes)
-                : 0;
+    if (!change_has_level(a, LEVEL_NODES, "adding or removing a node")) {
+        return REFUSED;
+    }
+    count = leaving_nodes_parse(a, nodes);
+    if (count == 0) {
+        return REFUSED;
+    }
     for (uint32_t i = 0; i < count; i++) {
         const struct map_node *node = map_node_find(a->m, nodes[i]);
 
@@ -568,19 +617,24 @@ enum answer change_ask_remove(const struct asked *a)
         }
         nodes[left++] = nodes[i];
         /* The disk of a leaving node can be lost before its replicas have moved. */
-        staying += node->state != MAP_LEAVING || (a->req->rpc.options.disk_is_gone &&
-                                                  node->incarnation != RESCUE_NO_DIR);
-        going += map_node_holds(node) || map_node_has_replicas(a->m, node->id);
-        here += !map_node_holds(node) && map_node_has_replicas(a->m, node->id);
+        if (node->state != MAP_LEAVING ||
+            (a->req->rpc.options.disk_is_gone && node->incarnation != RESCUE_NO_DIR)) {
+            is_repetition = false;
+        }
+        if (map_node_holds(node)) {
+            going++;
+        } else if (map_node_has_replicas(a->m, node->id)) {
+            going++;
+            here++; /* change_holders() has not counted it. */
+        }
     }
     (void)snprintf(who, sizeof who, "node%s %s", count == 1 ? "" : "s", list);
-    if (staying == 0) { /* A repeated request. */
-        return count == 0
-                   ? REFUSED
-                   : change_describe(a, NOTHING, "%s: %s", who,
-                                     left == 0
-                                         ? "already removed"
-                                         : "already being removed; see: kvctl moves");
+    if (is_repetition && left == 0) {
+        return change_describe(a, NOTHING, "%s: already removed", who);
+    }
+    if (is_repetition) {
+        return change_describe(a, NOTHING,
+                               "%s: already being removed; see: kvctl moves", who);
     }
     if (going == here) {
         return change_refuse(
@@ -592,20 +646,8 @@ enum answer change_ask_remove(const struct asked *a)
     if (going > 0 && !factor_fit(a, here, going, who)) {
         return REFUSED;
     }
-    for (uint32_t i = 0; i < left; i++) {
-        if (!change_is_here(a->n, nodes[i]) && !quorum_check(a, nodes[i])) {
-            return REFUSED;
-        }
-    }
-    for (uint32_t i = 0; a->req->rpc.options.disk_is_gone && i < left; i++) {
-        if (change_is_here(a->n, nodes[i])) {
-            return refuse_healthy(a, nodes[i]);
-        }
-        if (!lost_replica_add(a, map_node_find(&a->n->map, nodes[i]))) {
-            return REFUSED;
-        }
-        /* Reject the old disk if it ever returns. */
-        (void)change_replace(a->m, nodes[i], RESCUE_NO_DIR);
+    if (!leaving_disks_give_up(a, nodes, left)) {
+        return REFUSED;
     }
     /* Where groups shrink, they drop the replicas of nodes that are down first. */
     (void)change_remove(a->m, nodes, left,

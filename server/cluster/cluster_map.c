@@ -162,12 +162,16 @@ static void note_write(struct node *n)
 static uint16_t http_port_of(const struct node *n, const struct node_address *a,
                              const struct map_node *m)
 {
-    const struct peer_hello *hello =
-        m->state == MAP_JOINING ? NULL : peers_hello_get(n, a->id);
+    const struct peer_hello *hello;
 
-    return a->id == n->config.id ? a->http_port
-           : hello != NULL       ? hello->http_port
-                                 : m->http_port;
+    if (a->id == n->config.id) {
+        return a->http_port;
+    }
+    if (m->state == MAP_JOINING) {
+        return m->http_port;
+    }
+    hello = peers_hello_get(n, a->id);
+    return hello != NULL ? hello->http_port : m->http_port;
 }
 
 /* A node may have moved since the map was made, so clients get its current address. */
@@ -205,10 +209,11 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
                 node_group_touch(n, id);
             }
         }
-        n->cluster_map->is_new_layout |=
-            n->map_known && (fresh->layout != n->map.layout ||
+        if (n->map_known && (fresh->layout != n->map.layout ||
                              fresh->groups_count != n->map.groups_count ||
-                             map_last_group(fresh) != map_last_group(&n->map));
+                             map_last_group(fresh) != map_last_group(&n->map))) {
+            n->cluster_map->is_new_layout = true;
+        }
         n->map = *fresh;
         n->map.cluster = n->identity.cluster; /* A clone's log has the original's. */
         nodes_adopt(n, &n->map);
@@ -320,19 +325,24 @@ bool cluster_map_flush(struct node *n)
 {
     struct cluster_map *m = n->cluster_map;
     uint64_t epoch = n->map_known ? n->map.epoch : 0;
-    int rc;
+    int rc = 0;
 
     if (m->applied.len == 0 && m->received.len == 0) {
         return false;
     }
-    rc = m->applied.len == 0 ? 0 : map_adopt(n, buf_bytes(&m->applied));
-    rc = rc != 0 || m->received.len == 0 ? rc : map_adopt(n, buf_bytes(&m->received));
+    if (m->applied.len > 0) {
+        rc = map_adopt(n, buf_bytes(&m->applied));
+    }
+    if (rc == 0 && m->received.len > 0) {
+        rc = map_adopt(n, buf_bytes(&m->received));
+    }
     buf_close(&m->applied);
     buf_close(&m->received);
     if (rc != 0) {
         node_halt(n, rc, "cannot read the cluster map: %s", kv_err_text(rc));
         return true;
     }
+    /* A node that the map rejects must not open any of its groups. */
     if (is_replaced(n)) {
         return true;
     }
@@ -341,7 +351,7 @@ bool cluster_map_flush(struct node *n)
         node_halt(n, rc, "cannot open a group of the cluster map: %s", kv_err_text(rc));
         return true;
     }
-    if (n->map.epoch != epoch) {
+    if (n->map.epoch != epoch) { /* map_adopt() ignores a map that is not newer. */
         reconcile_map_changed(n);
         replica_gc_map_changed(n);
         peers_map_changed(n);
@@ -401,7 +411,10 @@ static int note_load(struct node *n)
             n->config.id);
     }
     arena_close(&arena);
-    return rc == KV_ENOTFOUND || rc == KV_EDAMAGED ? 0 : rc;
+    if (rc == KV_ENOTFOUND || rc == KV_EDAMAGED) {
+        return 0;
+    }
+    return rc;
 }
 
 int cluster_map_start(struct node *n)
@@ -412,10 +425,24 @@ int cluster_map_start(struct node *n)
     n->map.cluster = n->identity.cluster;
     snprintf(n->waiting_for, sizeof(n->waiting_for), CLUSTER_MAP_WAITING);
     rc = node_meta_open(n);
-    rc = rc != 0 ? rc : note_load(n);
-    rc = rc != 0 || n->groups[NODE_META_GROUP] == NULL ? rc : map_load(n);
-    if (rc != 0 || !n->map_known || is_replaced(n)) {
+    if (rc != 0) {
         return rc;
+    }
+    rc = note_load(n);
+    if (rc != 0) {
+        return rc;
+    }
+    if (n->groups[NODE_META_GROUP] != NULL) {
+        rc = map_load(n);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    if (!n->map_known) {
+        return 0;
+    }
+    if (is_replaced(n)) {
+        return 0;
     }
     if (!n->awaits_rebuild) {
         n->waiting_for[0] = '\0';
@@ -503,7 +530,9 @@ static int map_first(const struct node *n, struct buf *b)
         /* Nodes can be removed down to the same number as in older releases. */
         m->copies_min = KV_MIN(n->config.replicas, m->copies);
     }
-    rc = rc != 0 ? rc : map_validate(m, &why);
+    if (rc == 0) {
+        rc = map_validate(m, &why);
+    }
     if (rc == 0) {
         map_encode(b, m);
         rc = b->error;

@@ -70,8 +70,10 @@ static bool meta_voters_pick(const struct map *map, uint32_t limit,
         members_list_add(out->voters, &out->voters_count, map->nodes[best].meta);
         zone_voters_max = zone_voters[best] + 1;
         for (uint32_t i = 0; i < map->nodes_count; i++) {
-            zone_voters[i] += has_zone(map, &map->nodes[i]) &&
-                              strcmp(map->nodes[i].zone, map->nodes[best].zone) == 0;
+            if (has_zone(map, &map->nodes[i]) &&
+                strcmp(map->nodes[i].zone, map->nodes[best].zone) == 0) {
+                zone_voters[i]++;
+            }
         }
     }
     return 2 * zone_voters_max < out->voters_count;

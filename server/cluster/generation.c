@@ -86,10 +86,13 @@ static void declared_set(struct generations *s, const struct generation_report *
 /* Reads the report of a held node. Returns 0 or KV_ENOMEM. */
 static int own_read(struct node *n, struct generations *s)
 {
-    s->map = s->map != NULL ? s->map : kv_mem_zalloc(sizeof *s->map);
-    return s->map == NULL
-               ? KV_ENOMEM
-               : generation_store_read(n->store, &n->identity, &s->own, s->map);
+    if (s->map == NULL) {
+        s->map = kv_mem_zalloc(sizeof *s->map);
+    }
+    if (s->map == NULL) {
+        return KV_ENOMEM;
+    }
+    return generation_store_read(n->store, &n->identity, &s->own, s->map);
 }
 
 int generation_new(struct node *n, struct generations **out)
@@ -125,8 +128,10 @@ int generation_new(struct node *n, struct generations **out)
         /* One undeclared copy must not end the cluster that has grown from it. */
         n->is_held = own->ticket != 0 || has_other_voters(own);
     }
-    if (!n->is_held || own->ticket == 0) {
-        own->state = n->is_held ? GENERATION_COPIED : GENERATION_RUNNING;
+    if (!n->is_held) {
+        own->state = GENERATION_RUNNING;
+    } else if (own->ticket == 0) { /* With a ticket, the note has the state. */
+        own->state = GENERATION_COPIED;
     }
     /* A single node has no absent voter, and a rescue has removed them. */
     if (rollback_detect_is_trusted(n) &&
@@ -207,7 +212,10 @@ static void conflicts_discard(struct node *n)
             declared_state(n, id) != DECLARED_UNCHANGED) {
             continue;
         }
-        if (replica_save_ensure(n, id) && replica_gc_clear(n, id)) {
+        if (!replica_save_ensure(n, id)) {
+            continue;
+        }
+        if (replica_gc_clear(n, id)) {
             node_log(
                 n, LOG_WARN,
                 "node=%u group=%u replica=discarded last=%" PRIu64 " term=%" PRIu64
@@ -348,9 +356,10 @@ uint32_t generation_awaited_node(const struct node *n, group_id group)
     if (status.last.index == 0 && revision_jump_own(n) == ROLLBACK_NONE) {
         return 0;
     }
-    return raft_pos_is_newer(g->starts[group].last, status.last)
-               ? (uint32_t)g->starts[group].node
-               : 0;
+    if (!raft_pos_is_newer(g->starts[group].last, status.last)) {
+        return 0;
+    }
+    return (uint32_t)g->starts[group].node;
 }
 
 /* ---- entering a generation ---- */
@@ -402,12 +411,13 @@ static void next_use(struct node *n)
     buf_close(&s->note);
     n->is_held = generation_report_is_held(&s->own);
     s->log_ms = s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
+    /* No link may outlive the comparison that allowed it. */
     peers_cut_all(n);
     if (is_new) {
         rollback_detect_generation_entered(n);
     }
     if (n->is_held) {
-        return;
+        return; /* After GENERATION_ADVANCE it waits for a further decision. */
     }
     if (is_founder) { /* A founder has promised nothing in it. */
         rollback_detect_end(n);
@@ -454,9 +464,12 @@ static void note_done(struct node *n, struct disk_job *job)
 static void note_write(struct node *n)
 {
     struct generations *s = n->generations;
-    /* A crash must not leave the generation without its jump. */
-    int rc = has_compared(n, &s->next->generation) ? rollback_detect_claim_jump(n) : 0;
+    int rc = 0;
 
+    /* A crash must not leave the generation without its jump. */
+    if (has_compared(n, &s->next->generation)) {
+        rc = rollback_detect_claim_jump(n);
+    }
     if (rc == KV_ENOSPACE) {
         full_describe(n);
     }
@@ -510,25 +523,28 @@ static void next_begin(struct node *n, struct generation_decision d,
     }
     if (d.step == GENERATION_FOUND) {
         generation_found(view, n->env->ops->random(n->env) | 1, &s->next->generation);
+    } else if (d.report->generation.id == own->generation.id) {
+        s->next->generation = own->generation;
     } else {
-        s->next->generation = d.report->generation.id == own->generation.id
-                                  ? own->generation
-                                  : d.report->generation;
+        s->next->generation = d.report->generation;
     }
     self = founder_of(n, &s->next->generation);
     is_new = s->next->generation.id != own->generation.id;
     if (self != NULL && own->state == GENERATION_RESTORED &&
         self->ticket == own->ticket) {
+        /* The generation was founded on this node's declared restore, so the logs that
+         * it reported may be discarded if they conflict with the chosen ones. */
         s->next->logs_count = own->logs_count;
         memcpy(s->next->logs, own->logs, own->logs_count * sizeof *own->logs);
     } else {
+        /* The logs of an earlier declaration apply only to their own generation. */
         s->next->logs_count = is_new ? 0 : s->declared_count;
         memcpy(s->next->logs, s->declared, s->next->logs_count * sizeof *s->declared);
         if (view != NULL && (is_new || own->ticket != 0)) {
             entered_logs_note(n, s->next);
         }
     }
-    if (d.step == GENERATION_ADVANCE) {
+    if (d.step == GENERATION_ADVANCE) { /* A held node stays held. */
         s->next->state = own->state;
         s->next->ticket = own->ticket;
     }
@@ -567,7 +583,9 @@ static bool call_update(struct node *n)
     bool has_call = s->own.is_calling != 0;
 
     for (uint32_t i = 0; i < s->heard_count; i++) {
-        has_call |= s->heard[i].has_say && s->heard[i].report->is_calling != 0;
+        if (s->heard[i].has_say && s->heard[i].report->is_calling != 0) {
+            has_call = true;
+        }
     }
     if (!has_call) {
         s->obeyed_ms = n->now_ms + GENERATION_WAIT_MS;
@@ -683,7 +701,9 @@ static void empty_replicas_describe(struct node *n)
         group_raft_status(g, &status);
         if (status.last.index == 0) {
             generation_store_voters(s->map, id, group_config(g), own);
-            s->must_report |= own->details[id].voters != voters;
+            if (own->details[id].voters != voters) {
+                s->must_report = true;
+            }
         }
     }
 }
@@ -718,12 +738,18 @@ static struct generation_view view_update(struct node *n)
         }
     }
     own->is_calling = generation_is_calling(&view);
-    s->must_report |= own->reached != reached || own->is_calling != is_calling;
-    s->must_report |= s->has_news && generation_outvote(&view, generation_store_match,
-                                                        n->store, own->logs);
-    s->must_report |=
-        s->has_news &&
-        generation_dry_run_prepare(&view, generation_store_match, n->store, own->logs);
+    if (own->reached != reached || own->is_calling != is_calling) {
+        s->must_report = true;
+    }
+    if (s->has_news) {
+        if (generation_outvote(&view, generation_store_match, n->store, own->logs)) {
+            s->must_report = true;
+        }
+        if (generation_dry_run_prepare(&view, generation_store_match, n->store,
+                                       own->logs)) {
+            s->must_report = true;
+        }
+    }
     s->has_news = false;
     return view;
 }
@@ -780,11 +806,14 @@ static bool own_refresh(struct node *n)
     n->generations->has_news = true;
     if (!n->map_known || n->awaits_rebuild) { /* Its groups are not open. */
         struct map *map = kv_mem_zalloc(sizeof *map);
-        bool is_read =
-            map != NULL && generation_store_read(n->store, &n->identity, own, map) == 0;
+        int rc;
 
+        if (map == NULL) {
+            return false;
+        }
+        rc = generation_store_read(n->store, &n->identity, own, map);
         kv_mem_free(map);
-        return is_read;
+        return rc == 0;
     }
     generation_store_describe(&n->map, &n->identity, own);
     own->logs_count = own->details_count = own->configs_count = n->groups_end;
@@ -807,8 +836,12 @@ void generation_encode(struct node *n, uint32_t to, uint32_t level, struct buf *
     bool is_held = generation_report_is_held(own);
     const struct map *map = is_held ? n->generations->map : &n->map;
     const struct map_node *known = map_node_find(map, to);
+    bool has_logs = is_held;
 
-    if (!is_held && !(is_extended && n->map_known && own_refresh(n))) {
+    if (!is_held && is_extended && n->map_known) {
+        has_logs = own_refresh(n);
+    }
+    if (!has_logs) {
         generation_store_describe(map, &n->identity, own);
         own->logs_count = own->details_count = own->configs_count = 0;
     }
@@ -895,10 +928,16 @@ bool generation_take(struct node *n, struct generation_report *report, bool is_d
             n,
             (struct generation_decision){.step = GENERATION_ADVANCE, .report = report},
             NULL);
-    } else if (s->next == NULL &&
-               (n->is_held || (is_dialed && !may_link && own_refresh(n)))) {
-        report_hear(n, report, is_known);
-        report = NULL;
+    } else if (s->next == NULL) {
+        bool must_hear = n->is_held;
+
+        if (!n->is_held && is_dialed && !may_link) {
+            must_hear = own_refresh(n);
+        }
+        if (must_hear) {
+            report_hear(n, report, is_known);
+            report = NULL;
+        }
     }
     kv_mem_free(report);
     return may_link && s->next == NULL && !s->is_stopping;
@@ -950,10 +989,16 @@ void generation_tick(struct node *n)
         note_write(n);
     } else if (s->is_stopping) {
         hold_finish(n);
-    } else if (s->next == NULL && n->phase == NODE_RUNNING &&
-               (n->is_held ||
-                (rollback_detect_is_trusted(n) && n->map_known && own_refresh(n)))) {
-        decide(n);
+    } else if (s->next == NULL && n->phase == NODE_RUNNING) {
+        bool must_decide = n->is_held;
+
+        /* A running node decides without a new report only if it is trusted. */
+        if (!n->is_held && rollback_detect_is_trusted(n) && n->map_known) {
+            must_decide = own_refresh(n);
+        }
+        if (must_decide) {
+            decide(n);
+        }
     }
     if (!n->is_held) {
         conflicts_discard(n);

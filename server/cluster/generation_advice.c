@@ -92,11 +92,12 @@ static void condition_say(struct text t, const struct generation_view *view,
             d.node);
     } else if (awaits_nobody(view, d)) {
         say(t, "a copy predates a group or a change of its voters");
-    } else if (d.node == 0) {
+    } else if (d.node == 0) { /* The absent voter is no member of the newest map. */
         say(t, "%s waits for a voter whose disk was replaced or removed", subject);
     } else if (is_blank) {
         say(t, "%s waits for node %u, whose disk is empty", subject, d.node);
     } else if (d.report == NULL && !generation_nodes_have(&o->absent, d.node)) {
+        /* A node with this ID reports, but not from the awaited directory. */
         say(t, "%s waits for another disk of node %u", subject, d.node);
     } else {
         say(t, "%s waits for node %u", subject, d.node);
@@ -114,8 +115,10 @@ static enum generation_command command_for(const struct generation_view *view,
     if (step == GENERATION_UNMARKED) {
         return GENERATION_COMMAND_RESTORED;
     }
-    return step == GENERATION_MISSING ? GENERATION_COMMAND_TRUSTED
-                                      : GENERATION_COMMAND_NONE;
+    if (step == GENERATION_MISSING) {
+        return GENERATION_COMMAND_TRUSTED;
+    }
+    return GENERATION_COMMAND_NONE;
 }
 
 /* Offers the rescue unless all later data stays, and returns true if it does so. */
@@ -176,7 +179,9 @@ static void remedies_say(struct text t, const struct generation_view *view,
         say(t, "the other nodes serve. To catch up with them, stop each waiting node, "
                "run kvd --trusted on it, and start it");
     } else if (command != GENERATION_COMMAND_NONE) {
-        next = rescue_say(t, next, o) ? ". Otherwise " : next;
+        if (rescue_say(t, next, o)) {
+            next = ". Otherwise ";
+        }
         say(t, "%s", next);
         command_say(t, command, o);
     } else if (step == GENERATION_NEEDED) {
@@ -203,6 +208,7 @@ void generation_advice(const struct generation_evidence *evidence,
 
     out[0] = '\0';
     if (d.step == GENERATION_PENDING && d.report == own) {
+        /* Such a wait ends by itself, so it needs no remedy. */
         say(t, "%s", comparing);
         return;
     }

@@ -119,7 +119,9 @@ bool generation_dry_run_prepare(const struct generation_view *view,
                 flags |= flags_of(match(ctx, id, commit_of(r, id)));
             }
         }
-        is_changed |= (io_logs[id].flags & COMPARISON_FLAGS) != flags;
+        if ((io_logs[id].flags & COMPARISON_FLAGS) != flags) {
+            is_changed = true;
+        }
         io_logs[id].flags = (io_logs[id].flags & ~(uint64_t)COMPARISON_FLAGS) | flags;
     }
     return is_changed;
@@ -213,7 +215,9 @@ static enum generation_match node_match(void *ctx, uint32_t group,
     struct run_node *node = ctx;
     struct answer a = entry_find(node->run->evidence, node->before, group, entry);
 
-    node->run->has_guessed |= a.best != a.worst;
+    if (a.best != a.worst) {
+        node->run->has_guessed = true;
+    }
     return node->run->takes_worst ? a.worst : a.best;
 }
 
@@ -243,7 +247,9 @@ static void node_hold(struct run_node *node, enum generation_state state)
     for (uint32_t id = 0; id < r->logs_count; id++) {
         uint64_t voters = r->details[id].voters;
 
-        voters |= id < r->configs_count ? r->configs[id].voters_old : 0;
+        if (id < r->configs_count) {
+            voters |= r->configs[id].voters_old;
+        }
         if (has_log(r, id) ||
             (id < own->logs_count && (own->logs[id].flags & GENERATION_LOG_MAPPED))) {
             r->logs[id].flags |= GENERATION_LOG_MAPPED;
@@ -384,7 +390,10 @@ static bool round_run(struct run *run, bool has_waited)
         }
     }
     for (uint32_t i = 0; i < run->count; i++) {
-        if (!is_settled(&run->nodes[i]) && node_step(&run->nodes[i], has_waited)) {
+        if (is_settled(&run->nodes[i])) {
+            continue;
+        }
+        if (node_step(&run->nodes[i], has_waited)) {
             has_stepped = true;
         }
     }
@@ -565,11 +574,14 @@ static void fates_add(const struct generation_evidence *e,
         const struct generation_report *r = report_at(e, i);
 
         /* The absent directory of a replaced node has the same ID as its successor. */
-        if (r->state != GENERATION_BLANK &&
-            !generation_nodes_have(&out->given_up, r->node)) {
-            nodes_add(is_determined ? fate_of(run, &run->nodes[i], out)
-                                    : &out->undetermined,
-                      r->node);
+        if (r->state == GENERATION_BLANK ||
+            generation_nodes_have(&out->given_up, r->node)) {
+            continue;
+        }
+        if (is_determined) {
+            nodes_add(fate_of(run, &run->nodes[i], out), r->node);
+        } else {
+            nodes_add(&out->undetermined, r->node);
         }
     }
     kv_mem_free(run);

@@ -31,8 +31,10 @@ static uint32_t remaining_count(const struct generation_report *own,
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < own->members_count; i++) {
-        count += own->members[i].node != own->node &&
-                 (other->epoch <= own->epoch || has_member(other, own->members[i]));
+        if (own->members[i].node != own->node &&
+            (other->epoch <= own->epoch || has_member(other, own->members[i]))) {
+            count++;
+        }
     }
     return count;
 }
@@ -47,10 +49,11 @@ bool generation_has_say(const struct generation_report *own,
 bool generation_may_link(const struct generation_report *own,
                          const struct generation_report *other)
 {
-    return generation_report_is_held(own)
-               ? generation_report_is_held(other)
-               : other->state == GENERATION_RUNNING &&
-                     other->generation.id == own->generation.id;
+    if (generation_report_is_held(own)) {
+        return generation_report_is_held(other);
+    }
+    return other->state == GENERATION_RUNNING &&
+           other->generation.id == own->generation.id;
 }
 
 static struct generation_decision decided(enum generation_step step,
@@ -84,9 +87,10 @@ const struct generation_report *generation_report_find(
 static const struct generation_log *log_find(const struct generation_report *report,
                                              uint32_t group)
 {
-    return group < report->logs_count && report->logs[group].last.index > 0
-               ? &report->logs[group]
-               : NULL;
+    if (group >= report->logs_count || report->logs[group].last.index == 0) {
+        return NULL;
+    }
+    return &report->logs[group];
 }
 
 bool generation_contradicts(const struct generation_log *log,
@@ -124,7 +128,9 @@ static bool is_last_committed(const struct generation_view *view,
         if (log->commit == of->logs[group].last.index) {
             return true;
         }
-        count += (log->flags & needed) == needed;
+        if ((log->flags & needed) == needed) {
+            count++;
+        }
     }
     return voters > 0 && count > voters / 2;
 }
@@ -148,23 +154,31 @@ static struct comparison log_compare(const struct generation_view *view, uint32_
         const struct generation_detail *d = &r->details[group];
         enum generation_match commit, last;
 
-        copies += log != NULL && is_founder(view->own, r);
-        if (log == NULL || !is_founder(view->own, r) || group >= r->details_count) {
+        if (log == NULL || !is_founder(view->own, r)) {
             continue;
+        }
+        copies++;
+        if (group >= r->details_count) {
+            continue; /* Its report lacks the hash of the committed entry. */
         }
         commit = match(ctx, group,
                        (struct raft_base){
                            {.index = log->commit}, d->commit_hash, d->commit_time_ms});
         last = match(ctx, group,
                      (struct raft_base){log->last, log->flags & GENERATION_HASH, 0});
-        lacks += commit >= GENERATION_MATCH_BEYOND;
-        contradicts +=
-            (commit == GENERATION_MATCH_DIFFERS && log->commit <= own->commit) ||
+        if (commit >= GENERATION_MATCH_BEYOND) {
+            lacks++;
+        }
+        if ((commit == GENERATION_MATCH_DIFFERS && log->commit <= own->commit) ||
             (last == GENERATION_MATCH_DIFFERS && log->last.index <= own->commit &&
-             is_last_committed(view, r, group));
+             is_last_committed(view, r, group))) {
+            contradicts++;
+        }
         /* A newer map reaches all nodes, so the log of `meta` must have it. */
-        unproved += last != GENERATION_MATCH_SAME &&
-                    (group != 0 || r->epoch >= view->own->epoch);
+        if (last != GENERATION_MATCH_SAME &&
+            (group != 0 || r->epoch >= view->own->epoch)) {
+            unproved++;
+        }
     }
     return (struct comparison){lacks > copies / 2, contradicts > copies / 2,
                                unproved > copies / 2};
@@ -274,9 +288,14 @@ static void voters_add(const struct generation_view *view,
             continue;
         }
         named++;
-        if (mapped->epoch <= of->epoch || has_member(mapped, m)) {
-            present += !is_absent(view, m);
-            intact += is_intact(view, m);
+        if (mapped->epoch > of->epoch && !has_member(mapped, m)) {
+            continue;
+        }
+        if (!is_absent(view, m)) {
+            present++;
+        }
+        if (is_intact(view, m)) {
+            intact++;
         }
     }
     count = KV_MAX(count, named); /* Older releases report no count. */
@@ -673,9 +692,14 @@ static struct generation_decision founding_decide(const struct generation_view *
             return decided(GENERATION_MISMATCH, outdated);
         }
     }
-    late = view->has_waited ? NULL : uncompared_find(f);
-    return late != NULL ? decided(GENERATION_PENDING, late)
-                        : decided(GENERATION_FOUND, own);
+    if (view->has_waited) {
+        return decided(GENERATION_FOUND, own);
+    }
+    late = uncompared_find(f);
+    if (late != NULL) {
+        return decided(GENERATION_PENDING, late);
+    }
+    return decided(GENERATION_FOUND, own);
 }
 
 static struct generation_start start_choose(const struct founders *f, uint32_t group,
@@ -694,7 +718,9 @@ static struct generation_start start_choose(const struct founders *f, uint32_t g
         votes = (log->flags & GENERATION_LOG_VOTES) != 0;
         if (votes || raft_pos_is_newer(log->last, start.last)) {
             start = (struct generation_start){log->last, f->reports[i]->node, !votes};
-            start.node |= f->has_short ? 0 : log->flags & GENERATION_HASH;
+            if (!f->has_short) {
+                start.node |= log->flags & GENERATION_HASH;
+            }
         }
     }
     return start;
@@ -796,9 +822,11 @@ static uint32_t running_count(const struct generation_view *view,
     for (uint32_t i = 0; i < view->count; i++) {
         const struct generation_report *r = view->others[i];
 
-        count += r->state == GENERATION_RUNNING && r->generation.id == g->id &&
-                 is_member(view->own, r) &&
-                 (!of_founders || founder_find(g, r->node) != NULL);
+        if (r->state == GENERATION_RUNNING && r->generation.id == g->id &&
+            is_member(view->own, r) &&
+            (!of_founders || founder_find(g, r->node) != NULL)) {
+            count++;
+        }
     }
     return count;
 }
@@ -816,7 +844,7 @@ static enum generation_step member_decide(const struct generation_view *view,
     bool has_majority = running > own->members_count / 2;
 
     if (self != NULL && own->ticket != 0 && self->ticket == own->ticket) {
-        return GENERATION_ENTER;
+        return GENERATION_ENTER; /* It was founded on this node's declaration. */
     }
     /* The plan has changed the map and the logs, so they cannot be compared. */
     if (self != NULL && !is_same && g->parent == own->generation.id &&
@@ -824,10 +852,13 @@ static enum generation_step member_decide(const struct generation_view *view,
         return GENERATION_ADVANCE;
     }
     if (!is_continued(own, other) && !is_compared(own, g)) {
-        return has_majority || (g->number >= own->generation.number &&
-                                running_count(view, g, true) > g->founders_count / 2)
-                   ? GENERATION_ABANDON
-                   : GENERATION_STAY;
+        /* The histories have diverged. This one yields to a majority of its own
+         * members, or to most founders of a generation that is no older. */
+        if (has_majority || (g->number >= own->generation.number &&
+                             running_count(view, g, true) > g->founders_count / 2)) {
+            return GENERATION_ABANDON;
+        }
+        return GENERATION_STAY;
     }
     if (!generation_report_is_held(own)) {
         return is_same ? GENERATION_STAY : GENERATION_ENTER;
@@ -837,9 +868,10 @@ static enum generation_step member_decide(const struct generation_view *view,
     }
     /* No generation waits for a reader, which may know the address of only one node. */
     is_eager = is_eager || (!is_same && !is_member(own, own));
-    return is_eager || has_majority || running >= remaining_count(own, other)
-               ? GENERATION_ENTER
-               : GENERATION_STAY;
+    if (is_eager || has_majority || running >= remaining_count(own, other)) {
+        return GENERATION_ENTER;
+    }
+    return GENERATION_STAY;
 }
 
 /* Returns the first step that a member's generation causes, or GENERATION_STAY. */
@@ -871,8 +903,10 @@ static struct generation_decision following_decide(const struct generation_view 
             }
             continue;
         }
-        step =
-            is_same && leaves_own ? GENERATION_STAY : member_decide(view, r, is_eager);
+        if (is_same && leaves_own) {
+            continue;
+        }
+        step = member_decide(view, r, is_eager);
         if (step != GENERATION_STAY) {
             return decided(step, r);
         }
@@ -941,24 +975,31 @@ static struct generation_decision held_decide(const struct generation_view *view
         const struct generation_report *r =
             generation_report_find(view, own->members[i]);
 
-        if (r != NULL && r->state == GENERATION_RUNNING) {
+        if (r == NULL) {
+            continue;
+        }
+        if (r->state == GENERATION_RUNNING) {
             /* A call is simpler than a declaration on every running node. */
             bool needs_call =
                 p.is_needed && !f.is_trusted && !f.is_declared && !f.is_rescued;
 
-            d = needs_call ? unnamed_decide(view, p, &f)
-                           : decided(GENERATION_UNMARKED, r);
-        } else if (r != NULL && r->state == GENERATION_UNSUPPORTED) {
+            if (needs_call) {
+                d = unnamed_decide(view, p, &f);
+            } else {
+                d = decided(GENERATION_UNMARKED, r);
+            }
+        } else if (r->state == GENERATION_UNSUPPORTED) {
             d = decided(GENERATION_TOO_OLD, r);
-        } else if (r != NULL && r->state == GENERATION_BLANK) {
+        } else if (r->state == GENERATION_BLANK) {
             blank = r;
-        } else if (r != NULL && r->generation.id != own->generation.id) {
+        } else if (r->generation.id != own->generation.id) {
             d = decided(GENERATION_MISMATCH, r);
         }
     }
     if (d.step != GENERATION_STAY || f.count == 0) {
         return d;
     }
+    /* A node with an empty disk is present, but has no copy to contribute. */
     if (blank != NULL && p.has_absent && f.count <= own->members_count / 2) {
         return decided(GENERATION_NEEDED, blank);
     }

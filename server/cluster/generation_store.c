@@ -15,13 +15,20 @@ int generation_store_load(struct store *s, struct generation_report *io)
     uint8_t *note = kv_mem_zalloc(room);
     struct rpc_decoder decoder;
     size_t bytes = 0;
-    int rc = note == NULL ? KV_ENOMEM
-                          : s->ops->note_load(s, GENERATION_NOTE, note, room, &bytes);
+    int rc;
 
-    rc = rc != 0 ? rc : rpc_decoder_init(&decoder);
+    if (note == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = s->ops->note_load(s, GENERATION_NOTE, note, room, &bytes);
+    if (rc == 0) {
+        rc = rpc_decoder_init(&decoder);
+    }
     if (rc == 0) {
         rc = peer_generation_decode(&decoder, kv_bytes(note, bytes), io);
-        rc = rc == 0 || rc == KV_ENOMEM ? rc : KV_EFORMAT;
+        if (rc != 0 && rc != KV_ENOMEM) {
+            rc = KV_EFORMAT;
+        }
         rpc_decoder_close(&decoder);
     }
     kv_mem_free(note);
@@ -31,10 +38,14 @@ int generation_store_load(struct store *s, struct generation_report *io)
 int generation_store_hold(struct store *s, enum generation_state state, uint64_t ticket)
 {
     struct generation_report *note = kv_mem_zalloc(sizeof *note);
-    int rc = note == NULL ? KV_ENOMEM : generation_store_load(s, note);
     struct buf b;
+    int rc;
 
+    if (note == NULL) {
+        return KV_ENOMEM;
+    }
     buf_init(&b, STORE_NOTE_BYTES_MAX);
+    rc = generation_store_load(s, note);
     if (rc == 0) {
         note->state = state;
         note->ticket = KV_MAX(ticket, (uint64_t)1);
@@ -42,8 +53,10 @@ int generation_store_hold(struct store *s, enum generation_state state, uint64_t
             note->generation.starts_count = 0;
         }
         peer_generation_encode(&b, note);
-        rc = b.error != 0 ? b.error
-                          : s->ops->note_save(s, GENERATION_NOTE, buf_bytes(&b));
+        rc = b.error;
+    }
+    if (rc == 0) {
+        rc = s->ops->note_save(s, GENERATION_NOTE, buf_bytes(&b));
     }
     buf_close(&b);
     kv_mem_free(note);
@@ -100,9 +113,9 @@ static bool voters_add(const struct map *map, const struct store_identity *id,
     for (uint32_t i = 0;
          map->level >= LEVEL_MEMBERS && i < c->voters_count + c->voters_old_count;
          i++) {
-        uint32_t node = map_node_of_meta(map, i < c->voters_count
-                                                  ? c->voters[i]
-                                                  : c->voters_old[i - c->voters_count]);
+        raft_id replica =
+            i < c->voters_count ? c->voters[i] : c->voters_old[i - c->voters_count];
+        uint32_t node = map_node_of_meta(map, replica);
         const struct map_node *m = map_node_find(map, node);
 
         /* A healed node may keep its vote in `meta`, but no data waits for it. */
@@ -124,7 +137,9 @@ static uint64_t members_of(const struct map *map, const raft_id *replicas,
         uint32_t node = map_node_of_meta(map, replicas[i]);
 
         for (uint32_t k = 0; k < report->members_count; k++) {
-            bits |= (uint64_t)(report->members[k].node == node) << k;
+            if (report->members[k].node == node) {
+                bits |= (uint64_t)1 << k;
+            }
         }
     }
     return bits;
@@ -151,9 +166,13 @@ static struct raft_meta entry_at(struct store *s, group_id group,
 {
     struct raft_meta meta = {.hash = log->base.hash, .time_ms = log->base.time_ms};
 
-    return log->base.pos.index == index || s->ops->log_meta(s, group, index, &meta) == 0
-               ? meta
-               : (struct raft_meta){0};
+    if (log->base.pos.index == index) {
+        return meta;
+    }
+    if (s->ops->log_meta(s, group, index, &meta) != 0) {
+        return (struct raft_meta){0};
+    }
+    return meta;
 }
 
 enum generation_match generation_store_match(void *store, uint32_t group,
@@ -188,8 +207,8 @@ int generation_store_read(struct store *s, const struct store_identity *id,
 
     generation_store_describe(out_map, id, io);
     if (out_map->epoch == 0 && rc != KV_ENOTFOUND) {
-        io->members_count =
-            0; /* The cluster may have grown since the node's first start. */
+        /* The cluster may have grown since the node's first start. */
+        io->members_count = 0;
     }
     memset(io->logs, 0, sizeof io->logs);
     io->logs_count = 0;
@@ -207,16 +226,21 @@ int generation_store_read(struct store *s, const struct store_identity *id,
         }
         rc = rescue_report_log_read(s, group, &found);
         if (rc != 0 || found.end.pos.index == 0 || found.is_dropped ||
-            found.is_damaged || s->ops->log_load(s, group, &head) != 0) {
+            found.is_damaged) {
+            continue;
+        }
+        if (s->ops->log_load(s, group, &head) != 0) {
             continue;
         }
         log->last = found.end.pos;
         log->commit = found.commit;
-        log->flags |= voters_add(out_map, id, group, &found.config, io)
-                          ? GENERATION_LOG_VOTES
-                          : 0;
+        if (voters_add(out_map, id, group, &found.config, io)) {
+            log->flags |= GENERATION_LOG_VOTES;
+        }
         log->flags |= found.end.hash & GENERATION_HASH;
-        log->flags |= head.term == log->last.term ? GENERATION_LOG_IN_TERM : 0;
+        if (head.term == log->last.term) {
+            log->flags |= GENERATION_LOG_IN_TERM;
+        }
         committed = entry_at(s, group, &head, found.commit);
         io->details[group] = (struct generation_detail){
             .commit_hash = committed.hash, .commit_time_ms = committed.time_ms};

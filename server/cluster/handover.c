@@ -41,9 +41,13 @@ uint32_t handover_successor(const struct node *n, const struct group *g)
 void handover_begin(struct node *n, struct group *g)
 {
     struct raft_status status;
-    uint32_t to = group_is_leader(g) ? handover_successor(n, g) : 0;
+    uint32_t to;
     int rc;
 
+    if (!group_is_leader(g)) {
+        return;
+    }
+    to = handover_successor(n, g);
     if (to == 0) {
         return;
     }

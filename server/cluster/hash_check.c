@@ -22,7 +22,9 @@ static uint32_t votes_for(const uint64_t *hashes, uint32_t count, uint64_t hash)
     uint32_t votes = 0;
 
     for (uint32_t i = 0; i < count; i++) {
-        votes += hashes[i] == hash;
+        if (hashes[i] == hash) {
+            votes++;
+        }
     }
     return votes;
 }
@@ -94,8 +96,11 @@ uint32_t hash_check_disputed(const struct node *n)
     uint32_t count = 0;
 
     for (group_id id = 0; id < n->groups_end; id++) {
-        count += n->hash_check->groups[id] != NULL &&
-                 n->hash_check->groups[id]->dispute.nodes != 0;
+        const struct hash_group *a = n->hash_check->groups[id];
+
+        if (a != NULL && a->dispute.nodes != 0) {
+            count++;
+        }
     }
     return count;
 }
@@ -258,8 +263,10 @@ static void sample_own(struct node *n, struct group *g, raft_index index)
 
     /* A restored replica may be of another history until it has the chosen log. */
     if (n->map.level < LEVEL_MEMBERS || floor.is_contradicted ||
-        raft_pos_is_newer(floor.last, group_state_meta(g)->applied.pos) ||
-        !sample_add(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
+        raft_pos_is_newer(floor.last, group_state_meta(g)->applied.pos)) {
+        return;
+    }
+    if (!sample_add(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
         return;
     }
     n->hash_check->groups[group_id_get(g)]->sampled_ms = n->now_ms;
@@ -349,14 +356,14 @@ void hash_check_frame(struct node *n, struct peer *p)
 {
     struct peer_head head = peers_head(n, p->node, PEER_HASHES);
     uint32_t own = node_position(n, n->config.id);
-    struct peer_hash *hashes;
+    struct peer_hash *hashes = NULL;
     uint32_t count = 0;
     size_t mark;
 
-    hashes =
-        n->map.level < LEVEL_MEMBERS
-            ? NULL
-            : arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *hashes);
+    if (n->map.level >= LEVEL_MEMBERS) {
+        hashes =
+            arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *hashes);
+    }
     for (group_id id = 0; hashes != NULL && id < n->groups_end; id++) {
         const struct hash_group *a = n->hash_check->groups[id];
 
@@ -372,7 +379,9 @@ void hash_check_frame(struct node *n, struct peer *p)
     if (count > 0) {
         mark = peer_frame_begin(&p->out.frames, &head);
         peer_hashes_encode(&p->out.frames, hashes, count);
-        n->peers->stats.frames_out += peer_frame_end(&p->out.frames, mark) == 0;
+        if (peer_frame_end(&p->out.frames, mark) == 0) {
+            n->peers->stats.frames_out++;
+        }
     }
     arena_reset(&n->peers->arena_out);
 }

@@ -50,16 +50,18 @@ uint32_t heal_missed(const struct node *n)
 /* Returns true if a group may need the node to commit, and so to change its voters. */
 static bool is_needed(const struct node *n, uint32_t node)
 {
-    bool needed = false;
-
-    for (uint32_t i = 0; !needed && i < n->map.groups_count; i++) {
+    for (uint32_t i = 0; i < n->map.groups_count; i++) {
         struct peer_status_group g;
 
-        needed = map_replica_on_node(&n->map.groups[i], node) != 0 &&
-                 (!status_broadcast_of_group(n, n->map.groups[i].id, &g) ||
-                  g.w == g.voters_count);
+        if (map_replica_on_node(&n->map.groups[i], node) == 0) {
+            continue;
+        }
+        if (!status_broadcast_of_group(n, n->map.groups[i].id, &g) ||
+            g.w == g.voters_count) {
+            return true;
+        }
     }
-    return needed;
+    return false;
 }
 
 uint32_t heal_next(const struct node *n)
@@ -69,13 +71,17 @@ uint32_t heal_next(const struct node *n)
     uint32_t votes = 0;
 
     for (uint32_t i = 0; node != 0 && i < c->voters_count; i++) {
-        votes +=
-            status_broadcast_missed(n, map_node_of_meta(&n->map, c->voters[i])) == node;
+        uint32_t voter = map_node_of_meta(&n->map, c->voters[i]);
+
+        if (status_broadcast_missed(n, voter) == node) {
+            votes++;
+        }
     }
-    return votes > c->voters_count / 2 && heal_is_possible(&n->map, node) &&
-                   !is_needed(n, node)
-               ? node
-               : 0;
+    if (votes <= c->voters_count / 2 || !heal_is_possible(&n->map, node) ||
+        is_needed(n, node)) {
+        return 0;
+    }
+    return node;
 }
 
 bool heal_is_back(const struct node *n, uint32_t node)

@@ -89,11 +89,15 @@ static uint32_t ahead_of(const struct node *n, group_id group, uint32_t node)
         raft_id replica = map_replica_on_node(other, node);
         struct peer_status_group g;
 
-        count += other->id != group && replica != 0 &&
-                 status_broadcast_of_group(n, other->id, &g) && is_large(&g) &&
-                 !members_list_has(g.voters, g.voters_count, replica) &&
-                 g.still_ms < MOVES_STUCK_MS &&
-                 ((g.flags & PEER_STATUS_COPYING) != 0 || other->id < group);
+        if (other->id == group || replica == 0 ||
+            !status_broadcast_of_group(n, other->id, &g)) {
+            continue;
+        }
+        if (is_large(&g) && !members_list_has(g.voters, g.voters_count, replica) &&
+            g.still_ms < MOVES_STUCK_MS &&
+            ((g.flags & PEER_STATUS_COPYING) != 0 || other->id < group)) {
+            count++;
+        }
     }
     return count;
 }
@@ -119,9 +123,13 @@ static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_st
     uint64_t part = p->in_snapshot ? p->snapshot_stored : p->match;
     uint64_t whole = p->in_snapshot ? p->snapshot_bytes : s->commit;
 
-    return whole == 0      ? 0
-           : part >= whole ? bytes
-                           : (uint64_t)((double)bytes * ((double)part / (double)whole));
+    if (whole == 0) {
+        return 0;
+    }
+    if (part >= whole) {
+        return bytes;
+    }
+    return (uint64_t)((double)bytes * ((double)part / (double)whole));
 }
 
 /* Updates out->flags and out->copied from the learners. Returns the new progress
@@ -146,9 +154,9 @@ static uint64_t learners_measure(const struct node *n,
             out->flags = PEER_STATUS_COPYING;
             copied = KV_MIN(copied, has);
             /* A learner that merely keeps up with new writes is not making progress. */
-            mark += out->copied > 0 && has >= g->bytes - g->bytes / 100
-                        ? 0
-                        : p->match + p->snapshot_stored;
+            if (out->copied == 0 || has < g->bytes - g->bytes / 100) {
+                mark += p->match + p->snapshot_stored;
+            }
         }
     }
     if (out->flags != 0 && copied > out->copied) {
@@ -216,13 +224,19 @@ const char *moves_node_trouble(const struct node *n, uint32_t node)
 {
     const struct map_node *m = map_node_find(&n->map, node);
 
-    return m != NULL && m->state == MAP_JOINING ? "has not joined yet; start it"
-           : peers_blank(n, node) != 0 && !peers_is_up(n, node)
-               ? "has an empty disk; run kvctl node replace"
-           : peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS
-               ? "is unreachable; start it, or check the network"
-           : status_broadcast_is_full(n, node) ? "is full; free disk space"
-                                               : NULL;
+    if (m != NULL && m->state == MAP_JOINING) {
+        return "has not joined yet; start it";
+    }
+    if (peers_blank(n, node) != 0 && !peers_is_up(n, node)) {
+        return "has an empty disk; run kvctl node replace";
+    }
+    if (peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS) {
+        return "is unreachable; start it, or check the network";
+    }
+    if (status_broadcast_is_full(n, node)) {
+        return "is full; free disk space";
+    }
+    return NULL;
 }
 
 /* Sets out->why and returns true if the cause of a stuck move is known. */
@@ -267,9 +281,10 @@ static enum moves_state state_of(const struct node *n,
                        "unknown cause; check the log of the group's leader");
         return MOVE_STUCK;
     }
-    return out->told.to_count == 0                 ? MOVE_VOTING
-           : (g->flags & PEER_STATUS_COPYING) != 0 ? MOVE_COPYING
-                                                   : MOVE_WAITING;
+    if (out->told.to_count == 0) {
+        return MOVE_VOTING;
+    }
+    return (g->flags & PEER_STATUS_COPYING) != 0 ? MOVE_COPYING : MOVE_WAITING;
 }
 
 bool moves_next(const struct node *n, group_id *io_group, struct move *out)
@@ -307,10 +322,14 @@ uint32_t moves_replicas_missing(const struct node *n)
 
         (void)status_broadcast_of_group(n, wanted->id, &g);
         for (uint32_t r = 0; r < wanted->replicas_count; r++) {
-            lacks -=
-                members_list_has(g.voters, g.voters_count, wanted->replicas[r].replica);
+            if (members_list_has(g.voters, g.voters_count,
+                                 wanted->replicas[r].replica)) {
+                lacks--;
+            }
         }
-        missing += g.voters_count > 0 ? lacks : 0;
+        if (g.voters_count > 0) { /* Otherwise the group has not reported yet. */
+            missing += lacks;
+        }
     }
     return missing;
 }

@@ -40,16 +40,22 @@ static bool has_address_change(const struct node *n)
 /* Returns the zone that a running member has set in place of the map's, or NULL. */
 static const char *zone_changed(const struct node *n, const struct map_node *m)
 {
-    const struct peer_hello *hello =
-        peers_is_up(n, m->id) ? peers_hello_get(n, m->id) : NULL;
-    const char *zone = m->id == n->config.id ? n->config.zone
-                       : hello != NULL       ? hello->zone
-                                             : "";
+    const struct peer_hello *hello = NULL;
+    const char *zone = "";
 
-    return n->map.level >= LEVEL_COALESCE && m->state == MAP_HERE && zone[0] != '\0' &&
-                   strcmp(zone, m->zone) != 0
-               ? zone
-               : NULL;
+    if (peers_is_up(n, m->id)) {
+        hello = peers_hello_get(n, m->id);
+    }
+    if (m->id == n->config.id) {
+        zone = n->config.zone;
+    } else if (hello != NULL) {
+        zone = hello->zone;
+    }
+    if (n->map.level < LEVEL_COALESCE || m->state != MAP_HERE || zone[0] == '\0' ||
+        strcmp(zone, m->zone) == 0) {
+        return NULL;
+    }
+    return zone;
 }
 
 /* Stores the changed zones in *m, and returns true if there are any. It waits while a
@@ -97,7 +103,9 @@ static bool is_waiting(const struct node *n)
     for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
         waiting = waiting || n->map.nodes[i].state != MAP_HERE ||
                   zone_changed(n, &n->map.nodes[i]) != NULL;
-        holders += map_node_holds(&n->map.nodes[i]);
+        if (map_node_holds(&n->map.nodes[i])) {
+            holders++;
+        }
     }
     waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
     return waiting || must_raise_epoch(n) || has_address_change(n);
@@ -124,11 +132,14 @@ static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
 
     for (const struct map_node *node = m->nodes; node < m->nodes + m->nodes_count;
          node++) {
-        if (map_node_holds(node) && node->id != admitted &&
+        if (!map_node_holds(node)) {
+            continue;
+        }
+        if (node->id != admitted &&
             peers_silent_ms(n, node->id) >= STATUS_BROADCAST_FRESH_MS) {
             return false;
         }
-        holders += map_node_holds(node);
+        holders++;
     }
     if (map_copies_for(m, holders) <= m->copies) {
         return false;
@@ -149,7 +160,7 @@ static bool factor_raise(const struct node *n, struct map *m, uint32_t admitted)
 static bool next_make(const struct node *n, struct map *m)
 {
     bool is_healing = false;
-    uint32_t missed;
+    uint32_t missed = 0;
 
     if (must_raise_epoch(n)) {
         m->epoch = n->epoch_min;
@@ -157,9 +168,12 @@ static bool next_make(const struct node *n, struct map *m)
     }
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         const struct map_node *node = &n->map.nodes[i];
-        const struct peer_hello *hello =
-            node->state == MAP_JOINING ? peers_joining(n, node->id, node->incarnation)
-                                       : NULL;
+        const struct peer_hello *hello = NULL;
+
+        if (node->state == MAP_JOINING) {
+            hello = peers_joining(n, node->id, node->incarnation);
+        }
+        /* A release below the cluster's feature level is not admitted. */
 
         if (hello != NULL && hello->level_max >= n->map.level) {
             m->nodes[i].client_port = hello->client_port;
@@ -180,11 +194,17 @@ static bool next_make(const struct node *n, struct map *m)
         }
         is_healing = is_healing || (node->state == MAP_AWAY && !all_have_followed(n));
     }
-    missed = is_healing ? 0 : heal_next(n); /* One node at a time. */
+    if (!is_healing) { /* One node at a time. */
+        missed = heal_next(n);
+    }
     if (missed != 0) {
         (void)change_state(m, missed, MAP_AWAY);
+        return true;
     }
-    return missed != 0 || factor_raise(n, m, 0) || zones_change(n, m);
+    if (factor_raise(n, m, 0)) {
+        return true;
+    }
+    return zones_change(n, m);
 }
 
 void node_lifecycle_tick(struct node *n)
@@ -196,7 +216,10 @@ void node_lifecycle_tick(struct node *n)
         return;
     }
     r->poll_ms = n->now_ms + NODE_LIFECYCLE_POLL_MS;
-    m = change_is_possible(n) ? kv_mem_zalloc(sizeof *m) : NULL;
+    if (!change_is_possible(n)) {
+        return;
+    }
+    m = kv_mem_zalloc(sizeof *m);
     if (m == NULL) {
         return;
     }
@@ -210,6 +233,8 @@ void node_lifecycle_tick(struct node *n)
 
 uint64_t node_lifecycle_deadline_ms(const struct node *n)
 {
-    return n->phase == NODE_RUNNING && is_waiting(n) ? n->node_lifecycle->poll_ms
-                                                     : UINT64_MAX;
+    if (n->phase != NODE_RUNNING || !is_waiting(n)) {
+        return UINT64_MAX;
+    }
+    return n->node_lifecycle->poll_ms;
 }

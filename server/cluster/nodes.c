@@ -261,9 +261,11 @@ void nodes_met(struct node *n, uint32_t node, uint64_t incarnation,
     a->peer_port = hello->peer_port;
     n->routes[at].met = incarnation;
     /* The advertised address may be unreachable from here, as through a tunnel. */
-    n->routes[at].hint = dialed != NULL && !is_same_peer_address(dialed, a)
-                             ? *dialed
-                             : (struct node_address){0};
+    if (dialed != NULL && !is_same_peer_address(dialed, a)) {
+        n->routes[at].hint = *dialed;
+    } else {
+        n->routes[at].hint = (struct node_address){0};
+    }
 }
 
 void nodes_hint(struct node *n, const struct map *map, uint32_t from,

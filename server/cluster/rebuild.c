@@ -119,13 +119,16 @@ bool rebuild_lacks_replica(const char *dir, const struct verify_report *report)
     bool is_found = false;
     struct kv_bytes note;
     struct arena arena;
+    int rc = KV_ENOTFOUND;
 
     if (map == NULL) {
         return false;
     }
     arena_init(&arena, 64 * 1024, 0);
-    if (!store_verify_note_read(dir, report, CLUSTER_MAP_NOTE, &arena, &note) ||
-        map_decode(note, &arena, map) != 0) {
+    if (store_verify_note_read(dir, report, CLUSTER_MAP_NOTE, &arena, &note)) {
+        rc = map_decode(note, &arena, map);
+    }
+    if (rc != 0) {
         map_init(map, 0);
     }
     _Static_assert((int)KV_GROUPS_MAX <= (int)VERIFY_GROUPS_MAX, "needs_peer has all");
@@ -180,10 +183,14 @@ static bool is_missing(const struct node *n, group_id group)
         group_stats_get(g, &stats);
         return stats.state_lost || status.impaired || group_halted(g) != 0;
     }
-    return needs_snapshot(n->store, group, &base) && !is_retired(n, group) &&
-           !reconcile_is_confirmed(n, group) &&
-           n->store->ops->state_load(n->store, group, &meta) != 0 &&
-           meta.rows_count != STATE_ROWS_DROPPED;
+    if (!needs_snapshot(n->store, group, &base) || is_retired(n, group) ||
+        reconcile_is_confirmed(n, group)) {
+        return false;
+    }
+    if (n->store->ops->state_load(n->store, group, &meta) == 0) {
+        return false;
+    }
+    return meta.rows_count != STATE_ROWS_DROPPED;
 }
 
 static uint32_t missing_count(const struct node *n)
@@ -191,7 +198,9 @@ static uint32_t missing_count(const struct node *n)
     uint32_t count = 0;
 
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        count += is_missing(n, group);
+        if (is_missing(n, group)) {
+            count++;
+        }
     }
     return count;
 }
@@ -230,7 +239,10 @@ static bool orientation_ensure(struct node *n, const struct store_rebuild *store
     if (!n->map_known) {
         return !is_map_sent(n);
     }
-    return cluster_map_stored_epoch(n) != 0 && bootstrap_replica_ensure(n);
+    if (cluster_map_stored_epoch(n) == 0) {
+        return false;
+    }
+    return bootstrap_replica_ensure(n);
 }
 
 /* ---- steps ---- */
@@ -309,9 +321,16 @@ void rebuild_tick(struct node *n)
     facts = (struct rebuild_facts){.is_provisional = store.is_provisional,
                                    .has_damaged_files = store.damaged_files > 0};
     /* A node that has never been in a cluster has nothing to orient itself by. */
-    facts.is_oriented = n->phase == NODE_FORMING || orientation_ensure(n, &store);
-    facts.groups_missing =
-        store.is_provisional ? unsupplied_count(n, &first) : missing_count(n);
+    if (n->phase == NODE_FORMING) {
+        facts.is_oriented = true;
+    } else {
+        facts.is_oriented = orientation_ensure(n, &store);
+    }
+    if (store.is_provisional) {
+        facts.groups_missing = unsupplied_count(n, &first);
+    } else {
+        facts.groups_missing = missing_count(n);
+    }
     switch (rebuild_step_decide(&facts)) {
     case REBUILD_NONE:
         n->rebuild->is_active = false;

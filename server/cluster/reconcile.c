@@ -99,9 +99,11 @@ static bool is_safe(const struct raft_config *now, const struct raft_config *nex
 
     for (uint32_t i = 0; i < next->voters_count; i++) {
         /* A copy may replace an absent voter, but commits nothing until then. */
-        fit +=
-            members_list_has(desired->fit, desired->fit_count, next->voters[i]) &&
-            !members_list_has(desired->silent, desired->silent_count, next->voters[i]);
+        if (members_list_has(desired->fit, desired->fit_count, next->voters[i]) &&
+            !members_list_has(desired->silent, desired->silent_count,
+                              next->voters[i])) {
+            fit++;
+        }
     }
     return fit >= KV_MAX(next->w, next->voters_count / 2 + 1) &&
            (next->voters_count == desired->voters_count ||
@@ -128,10 +130,11 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
     }
     voters_next(now, desired, out);
     if (same(out->voters, out->voters_count, now->voters, now->voters_count)) {
-        return same(now->voters, now->voters_count, desired->voters,
-                    desired->voters_count)
-                   ? RECONCILE_DONE
-                   : RECONCILE_WAIT;
+        if (same(now->voters, now->voters_count, desired->voters,
+                 desired->voters_count)) {
+            return RECONCILE_DONE;
+        }
+        return RECONCILE_WAIT; /* The new voters have yet to catch up. */
     }
     w_next(now, desired, out);
     if (!is_safe(now, out, desired)) {
@@ -251,9 +254,11 @@ static bool map_log_ensure(struct node *n, group_id group)
     buf_init(&map, COMMAND_MAP_BYTES_MAX);
     nodes_map_encode(n, &map);
     c.map = buf_bytes(&map);
-    if (map.error == 0 && group_propose(n->groups[group], &c) == 0) {
-        m->proposed[group] = n->map.epoch;
-        m->proposed_from[group] = epoch;
+    if (map.error == 0) {
+        if (group_propose(n->groups[group], &c) == 0) {
+            m->proposed[group] = n->map.epoch;
+            m->proposed_from[group] = epoch;
+        }
     }
     buf_close(&map);
     return false;
@@ -279,7 +284,9 @@ uint32_t reconcile_moving(const struct node *n)
     uint32_t count = 0;
 
     for (group_id id = 0; n->map_known && id < n->groups_end; id++) {
-        count += n->groups[id] != NULL && !reconcile_matches_map(n, id);
+        if (n->groups[id] != NULL && !reconcile_matches_map(n, id)) {
+            count++;
+        }
     }
     return count;
 }
@@ -339,7 +346,10 @@ static bool group_reconcile(struct node *n, group_id group)
         return false;
     }
     step = reconcile_next(group_config(n->groups[group]), &desired, &next);
-    if (step == RECONCILE_WAIT || !map_log_ensure(n, group)) {
+    if (step == RECONCILE_WAIT) {
+        return false;
+    }
+    if (!map_log_ensure(n, group)) {
         return false;
     }
     if (step == RECONCILE_CHANGE) {
@@ -386,8 +396,11 @@ uint64_t reconcile_deadline_ms(const struct node *n)
     uint32_t cursor = 0;
     group_id group;
 
-    return n->phase == NODE_RUNNING && n->map_known && n->map.level >= LEVEL_MEMBERS &&
-                   node_bits_next(m->pending, &cursor, &group)
-               ? m->poll_ms
-               : UINT64_MAX;
+    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_MEMBERS) {
+        return UINT64_MAX;
+    }
+    if (!node_bits_next(m->pending, &cursor, &group)) {
+        return UINT64_MAX;
+    }
+    return m->poll_ms;
 }

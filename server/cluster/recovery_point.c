@@ -75,7 +75,10 @@ static bool is_newer(struct peer_status_point a, struct peer_status_point b)
     if (a.stamp != b.stamp) {
         return a.stamp > b.stamp;
     }
-    return a.at_ms != b.at_ms ? a.at_ms > b.at_ms : a.every_ms < b.every_ms;
+    if (a.at_ms != b.at_ms) {
+        return a.at_ms > b.at_ms;
+    }
+    return a.every_ms < b.every_ms;
 }
 
 void recovery_point_merge(struct node *n, struct peer_status_point record)
@@ -104,10 +107,9 @@ void recovery_point_load(struct node *n)
     struct recovery_point *p = n->recovery_point;
     struct fields f = fields_of(kv_bytes(p->bytes, NOTE_BYTES));
     size_t len = 0;
+    int rc = n->store->ops->note_load(n->store, note_name, p->bytes, NOTE_BYTES, &len);
 
-    if (n->store->ops->note_load(n->store, note_name, p->bytes, NOTE_BYTES, &len) !=
-            0 ||
-        len != NOTE_BYTES || fields_u64(&f) != n->identity.cluster) {
+    if (rc != 0 || len != NOTE_BYTES || fields_u64(&f) != n->identity.cluster) {
         return;
     }
     p->record.stamp = fields_u64(&f);
@@ -150,8 +152,10 @@ uint64_t recovery_point_deadline_ms(const struct node *n)
 {
     const struct recovery_point *p = n->recovery_point;
 
-    return p->is_unsaved && !p->is_writing && n->phase == NODE_RUNNING ? p->save_ms
-                                                                       : UINT64_MAX;
+    if (!p->is_unsaved || p->is_writing || n->phase != NODE_RUNNING) {
+        return UINT64_MAX;
+    }
+    return p->save_ms;
 }
 
 void recovery_point_tick(struct node *n)

@@ -170,8 +170,14 @@ static int file_begin(struct replica_dump *d)
 
 static void file_end(struct replica_dump *d, bool exists)
 {
-    d->names_count += exists;
-    d->file = d->has_prepared ? d->file + 1 : KV_ARRAY_COUNT(files);
+    if (exists) {
+        d->names_count++;
+    }
+    if (d->has_prepared) {
+        d->file++;
+    } else { /* The other files are only for prepared transactions. */
+        d->file = KV_ARRAY_COUNT(files);
+    }
     d->write = (struct store_discarded){0};
     d->span.rows_max = 0;
     buf_reset(&d->lines);
@@ -360,7 +366,10 @@ int replica_dump_step(struct replica_dump *d)
     if (d->file == KV_ARRAY_COUNT(files)) {
         return 0;
     }
-    rc = has_changed(d) ? KV_EBUSY : machine_step(d);
+    rc = KV_EBUSY;
+    if (!has_changed(d)) {
+        rc = machine_step(d);
+    }
     /* The checkpoint thread may have committed during the step. */
     d->result = has_changed(d) ? KV_EBUSY : rc;
     if (d->result != 0 && d->write.offset == 0) {

@@ -41,7 +41,11 @@ static void bit_set(uint64_t *bits, group_id id, bool on)
 {
     uint64_t bit = (uint64_t)1 << (id % 64);
 
-    bits[id / 64] = on ? bits[id / 64] | bit : bits[id / 64] & ~bit;
+    if (on) {
+        bits[id / 64] |= bit;
+    } else {
+        bits[id / 64] &= ~bit;
+    }
 }
 
 bool replica_gc_is_deleting(const struct node *n, group_id group)
@@ -130,11 +134,13 @@ uint64_t replica_gc_deadline_ms(const struct node *n)
     uint32_t cursor = 0;
     group_id id;
 
-    return n->phase == NODE_RUNNING && n->map_known && n->map.level >= LEVEL_NODES &&
-                   (u->any ||
-                    (!u->is_dropping && node_bits_next(u->deleting, &cursor, &id)))
-               ? u->poll_ms
-               : UINT64_MAX;
+    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_NODES) {
+        return UINT64_MAX;
+    }
+    if (u->any || (!u->is_dropping && node_bits_next(u->deleting, &cursor, &id))) {
+        return u->poll_ms;
+    }
+    return UINT64_MAX;
 }
 
 void replica_gc_on_job(struct node *n, struct disk_job *job)
@@ -150,7 +156,10 @@ void replica_gc_on_job(struct node *n, struct disk_job *job)
     bit_set(u->deleting, job->group, false);
     bit_set(u->clearing, job->group, false);
     if (job->kind == DISK_CLEAR) {
-        rc = job->result != 0 ? job->result : node_group_open(n, job->group);
+        rc = job->result;
+        if (rc == 0) {
+            rc = node_group_open(n, job->group);
+        }
         drop_next(n);
     } else {
         rc = node_groups_open(n, false); /* The map may have assigned it again. */

@@ -53,9 +53,10 @@ static void file_found(void *ctx, const char *dir, const char *name)
     if (snprintf(path, sizeof path, "%s/%s", dir, name) >= (int)sizeof path) {
         (void)snprintf(path, sizeof path, ".../%s", name);
     }
-    if (l->count++ == 0 || strcmp(path, l->first) < 0) {
+    if (l->count == 0 || strcmp(path, l->first) < 0) {
         memcpy(l->first, path, sizeof path);
     }
+    l->count++;
 }
 
 static void files_list(struct replica_save *s, struct store *store)
@@ -119,8 +120,10 @@ uint64_t replica_save_deadline_ms(const struct node *n)
 {
     const struct replica_save *s = n->replica_save;
 
-    return s->must_list && !s->is_job_running && n->phase != NODE_STOPPING ? s->list_ms
-                                                                           : UINT64_MAX;
+    if (!s->must_list || s->is_job_running || n->phase == NODE_STOPPING) {
+        return UINT64_MAX;
+    }
+    return s->list_ms;
 }
 
 /* ---- saving ---- */
@@ -224,10 +227,11 @@ void replica_save_diag(const struct node *n, struct diag *out)
 
     out->discarded_files = s->files.count;
     out->discarded_file = s->files.first;
-    out->save_failure = s->groups[s->failed_group].retry_ms != 0 &&
-                                replica_save_is_pending(n, s->failed_group)
-                            ? s->failure
-                            : "";
+    out->save_failure = "";
+    if (s->groups[s->failed_group].retry_ms != 0 &&
+        replica_save_is_pending(n, s->failed_group)) {
+        out->save_failure = s->failure;
+    }
 }
 
 void replica_save_on_job(struct node *n)

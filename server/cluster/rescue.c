@@ -35,10 +35,12 @@ int rescue_note_read(struct store *s, struct arena *arena, struct kv_bytes *out)
 {
     uint8_t *value = arena_alloc(arena, STORE_NOTE_BYTES_MAX);
     size_t bytes = 0;
-    int rc = value == NULL ? KV_ENOMEM
-                           : s->ops->note_load(s, CLUSTER_MAP_NOTE, value,
-                                               STORE_NOTE_BYTES_MAX, &bytes);
+    int rc = KV_ENOMEM;
 
+    if (value != NULL) {
+        rc =
+            s->ops->note_load(s, CLUSTER_MAP_NOTE, value, STORE_NOTE_BYTES_MAX, &bytes);
+    }
     *out = kv_bytes(value, bytes);
     return rc;
 }
@@ -50,7 +52,10 @@ static int note_write(struct store *s, const struct map *m)
 
     buf_init(&b, STORE_NOTE_BYTES_MAX);
     map_encode(&b, m);
-    rc = b.error != 0 ? b.error : s->ops->note_save(s, CLUSTER_MAP_NOTE, buf_bytes(&b));
+    rc = b.error;
+    if (rc == 0) {
+        rc = s->ops->note_save(s, CLUSTER_MAP_NOTE, buf_bytes(&b));
+    }
     buf_close(&b);
     return rc;
 }
@@ -146,17 +151,32 @@ static int revisions_raise(const struct rescue_run *run,
     uint64_t least = KV_MAX(initial_rev_at(run->wall_ms), run->plan->rev_least);
     struct rescue_report_tail tail = {.has_slots = !g->is_new};
     bool is_resharded = run->next->last_group != 0;
-    int rc = is_resharded && !g->is_new
-                 ? rescue_report_tail_read(run->store, g->id, &tail)
-                 : 0;
 
-    if (rc == 0 && tail.has_slots) {
+    if (is_resharded && !g->is_new) {
+        int rc = rescue_report_tail_read(run->store, g->id, &tail);
+
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    if (tail.has_slots) {
         command_add(w, io_end,
                     &(struct command){.kind = COMMAND_RESCUE, .rev_least = least});
-    } else if (rc == 0 && is_resharded) { /* Otherwise it proposes OWN_SLOTS. */
-        rc = adopt_add(w, io_end, run->next, least);
+        return 0;
     }
-    return rc;
+    if (!is_resharded) {
+        return 0; /* The group's leader proposes OWN_SLOTS. */
+    }
+    return adopt_add(w, io_end, run->next, least);
+}
+
+/* Returns the id that the next map gives this node's replica of the group. */
+static raft_id own_replica(const struct rescue_run *run, group_id group)
+{
+    if (group == NODE_META_GROUP) {
+        return map_node_find(run->next, run->node)->meta;
+    }
+    return map_replica_on_node(map_group_find(run->next, (uint16_t)group), run->node);
 }
 
 /* Builds the entries as if this replica had been elected in the new term by the
@@ -166,10 +186,7 @@ static int log_continue(const struct rescue_run *run,
                         const struct rescue_order_group *g,
                         const struct rescue_report_log *log, struct rescue_write *out)
 {
-    raft_id self = g->id == NODE_META_GROUP
-                       ? map_node_find(run->next, run->node)->meta
-                       : map_replica_on_node(map_group_find(run->next, (uint16_t)g->id),
-                                             run->node);
+    raft_id self = own_replica(run, g->id);
     struct raft_config config = {.voters_count = g->voters_count};
     raft_term term = g->is_new ? log->term + 1 : g->term;
     struct raft_base end = log->end;
@@ -194,7 +211,10 @@ static int log_continue(const struct rescue_run *run,
                                     .urgent = true};
     entry_add(out, &end, term, RAFT_ENTRY_CONFIG,
               kv_bytes(payload, raft_config_encode(&config, payload)));
-    return g->id == NODE_META_GROUP ? 0 : revisions_raise(run, g, &end, out);
+    if (g->id == NODE_META_GROUP) {
+        return 0; /* It issues no revisions to clients. */
+    }
+    return revisions_raise(run, g, &end, out);
 }
 
 KV_PRINTF(2, 3)
@@ -237,7 +257,9 @@ static int log_check(struct store *s, const struct rescue_order_group *g,
     if (g->is_new) {
         return rc == 0 && out->is_dropped ? KV_EAGAIN : rc;
     }
-    rc = rc != 0 ? rc : s->ops->log_meta(s, g->id, g->end.index + 1, &next);
+    if (rc == 0) {
+        rc = s->ops->log_meta(s, g->id, g->end.index + 1, &next);
+    }
     if (rc == KV_ENOTFOUND || (rc == 0 && next.pos.term != g->term)) {
         return KV_EINVAL;
     }
@@ -291,11 +313,15 @@ static int replica_drop(struct store *s, group_id id, const struct raft_config *
         return rc;
     }
     rc = s->ops->log_meta(s, id, 1, &first);
-    if (rc == 0) {
-        state.applied = (struct raft_base){first.pos, first.hash, first.time_ms};
-        rc = s->ops->checkpoint(s, id, &state, NULL, 0);
+    if (rc != 0) {
+        return rc;
     }
-    return rc != 0 ? rc : s->ops->state_drop(s, id);
+    state.applied = (struct raft_base){first.pos, first.hash, first.time_ms};
+    rc = s->ops->checkpoint(s, id, &state, NULL, 0);
+    if (rc != 0) {
+        return rc;
+    }
+    return s->ops->state_drop(s, id);
 }
 
 static int keys_save(const struct rescue_run *run, group_id id, char *text)
@@ -303,7 +329,10 @@ static int keys_save(const struct rescue_run *run, group_id id, char *text)
     const char *dir = run->store->ops->discarded_dir(run->store);
     char why[REPLICA_DUMP_TEXT_BYTES];
 
-    if (dir == NULL || replica_dump_run(run->store, run->node, id, why) == 0) {
+    if (dir == NULL) {
+        return 0; /* --discarded-dir is none. */
+    }
+    if (replica_dump_run(run->store, run->node, id, why) == 0) {
         return 0;
     }
     return refuse(text,
@@ -316,9 +345,15 @@ static int keys_save(const struct rescue_run *run, group_id id, char *text)
 static int note_check(const struct rescue_run *run)
 {
     struct map *now = kv_mem_zalloc(sizeof *now);
-    int rc = now == NULL ? KV_ENOMEM : rescue_report_map_read(run->store, true, now);
+    int rc;
 
-    rc = rc == 0 && now->epoch < run->next->epoch ? KV_EAGAIN : rc;
+    if (now == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = rescue_report_map_read(run->store, true, now);
+    if (rc == 0 && now->epoch < run->next->epoch) {
+        rc = KV_EAGAIN;
+    }
     kv_mem_free(now);
     return rc;
 }
@@ -352,7 +387,9 @@ static int drops_apply(const struct rescue_run *run, bool is_dry, uint32_t *out_
             (*out_count)++;
         } else {
             rc = note_check(run);
-            rc = rc == KV_EAGAIN ? refuse_changed(text, g->id) : rc;
+            if (rc == KV_EAGAIN) {
+                rc = refuse_changed(text, g->id);
+            }
         }
     }
     return rc;
@@ -374,7 +411,9 @@ static int logs_compact(const struct rescue_run *run)
             continue;
         }
         rc = s->ops->log_load(s, g->id, &log);
-        rc = rc != 0 ? rc : s->ops->state_load(s, g->id, &state);
+        if (rc == 0) {
+            rc = s->ops->state_load(s, g->id, &state);
+        }
         if (rc == 0 && log.base.pos.index < state.applied.pos.index) {
             rc = s->ops->log_write(s,
                                    &(struct log_write){.group = g->id,
@@ -394,29 +433,64 @@ static int dir_check(struct store *s, const struct rescue_order *plan,
 {
     struct map *now = kv_mem_zalloc(sizeof *now);
     bool is_left = false;
-    int rc = now == NULL ? KV_ENOMEM : rescue_report_map_read(s, false, now);
+    int rc;
+
+    if (now == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = rescue_report_map_read(s, false, now);
 
     for (uint32_t i = 0; i < plan->left_count; i++) {
         is_left = is_left || (plan->left[i].node == id->node &&
                               plan->left[i].incarnation == id->incarnation);
     }
-    rc = rc == KV_ENOTFOUND ? 0 : rc; /* The node has no replica of `meta`. */
+    if (rc == KV_ENOTFOUND) { /* The node has no replica of `meta`. */
+        rc = 0;
+    }
     if (rc == 0 && (plan->cluster != id->cluster || !is_left)) {
         rc = refuse(
             text,
             "the plan does not include this data directory's report; create a plan "
             "that does with: kvctl rescue plan");
     } else if (rc == 0 && now->epoch > plan->map.epoch) {
-        rc =
-            now->epoch >= plan->map.epoch + RESCUE_STEP
-                ? refuse(text, "this plan or a later one has already been applied")
-                : refuse(
-                      text,
-                      "the cluster has changed since the reports; stop all nodes, then "
-                      "create new reports and a new plan");
+        if (now->epoch >= plan->map.epoch + RESCUE_STEP) {
+            rc = refuse(text, "this plan or a later one has already been applied");
+        } else {
+            rc = refuse(text, "the cluster has changed since the reports; stop all "
+                              "nodes, then create new reports and a new plan");
+        }
     }
     kv_mem_free(now);
     return rc;
+}
+
+/* Appends the prepared entries, and stores the states of the groups that are empty. */
+static int job_write(const struct rescue_run *run, struct rescue_job *job)
+{
+    struct store *s = run->store;
+    int rc;
+
+    if (job->count > 0) {
+        rc = s->ops->log_write(s, job->writes, job->count);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    for (uint32_t i = 0; i < job->count; i++) {
+        struct rescue_write *w = &job->parts[i];
+
+        if (!w->is_emptied) {
+            continue;
+        }
+        rc = s->ops->checkpoint(s, w->write.group, &w->empty, NULL, 0);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    if (run->next->last_group == 0) {
+        return 0; /* The cluster was never resharded. */
+    }
+    return logs_compact(run);
 }
 
 /* Validates everything before the first write. */
@@ -428,31 +502,45 @@ static int job_run(const struct rescue_run *run, struct rescue_job *job, char *t
     int rc;
 
     for (uint32_t i = 0; i < run->plan->groups_count; i++) {
-        most += run->plan->groups[i].node == run->node;
+        if (run->plan->groups[i].node == run->node) {
+            most++;
+        }
     }
     job->parts = kv_mem_zalloc(most * sizeof *job->parts);
     job->writes = kv_mem_zalloc(most * sizeof *job->writes);
-    rc = job->parts == NULL || job->writes == NULL ? KV_ENOMEM
-                                                   : job_make(run, job, text);
-    rc = rc != 0 ? rc : drops_apply(run, true, &drops, text);
+    if (job->parts == NULL || job->writes == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = job_make(run, job, text);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = drops_apply(run, true, &drops, text);
+    if (rc != 0) {
+        return rc;
+    }
     /* Store the map first, so that a node started after a crash here rejects the lost
      * disks. */
-    rc = rc != 0 ? rc : note_write(s, run->next);
-    rc = rc != 0 ? rc : generation_store_hold(s, GENERATION_RESCUED, run->wall_ms);
-    if (rc == 0 && drops > 0) { /* A group may restart behind a log that is dropped. */
-        rc = drops_apply(run, false, &drops, text);
-        rc = rc != 0 ? rc : job_make(run, job, text);
+    rc = note_write(s, run->next);
+    if (rc != 0) {
+        return rc;
     }
-    rc =
-        rc != 0 || job->count == 0 ? rc : s->ops->log_write(s, job->writes, job->count);
-    for (uint32_t i = 0; rc == 0 && i < job->count; i++) {
-        struct rescue_write *w = &job->parts[i];
-
-        if (w->is_emptied) {
-            rc = s->ops->checkpoint(s, w->write.group, &w->empty, NULL, 0);
+    rc = generation_store_hold(s, GENERATION_RESCUED, run->wall_ms);
+    if (rc != 0) {
+        return rc;
+    }
+    if (drops > 0) {
+        rc = drops_apply(run, false, &drops, text);
+        if (rc != 0) {
+            return rc;
+        }
+        /* A group may restart behind a log that is dropped. */
+        rc = job_make(run, job, text);
+        if (rc != 0) {
+            return rc;
         }
     }
-    return rc != 0 || run->next->last_group == 0 ? rc : logs_compact(run);
+    return job_write(run, job);
 }
 
 int rescue_apply(struct store *s, const struct rescue_order *plan, uint64_t wall_ms,
@@ -461,26 +549,38 @@ int rescue_apply(struct store *s, const struct rescue_order *plan, uint64_t wall
     struct map *next = kv_mem_zalloc(sizeof *next);
     struct rescue_job job = {0};
     struct store_identity id;
-    int rc = next == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
+    const char *start = "Start";
+    int rc;
 
     text[0] = '\0';
-    rc = rc != 0 ? rc : dir_check(s, plan, &id, text);
-    if (rc == 0 && rescue_map(plan, &id, next) != 0) {
+    if (next == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = s->ops->identity_load(s, &id);
+    if (rc != 0) {
+        goto done;
+    }
+    rc = dir_check(s, plan, &id, text);
+    if (rc != 0) {
+        goto done;
+    }
+    if (rescue_map(plan, &id, next) != 0) {
         rc = refuse(text, "the plan is inconsistent; create a new plan");
+        goto done;
     }
-    if (rc == 0) {
-        rc = job_run(&(struct rescue_run){s, plan, next, id.node, wall_ms}, &job, text);
+    rc = job_run(&(struct rescue_run){s, plan, next, id.node, wall_ms}, &job, text);
+    if (rc != 0) {
+        goto done;
     }
-    if (rc == 0) {
-        (void)snprintf(
-            text, RESCUE_TEXT_BYTES,
-            "node %u is ready; %u of its logs were continued. %s it once the plan "
-            "is applied on all surviving nodes",
-            id.node, job.count,
-            rollback_detect_would_suspect(s) /* It would wait for the lost nodes. */
-                ? "This data directory is a copy, so run kvd --trusted on it. Start"
-                : "Start");
+    if (rollback_detect_would_suspect(s)) { /* It would wait for the lost nodes. */
+        start = "This data directory is a copy, so run kvd --trusted on it. Start";
     }
+    (void)snprintf(
+        text, RESCUE_TEXT_BYTES,
+        "node %u is ready; %u of its logs were continued. %s it once the plan "
+        "is applied on all surviving nodes",
+        id.node, job.count, start);
+done:
     kv_mem_free(job.writes);
     kv_mem_free(job.parts);
     kv_mem_free(next);
@@ -517,7 +617,10 @@ void rescue_tick(struct node *n)
     nodes_map_encode(n, &map);
     c.map = buf_bytes(&map);
     node_group_touch(n, NODE_META_GROUP);
-    rc = map.error != 0 ? map.error : group_propose(n->groups[NODE_META_GROUP], &c);
+    rc = map.error;
+    if (rc == 0) {
+        rc = group_propose(n->groups[NODE_META_GROUP], &c);
+    }
     node_log(n, LOG_INFO, "map epoch=%" PRIu64 " rescued=yes proposed=%s", n->map.epoch,
              rc == 0 ? "yes" : kv_err_name(rc));
     buf_close(&map);

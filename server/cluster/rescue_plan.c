@@ -33,12 +33,18 @@ static uint64_t number_take(struct kv_bytes *io_line, uint64_t most, bool *io_ba
     struct kv_bytes word = word_take(io_line);
     uint64_t number = 0;
 
-    *io_bad = *io_bad || word.len == 0 || word.len > 20;
-    for (size_t i = 0; i < word.len && !*io_bad; i++) {
+    if (*io_bad || word.len == 0 || word.len > 20) {
+        *io_bad = true;
+        return 0;
+    }
+    for (size_t i = 0; i < word.len; i++) {
         uint64_t digit = word.data[i] - (uint64_t)'0';
 
-        *io_bad = digit > 9 || number > (most - KV_MIN(digit, most)) / 10;
-        number = *io_bad ? 0 : number * 10 + digit;
+        if (digit > 9 || number > (most - KV_MIN(digit, most)) / 10) {
+            *io_bad = true;
+            return 0;
+        }
+        number = number * 10 + digit;
     }
     return number;
 }
@@ -47,7 +53,9 @@ static uint64_t id_take(struct kv_bytes *io_line, bool *io_bad)
 {
     uint64_t id = 0;
 
-    *io_bad = !text_parse_hex64(word_take(io_line), &id) || *io_bad;
+    if (!text_parse_hex64(word_take(io_line), &id)) {
+        *io_bad = true;
+    }
     return id;
 }
 
@@ -91,12 +99,14 @@ static void group_read(struct kv_bytes *line, uint8_t kind,
     while (line->len > 0 && g->voters_count < RAFT_REPLICAS_MAX) {
         raft_id id = (raft_id)number_take(line, UINT32_MAX, io_bad);
 
-        *io_bad = *io_bad || id == 0 ||
-                  (g->voters_count > 0 && id <= g->voters[g->voters_count - 1]);
+        if (id == 0 || (g->voters_count > 0 && id <= g->voters[g->voters_count - 1])) {
+            *io_bad = true;
+        }
         g->voters[g->voters_count++] = id;
     }
-    *io_bad =
-        *io_bad || g->voters_count == 0 || g->end.index == 0 || g->term <= g->end.term;
+    if (g->voters_count == 0 || g->end.index == 0 || g->term <= g->end.term) {
+        *io_bad = true;
+    }
 }
 
 static int line_read(struct kv_bytes line, struct rescue_order *p)
@@ -137,7 +147,6 @@ static int plan_parse(struct kv_bytes text, struct rescue_order *out)
     static const size_t check_bytes = sizeof "check 0123456789abcdef\n" - 1;
     size_t head = sizeof plan_head - 1;
     char check[sizeof "check 0123456789abcdef\n"];
-    int rc = 0;
 
     if (text.data == NULL || text.len < head + check_bytes ||
         memcmp(text.data, plan_head, head) != 0) {
@@ -150,15 +159,22 @@ static int plan_parse(struct kv_bytes text, struct rescue_order *out)
         return KV_EPROTO;
     }
     *out = (struct rescue_order){0};
-    while (rc == 0 && head < text.len) {
+    while (head < text.len) {
         const uint8_t *begin = text.data + head;
         const uint8_t *end = memchr(begin, '\n', text.len - head);
 
-        rc = end == NULL ? KV_EPROTO
-                         : line_read(kv_bytes(begin, (size_t)(end - begin)), out);
-        head += end == NULL ? 0 : (size_t)(end - begin) + 1;
+        int rc;
+
+        if (end == NULL) {
+            return KV_EPROTO;
+        }
+        rc = line_read(kv_bytes(begin, (size_t)(end - begin)), out);
+        if (rc != 0) {
+            return rc;
+        }
+        head += (size_t)(end - begin) + 1;
     }
-    return rc != 0 || out->map.epoch != 0 ? rc : KV_EPROTO;
+    return out->map.epoch != 0 ? 0 : KV_EPROTO;
 }
 
 int rescue_order_read(struct kv_bytes text, struct rescue_order *out)
@@ -168,7 +184,11 @@ int rescue_order_read(struct kv_bytes text, struct rescue_order *out)
 
     buf_init(&decoded, 2 * text.len + 1);
     buf_init(&plain, 2 * text.len + 2);
-    rc = parse_decode(text, &decoded) ? decoded.error : KV_EPROTO;
+    if (parse_decode(text, &decoded)) {
+        rc = decoded.error;
+    } else {
+        rc = KV_EPROTO;
+    }
     for (size_t at = 0; rc == 0 && at < decoded.len; at++) {
         const uint8_t *end = memchr(decoded.data + at, '\n', decoded.len - at);
         size_t len = end != NULL ? (size_t)(end - decoded.data) - at : decoded.len - at;
@@ -181,7 +201,9 @@ int rescue_order_read(struct kv_bytes text, struct rescue_order *out)
         at += len;
         rc = plain.error;
     }
-    rc = rc != 0 ? rc : plan_parse(buf_bytes(&plain), out);
+    if (rc == 0) {
+        rc = plan_parse(buf_bytes(&plain), out);
+    }
     buf_close(&decoded);
     buf_close(&plain);
     return rc;
@@ -245,10 +267,14 @@ static int group_place(const struct rescue_order *plan,
     struct map_group *g = NULL;
 
     for (uint32_t i = 0; i < m->nodes_count; i++) {
-        node = m->nodes[i].id == r->node ? &m->nodes[i] : node;
+        if (m->nodes[i].id == r->node) {
+            node = &m->nodes[i];
+        }
     }
     for (uint32_t i = 0; i < m->groups_count; i++) {
-        g = m->groups[i].id == r->id ? &m->groups[i] : g;
+        if (m->groups[i].id == r->id) {
+            g = &m->groups[i];
+        }
     }
     if (node == NULL || (g == NULL && (r->id != NODE_META_GROUP || r->is_new))) {
         return KV_EINVAL;
@@ -304,16 +330,19 @@ int rescue_map(const struct rescue_order *plan, const struct store_identity *id,
     for (uint32_t i = 0; rc == 0 && i < plan->groups_count; i++) {
         const struct rescue_order_group *g = &plan->groups[i];
 
-        if (g->is_drop) {
-            rc = restarts_empty(plan, g->id) ? 0 : KV_EINVAL;
-        } else {
+        if (!g->is_drop) {
             rc = group_place(plan, g, out);
+        } else if (!restarts_empty(plan, g->id)) {
+            rc = KV_EINVAL;
         }
     }
     out->last_group = KV_MAX(out->last_group, plan->last_group);
     out->move.is_unsettled = out->move.id != 0;
     if (out->last_group != 0 && plan->rev_least == 0) {
-        rc = KV_EINVAL;
+        return KV_EINVAL;
     }
-    return rc != 0 ? rc : map_validate(out, NULL);
+    if (rc != 0) {
+        return rc;
+    }
+    return map_validate(out, NULL);
 }

@@ -24,10 +24,13 @@ static int entry_read(struct store *s, group_id group, raft_index index,
 
     arena_reset(arena);
     rc = s->ops->log_read(s, group, index, index + 1, 1, arena, &records, &count);
-    if (rc == 0 && count == 0) {
-        rc = KV_ENOTFOUND;
+    if (rc != 0) {
+        return rc;
     }
-    return rc != 0 ? rc : raft_record_decode(records[0], out);
+    if (count == 0) {
+        return KV_ENOTFOUND;
+    }
+    return raft_record_decode(records[0], out);
 }
 
 int rescue_report_log_read(struct store *s, group_id group,
@@ -44,6 +47,8 @@ int rescue_report_log_read(struct store *s, group_id group,
         return rc;
     }
     rc = s->ops->state_load(s, group, &state);
+    /* Without its rows, the replica is described by the end of its log and by the
+     * configuration that its checkpoint still has. */
     if (rc == KV_EDAMAGED &&
         (state.config.voters_count > 0 || state.applied.pos.index == 0)) {
         *out = (struct rescue_report_log){
@@ -68,13 +73,17 @@ int rescue_report_log_read(struct store *s, group_id group,
         rc = s->ops->log_meta(s, group, i, &meta);
         if (rc == 0 && meta.type == RAFT_ENTRY_CONFIG) {
             rc = entry_read(s, group, i, &arena, &entry);
-            rc = rc != 0 ? rc : raft_config_decode(entry.payload, &out->config);
+            if (rc == 0) {
+                rc = raft_config_decode(entry.payload, &out->config);
+            }
         }
         if (rc == 0) {
             out->end = (struct raft_base){meta.pos, meta.hash, meta.time_ms};
         }
     }
     arena_close(&arena);
+    /* The log ends before a damaged entry. It counts as damaged only if it thereby
+     * loses entries that are known to be committed. */
     out->is_damaged = rc == KV_EDAMAGED && out->end.pos.index < log.commit_hint;
     return rc == KV_EDAMAGED ? 0 : rc;
 }
@@ -136,22 +145,26 @@ int rescue_report_tail_read(struct store *s, group_id group,
     begin = KV_MAX(state.applied.pos.index, log.base.pos.index); /* It may be absent. */
     *out = (struct rescue_report_tail){.rev = begin};
     arena_init(&arena, 64 * 1024, 0);
-    rc = rc != 0 ? rc
-                 : s->ops->state_get(s, group, ROW_OWNED, kv_bytes_str("slots"), &arena,
-                                     &row);
+    if (rc == 0) {
+        rc =
+            s->ops->state_get(s, group, ROW_OWNED, kv_bytes_str("slots"), &arena, &row);
+    }
     out->has_slots = rc == KV_EDAMAGED || rc == 0;
     if (rc == 0 && row.value.len >= 8) {
         out->rev += kv_get_u64le(row.value.data);
     }
-    rc = rc == KV_EDAMAGED || rc == KV_ENOTFOUND ? 0 : rc;
+    if (rc == KV_EDAMAGED || rc == KV_ENOTFOUND) {
+        rc = 0;
+    }
     for (raft_index i = begin + 1; rc == 0 && i <= log.last.pos.index; i++) {
         out->rev++;
         rc = entry_read(s, group, i, &arena, &entry);
         if (rc == 0) {
             term_note(entry.pos, out);
             command_follow(&entry, out);
+        } else if (rc == KV_EDAMAGED || rc == KV_ECOMPACTED) {
+            rc = 0; /* An entry that cannot be read still counts as one revision. */
         }
-        rc = rc == KV_EDAMAGED || rc == KV_ECOMPACTED ? 0 : rc;
     }
     arena_close(&arena);
     return rc;
@@ -161,7 +174,12 @@ int rescue_report_tail_read(struct store *s, group_id group,
 static int map_take(struct kv_bytes encoded, struct arena *scratch, struct map *io)
 {
     struct map *found = kv_mem_zalloc(sizeof *found);
-    int rc = found == NULL ? KV_ENOMEM : map_decode(encoded, scratch, found);
+    int rc;
+
+    if (found == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = map_decode(encoded, scratch, found);
 
     if (rc == 0 && found->epoch > io->epoch) {
         *io = *found;
@@ -179,7 +197,10 @@ static int maps_follow(struct store *s, struct arena *arena, struct map *io)
     struct command c;
     int rc = s->ops->state_load(s, 0, &state);
 
-    rc = rc != 0 ? rc : rescue_report_log_read(s, 0, &log);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = rescue_report_log_read(s, 0, &log);
     for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.end.pos.index;
          i++) {
         rc = entry_read(s, 0, i, arena, &entry);
@@ -204,8 +225,14 @@ int rescue_report_map_read(struct store *s, bool with_note, struct map *out)
     map_init(out, 0);
     arena_init(&arena, 64 * 1024, 0);
     rc = s->ops->state_get(s, 0, ROW_META, kv_bytes_str(APPLY_MAP_KEY), &arena, &row);
-    rc = rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : map_take(row.value, &arena, out);
-    rc = rc != 0 ? rc : maps_follow(s, &arena, out);
+    if (rc == 0) {
+        rc = map_take(row.value, &arena, out);
+    } else if (rc == KV_ENOTFOUND) { /* The first map may still be in the log. */
+        rc = 0;
+    }
+    if (rc == 0) {
+        rc = maps_follow(s, &arena, out);
+    }
     if ((rc == 0 || rc == KV_EDAMAGED) && with_note) {
         struct kv_bytes noted;
         int note_rc = rescue_note_read(s, &arena, &noted);
@@ -218,10 +245,13 @@ int rescue_report_map_read(struct store *s, bool with_note, struct map *out)
         }
     }
     arena_close(&arena);
-    if (rc == 0 && s->ops->identity_load(s, &id) == 0 && id.cluster != 0) {
+    if (rc != 0) {
+        return rc;
+    }
+    if (s->ops->identity_load(s, &id) == 0 && id.cluster != 0) {
         out->cluster = id.cluster; /* A clone's log has the original's. */
     }
-    return rc == 0 && out->epoch == 0 ? KV_ENOTFOUND : rc;
+    return out->epoch == 0 ? KV_ENOTFOUND : 0;
 }
 
 /* ---- printing ---- */
@@ -253,7 +283,9 @@ static json_t *data_group_json(const struct map *m, const struct map_group *g)
     o = group_json(g->id, replicas);
     if (m->level >= LEVEL_RESHARD) {
         for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
-            slots += m->slots[slot] == g->id;
+            if (m->slots[slot] == g->id) {
+                slots++;
+            }
         }
         tojson_set(&o, "slots", tojson_uint(slots));
         tojson_set(&o, "handoff", pos_json(g->handoff));
@@ -354,7 +386,9 @@ static int logs_add(json_t **io_report, struct store *s, uint32_t level)
         if (rc == 0 && log.end.pos.index > 0) {
             json_t *o = log_json(id, &log);
 
-            rc = level >= LEVEL_RESHARD ? tail_add(&o, s, id) : 0;
+            if (level >= LEVEL_RESHARD) {
+                rc = tail_add(&o, s, id);
+            }
             tojson_append(&logs, o);
         }
     }
@@ -366,12 +400,14 @@ static json_t *map_hex(const struct map *map)
 {
     struct buf encoded, hex;
     json_t *string = NULL;
-    char *digits;
+    char *digits = NULL;
 
     buf_init(&encoded, REPORT_BYTES_MAX);
     buf_init(&hex, REPORT_BYTES_MAX);
     map_encode(&encoded, map);
-    digits = encoded.error == 0 ? (char *)buf_reserve(&hex, 2 * encoded.len) : NULL;
+    if (encoded.error == 0) {
+        digits = (char *)buf_reserve(&hex, 2 * encoded.len);
+    }
     if (digits != NULL) {
         (void)encoding_hex(buf_bytes(&encoded), digits);
         string = json_stringn(digits, hex.len);
@@ -386,9 +422,15 @@ int rescue_report_print(struct store *s, struct buf *out)
     struct map *map = kv_mem_zalloc(sizeof *map);
     struct store_identity id;
     json_t *o = NULL;
-    int rc = map == NULL ? KV_ENOMEM : s->ops->identity_load(s, &id);
+    int rc;
 
-    rc = rc != 0 ? rc : rescue_report_map_read(s, true, map);
+    if (map == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = s->ops->identity_load(s, &id);
+    if (rc == 0) {
+        rc = rescue_report_map_read(s, true, map);
+    }
     if (rc == 0) {
         o = json_pack("{ss si}", "kvd", "report", "v",
                       map->level >= LEVEL_RESHARD ? 2 : 1);

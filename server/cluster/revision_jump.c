@@ -37,9 +37,14 @@ enum rollback_claim revision_jump_decide(enum rollback_claim own,
     uint32_t claims = 0;
 
     for (uint32_t i = 0; i < count; i++) {
-        claims += voters[i] != ROLLBACK_NONE;
+        if (voters[i] != ROLLBACK_NONE) {
+            claims++;
+        }
     }
-    return own == ROLLBACK_SUSPECTED && claims > count / 2 ? ROLLBACK_CERTAIN : own;
+    if (own == ROLLBACK_SUSPECTED && claims > count / 2) {
+        return ROLLBACK_CERTAIN;
+    }
+    return own;
 }
 
 /* ---- node integration ---- */
@@ -56,7 +61,9 @@ void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,
         return;
     }
     *known = (struct jump_claim){node, claim, nonce};
-    j->is_ask_outdated |= node == n->config.id;
+    if (node == n->config.id) {
+        j->is_ask_outdated = true;
+    }
     for (group_id id = 0; claim == ROLLBACK_CERTAIN && id < n->groups_end; id++) {
         if (n->groups[id] != NULL && node_replica_on(n, id, node) != 0) {
             j->after_all[id] = false;
@@ -65,7 +72,9 @@ void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,
     }
     n->may_owe_jump = false;
     for (uint32_t i = 0; i < n->nodes_end; i++) {
-        n->may_owe_jump |= j->claims[i].claim != ROLLBACK_NONE;
+        if (j->claims[i].claim != ROLLBACK_NONE) {
+            n->may_owe_jump = true;
+        }
     }
 }
 
@@ -145,7 +154,9 @@ static void ask_done(struct node *n, void *owner, const struct rpc_reply *reply)
 
     (void)n;
     j->is_asking = false;
-    j->after_own[j->asked] |= reply->error == 0 && !j->is_ask_outdated;
+    if (reply->error == 0 && !j->is_ask_outdated) {
+        j->after_own[j->asked] = true;
+    }
 }
 
 /* Sends a linearizable read of no keys, which follows this node's claim on the link. */

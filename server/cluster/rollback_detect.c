@@ -74,11 +74,18 @@ static void note_done(struct node *n, struct disk_job *job)
 
 static struct kv_bytes note_encode(struct store *s, struct rollback_detect *f)
 {
+    uint8_t flags = 0;
+
+    if (f->is_trusted) {
+        flags = NOTE_TRUSTED;
+    } else if (f->is_suspected) {
+        flags = NOTE_SUSPECTED;
+    }
+    if (f->claim == ROLLBACK_CERTAIN) {
+        flags |= NOTE_CERTAIN;
+    }
     f->note[0] = NOTE_VERSION;
-    f->note[1] = (uint8_t)((f->is_trusted     ? NOTE_TRUSTED
-                            : f->is_suspected ? NOTE_SUSPECTED
-                                              : 0) |
-                           (f->claim == ROLLBACK_CERTAIN ? NOTE_CERTAIN : 0));
+    f->note[1] = flags;
     kv_put_u64le(f->note + 2, s->ops->place(s));
     kv_put_u16le(f->note + 10, (uint16_t)f->starts_count);
     for (uint32_t i = 0; i < f->starts_count; i++) {
@@ -122,11 +129,16 @@ static void note_read(struct store *s, struct rollback_detect *f)
         f->starts[f->starts_count] =
             (struct dir_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
     }
-    f->is_suspected = rc == KV_ENOTFOUND ? store_rebuild_get(s).notes_are_lost
-                                         : !is_same || (flags & NOTE_SUSPECTED) != 0;
-    f->claim = (flags & NOTE_CERTAIN) != 0 ? ROLLBACK_CERTAIN
-               : f->is_suspected           ? ROLLBACK_SUSPECTED
-                                           : ROLLBACK_NONE;
+    if (rc == KV_ENOTFOUND) {
+        f->is_suspected = store_rebuild_get(s).notes_are_lost;
+    } else {
+        f->is_suspected = !is_same || (flags & NOTE_SUSPECTED) != 0;
+    }
+    if ((flags & NOTE_CERTAIN) != 0) {
+        f->claim = ROLLBACK_CERTAIN;
+    } else {
+        f->claim = f->is_suspected ? ROLLBACK_SUSPECTED : ROLLBACK_NONE;
+    }
     f->is_trusted = is_same && (flags & NOTE_TRUSTED) != 0;
     f->is_suspected = f->is_suspected || f->is_trusted;
     f->dirty = !is_same;
@@ -151,7 +163,9 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
     if (n->config.trust_data) {
         f->dirty = f->dirty || f->is_suspected;
         f->is_trusted = f->is_suspected;
-        f->claim = f->claim == ROLLBACK_CERTAIN ? f->claim : ROLLBACK_NONE;
+        if (f->claim != ROLLBACK_CERTAIN) {
+            f->claim = ROLLBACK_NONE;
+        }
         node_log(
             n, LOG_WARN,
             "node=%u data=trusted why=\"--trust-data\" text=\"if this data directory "
@@ -193,7 +207,10 @@ int rollback_detect_declare(struct store *s, uint64_t ticket)
     f.is_trusted = false;
     f.claim = ROLLBACK_CERTAIN;
     rc = s->ops->note_save(s, note_name, note_encode(s, &f));
-    return rc != 0 ? rc : generation_store_hold(s, GENERATION_RESTORED, ticket);
+    if (rc != 0) {
+        return rc;
+    }
+    return generation_store_hold(s, GENERATION_RESTORED, ticket);
 }
 
 static uint64_t starts_skipped(struct store *s)
@@ -201,9 +218,10 @@ static uint64_t starts_skipped(struct store *s)
     uint8_t note[8] = {0};
     size_t bytes;
 
-    return s->ops->note_load(s, skip_note_name, note, sizeof note, &bytes) == 0
-               ? kv_get_u64le(note)
-               : 0;
+    if (s->ops->note_load(s, skip_note_name, note, sizeof note, &bytes) != 0) {
+        return 0;
+    }
+    return kv_get_u64le(note);
 }
 
 /* The next start must look newer to the peers than the starts since the copy. They then
@@ -216,9 +234,12 @@ int rollback_detect_trust(struct store *s)
 
     kv_put_u64le(skipped, starts_skipped(s) + TRUSTED_STARTS);
     rc = s->ops->note_save(s, skip_note_name, kv_bytes(skipped, sizeof skipped));
+    if (rc != 0) {
+        return rc;
+    }
     note_read(s, &f);
     f.is_trusted = true;
-    return rc != 0 ? rc : s->ops->note_save(s, note_name, note_encode(s, &f));
+    return s->ops->note_save(s, note_name, note_encode(s, &f));
 }
 
 void rollback_detect_free(struct rollback_detect *f)
@@ -343,7 +364,10 @@ int rollback_detect_claim_jump(struct node *n)
 
     f->dirty = f->dirty || f->claim != ROLLBACK_CERTAIN;
     claim_set(n, f, ROLLBACK_CERTAIN);
-    return n->now_ms < f->save_ms ? KV_ENOSPACE : f->dirty || f->saving ? KV_EAGAIN : 0;
+    if (n->now_ms < f->save_ms) {
+        return KV_ENOSPACE; /* The last write found the disk full. */
+    }
+    return f->dirty || f->saving ? KV_EAGAIN : 0;
 }
 
 void rollback_detect_generation_entered(struct node *n)
@@ -361,7 +385,9 @@ static uint32_t groups_suspected(const struct node *n)
 
         if (n->groups[id] != NULL) {
             group_raft_status(n->groups[id], &status);
-            count += status.doubtful;
+            if (status.doubtful) {
+                count++;
+            }
         }
     }
     return count;
@@ -421,11 +447,12 @@ void rollback_detect_tick(struct node *n)
             f->log_ms = n->now_ms + ROLLBACK_LOG_MS;
         }
     }
-    if (f->claim != ROLLBACK_NONE && !f->is_suspected && has_groups &&
-        revision_jump_settle(n)) {
-        claim_set(n, f, ROLLBACK_NONE);
-        f->dirty = true;
-        peers_rollback_stored(n);
+    if (f->claim != ROLLBACK_NONE && !f->is_suspected && has_groups) {
+        if (revision_jump_settle(n)) {
+            claim_set(n, f, ROLLBACK_NONE);
+            f->dirty = true;
+            peers_rollback_stored(n);
+        }
     }
     if (f->dirty && !f->saving && n->now_ms >= f->save_ms) {
         note_write(n);

@@ -50,23 +50,26 @@ static void of_replica(const struct node *n, group_id group,
 
     *out = (struct peer_status_group){
         .group = group,
-        .flags = (c->voters_old_count > 0 ? PEER_STATUS_JOINT : 0u) |
-                 (n->map.job != MAP_JOB_NONE && group_is_drained(n->groups[group])
-                      ? PEER_STATUS_DRAINED
-                      : 0u),
         .version = group_version(n->groups[group]),
         .rev = group_rev(n->groups[group]),
         .w = c->w,
         .bytes = group_state_meta(n->groups[group])->rows_bytes,
         .voters_count = c->voters_count};
+    if (c->voters_old_count > 0) {
+        out->flags |= PEER_STATUS_JOINT;
+    }
+    if (n->map.job != MAP_JOB_NONE && group_is_drained(n->groups[group])) {
+        out->flags |= PEER_STATUS_DRAINED;
+    }
     memcpy(out->voters, c->voters, sizeof out->voters);
 }
 
 uint64_t status_broadcast_age_ms(const struct node *n, group_id group)
 {
-    return node_leads(n, group)
-               ? 0
-               : n->now_ms - KV_MAX(n->status_broadcast->heard_ms[group], n->start_ms);
+    if (node_leads(n, group)) {
+        return 0;
+    }
+    return n->now_ms - KV_MAX(n->status_broadcast->heard_ms[group], n->start_ms);
 }
 
 uint64_t status_broadcast_epoch(const struct node *n, group_id group)
@@ -83,7 +86,9 @@ bool status_broadcast_of_group(const struct node *n, group_id group,
 
     if (node_leads(n, group)) {
         of_replica(n, group, out);
-        out->flags |= reconcile_is_confirmed(n, group) ? PEER_STATUS_FOLLOWS : 0;
+        if (reconcile_is_confirmed(n, group)) {
+            out->flags |= PEER_STATUS_FOLLOWS;
+        }
         moves_status_fill(n, group, out);
         return true;
     }
@@ -144,9 +149,11 @@ void status_broadcast_tick(struct node *n)
     s->update_ms = n->now_ms + LATENCY_UPDATE_MS;
     s->commit_ms = 0;
     for (group_id id = 0; id < n->groups_end; id++) {
-        uint32_t ms = n->groups[id] != NULL ? group_commit_ms(n->groups[id]) : 0;
+        if (n->groups[id] != NULL) {
+            uint32_t ms = group_commit_ms(n->groups[id]);
 
-        s->commit_ms = KV_MAX(s->commit_ms, ms);
+            s->commit_ms = KV_MAX(s->commit_ms, ms);
+        }
     }
     n->commit_ms = s->commit_ms;
     for (uint32_t i = 0; i < n->nodes_end; i++) {
@@ -177,20 +184,32 @@ void status_broadcast_now(struct node *n)
     source_tell(n);
 }
 
+/* Returns true if the node is known to have stored a map of at least this epoch. */
+static bool has_stored_map(const struct node *n, const struct map_node *node,
+                           uint64_t epoch)
+{
+    uint32_t at = node_position(n, node->id);
+    const struct status_node *s;
+
+    if (node->id == n->config.id) {
+        return cluster_map_stored_epoch(n) >= epoch;
+    }
+    if (node->state == MAP_JOINING) {
+        return true; /* It has no disk yet that could keep an older map. */
+    }
+    if (at == UINT32_MAX) {
+        return false;
+    }
+    s = &n->status_broadcast->nodes[at];
+    return s->id == node->id && s->incarnation == node->incarnation &&
+           s->stored_epoch >= epoch;
+}
+
 uint32_t status_broadcast_lacks_map(const struct node *n, uint64_t epoch)
 {
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
-        const struct map_node *node = &n->map.nodes[i];
-        uint32_t at = node_position(n, node->id);
-        const struct status_node *s =
-            at != UINT32_MAX ? &n->status_broadcast->nodes[at] : NULL;
-
-        if (node->id == n->config.id
-                ? cluster_map_stored_epoch(n) < epoch
-                : node->state != MAP_JOINING && (s == NULL || s->id != node->id ||
-                                                 s->incarnation != node->incarnation ||
-                                                 s->stored_epoch < epoch)) {
-            return node->id;
+        if (!has_stored_map(n, &n->map.nodes[i], epoch)) {
+            return n->map.nodes[i].id;
         }
     }
     return 0;
@@ -228,9 +247,10 @@ uint64_t status_broadcast_known_rev(const struct node *n, group_id group)
     const struct group *here = node_group(n, group);
     uint64_t rev = n->status_broadcast->known_revs[group];
 
-    return here != NULL && version_is_mapped(n, group, group_version(here))
-               ? KV_MAX(rev, group_rev(here))
-               : rev;
+    if (here == NULL || !version_is_mapped(n, group, group_version(here))) {
+        return rev;
+    }
+    return KV_MAX(rev, group_rev(here));
 }
 
 /* ---- frames ---- */
@@ -249,12 +269,11 @@ static void ticket_take(struct node *n, uint32_t from, uint64_t ticket)
 {
     struct checkpoint_turns *turns = &n->checkpoint_turns;
     struct checkpoint_peer peer = {.node = from,
-                                   .ticket = ticket != 0 && shares_group(n, from) &&
-                                                     !peers_is_slow(n, from)
-                                                 ? ticket
-                                                 : 0,
                                    .until_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS};
 
+    if (ticket != 0 && shares_group(n, from) && !peers_is_slow(n, from)) {
+        peer.ticket = ticket;
+    }
     checkpoint_turns_heard(turns, node_position(n, from), peer);
     if (checkpoint_turns_ticket(turns) != 0) {
         node_group_touch(n, turns->first);
@@ -294,7 +313,9 @@ void status_broadcast_frame(struct node *n, struct peer *p)
     }
     mark = peer_frame_begin(&p->out.frames, &head);
     peer_status_encode(&p->out.frames, &status);
-    n->peers->stats.frames_out += peer_frame_end(&p->out.frames, mark) == 0;
+    if (peer_frame_end(&p->out.frames, mark) == 0) {
+        n->peers->stats.frames_out++;
+    }
     arena_reset(&n->peers->arena_out);
 }
 
@@ -317,6 +338,7 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
     if (status.is_full) {
         n->peer_full_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS;
     }
+    /* A late status may still describe an earlier move. */
     if (status.move.id != 0 && status.move.id >= n->status_broadcast->move.id) {
         n->status_broadcast->move = status.move;
         n->status_broadcast->move_ms = n->now_ms;
@@ -330,6 +352,7 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
         n->status_broadcast->groups[g->group] = *g;
         n->status_broadcast->heard_ms[g->group] = n->now_ms;
         n->status_broadcast->epochs[g->group] = status.epoch;
+        /* A newer version belongs to a handoff that this node's map lacks. */
         if (version_is_mapped(n, g->group, g->version)) {
             uint64_t *known = &n->status_broadcast->known_revs[g->group];
 

@@ -129,7 +129,10 @@ void backup_barrier_submit(struct node *n, struct request *req)
 {
     struct barrier *m;
 
-    if (fanout_refuses(n, req) || !validate_or_reply(n, req)) {
+    if (fanout_refuses(n, req)) {
+        return;
+    }
+    if (!validate_or_reply(n, req)) {
         return;
     }
     m = fanout_new(&barrier_ops, req, &req->arena);

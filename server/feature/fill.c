@@ -47,9 +47,16 @@ static bool is_outdated(const struct group *g)
 /* Returns the key's entry if the request's token is valid, and NULL otherwise. */
 static struct fill *find_valid(const struct group *g, const struct request *req)
 {
-    struct fill *f = is_outdated(g) ? NULL : find(g, req->rpc.key);
+    struct fill *f;
 
-    return f != NULL && f->token != 0 && f->token == req->rpc.options.fill ? f : NULL;
+    if (is_outdated(g)) {
+        return NULL;
+    }
+    f = find(g, req->rpc.key);
+    if (f == NULL || f->token == 0 || f->token != req->rpc.options.fill) {
+        return NULL;
+    }
+    return f;
 }
 
 static void scan_schedule(struct group *g, uint64_t ms)
@@ -88,8 +95,12 @@ static struct fill *add(struct group *g, struct kv_bytes key)
 {
     struct group_fill *all = g->fill_state;
     uint32_t most = step_size(FILL_KEYS_MAX / KV_MAX(g->node->map.groups_count, 1u));
-    struct fill *f =
-        all->keys.count >= most ? NULL : kv_mem_zalloc(sizeof *f + key.len);
+    struct fill *f;
+
+    if (all->keys.count >= most) {
+        return NULL;
+    }
+    f = kv_mem_zalloc(sizeof *f + key.len);
 
     if (f == NULL) {
         return NULL;
@@ -132,9 +143,10 @@ void group_fill_stop(struct group *g)
 static const char *options_error(const struct request *req)
 {
     if (req->is_write) {
-        return has_option(req, RPC_OPT_if_rev)
-                   ? "options fill and if_rev cannot be combined"
-                   : NULL;
+        if (has_option(req, RPC_OPT_if_rev)) {
+            return "options fill and if_rev cannot be combined";
+        }
+        return NULL;
     }
     if (!has_option(req, RPC_OPT_fill_ms)) {
         return "options fill and early_ms need fill_ms";
@@ -142,9 +154,10 @@ static const char *options_error(const struct request *req)
     if (req->rpc.options.fill_ms == 0 && !has_option(req, RPC_OPT_fill)) {
         return "option fill_ms can be 0 only with option fill, to release that token";
     }
-    return has_option(req, RPC_OPT_fence)
-               ? "options fill_ms and fence cannot be combined"
-               : NULL;
+    if (has_option(req, RPC_OPT_fence)) {
+        return "options fill_ms and fence cannot be combined";
+    }
+    return NULL;
 }
 
 bool fill_refuses(struct request *req)
@@ -165,9 +178,13 @@ static void ask_leader(struct group *g, struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
 
-    o->has |= o->level == RPC_SESSION ? RPC_OPT_BIT(RPC_OPT_token) : 0;
+    if (o->level == RPC_SESSION) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_token);
+    }
     o->level = RPC_LINEARIZABLE;
-    req->look_ms = req->is_local ? 0 : req->look_ms;
+    if (req->is_local) {
+        req->look_ms = 0;
+    }
     group_reroute(g, req, false);
 }
 
@@ -218,6 +235,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     struct env *env = g->node->env;
     struct fill *f;
 
+    /* A value needs no token unless it expires within early_ms. */
     if (io->found && !has_option(req, RPC_OPT_fill) &&
         (io->at.ttl_ms == 0 || io->at.leased || io->at.ttl_ms > o->early_ms)) {
         return true;
@@ -232,7 +250,9 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
         return true;
     }
     f = find(g, req->rpc.key);
-    f = f != NULL ? f : add(g, req->rpc.key);
+    if (f == NULL) {
+        f = add(g, req->rpc.key);
+    }
     if (f == NULL) {
         return refuse_busy(g, req, io->found);
     }
@@ -241,7 +261,10 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
         token_extend(g, f, req, io);
         return true;
     }
-    req->look_ms = req->look_ms != 0 ? req->look_ms : g->now_ms + o->wait_ms;
+    if (req->look_ms == 0) { /* A get that is served again keeps its first timeout. */
+        req->look_ms = g->now_ms + o->wait_ms;
+    }
+    /* While another client refreshes the key, the old value is returned at once. */
     if ((f->token != 0 && io->found) || due_ms(f, req) <= g->now_ms) {
         return true;
     }
@@ -335,8 +358,8 @@ static void end_part(struct group *g, const struct command *c, raft_index index)
 
     if (end.list != RPC_TXN_COMPARES && p != NULL && p->part.rev == end.rev) {
         end_txn(g, p->part.txn, p->part.rev, index);
-        /* The PREPARE may not be applied yet, so the keys are unknown. */
     } else if (end.list != RPC_TXN_COMPARES) {
+        /* The PREPARE may not be applied yet, so the keys are unknown. */
         fill_end_range(g, kv_bytes(NULL, 0), kv_bytes(NULL, 0), index);
     }
 }
@@ -404,8 +427,11 @@ void group_fill_flush(struct group *g)
     g->fill_state->changed = NULL;
     while (next != NULL) {
         struct fill *f = next;
-        bool is_done = is_settled(g, f) && serve_waiting(g, f);
+        bool is_done = false;
 
+        if (is_settled(g, f)) {
+            is_done = serve_waiting(g, f);
+        }
         next = f->next_changed;
         f->is_changed = false;
         if (!is_done || (f->token == 0 && f->waiting.count > 0)) {
@@ -465,7 +491,9 @@ void group_fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
                 token_invalidate(g, f, 0);
             }
             first_ms = KV_MIN(first_ms, waiting_ms);
-            first_ms = f->token != 0 ? KV_MIN(first_ms, f->until_ms) : first_ms;
+            if (f->token != 0) {
+                first_ms = KV_MIN(first_ms, f->until_ms);
+            }
         }
         all->look_ms = KV_MAX(first_ms, now_ms + FILL_SCAN_MS);
     }

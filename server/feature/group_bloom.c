@@ -48,15 +48,19 @@ uint64_t group_bloom_deadline_ms(const struct group *g)
 
 static void sweep_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    struct group *g =
-        n->phase == NODE_HALTED ? NULL : node_group(n, (group_id)(uintptr_t)owner);
+    struct group *g;
 
-    if (g != NULL) {
-        g->bloom_state->is_asking = false;
-        g->bloom_state->look_ms =
-            n->now_ms + (reply->error == 0 ? BLOOM_BATCH_MS : BLOOM_ROUND_MS);
-        node_group_touch(n, g->id);
+    if (n->phase == NODE_HALTED) {
+        return;
     }
+    g = node_group(n, (group_id)(uintptr_t)owner);
+    if (g == NULL) {
+        return;
+    }
+    g->bloom_state->is_asking = false;
+    g->bloom_state->look_ms =
+        n->now_ms + (reply->error == 0 ? BLOOM_BATCH_MS : BLOOM_ROUND_MS);
+    node_group_touch(n, g->id);
 }
 
 static void sweep_submit(struct group *g, struct kv_bytes owner_key)
@@ -93,9 +97,10 @@ static int is_orphan(struct group *g, const struct row *owner, bool *out)
         *out = false;
         return 0;
     }
-    rc = owner->value.len == 0
-             ? KV_ENOTFOUND
-             : state_get(g->st, ROW_KV, owner->value, &g->records_arena, &head);
+    rc = KV_ENOTFOUND;
+    if (owner->value.len > 0) {
+        rc = state_get(g->st, ROW_KV, owner->value, &g->records_arena, &head);
+    }
     *out = rc == KV_ENOTFOUND ||
            (rc == 0 && !eval_bloom_is_header(owner->key, head.value));
     return rc == KV_ENOTFOUND ? 0 : rc;
@@ -125,9 +130,11 @@ static int scan_batch(struct group *g, struct kv_bytes *out_orphan)
         g->apply.move.has_begun && (begins || b->cursor[0] == EVAL_BLOOM_IMPORTED[0]);
     struct row *rows = NULL;
     uint32_t count = 0;
-    int rc =
-        in_imported ? owners_read(g, EVAL_BLOOM_IMPORTED, &rows, &count, &more) : 0;
+    int rc = 0;
 
+    if (in_imported) {
+        rc = owners_read(g, EVAL_BLOOM_IMPORTED, &rows, &count, &more);
+    }
     if (rc == 0 && count == 0) {
         in_imported = false;
         rc = owners_read(g, EVAL_BLOOM_OWNER, &rows, &count, &more);
@@ -145,8 +152,12 @@ static int scan_batch(struct group *g, struct kv_bytes *out_orphan)
         }
         memcpy(b->cursor, rows[i].key.data, len);
         b->cursor[len] = 0;
-        b->cursor_len = len + !is_lost;
-        *out_orphan = is_lost ? rows[i].key : *out_orphan;
+        if (is_lost) { /* The next batch reads this row again, if it still exists. */
+            b->cursor_len = len;
+            *out_orphan = rows[i].key;
+        } else {
+            b->cursor_len = len + 1;
+        }
     }
     if (rc == 0 && !more && !is_lost) {
         b->cursor[0] = (uint8_t)EVAL_BLOOM_OWNER[0];

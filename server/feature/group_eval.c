@@ -108,12 +108,10 @@ static int lease_check(const struct view *s, struct kv_bytes key,
 {
     const struct group *g = s->g;
     bool is_leased = s->writes && binding_until_is(row->until_ms);
+    bool is_pending = is_leased && pending_find(&g->pending, key, group_applied(g),
+                                                g->last.index) != 0;
 
-    return binding_rule_delays_eval(
-               is_leased, is_leased && pending_find(&g->pending, key, group_applied(g),
-                                                    g->last.index) != 0)
-               ? KV_EAGAIN
-               : 0;
+    return binding_rule_delays_eval(is_leased, is_pending) ? KV_EAGAIN : 0;
 }
 
 /* Adds a row to the entry's read set. `row` is NULL if there is none. */
@@ -149,6 +147,7 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
         /* Invalidate on read, because a DEL of a missing key produces no effect. */
         fill_end_key(g, key, s->before + 1);
     }
+    /* What another kind of entry does to the row is unknown until it is applied. */
     if (s->writes && kind == ROW_KV &&
         pending_has_other(&g->pending, key, group_applied(g), g->last.index)) {
         return KV_EAGAIN;
@@ -161,8 +160,12 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
     }
     if (ahead != NULL) {
         *out = ahead->row;
-        read_note(s, kind, key, ahead->exists ? out : NULL);
-        return ahead->exists ? lease_check(s, key, out) : KV_ENOTFOUND;
+        if (!ahead->exists) {
+            read_note(s, kind, key, NULL);
+            return KV_ENOTFOUND;
+        }
+        read_note(s, kind, key, out);
+        return lease_check(s, key, out);
     }
     rc = state_get(g->st, kind, key, arena, &row);
     if (rc == 0 && kind == ROW_KV) {
@@ -188,13 +191,17 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     struct range_bounds bounds;
     struct claim room;
     struct claims one = claims_of_range(io->begin, io->end, false, &room);
-    int rc = io->kind == ROW_KV ? group_txn_wait_check_claim(s->g, s->req, &one) : 0;
+    int rc = 0;
 
+    if (io->kind == ROW_KV) {
+        rc = group_txn_wait_check_claim(s->g, s->req, &one);
+    }
     io->count = 0;
     io->more = false;
     if (rc != 0) {
         return rc;
     }
+    /* The overlay cannot be read by range, so all earlier entries must be applied. */
     if (s->writes && group_applied(s->g) < s->before) {
         return KV_EAGAIN;
     }
@@ -329,7 +336,9 @@ static void refuse(struct group *g, struct request *req, int rc)
         group_txn_wait_eval(g, req);
         return;
     }
-    g->stats.not_done += rc != KV_ECOLD;
+    if (rc != KV_ECOLD) {
+        g->stats.not_done++;
+    }
     if (rc == KV_ESESSION) {
         uint64_t time_ms =
             move_rule_stamp_time(group_time_ms(g), g->apply.move.stamp_floor_ms);
@@ -358,7 +367,10 @@ static void key_prefetch(void *ctx, struct kv_bytes key)
 void group_eval_prefetch(struct group *g, struct request *req)
 {
     req->warm = (struct warm_wait){0};
-    if (warm_is_needed(g->node) && group_cold_begin(g, &req->warm, GROUP_COLD_LOG)) {
+    if (!warm_is_needed(g->node)) {
+        return;
+    }
+    if (group_cold_begin(g, &req->warm, GROUP_COLD_LOG)) {
         eval_keys_each(req->run.body, &req->arena, key_prefetch, g);
         (void)group_cold_end(g, &req->warm, g->cold.has_missed ? KV_ECOLD : 0);
     }
@@ -372,10 +384,15 @@ int group_eval_serve(struct group *g, struct request *req, struct reply_result *
     struct view s = {.g = g, .req = req};
     struct eval_world w = world_of(&s);
     struct eval_result result;
-    int rc = n->run == NULL ? eval_new_within(n->config.memory_bytes_max, &n->run) : 0;
+    int rc = 0;
 
+    if (n->run == NULL) {
+        rc = eval_new_within(n->config.memory_bytes_max, &n->run);
+    }
     request_fetch_rest(req);
-    rc = rc != 0 ? rc : evaluate(g, req, &w, &result);
+    if (rc == 0) {
+        rc = evaluate(g, req, &w, &result);
+    }
     if (rc != 0) {
         refuse(g, req, rc);
     } else {
@@ -415,8 +432,10 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
 /* A committed entry that waits for the budget goes first, and wakes the group. */
 static bool may_start_costly(struct group *g)
 {
-    return (g->apply_ticket == 0 || group_applied(g) >= g->commit) &&
-           group_budget_admit(g);
+    if (g->apply_ticket != 0 && group_applied(g) < g->commit) {
+        return false;
+    }
+    return group_budget_admit(g);
 }
 
 /* Checks the batch's fencing token. must_wait() has ensured that all preceding entries
@@ -426,10 +445,12 @@ static int fence_check(struct group *g, const struct request *req, struct comman
                        struct eval_world *w)
 {
     enum fence_verdict verdict = FENCE_PASSES;
-    int rc;
+    int rc = 0;
 
     group_fence_command(req, c);
-    rc = c->fence.lock.len == 0 ? 0 : apply_fence_look(&g->apply, &c->fence, &verdict);
+    if (c->fence.lock.len > 0) {
+        rc = apply_fence_look(&g->apply, &c->fence, &verdict);
+    }
     w->is_fenced = verdict == FENCE_STALE;
     if (w->is_fenced) {
         c->fence = (struct command_fence){0};
@@ -476,24 +497,38 @@ static int keep(struct group *g, struct request *req, const struct eval_result *
 {
     int rc = arena_copy(&req->arena, result->replies, &req->run.answers);
 
-    rc = rc != 0 ? rc : arena_copy(&req->arena, result->published, &req->run.published);
-    rc = rc != 0 ? rc : arena_copy(&req->arena, result->audit, &req->run.audit);
-    rc = rc != 0 ? rc : arena_copy(&g->batch, result->effects, &c->effects);
-    if (rc == 0 &&
-        write_overlay_put(&g->eval_state->ahead, result->changed, index) != 0) {
+    if (rc != 0) {
+        return rc;
+    }
+    rc = arena_copy(&req->arena, result->published, &req->run.published);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = arena_copy(&req->arena, result->audit, &req->run.audit);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = arena_copy(&g->batch, result->effects, &c->effects);
+    if (rc != 0) {
+        return rc;
+    }
+    if (write_overlay_put(&g->eval_state->ahead, result->changed, index) != 0) {
+        /* The overlay may have some of the rows, which will not be in the log. */
         group_eval_forget(g);
         g->eval_state->wait_for = index - 1;
-        rc = KV_ENOMEM;
+        return KV_ENOMEM;
     }
-    return rc;
+    return 0;
 }
 
 /* A batch that is addressed to the group runs in the slot that it names, or else in any
  * slot of the group. */
 static uint16_t entry_slot(const struct group *g, const struct request *req)
 {
-    return req->is_part && !apply_owns(&g->apply, req->slot) ? group_any_slot(g)
-                                                             : req->slot;
+    if (req->is_part && !apply_owns(&g->apply, req->slot)) {
+        return group_any_slot(g);
+    }
+    return req->slot;
 }
 
 /* A group without slots cannot log a batch, and replies that it executed no command. */
@@ -508,6 +543,19 @@ static void reply_without_slots(const struct group *g, struct request *req)
     reply_result(req, &reply);
 }
 
+/* Removes a batch that cannot be logged from the queue, and answers or reroutes it. */
+static void batch_reject(struct group *g, struct request *req, int rc)
+{
+    request_list_remove(&g->queued, req);
+    if (rc == KV_ENOTFOUND && req->is_part && g->apply.has_slots) {
+        reply_without_slots(g, req);
+    } else if (rc == KV_ENOTFOUND || rc == KV_ELOST) {
+        group_reroute(g, req, true);
+    } else {
+        refuse(g, req, rc);
+    }
+}
+
 int group_eval_command(struct group *g, struct request *req, raft_index before,
                        struct command *out)
 {
@@ -519,8 +567,13 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     struct eval_result result;
     int rc;
 
-    if (must_wait(g, req, before) || (is_costly && !may_start_costly(g)) ||
-        !group_cold_begin(g, &req->warm, GROUP_COLD_LOG)) {
+    if (must_wait(g, req, before)) {
+        return KV_EAGAIN;
+    }
+    if (is_costly && !may_start_costly(g)) {
+        return KV_EAGAIN;
+    }
+    if (!group_cold_begin(g, &req->warm, GROUP_COLD_LOG)) {
         return KV_EAGAIN;
     }
     *out = (struct command){.kind = req->run.frees ? COMMAND_RUN_FREES : COMMAND_RUN,
@@ -532,17 +585,27 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         w.seq = o->seq;
         w.stamp_ms = o->stamp;
     }
-    rc = apply_owns(&g->apply, out->slot) ? fence_check(g, req, out, &w) : KV_ENOTFOUND;
-    rc = rc != 0 || n->run != NULL
-             ? rc
-             : eval_new_within(n->config.memory_bytes_max, &n->run);
+    rc = KV_ENOTFOUND;
+    if (apply_owns(&g->apply, out->slot)) {
+        rc = fence_check(g, req, out, &w);
+    }
+    if (rc == 0 && n->run == NULL) {
+        rc = eval_new_within(n->config.memory_bytes_max, &n->run);
+    }
     if (rc == 0) {
-        uint64_t begin_us = is_costly ? node_clock_us(n) : 0;
+        uint64_t begin_us = 0;
 
+        if (is_costly) {
+            begin_us = node_clock_us(n);
+        }
         reads_begin(&s, w.gone_ms);
         rc = evaluate(g, req, &w, &result);
-        rc = rc != 0 ? rc : reads_keep(&s, out);
-        rc = rc != 0 ? rc : keep(g, req, &result, before + 1, out);
+        if (rc == 0) {
+            rc = reads_keep(&s, out);
+        }
+        if (rc == 0) {
+            rc = keep(g, req, &result, before + 1, out);
+        }
         eval_result_release(n->run);
         if (is_costly) {
             work_budget_charge(&n->apply_budget, begin_us, node_clock_us(n));
@@ -551,17 +614,10 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     if (group_cold_end(g, &req->warm, rc) == KV_ECOLD) {
         return KV_EAGAIN;
     }
-    if (rc == KV_EAGAIN) {
+    if (rc == KV_EAGAIN) { /* It depends on an entry that is not applied yet. */
         g->eval_state->wait_for = before;
     } else if (rc != 0) {
-        request_list_remove(&g->queued, req);
-        if (rc == KV_ENOTFOUND && req->is_part && g->apply.has_slots) {
-            reply_without_slots(g, req);
-        } else if (rc == KV_ENOTFOUND || rc == KV_ELOST) {
-            group_reroute(g, req, true);
-        } else {
-            refuse(g, req, rc);
-        }
+        batch_reject(g, req, rc);
     }
     return rc;
 }

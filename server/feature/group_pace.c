@@ -90,11 +90,20 @@ static bool is_behind(const struct group *g, const struct raft_status *s, raft_i
     raft_index match = 0;
 
     for (uint32_t i = 0; i < s->peers_count; i++) {
-        match = s->peers[i].id == voter ? s->peers[i].match : match;
+        if (s->peers[i].id == voter) {
+            match = s->peers[i].match;
+        }
     }
     for (uint32_t i = 0; i < PACE_STEPS; i++) {
-        unapplied += g->pace_state->steps[i] > applied;
-        stored += g->pace_state->steps[i] > applied && g->pace_state->steps[i] <= match;
+        raft_index step = g->pace_state->steps[i];
+
+        if (step <= applied) {
+            continue;
+        }
+        unapplied++;
+        if (step <= match) {
+            stored++;
+        }
     }
     return stored >= PACE_WINDOW || unapplied == PACE_STEPS;
 }

@@ -32,13 +32,15 @@ static uint32_t holders_of(const struct group *g, const struct raft_status *s,
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < c->voters_count; i++) {
-        if (c->voters[i] == s->id) {
-            count += s->last_durable >= index;
+        if (c->voters[i] == s->id && s->last_durable >= index) {
+            count++;
         }
         for (uint32_t k = 0; k < s->peers_count; k++) {
             const struct raft_peer_status *p = &s->peers[k];
 
-            count += p->id == c->voters[i] && !p->amnesiac && p->match >= index;
+            if (p->id == c->voters[i] && !p->amnesiac && p->match >= index) {
+                count++;
+            }
         }
     }
     return count;
@@ -51,9 +53,10 @@ static uint32_t holders_min(const struct raft_config *c)
 {
     uint32_t w = quorum_w_of(c->voters_count, c->w);
 
-    return c->voters_old_count == 0
-               ? w
-               : KV_MIN(w, quorum_w_of(c->voters_old_count, c->w_old));
+    if (c->voters_old_count == 0) {
+        return w;
+    }
+    return KV_MIN(w, quorum_w_of(c->voters_old_count, c->w_old));
 }
 
 bool group_replica_wait_refuses(const struct group *g, const struct request *req)
@@ -99,10 +102,11 @@ void group_replica_wait_reply(struct group *g, struct request *req,
         req->deadline_ms -= (req->deadline_ms - g->now_ms) / 2;
         group_note_deadline(g, req);
     }
-    req->held =
-        g->replica_wait_state->bytes + req->arena.used_bytes > REPLICA_WAIT_BYTES_MAX
-            ? NULL
-            : arena_alloc(&req->arena, sizeof *req->held);
+    req->held = NULL;
+    if (g->replica_wait_state->bytes + req->arena.used_bytes <=
+        REPLICA_WAIT_BYTES_MAX) {
+        req->held = arena_alloc(&req->arena, sizeof *req->held);
+    }
     if (req->held == NULL) {
         reply_result(req, &least);
         return;

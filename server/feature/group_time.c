@@ -92,8 +92,8 @@ void group_time_learn(struct group *g)
     struct raft_base last = raft_last(g->raft);
 
     if (last.pos.index != own->last.index || last.pos.term != own->last.term) {
-        end_note(g, last.pos, last.time_ms,
-                 true); /* A snapshot has replaced the log. */
+        /* A snapshot has replaced the log. */
+        end_note(g, last.pos, last.time_ms, true);
     }
     if (g->role == RAFT_LEADER) {
         time_rule_lead(own);

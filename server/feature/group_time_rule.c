@@ -100,7 +100,9 @@ void time_rule_read(struct replica_time *t, const struct time_reading *r, bool l
     /* The origin decreases, so two clocks cannot keep raising each other. */
     if (is_older && r->time_ms > clock_at(&t->clock, now_ms)) {
         t->clock = read;
-        t->term = leads ? t->term : 0;
+        if (!leads) {
+            t->term = 0;
+        }
     } else if (is_older) {
         t->clock.origin = r->origin;
     }

@@ -59,7 +59,9 @@ int group_users_read(struct group *g, uint64_t known_rev, struct arena *arena,
     }
     buf_init(&table, USERS_BYTES_MAX);
     rc = table_append(g, &table);
-    rc = rc != 0 ? rc : arena_copy(arena, buf_bytes(&table), out_table);
+    if (rc == 0) {
+        rc = arena_copy(arena, buf_bytes(&table), out_table);
+    }
     buf_close(&table);
     return rc;
 }
@@ -153,10 +155,18 @@ static int user_get(struct user_change *s, struct kv_bytes name, struct user *ou
     int rc = state_get(s->g->st, ROW_USER, name, &s->req->arena, &row);
 
     *out = (struct user){0};
-    *out_rev = rc == 0 ? row.rev : 0;
-    return rc == KV_ENOTFOUND                        ? 0
-           : rc == 0 && !user_decode(row.value, out) ? KV_ECORRUPT
-                                                     : rc;
+    *out_rev = 0;
+    if (rc == KV_ENOTFOUND) {
+        return 0;
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    *out_rev = row.rev;
+    if (!user_decode(row.value, out)) {
+        return KV_ECORRUPT;
+    }
+    return 0;
 }
 
 static int request_check(struct user_change *s)
@@ -301,9 +311,31 @@ static int row_complete(struct user_change *s)
     }
     buf_init(&b, USER_ROW_BYTES_MAX);
     user_encode(&b, &s->row);
-    rc = b.error != 0 ? b.error : arena_copy(&s->req->arena, buf_bytes(&b), &q->value);
+    rc = b.error;
+    if (rc == 0) {
+        rc = arena_copy(&s->req->arena, buf_bytes(&b), &q->value);
+    }
     buf_close(&b);
     return rc;
+}
+
+/* Checks the new row against the stored users, and encodes it into the request. */
+static int row_check(struct user_change *s)
+{
+    int rc = revocation_time_check(s);
+
+    if (rc != 0) {
+        return rc;
+    }
+    rc = roles_check(s);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = role_in_use_check(s);
+    if (rc != 0) {
+        return rc;
+    }
+    return row_complete(s);
 }
 
 bool group_user_request(struct group *g, struct request *req)
@@ -312,7 +344,9 @@ bool group_user_request(struct group *g, struct request *req)
     struct user_change s = {.g = g, .req = req};
     int rc = request_check(&s);
 
-    rc = rc != 0 ? rc : user_get(&s, req->rpc.key, &s.old, &s.old_rev);
+    if (rc == 0) {
+        rc = user_get(&s, req->rpc.key, &s.old, &s.old_rev);
+    }
     if (rc == 0 && (o->has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
         o->if_rev != s.old_rev) {
         reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
@@ -320,10 +354,9 @@ bool group_user_request(struct group *g, struct request *req)
         return false;
     }
     o->if_rev = s.old_rev;
-    rc = rc != 0 ? rc : revocation_time_check(&s);
-    rc = rc != 0 ? rc : roles_check(&s);
-    rc = rc != 0 ? rc : role_in_use_check(&s);
-    rc = rc != 0 ? rc : row_complete(&s);
+    if (rc == 0) {
+        rc = row_check(&s);
+    }
     if (s.error.len > 0) {
         reply_error(req, rc, "%s", s.error.text);
     } else if (rc != 0) {

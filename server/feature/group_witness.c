@@ -201,9 +201,11 @@ static uint32_t expected_count(const struct group *g, const raft_id *silent,
     for (uint32_t i = 0; i < s.peers_count; i++) {
         const struct raft_peer_status *p = &s.peers[i];
 
-        count += members_list_has(silent, silent_count, p->id) && p->has_state &&
-                 p->match >= g->witness_state->index &&
-                 peers_is_responsive(g->node, node_of_replica(g->node, g->id, p->id));
+        if (members_list_has(silent, silent_count, p->id) && p->has_state &&
+            p->match >= g->witness_state->index &&
+            peers_is_responsive(g->node, node_of_replica(g->node, g->id, p->id))) {
+            count++;
+        }
     }
     return count;
 }
@@ -214,7 +216,9 @@ static void dissent_add(struct witness_tally *t, uint32_t *others, uint32_t dige
     uint32_t same = 1;
 
     for (uint32_t i = 0; i < t->dissenting; i++) {
-        same += others[i] == digest;
+        if (others[i] == digest) {
+            same++;
+        }
     }
     others[t->dissenting++] = digest;
     t->opposing = KV_MAX(t->opposing, same);
@@ -328,7 +332,9 @@ static void wait_for_reports(struct group *g, bool is_disputed)
         w->retry_ms = g->now_ms + WITNESS_RETRY_MS + 2 * g->node->timing.trip_ms;
     }
     if (is_retry && is_disputed) {
-        w->disputed_ms = w->disputed_ms != 0 ? w->disputed_ms : g->now_ms;
+        if (w->disputed_ms == 0) {
+            w->disputed_ms = g->now_ms;
+        }
         group_check_suspect(g);
     }
     voters_ask(g, is_retry);
@@ -479,7 +485,10 @@ static void report_take(struct group *g, uint32_t node, const struct peer_witnes
 {
     struct witness_peer *p = peer_find(g, node);
 
-    if (p == NULL || digests_reserve(&p->reported) != 0) {
+    if (p == NULL) {
+        return;
+    }
+    if (digests_reserve(&p->reported) != 0) {
         return; /* Like the loss of the frame. */
     }
     for (uint32_t i = 0; i < r->count; i++) {
@@ -498,10 +507,16 @@ static bool early_entry_find(struct group *g, struct raft_entry *out)
 {
     struct kv_bytes record;
 
-    return group_applied(g) == g->commit && g->commit < g->last.index &&
-           group_apply_peek(g, g->commit + 1, &record) &&
-           raft_record_decode(record, out) == 0 && out->type == RAFT_ENTRY_COMMAND &&
-           command_is_conditional(out->payload);
+    if (group_applied(g) != g->commit || g->commit >= g->last.index) {
+        return false;
+    }
+    if (!group_apply_peek(g, g->commit + 1, &record)) {
+        return false;
+    }
+    if (raft_record_decode(record, out) != 0) {
+        return false;
+    }
+    return out->type == RAFT_ENTRY_COMMAND && command_is_conditional(out->payload);
 }
 
 /* Returns 0 if the rehearsal fails or would wait for the disk. */
@@ -509,10 +524,16 @@ static uint32_t early_digest(struct group *g, const struct raft_entry *entry)
 {
     uint32_t digest;
 
-    if (!warm_is_done(g->node, g->cold.apply.ticket) || group_cold_delays(g, entry)) {
+    if (!warm_is_done(g->node, g->cold.apply.ticket)) {
         return 0;
     }
-    return apply_digest(&g->apply, entry, &digest) == 0 ? digest : 0;
+    if (group_cold_delays(g, entry)) {
+        return 0;
+    }
+    if (apply_digest(&g->apply, entry, &digest) != 0) {
+        return 0;
+    }
+    return digest;
 }
 
 /* The question travels with the entry, so that the report is there at the commit. */
@@ -533,10 +554,12 @@ static void early_ask(struct group *g)
         return;
     }
     w->early_index = ask.first;
-    if (state_store_reads(g->st) == w->confirmed_reads &&
-        early_digest(g, &entry) != 0 &&
-        state_store_reads(g->st) == w->confirmed_reads) {
-        return; /* It reads only from the delta. */
+    if (state_store_reads(g->st) == w->confirmed_reads) {
+        uint32_t digest = early_digest(g, &entry);
+
+        if (digest != 0 && state_store_reads(g->st) == w->confirmed_reads) {
+            return; /* It reads only from the delta. */
+        }
     }
     count = voters_list(g, voters);
     for (uint32_t i = 0; i < count; i++) {

@@ -83,7 +83,11 @@ void group_command_cas(const struct group *g, const struct request *req,
     const struct rpc_request *q = &req->rpc;
 
     (void)g;
-    io->kind = ttl_take(&q->options, io) ? COMMAND_KV_CAS_TTL : COMMAND_KV_CAS;
+    if (ttl_take(&q->options, io)) {
+        io->kind = COMMAND_KV_CAS_TTL;
+    } else {
+        io->kind = COMMAND_KV_CAS;
+    }
     io->has_expected = q->has_expected;
     io->has_replacement = q->has_replacement;
     io->expected = q->has_expected ? q->expected : kv_bytes(NULL, 0);
@@ -103,7 +107,11 @@ void group_command_incr(const struct group *g, const struct request *req,
                         struct command *io)
 {
     (void)g;
-    io->kind = ttl_take(&req->rpc.options, io) ? COMMAND_KV_INCR_TTL : COMMAND_KV_INCR;
+    if (ttl_take(&req->rpc.options, io)) {
+        io->kind = COMMAND_KV_INCR_TTL;
+    } else {
+        io->kind = COMMAND_KV_INCR;
+    }
     io->delta = req->rpc.delta;
 }
 

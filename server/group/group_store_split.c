@@ -64,12 +64,17 @@ static int entry_apply(struct group *g, struct group_store_split *s, raft_index 
 
     arena_reset(&g->records_arena);
     rc = group_record(g, index, &g->records_arena, &record);
-    rc = rc != 0 ? rc : raft_record_decode(record, &entry);
+    if (rc == 0) {
+        rc = raft_record_decode(record, &entry);
+    }
     if (rc == KV_EDAMAGED) {
         group_entry_damaged(g, index);
         return KV_ENOTFOUND; /* The log is damaged, not the state. */
     }
-    return rc != 0 ? rc : apply_entry(&s->apply, &entry, NULL, &result);
+    if (rc != 0) {
+        return rc;
+    }
+    return apply_entry(&s->apply, &entry, NULL, &result);
 }
 
 /* Applies entries until the part is complete. Returns 0, KV_EAGAIN or an error. */
@@ -102,14 +107,21 @@ int group_store_split_prepare(struct group *g)
 {
     struct group_store_split *s = g->store_state->split;
     struct state_frozen part;
-    int rc;
+    int rc = 0;
 
     if (s->is_prepared) {
         return 0;
     }
-    rc = s->st == NULL ? machine_open(g, s) : 0;
-    rc = rc != 0 ? rc : part_fill(g, s);
-    rc = rc != 0 ? rc : state_freeze(s->st, &part);
+    if (s->st == NULL) {
+        rc = machine_open(g, s);
+    }
+    if (rc == 0) {
+        rc = part_fill(g, s);
+    }
+    if (rc == 0) {
+        rc = state_freeze(s->st, &part);
+    }
+    /* The last part must arrive at the same state as the frozen delta. */
     if (rc == 0 && part.meta.applied.pos.index == s->end &&
         part.meta.changes_hash != s->changes_hash) {
         rc = KV_EDAMAGED;

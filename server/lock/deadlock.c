@@ -18,13 +18,13 @@ enum {
 /* Exists from the first notification until no group has waits with `under`. */
 struct deadlock {
     uint64_t groups[NODE_GROUP_WORDS]; /* The groups to poll in the next round. */
-    uint64_t
-        unpolled[NODE_GROUP_WORDS]; /* The groups that this round has yet to poll. */
-    bool was_busy;                  /* The latest reply was BUSY. */
-    struct buf before, now;         /* The replies of the last two rounds. */
-    uint32_t in_flight;             /* Polls and cancellations in flight. */
-    bool is_round;                  /* `now` has not been analyzed yet. */
-    uint64_t next_ms;               /* When the next round is due. */
+    /* The groups that this round has yet to poll. */
+    uint64_t unpolled[NODE_GROUP_WORDS];
+    bool was_busy;          /* The latest reply was BUSY. */
+    struct buf before, now; /* The replies of the last two rounds. */
+    uint32_t in_flight;     /* Polls and cancellations in flight. */
+    bool is_round;          /* `now` has not been analyzed yet. */
+    uint64_t next_ms;       /* When the next round is due. */
 };
 
 /* Sends `lock.waits` to a group, as subrequest_group() does. */
@@ -199,9 +199,10 @@ uint64_t deadlock_deadline_ms(const struct node *n)
 {
     const struct deadlock *d = n->deadlock;
 
-    return d == NULL || d->in_flight > 0 ? UINT64_MAX
-           : d->is_round                 ? n->now_ms
-                                         : d->next_ms;
+    if (d == NULL || d->in_flight > 0) {
+        return UINT64_MAX;
+    }
+    return d->is_round ? n->now_ms : d->next_ms;
 }
 
 void deadlock_free(struct node *n)

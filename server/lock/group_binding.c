@@ -18,14 +18,17 @@ GROUP_FEATURE_STATE(binding);
 
 static void reply_unknown(struct group *g, struct request *req)
 {
-    reply_error(
-        req, KV_EUNKNOWN,
-        req->held->lock.acquired
-            ? "group %u: the lock is granted, but the keys of its former lease "
-              "are not deleted yet; retry as the same owner, or release the lock"
-            : "group %u: the lock is released, but the keys of its lease are not "
-              "deleted yet; repeat the release to wait for that",
-        g->id);
+    if (req->held->lock.acquired) {
+        reply_error(req, KV_EUNKNOWN,
+                    "group %u: the lock is granted, but the keys of its former lease "
+                    "are not deleted yet; retry as the same owner, or release the lock",
+                    g->id);
+    } else {
+        reply_error(req, KV_EUNKNOWN,
+                    "group %u: the lock is released, but the keys of its lease are not "
+                    "deleted yet; repeat the release to wait for that",
+                    g->id);
+    }
 }
 
 /* An acquire finds its token again at the next leader. A repeated release would report

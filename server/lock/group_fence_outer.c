@@ -24,8 +24,10 @@ struct kv_bytes group_fence_unverified_lock(const struct request *req)
 {
     struct command_fence outer;
 
-    return group_fence_outer_unverified(req, &outer) ? outer.lock
-                                                     : req->rpc.options.fence_lock;
+    if (group_fence_outer_unverified(req, &outer)) {
+        return outer.lock;
+    }
+    return req->rpc.options.fence_lock;
 }
 
 /* Removes option `under`, which older nodes reject, so that scripts with nested locks
@@ -42,7 +44,10 @@ static bool under_drop(struct request *req)
     }
     buf_init(&b, req->message.len);
     rpc_option_strip(&b, req->message, "under");
-    rc = b.error != 0 ? b.error : arena_copy(&req->arena, buf_bytes(&b), &req->message);
+    rc = b.error;
+    if (rc == 0) {
+        rc = arena_copy(&req->arena, buf_bytes(&b), &req->message);
+    }
     buf_close(&b);
     if (rc != 0) {
         reply_error(req, KV_EBUSY, "out of memory for the request; try again");

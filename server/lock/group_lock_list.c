@@ -115,10 +115,11 @@ void group_lock_info_reply(struct group *g, struct request *req,
         const struct lock_claim *c = &lock->claims[i];
         const struct lease *l =
             leases_find(&g->lock_state->leases, req->rpc.key, c->id);
-        uint64_t left = l == NULL || l->deciding || l->deadline_ms < g->now_ms
-                            ? 0
-                            : l->deadline_ms - g->now_ms + l->later_ms;
+        uint64_t left = 0;
 
+        if (l != NULL && !l->deciding && l->deadline_ms >= g->now_ms) {
+            left = l->deadline_ms - g->now_ms + l->later_ms;
+        }
         holders[i] = (struct rpc_lock_holder){
             c->id, c->owner, c->value, (uint32_t)KV_MIN(left, (uint64_t)UINT32_MAX)};
     }

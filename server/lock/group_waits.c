@@ -113,17 +113,19 @@ static int waits_list(struct group *g, bool is_all, struct buf *b)
     }
     qsort(names, count, sizeof *names, name_compare);
     arena_init(&row, 4096, 0);
-    for (size_t i = 0; rc == 0 && i < count; i++) {
+    for (size_t i = 0; i < count; i++) {
         struct lock lock;
 
         if (i > 0 && kv_bytes_equal(names[i - 1], names[i])) {
-            continue;
+            continue; /* The name occurs once for each waiter of the lock. */
         }
         arena_reset(&row);
         rc = apply_lock_read(g->st, names[i], &row, &lock);
-        read += rc == 0 ? lock_bytes(&lock) : 0;
-        if (rc == 0 && (read > WAITS_ROWS_BYTES_MAX ||
-                        !lock_list(g, names[i], &lock, is_all, b))) {
+        if (rc != 0) {
+            break;
+        }
+        read += lock_bytes(&lock);
+        if (read > WAITS_ROWS_BYTES_MAX || !lock_list(g, names[i], &lock, is_all, b)) {
             rpc_wait_append(b, &(struct rpc_wait){.kind = RPC_WAIT_CUT});
             break;
         }
@@ -144,10 +146,16 @@ static void victim_cancel(struct group *g, struct fields *f)
     uint64_t id = fields_u64(f);
     struct kv_bytes name = fields_bytes(f, fields_u16(f), 1, KV_LOCK_NAME_BYTES_MAX);
     struct kv_bytes why = fields_bytes(f, f->left, 1, KV_LOCK_VALUE_BYTES_MAX);
-    struct lease *l = f->bad ? NULL : leases_find(&g->lock_state->leases, name, id);
+    struct lease *l;
 
-    if (l != NULL && is_listed(l, false) && l->req != NULL &&
-        lease_text_set(&l->deadlock, why)) {
+    if (f->bad) {
+        return;
+    }
+    l = leases_find(&g->lock_state->leases, name, id);
+    if (l == NULL || !is_listed(l, false) || l->req == NULL) {
+        return;
+    }
+    if (lease_text_set(&l->deadlock, why)) {
         leases_set(&g->lock_state->leases, l, g->now_ms);
         group_wake(g);
     }

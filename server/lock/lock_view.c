@@ -53,8 +53,10 @@ struct lock_view lock_view_find(const struct node *n, struct kv_bytes name)
 {
     const struct lock_bucket *p = bucket_of(n, name);
 
-    return kv_bytes_equal(kv_bytes(p->name, p->name_len), name) ? p->view
-                                                                : (struct lock_view){0};
+    if (!kv_bytes_equal(kv_bytes(p->name, p->name_len), name)) {
+        return (struct lock_view){0};
+    }
+    return p->view;
 }
 
 void lock_view_note(struct node *n, struct kv_bytes name, const struct lock_view *view)

@@ -32,10 +32,12 @@ static void series_send(struct node *n, struct series *s)
 
     s->is_last = n->now_ms >= s->wait_end_ms;
     o->wait_ms = s->is_last ? 1 : (uint32_t)(s->wait_end_ms - n->now_ms);
-    o->deadline_ms =
-        o->wait_ms > SERIES_STEP_MS
-            ? SERIES_STEP_MS
-            : o->wait_ms + KV_MAX(default_ms, node_timeout_ms(n, SERIES_LEAVE_MS, 3));
+    if (o->wait_ms > SERIES_STEP_MS) {
+        o->deadline_ms = SERIES_STEP_MS;
+    } else {
+        o->deadline_ms =
+            o->wait_ms + KV_MAX(default_ms, node_timeout_ms(n, SERIES_LEAVE_MS, 3));
+    }
     o->deadline_ms = KV_MIN(o->deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
     o->has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     s->req->deadline_ms = n->now_ms + o->deadline_ms;
@@ -87,7 +89,9 @@ void lock_wait_begin(struct node *n, struct request *req)
     if (o->attempt != 0 && o->waiter == 0) {
         /* It identifies the series, for which the leader renews the attempt. */
         o->waiter = lock_wait_waiter_new(n);
-        o->has |= o->waiter != 0 ? RPC_OPT_BIT(RPC_OPT_waiter) : 0;
+        if (o->waiter != 0) {
+            o->has |= RPC_OPT_BIT(RPC_OPT_waiter);
+        }
     }
     request_move(req, REQ_WAITING);
     series_send(n, s);
@@ -95,9 +99,10 @@ void lock_wait_begin(struct node *n, struct request *req)
 
 uint64_t lock_wait_waiter_new(const struct node *n)
 {
-    return n->map_known && n->map.level >= LEVEL_ATTEMPTS
-               ? n->env->ops->random(n->env) | 1
-               : 0;
+    if (!n->map_known || n->map.level < LEVEL_ATTEMPTS) {
+        return 0;
+    }
+    return n->env->ops->random(n->env) | 1;
 }
 
 static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *reply)

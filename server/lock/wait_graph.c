@@ -25,8 +25,8 @@ struct claim {
 /* `holder` is not released until `waiter` has acquired its lock. */
 struct edge {
     struct claim *holder, *waiter;
-    struct edge *of_waiter,
-        *of_lock; /* Next edge of the waiter; of the holder's lock. */
+    struct edge *of_waiter; /* The next edge of the waiter. */
+    struct edge *of_lock;   /* The next edge of the holder's lock. */
 };
 
 struct vertex {
@@ -35,8 +35,8 @@ struct vertex {
     struct claim *waiters;
     struct edge *edges; /* The edges of the lock's holders. */
     bool can_progress;
-    struct vertex
-        *root;         /* In this pass, the first lock that it was found to wait for. */
+    /* In this pass, the first lock that it was found to wait for. */
+    struct vertex *root;
     struct edge *path; /* The first edge of the shortest path to the search's start. */
     uint32_t seen;     /* The last search that visited it. */
     struct vertex *next; /* Link in a work queue. */
@@ -63,8 +63,10 @@ static int claim_compare(const void *left, const void *right)
 {
     const struct claim *a = left, *b = right;
 
-    return a->wait.id != b->wait.id ? (a->wait.id < b->wait.id ? -1 : 1)
-                                    : kv_bytes_compare(a->name, b->name);
+    if (a->wait.id != b->wait.id) {
+        return a->wait.id < b->wait.id ? -1 : 1;
+    }
+    return kv_bytes_compare(a->name, b->name);
 }
 
 static struct claim *claim_find(const struct round *r, struct kv_bytes name,
@@ -133,7 +135,10 @@ static int waiter_link(struct analysis *j, struct claim *waiter, struct arena *a
         }
         *e = (struct edge){holder, waiter, waiter->edges, holder->lock->edges};
         waiter->edges = holder->lock->edges = e;
-        holder->lock->blocked += holder->blocked++ == 0;
+        if (holder->blocked == 0) {
+            holder->lock->blocked++;
+        }
+        holder->blocked++;
     }
     return 0;
 }
@@ -231,7 +236,9 @@ static struct edge *knot_newest(struct analysis *j, struct vertex *root)
             if (to->root != root) {
                 return NULL;
             }
-            newest = is_newer(e, newest) ? e : newest;
+            if (is_newer(e, newest)) {
+                newest = e;
+            }
             if (to->seen != j->searches) {
                 to->seen = j->searches;
                 to->next = NULL;
@@ -335,9 +342,12 @@ static bool pass(struct analysis *j)
     }
     for (uint32_t i = 0; i < j->now.locks_count && j->victims_count < WAITS_VICTIMS_MAX;
          i++) {
-        struct edge *e = locks[i].root == &locks[i] && !locks[i].can_progress
-                             ? knot_newest(j, &locks[i])
-                             : NULL;
+        struct edge *e;
+
+        if (locks[i].root != &locks[i] || locks[i].can_progress) {
+            continue;
+        }
+        e = knot_newest(j, &locks[i]);
 
         if (e != NULL) {
             victim_add(j, e);
@@ -353,7 +363,9 @@ int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena
     struct vertex *todo = NULL;
     int rc = round_read(rounds->before, arena, &j.before);
 
-    rc = rc != 0 ? rc : round_read(rounds->now, arena, &j.now);
+    if (rc == 0) {
+        rc = round_read(rounds->now, arena, &j.now);
+    }
     for (uint32_t i = 0; rc == 0 && i < j.now.claims_count; i++) {
         if (is_in_both_rounds(&j, &j.now.claims[i], RPC_WAIT_WAITER)) {
             rc = waiter_link(&j, &j.now.claims[i], arena);

@@ -35,8 +35,10 @@ static bool attempt_admit(struct node *n, struct request *req)
         return !level_gate_defers(n, req);
     }
     /* Only the leader knows the floor, but an older one checks no forwarded stamp. */
-    return req->origin == REQ_FROM_PEER || n->map.level >= LEVEL_PROGRESS ||
-           !group_lock_refuses_attempt(n, req, 0);
+    if (req->origin == REQ_FROM_PEER || n->map.level >= LEVEL_PROGRESS) {
+        return true;
+    }
+    return !group_lock_refuses_attempt(n, req, 0);
 }
 
 /* True for an acquire or release that has waited in the socket of a paused node until
@@ -109,10 +111,14 @@ static void list_take(struct waiting *w, struct kv_bytes list)
             w->is_cut = true;
             return;
         }
-        is_seen =
-            one.kind == RPC_WAIT_LOCK ? may_see(w->fanout.req, one.text) : is_seen;
+        /* The holders and waiters of a lock follow it in the list. */
+        if (one.kind == RPC_WAIT_LOCK) {
+            is_seen = may_see(w->fanout.req, one.text);
+        }
         while (rpc_under_next(&one.under, &held)) {
-            p = may_see(w->fanout.req, held.lock) ? rpc_under_put(p, &held) : p;
+            if (may_see(w->fanout.req, held.lock)) {
+                p = rpc_under_put(p, &held);
+            }
         }
         one.under = kv_bytes(under, (size_t)(p - under));
         if (is_seen) {

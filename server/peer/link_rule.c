@@ -95,7 +95,9 @@ uint32_t link_history_loss(const struct link_history *h)
     uint32_t count = LINK_SECONDS;
 
     for (uint32_t i = 0; i < LINK_SECONDS; i++) {
-        count = points_of(&h->seconds[i]) > 0 ? i + 1 : count;
+        if (points_of(&h->seconds[i]) > 0) {
+            count = i + 1;
+        }
     }
     for (uint32_t i = 0; i < count; i++) {
         retransmits += h->seconds[i].retransmits;
@@ -132,7 +134,9 @@ struct link_demand link_demand_of(const struct link_history *h, bool is_far)
     for (uint32_t i = 0; i < LINK_SECONDS; i++) {
         const struct link_second *s = &h->seconds[i];
 
-        lossy_seconds += loss_of(s->retransmits, s->packets) >= LOSS_SLIGHT;
+        if (loss_of(s->retransmits, s->packets) >= LOSS_SLIGHT) {
+            lossy_seconds++;
+        }
         if (i < RATE_SECONDS) {
             rate = KV_MAX(rate, (uint64_t)s->bytes);
             is_late = is_late || s->is_late || s->is_slow;

@@ -35,9 +35,16 @@ static bool fetch_find(struct node *n, const struct peer_fetch *fetch,
     struct kv_bytes record;
     struct raft_entry entry;
 
-    if (g == NULL || fetch->index == 0 ||
-        group_records(g, fetch->index - 1, 1, &record) != 1 ||
-        raft_record_decode(record, &entry) != 0 || entry.pos.index != fetch->index ||
+    if (g == NULL || fetch->index == 0) {
+        return false;
+    }
+    if (group_records(g, fetch->index - 1, 1, &record) != 1) {
+        return false;
+    }
+    if (raft_record_decode(record, &entry) != 0) {
+        return false;
+    }
+    if (entry.pos.index != fetch->index ||
         (fetch->hash != 0 && entry.hash != fetch->hash)) {
         return false;
     }

@@ -102,12 +102,13 @@ bool report_distrusts(const struct node *n, const struct link *l)
 bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
 {
     struct generation_report *report = kv_mem_zalloc(sizeof *report);
-    int rc = report == NULL
-                 ? KV_ENOMEM
-                 : peer_generation_decode(&n->peers->decoder, f->body, report);
     bool is_asked = (f->head.flags & PEERS_FLAG_ASK) != 0, are_running;
     struct peer *p = peers_find(n->peers, f->head.from);
+    int rc = KV_ENOMEM;
 
+    if (report != NULL) {
+        rc = peer_generation_decode(&n->peers->decoder, f->body, report);
+    }
     if (rc == 0 &&
         (report->node != f->head.from || report->incarnation != f->head.incarnation ||
          report->node == n->config.id || f->head.to != n->config.id ||
@@ -126,6 +127,8 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
     }
     are_running = !n->is_held && report->state == GENERATION_RUNNING;
     l->is_compared = generation_take(n, report, l->dialed);
+    /* The decision that the report has caused may have halted the node, or cut all of
+     * its links. */
     if (n->phase == NODE_HALTED || l->is_cut) {
         return n->phase != NODE_HALTED;
     }

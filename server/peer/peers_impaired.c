@@ -234,7 +234,9 @@ static void recovery_end(struct node *n, struct peer *p)
         return;
     }
     m->retry.until_ms = n->now_ms + PASS_PAUSE_MS;
-    m->count += m->test.result == PEER_TEST_PASSED;
+    if (m->test.result == PEER_TEST_PASSED) {
+        m->count++;
+    }
     if (m->count == PASSES_MIN) {
         m->is_impaired = false;
         m->count = 0;
@@ -336,12 +338,16 @@ static bool is_reported_by_most(const struct node *n, uint32_t node,
 
     if (p != NULL && may_vote(n, n->config.id)) {
         reporters++;
-        impaired += p->impairment.is_impaired;
+        if (p->impairment.is_impaired) {
+            impaired++;
+        }
     }
     for (const struct peer *by = ps->peers; by < ps->peers + ps->count; by++) {
         if (by != p && has_fresh_report(n, by) && may_vote(n, by->node)) {
             reporters++;
-            impaired += report_find(n, by, node) != NULL;
+            if (report_find(n, by, node) != NULL) {
+                impaired++;
+            }
         }
     }
     return 2 * impaired > reporters;

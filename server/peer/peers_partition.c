@@ -26,7 +26,9 @@ void peers_partition_set(struct node *n, const struct node_partition *partition)
     ps->partition = *partition;
     /* A stream that has lost bytes cannot continue. */
     while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
-        l->is_cut |= l->discards != 0 && !peers_is_partitioned(n, l->discards);
+        if (l->discards != 0 && !peers_is_partitioned(n, l->discards)) {
+            l->is_cut = true;
+        }
     }
     for (uint32_t i = 0; i < ps->count; i++) {
         /* Repeated tests are not a flapping path. */
@@ -47,8 +49,13 @@ static bool is_tunneled(const struct node *n, const struct link *l, uint32_t fro
 
 bool partition_discard(const struct node *n, struct link *l, const struct peer_head *h)
 {
-    uint32_t from = h != NULL ? h->from : l->peer != NULL ? l->peer->node : 0;
+    uint32_t from = 0;
 
+    if (h != NULL) {
+        from = h->from;
+    } else if (l->peer != NULL) {
+        from = l->peer->node;
+    }
     if (from != 0 && peers_is_partitioned(n, from) && !is_tunneled(n, l, from, h)) {
         l->discards = from;
     }

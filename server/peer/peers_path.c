@@ -13,9 +13,8 @@
 #include "server/peer/peers_parts.h"
 
 enum {
-    GAP_MS = 750, /* Three PINGs are missing: no tunnel to this peer is offered. */
-    SILENT_MS =
-        1250, /* The path has failed. By then, a dead peer has a gap everywhere. */
+    GAP_MS = 750,     /* Three PINGs are missing: no tunnel to this peer is offered. */
+    SILENT_MS = 1250, /* The path has failed; a dead peer has a gap everywhere. */
     STEADY_MS = 1500, /* Longer than a direct dial needs after a peer has returned. */
     YIELD_MS = 1000,  /* The lower id waits so long for the other's tunnel. */
     SETUP_TRIPS = 8,  /* Round trips of a tunnel's connections and handshakes. */
@@ -94,7 +93,9 @@ static void silence_look(struct node *n, struct peer *p)
     bool has_failed;
 
     if (!is_heard(n, p)) {
-        path->silent_nonce = n->peers->was_stalled ? path->silent_nonce : p->nonce;
+        if (!n->peers->was_stalled) {
+            path->silent_nonce = p->nonce;
+        }
         return;
     }
     has_failed = path->silent_nonce != 0 && path->silent_nonce == p->nonce;
@@ -132,7 +133,9 @@ static void op_queue(struct node *n, struct peer *to, enum peer_tunnel_op op,
     size_t mark = peer_frame_begin(b, &head);
 
     peer_tunnel_encode(b, &(struct peer_tunnel){.op = op, .node = node});
-    n->peers->stats.frames_out += peer_frame_end(b, mark) == 0;
+    if (peer_frame_end(b, mark) == 0) {
+        n->peers->stats.frames_out++;
+    }
 }
 
 static void offers_ask(struct node *n, const struct peer *far)
@@ -279,14 +282,18 @@ void path_link_up(struct node *n, struct peer *p, bool has_restarted)
                      path->link_ms != 0 && n->now_ms < path->link_ms + BRIEF_MS &&
                      n->now_ms < path->heard_ms + SILENT_MS + GAP_MS;
     bool is_burst = was_brief && n->now_ms < path->link_ms + BURST_MS;
+    uint32_t brief_links = 0;
 
+    if (was_brief) {
+        brief_links = is_burst ? path->brief_links : path->brief_links + 1;
+    }
     if (path->attempt != NULL && path->attempt != p->link) {
         link_drop(n, path->attempt);
     }
     *path = (struct peer_path){
         .was_indirect = p->link->is_indirect,
         .link_ms = is_burst ? path->link_ms : n->now_ms,
-        .brief_links = was_brief ? path->brief_links + !is_burst : 0,
+        .brief_links = brief_links,
         .gap_ms = path->gap_ms,
         .heard_ms = n->now_ms,
         .back = path->back,

@@ -58,7 +58,9 @@ static void frame_append(struct node *n, uint32_t to, struct buf *b,
     size_t mark = peer_frame_begin(b, &head);
 
     peer_ping_encode(b, ping);
-    n->peers->stats.frames_out += peer_frame_end(b, mark) == 0;
+    if (peer_frame_end(b, mark) == 0) {
+        n->peers->stats.frames_out++;
+    }
 }
 
 /* A PING does not wait for the end of the turn, which would add to the round trip. */
@@ -146,8 +148,11 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
 
         t->us[t->count++ % PEERS_TRIPS] =
             (uint32_t)KV_MIN(us, (uint64_t)PING_LOST_MS * 1000);
-        t->next_ms = t->count < PEERS_TRIPS ? n->now_ms
-                                            : t->next_ms - PING_LOST_MS + PING_EVERY_MS;
+        if (t->count < PEERS_TRIPS) { /* The first samples are taken without a pause. */
+            t->next_ms = n->now_ms;
+        } else {
+            t->next_ms = t->next_ms - PING_LOST_MS + PING_EVERY_MS;
+        }
         /* An older peer reports no stalls, so its reply's delay stands for them. */
         if (common_level(n, p) < LEVEL_AGE) {
             p->probes.peer_stalled_ms += (uint32_t)((us - ping_trip_us(p)) / 1000);
@@ -251,26 +256,32 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
 static struct raft_timing timing_of(const struct node *n)
 {
     const struct peers *ps = n->peers;
-    uint32_t voter_ms = 0, any_ms = 0;
-    uint32_t stalls_ms =
-        n->now_ms < ps->stall_until_ms ? ELECTION_STALLS * ps->stall_ms : 0;
+    uint32_t voter_ms = 0, any_ms = 0, stalls_ms = 0;
+    uint32_t election_ms = n->config.election_timeout_ms;
 
+    if (n->now_ms < ps->stall_until_ms) {
+        stalls_ms = ELECTION_STALLS * ps->stall_ms;
+    }
     for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         const struct map_node *m =
             n->map_known ? map_node_find(&n->map, p->node) : NULL;
-        uint32_t ms = p->trips.count < TRIPS_MIN
-                          ? 0
-                          : ping_trip_us(p) / 1000 / TRIP_STEP_MS * TRIP_STEP_MS;
+        uint32_t ms;
 
+        if (p->trips.count < TRIPS_MIN) {
+            continue;
+        }
+        ms = ping_trip_us(p) / 1000 / TRIP_STEP_MS * TRIP_STEP_MS;
         any_ms = KV_MAX(any_ms, ms);
-        voter_ms = m != NULL && m->is_reader ? voter_ms : KV_MAX(voter_ms, ms);
+        if (m == NULL || !m->is_reader) {
+            voter_ms = KV_MAX(voter_ms, ms);
+        }
+    }
+    if (!n->config.election_timeout_given) {
+        election_ms = KV_MAX(election_ms, ELECTION_TRIPS * voter_ms);
+        election_ms = KV_MAX(election_ms, stalls_ms);
     }
     return (struct raft_timing){
-        .election_timeout_ms =
-            KV_MAX(n->config.election_timeout_ms,
-                   n->config.election_timeout_given
-                       ? 0
-                       : KV_MAX(ELECTION_TRIPS * voter_ms, stalls_ms)),
+        .election_timeout_ms = election_ms,
         .trip_ms = voter_ms,
         .commit_ms = n->commit_ms,
         .window_scale = KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)WINDOW_SCALE_MAX),

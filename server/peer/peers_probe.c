@@ -55,15 +55,20 @@ uint32_t probe_both_stalled_ms(const struct node *n, const struct peer *p)
 uint32_t probe_distance_ms(const struct node *n, const struct peer *p)
 {
     const struct peers *ps = n->peers;
-    uint32_t nearest_us = UINT32_MAX;
+    uint32_t nearest_us = UINT32_MAX, nearest_ms = 0, trip_ms = 0;
 
     for (const struct peer *o = ps->peers; o < ps->peers + ps->count; o++) {
         if (o != p && o->node != 0) {
             nearest_us = KV_MIN(nearest_us, ping_trip_us(o));
         }
     }
-    return link_distance_ms(p->trips.count > 0 ? ping_trip_us(p) / 1000 : 0,
-                            nearest_us != UINT32_MAX ? nearest_us / 1000 : 0);
+    if (p->trips.count > 0) {
+        trip_ms = ping_trip_us(p) / 1000;
+    }
+    if (nearest_us != UINT32_MAX) {
+        nearest_ms = nearest_us / 1000;
+    }
+    return link_distance_ms(trip_ms, nearest_ms);
 }
 
 /* An unanswered probe keeps its stamp and its age, because a frame may be lost. */

@@ -17,6 +17,31 @@ static bool says_stuck(const struct node *n, const struct peer *p)
            (p->hello.level_max < LEVEL_AGE && condition_is_avoided(n, n->config.id));
 }
 
+static uint16_t flags_of(struct node *n, const struct peer *p)
+{
+    uint16_t flags = 0;
+
+    if (n->hooks->wants_prev_values(n)) {
+        flags |= PEERS_FLAG_PREV;
+    }
+    if (paths_are_enabled(n)) {
+        flags |= PEERS_FLAG_TUNNELS;
+    }
+    if (balance_wants_to_lead(n)) {
+        flags |= PEERS_FLAG_LEAD;
+    }
+    if (says_stuck(n, p)) {
+        flags |= PEERS_FLAG_STUCK;
+    }
+    if (n->config.auth != RPC_AUTH_OFF) {
+        flags |= PEERS_FLAG_TLS;
+    }
+    if (n->config.auth == RPC_AUTH_REQUIRED) {
+        flags |= PEERS_FLAG_LOCKED;
+    }
+    return flags;
+}
+
 void state_frame(struct node *n, struct peer *p, bool whole)
 {
     struct peers *ps = n->peers;
@@ -43,14 +68,9 @@ void state_frame(struct node *n, struct peer *p, bool whole)
                                               .term = status.term,
                                               .applied = status.applied};
     }
-    head.flags =
-        (uint16_t)((n->hooks->wants_prev_values(n) ? PEERS_FLAG_PREV : 0) |
-                   (paths_are_enabled(n) ? PEERS_FLAG_TUNNELS : 0) |
-                   (balance_wants_to_lead(n) ? PEERS_FLAG_LEAD : 0) |
-                   (says_stuck(n, p) ? PEERS_FLAG_STUCK : 0) |
-                   (n->config.auth != RPC_AUTH_OFF ? PEERS_FLAG_TLS : 0) |
-                   (n->config.auth == RPC_AUTH_REQUIRED ? PEERS_FLAG_LOCKED : 0));
+    head.flags = flags_of(n, p);
     auth_stats_get(n, &auth);
+    /* The revision of the users travels as one more state, after the groups. */
     if (auth.users_rev != 0 && !auth.is_behind && count < KV_GROUPS_MAX) {
         head.flags |= PEERS_FLAG_USERS;
         states[count++] = (struct peer_state){.applied = auth.users_rev};
@@ -77,12 +97,17 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
     p->is_stuck = (f->head.flags & PEERS_FLAG_STUCK) != 0;
     p->allows_tunnels = (f->head.flags & PEERS_FLAG_TUNNELS) != 0;
     p->has_told_auth = true;
-    p->auth = (f->head.flags & PEERS_FLAG_LOCKED) != 0 ? RPC_AUTH_REQUIRED
-              : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_AUTH_OPTIONAL
-                                                       : RPC_AUTH_OFF;
+    if ((f->head.flags & PEERS_FLAG_LOCKED) != 0) {
+        p->auth = RPC_AUTH_REQUIRED;
+    } else if ((f->head.flags & PEERS_FLAG_TLS) != 0) {
+        p->auth = RPC_AUTH_OPTIONAL;
+    } else {
+        p->auth = RPC_AUTH_OFF;
+    }
     if ((f->head.flags & PEERS_FLAG_PREV) != 0) {
         n->hooks->peer_wants_prev_values(n);
     }
+    /* With this flag, the last state is the revision of the users, not a group. */
     if ((f->head.flags & PEERS_FLAG_USERS) != 0 && count > 0) {
         auth_users_rev_seen(n, states[--count].applied);
     }

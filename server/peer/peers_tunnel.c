@@ -52,16 +52,19 @@ bool tunnel_is_orphaned(const struct node *n, const struct link *l)
 struct link *tunnel_dial(struct node *n, struct peer *far, uint32_t via, uint32_t turn)
 {
     const struct node_address *direct = node_address_dial(n, far->node, 0);
-    struct link *l = direct != NULL && path_is_direct(peers_find(n->peers, via))
-                         ? link_connect(n, far, node_address_dial(n, via, turn), false)
-                         : NULL;
+    struct link *l;
 
-    if (l != NULL) {
-        l->address = *direct; /* nodes_met() records it as the far end's. */
-        l->via = via;
-        l->turn = turn;
-        l->is_indirect = l->awaits_tunnel = true;
+    if (direct == NULL || !path_is_direct(peers_find(n->peers, via))) {
+        return NULL;
     }
+    l = link_connect(n, far, node_address_dial(n, via, turn), false);
+    if (l == NULL) {
+        return NULL;
+    }
+    l->address = *direct; /* nodes_met() records it as the far end's. */
+    l->via = via;
+    l->turn = turn;
+    l->is_indirect = l->awaits_tunnel = true;
     return l;
 }
 
@@ -156,7 +159,14 @@ static bool legs_join(struct node *n, struct link *far)
 
 void tunnel_connected(struct node *n, struct link *l, const struct env_from *from)
 {
-    if (!(l->mate != NULL ? legs_join(n, l) : open_send(n, l, from))) {
+    bool is_open;
+
+    if (l->mate != NULL) {
+        is_open = legs_join(n, l);
+    } else {
+        is_open = open_send(n, l, from);
+    }
+    if (!is_open) {
         link_drop(n, l);
     }
 }
@@ -171,7 +181,10 @@ int tunnel_take(struct node *n, struct link *l, const struct peer_frame *f)
         return rc;
     }
     if (l->state == LINK_TUNNEL) {
-        return f->head.from == l->via ? opened_take(n, l, &t) : KV_EPROTO;
+        if (f->head.from != l->via) {
+            return KV_EPROTO;
+        }
+        return opened_take(n, l, &t);
     }
     if (t.op == PEER_TUNNEL_OPEN && l->peer == NULL && !l->dialed) {
         return open_take(n, l, &f->head, &t);

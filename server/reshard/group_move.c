@@ -97,15 +97,19 @@ int group_move_propose(struct group *g, const struct move_step *step)
 
     buf_init(&b, MOVE_STEP_HEAD_BYTES + COMMAND_SLOTS_BYTES);
     move_step_encode(&b, step);
-    rc = b.error != 0 ? KV_EBUSY : body_propose(g, step->verb, buf_bytes(&b));
+    rc = KV_EBUSY;
+    if (b.error == 0) {
+        rc = body_propose(g, step->verb, buf_bytes(&b));
+    }
     buf_close(&b);
     return rc;
 }
 
 void group_move_poll(struct group *g, uint64_t at_ms)
 {
-    g->move_state->poll_ms =
-        g->move_state->poll_ms == 0 ? at_ms : KV_MIN(g->move_state->poll_ms, at_ms);
+    if (g->move_state->poll_ms == 0 || at_ms < g->move_state->poll_ms) {
+        g->move_state->poll_ms = at_ms;
+    }
 }
 
 void group_move_appended(struct group *g, const struct command *c, raft_index index)
@@ -114,13 +118,16 @@ void group_move_appended(struct group *g, const struct command *c, raft_index in
     int kind = c == NULL ? 0 : (int)c->kind;
 
     /* An entry that is replaced needs no waiting. Earlier ones are of earlier terms. */
-    m->handoff_index = kind == COMMAND_MOVE_RELEASE || kind == COMMAND_MOVE_ACQUIRE
-                           ? index
-                       : m->handoff_index < index ? m->handoff_index
-                                                  : 0;
-    m->import_index = kind == COMMAND_MOVE_IMPORT ? index
-                      : m->import_index < index   ? m->import_index
-                                                  : 0;
+    if (kind == COMMAND_MOVE_RELEASE || kind == COMMAND_MOVE_ACQUIRE) {
+        m->handoff_index = index;
+    } else if (m->handoff_index >= index) {
+        m->handoff_index = 0;
+    }
+    if (kind == COMMAND_MOVE_IMPORT) {
+        m->import_index = index;
+    } else if (m->import_index >= index) {
+        m->import_index = 0;
+    }
 }
 
 /* ---- the source's steps ---- */
@@ -130,16 +137,21 @@ static struct kv_bytes step_body(const struct request *req)
     return kv_bytes(req->rpc.value.data + 1, req->rpc.value.len - 1);
 }
 
+static bool is_for_destination(const struct move_step *step)
+{
+    if (step->verb == MOVE_BEGIN) {
+        return step->is_inbound;
+    }
+    return step->verb == MOVE_IMPORT || step->verb == MOVE_ACQUIRE ||
+           step->verb == MOVE_ABORT;
+}
+
 static void step_take(struct group *g, struct request *req)
 {
     struct move_step step;
 
     if (g->node->map.last_group == 0 || g->id == NODE_META_GROUP ||
-        !move_step_decode(step_body(req), &step) ||
-        (step.verb == MOVE_BEGIN
-             ? !step.is_inbound
-             : step.verb != MOVE_IMPORT && step.verb != MOVE_ACQUIRE &&
-                   step.verb != MOVE_ABORT)) {
+        !move_step_decode(step_body(req), &step) || !is_for_destination(&step)) {
         reply_error(req, KV_EBADREQUEST, "move.step: group %u expects no such step",
                     g->id);
     } else if (g->move_state->steps.count >= STEPS_MAX) {
@@ -175,15 +187,34 @@ static enum peer_move_wait step_propose(struct group *g, struct request *req,
     if (is_import && disk_no_space(g->node->disk)) {
         return PEER_MOVE_WAIT_SPACE;
     }
-    if (!group_move_holds(g) &&
-        (!is_import ||
-         (!group_pace_awaits_checkpoint(g) && group_backlog_has_room(g, 0))) &&
-        body_propose(g, step->verb, step_body(req)) == 0) {
+    if (group_move_holds(g) || (is_import && (group_pace_awaits_checkpoint(g) ||
+                                              !group_backlog_has_room(g, 0)))) {
+        group_move_poll(g, g->now_ms + MOVE_RETRY_MS);
+        return PEER_MOVE_WAIT_GROUP;
+    }
+    if (body_propose(g, step->verb, step_body(req)) == 0) {
         req->pos = g->last;
     } else {
         group_move_poll(g, g->now_ms + MOVE_RETRY_MS);
     }
     return PEER_MOVE_WAIT_GROUP;
+}
+
+/* Returns what a step that has taken effect still waits for. If that is a voter, it
+ * sets *out_node. */
+static enum peer_move_wait step_confirm(const struct group *g,
+                                        const struct request *req, uint32_t *out_node)
+{
+    if (req->rpc.value.data[0] == MOVE_ASK_QUORUM) {
+        return PEER_MOVE_WAIT_NONE;
+    }
+    if (!group_move_voters_hold(g, req->pos.index, out_node)) {
+        return PEER_MOVE_WAIT_VOTER;
+    }
+    if (g->apply.move.rule.hidden == MOVE_HIDDEN_PURGING) {
+        return PEER_MOVE_WAIT_PURGE;
+    }
+    return PEER_MOVE_WAIT_NONE;
 }
 
 /* Advances a step, and replies if it is done or refused, or if `is_late`. */
@@ -202,12 +233,10 @@ static void step_serve(struct group *g, struct request *req, bool is_late)
     } else if (verdict == MOVE_REFUSE) {
         wait = PEER_MOVE_WAIT_NONE;
     } else if (verdict == MOVE_REPEAT) {
-        req->pos.index = req->pos.index != 0 ? req->pos.index : group_applied(g);
-        wait = req->rpc.value.data[0] == MOVE_ASK_QUORUM ? PEER_MOVE_WAIT_NONE
-               : !group_move_voters_hold(g, req->pos.index, &culprit)
-                   ? PEER_MOVE_WAIT_VOTER
-               : g->apply.move.rule.hidden == MOVE_HIDDEN_PURGING ? PEER_MOVE_WAIT_PURGE
-                                                                  : PEER_MOVE_WAIT_NONE;
+        if (req->pos.index == 0) { /* An earlier request has proposed the step. */
+            req->pos.index = group_applied(g);
+        }
+        wait = step_confirm(g, req, &culprit);
     }
     if (is_late || wait == PEER_MOVE_WAIT_NONE || wait == PEER_MOVE_WAIT_SPACE) {
         step_reply(g, req, verdict == MOVE_REPEAT, wait, culprit);
@@ -277,9 +306,10 @@ static void clean_up(struct group *g)
                 (s->hidden == MOVE_HIDDEN_KEPT && move_is_over(g, s->version))) &&
                !group_pace_waits(g)) {
         /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
-        step.number = g->node->delete_rows_max != 0
-                          ? KV_MIN(rows, g->node->delete_rows_max)
-                          : rows;
+        step.number = rows;
+        if (g->node->delete_rows_max != 0) {
+            step.number = KV_MIN(rows, g->node->delete_rows_max);
+        }
     } else {
         return;
     }

@@ -80,7 +80,11 @@ static struct move_dirty *dirty_add(struct move_copy *c, uint8_t kind,
     memcpy(d->key, key.data, key.len);
     d->named = (struct named){.kind = kind, .name = kv_bytes(d->key, key.len)};
     name_table_add(&c->dirty, &d->named);
-    *(c->oldest == NULL ? &c->oldest : &c->newest->next) = d;
+    if (c->oldest == NULL) {
+        c->oldest = d;
+    } else {
+        c->newest->next = d;
+    }
     c->newest = d;
     c->dirty_bytes += dirty_size(key);
     return d;
@@ -206,10 +210,12 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
     struct ttl ttl = {0};
     struct row row;
     uint64_t hash = 0;
-    int rc;
+    int rc = 0;
 
     state_digest_set(g->st, &hash);
-    rc = kind == ROW_KV ? apply_ttl_find(&g->apply, key, &g->records_arena, &ttl) : 0;
+    if (kind == ROW_KV) {
+        rc = apply_ttl_find(&g->apply, key, &g->records_arena, &ttl);
+    }
     if (rc == 0) {
         rc = state_get(g->st, kind, key, &g->records_arena, &row);
     }
@@ -230,11 +236,13 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
         out.lease_ms = ttl.lease_ms;
         out.binding = ttl.binding;
     }
-    rc = move_row_is_local_filter(kind, key) ? filter_rename(b->c, &out.key, room) : 0;
-    if (rc != 0) {
-        return rc;
+    if (move_row_is_local_filter(kind, key)) {
+        rc = filter_rename(b->c, &out.key, room);
+        if (rc != 0) {
+            return rc;
+        }
     }
-    if (out.key.len == 0) {
+    if (out.key.len == 0) { /* It is a filter that stays in this group. */
         b->skipped_bytes += out.value.len;
     } else if (kind == ROW_RECEIPT) {
         receipt_add(b, out);
@@ -244,6 +252,8 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
     if (b->b->error != 0) {
         return KV_ENOMEM;
     }
+    /* The first row always fits. One that overfills the batch is read again for the
+     * next, so it must not be added to the sum yet. */
     b->is_full = b->rows > 0 && (b->b->len - b->begin + b->skipped_bytes >
                                      64 * step_size(MOVE_BATCH_BYTES / 64) ||
                                  b->rows >= step_size(MOVE_BATCH_ROWS_MAX));
@@ -341,13 +351,20 @@ int move_copy_next(struct move_copy *c, struct buf *out)
     /* Clients may be waiting for the end of the move once the scan is over. */
     enum group_cold_work work =
         move_copy_is_scanning(c) ? GROUP_COLD_BACKGROUND : GROUP_COLD_LOG;
-    int rc;
+    int rc = 0;
 
     if (!group_cold_begin(c->g, &c->warm, work)) {
         return KV_EAGAIN;
     }
-    rc = c->is_broken ? KV_ENOMEM : move_copy_is_scanning(c) ? scan(&b) : 0;
-    rc = group_cold_end(c->g, &c->warm, rc != 0 ? rc : dirty_drain(&b));
+    if (c->is_broken) {
+        rc = KV_ENOMEM;
+    } else if (move_copy_is_scanning(c)) {
+        rc = scan(&b);
+    }
+    if (rc == 0) {
+        rc = dirty_drain(&b);
+    }
+    rc = group_cold_end(c->g, &c->warm, rc);
     if (rc == KV_ECOLD && b.rows > 0) {
         c->warm.rounds = 0; /* The rest is fetched while this batch is sent. */
         return 0;

@@ -132,15 +132,20 @@ static bool voters_hold(struct move_driver *d, raft_index index)
 {
     uint32_t node = 0;
 
-    return group_move_voters_hold(d->g, index, &node) ||
-           wait_for(d, PEER_MOVE_WAIT_VOTER, node);
+    if (!group_move_voters_hold(d->g, index, &node)) {
+        return wait_for(d, PEER_MOVE_WAIT_VOTER, node);
+    }
+    return true;
 }
 
 static bool nodes_have_stored(struct move_driver *d, uint64_t epoch)
 {
     uint32_t node = status_broadcast_lacks_map(d->g->node, epoch);
 
-    return node == 0 || wait_for(d, PEER_MOVE_WAIT_MAP, node);
+    if (node != 0) {
+        return wait_for(d, PEER_MOVE_WAIT_MAP, node);
+    }
+    return true;
 }
 
 /* ---- requests ---- */
@@ -180,8 +185,10 @@ static bool reply_take(struct move_driver *d, const struct rpc_reply *reply)
     if (f.bad || wait >= PEER_MOVE_WAITS_COUNT) {
         return wait_for(d, PEER_MOVE_WAIT_GROUP, call_target(d));
     }
-    return wait == PEER_MOVE_WAIT_NONE ||
-           wait_for(d, (enum peer_move_wait)wait, culprit);
+    if (wait != PEER_MOVE_WAIT_NONE) {
+        return wait_for(d, (enum peer_move_wait)wait, culprit);
+    }
+    return true;
 }
 
 static void call_done(struct node *n, void *owner, const struct rpc_reply *reply)
@@ -197,10 +204,10 @@ static void call_done(struct node *n, void *owner, const struct rpc_reply *reply
     if (reply_take(d, reply)) {
         d->call_ms = n->now_ms - d->call_begin_ms;
         buf_reset(&d->message);
+    } else if (d->status.wait == PEER_MOVE_WAIT_SPACE) {
+        d->next_ms = n->now_ms + CALL_FULL_MS;
     } else {
-        d->next_ms =
-            n->now_ms +
-            (d->status.wait == PEER_MOVE_WAIT_SPACE ? CALL_FULL_MS : MOVE_RETRY_MS);
+        d->next_ms = n->now_ms + MOVE_RETRY_MS;
     }
     group_wake(d->g);
     node_group_touch(n, d->g->id);
@@ -302,7 +309,9 @@ static void write_time_sample(struct move_driver *d)
     if (group_applied(g) < d->sample_index) {
         return;
     }
-    d->write_ms = d->sample_index != 0 ? g->now_ms - d->sample_begin_ms : d->write_ms;
+    if (d->sample_index != 0) {
+        d->write_ms = g->now_ms - d->sample_begin_ms;
+    }
     d->sample_index = group_applied(g) < g->last.index ? g->last.index : 0;
     d->sample_begin_ms = g->now_ms;
 }
@@ -479,8 +488,11 @@ static bool batch_send(struct move_driver *d)
         buf_reset(&d->message);
         return false;
     }
-    if (rc != 0 || d->message.error != 0) {
-        return read_failed(d, rc != 0 ? rc : KV_ENOMEM);
+    if (rc != 0) {
+        return read_failed(d, rc);
+    }
+    if (d->message.error != 0) {
+        return read_failed(d, KV_ENOMEM);
     }
     d->batch++;
     /* A distant voter would never hold an index that advances with every batch. */
@@ -562,8 +574,13 @@ static bool copy(struct move_driver *d)
         (d->was_complete || d->stalls >= STALLS_MAX)) {
         if (!pause_is_possible(d)) {
             d->next_ms = g->now_ms + (d->was_complete ? MOVE_RETRY_MS / 4 : 0);
-            return is_complete || batch_send(d);
+            if (is_complete) {
+                return true;
+            }
+            return batch_send(d);
         }
+        /* Without a recent reply, one more batch first shows that the destination is
+         * there. */
         if (g->now_ms < d->replied_ms + PAUSE_FRESH_MS) {
             g->move_state->is_draining = true;
             d->pause_end_ms = g->now_ms + d->pause_ms;
@@ -572,7 +589,13 @@ static bool copy(struct move_driver *d)
     if (!g->move_state->is_draining) {
         return batch_send(d);
     }
-    return pause_settle(d) && (is_complete ? release(d) : batch_send(d));
+    if (!pause_settle(d)) {
+        return false;
+    }
+    if (is_complete) {
+        return release(d);
+    }
+    return batch_send(d);
 }
 
 /* ---- aborting ---- */
@@ -631,7 +654,9 @@ static bool confirm(struct move_driver *d)
         return wait_for(d, PEER_MOVE_WAIT_MAP, g->node->config.id);
     }
     for (uint32_t s = 0; s < KV_SLOTS; s++) {
-        slots += map_move_has_slot(order_of(d), s);
+        if (map_move_has_slot(order_of(d), s)) {
+            slots++;
+        }
     }
     if (d->pause_begin_us != 0) {
         group_log(g, LOG_INFO,
@@ -656,8 +681,13 @@ static bool purge(struct move_driver *d)
         return acquire(d, MOVE_ASK_ALL, false, STAGE_PURGE);
     }
     step.number = 1; /* group_move.c proposes the rest. */
-    return voters_hold(d, d->g->apply.move.last.pos.index) &&
-           nodes_have_stored(d, d->epoch) && propose(d, step, STAGE_CLEAR);
+    if (!voters_hold(d, d->g->apply.move.last.pos.index)) {
+        return false;
+    }
+    if (!nodes_have_stored(d, d->epoch)) {
+        return false;
+    }
+    return propose(d, step, STAGE_CLEAR);
 }
 
 static bool clear(struct move_driver *d)

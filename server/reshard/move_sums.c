@@ -101,14 +101,20 @@ int move_sums_prepare(struct move_sums *s)
     int rc;
 
     if (s->next.kind == 0) {
-        return upkeep_check(g->node, g->id, s->summed_ms) ? 0 : KV_EAGAIN;
+        if (!upkeep_check(g->node, g->id, s->summed_ms)) {
+            return KV_EAGAIN;
+        }
+        return 0;
     }
     if (!group_cold_begin(g, &s->warm, GROUP_COLD_BACKGROUND)) {
         return KV_EAGAIN;
     }
     rc = rows_sum(s);
     rc = group_cold_end(g, &s->warm, rc);
-    return rc == 0 || rc == KV_ECOLD ? KV_EAGAIN : rc;
+    if (rc == 0 || rc == KV_ECOLD) {
+        return KV_EAGAIN;
+    }
+    return rc;
 }
 
 uint64_t move_sums_get(const struct move_sums *s, const uint8_t *slots)
@@ -116,7 +122,9 @@ uint64_t move_sums_get(const struct move_sums *s, const uint8_t *slots)
     uint64_t sum = s->shared;
 
     for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
-        sum += command_slot_get(slots, (uint16_t)slot) ? s->slots[slot] : 0;
+        if (command_slot_get(slots, (uint16_t)slot)) {
+            sum += s->slots[slot];
+        }
     }
     return sum;
 }

@@ -136,13 +136,34 @@ static bool is_planning(const struct node *n)
            n->map.move.id == 0 && node_leads(n, NODE_META_GROUP);
 }
 
+static void next_propose(struct node *n, const struct map_work *work,
+                         struct arena *scratch)
+{
+    struct map *m;
+
+    if (work->slots == 0 && !may_retire(n)) {
+        return;
+    }
+    m = arena_alloc(scratch, sizeof *m);
+    if (m == NULL) {
+        return;
+    }
+    *m = n->map;
+    if (work->slots > 0) {
+        move_announce(m, work);
+    } else {
+        job_end(m);
+        n->reshard->drained_ms = 0;
+    }
+    change_propose(n, m);
+}
+
 /* Proposes the next move, or the end of the job, if this node leads `meta`. */
 void reshard_tick(struct node *n)
 {
     struct raft_status status;
     struct map_work *work;
     struct arena scratch;
-    struct map *m;
 
     if (!is_planning(n) || n->now_ms < n->reshard->next_ms) {
         return;
@@ -154,18 +175,8 @@ void reshard_tick(struct node *n)
     }
     arena_init(&scratch, SCRATCH_BLOCK_BYTES, 0);
     work = map_work_left(&n->map, &scratch);
-    m = work != NULL && (work->slots > 0 || may_retire(n))
-            ? arena_alloc(&scratch, sizeof *m)
-            : NULL;
-    if (m != NULL) {
-        *m = n->map;
-        if (work->slots > 0) {
-            move_announce(m, work);
-        } else {
-            job_end(m);
-            n->reshard->drained_ms = 0;
-        }
-        change_propose(n, m);
+    if (work != NULL) {
+        next_propose(n, work, &scratch);
     }
     arena_close(&scratch);
 }

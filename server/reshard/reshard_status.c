@@ -96,8 +96,8 @@ static void cause_of_wait(const struct node *n, enum peer_move_wait wait,
                   culprit);
         break;
     case PEER_MOVE_WAIT_PURGE:
-        c->limit_ms =
-            MOVES_SLOW_MS; /* A large purge takes time, and is not reported. */
+        /* A large purge takes time, and is not reported. */
+        c->limit_ms = MOVES_SLOW_MS;
         CAUSE_SET(c, "group %u is still deleting an earlier copy; check its disks",
                   culprit);
         break;
@@ -211,9 +211,13 @@ static void job_describe(const struct node *n, const struct map_work *work,
     /* Each step of the planner changes the map. */
     struct cause c = {.still_ms = reconcile_map_age_ms(n), .limit_ms = MOVES_STUCK_MS};
     struct rpc_job *job = &out->job;
-    const char *state = move->id != 0 ? move_describe(n, job, &c)
-                                      : planner_describe(n, work->slots > 0, &c);
+    const char *state;
 
+    if (move->id != 0) {
+        state = move_describe(n, job, &c);
+    } else {
+        state = planner_describe(n, work->slots > 0, &c);
+    }
     out->has_job = true;
     out->is_stuck = c.still_ms >= c.limit_ms;
     if (out->is_stuck && move->is_unsettled) {
