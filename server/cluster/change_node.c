@@ -2,6 +2,7 @@
  * nodes. */
 #include <stdio.h>
 
+#include "common/base/duration.h"
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "common/util/text.h"
@@ -328,7 +329,7 @@ static enum answer replace_disk(const struct asked *a, const struct map_node *no
         "see: kvctl moves",
         node, is_dry ? "an empty disk is waiting to be admitted" : "new disk admitted",
         a->out->told.replicas, text_size(bytes, size), is_dry ? "would be" : "are",
-        MOVES_AT_A_TIME, text_span(1000 + bytes / CHANGE_BYTES_PER_MS, span));
+        MOVES_AT_A_TIME, text_span(MS_PER_S + bytes / CHANGE_BYTES_PER_MS, span));
 }
 
 enum answer change_ask_replace(const struct asked *a)

@@ -3,6 +3,7 @@
  *
  * Both are stored in the map, so every node can report the age of the last backup, and
  * reject requests during a restore, without contacting another node. */
+#include "common/base/duration.h"
 #include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/cluster/change_internal.h"
@@ -32,7 +33,7 @@ enum answer change_ask_note(const struct asked *a)
             a,
             "the time of this %s is %llu s ahead of the clock of node %u; correct the "
             "wrong clock",
-            map_note_name(note), (unsigned long long)(q->token - wall_ms) / 1000,
+            map_note_name(note), (unsigned long long)((q->token - wall_ms) / MS_PER_S),
             a->n->config.id);
     }
     /* A time that was recorded while the clock was ahead is replaced. */

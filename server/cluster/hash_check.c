@@ -2,6 +2,7 @@
  * indexes. */
 #include "server/cluster/hash_check.h"
 
+#include "common/base/duration.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/generation.h"
@@ -276,7 +277,7 @@ static void sample_own(struct node *n, struct group *g, raft_index index)
 void hash_check_applied(struct node *n, struct group *g, raft_index index)
 {
     struct hash_group *a = hash_group_get(n, group_id_get(g));
-    uint64_t second = group_state_meta(g)->applied.time_ms / 1000;
+    uint64_t second = group_state_meta(g)->applied.time_ms / MS_PER_S;
 
     if (a != NULL &&
         (second != a->second || index % step_size(HASH_CHECK_EVERY) == 0)) {

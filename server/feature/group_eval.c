@@ -624,7 +624,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
 
 void group_eval_flush(struct group *g)
 {
-    if (g->eval_state->ahead.oldest != NULL && !group_leads(g)) {
+    if (!dlist_is_empty(&g->eval_state->ahead.by_index) && !group_leads(g)) {
         group_eval_forget(g);
     }
     write_overlay_drop(&g->eval_state->ahead, group_applied(g));

@@ -8,6 +8,7 @@
 
 #include "server/feature/group_user.h"
 
+#include "common/base/duration.h"
 #include "common/base/step_size.h"
 #include "common/util/text.h"
 #include "server/apply/fields.h"
@@ -222,7 +223,8 @@ static int revocation_time_check(struct user_change *s)
         &s->error, KV_EBADREQUEST,
         "user %s has a creation or revocation time %llu s ahead of the clock of node "
         "%u; nothing was changed; correct the clock of that node or of the client",
-        s->name, (unsigned long long)(from_ms - wall_ms) / 1000, s->g->node->config.id);
+        s->name, (unsigned long long)((from_ms - wall_ms) / MS_PER_S),
+        s->g->node->config.id);
 }
 
 static int roles_check(struct user_change *s)

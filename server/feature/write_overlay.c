@@ -9,10 +9,14 @@ static size_t bytes_of(struct kv_bytes key, const struct eval_row *row)
     return sizeof(struct write_overlay_row) + key.len + row->value.len;
 }
 
+static struct write_overlay_row *row_of(struct dlist_link *link)
+{
+    return DLIST_ITEM(link, struct write_overlay_row, link);
+}
+
 static void forget(struct write_overlay *a, struct write_overlay_row *r)
 {
-    *(r->older != NULL ? &r->older->newer : &a->oldest) = r->newer;
-    *(r->newer != NULL ? &r->newer->older : &a->newest) = r->older;
+    dlist_remove(&a->by_index, &r->link);
     name_table_remove(&a->rows, &r->named);
     a->bytes -= bytes_of(r->named.name, &r->row);
     kv_mem_free(r);
@@ -47,10 +51,7 @@ static void take(struct write_overlay *a, struct write_overlay_row *r)
     if (old != NULL) {
         forget(a, old);
     }
-    r->older = a->newest;
-    r->newer = NULL;
-    *(a->newest != NULL ? &a->newest->newer : &a->oldest) = r;
-    a->newest = r;
+    dlist_append(&a->by_index, &r->link);
     a->bytes += bytes_of(r->named.name, &r->row);
     name_table_add(&a->rows, &r->named);
 }
@@ -58,7 +59,7 @@ static void take(struct write_overlay *a, struct write_overlay_row *r)
 int write_overlay_put(struct write_overlay *a, const struct eval_key *changed,
                       raft_index index)
 {
-    struct write_overlay_row *copies = NULL;
+    struct dlist_link *copies = NULL; /* A stack, linked by `next`. */
     int rc = 0;
 
     /* Copy all rows before replacing any: a value written by EXPIRE or RENAME may still
@@ -70,21 +71,21 @@ int write_overlay_put(struct write_overlay *a, const struct eval_key *changed,
         if (r == NULL) {
             rc = KV_ENOMEM;
         } else {
-            r->newer = copies;
-            copies = r;
+            r->link.next = copies;
+            copies = &r->link;
         }
     }
-    for (struct write_overlay_row *next; copies != NULL; copies = next) {
-        next = copies->newer;
-        take(a, copies);
+    for (struct dlist_link *next; copies != NULL; copies = next) {
+        next = copies->next;
+        take(a, row_of(copies));
     }
     return rc;
 }
 
 void write_overlay_drop(struct write_overlay *a, raft_index index)
 {
-    while (a->oldest != NULL && a->oldest->index <= index) {
-        forget(a, a->oldest);
+    while (!dlist_is_empty(&a->by_index) && row_of(a->by_index.first)->index <= index) {
+        forget(a, row_of(a->by_index.first));
     }
 }
 

@@ -8,21 +8,22 @@
 #ifndef KV_SERVER_FEATURE_WRITE_OVERLAY_H
 #define KV_SERVER_FEATURE_WRITE_OVERLAY_H
 
+#include "common/util/dlist.h"
 #include "raft/types.h"
 #include "server/redis/eval/eval.h"
 
 struct write_overlay_row {
     struct named named;
-    struct write_overlay_row *older, *newer;
+    struct dlist_link link;
     raft_index index; /* The entry that writes the row. */
     bool exists;
     struct eval_row row;
 };
 
-/* A zeroed overlay is empty. Indexes ascend from `oldest` to `newest`. */
+/* A zeroed overlay is empty. */
 struct write_overlay {
     struct name_table rows;
-    struct write_overlay_row *oldest, *newest;
+    struct dlist by_index; /* The same rows, in ascending order of their entries. */
     size_t bytes;
 };
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/check.h"
+#include "common/base/duration.h"
 
 enum {
     LOSS_SLIGHT = 25, /* In thousandths; scores one point, as a slow probe does. */
@@ -184,7 +185,7 @@ bool link_burst_of(struct link_demand demand, uint32_t distance_ms,
     for (;;) {
         uint64_t next;
 
-        needed = demand.bytes_per_s * burst_ms(bytes, distance_ms) / 1000;
+        needed = demand.bytes_per_s * burst_ms(bytes, distance_ms) / MS_PER_S;
         next = burst_bound(needed, distance_ms);
         if (next <= bytes) {
             break;

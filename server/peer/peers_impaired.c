@@ -151,8 +151,7 @@ static void comparison_begin(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
     struct peer *reference = reference_choose(n, p);
-    bool is_far = p->trips.count > 0 &&
-                  ping_trip_us(p) / 1000 > link_delay_ms_max(probe_distance_ms(n, p));
+    bool is_far = ping_trip_ms(p) > link_delay_ms_max(probe_distance_ms(n, p));
     struct link_burst burst;
 
     m->demand = link_demand_of(&p->probes.history, is_far);

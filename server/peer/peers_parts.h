@@ -538,6 +538,8 @@ void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes)
 void ping_control_open(struct node *n, struct link *l);
 /* The shortest recent round trip; UINT32_MAX if none was measured. */
 uint32_t ping_trip_us(const struct peer *p);
+/* The same in milliseconds, but 0 if none was measured. */
+uint32_t ping_trip_ms(const struct peer *p);
 
 /* Sends the TIME requests that are due (peers_time.c). */
 void time_look(struct node *n);

@@ -52,7 +52,7 @@ bool path_is_direct(const struct peer *p)
 
 static uint64_t trip_ms(const struct node *n, const struct peer *p)
 {
-    return KV_MAX(n->timing.trip_ms, p->trips.count > 0 ? ping_trip_us(p) / 1000 : 0);
+    return KV_MAX(n->timing.trip_ms, ping_trip_ms(p));
 }
 
 uint64_t path_silent_ms(const struct node *n, const struct peer *p)

@@ -14,6 +14,7 @@
  * must come from the process at the other end of the main link. It is sent only after a
  * round trip on the main link, so no vote can overtake a HELLO that reports a
  * rollback. */
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/bootstrap.h"
@@ -147,7 +148,7 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
         uint64_t us = KV_MAX(node_clock_us(n), stamp) - stamp;
 
         t->us[t->count++ % PEERS_TRIPS] =
-            (uint32_t)KV_MIN(us, (uint64_t)PING_LOST_MS * 1000);
+            (uint32_t)KV_MIN(us, (uint64_t)PING_LOST_MS * US_PER_MS);
         if (t->count < PEERS_TRIPS) { /* The first samples are taken without a pause. */
             t->next_ms = n->now_ms;
         } else {
@@ -155,7 +156,7 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
         }
         /* An older peer reports no stalls, so its reply's delay stands for them. */
         if (common_level(n, p) < LEVEL_AGE) {
-            p->probes.peer_stalled_ms += (uint32_t)((us - ping_trip_us(p)) / 1000);
+            p->probes.peer_stalled_ms += (uint32_t)((us - ping_trip_us(p)) / US_PER_MS);
         }
         t->has_answered = true;
         t->sent_us = 0;
@@ -170,6 +171,11 @@ uint32_t ping_trip_us(const struct peer *p)
         least = KV_MIN(least, p->trips.us[i]);
     }
     return least;
+}
+
+uint32_t ping_trip_ms(const struct peer *p)
+{
+    return p->trips.count > 0 ? ping_trip_us(p) / (uint32_t)US_PER_MS : 0;
 }
 
 /* ---- the control link ---- */
@@ -270,7 +276,7 @@ static struct raft_timing timing_of(const struct node *n)
         if (p->trips.count < TRIPS_MIN) {
             continue;
         }
-        ms = ping_trip_us(p) / 1000 / TRIP_STEP_MS * TRIP_STEP_MS;
+        ms = ping_trip_ms(p) / TRIP_STEP_MS * TRIP_STEP_MS;
         any_ms = KV_MAX(any_ms, ms);
         if (m == NULL || !m->is_reader) {
             voter_ms = KV_MAX(voter_ms, ms);

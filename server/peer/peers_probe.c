@@ -4,11 +4,11 @@
  * reply. Its delay does not include the time in which either process was stalled, or
  * had input to read. Loss comes from the kernel's counters of both ends. The result is
  * one `struct link_second` per second, which peers_impaired.c judges. */
+#include "common/base/duration.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 
 enum {
-    SECOND_MS = 1000,
     OVERDUE_MS = 1500,
     WARY_MS = 300, /* Between probes while a link has had a bad second. */
     PROBE_PAD_BYTES = 1500,
@@ -55,20 +55,17 @@ uint32_t probe_both_stalled_ms(const struct node *n, const struct peer *p)
 uint32_t probe_distance_ms(const struct node *n, const struct peer *p)
 {
     const struct peers *ps = n->peers;
-    uint32_t nearest_us = UINT32_MAX, nearest_ms = 0, trip_ms = 0;
+    uint32_t nearest_us = UINT32_MAX, nearest_ms = 0;
 
     for (const struct peer *o = ps->peers; o < ps->peers + ps->count; o++) {
         if (o != p && o->node != 0) {
             nearest_us = KV_MIN(nearest_us, ping_trip_us(o));
         }
     }
-    if (p->trips.count > 0) {
-        trip_ms = ping_trip_us(p) / 1000;
-    }
     if (nearest_us != UINT32_MAX) {
-        nearest_ms = nearest_us / 1000;
+        nearest_ms = nearest_us / (uint32_t)US_PER_MS;
     }
-    return link_distance_ms(trip_ms, nearest_ms);
+    return link_distance_ms(ping_trip_ms(p), nearest_ms);
 }
 
 /* An unanswered probe keeps its stamp and its age, because a frame may be lost. */
@@ -213,8 +210,8 @@ static void second_end(struct node *n, struct peer *p)
 {
     struct peer_probes *b = &p->probes;
     uint64_t bytes = KV_MAX(b->second_in_bytes, b->second_out_bytes);
-    uint32_t rate = link_rate_of(bytes * SECOND_MS / (n->now_ms - b->second_ms),
-                                 b->second_peak_bytes * SECOND_MS / PEERS_LOOK_MS);
+    uint32_t rate = link_rate_of(bytes * MS_PER_S / (n->now_ms - b->second_ms),
+                                 b->second_peak_bytes * MS_PER_S / PEERS_LOOK_MS);
     uint32_t stalled_ms = probe_both_stalled_ms(n, p);
     /* On a wide link, even the whole window delays a probe too little. */
     bool was_full = !b->had_room && stalled_ms - b->second_stalled_ms < FULL_STALLED_MS;
@@ -231,7 +228,7 @@ static void second_end(struct node *n, struct peer *p)
     b->second_ms = n->now_ms;
     b->second_in_bytes = b->second_out_bytes = b->second_peak_bytes = 0;
     /* Silence is a cut or a dead peer, which peers_path.c and Raft handle. */
-    if (path_silent_ms(n, p) >= SECOND_MS) {
+    if (path_silent_ms(n, p) >= MS_PER_S) {
         return;
     }
     /* The peer runs, but its replies may be held up on the control link too. */
@@ -267,7 +264,7 @@ void probes_look(struct node *n)
         if (!ping_is_supported(n, p)) {
             continue;
         }
-        if (n->now_ms >= b->second_ms + SECOND_MS) {
+        if (n->now_ms >= b->second_ms + MS_PER_S) {
             second_end(n, p);
             probe_send(n, p);
         } else if (!b->is_out && n->now_ms >= b->sent_ms + WARY_MS &&

@@ -125,7 +125,7 @@ static enum peer_test_result result_unanswered(const struct node *n,
 {
     const struct peer *p = l->peer;
     uint32_t stalled_ms = probe_both_stalled_ms(n, p) - l->test->stalled_ms;
-    uint64_t trip_ms = p->trips.count > 0 ? ping_trip_us(p) / 1000 : 0;
+    uint64_t trip_ms = ping_trip_ms(p);
     bool may_be_stalled =
         stalled_ms >= QUIET_MS || path_silent_ms(n, p) >= QUIET_MS + trip_ms;
 

@@ -4,6 +4,7 @@
  * A node asks when a link comes up, when a replica has lost the time, and once a
  * second. A reply repeats the time of its request, so one that waited in a queue or in
  * the socket of a paused process is recognized and dropped. */
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/peer/peer_time.h"
@@ -89,7 +90,7 @@ static void reply_take(struct node *n, const struct peer *p, const struct peer_t
 {
     /* Only the first clock counts a suspend, and only the second advances in a turn. */
     uint64_t trip_ms = n->now_ms - t->asked_ms;
-    uint64_t exact_ms = (node_clock_us(n) - t->asked_us) / 1000;
+    uint64_t exact_ms = (node_clock_us(n) - t->asked_us) / US_PER_MS;
     /* The readings must hold at n->now_ms, which is rounded down, and may precede the
      * reply's arrival by the length of this turn. */
     uint64_t early_ms = 1 + (exact_ms - KV_MIN(exact_ms, trip_ms));

@@ -80,13 +80,16 @@ static void expect_like(const struct write_overlay *a, const struct model *m)
         }
     }
     assert_int_equal(a->bytes, bytes);
-    for (const struct write_overlay_row *r = a->oldest; r != NULL;
-         r = r->newer, count--) {
-        assert_ptr_equal(r->older, older);
+    for (struct dlist_link *l = a->by_index.first; l != NULL; l = l->next, count--) {
+        const struct write_overlay_row *r =
+            DLIST_ITEM(l, struct write_overlay_row, link);
+
+        assert_ptr_equal(DLIST_ITEM(l->prev, struct write_overlay_row, link), older);
         assert_true(older == NULL || older->index <= r->index);
         older = r;
     }
-    assert_ptr_equal(a->newest, older);
+    assert_ptr_equal(DLIST_ITEM(a->by_index.last, struct write_overlay_row, link),
+                     older);
     assert_int_equal(count, 0);
 }
 
