@@ -307,7 +307,7 @@ static bool is_replaced(struct node *n)
     return true;
 }
 
-static void groups_tell(struct node *n)
+static void groups_notify(struct node *n)
 {
     for (group_id id = 0; n->map.last_group != 0 && id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
@@ -355,7 +355,7 @@ bool cluster_map_flush(struct node *n)
         reconcile_map_changed(n);
         replica_gc_map_changed(n);
         peers_map_changed(n);
-        groups_tell(n);
+        groups_notify(n);
     }
     if (!n->is_displaced && !n->awaits_rebuild) {
         n->waiting_for[0] = '\0';

@@ -383,7 +383,7 @@ static bool has_compared(const struct node *n, const struct generation *g)
     return founder_of(n, g) != NULL && founder_of(n, g)->nonce == n->boot_nonce;
 }
 
-static void floors_tell(struct node *n, bool ends_suspicion)
+static void floors_notify(struct node *n, bool ends_suspicion)
 {
     for (group_id id = 0; id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
@@ -435,7 +435,7 @@ static void next_use(struct node *n)
              g->id,
              is_founder ? "the cluster continues from the newest copy of each group"
                         : "this node continues the history of the other nodes");
-    floors_tell(n, is_founder);
+    floors_notify(n, is_founder);
 }
 
 static void full_describe(struct node *n)
@@ -625,7 +625,7 @@ static void hold_begin(struct node *n)
 {
     n->is_held = n->generations->is_stopping = true;
     peers_cut_all(n);
-    floors_tell(n, false);
+    floors_notify(n, false);
     node_log(
         n, LOG_WARN,
         "node=%u serving=no text=\"a trusted node continues without an absent one, so "

@@ -11,8 +11,8 @@
 
 int generation_store_load(struct store *s, struct generation_report *io)
 {
-    const size_t room = 2 * sizeof *io;
-    uint8_t *note = kv_mem_zalloc(room);
+    const size_t note_bytes_max = 2 * sizeof *io;
+    uint8_t *note = kv_mem_zalloc(note_bytes_max);
     struct rpc_decoder decoder;
     size_t bytes = 0;
     int rc;
@@ -20,7 +20,7 @@ int generation_store_load(struct store *s, struct generation_report *io)
     if (note == NULL) {
         return KV_ENOMEM;
     }
-    rc = s->ops->note_load(s, GENERATION_NOTE, note, room, &bytes);
+    rc = s->ops->note_load(s, GENERATION_NOTE, note, note_bytes_max, &bytes);
     if (rc == 0) {
         rc = rpc_decoder_init(&decoder);
     }
@@ -217,7 +217,7 @@ int generation_store_read(struct store *s, const struct store_identity *id,
         struct generation_log *log = &io->logs[group];
         struct rescue_report_log found;
         struct raft_meta committed;
-        struct log_state head;
+        struct log_state stored;
 
         if (group == NODE_META_GROUP ||
             map_group_find(out_map, (uint16_t)group) != NULL) {
@@ -229,7 +229,7 @@ int generation_store_read(struct store *s, const struct store_identity *id,
             found.is_damaged) {
             continue;
         }
-        if (s->ops->log_load(s, group, &head) != 0) {
+        if (s->ops->log_load(s, group, &stored) != 0) {
             continue;
         }
         log->last = found.end.pos;
@@ -238,10 +238,10 @@ int generation_store_read(struct store *s, const struct store_identity *id,
             log->flags |= GENERATION_LOG_VOTES;
         }
         log->flags |= found.end.hash & GENERATION_HASH;
-        if (head.term == log->last.term) {
+        if (stored.term == log->last.term) {
             log->flags |= GENERATION_LOG_IN_TERM;
         }
-        committed = entry_at(s, group, &head, found.commit);
+        committed = entry_at(s, group, &stored, found.commit);
         io->details[group] = (struct generation_detail){
             .commit_hash = committed.hash, .commit_time_ms = committed.time_ms};
         generation_store_voters(out_map, group, &found.config, io);

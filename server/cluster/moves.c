@@ -17,7 +17,7 @@ struct progress {
     raft_term term;    /* The other fields are valid in this term. */
     uint64_t began_ms; /* 0 if there is no move. */
     uint64_t moved_ms;
-    uint64_t mark; /* Changes whenever the move progresses. */
+    uint64_t progress_count; /* Changes whenever the move progresses. */
     uint64_t copied;
     uint32_t flags; /* PEER_STATUS_COPYING, PEER_STATUS_WAITING */
 };
@@ -133,16 +133,16 @@ static uint64_t copied_to(const struct raft_status *s, const struct raft_peer_st
 }
 
 /* Updates out->flags and out->copied from the learners. Returns the new progress
- * mark. */
+ * count. */
 static uint64_t learners_measure(const struct node *n,
                                  const struct peer_status_group *g,
                                  const struct desired_config *desired,
                                  const struct raft_status *s, struct progress *out)
 {
     uint64_t copied = g->bytes;
-    raft_index mark;
+    raft_index progress_count;
 
-    (void)raft_config_get(group_raft(n->groups[g->group]), &mark);
+    (void)raft_config_get(group_raft(n->groups[g->group]), &progress_count);
     out->flags = 0;
     for (uint32_t i = 0; i < s->peers_count; i++) {
         const struct raft_peer_status *p = &s->peers[i];
@@ -155,7 +155,7 @@ static uint64_t learners_measure(const struct node *n,
             copied = KV_MIN(copied, has);
             /* A learner that merely keeps up with new writes is not making progress. */
             if (out->copied == 0 || has < g->bytes - g->bytes / 100) {
-                mark += p->match + p->snapshot_stored;
+                progress_count += p->match + p->snapshot_stored;
             }
         }
     }
@@ -163,7 +163,7 @@ static uint64_t learners_measure(const struct node *n,
         n->moves->bytes_copied += copied - out->copied;
         out->copied = copied;
     }
-    return mark;
+    return progress_count;
 }
 
 bool moves_update(struct node *n, group_id group, const struct desired_config *desired)
@@ -174,7 +174,7 @@ bool moves_update(struct node *n, group_id group, const struct desired_config *d
     struct desired_config same;
     struct raft_status status;
     struct rpc_move move;
-    uint64_t mark;
+    uint64_t progress_count;
 
     (void)status_broadcast_of_group(n, group, &g);
     group_raft_status(n->groups[group], &status);
@@ -185,13 +185,13 @@ bool moves_update(struct node *n, group_id group, const struct desired_config *d
     if (p->began_ms == 0 || p->term != status.term) {
         *p = (struct progress){.term = status.term, .began_ms = n->now_ms};
     }
-    mark = learners_measure(n, &g, desired, &status, p);
+    progress_count = learners_measure(n, &g, desired, &status, p);
     if (p->flags == 0 && must_wait(n, &g, &move)) {
         p->flags = PEER_STATUS_WAITING;
         p->began_ms = n->now_ms;
     }
-    if (mark != p->mark || p->began_ms == n->now_ms) {
-        p->mark = mark;
+    if (progress_count != p->progress_count || p->began_ms == n->now_ms) {
+        p->progress_count = progress_count;
         p->moved_ms = n->now_ms;
     }
     if (p->flags != flags) {

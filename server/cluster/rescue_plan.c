@@ -12,7 +12,7 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 
-static const char plan_head[] = "kvd-rescue 1\n";
+static const char plan_header[] = "kvd-rescue 1\n";
 
 /* ---- parsing ---- */
 
@@ -145,11 +145,11 @@ static int line_read(struct kv_bytes line, struct rescue_order *p)
 static int plan_parse(struct kv_bytes text, struct rescue_order *out)
 {
     static const size_t check_bytes = sizeof "check 0123456789abcdef\n" - 1;
-    size_t head = sizeof plan_head - 1;
+    size_t at = sizeof plan_header - 1;
     char check[sizeof "check 0123456789abcdef\n"];
 
-    if (text.data == NULL || text.len < head + check_bytes ||
-        memcmp(text.data, plan_head, head) != 0) {
+    if (text.data == NULL || text.len < at + check_bytes ||
+        memcmp(text.data, plan_header, at) != 0) {
         return KV_EPROTO;
     }
     text.len -= check_bytes;
@@ -159,9 +159,9 @@ static int plan_parse(struct kv_bytes text, struct rescue_order *out)
         return KV_EPROTO;
     }
     *out = (struct rescue_order){0};
-    while (head < text.len) {
-        const uint8_t *begin = text.data + head;
-        const uint8_t *end = memchr(begin, '\n', text.len - head);
+    while (at < text.len) {
+        const uint8_t *begin = text.data + at;
+        const uint8_t *end = memchr(begin, '\n', text.len - at);
 
         int rc;
 
@@ -172,7 +172,7 @@ static int plan_parse(struct kv_bytes text, struct rescue_order *out)
         if (rc != 0) {
             return rc;
         }
-        head += (size_t)(end - begin) + 1;
+        at += (size_t)(end - begin) + 1;
     }
     return out->map.epoch != 0 ? 0 : KV_EPROTO;
 }

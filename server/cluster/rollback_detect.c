@@ -17,9 +17,9 @@ enum {
     ROLLBACK_LOG_MS = 10 * 1000, /* Between log lines about the wait. */
     NOTE_RETRY_MS = 1000,        /* After a full disk. */
     NOTE_VERSION = 1,
-    NOTE_HEAD_BYTES = 12,  /* u8 version, u8 flags, u64 place, u16 count. */
-    NOTE_START_BYTES = 12, /* Per peer: u32 replica id in `meta`, u64 nonce. */
-    NOTE_BYTES_MAX = NOTE_HEAD_BYTES + NOTE_START_BYTES * STORE_NODES_MAX,
+    NOTE_HEADER_BYTES = 12, /* u8 version, u8 flags, u64 place, u16 count. */
+    NOTE_START_BYTES = 12,  /* Per peer: u32 replica id in `meta`, u64 nonce. */
+    NOTE_BYTES_MAX = NOTE_HEADER_BYTES + NOTE_START_BYTES * STORE_NODES_MAX,
     TRUSTED_STARTS = 4096, /* Start numbers that --trusted skips. */
 };
 
@@ -89,12 +89,12 @@ static struct kv_bytes note_encode(struct store *s, struct rollback_detect *f)
     kv_put_u64le(f->note + 2, s->ops->place(s));
     kv_put_u16le(f->note + 10, (uint16_t)f->starts_count);
     for (uint32_t i = 0; i < f->starts_count; i++) {
-        uint8_t *at = f->note + NOTE_HEAD_BYTES + i * NOTE_START_BYTES;
+        uint8_t *at = f->note + NOTE_HEADER_BYTES + i * NOTE_START_BYTES;
 
         kv_put_u32le(at, f->starts[i].replica);
         kv_put_u64le(at + 4, f->starts[i].nonce);
     }
-    return kv_bytes(f->note, NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES);
+    return kv_bytes(f->note, NOTE_HEADER_BYTES + f->starts_count * NOTE_START_BYTES);
 }
 
 static void note_write(struct node *n)
@@ -116,15 +116,15 @@ static void note_read(struct store *s, struct rollback_detect *f)
     size_t bytes = 0;
     int rc = ops->note_load(s, note_name, f->note, NOTE_BYTES_MAX, &bytes);
     uint32_t starts =
-        rc == 0 && bytes >= NOTE_HEAD_BYTES ? kv_get_u16le(f->note + 10) : 0;
+        rc == 0 && bytes >= NOTE_HEADER_BYTES ? kv_get_u16le(f->note + 10) : 0;
     bool is_valid = rc == 0 && f->note[0] == NOTE_VERSION &&
-                    bytes == NOTE_HEAD_BYTES + starts * NOTE_START_BYTES;
+                    bytes == NOTE_HEADER_BYTES + starts * NOTE_START_BYTES;
     bool is_same = is_valid && kv_get_u64le(f->note + 2) == ops->place(s);
     uint8_t flags = is_valid ? f->note[1] : 0;
 
     for (; is_valid && f->starts_count < starts; f->starts_count++) {
         const uint8_t *at =
-            f->note + NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES;
+            f->note + NOTE_HEADER_BYTES + f->starts_count * NOTE_START_BYTES;
 
         f->starts[f->starts_count] =
             (struct dir_start){kv_get_u32le(at), kv_get_u64le(at + 4)};

@@ -168,7 +168,7 @@ void status_broadcast_tick(struct node *n)
 /* ---- resharding ---- */
 
 /* Only the source of the current move waits for the status of nodes. */
-static void source_tell(struct node *n)
+static void source_notify(struct node *n)
 {
     struct group *source = n->map.move.id != 0 ? node_group(n, n->map.move.from) : NULL;
 
@@ -181,7 +181,7 @@ static void source_tell(struct node *n)
 void status_broadcast_now(struct node *n)
 {
     peers_tell_state(n);
-    source_tell(n);
+    source_notify(n);
 }
 
 /* Returns true if the node is known to have stored a map of at least this epoch. */
@@ -345,7 +345,7 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
     }
     ticket_take(n, from, status.checkpoint_ticket);
     recovery_point_merge(n, status.point);
-    source_tell(n);
+    source_notify(n);
     for (uint32_t i = 0; i < status.groups_count; i++) {
         const struct peer_status_group *g = &status.groups[i];
 

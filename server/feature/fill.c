@@ -329,7 +329,7 @@ void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
 static void end_txn(struct group *g, struct kv_bytes body, uint64_t number,
                     raft_index index)
 {
-    uint8_t room[KV_KEY_BYTES_MAX];
+    uint8_t numbered_key[KV_KEY_BYTES_MAX];
     struct rpc_txn_compare compare;
     struct txn_reader r;
     struct rpc_txn_op op;
@@ -342,7 +342,7 @@ static void end_txn(struct group *g, struct kv_bytes body, uint64_t number,
         for (uint32_t i = 0; i < r.counts[list]; i++) {
             txn_next_op(&r, &op);
             if (op.verb == RPC_TXN_ADD) {
-                op.key = rpc_txn_numbered(op.key, number, i, room);
+                op.key = rpc_txn_numbered(op.key, number, i, numbered_key);
             }
             if (txn_verb_writes(op.verb)) {
                 fill_end_key(g, op.key, index);

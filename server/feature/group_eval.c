@@ -75,12 +75,12 @@ static int key_check_locks(const struct view *s, uint8_t kind, struct kv_bytes k
                            bool writes)
 {
     struct claims one;
-    struct claim room;
+    struct claim claim;
 
     if (kind != ROW_KV || !group_txn_wait_has_holders(s->g)) {
         return 0;
     }
-    one = claims_of_key(key, slot_of(key), writes, &room);
+    one = claims_of_key(key, slot_of(key), writes, &claim);
     return group_txn_wait_check_claim(s->g, s->req, &one);
 }
 
@@ -189,8 +189,8 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     struct apply_range range = {
         .kind = io->kind, .rows_max = io->rows_max, .bytes_max = KV_RANGE_BYTES_MAX};
     struct range_bounds bounds;
-    struct claim room;
-    struct claims one = claims_of_range(io->begin, io->end, false, &room);
+    struct claim claim;
+    struct claims one = claims_of_range(io->begin, io->end, false, &claim);
     int rc = 0;
 
     if (io->kind == ROW_KV) {

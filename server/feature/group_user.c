@@ -231,14 +231,14 @@ static int roles_check(struct user_change *s)
 {
     for (uint32_t i = 0; i < s->row.roles_count; i++) {
         struct kv_bytes name = s->row.roles[i];
-        struct user like;
+        struct user role;
         uint64_t rev;
-        int rc = user_get(s, name, &like, &rev);
+        int rc = user_get(s, name, &role, &rev);
 
         if (rc != 0) {
             return rc;
         }
-        if (rev == 0 || like.roles_count > 0 || kv_bytes_equal(name, s->req->rpc.key)) {
+        if (rev == 0 || role.roles_count > 0 || kv_bytes_equal(name, s->req->rpc.key)) {
             return rpc_error_set(
                 &s->error, KV_EBADREQUEST,
                 "user %s cannot have the role %.*s, %s; see kvctl user list", s->name,

@@ -28,12 +28,12 @@ struct digests {
 struct witness_peer {
     struct witness_peer *next;
     uint32_t node;
-    raft_index asked_end;            /* We have asked for the entries before it. */
-    raft_index owed_begin, owed_end; /* It has asked for these entries. */
-    raft_index overruled_end;        /* Its dissent does not count before this entry. */
+    raft_index asked_end; /* We have asked for the entries before it. */
+    raft_index requested_begin, requested_end; /* It has asked for these entries. */
+    raft_index overruled_end; /* Its dissent does not count before this entry. */
     struct digests reported;
-    raft_index early_asked, early_owed; /* Uncommitted entries; 0: none. */
-    uint32_t early_digest;              /* Of `early_asked`; 0: not reported. */
+    raft_index early_asked, early_requested; /* Uncommitted entries; 0: none. */
+    uint32_t early_digest;                   /* Of `early_asked`; 0: not reported. */
 };
 
 struct group_witness {
@@ -437,14 +437,15 @@ static bool abstains(const struct group *g)
            (disk_no_space(g->node->disk) && !state_has_room(g->st));
 }
 
-/* Sends those of the owed digests that are known. */
+/* Sends those of the requested digests that are known. */
 static void report(struct group *g, struct witness_peer *p)
 {
     const struct group_witness *w = g->witness_state;
     raft_index known_end = KV_MAX(group_applied(g), w->index) + 1;
-    raft_index end = abstains(g) ? p->owed_end : KV_MIN(p->owed_end, known_end);
+    raft_index end =
+        abstains(g) ? p->requested_end : KV_MIN(p->requested_end, known_end);
     struct peer_witness r = {
-        .group = g->id, .verb = PEER_WITNESS_REPORT, .first = p->owed_begin};
+        .group = g->id, .verb = PEER_WITNESS_REPORT, .first = p->requested_begin};
     uint8_t bytes[WITNESS_KEPT * PEER_WITNESS_DIGEST_BYTES];
 
     if (end <= r.first) {
@@ -456,7 +457,7 @@ static void report(struct group *g, struct witness_peer *p)
         kv_put_u32le(bytes + (size_t)i * PEER_WITNESS_DIGEST_BYTES,
                      has_state(g) ? digests_get(&w->own, r.first + i) : 0);
     }
-    p->owed_begin = end;
+    p->requested_begin = end;
     peers_send_witness(g->node, p->node, &r);
 }
 
@@ -467,12 +468,13 @@ static void question_take(struct group *g, uint32_t node, const struct peer_witn
     if (p == NULL) {
         return;
     }
-    if (p->owed_begin == p->owed_end || q->first != p->owed_end) {
-        p->owed_begin = q->first;
+    if (p->requested_begin == p->requested_end || q->first != p->requested_end) {
+        p->requested_begin = q->first;
     }
-    p->owed_end = q->first + q->count;
-    if (p->owed_end - p->owed_begin > WITNESS_KEPT) {
-        p->owed_begin = p->owed_end - WITNESS_KEPT; /* The asker is past the others. */
+    p->requested_end = q->first + q->count;
+    if (p->requested_end - p->requested_begin > WITNESS_KEPT) {
+        /* The asker is past the others. */
+        p->requested_begin = p->requested_end - WITNESS_KEPT;
     }
     if (g->halted != 0) {
         report(g, p); /* No flush follows. */
@@ -578,19 +580,19 @@ static void early_ask(struct group *g)
 static void early_report(struct group *g, struct witness_peer *p)
 {
     uint8_t bytes[PEER_WITNESS_DIGEST_BYTES];
-    struct peer_witness r = {g->id, PEER_WITNESS_EARLY_REPORT, p->early_owed, 1,
+    struct peer_witness r = {g->id, PEER_WITNESS_EARLY_REPORT, p->early_requested, 1,
                              kv_bytes(bytes, sizeof bytes)};
     struct raft_entry entry;
     uint32_t digest;
 
-    if (p->early_owed != g->commit + 1 || !has_state(g) ||
+    if (p->early_requested != g->commit + 1 || !has_state(g) ||
         !early_entry_find(g, &entry)) {
         return;
     }
     digest = early_digest(g, &entry);
     if (digest != 0) {
         kv_put_u32le(bytes, digest);
-        p->early_owed = 0;
+        p->early_requested = 0;
         peers_send_witness(g->node, p->node, &r);
     }
 }
@@ -600,7 +602,7 @@ static void early_take(struct group *g, uint32_t node, const struct peer_witness
     struct witness_peer *p = peer_get(g, node);
 
     if (p != NULL && w->verb == PEER_WITNESS_EARLY_ASK) {
-        p->early_owed = w->first;
+        p->early_requested = w->first;
     } else if (p != NULL && w->first == p->early_asked) {
         p->early_digest = kv_get_u32le(w->digests.data);
     }
@@ -641,8 +643,8 @@ void group_witness_flush(struct group *g)
 
         report(g, p);
         early_report(g, p);
-        if (p->owed_begin == p->owed_end &&
-            KV_MAX(p->early_asked, p->early_owed) <= group_applied(g) &&
+        if (p->requested_begin == p->requested_end &&
+            KV_MAX(p->early_asked, p->early_requested) <= group_applied(g) &&
             p->asked_end <= group_applied(g) + 1) {
             peer_remove(link);
         } else {

@@ -17,7 +17,7 @@
 
 enum {
     SPLIT_PART_BYTES = 1024 * 1024, /* A part ends when its delta has this size. */
-    SPLIT_TURN_ENTRIES = 256,       /* Applied per event loop iteration. */
+    SPLIT_STEP_ENTRIES = 256,       /* Applied per event loop iteration. */
 };
 
 struct group_store_split {
@@ -92,7 +92,7 @@ static int part_fill(struct group *g, struct group_store_split *s)
             state_delta_bytes(s->st) >= 1024 * step_size(SPLIT_PART_BYTES / 1024)) {
             return 0;
         }
-        if (count == step_size(SPLIT_TURN_ENTRIES) || read_bytes >= GROUP_APPLY_BYTES) {
+        if (count == step_size(SPLIT_STEP_ENTRIES) || read_bytes >= GROUP_APPLY_BYTES) {
             return KV_EAGAIN;
         }
         rc = entry_apply(g, s, applied + 1);

@@ -45,14 +45,15 @@ static int page_append_permitted(struct group *g, struct request *req,
                                  struct kv_bytes permissions, struct kv_bytes begin,
                                  struct kv_bytes end, struct lock_page *page)
 {
-    uint8_t rooms[2][KV_KEY_BYTES_MAX]; /* Alternated: `begin` points into the other. */
+    /* They alternate, because `begin` points into the other one. */
+    uint8_t buffers[2][KV_KEY_BYTES_MAX];
     bool is_last = false;
     int rc = 0;
 
     for (uint32_t i = 0; rc == 0 && !is_last && !page->more; i++) {
         struct kv_bytes until;
         bool is_permitted =
-            user_span_find(permissions, USER_LOCK, begin, rooms[i % 2], &until);
+            user_span_find(permissions, USER_LOCK, begin, buffers[i % 2], &until);
 
         is_last = until.len == 0 || (end.len > 0 && kv_bytes_compare(until, end) >= 0);
         if (is_permitted &&

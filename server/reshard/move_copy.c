@@ -64,7 +64,7 @@ static bool dirty_matches(const struct move_dirty *d, const struct row *r,
     return d->ttl_rev == ttl->rev && (!d->has_hash || d->hash == row_digest(r));
 }
 
-/* Returns NULL if the set has no room. */
+/* Returns NULL if the set is full. */
 static struct move_dirty *dirty_add(struct move_copy *c, uint8_t kind,
                                     struct kv_bytes key)
 {
@@ -154,26 +154,26 @@ void move_copy_close(struct move_copy *c)
 
 /* Filter ids are revisions, which are unique within a slot but not between groups. The
  * copy therefore has the slot in its key. Leaves *io_key empty if the filter stays. */
-static int filter_rename(struct move_copy *c, struct kv_bytes *io_key, uint8_t *room)
+static int filter_rename(struct move_copy *c, struct kv_bytes *io_key, uint8_t *buffer)
 {
     struct kv_bytes key = *io_key;
     struct row owner;
     uint16_t slot;
     int rc;
 
-    memcpy(room, key.data, MOVE_FILTER_OWNER_BYTES);
-    room[0] = 'o';
-    rc = state_get(c->g->st, ROW_BLOOM, kv_bytes(room, MOVE_FILTER_OWNER_BYTES),
+    memcpy(buffer, key.data, MOVE_FILTER_OWNER_BYTES);
+    buffer[0] = 'o';
+    rc = state_get(c->g->st, ROW_BLOOM, kv_bytes(buffer, MOVE_FILTER_OWNER_BYTES),
                    &c->g->records_arena, &owner);
     slot = rc == 0 && owner.value.len > 0 ? slot_of(owner.value) : MOVE_SLOT_NONE;
     if (!slot_moves(c, slot) || key.len + 2 > MOVE_KEY_BYTES_MAX) {
         io_key->len = 0;
     } else {
-        room[0] = key.data[0] == 'o' ? 'O' : 'R';
-        room[1] = (uint8_t)(slot >> 8);
-        room[2] = (uint8_t)slot;
-        memcpy(room + 3, key.data + 1, key.len - 1);
-        *io_key = kv_bytes(room, key.len + 2);
+        buffer[0] = key.data[0] == 'o' ? 'O' : 'R';
+        buffer[1] = (uint8_t)(slot >> 8);
+        buffer[2] = (uint8_t)slot;
+        memcpy(buffer + 3, key.data + 1, key.len - 1);
+        *io_key = kv_bytes(buffer, key.len + 2);
     }
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
@@ -205,7 +205,7 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
 {
     struct group *g = b->c->g;
     struct move_row out = {.kind = kind, .key = key};
-    uint8_t room[MOVE_KEY_BYTES_MAX];
+    uint8_t buffer[MOVE_KEY_BYTES_MAX];
     size_t mark = buf_mark(b->b);
     struct ttl ttl = {0};
     struct row row;
@@ -237,7 +237,7 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
         out.binding = ttl.binding;
     }
     if (move_row_is_local_filter(kind, key)) {
-        rc = filter_rename(b->c, &out.key, room);
+        rc = filter_rename(b->c, &out.key, buffer);
         if (rc != 0) {
             return rc;
         }
