@@ -484,19 +484,27 @@ bool test_take(struct node *n, struct link *l, const struct peer_frame *f);
 
 /* ---- peers_impaired.c ---- */
 
+/* Starts and evaluates the tests of the link to one peer. */
+void impaired_link_look(struct node *n, struct peer *p);
+/* As peers_link_is_impaired(). */
+bool impaired_path(const struct peer *p);
+/* Returns true if nothing suggests that the link is too poor for a tunnel. */
+bool impaired_allows_leg(const struct node *n, const struct peer *p);
+/* Ends the tests that involve a peer that leaves the table. */
+void impaired_node_gone(struct node *n, struct peer *p);
+
+/* ---- peers_impaired_nodes.c ---- */
+
 /* Starts and evaluates tests, and judges the nodes. */
 void impaired_look(struct node *n);
 /* Add this node's impaired links to a PING, and take those of a peer. */
 void impaired_report_fill(const struct node *n, struct peer_ping *io_ping);
 void impaired_report_take(struct node *n, struct peer *p, const struct peer_ping *ping);
-/* As peers_link_is_impaired(). */
-bool impaired_path(const struct peer *p);
+/* Returns any other peer's report of an impaired link to `p`, or NULL. */
+const struct peer_ping_link *impaired_report_find_any(const struct node *n,
+                                                      const struct peer *p);
 /* Returns true if the link in use is impaired, and a tunnel may be better. */
 bool impaired_needs_tunnel(const struct node *n, const struct peer *p);
-/* Returns true if nothing suggests that the link is too poor for a tunnel. */
-bool impaired_allows_leg(const struct node *n, const struct peer *p);
-/* Ends the tests that involve a peer that leaves the table. */
-void impaired_node_gone(struct node *n, struct peer *p);
 
 /* ---- peers_tunnel.c ---- */
 
