@@ -5,7 +5,7 @@
 #   MODE=release -> $(BUILD)/        MODE=debug|asan|tsan|fuzz|mutants -> $(BUILD)/MODE/
 # For example, `make BUILD=/tmp/x MODE=asan` builds in /tmp/x/asan.
 #
-# unit, scenario and sim run in debug mode (raft_check after each step) unless MODE is
+# unit, scenario, sim and docs use debug mode (raft_check after each step) unless MODE is
 # set. T= selects a directory or test (T=raft, T=raft/log), and C= selects one case.
 
 SHELL := /bin/bash
@@ -28,7 +28,7 @@ $(foreach v,BUILD PREFIX LIBDIR BINDIR INCDIR DATADIR MANDIR DESTDIR CLUSTER_DIR
 # ---- mode and directories -------------------------------------------------------
 
 BUILD ?= build
-DEBUG_GOALS := unit scenario sim tests rewrite
+DEBUG_GOALS := unit scenario sim tests rewrite docs
 ifeq ($(origin MODE),undefined)
   ifeq ($(and $(MAKECMDGOALS),$(if $(filter-out $(DEBUG_GOALS),$(MAKECMDGOALS)),,1)),1)
     MODE := debug
