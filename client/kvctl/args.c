@@ -226,6 +226,22 @@ static bool is_option(const char *text)
     return text[0] == '-' && text[1] != '\0' && !(text[1] >= '0' && text[1] <= '9');
 }
 
+static int mistake_report(struct ctl *ctl, struct mistake m)
+{
+    bool is_read =
+        ctl->command != NULL && suggest_one_of(ctl->command->name, " get range count ");
+
+    /* etcdctl reads an old revision with this option. kvd has nothing to suggest. */
+    if (is_read && m.is_unknown && suggest_one_of(m.word, " rev revision ")) {
+        return ctl_fail(CTL_USAGE,
+                        "%s; old revisions cannot be read; to replay recent changes, "
+                        "see: kvctl help watch",
+                        m.what);
+    }
+    return ctl_fail(CTL_USAGE, "%s; %s", m.what,
+                    ctl_option_hint(ctl, m.word, m.is_unknown));
+}
+
 static int command_check(struct ctl *ctl)
 {
     const struct ctl_command *command = ctl->command;
@@ -275,8 +291,7 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
     }
     if (first.what != NULL) {
         ctl->command = name == NULL ? NULL : ctl_command_find(name);
-        return ctl_fail(CTL_USAGE, "%s; %s", first.what,
-                        ctl_option_hint(ctl, first.word, first.is_unknown));
+        return mistake_report(ctl, first);
     }
     if (ctl_secret_refuse(name) != CTL_OK ||
         ctl_secret_refuse(ctl->values[CTL_OPT_ENDPOINTS]) != CTL_OK ||
