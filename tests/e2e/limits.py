@@ -33,7 +33,7 @@ for macro, text in re.findall(r"^#define (\w+) +(.+)", SOURCE, re.M):
 
 def evaluate(expression, **names):
     """Returns the value of an integer expression in C."""
-    text = re.sub(r"\((?:size_t|u?int\w*)\)|\bstep_size\b", "", " ".join(expression.split()))
+    text = re.sub(r"\((?:size_t|u?int\w*)\)|\b(?:step_size|U?INT64_C)\b", "", " ".join(expression.split()))
     text = re.sub(r"(?<=\d)[uUlL]+\b", "", text).replace("/", "//")
     text = re.sub(r"\b[A-Z][A-Z0-9_]+\b", lambda name: str(constant(name[0])), text)
     return eval(text, {"__builtins__": {}}, names)
