@@ -135,7 +135,9 @@ static bool reply_compare(struct raft *r, const struct raft_msg *m, uint32_t *ou
     }
     while (rc == 0 && skip < m->entries_count) {
         rc = entry_find(r, m->entries[skip].pos, m->entries[skip].hash, &ours);
-        skip += rc == 0;
+        if (rc == 0) {
+            skip++;
+        }
     }
     if (rc != 0 && rc != KV_ENOTFOUND) {
         raft_update_defer(r, rc);
@@ -175,6 +177,7 @@ int raft_recv_pull_reply(struct raft *r, const struct raft_msg *m)
     /* Votes for the previous log are void. No campaign begins while entries arrive. */
     raft_election_follow(r, KV_MAX(r->term, m->term), 0);
     raft_election_timer_reset(r);
+    /* The first entry that the log lacks conflicts with one that it has (§5.3). */
     if (skip < m->entries_count && m->prev.index + skip < r->log.last.index) {
         raft_index from = m->entries[skip].pos.index;
 

@@ -34,7 +34,7 @@ void raft_rollback_on_vote_request(struct raft *r, const struct raft_msg *m)
 {
     struct raft_rollback *d = &r->rollback;
     /* A pre-vote request carries the sender's term plus one. */
-    raft_term term = m->term - (m->type == RAFT_MSG_PRE_VOTE);
+    raft_term term = m->type == RAFT_MSG_PRE_VOTE ? m->term - 1 : m->term;
 
     if (!d->on) {
         /* The newest log may be that of a learner that still waits for our report. */
@@ -66,8 +66,11 @@ void raft_rollback_on_append(struct raft *r, const struct raft_msg *m)
      * commit index. This is as safe as a delay of the later messages. */
     if (d->on && (!d->terms_known || d->commit_term != m->term ||
                   raft_rollback_needs_commit(r))) {
-        d->commit =
-            d->commit_term == m->term ? KV_MAX(d->commit, m->commit) : m->commit;
+        if (d->commit_term == m->term) {
+            d->commit = KV_MAX(d->commit, m->commit);
+        } else {
+            d->commit = m->commit;
+        }
         d->commit_term = m->term;
     }
 }

@@ -36,11 +36,15 @@ static int audit_open(struct store *s, const char *name, int flags)
 static int dir_sync(struct store *s)
 {
     int fd = audit_open(s, ".", O_RDONLY | O_DIRECTORY);
-    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : file_error(errno);
+    int rc = 0;
 
-    if (fd >= 0) {
-        (void)close(fd);
+    if (fd < 0) {
+        return file_error(errno);
     }
+    if (fsync(fd) != 0) {
+        rc = file_error(errno);
+    }
+    (void)close(fd);
     return rc;
 }
 
@@ -51,7 +55,10 @@ static int dir_make(struct store *s)
     if (mkdirat(dir, AUDIT_DIR, 0700) != 0) {
         return errno == EEXIST ? 0 : file_error(errno);
     }
-    return fsync(dir) == 0 ? 0 : file_error(errno);
+    if (fsync(dir) != 0) {
+        return file_error(errno);
+    }
+    return 0;
 }
 
 int audit_files_list(struct store *s, void (*found)(void *ctx, const char *name),
@@ -72,43 +79,83 @@ int audit_files_list(struct store *s, void (*found)(void *ctx, const char *name)
     return rc;
 }
 
+static int tail_read(int fd, struct store_tail *io)
+{
+    struct stat st;
+
+    if (fstat(fd, &st) != 0) {
+        return KV_EIO;
+    }
+    /* A killed process may have left lines that were never fsynced. */
+    if (fdatasync(fd) != 0) {
+        return KV_EIO;
+    }
+    io->file_bytes = (uint64_t)st.st_size;
+    io->len = (size_t)KV_MIN((uint64_t)io->len, io->file_bytes);
+    if (file_read(fd, io->data, io->len, io->file_bytes - io->len) !=
+        (ssize_t)io->len) {
+        return KV_EIO;
+    }
+    return 0;
+}
+
 int audit_files_tail(struct store *s, const char *name, struct store_tail *io)
 {
     int fd = audit_open(s, name, O_RDONLY);
-    struct stat st;
-    int rc = KV_EIO;
+    int rc;
 
     if (fd < 0) {
         return errno == ENOENT ? KV_ENOTFOUND : KV_EIO;
     }
-    /* A killed process may have left lines that were never fsynced. */
-    if (fstat(fd, &st) == 0 && fdatasync(fd) == 0) {
-        io->file_bytes = (uint64_t)st.st_size;
-        io->len = (size_t)KV_MIN((uint64_t)io->len, io->file_bytes);
-        rc = file_read(fd, io->data, io->len, io->file_bytes - io->len) ==
-                     (ssize_t)io->len
-                 ? 0
-                 : KV_EIO;
-    }
+    rc = tail_read(fd, io);
     (void)close(fd);
     return rc;
+}
+
+static int write_durably(struct store *s, int fd, uint64_t offset,
+                         struct kv_bytes bytes)
+{
+    int rc = file_write(fd, bytes.data, bytes.len, offset);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (fdatasync(fd) != 0) {
+        return file_error(errno);
+    }
+    if (offset == 0) {
+        return dir_sync(s); /* The name of a new file must be durable too. */
+    }
+    return 0;
 }
 
 int audit_files_append(struct store *s, const char *name, uint64_t offset,
                        struct kv_bytes bytes)
 {
-    int rc = offset == 0 ? dir_make(s) : 0;
-    int fd = rc != 0 ? -1 : audit_open(s, name, O_WRONLY | (offset == 0 ? O_CREAT : 0));
+    int flags = O_WRONLY;
     struct stat st;
+    int fd, rc;
 
-    if (fd < 0) {
-        return rc != 0 ? rc : errno == ENOENT ? KV_ELOST : file_error(errno);
+    if (offset == 0) {
+        rc = dir_make(s);
+        if (rc != 0) {
+            return rc;
+        }
+        flags |= O_CREAT;
     }
-    rc = fstat(fd, &st) != 0 ? KV_EIO : (uint64_t)st.st_size != offset ? KV_ELOST : 0;
-    if (rc == 0) {
-        rc = file_write(fd, bytes.data, bytes.len, offset);
-        rc = rc != 0 || fdatasync(fd) == 0 ? rc : file_error(errno);
-        rc = rc != 0 || offset != 0 ? rc : dir_sync(s);
+    fd = audit_open(s, name, flags);
+    if (fd < 0 && errno == ENOENT) {
+        return KV_ELOST;
+    }
+    if (fd < 0) {
+        return file_error(errno);
+    }
+    if (fstat(fd, &st) != 0) {
+        rc = KV_EIO;
+    } else if ((uint64_t)st.st_size != offset) {
+        rc = KV_ELOST;
+    } else {
+        rc = write_durably(s, fd, offset, bytes);
         if (rc != 0) {
             (void)audit_files_cut(s, name, offset);
         }
@@ -130,7 +177,7 @@ int audit_files_cut(struct store *s, const char *name, uint64_t bytes)
     if (fd < 0) {
         return KV_EIO;
     }
-    rc = ftruncate(fd, (off_t)bytes) == 0 ? 0 : KV_EIO;
+    rc = ftruncate(fd, (off_t)bytes);
     (void)close(fd);
-    return rc;
+    return rc == 0 ? 0 : KV_EIO;
 }

@@ -85,7 +85,9 @@ static const struct filesystem *filesystem_of(int fd)
 static void text_escape(char *text)
 {
     for (; *text != 0; text++) {
-        *text = (unsigned char)*text < 0x20 || *text == 0x7f ? '?' : *text;
+        if ((unsigned char)*text < 0x20 || *text == 0x7f) {
+            *text = '?';
+        }
     }
 }
 
@@ -231,6 +233,7 @@ static int access_check(const struct opening *op, const char *name, bool is_dir)
 {
     bool is_all = strcmp(name, ".") == 0;
     const char *slash = is_all ? "" : "/";
+    const char *suffix = is_all ? "" : name;
     int dir = op->ls->dir_fd;
     struct stat st = {0};
 
@@ -239,20 +242,20 @@ static int access_check(const struct opening *op, const char *name, bool is_dir)
     }
     if (errno != EACCES && errno != EPERM) {
         return open_failed(op, file_error(errno), "cannot write to %s%s%s: %s",
-                           op->o->dir, slash, is_all ? "" : name, strerror(errno));
+                           op->o->dir, slash, suffix, strerror(errno));
     }
     (void)fstatat(dir, name, &st, 0);
     if (st.st_uid == geteuid()) {
         return open_failed(op, KV_EINVAL,
                            "%s%s%s is write-protected; fix it with: chmod -R u+rwX %s",
-                           op->o->dir, slash, is_all ? "" : name, op->o->dir);
+                           op->o->dir, slash, suffix, op->o->dir);
     }
     return open_failed(
         op, KV_EINVAL,
         "%s%s%s belongs to user %lu and is not writable by user %lu; run kvd as the "
         "owner, or run as root: chown -R %lu %s",
-        op->o->dir, slash, is_all ? "" : name, (unsigned long)st.st_uid,
-        (unsigned long)geteuid(), (unsigned long)geteuid(), op->o->dir);
+        op->o->dir, slash, suffix, (unsigned long)st.st_uid, (unsigned long)geteuid(),
+        (unsigned long)geteuid(), op->o->dir);
 }
 
 /* Returns true if `name` is kvd's whatever it contains: kvd has created it with the
@@ -294,10 +297,11 @@ static int part_check(const struct opening *op, const struct part *p)
                 "delete the link",
                 op->o->dir, p->name);
         }
-        return errno == ENOENT || errno == ENOTDIR || errno == EACCES
-                   ? 0 /* The parent has its own check. */
-                   : open_failed(op, KV_EIO, "cannot stat %s/%s: %s", op->o->dir,
-                                 p->name, strerror(errno));
+        if (errno == ENOENT || errno == ENOTDIR || errno == EACCES) {
+            return 0; /* The parent has its own check. */
+        }
+        return open_failed(op, KV_EIO, "cannot stat %s/%s: %s", op->o->dir, p->name,
+                           strerror(errno));
     }
     if (p->is_dir ? !S_ISDIR(st.st_mode) : !S_ISREG(st.st_mode)) {
         return open_failed(
@@ -310,6 +314,7 @@ static int part_check(const struct opening *op, const struct part *p)
     if (rc != 0 || p->is_ours == NULL || is_beside_log(dir, p->name)) {
         return rc;
     }
+    /* kvd would overwrite the file, so its first bytes must show that it is kvd's. */
     fd = openat(dir, p->name, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
         len = file_read(fd, head, sizeof head, 0);
@@ -319,13 +324,14 @@ static int part_check(const struct opening *op, const struct part *p)
         return open_failed(op, KV_EIO, "cannot read %s/%s: %s", op->o->dir, p->name,
                            strerror(errno));
     }
-    return p->is_ours(head, (size_t)len)
-               ? 0
-               : open_failed(
-                     op, KV_EINVAL,
-                     "%s/%s contains data of another program; move it away, or use "
-                     "another --data-dir",
-                     op->o->dir, p->name);
+    if (!p->is_ours(head, (size_t)len)) {
+        return open_failed(
+            op, KV_EINVAL,
+            "%s/%s contains data of another program; move it away, or use "
+            "another --data-dir",
+            op->o->dir, p->name);
+    }
+    return 0;
 }
 
 struct log_listing {
@@ -380,14 +386,26 @@ static bool is_marked(int dir, bool *out_is_other)
     return is_ours;
 }
 
+/* Reports the error in errno. */
+static int write_failed(const struct opening *op)
+{
+    return open_failed(op, file_error(errno), "cannot write to %s: %s", op->o->dir,
+                       strerror(errno));
+}
+
 static int mark(const struct opening *op)
 {
     int dir = op->ls->dir_fd;
     int fd = openat(dir, "NEW", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 
-    if (fd < 0 || close(fd) != 0 || fsync(dir) != 0) {
-        return open_failed(op, file_error(errno), "cannot write to %s: %s", op->o->dir,
-                           strerror(errno));
+    if (fd < 0) {
+        return write_failed(op);
+    }
+    if (close(fd) != 0) {
+        return write_failed(op);
+    }
+    if (fsync(dir) != 0) {
+        return write_failed(op);
     }
     (void)KV_FAILPOINT(open_new);
     return 0;
@@ -401,15 +419,20 @@ int datadir_clear(const struct opening *op)
     struct store_identity id = {0};
     int dir = op->ls->dir_fd;
     struct stat st;
-    bool is_other;
+    bool is_other, was_used;
 
     if (!is_marked(dir, &is_other) || fstatat(dir, files[0], &st, 0) != 0) {
         return 0;
     }
-    if (bytes == 0
-            ? st.st_size > DIR_BARE_PAGES * (off_t)op->ls->log.rows.env.pages.bytes
-            : meta_identity_decode(kv_bytes(record, bytes), &id) != 0 || id.boots > 0) {
-        return 0; /* The store has been in use. */
+    if (bytes == 0) {
+        was_used =
+            st.st_size > DIR_BARE_PAGES * (off_t)op->ls->log.rows.env.pages.bytes;
+    } else {
+        was_used =
+            meta_identity_decode(kv_bytes(record, bytes), &id) != 0 || id.boots > 0;
+    }
+    if (was_used) {
+        return 0;
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
         if (unlinkat(dir, files[i], 0) != 0 && errno != ENOENT) {
@@ -424,12 +447,17 @@ int datadir_finish(const struct opening *op)
 {
     int dir = op->ls->dir_fd;
     bool is_other;
-    int rc = is_marked(dir, &is_other) ? unlinkat(dir, "NEW", 0) : 0;
+    int rc = 0;
 
+    if (is_marked(dir, &is_other)) {
+        rc = unlinkat(dir, "NEW", 0);
+    }
     (void)KV_FAILPOINT(open_new_gone);
-    if (rc != 0 || fsync(dir) != 0) {
-        return open_failed(op, file_error(errno), "cannot write to %s: %s", op->o->dir,
-                           strerror(errno));
+    if (rc != 0) {
+        return write_failed(op);
+    }
+    if (fsync(dir) != 0) {
+        return write_failed(op);
     }
     return 0;
 }
@@ -460,8 +488,8 @@ static int dir_open(const struct opening *op)
                            strerror(errno));
     }
     parent = openat(op->ls->dir_fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (parent >=
-        0) { /* An unreadable parent means that the directory already existed. */
+    /* An unreadable parent means that the directory already existed. */
+    if (parent >= 0) {
         (void)fsync(parent);
         (void)close(parent);
     }
@@ -472,12 +500,13 @@ static int in_use(const struct opening *op, const char *where)
 {
     char pid[DIR_LOCK_BYTES] = "";
     int fd = openat(op->ls->dir_fd, "LOCK", O_RDONLY | O_CLOEXEC);
-    ssize_t len = fd < 0 ? 0 : file_read(fd, pid, sizeof pid - 1, 0);
+    ssize_t len = 0;
 
     if (fd >= 0) {
+        len = file_read(fd, pid, sizeof pid - 1, 0);
         (void)close(fd);
     }
-    pid[len > 0 ? len : 0] = 0;
+    pid[KV_MAX(len, 0)] = 0;
     pid[strspn(pid, "0123456789")] = 0;
     return open_failed(op, KV_EEXIST, "%s is in use by another process%s%s%s",
                        op->o->dir, where, pid[0] == 0 ? "" : ", pid ", pid);
@@ -594,7 +623,10 @@ int datadir_open(const struct opening *op, bool *out_is_new)
     if (rc == 0) {
         rc = lock_take(op);
     }
-    return rc == 0 ? dir_begin(op, out_is_new) : rc;
+    if (rc != 0) {
+        return rc;
+    }
+    return dir_begin(op, out_is_new);
 }
 
 /* ---- warnings ---- */

@@ -30,10 +30,11 @@ static const char *name_check(int dir_fd, const char *name, int fd)
     if (fstatat(dir_fd, name, &named, 0) != 0) {
         return errno == ENOENT || errno == ENOTDIR || errno == ESTALE ? removed : NULL;
     }
-    return fstat(fd, &opened) == 0 &&
-                   (named.st_dev != opened.st_dev || named.st_ino != opened.st_ino)
-               ? replaced
-               : NULL;
+    if (fstat(fd, &opened) != 0) {
+        return NULL;
+    }
+    return named.st_dev != opened.st_dev || named.st_ino != opened.st_ino ? replaced
+                                                                          : NULL;
 }
 
 static bool is_shorter(int fd, uint64_t bytes)

@@ -57,9 +57,12 @@ static int parent_sync(int dir)
     int parent = openat(dir, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     int rc = 0;
 
+    /* With EACCES, this process has not created the directory either. */
     if (parent < 0) {
-        /* Then this process has not created the directory either. */
-        return errno == EACCES ? 0 : file_error(errno);
+        if (errno == EACCES) {
+            return 0;
+        }
+        return file_error(errno);
     }
     if (fsync(parent) != 0) {
         rc = file_error(errno);
@@ -111,7 +114,10 @@ static int partial_append(const struct lmdb_store *ls, int dir, const char *part
         return file_error(ENOSPC);
     }
     /* Without O_CREAT, a file that was deleted meanwhile does not get a hole. */
-    fd = openat(dir, partial, w->offset == 0 ? flags | O_CREAT | O_EXCL : flags, 0600);
+    if (w->offset == 0) {
+        flags |= O_CREAT | O_EXCL;
+    }
+    fd = openat(dir, partial, flags, 0600);
     if (fd < 0) {
         return file_error(errno);
     }
@@ -139,7 +145,10 @@ static int piece_write(const struct lmdb_store *ls, int dir, const char *partial
     }
     if (w->offset == 0 && faccessat(dir, name, F_OK, 0) == 0) {
         rc = names_sync(dir); /* A process may have been killed after the rename. */
-        return rc != 0 ? rc : KV_EEXIST;
+        if (rc != 0) {
+            return rc;
+        }
+        return KV_EEXIST;
     }
     rc = partial_append(ls, dir, partial, w);
     if (rc != 0 || !w->is_last) {

@@ -67,7 +67,10 @@ static int entry_move(struct disklog *l, group_id group, const struct log_leavin
     if (rc == 0) {
         rc = log_rows_add(&m->write, group, e->index, record);
     }
-    return rc == 0 && m->write.bytes >= step_size(MOVE_BYTES) ? rows_commit(l) : rc;
+    if (rc == 0 && m->write.bytes >= step_size(MOVE_BYTES)) {
+        rc = rows_commit(l);
+    }
+    return rc;
 }
 
 /* Moves the entries located before `before`. Sets *out_moved if there were any. */
@@ -162,9 +165,14 @@ static int edge_rewrite(struct disklog *l)
  * restored, or when LMDB's free pages make up for it. */
 static bool reserve_restore(struct disklog *l)
 {
-    return ballast_is_full(l->ballast) || ballast_restore(l->ballast) ||
-           (!l->ballast->is_used_by_state &&
-            atomic_load(&l->rows.env.shared.free_bytes) >= l->ballast->full_bytes);
+    if (ballast_is_full(l->ballast)) {
+        return true;
+    }
+    if (ballast_restore(l->ballast)) {
+        return true;
+    }
+    return !l->ballast->is_used_by_state &&
+           atomic_load(&l->rows.env.shared.free_bytes) >= l->ballast->full_bytes;
 }
 
 uint64_t disklog_room_bytes(struct disklog *l)
@@ -177,9 +185,15 @@ uint64_t disklog_room_bytes(struct disklog *l)
 int disklog_reserve(struct disklog *l, uint64_t bytes, bool is_urgent)
 {
     atomic_bool *is_full = &l->rows.env.shared.is_full;
-    uint64_t need = bytes + (is_urgent ? 0 : l->journal.form.bytes / URGENT_PART);
-    int rc = is_urgent || reserve_restore(l) ? 0 : KV_ENOSPACE;
+    uint64_t need = bytes;
+    int rc = 0;
 
+    if (!is_urgent) {
+        need += l->journal.form.bytes / URGENT_PART;
+    }
+    if (!is_urgent && !reserve_restore(l)) {
+        rc = KV_ENOSPACE;
+    }
     if (rc == 0 && !is_urgent && atomic_load(is_full)) {
         /* Urgent writes freed journal space, but LMDB may still be full. */
         pthread_mutex_lock(&l->mover.lock);
@@ -262,8 +276,11 @@ static int plan_commit(struct disklog *l, const struct frame *f,
 int disklog_commit_rows(struct disklog *l, const struct frame *frame,
                         struct kv_bytes identity, bool is_urgent)
 {
-    int rc = is_urgent || reserve_restore(l) ? 0 : KV_ENOSPACE;
+    int rc = 0;
 
+    if (!is_urgent && !reserve_restore(l)) {
+        rc = KV_ENOSPACE;
+    }
     while (rc == 0 && journal_file_available(&l->journal) < l->journal.form.bytes) {
         rc = part_move(l, is_urgent);
     }
@@ -315,7 +332,11 @@ static int flush_step(struct disklog *l, bool *out_more)
     } else if (next.place > from.place) {
         bool was_full = atomic_load(is_full);
 
-        rc = reserve_restore(l) ? span_move(l, next, false) : KV_ENOSPACE;
+        if (reserve_restore(l)) {
+            rc = span_move(l, next, false);
+        } else {
+            rc = KV_ENOSPACE;
+        }
         if (rc == 0) {
             atomic_store(&l->rows_place, next.place);
         } else if (rc == KV_ENOSPACE) {
@@ -337,10 +358,13 @@ int disklog_flush(struct store *s, bool *out_more)
 
 int disklog_seal(struct disklog *l)
 {
-    /* Any later commit would make the mark false. */
-    int rc = atomic_exchange(&l->is_broken, true) ? KV_EIO : 0;
     bool has_more = true;
+    int rc = 0;
 
+    /* Any later commit would make the mark false. */
+    if (atomic_exchange(&l->is_broken, true)) {
+        return KV_EIO;
+    }
     while (rc == 0 && has_more) {
         rc = flush_step(l, &has_more);
     }
@@ -409,7 +433,9 @@ int disklog_sweep(struct store *s, bool *out_more)
         rc = part_move(l, false);
         *out_more = rc == 0;
     }
-    rc = rc == KV_ENOSPACE ? compacted_sweep(l, out_more) : rc;
+    if (rc == KV_ENOSPACE) { /* No part was due, or LMDB has no space for it. */
+        rc = compacted_sweep(l, out_more);
+    }
     pthread_mutex_unlock(&l->mover.lock);
     return rc == KV_ENOSPACE ? 0 : rc; /* Writes report a full disk themselves. */
 }

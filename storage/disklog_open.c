@@ -27,8 +27,8 @@
 enum {
     LOG_PATH_BYTES = 4096,
     JOURNAL_BYTES = 256 * 1024 * 1024,
-    JOURNAL_PER_SPACE =
-        16, /* By default, at most 1/16 of the quota and of the free space. */
+    /* By default, at most 1/16 of the quota and of the free space. */
+    JOURNAL_PER_SPACE = 16,
 };
 
 /* What opening found in LMDB. */
@@ -94,7 +94,10 @@ static int next_clear(int log_fd)
             return KV_EIO;
         }
     }
-    return unlinkat(log_fd, "next", AT_REMOVEDIR) != 0 && errno != ENOENT ? KV_EIO : 0;
+    if (unlinkat(log_fd, "next", AT_REMOVEDIR) != 0 && errno != ENOENT) {
+        return KV_EIO;
+    }
+    return 0;
 }
 
 /* Creates the journal and log/next/data.mdb, and migrates any log of format 1. */
@@ -126,14 +129,28 @@ static int next_make(const struct disklog_options *o, int log_fd,
 static int next_install(int log_fd)
 {
     int next_fd = openat(log_fd, "next", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool done = next_fd >= 0 && fsync(log_fd) == 0 &&
-                renameat(next_fd, "data.mdb", log_fd, "data.mdb") == 0 &&
-                fsync(next_fd) == 0 && fsync(log_fd) == 0;
+    int rc = KV_EIO;
 
-    if (next_fd >= 0) {
-        (void)close(next_fd);
+    if (next_fd < 0) {
+        return KV_EIO;
     }
-    return done ? 0 : KV_EIO;
+    /* The journal's name must be durable before the data.mdb that refers to it. */
+    if (fsync(log_fd) != 0) {
+        goto out;
+    }
+    if (renameat(next_fd, "data.mdb", log_fd, "data.mdb") != 0) {
+        goto out;
+    }
+    if (fsync(next_fd) != 0) {
+        goto out;
+    }
+    if (fsync(log_fd) != 0) {
+        goto out;
+    }
+    rc = 0;
+out:
+    (void)close(next_fd);
+    return rc;
 }
 
 static int log_make(const struct disklog_options *o, int log_fd,
@@ -144,7 +161,10 @@ static int log_make(const struct disklog_options *o, int log_fd,
     if (rc == 0) {
         rc = next_clear(log_fd);
     }
-    if (rc == 0 && (mkdirat(log_fd, "next", 0700) != 0 || fsync(log_fd) != 0)) {
+    if (rc == 0 && mkdirat(log_fd, "next", 0700) != 0) {
+        rc = file_error(errno);
+    }
+    if (rc == 0 && fsync(log_fd) != 0) {
         rc = file_error(errno);
     }
     if (rc == 0) {
@@ -165,7 +185,10 @@ static int log_dir_open(const struct disklog_options *o, int *out_fd)
         return file_error(errno);
     }
     *out_fd = openat(o->dir_fd, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    return fsync(o->dir_fd) != 0 || *out_fd < 0 ? KV_EIO : 0;
+    if (fsync(o->dir_fd) != 0) {
+        return KV_EIO;
+    }
+    return *out_fd < 0 ? KV_EIO : 0;
 }
 
 /* ---- replaying the journal ---- */
@@ -365,6 +388,8 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
     int rc = 0;
 
     if (!l->is_read_only && faccessat(log_fd, "data.mdb", F_OK, 0) != 0) {
+        /* A journal without data.mdb may be left by an interrupted creation or
+         * migration. Otherwise a new log would discard its commits. */
         if (faccessat(log_fd, "next", F_OK, 0) != 0 && journal_file_any(log_fd) &&
             !log_v1_any(log_fd)) {
             *out_reason = "data.mdb is missing, but the journal exists";
@@ -383,7 +408,9 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         rc = log_rows_edge(&l->rows, &edge);
         if (rc != 0) {
             *out_reason = "the record of the journal's start is unreadable";
-            rc = rc == KV_ENOTFOUND ? KV_EDAMAGED : rc;
+        }
+        if (rc == KV_ENOTFOUND) { /* Every log is created with this record. */
+            rc = KV_EDAMAGED;
         }
     }
     if (rc == 0) {
@@ -427,7 +454,10 @@ static int parts_open(struct disklog *l, const struct disklog_options *o, int lo
     if (rc == 0 && l->plan.newest == NULL) {
         rc = KV_ENOMEM;
     }
-    return rc != 0 ? rc : files_open(l, o, log_fd, out, out_reason);
+    if (rc != 0) {
+        return rc;
+    }
+    return files_open(l, o, log_fd, out, out_reason);
 }
 
 /* Replaces the journal by one of `wanted` bytes, or by none if `wanted` is 0. Without
@@ -439,16 +469,25 @@ static int journal_change(struct disklog *l, uint64_t wanted, bool is_missing,
 {
     uint64_t old = l->journal.form.nonce;
     struct journal_form next = {.nonce = kv_hash64(&old, sizeof old), .bytes = wanted};
-    int rc = wanted == 0 ? 0 : journal_file_make(log_fd, next.nonce, &next.bytes);
+    int rc = 0;
 
+    if (wanted != 0) {
+        rc = journal_file_make(log_fd, next.nonce, &next.bytes);
+    }
     if (!is_missing && (rc == KV_ENOSPACE || (rc == 0 && next.bytes != wanted))) {
         return journal_file_clear(log_fd, old);
     }
-    if (rc == 0 && fsync(log_fd) != 0) {
-        rc = KV_EIO;
+    if (rc != 0) {
+        return rc;
     }
-    rc = rc == 0 ? disklog_empty(l, &next) : rc;
-    return rc == 0 ? KV_EAGAIN : rc;
+    if (fsync(log_fd) != 0) {
+        return KV_EIO;
+    }
+    rc = disklog_empty(l, &next);
+    if (rc != 0) {
+        return rc;
+    }
+    return KV_EAGAIN;
 }
 
 /* Returns the size that the journal should have; 0: none. */
@@ -457,9 +496,10 @@ static uint64_t journal_wanted(const struct disklog_options *o, uint64_t stored_
     if (o->journal_bytes == STORE_JOURNAL_NONE) {
         return 0;
     }
-    return o->journal_bytes < JOURNAL_BYTES_MIN
-               ? stored_bytes
-               : o->journal_bytes / JOURNAL_BYTES_MIN * JOURNAL_BYTES_MIN;
+    if (o->journal_bytes < JOURNAL_BYTES_MIN) {
+        return stored_bytes;
+    }
+    return o->journal_bytes / JOURNAL_BYTES_MIN * JOURNAL_BYTES_MIN;
 }
 
 /* Puts the name of the damaged file before the reason. */

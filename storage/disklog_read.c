@@ -35,9 +35,10 @@ static int journal_bytes(struct disklog *l, struct log_reader *r, uint64_t commi
         r->cap = KV_MAX(bytes, (size_t)READER_BYTES_MIN);
         r->bytes = kv_mem_zalloc(r->cap);
     }
-    return r->bytes == NULL ? KV_ENOMEM
-                            : journal_file_read(&l->journal, commit, offset, bytes,
-                                                r->on_disk, r->bytes);
+    if (r->bytes == NULL) {
+        return KV_ENOMEM;
+    }
+    return journal_file_read(&l->journal, commit, offset, bytes, r->on_disk, r->bytes);
 }
 
 int log_reader_frame(struct disklog *l, struct log_reader *r, uint64_t commit,
@@ -50,7 +51,9 @@ int log_reader_frame(struct disklog *l, struct log_reader *r, uint64_t commit,
     }
     if (rc == 0) {
         rc = journal_bytes(l, r, commit, 0, frame_records(out));
-        rc = rc == KV_EDAMAGED ? 0 : rc; /* The directory has its own checksum. */
+        if (rc == KV_EDAMAGED) {
+            rc = 0; /* The directory has its own checksum. */
+        }
     }
     *out_at = r->bytes;
     return rc;
@@ -85,7 +88,10 @@ int log_reader_entry(struct disklog *l, struct log_reader *r, group_id group,
     if (rc == 0) {
         rc = raft_record_decode(out->record, &out->entry);
     }
-    return rc == 0 && out->entry.pos.index != index ? KV_EDAMAGED : rc;
+    if (rc == 0 && out->entry.pos.index != index) {
+        return KV_EDAMAGED;
+    }
+    return rc;
 }
 
 void log_reader_end(struct log_reader *r)
@@ -227,11 +233,13 @@ static int entry_checked(struct disklog *l, struct log_reader *r, group_id group
     if (rc == 0) {
         rc = entry_proven(l, r, group, index, &places[1], out);
     }
-    if (rc == 0 && !(is_known ? is_in_chain(h, &out->entry, before)
-                              : matches_head(h, &out->entry))) {
-        rc = KV_EDAMAGED;
+    if (rc != 0) {
+        return rc;
     }
-    return rc;
+    if (!is_known) {
+        return matches_head(h, &out->entry) ? 0 : KV_EDAMAGED;
+    }
+    return is_in_chain(h, &out->entry, before) ? 0 : KV_EDAMAGED;
 }
 
 static int place_check(const struct log_state *h, raft_index index)
@@ -284,11 +292,17 @@ int disklog_check(struct disklog *l, group_id group, raft_index index,
         }
         l->side_commit = place.commit;
         rc = log_reader_frame(l, &l->side, place.commit, &at, &f);
-        rc = rc == 0 && !frame_is_listed(at, &f) ? KV_EDAMAGED : rc;
+        if (rc == 0 && !frame_is_listed(at, &f)) {
+            rc = KV_EDAMAGED;
+        }
         /* The commit may have left the journal meanwhile. */
         (void)log_index_get(&l->index, group, index, index + 1, &h, &place);
-        rc = place.commit == LOG_ROW ? 0 : rc;
-        l->side_commit = rc == 0 ? l->side_commit : 0; /* Report each of its entries. */
+        if (place.commit == LOG_ROW) {
+            rc = 0;
+        }
+        if (rc != 0) {
+            l->side_commit = 0; /* Report each of its entries. */
+        }
     }
     log_reader_end(&l->side);
     return rc;
@@ -400,8 +414,10 @@ static int range_copy(struct disklog *l, const struct log_state *h, struct log_r
             r->count++;
         }
     }
-    return r->count > 0 ? 0
-                        : rc; /* The next read reports an error after these entries. */
+    if (r->count > 0) {
+        return 0; /* The next read reports an error after these entries. */
+    }
+    return rc;
 }
 
 /* Returns how many entries of [begin, end) do not exceed the last index. */
@@ -437,12 +453,16 @@ int disklog_read(struct store *s, group_id group, raft_index begin, raft_index e
     if (r.records == NULL || r.places == NULL) {
         return KV_ENOMEM;
     }
+    /* Retry if the entries moved between the index lookup and the read. */
     do {
         moves = attempt_begin(l, &l->loop, group, begin - 1, begin + r.count_max, &h,
                               r.places);
         rc = place_check(&h, begin);
+        if (rc == 0 && r.count_max == 0) {
+            rc = KV_ENOTFOUND;
+        }
         if (rc == 0) {
-            rc = r.count_max == 0 ? KV_ENOTFOUND : range_copy(l, &h, &r);
+            rc = range_copy(l, &h, &r);
         }
     } while (rc == KV_EDAMAGED && attempt_was_disturbed(l, &l->loop, moves));
     log_reader_end(&l->loop);

@@ -24,19 +24,22 @@ void file_discard(int dir_fd, const char *name)
 
 int file_allocate(int fd, int mode, uint64_t offset, uint64_t len)
 {
-    int rc;
-
-    do {
-        rc = fallocate(fd, mode, (off_t)offset, (off_t)len) == 0 ? 0 : errno;
-    } while (rc == EINTR);
-    return rc;
+    while (fallocate(fd, mode, (off_t)offset, (off_t)len) != 0) {
+        if (errno != EINTR) {
+            return errno;
+        }
+    }
+    return 0;
 }
 
 uint64_t file_available_bytes(int fd)
 {
     struct statvfs fs;
 
-    return fstatvfs(fd, &fs) == 0 ? (uint64_t)fs.f_bavail * fs.f_frsize : 0;
+    if (fstatvfs(fd, &fs) != 0) {
+        return 0;
+    }
+    return (uint64_t)fs.f_bavail * fs.f_frsize;
 }
 
 int file_write(int fd, const void *data, size_t len, uint64_t offset)
@@ -102,5 +105,8 @@ int file_sync_dir(int dir_fd, const char *name)
         os_error = errno;
     }
     (void)close(fd);
-    return os_error == 0 ? 0 : file_error(os_error);
+    if (os_error != 0) {
+        return file_error(os_error);
+    }
+    return 0;
 }

@@ -81,15 +81,22 @@ static void writeback_start(int fd, uint64_t begin, uint64_t end)
 
 int history_files_write(struct store *s, struct store_offset at, struct kv_bytes bytes)
 {
+    int flags = O_WRONLY;
     int fd, rc;
 
-    if (at.offset == 0 && mkdirat(lmdb_store_of(s)->dir_fd, HISTORY_DIR, 0700) != 0 &&
-        errno != EEXIST) {
-        return file_error(errno);
+    if (at.offset == 0) {
+        if (mkdirat(lmdb_store_of(s)->dir_fd, HISTORY_DIR, 0700) != 0 &&
+            errno != EEXIST) {
+            return file_error(errno);
+        }
+        flags |= O_CREAT | O_TRUNC;
     }
-    fd = history_open(s, at.file, O_WRONLY | (at.offset == 0 ? O_CREAT | O_TRUNC : 0));
+    fd = history_open(s, at.file, flags);
+    if (fd < 0 && errno == ENOENT) {
+        return KV_ENOTFOUND;
+    }
     if (fd < 0) {
-        return errno == ENOENT ? KV_ENOTFOUND : file_error(errno);
+        return file_error(errno);
     }
     rc = file_write(fd, bytes.data, bytes.len, at.offset);
     if (rc == 0) {
@@ -110,7 +117,10 @@ int history_files_read(struct store *s, struct store_offset at, uint8_t *out,
     }
     got = file_read(fd, out, len, at.offset);
     (void)close(fd);
-    return got < 0 ? KV_EIO : (size_t)got < len ? KV_EDAMAGED : 0;
+    if (got < 0) {
+        return KV_EIO;
+    }
+    return (size_t)got < len ? KV_EDAMAGED : 0;
 }
 
 /* Returns false if there is no directory. */

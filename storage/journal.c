@@ -55,10 +55,11 @@ void journal_pack(uint8_t *out, const struct journal_form *f,
         size_t head = at == 0 ? JOURNAL_HEAD_BYTES : 0;
         uint64_t offset =
             at / JOURNAL_SECTOR_BYTES * JOURNAL_BODY_BYTES + head - JOURNAL_HEAD_BYTES;
-        size_t len = offset >= c->bytes
-                         ? 0
-                         : KV_MIN(c->bytes - offset, JOURNAL_BODY_BYTES - head);
+        size_t len = 0;
 
+        if (offset < c->bytes) {
+            len = KV_MIN(c->bytes - offset, JOURNAL_BODY_BYTES - head);
+        }
         if (at == 0) {
             kv_put_u64le(out, c->bytes);
         }
@@ -88,7 +89,10 @@ uint64_t journal_owner(const uint8_t *sector, const struct journal_form *f,
 {
     struct stamp s;
 
-    return stamp_get(sector, f, place, &s) ? s.owner : 0;
+    if (!stamp_get(sector, f, place, &s)) {
+        return 0;
+    }
+    return s.owner;
 }
 
 /* Summary of a commit's sectors after the first. */
@@ -205,6 +209,8 @@ enum journal_result journal_next(const struct journal_form *f,
             return JOURNAL_COMMIT;
         }
     }
+    /* The commit is not complete. Whether a later one exists tells the end of the
+     * journal from a gap. */
     later = later_find(f, in, place, &is_overwritten);
     if (is_overwritten) {
         return JOURNAL_LATER;
@@ -215,8 +221,10 @@ enum journal_result journal_next(const struct journal_form *f,
     /* A commit with a successor is not torn. If it lost a write, even its first sector
      * may be the remains of a torn commit at the same place. */
     *out_next = later;
-    return later == place + span_bytes && !seen.has_others ? JOURNAL_COMMIT
-                                                           : JOURNAL_GAP;
+    if (later == place + span_bytes && !seen.has_others) {
+        return JOURNAL_COMMIT;
+    }
+    return JOURNAL_GAP;
 }
 
 bool journal_unpack(const uint8_t *in, uint64_t place, uint64_t offset, size_t bytes,

@@ -118,7 +118,11 @@ int journal_disk_put(struct journal_disk *d, uint64_t place, const uint8_t *in,
             return KV_EIO;
         }
     }
-    return d->direct_fd < 0 && fdatasync(d->fd) != 0 ? KV_EIO : 0;
+    /* Only the direct descriptor has O_DSYNC. */
+    if (d->direct_fd < 0 && fdatasync(d->fd) != 0) {
+        return KV_EIO;
+    }
+    return 0;
 }
 
 void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,
@@ -167,8 +171,8 @@ bool journal_disk_is_warm(const struct journal_disk *d, uint64_t place, bool wai
 {
     uint8_t byte;
     struct iovec v = {&byte, 1};
+    ssize_t got =
+        preadv2(d->fd, &v, 1, (off_t)(place % d->bytes), waits ? 0 : RWF_NOWAIT);
 
-    return preadv2(d->fd, &v, 1, (off_t)(place % d->bytes), waits ? 0 : RWF_NOWAIT) >=
-               0 ||
-           errno != EAGAIN;
+    return got >= 0 || errno != EAGAIN;
 }

@@ -72,12 +72,17 @@ static int format_ahead(struct journal_file *r, uint64_t end)
     while (rc == 0 && r->formatted_end < end) {
         uint64_t bytes = KV_MIN(step, round_end - r->formatted_end);
 
-        rc = r->blanks == NULL ? KV_ENOMEM : KV_FAILPOINT(log_grow) != 0 ? KV_EIO : 0;
-        if (rc == 0) {
+        if (r->blanks == NULL) {
+            rc = KV_ENOMEM;
+        } else if (KV_FAILPOINT(log_grow) != 0) {
+            rc = KV_EIO;
+        } else {
             journal_format(r->blanks, &r->form, r->formatted_end, bytes);
             rc = journal_disk_put(&r->disk, r->formatted_end, r->blanks, bytes);
         }
-        r->formatted_end += rc == 0 ? bytes : 0;
+        if (rc == 0) {
+            r->formatted_end += bytes;
+        }
         (void)KV_FAILPOINT(log_grown);
     }
     return rc;
@@ -227,7 +232,13 @@ static int journal_delete(int dir_fd, const char *name, uint64_t nonce, void *ct
 {
     const uint64_t *keep = ctx;
 
-    return nonce == *keep || unlinkat(dir_fd, name, 0) == 0 ? 0 : KV_EIO;
+    if (nonce == *keep) {
+        return 0;
+    }
+    if (unlinkat(dir_fd, name, 0) != 0) {
+        return KV_EIO;
+    }
+    return 0;
 }
 
 int journal_file_clear(int dir_fd, uint64_t keep)
@@ -341,8 +352,11 @@ int journal_file_replay_end(struct journal_file *r, uint64_t newest)
     journal_disk_release(r->searched, JOURNAL_SEARCH_BYTES);
     r->newest_from = r->end.place;
     r->opened_end = r->end.place;
-    r->formatted_end =
-        r->end.place >= 2 * r->form.bytes ? r->end.place : formatted_end_find(r);
+    if (r->end.place >= 2 * r->form.bytes) {
+        r->formatted_end = r->end.place; /* The first pass has formatted all sectors. */
+    } else {
+        r->formatted_end = formatted_end_find(r);
+    }
     return rc;
 }
 
@@ -519,8 +533,10 @@ static bool is_block_rolled_back(const struct journal_file *r, int fd, uint64_t 
         return false;
     }
     owner = journal_owner(block, &r->form, place);
-    return owner == 0 ? memcmp(block, zeros, sizeof zeros) == 0
-                      : owner + r->form.bytes <= place;
+    if (owner == 0) {
+        return memcmp(block, zeros, sizeof zeros) == 0;
+    }
+    return owner + r->form.bytes <= place;
 }
 
 bool journal_file_check_rollback(struct journal_file *r, int dir_fd, const char *name)

@@ -12,9 +12,13 @@
 static inline DIR *listing_open(int dir_fd, const char *name)
 {
     int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+    DIR *dir;
 
-    if (dir == NULL && fd >= 0) {
+    if (fd < 0) {
+        return NULL;
+    }
+    dir = fdopendir(fd);
+    if (dir == NULL) {
         (void)close(fd);
     }
     return dir;

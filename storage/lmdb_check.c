@@ -281,7 +281,10 @@ static int row_check(struct walk *w, uint64_t leaf, const uint8_t *node)
         return rc;
     }
     w->rows++;
-    return row_take(w, key, value) ? 0 : page_damaged(w, leaf, "has an invalid row");
+    if (!row_take(w, key, value)) {
+        return page_damaged(w, leaf, "has an invalid row");
+    }
+    return 0;
 }
 
 /* ---- trees ---- */
@@ -318,8 +321,10 @@ static bool branch_ok(const struct walk *w, const uint8_t *page)
 
 static bool key_is_before(const struct walk *w, struct kv_bytes a, struct kv_bytes b)
 {
-    return w->tree == TREE_FREE ? kv_get_u64le(a.data) < kv_get_u64le(b.data)
-                                : kv_bytes_compare(a, b) < 0;
+    if (w->tree == TREE_FREE) {
+        return kv_get_u64le(a.data) < kv_get_u64le(b.data);
+    }
+    return kv_bytes_compare(a, b) < 0;
 }
 
 /* The first node of a branch has no key: it starts at the page's lower bound. */
@@ -335,9 +340,11 @@ static bool keys_ok(const struct walk *w, const struct level *l, bool is_leaf)
             (w->tree == TREE_FREE && key.len != sizeof(uint64_t))) {
             return false;
         }
-        if (before.data != NULL
-                ? !key_is_before(w, before, key)
-                : b->low.data != NULL && key_is_before(w, key, b->low)) {
+        if (before.data != NULL && !key_is_before(w, before, key)) {
+            return false;
+        }
+        if (before.data == NULL && b->low.data != NULL &&
+            key_is_before(w, key, b->low)) {
             return false;
         }
         before = key;
@@ -380,9 +387,11 @@ static int level_load(struct walk *w, struct level *l, uint8_t *page, bool is_le
     if (kv_get_u64le(page) != l->number) {
         return page_damaged(w, l->number, "holds zeros or the data of another page");
     }
-    if (is_leaf ? !lmdb_page_leaf_ok(&layout, page) : !branch_ok(w, page)) {
-        return page_damaged(w, l->number,
-                            is_leaf ? "is not a valid leaf" : "is not a valid branch");
+    if (is_leaf && !lmdb_page_leaf_ok(&layout, page)) {
+        return page_damaged(w, l->number, "is not a valid leaf");
+    }
+    if (!is_leaf && !branch_ok(w, page)) {
+        return page_damaged(w, l->number, "is not a valid branch");
     }
     l->page = page;
     l->count = (kv_get_u16le(page + 12) - (uint32_t)HEAD_BYTES) / 2;
@@ -439,29 +448,35 @@ static int tree_check(struct walk *w, uint32_t tree)
     uint32_t depth = kv_get_u16le(record + 6);
     uint64_t rows = kv_get_u64le(record + 32);
     uint64_t root = kv_get_u64le(record + 40);
-    int rc;
+    bool has_right_flags =
+        tree == TREE_FREE ? (flags & TREE_FLAGS) == MDB_INTEGERKEY : flags == 0;
 
     w->tree = tree;
     w->rows = 0;
     w->has_mark = false;
-    if ((tree == TREE_FREE ? (flags & TREE_FLAGS) != MDB_INTEGERKEY : flags != 0) ||
-        depth > TREE_DEPTH_MAX || (root == NO_ROOT) != (depth == 0)) {
+    if (!has_right_flags || depth > TREE_DEPTH_MAX ||
+        (root == NO_ROOT) != (depth == 0)) {
         return fail(w, KV_EDAMAGED, "the root record of %s is invalid", tree_name(w));
     }
+    /* The record counts the tree's branch, leaf and overflow pages. */
     for (size_t at = 8; at <= 24; at += 8) {
         w->counted += KV_MIN(kv_get_u64le(record + at), w->last_page);
     }
     if (tree == LMDB_BULK && w->skips_bulk) {
         return 0;
     }
-    rc = root == NO_ROOT ? 0 : pages_walk(w, root, depth);
-    if (rc != 0) {
-        return rc;
+    if (root != NO_ROOT) {
+        int rc = pages_walk(w, root, depth);
+
+        if (rc != 0) {
+            return rc;
+        }
     }
     if (w->rows != rows || (tree == TREE_NAMES && rows != LMDB_CHECK_DATABASES)) {
         return fail(w, KV_EDAMAGED, "the tree of %s has a wrong number of rows",
                     tree_name(w));
     }
+    /* Each commit rewrites the marks, so a tree without the newest one is stale. */
     if (tree < MARKED_DATABASES && !w->has_mark) {
         return fail(w, KV_EDAMAGED, "the tree of %s is not from the newest commit",
                     tree_name(w));

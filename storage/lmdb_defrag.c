@@ -101,6 +101,7 @@ int lmdb_defrag_begin(struct lmdb_env *e)
     options.marked_count = 0; /* MDB_APPEND fails if a mark follows the rows. */
     options.is_state = false;
     lmdb_defrag_clear(o->dir_fd, o->name);
+    /* On a full disk, the ballast provides the space for the copy's first commit. */
     if (file_available_bytes(e->fd) < DEFRAG_COMMIT_PAGES * e->pages.bytes) {
         (void)ballast_give(e->ballast, DEFRAG_COMMIT_PAGES * e->pages.bytes);
     }
@@ -157,8 +158,11 @@ void lmdb_defrag_note(struct lmdb_env *e, const MDB_val *key)
     end = d->changed_bytes + sizeof len + len;
     if (end > d->changed_cap) {
         size_t cap = KV_MIN(2 * end, (size_t)DEFRAG_CHANGED_BYTES_MAX);
-        uint8_t *changed = end <= cap ? kv_mem_realloc(d->changed, cap) : NULL;
+        uint8_t *changed = NULL;
 
+        if (end <= cap) {
+            changed = kv_mem_realloc(d->changed, cap);
+        }
         if (changed == NULL) {
             d->has_lost_keys = true;
             return;
@@ -201,7 +205,9 @@ static int batch_commit(struct lmdb_defrag *d, unsigned flags)
     if (count == 0) {
         return 0;
     }
-    demand.pages += flags == MDB_APPEND ? 0 : DEFRAG_CHANGE_PAGES * count;
+    if (flags != MDB_APPEND) {
+        demand.pages += DEFRAG_CHANGE_PAGES * count;
+    }
     rc = lmdb_write_begin(&d->copy, &demand, &txn);
     if (rc != 0) {
         return rc;
@@ -209,13 +215,19 @@ static int batch_commit(struct lmdb_defrag *d, unsigned flags)
     for (size_t i = 0; rc == 0 && i < count; i++) {
         struct defrag_row *row = &d->rows[i];
 
-        rc = row->value.mv_data == NULL
-                 ? mdb_del(txn, dbi, &row->key, NULL)
-                 : mdb_put(txn, dbi, &row->key, &row->value, flags);
-        rc = rc == MDB_NOTFOUND ? 0 : rc;
+        if (row->value.mv_data == NULL) {
+            rc = mdb_del(txn, dbi, &row->key, NULL);
+        } else {
+            rc = mdb_put(txn, dbi, &row->key, &row->value, flags);
+        }
+        if (rc == MDB_NOTFOUND) {
+            rc = 0; /* The copy never had the deleted row. */
+        }
     }
-    /* MDB_APPEND refuses a key that is out of order. */
-    return lmdb_write_end(&d->copy, txn, rc == MDB_KEYEXIST ? KV_EDAMAGED : rc);
+    if (rc == MDB_KEYEXIST) {
+        rc = KV_EDAMAGED; /* MDB_APPEND refuses a key that is out of order. */
+    }
+    return lmdb_write_end(&d->copy, txn, rc);
 }
 
 /* Copies the rows of all changed keys again. */
@@ -235,11 +247,17 @@ static int changes_copy(struct lmdb_env *e, uint64_t step_bytes)
         rc = mdb_get(d->reader.txn, e->dbis[LMDB_BULK], &key, &value);
         if (rc == 0 || rc == MDB_NOTFOUND) {
             batch_add(d, &key, &value);
-            rc = batch_is_full(d, step_bytes) ? batch_commit(d, 0) : 0;
+            rc = 0;
+        }
+        if (rc == 0 && batch_is_full(d, step_bytes)) {
+            rc = batch_commit(d, 0);
         }
     }
     d->changed_bytes = 0;
-    return rc != 0 ? rc : batch_commit(d, 0);
+    if (rc != 0) {
+        return rc;
+    }
+    return batch_commit(d, 0);
 }
 
 /* Moves the cursor as mdb_cursor_get() does, and checks each leaf that it enters. The
@@ -300,7 +318,10 @@ static int table_copy(struct lmdb_env *e, MDB_txn *txn, MDB_dbi dbi)
     MDB_cursor *cursor;
     int rc = mdb_drop(txn, dbi, 0);
 
-    rc = rc != 0 ? rc : mdb_cursor_open(e->defrag->reader.txn, dbi, &cursor);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = mdb_cursor_open(e->defrag->reader.txn, dbi, &cursor);
     if (rc != 0) {
         return rc;
     }
@@ -309,10 +330,15 @@ static int table_copy(struct lmdb_env *e, MDB_txn *txn, MDB_dbi dbi)
         MDB_val value = row.value;
 
         rc = mdb_put(txn, dbi, &row.key, &value, MDB_APPEND);
-        rc = rc != 0 ? rc : cursor_move(e, cursor, MDB_NEXT, &row);
+        if (rc == 0) {
+            rc = cursor_move(e, cursor, MDB_NEXT, &row);
+        }
     }
     mdb_cursor_close(cursor);
-    return rc == MDB_NOTFOUND ? 0 : rc == MDB_KEYEXIST ? KV_EDAMAGED : rc;
+    if (rc == MDB_KEYEXIST) {
+        return KV_EDAMAGED; /* MDB_APPEND refuses a key that is out of order. */
+    }
+    return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
 /* Copies the small databases, and commits them with the marks. */
@@ -332,18 +358,25 @@ static int tables_copy(struct lmdb_env *e)
                             e->pages.bytes / copy->pages.bytes;
         }
     }
+    if (rc != 0) {
+        return rc;
+    }
     demand.run_pages = demand.pages;
-    rc = rc != 0 ? rc : lmdb_write_begin(copy, &demand, &txn);
+    rc = lmdb_write_begin(copy, &demand, &txn);
     if (rc != 0) {
         return rc;
     }
     for (uint32_t i = 0; rc == 0 && i < e->dbis_count; i++) {
-        bool lacks_mark = i == LMDB_BULK && copy->marked_count == 0;
+        size_t missing_marks = i == LMDB_BULK && copy->marked_count == 0 ? 1 : 0;
         MDB_stat st;
 
-        rc = i == LMDB_BULK ? 0 : table_copy(e, txn, e->dbis[i]);
-        rc = rc != 0 ? rc : mdb_stat(txn, e->dbis[i], &st);
-        if (rc == 0 && st.ms_entries + lacks_mark != tables[i].ms_entries) {
+        if (i != LMDB_BULK) {
+            rc = table_copy(e, txn, e->dbis[i]);
+        }
+        if (rc == 0) {
+            rc = mdb_stat(txn, e->dbis[i], &st);
+        }
+        if (rc == 0 && st.ms_entries + missing_marks != tables[i].ms_entries) {
             rc = KV_EDAMAGED; /* The scan did not find every row. */
         }
     }
@@ -366,13 +399,20 @@ int lmdb_defrag_step(struct lmdb_env *e, uint64_t step_bytes)
     if (rc == 0 && !lmdb_defrag_fits(e)) {
         rc = KV_ENOSPACE;
     }
-    rc = rc != 0 ? rc : lmdb_read_begin(e, &d->reader);
-    rc = rc != 0 ? rc : changes_copy(e, step_bytes);
+    if (rc == 0) {
+        rc = lmdb_read_begin(e, &d->reader);
+    }
+    if (rc == 0) {
+        rc = changes_copy(e, step_bytes);
+    }
     if (rc == 0 && !d->is_scanned) {
         rc = scan_copy(e, step_bytes);
     }
+    if (rc == 0 && !d->is_scanned) {
+        rc = KV_EAGAIN;
+    }
     if (rc == 0) {
-        rc = d->is_scanned ? tables_copy(e) : KV_EAGAIN;
+        rc = tables_copy(e);
     }
     lmdb_read_end(&d->reader);
     return lmdb_error(rc);
@@ -383,23 +423,47 @@ int lmdb_defrag_step(struct lmdb_env *e, uint64_t step_bytes)
 /* Gives the copy's files the names of the old ones, durably. The lock file moves, too,
  * as it is in use where it cannot be kept in memory. LMDB initializes a lock file that
  * no process has open, so either one works after a crash. */
+static int files_move(int from, int to)
+{
+    if (renameat(from, "lock.mdb", to, "lock.mdb") != 0) {
+        return KV_EIO;
+    }
+    if (KV_FAILPOINT(defrag_rename) != 0) {
+        return KV_EIO;
+    }
+    if (renameat(from, "data.mdb", to, "data.mdb") != 0) {
+        return KV_EIO;
+    }
+    if (KV_FAILPOINT(defrag_sync) != 0) {
+        return KV_EIO;
+    }
+    if (fsync(from) != 0) {
+        return KV_EIO;
+    }
+    if (fsync(to) != 0) {
+        return KV_EIO;
+    }
+    return 0;
+}
+
+/* Calls files_move() with the directories of the copy and of the old files. */
 static int files_rename(const struct lmdb_defrag *d)
 {
     const int flags = O_RDONLY | O_DIRECTORY | O_CLOEXEC;
     int to = openat(d->dir_fd, d->name, flags);
-    int from = to < 0 ? -1 : openat(to, "defrag", flags);
-    bool is_done = from >= 0 && renameat(from, "lock.mdb", to, "lock.mdb") == 0 &&
-                   KV_FAILPOINT(defrag_rename) == 0 &&
-                   renameat(from, "data.mdb", to, "data.mdb") == 0 &&
-                   KV_FAILPOINT(defrag_sync) == 0 && fsync(from) == 0 && fsync(to) == 0;
+    int rc = KV_EIO;
+    int from;
 
+    if (to < 0) {
+        return KV_EIO;
+    }
+    from = openat(to, "defrag", flags);
     if (from >= 0) {
+        rc = files_move(from, to);
         (void)close(from);
     }
-    if (to >= 0) {
-        (void)close(to);
-    }
-    return is_done ? 0 : KV_EIO;
+    (void)close(to);
+    return rc;
 }
 
 int lmdb_defrag_switch(struct lmdb_env *e, void (*swapped)(void *ctx), void *ctx)

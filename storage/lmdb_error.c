@@ -32,6 +32,9 @@ int lmdb_error(int rc)
     case ENOMEM:
         return KV_ENOMEM;
     default:
-        return rc > 0 ? file_error(rc) : KV_EIO;
+        if (rc > 0) { /* LMDB's own codes are negative; the others are errno values. */
+            return file_error(rc);
+        }
+        return KV_EIO;
     }
 }

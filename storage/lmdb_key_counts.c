@@ -27,10 +27,14 @@ bool lmdb_key_counts_get(struct lmdb_store *ls, MDB_txn *txn, group_id group,
         *out = (struct key_counts){0};
         return true;
     }
-    return mdb_get(txn, ls->state.dbis[STATE_GROUPS], &key, &value) == 0 &&
-           (!lmdb_is_reader(ls, txn) ||
-            lmdb_page_leaf_ok(&ls->state.pages, value.mv_data)) &&
-           meta_keys_decode(group, meta, lmdb_bytes(&value), out);
+    if (mdb_get(txn, ls->state.dbis[STATE_GROUPS], &key, &value) != 0) {
+        return false;
+    }
+    if (lmdb_is_reader(ls, txn) &&
+        !lmdb_page_leaf_ok(&ls->state.pages, value.mv_data)) {
+        return false;
+    }
+    return meta_keys_decode(group, meta, lmdb_bytes(&value), out);
 }
 
 int lmdb_key_counts_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
@@ -54,8 +58,8 @@ int lmdb_key_counts_commit(struct lmdb_store *ls, group_id group,
     int rc = lmdb_write_begin(&ls->state, &d, &txn);
 
     if (rc == 0) {
-        rc = lmdb_write_end(&ls->state, txn,
-                            lmdb_key_counts_put(ls, txn, group, meta, counts));
+        rc = lmdb_key_counts_put(ls, txn, group, meta, counts);
+        rc = lmdb_write_end(&ls->state, txn, rc);
     }
     return rc == KV_ENOSPACE ? 0 : rc;
 }
@@ -66,13 +70,14 @@ bool lmdb_key_counts(struct store *s, group_id group, struct key_counts *out)
     struct lmdb_reader *r = &ls->state_reader;
     struct state_meta meta;
     uint32_t generation;
-    bool is_known;
+    bool is_known = false;
 
     if (lmdb_read_begin(&ls->state, r) != 0) {
         return false;
     }
-    is_known = lmdb_state_meta(ls, r->txn, group, &meta, &generation) == 0 &&
-               lmdb_key_counts_get(ls, r->txn, group, &meta, out);
+    if (lmdb_state_meta(ls, r->txn, group, &meta, &generation) == 0) {
+        is_known = lmdb_key_counts_get(ls, r->txn, group, &meta, out);
+    }
     lmdb_read_end(r);
     return is_known;
 }

@@ -15,8 +15,11 @@ int lmdb_read_begin(struct lmdb_env *e, struct lmdb_reader *r)
     atomic_fetch_add(&e->reading_count, 1);
     pthread_mutex_unlock(&e->readers_lock);
     r->thread = suspicion_enter(e->file);
-    rc = r->txn == NULL ? mdb_txn_begin(e->env, NULL, MDB_RDONLY, &r->txn)
-                        : mdb_txn_renew(r->txn);
+    if (r->txn == NULL) {
+        rc = mdb_txn_begin(e->env, NULL, MDB_RDONLY, &r->txn);
+    } else {
+        rc = mdb_txn_renew(r->txn);
+    }
     r->is_reading = rc == 0;
     if (rc != 0) {
         suspicion_leave(r->thread, e->file);

@@ -69,8 +69,8 @@ static void state_swapped(void *ctx)
 
     ls->found.map = ls->found.places != NULL ? ls->state.map : NULL;
     ls->found.pages = ls->state.pages;
-    ls->found.txn_id =
-        0; /* No commit has this id, so the next read clears the index. */
+    /* No commit has this id, so the next read clears the index. */
+    ls->found.txn_id = 0;
     for (group_id g = 0; g < ls->groups_max; g++) {
         if (atomic_load(&ls->state_known[g]) != 0) {
             atomic_store(&ls->state_known[g], 1);
@@ -108,11 +108,14 @@ static void defrag_end(const struct target *t, uint64_t now_ms,
     lmdb_defrag_free(d);
     out->file = t->name;
     f->pause_ms = now_ms + RECLAIM_PAUSE_MS;
-    f->after_bytes = out->result == 0 ? pages_bytes(t->env) : 0;
-    f->failed_bytes = out->result == 0 ? 0 : used;
     if (out->result == 0) {
+        f->after_bytes = pages_bytes(t->env);
+        f->failed_bytes = 0;
         f->peak_bytes = used;
         f->warn_ms = 0;
+    } else {
+        f->after_bytes = 0;
+        f->failed_bytes = used;
     }
     ballast_adjust(&t->ls->ballast, false);
     lmdb_env_measure(&t->ls->state);
@@ -132,8 +135,12 @@ static int defrag_step(struct target *t, uint64_t now_ms, struct store_reclaim *
             rc = note_place_keep(t->ls, "state/defrag/data.mdb");
         }
     }
-    rc = rc != 0 ? rc : lmdb_defrag_step(t->env, step_bytes);
-    rc = rc != 0 ? rc : defrag_switch(t);
+    if (rc == 0) {
+        rc = lmdb_defrag_step(t->env, step_bytes);
+    }
+    if (rc == 0) {
+        rc = defrag_switch(t);
+    }
     writes_start(t);
     if (atomic_load(&t->env->shared.is_broken)) {
         return KV_EIO;
@@ -158,12 +165,19 @@ static bool defrag_check(const struct target *t, uint64_t now_ms, bool is_full)
     uint64_t unused = atomic_load(&t->env->shared.free_bytes);
     /* While keys are still being deleted, a later copy is smaller. */
     bool is_steady = f->peak_bytes != 0 && used + used / 16 >= f->last_bytes;
-    bool may_repeat = f->failed_bytes != 0
-                          ? used <= f->failed_bytes / 2
-                          : is_full || used + unused < f->after_bytes + least;
+    bool may_repeat;
 
+    if (f->failed_bytes != 0) {
+        may_repeat = used <= f->failed_bytes / 2;
+    } else {
+        may_repeat = is_full || used + unused < f->after_bytes + least;
+    }
     /* After open, only the size of the file tells how large the data once was. */
-    f->peak_bytes = f->peak_bytes == 0 ? used + unused : KV_MAX(f->peak_bytes, used);
+    if (f->peak_bytes == 0) {
+        f->peak_bytes = used + unused;
+    } else {
+        f->peak_bytes = KV_MAX(f->peak_bytes, used);
+    }
     f->last_bytes = used;
     return is_steady && unused >= least && (now_ms >= f->pause_ms || may_repeat) &&
            (used <= f->peak_bytes / 2 || unused >= RECLAIM_SPARSE * used);
@@ -174,8 +188,10 @@ static bool defrag_check(const struct target *t, uint64_t now_ms, bool is_full)
 static bool defrag_fits(const struct target *t, uint64_t now_ms,
                         struct store_reclaim *out)
 {
-    if (lmdb_defrag_fits(t->env) ||
-        (history_files_drop(t->env->options.dir_fd) && lmdb_defrag_fits(t->env))) {
+    if (lmdb_defrag_fits(t->env)) {
+        return true;
+    }
+    if (history_files_drop(t->env->options.dir_fd) && lmdb_defrag_fits(t->env)) {
         return true;
     }
     if (now_ms >= t->file->warn_ms && out->file == NULL) {
@@ -197,7 +213,10 @@ static bool space_return(struct lmdb_store *ls, const struct target targets[2],
 
     lmdb_env_measure(&ls->state);
     ls->base.ops->stats(&ls->base, &stats);
-    is_full = stats.log_full || stats.state_full || !ballast_is_full(&ls->ballast);
+    is_full = stats.log_full || stats.state_full;
+    if (!is_full) {
+        is_full = !ballast_is_full(&ls->ballast);
+    }
     if (is_full || now_ms >= ls->reclaim.trim_ms) {
         ls->reclaim.trim_ms = now_ms + RECLAIM_TRIM_MS;
         for (size_t i = 0; i < 2; i++) {
@@ -224,7 +243,9 @@ int lmdb_reclaim(struct store *s, uint64_t now_ms, struct store_reclaim *out)
 
     *out = (struct store_reclaim){0};
     for (size_t i = 0; i < 2; i++) {
-        next = targets[i].env->defrag != NULL ? &targets[i] : next;
+        if (targets[i].env->defrag != NULL) {
+            next = &targets[i];
+        }
     }
     if (ls->rebuild.is_provisional) {
         return 0; /* Nothing grows or shrinks, and the state is not state/data.mdb. */
@@ -235,11 +256,16 @@ int lmdb_reclaim(struct store *s, uint64_t now_ms, struct store_reclaim *out)
         state_rebuild_poll(ls);
         ls->reclaim.look_ms = now_ms + RECLAIM_CHECK_MS;
         for (size_t i = 0; i < 2; i++) {
-            if (defrag_check(&targets[i], now_ms, is_full) && next == NULL &&
-                defrag_fits(&targets[i], now_ms, out)) {
+            /* Both files are checked, because the check records their sizes. */
+            bool is_due = defrag_check(&targets[i], now_ms, is_full);
+
+            if (is_due && next == NULL && defrag_fits(&targets[i], now_ms, out)) {
                 next = &targets[i];
             }
         }
     }
-    return next != NULL ? defrag_step(next, now_ms, out) : 0;
+    if (next == NULL) {
+        return 0;
+    }
+    return defrag_step(next, now_ms, out);
 }

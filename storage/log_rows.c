@@ -186,9 +186,10 @@ static int node_get(struct log_rows *r, struct lmdb_reader *reader, const char *
     MDB_val key = {strlen(name), (void *)(uintptr_t)name};
     int rc = lmdb_read_begin(&r->env, reader);
 
-    return rc != 0
-               ? rc
-               : lmdb_error(mdb_get(reader->txn, r->env.dbis[ROWS_NODE], &key, out));
+    if (rc != 0) {
+        return rc;
+    }
+    return lmdb_error(mdb_get(reader->txn, r->env.dbis[ROWS_NODE], &key, out));
 }
 
 int log_rows_edge(struct log_rows *r, struct log_edge *out)
@@ -197,7 +198,9 @@ int log_rows_edge(struct log_rows *r, struct log_edge *out)
     MDB_val value;
     int rc = node_get(r, &reader, edge_key, &value);
 
-    rc = rc == 0 ? edge_get(&value, out) : rc;
+    if (rc == 0) {
+        rc = edge_get(&value, out);
+    }
     lmdb_reader_close(&reader);
     return rc;
 }
@@ -258,7 +261,10 @@ int log_rows_heads(struct log_rows *r, struct log_head *heads)
     }
     mdb_cursor_close(cursor);
     lmdb_reader_close(&reader);
-    return rc == MDB_NOTFOUND ? 0 : lmdb_error(rc);
+    if (rc == MDB_NOTFOUND) {
+        return 0;
+    }
+    return lmdb_error(rc);
 }
 
 int log_rows_get(struct log_rows *r, struct lmdb_reader *reader, group_id group,
@@ -272,7 +278,10 @@ int log_rows_get(struct log_rows *r, struct lmdb_reader *reader, group_id group,
     if (rc == 0) {
         *out = lmdb_bytes(&value);
     }
-    return rc == MDB_NOTFOUND ? KV_EDAMAGED : lmdb_error(rc);
+    if (rc == MDB_NOTFOUND) {
+        return KV_EDAMAGED;
+    }
+    return lmdb_error(rc);
 }
 
 struct lmdb_span log_rows_span(group_id group, raft_index index, uint32_t count,
@@ -367,7 +376,9 @@ static int rows_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_writ
             rc = mdb_cursor_put(cursor, &key, &value, 0);
         } else {
             rc = mdb_del(txn, r->env.dbis[ROWS_ENTRIES], &key, NULL);
-            rc = rc == MDB_NOTFOUND ? 0 : rc;
+            if (rc == MDB_NOTFOUND) {
+                rc = 0;
+            }
         }
     }
     mdb_cursor_close(cursor);
@@ -402,8 +413,11 @@ static int moment_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_wr
     if (rc == 0 && m->identity_bytes > 0) {
         rc = node_put(r, txn, identity_key, m->identity, m->identity_bytes);
     }
+    if (rc != 0) {
+        return rc;
+    }
     edge_put(w->edge, edge);
-    return rc != 0 ? rc : node_put(r, txn, edge_key, edge, sizeof edge);
+    return node_put(r, txn, edge_key, edge, sizeof edge);
 }
 
 static bool has_compacted(const struct log_rows_bounds *span, raft_index base)
@@ -466,7 +480,9 @@ static int compacted_delete(struct log_rows *r, MDB_txn *txn, group_id group,
         (*io_left)--;
         lmdb_defrag_note(&r->env, &key);
         rc = mdb_cursor_del(cursor, 0);
-        rc = rc == 0 ? mdb_cursor_get(cursor, &key, &value, MDB_NEXT) : rc;
+        if (rc == 0) {
+            rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
+        }
     }
     mdb_cursor_close(cursor);
     return rc == MDB_NOTFOUND ? 0 : rc;
@@ -478,11 +494,16 @@ static void spans_grow(struct log_rows *r, const struct log_rows_write *w)
     for (uint32_t i = 0; i < w->rows_count; i++) {
         struct log_rows_bounds *span = &r->spans[w->rows[i].group];
         raft_index index = w->rows[i].index;
-        bool is_empty = span->begin >= span->end;
 
-        if (w->rows[i].record.len > 0) {
-            span->begin = is_empty ? index : KV_MIN(span->begin, index);
-            span->end = is_empty ? index + 1 : KV_MAX(span->end, index + 1);
+        if (w->rows[i].record.len == 0) {
+            continue;
+        }
+        if (span->begin >= span->end) {
+            span->begin = index;
+            span->end = index + 1;
+        } else {
+            span->begin = KV_MIN(span->begin, index);
+            span->end = KV_MAX(span->end, index + 1);
         }
     }
 }

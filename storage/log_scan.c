@@ -84,7 +84,9 @@ static int bad_add(struct log_scan *s, uint64_t place)
         kv_mem_realloc(s->bads, (s->bads_count + 1) * sizeof *s->bads);
     raft_index *final = arena_alloc(&s->arena, groups * sizeof *final);
 
-    s->bads = bads == NULL ? s->bads : bads;
+    if (bads != NULL) {
+        s->bads = bads;
+    }
     if (bads == NULL || final == NULL) {
         return KV_ENOMEM;
     }
@@ -129,12 +131,17 @@ int log_scan_frame(struct log_scan *s, uint64_t place, const char **out_reason)
         }
     }
     s->number = f.number;
-    s->promised = f.number > s->known ? f.heads_hash : s->promised;
+    if (f.number > s->known) {
+        s->promised = f.heads_hash;
+    }
     if (!frame_is_listed(at, &f)) {
         return bad_add(s, place);
     }
     rc = heads_apply(s, at, &f, out_reason);
-    return rc != 0 ? rc : frame_add(s, place);
+    if (rc != 0) {
+        return rc;
+    }
+    return frame_add(s, place);
 }
 
 int log_scan_gap(struct log_scan *s, uint64_t place)
@@ -182,7 +189,9 @@ static int entries_index(struct log_scan *s)
                 rc = log_index_found(s->index, item.group, item.index, &place);
             }
         }
-        rc = rc == KV_EDAMAGED ? 0 : rc; /* The frame was readable in the first pass. */
+        if (rc == KV_EDAMAGED) {
+            rc = 0; /* The frame was readable in the first pass. */
+        }
     }
     return rc;
 }

@@ -114,19 +114,23 @@ static int segment_open(struct segment *s, int log_fd)
 
     name_of(s->number, name);
     fd = openat(log_fd, name, O_RDONLY | O_CLOEXEC);
-    if (fd < 0 || fstat(fd, &st) != 0) {
-        if (fd >= 0) {
-            (void)close(fd);
-        }
+    if (fd < 0) {
+        return KV_EIO;
+    }
+    if (fstat(fd, &st) != 0) {
+        (void)close(fd);
         return KV_EIO;
     }
     /* A crash may leave a partial sector after the fsynced data. */
     s->bytes = (uint64_t)st.st_size / V1_SECTOR_BYTES * V1_SECTOR_BYTES;
-    map =
-        s->bytes == 0 ? MAP_FAILED : mmap(NULL, s->bytes, PROT_READ, MAP_SHARED, fd, 0);
+    if (s->bytes == 0) {
+        (void)close(fd);
+        return KV_EDAMAGED;
+    }
+    map = mmap(NULL, s->bytes, PROT_READ, MAP_SHARED, fd, 0);
     (void)close(fd);
     if (map == MAP_FAILED) {
-        return s->bytes == 0 ? KV_EDAMAGED : KV_ENOMEM;
+        return KV_ENOMEM;
     }
     s->map = map;
     if (kv_get_u32le(s->map + 24) != kv_crc32c(0, s->map, 24) ||
@@ -228,7 +232,10 @@ static int v1_entry(struct log_source *base, group_id group, raft_index index,
     }
     out->record = kv_bytes(at + place->offset, place->bytes);
     rc = raft_record_decode(out->record, &out->entry);
-    return rc == 0 && out->entry.pos.index != index ? KV_EDAMAGED : rc;
+    if (rc == 0 && out->entry.pos.index != index) {
+        return KV_EDAMAGED;
+    }
+    return rc;
 }
 
 static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
@@ -244,13 +251,13 @@ static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
         int rc = frame_check(s, scan->number, at, &f);
 
         if (rc == 0 && is_torn(s, at, &f)) {
-            break;
+            break; /* Its commit never completed, so it was not acknowledged. */
         }
         if (rc == 0) {
             rc = log_scan_frame(scan, base | at, out_reason);
             at += f.bytes;
         } else if (rc == KV_ENOTFOUND || has_blank(s, at, V1_SECTOR_BYTES)) {
-            break;
+            break; /* The written part of the segment ends here. */
         } else if (rc == KV_EDAMAGED) {
             uint64_t begin = at;
 
@@ -258,6 +265,7 @@ static int segment_scan(const struct v1 *v, size_t which, struct log_scan *scan,
                 at += V1_SECTOR_BYTES;
                 rc = frame_check(s, scan->number, at, &f);
             } while (rc != 0 && rc != KV_ENOTFOUND);
+            /* No later frame tells what this one has changed. */
             if (is_last && rc != 0) {
                 *out_reason = "the last commit is damaged";
                 return KV_EDAMAGED;
@@ -391,17 +399,18 @@ bool log_v1_is_newer(int log_fd, struct log_index *ix)
     struct store_identity ours = {0}, theirs = {0};
     struct log_scan scan = {0};
     const char *reason;
-    bool is_known;
+    int rc;
 
     /* Ignore errors: unreadable data was migrated or is damaged, and can be deleted. */
     (void)v1_scan(&v, log_fd, ix, &scan, &reason);
-    is_known = meta_identity_decode(kv_bytes(record, log_index_identity(ix, record)),
-                                    &ours) == 0 &&
-               meta_identity_decode(kv_bytes(scan.identity, scan.identity_bytes),
-                                    &theirs) == 0;
+    rc = meta_identity_decode(kv_bytes(record, log_index_identity(ix, record)), &ours);
+    if (rc == 0) {
+        rc =
+            meta_identity_decode(kv_bytes(scan.identity, scan.identity_bytes), &theirs);
+    }
     log_scan_close(&scan);
     v1_close(&v);
-    return is_known && theirs.boots > ours.boots;
+    return rc == 0 && theirs.boots > ours.boots;
 }
 
 int log_v1_delete(int dir_fd)
@@ -418,7 +427,9 @@ int log_v1_delete(int dir_fd)
         char name[V1_NAME_BYTES];
 
         name_of(v.segments[i].number, name);
-        rc = unlinkat(log_fd, name, 0) == 0 ? 0 : KV_EIO;
+        if (unlinkat(log_fd, name, 0) != 0) {
+            rc = KV_EIO;
+        }
     }
     kv_mem_free(v.segments);
     file_discard(log_fd, v1_new); /* Left by an interrupted write. */
@@ -538,14 +549,23 @@ static int segment_finish(struct writer *w)
         kv_put_u64le(sector + k, word);
     }
     rc = bytes_put(w, sector, sizeof sector);
+    if (rc != 0) {
+        return rc;
+    }
     memset(sector, 0, sizeof sector);
     memcpy(sector, magic, sizeof magic);
     kv_put_u64le(sector + 8, V1_FIRST);
     kv_put_u64le(sector + 16, w->nonce);
     kv_put_u32le(sector + 24, kv_crc32c(0, sector, 24));
     w->at = 0;
-    rc = rc == 0 ? bytes_put(w, sector, sizeof sector) : rc;
-    return rc == 0 && fsync(w->fd) != 0 ? KV_EIO : rc;
+    rc = bytes_put(w, sector, sizeof sector);
+    if (rc != 0) {
+        return rc;
+    }
+    if (fsync(w->fd) != 0) {
+        return KV_EIO;
+    }
+    return 0;
 }
 
 static int segment_write(struct writer *w, struct disklog *l)
@@ -569,7 +589,10 @@ static int segment_write(struct writer *w, struct disklog *l)
     if (rc == 0 && w->rows.rows_count > 0) {
         rc = frame_write(w, NULL, 0);
     }
-    return rc == 0 ? segment_finish(w) : rc;
+    if (rc != 0) {
+        return rc;
+    }
+    return segment_finish(w);
 }
 
 int log_v1_write(int log_fd, struct disklog *l)
@@ -581,9 +604,15 @@ int log_v1_write(int log_fd, struct disklog *l)
     name_of(V1_FIRST, name);
     arena_init(&w.arena, 64 * 1024, 0);
     w.fd = openat(log_fd, v1_new, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    rc = w.fd < 0 ? KV_EIO : segment_write(&w, l);
-    if (rc == 0 &&
-        (renameat(log_fd, v1_new, log_fd, name) != 0 || fsync(log_fd) != 0)) {
+    if (w.fd < 0) {
+        rc = KV_EIO;
+    } else {
+        rc = segment_write(&w, l);
+    }
+    if (rc == 0 && renameat(log_fd, v1_new, log_fd, name) != 0) {
+        rc = KV_EIO;
+    }
+    if (rc == 0 && fsync(log_fd) != 0) {
         rc = KV_EIO;
     }
     if (rc != 0) {

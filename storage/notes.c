@@ -61,7 +61,8 @@ int node_row_put(struct lmdb_store *ls, const char *name, struct kv_bytes value)
     if (rc != 0) {
         return rc;
     }
-    return lmdb_write_end(e, txn, mdb_put(txn, e->dbis[STATE_NODE], &key, &data, 0));
+    rc = mdb_put(txn, e->dbis[STATE_NODE], &key, &data, 0);
+    return lmdb_write_end(e, txn, rc);
 }
 
 static uint32_t note_crc(const char *name, const uint8_t *value, size_t bytes)
@@ -156,15 +157,16 @@ static void place_file_make(struct lmdb_store *ls)
 static uint64_t place_hash(int dir, const char *path, uint64_t seed)
 {
     struct statx about;
-    uint64_t fields[3];
+    uint64_t fields[3] = {0};
 
     if (statx(dir, path, 0, STATX_INO | STATX_BTIME, &about) != 0) {
         return seed;
     }
     fields[0] = about.stx_ino;
-    fields[1] =
-        (about.stx_mask & STATX_BTIME) != 0 ? (uint64_t)about.stx_btime.tv_sec : 0;
-    fields[2] = (about.stx_mask & STATX_BTIME) != 0 ? about.stx_btime.tv_nsec : 0;
+    if ((about.stx_mask & STATX_BTIME) != 0) {
+        fields[1] = (uint64_t)about.stx_btime.tv_sec;
+        fields[2] = about.stx_btime.tv_nsec;
+    }
     return kv_hash64_seed(fields, sizeof fields, seed);
 }
 
@@ -196,10 +198,11 @@ static uint64_t stop_hash(const struct lmdb_store *ls)
 {
     struct statx about;
 
-    return statx(ls->dir_fd, "STOPPED", 0, STATX_BTIME, &about) == 0 &&
-                   has_birth_time(&about)
-               ? place_hash(ls->dir_fd, "STOPPED", ls->files_place) | 1
-               : 0;
+    if (statx(ls->dir_fd, "STOPPED", 0, STATX_BTIME, &about) != 0 ||
+        !has_birth_time(&about)) {
+        return 0;
+    }
+    return place_hash(ls->dir_fd, "STOPPED", ls->files_place) | 1;
 }
 
 static int place_save(struct lmdb_store *ls, uint64_t stop)
@@ -241,8 +244,10 @@ static void place_load(struct lmdb_store *ls)
         ls->place = kv_get_u64le(note);
         (void)place_save(ls, 0);
     }
-    if (fstatat(ls->dir_fd, "STOPPED", &st, 0) == 0 && st.st_size == 0 && /* Ours. */
-        unlinkat(ls->dir_fd, "STOPPED", 0) == 0) {
+    if (fstatat(ls->dir_fd, "STOPPED", &st, 0) != 0 || st.st_size != 0) {
+        return; /* It is missing, or not kvd's. */
+    }
+    if (unlinkat(ls->dir_fd, "STOPPED", 0) == 0) {
         (void)fsync(ls->dir_fd);
     }
 }
@@ -263,9 +268,13 @@ void note_place_make(struct lmdb_store *ls)
 
 int note_place_forget(struct lmdb_store *ls)
 {
-    if ((unlinkat(ls->dir_fd, "STOPPED", 0) != 0 && errno != ENOENT) ||
-        (unlinkat(ls->dir_fd, "PLACE", 0) != 0 && errno != ENOENT) ||
-        fsync(ls->dir_fd) != 0) {
+    if (unlinkat(ls->dir_fd, "STOPPED", 0) != 0 && errno != ENOENT) {
+        return KV_EIO;
+    }
+    if (unlinkat(ls->dir_fd, "PLACE", 0) != 0 && errno != ENOENT) {
+        return KV_EIO;
+    }
+    if (fsync(ls->dir_fd) != 0) {
         return KV_EIO;
     }
     return 0;

@@ -109,8 +109,11 @@ static int copy_read(int dir, struct notes_copy *io)
     struct stat st;
     int rc = KV_ENOTFOUND;
 
+    if (fd < 0 && (errno == ENOENT || errno == EIO)) {
+        return KV_ENOTFOUND;
+    }
     if (fd < 0) {
-        return errno == ENOENT || errno == EIO ? KV_ENOTFOUND : file_error(errno);
+        return file_error(errno);
     }
     if (fstat(fd, &st) == 0 && st.st_size > 0 && st.st_size <= COPY_BYTES_MAX) {
         size_t len = (size_t)st.st_size;
@@ -196,7 +199,10 @@ static int copy_write(struct lmdb_store *ls)
 {
     int rc = copy_stage(ls, &ls->notes);
 
-    return rc != 0 ? rc : copy_commit(ls->dir_fd);
+    if (rc != 0) {
+        return rc;
+    }
+    return copy_commit(ls->dir_fd);
 }
 
 /* ---- reading the notes from a damaged state ---- */
@@ -239,7 +245,7 @@ static bool notes_salvage(struct lmdb_store *ls)
         .fd = openat(ls->dir_fd, "state/data.mdb", O_RDONLY | O_CLOEXEC),
         .databases = {"groups", "rows", "node"}};
     struct lmdb_check brief = whole;
-    bool is_saved;
+    bool is_saved = false;
 
     if (whole.fd < 0) {
         return false;
@@ -247,8 +253,9 @@ static bool notes_salvage(struct lmdb_store *ls)
     brief.is_brief = true;
     brief.visit = salvage_visit;
     brief.ctx = &s;
-    is_saved = lmdb_check_file(&brief) == 0 && s.is_own &&
-               lmdb_check_file(&whole) == KV_EDAMAGED;
+    if (lmdb_check_file(&brief) == 0 && s.is_own) {
+        is_saved = lmdb_check_file(&whole) == KV_EDAMAGED;
+    }
     (void)close(whole.fd);
     if (!is_saved) {
         notes_copy_close(&s.copy);
@@ -275,8 +282,10 @@ static int note_reconcile(struct lmdb_store *ls, size_t i, uint8_t *room,
         return rc;
     }
     if (record->len > 0) {
-        return kv_bytes_equal(*record, stored) ? 0
-                                               : node_row_put(ls, names[i], *record);
+        if (kv_bytes_equal(*record, stored)) {
+            return 0;
+        }
+        return node_row_put(ls, names[i], *record);
     }
     if (rc == KV_ENOTFOUND) {
         return 0;
@@ -329,6 +338,8 @@ int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag)
     }
     must_write = rc != 0 || !has_flag || (c->is_partial && !is_provisional);
     rc = 0;
+    /* The copy is written anew from the state. A provisional state has no notes, so
+     * they come from the damaged file, or the copy remains partial. */
     if (must_write && !is_provisional) {
         c->is_partial = false;
         notes_copy_close(c);
@@ -347,7 +358,10 @@ int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag)
     }
     rc = copy_write(ls);
     /* A provisional state is deleted at the next open, so it depends on the copy. */
-    return rc == KV_ENOSPACE && !is_provisional ? copy_abandon(ls) : rc;
+    if (rc == KV_ENOSPACE && !is_provisional) {
+        return copy_abandon(ls);
+    }
+    return rc;
 }
 
 /* ---- writing ---- */

@@ -109,7 +109,9 @@ static bool gate_refuses_batch(struct merge *m, struct store_span span)
 
     if (m->st->is_gathering) { /* The real pass must get past its own tombstones. */
         span.rows_max += 2 * KV_MIN(m->st->deletes_dropped, (uint32_t)STATE_BATCH_MAX);
-        span.bytes_max = m->st->deletes_dropped > 0 ? SIZE_MAX : span.bytes_max;
+        if (m->st->deletes_dropped > 0) {
+            span.bytes_max = SIZE_MAX;
+        }
     }
     if (m->keys_only && rows > STATE_BATCH_MAX) {
         rows = KV_MAX(rows, (uint64_t)STATE_AHEAD_KEYS);
@@ -139,7 +141,9 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
         m->is_incomplete = true;
         return m->st->is_gathering ? 0 : KV_ECOLD;
     }
-    m->st->store_reads += m->st->waits;
+    if (m->st->waits) {
+        m->st->store_reads++;
+    }
     rc = s->ops->state_range(s, &span, &m->st->scratch, &m->batch, &m->batch_count);
     m->batch_last = rc != 0 || !batch_is_cut(m, &span);
     return rc;
@@ -194,8 +198,10 @@ static const struct row *merge_next(struct merge *m)
     if (a != NULL && kv_bytes_equal(a->key, best->key)) {
         delta_cursor_next(&m->active);
     }
+    if (best->deleted) {
+        m->tombstones++;
+    }
     if (best->deleted || m->keys_only) {
-        m->tombstones += best->deleted;
         m->work_bytes += STATE_ROW_WORK_BYTES;
     }
     return best;
@@ -229,7 +235,9 @@ static uint32_t gap_tombstones(void)
 /* Continues at the end of a gap that the merge has entered. */
 static int merge_jump(struct merge *m, const struct state_gap *gap)
 {
-    m->st->store_reads += m->st->waits; /* The gap rests on an earlier store read. */
+    if (m->st->waits) {
+        m->st->store_reads++; /* The gap rests on an earlier store read. */
+    }
     if (gap->end.len == 0 ||
         (m->end.len > 0 && kv_bytes_compare(m->end, gap->end) <= 0)) {
         m->work_bytes += STATE_ROW_WORK_BYTES;
@@ -244,7 +252,9 @@ static int merge_jump(struct merge *m, const struct state_gap *gap)
            state_gap_ends_after(gap, m->batch[m->batch_at].key);
          m->batch_at++) {
         m->work_bytes += STATE_ROW_WORK_BYTES;
-        m->work_bytes += m->keys_only ? 0 : m->batch[m->batch_at].value.len;
+        if (!m->keys_only) {
+            m->work_bytes += m->batch[m->batch_at].value.len;
+        }
     }
     if (m->batch_at < m->batch_count || m->batch_last) {
         return 0;
@@ -433,10 +443,13 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
         if (r == NULL) {
             break;
         }
+        /* A live row beyond the limits shows that the range continues. The first row
+         * is returned whatever its size, so that the caller makes progress. */
         if (o.count == rows_max || (o.count > 0 && o.bytes >= bytes_max)) {
             more = true;
             break;
         }
+        /* A value that is too large ends the result, which gets only its key. */
         if (r->omitted ||
             (m.value_bytes_max != 0 && r->value.len > m.value_bytes_max)) {
             rc = range_add(

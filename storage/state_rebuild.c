@@ -51,9 +51,10 @@ static uint32_t damaged_files_visit(int dir_fd, bool deletes)
             suffix == NULL || strcmp(suffix, ".mdb") != 0) {
             continue;
         }
-        if (!deletes || unlinkat(dirfd(dir), entry->d_name, 0) != 0) {
-            count++;
+        if (deletes && unlinkat(dirfd(dir), entry->d_name, 0) == 0) {
+            continue;
         }
+        count++;
     }
     (void)closedir(dir);
     return count;
@@ -111,7 +112,7 @@ static void report_read(int dir, char out[REPORT_BYTES_MAX + 1])
         len = file_read(fd, out, REPORT_BYTES_MAX, 0);
         (void)close(fd);
     }
-    out[len > 0 ? len : 0] = '\0';
+    out[KV_MAX(len, 0)] = '\0';
 }
 
 /* Removes the last line if an interrupted attempt to set `name` aside has left it. */
@@ -216,7 +217,10 @@ static int group_mark_lost(struct lmdb_store *ls, MDB_txn *txn, group_id group,
     uint32_t generation;
     int rc = lmdb_state_generation_new(ls, txn, group, &generation);
 
-    return rc != 0 ? rc : lmdb_state_meta_put(ls, txn, group, &lost, generation);
+    if (rc != 0) {
+        return rc;
+    }
+    return lmdb_state_meta_put(ls, txn, group, &lost, generation);
 }
 
 /* A group with a damaged head or meta reports that itself when it loads. */
@@ -229,8 +233,10 @@ static bool is_behind_log(struct lmdb_store *ls, group_id group,
     uint32_t generation;
     int rc;
 
-    if (s->ops->log_load(s, group, &log) != 0 || log.base.pos.index == 0 ||
-        lmdb_read_begin(&ls->state, &ls->state_reader) != 0) {
+    if (s->ops->log_load(s, group, &log) != 0 || log.base.pos.index == 0) {
+        return false;
+    }
+    if (lmdb_read_begin(&ls->state, &ls->state_reader) != 0) {
         return false;
     }
     rc = lmdb_state_meta(ls, ls->state_reader.txn, group, &meta, &generation);
@@ -259,7 +265,10 @@ int state_rebuild_mark_lost(struct lmdb_store *ls)
         }
         rc = group_mark_lost(ls, txn, group, &base);
     }
-    return txn == NULL ? 0 : lmdb_write_end(&ls->state, txn, rc);
+    if (txn == NULL) {
+        return 0;
+    }
+    return lmdb_write_end(&ls->state, txn, rc);
 }
 
 void state_rebuild_meta_report(struct state_meta *io)
@@ -303,20 +312,27 @@ static int provisional_rename(struct lmdb_store *ls)
 {
     struct lmdb_env *e = &ls->state;
     int dir = ls->dir_fd;
-    int rc = KV_EIO;
+    int rc;
 
     pthread_mutex_lock(&ls->replace_lock);
-    if (renameat(dir, STATE_PROVISIONAL_DIR "/lock.mdb", dir, "state/lock.mdb") == 0 &&
-        renameat(dir, STATE_PROVISIONAL_DIR "/data.mdb", dir, state_file) == 0) {
+    rc = renameat(dir, STATE_PROVISIONAL_DIR "/lock.mdb", dir, "state/lock.mdb");
+    if (rc == 0) {
+        rc = renameat(dir, STATE_PROVISIONAL_DIR "/data.mdb", dir, state_file);
+    }
+    if (rc == 0) {
         *strrchr(e->path, '/') = '\0';
         e->options.name = "state";
         ls->rebuild.is_provisional = false;
-        rc = 0;
     }
     pthread_mutex_unlock(&ls->replace_lock);
     (void)KV_FAILPOINT(rebuild_renamed);
-    if (rc != 0 || file_sync_dir(dir, STATE_PROVISIONAL_DIR) != 0 ||
-        file_sync_dir(dir, "state") != 0) {
+    if (rc != 0) {
+        return KV_EIO;
+    }
+    if (file_sync_dir(dir, STATE_PROVISIONAL_DIR) != 0) {
+        return KV_EIO;
+    }
+    if (file_sync_dir(dir, "state") != 0) {
         return KV_EIO;
     }
     return 0;

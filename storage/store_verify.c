@@ -165,10 +165,11 @@ static void state_check(struct verify *v)
     if (f->result != VERIFY_SOUND) {
         return;
     }
-    if (v->incarnation == 0) {
+    if (v->incarnation == 0 && v->has_groups) {
+        found(f, VERIFY_DAMAGED, "%s: the node's identity is missing", state_file);
+    } else if (v->incarnation == 0) {
         /* A start creates an empty file in the place of a missing one. */
-        found(f, v->has_groups ? VERIFY_DAMAGED : VERIFY_LOST, "%s: %s", state_file,
-              v->has_groups ? "the node's identity is missing" : "it holds no state");
+        found(f, VERIFY_LOST, "%s: it holds no state", state_file);
     }
     for (group_id i = 0; (v->parts & VERIFY_RECORDS) != 0 && i < v->groups_max; i++) {
         const struct stored_group *g = &v->groups[i];
@@ -271,6 +272,7 @@ static void journal_check(struct verify *v)
     } else {
         identities_check(v, &log);
     }
+    /* Positions can be compared only if both files are readable and of one node. */
     is_comparable = v->incarnation != 0 && v->report.log.result == VERIFY_SOUND &&
                     v->report.state.result <= VERIFY_REPAIRABLE;
     for (group_id group = 0; rc == 0 && group < v->groups_max; group++) {

@@ -15,12 +15,16 @@ enum {
 /* Returns the generation to read, or 0 if there is none. */
 static uint32_t generation_of(const struct lmdb_store *ls, group_id group)
 {
-    uint32_t generation =
-        group < ls->groups_max ? atomic_load(&ls->generations[group]) : 0;
+    uint32_t generation;
 
-    return generation != 0 && generation != atomic_load(&ls->damaged[group])
-               ? generation
-               : 0;
+    if (group >= ls->groups_max) {
+        return 0;
+    }
+    generation = atomic_load(&ls->generations[group]);
+    if (generation == 0 || generation == atomic_load(&ls->damaged[group])) {
+        return 0;
+    }
+    return generation;
 }
 
 static struct lmdb_span rows_span(const struct lmdb_store *ls,
@@ -45,11 +49,13 @@ static bool rows_are_warm(struct lmdb_store *ls, const struct store_span *s,
 {
     uint8_t room[STATE_KEY_BYTES_MAX];
     struct lmdb_span span = rows_span(ls, s, room);
-    bool is_warm =
-        generation_of(ls, s->group) == 0 ||
-        lmdb_read_begin(&ls->state, &ls->state_reader) != 0 ||
-        lmdb_warm_has(&ls->state_warm, &ls->state, ls->state_reader.txn, &span, now_ms);
+    bool is_warm = true;
 
+    if (generation_of(ls, s->group) != 0 &&
+        lmdb_read_begin(&ls->state, &ls->state_reader) == 0) {
+        is_warm = lmdb_warm_has(&ls->state_warm, &ls->state, ls->state_reader.txn,
+                                &span, now_ms);
+    }
     lmdb_read_end(&ls->state_reader);
     return is_warm;
 }
@@ -196,7 +202,9 @@ static bool log_visit(struct lmdb_store *ls, const struct store_span *s,
              p < places + count && is_warm && index < end && bytes < s->bytes_max;
              p++, index++) {
             if (p->commit == LOG_ROW || p->commit == LOG_LOST) {
-                rows_count += index >= s->index;
+                if (index >= s->index) {
+                    rows_count++;
+                }
             } else if (s->keys_only) {
                 continue; /* The index in memory has the entry's size. */
             } else if (visit == LOG_REQUEST) {
@@ -206,10 +214,15 @@ static bool log_visit(struct lmdb_store *ls, const struct store_span *s,
                 is_warm = journal_file_is_warm(&ls->log.journal, &journal, p->commit,
                                                p->offset, p->bytes);
             }
-            bytes += index >= s->index ? p->bytes : 0;
+            if (index >= s->index) {
+                bytes += p->bytes;
+            }
         }
     }
-    return is_warm && log_rows_visit(ls, s, s->index, rows_count, visit, now_ms);
+    if (!is_warm) {
+        return false;
+    }
+    return log_rows_visit(ls, s, s->index, rows_count, visit, now_ms);
 }
 
 /* ---- store operations ---- */
@@ -220,14 +233,18 @@ int store_warm_open(struct lmdb_store *ls)
 
     lmdb_warm_map_find(&ls->state);
     lmdb_warm_map_find(&ls->log.rows.env);
-    return rc != 0 ? rc : lmdb_warm_open(&ls->log_warm, &ls->log.rows.env);
+    if (rc != 0) {
+        return rc;
+    }
+    return lmdb_warm_open(&ls->log_warm, &ls->log.rows.env);
 }
 
 bool store_span_is_warm(struct store *s, const struct store_span *span, uint64_t now_ms)
 {
-    return span->kind == STORE_SPAN_LOG
-               ? log_visit(lmdb_store_of(s), span, LOG_TEST, now_ms)
-               : rows_are_warm(lmdb_store_of(s), span, now_ms);
+    if (span->kind == STORE_SPAN_LOG) {
+        return log_visit(lmdb_store_of(s), span, LOG_TEST, now_ms);
+    }
+    return rows_are_warm(lmdb_store_of(s), span, now_ms);
 }
 
 void store_spans_warm(struct store *s, const struct store_span *first)
@@ -248,8 +265,11 @@ bool store_all_is_warm(struct store *s)
 {
     struct lmdb_env *e = &lmdb_store_of(s)->state;
     struct lmdb_reader reader = {0};
-    bool is_warm = lmdb_read_begin(e, &reader) == 0 && lmdb_warm_has_all(e);
+    bool is_warm = false;
 
+    if (lmdb_read_begin(e, &reader) == 0) {
+        is_warm = lmdb_warm_has_all(e);
+    }
     lmdb_reader_close(&reader);
     return is_warm;
 }

@@ -173,7 +173,9 @@ static void on_signal(int number, siginfo_t *info, void *context)
         i++;
     }
     for (unsigned file = 0; this_thread != NULL && file < SUSPICION_FILES; file++) {
-        files |= (unsigned)(atomic_load(&this_thread->open[file]) > 0) << file;
+        if (atomic_load(&this_thread->open[file]) > 0) {
+            files |= 1U << file;
+        }
     }
     /* The meta pages are also read outside transactions. */
     if (number == SIGBUS) {

@@ -26,8 +26,15 @@ static bool is_state_check_due(int dir_fd)
 
 static unsigned parts_recorded(const char *dir)
 {
-    return (suspicion_is_recorded(dir, SUSPICION_LOG) ? VERIFY_LOG : 0U) |
-           (suspicion_is_recorded(dir, SUSPICION_STATE) ? VERIFY_STATE : 0U);
+    unsigned parts = 0;
+
+    if (suspicion_is_recorded(dir, SUSPICION_LOG)) {
+        parts |= VERIFY_LOG;
+    }
+    if (suspicion_is_recorded(dir, SUSPICION_STATE)) {
+        parts |= VERIFY_STATE;
+    }
+    return parts;
 }
 
 static unsigned parts_suspected(const char *dir, int dir_fd, bool has_open_failed)
@@ -82,8 +89,12 @@ void suspicion_predict(const char *dir, uint32_t groups_max, struct verify_repor
         return;
     }
     if (store_verify_has_store(dir_fd)) {
-        parts |= is_large(dir_fd, "log/data.mdb") ? 0U : VERIFY_LOG | VERIFY_JOURNAL;
-        parts |= is_state_check_due(dir_fd) ? VERIFY_STATE : 0U;
+        if (!is_large(dir_fd, "log/data.mdb")) {
+            parts |= VERIFY_LOG | VERIFY_JOURNAL;
+        }
+        if (is_state_check_due(dir_fd)) {
+            parts |= VERIFY_STATE;
+        }
         store_verify(dir, groups_max, parts, out);
     }
     /* The log decides whether that state can be rebuilt. */

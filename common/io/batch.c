@@ -15,8 +15,11 @@ enum {
 static void plain_run(enum batch_kind kind, struct batch_op *op)
 {
     do {
-        op->result = kind == BATCH_SEND ? send(op->fd, op->data, op->len, SEND_FLAGS)
-                                        : recv(op->fd, op->data, op->len, RECV_FLAGS);
+        if (kind == BATCH_SEND) {
+            op->result = send(op->fd, op->data, op->len, SEND_FLAGS);
+        } else {
+            op->result = recv(op->fd, op->data, op->len, RECV_FLAGS);
+        }
     } while (op->result < 0 && errno == EINTR);
     if (op->result < 0) {
         op->result = -errno;
@@ -43,10 +46,30 @@ void batch_close(struct batch *b)
 
 #include <liburing.h>
 
+/* Kernels with IORING_FEAT_LINKED_FILE honor MSG_DONTWAIT, so every operation completes
+ * during its submission. The no-op detects a seccomp filter that allows creating a ring
+ * but not using it. */
+static bool ring_is_usable(struct io_uring *ring, const struct io_uring_params *params)
+{
+    struct io_uring_cqe *cqe;
+
+    if ((params->features & IORING_FEAT_LINKED_FILE) == 0) {
+        return false;
+    }
+    io_uring_prep_nop(io_uring_get_sqe(ring));
+    if (io_uring_submit(ring) != 1) {
+        return false;
+    }
+    if (io_uring_peek_cqe(ring, &cqe) != 0) {
+        return false;
+    }
+    io_uring_cqe_seen(ring, cqe);
+    return true;
+}
+
 bool batch_open(struct batch *b)
 {
     struct io_uring_params params = {0};
-    struct io_uring_cqe *cqe;
     struct io_uring *ring = kv_mem_zalloc(sizeof *ring);
 
     KV_ASSERT(b->ring == NULL);
@@ -55,16 +78,10 @@ bool batch_open(struct batch *b)
         return false;
     }
     b->ring = ring;
-    /* Kernels with IORING_FEAT_LINKED_FILE honor MSG_DONTWAIT, so every operation
-     * completes during its submission. The no-op detects a seccomp filter that allows
-     * creating a ring but not using it. */
-    io_uring_prep_nop(io_uring_get_sqe(ring));
-    if ((params.features & IORING_FEAT_LINKED_FILE) == 0 ||
-        io_uring_submit(ring) != 1 || io_uring_peek_cqe(ring, &cqe) != 0) {
+    if (!ring_is_usable(ring, &params)) {
         batch_close(b);
         return false;
     }
-    io_uring_cqe_seen(ring, cqe);
     return true;
 }
 

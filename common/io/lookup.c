@@ -60,8 +60,10 @@ static int status_of(int rc)
     case EAI_NONAME:
         return UV_EAI_NONAME;
     default:
-        return rc == EAI_SYSTEM && errno != 0 ? uv_translate_sys_error(errno)
-                                              : UV_EAI_FAIL;
+        if (rc == EAI_SYSTEM && errno != 0) {
+            return uv_translate_sys_error(errno);
+        }
+        return UV_EAI_FAIL;
     }
 }
 
@@ -128,7 +130,10 @@ static struct lookup_thread *thread_find_or_start(const char *host, const char *
             return t;
         }
     }
-    return unused != NULL && thread_start(unused, host, port) ? unused : NULL;
+    if (unused == NULL || !thread_start(unused, host, port)) {
+        return NULL;
+    }
+    return unused;
 }
 
 /* The child has none of the threads, so new lookups must not wait for them. */
@@ -197,9 +202,12 @@ static void wakeup_close(uv_async_t *wakeup)
 /* The caller holds the mutex. */
 static int waiter_add(struct lookup_thread *t, uv_loop_t *loop, struct lookup *l)
 {
-    struct lookup_query *q = t->query != NULL ? t->query : kv_mem_zalloc(sizeof *q);
+    struct lookup_query *q = t->query;
     int rc;
 
+    if (q == NULL) {
+        q = kv_mem_zalloc(sizeof *q);
+    }
     if (q == NULL) {
         return UV_ENOMEM;
     }
@@ -239,7 +247,11 @@ int lookup_start(uv_loop_t *loop, struct lookup *lookup, lookup_done_fn *on_done
     lookup->is_canceled = false;
     resolver_lock();
     t = thread_find_or_start(host, port);
-    rc = t == NULL ? UV_EAGAIN : waiter_add(t, loop, lookup);
+    if (t == NULL) {
+        rc = UV_EAGAIN;
+    } else {
+        rc = waiter_add(t, loop, lookup);
+    }
     resolver_unlock();
     return rc;
 }

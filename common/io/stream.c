@@ -56,15 +56,23 @@ static void on_poll(uv_poll_t *poll, int status, int events);
 /* Makes `poll` wait for what the stream needs. Each change costs system calls. */
 static int poll_update(struct stream *s)
 {
-    int events =
-        (s->is_reading ? UV_READABLE : 0) | (s->unsent.len > 0 ? UV_WRITABLE : 0);
+    int events = 0;
     int rc;
 
+    if (s->is_reading) {
+        events |= UV_READABLE;
+    }
+    if (s->unsent.len > 0) {
+        events |= UV_WRITABLE;
+    }
     if (events == s->events || s->is_closing) {
         return 0;
     }
-    rc =
-        events != 0 ? uv_poll_start(&s->poll, events, on_poll) : uv_poll_stop(&s->poll);
+    if (events != 0) {
+        rc = uv_poll_start(&s->poll, events, on_poll);
+    } else {
+        rc = uv_poll_stop(&s->poll);
+    }
     if (rc == 0) {
         s->events = events;
     }
@@ -84,16 +92,16 @@ static void poll_restart(struct stream *s)
 
 static void deliver(struct stream *s, const struct batch_op *op)
 {
-    if (op->result == -EAGAIN || s->is_closing) {
+    ssize_t result = op->result;
+
+    if (result == -EAGAIN || s->is_closing) {
         return;
     }
-    if (op->result <= 0) {
+    if (result <= 0) {
         stream_read_stop(s);
+        result = result == 0 ? UV_EOF : uv_translate_sys_error((int)-result);
     }
-    s->ops->on_read(s, op->data,
-                    op->result > 0    ? op->result
-                    : op->result == 0 ? UV_EOF
-                                      : uv_translate_sys_error((int)-op->result));
+    s->ops->on_read(s, op->data, result);
 }
 
 /* Reads until a read is short, which shows that the socket is drained. */
@@ -241,7 +249,10 @@ static void write_continue(struct stream *s)
 int stream_shutdown(struct stream *s)
 {
     KV_ASSERT(s->unsent.len == 0);
-    return shutdown(s->fd, SHUT_WR) == 0 ? 0 : uv_translate_sys_error(errno);
+    if (shutdown(s->fd, SHUT_WR) != 0) {
+        return uv_translate_sys_error(errno);
+    }
+    return 0;
 }
 
 static void on_poll(uv_poll_t *poll, int status, int events)

@@ -107,9 +107,11 @@ bool cert_key_hash(const X509 *cert, uint8_t out[TLS_HASH_BYTES])
 {
     uint8_t *der = NULL;
     int len = i2d_X509_PUBKEY(X509_get_X509_PUBKEY(cert), &der);
-    bool is_done =
-        len > 0 && EVP_Digest(der, (size_t)len, out, NULL, EVP_sha256(), NULL) == 1;
+    bool is_done = false;
 
+    if (len > 0) {
+        is_done = EVP_Digest(der, (size_t)len, out, NULL, EVP_sha256(), NULL) == 1;
+    }
     OPENSSL_free(der);
     return is_done;
 }
@@ -144,7 +146,9 @@ static void common_name_read(const X509 *cert, char out[TLS_WORD_BYTES_MAX + 1])
     for (size_t i = 0; i < len; i++) {
         uint8_t c = text.data[i];
 
-        c = c >= 'A' && c <= 'Z' ? (uint8_t)(c - 'A' + 'a') : c;
+        if (c >= 'A' && c <= 'Z') {
+            c = (uint8_t)(c - 'A' + 'a');
+        }
         out[i] = (char)(tls_name_allows_char(c) ? c : '_');
     }
     out[len] = '\0';
@@ -243,10 +247,9 @@ static bool host_of(const GENERAL_NAME *name, char out[CERT_HOSTS_BYTES])
     }
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
+        bool is_allowed = tls_name_allows_char(c) || (c >= 'A' && c <= 'Z') || c == '*';
 
-        out[i] =
-            (char)(tls_name_allows_char(c) || (c >= 'A' && c <= 'Z') || c == '*' ? c
-                                                                                 : '?');
+        out[i] = (char)(is_allowed ? c : '?');
     }
     out[text.len] = '\0';
     return true;

@@ -126,10 +126,10 @@ static int on_alpn(SSL *ssl, const uint8_t **out, uint8_t *out_len, const uint8_
                    unsigned len, void *unused)
 {
     const struct tls *t = SSL_get_app_data(ssl);
-    const uint8_t *found =
-        alpn_find(kv_bytes(list, len), t->role == TLS_SERVES_NODES  ? ALPN_PEER
-                                       : t->role == TLS_SERVES_HTTP ? ALPN_HTTP
-                                                                    : ALPN_CLIENT);
+    const char *protocol = t->role == TLS_SERVES_NODES  ? ALPN_PEER
+                           : t->role == TLS_SERVES_HTTP ? ALPN_HTTP
+                                                        : ALPN_CLIENT;
+    const uint8_t *found = alpn_find(kv_bytes(list, len), protocol);
 
     (void)unused;
     if (found == NULL && t->role != TLS_SERVES_NODES) {
@@ -228,9 +228,16 @@ bool tls_channels_prepare(struct tls_context *c)
     SSL_CTX_set_client_hello_cb(c->ssl, on_hello, NULL);
     SSL_CTX_set_cert_cb(c->ssl, on_cert_select, NULL);
     c->wire = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "kvd");
-    return c->wire != NULL && BIO_meth_set_read_ex(c->wire, wire_read) == 1 &&
-           BIO_meth_set_write_ex(c->wire, wire_write) == 1 &&
-           BIO_meth_set_ctrl(c->wire, wire_control) == 1;
+    if (c->wire == NULL) {
+        return false;
+    }
+    if (BIO_meth_set_read_ex(c->wire, wire_read) != 1) {
+        return false;
+    }
+    if (BIO_meth_set_write_ex(c->wire, wire_write) != 1) {
+        return false;
+    }
+    return BIO_meth_set_ctrl(c->wire, wire_control) == 1;
 }
 
 static bool offer(struct tls *t, const char *protocols)
@@ -247,12 +254,12 @@ static bool take_role(struct tls *t)
         [TLS_TRUSTS_HASH] = ALPN_CLIENT ALPN_NODE_CERT,
         [TLS_TRUSTS_SYSTEM] = ALPN_CLIENT,
     };
+    int mode = SSL_VERIFY_PEER;
 
-    SSL_set_verify(
-        t->ssl,
-        SSL_VERIFY_PEER |
-            (t->role == TLS_SERVES_NODES ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0),
-        NULL);
+    if (t->role == TLS_SERVES_NODES) {
+        mode |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
+    }
+    SSL_set_verify(t->ssl, mode, NULL);
     if ((t->role == TLS_SERVES_NODES || t->role == TLS_DIALS_NODE) &&
         SSL_set_min_proto_version(t->ssl, TLS1_3_VERSION) != 1) {
         return false;
@@ -283,12 +290,33 @@ static size_t host_len(const char *host)
     return len < TLS_HOST_BYTES ? len : 0;
 }
 
+/* Creates t->ssl over the custom BIO. After a failure, tls_destroy() frees it. */
+static bool ssl_make(struct tls *t)
+{
+    BIO *bio;
+
+    t->ssl = SSL_new(t->context->ssl);
+    if (t->ssl == NULL) {
+        return false;
+    }
+    bio = BIO_new(t->context->wire);
+    if (bio == NULL) {
+        return false;
+    }
+    BIO_set_data(bio, t);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(t->ssl, bio, bio);
+    if (SSL_set_app_data(t->ssl, t) != 1) {
+        return false;
+    }
+    return take_role(t);
+}
+
 int tls_new(struct tls_context *c, enum tls_role role, const char *host,
             struct tls **out)
 {
     size_t len = host != NULL ? host_len(host) : 0;
     struct tls *t = kv_mem_zalloc(sizeof *t + len + 1);
-    BIO *bio;
 
     KV_ASSERT((role == TLS_IS_CLIENT) == (host != NULL));
     KV_ASSERT(role == TLS_IS_CLIENT || c->info.own.kind == TLS_NODE);
@@ -302,14 +330,7 @@ int tls_new(struct tls_context *c, enum tls_role role, const char *host,
     t->credit_bytes = CREDIT_BYTES_MAX;
     t->context = c;
     c->refs++;
-    t->ssl = SSL_new(c->ssl);
-    bio = t->ssl != NULL ? BIO_new(c->wire) : NULL;
-    if (bio != NULL) {
-        BIO_set_data(bio, t);
-        BIO_set_init(bio, 1);
-        SSL_set_bio(t->ssl, bio, bio);
-    }
-    if (bio == NULL || SSL_set_app_data(t->ssl, t) != 1 || !take_role(t)) {
+    if (!ssl_make(t)) {
         ERR_clear_error();
         tls_destroy(t);
         return KV_ENOMEM;
@@ -363,13 +384,15 @@ int tls_handshake(struct tls *t, struct kv_bytes *io_in, struct buf *out)
     size_t capacity = dials ? SIZE_MAX : TLS_HANDSHAKE_BYTES_MAX - t->handshake_bytes;
     size_t len = KV_MIN(io_in->len, capacity);
     struct kv_bytes piece = kv_bytes(io_in->data, len);
-    int rc;
+    int rc = 0;
 
     if (t->error != 0) {
         return t->error;
     }
     call_begin(t, &piece, out);
-    rc = SSL_do_handshake(t->ssl) == 1 ? 0 : call_failed(t);
+    if (SSL_do_handshake(t->ssl) != 1) {
+        rc = call_failed(t);
+    }
     t->in = NULL;
     if (len > piece.len) {
         t->handshake_bytes += len - piece.len;
@@ -417,12 +440,19 @@ int tls_seal(struct tls *t, struct kv_bytes plain, struct buf *out)
         return KV_ECLOSED;
     }
     call_begin(t, NULL, out);
-    if (plain.len > 0 && (!key_update_if_due(t) ||
-                          SSL_write_ex(t->ssl, plain.data, plain.len, &len) != 1)) {
-        t->needs_input = false;
-        return call_failed(t);
+    if (plain.len == 0) {
+        return 0;
+    }
+    if (!key_update_if_due(t)) {
+        goto failed;
+    }
+    if (SSL_write_ex(t->ssl, plain.data, plain.len, &len) != 1) {
+        goto failed;
     }
     return 0;
+failed:
+    t->needs_input = false;
+    return call_failed(t);
 }
 
 int tls_open(struct tls *t, struct kv_bytes *io_in, uint8_t *to, size_t capacity,
@@ -487,9 +517,17 @@ const uint8_t *tls_peer_authority(const struct tls *t)
 
 bool tls_peer_authority_pem(const struct tls *t, struct buf *out)
 {
-    BIO *bio = t->authority != NULL ? BIO_new(BIO_s_mem()) : NULL;
-    bool is_known = bio != NULL && PEM_write_bio_X509(bio, t->authority) == 1;
+    bool is_known;
+    BIO *bio;
 
+    if (t->authority == NULL) {
+        return false;
+    }
+    bio = BIO_new(BIO_s_mem());
+    if (bio == NULL) {
+        return false;
+    }
+    is_known = PEM_write_bio_X509(bio, t->authority) == 1;
     if (is_known) {
         char *text;
         long len = BIO_get_mem_data(bio, &text);

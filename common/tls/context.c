@@ -70,11 +70,14 @@ static int key_read(struct load *l, const char *name, EVP_PKEY **out)
 {
     char path[PATH_MAX];
     struct stat st;
+    int rc;
 
-    if (stat(path_of(l->source->dir, name, path), &st) == 0) {
-        l->context->info.is_key_readable |= (st.st_mode & S_IROTH) != 0;
+    if (stat(path_of(l->source->dir, name, path), &st) == 0 &&
+        (st.st_mode & S_IROTH) != 0) {
+        l->context->info.is_key_readable = true;
     }
-    return read_result(l, name, pem_key_read(path, name, out, l->why));
+    rc = pem_key_read(path, name, out, l->why);
+    return read_result(l, name, rc);
 }
 
 static void keypair_close(struct tls_keypair *keypair)
@@ -88,10 +91,10 @@ static int keypair_read(struct load *l, const char *cert_file, const char *key_f
                         struct tls_keypair *keypair)
 {
     char path[PATH_MAX];
-    int rc = read_result(l, cert_file,
-                         pem_chain_read(path_of(l->source->dir, cert_file, path),
-                                        cert_file, &keypair->chain, l->why));
+    int rc = pem_chain_read(path_of(l->source->dir, cert_file, path), cert_file,
+                            &keypair->chain, l->why);
 
+    rc = read_result(l, cert_file, rc);
     if (rc == 0) {
         keypair->cert = sk_X509_shift(keypair->chain);
         rc = key_read(l, key_file, &keypair->key);
@@ -151,8 +154,10 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
         return wrong(
             l, "%s contains a certificate that is not a CA; copy the file again", name);
     }
-    if (!cert_key_hash(cert, one.hash) ||
-        X509_STORE_add_cert(SSL_CTX_get_cert_store(l->context->ssl), cert) != 1) {
+    if (!cert_key_hash(cert, one.hash)) {
+        return KV_ENOMEM;
+    }
+    if (X509_STORE_add_cert(SSL_CTX_get_cert_store(l->context->ssl), cert) != 1) {
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < info->authorities_count; i++) {
@@ -185,10 +190,14 @@ static int authorities_announce(struct load *l, STACK_OF(X509) * certs)
     }
     for (int i = 0; bytes <= CA_NAMES_BYTES_MAX && i < sk_X509_num(certs); i++) {
         X509 *cert = sk_X509_value(certs, i);
+        int result;
 
-        if ((l->source->node != 0
-                 ? SSL_CTX_add_client_CA(l->context->ssl, cert)
-                 : SSL_CTX_add1_to_CA_list(l->context->ssl, cert)) != 1) {
+        if (l->source->node != 0) {
+            result = SSL_CTX_add_client_CA(l->context->ssl, cert);
+        } else {
+            result = SSL_CTX_add1_to_CA_list(l->context->ssl, cert);
+        }
+        if (result != 1) {
             return KV_ENOMEM;
         }
     }
@@ -198,8 +207,9 @@ static int authorities_announce(struct load *l, STACK_OF(X509) * certs)
 static int authorities_read(struct load *l, const char *path, const char *name)
 {
     STACK_OF(X509) *certs = NULL;
-    int rc = read_result(l, name, pem_certs_read(path, name, &certs, l->why));
+    int rc = pem_certs_read(path, name, &certs, l->why);
 
+    rc = read_result(l, name, rc);
     for (int i = 0; rc == 0 && i < sk_X509_num(certs); i++) {
         rc = authority_add(l, name, sk_X509_value(certs, i));
     }
@@ -228,7 +238,10 @@ static int authorities_load(struct load *l)
         return 0;
     }
     l->context->trust = TLS_TRUSTS_SYSTEM;
-    return SSL_CTX_set_default_verify_paths(l->context->ssl) == 1 ? 0 : KV_ENOMEM;
+    if (SSL_CTX_set_default_verify_paths(l->context->ssl) != 1) {
+        return KV_ENOMEM;
+    }
+    return 0;
 }
 
 /* ---- own certificates ---- */
@@ -291,12 +304,15 @@ static X509_STORE_CTX *chain_verify(struct load *l, int purpose, uint64_t at_ms,
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
 
-    if (store == NULL ||
-        X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(l->context->ssl), l->own.cert,
-                            l->own.chain) != 1 ||
-        X509_STORE_CTX_set_purpose(store, purpose) != 1) {
-        X509_STORE_CTX_free(store);
+    if (store == NULL) {
         return NULL;
+    }
+    if (X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(l->context->ssl), l->own.cert,
+                            l->own.chain) != 1) {
+        goto failed;
+    }
+    if (X509_STORE_CTX_set_purpose(store, purpose) != 1) {
+        goto failed;
     }
     X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
     X509_STORE_CTX_set_time(store, 0, (time_t)(at_ms / 1000));
@@ -305,6 +321,9 @@ static X509_STORE_CTX *chain_verify(struct load *l, int purpose, uint64_t at_ms,
     cert_verify_at_any_time(store);
     *out_is_valid = X509_verify_cert(store) == 1;
     return store;
+failed:
+    X509_STORE_CTX_free(store);
+    return NULL;
 }
 
 static bool issuers_have_begun(STACK_OF(X509) * chain)
@@ -326,11 +345,12 @@ static X509_STORE_CTX *chain_prefer_renewed(struct load *l, int purpose,
     for (;;) {
         uint64_t until_ms = cert_chain_until_ms(X509_STORE_CTX_get0_chain(store), 1);
         bool is_valid = false;
-        X509_STORE_CTX *later =
-            until_ms != UINT64_MAX
-                ? chain_verify(l, purpose, until_ms + 1000, &is_valid)
-                : NULL;
+        X509_STORE_CTX *later;
 
+        if (until_ms == UINT64_MAX) {
+            return store; /* The chain has no issuer. */
+        }
+        later = chain_verify(l, purpose, until_ms + 1000, &is_valid);
         if (!is_valid || !issuers_have_begun(X509_STORE_CTX_get0_chain(later)) ||
             cert_chain_until_ms(X509_STORE_CTX_get0_chain(later), 1) <= until_ms) {
             X509_STORE_CTX_free(later);
@@ -468,8 +488,10 @@ static bool ciphers_restrict(SSL_CTX *ssl)
                                     "%s:", SSL_CIPHER_get_name(suite));
         }
     }
-    return len > 0 ? SSL_CTX_set_cipher_list(ssl, names) == 1
-                   : SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION) == 1;
+    if (len == 0) {
+        return SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION) == 1;
+    }
+    return SSL_CTX_set_cipher_list(ssl, names) == 1;
 }
 
 /* A new SSL_CTX has the system's policy, `system_default` in openssl.cnf. kvd only
@@ -502,8 +524,13 @@ static bool settings_make(SSL_CTX *ssl)
     (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN |
                                     SSL_MODE_AUTO_RETRY);
     (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
-    return SSL_CTX_set_num_tickets(ssl, 0) == 1 &&
-           SSL_CTX_set_block_padding(ssl, 0) == 1 && policy_tighten(ssl);
+    if (SSL_CTX_set_num_tickets(ssl, 0) != 1) {
+        return false;
+    }
+    if (SSL_CTX_set_block_padding(ssl, 0) != 1) {
+        return false;
+    }
+    return policy_tighten(ssl);
 }
 
 static int load(struct load *l)

@@ -77,6 +77,20 @@ static bool write_whole(int fd, struct kv_bytes bytes)
     return fsync(fd) == 0;
 }
 
+/* Fills the temporary file `draft`, which `fd` has open, and renames it to `path`.
+ * A failure leaves its cause in errno. */
+static bool draft_install(int fd, const char *draft, const char *path,
+                          struct kv_bytes bytes, mode_t mode)
+{
+    if (fchmod(fd, mode) != 0) {
+        return false;
+    }
+    if (!write_whole(fd, bytes)) {
+        return false;
+    }
+    return rename(draft, path) == 0;
+}
+
 int tls_make_file(const char *dir, const char *name, struct kv_bytes bytes,
                   bool is_secret, char why[TLS_WHY_BYTES])
 {
@@ -88,13 +102,13 @@ int tls_make_file(const char *dir, const char *name, struct kv_bytes bytes,
                     strerror(errno));
     }
     (void)path_of(dir, ".draft-XXXXXX", draft);
+    (void)path_of(dir, name, path);
     fd = mkostemp(draft, O_CLOEXEC);
-    if (fd < 0 || fchmod(fd, is_secret ? 0600 : 0644) != 0 || !write_whole(fd, bytes) ||
-        rename(draft, path_of(dir, name, path)) != 0) {
-        rc = fail(why, KV_EIO, "cannot write %s/%s: %s", dir, name, strerror(errno));
-    }
     if (fd < 0) {
-        return rc;
+        return fail(why, KV_EIO, "cannot write %s/%s: %s", dir, name, strerror(errno));
+    }
+    if (!draft_install(fd, draft, path, bytes, is_secret ? 0600 : 0644)) {
+        rc = fail(why, KV_EIO, "cannot write %s/%s: %s", dir, name, strerror(errno));
     }
     (void)close(fd);
     if (rc != 0) {
@@ -109,27 +123,34 @@ int tls_make_file(const char *dir, const char *name, struct kv_bytes bytes,
     return 0;
 }
 
+static bool pem_encode(BIO *text, const struct bundle *b)
+{
+    if (b->key != NULL) {
+        return PEM_write_bio_PrivateKey(text, b->key, NULL, NULL, 0, NULL, NULL) == 1;
+    }
+    for (uint32_t i = 0; i < b->count; i++) {
+        if (PEM_write_bio_X509(text, b->all[i]) != 1) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Writes the bundle's key if it has one, otherwise its certificates. */
 static int pem_write(const char *dir, const char *name, const struct bundle *b,
                      char *why)
 {
     BIO *text = BIO_new(BIO_s_secmem());
-    bool is_done = text != NULL;
-    char *data = NULL;
-    long len;
     int rc;
 
-    if (b->key != NULL) {
-        is_done = is_done && PEM_write_bio_PrivateKey(text, b->key, NULL, NULL, 0, NULL,
-                                                      NULL) == 1;
+    if (text != NULL && pem_encode(text, b)) {
+        char *data = NULL;
+        long len = BIO_get_mem_data(text, &data);
+
+        rc = tls_make_file(dir, name, kv_bytes(data, (size_t)len), b->key != NULL, why);
+    } else {
+        rc = fail(why, KV_EIO, "cannot write %s/%s: out of memory", dir, name);
     }
-    for (uint32_t i = 0; b->key == NULL && i < b->count; i++) {
-        is_done = is_done && PEM_write_bio_X509(text, b->all[i]) == 1;
-    }
-    len = is_done ? BIO_get_mem_data(text, &data) : 0;
-    rc = is_done ? tls_make_file(dir, name, kv_bytes(data, (size_t)len), b->key != NULL,
-                                 why)
-                 : fail(why, KV_EIO, "cannot write %s/%s: out of memory", dir, name);
     BIO_free(text);
     return rc;
 }
@@ -156,10 +177,14 @@ static int bundle_read(const char *dir, const char *name, const char *key_file,
 {
     char path[PATH_MAX + 1];
     STACK_OF(X509) *certs = NULL;
-    int rc = strcmp(name, "tls.crt") == 0
-                 ? pem_chain_read(path_of(dir, name, path), path, &certs, why)
-                 : pem_certs_read(path_of(dir, name, path), path, &certs, why);
+    int rc;
 
+    (void)path_of(dir, name, path);
+    if (strcmp(name, "tls.crt") == 0) {
+        rc = pem_chain_read(path, path, &certs, why);
+    } else {
+        rc = pem_certs_read(path, path, &certs, why);
+    }
     if (rc != 0) {
         return rc;
     }
@@ -172,7 +197,10 @@ static int bundle_read(const char *dir, const char *name, const char *key_file,
         out->all[out->count++] = sk_X509_shift(certs);
     }
     sk_X509_free(certs);
-    rc = key_file == NULL ? 0 : key_read(dir, key_file, &out->key, why);
+    if (key_file != NULL) {
+        rc = key_read(dir, key_file, &out->key, why);
+    }
+    /* A certificate and its renewal have the same key. */
     for (uint32_t i = 0; out->key != NULL && i < out->count; i++) {
         if (X509_check_private_key(out->all[i], out->key) == 1 &&
             (out->own == NULL ||
@@ -181,12 +209,13 @@ static int bundle_read(const char *dir, const char *name, const char *key_file,
         }
     }
     ERR_clear_error();
-    return out->key == NULL || out->own != NULL
-               ? rc
-               : fail(why, KV_EINVAL,
-                      "%s/%s matches no certificate in %s; check that both belong to "
-                      "the same cluster",
-                      dir, key_file, name);
+    if (out->key != NULL && out->own == NULL) {
+        return fail(why, KV_EINVAL,
+                    "%s/%s matches no certificate in %s; check that both belong to "
+                    "the same cluster",
+                    dir, key_file, name);
+    }
+    return rc;
 }
 
 /* ---- reading certificates ---- */
@@ -195,9 +224,11 @@ static bool key_hash(const EVP_PKEY *key, uint8_t out[TLS_HASH_BYTES])
 {
     uint8_t *der = NULL;
     int len = i2d_PUBKEY(key, &der);
-    bool is_done =
-        len > 0 && EVP_Digest(der, (size_t)len, out, NULL, EVP_sha256(), NULL) == 1;
+    bool is_done = false;
 
+    if (len > 0) {
+        is_done = EVP_Digest(der, (size_t)len, out, NULL, EVP_sha256(), NULL) == 1;
+    }
     OPENSSL_free(der);
     return is_done;
 }
@@ -247,10 +278,14 @@ int tls_signers_read(const char *dir, const char *key_file, struct tls_signers *
         while (a < out->all + out->count && memcmp(a->hash, hash, sizeof hash) != 0) {
             a++;
         }
-        out->count += a == out->all + out->count;
+        if (a == out->all + out->count) {
+            out->count++;
+        }
         memcpy(a->hash, hash, sizeof hash);
         a->until_ms = KV_MAX(a->until_ms, cert_until_ms(b.all[i]));
-        a->signs_own |= b.all[i] == b.own;
+        if (b.all[i] == b.own) {
+            a->signs_own = true;
+        }
     }
     bundle_close(&b);
     return rc;
@@ -279,7 +314,7 @@ static void order_take(struct tls_cert_params *o, const GENERAL_NAME *name)
     }
     bytes = kv_bytes(ASN1_STRING_get0_data(value), (size_t)ASN1_STRING_length(value));
     if (type == GEN_URI && o->name.kind == TLS_NOBODY) {
-        o->name.kind = tls_name_parse(bytes, &o->name) ? o->name.kind : TLS_NOBODY;
+        (void)tls_name_parse(bytes, &o->name); /* A failure leaves TLS_NOBODY. */
     } else if (type == GEN_DNS) {
         (void)snprintf(host, sizeof host, "%.*s", (int)bytes.len,
                        (const char *)bytes.data);
@@ -312,9 +347,11 @@ int tls_cert_params_read(const char *dir, struct tls_cert_params *out,
 {
     struct bundle b = {0};
     int rc = bundle_read(dir, "tls.crt", NULL, &b, why);
-    GENERAL_NAMES *names =
-        rc == 0 ? X509_get_ext_d2i(b.all[0], NID_subject_alt_name, NULL, NULL) : NULL;
+    GENERAL_NAMES *names = NULL;
 
+    if (rc == 0) {
+        names = X509_get_ext_d2i(b.all[0], NID_subject_alt_name, NULL, NULL);
+    }
     *out = (struct tls_cert_params){0};
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
         order_take(out, sk_GENERAL_NAME_value(names, i));
@@ -375,25 +412,46 @@ static bool host_next(const char **io_list, char out[HOST_BYTES + 1])
         return false;
     }
     (void)snprintf(out, HOST_BYTES + 1, "%.*s", (int)len, *io_list);
-    *io_list += len + ((*io_list)[len] == '+');
+    *io_list += len;
+    if (**io_list == '+') {
+        (*io_list)++;
+    }
+    return true;
+}
+
+static bool names_fill(GENERAL_NAMES *names, const struct tls_name *name,
+                       const char *hosts)
+{
+    char uri[TLS_URI_BYTES], host[HOST_BYTES + 1];
+
+    tls_name_print(name, uri);
+    if (!name_add(names, GEN_URI, uri)) {
+        return false;
+    }
+    if (name->kind != TLS_NODE) {
+        return true;
+    }
+    while (host_next(&hosts, host)) {
+        if (!host_is_own(host) && !host_add(names, host)) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(hosts_own); i++) {
+        if (!host_add(names, hosts_own[i])) {
+            return false;
+        }
+    }
     return true;
 }
 
 static bool names_set(X509 *x, const struct tls_name *name, const char *hosts)
 {
     GENERAL_NAMES *names = GENERAL_NAMES_new();
-    char uri[TLS_URI_BYTES], host[HOST_BYTES + 1];
-    bool is_done;
+    bool is_done = false;
 
-    tls_name_print(name, uri);
-    is_done = names != NULL && name_add(names, GEN_URI, uri);
-    while (name->kind == TLS_NODE && host_next(&hosts, host)) {
-        is_done = is_done && (host_is_own(host) || host_add(names, host));
+    if (names != NULL && names_fill(names, name, hosts)) {
+        is_done = X509_add1_ext_i2d(x, NID_subject_alt_name, names, 0, 0) == 1;
     }
-    for (size_t i = 0; name->kind == TLS_NODE && i < KV_ARRAY_COUNT(hosts_own); i++) {
-        is_done = is_done && host_add(names, hosts_own[i]);
-    }
-    is_done = is_done && X509_add1_ext_i2d(x, NID_subject_alt_name, names, 0, 0) == 1;
     GENERAL_NAMES_free(names);
     return is_done;
 }
@@ -406,7 +464,10 @@ static bool extension_add(X509 *x, X509 *issuer, int nid, const char *value)
 
     X509V3_set_ctx(&ctx, issuer, x, NULL, NULL, 0);
     extension = X509V3_EXT_nconf_nid(NULL, &ctx, nid, value);
-    is_done = extension != NULL && X509_add_ext(x, extension, -1) == 1;
+    if (extension == NULL) {
+        return false;
+    }
+    is_done = X509_add_ext(x, extension, -1) == 1;
     X509_EXTENSION_free(extension);
     return is_done;
 }
@@ -421,13 +482,44 @@ static bool subject_add(X509_NAME *subject, int nid, const char *text)
 static bool subject_set(X509 *x, const char *organization, const char *common)
 {
     X509_NAME *subject = X509_NAME_new();
-    bool is_done = subject != NULL &&
-                   subject_add(subject, NID_organizationName, organization) &&
-                   subject_add(subject, NID_commonName, common) &&
-                   X509_set_subject_name(x, subject) == 1;
+    bool is_done;
 
+    if (subject == NULL) {
+        return false;
+    }
+    is_done = subject_add(subject, NID_organizationName, organization);
+    if (is_done) {
+        is_done = subject_add(subject, NID_commonName, common);
+    }
+    if (is_done) {
+        is_done = X509_set_subject_name(x, subject) == 1;
+    }
     X509_NAME_free(subject);
     return is_done;
+}
+
+static bool serial_set(X509 *x)
+{
+    BIGNUM *serial = BN_new();
+    bool is_done = false;
+
+    if (serial == NULL) {
+        return false;
+    }
+    if (BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) == 1) {
+        is_done = BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(x)) != NULL;
+    }
+    BN_free(serial);
+    return is_done;
+}
+
+static bool validity_set(X509 *x, const struct tls_name *name)
+{
+    if (ASN1_TIME_set(X509_getm_notBefore(x), (time_t)(name->from_ms / 1000)) == NULL) {
+        return false;
+    }
+    return ASN1_TIME_set(X509_getm_notAfter(x), (time_t)(name->until_ms / 1000)) !=
+           NULL;
 }
 
 /* Sets the fields common to all certificates. Uses the cluster and validity period of
@@ -435,27 +527,41 @@ static bool subject_set(X509 *x, const char *organization, const char *common)
 static bool certificate_begin(X509 *x, EVP_PKEY *key, const struct tls_name *name,
                               const char *common, X509 *issuer)
 {
-    BIGNUM *serial = BN_new();
-    X509 *above = issuer != NULL ? issuer : x;
-    bool is_done =
-        serial != NULL &&
-        BN_rand(serial, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) == 1 &&
-        BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(x)) != NULL &&
-        X509_set_version(x, X509_VERSION_3) == 1 && X509_set_pubkey(x, key) == 1 &&
-        ASN1_TIME_set(X509_getm_notBefore(x), (time_t)(name->from_ms / 1000)) != NULL &&
-        ASN1_TIME_set(X509_getm_notAfter(x), (time_t)(name->until_ms / 1000)) != NULL &&
-        subject_set(x, name->cluster, common) &&
-        X509_set_issuer_name(x, X509_get_subject_name(above)) == 1 &&
-        extension_add(x, above, NID_subject_key_identifier, "hash") &&
-        extension_add(x, above, NID_basic_constraints,
-                      issuer == NULL ? "critical,CA:TRUE,pathlen:0"
-                                     : "critical,CA:FALSE") &&
-        extension_add(x, above, NID_key_usage,
-                      issuer == NULL ? "critical,keyCertSign,cRLSign"
-                                     : "critical,digitalSignature");
+    X509 *signer = issuer;
+    const char *constraints = "critical,CA:FALSE";
+    const char *usage = "critical,digitalSignature";
 
-    BN_free(serial);
-    return is_done;
+    if (issuer == NULL) {
+        signer = x;
+        constraints = "critical,CA:TRUE,pathlen:0";
+        usage = "critical,keyCertSign,cRLSign";
+    }
+    if (!serial_set(x)) {
+        return false;
+    }
+    if (X509_set_version(x, X509_VERSION_3) != 1) {
+        return false;
+    }
+    if (X509_set_pubkey(x, key) != 1) {
+        return false;
+    }
+    if (!validity_set(x, name)) {
+        return false;
+    }
+    /* The subject comes first, because a CA is its own issuer. */
+    if (!subject_set(x, name->cluster, common)) {
+        return false;
+    }
+    if (X509_set_issuer_name(x, X509_get_subject_name(signer)) != 1) {
+        return false;
+    }
+    if (!extension_add(x, signer, NID_subject_key_identifier, "hash")) {
+        return false;
+    }
+    if (!extension_add(x, signer, NID_basic_constraints, constraints)) {
+        return false;
+    }
+    return extension_add(x, signer, NID_key_usage, usage);
 }
 
 /* The subject includes the key hash, so that two CAs of a cluster differ in name. */
@@ -471,8 +577,10 @@ static bool authority_fill(X509 *x, EVP_PKEY *key, const char *cluster, uint64_t
     }
     (void)snprintf(name.cluster, sizeof name.cluster, "%s", cluster);
     (void)snprintf(common, sizeof common, AUTHORITY_NAME "%08x", kv_get_u32be(hash));
-    return certificate_begin(x, key, &name, common, NULL) &&
-           X509_sign(x, key, EVP_sha256()) > 0;
+    if (!certificate_begin(x, key, &name, common, NULL)) {
+        return false;
+    }
+    return X509_sign(x, key, EVP_sha256()) > 0;
 }
 
 static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_cert_params *order,
@@ -482,24 +590,37 @@ static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_cert_params *orde
     uint64_t days = name.kind == TLS_NODE   ? TLS_NODE_DAYS
                     : name.kind == TLS_USER ? TLS_USER_DAYS
                                             : TLS_ROOT_DAYS;
+    const char *common = name.user, *usage = "clientAuth";
     char node[32];
 
     if (name.cluster[0] == '\0') {
         cluster_get(authority->own, name.cluster);
     }
-    name.until_ms =
-        name.until_ms != 0 ? name.until_ms : name.from_ms + days * TLS_DAY_MS;
-    (void)snprintf(node, sizeof node, "node %u", name.node);
-    return name.cluster[0] != '\0' &&
-           certificate_begin(x, key, &name, name.kind == TLS_NODE ? node : name.user,
-                             authority->own) &&
-           extension_add(x, authority->own, NID_authority_key_identifier,
-                         "keyid,issuer") &&
-           extension_add(x, authority->own, NID_ext_key_usage,
-                         name.kind == TLS_NODE ? "serverAuth,clientAuth"
-                                               : "clientAuth") &&
-           names_set(x, &name, order->hosts) &&
-           X509_sign(x, authority->key, EVP_sha256()) > 0;
+    if (name.cluster[0] == '\0') {
+        return false;
+    }
+    if (name.until_ms == 0) {
+        name.until_ms = name.from_ms + days * TLS_DAY_MS;
+    }
+    if (name.kind == TLS_NODE) { /* A node both accepts and opens connections. */
+        (void)snprintf(node, sizeof node, "node %u", name.node);
+        common = node;
+        usage = "serverAuth,clientAuth";
+    }
+    if (!certificate_begin(x, key, &name, common, authority->own)) {
+        return false;
+    }
+    if (!extension_add(x, authority->own, NID_authority_key_identifier,
+                       "keyid,issuer")) {
+        return false;
+    }
+    if (!extension_add(x, authority->own, NID_ext_key_usage, usage)) {
+        return false;
+    }
+    if (!names_set(x, &name, order->hosts)) {
+        return false;
+    }
+    return X509_sign(x, authority->key, EVP_sha256()) > 0;
 }
 
 /* ---- directories ---- */
@@ -508,8 +629,11 @@ int tls_make_authority(const char *dir, const char *key_file, const char *cluste
                        uint64_t now_ms, char why[TLS_WHY_BYTES])
 {
     struct bundle b = {0}, made = {0};
-    int rc = exists(dir, "ca.crt") ? bundle_read(dir, "ca.crt", NULL, &b, why) : 0;
+    int rc = 0;
 
+    if (exists(dir, "ca.crt")) {
+        rc = bundle_read(dir, "ca.crt", NULL, &b, why);
+    }
     if (rc == 0 && exists(dir, key_file)) {
         rc = fail(why, KV_EINVAL, "%s/%s exists; refusing to overwrite a key", dir,
                   key_file);
@@ -531,8 +655,12 @@ int tls_make_authority(const char *dir, const char *key_file, const char *cluste
     }
     /* Write the certificate first. After a crash, a certificate without its key is
      * harmless, but a key without its certificate would block a retry. */
-    rc = rc != 0 ? rc : pem_write(dir, "ca.crt", &b, why);
-    rc = rc != 0 ? rc : pem_write(dir, key_file, &made, why);
+    if (rc == 0) {
+        rc = pem_write(dir, "ca.crt", &b, why);
+    }
+    if (rc == 0) {
+        rc = pem_write(dir, key_file, &made, why);
+    }
     bundle_close(&made);
     bundle_close(&b);
     return rc;
@@ -558,8 +686,9 @@ int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
     struct bundle authority = {0}, made = {0}, chain = {.count = 2};
     int rc = hosts_check(order->hosts, why);
 
-    rc = rc != 0 ? rc
-                 : bundle_read(authority_dir, "ca.crt", TLS_CA_KEY, &authority, why);
+    if (rc == 0) {
+        rc = bundle_read(authority_dir, "ca.crt", TLS_CA_KEY, &authority, why);
+    }
     if (rc == 0 && keeps_key) {
         rc = key_read(dir, "tls.key", &made.key, why);
     } else if (rc == 0) {
@@ -572,11 +701,18 @@ int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
         rc = fail(why, KV_EINVAL, "cannot issue a certificate for %s with %s/ca.key",
                   dir, authority_dir);
     }
+    /* Otherwise pem_write() would write the CA's key in place of its certificates. */
     EVP_PKEY_free(authority.key);
     authority.key = NULL;
-    rc = rc != 0 ? rc : pem_write(dir, "ca.crt", &authority, why);
-    rc = rc != 0 || keeps_key ? rc : pem_write(dir, "tls.key", &made, why);
-    rc = rc != 0 ? rc : pem_write(dir, "tls.crt", &chain, why);
+    if (rc == 0) {
+        rc = pem_write(dir, "ca.crt", &authority, why);
+    }
+    if (rc == 0 && !keeps_key) {
+        rc = pem_write(dir, "tls.key", &made, why);
+    }
+    if (rc == 0) {
+        rc = pem_write(dir, "tls.crt", &chain, why);
+    }
     X509_free(chain.all[0]);
     bundle_close(&made);
     bundle_close(&authority);
@@ -589,9 +725,10 @@ int tls_make_cluster(const char *dir, const char *cluster, const char *const *ho
     int rc = 0;
 
     for (uint32_t i = 0; rc == 0 && hosts != NULL && i < count; i++) {
-        rc = strlen(hosts[i]) < TLS_HOSTS_BYTES
-                 ? hosts_check(hosts[i], why)
-                 : fail(why, KV_EINVAL, "node %u has too many hosts", i + 1);
+        if (strlen(hosts[i]) >= TLS_HOSTS_BYTES) {
+            return fail(why, KV_EINVAL, "node %u has too many hosts", i + 1);
+        }
+        rc = hosts_check(hosts[i], why);
     }
     if (rc == 0) {
         rc = tls_make_authority(dir, TLS_CA_KEY, cluster, now_ms, why);
@@ -616,8 +753,11 @@ int tls_make_members(const char *dir, const char *const *hosts, uint32_t count,
         (void)snprintf(name, sizeof name, "node%u", i + 1);
         rc = tls_make_dir(dir, &order, path_of(dir, name, path), why);
     }
+    if (rc != 0) {
+        return rc;
+    }
     order = (struct tls_cert_params){.name = {.kind = TLS_ROOT, .from_ms = now_ms}};
-    return rc != 0 ? rc : tls_make_dir(dir, &order, path_of(dir, "root", path), why);
+    return tls_make_dir(dir, &order, path_of(dir, "root", path), why);
 }
 
 int tls_drop_other_cas(const char *dir, char why[TLS_WHY_BYTES])

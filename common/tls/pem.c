@@ -60,7 +60,9 @@ static int file_fill(struct file *f, int fd)
         if (got < 0 && errno != EINTR) {
             return fail(f, KV_EIO, "cannot be read: %s", strerror(errno));
         }
-        f->len += got > 0 ? (size_t)got : 0;
+        if (got > 0) {
+            f->len += (size_t)got;
+        }
     }
     return 0;
 }
@@ -89,7 +91,10 @@ static int file_close(struct file *f, int rc)
     }
     kv_mem_free(f->data);
     ERR_clear_error();
-    return rc == KV_ENOMEM ? fail(f, rc, "cannot be read: out of memory") : rc;
+    if (rc == KV_ENOMEM) {
+        return fail(f, rc, "cannot be read: out of memory");
+    }
+    return rc;
 }
 
 static bool has_text(const struct file *f, const char *text)
@@ -183,7 +188,7 @@ static int no_passphrase(char *to, int capacity, int is_writing, void *unused)
 static int certs_parse(const struct file *f, STACK_OF(X509) * certs)
 {
     BIO *bio = BIO_new_mem_buf(f->data, (int)f->len);
-    const char *rest = f->data;
+    const char *rest = f->data, *newline;
 
     if (bio == NULL) {
         return KV_ENOMEM;
@@ -203,12 +208,18 @@ static int certs_parse(const struct file *f, STACK_OF(X509) * certs)
     }
     BIO_free(bio);
     /* OpenSSL skips a truncated BEGIN line as a comment. */
-    rest = strrchr(rest, '\n') != NULL ? strrchr(rest, '\n') + 1 : rest;
+    newline = strrchr(rest, '\n');
+    if (newline != NULL) {
+        rest = newline + 1;
+    }
     if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE ||
         (rest[0] == '-' && sk_X509_num(certs) > 0)) {
         return fail(f, KV_EINVAL, "is truncated or damaged; copy it again");
     }
-    return sk_X509_num(certs) > 0 ? 0 : fail_no_cert(f);
+    if (sk_X509_num(certs) <= 0) {
+        return fail_no_cert(f);
+    }
+    return 0;
 }
 
 static int order_check(const struct file *f, STACK_OF(X509) * certs)
@@ -229,10 +240,18 @@ static int certs_read(struct file *f, const char *path, bool is_chain,
                       STACK_OF(X509) * *out)
 {
     STACK_OF(X509) *certs = sk_X509_new_null();
-    int rc = certs != NULL ? file_open(f, path) : KV_ENOMEM;
+    int rc;
 
-    rc = rc != 0 ? rc : certs_parse(f, certs);
-    rc = rc != 0 || !is_chain ? rc : order_check(f, certs);
+    if (certs == NULL) {
+        return file_close(f, KV_ENOMEM);
+    }
+    rc = file_open(f, path);
+    if (rc == 0) {
+        rc = certs_parse(f, certs);
+    }
+    if (rc == 0 && is_chain) {
+        rc = order_check(f, certs);
+    }
     if (rc == 0) {
         *out = certs;
     } else {
@@ -276,5 +295,8 @@ int pem_key_read(const char *path, const char *name, EVP_PKEY **out,
     struct file f = {.name = name, .why = why};
     int rc = file_open(&f, path);
 
-    return file_close(&f, rc != 0 ? rc : key_parse(&f, out));
+    if (rc == 0) {
+        rc = key_parse(&f, out);
+    }
+    return file_close(&f, rc);
 }

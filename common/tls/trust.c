@@ -16,12 +16,14 @@ static bool is_between_nodes(const struct tls *t)
  * "the certificate of ". */
 KV_PRINTF(3, 4) static int refuse(struct tls *t, int code, const char *format, ...)
 {
-    int len =
-        t->role == TLS_IS_CLIENT
-            ? snprintf(t->why, sizeof t->why, "the certificate of %.100s ", t->host)
-            : snprintf(t->why, sizeof t->why, "the peer's certificate ");
     va_list args;
+    int len;
 
+    if (t->role == TLS_IS_CLIENT) {
+        len = snprintf(t->why, sizeof t->why, "the certificate of %.100s ", t->host);
+    } else {
+        len = snprintf(t->why, sizeof t->why, "the peer's certificate ");
+    }
     va_start(args, format);
     (void)vsnprintf(t->why + len, sizeof t->why - (size_t)len, format, args);
     va_end(args);
@@ -163,20 +165,21 @@ static int verify_identity(struct tls *t, const X509 *cert, struct tls_name *out
 static int verify_host(struct tls *t, X509 *cert, const struct tls_name *name)
 {
     char shown[CERT_HOSTS_BYTES], given[CERT_HOSTS_BYTES];
+    const char *hosts;
 
     if (cert_is_for(cert, t->host)) {
         return X509_V_OK;
     }
     cert_hosts(cert, shown, given);
+    hosts = shown[0] != '\0' ? shown : "no host";
     if (name->kind != TLS_NODE) {
         return refuse(t, X509_V_ERR_HOSTNAME_MISMATCH,
-                      "is valid for %s; connect to a host that it names",
-                      shown[0] != '\0' ? shown : "no host");
+                      "is valid for %s; connect to a host that it names", hosts);
     }
     return refuse(t, X509_V_ERR_HOSTNAME_MISMATCH,
                   "is valid for %s; add this host with: kvctl cert node %s %u %s%s%s",
-                  shown[0] != '\0' ? shown : "no host", name->cluster, name->node,
-                  given, given[0] != '\0' ? "+" : "", t->host);
+                  hosts, name->cluster, name->node, given, given[0] != '\0' ? "+" : "",
+                  t->host);
 }
 
 static void expiry_set(STACK_OF(X509) * chain, struct tls_name *io_peer)
@@ -240,6 +243,10 @@ int tls_trust_verify(X509_STORE_CTX *store, void *unused)
 static void explain_expired(struct tls *t, const char *who)
 {
     const struct tls_name *own = &t->context->info.own;
+    const char *command = own->kind == TLS_ROOT   ? "root"
+                          : own->kind == TLS_USER ? "user"
+                                                  : "renew";
+    const char *user = own->kind == TLS_USER ? own->user : "";
     char day[CERT_DAY_BYTES];
 
     cert_day(own->until_ms, day);
@@ -260,12 +267,8 @@ static void explain_expired(struct tls *t, const char *who)
     (void)snprintf(t->why, sizeof t->why,
                    "%.80s rejected our certificate, which expired on %s; issue a new "
                    "one with: kvctl cert %s %s%s%s",
-                   who, day,
-                   own->kind == TLS_ROOT   ? "root"
-                   : own->kind == TLS_USER ? "user"
-                                           : "renew",
-                   own->cluster, own->kind == TLS_USER ? " " : "",
-                   own->kind == TLS_USER ? own->user : "");
+                   who, day, command, own->cluster, own->kind == TLS_USER ? " " : "",
+                   user);
 }
 
 static const char *reason_text(const struct tls *t, int reason)

@@ -20,8 +20,10 @@ static const char *scheme_take(struct kv_bytes *text)
     bool is_plain = mark == NULL;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(plain); i++) {
-        is_plain |= len == strlen(plain[i]) &&
-                    strncasecmp((const char *)text->data, plain[i], len) == 0;
+        if (len == strlen(plain[i]) &&
+            strncasecmp((const char *)text->data, plain[i], len) == 0) {
+            is_plain = true;
+        }
     }
     if (!is_plain) {
         return "has a URL scheme that is not supported here; write HOST:PORT";
@@ -51,7 +53,11 @@ static const char *host_check(struct kv_bytes host, bool is_bracketed)
         if (byte <= ' ' || byte >= 0x7f || strchr("/[],=\"@", byte) != NULL) {
             return "is not HOST:PORT; write for example 127.0.0.1:7410";
         }
-        label = byte == '.' ? 0 : label + 1;
+        if (byte == '.') {
+            label = 0;
+        } else {
+            label++;
+        }
         if (label > LABEL_BYTES_MAX) {
             return "has more than 63 characters between two dots";
         }
@@ -141,9 +147,10 @@ const char *address_without_wildcard(const char *host)
 
 const char *address_print(const char *host, uint32_t port, char out[ADDRESS_TEXT_BYTES])
 {
-    bool is_v6 = strchr(host, ':') != NULL;
-
-    (void)snprintf(out, ADDRESS_TEXT_BYTES, "%s%s%s:%u", is_v6 ? "[" : "", host,
-                   is_v6 ? "]" : "", port);
+    if (strchr(host, ':') != NULL) {
+        (void)snprintf(out, ADDRESS_TEXT_BYTES, "[%s]:%u", host, port);
+    } else {
+        (void)snprintf(out, ADDRESS_TEXT_BYTES, "%s:%u", host, port);
+    }
     return out;
 }

@@ -26,7 +26,11 @@ int encoding_hex_byte(const void *text)
 {
     const uint8_t *digits = text;
     int high = digit_value(digits[0]);
-    int low = high < 0 ? -1 : digit_value(digits[1]);
+    int low;
 
+    if (high < 0) {
+        return -1; /* The text may end here. */
+    }
+    low = digit_value(digits[1]);
     return low < 0 ? -1 : high << 4 | low;
 }

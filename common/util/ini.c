@@ -15,7 +15,9 @@ static size_t comment_find(struct kv_bytes value)
         bool is_first = i == 0 || value.data[i - 1] == ' ' || value.data[i - 1] == '\t';
 
         if (quote != 0) {
-            quote = c == quote ? 0 : quote;
+            if (c == quote) {
+                quote = 0;
+            }
         } else if (is_first && (c == '"' || c == '\'') &&
                    memchr(value.data + i + 1, c, value.len - i - 1) != NULL) {
             quote = c;

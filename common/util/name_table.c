@@ -71,10 +71,14 @@ static void grow(struct name_table *t)
     struct name_table old = *t;
     uint32_t count = KV_MAX(2 * t->chains_count, (uint32_t)4 * NAMES_FEW);
     size_t bytes = count * sizeof(struct named *);
-    struct named **chains =
-        t->arena != NULL ? arena_zalloc(t->arena, bytes) : kv_mem_zalloc(bytes);
+    struct named **chains;
     struct named *next;
 
+    if (t->arena != NULL) {
+        chains = arena_zalloc(t->arena, bytes);
+    } else {
+        chains = kv_mem_zalloc(bytes);
+    }
     if (chains == NULL) {
         return;
     }

@@ -135,8 +135,10 @@ int parse_utf16_high(struct kv_bytes file)
     if (begins(file, "\xff\xfe") || (file.data[0] != 0 && file.data[1] == 0)) {
         return 1;
     }
-    return begins(file, "\xfe\xff") || (file.data[0] == 0 && file.data[1] != 0) ? 0
-                                                                                : -1;
+    if (begins(file, "\xfe\xff") || (file.data[0] == 0 && file.data[1] != 0)) {
+        return 0;
+    }
+    return -1;
 }
 
 size_t parse_utf16_next(struct kv_bytes rest, int high, uint32_t *out)
@@ -204,8 +206,11 @@ void parse_escape(const char *text, char *out, size_t out_bytes)
         if (byte < 0x20 || byte == 0x7f) {
             const char *letter = strchr("\rr\nn\tt", byte);
 
-            (void)snprintf(shown, sizeof shown, letter != NULL ? "\\%c" : "\\x%02x",
-                           letter != NULL ? letter[1] : byte);
+            if (letter != NULL) {
+                (void)snprintf(shown, sizeof shown, "\\%c", letter[1]);
+            } else {
+                (void)snprintf(shown, sizeof shown, "\\x%02x", byte);
+            }
         }
         if (len + strlen(shown) >= out_bytes) {
             break;

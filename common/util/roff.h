@@ -29,7 +29,11 @@ static inline void roff_bytes(FILE *to, struct kv_bytes text)
                          : byte == '.' && (i == 0 || text.data[i - 1] == '\n') ? "\\&."
                                                                                : NULL;
 
-        (void)(as != NULL ? fputs(as, to) : fputc(byte, to));
+        if (as != NULL) {
+            fputs(as, to);
+        } else {
+            fputc(byte, to);
+        }
     }
 }
 
@@ -54,7 +58,9 @@ static inline void roff_item(FILE *to, const char *before, const char *name,
     fputs(".TP\n\\fB", to);
     roff_bytes(to, kv_bytes_str(before));
     roff_bytes(to, kv_bytes_str(name));
-    fputs(value.len > 0 ? "\\fR \\fI" : "", to);
+    if (value.len > 0) {
+        fputs("\\fR \\fI", to);
+    }
     roff_bytes(to, value);
     fputs("\\fR\n", to);
     roff_line(to, text);

@@ -78,12 +78,15 @@ int apply_attempt_forget(struct apply *a, const struct row *record)
     if (rc == 0 && !apply_owns(a, slot)) {
         return apply_receipt_floor_put(a, key, stamp, a->time_ms + a->retention_ms);
     }
-    rc = rc != 0
-             ? rc
-             : apply_receipt_floor_get(a, floor_key(slot, room), &a->scratch, &floor);
+    if (rc == 0) {
+        rc = apply_receipt_floor_get(a, floor_key(slot, room), &a->scratch, &floor);
+    }
     if (rc == 0 && stamp > floor) {
         rc = apply_receipt_floor_put(a, floor_key(slot, room), stamp,
                                      a->time_ms + FLOOR_KEEP_MS);
     }
-    return rc != 0 ? rc : state_del(a->st, ROW_RECEIPT, key, &existed);
+    if (rc != 0) {
+        return rc;
+    }
+    return state_del(a->st, ROW_RECEIPT, key, &existed);
 }

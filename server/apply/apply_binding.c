@@ -50,11 +50,11 @@ static int rows_count(struct apply *a, uint16_t slot, struct binding b, uint32_t
     struct kv_bytes next;
 
     *out_count = 0;
-    return !a->has_bindings
-               ? 0
-               : state_count(a->st, ROW_BINDING, kv_bytes(s.begin, LEASE_BYTES),
-                             kv_bytes(s.end, sizeof s.end), most, arena, out_count,
-                             &next);
+    if (!a->has_bindings) {
+        return 0;
+    }
+    return state_count(a->st, ROW_BINDING, kv_bytes(s.begin, LEASE_BYTES),
+                       kv_bytes(s.end, sizeof s.end), most, arena, out_count, &next);
 }
 
 /* ---- rows ---- */
@@ -88,7 +88,9 @@ int apply_binding_row_drop(struct apply *a, struct kv_bytes key, const struct tt
     uint8_t room[KEY_BYTES];
     bool existed;
 
-    a->bindings_cleared += t->until_ms != 0;
+    if (t->until_ms != 0) {
+        a->bindings_cleared++;
+    }
     return state_del(a->st, ROW_BINDING, row_key(slot_of(key), t, room), &existed);
 }
 
@@ -127,10 +129,13 @@ static uint32_t prepared_count(const struct apply *a, uint16_t slot, struct bind
         for (uint32_t i = 0; p->claims.has_bindings && i < p->claims.count; i++) {
             const struct claim *c = &p->claims.items[i];
 
-            count += c->binding.token != 0 && c->slot == slot &&
-                     c->binding.lock == b.lock &&
-                     (lock != NULL ? lock_holder(lock, c->binding.token) == NULL
-                                   : c->binding.token == b.token);
+            if (c->binding.token == 0 || c->slot != slot || c->binding.lock != b.lock) {
+                continue;
+            }
+            if (lock != NULL ? lock_holder(lock, c->binding.token) == NULL
+                             : c->binding.token == b.token) {
+                count++;
+            }
         }
     }
     return count;
@@ -144,16 +149,26 @@ int apply_binding_admit(struct apply *a, struct binding_put *io, struct arena *a
     struct ttl old;
     int rc = lease_find(a, io->lock, io->token, arena, &ttl_ms);
 
-    rc = rc != 0 ? rc : apply_ttl_find(a, io->key, arena, &old);
-    rc = rc != 0 ? rc : rows_count(a, slot, b, KV_LEASE_KEYS_MAX, arena, &count);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = apply_ttl_find(a, io->key, arena, &old);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = rows_count(a, slot, b, KV_LEASE_KEYS_MAX, arena, &count);
     if (rc != 0) {
         return rc;
     }
     io->is_new = old.binding.token != io->token;
     count += io->others + prepared_count(a, slot, b, NULL);
-    io->code = binding_rule_put(ttl_ms != 0, false) == BINDING_REFUSED ? KV_EFENCED
-               : io->is_new && count >= KV_LEASE_KEYS_MAX              ? KV_ETOOLARGE
-                                                                       : 0;
+    if (binding_rule_put(ttl_ms != 0, false) == BINDING_REFUSED) {
+        io->code = KV_EFENCED;
+    } else if (io->is_new && count >= KV_LEASE_KEYS_MAX) {
+        io->code = KV_ETOOLARGE;
+    } else {
+        io->code = 0;
+    }
     return 0;
 }
 
@@ -164,11 +179,14 @@ int apply_binding_write(struct apply *a, const struct row *row, struct kv_bytes 
         .rev = row->rev, .ordinal = ordinal, .binding = binding_of(lock, token)};
     int rc = lease_find(a, lock, token, &a->scratch, &t.lease_ms);
 
+    if (rc != 0) {
+        return rc;
+    }
     if (binding_rule_put(t.lease_ms != 0, true) == BINDING_DUE) {
         t.until_ms = BINDING_DUE_MS;
         t.lease_ms = 1;
     }
-    return rc != 0 ? rc : apply_key_put(a, row, &t);
+    return apply_key_put(a, row, &t);
 }
 
 int apply_binding_put(struct apply *a, const struct command *c,
@@ -184,9 +202,10 @@ int apply_binding_put(struct apply *a, const struct command *c,
 
     out->code = put.code;
     out->is_lease_over = put.code == KV_EFENCED;
-    return rc != 0 || put.code != 0
-               ? rc
-               : apply_binding_write(a, &row, put.lock, put.token, 0);
+    if (rc != 0 || put.code != 0) {
+        return rc;
+    }
+    return apply_binding_write(a, &row, put.lock, put.token, 0);
 }
 
 /* ---- the end of a lease ---- */

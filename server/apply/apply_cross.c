@@ -77,9 +77,10 @@ static int pieces_del(struct apply *a, const struct part *p)
     bool existed;
     int rc = state_del(a->st, ROW_TXN, piece_key(&p->id, 0, room), &existed);
 
-    return rc != 0 || part_bytes(p) <= KV_VALUE_BYTES_MAX
-               ? rc
-               : state_del(a->st, ROW_TXN, piece_key(&p->id, 1, room), &existed);
+    if (rc != 0 || part_bytes(p) <= KV_VALUE_BYTES_MAX) {
+        return rc;
+    }
+    return state_del(a->st, ROW_TXN, piece_key(&p->id, 1, room), &existed);
 }
 
 /* Adds the part that begins at rows[0] to a->locks. *out_used is the number of rows
@@ -105,7 +106,10 @@ static int pieces_load(struct apply *a, const struct row *rows, uint32_t count,
         return KV_EFORMAT;
     }
     p.rev = rows[0].rev;
-    return txn_locks_add(&a->locks, &p) == NULL ? KV_ENOMEM : 0;
+    if (txn_locks_add(&a->locks, &p) == NULL) {
+        return KV_ENOMEM;
+    }
+    return 0;
 }
 
 int apply_cross_load(struct apply *a)
@@ -131,7 +135,10 @@ int apply_cross_load(struct apply *a)
     for (uint32_t i = 0; rc == 0 && i < count; i += used) {
         rc = pieces_load(a, rows + i, count - i, &used);
     }
-    return rc == 0 && more ? KV_EFORMAT : rc;
+    if (rc == 0 && more) {
+        return KV_EFORMAT; /* Apply never admits so many parts. */
+    }
+    return rc;
 }
 
 int apply_decision_names(struct apply *a, const struct part *ask, struct arena *arena,
@@ -145,8 +152,11 @@ int apply_decision_names(struct apply *a, const struct part *ask, struct arena *
     int rc = state_get(a->st, ROW_TXN, decision_key(&ask->id, room), arena, &row);
 
     *out = false;
-    if (rc != 0 || !part_member_next(&members, &asker)) {
+    if (rc != 0) {
         return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    if (!part_member_next(&members, &asker)) {
+        return 0;
     }
     if (!part_decode(row.value, &decision)) {
         return KV_EFORMAT;
@@ -207,11 +217,17 @@ static int receipt_reserve(struct apply *a, const struct command *c,
     uint8_t room[CROSS_KEY_BYTES];
     struct row row = {
         .kind = ROW_TXN, .rev = a->entry_rev, .key = reserved_key(&p->id, room)};
-    int rc = (p->flags & PART_GUARD) != 0
-                 ? apply_receipt_guard(a, c, out, &row.value)
-                 : apply_receipt_reserve(a, c, out, &row.value);
+    int rc;
 
-    return rc != 0 || row.value.len == 0 ? rc : state_put(a->st, &row);
+    if ((p->flags & PART_GUARD) != 0) {
+        rc = apply_receipt_guard(a, c, out, &row.value);
+    } else {
+        rc = apply_receipt_reserve(a, c, out, &row.value);
+    }
+    if (rc != 0 || row.value.len == 0) {
+        return rc;
+    }
+    return state_put(a->st, &row);
 }
 
 static int receipt_resolve(struct apply *a, const struct part *held,
@@ -227,8 +243,14 @@ static int receipt_resolve(struct apply *a, const struct part *held,
         return rc == KV_ENOTFOUND ? 0 : rc;
     }
     rc = arena_copy(&a->scratch, row.value, &receipt_key);
-    rc = rc != 0 ? rc : apply_receipt_resolve(a, receipt_key, held->rev, list);
-    return rc != 0 ? rc : state_del(a->st, ROW_TXN, key, &existed);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = apply_receipt_resolve(a, receipt_key, held->rev, list);
+    if (rc != 0) {
+        return rc;
+    }
+    return state_del(a->st, ROW_TXN, key, &existed);
 }
 
 /* ---- entries ---- */
@@ -242,8 +264,12 @@ int apply_vote(struct apply *a, const struct part *p, struct apply_result *out)
          list++) {
         txn_eval_init(&e, a, p->txn, NULL);
         e.number = p->rev;
-        rc = list == RPC_TXN_THEN ? txn_eval_compares(&e, &out->succeeded) : 0;
-        rc = rc != 0 ? rc : txn_eval_list(&e, list);
+        if (list == RPC_TXN_THEN) {
+            rc = txn_eval_compares(&e, &out->succeeded);
+        }
+        if (rc == 0) {
+            rc = txn_eval_list(&e, list);
+        }
         out->vote.sums[list - RPC_TXN_THEN] = e.sum;
     }
     out->rev = p->rev;
@@ -255,7 +281,7 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
 {
     struct part p = part_of(c->part);
     struct prepared *held = txn_locks_find(&a->locks, &p.id);
-    int rc;
+    int rc = 0;
 
     if (held == NULL && !txn_locks_have_room(&a->locks, &p)) {
         out->code = KV_ENOSPACE;
@@ -268,12 +294,17 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
         }
     }
     p.rev = held != NULL ? held->part.rev : a->entry_rev;
-    rc = is_asked ? apply_vote(a, &p, out) : 0;
+    if (is_asked) {
+        rc = apply_vote(a, &p, out);
+    }
     if (rc != 0 || held != NULL || state_is_gathering(a->st)) {
         return rc;
     }
     held = txn_locks_add(&a->locks, &p);
-    return held == NULL ? KV_ENOMEM : pieces_put(a, &p.id, c->part);
+    if (held == NULL) {
+        return KV_ENOMEM;
+    }
+    return pieces_put(a, &p.id, c->part);
 }
 
 /* Stores the decision, unless no other group has operations in the chosen list. */
@@ -324,10 +355,16 @@ int apply_decide(struct apply *a, const struct command *c, struct arena *keep,
     if ((p.flags & PART_FAILS) == 0) {
         rc = txn_eval_compares(&e, &out->succeeded);
     }
+    if (rc != 0) {
+        return rc;
+    }
     p.list = out->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
     e.sum = p.sums[p.list - RPC_TXN_THEN];
-    rc = rc != 0 ? rc : apply_txn_list(&e, c, &p, out);
-    return rc != 0 || out->code != 0 ? rc : decision_put(a, &p, p.list);
+    rc = apply_txn_list(&e, c, &p, out);
+    if (rc != 0 || out->code != 0) {
+        return rc;
+    }
+    return decision_put(a, &p, p.list);
 }
 
 int apply_end(struct apply *a, const struct command *c, struct arena *keep,
@@ -355,9 +392,13 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
     } else if (rc == 0 && (held->part.flags & PART_GUARD) != 0) {
         rc = receipt_resolve(a, &held->part, RPC_TXN_COMPARES);
     }
-    rc = rc != 0 ? rc : pieces_del(a, &held->part);
+    if (rc == 0) {
+        rc = pieces_del(a, &held->part);
+    }
     if (rc == 0 && !state_is_gathering(a->st)) {
-        a->bindings_cleared += held->claims.has_bindings;
+        if (held->claims.has_bindings) {
+            a->bindings_cleared++;
+        }
         txn_locks_remove(&a->locks, held);
         out->is_unlocked = true;
     }
@@ -374,7 +415,9 @@ int apply_forget(struct apply *a, const struct command *c)
 
         memcpy(key + 1, c->value.data + at, PART_ID_BYTES);
         rc = state_del(a->st, ROW_TXN, kv_bytes(key, sizeof key), &existed);
-        a->decisions_count -= existed;
+        if (existed) {
+            a->decisions_count--;
+        }
     }
     return rc;
 }

@@ -46,7 +46,10 @@ static int state_save(struct apply *a, uint64_t rev)
 
 int apply_move_rescued(struct apply *a, uint64_t rev)
 {
-    return a->move.has_begun ? state_save(a, rev) : 0;
+    if (!a->move.has_begun) {
+        return 0;
+    }
+    return state_save(a, rev);
 }
 
 static bool state_decode(struct apply *a, struct kv_bytes value)
@@ -146,9 +149,10 @@ int apply_move_load(struct apply *a)
     int rc = state_get(a->st, ROW_OWNED, kv_bytes_str(state_key), &a->scratch, &row);
 
     if (rc == 0) {
-        rc = state_decode(a, row.value)
-                 ? apply_handoff_before(a, UINT64_MAX, &a->move.last)
-                 : KV_EFORMAT;
+        if (!state_decode(a, row.value)) {
+            return KV_EFORMAT;
+        }
+        rc = apply_handoff_before(a, UINT64_MAX, &a->move.last);
     }
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
@@ -174,15 +178,19 @@ static int import_row(struct apply *a, const struct move_step *step,
     if (slot < KV_SLOTS && apply_owns(a, slot)) {
         return 0; /* No source sends such a row. */
     }
+    if (r->is_deleted && r->kind == ROW_KV) {
+        return apply_key_del(a, r->key, &existed);
+    }
     if (r->is_deleted) {
-        return r->kind == ROW_KV ? apply_key_del(a, r->key, &existed)
-                                 : state_del(a->st, r->kind, r->key, &existed);
+        return state_del(a->st, r->kind, r->key, &existed);
     }
     if (r->kind == ROW_RECEIPT) {
         return apply_receipt_import(a, &row, step->time_ms);
     }
+    if (r->kind == ROW_BLOOM) {
+        a->has_blooms = true;
+    }
     if (r->kind != ROW_KV) {
-        a->has_blooms |= r->kind == ROW_BLOOM;
         return state_put(a->st, &row);
     }
     if (r->until_ms != 0) {
@@ -232,8 +240,10 @@ static int purge_row(struct apply *a, uint8_t kind, struct kv_bytes key)
         (kind == ROW_RECEIPT && apply_receipt_is_fallback(a, key))) {
         return 0;
     }
-    return kind == ROW_KV ? apply_key_del(a, key, &existed)
-                          : state_del(a->st, kind, key, &existed);
+    if (kind == ROW_KV) {
+        return apply_key_del(a, key, &existed);
+    }
+    return state_del(a->st, kind, key, &existed);
 }
 
 static int purge(struct apply *a, uint32_t rows_left)
@@ -254,7 +264,11 @@ static int purge(struct apply *a, uint32_t rows_left)
             rc = purge_row(a, c->kind, rows[i].key);
             move_cursor_pass(c, rows[i].key);
         }
-        rows_left = i < count ? 0 : rows_left - count;
+        if (i < count) {
+            rows_left = 0; /* A row has failed, or PURGE_BYTES_MAX is reached. */
+        } else {
+            rows_left -= count;
+        }
         if (rc == 0 && i == count && !more) {
             *c = (struct move_cursor){.kind = move_row_kind_after(c->kind)};
         }
@@ -292,8 +306,11 @@ static int hand_off(struct apply *a, const struct move_step *step, struct raft_p
     }
     h->stamp_ms = move_rule_stamp_time(a->time_ms, m->stamp_floor_ms);
     for (size_t i = 0; i < sizeof a->slots; i++) {
-        a->slots[i] = (uint8_t)(h->is_inbound ? a->slots[i] | h->slots[i]
-                                              : a->slots[i] & ~h->slots[i]);
+        if (h->is_inbound) {
+            a->slots[i] |= h->slots[i];
+        } else {
+            a->slots[i] &= (uint8_t)~h->slots[i];
+        }
     }
     m->version_rev = a->loaded_rev = out->rev;
     out->is_handoff = true;
@@ -301,7 +318,10 @@ static int hand_off(struct apply *a, const struct move_step *step, struct raft_p
     /* The offset has changed, but session tokens from before remain valid. */
     a->founded = founded;
     a->created_ms = created_ms;
-    return rc != 0 ? rc : handoff_save(a, h, out->rev);
+    if (rc != 0) {
+        return rc;
+    }
+    return handoff_save(a, h, out->rev);
 }
 
 /* A forced RELEASE may find parts that were prepared in a log from before the move's
@@ -397,8 +417,15 @@ int apply_move(struct apply *a, const struct command *c, struct apply_result *ou
     } else if (step.verb == MOVE_ADOPT) {
         rc = adopt(a, &step, pos, out);
     } else if (step.verb == MOVE_RELEASE || step.verb == MOVE_ACQUIRE) {
-        rc = step.verb == MOVE_RELEASE && step.is_forced ? parts_drop(a) : 0;
-        rc = rc != 0 ? rc : hand_off(a, &step, pos, out);
+        if (step.verb == MOVE_RELEASE && step.is_forced) {
+            rc = parts_drop(a);
+        }
+        if (rc == 0) {
+            rc = hand_off(a, &step, pos, out);
+        }
     }
-    return rc != 0 ? rc : state_save(a, out->rev);
+    if (rc != 0) {
+        return rc;
+    }
+    return state_save(a, out->rev);
 }

@@ -81,8 +81,11 @@ static int row_add(struct walk *w, struct kv_bytes key)
     if (rc == 0 && w->arena->used_bytes == used_bytes) { /* It is a view of a delta. */
         rc = arena_copy(w->arena, row->value, &row->value);
     }
-    w->bytes += rc == 0 ? key.len + row->value.len : 0;
-    return rc != 0 ? rc : arena_copy(w->arena, key, &row->key);
+    if (rc != 0) {
+        return rc;
+    }
+    w->bytes += key.len + row->value.len;
+    return arena_copy(w->arena, key, &row->key);
 }
 
 /* Passes a hidden key, and with it all keys that begin with its prefix{tag}. */
@@ -105,9 +108,12 @@ static int key_visit(struct walk *w, struct kv_bytes key)
     bool is_hidden = slot < KV_SLOTS && !apply_owns(w->a, slot);
     int rc = 0;
 
-    r->more = is_hidden ? w->skipped >= step_size(MOVE_SKIP_MAX)
-                        : r->count == r->rows_max || (!r->counts_only && r->count > 0 &&
-                                                      w->bytes >= r->bytes_max);
+    if (is_hidden) {
+        r->more = w->skipped >= step_size(MOVE_SKIP_MAX);
+    } else {
+        r->more = r->count == r->rows_max ||
+                  (!r->counts_only && r->count > 0 && w->bytes >= r->bytes_max);
+    }
     if (r->more) {
         return arena_copy(w->arena, move_cursor_key(&w->at), &r->next);
     }
@@ -115,8 +121,12 @@ static int key_visit(struct walk *w, struct kv_bytes key)
         hidden_pass(w, key);
         return 0;
     }
-    rc = r->counts_only ? 0 : row_add(w, key);
-    r->count += rc == 0;
+    if (!r->counts_only) {
+        rc = row_add(w, key);
+    }
+    if (rc == 0) {
+        r->count++;
+    }
     move_cursor_pass(&w->at, key);
     return rc;
 }

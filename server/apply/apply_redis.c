@@ -41,8 +41,10 @@ static int apply_effect(struct apply *a, const struct effect *e, struct row *row
     int rc;
 
     if (e->verb == EFFECT_DEL) {
-        return e->kind == ROW_KV ? apply_key_del(a, e->key, &existed)
-                                 : state_del(a->st, e->kind, e->key, &existed);
+        if (e->kind == ROW_KV) {
+            return apply_key_del(a, e->key, &existed);
+        }
+        return state_del(a->st, e->kind, e->key, &existed);
     }
     rc = value_of(a, e, &row->value);
     if (rc != 0) {
@@ -50,13 +52,17 @@ static int apply_effect(struct apply *a, const struct effect *e, struct row *row
     }
     if (e->kind == ROW_RECEIPT) {
         apply_receipt_note(a, row);
+    } else if (e->kind == ROW_BLOOM) {
+        a->has_blooms = true;
     }
-    a->has_blooms |= e->kind == ROW_BLOOM;
     if (binding_until_is(e->until_ms)) {
         ttl.until_ms = 0;
         return apply_key_put_keep_ttl(a, row, &ttl);
     }
-    return e->kind == ROW_KV ? apply_key_put(a, row, &ttl) : state_put(a->st, row);
+    if (e->kind == ROW_KV) {
+        return apply_key_put(a, row, &ttl);
+    }
+    return state_put(a->st, row);
 }
 
 int apply_run(struct apply *a, const struct command *c, struct apply_result *out)
@@ -64,8 +70,11 @@ int apply_run(struct apply *a, const struct command *c, struct apply_result *out
     struct kv_bytes rest = c->effects;
     struct effect e;
     bool is_same = true;
-    int rc = c->reads.len > 0 ? read_set_compare(a, c->reads, &is_same) : 0;
+    int rc = 0;
 
+    if (c->reads.len > 0) {
+        rc = read_set_compare(a, c->reads, &is_same);
+    }
     if (rc != 0) {
         return rc;
     }

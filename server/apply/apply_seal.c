@@ -34,8 +34,11 @@ static int last_find(struct apply *a, uint32_t node, struct kv_bytes seal,
     struct row row;
     int rc = state_get(a->st, ROW_SEAL, key_of(node, 0, key), &a->scratch, &row);
 
-    if (rc != 0 || row.value.len != 8) {
-        return rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : KV_ECORRUPT;
+    if (rc != 0) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    if (row.value.len != 8) {
+        return KV_ECORRUPT;
     }
     *out_count = kv_get_u64le(row.value.data);
     rc = state_get(a->st, ROW_SEAL, key_of(node, *out_count, key), &a->scratch, &row);
@@ -58,13 +61,15 @@ int apply_seal(struct apply *a, const struct command *c, struct apply_result *ou
     }
     kv_put_u64le(number, ++count);
     rc = row_put(a, key_of(node, 0, key), kv_bytes(number, sizeof number), out->rev);
-    rc = rc != 0 ? rc
-                 : row_put(a, key_of(node, count, key), kv_bytes(seal, sizeof seal),
-                           out->rev);
-    return rc != 0 || count <= AUDIT_SEALS_MAX
-               ? rc
-               : state_del(a->st, ROW_SEAL, key_of(node, count - AUDIT_SEALS_MAX, key),
-                           &existed);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = row_put(a, key_of(node, count, key), kv_bytes(seal, sizeof seal), out->rev);
+    if (rc != 0 || count <= AUDIT_SEALS_MAX) {
+        return rc;
+    }
+    return state_del(a->st, ROW_SEAL, key_of(node, count - AUDIT_SEALS_MAX, key),
+                     &existed);
 }
 
 int apply_seals_read(struct apply *a, uint32_t node, struct arena *arena,

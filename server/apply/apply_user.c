@@ -19,7 +19,9 @@ static int row_get(struct apply *a, uint8_t kind, struct kv_bytes key,
 {
     int rc = state_get(a->st, kind, key, arena, out);
 
-    *out = rc == 0 ? *out : (struct row){0};
+    if (rc != 0) {
+        *out = (struct row){0};
+    }
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
 
@@ -45,16 +47,29 @@ int apply_user_set(struct apply *a, const struct command *c, struct apply_result
     bool existed;
     int rc = row_get(a, ROW_USER, c->key, &a->scratch, &old);
 
-    rc = rc != 0 ? rc : row_get(a, ROW_META, kv_bytes_str(sum_key), &a->scratch, &sum);
-    if (rc != 0 || (sum.rev != 0 && sum.value.len != SUM_BYTES)) {
-        return rc != 0 ? rc : KV_ECORRUPT;
+    if (rc == 0) {
+        rc = row_get(a, ROW_META, kv_bytes_str(sum_key), &a->scratch, &sum);
     }
-    if (old.rev != c->rev_replaced) {
+    if (rc != 0) {
+        return rc;
+    }
+    if (sum.rev != 0 && sum.value.len != SUM_BYTES) {
+        return KV_ECORRUPT;
+    }
+    if (old.rev != c->rev_replaced) { /* Another change of this user came first. */
         out->rev = old.rev;
         return 0;
     }
-    sum.value = sum.rev != 0 ? sum.value : kv_bytes(value, sizeof value);
-    count = kv_get_u32le(sum.value.data) - (old.rev != 0) + (c->value.len > 0);
+    if (sum.rev == 0) { /* There has never been a user, so both totals are zero. */
+        sum.value = kv_bytes(value, sizeof value);
+    }
+    count = kv_get_u32le(sum.value.data);
+    if (old.rev != 0) {
+        count--;
+    }
+    if (c->value.len > 0) {
+        count++;
+    }
     bytes = kv_get_u32le(sum.value.data + 4) - item_bytes(c->key, old.value) +
             item_bytes(c->key, c->value);
     if (count > USERS_MAX || bytes > USERS_BYTES_MAX) {
@@ -69,15 +84,19 @@ int apply_user_set(struct apply *a, const struct command *c, struct apply_result
     if (arena_copy(&a->scratch, old.value, &out->user.before) != 0) {
         return KV_ENOMEM;
     }
-    rc = c->value.len == 0 ? state_del(a->st, ROW_USER, c->key, &existed)
-                           : state_put(a->st, &(struct row){.kind = ROW_USER,
-                                                            .rev = out->rev,
-                                                            .key = c->key,
-                                                            .value = c->value});
-    return rc != 0
-               ? rc
-               : state_put(a->st, &(struct row){.kind = ROW_META,
-                                                .rev = out->rev,
-                                                .key = kv_bytes_str(sum_key),
-                                                .value = kv_bytes(value, SUM_BYTES)});
+    if (c->value.len == 0) {
+        rc = state_del(a->st, ROW_USER, c->key, &existed);
+    } else {
+        rc = state_put(a->st, &(struct row){.kind = ROW_USER,
+                                            .rev = out->rev,
+                                            .key = c->key,
+                                            .value = c->value});
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    return state_put(a->st, &(struct row){.kind = ROW_META,
+                                          .rev = out->rev,
+                                          .key = kv_bytes_str(sum_key),
+                                          .value = kv_bytes(value, SUM_BYTES)});
 }

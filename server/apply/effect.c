@@ -63,7 +63,9 @@ static void patch_encode(struct buf *b, struct kv_bytes old, struct kv_bytes val
             continue;
         }
         for (size_t i = at; i < end && i <= last + PATCH_GAP_BYTES; i++) {
-            last = is_kept(old, value, i) ? last : i;
+            if (!is_kept(old, value, i)) {
+                last = i;
+            }
         }
         append_u32(b, at);
         append_u32(b, last + 1 - at);
@@ -151,10 +153,17 @@ static void encode(struct buf *b, const struct effect *e, const struct kv_bytes 
                    const struct effect_hints *hints)
 {
     bool has_unix = e->verb == EFFECT_PUT && e->until_ms != 0 && e->unix_ms != 0;
-    size_t begin = buf_mark(b), flag = has_unix ? VERB_HAS_UNIX : 0, rest;
-    uint8_t *p = buf_reserve(b, 4 + e->key.len + (e->verb == EFFECT_DEL ? 0 : 12) +
-                                    (has_unix ? 8 : 0));
+    size_t begin = buf_mark(b), flag = 0, header_bytes = 4 + e->key.len, rest;
+    uint8_t *p;
 
+    if (e->verb != EFFECT_DEL) {
+        header_bytes += 8 + 4; /* The expiry time and the value's length. */
+    }
+    if (has_unix) {
+        flag = VERB_HAS_UNIX;
+        header_bytes += 8;
+    }
+    p = buf_reserve(b, header_bytes);
     KV_ASSERT(e->verb <= EFFECT_DEL && e->value.len <= KV_VALUE_BYTES_MAX);
     KV_ASSERT(e->key.len >= KV_KEY_BYTES_MIN && e->key.len <= KV_KEY_BYTES_MAX);
     if (p == NULL) {
@@ -166,7 +175,10 @@ static void encode(struct buf *b, const struct effect *e, const struct kv_bytes 
         return;
     }
     p = fields_put_u64(p, e->until_ms);
-    (void)fields_put_u32(has_unix ? fields_put_u64(p, e->unix_ms) : p, e->value.len);
+    if (has_unix) {
+        p = fields_put_u64(p, e->unix_ms);
+    }
+    (void)fields_put_u32(p, e->value.len);
     rest = buf_mark(b);
     if (old != NULL && e->value.len >= PATCH_VALUE_BYTES_MIN) {
         if (hints != NULL) {
@@ -174,6 +186,7 @@ static void encode(struct buf *b, const struct effect *e, const struct kv_bytes 
         } else {
             patch_encode(b, *old, e->value);
         }
+        /* The difference is logged only if it is shorter than the value. */
         if (b->error == 0 && b->len - rest < e->value.len) {
             (void)fields_put_u8(b->data + begin,
                                 (hints != NULL ? EFFECT_SPLICE : EFFECT_PATCH) | flag);
@@ -274,7 +287,9 @@ bool effect_next(struct kv_bytes *io, struct effect *out)
     out->key = fields_bytes(&f, fields_u16(&f), KV_KEY_BYTES_MIN, KV_KEY_BYTES_MAX);
     if (verb != EFFECT_DEL) {
         out->until_ms = fields_u64(&f);
-        out->unix_ms = first != verb ? fields_u64(&f) : 0;
+        if (first != verb) { /* VERB_HAS_UNIX is set. */
+            out->unix_ms = fields_u64(&f);
+        }
         out->value = fields_bytes(&f, fields_u32(&f), 0, KV_VALUE_BYTES_MAX);
     }
     if (f.bad || verb < EFFECT_PUT || verb > EFFECT_SPLICE ||
@@ -319,7 +334,9 @@ bool effects_are_valid(struct kv_bytes body)
     struct effect e;
 
     for (; effect_next(&body, &e); count++) {
-        deletes += e.verb == EFFECT_DEL;
+        if (e.verb == EFFECT_DEL) {
+            deletes++;
+        }
     }
     return count <= EFFECTS_WITH_DELETES_MAX && count - deletes <= EFFECTS_MAX &&
            (body.len == 0 ||

@@ -33,10 +33,10 @@ static inline uint64_t initial_rev_at(uint64_t time_ms)
 {
     uint64_t s = (KV_MAX(time_ms, initial_rev_epoch_ms) - initial_rev_epoch_ms) / 1000;
 
-    return (s >= INITIAL_REV_DAY_S && s - INITIAL_REV_DAY_S < INITIAL_REV_YEARS_S
-                ? s
-                : (uint64_t)INITIAL_REV_DAY_S)
-           << INITIAL_REV_SHIFT;
+    if (s < INITIAL_REV_DAY_S || s - INITIAL_REV_DAY_S >= INITIAL_REV_YEARS_S) {
+        s = INITIAL_REV_DAY_S;
+    }
+    return s << INITIAL_REV_SHIFT;
 }
 
 /* The inverse of initial_rev_at(), to the second. */

@@ -152,6 +152,7 @@ static inline enum move_verdict move_rule_handoff(const struct move_state *s,
                                                   const struct move_facts *f)
 {
     bool is_inbound = step->verb == MOVE_ACQUIRE;
+    bool is_ready;
 
     if (step->move <= s->version) {
         return MOVE_REPEAT;
@@ -162,10 +163,12 @@ static inline enum move_verdict move_rule_handoff(const struct move_state *s,
     if (!move_rule_is_current(s, step, is_inbound)) {
         return MOVE_REFUSE;
     }
-    return (is_inbound ? step->batch == s->batch && s->hidden != MOVE_HIDDEN_PURGING
-                       : f->index == step->number + 1 && !f->has_prepared)
-               ? MOVE_APPLY
-               : MOVE_REFUSE;
+    if (is_inbound) {
+        is_ready = step->batch == s->batch && s->hidden != MOVE_HIDDEN_PURGING;
+    } else {
+        is_ready = f->index == step->number + 1 && !f->has_prepared;
+    }
+    return is_ready ? MOVE_APPLY : MOVE_REFUSE;
 }
 
 /* Decides whether an entry takes effect. Only MOVE_APPLY changes the state. */
@@ -178,8 +181,10 @@ static inline enum move_verdict move_rule_check(const struct move_state *s,
     }
     switch (step->verb) {
     case MOVE_BEGIN:
-        return step->is_inbound ? move_rule_begin_in(s, step, f)
-                                : move_rule_begin_out(s, step, f);
+        if (step->is_inbound) {
+            return move_rule_begin_in(s, step, f);
+        }
+        return move_rule_begin_out(s, step, f);
     case MOVE_IMPORT:
         return move_rule_import(s, step);
     case MOVE_RELEASE:
@@ -189,13 +194,16 @@ static inline enum move_verdict move_rule_check(const struct move_state *s,
         if (step->move <= s->version) {
             return MOVE_REFUSE;
         }
-        return step->move <= s->ended && s->move != step->move ? MOVE_REPEAT
-                                                               : MOVE_APPLY;
+        if (step->move <= s->ended && s->move != step->move) {
+            return MOVE_REPEAT;
+        }
+        return MOVE_APPLY;
     case MOVE_PURGE:
-        return s->hidden == MOVE_HIDDEN_PURGING ||
-                       (s->hidden == MOVE_HIDDEN_KEPT && step->move == s->version)
-                   ? MOVE_APPLY
-                   : MOVE_REPEAT;
+        if (s->hidden == MOVE_HIDDEN_PURGING ||
+            (s->hidden == MOVE_HIDDEN_KEPT && step->move == s->version)) {
+            return MOVE_APPLY;
+        }
+        return MOVE_REPEAT;
     case MOVE_ADOPT:
         break;
     }
@@ -208,7 +216,9 @@ static inline void move_rule_end(struct move_state *s, uint64_t move)
     if (s->move <= move) {
         s->move = s->attempt = s->batch = 0;
         s->is_inbound = false;
-        s->hidden = s->hidden == MOVE_HIDDEN_IMPORTED ? MOVE_HIDDEN_PURGING : s->hidden;
+        if (s->hidden == MOVE_HIDDEN_IMPORTED) {
+            s->hidden = MOVE_HIDDEN_PURGING;
+        }
     }
 }
 

@@ -68,8 +68,9 @@ uint16_t move_row_slot(uint8_t kind, struct kv_bytes key)
         if (slot == MOVE_SLOT_GROUP) {
             return slot;
         }
-        slot =
-            slot < KV_SLOTS && key.data[2] != RECEIPT_DELRANGES ? slot : MOVE_SLOT_NONE;
+        if (slot < KV_SLOTS && key.data[2] == RECEIPT_DELRANGES) {
+            return MOVE_SLOT_NONE;
+        }
     } else if (kind == ROW_BLOOM && (key.data[0] == 'O' || key.data[0] == 'R')) {
         slot = slot_at(key, 1);
     }
@@ -82,9 +83,15 @@ void move_step_encode(struct buf *b, const struct move_step *step)
 {
     uint8_t head[MOVE_STEP_HEAD_BYTES];
     uint8_t *p = fields_put_u8(head, step->verb);
+    unsigned flags = 0;
 
-    p = fields_put_u8(p, (step->is_inbound ? STEP_INBOUND : 0u) |
-                             (step->is_forced ? STEP_FORCED : 0u));
+    if (step->is_inbound) {
+        flags |= STEP_INBOUND;
+    }
+    if (step->is_forced) {
+        flags |= STEP_FORCED;
+    }
+    p = fields_put_u8(p, flags);
     p = fields_put_u16(p, step->peer);
     p = fields_put_u64(p, step->move);
     p = fields_put_u64(p, step->attempt);
@@ -99,10 +106,10 @@ void move_step_encode(struct buf *b, const struct move_step *step)
 void move_row_encode(struct buf *b, const struct move_row *row)
 {
     uint8_t head[MOVE_ROW_HEAD_BYTES];
-    uint8_t *p = fields_put_u8(fields_put_u8(head, row->kind),
-                               row->binding.token != 0 ? ROW_HAS_LEASE
-                               : row->unix_ms != 0     ? ROW_HAS_UNIX
-                                                       : row->is_deleted);
+    uint8_t deleted = row->binding.token != 0 ? ROW_HAS_LEASE
+                      : row->unix_ms != 0     ? ROW_HAS_UNIX
+                                              : row->is_deleted;
+    uint8_t *p = fields_put_u8(fields_put_u8(head, row->kind), deleted);
 
     p = fields_put_u64(fields_put_u64(p, row->rev), row->until_ms);
     (void)fields_put_u32(fields_put_u16(p, row->key.len), row->value.len);
@@ -136,7 +143,9 @@ bool move_row_next(struct kv_bytes *io_rest, struct move_row *out)
     value_len = fields_u32(&f);
     row.key = fields_bytes(&f, key_len, 1, MOVE_KEY_BYTES_MAX);
     row.value = fields_bytes(&f, value_len, 0, row.is_deleted ? 0 : KV_VALUE_BYTES_MAX);
-    row.unix_ms = deleted == ROW_HAS_UNIX ? fields_u64(&f) : 0;
+    if (deleted == ROW_HAS_UNIX) {
+        row.unix_ms = fields_u64(&f);
+    }
     if (deleted == ROW_HAS_LEASE && row.kind == ROW_KV) {
         row.binding.lock = fields_u64(&f);
         row.binding.token = fields_u64(&f);

@@ -12,8 +12,8 @@ enum {
 
 struct read {
     bool is_range;
-    struct apply_range
-        range; /* A single row has only `kind`, and its key in `begin`. */
+    /* A single row has only `kind`, and its key in `begin`. */
+    struct apply_range range;
     uint64_t version;
 };
 

@@ -72,7 +72,9 @@ static int write_add(struct txn_eval *e, struct txn_write w, bool *out_existed)
     struct row row;
     int rc = row_find(e, w.key, e->scratch, &row, out_existed);
 
-    e->replaced_bytes += *out_existed ? row.value.len : 0;
+    if (*out_existed) {
+        e->replaced_bytes += row.value.len;
+    }
     if (e->replaced_bytes > APPLY_TXN_REPLACED_BYTES_MAX) {
         e->sum.code = KV_ETOOLARGE;
     } else if (rc == 0) {
@@ -113,10 +115,16 @@ static int row_set(struct txn_eval *e, struct kv_bytes key, struct kv_bytes valu
 {
     struct txn_write w = {key,          value, op->ttl_ms, false,
                           op->keep_ttl, false, op->lease};
-    int rc = op->lease.token != 0 && !e->is_decided ? lease_admit(e, &w) : 0;
     bool existed;
+    int rc = 0;
 
-    return rc != 0 || e->sum.code != 0 ? rc : write_add(e, w, &existed);
+    if (op->lease.token != 0 && !e->is_decided) {
+        rc = lease_admit(e, &w);
+    }
+    if (rc != 0 || e->sum.code != 0) {
+        return rc;
+    }
+    return write_add(e, w, &existed);
 }
 
 /* ---- compares ---- */
@@ -204,8 +212,11 @@ static int compare_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
     }
     switch (c->what) {
     case RPC_TXN_VALUE:
-        *out = found ? test_holds(c->test, kv_bytes_compare(row.value, c->value))
-                     : c->test == RPC_TXN_NE;
+        if (found) {
+            *out = test_holds(c->test, kv_bytes_compare(row.value, c->value));
+        } else {
+            *out = c->test == RPC_TXN_NE;
+        }
         return 0;
     case RPC_TXN_NUMBER:
         *out = number_holds(c, found ? &row : NULL);
@@ -285,8 +296,12 @@ static int do_incr(struct txn_eval *e, const struct rpc_txn_op *op,
     struct row row;
     int64_t number = 0;
     bool found;
-    int rc = text == NULL ? KV_ENOMEM : row_find(e, op->key, e->scratch, &row, &found);
+    int rc;
 
+    if (text == NULL) {
+        return KV_ENOMEM;
+    }
+    rc = row_find(e, op->key, e->scratch, &row, &found);
     if (rc != 0) {
         return rc;
     }
@@ -367,16 +382,20 @@ static void walk_take(struct txn_eval *e, struct walk *w, const struct row *row)
 static int walk_state(struct txn_eval *e, struct walk *w, struct kv_bytes begin,
                       struct kv_bytes end)
 {
-    bool is_full = walk_is_full(w), more = false;
+    uint32_t rows_max = w->limit - w->count;
+    size_t bytes_max = TXN_RESULT_BYTES_MAX - w->bytes;
+    bool more = false;
     struct row *rows = NULL;
     uint32_t count = 0;
     int rc = 0;
 
+    if (walk_is_full(w)) { /* One more row shows whether the range continues. */
+        rows_max = 1;
+        bytes_max = 1;
+    }
     if (kv_bytes_compare(begin, end) < 0) {
-        rc =
-            state_range(e->a->st, ROW_KV, begin, end, is_full ? 1 : w->limit - w->count,
-                        is_full ? 1 : TXN_RESULT_BYTES_MAX - w->bytes, &w->stretch,
-                        &rows, &count, &more);
+        rc = state_range(e->a->st, ROW_KV, begin, end, rows_max, bytes_max, &w->stretch,
+                         &rows, &count, &more);
     }
     for (uint32_t i = 0; i < count; i++) {
         walk_take(e, w, &rows[i]);
@@ -412,7 +431,9 @@ static int do_range(struct txn_eval *e, const struct rpc_txn_op *op,
 
             walk_take(e, &w, &row);
         }
-        begin = write == NULL ? begin : key_after(write->key, room);
+        if (write != NULL) {
+            begin = key_after(write->key, room);
+        }
     } while (rc == 0 && write != NULL && !w.more);
     arena_close(&w.stretch);
     if (rc == 0 && read_fits(e, w.bytes, w.count) && w.items != NULL && !e->is_lost) {
@@ -480,7 +501,10 @@ static int op_run(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
     case RPC_TXN_INCR:
         return do_incr(e, op, out);
     case RPC_TXN_RANGE:
-        return op->is_wide ? do_wide_range(e, op, out) : do_range(e, op, out);
+        if (op->is_wide) {
+            return do_wide_range(e, op, out);
+        }
+        return do_range(e, op, out);
     case RPC_TXN_ADD:
         return do_add(e, op, place, out);
     case RPC_TXN_VERBS_COUNT:

@@ -39,6 +39,22 @@ static uint32_t items_of(struct kv_bytes body)
     return (uint32_t)body.data[0] + body.data[1] + body.data[2];
 }
 
+static struct claim claim_of_op(const struct rpc_txn_op *op)
+{
+    struct claim claim = {.begin = op->key,
+                          .span = CLAIM_KEY,
+                          .slot = op->is_wide ? (uint16_t)KV_SLOTS : slot_of(op->key),
+                          .writes = txn_verb_writes(op->verb)};
+
+    if (op->verb == RPC_TXN_RANGE) {
+        claim.span = CLAIM_RANGE;
+        claim.end = op->value;
+    } else if (op->verb == RPC_TXN_ADD) {
+        claim.span = CLAIM_PREFIX;
+    }
+    return claim;
+}
+
 static struct claims txn_claims(struct kv_bytes body, struct claim *room)
 {
     struct claims c = {.items = room};
@@ -56,15 +72,7 @@ static struct claims txn_claims(struct kv_bytes body, struct claim *room)
     }
     for (uint32_t i = 0; i < r.counts[RPC_TXN_THEN] + r.counts[RPC_TXN_ELSE]; i++) {
         txn_next_op(&r, &op);
-        claims_add(&c,
-                   (struct claim){
-                       .begin = op.key,
-                       .end = op.verb == RPC_TXN_RANGE ? op.value : kv_bytes(NULL, 0),
-                       .span = op.verb == RPC_TXN_RANGE ? CLAIM_RANGE
-                               : op.verb == RPC_TXN_ADD ? CLAIM_PREFIX
-                                                        : CLAIM_KEY,
-                       .slot = op.is_wide ? (uint16_t)KV_SLOTS : slot_of(op.key),
-                       .writes = txn_verb_writes(op.verb)});
+        claims_add(&c, claim_of_op(&op));
         if (op.lease.token != 0) {
             c.items[c.count - 1].binding = binding_of(op.lease.lock, op.lease.token);
             c.has_bindings = true;
@@ -100,8 +108,11 @@ int claims_of_command(const struct command *c, struct arena *arena, struct claim
     if (room == NULL) {
         return KV_ENOMEM;
     }
-    *out = is_one ? claims_of_key(c->key, c->slot, true, room)
-                  : claims_of_range(c->begin, c->end, true, room);
+    if (is_one) {
+        *out = claims_of_key(c->key, c->slot, true, room);
+    } else {
+        *out = claims_of_range(c->begin, c->end, true, room);
+    }
     return 0;
 }
 

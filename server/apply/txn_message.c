@@ -23,7 +23,9 @@ static const int sum_codes[] = {0, KV_EBADREQUEST, KV_EOVERFLOW, KV_ETOOLARGE,
 
 void txn_sum_add(struct txn_sum *io, const struct txn_sum *more)
 {
-    io->code = io->code != 0 ? io->code : more->code;
+    if (io->code == 0) {
+        io->code = more->code;
+    }
     if (io->code != 0) {
         return;
     }
@@ -117,10 +119,11 @@ static bool part_read(struct kv_bytes bytes, struct part *out)
     sums_read(&f, out->sums);
     out->members = fields_bytes(&f, (size_t)fields_u16(&f) * PART_MEMBER_BYTES, 0,
                                 (size_t)PART_MEMBERS_MAX * PART_MEMBER_BYTES);
-    out->label = (out->flags & PART_LABEL) == 0
-                     ? kv_bytes(NULL, 0)
-                     : fields_bytes(&f, fields_u16(&f), PART_LABEL_HEAD_BYTES + 1,
-                                    PART_LABEL_BYTES_MAX);
+    out->label = kv_bytes(NULL, 0);
+    if ((out->flags & PART_LABEL) != 0) {
+        out->label = fields_bytes(&f, fields_u16(&f), PART_LABEL_HEAD_BYTES + 1,
+                                  PART_LABEL_BYTES_MAX);
+    }
     out->txn = fields_bytes(&f, f.left, 0, PART_TXN_BYTES_MAX);
     return !f.bad && out->id.group < KV_GROUPS_MAX && (out->flags & ~PART_FLAGS) == 0 &&
            list < RPC_TXN_LISTS_COUNT;

@@ -113,9 +113,12 @@ static int row_append(struct apply *a, uint16_t slot, struct kv_bytes label,
     struct fields old;
     int rc = row_open(a, row.key, &a->scratch, &old);
 
-    value = rc == 0 ? arena_alloc(&a->scratch, new_bytes + old.left) : NULL;
+    if (rc != 0) {
+        return rc;
+    }
+    value = arena_alloc(&a->scratch, new_bytes + old.left);
     if (value == NULL) {
-        return rc != 0 ? rc : KV_ENOMEM;
+        return KV_ENOMEM;
     }
     p = fields_put_u8(value, RECEIPT_VERSION_RECORDS);
     p = fields_put_u64(p, a->time_ms + (ttl_ms != 0 ? ttl_ms : a->retention_ms));
@@ -211,7 +214,9 @@ static int slot_collect(struct apply *a, uint16_t slot, struct kv_bytes label,
             rc = KV_EFORMAT;
         } else if (seq == kv_get_u64le(label.data + LABEL_SEQ_AT)) {
             rc = arena_copy(arena, record, &io->items[io->count]);
-            io->count += rc == 0;
+            if (rc == 0) {
+                io->count++;
+            }
         }
     }
     arena_close(&reads);
@@ -276,11 +281,14 @@ static void records_select(struct txn_records *io, uint64_t rev)
 static bool items_read(struct fields *f, uint64_t count, struct arena *arena,
                        struct rpc_txn_result *io)
 {
-    struct rpc_item *items =
-        count <= f->left ? arena_zalloc(arena, (count + 1) * sizeof *items) : NULL;
     struct kv_bytes last = {0};
+    struct rpc_item *items;
     uint8_t *next;
 
+    if (count > f->left) {
+        return false;
+    }
+    items = arena_zalloc(arena, (count + 1) * sizeof *items);
     if (items == NULL) {
         return false;
     }
@@ -289,7 +297,10 @@ static bool items_read(struct fields *f, uint64_t count, struct arena *arena,
         items[i].key = last = string_read(f);
         items[i].value = string_read(f);
     }
-    next = f->bad ? NULL : arena_alloc(arena, last.len + 1);
+    if (f->bad) {
+        return false;
+    }
+    next = arena_alloc(arena, last.len + 1);
     if (next == NULL) {
         return false;
     }

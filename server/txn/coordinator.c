@@ -54,10 +54,13 @@ static struct group *group_of(const struct cross *x)
  * locks the first group's keys, so it needs a much hotter key than those. */
 static uint32_t heat_limit(const struct cross *x)
 {
-    return x->may_delegate
-               ? 2 * coordinator_hot_key(x->node, &x->shares[0].claims).heat +
-                     CROSS_HEAT_MIN
-               : 0;
+    struct hot_key own;
+
+    if (!x->may_delegate) {
+        return 0;
+    }
+    own = coordinator_hot_key(x->node, &x->shares[0].claims);
+    return 2 * own.heat + CROSS_HEAT_MIN;
 }
 
 /* Returns the hottest share that reaches heat_limit(), or NULL. */
@@ -134,6 +137,8 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         cross_outcome_take(s, reply);
         return;
     }
+    /* The group has not prepared, so there is nothing to abort. Its reply names the
+     * contended key: `rev` is the hash, and the first sum is the heat. */
     if (s->vote.word == VOTE_HOT) {
         s->is_sent = false;
         heat_merge(cross_heat(x->node),
@@ -152,7 +157,9 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         x->rev = reply->rev;
     } else if (x->phase == CROSS_READ) { /* Results over the limit are dropped. */
         txn_sum_add(&x->sum, &s->vote.sums[0]);
-        s->is_sent &= s->vote.word != VOTE_DONE && s->vote.word != VOTE_CHANGED;
+        if (s->vote.word == VOTE_DONE || s->vote.word == VOTE_CHANGED) {
+            s->is_sent = false; /* The group has released its read claim. */
+        }
     }
     if ((x->phase == CROSS_DECIDE || x->phase == CROSS_READ) && !x->is_repeated &&
         s->vote.word == VOTE_DONE && x->sum.code == 0) {
@@ -180,8 +187,9 @@ static void share_done(struct node *n, void *owner, const struct rpc_reply *repl
     } else if (s->cross->phase < CROSS_DECIDE && share_is_outdated(s, reply)) {
         s->vote.word = VOTE_MOVED; /* A prepared part stays to be aborted. */
     } else {
-        s->cross->is_lost |=
-            s->cross->phase <= CROSS_END && share_is_outdated(s, reply);
+        if (s->cross->phase <= CROSS_END && share_is_outdated(s, reply)) {
+            s->cross->is_lost = true;
+        }
         answer_take(s, reply);
     }
     pending_release(s->cross);
@@ -428,9 +436,12 @@ static bool read_begin(struct cross *x, bool follows_error)
     if (is_contended && x->node->map.level < LEVEL_PROGRESS) {
         return false;
     }
-    x->takes_claims = x->node->map.level >= LEVEL_PROGRESS &&
-                      (claims_recall(x, follows_error) || is_contended) &&
-                      !follows_error;
+    x->takes_claims = false;
+    if (x->node->map.level >= LEVEL_PROGRESS) {
+        bool was_slow = claims_recall(x, follows_error);
+
+        x->takes_claims = (was_slow || is_contended) && !follows_error;
+    }
     if (x->takes_claims) { /* Slow attempts need claims that last as long. */
         x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, x->waited_ms / 2);
         x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, 6 * x->node->commit_ms);
@@ -450,6 +461,7 @@ static void try_begin(struct cross *x)
         refuse(x);
         return;
     }
+    /* Leadership or slots have moved, or this delegate is not a participant. */
     if (g == NULL || !group_is_leader(g) || cross_is_outdated(x) ||
         (x->req->is_part && x->place == 0)) {
         resubmit(x);
@@ -457,12 +469,17 @@ static void try_begin(struct cross *x)
     }
     x->first = NULL;
     x->takes_claims = false;
+    /* The last attempt failed in this group. Wait for its keys without any locks. */
     if (first == x->shares) {
         reads_send(x, CROSS_WAIT, 1);
         return;
     }
     x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
-    hot = first != NULL && first->vote.word == VOTE_HOT ? first : share_find_hot(x);
+    if (first != NULL && first->vote.word == VOTE_HOT) {
+        hot = first;
+    } else {
+        hot = share_find_hot(x);
+    }
     if (hot != NULL && x->may_delegate) {
         delegation_send(x, hot);
         return;
@@ -476,9 +493,11 @@ static void try_begin(struct cross *x)
         x->shares[i].member.rev = 0;
     }
     x->tries++;
-    if (x->req->is_write || !read_begin(x, x->failed != NULL || first != NULL)) {
-        prepares_send(x, x->shares_count == 2 ? &x->shares[1] : first);
+    if (!x->req->is_write && read_begin(x, x->failed != NULL || first != NULL)) {
+        return;
     }
+    /* A PREPARE that is sent alone may wait for any lock (txn_rule_waits()). */
+    prepares_send(x, x->shares_count == 2 ? &x->shares[1] : first);
 }
 
 /* Aborts an attempt that failed at `s`. The next attempt begins with that share. */
@@ -593,17 +612,23 @@ static void decision_send(struct cross *x)
     for (uint32_t i = 1; i < x->shares_count; i++) {
         const struct share *s = &x->shares[i];
 
-        p.flags |= s->vote.word == VOTE_FENCED ? PART_FENCED
-                   : s->holds                  ? 0
-                                               : PART_FAILS;
+        if (s->vote.word == VOTE_FENCED) {
+            p.flags |= PART_FENCED;
+        } else if (!s->holds) {
+            p.flags |= PART_FAILS;
+        }
         txn_sum_add(&p.sums[0], &s->vote.sums[0]);
         txn_sum_add(&p.sums[1], &s->vote.sums[1]);
         end = part_member_put(end, &s->member);
     }
     p.members = kv_bytes(members, (size_t)(end - members));
     step_begin(x, CROSS_DECIDE);
-    options =
-        x->req->is_write && x->place == 0 ? cross_once_options : cross_guard_set(x, &p);
+    /* In a delegate, the first group's PREPARE has reserved the receipt. */
+    if (x->req->is_write && x->place == 0) {
+        options = cross_once_options;
+    } else {
+        options = cross_guard_set(x, &p);
+    }
     share_send(x->shares, RPC_TXN_DECIDE, &p, options, x->req->deadline_ms);
     step_end(x);
 }
@@ -648,7 +673,9 @@ static void replica_counts_send(struct cross *x)
 
 static void on_replicas(struct cross *x)
 {
-    x->replicas = x->failed == NULL ? x->replicas : 1; /* A group's count is unknown. */
+    if (x->failed != NULL) {
+        x->replicas = 1; /* A group's count is unknown. */
+    }
     cross_answer(x);
     cross_free(x);
 }
@@ -684,7 +711,7 @@ static void collection_send(struct cross *x)
  * still be outstanding. The round is repeated until every group's reply is final. */
 static void on_records(struct cross *x)
 {
-    bool is_final = true;
+    bool is_final = true, is_complete;
 
     if (x->records == NULL) { /* The pause has ended. */
         collection_send(x);
@@ -693,8 +720,8 @@ static void on_records(struct cross *x)
     for (uint32_t i = 0; i < x->shares_count; i++) {
         is_final = is_final && x->shares[i].holds;
     }
-    if (cross_records_merge(x) || is_final ||
-        x->node->now_ms >= x->collect_deadline_ms ||
+    is_complete = cross_records_merge(x);
+    if (is_complete || is_final || x->node->now_ms >= x->collect_deadline_ms ||
         (cross_is_outdated(x) && !x->is_repeated)) {
         on_results(x);
     } else if (cross_is_outdated(x)) {
@@ -753,6 +780,17 @@ static struct share *share_find_unended(struct cross *x)
     return NULL;
 }
 
+/* Without a client, the timeout of txn.end depends on the rounds so far. */
+static uint64_t end_deadline_ms(const struct cross *x)
+{
+    const struct node *n = x->node;
+
+    if (x->req != NULL) {
+        return x->req->deadline_ms;
+    }
+    return n->now_ms + node_timeout_ms(n, coordinator_recovery_ms(x->end_rounds), 2);
+}
+
 /* Sends txn.end to the participants that have not acknowledged it. */
 static void ends_send(struct cross *x)
 {
@@ -766,7 +804,7 @@ static void ends_send(struct cross *x)
         on_ends(x);
         return;
     }
-    if (x->failed != NULL) {
+    if (x->failed != NULL) { /* A decision is final, so the round is repeated. */
         x->failed = NULL;
         cross_make_pause(x);
         return;
@@ -790,15 +828,12 @@ static void ends_send(struct cross *x)
         struct part p = {.id = x->id, .rev = s->member.rev, .list = x->list};
 
         if (!s->has_ended) {
-            share_send(s, RPC_TXN_END, &p, 0,
-                       x->req != NULL
-                           ? x->req->deadline_ms
-                           : n->now_ms +
-                                 node_timeout_ms(
-                                     n, coordinator_recovery_ms(x->end_rounds), 2));
+            share_send(s, RPC_TXN_END, &p, 0, end_deadline_ms(x));
         }
     }
-    x->end_rounds += x->req == NULL;
+    if (x->req == NULL) {
+        x->end_rounds++;
+    }
     step_end(x);
 }
 

@@ -67,7 +67,9 @@ static uint32_t groups_of(const struct node *n, struct kv_bytes body,
                 at++;
             }
             out[at] = n->map.slots[slot];
-            count += at == count;
+            if (at == count) {
+                count++;
+            }
         }
     }
     return count;
@@ -316,10 +318,12 @@ struct cross *cross_split(struct node *n, struct request *req)
         arena_alloc(&req->arena, req->txn.len + count * (TXN_HEAD_BYTES + wide_bytes));
     struct rpc_txn_result *space =
         arena_alloc(&req->arena, (results + 1) * sizeof *space);
-    struct cross *x = routes == NULL || p == NULL || space == NULL
-                          ? NULL
-                          : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
+    struct cross *x;
 
+    if (routes == NULL || p == NULL || space == NULL) {
+        return NULL;
+    }
+    x = kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
     if (x == NULL) {
         return NULL;
     }
@@ -328,15 +332,19 @@ struct cross *cross_split(struct node *n, struct request *req)
     x->routes = routes;
     x->routes_count = items;
     x->shares_count = count;
-    x->place = req->is_part ? group_move_first(groups, count, req->group) : 0;
+    /* The coordinator's own group must be shares[0]. */
+    if (req->is_part) {
+        x->place = group_move_first(groups, count, req->group);
+    }
     x->has_wide_range = wide_bytes > 0;
     if (x->has_wide_range) {
         (void)group_move_first(groups, count, req->group);
     }
     for (struct share *s = x->shares; s < x->shares + count; s++) {
         s->member.group = groups[s - x->shares];
-        s->version =
-            x->has_wide_range ? map_group_find(&n->map, s->member.group)->version : 0;
+        if (x->has_wide_range) {
+            s->version = map_group_find(&n->map, s->member.group)->version;
+        }
         p = share_write(s, n, req->txn, routes, p);
         if (claims_of_txn(s->txn, &req->arena, &s->claims) != 0) {
             kv_mem_free(x);
@@ -399,7 +407,9 @@ static struct kv_bytes bytes_keep(struct cross *x, struct kv_bytes bytes)
 {
     struct kv_bytes out = {0};
 
-    x->is_lost = arena_copy(&x->kept, bytes, &out) != 0 || x->is_lost;
+    if (arena_copy(&x->kept, bytes, &out) != 0) {
+        x->is_lost = true;
+    }
     return out;
 }
 
@@ -444,17 +454,19 @@ static void items_append(struct cross *x, const struct rpc_list *more, bool is_w
 static void result_keep(struct cross *x, const struct rpc_txn_op *asked,
                         const struct rpc_reply_op *op, struct rpc_txn_result *out)
 {
-    *out =
-        (struct rpc_txn_result){.verb = asked->verb,
-                                .found = op->found,
-                                .deleted = op->deleted,
-                                .more = op->more,
-                                .value = bytes_keep(x, op->value),
-                                .next = bytes_keep(x, op->next),
-                                .number = op->number,
-                                .rev = op->rev,
-                                .items = asked->is_wide ? out->items : NULL,
-                                .items_count = asked->is_wide ? out->items_count : 0};
+    /* Each group adds its items to the result of a wide range. */
+    struct rpc_txn_result earlier = asked->is_wide ? *out : (struct rpc_txn_result){0};
+
+    *out = (struct rpc_txn_result){.verb = asked->verb,
+                                   .found = op->found,
+                                   .deleted = op->deleted,
+                                   .more = op->more,
+                                   .value = bytes_keep(x, op->value),
+                                   .next = bytes_keep(x, op->next),
+                                   .number = op->number,
+                                   .rev = op->rev,
+                                   .items = earlier.items,
+                                   .items_count = earlier.items_count};
     items_append(x, &op->items, asked->is_wide, out);
 }
 
@@ -495,10 +507,12 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
     struct txn_reader r;
     uint32_t count =
         txn_reader_at(&r, x->req->txn, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE);
-    const struct cross_route *routes = x->routes + r.counts[RPC_TXN_COMPARES] +
-                                       (x->succeeded ? 0 : r.counts[RPC_TXN_THEN]);
+    const struct cross_route *routes = x->routes + r.counts[RPC_TXN_COMPARES];
     uint32_t taken = 0;
 
+    if (!x->succeeded) {
+        routes += r.counts[RPC_TXN_THEN];
+    }
     for (uint32_t i = 0; i < count; i++) {
         txn_next_op(&r, &op);
         if (routes[i].group != s->member.group && !op.is_wide &&
@@ -567,7 +581,15 @@ static struct rpc_at *ats_of(const struct cross *x)
     struct rpc_at *ats = arena_alloc(&x->req->arena, x->shares_count * sizeof *ats);
 
     for (uint32_t i = 0; ats != NULL && i < x->shares_count; i++) {
-        ats[i] = x->shares[i == x->place ? 0 : i < x->place ? i + 1 : i].at;
+        uint32_t share = i;
+
+        /* Undoes group_move_first(). */
+        if (i == x->place) {
+            share = 0;
+        } else if (i < x->place) {
+            share = i + 1;
+        }
+        ats[i] = x->shares[share].at;
         ats[i].version = 0; /* Only nodes use it. */
     }
     return ats;
@@ -576,30 +598,32 @@ static struct rpc_at *ats_of(const struct cross *x)
 void cross_answer(struct cross *x)
 {
     struct request *req = x->req;
-    struct rpc_at *ats = x->ats != NULL ? x->ats : ats_of(x);
-    struct rpc_txn_more more = {ats,
-                                x->ats != NULL ? x->ats_count : x->shares_count,
-                                x->tries,
-                                x->waited_ms,
-                                {0}};
+    struct rpc_txn_more more = {x->ats, x->ats_count, x->tries, x->waited_ms, {0}};
     uint8_t vote[PART_VOTE_BYTES];
     struct reply_result reply = {
         .succeeded = x->succeeded,
         .rev = x->rev,
         .results = x->results,
-        .results_count =
-            x->is_repeated && !x->is_collected
-                ? 0
-                : req->txn.data[x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE],
+        .results_count = req->txn.data[x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE],
         .txn_more = &more};
 
+    if (x->ats == NULL) { /* No delegate has reported the positions. */
+        more.ats = ats_of(x);
+        more.ats_count = x->shares_count;
+    }
+    /* A duplicate has no results, unless the stored ones were collected. */
+    if (x->is_repeated && !x->is_collected) {
+        reply.results_count = 0;
+    }
     x->req = NULL;
-    if (ats == NULL || x->is_lost) {
-        reply_error(
-            req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
-            req->is_write
-                ? "the transaction was applied, but its results are lost; read the keys"
-                : "the transaction's results are lost; try again");
+    if (more.ats == NULL || x->is_lost) {
+        if (req->is_write) {
+            reply_error(
+                req, KV_EUNKNOWN,
+                "the transaction was applied, but its results are lost; read the keys");
+        } else {
+            reply_error(req, KV_EBUSY, "the transaction's results are lost; try again");
+        }
         return;
     }
     if (x->has_wide_range) {
@@ -608,7 +632,7 @@ void cross_answer(struct cross *x)
     if (req->is_part) {
         more.vote = vote_encode(&reply.vote, vote);
     }
-    reply.at = ats[0];
+    reply.at = more.ats[0];
     reply.at.repeated = x->is_repeated;
     reply.at.replicas = x->replicas;
     reply_result(req, &reply);

@@ -27,8 +27,11 @@ struct crosses {
 
 static struct crosses *crosses_of(struct node *n)
 {
-    if (n->crosses == NULL &&
-        (n->crosses = kv_mem_zalloc(sizeof *n->crosses)) != NULL) {
+    if (n->crosses != NULL) {
+        return n->crosses;
+    }
+    n->crosses = kv_mem_zalloc(sizeof *n->crosses);
+    if (n->crosses != NULL) {
         n->crosses->ready_end = &n->crosses->ready;
         n->crosses->number = n->boot_nonce; /* A rescued group may reuse a term. */
         n->crosses->pause_ms = UINT64_MAX;
@@ -130,9 +133,13 @@ static void overlap_count(const struct cross *x)
 
 void coordinator_submit(struct node *n, struct request *req)
 {
-    struct cross *x = crosses_of(n) == NULL ? NULL : cross_split(n, req);
-    uint64_t random_bits = n->env->ops->random(n->env);
+    struct cross *x = NULL;
+    uint64_t random_bits;
 
+    if (crosses_of(n) != NULL) {
+        x = cross_split(n, req);
+    }
+    random_bits = n->env->ops->random(n->env);
     if (x == NULL) {
         reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
         return;
@@ -179,8 +186,10 @@ int coordinator_resume(struct node *n, const struct part *decision)
     if (known != NULL) {
         return 0;
     }
-    x = crosses_of(n) == NULL ? NULL
-                              : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
+    if (crosses_of(n) == NULL) {
+        return KV_ENOMEM;
+    }
+    x = kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
     if (x == NULL) {
         return KV_ENOMEM;
     }
@@ -218,7 +227,10 @@ void coordinator_conflict_count(struct node *n, const struct claim *claim)
 
 struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims)
 {
-    return n->crosses == NULL ? (struct hot_key){0} : heat_find(cross_heat(n), claims);
+    if (n->crosses == NULL) {
+        return (struct hot_key){0};
+    }
+    return heat_find(cross_heat(n), claims);
 }
 
 /* ---- event loop ---- */
@@ -297,7 +309,9 @@ void coordinator_check(const struct node *n)
     for (const struct cross *x = n->crosses->all; x != NULL; x = x->next) {
         KV_ASSERT(x->req != NULL || x->phase == CROSS_END);
         KV_ASSERT(x->pause_ms == 0 || x->pause_ms >= n->crosses->pause_ms);
-        idle += x->pending == 0 && x->pause_ms == 0;
+        if (x->pending == 0 && x->pause_ms == 0) {
+            idle++;
+        }
     }
     for (const struct cross *x = n->crosses->ready; x != NULL; x = x->next_ready) {
         idle--;

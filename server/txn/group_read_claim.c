@@ -42,9 +42,12 @@ static void claim_renew(struct group *g, const struct request *req,
 static void claim_add(struct group *g, const struct request *req, const struct part *p)
 {
     struct txn_locks *table = &g->apply.read_claims;
-    struct prepared *claim =
-        txn_locks_have_room(table, p) ? txn_locks_add(table, p) : NULL;
+    struct prepared *claim;
 
+    if (!txn_locks_have_room(table, p)) {
+        return;
+    }
+    claim = txn_locks_add(table, p);
     if (claim != NULL) {
         claim->changed_rev = group_rev(g);
         claim_renew(g, req, claim);

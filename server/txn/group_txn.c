@@ -168,7 +168,10 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
     reply->vote.sums[0] = e.sum;
     reply->results = e.results;
     reply->results_count = e.sum.code == 0 ? e.results_count : 0;
-    return rc == 0 && e.is_lost ? KV_ENOMEM : rc;
+    if (rc == 0 && e.is_lost) {
+        return KV_ENOMEM;
+    }
+    return rc;
 }
 
 /* Serves a txn.read with PART_LABEL. */
@@ -181,8 +184,8 @@ static void serve_records(struct group *g, struct request *req, const struct par
     int rc;
 
     group_read_pass_begin(g);
-    rc =
-        group_read_pass_end(g, txn_record_collect(&g->apply, p, &req->arena, &records));
+    rc = txn_record_collect(&g->apply, p, &req->arena, &records);
+    rc = group_read_pass_end(g, rc);
     if (rc != 0) {
         group_read_fail(g, req, RPC_CLAIMS_TXN, rc);
         return;
@@ -208,7 +211,10 @@ static bool first_round_waits(struct group *g, struct request *req,
         group_txn_wait_read(g, req)) {
         return true;
     }
-    return takes_claim && group_read_claim_take(g, req);
+    if (!takes_claim) {
+        return false;
+    }
+    return group_read_claim_take(g, req);
 }
 
 static void serve_read(struct group *g, struct request *req, struct reply_result *reply)
@@ -228,14 +234,19 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     if (req->is_part && p.list == RPC_TXN_COMPARES && first_round_waits(g, req, &p)) {
         return;
     }
+    /* The second round is valid only if no key has changed since the first. */
     if (rc == 0 && p.list != RPC_TXN_COMPARES &&
         apply_read_has_changed(&g->apply, &claims, &p)) {
         group_read_claim_release(g, &p.id);
         group_txn_reply(g, req, VOTE_CHANGED);
         return;
     }
-    rc = rc != 0 ? rc : read_evaluate(g, req, &p, reply);
+    if (rc == 0) {
+        rc = read_evaluate(g, req, &p, reply);
+    }
     reply->rev = reply->at.rev;
+    /* Results above the coordinator's limit are only measured. It may then repeat
+     * this round, so the claim stays. */
     if (p.sums[0].bytes != 0 && reply->vote.sums[0].bytes > p.sums[0].bytes) {
         reply->vote.word = VOTE_LARGE;
         reply->results_count = 0;
@@ -373,18 +384,31 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
 {
     struct query *q = owner;
     struct group *g = n->phase == NODE_HALTED ? NULL : node_group(n, q->group);
-    struct prepared *p = g == NULL ? NULL : txn_locks_find(&g->apply.locks, &q->id);
+    struct prepared *p = NULL;
     struct vote vote = {0};
-    bool has_reply = reply->error == 0 && vote_decode(reply->value, &vote);
+    bool has_reply = false;
 
+    if (reply->error == 0) {
+        has_reply = vote_decode(reply->value, &vote);
+    }
+    if (g != NULL) {
+        p = txn_locks_find(&g->apply.locks, &q->id);
+    }
     if (has_reply) {
         coordinator_term_observe(n, q->id.group, reply->at.term);
     }
     if (p != NULL && p->part.rev == q->rev) {
         p->is_asking = false;
-        p->failed_asks = has_reply ? 0 : p->failed_asks + 1;
+        if (has_reply) {
+            p->failed_asks = 0;
+        } else {
+            p->failed_asks++;
+        }
         p->is_void = has_reply && vote.word == VOTE_VOID;
-        p->ask_ms = n->now_ms + (p->is_void ? 0 : ask_pause_ms(n));
+        p->ask_ms = n->now_ms;
+        if (!p->is_void) {
+            p->ask_ms += ask_pause_ms(n);
+        }
         node_group_touch(n, q->group);
         group_wake(g);
     }
@@ -420,7 +444,9 @@ static void parts_recover(struct group *g)
         struct part end = {.id = p->part.id, .rev = p->part.rev};
         uint8_t bytes[PART_HEAD_BYTES];
 
-        p->since_ms = p->since_ms == 0 ? g->now_ms : p->since_ms;
+        if (p->since_ms == 0) {
+            p->since_ms = g->now_ms;
+        }
         if (p->is_asking || p->ask_ms > g->now_ms) {
             continue;
         }
@@ -541,10 +567,31 @@ static bool has_recovery_work(const struct group *g)
            group_leads(g) && group_can_show(g) && g->node->map.level >= LEVEL_CROSS;
 }
 
+/* Scans the decisions, and sets the time of the next scan. */
+static void scan_run(struct group *g)
+{
+    struct group_txn *c = g->txn_state;
+    int rc = KV_ECOLD;
+
+    if (group_cold_begin(g, &c->warm, GROUP_COLD_LOG)) {
+        rc = decisions_scan(g);
+        rc = group_cold_end(g, &c->warm, rc);
+    }
+    if (rc == 0) {
+        c->scan_ms = UINT64_MAX;
+    } else if (rc == KV_ECOLD) {
+        c->scan_ms = g->now_ms + 1;
+    } else {
+        c->scan_ms = g->now_ms + CROSS_FORGET_MS;
+    }
+    if (rc == KV_EDAMAGED) {
+        group_state_damaged(g);
+    }
+}
+
 void group_txn_flush(struct group *g)
 {
     struct group_txn *c = g->txn_state;
-    int rc;
 
     if (!has_recovery_work(g)) {
         if (group_leads(g) && is_settled(g) && group_can_show(g) &&
@@ -560,14 +607,7 @@ void group_txn_flush(struct group *g)
         forget_propose(g);
     }
     if (c->scan_ms <= g->now_ms && is_settled(g)) {
-        rc = group_cold_begin(g, &c->warm, GROUP_COLD_LOG)
-                 ? group_cold_end(g, &c->warm, decisions_scan(g))
-                 : KV_ECOLD;
-        c->scan_ms =
-            rc == 0 ? UINT64_MAX : g->now_ms + (rc == KV_ECOLD ? 1 : CROSS_FORGET_MS);
-        if (rc == KV_EDAMAGED) {
-            group_state_damaged(g);
-        }
+        scan_run(g);
     }
 }
 
@@ -583,10 +623,17 @@ uint64_t group_txn_deadline_ms(const struct group *g)
         return 0;
     }
     for (const struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
-        at = p->is_asking ? at : KV_MIN(at, p->ask_ms);
+        if (!p->is_asking) {
+            at = KV_MIN(at, p->ask_ms);
+        }
     }
-    at = c->forget_count > 0 ? KV_MIN(at, c->forget_ms) : at;
-    return is_settled(g) ? KV_MIN(at, c->scan_ms) : at;
+    if (c->forget_count > 0) {
+        at = KV_MIN(at, c->forget_ms);
+    }
+    if (is_settled(g)) {
+        at = KV_MIN(at, c->scan_ms);
+    }
+    return at;
 }
 
 void group_txn_close(struct group *g)

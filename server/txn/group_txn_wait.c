@@ -87,12 +87,15 @@ static const struct prepared *holder_find(const struct group *g,
                                           const struct attempt_id *own, bool is_write)
 {
     const struct prepared *held = txn_locks_holder(&g->apply.locks, claims, own);
-    const struct prepared *coming =
-        is_write ? txn_locks_holder(&g->txn_wait_state->proposed, claims, own) : NULL;
+    const struct prepared *coming = NULL;
 
-    return held == NULL || (coming != NULL && coming->part.age < held->part.age)
-               ? coming
-               : held;
+    if (is_write) {
+        coming = txn_locks_holder(&g->txn_wait_state->proposed, claims, own);
+    }
+    if (held == NULL || (coming != NULL && coming->part.age < held->part.age)) {
+        return coming;
+    }
+    return held;
 }
 
 static const struct prepared *holder_of(const struct group *g,
@@ -114,8 +117,12 @@ static enum read_claim_verdict readers_check(const struct group *g, struct reque
     if (holder == NULL && claims_have_write(&p->claims)) {
         ages = group_read_claim_ages(g, &p->claims);
     }
-    p->awaited_age = holds_locks(req) ? 0 : ages.youngest;
-    return read_claim_rule_write(&ages, holds_locks(req) ? p->part.age : 0);
+    if (holds_locks(req)) { /* It passes or aborts, and so waits for no reader. */
+        p->awaited_age = 0;
+        return read_claim_rule_write(&ages, p->part.age);
+    }
+    p->awaited_age = ages.youngest;
+    return read_claim_rule_write(&ages, 0);
 }
 
 static bool list_precedes_reader(const struct request_list *l,
@@ -272,8 +279,8 @@ static bool refuse_if_hot(struct group *g, struct request *req)
                  &(struct reply_result){.at = group_at(g, group_rev(g)),
                                         .rev = key.hash,
                                         .vote = {VOTE_HOT, {{.bytes = key.heat}}}});
-    g->txn_wait_state->may_go_on =
-        true; /* Parked requests may have yielded to this one. */
+    /* Parked requests may have yielded to this one. */
+    g->txn_wait_state->may_go_on = true;
     group_wake(g);
     return true;
 }
@@ -299,6 +306,7 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
         p->part = part_of(c->part);
     }
     holder = holder_of(g, req);
+    /* The attempt's term has ended, so no DECIDE can commit it any more. */
     if (is_prepare(req) && coordinator_is_outdated(g->node, &p->part.id)) {
         request_list_remove(&g->queued, req);
         group_txn_reply(g, req, VOTE_VOID);
@@ -312,11 +320,17 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
     if (refuse_if_hot(g, req)) {
         return true;
     }
-    if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL &&
-        (!is_prepare(req) || (!is_reserved(g, p) && proposed_add(g, p, index)))) {
-        return false;
+    if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL) {
+        if (!is_prepare(req)) {
+            return false;
+        }
+        /* Later writes must see the claims of a PREPARE before it is applied. */
+        if (!is_reserved(g, p) && proposed_add(g, p, index)) {
+            return false;
+        }
     }
     request_list_remove(&g->queued, req);
+    /* An attempt with locks in other groups may wait only as wait-die allows. */
     if (holder != NULL ? must_abort(req, holder) : holds_locks(req)) {
         reply_locked(g, req);
     } else {
@@ -367,7 +381,10 @@ static int claims_of_read(struct request *req, struct parked *p)
         p->claims = claims_of_range(q->begin, q->end, false, &p->room);
         return 0;
     case RPC_CLAIMS_TXN:
-        return req->txn.len > 0 ? claims_of_txn(req->txn, &req->arena, &p->claims) : 0;
+        if (req->txn.len == 0) {
+            return 0;
+        }
+        return claims_of_txn(req->txn, &req->arena, &p->claims);
     case RPC_CLAIMS_BATCH: /* group_txn_wait_check_claim() gets each of its keys. */
     case RPC_CLAIMS_LOCK:
     case RPC_CLAIMS_NONE:
@@ -485,7 +502,9 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
             request_list_remove(&g->txn_wait_state->parked, req);
             req->parked->awaited_age = had_readers;
             request_list_push(req->is_write ? writes : reads, req);
-            taken = is_prepare(req) ? &req->parked->claims : taken;
+            if (is_prepare(req)) {
+                taken = &req->parked->claims;
+            }
         }
     }
 }

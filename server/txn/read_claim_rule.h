@@ -26,8 +26,12 @@ enum read_claim_verdict {
 
 static inline void read_claim_ages_add(struct read_claim_ages *io, uint64_t age)
 {
-    io->oldest = io->oldest == 0 || age < io->oldest ? age : io->oldest;
-    io->youngest = age > io->youngest ? age : io->youngest;
+    if (io->oldest == 0 || age < io->oldest) {
+        io->oldest = age;
+    }
+    if (age > io->youngest) {
+        io->youngest = age;
+    }
 }
 
 /* `locker_age` is the age of a transaction that holds key locks in other groups, or 0

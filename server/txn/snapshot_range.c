@@ -96,7 +96,9 @@ static void txn_submit(struct node *n, const struct rpc_txn *lists,
     rpc_txn_encode(&packed, lists);
     rpc_request_init(&q, RPC_KV_TXN, 0);
     q.txn_packed = buf_bytes(&packed);
-    q.options = options != NULL ? *options : q.options;
+    if (options != NULL) {
+        q.options = *options;
+    }
     q.options.has = RPC_OPT(token) | (q.options.has & RPC_OPT(restore));
     if (packed.error != 0) {
         done(n, owner,
@@ -116,7 +118,10 @@ void snapshot_range_submit(struct node *n, struct request *req)
     struct range_bounds bounds;
     struct rpc_txn_op op;
 
-    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
+    if (admission_refuses_bulk(n, req)) {
+        return;
+    }
+    if (fanout_refuses(n, req)) {
         return;
     }
     op = op_of(&(struct snapshot_keys){req->rpc.begin, req->rpc.end, false}, &bounds);
