@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
@@ -468,7 +469,7 @@ static int files_rename(const struct lmdb_defrag *d)
 
 int lmdb_defrag_switch(struct lmdb_env *e, void (*swapped)(void *ctx), void *ctx)
 {
-    static const struct timespec pause = {.tv_nsec = 1000 * 1000};
+    static const struct timespec pause = {.tv_nsec = NS_PER_MS};
     struct lmdb_defrag *d = e->defrag;
     int rc;
 

@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
@@ -80,7 +81,7 @@ static int damaged_name_get(int dir, char out[NAME_BYTES])
 
 static void report_time_format(uint64_t wall_ms, char out[TIME_BYTES])
 {
-    time_t seconds = (time_t)(wall_ms / 1000);
+    time_t seconds = (time_t)(wall_ms / MS_PER_S);
     struct tm tm;
 
     if (gmtime_r(&seconds, &tm) == NULL ||
@@ -99,7 +100,7 @@ static uint64_t report_time_parse_ms(const char *line)
         return 0;
     }
     seconds = timegm(&tm);
-    return seconds > 0 ? (uint64_t)seconds * 1000 : 0;
+    return seconds > 0 ? (uint64_t)seconds * MS_PER_S : 0;
 }
 
 /* An unreadable report counts as an empty one: it never blocks a start. */

@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "storage/lmdb_check.h"
 #include "storage/lmdb_env.h"
@@ -38,7 +39,7 @@ static uint64_t clock_ms(clockid_t clock)
     struct timespec t = {0};
 
     (void)clock_gettime(clock, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+    return (uint64_t)t.tv_sec * MS_PER_S + (uint64_t)t.tv_nsec / NS_PER_MS;
 }
 
 /* Doubts the files of a thread that computes for too long in one transaction. */
@@ -116,8 +117,8 @@ static void *watch_main(void *unused)
         wake_ms = clock_ms(CLOCK_MONOTONIC) + LOOK_MS;
         (void)pthread_cond_timedwait(
             &watch.stop, &watch.lock,
-            &(struct timespec){(time_t)(wake_ms / 1000),
-                               (long)(wake_ms % 1000) * 1000000});
+            &(struct timespec){(time_t)(wake_ms / MS_PER_S),
+                               (long)(wake_ms % MS_PER_S) * NS_PER_MS});
     }
     pthread_mutex_unlock(&watch.lock);
     return unused;

@@ -12,7 +12,7 @@
 /* The state that concurrent lookups of one name share. The last of them frees it. */
 struct lookup_query {
     uint32_t references;
-    struct lookup *waiters;       /* Lookups whose `wakeup` is open. */
+    struct dlist waiters;         /* Lookups whose `wakeup` is open. */
     struct lookup_thread *thread; /* NULL once it has finished. */
     int status;
     struct addrinfo *found;
@@ -87,7 +87,10 @@ static void *thread_run(void *argument)
     if (t->query != NULL) {
         t->query->status = status;
         t->query->found = status == 0 ? found : NULL;
-        for (struct lookup *l = t->query->waiters; l != NULL; l = l->next) {
+        for (struct dlist_link *at = t->query->waiters.first; at != NULL;
+             at = at->next) {
+            struct lookup *l = DLIST_ITEM(at, struct lookup, link);
+
             (void)uv_async_send(&l->wakeup);
         }
     } else if (status == 0) {
@@ -191,10 +194,7 @@ static void wakeup_close(uv_async_t *wakeup)
     struct lookup *l = wakeup->data;
 
     resolver_lock();
-    *l->link = l->next;
-    if (l->next != NULL) {
-        l->next->link = l->link;
-    }
+    dlist_remove(&l->query->waiters, &l->link);
     resolver_unlock();
     uv_close((uv_handle_t *)wakeup, on_closed);
 }
@@ -221,12 +221,7 @@ static int waiter_add(struct lookup_thread *t, uv_loop_t *loop, struct lookup *l
     }
     l->wakeup.data = l;
     l->query = q;
-    l->link = &q->waiters;
-    l->next = q->waiters;
-    if (l->next != NULL) {
-        l->next->link = &l->next;
-    }
-    q->waiters = l;
+    dlist_prepend(&q->waiters, &l->link);
     return 0;
 }
 

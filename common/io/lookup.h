@@ -19,6 +19,7 @@
 #include <uv.h>
 
 #include "common/base/check.h"
+#include "common/util/dlist.h"
 
 enum {
     LOOKUP_THREADS_MAX = 256, /* Per process. */
@@ -36,7 +37,7 @@ struct lookup {
     lookup_done_fn *on_done;
     uv_async_t wakeup;
     struct lookup_query *query;
-    struct lookup *next, **link; /* Among the query's waiters; *link is this one. */
+    struct dlist_link link; /* Among the query's waiters. */
     bool is_canceled;
 };
 

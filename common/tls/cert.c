@@ -7,7 +7,7 @@
 
 #include <openssl/x509v3.h>
 
-static const uint64_t DAY_MS = 24ull * 3600 * 1000;
+#include "common/base/duration.h"
 
 static uint64_t ms_of(const ASN1_TIME *at)
 {
@@ -18,7 +18,7 @@ static uint64_t ms_of(const ASN1_TIME *at)
         return 0;
     }
     seconds = timegm(&tm);
-    return seconds < 0 ? 0 : (uint64_t)seconds * 1000;
+    return seconds < 0 ? 0 : (uint64_t)seconds * MS_PER_S;
 }
 
 uint64_t cert_from_ms(const X509 *cert)
@@ -50,7 +50,7 @@ uint64_t cert_warn_ms(const X509 *cert, const X509 *leaf)
 {
     uint64_t ms = KV_MAX(lifetime_ms(cert), lifetime_ms(leaf)) / 4;
 
-    return KV_MAX(KV_MIN(ms, 60 * DAY_MS), UINT64_C(1));
+    return KV_MAX(KV_MIN(ms, 60 * (uint64_t)MS_PER_DAY), UINT64_C(1));
 }
 
 void cert_expiry_add(struct cert_expiry *io, const X509 *issuer, const X509 *leaf)
@@ -76,7 +76,7 @@ uint64_t cert_now_ms(void)
     struct timespec now = {0};
 
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000;
+    return (uint64_t)now.tv_sec * MS_PER_S;
 }
 
 static int on_verify(int is_ok, X509_STORE_CTX *store)
@@ -94,7 +94,7 @@ void cert_verify_at_any_time(X509_STORE_CTX *store)
 
 void cert_day(uint64_t ms, char out[CERT_DAY_BYTES])
 {
-    time_t seconds = (time_t)(ms / 1000);
+    time_t seconds = (time_t)(ms / MS_PER_S);
     struct tm tm;
 
     if (gmtime_r(&seconds, &tm) == NULL ||
@@ -198,7 +198,7 @@ const char *cert_name(const X509 *cert, struct tls_name *out)
     name.from_ms = cert_from_ms(cert);
     name.until_ms = cert_until_ms(cert);
     if (name.kind == TLS_ROOT) {
-        if (name.until_ms > name.from_ms + TLS_ROOT_DAYS_MAX * DAY_MS) {
+        if (name.until_ms > name.from_ms + TLS_ROOT_DAYS_MAX * MS_PER_DAY) {
             return "identifies root but is valid for more than 31 days";
         }
         common_name_read(cert, name.user);

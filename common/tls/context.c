@@ -10,6 +10,7 @@
 #include <openssl/x509v3.h>
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "common/tls/tls_internal.h"
 #include "common/tls/pem.h"
@@ -315,7 +316,7 @@ static X509_STORE_CTX *chain_verify(struct load *l, int purpose, uint64_t at_ms,
         goto failed;
     }
     X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
-    X509_STORE_CTX_set_time(store, 0, (time_t)(at_ms / 1000));
+    X509_STORE_CTX_set_time(store, 0, (time_t)(at_ms / MS_PER_S));
     X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(store),
                                      SSL_CTX_get_security_level(l->context->ssl));
     cert_verify_at_any_time(store);
@@ -350,7 +351,7 @@ static X509_STORE_CTX *chain_prefer_renewed(struct load *l, int purpose,
         if (until_ms == UINT64_MAX) {
             return store; /* The chain has no issuer. */
         }
-        later = chain_verify(l, purpose, until_ms + 1000, &is_valid);
+        later = chain_verify(l, purpose, until_ms + MS_PER_S, &is_valid);
         if (!is_valid || !issuers_have_begun(X509_STORE_CTX_get0_chain(later)) ||
             cert_chain_until_ms(X509_STORE_CTX_get0_chain(later), 1) <= until_ms) {
             X509_STORE_CTX_free(later);

@@ -15,6 +15,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "common/tls/cert.h"
 #include "common/tls/pem.h"
@@ -515,10 +516,11 @@ static bool serial_set(X509 *x)
 
 static bool validity_set(X509 *x, const struct tls_name *name)
 {
-    if (ASN1_TIME_set(X509_getm_notBefore(x), (time_t)(name->from_ms / 1000)) == NULL) {
+    if (ASN1_TIME_set(X509_getm_notBefore(x), (time_t)(name->from_ms / MS_PER_S)) ==
+        NULL) {
         return false;
     }
-    return ASN1_TIME_set(X509_getm_notAfter(x), (time_t)(name->until_ms / 1000)) !=
+    return ASN1_TIME_set(X509_getm_notAfter(x), (time_t)(name->until_ms / MS_PER_S)) !=
            NULL;
 }
 
@@ -568,7 +570,7 @@ static bool certificate_begin(X509 *x, EVP_PKEY *key, const struct tls_name *nam
 static bool authority_fill(X509 *x, EVP_PKEY *key, const char *cluster, uint64_t now_ms)
 {
     struct tls_name name = {.from_ms = now_ms,
-                            .until_ms = now_ms + TLS_AUTHORITY_DAYS * TLS_DAY_MS};
+                            .until_ms = now_ms + TLS_AUTHORITY_DAYS * MS_PER_DAY};
     uint8_t hash[TLS_HASH_BYTES];
     char common[TLS_WORD_BYTES_MAX];
 
@@ -600,7 +602,7 @@ static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_cert_params *orde
         return false;
     }
     if (name.until_ms == 0) {
-        name.until_ms = name.from_ms + days * TLS_DAY_MS;
+        name.until_ms = name.from_ms + days * MS_PER_DAY;
     }
     if (name.kind == TLS_NODE) { /* A node both accepts and opens connections. */
         (void)snprintf(node, sizeof node, "node %u", name.node);

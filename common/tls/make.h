@@ -11,9 +11,10 @@
 #ifndef KV_COMMON_TLS_MAKE_H
 #define KV_COMMON_TLS_MAKE_H
 
+#include "common/base/duration.h"
 #include "common/tls/context.h"
 
-#define TLS_DAY_MS (UINT64_C(24) * 3600 * 1000)
+#define TLS_DAY_MS ((uint64_t)MS_PER_DAY)
 #define TLS_CA_KEY "ca.key"
 
 enum {

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "common/base/check.h"
+#include "common/base/duration.h"
 #include "common/util/suggest.h"
 
 /* No-break space, byte-order mark and zero-width space in UTF-8. */
@@ -318,11 +319,11 @@ bool parse_time(const char *text, uint64_t bare_ms, uint64_t *out_ms)
 {
     static const struct unit units[] = {
         {" ms msec msecs millisecond milliseconds ", 1},
-        {" s sec secs second seconds ", 1000},
-        {" m min mins minute minutes ", 60 * 1000},
-        {" h hr hrs hour hours ", 3600 * 1000},
-        {" d day days ", 24 * 3600 * 1000},
-        {" w week weeks ", 7 * 24 * 3600 * 1000},
+        {" s sec secs second seconds ", MS_PER_S},
+        {" m min mins minute minutes ", MS_PER_MINUTE},
+        {" h hr hrs hour hours ", MS_PER_HOUR},
+        {" d day days ", MS_PER_DAY},
+        {" w week weeks ", 7 * MS_PER_DAY},
     };
 
     return amount_parse(text, units, KV_ARRAY_COUNT(units), bare_ms, out_ms);

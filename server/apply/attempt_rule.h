@@ -19,6 +19,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/base/duration.h"
 #include "rpc/limits.h"
 
 enum attempt_verdict {
@@ -57,8 +58,8 @@ static inline bool attempt_rule_is_repeat(uint64_t stamp, uint64_t applied)
 static inline bool attempt_rule_is_ahead(uint64_t stamp, uint64_t now_ms,
                                          uint64_t bound)
 {
-    return stamp / 1000 > now_ms + KV_ATTEMPT_AHEAD_MS_MAX &&
-           stamp / 1000 > bound / 1000 + KV_ATTEMPT_AHEAD_MS_MAX;
+    return stamp / US_PER_MS > now_ms + KV_ATTEMPT_AHEAD_MS_MAX &&
+           stamp / US_PER_MS > bound / US_PER_MS + KV_ATTEMPT_AHEAD_MS_MAX;
 }
 
 #endif

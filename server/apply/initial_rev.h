@@ -16,12 +16,13 @@
 #include <stdint.h>
 
 #include "common/base/check.h"
+#include "common/base/duration.h"
 
 enum {
     INITIAL_REV_SHIFT = 20,
     INITIAL_REV_DAY_S =
-        354 * 24 * 3600, /* 2026-12-21: the earliest plausible bootstrap. */
-    INITIAL_REV_YEARS_S = 20 * 365 * 24 * 3600,
+        354 * S_PER_DAY, /* 2026-12-21: the earliest plausible bootstrap. */
+    INITIAL_REV_YEARS_S = 20 * 365 * S_PER_DAY,
 };
 
 static const uint64_t initial_rev_epoch_ms = 1767225600000; /* 2026-01-01, UTC */
@@ -31,7 +32,8 @@ static const uint64_t initial_rev_epoch_ms = 1767225600000; /* 2026-01-01, UTC *
  * replaced by that day. */
 static inline uint64_t initial_rev_at(uint64_t time_ms)
 {
-    uint64_t s = (KV_MAX(time_ms, initial_rev_epoch_ms) - initial_rev_epoch_ms) / 1000;
+    uint64_t s =
+        (KV_MAX(time_ms, initial_rev_epoch_ms) - initial_rev_epoch_ms) / MS_PER_S;
 
     if (s < INITIAL_REV_DAY_S || s - INITIAL_REV_DAY_S >= INITIAL_REV_YEARS_S) {
         s = INITIAL_REV_DAY_S;
@@ -42,7 +44,7 @@ static inline uint64_t initial_rev_at(uint64_t time_ms)
 /* The inverse of initial_rev_at(), to the second. */
 static inline uint64_t initial_rev_ms(uint64_t rev)
 {
-    return initial_rev_epoch_ms + (rev >> INITIAL_REV_SHIFT) * 1000;
+    return initial_rev_epoch_ms + (rev >> INITIAL_REV_SHIFT) * MS_PER_S;
 }
 
 #endif

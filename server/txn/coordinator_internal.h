@@ -4,6 +4,7 @@
 #ifndef KV_SERVER_TXN_COORDINATOR_INTERNAL_H
 #define KV_SERVER_TXN_COORDINATOR_INTERNAL_H
 
+#include "common/util/dlist.h"
 #include "server/apply/txn_record.h"
 #include "server/txn/coordinator.h"
 
@@ -45,8 +46,8 @@ enum cross_phase {
 
 struct cross {
     struct node *node;
-    struct request *req; /* NULL if no client waits; only CROSS_END remains. */
-    struct cross *prev, *next;
+    struct request *req;    /* NULL if no client waits; only CROSS_END remains. */
+    struct dlist_link link; /* Among the node's transactions. */
     struct cross *next_ready;
     enum cross_phase phase;
     uint32_t pending;  /* Replies outstanding in this phase. */

@@ -14,7 +14,7 @@ enum {
 };
 
 struct crosses {
-    struct cross *all;
+    struct dlist all; /* The newest first. */
     struct cross *ready, **ready_end;
     uint64_t number;   /* Of the latest attempt. */
     uint64_t pause_ms; /* The earliest end of a pause. */
@@ -22,6 +22,20 @@ struct crosses {
     struct heat_table heat;
     struct cross_slow_read slow_reads[CROSS_SLOW_READS];
 };
+
+/* Returns the node's newest transaction, or NULL. */
+static struct cross *cross_first(const struct node *n)
+{
+    if (n->crosses == NULL) {
+        return NULL;
+    }
+    return DLIST_ITEM(n->crosses->all.first, struct cross, link);
+}
+
+static struct cross *cross_next(const struct cross *x)
+{
+    return DLIST_ITEM(x->link.next, struct cross, link);
+}
 
 /* ---- life cycle ---- */
 
@@ -63,11 +77,7 @@ static void cross_add(struct node *n, struct cross *x)
 {
     x->node = n;
     arena_init(&x->kept, CROSS_KEPT_BLOCK_BYTES, 0);
-    x->next = n->crosses->all;
-    if (x->next != NULL) {
-        x->next->prev = x;
-    }
-    n->crosses->all = x;
+    dlist_prepend(&n->crosses->all, &x->link);
     for (uint32_t i = 0; i < x->shares_count; i++) {
         x->shares[i].cross = x;
     }
@@ -77,10 +87,7 @@ static void cross_add(struct node *n, struct cross *x)
 void cross_free(struct cross *x)
 {
     KV_ASSERT(x->req == NULL && x->pending == 0);
-    *(x->prev == NULL ? &x->node->crosses->all : &x->prev->next) = x->next;
-    if (x->next != NULL) {
-        x->next->prev = x->prev;
-    }
+    dlist_remove(&x->node->crosses->all, &x->link);
     arena_close(&x->kept);
     kv_mem_free(x);
 }
@@ -118,8 +125,8 @@ static void overlap_count(const struct cross *x)
     const struct claim *met = NULL;
     uint32_t left = CROSS_OVERLAP_MAX;
 
-    for (const struct cross *y = x->next; y != NULL && met == NULL && left-- > 0;
-         y = y->next) {
+    for (const struct cross *y = cross_next(x); y != NULL && met == NULL && left-- > 0;
+         y = cross_next(y)) {
         if (y->req != NULL && y->id.group == x->id.group) {
             met = claims_meet(&x->shares[0].claims, &y->shares[0].claims);
         }
@@ -159,12 +166,12 @@ void coordinator_submit(struct node *n, struct request *req)
 
 static const struct cross *cross_find(const struct node *n, const struct attempt_id *id)
 {
-    const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
+    const struct cross *x = cross_first(n);
 
     /* A transaction in these phases no longer drives its decision. */
     while (x != NULL && (!attempt_id_equal(&x->id, id) || x->phase == CROSS_COLLECT ||
                          x->phase == CROSS_COUNT)) {
-        x = x->next;
+        x = cross_next(x);
     }
     return x;
 }
@@ -260,7 +267,7 @@ void coordinator_tick(struct node *n)
         return;
     }
     xs->pause_ms = UINT64_MAX;
-    for (struct cross *x = xs->all; x != NULL; x = x->next) {
+    for (struct cross *x = cross_first(n); x != NULL; x = cross_next(x)) {
         if (x->pause_ms > n->now_ms) {
             xs->pause_ms = KV_MIN(xs->pause_ms, x->pause_ms);
         } else if (x->pause_ms != 0) {
@@ -281,12 +288,11 @@ void coordinator_free(struct node *n)
 {
     struct cross *next;
 
-    for (struct cross *x = n->crosses == NULL ? NULL : n->crosses->all; x != NULL;
-         x = next) {
+    for (struct cross *x = cross_first(n); x != NULL; x = next) {
         bool may_be_done =
             x->phase >= CROSS_DECIDE && x->req != NULL && x->req->is_write;
 
-        next = x->next;
+        next = cross_next(x);
         /* A local delegate's reply makes a transaction later in the list ready. */
         n->crosses->ready_end = &n->crosses->ready;
         if (x->req != NULL) {
@@ -306,7 +312,7 @@ void coordinator_check(const struct node *n)
     if (n->crosses == NULL) {
         return;
     }
-    for (const struct cross *x = n->crosses->all; x != NULL; x = x->next) {
+    for (const struct cross *x = cross_first(n); x != NULL; x = cross_next(x)) {
         KV_ASSERT(x->req != NULL || x->phase == CROSS_END);
         KV_ASSERT(x->pause_ms == 0 || x->pause_ms >= n->crosses->pause_ms);
         if (x->pending == 0 && x->pause_ms == 0) {
