@@ -21,7 +21,7 @@
 #include "storage/meta.h"
 
 enum {
-    DIR_HEAD_BYTES = 512,             /* Bytes read to recognize a file as kvd's. */
+    DIR_PREFIX_BYTES = 512,           /* Bytes read to recognize a file as kvd's. */
     DIR_FULL_BYTES = 8 * 1024 * 1024, /* With less available, the disk is full. */
     DIR_LOCK_BYTES = 24,              /* LOCK holds a pid and a newline. */
     /* Maximum size of a state file that has no identity yet. */
@@ -176,10 +176,10 @@ int datadir_explain(const struct opening *op, int code, int os_error)
 
 /* ---- recognizing kvd's files ---- */
 
-static bool is_filled_with(const uint8_t *head, size_t len, size_t period)
+static bool is_filled_with(const uint8_t *prefix, size_t len, size_t period)
 {
     for (size_t i = period; i < len; i++) {
-        if (head[i] != head[i - period]) {
+        if (prefix[i] != prefix[i - period]) {
             return false;
         }
     }
@@ -187,16 +187,17 @@ static bool is_filled_with(const uint8_t *head, size_t len, size_t period)
 }
 
 /* The ballast is never written, so it holds only zeros. */
-static bool is_ballast(const uint8_t *head, size_t len)
+static bool is_ballast(const uint8_t *prefix, size_t len)
 {
-    return len == 0 || (head[0] == 0 && is_filled_with(head, len, 1));
+    return len == 0 || (prefix[0] == 0 && is_filled_with(prefix, len, 1));
 }
 
 /* After a power cut, the file may have its size but not its bytes. */
-static bool is_lock(const uint8_t *head, size_t len)
+static bool is_lock(const uint8_t *prefix, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
-        if ((head[i] < '0' || head[i] > '9') && head[i] != '\n' && head[i] != 0) {
+        if ((prefix[i] < '0' || prefix[i] > '9') && prefix[i] != '\n' &&
+            prefix[i] != 0) {
             return false;
         }
     }
@@ -204,16 +205,16 @@ static bool is_lock(const uint8_t *head, size_t len)
 }
 
 /* Also accepts the prefix that an interrupted copy leaves. */
-static bool is_place(const uint8_t *head, size_t len)
+static bool is_place(const uint8_t *prefix, size_t len)
 {
-    return len == 0 || memcmp(head, "kvd", KV_MIN(len, (size_t)3)) == 0;
+    return len == 0 || memcmp(prefix, "kvd", KV_MIN(len, (size_t)3)) == 0;
 }
 
 /* The paths that kvd opens, writes or deletes. */
 static const struct part {
     const char *name;
     bool is_dir;
-    bool (*is_ours)(const uint8_t *head, size_t len); /* NULL: checked when opened. */
+    bool (*is_ours)(const uint8_t *prefix, size_t len); /* NULL: checked when opened. */
 } parts[] = {
     {"LOCK", false, is_lock},
     {"PLACE", false, is_place},
@@ -283,7 +284,7 @@ static bool is_beside_log(int dir, const char *name)
 static int part_check(const struct opening *op, const struct part *p)
 {
     int dir = op->ls->dir_fd;
-    uint8_t head[DIR_HEAD_BYTES];
+    uint8_t prefix[DIR_PREFIX_BYTES];
     ssize_t len = 0;
     struct stat st;
     int rc;
@@ -317,14 +318,14 @@ static int part_check(const struct opening *op, const struct part *p)
     /* kvd would overwrite the file, so its first bytes must show that it is kvd's. */
     fd = openat(dir, p->name, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
-        len = file_read(fd, head, sizeof head, 0);
+        len = file_read(fd, prefix, sizeof prefix, 0);
         (void)close(fd);
     }
     if (fd < 0 || len < 0) {
         return open_failed(op, KV_EIO, "cannot read %s/%s: %s", op->o->dir, p->name,
                            strerror(errno));
     }
-    if (!p->is_ours(head, (size_t)len)) {
+    if (!p->is_ours(prefix, (size_t)len)) {
         return open_failed(
             op, KV_EINVAL,
             "%s/%s contains data of another program; move it away, or use "
@@ -393,7 +394,7 @@ static int write_failed(const struct opening *op)
                        strerror(errno));
 }
 
-static int mark(const struct opening *op)
+static int new_file_create(const struct opening *op)
 {
     int dir = op->ls->dir_fd;
     int fd = openat(dir, "NEW", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
@@ -590,7 +591,7 @@ static int dir_begin(const struct opening *op, bool *out_is_new)
                   (!is_other && faccessat(dir, "log", F_OK, 0) != 0 &&
                    faccessat(dir, "state", F_OK, 0) != 0);
     if (*out_is_new) {
-        rc = mark(op);
+        rc = new_file_create(op);
     }
     if (rc == 0 && fs != NULL && fs->kind == FILESYSTEM_COW) {
         nocow_set(dir, "log");

@@ -1,9 +1,9 @@
 /* storage/disklog_move.c - moves retained entries from the journal into LMDB.
  *
  * The journal is freed one part at a time. The part's retained entries are copied in as
- * many transactions as needed. The last one also stores the current heads and the edge,
- * which holds the journal's new start. A crash before that transaction loses nothing,
- * because the part is overwritten only afterwards.
+ * many transactions as needed. The last one also stores the current heads and the
+ * boundary, which holds the journal's new start. A crash before that transaction loses
+ * nothing, because the part is overwritten only afterwards.
  *
  * For an unreadable entry, any older row at its index is deleted, so that the row
  * cannot be mistaken for the entry. */
@@ -102,28 +102,28 @@ static int entries_move(struct disklog *l, uint64_t before, bool *out_moved)
     return rc;
 }
 
-/* Commits the pending rows, the current heads, and an edge that names the journal
+/* Commits the pending rows, the current heads, and a boundary that names the journal
  * `form` and its start `from`. */
-static int edge_commit(struct disklog *l, const struct journal_form *form,
-                       const struct journal_mark *from)
+static int boundary_commit(struct disklog *l, const struct journal_form *form,
+                           const struct journal_position *from)
 {
     struct log_mover *m = &l->mover;
-    struct log_edge edge = {.form = *form, .from = *from};
+    struct log_boundary boundary = {.form = *form, .from = *from};
     int rc;
 
     m->write.heads_count = log_index_moment(&l->index, l->rows.heads, &m->moment);
     m->write.moment = &m->moment;
-    m->write.edge = &edge;
+    m->write.boundary = &boundary;
     KV_ASSERT(from->number <= m->moment.number + 1); /* No commit is skipped. */
-    edge.number = m->moment.number;
-    edge.heads_hash = m->moment.heads_hash;
+    boundary.number = m->moment.number;
+    boundary.heads_hash = m->moment.heads_hash;
     rc = rows_commit(l);
-    m->write.edge = NULL;
+    m->write.boundary = NULL;
     return rc;
 }
 
 /* Frees the journal up to `next`. The index must have all commits before it. */
-static int span_move(struct disklog *l, struct journal_mark next, bool is_urgent)
+static int span_move(struct disklog *l, struct journal_position next, bool is_urgent)
 {
     bool has_moved;
     int rc;
@@ -133,7 +133,7 @@ static int span_move(struct disklog *l, struct journal_mark next, bool is_urgent
     rc = entries_move(l, next.place, &has_moved);
     if (rc == 0) { /* A transaction that copies nothing only frees space. */
         l->mover.write.is_urgent = is_urgent || !has_moved;
-        rc = edge_commit(l, &l->journal.form, &next);
+        rc = boundary_commit(l, &l->journal.form, &next);
     }
     if (rc == 0) {
         log_index_left(&l->index, next.place);
@@ -149,14 +149,14 @@ static int part_move(struct disklog *l, bool is_urgent)
     return span_move(l, journal_file_next_part(&l->journal), is_urgent);
 }
 
-/* Rewrites the edge in place, which also deletes a batch of compacted entries. */
-static int edge_rewrite(struct disklog *l)
+/* Rewrites the boundary in place, which also deletes a batch of compacted entries. */
+static int boundary_rewrite(struct disklog *l)
 {
-    struct journal_mark from, end;
+    struct journal_position from, end;
 
     journal_file_span(&l->journal, &from, &end);
     l->mover.write.is_urgent = true;
-    return edge_commit(l, &l->journal.form, &from);
+    return boundary_commit(l, &l->journal.form, &from);
 }
 
 /* ---- making space and direct commits ---- */
@@ -238,7 +238,7 @@ static int plan_commit(struct disklog *l, const struct frame *f,
                        struct kv_bytes identity)
 {
     struct log_mover *m = &l->mover;
-    struct log_edge edge = {
+    struct log_boundary boundary = {
         .form = l->journal.form,
         .from = {.place = l->journal.end.place, .number = f->number + 1},
         .number = f->number,
@@ -261,13 +261,13 @@ static int plan_commit(struct disklog *l, const struct frame *f,
         m->moment.identity_bytes = (uint32_t)identity.len;
     }
     m->write.moment = &m->moment;
-    m->write.edge = &edge;
+    m->write.boundary = &boundary;
     rc = rows_commit(l);
-    m->write.edge = NULL;
+    m->write.boundary = NULL;
     if (rc == 0) {
-        journal_file_advance(&l->journal, edge.from.place, edge.from.number);
-        journal_file_free(&l->journal, &edge.from);
-        log_index_left(&l->index, edge.from.place);
+        journal_file_advance(&l->journal, boundary.from.place, boundary.from.number);
+        journal_file_free(&l->journal, &boundary.from);
+        log_index_left(&l->index, boundary.from.place);
         atomic_store(&l->rows_place, 0);
     }
     return rc;
@@ -296,7 +296,7 @@ int disklog_commit_rows(struct disklog *l, const struct frame *frame,
 
 int disklog_empty(struct disklog *l, const struct journal_form *next)
 {
-    struct journal_mark from, end;
+    struct journal_position from, end;
     int rc = 0;
 
     pthread_mutex_lock(&l->mover.lock);
@@ -305,9 +305,9 @@ int disklog_empty(struct disklog *l, const struct journal_form *next)
     }
     if (rc == 0) {
         journal_file_span(&l->journal, &from, &end);
-        from = (struct journal_mark){journal_first_place(next), end.number};
+        from = (struct journal_position){journal_first_place(next), end.number};
         l->mover.write.is_urgent = true;
-        rc = edge_commit(l, next, &from);
+        rc = boundary_commit(l, next, &from);
     }
     pthread_mutex_unlock(&l->mover.lock);
     return rc;
@@ -320,7 +320,7 @@ int disklog_empty(struct disklog *l, const struct journal_form *next)
 static int flush_step(struct disklog *l, bool *out_more)
 {
     atomic_bool *is_full = &l->rows.env.shared.is_full;
-    struct journal_mark from, end, next;
+    struct journal_position from, end, next;
     int rc = 0;
 
     pthread_mutex_lock(&l->mover.lock);
@@ -381,7 +381,7 @@ int disklog_unseal(struct disklog *l)
     int rc;
 
     pthread_mutex_lock(&l->mover.lock);
-    rc = edge_rewrite(l);
+    rc = boundary_rewrite(l);
     pthread_mutex_unlock(&l->mover.lock);
     return rc;
 }
@@ -393,7 +393,7 @@ int disklog_unseal(struct disklog *l)
 bool disklog_is_old(struct store *s, group_id group, raft_index index)
 {
     struct disklog *l = &lmdb_store_of(s)->log;
-    struct journal_mark from, end;
+    struct journal_position from, end;
     struct log_place place;
     struct log_state head;
 
@@ -413,7 +413,7 @@ static int compacted_sweep(struct disklog *l, bool *out_more)
 
     (void)log_index_moment(&l->index, l->rows.heads, &l->mover.moment);
     if (log_rows_has_compacted(&l->rows, l->mover.moment.bases)) {
-        rc = edge_rewrite(l);
+        rc = boundary_rewrite(l);
         *out_more = rc == 0;
     }
     if (rc == KV_ENOSPACE) {

@@ -33,7 +33,7 @@ enum {
 
 /* What opening found in LMDB. */
 struct stored_form {
-    uint64_t journal_bytes; /* As the edge records it; 0: no journal. */
+    uint64_t journal_bytes; /* As the boundary records it; 0: no journal. */
     bool is_clean;
 };
 
@@ -104,22 +104,22 @@ static int next_clear(int log_fd)
 static int next_make(const struct disklog_options *o, int log_fd,
                      const char **out_reason)
 {
-    struct log_edge edge = {.from.number = 1};
+    struct log_boundary boundary = {.from.number = 1};
     struct log_rows rows;
     int rc;
 
-    edge.form.nonce = kv_hash64(&o->nonce_seed, sizeof o->nonce_seed);
+    boundary.form.nonce = kv_hash64(&o->nonce_seed, sizeof o->nonce_seed);
     if (o->journal_bytes != STORE_JOURNAL_NONE) {
-        edge.form.bytes = journal_bytes_of(o);
-        rc = journal_file_make(log_fd, edge.form.nonce, &edge.form.bytes);
+        boundary.form.bytes = journal_bytes_of(o);
+        rc = journal_file_make(log_fd, boundary.form.nonce, &boundary.form.bytes);
         if (rc != 0) {
             return rc;
         }
     }
-    edge.from.place = journal_first_place(&edge.form);
+    boundary.from.place = journal_first_place(&boundary.form);
     rc = rows_open(&rows, o, "log/next", out_reason);
     if (rc == 0) {
-        rc = log_v1_migrate(log_fd, &rows, &edge, out_reason);
+        rc = log_v1_migrate(log_fd, &rows, &boundary, out_reason);
     }
     log_rows_close(&rows);
     return rc;
@@ -217,7 +217,8 @@ static int source_entry(struct log_source *base, group_id group, raft_index inde
 
 static const char last_is_damaged[] = "the last commit is damaged";
 
-/* Replays the commits from the edge on. *out_newest is the place of the last one. */
+/* Replays the commits from the boundary on. *out_newest is the place of the last
+ * one. */
 static int commits_replay(struct disklog *l, struct log_scan *s, uint64_t place,
                           uint64_t *out_newest, const char **out_reason)
 {
@@ -258,7 +259,7 @@ static int commits_replay(struct disklog *l, struct log_scan *s, uint64_t place,
 }
 
 static int journal_replay(struct disklog *l, struct log_scan *s,
-                          const struct log_edge *edge, bool is_clean,
+                          const struct log_boundary *boundary, bool is_clean,
                           const char **out_reason)
 {
     uint64_t newest = 0;
@@ -266,14 +267,14 @@ static int journal_replay(struct disklog *l, struct log_scan *s,
 
     /* After a clean stop the journal is empty, which saves the search for later
      * commits. The mark alone is no proof: data.mdb may be an older copy. */
-    if (!is_clean || !journal_file_is_unused(&l->journal, edge->from.place)) {
-        rc = commits_replay(l, s, edge->from.place, &newest, out_reason);
+    if (!is_clean || !journal_file_is_unused(&l->journal, boundary->from.place)) {
+        rc = commits_replay(l, s, boundary->from.place, &newest, out_reason);
     }
-    if (rc == 0 && s->number > edge->number && log_scan_is_last_bad(s)) {
+    if (rc == 0 && s->number > boundary->number && log_scan_is_last_bad(s)) {
         *out_reason = last_is_damaged;
         rc = KV_EDAMAGED;
     }
-    if (rc == 0 && s->number < edge->number) {
+    if (rc == 0 && s->number < boundary->number) {
         *out_reason =
             "the journal is older than data.mdb: one of them was replaced by a copy";
         rc = KV_ELOST;
@@ -285,7 +286,7 @@ static int journal_replay(struct disklog *l, struct log_scan *s,
 }
 
 static int scan_begin(struct disklog *l, struct log_scan *s,
-                      const struct log_edge *edge)
+                      const struct log_boundary *boundary)
 {
     uint8_t identity[META_IDENTITY_BYTES_MAX];
     uint32_t identity_bytes;
@@ -299,29 +300,29 @@ static int scan_begin(struct disklog *l, struct log_scan *s,
     }
     if (rc == 0) {
         log_scan_identity(s, kv_bytes(identity, identity_bytes));
-        s->number = edge->from.number - 1;
-        s->promised = edge->heads_hash;
+        s->number = boundary->from.number - 1;
+        s->promised = boundary->heads_hash;
         s->is_consecutive = true;
     }
     return rc;
 }
 
-static int index_build(struct disklog *l, const struct log_edge *edge, bool is_clean,
-                       const char **out_reason)
+static int index_build(struct disklog *l, const struct log_boundary *boundary,
+                       bool is_clean, const char **out_reason)
 {
     struct journal_source source = {
         .base = {.frame = source_frame, .entry = source_entry}, .l = l};
     struct log_scan s;
-    int rc = log_scan_open(&s, &l->index, &source.base, edge->number);
+    int rc = log_scan_open(&s, &l->index, &source.base, boundary->number);
 
-    l->index.from = edge->from.place;
-    atomic_store(&l->rows_place, edge->from.place);
+    l->index.from = boundary->from.place;
+    atomic_store(&l->rows_place, boundary->from.place);
     if (rc == 0) {
-        rc = scan_begin(l, &s, edge);
+        rc = scan_begin(l, &s, boundary);
     }
     if (rc == 0 && l->journal.form.bytes != 0) {
         journal_file_name(l->journal.form.nonce, l->file_read);
-        rc = journal_replay(l, &s, edge, is_clean, out_reason);
+        rc = journal_replay(l, &s, boundary, is_clean, out_reason);
     }
     if (rc == 0) {
         if (s.bads_count == 0) { /* Then a missing head was in LMDB. */
@@ -336,18 +337,19 @@ static int index_build(struct disklog *l, const struct log_edge *edge, bool is_c
 
 /* ---- open and close ---- */
 
-/* Opens the journal that the edge names and deletes all others. If it is missing after
- * a clean stop, the log opens without a journal. */
-static int journal_open(struct disklog *l, int log_fd, const struct log_edge *edge,
-                        bool is_clean, const char **out_reason)
+/* Opens the journal that the boundary names and deletes all others. If it is missing
+ * after a clean stop, the log opens without a journal. */
+static int journal_open(struct disklog *l, int log_fd,
+                        const struct log_boundary *boundary, bool is_clean,
+                        const char **out_reason)
 {
-    struct journal_form form = edge->form;
-    int rc = journal_file_open(&l->journal, log_fd, &form, &edge->from);
+    struct journal_form form = boundary->form;
+    int rc = journal_file_open(&l->journal, log_fd, &form, &boundary->from);
 
     if (rc == KV_ENOTFOUND && is_clean) {
         journal_file_close(&l->journal);
         form.bytes = 0;
-        rc = journal_file_open(&l->journal, log_fd, &form, &edge->from);
+        rc = journal_file_open(&l->journal, log_fd, &form, &boundary->from);
     }
     if (rc == KV_ENOTFOUND) {
         *out_reason =
@@ -384,7 +386,7 @@ static int readers_open(struct disklog *l)
 static int files_open(struct disklog *l, const struct disklog_options *o, int log_fd,
                       struct stored_form *out, const char **out_reason)
 {
-    struct log_edge edge = {0};
+    struct log_boundary boundary = {0};
     int rc = 0;
 
     if (!l->is_read_only && faccessat(log_fd, "data.mdb", F_OK, 0) != 0) {
@@ -405,7 +407,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         rc = rows_open(&l->rows, o, "log", out_reason);
     }
     if (rc == 0) {
-        rc = log_rows_edge(&l->rows, &edge);
+        rc = log_rows_boundary(&l->rows, &boundary);
         if (rc != 0) {
             *out_reason = "the record of the journal's start is unreadable";
         }
@@ -414,17 +416,17 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         }
     }
     if (rc == 0) {
-        out->journal_bytes = edge.form.bytes;
+        out->journal_bytes = boundary.form.bytes;
         rc = log_rows_is_clean(&l->rows, &out->is_clean);
     }
     if (rc == 0) {
         rc = readers_open(l);
     }
     if (rc == 0) {
-        rc = journal_open(l, log_fd, &edge, out->is_clean, out_reason);
+        rc = journal_open(l, log_fd, &boundary, out->is_clean, out_reason);
     }
     if (rc == 0) {
-        rc = index_build(l, &edge, out->is_clean, out_reason);
+        rc = index_build(l, &boundary, out->is_clean, out_reason);
     }
     if (rc == 0 && log_v1_any(log_fd) && log_v1_is_newer(log_fd, &l->index)) {
         *out_reason =

@@ -143,7 +143,8 @@ static uint32_t run_new(void)
 }
 
 int journal_file_open(struct journal_file *r, int dir_fd,
-                      const struct journal_form *form, const struct journal_mark *from)
+                      const struct journal_form *form,
+                      const struct journal_position *from)
 {
     char name[JOURNAL_NAME_BYTES];
     struct stat st;
@@ -246,7 +247,7 @@ int journal_file_clear(int dir_fd, uint64_t keep)
     return journals_walk(dir_fd, journal_delete, &keep);
 }
 
-/* ---- marks; the caller holds the lock ---- */
+/* ---- positions; the caller holds the lock ---- */
 
 static uint64_t part_of(const struct journal_file *r, uint64_t place)
 {
@@ -254,7 +255,7 @@ static uint64_t part_of(const struct journal_file *r, uint64_t place)
 }
 
 /* Advances the end to `to`, which becomes the first commit of every part entered. */
-static void end_move(struct journal_file *r, const struct journal_mark *to)
+static void end_move(struct journal_file *r, const struct journal_position *to)
 {
     for (uint64_t part = part_of(r, r->end.place) + 1; part <= part_of(r, to->place);
          part++) {
@@ -297,7 +298,7 @@ enum journal_result journal_file_next(struct journal_file *r, uint64_t place,
 
 void journal_file_advance(struct journal_file *r, uint64_t place, uint64_t next)
 {
-    const struct journal_mark to = {place, next};
+    const struct journal_position to = {place, next};
 
     pthread_mutex_lock(&r->lock);
     end_move(r, &to);
@@ -542,7 +543,7 @@ static bool is_block_rolled_back(const struct journal_file *r, int fd, uint64_t 
 bool journal_file_check_rollback(struct journal_file *r, int dir_fd, const char *name)
 {
     uint64_t previous_end = r->checked_end;
-    struct journal_mark from, end;
+    struct journal_position from, end;
     bool is_rolled_back;
     /* A buffered read would read ahead into blocks that are being written directly. */
     int fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_DIRECT);
@@ -563,8 +564,8 @@ bool journal_file_check_rollback(struct journal_file *r, int dir_fd, const char 
     return is_rolled_back;
 }
 
-void journal_file_span(struct journal_file *r, struct journal_mark *out_from,
-                       struct journal_mark *out_end)
+void journal_file_span(struct journal_file *r, struct journal_position *out_from,
+                       struct journal_position *out_end)
 {
     pthread_mutex_lock(&r->lock);
     *out_from = r->from;
@@ -572,9 +573,9 @@ void journal_file_span(struct journal_file *r, struct journal_mark *out_from,
     pthread_mutex_unlock(&r->lock);
 }
 
-struct journal_mark journal_file_next_part(struct journal_file *r)
+struct journal_position journal_file_next_part(struct journal_file *r)
 {
-    struct journal_mark next;
+    struct journal_position next;
     uint64_t part;
 
     pthread_mutex_lock(&r->lock);
@@ -584,7 +585,7 @@ struct journal_mark journal_file_next_part(struct journal_file *r)
     return next;
 }
 
-void journal_file_free(struct journal_file *r, const struct journal_mark *to)
+void journal_file_free(struct journal_file *r, const struct journal_position *to)
 {
     pthread_mutex_lock(&r->lock);
     KV_ASSERT(to->place >= r->from.place && to->place <= r->end.place);

@@ -29,7 +29,7 @@ enum {
 };
 
 /* The place and sequence number of a commit. */
-struct journal_mark {
+struct journal_position {
     uint64_t place;
     uint64_t number;
 };
@@ -49,8 +49,8 @@ struct journal_file {
     uint64_t newest_bytes;
     pthread_mutex_t lock; /* Guards the following fields. */
     uint64_t newest_from;
-    struct journal_mark from, end;
-    struct journal_mark parts[JOURNAL_PARTS]; /* First commit of each part. */
+    struct journal_position from, end;
+    struct journal_position parts[JOURNAL_PARTS]; /* First commit of each part. */
 };
 
 /* ---- open and close ---- */
@@ -65,7 +65,7 @@ KV_MUST_CHECK int journal_file_make(int dir_fd, uint64_t nonce, uint64_t *io_byt
  * (wrong size), KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int journal_file_open(struct journal_file *r, int dir_fd,
                                     const struct journal_form *form,
-                                    const struct journal_mark *from);
+                                    const struct journal_position *from);
 
 /* Also safe on a zeroed struct. */
 void journal_file_close(struct journal_file *r);
@@ -139,15 +139,15 @@ void journal_file_warm(struct journal_file *r, uint64_t begin, uint64_t end);
 bool journal_file_check_rollback(struct journal_file *r, int dir_fd, const char *name);
 
 /* Returns the live range of the journal, [*out_from, *out_end). */
-void journal_file_span(struct journal_file *r, struct journal_mark *out_from,
-                       struct journal_mark *out_end);
+void journal_file_span(struct journal_file *r, struct journal_position *out_from,
+                       struct journal_position *out_end);
 
 /* Returns the first commit after the oldest part, or the end if there is only one
  * part. */
-struct journal_mark journal_file_next_part(struct journal_file *r);
+struct journal_position journal_file_next_part(struct journal_file *r);
 
 /* Releases the space of the commits before `to`. */
-void journal_file_free(struct journal_file *r, const struct journal_mark *to);
+void journal_file_free(struct journal_file *r, const struct journal_position *to);
 
 /* Adds the cache of the newest sectors and the buffer for formatting. Any thread. */
 void journal_file_memory_add(const struct journal_file *r, struct memory_usage *u);

@@ -28,7 +28,7 @@
 #define NO_ROOT    UINT64_MAX
 
 enum {
-    HEAD_BYTES = 16,
+    HEADER_BYTES = 16,
     NODE_BYTES = 8,
     TREE_BYTES = 48,
     META_BYTES = 152,
@@ -178,25 +178,26 @@ static int free_take(struct walk *w, uint64_t leaf, struct kv_bytes part, bool i
 /* Checks and claims the overflow pages of a value of `bytes`. */
 static int run_claim(struct walk *w, uint64_t first, uint64_t bytes)
 {
-    static const uint8_t zeros[HEAD_BYTES];
-    uint64_t count = (HEAD_BYTES + bytes + w->page_bytes - 1) / w->page_bytes;
-    uint8_t head[HEAD_BYTES];
+    static const uint8_t zeros[HEADER_BYTES];
+    uint64_t count = (HEADER_BYTES + bytes + w->page_bytes - 1) / w->page_bytes;
+    uint8_t header[HEADER_BYTES];
     int rc = page_claim(w, first);
 
     if (rc == 0) {
-        rc = bytes_read(w, first * w->page_bytes, head, sizeof head);
+        rc = bytes_read(w, first * w->page_bytes, header, sizeof header);
     }
     if (rc != 0) {
         return rc;
     }
     /* LMDB frees the pages that the header names. Zeros name none, so they damage only
      * the value, which has its own checksum unless it is a part of the freelist. */
-    if (w->tree == TREE_FREE || memcmp(head, zeros, sizeof head) != 0) {
-        if (kv_get_u64le(head) != first || kv_get_u16le(head + 10) != PAGE_OVERFLOW ||
-            kv_get_u32le(head + 12) < count) {
+    if (w->tree == TREE_FREE || memcmp(header, zeros, sizeof header) != 0) {
+        if (kv_get_u64le(header) != first ||
+            kv_get_u16le(header + 10) != PAGE_OVERFLOW ||
+            kv_get_u32le(header + 12) < count) {
             return page_damaged(w, first, "is not the expected overflow page");
         }
-        count = kv_get_u32le(head + 12); /* A shorter value can reuse a run. */
+        count = kv_get_u32le(header + 12); /* A shorter value can reuse a run. */
     }
     for (uint64_t i = 1; rc == 0 && i < count; i++) {
         rc = page_claim(w, first + i);
@@ -213,7 +214,7 @@ static int run_read(struct walk *w, uint64_t first, uint64_t bytes,
     for (uint64_t at = 0; rc == 0 && at < bytes; at += VALUE_BYTES) {
         size_t len = KV_MIN(bytes - at, (uint64_t)VALUE_BYTES);
 
-        rc = bytes_read(w, first * w->page_bytes + HEAD_BYTES + at, w->value, len);
+        rc = bytes_read(w, first * w->page_bytes + HEADER_BYTES + at, w->value, len);
         if (rc == 0 && w->tree == TREE_FREE) {
             rc = free_take(w, first, kv_bytes(w->value, len), at == 0);
         }
@@ -291,7 +292,7 @@ static int row_check(struct walk *w, uint64_t leaf, const uint8_t *node)
 
 static const uint8_t *node_at(const struct level *l, uint32_t index)
 {
-    return l->page + kv_get_u16le(l->page + HEAD_BYTES + 2 * index);
+    return l->page + kv_get_u16le(l->page + HEADER_BYTES + 2 * index);
 }
 
 static uint64_t node_child(const uint8_t *node)
@@ -304,11 +305,11 @@ static bool branch_ok(const struct walk *w, const uint8_t *page)
     size_t lower = kv_get_u16le(page + 12);
     size_t upper = kv_get_u16le(page + 14);
 
-    if (kv_get_u16le(page + 10) != PAGE_BRANCH || lower < HEAD_BYTES ||
+    if (kv_get_u16le(page + 10) != PAGE_BRANCH || lower < HEADER_BYTES ||
         lower % 2 != 0 || upper < lower || upper > w->page_bytes) {
         return false;
     }
-    for (size_t at = HEAD_BYTES; at < lower; at += 2) {
+    for (size_t at = HEADER_BYTES; at < lower; at += 2) {
         size_t offset = kv_get_u16le(page + at);
 
         if (offset < upper || offset % 2 != 0 || offset + NODE_BYTES > w->page_bytes ||
@@ -394,7 +395,7 @@ static int level_load(struct walk *w, struct level *l, uint8_t *page, bool is_le
         return page_damaged(w, l->number, "is not a valid branch");
     }
     l->page = page;
-    l->count = (kv_get_u16le(page + 12) - (uint32_t)HEAD_BYTES) / 2;
+    l->count = (kv_get_u16le(page + 12) - (uint32_t)HEADER_BYTES) / 2;
     if (l->count < count_min || !keys_ok(w, l, is_leaf)) {
         return page_damaged(w, l->number, "has missing or misplaced keys");
     }

@@ -19,10 +19,10 @@ enum {
     DEFRAG_NAME_BYTES = 64,
     DEFRAG_BATCH_ROWS = 16384,                   /* Per transaction. */
     DEFRAG_CHANGED_BYTES_MAX = 64 * 1024 * 1024, /* Changed keys between steps. */
-    DEFRAG_COMMIT_PAGES = 32, /* Dirtied by a commit apart from its rows. */
-    DEFRAG_CHANGE_PAGES = 3,  /* Dirtied in the tree per changed row. */
-    DEFRAG_NODE_BYTES = 12,   /* LMDB's overhead per row. */
-    DEFRAG_SWAP_TRIES = 100,  /* A millisecond apart. */
+    DEFRAG_COMMIT_PAGES = 32,   /* Dirtied by a commit apart from its rows. */
+    DEFRAG_CHANGE_PAGES = 3,    /* Dirtied in the tree per changed row. */
+    DEFRAG_NODE_BYTES = 12,     /* LMDB's overhead per row. */
+    DEFRAG_SWAP_ATTEMPTS = 100, /* A millisecond apart. */
 };
 
 /* A row to be copied; it points into the read transaction. */
@@ -479,7 +479,7 @@ int lmdb_defrag_switch(struct lmdb_env *e, void (*swapped)(void *ctx), void *ctx
     (void)KV_FAILPOINT(defrag_copied);
     /* A reader may be waiting for the writer's lock, so the wait must be bounded. */
     for (int tries = 1; !lmdb_env_swap(e, &d->copy, swapped, ctx); tries++) {
-        if (tries == DEFRAG_SWAP_TRIES) {
+        if (tries == DEFRAG_SWAP_ATTEMPTS) {
             return KV_EAGAIN;
         }
         (void)nanosleep(&pause, NULL);

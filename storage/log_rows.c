@@ -10,9 +10,9 @@ enum {
     ROWS_HEADS = 0, /* Indexes into lmdb_env.dbis. */
     ROWS_ENTRIES = 1,
     ROWS_NODE = 2,
-    EDGE_VERSION = 1,
-    EDGE_VERSION_NO_JOURNAL = 2, /* Versions that require a journal refuse it. */
-    EDGE_BYTES = 56,
+    BOUNDARY_VERSION = 1,
+    BOUNDARY_VERSION_NO_JOURNAL = 2, /* Versions that require a journal refuse it. */
+    BOUNDARY_BYTES = 56,
     DELETE_STEP = 8192,     /* Compacted entries deleted per commit. */
     ROW_SMALL_BYTES = 2000, /* Longer values go to overflow pages. */
     ROW_NODE_BYTES = 24,    /* LMDB's overhead per row. */
@@ -21,7 +21,7 @@ enum {
 };
 
 static const char identity_key[] = "identity";
-static const char edge_key[] = "edge";
+static const char boundary_key[] = "edge"; /* The name is part of the format. */
 static const char clean_mark[] = "clean stop";
 
 /* ---- encoding ---- */
@@ -34,34 +34,35 @@ static MDB_val entry_key(group_id group, raft_index index,
     return (MDB_val){LOG_ROWS_KEY_BYTES, buffer};
 }
 
-/* The edge record: 0 u32 CRC32C of the rest, 4 u8 version, 5 u8[3] 0, 8 u64 nonce, 16
- * u64 journal size, 24 u64 place and 32 u64 number of the journal's first commit, 40
+/* The boundary record: 0 u32 CRC32C of the rest, 4 u8 version, 5 u8[3] 0, 8 u64 nonce,
+ * 16 u64 journal size, 24 u64 place and 32 u64 number of the journal's first commit, 40
  * u64 number of the newest commit, 48 u64 hash of all heads. */
-static void edge_put(const struct log_edge *e, uint8_t out[EDGE_BYTES])
+static void boundary_put(const struct log_boundary *e, uint8_t out[BOUNDARY_BYTES])
 {
-    memset(out, 0, EDGE_BYTES);
-    out[4] = e->form.bytes != 0 ? EDGE_VERSION : EDGE_VERSION_NO_JOURNAL;
+    memset(out, 0, BOUNDARY_BYTES);
+    out[4] = e->form.bytes != 0 ? BOUNDARY_VERSION : BOUNDARY_VERSION_NO_JOURNAL;
     kv_put_u64le(out + 8, e->form.nonce);
     kv_put_u64le(out + 16, e->form.bytes);
     kv_put_u64le(out + 24, e->from.place);
     kv_put_u64le(out + 32, e->from.number);
     kv_put_u64le(out + 40, e->number);
     kv_put_u64le(out + 48, e->heads_hash);
-    kv_put_u32le(out, kv_crc32c(0, out + 4, EDGE_BYTES - 4));
+    kv_put_u32le(out, kv_crc32c(0, out + 4, BOUNDARY_BYTES - 4));
 }
 
-static int edge_get(const MDB_val *value, struct log_edge *out)
+static int boundary_get(const MDB_val *value, struct log_boundary *out)
 {
     const uint8_t *p = value->mv_data;
 
-    if (value->mv_size != EDGE_BYTES ||
-        kv_get_u32le(p) != kv_crc32c(0, p + 4, EDGE_BYTES - 4)) {
+    if (value->mv_size != BOUNDARY_BYTES ||
+        kv_get_u32le(p) != kv_crc32c(0, p + 4, BOUNDARY_BYTES - 4)) {
         return KV_EDAMAGED;
     }
-    if (p[4] != (kv_get_u64le(p + 16) != 0 ? EDGE_VERSION : EDGE_VERSION_NO_JOURNAL)) {
+    if (p[4] !=
+        (kv_get_u64le(p + 16) != 0 ? BOUNDARY_VERSION : BOUNDARY_VERSION_NO_JOURNAL)) {
         return KV_EFORMAT;
     }
-    *out = (struct log_edge){
+    *out = (struct log_boundary){
         .form = {.nonce = kv_get_u64le(p + 8), .bytes = kv_get_u64le(p + 16)},
         .from = {.place = kv_get_u64le(p + 24), .number = kv_get_u64le(p + 32)},
         .number = kv_get_u64le(p + 40),
@@ -192,14 +193,14 @@ static int node_get(struct log_rows *r, struct lmdb_reader *reader, const char *
     return lmdb_error(mdb_get(reader->txn, r->env.dbis[ROWS_NODE], &key, out));
 }
 
-int log_rows_edge(struct log_rows *r, struct log_edge *out)
+int log_rows_boundary(struct log_rows *r, struct log_boundary *out)
 {
     struct lmdb_reader reader = {0};
     MDB_val value;
-    int rc = node_get(r, &reader, edge_key, &value);
+    int rc = node_get(r, &reader, boundary_key, &value);
 
     if (rc == 0) {
-        rc = edge_get(&value, out);
+        rc = boundary_get(&value, out);
     }
     lmdb_reader_close(&reader);
     return rc;
@@ -348,10 +349,10 @@ static struct lmdb_demand demand_of(const struct log_rows_write *w, size_t page_
         }
         d.row_bytes += LOG_ROWS_KEY_BYTES + ROW_NODE_BYTES + len;
     }
-    if (w->edge != NULL) {
+    if (w->boundary != NULL) {
         d.pages += w->heads_count / HEADS_PER_PAGE + 256; /* Includes the deletions. */
         d.row_bytes += w->heads_count * (META_LOG_BYTES + ROW_NODE_BYTES) +
-                       META_IDENTITY_BYTES_MAX + EDGE_BYTES;
+                       META_IDENTITY_BYTES_MAX + BOUNDARY_BYTES;
     }
     return d;
 }
@@ -397,7 +398,7 @@ static int node_put(struct log_rows *r, MDB_txn *txn, const char *name,
 static int moment_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_write *w)
 {
     const struct log_moment *m = w->moment;
-    uint8_t edge[EDGE_BYTES];
+    uint8_t boundary[BOUNDARY_BYTES];
     int rc = 0;
 
     for (uint32_t i = 0; rc == 0 && i < w->heads_count; i++) {
@@ -416,8 +417,8 @@ static int moment_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_wr
     if (rc != 0) {
         return rc;
     }
-    edge_put(w->edge, edge);
-    return node_put(r, txn, edge_key, edge, sizeof edge);
+    boundary_put(w->boundary, boundary);
+    return node_put(r, txn, boundary_key, boundary, sizeof boundary);
 }
 
 static bool has_compacted(const struct log_rows_bounds *span, raft_index base)
@@ -520,7 +521,7 @@ static int rows_write(struct log_rows *r, const struct log_rows_write *w)
     }
     spans_grow(r, w); /* Harmless if the commit fails: spans may be too wide. */
     rc = rows_put(r, txn, w);
-    if (rc == 0 && w->edge != NULL) {
+    if (rc == 0 && w->boundary != NULL) {
         rc = moment_put(r, txn, w);
         for (group_id g = 0; rc == 0 && left > 0 && g < r->groups_max; g++) {
             if (has_compacted(&r->spans[g], w->moment->bases[g])) {
@@ -531,7 +532,7 @@ static int rows_write(struct log_rows *r, const struct log_rows_write *w)
     }
     rc = lmdb_write_end(&r->env, txn, rc);
     if (rc == 0) {
-        for (uint32_t i = 0; w->edge != NULL && i < w->heads_count; i++) {
+        for (uint32_t i = 0; w->boundary != NULL && i < w->heads_count; i++) {
             r->heads[w->moment->heads[i].group] = w->moment->heads[i].hash;
         }
     }

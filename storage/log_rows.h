@@ -1,15 +1,15 @@
 /* storage/log_rows.h - the part of the log that is stored in LMDB: the entries that
- * have left the journal, and the edge, which records where the journal starts.
+ * have left the journal, and the boundary, which records where the journal starts.
  *
  *   database  key                         value
  *   heads     group u32 BE                log head (storage/meta.h)
  *   entries   group u32 BE, index u64 BE  record (raft/record.h)
  *   entries   group 0, index 0            the clean mark
  *   node      "identity"                  identity (storage/meta.h)
- *   node      "edge"                      struct log_edge, with a CRC32C
+ *   node      "edge"                      struct log_boundary, with a CRC32C
  *
  * The clean mark states that the journal holds nothing that LMDB lacks. It has the key
- * of a compacted entry, so every commit with an edge deletes it, even in versions of
+ * of a compacted entry, so every commit with a boundary deletes it, even in versions of
  * kvd that do not know the mark.
  *
  * Threads: one writer at a time; any thread may read with its own reader. */
@@ -25,11 +25,11 @@
 #define LOG_ROWS_KEY_BYTES 12 /* Of an entry. */
 
 /* The boundary between LMDB and the journal. */
-struct log_edge {
+struct log_boundary {
     struct journal_form form;
-    struct journal_mark from; /* The journal's first live commit. */
-    uint64_t number;          /* The commit that the stored heads reflect. */
-    uint64_t heads_hash;      /* Sum of the hashes of those heads and the identity. */
+    struct journal_position from; /* The journal's first live commit. */
+    uint64_t number;              /* The commit that the stored heads reflect. */
+    uint64_t heads_hash; /* Sum of the hashes of those heads and the identity. */
 };
 
 struct log_rows {
@@ -65,7 +65,7 @@ void log_rows_close(struct log_rows *r);
 /* ---- reading ---- */
 
 /* Returns 0, KV_ENOTFOUND, KV_EDAMAGED, KV_EFORMAT or KV_EIO. */
-KV_MUST_CHECK int log_rows_edge(struct log_rows *r, struct log_edge *out);
+KV_MUST_CHECK int log_rows_boundary(struct log_rows *r, struct log_boundary *out);
 
 /* Reads each head into heads[group], skipping damaged ones. Returns 0, KV_EFORMAT (a
  * group is not below groups_max), KV_EDAMAGED or KV_EIO. */
@@ -103,8 +103,9 @@ struct log_rows_write {
     } * rows;
     uint32_t rows_count, rows_cap;
     uint64_t bytes; /* Total size of the records. */
-    /* With an edge, `moment` supplies the changed heads, the identity and the bases. */
-    const struct log_edge *edge; /* NULL: rows only. */
+    /* With a boundary, `moment` supplies the changed heads, the identity and the
+     * bases. */
+    const struct log_boundary *boundary; /* NULL: rows only. */
     const struct log_moment *moment;
     uint32_t heads_count;
     bool is_urgent;
@@ -114,8 +115,9 @@ struct log_rows_write {
 KV_MUST_CHECK int log_rows_add(struct log_rows_write *w, group_id group,
                                raft_index index, struct kv_bytes record);
 
-/* Commits `w` and clears its rows, even on failure. With an edge, also deletes a batch
- * of compacted entries. Returns 0, KV_ENOSPACE (nothing changed) or a fatal error. */
+/* Commits `w` and clears its rows, even on failure. With a boundary, also deletes a
+ * batch of compacted entries. Returns 0, KV_ENOSPACE (nothing changed) or a fatal
+ * error. */
 KV_MUST_CHECK int log_rows_commit(struct log_rows *r, struct log_rows_write *w);
 
 /* Tests whether an ordinary write of `bytes` fits. Errors as log_rows_commit(). */

@@ -319,9 +319,9 @@ static int group_migrate(struct v1 *v, const struct log_index *ix, group_id grou
     return rc;
 }
 
-/* Commits the remaining rows, all heads and the edge. */
+/* Commits the remaining rows, all heads and the boundary. */
 static int heads_migrate(struct log_index *ix, struct log_rows *rows,
-                         struct log_rows_write *w, struct log_edge *edge)
+                         struct log_rows_write *w, struct log_boundary *boundary)
 {
     struct log_moment moment = {
         .heads = kv_mem_zalloc(ix->groups_max * sizeof *moment.heads),
@@ -332,10 +332,10 @@ static int heads_migrate(struct log_index *ix, struct log_rows *rows,
     if (rc == 0) {
         w->heads_count = log_index_moment(ix, rows->heads, &moment);
         w->moment = &moment;
-        w->edge = edge;
-        edge->number = moment.number;
-        edge->heads_hash = moment.heads_hash;
-        edge->from.number = moment.number + 1;
+        w->boundary = boundary;
+        boundary->number = moment.number;
+        boundary->heads_hash = moment.heads_hash;
+        boundary->from.number = moment.number + 1;
         rc = log_rows_commit(rows, w);
     }
     kv_mem_free(moment.heads);
@@ -364,7 +364,7 @@ static int v1_scan(struct v1 *v, int log_fd, struct log_index *ix,
     return rc;
 }
 
-int log_v1_migrate(int log_fd, struct log_rows *rows, struct log_edge *edge,
+int log_v1_migrate(int log_fd, struct log_rows *rows, struct log_boundary *boundary,
                    const char **out_reason)
 {
     struct v1 v = {.base = {.frame = v1_frame, .entry = v1_entry}};
@@ -383,7 +383,7 @@ int log_v1_migrate(int log_fd, struct log_rows *rows, struct log_edge *edge,
         rc = group_migrate(&v, &ix, g, rows, &w);
     }
     if (rc == 0) {
-        rc = heads_migrate(&ix, rows, &w, edge);
+        rc = heads_migrate(&ix, rows, &w, boundary);
     }
     kv_mem_free(w.rows);
     log_scan_close(&scan);

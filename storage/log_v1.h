@@ -16,11 +16,12 @@
 bool log_v1_is(const char *name);
 bool log_v1_any(int log_fd);
 
-/* Copies all segments, if any, into the empty `rows` and commits *edge with them. The
- * segments are not modified. *out_reason may be set to a static string on failure.
+/* Copies all segments, if any, into the empty `rows` and commits *boundary with them.
+ * The segments are not modified. *out_reason may be set to a static string on failure.
  * Returns 0, KV_EDAMAGED, KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
 KV_MUST_CHECK int log_v1_migrate(int log_fd, struct log_rows *rows,
-                                 struct log_edge *edge, const char **out_reason);
+                                 struct log_boundary *boundary,
+                                 const char **out_reason);
 
 /* Returns true if kvd 0.1.0 has run on the segments since a migration or downgrade,
  * which is possible if a crash left both formats. `ix` indexes the current format. */

@@ -68,8 +68,8 @@ struct state_gap *state_gaps_take(struct state_gaps *gaps, uint8_t kind,
     return item_take(gaps, count_up_to(gaps, kind, key) - 1);
 }
 
-/* Makes room for one more gap. Returns false if memory is short. */
-static bool room_make(struct state_gaps *gaps)
+/* Ensures capacity for one more gap. Returns false if memory is short. */
+static bool capacity_ensure(struct state_gaps *gaps)
 {
     uint32_t cap = KV_MAX(2 * gaps->cap, (uint32_t)GAPS_CAP_FIRST);
     struct state_gap **items;
@@ -133,7 +133,7 @@ void state_gaps_add(struct state_gaps *gaps, struct state_gap gap)
     uint32_t first, end;
 
     KV_ASSERT(state_gap_ends_after(&gap, gap.begin));
-    if (!room_make(gaps)) {
+    if (!capacity_ensure(gaps)) {
         return;
     }
     /* The gaps [first, end) become part of the new one. */

@@ -49,7 +49,7 @@ struct range_out {
     struct arena *arena;
     struct row *rows;
     uint32_t count;
-    uint32_t room;
+    uint32_t capacity;
     uint32_t rows_max;
     size_t bytes;
 };
@@ -86,7 +86,7 @@ static struct store_span batch_span(const struct merge *m, struct kv_bytes begin
 }
 
 /* Did one of the span's limits end the batch, and not the end of the range? */
-static bool batch_is_cut(const struct merge *m, const struct store_span *span)
+static bool batch_is_truncated(const struct merge *m, const struct store_span *span)
 {
     size_t bytes = 0;
 
@@ -145,7 +145,7 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
         m->st->store_reads++;
     }
     rc = s->ops->state_range(s, &span, &m->st->scratch, &m->batch, &m->batch_count);
-    m->batch_last = rc != 0 || !batch_is_cut(m, &span);
+    m->batch_last = rc != 0 || !batch_is_truncated(m, &span);
     return rc;
 }
 
@@ -367,9 +367,9 @@ void state_gap_split(struct state *st, uint8_t kind, struct kv_bytes key)
 
 static int range_add(struct range_out *o, const struct row *r)
 {
-    if (o->count == o->room) {
-        uint32_t room = KV_MIN(o->rows_max, KV_MAX(16, 2 * o->room));
-        struct row *rows = arena_alloc(o->arena, room * sizeof *rows);
+    if (o->count == o->capacity) {
+        uint32_t capacity = KV_MIN(o->rows_max, KV_MAX(16, 2 * o->capacity));
+        struct row *rows = arena_alloc(o->arena, capacity * sizeof *rows);
 
         if (rows == NULL) {
             return KV_ENOMEM;
@@ -378,7 +378,7 @@ static int range_add(struct range_out *o, const struct row *r)
             memcpy(rows, o->rows, o->count * sizeof *rows);
         }
         o->rows = rows;
-        o->room = room;
+        o->capacity = capacity;
     }
     if (row_copy(o->arena, r, &o->rows[o->count]) != 0) {
         return KV_ENOMEM;

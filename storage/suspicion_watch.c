@@ -9,7 +9,7 @@
 #include "storage/lmdb_env.h"
 
 enum {
-    LOOK_MS = 250,
+    CHECK_INTERVAL_MS = 250,
     TOLERANCE_FACTOR = 20,
     PAUSE_FACTOR = 9, /* A check is followed by a pause so many times as long. */
 };
@@ -43,7 +43,7 @@ static uint64_t clock_ms(clockid_t clock)
 }
 
 /* Doubts the files of a thread that computes for too long in one transaction. */
-static void thread_look(const struct suspicion_thread *t, struct sighting *s)
+static void thread_check(const struct suspicion_thread *t, struct sighting *s)
 {
     unsigned begun = atomic_load(&t->begun);
     uint64_t cpu_ms;
@@ -99,7 +99,7 @@ static void *watch_main(void *unused)
         uint64_t wake_ms;
 
         for (size_t i = 0; i < SUSPICION_THREADS_MAX; i++) {
-            thread_look(&suspicion_threads()[i], &sightings[i]);
+            thread_check(&suspicion_threads()[i], &sightings[i]);
         }
         for (enum suspicion_file file = 0; file < SUSPICION_FILES; file++) {
             uint64_t begin_ms = clock_ms(CLOCK_MONOTONIC);
@@ -114,7 +114,7 @@ static void *watch_main(void *unused)
             pause_end_ms[file] =
                 begin_ms + (clock_ms(CLOCK_MONOTONIC) - begin_ms) * (PAUSE_FACTOR + 1);
         }
-        wake_ms = clock_ms(CLOCK_MONOTONIC) + LOOK_MS;
+        wake_ms = clock_ms(CLOCK_MONOTONIC) + CHECK_INTERVAL_MS;
         (void)pthread_cond_timedwait(
             &watch.stop, &watch.lock,
             &(struct timespec){(time_t)(wake_ms / MS_PER_S),

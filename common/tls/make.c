@@ -302,7 +302,7 @@ static bool host_is_own(const char *host)
     return is_own;
 }
 
-static void order_take(struct tls_cert_params *o, const GENERAL_NAME *name)
+static void params_take_name(struct tls_cert_params *o, const GENERAL_NAME *name)
 {
     char host[HOST_BYTES] = "";
     size_t used = strlen(o->hosts);
@@ -355,7 +355,7 @@ int tls_cert_params_read(const char *dir, struct tls_cert_params *out,
     }
     *out = (struct tls_cert_params){0};
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
-        order_take(out, sk_GENERAL_NAME_value(names, i));
+        params_take_name(out, sk_GENERAL_NAME_value(names, i));
     }
     if (out->name.kind != TLS_NOBODY) {
         out->name.from_ms = cert_from_ms(b.all[0]);
@@ -585,10 +585,10 @@ static bool authority_fill(X509 *x, EVP_PKEY *key, const char *cluster, uint64_t
     return X509_sign(x, key, EVP_sha256()) > 0;
 }
 
-static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_cert_params *order,
+static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_cert_params *params,
                       const struct bundle *authority)
 {
-    struct tls_name name = order->name;
+    struct tls_name name = params->name;
     uint64_t days = name.kind == TLS_NODE   ? TLS_NODE_DAYS
                     : name.kind == TLS_USER ? TLS_USER_DAYS
                                             : TLS_ROOT_DAYS;
@@ -619,7 +619,7 @@ static bool leaf_fill(X509 *x, EVP_PKEY *key, const struct tls_cert_params *orde
     if (!extension_add(x, authority->own, NID_ext_key_usage, usage)) {
         return false;
     }
-    if (!names_set(x, &name, order->hosts)) {
+    if (!names_set(x, &name, params->hosts)) {
         return false;
     }
     return X509_sign(x, authority->key, EVP_sha256()) > 0;
@@ -681,12 +681,12 @@ static int hosts_check(const char *hosts, char *why)
     return 0;
 }
 
-int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
+int tls_make_dir(const char *authority_dir, const struct tls_cert_params *params,
                  const char *dir, char why[TLS_WHY_BYTES])
 {
-    bool keeps_key = !order->wants_new_key && exists(dir, "tls.key");
+    bool keeps_key = !params->wants_new_key && exists(dir, "tls.key");
     struct bundle authority = {0}, made = {0}, chain = {.count = 2};
-    int rc = hosts_check(order->hosts, why);
+    int rc = hosts_check(params->hosts, why);
 
     if (rc == 0) {
         rc = bundle_read(authority_dir, "ca.crt", TLS_CA_KEY, &authority, why);
@@ -699,7 +699,7 @@ int tls_make_dir(const char *authority_dir, const struct tls_cert_params *order,
     chain.all[0] = X509_new();
     chain.all[1] = authority.own;
     if (rc == 0 && (chain.all[0] == NULL || made.key == NULL ||
-                    !leaf_fill(chain.all[0], made.key, order, &authority))) {
+                    !leaf_fill(chain.all[0], made.key, params, &authority))) {
         rc = fail(why, KV_EINVAL, "cannot issue a certificate for %s with %s/ca.key",
                   dir, authority_dir);
     }
@@ -744,22 +744,22 @@ int tls_make_cluster(const char *dir, const char *cluster, const char *const *ho
 int tls_make_members(const char *dir, const char *const *hosts, uint32_t count,
                      uint64_t now_ms, char why[TLS_WHY_BYTES])
 {
-    struct tls_cert_params order = {.name = {.kind = TLS_NODE, .from_ms = now_ms}};
+    struct tls_cert_params params = {.name = {.kind = TLS_NODE, .from_ms = now_ms}};
     char path[PATH_MAX + 1], name[32];
     int rc = 0;
 
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        order.name.node = i + 1;
-        (void)snprintf(order.hosts, sizeof order.hosts, "%s",
+        params.name.node = i + 1;
+        (void)snprintf(params.hosts, sizeof params.hosts, "%s",
                        hosts != NULL ? hosts[i] : "");
         (void)snprintf(name, sizeof name, "node%u", i + 1);
-        rc = tls_make_dir(dir, &order, path_of(dir, name, path), why);
+        rc = tls_make_dir(dir, &params, path_of(dir, name, path), why);
     }
     if (rc != 0) {
         return rc;
     }
-    order = (struct tls_cert_params){.name = {.kind = TLS_ROOT, .from_ms = now_ms}};
-    return tls_make_dir(dir, &order, path_of(dir, "root", path), why);
+    params = (struct tls_cert_params){.name = {.kind = TLS_ROOT, .from_ms = now_ms}};
+    return tls_make_dir(dir, &params, path_of(dir, "root", path), why);
 }
 
 int tls_drop_other_cas(const char *dir, char why[TLS_WHY_BYTES])

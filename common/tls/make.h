@@ -69,7 +69,7 @@ KV_MUST_CHECK int tls_make_authority(const char *dir, const char *key_file,
 /* Issues a certificate signed by authority_dir/ca.key and writes it into `dir`. Does
  * not check that kvd would accept the certificate. */
 KV_MUST_CHECK int tls_make_dir(const char *authority_dir,
-                               const struct tls_cert_params *order, const char *dir,
+                               const struct tls_cert_params *params, const char *dir,
                                char why[TLS_WHY_BYTES]);
 
 /* Removes from dir/ca.crt every CA except that of dir/ca.key. */

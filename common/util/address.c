@@ -15,9 +15,9 @@ enum {
 static const char *scheme_take(struct kv_bytes *text)
 {
     static const char *const plain[] = {"http", "tcp", "kv", "kvd"};
-    const uint8_t *mark = memmem(text->data, text->len, "://", 3);
-    size_t len = mark == NULL ? 0 : (size_t)(mark - text->data);
-    bool is_plain = mark == NULL;
+    const uint8_t *separator = memmem(text->data, text->len, "://", 3);
+    size_t len = separator == NULL ? 0 : (size_t)(separator - text->data);
+    bool is_plain = separator == NULL;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(plain); i++) {
         if (len == strlen(plain[i]) &&
@@ -28,8 +28,8 @@ static const char *scheme_take(struct kv_bytes *text)
     if (!is_plain) {
         return "has a URL scheme that is not supported here; write HOST:PORT";
     }
-    if (mark != NULL) {
-        *text = kv_bytes(mark + 3, text->len - len - 3);
+    if (separator != NULL) {
+        *text = kv_bytes(separator + 3, text->len - len - 3);
     }
     while (text->len > 0 && text->data[text->len - 1] == '/') {
         text->len--;

@@ -31,7 +31,7 @@ static size_t comment_find(struct kv_bytes value)
 static enum ini_kind line_split(struct ini_line *line)
 {
     const uint8_t *text = line->text.data;
-    size_t len = line->text.len, mark = 0;
+    size_t len = line->text.len, separator = 0;
 
     if (len == 0 || text[0] == '#' || text[0] == ';') {
         return INI_BLANK;
@@ -40,15 +40,15 @@ static enum ini_kind line_split(struct ini_line *line)
         line->name = parse_trim(kv_bytes(text + 1, len - 1));
         return INI_SECTION;
     }
-    while (mark < len && text[mark] != '=' && text[mark] != ':') {
-        mark++;
+    while (separator < len && text[separator] != '=' && text[separator] != ':') {
+        separator++;
     }
     /* JSON and XML files also contain ':' and '='. */
-    if (mark == len || mark == 0 || text[0] == '{' || text[0] == '<') {
+    if (separator == len || separator == 0 || text[0] == '{' || text[0] == '<') {
         return INI_MALFORMED;
     }
-    line->name = parse_bare(kv_bytes(text, mark));
-    line->value = parse_trim(kv_bytes(text + mark + 1, len - mark - 1));
+    line->name = parse_bare(kv_bytes(text, separator));
+    line->value = parse_trim(kv_bytes(text + separator + 1, len - separator - 1));
     line->comment_at = comment_find(line->value);
     return INI_SETTING;
 }

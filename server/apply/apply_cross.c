@@ -283,7 +283,7 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
     struct prepared *held = txn_locks_find(&a->locks, &p.id);
     int rc = 0;
 
-    if (held == NULL && !txn_locks_have_room(&a->locks, &p)) {
+    if (held == NULL && !txn_locks_have_capacity(&a->locks, &p)) {
         out->code = KV_ENOSPACE;
         return 0;
     }

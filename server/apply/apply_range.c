@@ -17,7 +17,7 @@ struct walk {
     struct apply_range *range;
     struct arena *arena;
     struct move_cursor at;
-    uint32_t rows_room, skipped;
+    uint32_t rows_capacity, skipped;
     size_t bytes;
 };
 
@@ -53,11 +53,11 @@ static int row_add(struct walk *w, struct kv_bytes key)
     struct row *row;
     int rc;
 
-    if (r->count == w->rows_room) {
+    if (r->count == w->rows_capacity) {
         struct row *rows = r->rows;
 
-        w->rows_room = KV_MIN(r->rows_max, KV_MAX(16, 2 * w->rows_room));
-        r->rows = arena_alloc(w->arena, w->rows_room * sizeof *rows);
+        w->rows_capacity = KV_MIN(r->rows_max, KV_MAX(16, 2 * w->rows_capacity));
+        r->rows = arena_alloc(w->arena, w->rows_capacity * sizeof *rows);
         if (r->rows == NULL) {
             return KV_ENOMEM;
         }

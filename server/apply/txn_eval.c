@@ -334,7 +334,7 @@ static int do_add(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
 /* ---- ranges: rows of the state merged with the overlay ---- */
 
 struct walk {
-    uint32_t limit, count, room;
+    uint32_t limit, count, capacity;
     size_t bytes;
     bool more;
     struct rpc_item *items; /* Allocated in e->keep. */
@@ -348,9 +348,9 @@ static bool walk_is_full(const struct walk *w)
 
 static void walk_keep(struct txn_eval *e, struct walk *w, const struct row *row)
 {
-    if (w->count == w->room) {
-        uint32_t room = KV_MIN(w->limit, KV_MAX(2 * w->room, 16u));
-        struct rpc_item *items = arena_alloc(e->keep, room * sizeof *items);
+    if (w->count == w->capacity) {
+        uint32_t capacity = KV_MIN(w->limit, KV_MAX(2 * w->capacity, 16u));
+        struct rpc_item *items = arena_alloc(e->keep, capacity * sizeof *items);
 
         if (items == NULL) {
             e->is_lost = true;
@@ -360,7 +360,7 @@ static void walk_keep(struct txn_eval *e, struct walk *w, const struct row *row)
             memcpy(items, w->items, w->count * sizeof *items);
         }
         w->items = items;
-        w->room = room;
+        w->capacity = capacity;
     }
     w->items[w->count] = (struct rpc_item){
         keep_bytes(e, row->key), keep_bytes(e, row->value), row->rev, 0, false};

@@ -158,7 +158,7 @@ const struct claim *claims_meet(const struct claims *a, const struct claims *b)
 
 /* ---- the table ---- */
 
-bool txn_locks_have_room(const struct txn_locks *l, const struct part *p)
+bool txn_locks_have_capacity(const struct txn_locks *l, const struct part *p)
 {
     return l->count < TXN_LOCKS_PARTS_MAX &&
            l->claims_count + items_of(p->txn) <= TXN_LOCKS_CLAIMS_MAX &&

@@ -90,7 +90,7 @@ const struct claim *claims_meet(const struct claims *a, const struct claims *b);
 
 /* ---- the table ---- */
 
-bool txn_locks_have_room(const struct txn_locks *l, const struct part *p);
+bool txn_locks_have_capacity(const struct txn_locks *l, const struct part *p);
 /* Adds a copy of the part without checking for conflicts. Returns NULL if out of
  * memory. */
 struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p);

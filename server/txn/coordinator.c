@@ -17,8 +17,8 @@
 #include "server/txn/group_txn.h"
 
 enum {
-    CROSS_EQUAL_TRIES_MAX = 8, /* Then a reader counts as older than all writers. */
-    CROSS_SLOW_READ_MS = 100,  /* After so long, a read takes claims at once. */
+    CROSS_EQUAL_ATTEMPTS_MAX = 8, /* Then a reader counts as older than all writers. */
+    CROSS_SLOW_READ_MS = 100,     /* After so long, a read takes claims at once. */
     CROSS_SLOW_KEEP_MS = 30 * 1000, /* So do the same reads during this time. */
     CROSS_REPEATS_MAX = 3,          /* Of slow first rounds. */
     CROSS_ROUND_MS = 500, /* The most that a further round is expected to take. */
@@ -321,7 +321,7 @@ static void read_send(struct share *s, uint32_t bytes_max)
     if (x->takes_claims) {
         p.id = x->id;
         /* Ages come from wall clocks, so a writer's may always be the lower one. */
-        p.age = x->tries > CROSS_EQUAL_TRIES_MAX ? x->age / 2 : x->age;
+        p.age = x->tries > CROSS_EQUAL_ATTEMPTS_MAX ? x->age / 2 : x->age;
         s->is_sent = true;
     }
     if (x->phase == CROSS_READ) {
@@ -451,7 +451,7 @@ static bool read_begin(struct cross *x, bool follows_error)
     return true;
 }
 
-static void try_begin(struct cross *x)
+static void attempt_begin(struct cross *x)
 {
     struct node *n = x->node;
     struct group *g = group_of(x);
@@ -501,7 +501,7 @@ static void try_begin(struct cross *x)
 }
 
 /* Aborts an attempt that failed at `s`. The next attempt begins with that share. */
-static void try_again(struct cross *x, struct share *s)
+static void attempt_abort(struct cross *x, struct share *s)
 {
     shares_drop(x);
     if (x->failed != NULL && !is_transient(x->failed->error)) {
@@ -576,7 +576,7 @@ static void on_reads(struct cross *x)
 {
     if (share_find_vote(x, VOTE_CHANGED) != NULL && !is_too_large(x)) {
         shares_drop(x);
-        try_begin(x);
+        attempt_begin(x);
         return;
     }
     if (x->sum.code == 0 && share_find_vote(x, VOTE_LARGE) != NULL) {
@@ -650,7 +650,7 @@ static void on_votes(struct cross *x)
         }
     }
     if (refused != NULL) {
-        try_again(x, refused);
+        attempt_abort(x, refused);
     } else if (!are_all) {
         prepares_send(x, NULL);
     } else {
@@ -862,7 +862,7 @@ static void on_decision(struct cross *x)
         return;
     }
     if (own->error != 0 || own->vote.word != VOTE_DONE) {
-        try_again(x, own);
+        attempt_abort(x, own);
         return;
     }
     x->list = x->is_repeated ? RPC_TXN_COMPARES
@@ -894,7 +894,7 @@ static void on_delegation(struct cross *x)
         refuse(x);
     } else {
         x->failed = NULL;
-        try_begin(x);
+        attempt_begin(x);
     }
 }
 
@@ -903,13 +903,13 @@ void cross_step(struct cross *x)
     if (x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT &&
         (x->failed != NULL || share_find_vote(x, VOTE_MOVED) != NULL) &&
         !is_too_large(x)) {
-        try_again(x, share_find_vote(x, VOTE_MOVED));
+        attempt_abort(x, share_find_vote(x, VOTE_MOVED));
         return;
     }
     switch (x->phase) {
     case CROSS_BEGIN:
     case CROSS_WAIT:
-        try_begin(x);
+        attempt_begin(x);
         return;
     case CROSS_COMPARE:
         on_compares(x);

@@ -413,25 +413,25 @@ static struct kv_bytes bytes_keep(struct cross *x, struct kv_bytes bytes)
     return out;
 }
 
-/* The room of a wide range's items doubles as the groups add theirs. */
-static size_t items_room(uint32_t count, bool is_wide)
+/* The capacity of a wide range's items doubles as the groups add theirs. */
+static size_t items_capacity(uint32_t count, bool is_wide)
 {
-    size_t room = is_wide && count > 0 ? 1 : count;
+    size_t capacity = is_wide && count > 0 ? 1 : count;
 
-    while (room < count) {
-        room *= 2;
+    while (capacity < count) {
+        capacity *= 2;
     }
-    return room;
+    return capacity;
 }
 
 static void items_append(struct cross *x, const struct rpc_list *more, bool is_wide,
                          struct rpc_txn_result *io)
 {
     struct rpc_item *items = (struct rpc_item *)io->items;
-    size_t room = items_room(io->items_count + more->count, is_wide);
+    size_t capacity = items_capacity(io->items_count + more->count, is_wide);
 
-    if (room > items_room(io->items_count, is_wide)) {
-        items = arena_alloc(&x->kept, room * sizeof *items);
+    if (capacity > items_capacity(io->items_count, is_wide)) {
+        items = arena_alloc(&x->kept, capacity * sizeof *items);
         if (items == NULL) {
             x->is_lost = true;
             return;

@@ -38,13 +38,13 @@ static void claim_renew(struct group *g, const struct request *req,
     g->expire_ms = KV_MIN(g->expire_ms, claim->until_ms);
 }
 
-/* Without room for its claim a reader continues, and relies on the other claims. */
+/* Without capacity for its claim a reader continues, and relies on the other claims. */
 static void claim_add(struct group *g, const struct request *req, const struct part *p)
 {
     struct txn_locks *table = &g->apply.read_claims;
     struct prepared *claim;
 
-    if (!txn_locks_have_room(table, p)) {
+    if (!txn_locks_have_capacity(table, p)) {
         return;
     }
     claim = txn_locks_add(table, p);

@@ -70,7 +70,7 @@ static bool lacks_slot(const struct group *g, const struct request *req)
 }
 
 /* Disposes of a request that names a slot which the group does not own. */
-static void turn_away(struct group *g, struct request *req)
+static void moved_slot_reject(struct group *g, struct request *req)
 {
     if (req->is_part && g->node->map.last_group != 0) {
         group_txn_reply(g, req, VOTE_MOVED);
@@ -224,7 +224,7 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     int rc = claims_of_txn(req->txn, &req->arena, &claims);
 
     if (rc == 0 && !apply_owns_claims(&g->apply, &claims, req->is_part)) {
-        turn_away(g, req);
+        moved_slot_reject(g, req);
         return;
     }
     if (rc == 0 && p.label.len > 0) {

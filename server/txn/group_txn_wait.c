@@ -48,8 +48,8 @@ struct parked {
     /* As in read_claim_rule_yields(). It is 1 for a write whose readers have gone, so
      * that no new reader comes before its proposal. */
     uint64_t awaited_age;
-    struct claim room;
-    /* Command batches only: the bounds of `room`. */
+    struct claim claim; /* The only item of `claims`, for a key or a range. */
+    /* Command batches only: the bounds of `claim`. */
     uint8_t bounds[2][KV_BOUND_BYTES_MAX];
 };
 
@@ -375,10 +375,10 @@ static int claims_of_read(struct request *req, struct parked *p)
 
     switch (rpc_method_claims(q->method)) {
     case RPC_CLAIMS_KEY:
-        p->claims = claims_of_key(q->key, req->slot, false, &p->room);
+        p->claims = claims_of_key(q->key, req->slot, false, &p->claim);
         return 0;
     case RPC_CLAIMS_RANGE:
-        p->claims = claims_of_range(q->begin, q->end, false, &p->room);
+        p->claims = claims_of_range(q->begin, q->end, false, &p->claim);
         return 0;
     case RPC_CLAIMS_TXN:
         if (req->txn.len == 0) {
@@ -451,10 +451,10 @@ int group_txn_wait_check_claim(struct group *g, struct request *req,
     if (p == NULL) {
         return KV_ENOMEM;
     }
-    p->room = one->items[0];
-    p->room.begin = bound_keep(p->room.begin, p->bounds[0]);
-    p->room.end = bound_keep(p->room.end, p->bounds[1]);
-    p->claims = (struct claims){.items = &p->room, .count = 1, .slots = one->slots};
+    p->claim = one->items[0];
+    p->claim.begin = bound_keep(p->claim.begin, p->bounds[0]);
+    p->claim.end = bound_keep(p->claim.end, p->bounds[1]);
+    p->claims = (struct claims){.items = &p->claim, .count = 1, .slots = one->slots};
     return KV_EBUSY;
 }
 

@@ -398,7 +398,7 @@ static void a_commit_over_a_quarter_of_the_journal_is_direct(void **state)
         JOURNAL_HEAD_BYTES;
     struct log_write w[3] = {{.group = 3, .store_hard = true, .term = 4}};
     struct store_stats before, after;
-    struct journal_mark from, end;
+    struct journal_position from, end;
     struct six x;
 
     (void)state;

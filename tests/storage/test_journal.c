@@ -268,8 +268,8 @@ static void no_commit_is_lost_silently(void **state)
     }
 }
 
-/* An outdated edge points at data of a later pass. */
-static void detects_data_of_a_later_pass_at_an_outdated_edge(void **state)
+/* An outdated boundary points at data of a later pass. */
+static void detects_data_of_a_later_pass_at_an_outdated_boundary(void **state)
 {
     static struct life l;
     enum journal_result end;
@@ -287,7 +287,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_commit_is_lost_silently),
-        cmocka_unit_test(detects_data_of_a_later_pass_at_an_outdated_edge),
+        cmocka_unit_test(detects_data_of_a_later_pass_at_an_outdated_boundary),
     };
 
     if (argc > 1) {

@@ -75,7 +75,7 @@ static const char *written(struct context *l)
 }
 
 /* Opens and replays the journal from `from`. */
-static void replay(struct context *l, struct journal_mark from)
+static void replay(struct context *l, struct journal_position from)
 {
     uint64_t newest = 0, next;
 
@@ -83,7 +83,7 @@ static void replay(struct context *l, struct journal_mark from)
     assert_int_equal(journal_file_open(&l->file, l->tmp.fd, &l->form, &from), 0);
     while (journal_file_next(&l->file, from.place, &next) == JOURNAL_COMMIT) {
         newest = from.place;
-        from = (struct journal_mark){next, from.number + 1};
+        from = (struct journal_position){next, from.number + 1};
         journal_file_advance(&l->file, from.place, from.number);
     }
     assert_int_equal(journal_file_replay_end(&l->file, newest), 0);
@@ -93,7 +93,7 @@ static void begin(struct context *l, uint64_t bytes)
 {
     l->form.bytes = bytes;
     assert_int_equal(journal_file_make(l->tmp.fd, NONCE, &l->form.bytes), 0);
-    replay(l, (struct journal_mark){l->form.bytes, 1});
+    replay(l, (struct journal_position){l->form.bytes, 1});
 }
 
 static uint64_t append(struct context *l, size_t blocks)
@@ -173,7 +173,7 @@ static void only_journals_are_cleared(void **state)
 {
     static const char *const others[] = {"ab.journal", "00000000000000AB.journal",
                                          "00000000000000ab.journal~", "data.mdb"};
-    const struct journal_mark from = {BYTES, 1};
+    const struct journal_position from = {BYTES, 1};
     struct context *l = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
@@ -220,8 +220,8 @@ static void the_first_pass_formats_a_step_ahead(void **state)
         if (rows[i].blocks == 0) {
             replay(l, l->file.from);
         } else {
-            journal_file_free(&l->file, &(struct journal_mark){l->file.end.place,
-                                                               l->file.end.number});
+            journal_file_free(&l->file, &(struct journal_position){l->file.end.place,
+                                                                   l->file.end.number});
             (void)append(l, rows[i].blocks);
         }
         assert_string_equal(written(l), rows[i].written);
@@ -286,7 +286,7 @@ static void the_newest_16_mib_are_in_memory(void **state)
 static void a_part_begins_with_its_first_commit(void **state)
 {
     const uint64_t part = BYTES / JOURNAL_PARTS;
-    struct journal_mark marks[400];
+    struct journal_position marks[400];
     struct context *l = *state;
     size_t from = 0;
     struct prng p;
@@ -303,7 +303,7 @@ static void a_part_begins_with_its_first_commit(void **state)
         }
         while (journal_file_available(&l->file) < (uint64_t)10 * BLOCK ||
                prng_below(&p, 8) == 0) {
-            struct journal_mark next = journal_file_next_part(&l->file);
+            struct journal_position next = journal_file_next_part(&l->file);
             uint64_t oldest = marks[from].place / part;
 
             while (from < end && marks[from].place / part == oldest) {

@@ -21,7 +21,7 @@ struct context {
     struct log_head heads[GROUPS];
     raft_index bases[GROUPS];
     struct log_moment moment;
-    struct log_edge edge;
+    struct log_boundary boundary;
     bool has[GROUPS][INDEXES];
 };
 
@@ -125,19 +125,19 @@ static void compacted_entries_are_deleted_in_batches(void **state)
             assert_int_equal(
                 log_rows_add(&l->write, g, i, kv_bytes(&"abcd"[g], l -> has[g][i])), 0);
         }
-        l->write.edge = prng_below(&p, 2) == 0 ? &l->edge : NULL;
+        l->write.boundary = prng_below(&p, 2) == 0 ? &l->boundary : NULL;
         l->bases[prng_below(&p, GROUPS)] += prng_below(&p, 4);
         step_size_set(left);
         left = step_size(8192);
         assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
-        for (group_id g = 0; l->write.edge != NULL && g < GROUPS; g++) {
+        for (group_id g = 0; l->write.boundary != NULL && g < GROUPS; g++) {
             for (raft_index i = 1; left > 0 && i <= l->bases[g]; i++) {
                 left -= l->has[g][i];
                 l->has[g][i] = false;
             }
         }
         compare(l, false);
-        if (l->write.edge != NULL && left > 0) { /* All deleted: no sweep is due. */
+        if (l->write.boundary != NULL && left > 0) { /* All deleted: no sweep is due. */
             assert_false(log_rows_has_compacted(&l->rows, l->bases));
         }
         if (step % 10 == 9) {
@@ -166,21 +166,21 @@ static void spans_are_as_wide_as_what_was_written(void **state)
 
 /* ---- records ---- */
 
-static void the_edge_record_has_the_documented_encoding(void **state)
+static void the_boundary_record_has_the_documented_encoding(void **state)
 {
     struct kv_bytes key = kv_bytes_str("edge");
     struct context *l = *state;
-    struct log_edge edge;
+    struct log_boundary boundary;
     uint8_t want[57] = {0, 0, 0, 0, 1}, *got;
     size_t len;
 
-    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_ENOTFOUND);
-    l->edge = (struct log_edge){
+    assert_int_equal(log_rows_boundary(&l->rows, &boundary), KV_ENOTFOUND);
+    l->boundary = (struct log_boundary){
         {.nonce = 11, .bytes = 12}, {.place = 13, .number = 14}, 15, 16};
-    l->write.edge = &l->edge;
+    l->write.boundary = &l->boundary;
     assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
-    assert_int_equal(log_rows_edge(&l->rows, &edge), 0);
-    assert_memory_equal(&edge, &l->edge, sizeof edge);
+    assert_int_equal(log_rows_boundary(&l->rows, &boundary), 0);
+    assert_memory_equal(&boundary, &l->boundary, sizeof boundary);
     for (size_t i = 1; i <= 6; i++) {
         want[8 * i] = (uint8_t)(10 + i);
     }
@@ -189,13 +189,13 @@ static void the_edge_record_has_the_documented_encoding(void **state)
     assert_int_equal(len, 56);
     assert_memory_equal(got, want, len);
     table_flip(&l->rows.env, NODE, key, &l->arena);
-    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_EDAMAGED);
+    assert_int_equal(log_rows_boundary(&l->rows, &boundary), KV_EDAMAGED);
     table_put(&l->rows.env, NODE, key, kv_bytes(want, 57));
-    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_EDAMAGED);
+    assert_int_equal(log_rows_boundary(&l->rows, &boundary), KV_EDAMAGED);
     want[4] = 2;
     kv_put_u32le(want, kv_crc32c(0, want + 4, 52));
     table_put(&l->rows.env, NODE, key, kv_bytes(want, 56));
-    assert_int_equal(log_rows_edge(&l->rows, &edge), KV_EFORMAT);
+    assert_int_equal(log_rows_boundary(&l->rows, &boundary), KV_EFORMAT);
 }
 
 static void heads_are_known_once_they_are_stored(void **state)
@@ -211,8 +211,8 @@ static void heads_are_known_once_they_are_stored(void **state)
     }
     l->write.heads_count = 3;
     assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
-    assert_int_equal(l->rows.heads[1], 0); /* Not without an edge. */
-    l->write.edge = &l->edge;
+    assert_int_equal(l->rows.heads[1], 0); /* Not without a boundary. */
+    l->write.boundary = &l->boundary;
     assert_int_equal(log_rows_commit(&l->rows, &l->write), 0);
     for (uint32_t i = 0; i < GROUPS; i++) {
         assert_int_equal(l->rows.heads[i], i == 0 ? 0 : l->heads[i - 1].hash);
@@ -236,7 +236,7 @@ static void an_identity_of_any_size_is_kept(void **state)
     struct context *l = *state;
     uint32_t bytes = 99;
 
-    l->write.edge = &l->edge;
+    l->write.boundary = &l->boundary;
     for (size_t i = 0; i < KV_ARRAY_COUNT(sizes); i++) {
         l->moment.identity_bytes = sizes[i];
         memset(l->moment.identity, 'a' + (int)i, sizes[i]);
@@ -260,7 +260,7 @@ static void a_commit_needs_quota_for_the_pages_that_it_may_dirty(void **state)
 {
     static const struct {
         uint32_t count, bytes;
-        bool has_edge;
+        bool has_boundary;
         uint64_t pages;
     } rows[] = {
         {0, 0, false, 32},          {1, 2000, false, 35},
@@ -273,8 +273,8 @@ static void a_commit_needs_quota_for_the_pages_that_it_may_dirty(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct context *l = *state;
 
-        l->write.edge = rows[i].has_edge ? &l->edge : NULL;
-        l->write.heads_count = rows[i].has_edge ? 3 : 0;
+        l->write.boundary = rows[i].has_boundary ? &l->boundary : NULL;
+        l->write.heads_count = rows[i].has_boundary ? 3 : 0;
         l->rows.env.quota_bytes = (5 + rows[i].pages) * LMDB_PAGE - 1;
         for (int try = 0; try < 2; try++, l->rows.env.quota_bytes++) {
             for (uint32_t k = 0; k < rows[i].count; k++) {
@@ -332,7 +332,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(compacted_entries_are_deleted_in_batches),
         CASE(spans_are_as_wide_as_what_was_written),
-        CASE(the_edge_record_has_the_documented_encoding),
+        CASE(the_boundary_record_has_the_documented_encoding),
         CASE(keys_that_go_back_are_damage),
         CASE(heads_are_known_once_they_are_stored),
         CASE(an_identity_of_any_size_is_kept),

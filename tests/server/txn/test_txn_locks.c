@@ -226,12 +226,12 @@ static void parts_claims_and_bytes_are_bounded(void **state)
             ops[k].value = kv_bytes(zeros, rows[i].value_bytes);
         }
         p.txn = body_of_ops(ops, rows[i].ops, room);
-        while (txn_locks_have_room(&l, &p) && l.count <= rows[i].parts) {
+        while (txn_locks_have_capacity(&l, &p) && l.count <= rows[i].parts) {
             assert_non_null(txn_locks_add(&l, &p));
         }
         assert_int_equal(l.count, rows[i].parts);
         txn_locks_remove(&l, l.first);
-        assert_true(txn_locks_have_room(&l, &p));
+        assert_true(txn_locks_have_capacity(&l, &p));
         txn_locks_clear(&l);
     }
 }
