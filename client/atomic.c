@@ -78,9 +78,10 @@ static int key_check(struct kv_draft *d, struct kv_view key)
     if (key.data == NULL || key.len < KV_KEY_BYTES_MIN) {
         return draft_fail(d, KV_EINVAL, "a key is empty");
     }
-    return key.len > KV_KEY_BYTES_MAX
-               ? draft_fail(d, KV_ETOOLARGE, "a key is longer than 480 bytes")
-               : 0;
+    if (key.len > KV_KEY_BYTES_MAX) {
+        return draft_fail(d, KV_ETOOLARGE, "a key is longer than 480 bytes");
+    }
+    return 0;
 }
 
 /* Copies a view into the run's arena and NUL-terminates it. A nil view stays nil. */
@@ -122,12 +123,15 @@ static const struct kv_view *value_find(struct kv_draft *d, struct kv_view key)
 {
     const struct kv_txn_op *write = write_find(d, key);
 
-    for (size_t i = 0; i < d->reads_count && write == NULL; i++) {
+    if (write != NULL) {
+        return &write->value;
+    }
+    for (size_t i = 0; i < d->reads_count; i++) {
         if (is_same(d->reads[i].key, key)) {
             return &d->reads[i].value;
         }
     }
-    return write != NULL ? &write->value : NULL;
+    return NULL;
 }
 
 static int read_add(struct kv_draft *d, struct kv_view key, struct kv_view *out_value)
@@ -148,7 +152,9 @@ static int read_add(struct kv_draft *d, struct kv_view key, struct kv_view *out_
     }
     read.rev = r->found ? r->rev : 0;
     rc = view_keep(d, r->value, &read.value);
-    rc = rc == 0 ? view_keep(d, key, &read.key) : rc;
+    if (rc == 0) {
+        rc = view_keep(d, key, &read.key);
+    }
     kv_result_free(r);
     if (rc == 0) {
         d->reads[d->reads_count++] = read;
@@ -188,7 +194,10 @@ static int write_set(struct kv_draft *d, struct kv_view key, struct kv_view valu
         rc = view_keep(d, key, &write->key);
     }
     write->op = value.data != NULL ? KV_OP_PUT : KV_OP_DEL;
-    return rc == 0 ? view_keep(d, value, &write->value) : rc;
+    if (rc != 0) {
+        return rc;
+    }
+    return view_keep(d, value, &write->value);
 }
 
 int kv_atomic_put(struct kv_draft *d, struct kv_view key, struct kv_view value)
@@ -201,16 +210,20 @@ int kv_atomic_put(struct kv_draft *d, struct kv_view key, struct kv_view value)
     if (value.data == NULL) {
         return draft_fail(d, KV_EINVAL, "a value is nil");
     }
-    return value.len > KV_VALUE_BYTES_MAX
-               ? draft_fail(d, KV_ETOOLARGE, "a value is longer than 1 MiB")
-               : write_set(d, key, value);
+    if (value.len > KV_VALUE_BYTES_MAX) {
+        return draft_fail(d, KV_ETOOLARGE, "a value is longer than 1 MiB");
+    }
+    return write_set(d, key, value);
 }
 
 int kv_atomic_del(struct kv_draft *d, struct kv_view key)
 {
     int rc = key_check(d, key);
 
-    return rc == 0 ? write_set(d, key, kv_nil()) : rc;
+    if (rc != 0) {
+        return rc;
+    }
+    return write_set(d, key, kv_nil());
 }
 
 /* ---- runs ---- */
@@ -225,11 +238,14 @@ static const struct kv_result *result_make(const struct kv_draft *d,
 
     all.op = KV_OP_TXN;
     all.runs = d->runs;
-    all.outcome = from->error == 0 ? KV_DONE : from->outcome;
     all.results_count = 0;
-    all.succeeded = from->error == 0 && verdict == 0;
-    all.number = from->error == 0 ? verdict : 0;
-    if (from->error != 0) {
+    if (from->error == 0) {
+        all.outcome = KV_DONE;
+        all.succeeded = verdict == 0;
+        all.number = verdict;
+    } else {
+        all.succeeded = false;
+        all.number = 0;
         (void)snprintf(d->client->last_error, CLIENT_TEXT_MAX, "%s", from->text);
     }
     copy = kv_result_copy(&all);
@@ -254,7 +270,10 @@ static const struct kv_result *run(struct kv_draft *d, kv_atomic_body body, void
     txn.then_count = verdict == 0 && d->failure == NULL ? d->writes_count : 0;
     if (txn.then_count == 0 && txn.compares_count <= 1) {
         /* A single read is consistent without validation. */
-        r = d->failure != NULL ? d->failure : kv_result_error(KV_OP_TXN, 0, "");
+        r = d->failure;
+        if (r == NULL) {
+            r = kv_result_error(KV_OP_TXN, 0, "");
+        }
         return result_make(d, r, verdict);
     }
     /* Validate even without writes: inconsistent reads may be the reason why the body

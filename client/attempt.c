@@ -162,7 +162,10 @@ static void attempt_wake(struct kv_call *call)
 {
     uint64_t at = call->ping_at != 0 ? call->ping_at : call->move_at;
 
-    kv_call_wake(call, call->hedge_at != 0 ? KV_MIN(call->hedge_at, at) : at);
+    if (call->hedge_at != 0) {
+        at = KV_MIN(call->hedge_at, at);
+    }
+    kv_call_wake(call, at);
 }
 
 /* Returns how long the node may be silent. An upload keeps a live node silent, and so
@@ -201,7 +204,9 @@ void kv_attempt_sent(struct kv_call *call)
     call->is_outdated = false;
     call->sent_us = kv_client_now_us();
     call->sent_at = call->sent_us / 1000;
-    call->sendings += call->check == RPC_UNKNOWN;
+    if (call->check == RPC_UNKNOWN) {
+        call->sendings++;
+    }
     call->move_at = call->deadline_at;
     call->ping_at = call->pinged_at = call->delivered_at = 0;
     call->hedge_at = kv_hedge_at(call);
@@ -264,7 +269,9 @@ static enum kv_outcome attempt_leave(struct kv_call *call, uint64_t now)
         return KV_OUTCOME_NOT_DONE;
     }
     /* The node may still open the watch, which its first event then ends. */
-    call->conn->is_left |= call->request.method == RPC_KV_WATCH;
+    if (call->request.method == RPC_KV_WATCH) {
+        call->conn->is_left = true;
+    }
     if (is_wait(call)) {
         o->wait_ms -= (uint32_t)KV_MIN(now - call->sent_at, (uint64_t)o->wait_ms - 1);
     }
@@ -287,7 +294,9 @@ static void attempt_move(struct kv_call *call, uint64_t now, bool is_silent)
     if (!is_live_wait(call) || is_silent) {
         kv_route_wake_all(c); /* The next node may fail too. */
     }
-    conn->is_suspect |= is_silent;
+    if (is_silent) {
+        conn->is_suspect = true;
+    }
     kv_conn_settle(conn);
     kv_call_failed(call, KV_ECLOSED, outcome, "no response in time");
     if (is_silent) {

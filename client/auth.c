@@ -53,10 +53,12 @@ static uint64_t file_fingerprint(const char *path, uint64_t before)
 static uint64_t files_fingerprint(const struct trust_source *source)
 {
     static const char *const names[] = {"ca.crt", "tls.crt", "tls.key"};
-    uint64_t hash =
-        source->ca_file[0] != '\0' ? file_fingerprint(source->ca_file, 0) : 0;
+    uint64_t hash = 0;
     char path[URL_FILE_BYTES + 16];
 
+    if (source->ca_file[0] != '\0') {
+        hash = file_fingerprint(source->ca_file, 0);
+    }
     for (size_t i = 0; source->dir[0] != '\0' && i < KV_ARRAY_COUNT(names); i++) {
         (void)snprintf(path, sizeof path, "%s/%s", source->dir, names[i]);
         hash = file_fingerprint(path, hash);
@@ -96,8 +98,10 @@ struct tls_context *kv_auth_context(struct kv_client *c)
 {
     struct kv_trust *trust = c->auth.trust;
 
-    if (files_fingerprint(&trust->source) != trust->files &&
-        trust_load(c, trust) == 0) {
+    if (files_fingerprint(&trust->source) == trust->files) {
+        return trust->context;
+    }
+    if (trust_load(c, trust) == 0) {
         kv_client_log(c, KV_LOG_INFO, "reloaded the certificates");
     }
     return trust->context;
@@ -133,7 +137,10 @@ static int trust_take(struct kv_client *c, const struct url *url, const char *di
     }
     trust->clients_count++;
     c->auth.trust = trust;
-    return trust->context != NULL ? 0 : trust_load(c, trust);
+    if (trust->context != NULL) {
+        return 0;
+    }
+    return trust_load(c, trust);
 }
 
 /* ---- lifecycle ---- */
@@ -164,9 +171,10 @@ static const char *login_check(const char *user, const char *secret, const char 
     if (strlen(dir) >= URL_FILE_BYTES) {
         return "the path of the certificate directory is longer than 4095 bytes";
     }
-    return strlen(secret) > USER_SECRET_BYTES_MAX
-               ? "the secret is longer than 256 bytes"
-               : NULL;
+    if (strlen(secret) > USER_SECRET_BYTES_MAX) {
+        return "the secret is longer than 256 bytes";
+    }
+    return NULL;
 }
 
 int kv_auth_init(struct kv_client *c, const struct url *url)
@@ -185,7 +193,10 @@ int kv_auth_init(struct kv_client *c, const struct url *url)
     (void)snprintf(c->auth.user, sizeof c->auth.user, "%s", user);
     memcpy(c->auth.secret, secret, strlen(secret) + 1);
     c->auth.wants_pem = url->has_ca_hash;
-    return is_tls ? trust_take(c, url, dir) : 0;
+    if (!is_tls) {
+        return 0;
+    }
+    return trust_take(c, url, dir);
 }
 
 void kv_auth_copy(struct kv_client *c, const struct kv_client *from)
@@ -267,9 +278,10 @@ int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *hello, char *w
     if (error == KV_EDENIED || (error != 0 && conn->tls != NULL)) {
         (void)snprintf(why, CLIENT_CAUSE_MAX, "%.*s", (int)hello->error_detail.len,
                        (const char *)hello->error_detail.data);
-        return error == KV_EDENIED || error == KV_EBUSY || error == KV_ENOLEADER
-                   ? error
-                   : KV_ECONNECT;
+        if (error == KV_EDENIED || error == KV_EBUSY || error == KV_ENOLEADER) {
+            return error;
+        }
+        return KV_ECONNECT;
     }
     if (conn->tls == NULL) {
         return 0;

@@ -8,7 +8,11 @@ enum {
 
 void kv_breaker_success(struct kv_breaker *b)
 {
-    b->window = b->state == BREAKER_CLOSED ? (b->window << 1) & WINDOW_BITS : 0;
+    if (b->state == BREAKER_CLOSED) {
+        b->window = (b->window << 1) & WINDOW_BITS;
+    } else {
+        b->window = 0;
+    }
     b->state = BREAKER_CLOSED;
 }
 

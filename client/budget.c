@@ -8,12 +8,16 @@ enum {
 void kv_budget_retry(struct kv_budget *b)
 {
     b->owed += BUDGET_SUCCESSES_PER_TOKEN;
-    b->owed = b->owed < OWED_MAX ? b->owed : OWED_MAX;
+    if (b->owed > OWED_MAX) {
+        b->owed = OWED_MAX;
+    }
 }
 
 void kv_budget_success(struct kv_budget *b)
 {
-    b->owed -= b->owed > 0;
+    if (b->owed > 0) {
+        b->owed--;
+    }
 }
 
 bool kv_budget_is_low(const struct kv_budget *b)
@@ -23,7 +27,9 @@ bool kv_budget_is_low(const struct kv_budget *b)
 
 void kv_budget_read(struct kv_budget *b)
 {
-    b->reads += b->reads < BUDGET_HEDGES_MAX * BUDGET_READS_PER_HEDGE;
+    if (b->reads < BUDGET_HEDGES_MAX * BUDGET_READS_PER_HEDGE) {
+        b->reads++;
+    }
 }
 
 bool kv_budget_hedge(struct kv_budget *b)

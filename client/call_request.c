@@ -17,6 +17,17 @@ static struct kv_bytes bytes_take(struct kv_call *call, struct kv_view view)
     return kv_bytes(to, view.len);
 }
 
+/* Sets the option `under`, which is sent only if it is not empty. */
+static void under_fill(struct kv_call *call, struct kv_view fences)
+{
+    struct rpc_options *o = &call->request.options;
+
+    o->under = bytes_take(call, fences);
+    if (o->under.len > 0) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_under);
+    }
+}
+
 /* Fills in the options for locks, fences and TTLs. */
 static void lock_fill(struct kv_call *call, const struct kv_request *from)
 {
@@ -24,8 +35,7 @@ static void lock_fill(struct kv_call *call, const struct kv_request *from)
 
     q->token = from->lock_token;
     if ((from->change & KV_CHANGE_OUTER_FENCES) != 0) {
-        q->options.under = bytes_take(call, from->owner);
-        q->options.has |= q->options.under.len > 0 ? RPC_OPT_BIT(RPC_OPT_under) : 0;
+        under_fill(call, from->owner);
     } else {
         q->options.owner = bytes_take(call, from->owner);
     }
@@ -43,21 +53,27 @@ static void lock_fill(struct kv_call *call, const struct kv_request *from)
         q->options.wait_ms = from->wait_ms;
         q->options.has |= RPC_OPT_BIT(RPC_OPT_after) | RPC_OPT_BIT(RPC_OPT_wait_ms);
     }
+    /* Only the acquisition of a lock has a default TTL, permits and a value. */
     if (from->op != KV_OP_LOCK) {
         q->options.ttl_ms = from->ttl_ms;
-        q->options.has |= from->ttl_ms > 0 ? RPC_OPT_BIT(RPC_OPT_ttl_ms) : 0;
+        if (from->ttl_ms > 0) {
+            q->options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms);
+        }
         q->options.keep_ttl = (from->change & KV_CHANGE_KEEP_TTL) != 0;
-        q->options.has |= q->options.keep_ttl ? RPC_OPT_BIT(RPC_OPT_keep_ttl) : 0;
+        if (q->options.keep_ttl) {
+            q->options.has |= RPC_OPT_BIT(RPC_OPT_keep_ttl);
+        }
         return;
     }
     q->permits = from->permits == 0 ? 1 : from->permits;
     q->options.value = q->value;
-    q->options.under = bytes_take(call, from->expected);
-    q->options.has |= q->options.under.len > 0 ? RPC_OPT_BIT(RPC_OPT_under) : 0;
+    under_fill(call, from->expected);
     q->options.ttl_ms = from->ttl_ms == 0 ? KV_LOCK_TTL_MS_DEFAULT : from->ttl_ms;
     q->options.wait_ms = from->wait_ms;
-    q->options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms) | RPC_OPT_BIT(RPC_OPT_wait_ms) |
-                      (q->value.len > 0 ? RPC_OPT_BIT(RPC_OPT_value) : 0);
+    q->options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms) | RPC_OPT_BIT(RPC_OPT_wait_ms);
+    if (q->value.len > 0) {
+        q->options.has |= RPC_OPT_BIT(RPC_OPT_value);
+    }
 }
 
 static void watch_fill(struct kv_call *call, const struct kv_request *from,
@@ -77,14 +93,31 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
     o->leased = watch->leased;
     o->only = (uint8_t)watch->only;
     o->group = group;
-    o->has |= (group != 0 ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
-              (o->pos.len > 0 ? RPC_OPT_BIT(RPC_OPT_pos) : 0) |
-              (o->prefix ? RPC_OPT_BIT(RPC_OPT_prefix) : 0) |
-              (o->prev ? RPC_OPT_BIT(RPC_OPT_prev) : 0) |
-              (o->ttl ? RPC_OPT_BIT(RPC_OPT_ttl) : 0) |
-              (o->long_ttl ? RPC_OPT_BIT(RPC_OPT_long_ttl) : 0) |
-              (o->leased ? RPC_OPT_BIT(RPC_OPT_leased) : 0) |
-              (o->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
+    /* Only the options whose bits are set in `has` are sent. */
+    if (group != 0) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_group);
+    }
+    if (o->pos.len > 0) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_pos);
+    }
+    if (o->prefix) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_prefix);
+    }
+    if (o->prev) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_prev);
+    }
+    if (o->ttl) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_ttl);
+    }
+    if (o->long_ttl) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_long_ttl);
+    }
+    if (o->leased) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_leased);
+    }
+    if (o->only != 0) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_only);
+    }
 }
 
 static void marks_fill(struct rpc_options *o, const struct kv_watch_marks *marks)
@@ -95,9 +128,13 @@ static void marks_fill(struct rpc_options *o, const struct kv_watch_marks *marks
     o->consistent = true;
     o->mark_now = marks->is_owed;
     o->mark_ms = marks->interval_ms;
-    o->has |= RPC_OPT_BIT(RPC_OPT_consistent) |
-              (o->mark_now ? RPC_OPT_BIT(RPC_OPT_mark_now) : 0) |
-              (o->mark_ms != 0 ? RPC_OPT_BIT(RPC_OPT_mark_ms) : 0);
+    o->has |= RPC_OPT_BIT(RPC_OPT_consistent);
+    if (o->mark_now) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_mark_now);
+    }
+    if (o->mark_ms != 0) {
+        o->has |= RPC_OPT_BIT(RPC_OPT_mark_ms);
+    }
 }
 
 /* Fills in the options of a cluster change. */
@@ -143,8 +180,12 @@ static void backup_fill(struct kv_call *call, const struct kv_request *from)
 
     o->restore = call->client->restore;
     o->hashes = from->with_hashes;
-    o->has |= takes & ((o->restore != 0 ? RPC_OPT_BIT(RPC_OPT_restore) : 0) |
-                       (o->hashes ? RPC_OPT_BIT(RPC_OPT_hashes) : 0));
+    if (o->restore != 0) {
+        o->has |= takes & RPC_OPT_BIT(RPC_OPT_restore);
+    }
+    if (o->hashes) {
+        o->has |= takes & RPC_OPT_BIT(RPC_OPT_hashes);
+    }
     if (from->op == KV_OP_CHECK_ROWS) {
         call->request.node = from->node;
     }
@@ -213,7 +254,9 @@ static void extension_fill(struct kv_call *call, const struct kv_extension *from
     call->may_be_partial = from->partial != 0;
 }
 
-void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
+/* Fills in the key and the parameters that follow it. The method determines what the
+ * members `value` and `expected` of the public request hold. */
+static void params_fill(struct kv_call *call, const struct kv_call_spec *spec)
 {
     const struct kv_request *from = &spec->request;
     struct rpc_request *q = &call->request;
@@ -225,12 +268,16 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     } else if (q->method == RPC_KV_TXN) {
         q->txn_packed = bytes_take(call, from->value);
         q->options.one_slot = (from->change & KV_CHANGE_ONE_SLOT) != 0;
-        q->options.has |= q->options.one_slot ? RPC_OPT_BIT(RPC_OPT_one_slot) : 0;
+        if (q->options.one_slot) {
+            q->options.has |= RPC_OPT_BIT(RPC_OPT_one_slot);
+        }
     } else if (q->method == RPC_KV_WATCH) {
         watch_fill(call, from, spec->watch, spec->watch_group);
         marks_fill(&q->options, &spec->watch_marks);
         q->options.coalesce = spec->watch_coalesces;
-        q->options.has |= spec->watch_coalesces ? RPC_OPT(coalesce) : 0;
+        if (spec->watch_coalesces) {
+            q->options.has |= RPC_OPT(coalesce);
+        }
         if (spec->watch_layout != NULL) {
             q->options.layout = *spec->watch_layout;
             q->options.has |= RPC_OPT_BIT(RPC_OPT_layout);
@@ -248,6 +295,14 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     } else {
         q->value = bytes_take(call, from->value);
     }
+}
+
+void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
+{
+    const struct kv_request *from = &spec->request;
+    struct rpc_request *q = &call->request;
+
+    params_fill(call, spec);
     q->delta = from->delta;
     q->count = (uint32_t)from->delta;
     lock_fill(call, from);
@@ -259,6 +314,7 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     if (rpc_method_changes_map(q->method) || q->method == RPC_AUDIT_SEALS) {
         change_fill(q, from);
     }
+    /* For a method on a group, `w` is a parameter; for the others it is an option. */
     if (rpc_method_kind(q->method) == RPC_KIND_GROUP) {
         q->group = from->group;
         q->w = from->w;

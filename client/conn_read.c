@@ -29,8 +29,10 @@ static bool is_loopback(const struct sockaddr_storage *addr)
     const struct sockaddr_in *v4 = (const struct sockaddr_in *)addr;
     const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)addr;
 
-    return addr->ss_family == AF_INET ? ntohl(v4->sin_addr.s_addr) >> 24 == 127
-                                      : IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) != 0;
+    if (addr->ss_family == AF_INET) {
+        return ntohl(v4->sin_addr.s_addr) >> 24 == 127;
+    }
+    return IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) != 0;
 }
 
 /* Opens a connection whose login has succeeded. Returns false if it was closed
@@ -119,7 +121,9 @@ static bool conn_respond(struct kv_conn *conn, uint32_t msgid, struct kv_bytes m
     struct rpc_reply reply;
     int rc;
 
-    call = call != NULL && call->msgid == msgid ? call : NULL;
+    if (call != NULL && call->msgid != msgid) {
+        call = NULL;
+    }
     if (conn->share != NULL) {
         kv_share_answered(conn->share, call, message.len);
     }
@@ -173,8 +177,11 @@ static bool conn_deliver(struct kv_conn *conn, struct kv_bytes message)
         return conn->state == CONN_OPEN;
     }
     if (conn->state == CONN_GREETING) {
-        if (msgid != GREETING_MSGID ||
-            rpc_reply_decode(&c->io->decoder, message, RPC_HELLO, &reply) != 0) {
+        rc = KV_EPROTO;
+        if (msgid == GREETING_MSGID) {
+            rc = rpc_reply_decode(&c->io->decoder, message, RPC_HELLO, &reply);
+        }
+        if (rc != 0) {
             kv_conn_break(conn, KV_EPROTO, "the response to hello is malformed");
             return false;
         }
@@ -207,7 +214,10 @@ static bool conn_finish(struct kv_conn *conn, struct kv_bytes end)
     if (in->len == 0) {
         return conn_deliver(conn, end);
     }
-    is_open = conn_keep(conn, end) && conn_deliver(conn, buf_bytes(in));
+    is_open = conn_keep(conn, end);
+    if (is_open) {
+        is_open = conn_deliver(conn, buf_bytes(in));
+    }
     buf_reset(in);
     return is_open;
 }
@@ -295,14 +305,17 @@ void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count)
         return;
     }
     if (count < 0) {
-        (void)snprintf(
-            cause, sizeof cause, "%s%s",
-            count == UV_EOF ? "the server closed the connection"
-                            : uv_strerror((int)count),
-            conn->is_handshaking
-                ? " during the TLS handshake; the node is overloaded or runs without "
-                  "--tls"
-                : "");
+        const char *what = "the server closed the connection";
+        const char *when = "";
+
+        if (count != UV_EOF) {
+            what = uv_strerror((int)count);
+        }
+        if (conn->is_handshaking) {
+            when = " during the TLS handshake; the node is overloaded or runs without "
+                   "--tls";
+        }
+        (void)snprintf(cause, sizeof cause, "%s%s", what, when);
         kv_conn_break_socket(conn, KV_ECLOSED, (int)count, cause);
         return;
     }
@@ -328,5 +341,8 @@ int kv_conn_listen(struct kv_conn *conn)
 
     buf_reset(&conn->in);
     scan_init(&conn->scan, &scan_limits_response);
-    return rc != 0 ? rc : stream_read_start(&conn->stream);
+    if (rc != 0) {
+        return rc;
+    }
+    return stream_read_start(&conn->stream);
 }

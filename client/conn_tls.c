@@ -45,10 +45,12 @@ void kv_conn_tls_note_authority(struct kv_conn *conn)
 {
     struct buf *pem = &conn->client->auth.pem;
     const struct kv_conn *socket = conn->via != NULL ? conn->via->socket : conn;
-    bool is_known;
+    bool is_known = false;
 
     buf_reset(pem);
-    is_known = socket->tls != NULL && tls_peer_authority_pem(socket->tls, pem);
+    if (socket->tls != NULL) {
+        is_known = tls_peer_authority_pem(socket->tls, pem);
+    }
     buf_append(pem, "", 1);
     if (!is_known || pem->error != 0) {
         buf_reset(pem);
@@ -104,5 +106,8 @@ int kv_conn_tls_seal(struct kv_conn *conn, struct kv_bytes plain)
         return KV_ENOMEM;
     }
     buf_reset(&conn->sealed);
-    return plain.len > 0 ? tls_seal(conn->tls, plain, &conn->out) : 0;
+    if (plain.len == 0) {
+        return 0;
+    }
+    return tls_seal(conn->tls, plain, &conn->out);
 }

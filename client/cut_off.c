@@ -48,7 +48,9 @@ void kv_cut_off_note(struct kv_call *call, const char *cause)
      * early would make them repeat their handshakes without end. */
     c->has_prompt_node = false;
     /* The backoff grows only while the call returns to nodes that it has asked. */
-    call->returns += kv_call_has_left(call, call->last);
+    if (kv_call_has_left(call, call->last)) {
+        call->returns++;
+    }
     kv_call_leave(call, call->last);
     call->pause_ms =
         kv_jitter_ms(c->options.jitter, call->returns + 1, call->pause_ms, &c->prng);
@@ -88,7 +90,10 @@ static struct kv_conn *behind_balancer(struct kv_conn *conn, uint64_t now)
         return NULL;
     }
     spare = kv_overlap_spare(conn);
-    return spare != NULL && now >= spare->retry_at ? spare : NULL;
+    if (spare == NULL || now < spare->retry_at) {
+        return NULL;
+    }
+    return spare;
 }
 
 struct kv_conn *kv_cut_off_pick(struct kv_call *call, uint64_t *out_wait_ms)
@@ -111,5 +116,8 @@ struct kv_conn *kv_cut_off_pick(struct kv_call *call, uint64_t *out_wait_ms)
     if (conn == NULL) {
         conn = next_in_turn(call);
     }
-    return conn != NULL ? conn : kv_route_pick(c, call, out_wait_ms);
+    if (conn == NULL) {
+        conn = kv_route_pick(c, call, out_wait_ms);
+    }
+    return conn;
 }

@@ -141,13 +141,17 @@ static int admit(struct kv_client *c, const struct kv_fill_options *o)
             c, KV_EINVAL,
             "fill_ms must be between 100 ms and 7 days, and beta must not be negative");
     }
-    if (c->fills == NULL) {
-        c->fills = kv_mem_zalloc(sizeof *c->fills);
-        for (uint32_t i = 0; c->fills != NULL && i < FILL_BUCKETS; i++) {
-            call_link_init(&c->fills->buckets[i]);
-        }
+    if (c->fills != NULL) {
+        return 0;
     }
-    return c->fills == NULL ? refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM)) : 0;
+    c->fills = kv_mem_zalloc(sizeof *c->fills);
+    if (c->fills == NULL) {
+        return refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM));
+    }
+    for (uint32_t i = 0; i < FILL_BUCKETS; i++) {
+        call_link_init(&c->fills->buckets[i]);
+    }
+    return 0;
 }
 
 static struct kv_request get_request(const struct kv_filling *f, uint64_t until_at)
@@ -367,12 +371,14 @@ static void callers_complete(struct kv_filling *f, const struct kv_result *r,
     struct kv_client *c = f->client;
     struct call_link completed, failed;
     const struct kv_result *copy = NULL;
-    int rc;
+    int rc = 0;
 
     call_link_init(&completed);
     call_link_init(&failed);
     callers_take(f, number, until_at, &completed);
-    rc = has_callers(f) ? get_start(f) : 0;
+    if (has_callers(f)) {
+        rc = get_start(f);
+    }
     if (rc != 0) {
         callers_take(f, UINT64_MAX, UINT64_MAX, &failed);
     }
@@ -418,12 +424,14 @@ static void compute_on_loop(struct kv_filling *f, uint64_t token)
 static void on_got(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     struct kv_filling *f = ctx;
-    struct kv_filling *refresh;
+    struct kv_filling *refresh = NULL;
 
     if (r->error != 0) {
         callers_complete(f, r, UINT64_MAX, UINT64_MAX);
     } else if (r->found) {
-        refresh = r->token != 0 ? filling_new(c, &f->options) : NULL;
+        if (r->token != 0) {
+            refresh = filling_new(c, &f->options);
+        }
         if (refresh != NULL) {
             /* Start before the callback, while the caller's ctx is still valid. */
             compute_on_loop(refresh, r->token);
@@ -468,10 +476,11 @@ void kv_fill_done(struct kv_filling *f, struct kv_view value)
             (uint32_t)KV_MIN(kv_client_now(c) - f->began_at + 1, (uint64_t)UINT32_MAX);
         f->value = kv_mem_zalloc(value.len + 1);
         f->value_len = value.len;
-        f->error = f->value == NULL ? KV_ENOMEM : 0;
-    }
-    if (value.data != NULL && f->value != NULL) {
-        memcpy(f->value, value.data, value.len);
+        if (f->value == NULL) {
+            f->error = KV_ENOMEM;
+        } else {
+            memcpy(f->value, value.data, value.len);
+        }
     }
     if (f->is_blocking) {
         return;
@@ -490,7 +499,10 @@ int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
     bool is_first;
     int rc = admit(c, o);
 
-    rc = rc != 0 ? rc : kv_fork_enter(c);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = kv_fork_enter(c);
     if (rc != 0) {
         return rc;
     }
@@ -502,9 +514,12 @@ int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
         return refuse(c, KV_EBUSY, "too many kv_fill() calls in flight");
     }
     caller = kv_mem_zalloc(sizeof *caller);
+    /* Only the first caller for a key starts a get. Later ones join its filling. */
     f = filling_find(c, o->key);
     is_first = f == NULL;
-    f = is_first && caller != NULL ? filling_new(c, o) : f;
+    if (is_first && caller != NULL) {
+        f = filling_new(c, o);
+    }
     if (f == NULL || caller == NULL) {
         kv_mem_free(caller);
         return refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM));
@@ -513,7 +528,9 @@ int kv_fill(struct kv_client *c, const struct kv_fill_options *o)
                               .number = ++c->fills->callers,
                               .until_at = kv_client_now(c) + o->wait_ms};
     call_link_append(&f->callers, &caller->link);
-    rc = is_first ? get_start(f) : 0;
+    if (is_first) {
+        rc = get_start(f);
+    }
     if (rc != 0) {
         kv_mem_free(caller);
         filling_end(f);

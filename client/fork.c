@@ -72,19 +72,26 @@ static int client_renew(struct kv_client *c)
     struct kv_conn *conns[CLIENT_ENDPOINTS_MAX] = {0};
     uv_loop_t *loop = kv_mem_zalloc(sizeof *loop);
     struct kv_io *io = kv_io_new();
-    int rc = loop == NULL || io == NULL ? KV_ENOMEM : endpoints_copy(c, conns);
+    int rc = KV_ENOMEM;
 
+    if (loop != NULL && io != NULL) {
+        rc = endpoints_copy(c, conns);
+    }
     if (rc == 0) {
         c->session.id = 0;
         rc = kv_session_init(c);
     }
-    if (rc == 0 && uv_loop_init(loop) != 0) {
+    if (rc != 0) {
+        goto fail;
+    }
+    if (uv_loop_init(loop) != 0) {
         rc = KV_EIO;
+        goto fail;
     }
-    if (rc == 0) {
-        loop_replace(c, loop, io, conns);
-        return 0;
-    }
+    loop_replace(c, loop, io, conns);
+    return 0;
+
+fail:
     for (uint32_t i = 0; i < c->endpoints_count && conns[i] != NULL; i++) {
         kv_conn_free(conns[i]);
     }
@@ -102,7 +109,10 @@ int kv_fork_enter(struct kv_client *c)
     if (!is_inherited(c)) {
         return 0;
     }
-    rc = c->own_loop != NULL ? client_renew(c) : KV_EINVAL;
+    rc = KV_EINVAL;
+    if (c->own_loop != NULL) {
+        rc = client_renew(c);
+    }
     if (rc != 0) {
         (void)snprintf(c->last_error, sizeof c->last_error, "%s: %s", kv_errname(rc),
                        rc == KV_EINVAL ? "this client is on a loop of the parent "
@@ -124,7 +134,9 @@ bool kv_fork_prepare_close(struct kv_client *c)
         struct kv_call *call = c->heap[i];
 
         /* The parent sends the call, even if it was still queued at the fork. */
-        call->is_unknown |= call->is_write || call->op == KV_OP_LOCK;
+        if (call->is_write || call->op == KV_OP_LOCK) {
+            call->is_unknown = true;
+        }
     }
     return uv_loop_fork(c->loop) == 0;
 }

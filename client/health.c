@@ -92,7 +92,9 @@ void kv_health_changed(struct kv_conn *conn)
     enum kv_endpoint_state state = state_of(conn);
     struct kv_health *h = &conn->health;
 
-    state = state == KV_ENDPOINT_PROBED ? KV_ENDPOINT_AVOIDED : state;
+    if (state == KV_ENDPOINT_PROBED) {
+        state = KV_ENDPOINT_AVOIDED;
+    }
     if (state == h->state) {
         return;
     }
@@ -216,7 +218,10 @@ size_t kv_endpoints(const struct kv_client *c, struct kv_endpoint *out, size_t r
         const struct kv_health *h = &conn->health;
         enum kv_endpoint_state state = state_of(conn);
 
-        if (!conn->is_retired && count < room) {
+        if (conn->is_retired) {
+            continue;
+        }
+        if (count < room) {
             out[count] = (struct kv_endpoint){
                 .name = conn->name,
                 .why = state == KV_ENDPOINT_DOWN      ? conn->cause
@@ -231,7 +236,7 @@ size_t kv_endpoints(const struct kv_client *c, struct kv_endpoint *out, size_t r
                 .p99_us = kv_latency_us(&h->latency, 99),
             };
         }
-        count += !conn->is_retired;
+        count++;
     }
     return count;
 }

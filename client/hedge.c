@@ -80,7 +80,10 @@ uint64_t kv_hedge_at(const struct kv_call *call)
     uint32_t ms =
         c->options.hedge_ms == KV_HEDGE_AUTO ? c->hedge_auto_ms : c->options.hedge_ms;
 
-    return ms != 0 && call->sendings == 1 && may_copy(call) ? call->sent_at + ms : 0;
+    if (ms == 0 || call->sendings != 1 || !may_copy(call)) {
+        return 0;
+    }
+    return call->sent_at + ms;
 }
 
 void kv_hedge_begin(struct kv_call *call)
@@ -90,7 +93,10 @@ void kv_hedge_begin(struct kv_call *call)
     uint64_t now = kv_client_now(c);
 
     KV_ASSERT(call->twin == NULL && !call->is_write);
-    if (conn == NULL || now >= call->deadline_at || !kv_budget_hedge(&c->budget)) {
+    if (conn == NULL || now >= call->deadline_at) {
+        return;
+    }
+    if (!kv_budget_hedge(&c->budget)) {
         return;
     }
     call->twin = copy_begin(call, conn, call->deadline_at - now);
@@ -127,9 +133,14 @@ void kv_hedge_answered(const struct kv_call *call)
     for (uint32_t i = 0; i < c->conns_count; i++) {
         struct kv_conn *conn = c->conns[i];
 
-        if (conn->health.breaker.state != BREAKER_CLOSED &&
-            kv_health_may_clear(call, conn) && kv_route_reach(conn) &&
-            kv_breaker_probe(&conn->health.breaker, kv_client_now(c))) {
+        if (conn->health.breaker.state == BREAKER_CLOSED ||
+            !kv_health_may_clear(call, conn)) {
+            continue;
+        }
+        if (!kv_route_reach(conn)) {
+            continue;
+        }
+        if (kv_breaker_probe(&conn->health.breaker, kv_client_now(c))) {
             (void)copy_begin(call, conn, BREAKER_PROBE_MS);
         }
     }

@@ -27,9 +27,10 @@ uint32_t kv_jitter_ms(enum kv_jitter kind, uint32_t failures, uint32_t last_ms,
 uint32_t kv_jitter_around_ms(enum kv_jitter kind, uint32_t ms, struct prng *prng)
 {
     KV_ASSERT(ms >= 1 && ms <= JITTER_ASKED_MS_MAX);
-    return kind == KV_JITTER_NONE
-               ? ms
-               : (uint32_t)prng_between(prng, (ms + 1) / 2, ms + ms / 2);
+    if (kind == KV_JITTER_NONE) {
+        return ms;
+    }
+    return (uint32_t)prng_between(prng, (ms + 1) / 2, ms + ms / 2);
 }
 
 uint32_t kv_jitter_asked_ms(const char *text)
@@ -37,7 +38,8 @@ uint32_t kv_jitter_asked_ms(const char *text)
     struct rpc_error_detail detail =
         rpc_error_detail_parse(KV_EBUSY, kv_bytes_str(text));
 
-    return detail.cause == RPC_CAUSE_OVERLOAD
-               ? (uint32_t)KV_MIN(detail.number, (uint64_t)JITTER_ASKED_MS_MAX)
-               : 0;
+    if (detail.cause != RPC_CAUSE_OVERLOAD) {
+        return 0;
+    }
+    return (uint32_t)KV_MIN(detail.number, (uint64_t)JITTER_ASKED_MS_MAX);
 }

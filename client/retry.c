@@ -89,14 +89,17 @@ uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms)
 {
     struct kv_client *c = call->client;
     uint32_t own = own_pause_ms(call, error);
-    uint32_t asked = error == KV_EBUSY && call->is_turned_away
-                         ? kv_jitter_asked_ms(call->last_cause)
-                         : 0;
+    uint32_t asked = 0;
     uint32_t pause;
 
+    if (error == KV_EBUSY && call->is_turned_away) {
+        asked = kv_jitter_asked_ms(call->last_cause);
+    }
     if (costs_a_token(call, error)) {
         kv_budget_retry(&c->budget);
-        asked = kv_budget_is_low(&c->budget) ? KV_MAX(asked, JITTER_MAX_MS) : asked;
+        if (kv_budget_is_low(&c->budget)) {
+            asked = KV_MAX(asked, JITTER_MAX_MS);
+        }
     }
     if (asked == 0) {
         return own;

@@ -84,7 +84,11 @@ static struct kv_share *share_new(const struct kv_conn *conn, uint64_t files)
 {
     struct kv_share *s = kv_mem_zalloc(sizeof *s);
 
-    if (s == NULL || (s->socket = kv_client_new_internal(conn)) == NULL) {
+    if (s == NULL) {
+        return NULL;
+    }
+    s->socket = kv_client_new_internal(conn);
+    if (s->socket == NULL) {
         kv_mem_free(s);
         return NULL;
     }
@@ -116,7 +120,11 @@ bool kv_share_join(struct kv_conn *conn)
     while (at != shares && !may_join((struct kv_share *)at, conn, files)) {
         at = at->next;
     }
-    s = at != shares ? (struct kv_share *)at : share_new(conn, files);
+    if (at != shares) {
+        s = (struct kv_share *)at;
+    } else {
+        s = share_new(conn, files);
+    }
     if (s == NULL) {
         return false;
     }
@@ -153,7 +161,9 @@ void kv_share_leave(struct kv_conn *conn)
         call_link_remove(&conn->writer);
     }
     s->members_count--;
-    s->is_silent |= conn->is_suspect && conn->state == CONN_OPEN;
+    if (conn->is_suspect && conn->state == CONN_OPEN) {
+        s->is_silent = true;
+    }
     conn->via = NULL;
     conn->state = CONN_IDLE;
     kv_share_settle(s);
@@ -216,7 +226,9 @@ int kv_share_leaders(struct kv_share *s, struct kv_bytes message)
 
 void kv_share_answered(struct kv_share *s, struct kv_call *call, size_t bytes)
 {
-    s->unanswered -= s->unanswered > 0;
+    if (s->unanswered > 0) {
+        s->unanswered--;
+    }
     s->is_silent = false;
     if (call == NULL) { /* It is late, and may be what a member has waited for. */
         for (struct call_link *at = s->members.next; at != &s->members; at = at->next) {

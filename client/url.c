@@ -82,9 +82,11 @@ static const char *decode(struct kv_bytes text, char *out, size_t room,
             c = text.len - i > 2 ? encoding_hex_byte(text.data + i + 1) : -1;
             i += 2;
         }
-        if (c <= 0) {
-            return c < 0 ? "has a % without two hex digits; write a % itself as %25"
-                         : "contains a NUL byte";
+        if (c < 0) {
+            return "has a % without two hex digits; write a % itself as %25";
+        }
+        if (c == 0) {
+            return "contains a NUL byte";
         }
         if (len + 1 == room) {
             return too_long;
@@ -110,10 +112,11 @@ static const char *login_parse(struct kv_bytes text, struct url *out)
         strcmp(out->user, USER_ROOT) != 0) {
         return no_name;
     }
-    return colon == text.len
-               ? NULL
-               : decode(rest_of(text, colon + 1), out->secret, sizeof out->secret,
-                        "has a secret longer than 256 bytes");
+    if (colon == text.len) {
+        return NULL;
+    }
+    return decode(rest_of(text, colon + 1), out->secret, sizeof out->secret,
+                  "has a secret longer than 256 bytes");
 }
 
 static bool hash_parse(struct kv_bytes text, uint8_t out[TLS_HASH_BYTES])
@@ -150,9 +153,11 @@ static const char *tail_parse(struct kv_bytes text, struct url *out)
         return "has nothing after ca=; give the path of ca.crt or the CA's hash";
     }
     out->has_ca_hash = hash_parse(text, out->ca_hash);
-    return out->has_ca_hash ? NULL
-                            : decode(text, out->ca_file, sizeof out->ca_file,
-                                     "has a file name longer than 4095 bytes");
+    if (out->has_ca_hash) {
+        return NULL;
+    }
+    return decode(text, out->ca_file, sizeof out->ca_file,
+                  "has a file name longer than 4095 bytes");
 }
 
 static bool has_scheme_within(struct kv_bytes text)
@@ -201,7 +206,10 @@ static const char *plain_check(struct kv_bytes text)
     if (has_any(text, "@")) {
         return "has a user, but logging in requires TLS; write kvds://USER@HOST:PORT";
     }
-    return has_any(text, "?") ? "has options that require TLS; write kvds://" : NULL;
+    if (has_any(text, "?")) {
+        return "has options that require TLS; write kvds://";
+    }
+    return NULL;
 }
 
 const char *url_parse(struct kv_bytes text, struct url *out)
@@ -210,9 +218,13 @@ const char *url_parse(struct kv_bytes text, struct url *out)
     const char *wrong;
 
     memset(out, 0, sizeof *out);
-    out->scheme = word_take(&rest, "kvds://")  ? URL_TLS
-                  : word_take(&rest, "kvd://") ? URL_PLAIN
-                                               : URL_BARE;
+    if (word_take(&rest, "kvds://")) {
+        out->scheme = URL_TLS;
+    } else if (word_take(&rest, "kvd://")) {
+        out->scheme = URL_PLAIN;
+    } else {
+        out->scheme = URL_BARE;
+    }
     if (has_scheme_within(rest)) {
         wrong = "has kvds:// in the middle; write it once, before all hosts";
     } else if (out->scheme == URL_TLS) {
@@ -283,7 +295,11 @@ static void print(const struct url *url, bool with_secret, struct buf *out)
 {
     bool is_tls = url->scheme == URL_TLS;
 
-    text_append(out, is_tls ? "kvds://" : url->scheme == URL_PLAIN ? "kvd://" : "");
+    if (is_tls) {
+        text_append(out, "kvds://");
+    } else if (url->scheme == URL_PLAIN) {
+        text_append(out, "kvd://");
+    }
     if (is_tls && url->user[0] != '\0') {
         encode(out, url->user, "-._");
         if (with_secret && url->secret[0] != '\0') {

@@ -26,12 +26,17 @@ struct keepers {
 static bool has_replica(const struct kv_watch *w, const struct map *map, uint32_t node)
 {
     struct kv_bytes key = kv_bytes(w->options.key.data, w->options.key.len);
-    uint32_t id = w->group != 0                     ? w->group
-                  : w->options.what == KV_WATCH_KEY ? map_group_for_key(map, key)
-                                                    : RING_NO_GROUP;
-    const struct map_group *group =
-        id < RING_NO_GROUP ? map_group_find(map, (uint16_t)id) : NULL;
+    uint32_t id = RING_NO_GROUP;
+    const struct map_group *group = NULL;
 
+    if (w->group != 0) {
+        id = w->group;
+    } else if (w->options.what == KV_WATCH_KEY) {
+        id = map_group_for_key(map, key);
+    }
+    if (id < RING_NO_GROUP) {
+        group = map_group_find(map, (uint16_t)id);
+    }
     for (uint32_t i = 0; group != NULL && i < group->replicas_count; i++) {
         if (group->replicas[i].node == node) {
             return true;

@@ -37,17 +37,22 @@ static int transfer_body(struct kv_draft *draft, void *ctx)
 {
     const struct transfer *t = ctx;
 
-    return account_add(draft, t->from, -t->amount) != 0 ||
-           account_add(draft, t->to, t->amount) != 0;
+    if (account_add(draft, t->from, -t->amount) != 0) {
+        return 1;
+    }
+    return account_add(draft, t->to, t->amount) != 0;
 }
 
 int main(int argc, char **argv)
 {
     struct kv_client *c = NULL;
     const struct kv_result *r;
-    struct transfer t = {.amount = argc == 5 ? strtoll(argv[4], NULL, 10) : 0};
+    struct transfer t = {0};
     int status;
 
+    if (argc == 5) {
+        t.amount = strtoll(argv[4], NULL, 10);
+    }
     if (t.amount <= 0 || kv_open(argv[1], &c) != 0) {
         fprintf(stderr, "usage: transfer HOST:PORT,... FROM TO AMOUNT\n");
         return 2;
