@@ -22,7 +22,9 @@ static uint32_t leaderless_of(const struct status *s)
     uint32_t count = 0;
 
     for (size_t i = 0; i < s->groups_count; i++) {
-        count += s->groups[i].leader == 0;
+        if (s->groups[i].leader == 0) {
+            count++;
+        }
     }
     return count;
 }
@@ -143,8 +145,11 @@ static void rest_print(struct ctl *ctl, const struct health *a)
     uint32_t count = 0, shown = 0;
 
     for (uint32_t i = 0; i < a->count; i++) {
-        count += a->findings[i].severity == HEALTH_OK;
-        if (a->findings[i].severity == HEALTH_OK && is_quoted(&a->findings[i], shown)) {
+        if (a->findings[i].severity != HEALTH_OK) {
+            continue;
+        }
+        count++;
+        if (is_quoted(&a->findings[i], shown)) {
             some = ctl_text(ctl, "%s%s, ", some, a->findings[i].what);
             shown++;
         }
@@ -222,12 +227,20 @@ static int health_settle(struct ctl *ctl, const struct status *s, uint32_t witho
 {
     for (uint32_t looks = 1;; looks++) {
         struct diag_report next;
+        int rc;
 
-        if ((without != 0 ? health_without(io_report, without, &ctl->arena, out)
-                          : health_check(io_report, &ctl->arena, out)) != 0) {
+        if (without != 0) {
+            rc = health_without(io_report, without, &ctl->arena, out);
+        } else {
+            rc = health_check(io_report, &ctl->arena, out);
+        }
+        if (rc != 0) {
             return ctl_fail(CTL_DATA, "out of memory");
         }
-        if (!out->may_settle || !check_pause(ctl, looks)) {
+        if (!out->may_settle) {
+            return CTL_OK;
+        }
+        if (!check_pause(ctl, looks)) {
             return CTL_OK;
         }
         kv_result_free(check_ask(ctl, s, &next));
@@ -252,7 +265,10 @@ static int check_run(struct ctl *ctl, const struct status *s, uint32_t without)
                         without);
     }
     status = health_settle(ctl, s, without, &report, &health);
-    status = status != CTL_OK ? status : health_refine(ctl, s, &health);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = health_refine(ctl, s, &health);
     if (status != CTL_OK) {
         return status;
     }

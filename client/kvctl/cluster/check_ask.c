@@ -22,10 +22,13 @@ enum {
 static bool report_take(const struct node_view *v, const struct kv_result *r,
                         struct diag_report *out)
 {
-    return r != NULL && r->error == 0 &&
-           diag_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, out) ==
-               0 &&
-           out->asked != 0 && out->cluster == v->cluster;
+    if (r == NULL || r->error != 0) {
+        return false;
+    }
+    if (diag_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, out) != 0) {
+        return false;
+    }
+    return out->asked != 0 && out->cluster == v->cluster;
 }
 
 /* A node that the user named is certainly of the intended cluster. One at an advertised
@@ -98,13 +101,15 @@ static bool node_ask(const struct node_view *v, struct diag_report *report,
 {
     struct interval now = {.began = now_ms()};
     const struct kv_result *r = view_diagnostics(v, true);
-    const struct diag_node *own;
+    const struct diag_node *own = NULL;
     struct diag_report one;
     bool has_report;
 
     now.ended = now_ms();
     has_report = report_take(v, r, &one);
-    own = has_report && one.asked == n->id ? diag_node_find(&one, n->id) : NULL;
+    if (has_report && one.asked == n->id) {
+        own = diag_node_find(&one, n->id);
+    }
     if (own != NULL) {
         uint64_t between = (now.began + now.ended - first.began - first.ended) / 2;
 
@@ -145,6 +150,8 @@ static const struct kv_result *members_ask(struct ctl *ctl, const struct status 
         return failure;
     }
     kv_result_free(failure);
+    /* kvctl asks each running node that did not answer the first one. Behind a load
+     * balancer another node may respond, so the request is repeated. */
     for (uint32_t i = 0; i < out->nodes_count && now_ms() < until; i++) {
         const struct node_view *v = view_node(s, (uint32_t)out->nodes[i].id);
         bool is_done = out->nodes[i].answer != DIAG_NONE || v == NULL || !v->is_up;
@@ -173,7 +180,9 @@ static void report_of_unformed(struct ctl *ctl, const struct status *s,
         }
         out->nodes[i].diag.waiting = v->waiting;
         out->nodes[i].is_port_closed = !v->is_up && check_is_port_closed(v->error);
-        out->asked = v->is_up ? v->id : out->asked;
+        if (v->is_up) {
+            out->asked = v->id;
+        }
     }
 }
 

@@ -69,10 +69,16 @@ static enum cause cause_find(const struct status *s, const struct kv_group *g)
     for (size_t i = 0; i < g->nodes_count; i++) {
         const struct node_view *v = view_node(s, g->nodes[i]);
 
-        if (v != NULL && v->node->id != g->leader) {
-            others++;
-            allowed += !v->node->is_drained;
-            running += !v->node->is_drained && view_is_running(s, v->node->id);
+        if (v == NULL || v->node->id == g->leader) {
+            continue;
+        }
+        others++;
+        if (v->node->is_drained) {
+            continue;
+        }
+        allowed++;
+        if (view_is_running(s, v->node->id)) {
+            running++;
         }
     }
     if (others == 0) {
@@ -152,8 +158,11 @@ static int progress_find(struct ctl *ctl, uint32_t node, uint64_t epoch,
         return status;
     }
     /* A leader with an older map may still hand its group to the node. */
-    out->doubt = view_newest(&s)->is_up ? view_pending_epoch(ctl, &s, epoch)
-                                        : "no node reports its groups";
+    if (view_newest(&s)->is_up) {
+        out->doubt = view_pending_epoch(ctl, &s, epoch);
+    } else {
+        out->doubt = "no node reports its groups";
+    }
     out->count = 0;
     if (out->doubt[0] == '\0') {
         meta_note(ctl, &s, node, out);
@@ -310,6 +319,7 @@ int ctl_node_drain(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
+    /* Without --wait, the command waits for what is left of its timeout. */
     if (!ctl_has(ctl, CTL_OPT_WAIT)) {
         wait_ms = KV_MAX(ctl_left_ms(ctl), 1u);
     }

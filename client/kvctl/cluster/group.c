@@ -47,7 +47,9 @@ static int plan_read(struct ctl *ctl, struct plan *out)
         out->last = KV_MAX(out->last, id);
         out->has[id] =
             id != 0 && (sharding == NULL || sharding->states[id] != KV_GROUP_LEAVING);
-        out->count += out->has[id];
+        if (out->has[id]) {
+            out->count++;
+        }
     }
     kv_result_free(r);
     return CTL_OK;
@@ -67,8 +69,10 @@ static int plan_resize(struct plan *p, uint32_t count)
         p->count++;
     }
     for (uint32_t id = p->last; p->count > count; id--) {
-        p->count -= p->has[id];
-        p->has[id] = false;
+        if (p->has[id]) {
+            p->has[id] = false;
+            p->count--;
+        }
     }
     return CTL_OK;
 }
@@ -133,7 +137,8 @@ static int plan_send(struct ctl *ctl, const struct plan *p, const char *again,
         kv_result_free(r);
         request.deadline_ms = KV_MAX(left_ms, 1u);
         r = kv_wait(ctl->client, request);
-    } while (++sendings < SENDINGS_MAX && r->outcome == KV_UNKNOWN &&
+        sendings++;
+    } while (sendings < SENDINGS_MAX && r->outcome == KV_UNKNOWN &&
              ctl_left_ms(ctl) > 0);
     if (r->error == 0) {
         *out_epoch = r->epoch;
@@ -142,12 +147,14 @@ static int plan_send(struct ctl *ctl, const struct plan *p, const char *again,
         return CTL_OK;
     }
     /* A refused repetition says nothing about the sending before it. */
-    status = !request.dry_run && (r->outcome == KV_UNKNOWN || sendings > 1)
-                 ? ctl_fail(CTL_UNKNOWN,
-                            "it is unknown whether the resharding job has started "
-                            "(%s); this command is safe in either case: %s",
-                            kv_errname(r->error), again)
-                 : ctl_result_fail(ctl, r);
+    if (!request.dry_run && (r->outcome == KV_UNKNOWN || sendings > 1)) {
+        status = ctl_fail(CTL_UNKNOWN,
+                          "it is unknown whether the resharding job has started "
+                          "(%s); this command is safe in either case: %s",
+                          kv_errname(r->error), again);
+    } else {
+        status = ctl_result_fail(ctl, r);
+    }
     kv_result_free(r);
     return status;
 }
@@ -160,7 +167,10 @@ static int plan_wait(struct ctl *ctl, const struct plan *p, uint32_t wait_ms,
     int status = membership_wait(
         ctl, wait_ms, (struct view_goal){.epoch = epoch, .awaited = VIEW_AWAIT_JOB});
 
-    status = status != CTL_OK ? status : plan_read(ctl, &now);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = plan_read(ctl, &now);
     if (status != CTL_OK) {
         return status;
     }
@@ -182,13 +192,17 @@ static int plan_run(struct ctl *ctl, const struct plan *p, const char *again)
     uint64_t epoch = 0;
     int status = membership_wait_take(ctl, &wait_ms);
 
-    status = status != CTL_OK ? status : plan_send(ctl, p, again, &epoch);
     if (status != CTL_OK) {
         return status;
     }
-    return wait_ms > 0 && !ctl_has(ctl, CTL_OPT_DRY_RUN)
-               ? plan_wait(ctl, p, wait_ms, epoch)
-               : CTL_OK;
+    status = plan_send(ctl, p, again, &epoch);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (wait_ms == 0 || ctl_has(ctl, CTL_OPT_DRY_RUN)) {
+        return CTL_OK;
+    }
+    return plan_wait(ctl, p, wait_ms, epoch);
 }
 
 /* ---- subcommands ---- */
@@ -216,10 +230,14 @@ static int resize(struct ctl *ctl)
         return ctl_fail(CTL_REFUSED, "a resharding job is in progress; wait for it "
                                      "with: kvctl moves --wait 10m");
     }
-    status = plan_resize(&p, (uint32_t)count + (is_add ? p.count : 0));
-    return status != CTL_OK
-               ? status
-               : plan_run(ctl, &p, ctl_text(ctl, "kvctl group set-count %u", p.count));
+    if (is_add) {
+        count += p.count;
+    }
+    status = plan_resize(&p, (uint32_t)count);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return plan_run(ctl, &p, ctl_text(ctl, "kvctl group set-count %u", p.count));
 }
 
 /* Accepts a group that is leaving or was removed, so that a repetition succeeds. */
@@ -253,14 +271,18 @@ static int remove_groups(struct ctl *ctl)
         if (!before.has[id]) {
             ctl_say("group %u has already been removed, or is leaving", id);
         }
-        p.count -= p.has[id];
-        p.has[id] = false;
+        /* The command line may name a group twice. */
+        if (p.has[id]) {
+            p.has[id] = false;
+            p.count--;
+        }
         again = ctl_text(ctl, "%s %u", again, id);
     }
-    return p.count == 0
-               ? ctl_fail(CTL_USAGE,
-                          "no group would remain; keep at least one. See: kvctl ring")
-               : plan_run(ctl, &p, again);
+    if (p.count == 0) {
+        return ctl_fail(CTL_USAGE,
+                        "no group would remain; keep at least one. See: kvctl ring");
+    }
+    return plan_run(ctl, &p, again);
 }
 
 static const struct ctl_word group_words[] = {

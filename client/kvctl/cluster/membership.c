@@ -63,8 +63,12 @@ int membership_wait_take(const struct ctl *ctl, uint32_t *out_ms)
 {
     const char *wait = ctl->values[CTL_OPT_WAIT];
 
-    *out_ms = wait == NULL ? 0 : ctl_time_parse(wait);
-    if (wait != NULL && *out_ms == 0 && strcmp(wait, "0") != 0) {
+    if (wait == NULL) {
+        *out_ms = 0;
+        return CTL_OK;
+    }
+    *out_ms = ctl_time_parse(wait);
+    if (*out_ms == 0 && strcmp(wait, "0") != 0) {
         return ctl_fail(CTL_USAGE, "\"%s\" is not a duration; for example: --wait 10m",
                         wait);
     }
@@ -140,11 +144,16 @@ static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_
     int status = membership_wait_take(ctl, out_wait_ms);
 
     request.dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN);
-    *out_wait_ms = request.dry_run ? 0 : *out_wait_ms;
+    if (request.dry_run) {
+        *out_wait_ms = 0;
+    }
     if (status == CTL_OK && ctl->client == NULL) {
         status = cluster_find(ctl, FIND_MEMBERSHIP, NULL);
     }
-    return status != CTL_OK ? status : ctl_call(ctl, request, out);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return ctl_call(ctl, request, out);
 }
 
 /* Requests a change, prints the response, and with --wait waits for its map and the
@@ -163,7 +172,10 @@ static int change_toward(struct ctl *ctl, struct kv_request request,
     change_print(ctl, r);
     kv_result_free(r);
     (void)fflush(stdout);
-    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, goal) : CTL_OK;
+    if (wait_ms == 0) {
+        return CTL_OK;
+    }
+    return wait_for_map(ctl, wait_ms, goal);
 }
 
 static int change(struct ctl *ctl, struct kv_request request)
@@ -177,8 +189,14 @@ int ctl_moves_wait(struct ctl *ctl)
     uint32_t wait_ms;
     int status = membership_wait_take(ctl, &wait_ms);
 
-    status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, NULL);
-    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, goal);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = cluster_find(ctl, FIND_QUIET, NULL);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return wait_for_map(ctl, wait_ms, goal);
 }
 
 int ctl_move_cancel(struct ctl *ctl)
@@ -223,13 +241,19 @@ static int upgrade(struct ctl *ctl)
 {
     struct kv_request request = kv_upgrade(0);
     uint32_t wait_ms;
-    int status = CTL_OK;
+    int status;
 
     if (ctl_has(ctl, CTL_OPT_WITHOUT)) {
         status = membership_node_take(ctl->values[CTL_OPT_WITHOUT], &request.node);
+        if (status != CTL_OK) {
+            return status;
+        }
     }
-    status = status != CTL_OK ? status : membership_wait_take(ctl, &wait_ms);
-    status = status != CTL_OK ? status : cluster_find(ctl, FIND_CHANGE, NULL);
+    status = membership_wait_take(ctl, &wait_ms);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = cluster_find(ctl, FIND_CHANGE, NULL);
     if (status != CTL_OK) {
         return status;
     }
@@ -322,8 +346,9 @@ static int members_list(struct ctl *ctl, uint32_t but, const char **out,
         if (n->id != but) {
             *out = ctl_text(ctl, "%s%s%s", *out, (*out)[0] != '\0' ? "," : "",
                             address_print(host, n->peer_port, address));
-            *out_local =
-                *out_local == 0 && health_is_loopback(host) ? n->id : *out_local;
+            if (*out_local == 0 && health_is_loopback(host)) {
+                *out_local = n->id;
+            }
         }
     }
     kv_result_free(r);
@@ -349,14 +374,18 @@ static const char *start_line(struct ctl *ctl, const char *listen, const char *t
                               const char *members)
 {
     const char *zone = ctl->values[CTL_OPT_ZONE];
-    bool is_local = is_loopback(listen);
+    const char *zone_option = "", *security_option = "";
 
-    return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s%s --join %s@%s", listen,
-                    zone != NULL ? " --zone " : "", zone != NULL ? zone : "",
-                    ctl->url.scheme == URL_TLS ? " --tls /etc/kvd/tls"
-                    : is_local                 ? ""
-                                               : " --insecure",
-                    ticket, members);
+    if (zone != NULL) {
+        zone_option = ctl_text(ctl, " --zone %s", zone);
+    }
+    if (ctl->url.scheme == URL_TLS) {
+        security_option = " --tls /etc/kvd/tls";
+    } else if (!is_loopback(listen)) {
+        security_option = " --insecure";
+    }
+    return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s --join %s@%s", listen,
+                    zone_option, security_option, ticket, members);
 }
 
 /* Returns the command that issues the node's certificate, or "" without TLS. */
@@ -390,14 +419,22 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
 {
     const char *ticket = ctl_escape(ctl, r->told);
     bool has_joined = !has_secret(ticket);
-    const char *line = has_joined ? "" : start_line(ctl, listen, ticket, members);
     unsigned long node = strtoul(ticket, NULL, 10);
-    const char *certificate = has_joined ? "" : certificate_line(ctl, node, listen);
-    const char *note = r->value.len == 0 ? "" : ctl_escape(ctl, r->value);
-    const char *stop = note[0] == '\0' ? "" : ". ";
-    const char *first =
-        certificate[0] == '\0' ? "" : ctl_text(ctl, "first here:   %s\n", certificate);
+    const char *line = "", *certificate = "", *first = "", *note = "", *stop = "";
 
+    if (!has_joined) {
+        line = start_line(ctl, listen, ticket, members);
+        certificate = certificate_line(ctl, node, listen);
+    }
+    if (certificate[0] != '\0') {
+        first = ctl_text(ctl, "first here:   %s\n", certificate);
+    }
+    if (r->value.len > 0) {
+        note = ctl_escape(ctl, r->value);
+    }
+    if (note[0] != '\0') {
+        stop = ". ";
+    }
     if (ctl->format == CTL_JSON) {
         json_t *out = json_object();
 
@@ -435,14 +472,21 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
     uint32_t secret = 0, local = 0, wait_ms;
     int status = members_list(ctl, request.node, &members, &local);
 
-    status = status != CTL_OK ? status : ticket_make(&secret);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ticket_make(&secret);
+    if (status != CTL_OK) {
+        return status;
+    }
     request.lock_token = secret;
     request.value = kv_str(listen);
-    status = status != CTL_OK ? status : change_ask(ctl, request, &wait_ms, &r);
+    status = change_ask(ctl, request, &wait_ms, &r);
     if (status != CTL_OK) {
         return status;
     }
     newcomer_print(ctl, r, listen, members);
+    /* The cluster has accepted the change, so this is only a warning. */
     if (local != 0 && !is_loopback(listen) && has_secret(ctl_escape(ctl, r->told))) {
         (void)ctl_fail(CTL_OK,
                        "node %u advertises a loopback address, which other machines "
@@ -465,12 +509,13 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
 static int add(struct ctl *ctl)
 {
     struct kv_request request = kv_node_add(0, 0, kv_nil());
-    int status = ctl->words_count > 1
-                     ? membership_node_take(ctl->words[1], &request.node)
-                     : CTL_OK;
 
-    if (status != CTL_OK) {
-        return status;
+    if (ctl->words_count > 1) {
+        int status = membership_node_take(ctl->words[1], &request.node);
+
+        if (status != CTL_OK) {
+            return status;
+        }
     }
     if (!ctl_has(ctl, CTL_OPT_LISTEN)) {
         return ctl_fail(
@@ -500,11 +545,12 @@ static int gone_confirm(uint32_t node)
     if (!isatty(STDIN_FILENO)) {
         (void)fputc('\n', stderr);
     }
-    return ctl_number_parse(line, UINT32_MAX, &typed) && typed == node
-               ? CTL_OK
-               : ctl_fail(CTL_USAGE,
-                          "the input does not match node ID %u; nothing was changed",
-                          node);
+    if (!ctl_number_parse(line, UINT32_MAX, &typed) || typed != node) {
+        return ctl_fail(CTL_USAGE,
+                        "the input does not match node ID %u; nothing was changed",
+                        node);
+    }
+    return CTL_OK;
 }
 
 static int gone_take(const struct ctl *ctl, struct kv_request *request)
@@ -513,7 +559,10 @@ static int gone_take(const struct ctl *ctl, struct kv_request *request)
         return CTL_OK;
     }
     request->change = KV_CHANGE_DISK_IS_GONE;
-    return ctl_has(ctl, CTL_OPT_DRY_RUN) ? CTL_OK : gone_confirm(request->node);
+    if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
+        return CTL_OK;
+    }
+    return gone_confirm(request->node);
 }
 
 static int replace(struct ctl *ctl)
@@ -523,11 +572,17 @@ static int replace(struct ctl *ctl)
         with != NULL ? kv_replace_with(0, 0, kv_nil()) : kv_replace(0);
     int status = membership_node_take(ctl->words[1], &request.node);
 
-    status = status != CTL_OK ? status : gone_take(ctl, &request);
     if (status != CTL_OK) {
         return status;
     }
-    return with != NULL ? newcomer(ctl, request, with) : change(ctl, request);
+    status = gone_take(ctl, &request);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (with != NULL) {
+        return newcomer(ctl, request, with);
+    }
+    return change(ctl, request);
 }
 
 static int remove_nodes(struct ctl *ctl)
@@ -543,13 +598,19 @@ static int remove_nodes(struct ctl *ctl)
         status = membership_node_take(ctl->words[i], &nodes[i - 1]);
         others = ctl_text(ctl, "%s%s%u", others, i > 2 ? "," : "", nodes[i - 1]);
     }
+    if (status != CTL_OK) {
+        return status;
+    }
     request.node = nodes[0];
     request.value = kv_str(others);
-    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_DISK_IS_GONE) && others[0] != '\0') {
+    if (ctl_has(ctl, CTL_OPT_DISK_IS_GONE) && others[0] != '\0') {
         return ctl_fail(CTL_USAGE, "--disk-is-gone accepts only one node at a time");
     }
-    status = status != CTL_OK ? status : gone_take(ctl, &request);
-    return status != CTL_OK ? status : change_toward(ctl, request, goal);
+    status = gone_take(ctl, &request);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return change_toward(ctl, request, goal);
 }
 
 static int undrain(struct ctl *ctl)
@@ -557,7 +618,10 @@ static int undrain(struct ctl *ctl)
     struct kv_request request = kv_node_undrain(0);
     int status = membership_node_take(ctl->words[1], &request.node);
 
-    return status != CTL_OK ? status : change(ctl, request);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return change(ctl, request);
 }
 
 static const struct ctl_word node_words[] = {

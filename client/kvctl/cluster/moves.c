@@ -27,9 +27,10 @@ const char *view_stuck_text(struct ctl *ctl, const struct kv_move *m)
 
     /* Moves of `meta`, which follows the node set, and rebuilds of a lost disk cannot
      * be canceled. */
-    return m->group == 0 || m->from_count == 0
-               ? text
-               : ctl_text(ctl, "%s, or: kvctl moves cancel r%u", text, m->group);
+    if (m->group == 0 || m->from_count == 0) {
+        return text;
+    }
+    return ctl_text(ctl, "%s, or: kvctl moves cancel r%u", text, m->group);
 }
 
 /* Returns "n3 n4", or "-". */
@@ -48,6 +49,7 @@ static void row_add(struct ctl_table *t, const struct kv_move *m)
     struct ctl *ctl = t->ctl;
     char a[TEXT_AMOUNT_BYTES], b[TEXT_AMOUNT_BYTES];
     const char *done = "-", *left = "-", *state = ctl_escape(ctl, m->state);
+    const char *what = "replica of meta";
 
     if (is(m, "copying")) {
         done =
@@ -62,13 +64,16 @@ static void row_add(struct ctl_table *t, const struct kv_move *m)
         state =
             ctl_text(ctl, "copying at %s/s", text_size((uint64_t)(per_ms * 1000), b));
     }
-    ctl_table_row(t, (const char *[]){
-                         ctl_text(ctl, "r%u", m->group),
-                         m->group == 0 ? "replica of meta"
-                                       : ctl_text(ctl, "replica of group %u", m->group),
-                         nodes_text(ctl, m->from, m->from_count),
-                         nodes_text(ctl, m->to, m->to_count), done, left,
-                         view_is_stuck(m) ? view_stuck_text(ctl, m) : state});
+    if (m->group != 0) {
+        what = ctl_text(ctl, "replica of group %u", m->group);
+    }
+    if (view_is_stuck(m)) {
+        state = view_stuck_text(ctl, m);
+    }
+    ctl_table_row(t, (const char *[]){ctl_text(ctl, "r%u", m->group), what,
+                                      nodes_text(ctl, m->from, m->from_count),
+                                      nodes_text(ctl, m->to, m->to_count), done, left,
+                                      state});
 }
 
 bool view_job_is_stuck(const struct kv_job *job)
@@ -98,7 +103,7 @@ static void job_row_add(struct ctl_table *t, const struct kv_job *job)
 {
     struct ctl *ctl = t->ctl;
     char a[TEXT_AMOUNT_BYTES], b[TEXT_AMOUNT_BYTES];
-    const char *done = "-", *left = "-";
+    const char *done = "-", *left = "-", *what, *state;
     bool is_copying = strcmp(job->state, "copying") == 0;
 
     if (is_copying) {
@@ -112,15 +117,17 @@ static void job_row_add(struct ctl_table *t, const struct kv_job *job)
 
         left = text_span(ms < UINT32_MAX ? (uint64_t)ms : UINT32_MAX, a);
     }
-    ctl_table_row(t, (const char *[]){
-                         "s",
-                         ctl_text(ctl, "slots%s, %u move%s to go",
-                                  job->is_canceled ? " (canceled)" : "",
-                                  job->moves_left, job->moves_left == 1 ? "" : "s"),
-                         group_text(ctl, job->from), group_text(ctl, job->to), done,
-                         ctl_text(ctl, "%s", left),
-                         view_job_is_stuck(job) ? view_job_stuck_text(ctl, job)
-                                                : ctl_escape(ctl, kv_str(job->state))});
+    what =
+        ctl_text(ctl, "slots%s, %u move%s to go", job->is_canceled ? " (canceled)" : "",
+                 job->moves_left, job->moves_left == 1 ? "" : "s");
+    if (view_job_is_stuck(job)) {
+        state = view_job_stuck_text(ctl, job);
+    } else {
+        state = ctl_escape(ctl, kv_str(job->state));
+    }
+    ctl_table_row(t, (const char *[]){"s", what, group_text(ctl, job->from),
+                                      group_text(ctl, job->to), done,
+                                      ctl_text(ctl, "%s", left), state});
 }
 
 static json_t *job_json(const struct kv_job *job)
@@ -178,20 +185,28 @@ static int moves_show(struct ctl *ctl)
     struct ctl_table t;
     int status = cluster_find(ctl, FIND_STATE, NULL);
 
-    status = status != CTL_OK ? status : ctl_call(ctl, kv_moves(), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_call(ctl, kv_moves(), &r);
     if (status != CTL_OK) {
         return status;
     }
     ctl_table_begin(&t, ctl, (uint32_t)r->moves_count + 1, heads,
                     KV_ARRAY_COUNT(heads));
     job = kv_result_job(r);
+    /* A stuck job or move sets the exit status, in every output format. */
     if (job != NULL) {
         job_row_add(&t, job);
-        status = view_job_is_stuck(job) ? CTL_NO : status;
+        if (view_job_is_stuck(job)) {
+            status = CTL_NO;
+        }
     }
     for (size_t i = 0; i < r->moves_count; i++) {
         row_add(&t, &r->moves[i]);
-        status = view_is_stuck(&r->moves[i]) ? CTL_NO : status;
+        if (view_is_stuck(&r->moves[i])) {
+            status = CTL_NO;
+        }
     }
     if (ctl->format == CTL_JSON) {
         moves_json(ctl, r);
@@ -214,5 +229,8 @@ int ctl_moves(struct ctl *ctl)
             CTL_USAGE,
             "usage: kvctl moves [--wait 10m]   or: kvctl moves cancel JOB [--dry-run]");
     }
-    return ctl_has(ctl, CTL_OPT_WAIT) ? ctl_moves_wait(ctl) : moves_show(ctl);
+    if (ctl_has(ctl, CTL_OPT_WAIT)) {
+        return ctl_moves_wait(ctl);
+    }
+    return moves_show(ctl);
 }

@@ -139,13 +139,19 @@ static void all_print(const struct ping *ping)
     for (uint32_t i = 0; i < ping->count; i++) {
         struct kv_endpoint e;
         const char *state = endpoint_state(&ping->all[i], &e);
+        const char *node = "-", *why = "-";
 
+        if (e.node != 0) {
+            node = ctl_text(ctl, "%u", e.node);
+        }
+        if (e.why[0] != '\0') {
+            why = ctl_escape(ctl, kv_str(e.why));
+        }
         ctl_table_row(&t, (const char *const[]){
-                              e.name, e.node == 0 ? "-" : ctl_text(ctl, "%u", e.node),
-                              state, ctl_text(ctl, "%llu", (unsigned long long)e.calls),
+                              e.name, node, state,
+                              ctl_text(ctl, "%llu", (unsigned long long)e.calls),
                               ctl_text(ctl, "%llu", (unsigned long long)e.failures),
-                              ms_text(ctl, e.p50_us), ms_text(ctl, e.p99_us),
-                              e.why[0] == '\0' ? "-" : ctl_escape(ctl, kv_str(e.why))});
+                              ms_text(ctl, e.p50_us), ms_text(ctl, e.p99_us), why});
     }
     ctl_table_print(&t);
 }
@@ -158,9 +164,15 @@ static int verdict(const struct ping *ping)
         struct kv_endpoint e;
 
         (void)endpoint_state(&ping->all[i], &e);
-        bad += ping->all[i].error != 0;
-        denied += ping->all[i].error == KV_ERR_DENIED;
-        down += e.state == KV_ENDPOINT_DOWN && e.calls == 0;
+        if (ping->all[i].error != 0) {
+            bad++;
+        }
+        if (ping->all[i].error == KV_ERR_DENIED) {
+            denied++;
+        }
+        if (e.state == KV_ENDPOINT_DOWN && e.calls == 0) {
+            down++;
+        }
     }
     if (denied > 0) {
         return ctl_fail(
@@ -172,11 +184,12 @@ static int verdict(const struct ping *ping)
         return ctl_fail(CTL_CONNECT, "cannot reach any endpoint. %s",
                         ctl_hint_up(ping->ctl));
     }
-    return bad == 0
-               ? CTL_OK
-               : ctl_fail(CTL_REFUSED,
-                          "%u of %u endpoints %s not serve reads. Try: kvctl status",
-                          bad, ping->count, bad == 1 ? "does" : "do");
+    if (bad > 0) {
+        return ctl_fail(CTL_REFUSED,
+                        "%u of %u endpoints %s not serve reads. Try: kvctl status", bad,
+                        ping->count, bad == 1 ? "does" : "do");
+    }
+    return CTL_OK;
 }
 
 static void on_read(struct kv_client *client, const struct kv_result *r, void *ctx)
@@ -218,14 +231,16 @@ static int read_next(const struct ping *ping, struct pinger *p)
 {
     struct ctl *ctl = ping->ctl;
     uint64_t now = uv_hrtime() / 1000000;
-    int status = ping->follows && p->next_ms != 0 ? change_print(ctl, p) : CTL_OK;
+    const char *key = ctl->words_count > 0 ? ctl->words[0] : "ping";
+    int status = CTL_OK;
 
+    if (ping->follows && p->next_ms != 0) {
+        status = change_print(ctl, p);
+    }
     if (status != CTL_OK || p->left == 0 || now < p->next_ms) {
         return status;
     }
-    if (kv_start(p->client,
-                 kv_get(kv_str(ctl->words_count > 0 ? ctl->words[0] : "ping")), on_read,
-                 p) != 0) {
+    if (kv_start(p->client, kv_get(kv_str(key)), on_read, p) != 0) {
         return ctl_fail(CTL_USAGE, "%s. See: kvctl help ping",
                         kv_last_error(p->client));
     }
@@ -242,8 +257,11 @@ static int reads_run(struct ping *ping)
 
         for (uint32_t i = 0; i < ping->count; i++) {
             struct pinger *p = &ping->all[i];
-            int status = p->is_reading ? CTL_OK : read_next(ping, p);
+            int status = CTL_OK;
 
+            if (!p->is_reading) {
+                status = read_next(ping, p);
+            }
             if (status != CTL_OK) {
                 return status;
             }
@@ -280,15 +298,46 @@ static int clients_open(struct ping *ping, uint64_t reads)
         if (ping->count < CTL_ENDPOINTS_MAX) {
             rc = kv_new(&o, &ping->all[ping->count].client);
         }
+        if (rc == KV_ERR_INVALID) {
+            return ctl_endpoints_wrong(ctl);
+        }
         if (rc != 0) {
-            return rc == KV_ERR_INVALID ? ctl_endpoints_wrong(ctl)
-                                        : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+            return ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
         }
         ping->all[ping->count].left = reads;
         ping->all[ping->count].follows = ping->follows;
         connect_start(ctl, &ping->all[ping->count++]);
     }
-    return ping->count > 0 ? CTL_OK : ctl_endpoints_wrong(ctl);
+    if (ping->count == 0) {
+        return ctl_endpoints_wrong(ctl);
+    }
+    return CTL_OK;
+}
+
+/* The caller frees the clients, also after a failure. */
+static int ping_run(struct ping *ping, uint64_t reads)
+{
+    int status = ctl_endpoints(ping->ctl);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_loop_open(ping->ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = clients_open(ping, reads);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = reads_run(ping);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (!ping->follows) {
+        all_print(ping);
+    }
+    return verdict(ping);
 }
 
 int ctl_ping(struct ctl *ctl)
@@ -309,14 +358,7 @@ int ctl_ping(struct ctl *ctl)
     }
     ping->ctl = ctl;
     ping->follows = ctl_has(ctl, CTL_OPT_FOLLOW);
-    status = ctl_endpoints(ctl);
-    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
-    status = status == CTL_OK ? clients_open(ping, reads) : status;
-    status = status == CTL_OK ? reads_run(ping) : status;
-    if (status == CTL_OK && !ping->follows) {
-        all_print(ping);
-    }
-    status = status == CTL_OK ? verdict(ping) : status;
+    status = ping_run(ping, reads);
     for (uint32_t i = 0; i < ping->count; i++) {
         kv_free(ping->all[i].client);
     }

@@ -38,24 +38,28 @@ static bool node_read(const json_t *id, const json_t *incarnation,
                       struct rescue_node *out)
 {
     uint64_t number = 0;
-    bool ok =
-        number_read(id, UINT32_MAX, &number) && id_read(incarnation, &out->incarnation);
 
+    if (!number_read(id, UINT32_MAX, &number)) {
+        return false;
+    }
     out->id = (uint32_t)number;
-    return ok;
+    return id_read(incarnation, &out->incarnation);
 }
 
 static bool voters_read(const json_t *ids, struct rescue_voters *out)
 {
-    bool ok = json_is_array(ids) && json_array_size(ids) <= RESCUE_VOTERS_MAX;
-
-    for (size_t i = 0; ok && i < json_array_size(ids); i++) {
+    if (!json_is_array(ids) || json_array_size(ids) > RESCUE_VOTERS_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < json_array_size(ids); i++) {
         uint64_t id = 0;
 
-        ok = number_read(json_array_get(ids, i), UINT32_MAX, &id);
+        if (!number_read(json_array_get(ids, i), UINT32_MAX, &id)) {
+            return false;
+        }
         out->ids[out->count++] = (uint32_t)id;
     }
-    return ok;
+    return true;
 }
 
 static bool pos_read(const json_t *pair, struct rescue_pos *out)
@@ -68,36 +72,41 @@ static bool pos_read(const json_t *pair, struct rescue_pos *out)
 static bool tail_read(const json_t *o, struct rescue_log *out)
 {
     const json_t *terms = json_object_get(o, "terms");
-    bool ok = number_read(json_object_get(o, "rev"), INT64_MAX / 2, &out->rev) &&
-              json_is_array(terms) && json_array_size(terms) <= RESCUE_TERMS_MAX;
 
-    for (size_t i = 0; ok && i < json_array_size(terms); i++) {
-        ok = pos_read(json_array_get(terms, i), &out->terms[out->terms_count++]);
+    if (!number_read(json_object_get(o, "rev"), INT64_MAX / 2, &out->rev) ||
+        !json_is_array(terms) || json_array_size(terms) > RESCUE_TERMS_MAX) {
+        return false;
     }
-    return ok;
+    for (size_t i = 0; i < json_array_size(terms); i++) {
+        if (!pos_read(json_array_get(terms, i), &out->terms[out->terms_count++])) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static bool log_read(const json_t *o, struct rescue_log *out)
 {
     const json_t *end = json_object_get(o, "end");
     uint64_t group = 0, w = 0, w_old = 0;
-    bool ok = number_read(json_object_get(o, "group"), KV_GROUPS_MAX, &group) &&
-              number_read(json_object_get(o, "w"), RESCUE_VOTERS_MAX, &w) &&
-              number_read(json_object_get(o, "w_old"), RESCUE_VOTERS_MAX, &w_old) &&
-              number_read(json_object_get(o, "term"), INT64_MAX, &out->term) &&
-              number_read(json_array_get(end, 0), INT64_MAX, &out->end_index) &&
-              number_read(json_array_get(end, 1), INT64_MAX, &out->end_term) &&
-              id_read(json_array_get(end, 2), &out->hash) &&
-              number_read(json_object_get(o, "time_ms"), INT64_MAX, &out->time_ms) &&
-              voters_read(json_object_get(o, "voters"), &out->voters) &&
-              voters_read(json_object_get(o, "voters_old"), &out->voters_old);
 
-    out->is_damaged = json_is_true(json_object_get(o, "damaged"));
-    out->is_dropped = json_is_true(json_object_get(o, "dropped"));
+    if (!number_read(json_object_get(o, "group"), KV_GROUPS_MAX, &group) ||
+        !number_read(json_object_get(o, "w"), RESCUE_VOTERS_MAX, &w) ||
+        !number_read(json_object_get(o, "w_old"), RESCUE_VOTERS_MAX, &w_old)) {
+        return false;
+    }
     out->group = (uint32_t)group;
     out->w = (uint32_t)w;
     out->w_old = (uint32_t)w_old;
-    return ok;
+    out->is_damaged = json_is_true(json_object_get(o, "damaged"));
+    out->is_dropped = json_is_true(json_object_get(o, "dropped"));
+    return number_read(json_object_get(o, "term"), INT64_MAX, &out->term) &&
+           number_read(json_array_get(end, 0), INT64_MAX, &out->end_index) &&
+           number_read(json_array_get(end, 1), INT64_MAX, &out->end_term) &&
+           id_read(json_array_get(end, 2), &out->hash) &&
+           number_read(json_object_get(o, "time_ms"), INT64_MAX, &out->time_ms) &&
+           voters_read(json_object_get(o, "voters"), &out->voters) &&
+           voters_read(json_object_get(o, "voters_old"), &out->voters_old);
 }
 
 /* Appends the replicas of one group to `out`. */
@@ -105,19 +114,23 @@ static bool group_read(const json_t *o, struct rescue_replica *out, uint32_t *io
 {
     const json_t *replicas = json_object_get(o, "replicas");
     uint64_t group = 0;
-    bool ok = number_read(json_object_get(o, "id"), KV_GROUPS_MAX, &group) &&
-              json_array_size(replicas) <= KV_NODES_MAX; /* `meta` names all nodes. */
 
-    for (size_t i = 0; ok && i < json_array_size(replicas); i++) {
+    if (!number_read(json_object_get(o, "id"), KV_GROUPS_MAX, &group) ||
+        json_array_size(replicas) > KV_NODES_MAX) { /* `meta` names all nodes. */
+        return false;
+    }
+    for (size_t i = 0; i < json_array_size(replicas); i++) {
         const json_t *pair = json_array_get(replicas, i);
         uint64_t replica = 0, node = 0;
 
-        ok = number_read(json_array_get(pair, 0), UINT32_MAX, &replica) &&
-             number_read(json_array_get(pair, 1), UINT32_MAX, &node);
+        if (!number_read(json_array_get(pair, 0), UINT32_MAX, &replica) ||
+            !number_read(json_array_get(pair, 1), UINT32_MAX, &node)) {
+            return false;
+        }
         out[(*io_count)++] =
             (struct rescue_replica){(uint32_t)group, (uint32_t)replica, (uint32_t)node};
     }
-    return ok;
+    return true;
 }
 
 /* Reads what the map has in addition in a report of version 2. */
@@ -128,19 +141,25 @@ static bool sharding_read(struct ctl *ctl, const json_t *o, struct rescue_report
     struct rescue_shard *shards =
         arena_zalloc(&ctl->arena, (json_array_size(groups) + 1) * sizeof *shards);
     uint64_t last = 0, from = 0, to = 0;
-    bool ok = shards != NULL &&
-              number_read(json_object_get(o, "last_group"), KV_GROUPS_MAX - 1, &last) &&
-              (move == NULL || (number_read(json_array_get(move, 0), last, &from) &&
-                                number_read(json_array_get(move, 1), last, &to)));
 
-    for (size_t i = 1; ok && i < json_array_size(groups); i++) { /* After `meta`. */
+    if (shards == NULL ||
+        !number_read(json_object_get(o, "last_group"), KV_GROUPS_MAX - 1, &last)) {
+        return false;
+    }
+    if (move != NULL && (!number_read(json_array_get(move, 0), last, &from) ||
+                         !number_read(json_array_get(move, 1), last, &to))) {
+        return false;
+    }
+    for (size_t i = 1; i < json_array_size(groups); i++) { /* After `meta`. */
         const json_t *g = json_array_get(groups, i);
         struct rescue_shard *shard = &shards[out->shards_count++];
         uint64_t id = 0, slots = 0;
 
-        ok = number_read(json_object_get(g, "id"), last, &id) &&
-             number_read(json_object_get(g, "slots"), KV_SLOTS, &slots) &&
-             pos_read(json_object_get(g, "handoff"), &shard->handoff);
+        if (!number_read(json_object_get(g, "id"), last, &id) ||
+            !number_read(json_object_get(g, "slots"), KV_SLOTS, &slots) ||
+            !pos_read(json_object_get(g, "handoff"), &shard->handoff)) {
+            return false;
+        }
         shard->group = (uint32_t)id;
         shard->slots_count = (uint32_t)slots;
     }
@@ -149,7 +168,7 @@ static bool sharding_read(struct ctl *ctl, const json_t *o, struct rescue_report
     out->is_resharded = json_is_true(json_object_get(o, "resharded"));
     out->move_from = (uint32_t)from;
     out->move_to = (uint32_t)to;
-    return ok;
+    return true;
 }
 
 /* Reads the nodes, groups and logs of a report. */
@@ -165,26 +184,39 @@ static bool lists_read(struct ctl *ctl, const json_t *o, uint64_t version,
         &ctl->arena, (json_array_size(groups) * KV_NODES_MAX + 1) * sizeof *r);
     struct rescue_log *l =
         arena_zalloc(&ctl->arena, (json_array_size(logs) + 1) * sizeof *l);
-    bool ok = n != NULL && r != NULL && l != NULL;
 
-    for (size_t i = 0; ok && i < json_array_size(nodes); i++) {
+    if (n == NULL || r == NULL || l == NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *pair = json_array_get(nodes, i);
 
-        ok = node_read(json_array_get(pair, 0), json_array_get(pair, 1),
-                       &n[out->nodes_count++]);
+        if (!node_read(json_array_get(pair, 0), json_array_get(pair, 1),
+                       &n[out->nodes_count++])) {
+            return false;
+        }
     }
-    for (size_t i = 0; ok && i < json_array_size(groups); i++) {
-        ok = group_read(json_array_get(groups, i), r, &out->replicas_count);
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        if (!group_read(json_array_get(groups, i), r, &out->replicas_count)) {
+            return false;
+        }
     }
-    for (size_t i = 0; ok && i < json_array_size(logs); i++) {
-        ok = log_read(json_array_get(logs, i), &l[out->logs_count++]) &&
-             (version == 1 || tail_read(json_array_get(logs, i), &l[i]));
+    for (size_t i = 0; i < json_array_size(logs); i++) {
+        if (!log_read(json_array_get(logs, i), &l[out->logs_count++])) {
+            return false;
+        }
+        /* The logs in a report of version 1 lack their revision and terms. */
+        if (version > 1 && !tail_read(json_array_get(logs, i), &l[i])) {
+            return false;
+        }
     }
     out->nodes = n;
     out->replicas = r;
     out->logs = l;
-    return ok && out->nodes_count > 0 && out->replicas_count > 0 &&
-           (version == 1 || sharding_read(ctl, o, out));
+    if (out->nodes_count == 0 || out->replicas_count == 0) {
+        return false;
+    }
+    return version == 1 || sharding_read(ctl, o, out);
 }
 
 /* Reads a JSON file in any encoding that parse_decode() accepts. Returns NULL and sets
@@ -221,15 +253,31 @@ static json_t *report_load(const char *name, json_error_t *error)
     return o;
 }
 
+/* Returns false if `o` is not a report of version 1 or 2. */
+static bool fields_read(struct ctl *ctl, const json_t *o, struct rescue_report *out)
+{
+    const char *kind = json_string_value(json_object_get(o, "kvd"));
+    const char *map = json_string_value(json_object_get(o, "map"));
+    uint64_t version = 0;
+
+    if (kind == NULL || strcmp(kind, "report") != 0 || map == NULL) {
+        return false;
+    }
+    out->map = ctl_text(ctl, "%s", map);
+    return number_read(json_object_get(o, "v"), 2, &version) && version >= 1 &&
+           id_read(json_object_get(o, "cluster"), &out->cluster) &&
+           node_read(json_object_get(o, "node"), json_object_get(o, "incarnation"),
+                     &out->self) &&
+           number_read(json_object_get(o, "epoch"), INT64_MAX, &out->epoch) &&
+           lists_read(ctl, o, version, out);
+}
+
 /* Returns CTL_OK, or a status after a message. */
 static int report_read(struct ctl *ctl, const char *name, struct rescue_report *out)
 {
     json_error_t error;
     json_t *o = report_load(name, &error);
-    const char *kind = json_string_value(json_object_get(o, "kvd"));
-    const char *map = json_string_value(json_object_get(o, "map"));
     json_int_t min_client = json_integer_value(json_object_get(o, "min_client"));
-    uint64_t version = 0;
     bool ok;
 
     *out = (struct rescue_report){.name = name};
@@ -244,20 +292,15 @@ static int report_read(struct ctl *ctl, const char *name, struct rescue_report *
             "supports only %d; use a newer kvctl",
             name, (long long)min_client, LEVEL_NEWEST);
     }
-    ok = kind != NULL && strcmp(kind, "report") == 0 && map != NULL &&
-         number_read(json_object_get(o, "v"), 2, &version) && version >= 1 &&
-         id_read(json_object_get(o, "cluster"), &out->cluster) &&
-         node_read(json_object_get(o, "node"), json_object_get(o, "incarnation"),
-                   &out->self) &&
-         number_read(json_object_get(o, "epoch"), INT64_MAX, &out->epoch) &&
-         lists_read(ctl, o, version, out);
-    out->map = ok ? ctl_text(ctl, "%s", map) : "";
+    ok = fields_read(ctl, o, out);
     json_decref(o);
-    return ok ? CTL_OK
-              : ctl_fail(CTL_USAGE,
-                         "%s is not a node report; create one on the node with: kvd "
-                         "--data-dir DIR --report > %s",
-                         name, name);
+    if (!ok) {
+        return ctl_fail(CTL_USAGE,
+                        "%s is not a node report; create one on the node with: kvd "
+                        "--data-dir DIR --report > %s",
+                        name, name);
+    }
+    return CTL_OK;
 }
 
 /* Parses --lost, such as "2,3". */
@@ -278,14 +321,17 @@ static int lost_read(struct ctl *ctl, uint32_t *out, uint32_t *out_count)
                             ctl->values[CTL_OPT_LOST]);
         }
         out[(*out_count)++] = (uint32_t)node;
-        rest += len + (rest[len] == ',');
+        rest += len;
+        if (rest[0] == ',') {
+            rest++;
+        }
     }
-    return *out_count > 0
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_USAGE,
-                     "name the nodes whose disks are permanently lost; for example: "
-                     "--lost 2,3");
+    if (*out_count == 0) {
+        return ctl_fail(CTL_USAGE,
+                        "name the nodes whose disks are permanently lost; for example: "
+                        "--lost 2,3");
+    }
+    return CTL_OK;
 }
 
 /* ---- the plan ---- */
@@ -371,7 +417,11 @@ static uint32_t groups_list(const struct rescue_plan *p,
             continue;
         }
         fprintf(stderr, count == 0 ? "groups " : " ");
-        fprintf(stderr, g->id == 0 ? "meta" : "%u", g->id);
+        if (g->id == 0) {
+            fprintf(stderr, "meta");
+        } else {
+            fprintf(stderr, "%u", g->id);
+        }
         *out_ms = g->log != NULL ? KV_MAX(*out_ms, g->log->time_ms) : 0;
         count++;
     }
@@ -511,8 +561,10 @@ int ctl_rescue(struct ctl *ctl)
             "REPORT...",
             ctl->words[0]);
     }
-    status = reports == NULL ? ctl_fail(CTL_DATA, "out of memory")
-                             : lost_read(ctl, lost, &lost_count);
+    if (reports == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = lost_read(ctl, lost, &lost_count);
     for (uint32_t i = 0; status == CTL_OK && i < count; i++) {
         status = report_read(ctl, ctl->words[i + 1], &reports[i]);
         rows = KV_MAX(rows, reports[i].replicas_count);
@@ -524,6 +576,7 @@ int ctl_rescue(struct ctl *ctl)
     if (plan.groups == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
+    /* A refusal writes nothing to stdout, which is usually redirected to the plan. */
     if (!rescue_decide(reports, count, lost, lost_count, &plan, why)) {
         fprintf(stderr, "refused: %s\n", why);
         return CTL_REFUSED;
@@ -533,8 +586,9 @@ int ctl_rescue(struct ctl *ctl)
     if (b.error == 0) {
         (void)fwrite(b.data, 1, b.len, stdout);
         plan_explain(&plan, reports, count);
+    } else {
+        status = ctl_fail(CTL_DATA, "out of memory");
     }
-    status = b.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
     buf_close(&b);
     return status;
 }

@@ -49,12 +49,12 @@ static const struct rescue_report *report_of(const struct decision *d, uint32_t 
 
 static bool is_lost(const struct decision *d, uint32_t node)
 {
-    bool lost = false;
-
     for (uint32_t i = 0; i < d->lost_count; i++) {
-        lost = lost || d->lost[i] == node;
+        if (d->lost[i] == node) {
+            return true;
+        }
     }
-    return lost;
+    return false;
 }
 
 /* ---- validating the reports ---- */
@@ -75,7 +75,9 @@ static bool reports_fit(struct decision *d, char *why)
                           "%s and %s are both reports of node %u; omit one of them",
                           other->name, r->name, r->self.id);
         }
-        d->newest = r->epoch > d->newest->epoch ? r : d->newest;
+        if (r->epoch > d->newest->epoch) {
+            d->newest = r;
+        }
     }
     for (uint32_t i = 0; i < d->count; i++) {
         const struct rescue_report *r = &d->reports[i];
@@ -165,7 +167,9 @@ static bool is_outdated(const struct rescue_report *map, const struct rescue_log
     uint64_t term = handoff.term; /* Of the log's entry there; applied entries match. */
 
     for (uint32_t i = 0; i < log->terms_count; i++) {
-        term = log->terms[i].index <= handoff.index ? log->terms[i].term : term;
+        if (log->terms[i].index <= handoff.index) {
+            term = log->terms[i].term;
+        }
     }
     return log->end_index < handoff.index || log->end_term < handoff.term ||
            term != handoff.term;
@@ -182,20 +186,23 @@ static const struct rescue_log *log_that_counts(const struct decision *d,
     const struct rescue_log *log = log_of(r, group);
 
     *out_replica = replica_on(d->newest, 0, r->self.id);
-    return *out_replica != 0 && *out_replica == replica_on(r, 0, r->self.id) &&
-                   log != NULL && !log->is_dropped && !is_outdated(d->newest, log)
-               ? log
-               : NULL;
+    if (*out_replica == 0 || *out_replica != replica_on(r, 0, r->self.id)) {
+        return NULL;
+    }
+    if (log == NULL || log->is_dropped || is_outdated(d->newest, log)) {
+        return NULL;
+    }
+    return log;
 }
 
 static bool has(const struct rescue_voters *v, uint32_t id)
 {
-    bool found = false;
-
     for (uint32_t i = 0; i < v->count; i++) {
-        found = found || v->ids[i] == id;
+        if (v->ids[i] == id) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 /* Keeps the IDs sorted and unique. */
@@ -219,7 +226,9 @@ static uint32_t count_left(const struct rescue_voters *all,
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < all->count; i++) {
-        count += has(left, all->ids[i]);
+        if (has(left, all->ids[i])) {
+            count++;
+        }
     }
     return count;
 }
@@ -241,8 +250,10 @@ static bool meets_all(const struct rescue_voters *all, const struct rescue_voter
 
 static bool ends_before(const struct rescue_log *a, const struct rescue_log *b)
 {
-    return a->end_term != b->end_term ? a->end_term < b->end_term
-                                      : a->end_index < b->end_index;
+    if (a->end_term != b->end_term) {
+        return a->end_term < b->end_term;
+    }
+    return a->end_index < b->end_index;
 }
 
 /* A dropped replica keeps its log and rejects a log that contradicts it. Returns the
@@ -285,7 +296,9 @@ static uint32_t node_for_new(const struct decision *d, uint32_t group)
         if (replica_on(d->newest, group, r->self.id) != 0) {
             return r->self.id;
         }
-        best = best == NULL || r->logs_count < best->logs_count ? r : best;
+        if (best == NULL || r->logs_count < best->logs_count) {
+            best = r;
+        }
     }
     return best == NULL ? 0 : best->self.id;
 }
@@ -304,9 +317,10 @@ static bool is_behind(const struct candidate *a, const struct candidate *b)
     if (a->log->end_term != b->log->end_term) {
         return a->log->end_term < b->log->end_term;
     }
-    return a->log->end_index != b->log->end_index
-               ? a->log->end_index < b->log->end_index
-               : a->node > b->node;
+    if (a->log->end_index != b->log->end_index) {
+        return a->log->end_index < b->log->end_index;
+    }
+    return a->node > b->node;
 }
 
 /* Collects the logs that count, in ascending order. */
@@ -386,7 +400,7 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
     g.term = outdated_term(d, id);
     empty_voters_add(d, best, &g.voters);
     for (uint32_t i = 0; i < count; i++) {
-        g.term = all[i].log->term > g.term ? all[i].log->term : g.term;
+        g.term = KV_MAX(all[i].log->term, g.term);
         if (i == count - 1 || has(&best->voters, all[i].replica) ||
             has(&best->voters_old, all[i].replica)) {
             voter_add(&g.voters, all[i].replica); /* The best may be a learner. */
@@ -394,11 +408,13 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
     }
     voters = count_left(&best->voters, &g.voters);
     /* A replica without a state may not know its voters. */
-    g.way = (best->voters.count > 0 || !best->is_damaged) &&
-                    can_write(&best->voters, best->w, &g.voters) &&
-                    can_write(&best->voters_old, best->w_old, &g.voters)
-                ? RESCUE_KEEP
-                : RESCUE_CONTINUE;
+    if ((best->voters.count > 0 || !best->is_damaged) &&
+        can_write(&best->voters, best->w, &g.voters) &&
+        can_write(&best->voters_old, best->w_old, &g.voters)) {
+        g.way = RESCUE_KEEP;
+    } else {
+        g.way = RESCUE_CONTINUE;
+    }
     if (g.way == RESCUE_CONTINUE && best->is_damaged) { /* No log can continue. */
         io->groups[io->groups_count++] =
             (struct rescue_group){id, .way = RESCUE_RECREATE};
@@ -433,8 +449,12 @@ static void sharding_decide(const struct decision *d, struct rescue_plan *io)
     }
     is_resharded = d->newest->is_resharded ||
                    (d->newest->last_group != 0 && last_group > d->newest->last_group);
-    io->rev_least = is_resharded ? rev + RESCUE_REV_STEP : 0;
-    io->last_group = is_resharded ? last_group : 0;
+    io->rev_least = 0;
+    io->last_group = 0;
+    if (is_resharded) {
+        io->rev_least = rev + RESCUE_REV_STEP;
+        io->last_group = last_group;
+    }
 }
 
 const struct rescue_group *rescue_group_find(const struct rescue_plan *p, uint32_t id)
@@ -484,11 +504,15 @@ bool rescue_decide(const struct rescue_report *reports, uint32_t count,
                 "cluster",
                 id);
         }
-        rescued += g->way != RESCUE_KEEP;
+        if (g->way != RESCUE_KEEP) {
+            rescued++;
+        }
     }
-    return rescued > 0 ||
-           refuse(why,
-                  "every group still has a write quorum, so no rescue is needed. Start "
-                  "the surviving nodes, start an empty node in place of each lost one, "
-                  "and run: kvctl node replace NODE");
+    if (rescued == 0) {
+        return refuse(
+            why, "every group still has a write quorum, so no rescue is needed. Start "
+                 "the surviving nodes, start an empty node in place of each lost one, "
+                 "and run: kvctl node replace NODE");
+    }
+    return true;
 }

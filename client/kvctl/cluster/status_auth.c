@@ -38,8 +38,11 @@ void auth_head_print(struct ctl *ctl)
                user[0] != '\0' ? ", " : "\n\n");
     }
     if (user[0] != '\0') {
-        printf("as %s%s%s\n\n", user, until_ms != 0 ? " until " : "",
-               until_ms != 0 ? ctl_date(ctl, until_ms) : "");
+        printf("as %s", user);
+        if (until_ms != 0) {
+            printf(" until %s", ctl_date(ctl, until_ms));
+        }
+        printf("\n\n");
     }
 }
 
@@ -50,19 +53,23 @@ static const char *expiry_line(struct ctl *ctl, const char *what, uint64_t until
                                uint64_t warn_ms, const char *verb)
 {
     uint64_t now_ms = ctl_clock_ms();
+    const char *remedy = "put the renewed CA certificate into tls.crt";
     struct tls_name own;
 
-    warn_ms = warn_ms != 0 ? warn_ms : WARNING_DAYS * TLS_DAY_MS;
+    if (warn_ms == 0) {
+        warn_ms = WARNING_DAYS * TLS_DAY_MS;
+    }
     if (until_ms == 0 || until_ms > now_ms + warn_ms) {
         return "";
     }
     own = own_certificate(ctl);
+    if (verb != NULL) {
+        remedy = ctl_text(ctl, "kvctl cert %s %s", verb,
+                          own.cluster[0] != '\0' ? own.cluster : "DIR");
+    }
     return ctl_text(ctl, "%s %s %s: %s\n", what,
                     until_ms < now_ms ? "expired" : "expires", ctl_date(ctl, until_ms),
-                    verb == NULL
-                        ? "put the renewed CA certificate into tls.crt"
-                        : ctl_text(ctl, "kvctl cert %s %s", verb,
-                                   own.cluster[0] != '\0' ? own.cluster : "DIR"));
+                    remedy);
 }
 
 static const char *node_lines(struct ctl *ctl, const struct node_view *v)
@@ -74,11 +81,15 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
     const char *open = "";
 
     if (v->auth.state != KV_DOOR_LOCKED) {
+        const char *detail = "; all clients log in";
+
+        if (v->auth.state == KV_DOOR_OPEN) {
+            detail = ": it runs without --tls";
+        } else if (v->auth.strangers[0] != '\0') {
+            detail = "; unauthenticated clients: ";
+        }
         open = ctl_text(ctl, "authentication is not required at node %u%s%s\n", id,
-                        v->auth.state == KV_DOOR_OPEN  ? ": it runs without --tls"
-                        : v->auth.strangers[0] != '\0' ? "; unauthenticated clients: "
-                                                       : "; all clients log in",
-                        v->auth.strangers);
+                        detail, v->auth.strangers);
     }
     return ctl_text(ctl, "%s%s", open,
                     expiry_line(ctl, what, v->auth.until_ms, v->auth.warn_ms,

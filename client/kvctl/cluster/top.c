@@ -65,8 +65,10 @@ static void screen_open(struct top *t)
 
     t->has_screen = true;
     (void)setvbuf(stdout, NULL, _IOFBF, 0); /* Write each frame at once. */
-    t->has_keys =
-        tcgetpgrp(STDIN_FILENO) == getpgrp() && tcgetattr(STDIN_FILENO, &t->keys) == 0;
+    t->has_keys = false;
+    if (tcgetpgrp(STDIN_FILENO) == getpgrp()) {
+        t->has_keys = tcgetattr(STDIN_FILENO, &t->keys) == 0;
+    }
     if (t->has_keys) {
         raw = t->keys;
         raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
@@ -207,12 +209,15 @@ static bool sample_take(struct top *t, uint64_t cluster)
     arena_init(&next.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     t->met_other_cluster = false;
     for (uint32_t i = 0; i < t->urls_count && !t->quits; i++) {
-        bool has_report;
+        bool has_report = false;
 
         ask(t);
-        has_report = t->result != NULL && t->result->error == 0 &&
-                     diag_decode(kv_bytes(t->result->value.data, t->result->value.len),
-                                 &next.arena, &next.report) == 0;
+        if (t->result != NULL && t->result->error == 0) {
+            struct kv_bytes bytes =
+                kv_bytes(t->result->value.data, t->result->value.len);
+
+            has_report = diag_decode(bytes, &next.arena, &next.report) == 0;
+        }
         if (has_report && next.report.cluster != cluster && next.report.cluster != 0) {
             t->met_other_cluster = true;
         } else if (has_report && next.report.cluster == cluster) {
@@ -220,6 +225,8 @@ static bool sample_take(struct top *t, uint64_t cluster)
             arena_close(&t->samples[1].arena);
             t->samples[1] = t->samples[0];
             t->samples[0] = next;
+            /* A node that hears from only a minority may be cut off, so the next sample
+             * comes from another node. */
             if (top_is_minority(&next.report)) {
                 url_next(t);
             }
@@ -286,8 +293,11 @@ static int run(struct top *t, uint64_t cluster, uint64_t count)
     uint64_t due = now_ms() + EVERY_MS;
     bool is_fresh = sample_take(t, cluster);
 
+    if (!is_fresh && t->quits) {
+        return CTL_OK;
+    }
     if (!is_fresh) {
-        return t->quits ? CTL_OK : sample_fail(t);
+        return sample_fail(t);
     }
     if (count == 0) {
         screen_open(t);
@@ -295,6 +305,7 @@ static int run(struct top *t, uint64_t cluster, uint64_t count)
     }
     for (uint64_t shown = 0; (count == 0 || shown < count) && fflush(stdout) == 0;
          shown++) {
+        /* After a slow sample, the next one still covers half an interval. */
         due = KV_MAX(due, now_ms() + EVERY_MS / 2);
         for (uint64_t now = now_ms(); now < due && !t->quits; now = now_ms()) {
             loop_step(t, due - now);
@@ -305,6 +316,8 @@ static int run(struct top *t, uint64_t cluster, uint64_t count)
             break;
         }
         arena_reset(&t->frame->arena);
+        /* The screen waits for nodes to return, unless another cluster has taken their
+         * addresses. */
         if (count == 0 && !is_fresh && t->met_other_cluster) {
             screen_close(t);
             return sample_fail(t);
@@ -312,7 +325,9 @@ static int run(struct top *t, uint64_t cluster, uint64_t count)
         if (count == 0) {
             screen_draw(t, is_fresh);
         } else if (is_fresh) {
-            (void)fputs(shown > 0 && t->ctl->format != CTL_JSON ? "\n" : "", stdout);
+            if (shown > 0 && t->ctl->format != CTL_JSON) {
+                (void)fputs("\n", stdout);
+            }
             top_show(t->frame, &t->samples[0].report, &t->samples[1].report,
                      KV_NODES_MAX);
         } else {
@@ -326,6 +341,7 @@ int ctl_top(struct ctl *ctl)
 {
     struct ctl frame = {.format = ctl->format};
     struct top t = {.ctl = ctl, .frame = &frame};
+    /* A count of 0 selects the screen that is redrawn until the user quits. */
     uint64_t count = isatty(STDOUT_FILENO) && ctl->format != CTL_JSON ? 0 : 1;
     const struct kv_result *map;
     uint64_t cluster;
@@ -338,7 +354,10 @@ int ctl_top(struct ctl *ctl)
             CTL_USAGE, "--count must be at least 1; for example: kvctl top --count 10");
     }
     status = ctl_loop_open(ctl);
-    status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, &map);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = cluster_find(ctl, FIND_QUIET, &map);
     if (status != CTL_OK) {
         return status;
     }

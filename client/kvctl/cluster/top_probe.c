@@ -31,10 +31,13 @@ static void on_reply(struct kv_client *client, const struct kv_result *r, void *
     n = &all->report->nodes[p - all->probes];
     if (r->error != 0) {
         n->is_port_closed = check_is_port_closed(r->text);
-    } else if (diag_decode(kv_bytes(r->value.data, r->value.len), all->arena, &one) ==
-                   0 &&
-               one.cluster == all->report->cluster && one.asked == n->id &&
-               diag_node_find(&one, n->id) != NULL) {
+        return;
+    }
+    if (diag_decode(kv_bytes(r->value.data, r->value.len), all->arena, &one) != 0) {
+        return;
+    }
+    if (one.cluster == all->report->cluster && one.asked == n->id &&
+        diag_node_find(&one, n->id) != NULL) {
         n->answer = DIAG_RECEIVED;
         n->diag = diag_node_find(&one, n->id)->diag;
         n->clock_ms = (int64_t)(one.wall_at_ms - all->report->wall_at_ms);
@@ -55,7 +58,10 @@ static struct kv_client *client_new(struct ctl *ctl, const struct diag_node *n)
     options.deadline_ms = options.connect_ms = probe_ms(ctl);
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
-    return kv_new(&options, &client) == 0 ? client : NULL;
+    if (kv_new(&options, &client) != 0) {
+        return NULL;
+    }
+    return client;
 }
 
 void top_probes_start(struct top_probes *all, struct ctl *ctl,
@@ -79,7 +85,9 @@ void top_probes_start(struct top_probes *all, struct ctl *ctl,
             continue;
         }
         p->all = all;
-        p->client = p->client != NULL ? p->client : client_new(ctl, n);
+        if (p->client == NULL) {
+            p->client = client_new(ctl, n);
+        }
         if (p->client != NULL && kv_start(p->client, request, on_reply, p) == 0) {
             all->pending++;
         }

@@ -49,24 +49,28 @@ struct top_row top_row_of(const struct diag_report *now,
         const struct diag_replica *x = &f->replicas[i];
         const struct diag_replica *view = fault_tolerance_view(now, x->group);
 
-        row.leads += x->leader == n->id;
+        if (x->leader == n->id) {
+            row.leads++;
+        }
         if (view != NULL && fault_tolerance_lags(view, x, FRESH_MS)) {
             row.behind = KV_MAX(row.behind, fault_tolerance_behind(view, x));
         }
     }
     row.has_rates =
         n->answer == DIAG_RECEIVED && was != NULL && was->answer == DIAG_RECEIVED;
-    old = f->uptime_ms < old->uptime_ms ? &at_start : old;
+    if (f->uptime_ms < old->uptime_ms) { /* A restart has reset the counters. */
+        old = &at_start;
+    }
     if (row.has_rates) {
         uint64_t ms = KV_MAX(f->uptime_ms - old->uptime_ms, 1);
 
         row.reads_per_s = rate(f->reads, old->reads, ms);
         row.writes_per_s = rate(f->writes, old->writes, ms);
         row.sync_us = diag_quantile_us(&f->syncs, &old->syncs, 500);
-        for (int i = 0; i < 2; i++) {
-            row.get_us[i] = diag_quantile_us(&f->gets, &old->gets, i == 0 ? 500 : 990);
-            row.put_us[i] = diag_quantile_us(&f->puts, &old->puts, i == 0 ? 500 : 990);
-        }
+        row.get_us[0] = diag_quantile_us(&f->gets, &old->gets, 500);
+        row.get_us[1] = diag_quantile_us(&f->gets, &old->gets, 990);
+        row.put_us[0] = diag_quantile_us(&f->puts, &old->puts, 500);
+        row.put_us[1] = diag_quantile_us(&f->puts, &old->puts, 990);
     }
     return row;
 }
@@ -157,9 +161,10 @@ static const char *ms_text(struct ctl *ctl, uint64_t us)
 
 static const char *pair_text(struct ctl *ctl, const uint64_t us[2])
 {
-    return us[0] == 0
-               ? "-"
-               : ctl_text(ctl, "%s/%s ms", ms_text(ctl, us[0]), ms_text(ctl, us[1]));
+    if (us[0] == 0) {
+        return "-";
+    }
+    return ctl_text(ctl, "%s/%s ms", ms_text(ctl, us[0]), ms_text(ctl, us[1]));
 }
 
 static void row_add(struct ctl_table *t, const struct diag_node *n,
@@ -167,6 +172,7 @@ static void row_add(struct ctl_table *t, const struct diag_node *n,
 {
     struct ctl *ctl = t->ctl;
     const char *id = ctl_text(ctl, "%" PRIu64, n->id);
+    const char *reads = "-", *writes = "-", *sync = "-";
     char size[TEXT_AMOUNT_BYTES];
 
     if (n->answer != DIAG_RECEIVED) {
@@ -174,15 +180,18 @@ static void row_add(struct ctl_table *t, const struct diag_node *n,
             t, (const char *[]){id, "-", "-", state_of(n), "-", "-", "-", "-", "-"});
         return;
     }
-    ctl_table_row(t, (const char *[]){
-                         id, row->has_rates ? count_text(ctl, row->reads_per_s) : "-",
-                         row->has_rates ? count_text(ctl, row->writes_per_s) : "-",
-                         pair_text(ctl, row->get_us), pair_text(ctl, row->put_us),
-                         row->sync_us == 0
-                             ? "-"
-                             : ctl_text(ctl, "%s ms", ms_text(ctl, row->sync_us)),
-                         count_text(ctl, row->leads), count_text(ctl, row->behind),
-                         ctl_text(ctl, "%s", text_size(row->free_bytes, size))});
+    if (row->has_rates) {
+        reads = count_text(ctl, row->reads_per_s);
+        writes = count_text(ctl, row->writes_per_s);
+    }
+    if (row->sync_us != 0) {
+        sync = ctl_text(ctl, "%s ms", ms_text(ctl, row->sync_us));
+    }
+    ctl_table_row(
+        t, (const char *[]){id, reads, writes, pair_text(ctl, row->get_us),
+                            pair_text(ctl, row->put_us), sync,
+                            count_text(ctl, row->leads), count_text(ctl, row->behind),
+                            ctl_text(ctl, "%s", text_size(row->free_bytes, size))});
 }
 
 bool top_is_minority(const struct diag_report *r)
@@ -190,7 +199,9 @@ bool top_is_minority(const struct diag_report *r)
     uint32_t answers = 0;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        answers += r->nodes[i].answer != DIAG_NONE;
+        if (r->nodes[i].answer != DIAG_NONE) {
+            answers++;
+        }
     }
     return 2 * answers <= r->nodes_count;
 }
@@ -198,7 +209,14 @@ bool top_is_minority(const struct diag_report *r)
 /* In a pipe, stdout has only the table. */
 static FILE *notes_stream(void)
 {
-    return isatty(STDOUT_FILENO) || fflush(stdout) != 0 ? stdout : stderr;
+    if (isatty(STDOUT_FILENO)) {
+        return stdout;
+    }
+    /* The notes must follow the table if both streams lead to one file. */
+    if (fflush(stdout) != 0) {
+        return stdout;
+    }
+    return stderr;
 }
 
 void top_show(struct ctl *ctl, const struct diag_report *now,

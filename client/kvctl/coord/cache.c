@@ -24,10 +24,8 @@ enum {
     CACHE_FILL_MS = 5000,
     CACHE_RENEW_MS = 1000,
     CACHE_RETRY_MS = 200,
-    CACHE_WAIT_PART =
-        /* Divides --timeout, because libkv abandons a node that stays silent too
-         * long. */
-        4,
+    /* Divides --timeout, because libkv abandons a node that stays silent too long. */
+    CACHE_WAIT_PART = 4,
     CACHE_OUTPUT_BYTES = KV_VALUE_BYTES_MAX + 1,
     CACHE_POLL_MS = 10, /* Polls a command that has closed its stdout. */
 };
@@ -76,9 +74,13 @@ static int arguments_take(struct ctl *ctl, struct cache *c)
             "the command must follow KEY and --; usage: kvctl cache KEY --ttl 5m -- "
             "COMMAND...");
     }
-    if (time_take(ctl, CTL_OPT_TTL, &c->ttl_ms) != CTL_OK ||
-        time_take(ctl, CTL_OPT_STALE, &c->stale_ms) != CTL_OK ||
-        time_take(ctl, CTL_OPT_WAIT, &wait_ms) != CTL_OK) {
+    if (time_take(ctl, CTL_OPT_TTL, &c->ttl_ms) != CTL_OK) {
+        return CTL_USAGE;
+    }
+    if (time_take(ctl, CTL_OPT_STALE, &c->stale_ms) != CTL_OK) {
+        return CTL_USAGE;
+    }
+    if (time_take(ctl, CTL_OPT_WAIT, &wait_ms) != CTL_OK) {
         return CTL_USAGE;
     }
     if (c->ttl_ms == 0) {
@@ -106,7 +108,9 @@ static void token_renew(struct cache *c, uint32_t fill_ms)
     if (c->token != 0) {
         q.deadline_ms = KV_MIN(c->ctl->timeout_ms, (uint32_t)CACHE_FILL_MS / 2);
         r = kv_wait(c->ctl->client, q);
-        c->token = r->error == 0 ? r->token : c->token;
+        if (r->error == 0) {
+            c->token = r->token;
+        }
         kv_result_free(r);
     }
     c->renew_at = now_ms() + CACHE_RENEW_MS;
@@ -160,20 +164,27 @@ static int command_run(struct cache *c)
 
     ctl_variables(c->ctl, variables);
     c->output = arena_alloc(&c->ctl->arena, CACHE_OUTPUT_BYTES);
-    status = c->output == NULL ? ctl_fail(CTL_DATA, "out of memory")
-                               : command_start(c, &child, &p.fd);
+    if (c->output == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = command_start(c, &child, &p.fd);
     if (status != CTL_OK) {
         return status;
     }
     c->renew_at = now_ms() + CACHE_RENEW_MS;
     while (p.fd >= 0 || !ctl_child_poll(&child, false)) {
         uint64_t now = now_ms();
+        int wait_ms;
 
         if (now >= c->renew_at) {
             token_renew(c, CACHE_FILL_MS);
-        } else if (poll(&p, 1, p.fd < 0 ? CACHE_POLL_MS : (int)(c->renew_at - now)) >
-                       0 &&
-                   !output_read(c, p.fd)) {
+            continue;
+        }
+        wait_ms = p.fd < 0 ? CACHE_POLL_MS : (int)(c->renew_at - now);
+        if (poll(&p, 1, wait_ms) <= 0) {
+            continue;
+        }
+        if (!output_read(c, p.fd)) {
             (void)close(p.fd);
             p.fd = -1;
         }
@@ -225,11 +236,13 @@ static int refresh(struct cache *c)
     struct ctl *ctl = c->ctl;
     struct kv_options options;
     int nothing = open("/dev/null", O_RDWR | O_CLOEXEC);
-    pid_t pid;
+    pid_t pid = -1;
 
     kv_free(ctl->client);
     ctl->client = NULL;
-    pid = nothing < 0 ? -1 : fork();
+    if (nothing >= 0) {
+        pid = fork();
+    }
     if (pid < 0) {
         ctl_say("cannot start a process to refresh the value: %s", strerror(errno));
     }
@@ -284,10 +297,12 @@ int ctl_cache(struct ctl *ctl)
     struct cache c = {.ctl = ctl};
     const struct kv_result *r = NULL;
     int status = arguments_take(ctl, &c);
-    bool found;
 
     ctl->is_long_running = true;
-    status = status == CTL_OK ? ctl_open(ctl) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_open(ctl);
     if (status != CTL_OK) {
         return status;
     }
@@ -305,13 +320,15 @@ int ctl_cache(struct ctl *ctl)
         return status;
     }
     c.token = r->token;
-    found = r->found;
-    if (found && c.token != 0) {
+    if (!r->found) {
+        kv_result_free(r);
+        return fill(&c);
+    }
+    /* A value that comes with a token is stale, and this client must refresh it. */
+    if (c.token != 0) {
         status = refresh(&c);
     }
-    if (found) {
-        (void)fwrite(r->value.data, 1, r->value.len, stdout);
-    }
+    (void)fwrite(r->value.data, 1, r->value.len, stdout);
     kv_result_free(r);
-    return found ? status : fill(&c);
+    return status;
 }

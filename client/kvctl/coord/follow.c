@@ -55,8 +55,10 @@ static int group_take(struct follow *f)
     }
     kv_result_free(r);
     f->is_stale = true;
-    return status == CTL_OK && j->lease.is_lost ? job_wait(j, 'l', JOB_POLL_MS)
-                                                : status;
+    if (status != CTL_OK || !j->lease.is_lost) {
+        return status;
+    }
+    return job_wait(j, 'l', JOB_POLL_MS);
 }
 
 static int group_leave(struct follow *f)
@@ -118,19 +120,25 @@ static int offset_move(struct follow *f, const struct job *job)
         j->lease.asked_at = j->asked_at;
         return CTL_OK;
     }
-    if (status != CTL_OK) {
-        return j->is_refused
-                   ? follow_fail(f, job, status, "its txn --at-end was rejected")
-                   : status;
+    if (status != CTL_OK && j->is_refused) {
+        return follow_fail(f, job, status, "its txn --at-end was rejected");
     }
+    if (status != CTL_OK) {
+        return status;
+    }
+    /* A comparison was false. If those of the lease and the offset hold when they are
+     * tested alone, it was one of the command's. */
     is_unsure = j->is_unsure;
     status =
         job_end(j, &(struct kv_txn){.compares = &same, .compares_count = 1}, &is_ours);
-    if (status != CTL_OK || is_ours) {
-        return is_ours ? follow_fail(f, job, CTL_NO,
-                                     "a comparison in its txn --at-end was false")
-                       : status;
+    if (is_ours) {
+        return follow_fail(f, job, CTL_NO,
+                           "a comparison in its txn --at-end was false");
     }
+    if (status != CTL_OK) {
+        return status;
+    }
+    /* After an unknown outcome, an earlier attempt may have committed the job. */
     if (!is_unsure) {
         ctl_say("%s: job %s was not committed: the lease was lost or the offset was "
                 "changed",
@@ -164,7 +172,10 @@ static int follow_one(struct follow *f, const struct job *job)
         return follow_fail(f, job, ended, ctl_text(j->ctl, "exit status %d", ended));
     }
     job_id_after(job->id, f->from);
-    return f->group != NULL ? offset_move(f, job) : CTL_OK;
+    if (f->group == NULL) {
+        return CTL_OK;
+    }
+    return offset_move(f, job);
 }
 
 static bool should_continue(const struct jobs *j, int status)
@@ -178,13 +189,18 @@ static int follow_loop(struct follow *f)
     int status = CTL_OK;
 
     while (should_continue(j, status)) {
-        uint64_t ms = f->group != NULL ? job_lease_renew(j) : JOB_POLL_MS;
+        uint64_t ms = JOB_POLL_MS;
 
+        if (f->group != NULL) {
+            ms = job_lease_renew(j);
+        }
         if (j->lease.is_lost) {
             status = group_take(f);
             continue;
         }
-        status = f->is_stale ? offset_read(f) : CTL_OK;
+        if (f->is_stale) {
+            status = offset_read(f);
+        }
         if (status == CTL_OK) {
             status = job_page_read(j, 'q', f->from, FOLLOW_PAGE, &f->page);
         }
@@ -228,17 +244,27 @@ static int options_read(const struct ctl *ctl, struct follow *f)
         }
         job_id_after(f->from, f->from);
     }
-    return f->group != NULL ? job_name_check(f->group) : CTL_OK;
+    if (f->group == NULL) {
+        return CTL_OK;
+    }
+    return job_name_check(f->group);
 }
 
 int ctl_follow(struct ctl *ctl)
 {
     struct follow *f = arena_zalloc(&ctl->arena, sizeof *f);
-    int status = f == NULL ? ctl_fail(CTL_DATA, "out of memory") : options_read(ctl, f);
     struct jobs *j = NULL;
+    int status;
 
     ctl->is_long_running = true;
-    status = status == CTL_OK ? job_open(ctl, ctl->words[0], 1, &j) : status;
+    if (f == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = options_read(ctl, f);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = job_open(ctl, ctl->words[0], 1, &j);
     if (status != CTL_OK) {
         return status;
     }

@@ -46,12 +46,12 @@ int job_time_option(const struct ctl *ctl, enum ctl_option option, uint32_t leas
 
 int job_name_check(const char *name)
 {
-    return job_name_is_valid(name)
-               ? CTL_OK
-               : ctl_fail(
-                     CTL_USAGE,
-                     "\"%s\" is not a valid name; use 1 to %d bytes without { or }",
-                     name, JOB_NAME_BYTES_MAX);
+    if (!job_name_is_valid(name)) {
+        return ctl_fail(CTL_USAGE,
+                        "\"%s\" is not a valid name; use 1 to %d bytes without { or }",
+                        name, JOB_NAME_BYTES_MAX);
+    }
+    return CTL_OK;
 }
 
 static bool is_program(const char *file)
@@ -119,11 +119,20 @@ int job_open(struct ctl *ctl, const char *name, int words, struct jobs **out)
     if (j == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
+    if (status != CTL_OK) {
+        return status;
+    }
     j->ctl = ctl;
     j->name = name;
-    status = status == CTL_OK ? options_read(j, words) : status;
-    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
-    status = status == CTL_OK ? ctl_open(ctl) : status;
+    status = options_read(j, words);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_loop_open(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_open(ctl);
     if (status != CTL_OK) {
         return status;
     }
@@ -213,7 +222,8 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
     } else if (request.txn->then_count > 0 && ctl_fence(j->ctl, &request) != CTL_OK) {
         return CTL_USAGE;
     }
-    for (status = call_once(j, request); status == CTL_OK && j->result->error != 0;) {
+    status = call_once(j, request);
+    while (status == CTL_OK && j->result->error != 0) {
         /* These errors concern the whole run, not this request. */
         bool ends_run = j->result->error == KV_ERR_OTHER_CLUSTER ||
                         (j->result->error == KV_ERR_FENCED && request.fence_token != 0);
@@ -227,9 +237,12 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
             ctl_say("%s: retrying: %s", j->name, j->result->text);
         }
         kv_result_free(j->result);
-        job_pause(j, status == CTL_OK ? pause_ms : 0);
+        if (status != CTL_OK) {
+            return status;
+        }
+        job_pause(j, pause_ms);
         pause_ms = KV_MIN(2 * pause_ms, (uint64_t)JOB_PAUSE_MS_MAX);
-        status = status == CTL_OK ? call_once(j, request) : status;
+        status = call_once(j, request);
     }
     if (status == CTL_OK) {
         uint64_t took_ms = job_now_ms() - j->asked_at;
@@ -284,7 +297,9 @@ int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
 
             job->value = r->items[i].value;
             job->rev = r->items[i].rev;
-            io->count += job_id_read(r->items[i].key, skip, job->id);
+            if (job_id_read(r->items[i].key, skip, job->id)) {
+                io->count++;
+            }
         }
         request.key = r->next;
     } while (io->count == 0 && io->result->more);
@@ -308,6 +323,16 @@ void job_print(const struct ctl *ctl, const struct job *job)
 
 /* ---- waiting ---- */
 
+/* Prints why a watch has ended, and returns the exit status. */
+static int watch_fail(const struct jobs *j, const struct kv_watch_batch *batch)
+{
+    if (batch->error == KV_ERR_OTHER_CLUSTER) {
+        return ctl_other_cluster_fail();
+    }
+    return ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
+                    "%s: watch: %s", j->name, batch->text);
+}
+
 static void on_batch(struct kv_client *client, struct kv_watch *watch,
                      const struct kv_watch_batch *batch, void *ctx)
 {
@@ -321,11 +346,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         w->watch = NULL;
         j->is_woken = true;
         if (batch->error != KV_ERR_COMPACTED && j->watch_status == CTL_OK) {
-            j->watch_status =
-                batch->error == KV_ERR_OTHER_CLUSTER
-                    ? ctl_other_cluster_fail()
-                    : ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
-                               "%s: watch: %s", j->name, batch->text);
+            j->watch_status = watch_fail(j, batch);
         }
     } else if (!w->has_begun && batch->text[0] == '\0') {
         w->has_begun = true; /* The watch has missed earlier changes, so rescan. */
@@ -359,9 +380,10 @@ static int watch_start(struct jobs *j, struct job_watch *w, char kind)
     o.only = kind == 'q' ? KV_WATCH_PUTS : KV_WATCH_DELETES;
     o.callback = on_batch;
     o.ctx = w;
-    return kv_watch_start(j->ctl->client, &o, &w->watch) == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "watch: %s", kv_last_error(j->ctl->client));
+    if (kv_watch_start(j->ctl->client, &o, &w->watch) != 0) {
+        return ctl_fail(CTL_DATA, "watch: %s", kv_last_error(j->ctl->client));
+    }
+    return CTL_OK;
 }
 
 int job_wait(struct jobs *j, char kind, uint64_t ms)
@@ -369,7 +391,9 @@ int job_wait(struct jobs *j, char kind, uint64_t ms)
     uint64_t until = job_now_ms() + ms;
     int status = watch_start(j, &j->watches[0], 'q');
 
-    status = status == CTL_OK ? watch_start(j, &j->watches[1], kind) : status;
+    if (status == CTL_OK) {
+        status = watch_start(j, &j->watches[1], kind);
+    }
     while (status == CTL_OK && !j->is_woken && j->signal == 0 && job_now_ms() < until) {
         job_poll(j, until - KV_MIN(until, job_now_ms()));
     }
@@ -377,5 +401,8 @@ int job_wait(struct jobs *j, char kind, uint64_t ms)
         j->from[0] = '\0';
     }
     j->is_woken = false;
-    return status == CTL_OK ? j->watch_status : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return j->watch_status;
 }

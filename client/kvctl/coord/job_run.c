@@ -62,6 +62,7 @@ int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken)
     const struct kv_txn renew = {
         .compares = &proof, .compares_count = 1, .then = &put, .then_count = 1};
     int status;
+    bool must_verify;
 
     while (j->lease.is_asking) { /* Let a renewal of the previous lease complete. */
         job_poll(j, JOB_POLL_MS);
@@ -69,8 +70,12 @@ int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken)
     status = job_transact(j, txn, out_taken);
     /* Verify by renewing: a slowly granted lease may have expired, and a failed
      * comparison may be the effect of our own first attempt. */
-    if (status == CTL_OK &&
-        (*out_taken ? job_now_ms() > j->asked_at + j->lease.ms / 3 : j->is_unsure)) {
+    if (*out_taken) {
+        must_verify = job_now_ms() > j->asked_at + j->lease.ms / 3;
+    } else {
+        must_verify = j->is_unsure;
+    }
+    if (status == CTL_OK && must_verify) {
         status = job_transact(j, &renew, out_taken);
     }
     j->lease.asked_at = j->asked_at;
@@ -110,8 +115,9 @@ uint64_t job_lease_renew(struct jobs *j)
     if (!l->is_asking && now >= due) {
         request.deadline_ms = KV_MIN(l->ms / 3, j->ctl->timeout_ms);
         l->sent_at = now;
-        l->is_asking = ctl_fence(j->ctl, &request) == CTL_OK &&
-                       kv_start(j->ctl->client, request, on_renewed, j) == 0;
+        if (ctl_fence(j->ctl, &request) == CTL_OK) {
+            l->is_asking = kv_start(j->ctl->client, request, on_renewed, j) == 0;
+        }
     }
     return due > now ? due - now : JOB_RENEW_PAUSE_MS;
 }
@@ -235,11 +241,15 @@ static int command_run(struct jobs *j, const struct job *job, uint64_t try_numbe
         return CTL_OK;
     }
     status = ctl_child_start(&c, &j->scratch);
-    if (status == CTL_OK) {
-        command_wait(j, job, &c);
-        *out_status = c.status == 0 ? at_end_read(j, files[1]) : c.status;
+    if (status != CTL_OK) {
+        return status;
     }
-    return status;
+    command_wait(j, job, &c);
+    *out_status = c.status;
+    if (c.status == 0) {
+        *out_status = at_end_read(j, files[1]);
+    }
+    return CTL_OK;
 }
 
 int job_run(struct jobs *j, const struct job *job, uint64_t try_number, int *out_status)

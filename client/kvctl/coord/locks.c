@@ -231,9 +231,11 @@ static int token_revoke(struct ctl *ctl, const char *name, uint64_t token,
         ctl_json_set(out, "released", json_boolean(r->released));
         ctl_json_print(out);
     } else if (r->released) {
-        printf("released %s: token %llu%s%s\n", shown, (unsigned long long)token,
-               holder != NULL ? " of " : "",
-               holder != NULL ? holder_text(ctl, holder) : "");
+        printf("released %s: token %llu", shown, (unsigned long long)token);
+        if (holder != NULL) {
+            printf(" of %s", holder_text(ctl, holder));
+        }
+        printf("\n");
     } else {
         ctl_say("%s is not held with token %llu, so nothing was released; see: kvctl "
                 "locks %s",
@@ -291,6 +293,8 @@ int ctl_locks(struct ctl *ctl)
                         is_release ? "an argument is missing" : "too many arguments",
                         ctl->command->words);
     }
-    return is_release ? locks_release(ctl)
-                      : locks_list(ctl, ctl->words_count > 0 ? ctl->words[0] : "");
+    if (is_release) {
+        return locks_release(ctl);
+    }
+    return locks_list(ctl, ctl->words_count > 0 ? ctl->words[0] : "");
 }

@@ -33,10 +33,14 @@ static int queue_push(struct ctl *ctl)
     struct kv_bytes key;
     int status = job_name_check(ctl->words[1]);
 
-    status = status == CTL_OK ? job_time_option(ctl, CTL_OPT_TTL, 1, &ops[0].ttl_ms)
-                              : status;
-    status =
-        status == CTL_OK ? ctl_value_take(ctl, ctl->words[2], &ops[0].value) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = job_time_option(ctl, CTL_OPT_TTL, 1, &ops[0].ttl_ms);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_value_take(ctl, ctl->words[2], &ops[0].value);
     if (status != CTL_OK) {
         return status;
     }
@@ -106,17 +110,21 @@ static int waits_add(struct jobs *j, const struct job *waits, uint32_t count,
     arena_reset(&j->scratch);
     for (uint32_t i = 0; all_exist && i < count; i++) {
         const struct kv_view value = waits[i].value;
-        bool is_work = value.len == 4 && memcmp(value.data, "work", 4) == 0;
 
-        io->at_work += is_work;
-        io->later += !is_work;
+        if (value.len == 4 && memcmp(value.data, "work", 4) == 0) {
+            io->at_work++;
+        } else {
+            io->later++;
+        }
     }
     if (status != CTL_OK || all_exist || count == 1) {
         return status;
     }
     status = waits_add(j, waits, count / 2, io);
-    return status == CTL_OK ? waits_add(j, waits + count / 2, count - count / 2, io)
-                            : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return waits_add(j, waits + count / 2, count - count / 2, io);
 }
 
 static int waits_count(struct jobs *j, struct job_page *page, struct queue_counts *io)
@@ -156,10 +164,26 @@ static int oldest_read(struct jobs *j, struct job_page *page, int64_t *out_ms)
     return status;
 }
 
+/* Returns "45s", "3m20s" or "2h5m", or "-" if `ms` is negative. */
+static const char *age_text(struct ctl *ctl, int64_t ms)
+{
+    long long s = ms / 1000;
+
+    if (ms < 0) {
+        return "-";
+    }
+    if (s < 60) {
+        return ctl_text(ctl, "%llds", s);
+    }
+    if (s < 3600) {
+        return ctl_text(ctl, "%lldm%llds", s / 60, s % 60);
+    }
+    return ctl_text(ctl, "%lldh%lldm", s / 3600, s / 60 % 60);
+}
+
 static void counts_print(struct ctl *ctl, const struct queue_counts *c)
 {
     long long ready = (long long)(c->jobs - KV_MIN(c->jobs, c->at_work + c->later));
-    long long s = c->oldest_ms / 1000;
 
     if (ctl->format == CTL_JSON) {
         ctl_json_print(
@@ -171,11 +195,7 @@ static void counts_print(struct ctl *ctl, const struct queue_counts *c)
     }
     printf("ready %lld  at work %llu  later %llu  dead %llu  oldest %s\n", ready,
            (unsigned long long)c->at_work, (unsigned long long)c->later,
-           (unsigned long long)c->dead,
-           c->oldest_ms < 0 ? "-"
-           : s < 60         ? ctl_text(ctl, "%llds", s)
-           : s < 3600       ? ctl_text(ctl, "%lldm%llds", s / 60, s % 60)
-                            : ctl_text(ctl, "%lldh%lldm", s / 3600, s / 60 % 60));
+           (unsigned long long)c->dead, age_text(ctl, c->oldest_ms));
 }
 
 static int list_run(struct jobs *j, struct job_page *page)
@@ -183,13 +203,23 @@ static int list_run(struct jobs *j, struct job_page *page)
     struct queue_counts c = {0};
     int status = count_read(j, 'q', &c.jobs);
 
-    status = status == CTL_OK ? count_read(j, 'd', &c.dead) : status;
-    status = status == CTL_OK ? waits_count(j, page, &c) : status;
-    status = status == CTL_OK ? oldest_read(j, page, &c.oldest_ms) : status;
-    if (status == CTL_OK) {
-        counts_print(j->ctl, &c);
+    if (status != CTL_OK) {
+        return status;
     }
-    return status;
+    status = count_read(j, 'd', &c.dead);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = waits_count(j, page, &c);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = oldest_read(j, page, &c.oldest_ms);
+    if (status != CTL_OK) {
+        return status;
+    }
+    counts_print(j->ctl, &c);
+    return CTL_OK;
 }
 
 /* ---- dead jobs ---- */
@@ -219,7 +249,9 @@ static int dead_move(struct jobs *j, const struct job *job, uint64_t *io_count)
     job_id_next(job->id, since);
     ops[2].key = job_key(j->name, 's', since, keys[2]);
     status = job_transact(j, &txn, &is_done);
-    *io_count += is_done;
+    if (is_done) {
+        (*io_count)++;
+    }
     return status;
 }
 
@@ -255,8 +287,11 @@ static int move_run(struct jobs *j, struct job_page *page)
     struct ctl *ctl = j->ctl;
     bool lacks = false;
     uint64_t count = 0;
-    int status = ctl_has(ctl, CTL_OPT_ALL) ? dead_walk(j, page, &count) : CTL_OK;
+    int status = CTL_OK;
 
+    if (ctl_has(ctl, CTL_OPT_ALL)) {
+        status = dead_walk(j, page, &count);
+    }
     for (int i = 2; i < ctl->words_count && status == CTL_OK && j->signal == 0; i++) {
         status = job_page_read(j, 'd', ctl->words[i], 1, page);
         if (page->count > 0 && strcmp(page->jobs[0].id, ctl->words[i]) == 0) {
@@ -267,12 +302,15 @@ static int move_run(struct jobs *j, struct job_page *page)
             lacks = true;
         }
     }
-    if (status == CTL_OK && ctl->format == CTL_JSON) {
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (ctl->format == CTL_JSON) {
         ctl_json_print(json_pack("{sI}", "count", (json_int_t)count));
-    } else if (status == CTL_OK) {
+    } else {
         printf("%llu\n", (unsigned long long)count);
     }
-    return status == CTL_OK && lacks ? CTL_NO : status;
+    return lacks ? CTL_NO : CTL_OK;
 }
 
 /* ---- commands ---- */
@@ -281,9 +319,12 @@ static int queue_with(struct ctl *ctl, int (*run)(struct jobs *, struct job_page
 {
     struct job_page *page = arena_zalloc(&ctl->arena, sizeof *page);
     struct jobs *j = NULL;
-    int status = page == NULL ? ctl_fail(CTL_DATA, "out of memory")
-                              : job_open(ctl, ctl->words[1], ctl->words_count, &j);
+    int status;
 
+    if (page == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = job_open(ctl, ctl->words[1], ctl->words_count, &j);
     if (status != CTL_OK) {
         return status;
     }

@@ -74,7 +74,9 @@ static void on_announcement(struct queue_line *line, struct kv_view value)
                   memcmp(value.data, line->joining, value.len) == 0;
 
     if (leaving > 0) {
-        line->jobs->is_woken |= line_remove(line, leaving);
+        if (line_remove(line, leaving)) {
+            line->jobs->is_woken = true;
+        }
     } else if (!is_own) {
         line->length++;
     } else if (line->position == 0) {
@@ -144,7 +146,9 @@ void queue_line_apply(struct queue_line *line, const struct kv_event *events,
         } else if (key[skip - 2] == 'q') {
             memcpy(deleted, id, sizeof deleted);
             on_taken(line, id);
-            j->is_woken |= ctl_has(j->ctl, CTL_OPT_DRAIN); /* It may be the last job. */
+            if (ctl_has(j->ctl, CTL_OPT_DRAIN)) { /* It may be the last job. */
+                j->is_woken = true;
+            }
         } else if (key[skip - 2] == 'w' && is_put) {
             on_taken(line, id);
         } else if (key[skip - 2] == 'w' && strcmp(id, deleted) != 0) {
@@ -218,9 +222,10 @@ static int line_start(struct queue_line *line)
     o.end = job_key(j->name, 'w', "j", end); /* After all IDs and "idle". */
     o.callback = on_batch;
     o.ctx = line;
-    return kv_watch_start(j->ctl->client, &o, &line->watch) == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "watch: %s", kv_last_error(j->ctl->client));
+    if (kv_watch_start(j->ctl->client, &o, &line->watch) != 0) {
+        return ctl_fail(CTL_DATA, "watch: %s", kv_last_error(j->ctl->client));
+    }
+    return CTL_OK;
 }
 
 /* ---- announcements ---- */
@@ -260,10 +265,13 @@ static int line_join(struct queue_line *line)
     struct kv_request request = kv_transact(&txn);
     int status = ctl_fence(ctl, &request);
 
+    if (status != CTL_OK) {
+        line->is_announced = false;
+        return status;
+    }
     request.deadline_ms = ctl->timeout_ms;
-    line->is_announced =
-        status == CTL_OK && kv_start(ctl->client, request, on_joined, NULL) == 0;
-    return status;
+    line->is_announced = kv_start(ctl->client, request, on_joined, NULL) == 0;
+    return CTL_OK;
 }
 
 /* ---- waiting ---- */
@@ -272,15 +280,21 @@ int queue_line_wait(struct queue_line *line, uint64_t ms)
 {
     struct jobs *j = line->jobs;
     uint64_t poll_at = job_now_ms() + ms;
-    int status;
+    int status = CTL_OK;
 
-    line->busy_rounds =
-        ms > 0 ? 0 : KV_MIN(line->busy_rounds, (uint32_t)LINE_BUSY_ROUNDS_MAX) + 1;
+    if (ms > 0) {
+        line->busy_rounds = 0;
+    } else {
+        line->busy_rounds =
+            KV_MIN(line->busy_rounds, (uint32_t)LINE_BUSY_ROUNDS_MAX) + 1;
+    }
     if (line->is_refused || line->busy_rounds > LINE_BUSY_ROUNDS_MAX) {
         queue_line_stop(line);
         return job_wait(j, 'w', ms);
     }
-    status = line->watch == NULL ? line_start(line) : CTL_OK;
+    if (line->watch == NULL) {
+        status = line_start(line);
+    }
     if (status == CTL_OK && ms > 0 && line->has_begun && !line->is_announced &&
         !j->is_woken) {
         status = line_join(line);
@@ -296,6 +310,8 @@ int queue_line_wait(struct queue_line *line, uint64_t ms)
         job_poll(j, until - now);
     }
     line->is_blocked = false;
+    /* Another worker has not claimed its job in time, so the next scan considers all
+     * jobs. */
     if (job_now_ms() >= queue_line_overdue_at(line)) {
         line->assigned_count = 0;
         j->from[0] = '\0';

@@ -80,21 +80,28 @@ static int work_fail(struct work *w, const struct work_keys *k, const struct job
     bool is_unsure = w->j->is_unsure;
     bool is_dead = tries >= w->tries_max;
     bool is_ours;
-    int status =
-        is_dead ? work_remove(w, k, job, &is_ours) : work_leave(w, tries, ms, &is_ours);
+    int status;
 
-    if (status == CTL_OK && is_ours && is_dead) {
+    if (is_dead) {
+        status = work_remove(w, k, job, &is_ours);
+    } else {
+        status = work_leave(w, tries, ms, &is_ours);
+    }
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (is_ours && is_dead) {
         ctl_say(
             "%s: job %s, attempt %llu: %s; marked as dead, see: kvctl queue dead %s",
             w->j->name, job->id, (unsigned long long)tries, why, w->j->name);
-    } else if (status == CTL_OK && is_ours) {
+    } else if (is_ours) {
         ctl_say("%s: job %s, attempt %llu: %s; retrying in %.1fs", w->j->name, job->id,
                 (unsigned long long)tries, why, ms / 1e3);
-    } else if (status == CTL_OK && !is_unsure && !w->j->is_unsure) {
+    } else if (!is_unsure && !w->j->is_unsure) {
         ctl_say("%s: job %s, attempt %llu: another worker has taken over the job",
                 w->j->name, job->id, (unsigned long long)tries);
     }
-    return status;
+    return CTL_OK;
 }
 
 static int work_run(struct work *w, const struct work_keys *k, const struct job *job,
@@ -145,12 +152,12 @@ static int work_take(struct work *w, const struct work_keys *k, const struct job
     };
     struct kv_txn_op ops[3] = {op_of(KV_OP_PUT, l->proof_key, kv_str(l->proof)),
                                job_renewal(w->j)};
-    const struct kv_txn txn = {.compares = compares,
-                               .compares_count = 3,
-                               .then = ops,
-                               .then_count =
-                                   queue_line_leave(&w->line, &ops[2]) ? 3 : 2};
+    struct kv_txn txn = {
+        .compares = compares, .compares_count = 3, .then = ops, .then_count = 2};
 
+    if (queue_line_leave(&w->line, &ops[2])) {
+        txn.then_count++;
+    }
     return job_take(w->j, &txn, out_taken);
 }
 
@@ -178,9 +185,14 @@ static int work_try(struct work *w, const struct job *job)
     rev = r->rev;
     kv_result_free(r);
     status = job_proof_generate(j, tries, &w->jitter);
-    status = status == CTL_OK ? work_take(w, &k, job, rev, &is_taken) : status;
+    if (status == CTL_OK) {
+        status = work_take(w, &k, job, rev, &is_taken);
+    }
     w->is_contended = !is_taken;
-    return status == CTL_OK && is_taken ? work_run(w, &k, job, tries) : status;
+    if (status != CTL_OK || !is_taken) {
+        return status;
+    }
+    return work_run(w, &k, job, tries);
 }
 
 /* Tries the job that the line has assigned to this worker. */
@@ -277,7 +289,9 @@ static int work_loop(struct work *w)
         }
         /* Busy workers must notice expired leases too. */
         status = queue_line_wait(&w->line, 0);
-        status = status == CTL_OK ? work_find(w) : status;
+        if (status == CTL_OK) {
+            status = work_find(w);
+        }
         if (status != CTL_OK || j->signal != 0) {
             break;
         }
@@ -317,7 +331,10 @@ int queue_work(struct ctl *ctl)
     }
     ctl->is_long_running = true;
     status = job_time_option(ctl, CTL_OPT_BACKOFF, 1, &w->backoff_ms);
-    status = status == CTL_OK ? job_open(ctl, ctl->words[1], 2, &w->j) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = job_open(ctl, ctl->words[1], 2, &w->j);
     if (status != CTL_OK) {
         return status;
     }

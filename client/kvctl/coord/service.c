@@ -57,7 +57,10 @@ int service_open(struct ctl *ctl, uint32_t *out_level)
 {
     int status = ctl_loop_open(ctl);
 
-    return status != CTL_OK ? status : ctl_feature_level(ctl, out_level);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return ctl_feature_level(ctl, out_level);
 }
 
 /* ---- one list ---- */
@@ -127,16 +130,22 @@ static void on_page(struct kv_client *client, const struct kv_result *r, void *c
         key_append(
             l, &l->items, item->key, item->value,
             (struct instance){.ttl_ms = (ttl_ms & KV_TTL_LEASED) != 0 ? 0 : ttl_ms});
-        l->rev = l->pages_count == 0 ? KV_MAX(l->rev, item->rev) : l->rev;
+        if (l->pages_count == 0) {
+            l->rev = KV_MAX(l->rev, item->rev);
+        }
     }
     l->pages_count++;
     if (r->error == 0 && r->more && l->limit == 0) {
         list_ask(l, r->next);
         return;
     }
-    l->failure = r->error != 0 ? kv_result_copy(r) : NULL;
-    l->items.error =
-        r->error != 0 && l->failure == NULL ? KV_ERR_NO_MEMORY : l->items.error;
+    l->failure = NULL;
+    if (r->error != 0) {
+        l->failure = kv_result_copy(r);
+        if (l->failure == NULL) {
+            l->items.error = KV_ERR_NO_MEMORY;
+        }
+    }
     l->is_asking = false;
 }
 
@@ -153,7 +162,9 @@ static void list_ask(struct list *l, struct kv_view from)
         request = kv_extend(request, &extension, sizeof extension);
     }
     l->is_asking = kv_start(l->ctl->client, request, on_page, l) == 0;
-    l->items.error = l->is_asking ? l->items.error : KV_ERR_NO_MEMORY;
+    if (!l->is_asking) {
+        l->items.error = KV_ERR_NO_MEMORY;
+    }
 }
 
 static int memory_fail(void)
@@ -175,12 +186,20 @@ static int list_read(struct list *l, const char *address, uint32_t limit)
     buf_reset(&l->items);
     (void)snprintf(from, sizeof from, "%s%s", l->prefix, address);
     list_ask(l, kv_str(from));
-    while (l->is_asking && (ctl->ended_by = ctl_loop_signal(ctl)) == 0) {
+    while (l->is_asking) {
+        ctl->ended_by = ctl_loop_signal(ctl);
+        if (ctl->ended_by != 0) {
+            break;
+        }
         ctl_loop_turn(ctl, SERVICE_PAUSE_MS);
     }
-    return ctl->ended_by != 0    ? CTL_UNKNOWN
-           : l->items.error != 0 ? memory_fail()
-                                 : CTL_OK;
+    if (ctl->ended_by != 0) {
+        return CTL_UNKNOWN;
+    }
+    if (l->items.error != 0) {
+        return memory_fail();
+    }
+    return CTL_OK;
 }
 
 static bool list_next(struct kv_bytes *io, const char **out_address,
@@ -222,10 +241,12 @@ static void list_print(const struct buf *items)
     const char *address;
 
     while (list_next(&rest, &address, &one)) {
-        uint64_t since_ms = one.since_ms;
-
-        printf("%s%s%s\n", address, since_ms == 0 ? "" : "  since ",
-               since_ms == 0 ? "" : text_span(now_ms - KV_MIN(since_ms, now_ms), span));
+        if (one.since_ms == 0) {
+            printf("%s\n", address);
+        } else {
+            printf("%s  since %s\n", address,
+                   text_span(now_ms - KV_MIN(one.since_ms, now_ms), span));
+        }
     }
 }
 
@@ -289,9 +310,10 @@ static struct member *member_find(struct follow *f, const char *address, size_t 
         }
     }
     *out_at = low;
-    return low < f->members_count && strcmp(f->members[low].address, address) == 0
-               ? &f->members[low]
-               : NULL;
+    if (low == f->members_count || strcmp(f->members[low].address, address) != 0) {
+        return NULL;
+    }
+    return &f->members[low];
 }
 
 /* Records that the key exists. Returns its member, or NULL without memory. */
@@ -378,10 +400,13 @@ static int events_apply(struct follow *f)
         if (one.rev <= f->listed_rev) {
             continue;
         }
-        m = one.change == KV_EVENT_PUT ? member_put(f, address, one.since_ms)
-                                       : member_find(f, address, &at);
-        if (m == NULL && one.change == KV_EVENT_PUT) {
-            return memory_fail();
+        if (one.change == KV_EVENT_PUT) {
+            m = member_put(f, address, one.since_ms);
+            if (m == NULL) {
+                return memory_fail();
+            }
+        } else {
+            m = member_find(f, address, &at);
         }
         if (m == NULL) {
             continue;
@@ -409,25 +434,38 @@ static int members_update(struct follow *f)
 
     for (size_t i = 0; i < f->members_count; i++) {
         member_protect(f, &f->members[i]);
-        f->members[i].is_gone |= !f->has_list;
-        f->members[i].needs_ttl &= f->has_list;
+        if (!f->has_list) { /* The new list shows which keys still exist. */
+            f->members[i].is_gone = true;
+            f->members[i].needs_ttl = false;
+        }
     }
     while (list_next(&rest, &address, &one)) {
-        struct member *m = f->has_list ? member_find(f, address, &at)
-                                       : member_put(f, address, one.since_ms);
+        struct member *m;
 
+        if (f->has_list) {
+            m = member_find(f, address, &at);
+        } else {
+            m = member_put(f, address, one.since_ms);
+        }
         if (m == NULL && !f->has_list) {
             return memory_fail();
         }
         if (m != NULL) {
-            m->ttl_ms = one.ttl_ms != 0 ? KV_MAX(m->ttl_ms, one.ttl_ms) : 0;
-            m->keep_until_ms = one.ttl_ms != 0 ? m->keep_until_ms : 0;
+            if (one.ttl_ms != 0) {
+                m->ttl_ms = KV_MAX(m->ttl_ms, one.ttl_ms);
+            } else {
+                m->ttl_ms = m->keep_until_ms = 0;
+            }
             m->needs_ttl = false;
         }
         has_overdue = has_overdue || one.ttl_ms == 1;
     }
-    f->healthy_at = has_overdue ? f->healthy_at : follow_now_ms(f);
-    f->listed_rev = f->has_list ? f->listed_rev : f->list.rev;
+    if (!has_overdue) {
+        f->healthy_at = follow_now_ms(f);
+    }
+    if (!f->has_list) {
+        f->listed_rev = f->list.rev;
+    }
     f->has_list = true;
     return CTL_OK;
 }
@@ -442,8 +480,12 @@ static uint32_t page_choose(struct follow *f, struct member **out_first)
     for (size_t i = 0; i < f->members_count; i++) {
         struct member *m = &f->members[i];
 
-        unknown = unknown == NULL && m->needs_ttl ? m : unknown;
-        count += m->needs_ttl;
+        if (m->needs_ttl) {
+            count++;
+            if (unknown == NULL) {
+                unknown = m;
+            }
+        }
         if (m->ttl_ms != 0 && !m->is_gone &&
             (shortest == NULL || m->ttl_ms < shortest->ttl_ms)) {
             shortest = m;
@@ -458,9 +500,13 @@ static uint32_t page_choose(struct follow *f, struct member **out_first)
 static int members_read(struct follow *f)
 {
     struct member *first = NULL;
-    uint32_t limit = f->has_list ? page_choose(f, &first) : 0;
-    int status = list_read(&f->list, first != NULL ? first->address : "", limit);
+    uint32_t limit = 0;
+    int status;
 
+    if (f->has_list) {
+        limit = page_choose(f, &first);
+    }
+    status = list_read(&f->list, first != NULL ? first->address : "", limit);
     if (status == CTL_OK && f->list.failure != NULL && !f->has_warned) {
         ctl_say("the last list may be out of date; retrying: %s",
                 f->list.failure->text);
@@ -484,7 +530,9 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
 
     (void)client;
     (void)watch;
-    f->watch = batch->error != 0 ? NULL : f->watch;
+    if (batch->error != 0) {
+        f->watch = NULL;
+    }
     for (size_t i = 0; i < batch->events_count; i++) {
         const struct kv_event *e = &batch->events[i];
 
@@ -516,9 +564,10 @@ static int watch_begin(struct follow *f)
     o.ctx = f;
     f->is_watching = f->has_list = false;
     buf_reset(&f->events);
-    return kv_watch_start(client, &o, &f->watch) == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "%s", kv_last_error(client));
+    if (kv_watch_start(client, &o, &f->watch) != 0) {
+        return ctl_fail(CTL_DATA, "%s", kv_last_error(client));
+    }
+    return CTL_OK;
 }
 
 static int command_run(struct follow *f)
@@ -539,7 +588,10 @@ static int command_run(struct follow *f)
     status = ctl_child_start(&c, &scratch);
     arena_close(&scratch);
     (void)close(c.input);
-    while (status == CTL_OK && !ctl_child_poll(&c, false)) {
+    if (status != CTL_OK) {
+        return status;
+    }
+    while (!ctl_child_poll(&c, false)) {
         int signal = ctl_loop_signal(f->list.ctl);
 
         if (signal != 0) {
@@ -548,21 +600,22 @@ static int command_run(struct follow *f)
         }
         ctl_loop_turn(f->list.ctl, SERVICE_PAUSE_MS);
     }
-    return status == CTL_OK ? c.status : status;
+    return c.status;
 }
 
 static int members_print_json(const struct follow *f)
 {
     struct buf items;
-    int status;
+    int status = CTL_OK;
 
     buf_init(&items, SERVICE_LIST_BYTES_MAX);
     for (size_t i = 0; i < f->members_count; i++) {
         instance_append(&items, kv_bytes_str(f->members[i].address),
                         &(struct instance){.since_ms = f->members[i].since_ms});
     }
-    status = items.error != 0 ? memory_fail() : CTL_OK;
-    if (status == CTL_OK) {
+    if (items.error != 0) {
+        status = memory_fail();
+    } else {
         list_print_json(&items);
     }
     buf_close(&items);
@@ -580,13 +633,17 @@ static int list_report(struct follow *f)
         buf_append_bytes(&f->reported, kv_bytes_str(f->members[i].address));
         buf_append(&f->reported, "\n", 1);
     }
-    is_same = f->has_reported &&
-              (f->reported.data == NULL
-                   ? before.len == 0
-                   : kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->reported)));
+    if (f->reported.data == NULL) {
+        is_same = before.len == 0;
+    } else {
+        is_same = kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->reported));
+    }
     buf_close(&before);
-    if (f->reported.error != 0 || is_same) {
-        return f->reported.error != 0 ? memory_fail() : CTL_OK;
+    if (f->reported.error != 0) {
+        return memory_fail();
+    }
+    if (f->has_reported && is_same) {
+        return CTL_OK;
     }
     f->has_reported = true;
     f->count--;
@@ -609,9 +666,12 @@ static bool is_running(const struct follow *f, int status)
 /* Events are reported before the read, which can take long during an outage. */
 static int follow_step(struct follow *f)
 {
-    int status = f->watch == NULL ? watch_begin(f) : CTL_OK;
+    int status = CTL_OK;
     uint64_t now;
 
+    if (f->watch == NULL) {
+        status = watch_begin(f);
+    }
     ctl_loop_turn(f->list.ctl, SERVICE_PAUSE_MS);
     now = follow_now_ms(f);
     if (status != CTL_OK || f->status != CTL_OK || !f->is_watching ||
@@ -622,12 +682,16 @@ static int follow_step(struct follow *f)
         f->step_at = now + SERVICE_PAUSE_MS;
         status = events_apply(f);
         members_sweep(f);
-        status = status != CTL_OK ? status : list_report(f);
+        if (status == CTL_OK) {
+            status = list_report(f);
+        }
     }
     if (is_running(f, status) && (!f->has_list || now >= f->read_at)) {
         f->step_at = now + SERVICE_PAUSE_MS;
         status = members_read(f);
-        status = status != CTL_OK || !f->has_list ? status : list_report(f);
+        if (status == CTL_OK && f->has_list) {
+            status = list_report(f);
+        }
     }
     return status;
 }
@@ -662,11 +726,17 @@ static int service_list(struct ctl *ctl)
     struct list l = {0};
     int status = list_open(ctl, &l, &command);
 
-    status = status != CTL_OK ? status : list_read(&l, "", 0);
+    if (status == CTL_OK) {
+        status = list_read(&l, "", 0);
+    }
     if (status == CTL_OK && l.failure != NULL) {
         status = ctl_result_fail(ctl, l.failure);
     } else if (status == CTL_OK) {
-        (ctl->format == CTL_JSON ? list_print_json : list_print)(&l.items);
+        if (ctl->format == CTL_JSON) {
+            list_print_json(&l.items);
+        } else {
+            list_print(&l.items);
+        }
         status = l.items.len > 0 ? CTL_OK : CTL_NO;
     }
     list_close(&l);
@@ -692,8 +762,12 @@ static int service_follow(struct ctl *ctl)
     }
     while (is_running(&f, status)) {
         status = follow_step(&f);
-        status = status != CTL_OK ? status : f.status;
-        ctl->ended_by = ctl->ended_by != 0 ? ctl->ended_by : ctl_loop_signal(ctl);
+        if (status == CTL_OK) {
+            status = f.status;
+        }
+        if (ctl->ended_by == 0) {
+            ctl->ended_by = ctl_loop_signal(ctl);
+        }
     }
     list_close(&f.list);
     buf_close(&f.reported);

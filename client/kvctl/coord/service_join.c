@@ -91,8 +91,10 @@ static bool lease_answered(struct join *j, const struct kv_result *r)
         j->token = 0;
         key_lose(j);
     } else if (is_lock && r->error == 0) {
-        j->token = r->op == KV_OP_LOCK ? r->token : j->token;
-        j->was_fenced = j->was_fenced && r->op != KV_OP_LOCK;
+        if (r->op == KV_OP_LOCK) {
+            j->token = r->token;
+            j->was_fenced = false;
+        }
         j->is_renewed = j->token != 0;
         if (j->token == 0) {
             return true;
@@ -127,7 +129,9 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
         return;
     }
     if (ctl_error_is_final(r->error) || r->error == KV_ERR_FENCED) {
-        j->status = j->is_ending ? j->status : ctl_result_fail(j->ctl, r);
+        if (!j->is_ending) {
+            j->status = ctl_result_fail(j->ctl, r);
+        }
         j->is_ending = true;
     } else if (r->error != 0) {
         if (!j->has_warned && r->error != KV_ERR_CLOSED) {
@@ -136,14 +140,18 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
         /* After an unknown outcome, an existing key may be our own. */
         if (r->outcome == KV_UNKNOWN && r->op != KV_OP_LOCK) {
             j->is_gone = false;
-            j->rev = r->op == KV_OP_PUT ? 0 : j->rev;
+            if (r->op == KV_OP_PUT) {
+                j->rev = 0;
+            }
         }
         j->ask_at = now_ms() + JOIN_PAUSE_MS;
     } else if (r->op != KV_OP_DEL && (r->swapped || is_first)) {
         j->rev = r->rev;
         j->is_unbound = false;
     } else {
-        j->ask_at = r->op == KV_OP_PUT ? j->ask_at : 0;
+        if (r->op != KV_OP_PUT) {
+            j->ask_at = 0;
+        }
         j->rev = 0;
         j->is_gone = true;
     }
@@ -156,9 +164,11 @@ static struct kv_request lock_request(const struct join *j)
     struct kv_view name = kv_str(j->lock);
     struct kv_request q = kv_lock(name, kv_str(strrchr(j->lock, '/') + 1));
 
+    if (j->token != 0 && is_wanted(j)) {
+        return kv_lock_keepalive(name, j->token);
+    }
     if (j->token != 0) {
-        return is_wanted(j) ? kv_lock_keepalive(name, j->token)
-                            : kv_lock_release(name, j->token);
+        return kv_lock_release(name, j->token);
     }
     q.ttl_ms = j->ttl_ms;
     q.value = kv_str(j->ctl->words[2]);
@@ -173,9 +183,10 @@ static struct kv_request key_request(const struct join *j, struct kv_extension *
 
     if (!is_wanted(j)) {
         q = kv_del(key);
+    } else if (j->lock == NULL && j->rev != 0) {
+        q = kv_touch(key, j->ttl_ms);
     } else if (j->lock == NULL) {
         q.ttl_ms = j->ttl_ms;
-        q = j->rev != 0 ? kv_touch(key, j->ttl_ms) : q;
     } else if (j->rev != 0 && !j->is_unbound) {
         q = kv_get(key);
         q.level = KV_LEVEL_LINEARIZABLE;
@@ -194,12 +205,20 @@ static void key_ask(struct join *j)
 {
     bool is_lock = j->lock != NULL && (is_wanted(j) ? !j->is_renewed : j->rev == 0);
     struct kv_extension room;
-    struct kv_request q = is_lock ? lock_request(j) : key_request(j, &room);
+    struct kv_request q;
 
+    if (is_lock) {
+        q = lock_request(j);
+    } else {
+        q = key_request(j, &room);
+    }
     q.deadline_ms = KV_MIN(j->ttl_ms / 3, j->ctl->timeout_ms);
     j->ask_at = now_ms() + j->ttl_ms / 3;
-    j->is_asking = (is_lock || ctl_fence(j->ctl, &q) == CTL_OK) &&
-                   kv_start(j->ctl->client, q, on_answer, j) == 0;
+    if (!is_lock && ctl_fence(j->ctl, &q) != CTL_OK) {
+        j->is_asking = false;
+        return;
+    }
+    j->is_asking = kv_start(j->ctl->client, q, on_answer, j) == 0;
 }
 
 /* ---- the health check ---- */
@@ -208,13 +227,19 @@ static void check_record(struct join *j, bool is_healthy)
 {
     bool was_wanted = is_wanted(j);
 
-    if (!is_healthy && j->first_failures < JOIN_FAILURES &&
-        ++j->first_failures == JOIN_FAILURES) {
-        ctl_say("%s is not registered yet: its health check has failed three times",
-                j->key);
+    if (!is_healthy && j->first_failures < JOIN_FAILURES) {
+        j->first_failures++;
+        if (j->first_failures == JOIN_FAILURES) {
+            ctl_say("%s is not registered yet: its health check has failed three times",
+                    j->key);
+        }
     }
-    j->first_failures = is_healthy ? JOIN_FAILURES : j->first_failures;
-    j->failures = is_healthy ? 0 : KV_MIN(j->failures + 1, (uint32_t)JOIN_FAILURES);
+    if (is_healthy) {
+        j->first_failures = JOIN_FAILURES;
+        j->failures = 0;
+    } else {
+        j->failures = KV_MIN(j->failures + 1, (uint32_t)JOIN_FAILURES);
+    }
     if (was_wanted != is_wanted(j)) {
         ctl_say(was_wanted ? "deregistering %s: its health check has failed three times"
                            : "registering %s: its health check succeeded",
@@ -279,7 +304,9 @@ static void children_poll(struct join *j)
         } else if (pid == j->child.supervisor) {
             ctl_child_reaped(&j->child);
             j->is_ending = true;
-            j->status = j->status != CTL_OK ? j->status : j->child.status;
+            if (j->status == CTL_OK) {
+                j->status = j->child.status;
+            }
         }
     }
 }
@@ -290,10 +317,14 @@ static int stay_registered(struct join *j)
 {
     int signal = 0;
 
-    while (!j->is_ending && (signal = ctl_loop_signal(j->ctl)) == 0) {
+    while (!j->is_ending) {
+        uint64_t next = UINT64_MAX;
         bool has_work;
-        uint64_t next;
 
+        signal = ctl_loop_signal(j->ctl);
+        if (signal != 0) {
+            break;
+        }
         if (j->check != NULL && now_ms() >= j->check_at) {
             check_begin(j);
         }
@@ -301,8 +332,12 @@ static int stay_registered(struct join *j)
         if (has_work && now_ms() >= j->ask_at) {
             key_ask(j);
         }
-        next = KV_MIN(has_work ? j->ask_at : UINT64_MAX,
-                      j->check != NULL ? j->check_at : UINT64_MAX);
+        if (has_work) {
+            next = j->ask_at;
+        }
+        if (j->check != NULL) {
+            next = KV_MIN(next, j->check_at);
+        }
         ctl_loop_turn(j->ctl,
                       KV_MIN(next - KV_MIN(next, now_ms()), (uint64_t)j->ttl_ms / 3));
         children_poll(j);
@@ -360,17 +395,20 @@ static int words_read(struct join *j, const char *const **out_command)
             "without spaces, such as 10.0.0.7:80",
             ctl_escape(ctl, kv_str(ctl->words[2])), JOIN_ADDRESS_BYTES_MAX);
     }
-    j->ttl_ms = ctl_has(ctl, CTL_OPT_TTL) ? ctl_time_parse(ctl->values[CTL_OPT_TTL])
-                                          : JOIN_TTL_MS;
+    j->ttl_ms = JOIN_TTL_MS;
+    if (ctl_has(ctl, CTL_OPT_TTL)) {
+        j->ttl_ms = ctl_time_parse(ctl->values[CTL_OPT_TTL]);
+    }
     if (j->ttl_ms < JOIN_TTL_MS_MIN) {
         return ctl_fail(
             CTL_USAGE,
             "--ttl takes a duration from 300ms to 30d; for example: --ttl 15s");
     }
     j->key = ctl_text(ctl, "%s%s", prefix, ctl->words[2]);
-    j->check = ctl_has(ctl, CTL_OPT_CHECK) ? ctl->values[CTL_OPT_CHECK] : NULL;
-    /* Register only after the first success. */
-    j->failures = j->check != NULL ? JOIN_FAILURES : 0;
+    if (ctl_has(ctl, CTL_OPT_CHECK)) {
+        j->check = ctl->values[CTL_OPT_CHECK];
+        j->failures = JOIN_FAILURES; /* Register only after the first success. */
+    }
     (void)snprintf(j->since, sizeof j->since, "%llu",
                    (unsigned long long)ctl_clock_ms());
     return CTL_OK;
@@ -398,8 +436,14 @@ int service_join(struct ctl *ctl)
     uint32_t level = 0;
 
     ctl->is_long_running = true;
-    status = status != CTL_OK ? status : ctl_fence(ctl, &put); /* Checks the syntax. */
-    status = status != CTL_OK ? status : service_open(ctl, &level);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_fence(ctl, &put); /* Checks the syntax. */
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = service_open(ctl, &level);
     if (status == CTL_OK && j.child.words != NULL) {
         ctl_variables(ctl, variables);
         status = ctl_child_start(&j.child, &ctl->arena);

@@ -38,9 +38,13 @@ static int longest_first(const void *left, const void *right)
     const struct waiter *a = left, *b = right;
     int by_name = kv_bytes_compare(a->lock.text, b->lock.text);
 
-    return a->says.age_ms != b->says.age_ms ? (a->says.age_ms > b->says.age_ms ? -1 : 1)
-           : by_name != 0                   ? by_name
-                                            : a->says.number - b->says.number;
+    if (a->says.age_ms != b->says.age_ms) {
+        return a->says.age_ms > b->says.age_ms ? -1 : 1;
+    }
+    if (by_name != 0) {
+        return by_name;
+    }
+    return a->says.number - b->says.number;
 }
 
 /* Counts the waiters, and writes them to `out` unless that is NULL. */
@@ -53,10 +57,12 @@ static uint32_t waiters_read(struct kv_bytes list, struct waiter *out, bool *out
         if (w.says.kind == RPC_WAIT_LOCK) {
             w.lock = w.says;
             w.holders = list;
-        } else if (w.says.kind == RPC_WAIT_WAITER && out != NULL) {
-            out[count] = w;
+        } else if (w.says.kind == RPC_WAIT_WAITER) {
+            if (out != NULL) {
+                out[count] = w;
+            }
+            count++;
         }
-        count += w.says.kind == RPC_WAIT_WAITER;
         *out_is_cut = w.says.kind == RPC_WAIT_CUT;
     }
     return count;
@@ -201,8 +207,11 @@ static int leader_print(const struct ctl *ctl, const struct kv_result *r)
         }
         ctl_json_print(out);
     } else {
-        printf("%llu%s", (unsigned long long)r->token, leader == NULL ? "" : " ");
-        ctl_print_escaped(leader == NULL ? kv_str("") : leader->value);
+        printf("%llu", (unsigned long long)r->token);
+        if (leader != NULL) {
+            printf(" ");
+            ctl_print_escaped(leader->value);
+        }
         printf("\n");
     }
     return ctl_flush(CTL_OK);
@@ -254,6 +263,12 @@ int ctl_election_follow(struct ctl *ctl)
     }
     ctl->is_long_running = true;
     status = ctl_loop_open(ctl);
-    status = status != CTL_OK ? status : ctl_open(ctl);
-    return status != CTL_OK ? status : follow(ctl, lines_max);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_open(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return follow(ctl, lines_max);
 }

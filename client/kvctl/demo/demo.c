@@ -80,9 +80,14 @@ static void press(struct demo *d, struct demo_step step)
     if (d->load.ledger.is_closing || d->is_over) {
         return;
     }
-    d->chosen = step.node != 0 ? step.node : d->chosen;
-    d->chosen -= step.key == DEMO_UP && d->chosen > 1;
-    d->chosen += step.key == DEMO_DOWN && d->chosen < d->nodes_count;
+    if (step.node != 0) {
+        d->chosen = step.node;
+    }
+    if (step.key == DEMO_UP && d->chosen > 1) {
+        d->chosen--;
+    } else if (step.key == DEMO_DOWN && d->chosen < d->nodes_count) {
+        d->chosen++;
+    }
     d->draw_at = 0;
     if (step.key == 'k' || step.key == 'p' || step.key == 'c') {
         rc = demo_nodes_break(&d->nodes, d->chosen,
@@ -102,6 +107,7 @@ static void press(struct demo *d, struct demo_step step)
             d->repaired_at = now(d);
         }
     }
+    /* All nodes were repaired above, so the writes can be read back. */
     if (step.key == 'q') {
         d->end_at = now(d) + READ_BACK_MS;
         rc = demo_load_close_begin(&d->load);
@@ -116,18 +122,22 @@ static void press_print(const struct demo *d, char key)
 {
     struct demo_view v = view_of(d);
     char all[DEMO_NUMBER_BYTES], lost[DEMO_NUMBER_BYTES], who[DEMO_NUMBER_BYTES];
+    const char *what = "killed", *warning = "";
 
     (void)snprintf(who, sizeof who, "node %u", d->chosen);
+    if (key == 'a' || key == 'b') {
+        what = "back";
+    } else if (v.nodes[d->chosen].state == DEMO_PAUSED) {
+        what = "paused";
+    } else if (v.nodes[d->chosen].state == DEMO_CUT) {
+        what = "cut off";
+    }
+    if (2 * demo_available_count(&v) <= d->nodes_count) {
+        warning = ". No majority: reads and writes wait";
+    }
     (void)fprintf(stderr, "%6.1f s  %s %s; %s acknowledged, %s lost%s\n",
-                  (double)(now(d) - d->began_at) / 1000, key == 'a' ? "all" : who,
-                  key == 'a' || key == 'b'                  ? "back"
-                  : v.nodes[d->chosen].state == DEMO_PAUSED ? "paused"
-                  : v.nodes[d->chosen].state == DEMO_CUT    ? "cut off"
-                                                            : "killed",
-                  demo_number(v.acknowledged, all), demo_number(v.lost, lost),
-                  2 * demo_available_count(&v) <= d->nodes_count
-                      ? ". No majority: reads and writes wait"
-                      : "");
+                  (double)(now(d) - d->began_at) / 1000, key == 'a' ? "all" : who, what,
+                  demo_number(v.acknowledged, all), demo_number(v.lost, lost), warning);
 }
 
 static void script_play(struct demo *d)
@@ -204,8 +214,9 @@ static void signal_take(struct demo *d, int number)
         suspend(d);
     } else if (number != 0) {
         d->ctl->ended_by = number;
-        d->is_over |=
-            d->load.ledger.is_closing || number == SIGHUP || number == SIGQUIT;
+        if (d->load.ledger.is_closing || number == SIGHUP || number == SIGQUIT) {
+            d->is_over = true;
+        }
         press(d, (struct demo_step){.key = 'q'});
     }
 }
@@ -223,8 +234,9 @@ static void demo_tick(struct demo *d)
         keys_read(d);
     }
     script_play(d);
-    if (d->load.ledger.is_closing) {
-        d->is_over |= d->load.ledger.unread == 0 || now(d) >= d->end_at;
+    if (d->load.ledger.is_closing &&
+        (d->load.ledger.unread == 0 || now(d) >= d->end_at)) {
+        d->is_over = true;
     }
     if (d->is_over) {
         return;
@@ -282,41 +294,52 @@ static int flags_write(const struct local *l)
     const char *path = ctl_text(l->ctl, "%s/flags", l->directory);
     FILE *file = fopen(path, "wxe");
 
-    if (file != NULL) {
-        (void)fprintf(file, "--initial-cluster %s", l->cluster);
-        for (const char *const *flag = l->options.flags; *flag != NULL; flag++) {
-            (void)fprintf(file, " %s", *flag);
-        }
-        (void)fputc('\n', file);
+    if (file == NULL) {
+        return ctl_fail(CTL_DATA, "cannot write %s: %s", path, strerror(errno));
     }
-    return file != NULL && fclose(file) == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "cannot write %s: %s", path, strerror(errno));
+    (void)fprintf(file, "--initial-cluster %s", l->cluster);
+    for (const char *const *flag = l->options.flags; *flag != NULL; flag++) {
+        (void)fprintf(file, " %s", *flag);
+    }
+    (void)fputc('\n', file);
+    if (fclose(file) != 0) {
+        return ctl_fail(CTL_DATA, "cannot write %s: %s", path, strerror(errno));
+    }
+    return CTL_OK;
 }
 
 static int demo_start(struct demo *d)
 {
     struct local *l = &d->local;
-    int status = l->options.keep != NULL ? flags_write(l) : CTL_OK;
-    int rc;
+    int status, rc;
 
-    status = status == CTL_OK ? demo_nodes_open(&d->nodes, l, &d->load) : status;
-    if (status == CTL_OK) {
-        (void)fprintf(stderr, "kvd demo: %u nodes in %s\n", d->nodes_count,
-                      ctl_escape(d->ctl, kv_str(l->directory)));
-        status = local_run(l);
+    if (l->options.keep != NULL) {
+        status = flags_write(l);
+        if (status != CTL_OK) {
+            return status;
+        }
     }
+    status = demo_nodes_open(&d->nodes, l, &d->load);
+    if (status != CTL_OK) {
+        return status;
+    }
+    (void)fprintf(stderr, "kvd demo: %u nodes in %s\n", d->nodes_count,
+                  ctl_escape(d->ctl, kv_str(l->directory)));
+    status = local_run(l);
     if (status != CTL_OK) {
         return status;
     }
     rc = demo_load_open(&d->load, d->ctl, l->endpoints);
-    if (rc == 0 && !d->has_screen) {
+    if (rc != 0) {
+        return ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+    }
+    if (!d->has_screen) {
         (void)fprintf(stderr,
                       "other terminals: kvctl --endpoints %s status\n"
                       "page: http://" LOCAL_HOST ":%u\n",
                       l->endpoints, local_port(l, 1, LOCAL_HTTP));
     }
-    return rc == 0 ? CTL_OK : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+    return CTL_OK;
 }
 
 static void result_print(struct demo *d, bool is_deleted)
@@ -326,11 +349,12 @@ static void result_print(struct demo *d, bool is_deleted)
     json_t *out;
 
     if (d->ctl->format != CTL_JSON) {
-        printf("q: read back %s%s%s acknowledged writes, %s lost. %s %s\n",
-               demo_number(l->acknowledged - l->unread, back),
-               l->unread > 0 ? " of " : "",
-               l->unread > 0 ? demo_number(l->acknowledged, all) : "",
-               demo_number(l->lost, lost), is_deleted ? "Deleted" : "Kept",
+        printf("q: read back %s", demo_number(l->acknowledged - l->unread, back));
+        if (l->unread > 0) {
+            printf(" of %s", demo_number(l->acknowledged, all));
+        }
+        printf(" acknowledged writes, %s lost. %s %s\n", demo_number(l->lost, lost),
+               is_deleted ? "Deleted" : "Kept",
                ctl_escape(d->ctl, kv_str(d->local.directory)));
         return;
     }
@@ -432,7 +456,9 @@ static int demo_run(struct demo *d)
     int status = local_open(&d->local, d->ctl, &options);
     bool is_clean;
 
-    status = status == CTL_OK ? demo_start(d) : status;
+    if (status == CTL_OK) {
+        status = demo_start(d);
+    }
     if (status == CTL_OK) {
         demo_play(d);
     }
@@ -442,7 +468,10 @@ static int demo_run(struct demo *d)
     if (status == CTL_OK) {
         status = demo_report(d, is_clean && options.keep == NULL);
     }
-    return status == CTL_OK && !is_clean ? CTL_DATA : status;
+    if (status == CTL_OK && !is_clean) {
+        return CTL_DATA;
+    }
+    return status;
 }
 
 int ctl_demo(struct ctl *ctl)
@@ -456,6 +485,12 @@ int ctl_demo(struct ctl *ctl)
     }
     d->ctl = ctl;
     status = options_take(d);
-    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
-    return status == CTL_OK ? demo_run(d) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = ctl_loop_open(ctl);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return demo_run(d);
 }

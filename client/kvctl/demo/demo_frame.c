@@ -86,11 +86,18 @@ static void add(struct page *p, const char *style, const char *format, ...)
     va_end(args);
     while (text[len] != '\0' &&
            (l->width < p->columns || !begins_character(text[len]))) {
-        l->width += begins_character(text[len++]);
+        if (begins_character(text[len])) {
+            l->width++;
+        }
+        len++;
     }
-    bytes_add(l, style, is_styled ? strlen(style) : 0);
+    if (is_styled) {
+        bytes_add(l, style, strlen(style));
+    }
     bytes_add(l, text, len);
-    bytes_add(l, "\033[m", is_styled ? 3 : 0);
+    if (is_styled) {
+        bytes_add(l, "\033[m", 3);
+    }
 }
 
 /* Appends a piece after `gap` spaces, or on a new line if it does not fit. */
@@ -115,7 +122,10 @@ static void flow_all(struct page *p, const char *style, int gap, const char *mar
         size_t len = strcspn(text, marks);
 
         flow(p, style, gap, text, len);
-        text += len + (text[len] != '\0');
+        text += len;
+        if (*text != '\0') {
+            text++;
+        }
     }
 }
 
@@ -125,14 +135,18 @@ static void page_print(struct page *p, struct buf *out)
         uint32_t least = 0;
 
         for (uint32_t i = 0; i < p->count; i++) {
-            least = p->lines[i].rank >= p->lines[least].rank ? i : least;
+            if (p->lines[i].rank >= p->lines[least].rank) {
+                least = i;
+            }
         }
         p->count--;
         memmove(&p->lines[least], &p->lines[least + 1],
                 (p->count - least) * sizeof p->lines[0]);
     }
     for (uint32_t i = 0; i < p->count; i++) {
-        buf_append(out, "\n", i > 0);
+        if (i > 0) {
+            buf_append(out, "\n", 1);
+        }
         buf_append(out, p->lines[i].bytes, p->lines[i].len);
     }
 }
@@ -158,7 +172,9 @@ uint32_t demo_available_count(const struct demo_view *v)
     uint32_t count = 0;
 
     for (uint32_t id = 1; id <= v->nodes_count; id++) {
-        count += v->nodes[id].state < DEMO_CUT;
+        if (v->nodes[id].state < DEMO_CUT) {
+            count++;
+        }
     }
     return count;
 }
@@ -170,7 +186,9 @@ static void head_draw(struct page *p, const struct demo_view *v)
     char directory[TEXT_BYTES / 2], text[TEXT_BYTES];
 
     for (uint32_t id = 2; id <= v->nodes_count; id++) {
-        n = v->nodes[id].state < n->state ? &v->nodes[id] : n;
+        if (v->nodes[id].state < n->state) {
+            n = &v->nodes[id];
+        }
     }
     parse_escape(v->directory, directory, sizeof directory);
     line_new(p, RANK_HEAD);
@@ -197,8 +215,16 @@ static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
                                         [DEMO_PAUSED] = "paused",
                                         [DEMO_KILLED] = "killed"};
     const struct demo_node_view *n = &v->nodes[id];
-    unsigned long long s = n->since_ms / 1000;
+    unsigned long long amount = n->since_ms / 1000;
+    const char *unit = "s";
 
+    if (amount >= 2 * 3600) {
+        amount /= 3600;
+        unit = "h";
+    } else if (amount >= 2 * 60) {
+        amount /= 60;
+        unit = "min";
+    }
     add(p, id == v->chosen ? BOLD : PLAIN, " %c node %u   ",
         id == v->chosen ? '>' : ' ', id);
     if (n->state == DEMO_SERVES) {
@@ -206,13 +232,8 @@ static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
     } else if (n->state == DEMO_ENDED) {
         add(p, BAD, "exited, status %d", n->ended);
     } else {
-        add(p, n->state < DEMO_CUT ? ODD : BAD, "%s, %llu %s", words[n->state],
-            s < 120    ? s
-            : s < 7200 ? s / 60
-                       : s / 3600,
-            s < 120    ? "s"
-            : s < 7200 ? "min"
-                       : "h");
+        add(p, n->state < DEMO_CUT ? ODD : BAD, "%s, %llu %s", words[n->state], amount,
+            unit);
     }
 }
 

@@ -50,7 +50,9 @@ const char *demo_step_parse(struct kv_bytes word, uint32_t nodes, struct demo_st
         return NULL;
     }
     if (rest[strspn(rest, digits)] != '\0') {
-        out->wait_ms = out->key == 0 ? ctl_time_parse(text) : 0;
+        if (out->key == 0) {
+            out->wait_ms = ctl_time_parse(text);
+        }
         return out->wait_ms != 0 ? NULL : unknown;
     }
     if (!ctl_number_parse(rest, nodes, &node) || node == 0) {
@@ -68,8 +70,10 @@ const char *demo_script_check(const char *script, uint32_t nodes,
     const char *wrong = NULL;
 
     while (wrong == NULL && demo_script_next(&script, out_word)) {
-        wrong = step.key == 'q' ? "comes after q, which ends the demo"
-                                : demo_step_parse(*out_word, nodes, &step);
+        if (step.key == 'q') {
+            return "comes after q, which ends the demo";
+        }
+        wrong = demo_step_parse(*out_word, nodes, &step);
     }
     return wrong;
 }

@@ -111,7 +111,9 @@ void ledger_get_done(struct ledger *l, uint32_t key, const struct kv_result *r)
     }
     k->rev = r->found ? r->rev : 0;
     k->is_taken = false;
-    l->unread -= l->is_closing;
+    if (l->is_closing) {
+        l->unread--;
+    }
 }
 
 void ledger_close_begin(struct ledger *l)
@@ -121,6 +123,8 @@ void ledger_close_begin(struct ledger *l)
     l->read_at = 0;
     for (uint32_t key = 0; key < l->used; key++) {
         l->keys[key].is_taken = false;
-        l->unread += l->keys[key].is_promised;
+        if (l->keys[key].is_promised) {
+            l->unread++;
+        }
     }
 }

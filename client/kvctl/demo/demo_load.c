@@ -70,7 +70,9 @@ static void worker_take(struct demo_worker *w)
     } else if (w->puts && l->writes_due > 0) {
         l->writes_due--;
         w->has_key = ledger_take_write(&l->ledger, &w->key);
-        w->since = w->waits ? w->since : demo_load_now(l);
+        if (!w->waits) {
+            w->since = demo_load_now(l);
+        }
         w->waits = true;
     } else if (!w->puts && number < DEMO_WRITERS + DEMO_READERS && l->reads_due > 0) {
         l->reads_due--;
@@ -90,8 +92,11 @@ static void worker_go(struct demo_worker *w)
     if (!w->has_key) {
         return;
     }
-    request =
-        w->puts ? ledger_put(&l->ledger, w->key, &texts) : ledger_get(w->key, &texts);
+    if (w->puts) {
+        request = ledger_put(&l->ledger, w->key, &texts);
+    } else {
+        request = ledger_get(w->key, &texts);
+    }
     w->is_calling = kv_start(l->client, request, on_result, w) == 0;
     if (!w->is_calling) {
         trouble_note(l, kv_last_error(l->client));

@@ -44,7 +44,11 @@ void demo_nodes_close(struct demo_nodes *all)
 
 static int cut_set(struct demo_nodes *all, uint32_t id, bool is_cut)
 {
-    all->cut = is_cut ? all->cut | 1u << id : all->cut & ~(1u << id);
+    if (is_cut) {
+        all->cut |= 1u << id;
+    } else {
+        all->cut &= ~(1u << id);
+    }
     return local_partition(all->local, all->cut);
 }
 
@@ -77,7 +81,10 @@ int demo_nodes_repair(struct demo_nodes *all, uint32_t id)
     }
     n->has_answered = n->has_answered && runs;
     n->fault = DEMO_SERVES;
-    return runs || rc != 0 ? rc : local_start(all->local, id);
+    if (runs || rc != 0) {
+        return rc;
+    }
+    return local_start(all->local, id);
 }
 
 void demo_nodes_hold(struct demo_nodes *all, bool on)
@@ -102,8 +109,9 @@ static void on_status(struct kv_client *client, const struct kv_result *r, void 
     n->heard_at = demo_load_now(n->all->clock);
     n->leads = 0;
     for (size_t i = 0; i < r->cluster->groups_count; i++) {
-        n->leads +=
-            r->cluster->groups[i].id != 0 && r->cluster->groups[i].leader == n->id;
+        if (r->cluster->groups[i].id != 0 && r->cluster->groups[i].leader == n->id) {
+            n->leads++;
+        }
     }
 }
 

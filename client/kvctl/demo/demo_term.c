@@ -62,14 +62,23 @@ static void show(const void *bytes, size_t len)
  * write. */
 static bool frame_offer(struct term *t)
 {
-    int flags = t->shown < t->codes.len ? fcntl(STDOUT_FILENO, F_GETFL) : -1;
+    ssize_t wrote;
+    int flags;
 
-    if (flags >= 0 && fcntl(STDOUT_FILENO, F_SETFL, flags | O_NONBLOCK) == 0) {
-        ssize_t wrote =
-            write(STDOUT_FILENO, t->codes.data + t->shown, t->codes.len - t->shown);
-
-        (void)fcntl(STDOUT_FILENO, F_SETFL, flags);
-        t->shown += wrote > 0 ? (size_t)wrote : 0;
+    if (t->shown == t->codes.len) {
+        return true;
+    }
+    flags = fcntl(STDOUT_FILENO, F_GETFL);
+    if (flags < 0) {
+        return false;
+    }
+    if (fcntl(STDOUT_FILENO, F_SETFL, flags | O_NONBLOCK) != 0) {
+        return false;
+    }
+    wrote = write(STDOUT_FILENO, t->codes.data + t->shown, t->codes.len - t->shown);
+    (void)fcntl(STDOUT_FILENO, F_SETFL, flags);
+    if (wrote > 0) {
+        t->shown += (size_t)wrote;
     }
     return t->shown == t->codes.len;
 }
@@ -105,8 +114,12 @@ static struct demo_screen screen_now(void)
     const char *locale = variable("LC_ALL");
     struct winsize size = {0};
 
-    locale = locale != NULL ? locale : variable("LC_CTYPE");
-    locale = locale != NULL ? locale : variable("LANG");
+    if (locale == NULL) {
+        locale = variable("LC_CTYPE");
+    }
+    if (locale == NULL) {
+        locale = variable("LANG");
+    }
     (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
     return (struct demo_screen){
         .columns = size.ws_col != 0 ? size.ws_col : COLUMNS,
@@ -122,7 +135,10 @@ void term_draw(struct term *t, const struct demo_view *v)
     struct demo_screen screen = screen_now();
     struct buf frame, *codes = &t->codes;
 
-    if (!term_take(t) || !frame_offer(t)) {
+    if (!term_take(t)) {
+        return;
+    }
+    if (!frame_offer(t)) { /* The terminal has not accepted the previous frame. */
         return;
     }
     /* Erasing to the end of a full line would erase its last character. */
@@ -133,8 +149,11 @@ void term_draw(struct term *t, const struct demo_view *v)
     demo_frame(v, &screen, &frame);
     buf_append_bytes(codes, kv_bytes_str("\033[H"));
     for (size_t i = 0; i < frame.len; i++) {
-        buf_append_bytes(codes, frame.data[i] == '\n' ? kv_bytes_str("\033[K\r\n")
-                                                      : kv_bytes(frame.data + i, 1));
+        if (frame.data[i] == '\n') {
+            buf_append_bytes(codes, kv_bytes_str("\033[K\r\n"));
+        } else {
+            buf_append(codes, frame.data + i, 1);
+        }
     }
     buf_append_bytes(codes, kv_bytes_str("\033[J"));
     if (codes->error != 0) {
@@ -155,7 +174,10 @@ int term_read(const struct term *t, uint8_t *out, size_t capacity)
     if (in.revents != POLLIN) {
         return -1;
     }
-    got = t->is_taken && is_foreground() ? read(STDIN_FILENO, out, capacity) : 0;
+    if (!t->is_taken || !is_foreground()) {
+        return 0;
+    }
+    got = read(STDIN_FILENO, out, capacity);
     return got > 0 ? (int)got : 0;
 }
 
