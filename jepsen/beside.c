@@ -71,7 +71,9 @@ static void side_run(void *argument)
         .open = side_open, .tick = side_tick, .is_beside = true};
     struct side *s = argument;
 
-    if (run_cluster(&s->run, &target, s) != 0 && s->run.error[0] == '\0') {
+    int rc = run_cluster(&s->run, &target, s);
+
+    if (rc != 0 && s->run.error[0] == '\0') {
         snprintf(s->run.error, sizeof s->run.error, "out of memory");
     }
 }
@@ -164,15 +166,27 @@ static void cluster_facts_copy(struct run *to, const struct run *from)
     run_recoveries(to);
 }
 
+/* Judges a workload's run and stores its report. Returns false on an error. */
+static bool side_store(struct run *r, struct run *side)
+{
+    if (store_begin(side) != 0) {
+        return false;
+    }
+    cluster_facts_copy(side, r);
+    judge_beside(r, side);
+    if (store_write(side) != 0) {
+        return false;
+    }
+    if (report_write(side) != 0) {
+        return false;
+    }
+    return report_index(side->o->store) == 0;
+}
+
 static void side_finish(struct run *r, struct run *side)
 {
-    if (side->error[0] == '\0' && store_begin(side) == 0) {
-        cluster_facts_copy(side, r);
-        judge_beside(r, side);
-        if (store_write(side) == 0 && report_write(side) == 0 &&
-            report_index(side->o->store) == 0) {
-            return;
-        }
+    if (side->error[0] == '\0' && side_store(r, side)) {
+        return;
     }
     snprintf(r->error, sizeof r->error, "--beside %.32s: %.400s", side->workload->name,
              side->error[0] != '\0' ? side->error : "cannot write the report");

@@ -31,9 +31,13 @@ static void count_rows(struct run *r)
         if (op->process == HISTORY_NEMESIS || op->type == HISTORY_INVOKE) {
             continue;
         }
-        r->count.ok += op->type == HISTORY_OK;
-        r->count.fail += op->type == HISTORY_FAIL;
-        r->count.info += op->type == HISTORY_INFO;
+        if (op->type == HISTORY_OK) {
+            r->count.ok++;
+        } else if (op->type == HISTORY_FAIL) {
+            r->count.fail++;
+        } else if (op->type == HISTORY_INFO) {
+            r->count.info++;
+        }
         r->times.quiet_ns = op->time_ns;
     }
 }
@@ -100,6 +104,21 @@ static void notes_print(FILE *out, const struct run *r,
     }
 }
 
+/* Writes the run's directory. Returns false on an error. */
+static bool run_store(struct run *r)
+{
+    if (store_begin(r) != 0) {
+        return false;
+    }
+    if (store_write(r) != 0) {
+        return false;
+    }
+    if (report_write(r) != 0) {
+        return false;
+    }
+    return report_index(r->o->store) == 0;
+}
+
 static int file_check(struct run *r, const char *path, struct read_source *source,
                       FILE *out, FILE *err)
 {
@@ -119,9 +138,7 @@ static int file_check(struct run *r, const char *path, struct read_source *sourc
     r->is_foreign = r->history.count > 0 && !history_has_positions(&r->history);
     judge_history(r);
     names_show(r, &source->names);
-    if (options_has(r->o, "store") &&
-        (store_begin(r) != 0 || store_write(r) != 0 || report_write(r) != 0 ||
-         report_index(r->o->store) != 0)) {
+    if (options_has(r->o, "store") && !run_store(r)) {
         fprintf(err, "kvjepsen: %s\n", r->error);
         return SUMMARY_EXIT_HARNESS;
     }
@@ -148,7 +165,9 @@ static bool directory_read(const char *dir, struct options *o, char path[PATH_MA
     if (is_run) {
         const struct workload *w = workload_find(workload);
 
-        o->workload = options_has(o, "workload") ? o->workload : w->name;
+        if (!options_has(o, "workload")) {
+            o->workload = w->name;
+        }
         if (o->read_level == NULL && w->history == HISTORY_REGISTER && w->takes_level &&
             strstr(command, " --read-level quorum") != NULL) {
             o->read_level = "quorum";
@@ -159,6 +178,13 @@ static bool directory_read(const char *dir, struct options *o, char path[PATH_MA
     json_decref(run);
     snprintf(path, PATH_MAX, "%s/history.edn", dir);
     return is_run;
+}
+
+static bool is_directory(const char *path)
+{
+    struct stat file;
+
+    return stat(path, &file) == 0 && S_ISDIR(file.st_mode);
 }
 
 static bool has_program_run(const char *dir)
@@ -176,16 +202,19 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
         "check needs a history file first, or the directory of a run: check "
         "FILE --workload W";
     char path[PATH_MAX];
-    struct stat file;
     struct read_source source;
     struct options o;
     bool allows_stale;
     int status;
 
     options_init(&o);
-    if (r == NULL || argc < 1 || strncmp(argv[0], "--", 2) == 0 ||
-        options_parse(&o, argc - 1, argv + 1, error, sizeof error) != 0 ||
-        options_admit(&o, true, error, sizeof error) != 0) {
+    if (r == NULL || argc < 1 || strncmp(argv[0], "--", 2) == 0) {
+        goto usage;
+    }
+    if (options_parse(&o, argc - 1, argv + 1, error, sizeof error) != 0) {
+        goto usage;
+    }
+    if (options_admit(&o, true, error, sizeof error) != 0) {
         goto usage;
     }
     snprintf(path, sizeof path, "%s", argv[0]);
@@ -196,14 +225,15 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
                  argv[0]);
         goto usage;
     }
-    if (stat(path, &file) == 0 && S_ISDIR(file.st_mode) &&
-        !directory_read(argv[0], &o, path, out)) {
+    if (is_directory(path) && !directory_read(argv[0], &o, path, out)) {
         snprintf(error, sizeof error,
                  "%.120s has no run.json of a finished run; give a history file, or "
                  "a directory such as jepsen/store/latest",
                  argv[0]);
         goto usage;
     }
+    /* set-full names the workload `set` with a weaker check, so it is noted before the
+     * name is replaced. */
     allows_stale = strcmp(o.workload, "set-full") == 0;
     o.workload = workload_name_of(o.workload);
     if (options_finish(&o, error, sizeof error) != 0) {

@@ -22,13 +22,15 @@ static bool state_fill(const struct run *r, struct cluster *c)
     void *value = kv_mem_zalloc(EVICTION_FILL_BYTES);
     struct kv_client *client = NULL;
     struct kv_options options;
-    bool ok;
+    bool ok = false;
 
     kv_options_init(&options);
     options.endpoints = r->nodes[0].client;
     options.deadline_ms = EVICTION_FILL_MS;
     auth_options(c, auth_worker(c), &options);
-    ok = value != NULL && kv_new(&options, &client) == 0;
+    if (value != NULL) {
+        ok = kv_new(&options, &client) == 0;
+    }
     for (int i = 0; ok && i < EVICTION_FILL_KEYS; i++) {
         const struct kv_result *result;
         char key[32];

@@ -58,7 +58,9 @@ static void scope_add(const struct run *r, struct run_explanation *e)
     const char *noun = "partition";
 
     for (uint32_t i = 0; i < r->faults_count; i++) {
-        noun = strcmp(r->faults[i].kind, "partition") == 0 ? noun : "fault";
+        if (strcmp(r->faults[i].kind, "partition") != 0) {
+            noun = "fault";
+        }
     }
     ADD(e->text, "%sIn %" PRIu64 " operations", e->text[0] != '\0' ? " " : "",
         r->count.ok + r->count.fail + r->count.info);
@@ -84,8 +86,10 @@ static void proof_add(const struct run *r, struct run_explanation *e)
             ADD(e->text, ", %s%s", count > 1 ? "and " : "", claim_of(v).valid);
         }
     }
-    if (count > 0 || e->text[0] == '\0') {
-        ADD(e->text, count > 0 ? "." : "The history has nothing to check.");
+    if (count > 0) {
+        ADD(e->text, ".");
+    } else if (e->text[0] == '\0') {
+        ADD(e->text, "The history has nothing to check.");
     }
 }
 
@@ -94,8 +98,10 @@ static void proof_add(const struct run *r, struct run_explanation *e)
 /* Returns the value that a register has after the operation. */
 static int64_t value_of(const struct history *h, const struct history_op *op)
 {
-    return op->value.count == 0 ? HISTORY_NIL_INT
-                                : history_ints(h, &op->value)[op->value.count - 1];
+    if (op->value.count == 0) {
+        return HISTORY_NIL_INT;
+    }
+    return history_ints(h, &op->value)[op->value.count - 1];
 }
 
 static bool has_row(const struct verdict_anomaly *a, uint64_t row)
@@ -140,20 +146,25 @@ static const struct history_op *missed_write_find(const struct history *h,
     if (missed == NULL || !has_existed) {
         return NULL;
     }
-    return written_until <= missed->mate ||
-                   (read->at_rev != 0 && read->group == missed->group &&
-                    read->at_rev < missed->rev)
-               ? missed
-               : NULL;
+    if (written_until <= missed->mate) {
+        return missed;
+    }
+    if (read->at_rev != 0 && read->group == missed->group &&
+        read->at_rev < missed->rev) {
+        return missed;
+    }
+    return NULL;
 }
 
 static bool stale_read_explain(const struct history *h, const struct history_op *read,
                                struct run_explanation *e)
 {
-    const struct history_op *write = read->type == HISTORY_OK && read->f == HISTORY_READ
-                                         ? missed_write_find(h, e->anomaly, read)
-                                         : NULL;
+    const struct history_op *write;
 
+    if (read->type != HISTORY_OK || read->f != HISTORY_READ) {
+        return false;
+    }
+    write = missed_write_find(h, e->anomaly, read);
     /* The histories of other tools may lack nodes and times. */
     if (write == NULL || h->ops[read->mate].node == 0 ||
         h->ops[write->mate].node == 0 || h->ops[read->mate].time_ns <= write->time_ns) {
@@ -191,7 +202,12 @@ static bool faults_add(const struct run *r, struct run_explanation *e)
         const struct run_fault *f = &r->faults[i];
         int64_t until_ns = f->ended ? f->ended_ns : r->times.heal_ns;
 
-        if (until_ns >= e->begin_ns && count++ < FAULTS_NAMED_MAX) {
+        bool overlaps = until_ns >= e->begin_ns;
+
+        if (overlaps) {
+            count++;
+        }
+        if (overlaps && count <= FAULTS_NAMED_MAX) {
             ADD(e->faults, "%s #%u %s%s", count == 1 ? label : ";", i + 1, f->text,
                 f->effective ? "" : " (not confirmed)");
         } else if (until_ns > healed_ns) {
@@ -229,7 +245,8 @@ static int anomaly_explain(const struct run *r, const struct verdict *v,
 {
     const struct history *h = &r->history;
     bool has_rows = a->ops_count > 0 && a->ops[a->ops_count - 1] < h->count;
-    bool is_stale = false, has_faults;
+    bool is_stale = false, has_faults = false;
+    int rank = 2;
 
     *e = (struct run_explanation){.anomaly = a};
     if (has_rows) {
@@ -244,8 +261,19 @@ static int anomaly_explain(const struct run *r, const struct verdict *v,
     if (!is_stale) {
         checker_quote(v, a->text, e);
     }
-    has_faults = has_rows && r->times.faults_ns != 0 && faults_add(r, e);
-    return claim_of(v).valid != NULL ? 2 + 2 * is_stale + has_faults : 1;
+    if (has_rows && r->times.faults_ns != 0) {
+        has_faults = faults_add(r, e);
+    }
+    if (claim_of(v).valid == NULL) {
+        return 1;
+    }
+    if (is_stale) {
+        rank += 2;
+    }
+    if (has_faults) {
+        rank++;
+    }
+    return rank;
 }
 
 static void violation_explain(struct run *r)

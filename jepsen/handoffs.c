@@ -74,7 +74,9 @@ void handoffs_judge(struct run *r)
     }
     count = handoffs_read(r, all, HANDOFFS_MAX);
     for (size_t i = 0; i < count; i++) {
-        to_newer += all[i].to > all[i].from;
+        if (all[i].to > all[i].from) {
+            to_newer++;
+        }
     }
     verdict_fact(v, "handoffs", (double)count);
     verdict_fact(v, "to_newer_group", (double)to_newer);

@@ -56,7 +56,9 @@ static const char *txn_write(const struct kv_txn *t, struct buf *body)
     for (size_t i = 0; i < t->then_count; i++) {
         const struct kv_txn_op *op = &t->then[i];
 
-        buf_append(body, ",", i > 0);
+        if (i > 0) {
+            buf_append(body, ",", 1);
+        }
         if (op->op == KV_OP_DEL) {
             buf_printf(body, "[\"del\",\"%.*s\"]", TEXT(op->key));
         } else {
@@ -89,7 +91,10 @@ static const char *fields_write(const struct kv_request *q, const char *level,
 {
     if (q->op == KV_OP_TXN || q->op == KV_OP_LOCK || q->op == KV_OP_LOCK_RELEASE) {
         buf_printf(body, "\"deadline_ms\":%u,", ms);
-        return q->op == KV_OP_TXN ? txn_write(q->txn, body) : lock_write(q, body);
+        if (q->op == KV_OP_TXN) {
+            return txn_write(q->txn, body);
+        }
+        return lock_write(q, body);
     }
     buf_printf(body, "\"key\":\"%.*s\",\"deadline_ms\":%u", TEXT(q->key), ms);
     if (q->op == KV_OP_GET) {
@@ -128,16 +133,25 @@ void http_call_write(const struct http_call *call, struct buf *out)
         buf_printf(out, "PUT /v1/kv/%.*s?deadline_ms=%u", TEXT(q->key), ms);
         buf_printf(&body, "%.*s", TEXT(q->value));
     } else {
+        const char *method;
+
         buf_printf(&body, "{");
-        buf_printf(out, "POST /v1/%s",
-                   call->watch != NULL ? poll_write(call->watch, q->wait_ms, &body)
-                                       : fields_write(q, levels[q->level], ms, &body));
+        if (call->watch != NULL) {
+            method = poll_write(call->watch, q->wait_ms, &body);
+        } else {
+            method = fields_write(q, levels[q->level], ms, &body);
+        }
         buf_printf(&body, "}");
+        buf_printf(out, "POST /v1/%s", method);
     }
-    buf_printf(out,
-               strchr(call->host, ':') != NULL ? " HTTP/1.1\r\nHost: [%s]\r\n%s"
-                                               : " HTTP/1.1\r\nHost: %s\r\n%s",
-               call->host, is_raw(call) ? "" : "Content-Type: application/json\r\n");
+    if (strchr(call->host, ':') != NULL) { /* An IPv6 address. */
+        buf_printf(out, " HTTP/1.1\r\nHost: [%s]\r\n", call->host);
+    } else {
+        buf_printf(out, " HTTP/1.1\r\nHost: %s\r\n", call->host);
+    }
+    if (!is_raw(call)) {
+        buf_printf(out, "Content-Type: application/json\r\n");
+    }
     if (call->user != NULL) {
         char login[USER_NAME_BYTES_MAX + USER_SECRET_BYTES_MAX + 2];
         char encoded[BASE64_LEN(sizeof login) + 1];
@@ -148,7 +162,9 @@ void http_call_write(const struct http_call *call, struct buf *out)
     }
     buf_printf(out, "Content-Length: %zu\r\n\r\n", body.len);
     buf_append_bytes(out, buf_bytes(&body));
-    out->error = body.error != 0 ? body.error : out->error;
+    if (body.error != 0) {
+        out->error = body.error;
+    }
     buf_close(&body);
 }
 
@@ -183,8 +199,8 @@ static bool write_take(json_t *body, struct http_answer *a)
     r->succeeded = json_is_true(json_object_get(body, "succeeded"));
     if (json_is_array(results) && json_array_size(results) == 0 &&
         json_is_true(json_object_get(body, "repeated"))) {
-        r->error =
-            KV_ERR_UNKNOWN; /* A checker needs to know which keys were deleted. */
+        /* A checker needs to know which keys were deleted. */
+        r->error = KV_ERR_UNKNOWN;
         r->outcome = KV_UNKNOWN;
         r->text = "the node has resent the transaction, whose results are lost";
     }
@@ -281,9 +297,11 @@ int http_call_read(const struct http_call *call, struct kv_bytes in,
     }
     body = json_loadb((const char *)answer->received.data, answer->received.len,
                       JSON_REJECT_DUPLICATES, NULL);
-    is_valid = parser.status_code == 200
-                   ? result_take(call->request->op, body, answer)
-                   : error_take(parser.status_code, is_raw_get, body, answer);
+    if (parser.status_code == 200) {
+        is_valid = result_take(call->request->op, body, answer);
+    } else {
+        is_valid = error_take(parser.status_code, is_raw_get, body, answer);
+    }
     json_decref(body);
     return is_valid ? 0 : KV_EPROTO;
 }
@@ -292,9 +310,10 @@ static struct kv_view view_of(const json_t *object, const char *name)
 {
     const json_t *text = json_object_get(object, name);
 
-    return json_is_string(text)
-               ? kv_mem(json_string_value(text), json_string_length(text))
-               : kv_nil();
+    if (!json_is_string(text)) {
+        return kv_nil();
+    }
+    return kv_mem(json_string_value(text), json_string_length(text));
 }
 
 static bool hex_decode(struct kv_view hex, uint8_t *out, size_t capacity)
@@ -326,9 +345,11 @@ bool http_poll_read(struct kv_view json,
                                    .events = events,
                                    .events_count = json_array_size(list),
                                    .pos = kv_mem(pos, hex.len / 2)};
-    bool is_valid =
-        events != NULL && json_is_array(list) && hex_decode(hex, pos, sizeof pos);
+    bool is_valid = false;
 
+    if (events != NULL && json_is_array(list)) {
+        is_valid = hex_decode(hex, pos, sizeof pos);
+    }
     for (size_t i = 0; is_valid && i < batch.events_count; i++) {
         const json_t *e = json_array_get(list, i);
         const char *type = view_of(e, "type").data;

@@ -26,7 +26,9 @@ enum stage {
 /* Returns the column after the time. */
 static int time_print(const struct narrator *n, int64_t time_ns)
 {
-    fputs(n->has_status_line ? "\r\033[K" : "", n->out);
+    if (n->has_status_line) {
+        fputs("\r\033[K", n->out);
+    }
     return fprintf(n->out, "%5.1f s  ", (double)time_ns / 1e9);
 }
 
@@ -65,7 +67,9 @@ static uint32_t unresumed_count(const struct outages *all)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < all->count; i++) {
-        count += all->list[i].recover_ms < 0;
+        if (all->list[i].recover_ms < 0) {
+            count++;
+        }
     }
     return count;
 }
@@ -171,8 +175,12 @@ static void begin_print(struct narrator *n, const struct run_fault *f, uint32_t 
     bool has_failed = !f->effective && !f->is_pending && f->why[0] != '\0';
 
     if (f->begun_ns != 0) {
-        narrate_line(n, f->begin_ns, "#%u %s%s%s", i + 1, f->text,
-                     has_failed ? "; not confirmed: " : "", has_failed ? f->why : "");
+        if (has_failed) {
+            narrate_line(n, f->begin_ns, "#%u %s; not confirmed: %s", i + 1, f->text,
+                         f->why);
+        } else {
+            narrate_line(n, f->begin_ns, "#%u %s", i + 1, f->text);
+        }
         n->faults[i].stage = STAGE_BEGUN;
     } else if (n->faults[i].stage == STAGE_NOTHING &&
                now_ns - f->begin_ns >= SLOW_START_NS) {

@@ -42,13 +42,16 @@ static void leader_take(struct observed *o, const struct kv_group *g, int64_t no
 
 enum observed_state observed_state_of(const struct kv_cluster *status)
 {
-    for (size_t i = 0; status != NULL && i < status->groups_count; i++) {
+    if (status == NULL) {
+        return OBSERVED_UNREACHABLE;
+    }
+    for (size_t i = 0; i < status->groups_count; i++) {
         /* Without a replica, `applied` is 0. */
         if (status->groups[i].applied != 0 && status->groups[i].leader == 0) {
             return OBSERVED_NO_LEADER;
         }
     }
-    return status != NULL ? OBSERVED_SERVING : OBSERVED_UNREACHABLE;
+    return OBSERVED_SERVING;
 }
 
 void observed_add(struct observed *o, uint32_t node, const struct kv_cluster *status,
@@ -92,7 +95,9 @@ const struct observed_node *observed_find_down(const struct observed *o,
         if (n->state != OBSERVED_SERVING) {
             return n;
         }
-        late = n->asked_ns < since_ns ? n : late;
+        if (n->asked_ns < since_ns) {
+            late = n;
+        }
     }
     return late;
 }
@@ -173,7 +178,8 @@ const char *observed_effect(const struct observed *o, const struct history *h,
     if (faulty.error_rate > OBSERVED_FACTOR * clean.error_rate) {
         return "requests failed";
     }
-    return clean.median_ns > 0 && faulty.median_ns >= OBSERVED_FACTOR * clean.median_ns
-               ? "requests were slower"
-               : NULL;
+    if (clean.median_ns > 0 && faulty.median_ns >= OBSERVED_FACTOR * clean.median_ns) {
+        return "requests were slower";
+    }
+    return NULL;
 }

@@ -127,8 +127,13 @@ static void call_count(const struct window *w, struct tally *t,
         return;
     }
     t->row = call->index;
-    t->lost_ms[call->node % NODE_IDS] = may_be_lost ? ms : -1;
-    t->unserved_ms = KV_MAX(t->unserved_ms, may_be_lost ? ms : done_ms);
+    if (may_be_lost) {
+        t->lost_ms[call->node % NODE_IDS] = ms;
+        t->unserved_ms = KV_MAX(t->unserved_ms, ms);
+    } else {
+        t->lost_ms[call->node % NODE_IDS] = -1;
+        t->unserved_ms = KV_MAX(t->unserved_ms, done_ms);
+    }
 }
 
 /* Counts a row for the entry of `node` and `f`. */
@@ -150,6 +155,8 @@ static void row_count(const struct window *w, struct outages *all,
     }
     t = &tallies[o - all->list];
     if (op->type == HISTORY_INVOKE) {
+        /* A long time without any operation shows nothing about the cluster, so it ends
+         * the gap. */
         if (t->is_open && t->in_flight == 0 && ms > t->completed_ms + UNTRIED_MS) {
             gap_end(o, t, t->completed_ms);
         }
@@ -169,7 +176,9 @@ static void row_count(const struct window *w, struct outages *all,
     if (t->is_open) {
         gap_end(o, t, ms);
     }
-    o->recover_ms = o->recover_ms < 0 ? ms : o->recover_ms;
+    if (o->recover_ms < 0) {
+        o->recover_ms = ms;
+    }
     o->is_failing = false;
 }
 
@@ -177,7 +186,10 @@ static int by_node_and_kind(const void *a, const void *b)
 {
     const struct outage *x = a, *y = b;
 
-    return x->node != y->node ? (x->node < y->node ? -1 : 1) : (int)x->f - (int)y->f;
+    if (x->node != y->node) {
+        return x->node < y->node ? -1 : 1;
+    }
+    return (int)x->f - (int)y->f;
 }
 
 static void tallies_end(const struct window *w, struct outages *all,
@@ -263,7 +275,9 @@ uint32_t outages_failing_count(const struct outages *all)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < all->count; i++) {
-        count += all->list[i].is_failing;
+        if (all->list[i].is_failing) {
+            count++;
+        }
     }
     return count;
 }
@@ -294,8 +308,10 @@ static bool must_serve(const struct run *r, const struct run_fault *f, uint32_t 
         return node == 0;
     }
     /* A client that knows all nodes may stay with one that is cut off. */
-    return node == 0 ? fails_over(r) && f->tolerated == CLUSTER_ALL(r->o->nodes)
-                     : (f->tolerated & CLUSTER_BIT(node)) != 0;
+    if (node == 0) {
+        return fails_over(r) && f->tolerated == CLUSTER_ALL(r->o->nodes);
+    }
+    return (f->tolerated & CLUSTER_BIT(node)) != 0;
 }
 
 /* Judges one entry, of which `what` says "no read succeeded through node 2". Returns
@@ -357,14 +373,16 @@ static double lanes_judge(const struct run *r, const struct run_fault *f,
 static double fault_judge(const struct run *r, const struct run_fault *f,
                           struct verdict *v)
 {
-    double longest_ms;
+    double longest_ms = -1;
     struct outages all;
 
     if (stalls_excluded_ms(&r->pauses, begin_ns_of(r, f), end_ns_of(r, f)) <=
         r->o->recovery_max_ms) {
         return -1;
     }
-    longest_ms = f != NULL ? lanes_judge(r, f, v) : -1;
+    if (f != NULL) {
+        longest_ms = lanes_judge(r, f, v);
+    }
     outages_measure(r, f, &all);
     for (const struct outage *o = all.list; o < all.list + all.count; o++) {
         char node[24], what[96];
@@ -430,7 +448,9 @@ void outages_judge(const struct run *r, struct verdict *v)
         double ms = fault_judge(r, &r->faults[i], v);
 
         longest_ms = KV_MAX(longest_ms, ms);
-        was_paused |= is_lost_to_pauses(r, &r->faults[i]);
+        if (is_lost_to_pauses(r, &r->faults[i])) {
+            was_paused = true;
+        }
     }
     if (r->is_existing && options_has(r->o, "recovery-max")) {
         longest_ms = fault_judge(r, NULL, v);
@@ -446,7 +466,9 @@ void outages_judge(const struct run *r, struct verdict *v)
             v, "kvjepsen was paused for too much of the fault to judge availability; "
                "repeat the run");
     }
-    v->is_measured &= longest_ms < 0 && v->valid == VERDICT_VALID;
+    if (longest_ms >= 0 || v->valid != VERDICT_VALID) {
+        v->is_measured = false;
+    }
     if (v->is_measured) {
         snprintf(v->text, sizeof v->text, "%s", unjudged_reason(r));
     } else if (longest_ms >= 0 && v->valid == VERDICT_VALID) {

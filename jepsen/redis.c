@@ -87,9 +87,11 @@ static void on_closed(uv_handle_t *handle)
 static void conn_drop(struct redis_client *c)
 {
     if (c->conn != NULL) {
-        if (!c->conn->is_connected) {
-            c->address =
-                c->address->ai_next != NULL ? c->address->ai_next : c->addresses;
+        if (!c->conn->is_connected) { /* The next connection tries the next address. */
+            c->address = c->address->ai_next;
+            if (c->address == NULL) {
+                c->address = c->addresses;
+            }
         }
         tls_destroy(c->conn->tls);
         redisReaderFree(c->conn->reader);
@@ -167,6 +169,7 @@ static void command_write(struct redis_client *c)
 {
     const struct kv_request *q = &c->request;
 
+    /* With HTTP, the step only says whether the request writes. */
     if (c->o.is_http) {
         buf_reset(&c->out);
         http_call_write(&c->http, &c->out);
@@ -218,14 +221,18 @@ static bool out_write(struct redis_client *c)
     struct buf *out = tls != NULL ? &c->sealed : &c->out;
     uv_buf_t b;
 
-    if (c->out.error != 0 || (tls != NULL && c->out.len > 0 &&
-                              tls_seal(tls, buf_bytes(&c->out), out) != 0)) {
+    if (c->out.error != 0) {
+        return false;
+    }
+    if (tls != NULL && c->out.len > 0 && tls_seal(tls, buf_bytes(&c->out), out) != 0) {
         return false;
     }
     b = uv_buf_init((char *)out->data, (unsigned)out->len);
     buf_reset(out);
-    return b.len == 0 ||
-           uv_try_write((uv_stream_t *)&c->conn->tcp, &b, 1) == (int)b.len;
+    if (b.len == 0) {
+        return true;
+    }
+    return uv_try_write((uv_stream_t *)&c->conn->tcp, &b, 1) == (int)b.len;
 }
 
 static bool step_writes(enum redis_step step)
@@ -329,6 +336,7 @@ static bool answer_take(struct redis_client *c, const redisReply *reply)
     if (c->conn->is_logging_in) {
         return reply->type == REDIS_REPLY_ERROR && error_take(c, reply->str);
     }
+    /* The transaction has one command, whose reply EXEC returns in an array. */
     if (c->step == STEP_EXEC && reply->type != REDIS_REPLY_NIL &&
         reply->type != REDIS_REPLY_ERROR) {
         if (reply->type != REDIS_REPLY_ARRAY || reply->elements != 1 ||
@@ -375,8 +383,10 @@ static void answer_read(struct redis_client *c)
     while (is_valid && reply == NULL && conn->in_fed < all.len) {
         const char *next = (const char *)&conn->in[conn->in_fed++];
 
-        is_valid = redisReaderFeed(conn->reader, next, 1) == REDIS_OK &&
-                   redisReaderGetReply(conn->reader, &reply) == REDIS_OK;
+        is_valid = redisReaderFeed(conn->reader, next, 1) == REDIS_OK;
+        if (is_valid) {
+            is_valid = redisReaderGetReply(conn->reader, &reply) == REDIS_OK;
+        }
     }
     if (is_valid && reply == NULL && all.len < conn->in_cap) {
         return;
@@ -418,9 +428,12 @@ static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
     struct redis_conn *conn = handle->data;
 
     (void)wanted;
-    *out = conn->tls != NULL ? uv_buf_init((char *)conn->sealed, sizeof conn->sealed)
-                             : uv_buf_init((char *)conn->in + conn->in_len,
-                                           (unsigned)(conn->in_cap - conn->in_len));
+    if (conn->tls != NULL) {
+        *out = uv_buf_init((char *)conn->sealed, sizeof conn->sealed);
+    } else {
+        *out = uv_buf_init((char *)conn->in + conn->in_len,
+                           (unsigned)(conn->in_cap - conn->in_len));
+    }
 }
 
 /* Continues the TLS handshake, and sends AUTH or the request when it completes. */
@@ -440,17 +453,23 @@ static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
     } else if (rc != KV_EAGAIN) {
         return rc;
     }
-    return out_write(c) ? 0 : KV_ECLOSED;
+    if (!out_write(c)) {
+        return KV_ECLOSED;
+    }
+    return 0;
 }
 
 /* Decrypts received bytes into conn->in. Returns false if the connection failed. */
 static bool sealed_take(struct redis_client *c, struct kv_bytes in)
 {
     struct redis_conn *conn = c->conn;
-    int rc = conn->is_handshaking ? conn_handshake(c, &in) : 0;
+    int rc = 0;
     char why[TLS_WHY_BYTES];
     size_t len = 1;
 
+    if (conn->is_handshaking) {
+        rc = conn_handshake(c, &in);
+    }
     while (rc == 0 && !conn->is_handshaking && len > 0 && conn->in_len < conn->in_cap) {
         len = 0;
         rc = tls_open(conn->tls, &in, conn->in + conn->in_len,
@@ -544,9 +563,12 @@ static void conn_open(struct redis_client *c)
     struct redis_conn *conn = kv_mem_zalloc(sizeof *conn + in_cap);
     uint64_t ms = 0;
 
-    if (conn != NULL && (conn->reader = redisReaderCreate()) == NULL) {
-        kv_mem_free(conn);
-        conn = NULL;
+    if (conn != NULL) {
+        conn->reader = redisReaderCreate();
+        if (conn->reader == NULL) {
+            kv_mem_free(conn);
+            conn = NULL;
+        }
     }
     if (conn != NULL) {
         uv_tcp_init(c->o.loop, &conn->tcp);
@@ -572,8 +594,10 @@ static bool endpoint_resolve(struct redis_client *c)
     char service[8];
     uint16_t port;
 
-    if (url_parse(kv_bytes_str(c->o.endpoint), &c->url) != NULL ||
-        address_parse(c->url.hosts, c->host, &port) != NULL) {
+    if (url_parse(kv_bytes_str(c->o.endpoint), &c->url) != NULL) {
+        return false;
+    }
+    if (address_parse(c->url.hosts, c->host, &port) != NULL) {
         return false;
     }
     snprintf(service, sizeof service, "%u", port);
@@ -618,8 +642,12 @@ static void request_start(struct redis_client *c, struct kv_request request)
     KV_ASSERT(c->step == STEP_NONE);
     if (request.op == KV_OP_CAS) {
         KV_ASSERT(request.expected.data != NULL);
-        c->step = c->o.is_http ? STEP_IFEQ
-                               : cas_ways[c->cas_count++ % KV_ARRAY_COUNT(cas_ways)];
+        if (c->o.is_http) {
+            c->step = STEP_IFEQ;
+        } else {
+            c->step = cas_ways[c->cas_count % KV_ARRAY_COUNT(cas_ways)];
+            c->cas_count++;
+        }
     } else if (request.op == KV_OP_INCR) {
         KV_ASSERT(!c->o.is_http);
         c->step = STEP_INCR;

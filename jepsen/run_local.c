@@ -87,8 +87,9 @@ static void task_note(struct run_loop *l, uint32_t number)
 
     if (f != NULL) {
         /* The faults since its planned end were not followed. */
-        f->tolerated =
-            f->ended && l->r->faults + l->r->faults_count > f + 1 ? 0 : f->tolerated;
+        if (f->ended && l->r->faults + l->r->faults_count > f + 1) {
+            f->tolerated = 0;
+        }
         f->effective = true;
         f->is_pending = false;
         f->why[0] = '\0';
@@ -160,6 +161,7 @@ static void job_done(uv_work_t *job, int status)
     }
     tolerated_note(l->r, t);
     if (t->job_works) {
+        /* A task that has nothing to report is advanced again after a pause. */
         if (t->outcome.value[0] != '\0') {
             run_nemesis_row(l, "task", t->outcome.value);
         } else {
@@ -255,6 +257,21 @@ static void faults_turn(struct run_loop *l)
 
 /* ---- the cluster ---- */
 
+/* Starts all nodes, and with --secure adds the workload's user. */
+static bool nodes_start(struct cluster *c, const struct options *o)
+{
+    if (cluster_start(c, CLUSTER_ALL(o->nodes)) != 0) {
+        return false;
+    }
+    if (cluster_wait_ready(c, CLUSTER_ALL(o->nodes), RUN_READY_MS) != 0) {
+        return false;
+    }
+    if (!o->secure) {
+        return true;
+    }
+    return auth_admit(c, RUN_READY_MS);
+}
+
 static int cluster_begin(struct run_loop *l)
 {
     struct local *t = l->state;
@@ -299,9 +316,7 @@ static int cluster_begin(struct run_loop *l)
         snprintf(r->error, sizeof r->error, "nemesis %s: %s", r->o->nemesis, error);
         return KV_EIO;
     }
-    if (cluster_start(t->cluster, CLUSTER_ALL(r->o->nodes)) != 0 ||
-        cluster_wait_ready(t->cluster, CLUSTER_ALL(r->o->nodes), RUN_READY_MS) != 0 ||
-        (co.secure && !auth_admit(t->cluster, RUN_READY_MS))) {
+    if (!nodes_start(t->cluster, r->o)) {
         snprintf(r->error, sizeof r->error, "the cluster did not start: %s",
                  cluster_error(t->cluster));
         return KV_EIO;

@@ -61,7 +61,10 @@ static double resumed_ms(const struct run *r, const struct run_fault *f)
         return AVAILABILITY_NEVER;
     }
     for (uint32_t i = 0; i < lanes.count && ms >= 0; i++) {
-        ms = lanes.list[i].recover_ms < 0 ? -1 : KV_MAX(ms, lanes.list[i].gap_ms);
+        if (lanes.list[i].recover_ms < 0) {
+            return AVAILABILITY_UNMEASURED;
+        }
+        ms = KV_MAX(ms, lanes.list[i].gap_ms);
     }
     return ms < 0 ? AVAILABILITY_UNMEASURED : ms;
 }
@@ -111,7 +114,9 @@ static void outages_print(FILE *out, const struct run *r)
                 i == 0 ? "  outages    longest at all nodes at once:" : ",",
                 history_f_name(all.list[i].f), all.list[i].longest_ms);
     }
-    fputs(all.count > 0 ? "\n" : "", out);
+    if (all.count > 0) {
+        fputc('\n', out);
+    }
 }
 
 static void program_print(FILE *out, const struct run *r)

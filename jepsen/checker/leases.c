@@ -48,8 +48,11 @@ static int row_check(const struct history *h, const struct history_op *op,
     bool is_same =
         grant != PAIRS_NONE && owner_of(h, &h->ops[grant]) == owner_of(h, op);
 
+    if (op->f == HISTORY_RELEASE && is_same) {
+        return pairs_put(latest, op->key, LATEST_RELEASE, op->index);
+    }
     if (op->f == HISTORY_RELEASE) {
-        return is_same ? pairs_put(latest, op->key, LATEST_RELEASE, op->index) : 0;
+        return 0;
     }
     if (lease_end_ns(h, op) <= op->time_ns) {
         return 0; /* The reply came too late to be relied on. */

@@ -45,7 +45,9 @@ static void blame(struct marks *m, const struct history_op *op, const char *kind
     struct verdict_anomaly a = {
         .key = op->key, .ops = {op->index, op->mate}, .ops_count = 1};
 
-    a.ops_count += op->mate != HISTORY_NO_MATE;
+    if (op->mate != HISTORY_NO_MATE) {
+        a.ops_count++;
+    }
     snprintf(a.kind, sizeof a.kind, "%s", kind);
     snprintf(a.text, sizeof a.text, "row %" PRIu64 ": %s %" PRId64, op->index, what,
              number);
@@ -153,6 +155,7 @@ static bool version_check(struct marks *m, const struct history_op *op,
         clock_raise(&past, m->transfers[ids[i]].past.ids);
         version.weight += ids[i];
     }
+    /* A version must contain everything that precedes the transfers that it shows. */
     missing = missing_find(ids, past.ids);
     if (missing != 0) {
         blame(m, op, "missing-transfer",
@@ -201,7 +204,9 @@ static bool watch_end(struct marks *m, const struct history_op *op)
         if (!is_read) {
             covers_check(m, op, ids, shown->ids, "went-back",
                          "a version lacks the previously shown transfer");
-            m->has_progress |= !is_final && missing_find(shown->ids, ids) != 0;
+            if (!is_final && missing_find(shown->ids, ids) != 0) {
+                m->has_progress = true;
+            }
             memcpy(shown->ids, ids, sizeof shown->ids);
         }
     }
@@ -218,8 +223,10 @@ static int version_compare(const void *a, const void *b)
 {
     const struct version *x = a, *y = b;
 
-    return x->weight != y->weight ? (x->weight > y->weight) - (x->weight < y->weight)
-                                  : (x->ids > y->ids) - (x->ids < y->ids);
+    if (x->weight != y->weight) {
+        return x->weight > y->weight ? 1 : -1;
+    }
+    return (x->ids > y->ids) - (x->ids < y->ids);
 }
 
 /* The versions of all followers must lie on one timeline. */
@@ -257,7 +264,10 @@ static bool row_check(struct marks *m, const struct history_op *op)
     if (op->type == HISTORY_INVOKE) {
         m->acked_at_start[op->key] = m->acked;
     }
-    return op->type != HISTORY_OK || watch_end(m, op);
+    if (op->type != HISTORY_OK) {
+        return true;
+    }
+    return watch_end(m, op);
 }
 
 void marks_check(const struct history *h, struct verdict *out)

@@ -49,7 +49,9 @@ void spans_check(const struct history *h, struct verdict *out)
             struct tally *t = history_writes(h, op) ? &writes : &reads;
 
             t->all++;
-            t->spanning += spans(h, op);
+            if (spans(h, op)) {
+                t->spanning++;
+            }
         }
     }
     tally_check(&writes, "write", out);

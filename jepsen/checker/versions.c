@@ -34,7 +34,7 @@ struct versions {
 
 static void edge(struct versions *s, uint32_t from, uint32_t to, enum cycles_kind kind)
 {
-    if (s->rc == 0 && from != NONE && to != NONE) {
+    if (s->rc == 0) {
         s->rc = cycles_edge(&s->graph, from, to, kind);
     }
 }
@@ -114,12 +114,14 @@ static void version_edges(struct versions *s)
     for (size_t i = 0; i < s->uses_count; i++) {
         const struct use *u = &s->uses[i];
 
-        if (u->mark.id != s->uses[i > 0 ? i - 1 : 0].mark.id) {
+        if (i > 0 && u->mark.id != s->uses[i - 1].mark.id) {
             write = NULL;
             reads = i;
         }
         if (u->mark.kind == HISTORY_MARK_READ) {
-            edge(s, write == NULL ? NONE : write->txn, u->txn, CYCLES_WR);
+            if (write != NULL) {
+                edge(s, write->txn, u->txn, CYCLES_WR);
+            }
             continue;
         }
         if (write != NULL && write->mark.rev == u->mark.rev) {
@@ -161,8 +163,12 @@ static void time_edges(struct versions *s)
     for (uint32_t t = 0; t < s->txns_count; t++) {
         uint32_t before = ended_before(s, s->h->ops[s->ends[t]].mate);
 
-        edge(s, before == NONE ? NONE : moments + before, t, CYCLES_REALTIME);
-        edge(s, t == 0 ? NONE : moments + t - 1, moments + t, CYCLES_REALTIME);
+        if (before != NONE) {
+            edge(s, moments + before, t, CYCLES_REALTIME);
+        }
+        if (t > 0) {
+            edge(s, moments + t - 1, moments + t, CYCLES_REALTIME);
+        }
         edge(s, t, moments + t, CYCLES_REALTIME);
     }
 }
@@ -210,7 +216,10 @@ void versions_check(const struct history *h, struct verdict *out)
         version_edges(&s);
         time_edges(&s);
     }
-    if (s.rc != 0 || cycles_find(&s.graph, cycle_report, &components, &s) != 0) {
+    if (s.rc == 0) {
+        s.rc = cycles_find(&s.graph, cycle_report, &components, &s);
+    }
+    if (s.rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (s.uses_count == 0) {
         verdict_doubt(out, "no response reports the revisions of its keys");

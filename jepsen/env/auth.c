@@ -63,10 +63,17 @@ const struct auth_user *auth_worker(const struct cluster *c)
 void auth_options(const struct cluster *c, const struct auth_user *user,
                   struct kv_options *options)
 {
-    if (c->auth.is_required) {
-        options->tls_dir = user != NULL ? c->auth.dir : c->auth.root_dir;
-        options->user = user != NULL ? user->name : NULL;
-        options->secret = user != NULL ? user->secret : NULL;
+    if (!c->auth.is_required) {
+        return;
+    }
+    if (user != NULL) {
+        options->tls_dir = c->auth.dir;
+        options->user = user->name;
+        options->secret = user->secret;
+    } else {
+        options->tls_dir = c->auth.root_dir;
+        options->user = NULL;
+        options->secret = NULL;
     }
 }
 
@@ -85,7 +92,10 @@ struct kv_client *auth_client(struct cluster *c, uint32_t node,
     options.connect_ms = auth_limit_ms(c, options.connect_ms);
     options.retries = 0;
     auth_options(c, user, &options);
-    return kv_new(&options, &client) == 0 ? client : NULL;
+    if (kv_new(&options, &client) != 0) {
+        return NULL;
+    }
+    return client;
 }
 
 /* Sends a request as root. Returns NULL on failure. */
@@ -120,10 +130,12 @@ static uint32_t nodes_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool 
 
     for (;;) {
         for (uint32_t i = 1; i <= c->nodes; i++) {
-            const struct kv_result *r = (mask & ~done & CLUSTER_BIT(i)) != 0
-                                            ? root_call(c, i, kv_auth_status())
-                                            : NULL;
+            const struct kv_result *r;
 
+            if ((mask & ~done & CLUSTER_BIT(i)) == 0) {
+                continue;
+            }
+            r = root_call(c, i, kv_auth_status());
             if (r != NULL && r->door->users_rev >= rev &&
                 (!fresh || r->door->until_ms == c->auth.until_ms[i])) {
                 done |= CLUSTER_BIT(i);
@@ -216,9 +228,13 @@ bool auth_admit(struct cluster *c, uint32_t timeout_ms)
         cluster_sleep_ms(AUTH_STEP_MS);
         rev = auth_user_set(c, &c->auth.worker, all_keys, NULL);
     }
-    return rev != 0 &&
-           (auth_users_wait(c, all, rev, timeout_ms) == all ||
-            failed(c, "the workload's user was not replicated to all nodes in time"));
+    if (rev == 0) {
+        return false;
+    }
+    if (auth_users_wait(c, all, rev, timeout_ms) != all) {
+        return failed(c, "the workload's user was not replicated to all nodes in time");
+    }
+    return true;
 }
 
 /* ---- certificates ---- */
@@ -256,8 +272,10 @@ static bool root_make(struct cluster *c)
         .name = {.kind = TLS_ROOT, .from_ms = begin_ms()}};
     char why[TLS_WHY_BYTES];
 
-    return tls_make_dir(c->auth.dir, &order, c->auth.root_dir, why) == 0 ||
-           failed(c, why);
+    if (tls_make_dir(c->auth.dir, &order, c->auth.root_dir, why) != 0) {
+        return failed(c, why);
+    }
+    return true;
 }
 
 bool auth_renew(struct cluster *c, uint32_t mask)
@@ -285,7 +303,10 @@ bool cluster_auth_open(struct cluster *c)
     if (tls_make_authority(auth->dir, TLS_CA_KEY, AUTH_CLUSTER, begin_ms(), why) != 0) {
         return failed(c, why);
     }
-    return root_make(c) && auth_renew(c, CLUSTER_ALL(c->nodes));
+    if (!root_make(c)) {
+        return false;
+    }
+    return auth_renew(c, CLUSTER_ALL(c->nodes));
 }
 
 uint32_t auth_certificates_wait(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
@@ -320,6 +341,13 @@ bool auth_rotate(struct cluster *c)
     if (rc != 0) {
         return failed(c, why);
     }
-    auth->rotation = auth->rotation == AUTH_SIGNS ? AUTH_SOLE : auth->rotation + 1;
-    return root_make(c) && auth_renew(c, CLUSTER_ALL(c->nodes));
+    if (auth->rotation == AUTH_SIGNS) {
+        auth->rotation = AUTH_SOLE;
+    } else {
+        auth->rotation++;
+    }
+    if (!root_make(c)) {
+        return false;
+    }
+    return auth_renew(c, CLUSTER_ALL(c->nodes));
 }

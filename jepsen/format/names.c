@@ -127,9 +127,14 @@ void names_restore(const struct names *names, char *text, size_t bytes)
         if (*p == '-' || (*p >= '0' && *p <= '9')) {
             name = text_of(names, strtoll(p, &end, 10));
         }
-        end += end == p;
-        buf_append_bytes(&out, name != NULL ? kv_bytes_str(name)
-                                            : kv_bytes(p, (size_t)(end - p)));
+        if (end == p) {
+            end++;
+        }
+        if (name != NULL) {
+            buf_append_bytes(&out, kv_bytes_str(name));
+        } else {
+            buf_append(&out, p, (size_t)(end - p));
+        }
     }
     if (out.error == 0 && out.len > 0) {
         size_t len = KV_MIN(out.len, bytes - 1);

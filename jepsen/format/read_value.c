@@ -29,11 +29,11 @@ static int number_of(struct reading *r, enum names_use use, const struct edn_nod
 {
     int rc = names_number(&r->source->names, use, n, out);
 
-    return rc != KV_EINVAL
-               ? rc
-               : read_fail(r,
-                           "keys from 4000000000 and values from 9000000000000000000 "
-                           "cannot be mixed with non-integers; renumber them");
+    if (rc == KV_EINVAL) {
+        return read_fail(r, "keys from 4000000000 and values from 9000000000000000000 "
+                            "cannot be mixed with non-integers; renumber them");
+    }
+    return rc;
 }
 
 static int push_form(struct reading *r, const struct edn_node *n)
@@ -41,7 +41,10 @@ static int push_form(struct reading *r, const struct edn_node *n)
     int64_t number = 0;
     int rc = number_of(r, NAMES_VALUE, n, &number);
 
-    return rc != 0 ? rc : push(r, number);
+    if (rc != 0) {
+        return rc;
+    }
+    return push(r, number);
 }
 
 static int push_all(struct reading *r, const struct edn_node *list)
@@ -60,7 +63,11 @@ static int pair_read(struct reading *r, const struct edn_node *pair)
     int rc = 0;
 
     for (const struct edn_node *n = pair->first; n != NULL && rc == 0; n = n->next) {
-        rc = n->kind == EDN_NIL ? push(r, HISTORY_NIL_INT) : push_form(r, n);
+        if (n->kind == EDN_NIL) {
+            rc = push(r, HISTORY_NIL_INT);
+        } else {
+            rc = push_form(r, n);
+        }
     }
     return rc;
 }
@@ -139,7 +146,9 @@ static int balances_read(struct reading *r, const struct edn_node *all)
     for (const struct edn_node *n = all->first; n != NULL; n = n->next) {
         size_t at = is_numbered ? (size_t)n->integer : r->count;
 
-        n = all->kind == EDN_MAP ? n->next : n;
+        if (all->kind == EDN_MAP) {
+            n = n->next;
+        }
         if (n->kind != EDN_INT && n->kind != EDN_NIL) {
             return read_fail(r, "a balance must be an integer or nil");
         }
@@ -161,8 +170,10 @@ static int transfer_read(struct reading *r, const struct edn_node *map)
     for (size_t i = 0; i < KV_ARRAY_COUNT(names) && rc == 0; i++) {
         const struct edn_node *n = edn_get(map, names[i]);
 
-        rc = n != NULL ? push_form(r, n)
-                       : read_fail(r, "a transfer without :from, :to or :amount");
+        if (n == NULL) {
+            return read_fail(r, "a transfer without :from, :to or :amount");
+        }
+        rc = push_form(r, n);
     }
     return rc;
 }
@@ -209,6 +220,8 @@ static int nil_read(struct reading *r, const struct history_op *op, bool is_miss
     return read_fail(r, "%s without a value", history_f_name(op->f));
 }
 
+/* Returns KV_EINVAL, without a message, if the form has the wrong type for the
+ * operation. */
 static int form_read(struct reading *r, const struct history_op *op,
                      const struct edn_node *n, enum history_kind *out_kind)
 {
@@ -217,25 +230,44 @@ static int form_read(struct reading *r, const struct history_op *op,
     *out_kind = HISTORY_LIST;
     if (op->f == HISTORY_CAS) {
         *out_kind = HISTORY_PAIR;
-        return is_list && n->count == 2 ? pair_read(r, n) : KV_EINVAL;
+        if (!is_list || n->count != 2) {
+            return KV_EINVAL;
+        }
+        return pair_read(r, n);
     }
     if (op->f == HISTORY_TXN) {
         *out_kind = HISTORY_MICRO;
-        return is_list ? micros_read(r, n) : KV_EINVAL;
+        if (!is_list) {
+            return KV_EINVAL;
+        }
+        return micros_read(r, n);
     }
     if (op->f == HISTORY_TRANSFER) {
-        return n->kind == EDN_MAP ? transfer_read(r, n) : KV_EINVAL;
+        if (n->kind != EDN_MAP) {
+            return KV_EINVAL;
+        }
+        return transfer_read(r, n);
     }
     if (r->workload == HISTORY_BANK) {
-        return is_list || n->kind == EDN_MAP ? balances_read(r, n) : KV_EINVAL;
+        if (!is_list && n->kind != EDN_MAP) {
+            return KV_EINVAL;
+        }
+        return balances_read(r, n);
     }
     if (r->workload == HISTORY_WATCHES ||
         (r->workload == HISTORY_SET && op->f == HISTORY_READ)) {
-        return is_list ? push_all(r, n) : KV_EINVAL;
+        if (!is_list) {
+            return KV_EINVAL;
+        }
+        return push_all(r, n);
     }
+    /* In the remaining cases, the value is a single element. */
     *out_kind = HISTORY_INT;
     if (r->workload == HISTORY_COUNTER) {
-        return n->kind == EDN_INT ? push(r, n->integer) : KV_EINVAL;
+        if (n->kind != EDN_INT) {
+            return KV_EINVAL;
+        }
+        return push(r, n->integer);
     }
     return push_form(r, n);
 }
@@ -260,9 +292,11 @@ int read_value(struct reading *r, struct history_op *op, const struct edn_node *
     if (rc != 0) {
         return rc;
     }
-    rc = value == NULL || value->kind == EDN_NIL
-             ? nil_read(r, op, value == NULL, out_kind)
-             : form_read(r, op, value, out_kind);
+    if (value == NULL || value->kind == EDN_NIL) {
+        rc = nil_read(r, op, value == NULL, out_kind);
+    } else {
+        rc = form_read(r, op, value, out_kind);
+    }
     if (rc != 0 && rc != KV_ENOMEM &&
         (is_unsuccessful || (is_result && op->type == HISTORY_INVOKE))) {
         /* No checker needs this value, and tests put anything there. */
@@ -271,10 +305,11 @@ int read_value(struct reading *r, struct history_op *op, const struct edn_node *
         r->count = 0;
         return 0;
     }
-    return rc != KV_EINVAL
-               ? rc
-               : read_fail(r,
-                           "the value of this %s has the wrong type for the "
-                           "workload %s; check --workload",
-                           history_f_name(op->f), history_workload_name(r->workload));
+    if (rc == KV_EINVAL) {
+        return read_fail(r,
+                         "the value of this %s has the wrong type for the "
+                         "workload %s; check --workload",
+                         history_f_name(op->f), history_workload_name(r->workload));
+    }
+    return rc;
 }

@@ -42,9 +42,11 @@ static bool certificates_check(struct nemesis *n, uint32_t mask,
     uint32_t left = mask & ~auth_certificates_wait(n->c, mask, AUTH_TAKE_MS);
     char set[64];
 
-    return left == 0 ||
-           nemesis_blame(out, "nodes %s do not report their new certificate",
-                         nemesis_set(left, set));
+    if (left != 0) {
+        return nemesis_blame(out, "nodes %s do not report their new certificate",
+                             nemesis_set(left, set));
+    }
+    return true;
 }
 
 /* Advances the CA rotation to `goal`. Each step waits until all running nodes have
@@ -83,14 +85,19 @@ static bool certs_begin(struct nemesis *n, struct nemesis_fault *f,
         return nemesis_blame(out, "no node that matches the target %s responds",
                              f->word);
     }
-    return auth_renew(n->c, f->mask) ? certificates_check(n, f->mask, out)
-                                     : nemesis_blame(out, "%s", cluster_error(n->c));
+    if (!auth_renew(n->c, f->mask)) {
+        return nemesis_blame(out, "%s", cluster_error(n->c));
+    }
+    return certificates_check(n, f->mask, out);
 }
 
 static bool certs_end(struct nemesis *n, struct nemesis_fault *f,
                       struct nemesis_outcome *out)
 {
-    return strcmp(f->word, "authority") != 0 || rotate_to(n, AUTH_SOLE, out);
+    if (strcmp(f->word, "authority") != 0) {
+        return true;
+    }
+    return rotate_to(n, AUTH_SOLE, out);
 }
 
 const struct nemesis_action nemesis_certs = {
@@ -155,7 +162,10 @@ static bool principal_access_check(struct nemesis *n, const struct nemesis_fault
         }
         is_in = is_in || error == 0;
     }
-    return is_in || nemesis_blame(out, "no node responded to the test user");
+    if (!is_in) {
+        return nemesis_blame(out, "no node responded to the test user");
+    }
+    return true;
 }
 
 static void clients_free(struct kv_client **clients)
@@ -223,8 +233,14 @@ static bool principal_revoked_check(struct nemesis *n, const struct nemesis_faul
                                     struct nemesis_outcome *out)
 {
     uint64_t rev = principal_revoke(n, f);
-    uint32_t mask = rev != 0 ? nodes_with_users(n, rev) : 0;
+    uint32_t mask = 0;
 
+    if (rev != 0) {
+        mask = nodes_with_users(n, rev);
+    }
+    if (mask == 0) {
+        return nemesis_blame(out, "%s", cluster_error(n->c));
+    }
     for (uint32_t i = 1; i <= n->nodes; i++) {
         if ((mask & CLUSTER_BIT(i)) == 0) {
             continue;
@@ -238,7 +254,7 @@ static bool principal_revoked_check(struct nemesis *n, const struct nemesis_faul
             return blame_node(out, i, "still accepts the user's login");
         }
     }
-    return mask != 0 || nemesis_blame(out, "%s", cluster_error(n->c));
+    return true;
 }
 
 static bool users_end(struct nemesis *n, struct nemesis_fault *f,
@@ -252,8 +268,10 @@ static bool users_end(struct nemesis *n, struct nemesis_fault *f,
         return true;
     }
     is_out = principal_access_check(n, f, nodes_with_users(n, f->principal_rev),
-                                    clients, out) &&
-             principal_revoked_check(n, f, clients, out);
+                                    clients, out);
+    if (is_out) {
+        is_out = principal_revoked_check(n, f, clients, out);
+    }
     clients_free(clients);
     return is_out;
 }

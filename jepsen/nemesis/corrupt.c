@@ -88,9 +88,13 @@ static bool block_replace(struct nemesis *n, struct task *t, uint32_t node,
 
     (void)file_read(n, t, node, &c->now);
     for (size_t i = 0; i < c->now.count; i++) {
-        if (c->now.kinds[i] == c->kind &&
-            memcmp(blocks_at(&c->now, i), blocks_at(from, i), BLOCK_BYTES) != 0 &&
-            prng_below(&t->prng, ++candidates) == 0) {
+        if (c->now.kinds[i] != c->kind ||
+            memcmp(blocks_at(&c->now, i), blocks_at(from, i), BLOCK_BYTES) == 0) {
+            continue;
+        }
+        /* Reservoir sampling gives each candidate the same chance. */
+        candidates++;
+        if (prng_below(&t->prng, candidates) == 0) {
             number = i;
         }
     }
@@ -176,14 +180,17 @@ static bool leaf_revert(struct nemesis *n, struct task *t)
     const uint32_t group = cluster_group_id(n->c, 1);
     uint8_t leaf[BLOCK_BYTES];
     size_t old = 0, number = 0;
-    bool is_reverted = false;
+    bool is_found = false, is_reverted = false;
 
     if (cluster_is_stopped(n->c, t->node)) {
         return task_wait(t, "node %u is paused", t->node);
     }
     cluster_pause(n->c, CLUSTER_BIT(t->node));
-    if (file_read(n, t, t->node, &c->now) &&
-        fillers_find_stale(&c->fillers, &c->before, &c->now, group, &old, &number)) {
+    if (file_read(n, t, t->node, &c->now)) {
+        is_found =
+            fillers_find_stale(&c->fillers, &c->before, &c->now, group, &old, &number);
+    }
+    if (is_found) {
         memcpy(leaf, blocks_at(&c->before, old), sizeof leaf);
         kv_put_u64le(leaf, number);
         is_reverted = blocks_write(&c->now, number, leaf);
@@ -193,7 +200,10 @@ static bool leaf_revert(struct nemesis *n, struct task *t)
         return task_wait(t, "node %u has not rewritten a leaf of fillers", t->node);
     }
     snprintf(t->detail, sizeof t->detail, ", :block %zu", number);
-    return supervisor_adopt(n, t, t->node, true) && fillers_update(n, t, leaf);
+    if (!supervisor_adopt(n, t, t->node, true)) {
+        return false;
+    }
+    return fillers_update(n, t, leaf);
 }
 
 /* ---- stages ---- */
@@ -201,14 +211,20 @@ static bool leaf_revert(struct nemesis *n, struct task *t)
 static bool rows_write(struct nemesis *n, struct task *t)
 {
     n->corrupt.written_ms = task_now_ms();
-    return supervisor_turn(n, t) && fillers_write(n, t);
+    if (!supervisor_turn(n, t)) {
+        return false;
+    }
+    return fillers_write(n, t);
 }
 
 static bool file_observe(struct nemesis *n, struct task *t)
 {
     struct corrupt *c = &n->corrupt;
 
-    if (!supervisor_turn(n, t) || !file_read(n, t, t->node, &c->before)) {
+    if (!supervisor_turn(n, t)) {
+        return false;
+    }
+    if (!file_read(n, t, t->node, &c->before)) {
         return false;
     }
     if (is_word(n, "stale-leaf") && task_now_ms() < c->written_ms + RETRY_MS &&
@@ -256,7 +272,10 @@ static bool node_harm(struct nemesis *n, struct task *t)
 
 static bool fault_outlast(struct nemesis *n, struct task *t)
 {
-    return supervisor_turn(n, t) && task_is_over(n, t);
+    if (!supervisor_turn(n, t)) {
+        return false;
+    }
+    return task_is_over(n, t);
 }
 
 /* Some damage shows only when a node commits to both LMDB files, as in a clean stop, or
@@ -281,7 +300,10 @@ static bool node_restart(struct nemesis *n, struct task *t)
 
 static bool rows_verify(struct nemesis *n, struct task *t)
 {
-    return supervisor_turn(n, t) && fillers_verify(n, t);
+    if (!supervisor_turn(n, t)) {
+        return false;
+    }
+    return fillers_verify(n, t);
 }
 
 static const struct task_stage corrupt_stages[] = {

@@ -53,8 +53,12 @@ static struct fault_grudge links_between(uint32_t node, uint32_t peers,
         if ((peers & CLUSTER_BIT(peer)) == 0) {
             continue;
         }
-        g.from[node] |= way != TARGETS_OUT ? 1u << peer : 0;
-        g.from[peer] |= way != TARGETS_IN ? 1u << node : 0;
+        if (way != TARGETS_OUT) {
+            g.from[node] |= 1u << peer;
+        }
+        if (way != TARGETS_IN) {
+            g.from[peer] |= 1u << node;
+        }
     }
     return g;
 }
@@ -100,7 +104,10 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     n->shaping = true;
     n->has_degraded = true;
-    f->mask = CLUSTER_BIT(node) | (is_link ? peers : 0);
+    f->mask = CLUSTER_BIT(node);
+    if (is_link) {
+        f->mask |= peers;
+    }
     if (!links_degrade(n, &links, &d->shape, out)) {
         return false;
     }
@@ -114,7 +121,10 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
         return true;
     }
     n->bulk = bulk_start(n->c, is_link ? all : others, d->bulk_bytes_per_s * n->nodes);
-    return n->bulk != NULL || nemesis_blame(out, "cannot start the bulk writes");
+    if (n->bulk == NULL) {
+        return nemesis_blame(out, "cannot start the bulk writes");
+    }
+    return true;
 }
 
 static bool degraded_end(struct nemesis *n, struct nemesis_fault *f,

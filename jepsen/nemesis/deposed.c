@@ -30,9 +30,10 @@ static bool leaders_wait(struct nemesis *n, uint32_t count)
 static const char *deposed_open(struct nemesis *n)
 {
     cluster_role_set(n->c, LEADER, &(struct cluster_role){.leads_long = true});
-    return n->nodes < NODES_MIN || n->replicas < n->nodes || n->plan.items_count > 1
-               ? "at least 5 nodes that all have every group, and no other fault"
-               : NULL;
+    if (n->nodes < NODES_MIN || n->replicas < n->nodes || n->plan.items_count > 1) {
+        return "at least 5 nodes that all have every group, and no other fault";
+    }
+    return NULL;
 }
 
 static bool deposed_begin(struct nemesis *n, struct nemesis_fault *f,

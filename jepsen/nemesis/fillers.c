@@ -120,17 +120,22 @@ static bool leaf_has_version(const uint8_t *leaf, uint64_t version)
 /* Do both leaves have the same keys, and all of them are fillers? */
 static bool leaves_match(const uint8_t *a, const uint8_t *b)
 {
-    bool is_same = block_keys_count(a) == block_keys_count(b);
-
-    for (uint32_t i = 0; is_same && i < block_keys_count(a); i++) {
+    if (block_keys_count(a) == 0 || block_keys_count(a) != block_keys_count(b)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < block_keys_count(a); i++) {
         size_t bytes = 0;
 
-        is_same = leaf_number(a, i) < FILLERS_COUNT &&
-                  leaf_number(a, i) == leaf_number(b, i) &&
-                  memcmp(block_key(a, i, &bytes), block_key(b, i, &bytes),
-                         STORED_KEY_AT) == 0;
+        if (leaf_number(a, i) >= FILLERS_COUNT ||
+            leaf_number(a, i) != leaf_number(b, i)) {
+            return false;
+        }
+        if (memcmp(block_key(a, i, &bytes), block_key(b, i, &bytes), STORED_KEY_AT) !=
+            0) {
+            return false;
+        }
     }
-    return is_same && block_keys_count(a) > 0;
+    return true;
 }
 
 bool fillers_are_stored(const struct fillers *f, const struct blocks *state)
@@ -265,7 +270,9 @@ static bool node_verify(struct nemesis *n, struct task *t, uint32_t node)
     for (uint32_t i = 0; i < FILLERS_COUNT; i++) {
         bool is_applied = copies[i] == f->version + 1;
 
-        if (rows[i] != f->version + is_applied ||
+        uint64_t expected = is_applied ? f->version + 1 : f->version;
+
+        if (rows[i] != expected ||
             f->updates[i] == (is_applied ? FILLER_NOT_APPLIED : FILLER_APPLIED)) {
             return task_break(
                 t,

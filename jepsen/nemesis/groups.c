@@ -33,7 +33,9 @@ static uint32_t ids_plan(struct task *t, const struct kv_result *map, char *out_
     for (size_t i = 0; i < map->cluster->groups_count; i++) {
         ids[count] = map->cluster->groups[i].id;
         last = KV_MAX(last, ids[count]);
-        count += ids[count] != 0;
+        if (ids[count] != 0) {
+            count++;
+        }
     }
     if (t->adds || count == 1) {
         added = (uint32_t)prng_between(&t->prng, 1, GROUPS_ADDED_MAX);
@@ -41,7 +43,9 @@ static uint32_t ids_plan(struct task *t, const struct kv_result *map, char *out_
         for (uint32_t kept = count - count / 2; count > kept; count--) {
             ids[prng_below(&t->prng, count)] = ids[count - 1];
         }
-        added = t->retires && count < GROUPS_MIN ? GROUPS_MIN - count : 0;
+        if (t->retires && count < GROUPS_MIN) {
+            added = GROUPS_MIN - count;
+        }
     }
     for (uint32_t id = last + 1; id <= last + added && id < KV_GROUPS_MAX; id++) {
         ids[count++] = id;
@@ -68,7 +72,10 @@ static bool job_start(struct nemesis *n, struct task *t)
     }
     if (r->more) {
         kv_result_free(r);
-        return t->is_requested || task_wait(t, "another job is in progress");
+        if (!t->is_requested) {
+            return task_wait(t, "another job is in progress");
+        }
+        return true;
     }
     last = ids_plan(t, r, ids);
     kv_result_free(r);
@@ -81,12 +88,13 @@ static bool job_start(struct nemesis *n, struct task *t)
 static bool job_follow(struct nemesis *n, struct task *t, int percent)
 {
     const struct kv_result *r = task_map(n, t);
-    const struct kv_sharding *s = r != NULL ? kv_result_sharding(r) : NULL;
+    const struct kv_sharding *s;
     bool is_done;
 
     if (r == NULL) {
         return false;
     }
+    s = kv_result_sharding(r);
     if (s == NULL) {
         kv_result_free(r);
         return task_break(t, "the job was accepted, but the map does not show it");
@@ -165,9 +173,12 @@ static bool groups_begin(struct nemesis *n, struct nemesis_fault *f,
     job_begin(n, cancels ? cancel_stages : complete_stages, f->number, f->prng);
     t->adds = adds;
     t->retires = retires;
-    t->cancel_percent =
-        prng_below(&t->prng, 2) == 0 ? 0 : (uint32_t)prng_below(&t->prng, 100);
-    n->retired_ms = retires ? f->at_ms + GROUPS_RETIRE_MS : n->retired_ms;
+    if (prng_below(&t->prng, 2) != 0) {
+        t->cancel_percent = (uint32_t)prng_below(&t->prng, 100);
+    }
+    if (retires) {
+        n->retired_ms = f->at_ms + GROUPS_RETIRE_MS;
+    }
     nemesis_say(out, "[:%s%s]", adds ? "add" : "remove", cancels ? " :cancel" : "");
     out->pending = true;
     (void)nemesis_blame(out, "the job did not finish");

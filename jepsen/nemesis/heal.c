@@ -32,8 +32,10 @@ static bool node_has_no_replicas(struct nemesis *n, struct task *t)
     }
     count = task_replicas_on(r->cluster, t->node);
     kv_result_free(r);
-    return count == 0 ||
-           task_wait(t, "the map still assigns %u replicas to the node", count);
+    if (count > 0) {
+        return task_wait(t, "the map still assigns %u replicas to the node", count);
+    }
+    return true;
 }
 
 /* While healing is enabled, it may also affect nodes that other faults keep down. */
@@ -50,9 +52,10 @@ static const struct task_stage heal_stages[] = {
 
 static const char *heal_open(struct nemesis *n)
 {
-    return n->replicas < NEMESIS_REPLICAS || n->nodes <= NEMESIS_REPLICAS
-               ? "at least 4 nodes and 3 replicas"
-               : NULL;
+    if (n->replicas < NEMESIS_REPLICAS || n->nodes <= NEMESIS_REPLICAS) {
+        return "at least 4 nodes and 3 replicas";
+    }
+    return NULL;
 }
 
 static bool heal_begin(struct nemesis *n, struct nemesis_fault *f,

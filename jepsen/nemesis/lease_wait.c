@@ -71,7 +71,9 @@ uint32_t lease_wait_pending(const struct lease_wait *l)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < l->count; i++) {
-        count += !l->list[i].is_renewed;
+        if (!l->list[i].is_renewed) {
+            count++;
+        }
     }
     return count;
 }

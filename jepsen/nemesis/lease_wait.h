@@ -19,9 +19,9 @@ enum {
     /* New holders are followed for so long, because a paused waiter is granted the lock
      * when its turn comes. */
     LEASE_WAIT_GRANT_MS = 500,
-    LEASE_WAIT_SILENCE_MS =
-        3000,                  /* Without a complete round, the wait ends after this, */
-    LEASE_WAIT_MS_MAX = 90000, /* and in any case after this. */
+    /* The wait ends after this time without a complete round. */
+    LEASE_WAIT_SILENCE_MS = 3000,
+    LEASE_WAIT_MS_MAX = 90000, /* It ends after this time in any case. */
 };
 
 struct lease {

@@ -11,7 +11,10 @@ enum {
 static bool disk_empty(struct nemesis *n, struct task *t)
 {
     task_hold(n, t);
-    return fault_wipe(n->c, t->node) == 0 || task_break(t, "%s", cluster_error(n->c));
+    if (fault_wipe(n->c, t->node) != 0) {
+        return task_break(t, "%s", cluster_error(n->c));
+    }
+    return true;
 }
 
 /* ---- replacing a lost disk ---- */
@@ -19,7 +22,10 @@ static bool disk_empty(struct nemesis *n, struct task *t)
 static bool disk_lose(struct nemesis *n, struct task *t)
 {
     t->before = t->epoch;
-    return disk_empty(n, t) && task_release(n, t);
+    if (!disk_empty(n, t)) {
+        return false;
+    }
+    return task_release(n, t);
 }
 
 /* Until the leader has seen the empty data directory, it may assume that the node still
@@ -31,7 +37,9 @@ static bool disk_admit(struct nemesis *n, struct task *t)
     bool is_in =
         r != NULL && r->cluster->groups_count > 0 && r->cluster->epoch > t->before;
 
-    t->epoch = is_in ? KV_MAX(t->epoch, r->cluster->epoch) : t->epoch;
+    if (is_in) {
+        t->epoch = KV_MAX(t->epoch, r->cluster->epoch);
+    }
     kv_result_free(r);
     if (!is_in && task_change(n, t, kv_replace(t->node))) {
         return task_wait(
@@ -108,8 +116,10 @@ bool member_add(struct nemesis *n, struct task *t)
     struct cluster_node_info info;
 
     cluster_node(n->c, t->node, &info);
-    return task_change(n, t, kv_node_add(t->node, t->secret, kv_str(info.client))) &&
-           task_release(n, t);
+    if (!task_change(n, t, kv_node_add(t->node, t->secret, kv_str(info.client)))) {
+        return false;
+    }
+    return task_release(n, t);
 }
 
 const struct task_stage member_remove_stages[] = {
@@ -131,7 +141,9 @@ static bool copies_draw(struct nemesis *n, struct task *t)
         return false;
     }
     t->wanted = (uint32_t)prng_between(&t->prng, 1, most - 1);
-    t->wanted += t->wanted >= t->copies;
+    if (t->wanted >= t->copies) { /* Skips the current replication factor. */
+        t->wanted++;
+    }
     t->skips_settle = prng_below(&t->prng, 2) == 0;
     return true;
 }
@@ -140,7 +152,10 @@ static bool copies_draw(struct nemesis *n, struct task *t)
  * groups to reach it. */
 static bool copies_follow(struct nemesis *n, struct task *t)
 {
-    return (t->skips_settle && t->over) || task_settle(n, t);
+    if (t->skips_settle && t->over) {
+        return true;
+    }
+    return task_settle(n, t);
 }
 
 static const struct task_stage replicas_stages[] = {
@@ -166,10 +181,10 @@ static bool member_begin(struct nemesis *n, struct nemesis_fault *f,
     if (strcmp(f->word, "replicas") == 0) {
         return task_begin_move(n, f, replicas_stages, out);
     }
-    return task_begin_move(n, f,
-                           strstr(f->word, "remove") != NULL ? member_remove_stages
-                                                             : member_replace_stages,
-                           out);
+    if (strstr(f->word, "remove") != NULL) {
+        return task_begin_move(n, f, member_remove_stages, out);
+    }
+    return task_begin_move(n, f, member_replace_stages, out);
 }
 
 const struct nemesis_action nemesis_member = {

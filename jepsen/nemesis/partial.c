@@ -81,8 +81,13 @@ static bool partial_begin(struct nemesis *n, struct nemesis_fault *f,
             out->prepared_ms = MISS_MS + STEP_DOWN_MS;
         }
     }
-    return partition_cut(n, f, &g, out) &&
-           (!n->has_indirect || carrier_wait(n, out) != 0);
+    if (!partition_cut(n, f, &g, out)) {
+        return false;
+    }
+    if (!n->has_indirect) {
+        return true;
+    }
+    return carrier_wait(n, out) != 0;
 }
 
 const struct nemesis_action nemesis_partial = {
@@ -150,7 +155,10 @@ static bool tunnel_begin(struct nemesis *n, struct nemesis_fault *f,
 {
     uint32_t node;
 
-    if (!partition_cut(n, f, &ends_cut, out) || carrier_wait(n, out) == 0) {
+    if (!partition_cut(n, f, &ends_cut, out)) {
+        return false;
+    }
+    if (carrier_wait(n, out) == 0) {
         return false;
     }
     nemesis_sleep_ms(TUNNEL_USE_MS);
@@ -170,7 +178,11 @@ static bool tunnel_begin(struct nemesis *n, struct nemesis_fault *f,
         return true;
     }
     f->mask = CLUSTER_BIT(node);
-    (strcmp(f->word, "kill") == 0 ? cluster_kill : cluster_pause)(n->c, f->mask);
+    if (strcmp(f->word, "kill") == 0) {
+        cluster_kill(n->c, f->mask);
+    } else {
+        cluster_pause(n->c, f->mask);
+    }
     return carrier_wait(n, out) != 0;
 }
 
@@ -180,7 +192,13 @@ static bool tunnel_end(struct nemesis *n, struct nemesis_fault *f,
     bool is_healed = partition_end(n, f, out);
 
     cluster_resume(n->c, f->mask);
-    return task_end(n, f, out) && nemesis_start(n, f->mask, out) && is_healed;
+    if (!task_end(n, f, out)) {
+        return false;
+    }
+    if (!nemesis_start(n, f->mask, out)) {
+        return false;
+    }
+    return is_healed;
 }
 
 const struct nemesis_action nemesis_tunnel = {

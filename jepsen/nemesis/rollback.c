@@ -45,7 +45,9 @@ static uint64_t writes_wait(struct nemesis *n, uint32_t node)
         if (from != 0 && now >= from + FORGET_ENTRIES) {
             return now - from;
         }
-        from = from != 0 ? from : now;
+        if (from == 0) {
+            from = now;
+        }
         nemesis_sleep_ms(POLL_MS);
     }
     return 0;

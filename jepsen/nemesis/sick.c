@@ -25,7 +25,10 @@ static uint64_t held_calls(struct nemesis *n, uint32_t node)
 {
     struct fault_disk_seen seen = {0};
 
-    return fault_disk_seen(n->c, node, &seen) == 0 ? seen.held : 0;
+    if (fault_disk_seen(n->c, node, &seen) != 0) {
+        return 0;
+    }
+    return seen.held;
 }
 
 /* Sets the layer, and waits until it has delayed a call. */
@@ -34,7 +37,10 @@ static bool calls_delay(struct nemesis *n, uint32_t node, const struct fault_dis
 {
     uint64_t held = held_calls(n, node);
 
-    if (fault_disk(n->c, node, d) != 0 || cluster_start(n->c, CLUSTER_BIT(node)) != 0) {
+    if (fault_disk(n->c, node, d) != 0) {
+        return nemesis_blame(out, "%s", cluster_error(n->c));
+    }
+    if (cluster_start(n->c, CLUSTER_BIT(node)) != 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
     }
     for (uint32_t ms = 0; ms < EFFECT_MS; ms += POLL_MS) {
@@ -119,8 +125,10 @@ static bool write_lose(struct nemesis *n, struct nemesis_fault *f,
     snprintf(key, sizeof key, "lost-write/%u", f->number);
     snprintf(old, sizeof old, "old-value-%022u", f->number);
     snprintf(new, sizeof new, "new-value-%022u", f->number);
-    if (!value_store(n, client, node, key, old, old_row) ||
-        !value_store(n, client, node, key, new, new_row)) {
+    if (!value_store(n, client, node, key, old, old_row)) {
+        return false;
+    }
+    if (!value_store(n, client, node, key, new, new_row)) {
         return false;
     }
     for (uint32_t ms = 0; ms < EFFECT_MS; ms += POLL_MS) {
@@ -164,11 +172,18 @@ static bool sick_inject(struct nemesis *n, struct nemesis_fault *f,
     kv_options_init(&options);
     options.endpoints = info.client;
     options.routing = KV_ROUTE_ENDPOINTS;
-    is_done = kv_new(&options, &client) == 0 &&
-              (strcmp(f->word, "full") == 0 ? disk_fill(n, victim_of(f), client)
-                                            : write_lose(n, f, client));
+    if (kv_new(&options, &client) != 0) {
+        is_done = false;
+    } else if (strcmp(f->word, "full") == 0) {
+        is_done = disk_fill(n, victim_of(f), client);
+    } else {
+        is_done = write_lose(n, f, client);
+    }
     kv_free(client);
-    return is_done || nemesis_blame(out, "node %u showed no effect", victim_of(f));
+    if (!is_done) {
+        return nemesis_blame(out, "node %u showed no effect", victim_of(f));
+    }
+    return true;
 }
 
 /* The victim leads a group, because a sick follower hardly matters. */

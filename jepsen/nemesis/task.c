@@ -95,9 +95,11 @@ static uint32_t leaders_draw(struct nemesis *n, struct prng *p)
 bool task_begin_move(struct nemesis *n, struct nemesis_fault *f,
                      const struct task_stage *stages, struct nemesis_outcome *out)
 {
-    uint32_t mask = strstr(f->word, "leaders") != NULL ? leaders_draw(n, &f->prng)
-                                                       : CLUSTER_ALL(n->nodes);
+    uint32_t mask = CLUSTER_ALL(n->nodes);
 
+    if (strstr(f->word, "leaders") != NULL) {
+        mask = leaders_draw(n, &f->prng);
+    }
     if (n->level_low) {
         return nemesis_blame(out, "the feature level has not been raised yet");
     }
@@ -188,7 +190,10 @@ bool task_change(struct nemesis *n, struct task *t, struct kv_request request)
     made = r->epoch >= t->epoch; /* A deposed leader may report nothing to do. */
     t->epoch = KV_MAX(t->epoch, r->epoch);
     kv_result_free(r);
-    return made || task_wait(t, "the meta group's leader has an outdated map");
+    if (!made) {
+        return task_wait(t, "the meta group's leader has an outdated map");
+    }
+    return true;
 }
 
 const struct kv_result *task_map(struct nemesis *n, struct task *t)
@@ -219,7 +224,9 @@ uint32_t task_replicas_on(const struct kv_cluster *map, uint32_t node)
     for (size_t i = 0; i < map->groups_count; i++) {
         for (size_t k = 0; map->groups[i].id != 0 && k < map->groups[i].nodes_count;
              k++) {
-            count += map->groups[i].nodes[k] == node;
+            if (map->groups[i].nodes[k] == node) {
+                count++;
+            }
         }
     }
     return count;
@@ -240,8 +247,10 @@ bool task_release(struct nemesis *n, struct task *t)
 
     role.held = false;
     cluster_role_set(n->c, t->node, &role);
-    return cluster_start(n->c, CLUSTER_BIT(t->node)) == 0 ||
-           task_break(t, "%s", cluster_error(n->c));
+    if (cluster_start(n->c, CLUSTER_BIT(t->node)) != 0) {
+        return task_break(t, "%s", cluster_error(n->c));
+    }
+    return true;
 }
 
 /* ---- stages ---- */
@@ -249,7 +258,10 @@ bool task_release(struct nemesis *n, struct task *t)
 bool task_is_over(struct nemesis *n, struct task *t)
 {
     (void)n;
-    return t->over || task_wait(t, "the fault is still active");
+    if (!t->over) {
+        return task_wait(t, "the fault is still active");
+    }
+    return true;
 }
 
 bool task_count(struct nemesis *n, struct task *t)
@@ -273,16 +285,20 @@ static bool copies_set(struct nemesis *n, struct task *t, uint32_t count)
     if (t->wanted == t->copies) {
         return true;
     }
-    r = task_change(n, t, kv_set_replicas(count)) ? task_map(n, t) : NULL;
+    if (!task_change(n, t, kv_set_replicas(count))) {
+        return false;
+    }
+    r = task_map(n, t);
     if (r == NULL) {
         return false;
     }
     for (size_t i = 0; all && i < r->cluster->groups_count; i++) {
         const struct kv_group *g = &r->cluster->groups[i];
 
-        all = g->id == 0 || g->nodes_count == count ||
-              task_wait(t, "group %u has %zu replicas, not %u", g->id, g->nodes_count,
-                        count);
+        if (g->id != 0 && g->nodes_count != count) {
+            all = task_wait(t, "group %u has %zu replicas, not %u", g->id,
+                            g->nodes_count, count);
+        }
     }
     kv_result_free(r);
     return all;
@@ -312,8 +328,10 @@ bool task_has_work(struct nemesis *n, struct task *t)
     }
     has = all < n->nodes || task_replicas_on(r->cluster, t->node) > 0;
     kv_result_free(r);
-    return has ||
-           task_wait(t, "the map assigns none of the %u replicas to the node", all);
+    if (!has) {
+        return task_wait(t, "the map assigns none of the %u replicas to the node", all);
+    }
+    return true;
 }
 
 static bool is_settled(struct task *t, const struct kv_cluster *c, uint32_t held)
@@ -330,23 +348,31 @@ static bool is_settled(struct task *t, const struct kv_cluster *c, uint32_t held
             return task_wait(t, "node %u reports node %u as away", c->node, c->away[i]);
         }
     }
-    return c->moving == 0 ||
-           task_wait(t, "%u groups on node %u are still changing their voters",
-                     c->moving, c->node);
+    if (c->moving != 0) {
+        return task_wait(t, "%u groups on node %u are still changing their voters",
+                         c->moving, c->node);
+    }
+    return true;
 }
 
 /* Nodes may confirm at different times, because under other faults they are rarely all
  * running at once. */
 bool task_settle(struct nemesis *n, struct task *t)
 {
-    uint32_t held = t->node != 0 && role_of(n, t->node).held ? t->node : 0;
-    uint32_t all = CLUSTER_ALL(n->nodes) & ~(held != 0 ? CLUSTER_BIT(held) : 0);
+    uint32_t all = CLUSTER_ALL(n->nodes);
+    uint32_t held = 0;
 
+    if (t->node != 0 && role_of(n, t->node).held) {
+        held = t->node;
+        all &= ~CLUSTER_BIT(held);
+    }
     for (uint32_t i = 1; i <= n->nodes; i++) {
-        const struct kv_result *r = (all & ~t->seen & CLUSTER_BIT(i)) != 0
-                                        ? task_ask(n, t, i, kv_status())
-                                        : NULL;
+        const struct kv_result *r;
 
+        if ((all & ~t->seen & CLUSTER_BIT(i)) == 0) {
+            continue;
+        }
+        r = task_ask(n, t, i, kv_status());
         if (r == NULL) {
             continue;
         }
@@ -354,7 +380,9 @@ bool task_settle(struct nemesis *n, struct task *t)
             t->epoch = r->cluster->epoch;
             t->seen = 0;
         }
-        t->seen |= is_settled(t, r->cluster, held) ? CLUSTER_BIT(i) : 0;
+        if (is_settled(t, r->cluster, held)) {
+            t->seen |= CLUSTER_BIT(i);
+        }
         kv_result_free(r);
     }
     return t->seen == all;

@@ -23,9 +23,10 @@ const char *tolerated_open(struct nemesis *n)
     if (auth_is_required(n->c)) {
         return "a cluster without --secure";
     }
-    return n->nodes < NEMESIS_REPLICAS || n->replicas < n->nodes
-               ? "at least 3 nodes, each with a replica of every group"
-               : NULL;
+    if (n->nodes < NEMESIS_REPLICAS || n->replicas < n->nodes) {
+        return "at least 3 nodes, each with a replica of every group";
+    }
+    return NULL;
 }
 
 static void report_get(struct nemesis *n, uint32_t victim, char *out)
@@ -47,9 +48,13 @@ static void report_judge(struct nemesis *n, bool is_right, const char *what,
                          const char *detail)
 {
     n->sum.reports++;
-    if (!is_right && n->sum.misreports++ == 0) {
+    if (is_right) {
+        return;
+    }
+    if (n->sum.misreports == 0) {
         snprintf(n->sum.misreport, sizeof n->sum.misreport, "%s%s", what, detail);
     }
+    n->sum.misreports++;
 }
 
 void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcome *out)
@@ -118,7 +123,9 @@ static bool has_quorums(const struct kv_cluster *map, uint32_t write_quorum,
         uint32_t count = 0;
 
         for (size_t i = 0; i < g->nodes_count; i++) {
-            count += (mask & CLUSTER_BIT(g->nodes[i])) != 0;
+            if ((mask & CLUSTER_BIT(g->nodes[i])) != 0) {
+                count++;
+            }
         }
         if (count <= g->nodes_count / 2 || count < w) {
             return false;
@@ -146,7 +153,9 @@ uint32_t tolerated_if_cut(struct nemesis *n, const struct fault_grudge *cut)
         uint32_t mask =
             targets_connected(cut, running, i, n->has_indirect && !n->level_low);
 
-        tolerated |= has_quorums(map->cluster, n->write_quorum, mask) ? mask : 0;
+        if (has_quorums(map->cluster, n->write_quorum, mask)) {
+            tolerated |= mask;
+        }
     }
     kv_result_free(map);
     return tolerated;
@@ -154,5 +163,8 @@ uint32_t tolerated_if_cut(struct nemesis *n, const struct fault_grudge *cut)
 
 uint32_t nemesis_tolerated(struct nemesis *n)
 {
-    return faults_are_modeled(n) ? tolerated_if_cut(n, &n->cut) : 0;
+    if (!faults_are_modeled(n)) {
+        return 0;
+    }
+    return tolerated_if_cut(n, &n->cut);
 }

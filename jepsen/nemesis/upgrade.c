@@ -32,7 +32,9 @@ static uint32_t rest_of(struct nemesis *n, uint32_t mask)
         struct cluster_node_info info;
 
         cluster_node(n->c, i, &info);
-        mask &= info.role.old == goes_back(n) ? ~CLUSTER_BIT(i) : ~0u;
+        if (info.role.old == goes_back(n)) {
+            mask &= ~CLUSTER_BIT(i);
+        }
     }
     return mask;
 }
@@ -44,13 +46,24 @@ static bool node_swap(struct nemesis *n, struct task *t, uint32_t node)
     const struct cluster_role role = {.old = goes_back(n)};
 
     t->node = node;
-    if (cluster_stop(n->c, CLUSTER_BIT(t->node), UPGRADE_STOP_MS) != 0 ||
-        (role.old && cluster_old_version(n->c) == RELEASE_FIRST &&
-         fault_offline(n->c, t->node, "--back-to-0.1") != 0)) {
+    if (cluster_stop(n->c, CLUSTER_BIT(t->node), UPGRADE_STOP_MS) != 0) {
         return task_break(t, "%s", cluster_error(n->c));
+    }
+    if (role.old && cluster_old_version(n->c) == RELEASE_FIRST) {
+        if (fault_offline(n->c, t->node, "--back-to-0.1") != 0) {
+            return task_break(t, "%s", cluster_error(n->c));
+        }
     }
     cluster_role_set(n->c, t->node, &role);
     return task_release(n, t);
+}
+
+/* Leaves the response in `text`. */
+static bool node_answers(struct nemesis *n, uint32_t node, const char *path,
+                         char text[UPGRADE_TEXT_BYTES])
+{
+    return cluster_http(n->c, node, path, text, UPGRADE_TEXT_BYTES, UPGRADE_ASK_MS) ==
+           HTTP_OK;
 }
 
 static bool node_is_ready(struct nemesis *n, struct task *t)
@@ -58,10 +71,10 @@ static bool node_is_ready(struct nemesis *n, struct task *t)
     char text[UPGRADE_TEXT_BYTES] = "";
 
     if (cluster_is_stopped(n->c, t->node) ||
-        cluster_http(n->c, t->node, "/readyz", text, sizeof text, UPGRADE_ASK_MS) !=
-            HTTP_OK ||
-        cluster_http(n->c, t->node, "/v1/status", text, sizeof text, UPGRADE_ASK_MS) !=
-            HTTP_OK) {
+        !node_answers(n, t->node, "/readyz", text)) {
+        return task_wait(t, "the node is not ready: %.150s", text);
+    }
+    if (!node_answers(n, t->node, "/v1/status", text)) {
         return task_wait(t, "the node is not ready: %.150s", text);
     }
     if ((release_parse(text, "\"version\":\"") <= cluster_old_version(n->c)) !=
@@ -82,7 +95,9 @@ static bool roll(struct nemesis *n, struct task *t, uint32_t mask)
     if (!t->swapped && rest == 0) {
         return true;
     }
-    t->swapped = t->swapped || node_swap(n, t, targets_any(&t->prng, rest));
+    if (!t->swapped) {
+        t->swapped = node_swap(n, t, targets_any(&t->prng, rest));
+    }
     if (!t->swapped || !node_is_ready(n, t)) {
         return false;
     }
@@ -100,7 +115,9 @@ static bool roll_rest(struct nemesis *n, struct task *t)
 {
     bool done = roll(n, t, CLUSTER_ALL(n->nodes));
 
-    n->rolls += done && !t->again;
+    if (done && !t->again) {
+        n->rolls++;
+    }
     return done;
 }
 
@@ -123,9 +140,12 @@ static bool level_raise(struct nemesis *n, struct task *t)
 static bool level_is_known(struct nemesis *n, struct task *t)
 {
     for (uint32_t i = 1; i <= n->nodes; i++) {
-        const struct kv_result *r =
-            (t->seen & CLUSTER_BIT(i)) == 0 ? task_ask(n, t, i, kv_status()) : NULL;
+        const struct kv_result *r;
 
+        if ((t->seen & CLUSTER_BIT(i)) != 0) {
+            continue;
+        }
+        r = task_ask(n, t, i, kv_status());
         if (r != NULL && r->cluster->level == LEVEL_NEWEST) {
             t->seen |= CLUSTER_BIT(i);
         } else if (r != NULL) {

@@ -59,8 +59,10 @@ static bool twin_begin(struct nemesis *n, struct nemesis_fault *f,
     f->mask = CLUSTER_BIT(node);
     nemesis_say(out, "{:node %u}", node);
     tolerated_begin(n, node);
-    if (fault_save(n->c, node) != 0 ||
-        fault_twin(n->c, node, has_moved ? FAULT_TWIN_MOVED : FAULT_TWIN_SAME) != 0) {
+    if (fault_save(n->c, node) != 0) {
+        return nemesis_blame(out, "%s", cluster_error(n->c));
+    }
+    if (fault_twin(n->c, node, has_moved ? FAULT_TWIN_MOVED : FAULT_TWIN_SAME) != 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
     }
     for (uint32_t ms = 0; !twin_has_started(n, node); ms += TWIN_MS) {
@@ -191,13 +193,18 @@ static bool volumes_restore(struct nemesis *n, struct task *t)
     cluster_kill(n->c, CLUSTER_ALL(n->nodes));
     for (uint32_t node = 1; rc == 0 && node < t->node; node++) {
         rc = fault_restore(n->c, node);
-        rc = rc != 0 ? rc : fault_offline(n->c, node, "--restored");
+        if (rc == 0) {
+            rc = fault_offline(n->c, node, "--restored");
+        }
     }
     if (rc == 0 && t->is_marked) {
         rc = fault_offline(n->c, t->node, "--restored");
     }
     cluster_node(n->c, t->node, &info);
-    t->log_bytes = stat(info.log_path, &log) == 0 ? log.st_size : 0;
+    t->log_bytes = 0;
+    if (stat(info.log_path, &log) == 0) {
+        t->log_bytes = log.st_size;
+    }
     t->epoch = t->before;
     info.role.is_refused = true;
     info.role.held = !t->starts_first;
@@ -206,14 +213,22 @@ static bool volumes_restore(struct nemesis *n, struct task *t)
         rc = cluster_start(n->c, CLUSTER_BIT(t->node));
         nemesis_sleep_ms(HEAD_START_MS);
     }
-    rc = rc != 0 ? rc : cluster_start(n->c, restored);
-    return rc == 0 || task_break(t, "%s", cluster_error(n->c));
+    if (rc == 0) {
+        rc = cluster_start(n->c, restored);
+    }
+    if (rc != 0) {
+        return task_break(t, "%s", cluster_error(n->c));
+    }
+    return true;
 }
 
 /* A node that started first is not restarted: its first advice must be right. */
 static bool later_start(struct nemesis *n, struct task *t)
 {
-    return t->starts_first || task_release(n, t);
+    if (t->starts_first) {
+        return true;
+    }
+    return task_release(n, t);
 }
 
 static bool later_is_refused(struct nemesis *n, struct task *t)
@@ -305,9 +320,10 @@ static const char *revert_open(struct nemesis *n)
     if (strcmp(word, "all") == 0 || auth_is_required(n->c)) {
         return tolerated_open(n);
     }
-    return n->replicas < NEMESIS_REPLICAS || n->replicas >= n->nodes
-               ? "at least 3 replicas and one node more, as with --nodes 4 --replicas 3"
-               : NULL;
+    if (n->replicas < NEMESIS_REPLICAS || n->replicas >= n->nodes) {
+        return "at least 3 replicas and one node more, as with --nodes 4 --replicas 3";
+    }
+    return NULL;
 }
 
 static bool revert_begin(struct nemesis *n, struct nemesis_fault *f,

@@ -46,12 +46,16 @@ void exposure_sample(struct exposure *last, const struct copies *copies, struct 
             since.has_contact = true;
         }
     }
-    since.has_contact |= now.bytes > last->bytes;
+    if (now.bytes > last->bytes) {
+        since.has_contact = true;
+    }
     for (struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
         if (overlaps(r, f, last->time_ns)) {
             f->hits += hits_of(r, f, copies, &since);
         }
     }
-    r->program->has_connected |= since.has_contact;
+    if (since.has_contact) {
+        r->program->has_connected = true;
+    }
     *last = now;
 }

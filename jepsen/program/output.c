@@ -112,7 +112,7 @@ static void partial_take(struct output *o, struct program_command *command,
     line.time_ns = now_ns;
     line.is_event = false;
     memcpy(line.name, command->name, sizeof line.name);
-    program_line_escape(&line, kv_bytes(partial->bytes, len - has_cr));
+    program_line_escape(&line, kv_bytes(partial->bytes, has_cr ? len - 1 : len));
     last_line_set(command, line.text);
     line_add(o, &line);
     partial->len -= len;

@@ -66,7 +66,9 @@ static uint32_t state_count(const struct program *program, enum program_state st
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < program->count; i++) {
-        count += program->commands[i].state == state;
+        if (program->commands[i].state == state) {
+            count++;
+        }
     }
     return count;
 }
@@ -270,7 +272,10 @@ static void runner_prepare(struct run_loop *l)
     runner->output.narrator = &l->narrator;
     l->copies->count = r->o->copies;
     r->program->copies = r->o->copies;
-    r->program->count = r->o->copies + (r->o->check != NULL);
+    r->program->count = r->o->copies;
+    if (r->o->check != NULL) {
+        r->program->count++;
+    }
     r->program->sees_traffic = strcmp(r->env, "proxy") == 0;
     if (!descendants_are_listed()) {
         snprintf(r->error, sizeof r->error,
@@ -333,7 +338,7 @@ static void runner_tick(struct run_loop *l)
     struct runner *runner = l->clients_state;
     const struct program *program = runner->program;
     struct run *r = l->r;
-    bool is_idle;
+    bool is_idle, has_failed;
 
     exposure_sample(&runner->exposure, l->copies, r, run_now_ns(l));
     for (uint32_t i = 0; i < program->count; i++) {
@@ -356,7 +361,8 @@ static void runner_tick(struct run_loop *l)
     output_narrate(&runner->output, narrate_complete_ns(&l->narrator, r));
     harness_check(runner);
     is_idle = state_count(program, PROGRAM_RUNNING) == 0;
-    l->are_clients_done = is_idle || state_count(program, PROGRAM_FAILED) > 0;
+    has_failed = state_count(program, PROGRAM_FAILED) > 0;
+    l->are_clients_done = is_idle || has_failed;
     if (is_idle && (l->phase == RUN_DRAIN || l->phase == RUN_FINAL)) {
         run_clients_idle(l);
     }

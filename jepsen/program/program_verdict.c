@@ -28,7 +28,9 @@ uint32_t program_faults_met(const struct run *r)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < r->faults_count; i++) {
-        count += has_met(&r->faults[i]);
+        if (has_met(&r->faults[i])) {
+            count++;
+        }
     }
     return count;
 }
@@ -38,7 +40,9 @@ static uint32_t kind_met_count(const struct run *r, const char *kind)
     uint32_t count = 0;
 
     for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
-        count += has_met(f) && strcmp(f->kind, kind) == 0;
+        if (has_met(f) && strcmp(f->kind, kind) == 0) {
+            count++;
+        }
     }
     return count;
 }
@@ -111,7 +115,9 @@ static uint32_t copies_count(const struct program *p, enum program_state state)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < p->copies; i++) {
-        count += p->commands[i].state == state;
+        if (p->commands[i].state == state) {
+            count++;
+        }
     }
     return count;
 }

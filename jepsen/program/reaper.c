@@ -132,7 +132,9 @@ static void command_wait(struct state *s, int signals)
             }
         }
         while (read(signals, &info, sizeof info) == (ssize_t)sizeof info) {
-            s->is_killed |= info.ssi_signo == SIGTERM;
+            if (info.ssi_signo == SIGTERM) {
+                s->is_killed = true;
+            }
         }
         (void)children_reap(s);
     }
@@ -186,7 +188,10 @@ static _Noreturn void reaper_main(const struct reaper_command *command)
     sigaddset(&wanted, SIGCHLD);
     sigaddset(&wanted, SIGTERM);
     signals = signalfd(-1, &wanted, SFD_NONBLOCK | SFD_CLOEXEC);
-    if (signals < 0 || !order_take(&order)) {
+    if (signals < 0) {
+        _exit(1);
+    }
+    if (!order_take(&order)) {
         _exit(1);
     }
     command->prepare(command->ctx);
@@ -246,8 +251,10 @@ int reaper_open(struct reaper *r, const struct reaper_command *command)
     pid_t pid;
 
     /* A chroot may lack /dev/pts. With a pipe, buffered lines only arrive later. */
-    if (!terminal_open(output) && pipe2(output, O_CLOEXEC) != 0) {
-        return KV_EIO;
+    if (!terminal_open(output)) {
+        if (pipe2(output, O_CLOEXEC) != 0) {
+            return KV_EIO;
+        }
     }
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, control) != 0) {
         pair_close(output);

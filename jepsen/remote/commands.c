@@ -119,9 +119,13 @@ static _Noreturn void child_main(const struct commands_options *o, int fd)
     (void)dup2(null, STDIN_FILENO);
     (void)dup2(null, STDOUT_FILENO);
     while (recv(fd, &request, sizeof request, 0) == (ssize_t)sizeof request) {
-        fault = request.is_start ? request.fault : fault;
+        if (request.is_start) {
+            fault = request.fault;
+            heals = 0;
+        } else {
+            heals++;
+        }
         command_run(o, request.is_start, &fault, why);
-        heals = request.is_start ? 0 : heals + 1;
         is_broken = request.is_start || why[0] != '\0';
         (void)send(fd, why, sizeof why, MSG_NOSIGNAL);
     }

@@ -71,10 +71,13 @@ static void command_end(struct remote_faults *f, struct run_loop *l, const char 
     bool is_start = f->state == REMOTE_FAULTS_STARTING;
     uint32_t wait_ms = is_start ? o->fault_ms : options_period_ms(o) - o->fault_ms;
 
-    run_nemesis_row(l, is_start ? "start-command" : "stop-command",
-                    why[0] == '\0' ? ":done" : why);
-    if (f->commanded != NULL) {
-        *(is_start ? &f->commanded->begun_ns : &f->commanded->ended_ns) = run_now_ns(l);
+    const char *action = is_start ? "start-command" : "stop-command";
+
+    run_nemesis_row(l, action, why[0] == '\0' ? ":done" : why);
+    if (f->commanded != NULL && is_start) {
+        f->commanded->begun_ns = run_now_ns(l);
+    } else if (f->commanded != NULL) {
+        f->commanded->ended_ns = run_now_ns(l);
     }
     l->now_broken[0] = '\0';
     if (is_start) {
@@ -181,8 +184,10 @@ void remote_faults_open(struct remote_faults *f, const struct run *r)
 
     path_of(r, "mark", path);
     /* With O_RDWR, a writer never blocks, and its close causes no end of file. */
-    f->mark_fd =
-        mkfifo(path, 0600) == 0 ? open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC) : -1;
+    f->mark_fd = -1;
+    if (mkfifo(path, 0600) == 0) {
+        f->mark_fd = open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC);
+    }
     if (f->mark_fd < 0) {
         fprintf(stderr, "kvjepsen: cannot create the FIFO for marks: %s\n",
                 strerror(errno));

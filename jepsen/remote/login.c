@@ -74,7 +74,10 @@ static int login_read(struct login *login, const struct options *o)
     option_set(ctl, CTL_OPT_CONTEXT, o->context);
     option_set(ctl, CTL_OPT_SECRET_FILE, o->secret_file);
     status = ctl_endpoints(ctl);
-    return status != CTL_OK ? status : hosts_split(login);
+    if (status != CTL_OK) {
+        return status;
+    }
+    return hosts_split(login);
 }
 
 struct login *login_new(const struct options *o)

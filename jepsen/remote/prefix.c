@@ -31,7 +31,9 @@ static int pages_run(struct kv_client *client, struct kv_request request,
     for (;;) {
         const struct kv_result *last = r;
 
-        *io_count += r->error == 0 ? (uint64_t)r->number : 0;
+        if (r->error == 0) {
+            *io_count += (uint64_t)r->number;
+        }
         if (r->error != 0 || !r->more) {
             break;
         }

@@ -57,8 +57,10 @@ static bool cluster_admit(struct remote *t, struct options *o)
         return ctl_fail(false, "--workload %s: no such workload%s; see: kvjepsen list",
                         o->workload, error);
     }
-    if (survey_take(t->login, &t->surveyed, &t->survey, error) != 0 ||
-        survey_admit(&t->survey, w, error) != 0) {
+    if (survey_take(t->login, &t->surveyed, &t->survey, error) != 0) {
+        return ctl_fail(false, "%s", error);
+    }
+    if (survey_admit(&t->survey, w, error) != 0) {
         return ctl_fail(false, "%s", error);
     }
     o->nodes = t->surveyed.nodes_count;
@@ -177,7 +179,9 @@ static void heal_tick(struct remote *t, struct run_loop *l)
         for (uint32_t i = 0; i < l->r->observed->nodes_count; i++) {
             const struct observed_node *n = &l->r->observed->nodes[i];
 
-            others += n != down && n->state != OBSERVED_SERVING;
+            if (n != down && n->state != OBSERVED_SERVING) {
+                others++;
+            }
         }
         snprintf(why, sizeof why,
                  "node %u (%.80s) %s; other endpoints that are down: %u", down->id,
@@ -238,13 +242,15 @@ static void faults_confirm(struct run *r)
                             f->begin_ns, f->ended ? f->ended_ns : r->times.faults_ns);
 
         f->effective = effect != NULL;
-        snprintf(f->why, sizeof f->why, "%s",
-                 effect != NULL
-                     ? effect
-                     : "no outage, leader change, error or slowdown was seen");
         r->nemesis.begun++;
-        r->nemesis.effective += f->effective;
-        r->nemesis.failed += !f->effective;
+        if (f->effective) {
+            r->nemesis.effective++;
+            snprintf(f->why, sizeof f->why, "%s", effect);
+        } else {
+            r->nemesis.failed++;
+            snprintf(f->why, sizeof f->why,
+                     "no outage, leader change, error or slowdown was seen");
+        }
     }
 }
 

@@ -26,7 +26,10 @@ struct kv_client *survey_client_new(struct login *login, const char *hosts)
     options.connect_rounds = SURVEY_CONNECT_ROUNDS;
     options.routing = KV_ROUTE_ENDPOINTS;
     login_apply(login, &options);
-    return kv_new(&options, &client) == 0 ? client : NULL;
+    if (kv_new(&options, &client) != 0) {
+        return NULL;
+    }
+    return client;
 }
 
 /* Returns the result, which the caller must free, or NULL after an error. */
@@ -34,8 +37,11 @@ static const struct kv_result *ask(struct login *login, const char *host,
                                    struct kv_request request, char *error)
 {
     struct kv_client *client = survey_client_new(login, host);
-    const struct kv_result *r = client != NULL ? kv_wait(client, request) : NULL;
+    const struct kv_result *r = NULL;
 
+    if (client != NULL) {
+        r = kv_wait(client, request);
+    }
     kv_free(client);
     if (r != NULL && r->error == 0) {
         return r;
@@ -126,14 +132,18 @@ int survey_take(struct login *login, struct observed *observed, struct survey *o
     }
     s.nodes = (uint32_t)map->cluster->nodes_count;
     for (size_t i = 0; i < map->cluster->groups_count; i++) {
-        s.groups += map->cluster->groups[i].slots_count > 0;
+        if (map->cluster->groups[i].slots_count > 0) {
+            s.groups++;
+        }
     }
     for (uint32_t i = 0; rc == 0 && (host = login_host(login, i)) != NULL; i++) {
         const struct kv_result *r = status_ask(login, host, out_error);
 
-        rc = r != NULL
-                 ? node_take(host, r->cluster, map->cluster, observed, &s, out_error)
-                 : KV_EIO;
+        if (r == NULL) {
+            rc = KV_EIO;
+            break;
+        }
+        rc = node_take(host, r->cluster, map->cluster, observed, &s, out_error);
         kv_result_free(r);
     }
     kv_result_free(map);

@@ -66,8 +66,10 @@ static void labels_write(FILE *f, const struct run *r, uint32_t program_row,
                 report_row_middle(row) + 4);
         if (row >= program_row) {
             fputs(r->program->commands[row - program_row].name, f);
-        } else if (row == 0 || row > o->nodes_count) {
-            fputs(row == 0 ? "faults" : o->nodes_count > 0 ? "others" : "nodes", f);
+        } else if (row == 0) {
+            fputs("faults", f);
+        } else if (row > o->nodes_count) {
+            fputs(o->nodes_count > 0 ? "others" : "nodes", f);
         } else {
             fprintf(f, "node %u<title>", o->nodes[row - 1].id);
             report_text(f, o->nodes[row - 1].endpoint);
@@ -176,10 +178,14 @@ void report_cluster_timeline(FILE *f, const struct run *r)
     uint32_t rows;
     int height;
 
+    /* A leader that is not an endpoint needs one more row. */
     for (uint32_t i = 0; i < o->changes_count; i++) {
         program_row = KV_MAX(program_row, row_of(o, o->changes[i].to) + 1);
     }
-    rows = program_row + (r->program != NULL ? r->program->count : 0);
+    rows = program_row;
+    if (r->program != NULL) {
+        rows += r->program->count;
+    }
     height = REPORT_TOP + (int)rows * ROW_HEIGHT + REPORT_BOTTOM;
     fprintf(f, "<h2>Timeline of %s</h2>\n",
             r->program != NULL ? "nodes and program" : "nodes and leaders");

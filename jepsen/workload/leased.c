@@ -74,11 +74,15 @@ static struct kv_request leased_request(struct workload_state *s, struct work *w
     case STAGE_KEEPALIVE:
         return kv_lock_keepalive(kv_str(w->name), w->token);
     case STAGE_END:
-        return prng_below(w->prng, LEASED_EXPIRY_ODDS) == 0
-                   ? acquire(s, w, "second")
-                   : kv_lock_release(kv_str(w->name), w->token);
+        if (prng_below(w->prng, LEASED_EXPIRY_ODDS) == 0) {
+            return acquire(s, w, "second");
+        }
+        return kv_lock_release(kv_str(w->name), w->token);
     default:
-        get.level = prng_below(w->prng, 2) == 0 ? KV_LEVEL_QUORUM : KV_LEVEL_DEFAULT;
+        get.level = KV_LEVEL_DEFAULT;
+        if (prng_below(w->prng, 2) == 0) {
+            get.level = KV_LEVEL_QUORUM;
+        }
         return get;
     }
 }

@@ -21,15 +21,18 @@ static void lock_next(struct workload_state *s, struct work *w)
 
     KV_ASSERT(count > 0);
     for (uint32_t i = 0; i < count; i++) { /* The worker's last operation is over. */
-        s->owners[i].is_busy &= s->owners[i].worker != w->worker;
+        if (s->owners[i].worker == w->worker) {
+            s->owners[i].is_busy = false;
+        }
     }
     while (s->owners[at].is_busy) { /* Each worker keeps at most one busy. */
         at = (at + 1) % count;
     }
     owner = &s->owners[at];
-    w->f = owner->has_asked && prng_below(w->prng, LOCK_RELEASE_ODDS) == 0
-               ? HISTORY_RELEASE
-               : HISTORY_ACQUIRE;
+    w->f = HISTORY_ACQUIRE;
+    if (owner->has_asked && prng_below(w->prng, LOCK_RELEASE_ODDS) == 0) {
+        w->f = HISTORY_RELEASE;
+    }
     *owner = (struct workload_owner){
         .is_busy = true, .has_asked = w->f == HISTORY_ACQUIRE, .worker = w->worker};
     w->key = at % s->setup.keys;

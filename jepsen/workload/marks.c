@@ -93,7 +93,9 @@ static uint64_t account_choose(struct workload_state *s, struct work *w, uint64_
     for (int i = 0; i < MARKS_DRAWS || s->tried[best] == id; i++) {
         uint64_t account = prng_below(w->prng, MARKS_ACCOUNTS);
 
-        best = i == 0 || s->tried[account] < s->tried[best] ? account : best;
+        if (i == 0 || s->tried[account] < s->tried[best]) {
+            best = account;
+        }
     }
     s->tried[best] = id;
     return best;
@@ -104,10 +106,13 @@ static void transfer_make(struct workload_state *s, struct work *w)
     uint64_t id = ++s->begun;
     uint64_t from = account_choose(s, w, id);
     uint64_t to = account_choose(s, w, id);
-    int64_t amount = s->bank[from] != 0 && prng_below(w->prng, MARKS_CLOSE_PART) == 0
-                         ? s->bank[from]
-                         : (int64_t)prng_between(w->prng, 1, MARKS_AMOUNT_MAX);
+    int64_t amount;
 
+    if (s->bank[from] != 0 && prng_below(w->prng, MARKS_CLOSE_PART) == 0) {
+        amount = s->bank[from];
+    } else {
+        amount = (int64_t)prng_between(w->prng, 1, MARKS_AMOUNT_MAX);
+    }
     w->f = HISTORY_WRITE;
     w->kind = HISTORY_LIST;
     workload_push(w, (int64_t)id);
@@ -144,10 +149,12 @@ static struct kv_request transfer_request(struct work *w)
             (struct kv_compare){.what = side[1] != 0 ? KV_WHAT_VALUE : KV_WHAT_EXISTS,
                                 .key = id,
                                 .value = number_add(w, side[1])};
-        t->ops[2 * i] = (struct kv_txn_op){
-            .op = side[2] != 0 ? KV_OP_PUT : KV_OP_DEL,
-            .key = balance,
-            .value = side[2] != 0 ? number_add(w, side[2]) : kv_nil()};
+        t->ops[2 * i] =
+            (struct kv_txn_op){.op = KV_OP_DEL, .key = balance, .value = kv_nil()};
+        if (side[2] != 0) {
+            t->ops[2 * i].op = KV_OP_PUT;
+            t->ops[2 * i].value = number_add(w, side[2]);
+        }
         t->ops[2 * i + 1] = (struct kv_txn_op){
             .op = KV_OP_PUT, .key = id, .value = number_add(w, w->ints[0])};
     }
@@ -173,8 +180,11 @@ static enum work_step transfer_result(struct workload_state *s, struct work *w,
     for (size_t i = 0; i < 2; i++) {
         const int64_t *side = w->ints + 1 + i * MARKS_SIDE_INTS;
 
-        known_raise(s, side[0], w->stage == 0 ? w->ints[0] : found[2 * i + 1],
-                    w->stage == 0 ? side[2] : found[2 * i]);
+        if (w->stage == 0) {
+            known_raise(s, side[0], w->ints[0], side[2]);
+        } else {
+            known_raise(s, side[0], found[2 * i + 1], found[2 * i]);
+        }
     }
     return w->stage == 0 ? WORK_OK : WORK_FAIL;
 }
@@ -197,7 +207,10 @@ static void follow_make(struct workload_state *s, struct work *w, uint32_t follo
     w->is_consistent = true;
     w->mark_now = !f->has_copy || !f->is_marked;
     w->mark_ms = follower % 2 * MARKS_INTERVAL_MS;
-    w->extra = flags | (w->mark_now ? MARKS_NOW : 0);
+    w->extra = flags;
+    if (w->mark_now) {
+        w->extra |= MARKS_NOW;
+    }
     w->reads_first = is_final(w) || !f->has_copy;
     workload_push(w, w->extra);
 }
@@ -309,7 +322,9 @@ static enum work_step marks_heard(struct workload_state *s, struct work *w,
         return WORK_BAD;
     }
     f->is_marked = batch->marked || (f->is_marked && batch->events_count == 0);
-    f->was_marked |= batch->marked;
+    if (batch->marked) {
+        f->was_marked = true;
+    }
     if (batch->marked || has_reached_final_read(f, w)) {
         version_push(w, f->copy);
     }
@@ -341,7 +356,9 @@ static void marks_next(struct workload_state *s, struct work *w)
 
     /* A read that fails ends its operation without a call to the workload. */
     for (uint32_t i = 0; i < count; i++) {
-        s->followers[i].is_busy &= s->followers[i].worker != w->worker;
+        if (s->followers[i].worker == w->worker) {
+            s->followers[i].is_busy = false;
+        }
     }
     if (f->is_busy || !workload_is_reader(s, w->worker)) {
         transfer_make(s, w);
@@ -349,7 +366,9 @@ static void marks_next(struct workload_state *s, struct work *w)
     }
     f->is_busy = true;
     f->worker = w->worker;
-    f->has_copy &= prng_below(w->prng, MARKS_REREAD_PART) != 0;
+    if (prng_below(w->prng, MARKS_REREAD_PART) == 0) {
+        f->has_copy = false;
+    }
     follow_make(s, w, follower, 0);
     w->watch_ms =
         (uint32_t)prng_between(w->prng, MARKS_WATCH_MS_MIN, MARKS_WATCH_MS_MAX);
@@ -358,13 +377,19 @@ static void marks_next(struct workload_state *s, struct work *w)
 static struct kv_request marks_request(struct workload_state *s, struct work *w)
 {
     (void)s;
-    return w->f == HISTORY_WRITE ? transfer_request(w) : follow_request(w);
+    if (w->f == HISTORY_WRITE) {
+        return transfer_request(w);
+    }
+    return follow_request(w);
 }
 
 static enum work_step marks_result(struct workload_state *s, struct work *w,
                                    const struct kv_result *r)
 {
-    return w->f == HISTORY_WRITE ? transfer_result(s, w, r) : follow_result(s, w, r);
+    if (w->f == HISTORY_WRITE) {
+        return transfer_result(s, w, r);
+    }
+    return follow_result(s, w, r);
 }
 
 /* One follower through each node. */

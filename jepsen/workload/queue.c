@@ -26,7 +26,11 @@ static void queue_next(struct workload_state *s, struct work *w)
     struct workload_lane *lane = workload_lane(s, w);
     char text[WORKLOAD_KEY_BYTES];
 
-    work_make(w, prng_below(w->prng, 5) == 0 ? HISTORY_READ : HISTORY_ADD);
+    if (prng_below(w->prng, 5) == 0) {
+        work_make(w, HISTORY_READ);
+    } else {
+        work_make(w, HISTORY_ADD);
+    }
     if (w->f == HISTORY_ADD) {
         workload_push(w, lane->counter);
         workload_text(w, text,
@@ -57,10 +61,11 @@ static enum work_step queue_result(struct workload_state *s, struct work *w,
     (void)s;
     if (w->f == HISTORY_ADD) {
         snprintf(key, sizeof key, "%s%016" PRIx64 "00", w->name, r->rev);
-        return r->value.len == strlen(key) &&
-                       memcmp(r->value.data, key, r->value.len) == 0
-                   ? WORK_OK
-                   : WORK_BAD;
+        if (r->value.len != strlen(key) ||
+            memcmp(r->value.data, key, r->value.len) != 0) {
+            return WORK_BAD;
+        }
+        return WORK_OK;
     }
     w->kind = HISTORY_LIST;
     for (size_t i = 0; i < r->items_count; i++) {

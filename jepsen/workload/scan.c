@@ -34,7 +34,9 @@ static void scan_next(struct workload_state *s, struct work *w)
     char text[24];
 
     if (is_complete && workload_is_reader(s, w->worker)) {
-        read_make(w, prng_below(w->prng, 3) == 0 ? SCAN_COUNT : SCAN_RANGE);
+        bool is_count = prng_below(w->prng, 3) == 0;
+
+        read_make(w, is_count ? SCAN_COUNT : SCAN_RANGE);
         return;
     }
     while (!is_complete && (s->written >> key & 1) != 0) {
