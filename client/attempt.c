@@ -8,6 +8,7 @@
 
 #include "client/failover.h"
 #include "client/share.h"
+#include "common/base/duration.h"
 
 enum {
     UNHEARD_MS = 1000, /* After that a connection may be dead without knowing. */
@@ -203,7 +204,7 @@ void kv_attempt_sent(struct kv_call *call)
     call->phase = CALL_SENT;
     call->is_outdated = false;
     call->sent_us = kv_client_now_us();
-    call->sent_at = call->sent_us / 1000;
+    call->sent_at = call->sent_us / US_PER_MS;
     if (call->check == RPC_UNKNOWN) {
         call->sendings++;
     }

@@ -18,6 +18,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/io/monotonic.h"
+
 static bool is_inherited(const struct kv_client *c)
 {
     /* A client that is being closed may have left its `io`. */
@@ -63,7 +65,7 @@ static void loop_replace(struct kv_client *c, uv_loop_t *loop, struct kv_io *io,
     c->timer_at = 0;
     c->handles = 1;
     /* Siblings must not all choose the same endpoints and retry pauses. */
-    prng_init(&c->prng, uv_hrtime() ^ (uint64_t)c->pid);
+    prng_init(&c->prng, monotonic_ns() ^ (uint64_t)c->pid);
 }
 
 /* Returns 0, KV_ENOMEM or KV_EIO. After an error it may be called again. */

@@ -10,6 +10,7 @@
 
 #include <stdio.h>
 
+#include "common/base/duration.h"
 #include "rpc/method.h"
 
 enum {
@@ -147,7 +148,7 @@ static void latency_note(const struct kv_call *call, const struct rpc_reply *rep
 {
     struct kv_conn *conn = call->last;
     uint64_t us = kv_client_now_us() - call->sent_us;
-    uint64_t ms = us / 1000;
+    uint64_t ms = us / US_PER_MS;
 
     conn->round_trip_ms = (uint32_t)KV_MIN(ms, (uint64_t)conn->round_trip_ms);
     /* A hedge or probe is not timed, because its response may have waited unread. */

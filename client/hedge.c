@@ -7,6 +7,8 @@
  * node's breaker, so no caller waits for a suspect node. */
 #include "client/client.h"
 
+#include "common/base/duration.h"
+
 enum {
     HEDGE_PERCENT = 95, /* KV_HEDGE_AUTO hedges at this latency percentile. */
     HEDGE_EVERY = 16,   /* The percentile is recomputed after this many reads. */
@@ -127,7 +129,8 @@ void kv_hedge_answered(const struct kv_call *call)
         if (c->reads.count % HEDGE_EVERY == 0) {
             /* Timers count whole milliseconds, and the current one may be almost
              * over. */
-            c->hedge_auto_ms = kv_latency_us(&c->reads, HEDGE_PERCENT) / 1000 + 2;
+            c->hedge_auto_ms =
+                kv_latency_us(&c->reads, HEDGE_PERCENT) / (uint32_t)US_PER_MS + 2;
         }
     }
     for (uint32_t i = 0; i < c->conns_count; i++) {

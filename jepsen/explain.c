@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "jepsen/text.h"
+#include "common/base/duration.h"
 
 #define ADD(array, ...) text_add(array, sizeof(array), __VA_ARGS__)
 
@@ -177,8 +178,8 @@ static bool stale_read_explain(const struct history *h, const struct history_op 
         "Stale read of key %u: node %u acknowledged a write of %" PRId64
         " at %.3f s, but a read that began %.2f ms later through node %u ",
         read->key, h->ops[write->mate].node, value_of(h, write),
-        (double)write->time_ns / 1e9,
-        (double)(h->ops[read->mate].time_ns - write->time_ns) / 1e6, e->node);
+        (double)write->time_ns / NS_PER_S,
+        (double)(h->ops[read->mate].time_ns - write->time_ns) / NS_PER_MS, e->node);
     if (value_of(h, read) == HISTORY_NIL_INT) {
         ADD(e->text, "found no value.");
     } else {
@@ -221,7 +222,7 @@ static bool faults_add(const struct run *r, struct run_explanation *e)
         ADD(e->faults, "No fault was recorded at that time");
         if (healed_ns != 0) {
             ADD(e->faults, ". The last one had ended %.2f s earlier: #%u %s",
-                (double)(e->begin_ns - healed_ns) / 1e9, last + 1,
+                (double)(e->begin_ns - healed_ns) / NS_PER_S, last + 1,
                 r->faults[last].text);
         }
     }

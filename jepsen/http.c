@@ -9,6 +9,7 @@
 #include <uv.h>
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "common/tls/base64.h"
 #include "rpc/user.h"
@@ -77,7 +78,7 @@ static const char *lock_write(const struct kv_request *q, struct buf *body)
     (void)uv_gettimeofday(&now);
     buf_printf(body, "\"name\":\"%.*s\",\"owner\":\"%.*s\",\"attempt\":%lld",
                TEXT(q->key), TEXT(q->owner),
-               (long long)now.tv_sec * 1000000 + now.tv_usec);
+               (long long)now.tv_sec * US_PER_S + now.tv_usec);
     if (q->op == KV_OP_LOCK_RELEASE) {
         return "lock.release";
     }

@@ -5,9 +5,10 @@
 
 #include "jepsen/outages.h"
 #include "jepsen/text.h"
+#include "common/base/duration.h"
 
-#define SLOW_START_NS INT64_C(1000000000) /* A start that takes longer is announced. */
-#define LONG_PAUSE_NS INT64_C(1000000000) /* A shorter pause is not announced. */
+#define SLOW_START_NS NS_PER_S /* A start that takes longer is announced. */
+#define LONG_PAUSE_NS NS_PER_S /* A shorter pause is not announced. */
 
 enum {
     FOLLOW_MS = 10000, /* For writes to resume afterwards. */
@@ -29,7 +30,7 @@ static int time_print(const struct narrator *n, int64_t time_ns)
     if (n->has_status_line) {
         fputs("\r\033[K", n->out);
     }
-    return fprintf(n->out, "%5.1f s  ", (double)time_ns / 1e9);
+    return fprintf(n->out, "%5.1f s  ", (double)time_ns / NS_PER_S);
 }
 
 void narrate_verbatim(const struct narrator *n, int64_t time_ns, const char *text)
@@ -157,10 +158,10 @@ void narrate_writes(const struct run *r, const struct run_fault *f,
     }
     if (resumed_ms > gap_ms + OUTAGES_LATENCY_MS) { /* Not from the start on. */
         snprintf(out, bytes, "writes resumed after a gap of %s%.1f s",
-                 is_bound ? "at most " : "", gap_ms / 1000);
+                 is_bound ? "at most " : "", gap_ms / MS_PER_S);
     } else if (resumed_ms > 0) {
         snprintf(out, bytes, "writes resumed %s %.1f s", is_bound ? "within" : "after",
-                 resumed_ms / 1000);
+                 resumed_ms / MS_PER_S);
     } else {
         snprintf(out, bytes, "writes continued");
     }
@@ -250,7 +251,8 @@ static void pauses_print(struct narrator *n, const struct run *r, int64_t now_ns
         if (pause->end_ns - pause->begin_ns >= LONG_PAUSE_NS) {
             narrate_line(n, now_ns,
                          "kvjepsen was paused from %.1f s to %.1f s; that is no outage",
-                         (double)pause->begin_ns / 1e9, (double)pause->end_ns / 1e9);
+                         (double)pause->begin_ns / NS_PER_S,
+                         (double)pause->end_ns / NS_PER_S);
         }
     }
 }

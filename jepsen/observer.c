@@ -1,7 +1,9 @@
 /* jepsen/observer.c - polls the status of every endpoint; see observer.h. */
 #include "jepsen/observer.h"
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
+#include "common/io/monotonic.h"
 
 enum {
     DEADLINE_MS_MIN = 1000,
@@ -9,7 +11,7 @@ enum {
 
 static int64_t now_ns(const struct observer *o)
 {
-    return (int64_t)(uv_hrtime() - o->begin_ns);
+    return (int64_t)(monotonic_ns() - o->begin_ns);
 }
 
 /* Was kvjepsen paused during a request? The run's next tick may not have seen it
@@ -18,7 +20,7 @@ static bool was_paused(const struct observer *o, const struct observer_poll *pol
 {
     const int64_t end_ns = now_ns(o);
 
-    return end_ns - o->pauses->tick_ns >= STALLS_PAUSE_MS * INT64_C(1000000) ||
+    return end_ns - o->pauses->tick_ns >= STALLS_PAUSE_MS * NS_PER_MS ||
            stalls_overlap_ns(o->pauses, poll->asked_ns, end_ns) > 0;
 }
 

@@ -20,7 +20,7 @@ struct observer_poll {
 struct observer {
     struct observed *observed; /* NULL: not open. */
     struct stalls *pauses;     /* The run's. */
-    uint64_t begin_ns; /* uv_hrtime() of the history's time 0; 0: record nothing. */
+    uint64_t begin_ns; /* monotonic_ns() of the history's time 0; 0: record nothing. */
     struct observer_poll polls[OPTIONS_NODES_MAX];
 };
 

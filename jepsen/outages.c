@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/base/duration.h"
+
 enum {
     UNTRIED_MS = 3000, /* So long without an operation in flight ends an outage. */
     NODE_IDS = 65,
@@ -42,7 +44,7 @@ static bool is_write(const struct history_op *op)
 static struct window window_of(const struct run *r, int64_t begin_ns, int64_t end_ns)
 {
     /* All workers of a node may still wait for earlier operations. */
-    const int64_t from_ns = begin_ns - r->o->deadline_ms * INT64_C(1000000);
+    const int64_t from_ns = begin_ns - r->o->deadline_ms * NS_PER_MS;
 
     return (struct window){r, begin_ns, end_ns, history_row_at(&r->history, from_ns)};
 }
@@ -321,7 +323,7 @@ static double outage_judge(const struct run *r, const struct run_fault *f,
 {
     struct verdict_anomaly a = {.kind = "unavailable", .key = VERDICT_NO_KEY};
     const char *kind = f != NULL ? f->kind : "phase";
-    const double begin_s = (double)begin_ns_of(r, f) / 1e9;
+    const double begin_s = (double)begin_ns_of(r, f) / NS_PER_S;
 
     if (o->longest_ms > r->o->recovery_max_ms) {
         a.ops[a.ops_count++] = o->row;
@@ -410,7 +412,7 @@ static bool is_lost_to_pauses(const struct run *r, const struct run_fault *f)
     if (f != NULL && (f->tolerated == 0 || planned_ms <= r->o->recovery_max_ms)) {
         return false;
     }
-    return (double)(end_ns - begin_ns) / 1e6 > r->o->recovery_max_ms &&
+    return (double)(end_ns - begin_ns) / NS_PER_MS > r->o->recovery_max_ms &&
            stalls_excluded_ms(&r->pauses, begin_ns, end_ns) <= r->o->recovery_max_ms;
 }
 

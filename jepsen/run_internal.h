@@ -13,9 +13,7 @@
 #include "jepsen/narrate.h"
 #include "jepsen/observer.h"
 #include "jepsen/run.h"
-
-#define NS_PER_MS INT64_C(1000000)
-#define NS_PER_S  INT64_C(1000000000)
+#include "common/base/duration.h"
 
 enum {
     RUN_HEAL_MS = 60000, /* For all nodes to be ready again. */
@@ -46,12 +44,12 @@ struct run_loop {
     uv_loop_t loop;
     uv_timer_t tick;
     uv_signal_t signals[3];
-    uint64_t signal_ns; /* uv_hrtime() of the first signal; 0: none has arrived. */
+    uint64_t signal_ns; /* monotonic_ns() of the first signal; 0: none has arrived. */
     /* The target's open() completes these with the endpoints and the login. */
     struct workers_options workers_options;
     struct workers workers;
     enum run_phase phase;
-    uint64_t begin_ns; /* uv_hrtime() of the run's time 0. */
+    uint64_t begin_ns; /* monotonic_ns() of the run's time 0. */
     uint64_t seed_nemesis;
     struct observer observer;
     struct narrator narrator;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "jepsen/beside.h"
 #include "jepsen/env/auth.h"
@@ -299,7 +300,7 @@ static int cluster_begin(struct run_loop *l)
         .replicas = r->o->replicas,
         .write_quorum = r->o->write_quorum,
         .long_partition_ms = r->o->long_partition_ms,
-        .late_ms = (r->o->time_s - r->o->clean_s) * UINT64_C(1000) * 2 / 3,
+        .late_ms = (r->o->time_s - r->o->clean_s) * (uint64_t)MS_PER_S * 2 / 3,
     };
 
     if (!cluster_env_of(r->o->env, &co.env)) {

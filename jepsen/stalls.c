@@ -7,9 +7,10 @@
 #include <unistd.h>
 
 #include "common/base/bytes.h"
+#include "common/base/duration.h"
 #include "jepsen/env/faults.h"
 
-#define SAMPLE_NS (STALLS_SAMPLE_MS * INT64_C(1000000))
+#define SAMPLE_NS (STALLS_SAMPLE_MS * NS_PER_MS)
 
 void stalls_add(struct stalls *s, int64_t begin_ns, int64_t end_ns)
 {
@@ -35,7 +36,8 @@ int64_t stalls_overlap_ns(const struct stalls *s, int64_t begin_ns, int64_t end_
 
 double stalls_excluded_ms(const struct stalls *s, int64_t begin_ns, int64_t end_ns)
 {
-    return (double)(end_ns - begin_ns - stalls_overlap_ns(s, begin_ns, end_ns)) / 1e6;
+    return (double)(end_ns - begin_ns - stalls_overlap_ns(s, begin_ns, end_ns)) /
+           NS_PER_MS;
 }
 
 int64_t stalls_tick(struct stalls *io_pauses, int64_t now_ns)
@@ -43,7 +45,7 @@ int64_t stalls_tick(struct stalls *io_pauses, int64_t now_ns)
     const int64_t gap_ns = now_ns - io_pauses->tick_ns;
 
     io_pauses->tick_ns = now_ns;
-    if (gap_ns < STALLS_PAUSE_MS * INT64_C(1000000)) {
+    if (gap_ns < STALLS_PAUSE_MS * NS_PER_MS) {
         return 0;
     }
     stalls_add(io_pauses, now_ns - gap_ns, now_ns);
@@ -98,7 +100,7 @@ static int64_t sync_sample_ns(struct cluster *c)
     for (uint32_t node = 1; node <= cluster_size(c); node++) {
         uint32_t sync_us = fault_sync_us_take(c, node);
 
-        longest_ns = KV_MAX(longest_ns, sync_us * INT64_C(1000));
+        longest_ns = KV_MAX(longest_ns, sync_us * NS_PER_US);
     }
     return longest_ns;
 }

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "common/base/duration.h"
 #include "common/util/parse.h"
 #include "jepsen/outages.h"
 #include "jepsen/program/log.h"
@@ -130,7 +131,7 @@ static void program_print(FILE *out, const struct run *r)
 
 void summary_run(FILE *out, const struct run *r)
 {
-    double seconds = (double)KV_MAX(r->times.quiet_ns, 1) / 1e9;
+    double seconds = (double)KV_MAX(r->times.quiet_ns, 1) / NS_PER_S;
     uint64_t all = r->count.ok + r->count.fail + r->count.info;
 
     fprintf(out, "\n%s  %s, %s, %u nodes (%s)", r->o->name, r->workload->name,
@@ -160,7 +161,7 @@ void summary_run(FILE *out, const struct run *r)
         fprintf(out,
                 "  pauses     kvjepsen itself did not run for %.1f s, which no outage "
                 "includes\n",
-                (double)stalls_overlap_ns(&r->pauses, 0, INT64_MAX) / 1e9);
+                (double)stalls_overlap_ns(&r->pauses, 0, INT64_MAX) / NS_PER_S);
     }
     summary_verdicts(out, r);
     summary_text(out, "  repeat     ", r->command);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "jepsen/checker/pairs.h"
 
@@ -20,7 +21,7 @@ static int64_t owner_of(const struct history *h, const struct history_op *op)
 
 static int64_t lease_end_ns(const struct history *h, const struct history_op *grant)
 {
-    return h->ops[grant->mate].time_ns + (int64_t)LEASES_TTL_MS * 900000;
+    return h->ops[grant->mate].time_ns + LEASES_TTL_MS * NS_PER_MS * 9 / 10;
 }
 
 static void overlap_report(const struct history *h, const struct history_op *first,
@@ -31,12 +32,12 @@ static void overlap_report(const struct history *h, const struct history_op *fir
                                 .ops = {first->mate, first->index, second->index},
                                 .ops_count = 3};
 
-    (void)snprintf(a.text, sizeof a.text,
-                   "owner %" PRId64 " got lock %u at row %" PRIu64
-                   ", while owner %" PRId64 " had %" PRId64
-                   " ms left of its lease from row %" PRIu64,
-                   owner_of(h, second), first->key, second->index, owner_of(h, first),
-                   (lease_end_ns(h, first) - second->time_ns) / 1000000, first->index);
+    (void)snprintf(
+        a.text, sizeof a.text,
+        "owner %" PRId64 " got lock %u at row %" PRIu64 ", while owner %" PRId64
+        " had %" PRId64 " ms left of its lease from row %" PRIu64,
+        owner_of(h, second), first->key, second->index, owner_of(h, first),
+        (lease_end_ns(h, first) - second->time_ns) / NS_PER_MS, first->index);
     verdict_add(out, &a);
 }
 

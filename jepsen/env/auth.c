@@ -7,6 +7,7 @@
 
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/patience.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "rpc/user.h"
 #include "common/tls/make.h"
@@ -33,7 +34,7 @@ static uint64_t begin_ms(void)
     struct timespec now;
 
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec * 1000 - TLS_DAY_MS;
+    return (uint64_t)now.tv_sec * MS_PER_S - TLS_DAY_MS;
 }
 
 /* ---- time limits ---- */
@@ -256,7 +257,7 @@ static bool node_make(struct cluster *c, uint32_t node)
     char path[AUTH_PATH_BYTES];
     char why[TLS_WHY_BYTES];
 
-    order.name.until_ms = KV_MAX(c->auth.until_ms[node] + 1000,
+    order.name.until_ms = KV_MAX(c->auth.until_ms[node] + MS_PER_S,
                                  order.name.from_ms + TLS_NODE_DAYS * TLS_DAY_MS);
     snprintf(order.hosts, sizeof order.hosts, "%s", c->host_seen[node]);
     if (tls_make_dir(c->auth.dir, &order, node_dir(c, node, path), why) != 0) {

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "jepsen/layer/layer_parts.h"
+#include "common/base/duration.h"
 
 LAYER_API int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t len)
 {
@@ -35,7 +36,7 @@ LAYER_API int getaddrinfo(const char *name, const char *service,
 
     if (ms != 0) {
         atomic_fetch_add(&g.control->held, 1);
-        (void)usleep(1000 * ms);
+        (void)usleep((useconds_t)(ms * US_PER_MS));
     }
     memcpy(&next, &found, sizeof next);
     return next(name, service, hints, out);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "jepsen/layer/layer_parts.h"
+#include "common/base/duration.h"
 
 enum {
     /* Evicting blocks the caller, which may be the event loop. The pause after it is at
@@ -20,12 +21,13 @@ enum {
     EVICT_FDS = 256, /* kvd opens its store before it accepts connections. */
 };
 
+/* The layer does not link libuv, which common/io/monotonic.h needs. */
 static uint64_t now_ms(void)
 {
     struct timespec now;
 
     (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return (uint64_t)now.tv_sec * MS_PER_S + (uint64_t)now.tv_nsec / NS_PER_MS;
 }
 
 /* Neither call changes any data, even if a descriptor has just been reused. */

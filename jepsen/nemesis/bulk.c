@@ -7,6 +7,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/bytes.h"
+#include "common/base/duration.h"
 #include "jepsen/env/auth.h"
 
 enum {
@@ -93,7 +94,8 @@ static void bulk_free(struct bulk *b)
 
 struct bulk *bulk_start(struct cluster *c, uint32_t mask, uint32_t bytes_per_s)
 {
-    const uint32_t period_ms = KV_MAX(BULK_VALUE_BYTES * 1000u / bytes_per_s, 1u);
+    const uint32_t period_ms =
+        KV_MAX(BULK_VALUE_BYTES * (uint32_t)MS_PER_S / bytes_per_s, 1u);
     struct bulk *b = kv_mem_zalloc(sizeof *b);
 
     KV_ASSERT(mask != 0);

@@ -7,6 +7,7 @@
 #include "jepsen/env/descendants.h"
 #include "jepsen/nemesis/nemesis_parts.h"
 #include "jepsen/text.h"
+#include "common/io/monotonic.h"
 
 enum {
     ASK_MS = 500,
@@ -138,7 +139,7 @@ static bool pause_begin(struct nemesis *n, struct nemesis_fault *f,
     if (f->root == 0 || descendants_stop(f->root) == 0) {
         return nemesis_blame(out, "the copy has exited, or did not stop");
     }
-    lease_wait_init(&n->leases, task_now_ms());
+    lease_wait_init(&n->leases, monotonic_ms());
     n->leases_fault = f->number;
     return true;
 }
@@ -174,7 +175,7 @@ static bool holders_see(struct nemesis *n, struct kv_client *client,
 
     for (size_t i = 0; has_answered && i < info->items_count; i++) {
         lease_wait_see(&n->leases, kv_bytes(name.data, name.len), info->items[i].rev,
-                       info->items[i].ttl_ms, task_now_ms());
+                       info->items[i].ttl_ms, monotonic_ms());
     }
     kv_result_free(info);
     return has_answered;
@@ -206,7 +207,7 @@ void client_pause_work(struct nemesis *n, struct nemesis_outcome *out)
 {
     const bool is_complete = locks_see(n, 1 + n->leases_node % n->nodes);
 
-    lease_wait_round_end(&n->leases, is_complete, task_now_ms());
+    lease_wait_round_end(&n->leases, is_complete, monotonic_ms());
     if (!is_complete) {
         n->leases_node++;
     }
@@ -215,7 +216,7 @@ void client_pause_work(struct nemesis *n, struct nemesis_outcome *out)
         .expired = n->leases.expired,
         .is_unknown = n->leases.rounds == 0 || lease_wait_pending(&n->leases) > 0,
     };
-    if (!lease_wait_continues(&n->leases, task_now_ms())) {
+    if (!lease_wait_continues(&n->leases, monotonic_ms())) {
         nemesis_say(out, "{:kind :client-pause, :expired-leases %u}",
                     n->leases.expired);
         n->leases_fault = 0;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/bytes.h"
+#include "common/io/monotonic.h"
 #include "jepsen/nemesis/nemesis_parts.h"
 
 enum {
@@ -210,7 +211,7 @@ static bool leaf_revert(struct nemesis *n, struct task *t)
 
 static bool rows_write(struct nemesis *n, struct task *t)
 {
-    n->corrupt.written_ms = task_now_ms();
+    n->corrupt.written_ms = monotonic_ms();
     if (!supervisor_turn(n, t)) {
         return false;
     }
@@ -227,7 +228,7 @@ static bool file_observe(struct nemesis *n, struct task *t)
     if (!file_read(n, t, t->node, &c->before)) {
         return false;
     }
-    if (is_word(n, "stale-leaf") && task_now_ms() < c->written_ms + RETRY_MS &&
+    if (is_word(n, "stale-leaf") && monotonic_ms() < c->written_ms + RETRY_MS &&
         !fillers_are_stored(&c->fillers, &c->before)) {
         return task_wait(t, "node %u has not stored the fillers", t->node);
     }
@@ -264,7 +265,7 @@ static bool node_harm(struct nemesis *n, struct task *t)
         return true;
     }
     if (!t->broken && (!is_word(n, "stale-leaf") ||
-                       task_now_ms() > n->corrupt.written_ms + RETRY_MS)) {
+                       monotonic_ms() > n->corrupt.written_ms + RETRY_MS)) {
         t->stage = t->first_stage;
     }
     return false;

@@ -8,6 +8,8 @@
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 
 enum {
     NARROW_BYTES_PER_S = 64000, /* 512 kbit/s. */
@@ -80,7 +82,7 @@ static bool links_degrade(struct nemesis *n, const struct fault_grudge *links,
 static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
                            const struct degradation *d, struct nemesis_outcome *out)
 {
-    const uint64_t begin_ms = task_now_ms();
+    const uint64_t begin_ms = monotonic_ms();
     const bool is_link = strncmp(f->word, "link", 4) == 0;
     const uint32_t all = CLUSTER_ALL(n->nodes);
     const uint32_t node = targets_any(&f->prng, all);
@@ -100,7 +102,7 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
     /* Together with another kind of fault, any request may legitimately be slow. */
     if (n->plan.items_count == 1) {
         out->healthy = tolerated_if_cut(n, &cut);
-        out->prepared_ms = (uint32_t)(task_now_ms() - begin_ms);
+        out->prepared_ms = (uint32_t)(monotonic_ms() - begin_ms);
     }
     n->shaping = true;
     n->has_degraded = true;
@@ -188,7 +190,7 @@ static bool rate_probe(struct nemesis *n, uint32_t from, uint32_t to,
                        const struct fault_link *shape, struct fault_probe *out)
 {
     const uint64_t wire_us =
-        FAULT_PROBE_LARGE_BYTES * UINT64_C(1000000) / shape->rate_bytes_per_s;
+        FAULT_PROBE_LARGE_BYTES * (uint64_t)US_PER_S / shape->rate_bytes_per_s;
 
     fault_probe_large(n->c, from, to, PROBES, PROBE_NARROW_MS, out);
     return out->min_us >= wire_us;

@@ -2,6 +2,8 @@
  * one follower, and does not step down for seconds. */
 #include "jepsen/nemesis/nemesis_parts.h"
 
+#include "common/io/monotonic.h"
+
 enum {
     LEADER = 1,
     NODES_MIN = 5, /* The others must have a majority. */
@@ -40,13 +42,13 @@ static bool deposed_begin(struct nemesis *n, struct nemesis_fault *f,
                           struct nemesis_outcome *out)
 {
     const uint32_t follower = (uint32_t)prng_between(&f->prng, LEADER + 1, n->nodes);
-    const uint64_t begin_ms = task_now_ms();
+    const uint64_t begin_ms = monotonic_ms();
     struct fault_grudge g = {{0}};
 
     if (!leaders_wait(n, 1)) {
         return nemesis_blame(out, "node %d did not become the leader", LEADER);
     }
-    out->prepared_ms = (uint32_t)(task_now_ms() - begin_ms);
+    out->prepared_ms = (uint32_t)(monotonic_ms() - begin_ms);
     targets_side_cut(&g, n->nodes, CLUSTER_BIT(LEADER) | CLUSTER_BIT(follower),
                      TARGETS_BOTH);
     if (!partition_cut(n, f, &g, out)) {

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/bytes.h"
+#include "common/io/monotonic.h"
 #include "jepsen/nemesis/nemesis_parts.h"
 
 #define ROW_PREFIX   "filler/row/"
@@ -70,7 +71,7 @@ bool fillers_write(struct nemesis *n, struct task *t)
     const struct kv_result *r;
 
     if (!f->is_writing) {
-        *f = (struct fillers){.version = 2 * task_now_ms(), .is_writing = true};
+        *f = (struct fillers){.version = 2 * monotonic_ms(), .is_writing = true};
     }
     (void)value_format(f->version, value, sizeof value);
     for (uint32_t i = 0; i < FILLERS_COUNT + LARGE_COUNT; i++) {

@@ -13,11 +13,6 @@ enum {
     TASK_ASK_MS = 700, /* Bounds how long a task delays the steps of other faults. */
 };
 
-uint64_t task_now_ms(void)
-{
-    return uv_hrtime() / 1000000;
-}
-
 static struct cluster_role role_of(struct nemesis *n, uint32_t node)
 {
     struct cluster_node_info info;

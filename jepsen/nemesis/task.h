@@ -66,8 +66,6 @@ void task_step(struct nemesis *n, struct task *t, struct nemesis_outcome *out);
  * damaged. */
 uint32_t task_excused(struct nemesis *n);
 
-uint64_t task_now_ms(void);
-
 /* ---- for the actions ---- */
 
 /* Starts a task for the fault. Returns false if another task is in progress. */

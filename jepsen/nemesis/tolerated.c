@@ -4,6 +4,8 @@
 
 #include "jepsen/checker/health.h"
 #include "jepsen/nemesis/nemesis_parts.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 
 enum {
     RECOVER_MS = 3500, /* A disk counts as stuck after 2 s. */
@@ -59,8 +61,8 @@ static void report_judge(struct nemesis *n, bool is_right, const char *what,
 
 void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcome *out)
 {
-    const uint64_t begin_ms = task_now_ms();
-    const int64_t spare_ns = (NAMED_MS - RECOVER_MS - SERVED_MS) * INT64_C(1000000);
+    const uint64_t begin_ms = monotonic_ms();
+    const int64_t spare_ns = (NAMED_MS - RECOVER_MS - SERVED_MS) * NS_PER_MS;
     struct patience patience = patience_begin(NAMED_MS);
     bool is_named = victim == 0;
     char node[16];
@@ -77,7 +79,7 @@ void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcom
         snprintf(node, sizeof node, "%u", victim);
         report_judge(n, is_named, "kvctl check does not name the faulty node ", node);
     }
-    out->served_ms = (uint32_t)(task_now_ms() - begin_ms - RECOVER_MS);
+    out->served_ms = (uint32_t)(monotonic_ms() - begin_ms - RECOVER_MS);
 }
 
 void tolerated_end(struct nemesis *n)

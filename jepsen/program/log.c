@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/duration.h"
 #include "common/util/parse.h"
 
 #define AFTER_TIME " s  "
@@ -41,8 +42,8 @@ void program_line_escape(struct program_line *line, struct kv_bytes output)
 
 void program_line_write(FILE *f, const struct program_line *line)
 {
-    fprintf(f, "%9.3f" AFTER_TIME "%s %c %s\n", (double)line->time_ns / 1e9, line->name,
-            line->is_event ? ':' : '|', line->text);
+    fprintf(f, "%9.3f" AFTER_TIME "%s %c %s\n", (double)line->time_ns / NS_PER_S,
+            line->name, line->is_event ? ':' : '|', line->text);
 }
 
 static bool line_parse(const char *text, struct program_line *out_line)
@@ -59,7 +60,7 @@ static bool line_parse(const char *text, struct program_line *out_line)
     if (mark == NULL || mark == name || mark[1] != ' ') {
         return false;
     }
-    out_line->time_ns = (int64_t)(seconds * 1e9);
+    out_line->time_ns = (int64_t)(seconds * NS_PER_S);
     out_line->is_event = *mark == ':';
     snprintf(out_line->name, sizeof out_line->name, "%.*s", (int)(mark - name - 1),
              name);

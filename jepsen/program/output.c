@@ -4,7 +4,9 @@
 #include <inttypes.h>
 #include <string.h>
 
-#define LINE_COST_NS (INT64_C(1000000000) / OUTPUT_LINES_PER_S)
+#include "common/base/duration.h"
+
+#define LINE_COST_NS (NS_PER_S / OUTPUT_LINES_PER_S)
 
 /* ---- the narration ---- */
 

@@ -4,6 +4,7 @@
 
 #include "jepsen/run.h"
 #include "jepsen/text.h"
+#include "common/base/duration.h"
 
 #define ADD(array, ...) text_add(array, sizeof(array), __VA_ARGS__)
 
@@ -127,7 +128,7 @@ static void failure_add(struct verdict *v, const struct program_command *c)
     struct verdict_anomaly a = {.kind = "failed", .key = VERDICT_NO_KEY};
 
     snprintf(a.text, sizeof a.text, "%s %s at %.1f s", c->name, c->end,
-             (double)c->end_ns / 1e9);
+             (double)c->end_ns / NS_PER_S);
     verdict_add(v, &a);
 }
 
@@ -231,7 +232,7 @@ static void failure_explain(const struct run *r, const struct program_command *c
             program_faults_met(r), plural(program_faults_met(r)));
     } else {
         ADD(e->text, "The program failed: %s %s at %.1f s.", c->name, c->end,
-            (double)c->end_ns / 1e9);
+            (double)c->end_ns / NS_PER_S);
     }
     if (c->last_line[0] != '\0') {
         ADD(e->text, " Its last line was \"%s\".", c->last_line);

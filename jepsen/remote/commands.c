@@ -13,7 +13,9 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
+#include "common/io/monotonic.h"
 #include "common/util/parse.h"
 
 enum {
@@ -74,7 +76,7 @@ static _Noreturn void command_exec(const char *option, const char *command,
 static void command_run(const struct commands_options *o, bool is_start,
                         const struct commands_fault *fault, char *why)
 {
-    uint64_t end_ns = uv_hrtime() + o->timeout_ms * UINT64_C(1000000);
+    uint64_t end_ns = monotonic_ns() + o->timeout_ms * (uint64_t)NS_PER_MS;
     pid_t pid = fork();
     int status = 0;
 
@@ -88,7 +90,7 @@ static void command_run(const struct commands_options *o, bool is_start,
     }
     (void)setpgid(pid, pid);
     while (waitpid(pid, &status, WNOHANG) == 0) {
-        if (uv_hrtime() >= end_ns) {
+        if (monotonic_ns() >= end_ns) {
             /* It is not waited for: after sudo, it may not accept the signal. */
             (void)kill(-pid, SIGKILL);
             snprintf(why, COMMANDS_WHY_BYTES, "did not exit within --fault-timeout");

@@ -5,7 +5,9 @@
 #include <stdio.h>
 #include <uv.h>
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
+#include "common/io/monotonic.h"
 
 enum {
     PREFIX_PAUSE_MS = 1000, /* For writes with an unknown outcome to arrive. */
@@ -84,7 +86,7 @@ static bool has_locks(struct kv_client *client, const char *prefix, const char *
 int prefix_remove(struct kv_client *client, const char *prefix, uint32_t timeout_ms,
                   uint64_t *out_count, char out_why[PREFIX_WHY_BYTES])
 {
-    uint64_t end_ns = uv_hrtime() + timeout_ms * UINT64_C(1000000);
+    uint64_t end_ns = monotonic_ns() + timeout_ms * (uint64_t)NS_PER_MS;
     char end[WORKLOAD_PREFIX_BYTES];
     bool was_emptied = false;
 
@@ -99,7 +101,7 @@ int prefix_remove(struct kv_client *client, const char *prefix, uint32_t timeout
             !has_locks(client, prefix, end)) {
             return 0;
         }
-        if (uv_hrtime() >= end_ns && (was_emptied || !is_emptied)) {
+        if (monotonic_ns() >= end_ns && (was_emptied || !is_emptied)) {
             break;
         }
         was_emptied = is_emptied;

@@ -11,6 +11,7 @@
 #include "jepsen/remote/prefix.h"
 #include "jepsen/remote/survey.h"
 #include "jepsen/text.h"
+#include "common/base/duration.h"
 
 enum {
     REMOTE_REMOVE_MS = 60000,
@@ -84,7 +85,8 @@ struct remote *remote_new(struct options *o)
 {
     const struct commands_options commands = {.start = o->fault_start,
                                               .heal = o->fault_heal,
-                                              .timeout_ms = o->fault_timeout_s * 1000};
+                                              .timeout_ms = o->fault_timeout_s *
+                                                            (uint32_t)MS_PER_S};
     struct remote *t = kv_mem_zalloc(sizeof *t);
 
     if (t == NULL) {

@@ -4,6 +4,7 @@
 
 #include "jepsen/checker/availability.h"
 #include "jepsen/report/report.h"
+#include "common/base/duration.h"
 
 enum {
     ROW_HEIGHT = 22, /* Pixels. */
@@ -14,7 +15,7 @@ enum {
 
 static double seconds(int64_t ns)
 {
-    return (double)ns / 1e9;
+    return (double)ns / NS_PER_S;
 }
 
 int report_row_middle(uint32_t row)

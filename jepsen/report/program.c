@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/arena.h"
+#include "common/base/duration.h"
 #include "jepsen/program/log.h"
 #include "jepsen/report/report.h"
 
@@ -18,7 +19,7 @@ enum {
 
 static double seconds(int64_t ns)
 {
-    return (double)ns / 1e9;
+    return (double)ns / NS_PER_S;
 }
 
 static FILE *log_open(const struct run *r)

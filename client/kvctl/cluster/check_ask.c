@@ -8,13 +8,13 @@
 
 #include "client/kvctl/cluster/check.h"
 #include "client/kvctl/core/call.h"
+#include "common/io/monotonic.h"
 #include "rpc/map.h"
 
 enum {
     ASK_ALL_NODES = 3, /* No further node is queried after so many ctl_node_ms(). */
     PAUSE_MS_FIRST = 50,
     PAUSES_MAX = 5,
-    NS_PER_MS = 1000000,
 };
 
 /* Accepts a report from any node of the cluster, since the address may be that of a
@@ -89,23 +89,18 @@ struct interval {
     uint64_t began, ended;
 };
 
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / NS_PER_MS;
-}
-
 /* Queries one node for its own diagnostics. Returns false if a different node
  * responded. */
 static bool node_ask(const struct node_view *v, struct diag_report *report,
                      struct interval first, struct diag_node *n)
 {
-    struct interval now = {.began = now_ms()};
+    struct interval now = {.began = monotonic_ms()};
     const struct kv_result *r = view_diagnostics(v, true);
     const struct diag_node *own = NULL;
     struct diag_report one;
     bool has_report;
 
-    now.ended = now_ms();
+    now.ended = monotonic_ms();
     has_report = report_take(v, r, &one);
     if (has_report && one.asked == n->id) {
         own = diag_node_find(&one, n->id);
@@ -127,22 +122,22 @@ static bool node_ask(const struct node_view *v, struct diag_report *report,
 static const struct kv_result *members_ask(struct ctl *ctl, const struct status *s,
                                            struct diag_report *out)
 {
-    const uint64_t until = now_ms() + (uint64_t)ASK_ALL_NODES * ctl_node_ms(ctl);
+    const uint64_t until = monotonic_ms() + (uint64_t)ASK_ALL_NODES * ctl_node_ms(ctl);
     const struct kv_result *failure = NULL;
     struct interval first = {0};
     bool has_report = false;
     uint64_t tried = 0;
 
-    while (!has_report && now_ms() < until) {
+    while (!has_report && monotonic_ms() < until) {
         const struct node_view *v = next_to_ask(s, &tried);
 
         if (v == NULL) {
             break;
         }
         kv_result_free(failure);
-        first.began = now_ms();
+        first.began = monotonic_ms();
         failure = view_diagnostics(v, false);
-        first.ended = now_ms();
+        first.ended = monotonic_ms();
         has_report = report_take(v, failure, out);
     }
     if (!has_report) {
@@ -152,11 +147,11 @@ static const struct kv_result *members_ask(struct ctl *ctl, const struct status 
     kv_result_free(failure);
     /* kvctl asks each running node that did not answer the first one. Behind a load
      * balancer another node may respond, so the request is repeated. */
-    for (uint32_t i = 0; i < out->nodes_count && now_ms() < until; i++) {
+    for (uint32_t i = 0; i < out->nodes_count && monotonic_ms() < until; i++) {
         const struct node_view *v = view_node(s, (uint32_t)out->nodes[i].id);
         bool is_done = out->nodes[i].answer != DIAG_NONE || v == NULL || !v->is_up;
 
-        for (uint32_t k = 0; !is_done && k < out->nodes_count && now_ms() < until;
+        for (uint32_t k = 0; !is_done && k < out->nodes_count && monotonic_ms() < until;
              k++) {
             is_done = node_ask(v, out, first, &out->nodes[i]);
         }

@@ -8,12 +8,12 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "common/base/err.h"
+#include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 #include "rpc/map.h"
 
 enum {
     POLL_MS = 100,
-    NS_PER_MS = 1000 * 1000,
 };
 
 /* Why the node is not rid of a group. */
@@ -194,7 +194,7 @@ static int progress_wait(struct ctl *ctl, uint32_t node, uint64_t epoch,
 
         ctl_deadline_renew(ctl);
         status = progress_find(ctl, node, epoch, out);
-        if (status != CTL_OK || is_final(out) || uv_hrtime() / NS_PER_MS >= until_ms) {
+        if (status != CTL_OK || is_final(out) || monotonic_ms() >= until_ms) {
             return status;
         }
         uv_sleep(POLL_MS);
@@ -240,7 +240,7 @@ static void remaining_print(struct ctl *ctl, const struct progress *p)
 static int drain_wait(struct ctl *ctl, uint32_t node, uint64_t epoch, uint32_t wait_ms,
                       json_t *json)
 {
-    uint64_t until_ms = uv_hrtime() / NS_PER_MS + wait_ms;
+    uint64_t until_ms = monotonic_ms() + wait_ms;
     struct progress p;
     int status = progress_wait(ctl, node, epoch, until_ms, &p);
 

@@ -12,6 +12,7 @@
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
+#include "common/io/monotonic.h"
 #include "common/tls/make.h"
 #include "common/util/address.h"
 #include "rpc/admin/health.h"
@@ -22,7 +23,6 @@ enum {
     POLL_MS = 200,      /* Poll interval of --wait. */
     PROGRESS_MS = 2000, /* The least time between two lines of progress. */
     STUCK_MS = 15000,   /* Between checks of a job that shows no progress. */
-    NS_PER_MS = 1000 * 1000,
 };
 
 int membership_node_take(const char *word, uint32_t *out)
@@ -91,7 +91,7 @@ static void stuck_say(struct ctl *ctl)
 
 int membership_wait(struct ctl *ctl, uint32_t wait_ms, struct view_goal goal)
 {
-    uint64_t now_ms = uv_hrtime() / NS_PER_MS;
+    uint64_t now_ms = monotonic_ms();
     uint64_t until_ms = now_ms + wait_ms;
     uint64_t show_at = 0, check_at = now_ms + STUCK_MS;
     const char *left = "", *shown = "";
@@ -122,7 +122,7 @@ int membership_wait(struct ctl *ctl, uint32_t wait_ms, struct view_goal goal)
             check_at = now_ms + STUCK_MS;
         }
         uv_sleep(POLL_MS);
-        now_ms = uv_hrtime() / NS_PER_MS;
+        now_ms = monotonic_ms();
     }
 }
 

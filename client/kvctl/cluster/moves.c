@@ -7,6 +7,7 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
 #include "common/util/text.h"
 
 static bool is(const struct kv_move *m, const char *state)
@@ -61,8 +62,8 @@ static void row_add(struct ctl_table *t, const struct kv_move *m)
         left =
             ctl_text(ctl, "%s",
                      text_span((uint64_t)((double)(m->bytes - m->copied) / per_ms), a));
-        state =
-            ctl_text(ctl, "copying at %s/s", text_size((uint64_t)(per_ms * 1000), b));
+        state = ctl_text(ctl, "copying at %s/s",
+                         text_size((uint64_t)(per_ms * MS_PER_S), b));
     }
     if (m->group != 0) {
         what = ctl_text(ctl, "replica of group %u", m->group);

@@ -11,6 +11,8 @@
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "common/util/address.h"
 
 enum {
@@ -115,7 +117,7 @@ static int change_print(const struct ctl *ctl, struct pinger *p)
 
 static const char *ms_text(struct ctl *ctl, uint32_t us)
 {
-    return us == 0 ? "-" : ctl_text(ctl, "%.2f", us / 1e3);
+    return us == 0 ? "-" : ctl_text(ctl, "%.2f", (double)us / US_PER_MS);
 }
 
 static void all_print(const struct ping *ping)
@@ -230,7 +232,7 @@ static void connect_start(const struct ctl *ctl, struct pinger *p)
 static int read_next(const struct ping *ping, struct pinger *p)
 {
     struct ctl *ctl = ping->ctl;
-    uint64_t now = uv_hrtime() / 1000000;
+    uint64_t now = monotonic_ms();
     const char *key = ctl->words_count > 0 ? ctl->words[0] : "ping";
     int status = CTL_OK;
 

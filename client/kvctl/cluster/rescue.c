@@ -8,6 +8,7 @@
 
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
 #include "common/base/hash.h"
 #include "common/util/buf.h"
 #include "common/util/parse.h"
@@ -435,7 +436,7 @@ static void groups_explain(const struct rescue_plan *p, uint32_t node)
     uint64_t time_ms;
 
     if (groups_list(p, &like, &time_ms) > 0) {
-        time_t s = (time_t)(time_ms / 1000);
+        time_t s = (time_t)(time_ms / MS_PER_S);
         struct tm tm;
 
         if (gmtime_r(&s, &tm) != NULL) {

@@ -20,6 +20,7 @@
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/terminal.h"
+#include "common/io/monotonic.h"
 #include "common/util/address.h"
 
 enum {
@@ -51,11 +52,6 @@ struct top {
     bool has_screen, has_keys, quits;
     struct termios keys; /* The terminal settings to restore. */
 };
-
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / 1000000;
-}
 
 /* ---- the terminal ---- */
 
@@ -290,7 +286,7 @@ static void screen_draw(struct top *t, bool is_fresh)
 /* Prints `count` samples; with 0, redraws the screen until the user quits. */
 static int run(struct top *t, uint64_t cluster, uint64_t count)
 {
-    uint64_t due = now_ms() + EVERY_MS;
+    uint64_t due = monotonic_ms() + EVERY_MS;
     bool is_fresh = sample_take(t, cluster);
 
     if (!is_fresh && t->quits) {
@@ -306,8 +302,9 @@ static int run(struct top *t, uint64_t cluster, uint64_t count)
     for (uint64_t shown = 0; (count == 0 || shown < count) && fflush(stdout) == 0;
          shown++) {
         /* After a slow sample, the next one still covers half an interval. */
-        due = KV_MAX(due, now_ms() + EVERY_MS / 2);
-        for (uint64_t now = now_ms(); now < due && !t->quits; now = now_ms()) {
+        due = KV_MAX(due, monotonic_ms() + EVERY_MS / 2);
+        for (uint64_t now = monotonic_ms(); now < due && !t->quits;
+             now = monotonic_ms()) {
             loop_step(t, due - now);
         }
         due += EVERY_MS;

@@ -5,6 +5,7 @@
 
 #include "client/kvctl/cluster/check.h"
 #include "client/kvctl/cluster/top.h"
+#include "common/base/duration.h"
 #include "common/util/text.h"
 
 enum {
@@ -20,7 +21,8 @@ static uint64_t less(uint64_t a, uint64_t b)
 
 static uint64_t rate(uint64_t now, uint64_t before, uint64_t ms)
 {
-    return (uint64_t)KV_MIN((double)less(now, before) * 1000 / (double)ms + 0.5, 1e18);
+    return (uint64_t)KV_MIN((double)less(now, before) * MS_PER_S / (double)ms + 0.5,
+                            1e18);
 }
 
 static uint64_t free_of(const struct diag *f)
@@ -156,7 +158,11 @@ static const char *count_text(struct ctl *ctl, uint64_t n)
 /* "0.14", "4.1", "84" */
 static const char *ms_text(struct ctl *ctl, uint64_t us)
 {
-    return ctl_text(ctl, "%.*f", us < 995 ? 2 : us < 9950 ? 1 : 0, (double)us / 1000);
+    return ctl_text(ctl, "%.*f",
+                    us < 995    ? 2
+                    : us < 9950 ? 1
+                                : 0,
+                    (double)us / US_PER_MS);
 }
 
 static const char *pair_text(struct ctl *ctl, const uint64_t us[2])

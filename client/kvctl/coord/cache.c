@@ -17,6 +17,8 @@
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
+#include "common/io/monotonic.h"
 #include "common/util/parse.h"
 #include "rpc/limits.h"
 
@@ -43,11 +45,6 @@ struct cache {
     struct kv_request put; /* With the fences of enclosing locks. */
 };
 
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / 1000000;
-}
-
 /* ---- arguments ---- */
 
 static int time_take(const struct ctl *ctl, enum ctl_option option, uint32_t *out)
@@ -55,7 +52,7 @@ static int time_take(const struct ctl *ctl, enum ctl_option option, uint32_t *ou
     uint64_t ms = 0;
 
     if (ctl_has(ctl, option) &&
-        (!parse_time(ctl->values[option], 1000, &ms) || ms > KV_TTL_MS_MAX)) {
+        (!parse_time(ctl->values[option], MS_PER_S, &ms) || ms > KV_TTL_MS_MAX)) {
         return ctl_fail(CTL_USAGE,
                         "\"%s\" is not a duration of at most 30d; for example: --%s 5m",
                         ctl->values[option], ctl_option_syntax[option].name);
@@ -91,7 +88,7 @@ static int arguments_take(struct ctl *ctl, struct cache *c)
         return ctl_fail(CTL_USAGE, "the sum of --ttl and --stale exceeds 30d");
     }
     c->key = kv_str(ctl->words[0]);
-    c->wait_until = ctl_has(ctl, CTL_OPT_WAIT) ? now_ms() + wait_ms : UINT64_MAX;
+    c->wait_until = ctl_has(ctl, CTL_OPT_WAIT) ? monotonic_ms() + wait_ms : UINT64_MAX;
     c->put = kv_put_fill(c->key, kv_nil(), 0);
     return ctl_fence(ctl, &c->put);
 }
@@ -113,7 +110,7 @@ static void token_renew(struct cache *c, uint32_t fill_ms)
         }
         kv_result_free(r);
     }
-    c->renew_at = now_ms() + CACHE_RENEW_MS;
+    c->renew_at = monotonic_ms() + CACHE_RENEW_MS;
 }
 
 /* Returns false at the end of the output. */
@@ -171,9 +168,9 @@ static int command_run(struct cache *c)
     if (status != CTL_OK) {
         return status;
     }
-    c->renew_at = now_ms() + CACHE_RENEW_MS;
+    c->renew_at = monotonic_ms() + CACHE_RENEW_MS;
     while (p.fd >= 0 || !ctl_child_poll(&child, false)) {
-        uint64_t now = now_ms();
+        uint64_t now = monotonic_ms();
         int wait_ms;
 
         if (now >= c->renew_at) {
@@ -269,7 +266,7 @@ static int refresh(struct cache *c)
 static int ask(struct cache *c, const struct kv_result **out)
 {
     struct kv_request q = kv_get_fill(c->key, CACHE_FILL_MS, c->stale_ms);
-    uint64_t left_ms = c->wait_until - KV_MIN(c->wait_until, now_ms());
+    uint64_t left_ms = c->wait_until - KV_MIN(c->wait_until, monotonic_ms());
     const struct kv_result *r;
     int status = CTL_NO;
 
@@ -283,7 +280,7 @@ static int ask(struct cache *c, const struct kv_result **out)
     if (r->error == 0) {
         c->ctl->has_answer = true;
     } else if (c->ctl->has_answer && !ctl_error_is_final(r->error) &&
-               now_ms() + CACHE_RETRY_MS < c->wait_until) {
+               monotonic_ms() + CACHE_RETRY_MS < c->wait_until) {
         uv_sleep(CACHE_RETRY_MS);
     } else {
         status = ctl_result_fail(c->ctl, r);
@@ -308,7 +305,7 @@ int ctl_cache(struct ctl *ctl)
     }
     do {
         status = ask(&c, &r);
-    } while (status == CTL_NO && now_ms() < c.wait_until);
+    } while (status == CTL_NO && monotonic_ms() < c.wait_until);
     if (status == CTL_NO) {
         return ctl_fail(
             CTL_NO,

@@ -13,19 +13,14 @@
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "common/io/monotonic.h"
 
 enum {
     JOB_LEASE_MS_DEFAULT = 30 * 1000,
     JOB_LEASE_MS_MIN = 1000,
     JOB_PAUSE_MS = 200,      /* The first delay before retrying a request. */
     JOB_PAUSE_MS_MAX = 2000, /* The limit of its exponential backoff. */
-    NS_PER_MS = 1000 * 1000,
 };
-
-uint64_t job_now_ms(void)
-{
-    return uv_hrtime() / NS_PER_MS;
-}
 
 /* ---- opening and closing ---- */
 
@@ -174,10 +169,10 @@ void job_poll(struct jobs *j, uint64_t ms)
 
 void job_pause(struct jobs *j, uint64_t ms)
 {
-    uint64_t until = job_now_ms() + ms;
+    uint64_t until = monotonic_ms() + ms;
 
-    while (j->signal == 0 && job_now_ms() < until) {
-        job_poll(j, until - KV_MIN(until, job_now_ms()));
+    while (j->signal == 0 && monotonic_ms() < until) {
+        job_poll(j, until - KV_MIN(until, monotonic_ms()));
     }
 }
 
@@ -198,7 +193,7 @@ static void on_result(struct kv_client *client, const struct kv_result *result,
 static int call_once(struct jobs *j, struct kv_request request)
 {
     j->result = NULL;
-    j->asked_at = job_now_ms();
+    j->asked_at = monotonic_ms();
     if (kv_start(j->ctl->client, request, on_result, j) != 0) {
         j->is_refused = true;
         return ctl_fail(CTL_USAGE, "%s", kv_last_error(j->ctl->client));
@@ -245,7 +240,7 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
         status = call_once(j, request);
     }
     if (status == CTL_OK) {
-        uint64_t took_ms = job_now_ms() - j->asked_at;
+        uint64_t took_ms = monotonic_ms() - j->asked_at;
 
         j->fastest_ms = j->has_answer ? KV_MIN(j->fastest_ms, took_ms) : took_ms;
         j->has_answer = true;
@@ -388,14 +383,15 @@ static int watch_start(struct jobs *j, struct job_watch *w, char kind)
 
 int job_wait(struct jobs *j, char kind, uint64_t ms)
 {
-    uint64_t until = job_now_ms() + ms;
+    uint64_t until = monotonic_ms() + ms;
     int status = watch_start(j, &j->watches[0], 'q');
 
     if (status == CTL_OK) {
         status = watch_start(j, &j->watches[1], kind);
     }
-    while (status == CTL_OK && !j->is_woken && j->signal == 0 && job_now_ms() < until) {
-        job_poll(j, until - KV_MIN(until, job_now_ms()));
+    while (status == CTL_OK && !j->is_woken && j->signal == 0 &&
+           monotonic_ms() < until) {
+        job_poll(j, until - KV_MIN(until, monotonic_ms()));
     }
     if (!j->is_woken && ms > 0) {
         j->from[0] = '\0';

@@ -85,7 +85,6 @@ struct job_page {
 
 /* ---- job.c ---- */
 
-uint64_t job_now_ms(void);
 /* Parses a duration of at least `least_ms`. Leaves *io unchanged if the option is
  * absent. */
 int job_time_option(const struct ctl *ctl, enum ctl_option option, uint32_t least_ms,

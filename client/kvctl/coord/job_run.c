@@ -18,6 +18,7 @@
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/kv/commands.h"
+#include "common/io/monotonic.h"
 #include "rpc/limits.h"
 
 enum {
@@ -71,7 +72,7 @@ int job_take(struct jobs *j, const struct kv_txn *txn, bool *out_taken)
     /* Verify by renewing: a slowly granted lease may have expired, and a failed
      * comparison may be the effect of our own first attempt. */
     if (*out_taken) {
-        must_verify = job_now_ms() > j->asked_at + j->lease.ms / 3;
+        must_verify = monotonic_ms() > j->asked_at + j->lease.ms / 3;
     } else {
         must_verify = j->is_unsure;
     }
@@ -100,7 +101,7 @@ static void on_renewed(struct kv_client *client, const struct kv_result *r, void
 uint64_t job_lease_renew(struct jobs *j)
 {
     struct job_lease *l = &j->lease;
-    uint64_t now = job_now_ms();
+    uint64_t now = monotonic_ms();
     uint64_t due = KV_MAX(l->asked_at + l->ms / 3, l->sent_at + JOB_RENEW_PAUSE_MS);
     const struct kv_compare proof = job_proof(j);
     const struct kv_txn_op put = job_renewal(j);
@@ -181,7 +182,7 @@ static uint64_t lease_left_ms(struct jobs *j)
 {
     uint64_t stop_at =
         j->lease.asked_at + j->lease.ms - ctl_child_grace_ms(j->lease.ms);
-    uint64_t now = job_now_ms();
+    uint64_t now = monotonic_ms();
 
     j->lease.is_lost = j->lease.is_lost || now >= stop_at;
     return j->lease.is_lost ? 0 : stop_at - now;

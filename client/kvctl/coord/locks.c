@@ -11,12 +11,12 @@
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 #include "common/base/step_size.h"
+#include "common/io/monotonic.h"
 #include "common/util/text.h"
 #include "rpc/limits.h"
 
 enum {
     LOCKS_PAGE = 256,
-    NS_PER_MS = 1000 * 1000,
 };
 
 /* `kvctl lock` shows HOST:PID in the value; other clients may set only the owner. */
@@ -175,7 +175,7 @@ static int locks_list(struct ctl *ctl, const char *prefix)
         const struct kv_result *names;
 
         uv_update_time(ctl_loop_uv(ctl)); /* A pager may have blocked the output. */
-        ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+        ctl->deadline_at = monotonic_ms() + ctl->timeout_ms;
         status = ctl_call(ctl, list, &names);
         if (status != CTL_OK) {
             break;

@@ -7,6 +7,7 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/kv/commands.h"
+#include "common/base/duration.h"
 #include "rpc/txn.h"
 
 enum {
@@ -167,18 +168,18 @@ static int oldest_read(struct jobs *j, struct job_page *page, int64_t *out_ms)
 /* Returns "45s", "3m20s" or "2h5m", or "-" if `ms` is negative. */
 static const char *age_text(struct ctl *ctl, int64_t ms)
 {
-    long long s = ms / 1000;
+    long long s = ms / MS_PER_S;
 
     if (ms < 0) {
         return "-";
     }
-    if (s < 60) {
+    if (s < S_PER_MINUTE) {
         return ctl_text(ctl, "%llds", s);
     }
-    if (s < 3600) {
-        return ctl_text(ctl, "%lldm%llds", s / 60, s % 60);
+    if (s < S_PER_HOUR) {
+        return ctl_text(ctl, "%lldm%llds", s / S_PER_MINUTE, s % S_PER_MINUTE);
     }
-    return ctl_text(ctl, "%lldh%lldm", s / 3600, s / 60 % 60);
+    return ctl_text(ctl, "%lldh%lldm", s / S_PER_HOUR, s % S_PER_HOUR / S_PER_MINUTE);
 }
 
 static void counts_print(struct ctl *ctl, const struct queue_counts *c)

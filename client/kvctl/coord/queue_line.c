@@ -7,6 +7,7 @@
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "common/io/monotonic.h"
 
 enum {
     /* One step of the timeout for another worker's claim lasts LINE_STEP_MS plus the
@@ -193,7 +194,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         j->from[0] = '\0';
     }
     if (batch->events_count > 0) {
-        queue_line_apply(line, batch->events, batch->events_count, job_now_ms());
+        queue_line_apply(line, batch->events, batch->events_count, monotonic_ms());
     }
     uv_stop(ctl_loop_uv(j->ctl));
 }
@@ -279,7 +280,7 @@ static int line_join(struct queue_line *line)
 int queue_line_wait(struct queue_line *line, uint64_t ms)
 {
     struct jobs *j = line->jobs;
-    uint64_t poll_at = job_now_ms() + ms;
+    uint64_t poll_at = monotonic_ms() + ms;
     int status = CTL_OK;
 
     if (ms > 0) {
@@ -302,7 +303,7 @@ int queue_line_wait(struct queue_line *line, uint64_t ms)
     line->is_blocked = true;
     while (status == CTL_OK && !j->is_woken && j->signal == 0) {
         uint64_t until = KV_MIN(poll_at, queue_line_overdue_at(line));
-        uint64_t now = job_now_ms();
+        uint64_t now = monotonic_ms();
 
         if (now >= until) {
             break;
@@ -312,7 +313,7 @@ int queue_line_wait(struct queue_line *line, uint64_t ms)
     line->is_blocked = false;
     /* Another worker has not claimed its job in time, so the next scan considers all
      * jobs. */
-    if (job_now_ms() >= queue_line_overdue_at(line)) {
+    if (monotonic_ms() >= queue_line_overdue_at(line)) {
         line->assigned_count = 0;
         j->from[0] = '\0';
     } else if (!j->is_woken && ms > 0) {

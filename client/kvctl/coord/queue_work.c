@@ -13,6 +13,7 @@
 
 #include "client/kvctl/coord/queue_line.h"
 #include "client/kvctl/core/out.h"
+#include "common/base/duration.h"
 
 enum {
     WORK_TRIES_DEFAULT = 5,
@@ -96,7 +97,7 @@ static int work_fail(struct work *w, const struct work_keys *k, const struct job
             w->j->name, job->id, (unsigned long long)tries, why, w->j->name);
     } else if (is_ours) {
         ctl_say("%s: job %s, attempt %llu: %s; retrying in %.1fs", w->j->name, job->id,
-                (unsigned long long)tries, why, ms / 1e3);
+                (unsigned long long)tries, why, (double)ms / MS_PER_S);
     } else if (!is_unsure && !w->j->is_unsure) {
         ctl_say("%s: job %s, attempt %llu: another worker has taken over the job",
                 w->j->name, job->id, (unsigned long long)tries);

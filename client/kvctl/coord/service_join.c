@@ -22,6 +22,7 @@
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "common/io/monotonic.h"
 #include "common/util/text.h"
 #include "rpc/feature_level.h"
 #include "rpc/limits.h"
@@ -57,11 +58,6 @@ struct join {
     bool is_ending; /* Deregister regardless of the health check. */
     int status;
 };
-
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / 1000000;
-}
 
 static bool is_wanted(const struct join *j)
 {
@@ -144,7 +140,7 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
                 j->rev = 0;
             }
         }
-        j->ask_at = now_ms() + JOIN_PAUSE_MS;
+        j->ask_at = monotonic_ms() + JOIN_PAUSE_MS;
     } else if (r->op != KV_OP_DEL && (r->swapped || is_first)) {
         j->rev = r->rev;
         j->is_unbound = false;
@@ -213,7 +209,7 @@ static void key_ask(struct join *j)
         q = key_request(j, &room);
     }
     q.deadline_ms = KV_MIN(j->ttl_ms / 3, j->ctl->timeout_ms);
-    j->ask_at = now_ms() + j->ttl_ms / 3;
+    j->ask_at = monotonic_ms() + j->ttl_ms / 3;
     if (!is_lock && ctl_fence(j->ctl, &q) != CTL_OK) {
         j->is_asking = false;
         return;
@@ -271,7 +267,7 @@ static void check_begin(struct join *j)
         check_end(j);
         check_record(j, false);
     }
-    j->check_at = now_ms() + j->ttl_ms / 3;
+    j->check_at = monotonic_ms() + j->ttl_ms / 3;
     (void)sigemptyset(&usual);
     (void)sigaddset(&usual, SIGPIPE);
     (void)posix_spawnattr_init(&how);
@@ -325,11 +321,11 @@ static int stay_registered(struct join *j)
         if (signal != 0) {
             break;
         }
-        if (j->check != NULL && now_ms() >= j->check_at) {
+        if (j->check != NULL && monotonic_ms() >= j->check_at) {
             check_begin(j);
         }
         has_work = !j->is_asking && (is_wanted(j) || j->rev != 0 || j->token != 0);
-        if (has_work && now_ms() >= j->ask_at) {
+        if (has_work && monotonic_ms() >= j->ask_at) {
             key_ask(j);
         }
         if (has_work) {
@@ -338,8 +334,8 @@ static int stay_registered(struct join *j)
         if (j->check != NULL) {
             next = KV_MIN(next, j->check_at);
         }
-        ctl_loop_turn(j->ctl,
-                      KV_MIN(next - KV_MIN(next, now_ms()), (uint64_t)j->ttl_ms / 3));
+        ctl_loop_turn(j->ctl, KV_MIN(next - KV_MIN(next, monotonic_ms()),
+                                     (uint64_t)j->ttl_ms / 3));
         children_poll(j);
     }
     j->is_ending = true;

@@ -12,6 +12,7 @@
 #include "client/kvctl/demo/demo_load.h"
 #include "client/kvctl/demo/demo_nodes.h"
 #include "client/kvctl/demo/demo_term.h"
+#include "common/base/duration.h"
 
 enum {
     PORT_BASE = 21000,
@@ -136,8 +137,9 @@ static void press_print(const struct demo *d, char key)
         warning = ". No majority: reads and writes wait";
     }
     (void)fprintf(stderr, "%6.1f s  %s %s; %s acknowledged, %s lost%s\n",
-                  (double)(now(d) - d->began_at) / 1000, key == 'a' ? "all" : who, what,
-                  demo_number(v.acknowledged, all), demo_number(v.lost, lost), warning);
+                  (double)(now(d) - d->began_at) / MS_PER_S, key == 'a' ? "all" : who,
+                  what, demo_number(v.acknowledged, all), demo_number(v.lost, lost),
+                  warning);
 }
 
 static void script_play(struct demo *d)
@@ -391,7 +393,7 @@ static int demo_report(struct demo *d, bool is_deleted)
             CTL_UNKNOWN,
             "could not read back all writes within %d s: %s; to keep the nodes' logs, "
             "use: kvctl demo --keep DIR",
-            READ_BACK_MS / 1000,
+            (int)(READ_BACK_MS / MS_PER_S),
             d->load.trouble[0] != '\0' ? d->load.trouble : "the reads were too slow");
     }
     return d->status;

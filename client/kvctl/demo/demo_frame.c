@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "common/base/duration.h"
 #include "common/util/parse.h"
 
 enum {
@@ -215,14 +216,14 @@ static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
                                         [DEMO_PAUSED] = "paused",
                                         [DEMO_KILLED] = "killed"};
     const struct demo_node_view *n = &v->nodes[id];
-    unsigned long long amount = n->since_ms / 1000;
+    unsigned long long amount = n->since_ms / MS_PER_S;
     const char *unit = "s";
 
-    if (amount >= 2 * 3600) {
-        amount /= 3600;
+    if (amount >= 2 * S_PER_HOUR) {
+        amount /= S_PER_HOUR;
         unit = "h";
-    } else if (amount >= 2 * 60) {
-        amount /= 60;
+    } else if (amount >= 2 * S_PER_MINUTE) {
+        amount /= S_PER_MINUTE;
         unit = "min";
     }
     add(p, id == v->chosen ? BOLD : PLAIN, " %c node %u   ",
@@ -244,8 +245,8 @@ static void bars_draw(struct page *p, const struct demo_view *v)
     static const char *const signs[LEVELS] = {"_", ".", ":", "-", "=", "+", "#", "#"};
     uint32_t width =
         p->columns - KV_MIN(p->columns, p->lines[p->count - 1].width + BESIDE_BARS);
-    uint64_t rate = (v->bars[DEMO_BARS - 1] + v->bars[DEMO_BARS - 2]) * 1000ull /
-                    (2ull * DEMO_BAR_MS);
+    uint64_t rate = (v->bars[DEMO_BARS - 1] + v->bars[DEMO_BARS - 2]) *
+                    (uint64_t)MS_PER_S / (2ull * DEMO_BAR_MS);
     char number[DEMO_NUMBER_BYTES];
     uint64_t most = 1;
 
@@ -272,7 +273,7 @@ static void numbers_draw(struct page *p, const struct demo_view *v, uint32_t row
     } else if (row == 2) {
         add(p, PLAIN, "%s: %.2f s",
             p->columns < 42 ? "longest wait" : "longest time without a write",
-            (double)v->gap_ms / 1000);
+            (double)v->gap_ms / MS_PER_S);
     } else if (row == 4) {
         add(p, PLAIN, "%s acknowledged", acknowledged);
     } else if (row == NUMBERS_ROWS) {

@@ -5,6 +5,7 @@
 #include <uv.h>
 
 #include "client/kvctl/core/loop.h"
+#include "common/io/monotonic.h"
 
 enum {
     /* Rate limits, because the demo may share the machine with other work. */
@@ -13,14 +14,13 @@ enum {
     SAVED_MS = 100, /* Burst size of the token buckets. */
     CALL_MS = 2000,
     TROUBLE_MS = 5000,
-    NS_PER_MS = 1000 * 1000,
 };
 
 static void worker_go(struct demo_worker *w);
 
 uint64_t demo_load_now(const struct demo_load *l)
 {
-    return uv_hrtime() / NS_PER_MS - l->asleep_ms;
+    return monotonic_ms() - l->asleep_ms;
 }
 
 /* ---- one worker ---- */
