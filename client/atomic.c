@@ -15,10 +15,10 @@ enum {
     DRAFT_BLOCK_BYTES = 4096,
     /* Divides the retry backoff (giving 0 to 2 ms at first, and at most 62 ms): after a
      * conflict the client waits only for another commit, not for a node to recover. */
-    PAUSE_PART = 8,
+    PAUSE_DIVISOR = 8,
     /* No run starts in the last tenth of the deadline, because its commit would
      * probably end with an unknown outcome. */
-    RESERVE_PART = 10,
+    RESERVE_DIVISOR = 10,
 };
 
 struct kv_draft {
@@ -301,18 +301,19 @@ static const struct kv_result *run_until_done(struct kv_draft *d, kv_atomic_body
         uint64_t begin = kv_client_now(c);
         const struct kv_result *r = run(d, body, ctx);
         uint64_t now = kv_client_now(c);
-        uint64_t reserve = KV_MAX(now - begin, c->options.deadline_ms / RESERVE_PART);
+        uint64_t reserve =
+            KV_MAX(now - begin, c->options.deadline_ms / RESERVE_DIVISOR);
 
         if (r != NULL) {
             return r;
         }
         jitter_ms = kv_jitter_ms(c->options.jitter, d->runs, jitter_ms, &c->prng);
-        if (now + jitter_ms / PAUSE_PART + reserve >= d->deadline_at) {
+        if (now + jitter_ms / PAUSE_DIVISOR + reserve >= d->deadline_at) {
             r = refusal(KV_ETIMEOUT,
                         "every run conflicted with another write until the deadline");
             return result_make(d, r, 0);
         }
-        uv_sleep(jitter_ms / PAUSE_PART);
+        uv_sleep(jitter_ms / PAUSE_DIVISOR);
     }
 }
 

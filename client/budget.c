@@ -2,27 +2,27 @@
 #include "client/budget.h"
 
 enum {
-    OWED_MAX = BUDGET_TOKENS * BUDGET_SUCCESSES_PER_TOKEN,
+    SPENT_MAX = BUDGET_TOKENS * BUDGET_SUCCESSES_PER_TOKEN,
 };
 
 void kv_budget_retry(struct kv_budget *b)
 {
-    b->owed += BUDGET_SUCCESSES_PER_TOKEN;
-    if (b->owed > OWED_MAX) {
-        b->owed = OWED_MAX;
+    b->spent += BUDGET_SUCCESSES_PER_TOKEN;
+    if (b->spent > SPENT_MAX) {
+        b->spent = SPENT_MAX;
     }
 }
 
 void kv_budget_success(struct kv_budget *b)
 {
-    if (b->owed > 0) {
-        b->owed--;
+    if (b->spent > 0) {
+        b->spent--;
     }
 }
 
 bool kv_budget_is_low(const struct kv_budget *b)
 {
-    return b->owed > OWED_MAX / 2;
+    return b->spent > SPENT_MAX / 2;
 }
 
 void kv_budget_read(struct kv_budget *b)

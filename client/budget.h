@@ -21,7 +21,7 @@ enum {
 
 /* A zeroed struct has all retry tokens and no hedges. */
 struct kv_budget {
-    uint32_t owed;  /* Successes needed to refill the budget. */
+    uint32_t spent; /* Successes needed to refill the budget. */
     uint32_t reads; /* Reads not yet spent on a hedge. */
 };
 

@@ -7,7 +7,7 @@ enum {
     SHARE_MS_MIN = 100,
     WAIT_SHARE_MS_MAX = 5000, /* A grant must not stay unnoticed for a whole lease. */
     QUIET_MS = 2000,          /* Besides the round trips. */
-    SLACK_PART = 20,
+    SLACK_DIVISOR = 20,
     SLACK_MS_MAX = 100,      /* Besides the round trip. */
     UPLOAD_BYTES_PER_MS = 8, /* 64 kbit/s */
     ARRIVAL_LOOKS = 4,       /* Per share, at the rate of an arriving message. */
@@ -47,9 +47,9 @@ uint32_t kv_failover_share_ms(uint32_t deadline_ms, uint32_t attempts,
 {
     /* A ping that leaves after half of the share must be able to return. */
     uint32_t trips_ms = KV_MIN(round_trip_ms * 5 / 2, deadline_ms / 2);
-    uint32_t part_ms = deadline_ms / attempts;
+    uint32_t even_ms = deadline_ms / attempts;
 
-    return KV_MAX(KV_MAX(part_ms, trips_ms), (uint32_t)SHARE_MS_MIN);
+    return KV_MAX(KV_MAX(even_ms, trips_ms), (uint32_t)SHARE_MS_MIN);
 }
 
 uint32_t kv_failover_quiet_ms(uint32_t share_ms, uint32_t round_trip_ms)
@@ -63,7 +63,7 @@ uint32_t kv_failover_quiet_ms(uint32_t share_ms, uint32_t round_trip_ms)
 uint64_t kv_failover_slack_ms(uint32_t deadline_ms, uint64_t left_ms,
                               uint32_t round_trip_ms)
 {
-    uint64_t margin_ms = KV_MIN(deadline_ms / SLACK_PART, (uint32_t)SLACK_MS_MAX);
+    uint64_t margin_ms = KV_MIN(deadline_ms / SLACK_DIVISOR, (uint32_t)SLACK_MS_MAX);
 
     /* The measured round trip is the shortest one, so a quarter is added. The node
      * keeps some time even if the measurement is far too long. */

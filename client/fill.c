@@ -24,7 +24,7 @@ enum {
     FILL_RENEWALS = 3, /* Renewals of the fill token per fill_ms. */
     /* A get waits for at most this fraction of the deadline, because the client
      * repeats a wait at another node after a third of it. */
-    FILL_WAIT_PART = 4,
+    FILL_WAIT_DIVISOR = 4,
     FILL_LOG_BITS = 16,
 };
 
@@ -167,7 +167,7 @@ static struct kv_request get_request(const struct kv_filling *f, uint64_t until_
 
     q.level = o->level;
     q.wait_ms = (uint32_t)KV_MIN(until_at - KV_MIN(until_at, now),
-                                 (uint64_t)c->options.deadline_ms / FILL_WAIT_PART);
+                                 (uint64_t)c->options.deadline_ms / FILL_WAIT_DIVISOR);
     return q;
 }
 

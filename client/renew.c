@@ -18,9 +18,9 @@ enum {
 };
 
 /* The state of one lease. It is the `ctx` of the keepalive that names the lease. */
-struct renew_part {
+struct renew_item {
     struct renewal *renewal;
-    struct renew_part *next; /* The next lease of the same batch. */
+    struct renew_item *next; /* The next lease of the same batch. */
     uint16_t group;
     bool is_assigned; /* To a batch. */
 };
@@ -33,17 +33,17 @@ struct renewal {
     void *ctx;
     uint64_t deadline_at;
     uint32_t calls_count;      /* In flight. */
-    struct renew_part parts[]; /* In the order of `leases`. */
+    struct renew_item items[]; /* In the order of `leases`. */
 };
 
-static struct kv_lease *lease_of(const struct renew_part *p)
+static struct kv_lease *lease_of(const struct renew_item *p)
 {
-    return &p->renewal->leases[p - p->renewal->parts];
+    return &p->renewal->leases[p - p->renewal->items];
 }
 
-static void batch_fail(struct renew_part *first, int error)
+static void batch_fail(struct renew_item *first, int error)
 {
-    for (struct renew_part *p = first; p != NULL; p = p->next) {
+    for (struct renew_item *p = first; p != NULL; p = p->next) {
         lease_of(p)->error = error;
     }
 }
@@ -51,7 +51,7 @@ static void batch_fail(struct renew_part *first, int error)
 static void on_batch(struct kv_client *c, const struct kv_result *result, void *ctx);
 
 /* Sends one keepalive for `first` and the leases behind it, or sets their errors. */
-static void batch_send(struct renew_part *first)
+static void batch_send(struct renew_item *first)
 {
     struct renewal *r = first->renewal;
     const struct kv_lease *own = lease_of(first);
@@ -73,7 +73,7 @@ static void batch_send(struct renew_part *first)
         batch_fail(first, KV_ETIMEOUT);
         return;
     }
-    for (struct renew_part *p = first->next; p != NULL; p = p->next) {
+    for (struct renew_item *p = first->next; p != NULL; p = p->next) {
         const struct kv_lease *l = lease_of(p);
         struct rpc_under one = {kv_bytes(l->name.data, l->name.len), l->token};
 
@@ -99,10 +99,10 @@ static bool may_concern_one(int error)
 }
 
 /* Sends a keepalive of its own for each lease from `p` on, unless its bit is set. */
-static void singles_send(struct renew_part *p, uint64_t renewed)
+static void singles_send(struct renew_item *p, uint64_t renewed)
 {
     for (; p != NULL; renewed >>= 1) {
-        struct renew_part *next = p->next;
+        struct renew_item *next = p->next;
 
         p->next = NULL;
         if ((renewed & 1) != 0) {
@@ -116,7 +116,7 @@ static void singles_send(struct renew_part *p, uint64_t renewed)
 
 static void on_batch(struct kv_client *c, const struct kv_result *result, void *ctx)
 {
-    struct renew_part *first = ctx;
+    struct renew_item *first = ctx;
     struct renewal *r = first->renewal;
 
     if (result->error == 0) {
@@ -135,14 +135,14 @@ static void on_batch(struct kv_client *c, const struct kv_result *result, void *
 }
 
 /* Links later leases of the same group behind `first`, as many as a request holds. */
-static void batch_collect(struct renew_part *first)
+static void batch_collect(struct renew_item *first)
 {
     struct renewal *r = first->renewal;
     size_t bytes = lease_of(first)->name.len + LEASE_WIRE_BYTES;
-    struct renew_part *last = first;
+    struct renew_item *last = first;
     uint32_t others = 0;
 
-    for (struct renew_part *p = first + 1; p < r->parts + r->count; p++) {
+    for (struct renew_item *p = first + 1; p < r->items + r->count; p++) {
         if (p->is_assigned || p->group != first->group) {
             continue;
         }
@@ -165,13 +165,13 @@ static void batches_send(struct renewal *r)
     for (size_t i = 0; i < r->count; i++) {
         struct kv_view name = r->leases[i].name;
 
-        r->parts[i].renewal = r;
+        r->items[i].renewal = r;
         r->leases[i].error = KV_EUNKNOWN;
         if (may_batch) {
-            r->parts[i].group = map_group_for_key(map, kv_bytes(name.data, name.len));
+            r->items[i].group = map_group_for_key(map, kv_bytes(name.data, name.len));
         }
     }
-    for (struct renew_part *p = r->parts; p < r->parts + r->count; p++) {
+    for (struct renew_item *p = r->items; p < r->items + r->count; p++) {
         if (p->is_assigned) {
             continue;
         }
@@ -223,7 +223,7 @@ int kv_lock_renew(struct kv_client *c, struct kv_lease *leases, size_t count,
     if (rc != 0) {
         return rc;
     }
-    r = kv_mem_zalloc(sizeof *r + count * sizeof r->parts[0]);
+    r = kv_mem_zalloc(sizeof *r + count * sizeof r->items[0]);
     if (r == NULL) {
         return refuse(c, KV_ENOMEM, kv_strerror(KV_ENOMEM));
     }

@@ -52,7 +52,7 @@ static bool is_shareable(const struct kv_call *call)
            call->bytes_count <= SHARE_MESSAGE_BYTES_MAX;
 }
 
-static bool has_room(const struct kv_share *s)
+static bool has_capacity(const struct kv_share *s)
 {
     return s->unanswered < CONN_INFLIGHT_MAX && s->socket->slots_free_count > 0;
 }
@@ -66,7 +66,7 @@ static bool may_join(const struct kv_share *s, const struct kv_conn *conn,
 
     /* A node that did not name itself in hello is asked again by each new member. */
     return s->set == conn->client->share_set && s->members_count < SHARE_MEMBERS_MAX &&
-           has_room(s) && !s->is_silent && s->files == files &&
+           has_capacity(s) && !s->is_silent && s->files == files &&
            (socket->state != CONN_OPEN || socket->node != 0) &&
            socket->is_endpoint == conn->is_endpoint &&
            strcmp(socket->name, conn->name) == 0;
@@ -263,7 +263,7 @@ struct kv_call *kv_share_next(struct kv_share *s)
         KV_ASSERT(conn->writer.prev != NULL);
         if (conn->queued.next == &conn->queued) {
             call_link_remove(&conn->writer);
-        } else if (is_shareable(call) && has_room(s)) {
+        } else if (is_shareable(call) && has_capacity(s)) {
             return call;
         } else {
             member_separate(conn);

@@ -70,7 +70,7 @@ static struct kv_bytes trimmed(struct kv_bytes text)
 
 /* Percent-decodes `text`. Returns NULL on success, `too_long` if the result does not
  * fit, or another error message. */
-static const char *decode(struct kv_bytes text, char *out, size_t room,
+static const char *decode(struct kv_bytes text, char *out, size_t capacity,
                           const char *too_long)
 {
     size_t len = 0;
@@ -88,7 +88,7 @@ static const char *decode(struct kv_bytes text, char *out, size_t room,
         if (c == 0) {
             return "contains a NUL byte";
         }
-        if (len + 1 == room) {
+        if (len + 1 == capacity) {
             return too_long;
         }
         out[len++] = (char)c;
@@ -139,7 +139,7 @@ static bool hash_parse(struct kv_bytes text, uint8_t out[TLS_HASH_BYTES])
 }
 
 /* Parses the part after the hosts. */
-static const char *tail_parse(struct kv_bytes text, struct url *out)
+static const char *query_parse(struct kv_bytes text, struct url *out)
 {
     (void)word_take(&text, "/");
     if (text.len == 0) {
@@ -188,7 +188,7 @@ static const char *tls_parse(struct kv_bytes text, struct url *out)
         wrong = login_parse(kv_bytes(text.data, at - 1), out);
     }
     if (wrong == NULL) {
-        wrong = tail_parse(rest_of(text, end), out);
+        wrong = query_parse(rest_of(text, end), out);
     }
     if (wrong == NULL && out->hosts.len == 0) {
         wrong = "has no host; write kvds://HOST:PORT";

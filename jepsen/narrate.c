@@ -122,37 +122,37 @@ void narrate_writes(const struct run *r, const struct run_fault *f,
 {
     const size_t bytes = NARRATE_LINE_BYTES;
     const int64_t end_ns = run_fault_end_ns(r, f);
-    struct outages lanes, nodes;
+    struct outages keys, nodes;
     double resumed_ms = 0, gap_ms = 0, outage_ms = 0;
     uint32_t failing;
     bool is_bound;
 
-    outages_of_writes(r, f->begin_ns, end_ns, &lanes, &nodes);
-    for (const struct outage *o = lanes.list; o < lanes.list + lanes.count; o++) {
+    outages_of_writes(r, f->begin_ns, end_ns, &keys, &nodes);
+    for (const struct outage *o = keys.list; o < keys.list + keys.count; o++) {
         if (o->gap_ms > OUTAGES_LATENCY_MS) {
             resumed_ms = KV_MAX(resumed_ms, o->recover_ms);
             gap_ms = KV_MAX(gap_ms, o->gap_ms);
             outage_ms = KV_MAX(outage_ms, o->longest_ms);
         }
     }
-    failing = outages_failing_count(&lanes);
+    failing = outages_failing_count(&keys);
     /* kvd may have recovered while the writers waited for their deadline. */
     is_bound = gap_ms > outage_ms + OUTAGES_LATENCY_MS;
-    if (lanes.count == 0 ||
+    if (keys.count == 0 ||
         stalls_excluded_ms(&r->pauses, f->begin_ns, end_ns) < MEASURABLE_MS) {
         snprintf(out, bytes, "too few writes were tried to measure them");
         return;
     }
-    if (failing == lanes.count) {
+    if (failing == keys.count) {
         snprintf(out, bytes, "writes stopped and did not resume");
         return;
     }
     if (failing > 0) {
         snprintf(out, bytes, "writes to %u of %u keys stopped and did not resume",
-                 failing, lanes.count);
+                 failing, keys.count);
         return;
     }
-    if (unresumed_count(&lanes) > 0) {
+    if (unresumed_count(&keys) > 0) {
         snprintf(out, bytes, "recovery was not measured: writers were still waiting");
         return;
     }
@@ -194,7 +194,7 @@ static void end_print(struct narrator *n, const struct run *r, uint32_t i)
 {
     const struct run_fault *f = &r->faults[i];
     char text[NARRATE_LINE_BYTES];
-    struct outages lanes, nodes;
+    struct outages keys, nodes;
 
     if (r->program != NULL) {
         program_fault_describe(r, f, text, sizeof text);
@@ -204,27 +204,27 @@ static void end_print(struct narrator *n, const struct run *r, uint32_t i)
     }
     narrate_writes(r, f, text);
     narrate_line(n, run_fault_end_ns(r, f), "  #%u ends; during it, %s", i + 1, text);
-    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
-    n->faults[i].writers = (uint8_t)(lanes.count + nodes.count);
+    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &keys, &nodes);
+    n->faults[i].writers = (uint8_t)(keys.count + nodes.count);
     n->faults[i].stage =
-        unresumed_count(&lanes) + unresumed_count(&nodes) > 0 ? STAGE_ENDED : STAGE_ALL;
+        unresumed_count(&keys) + unresumed_count(&nodes) > 0 ? STAGE_ENDED : STAGE_ALL;
 }
 
 static void recovery_print(struct narrator *n, const struct run *r, uint32_t i,
                            int64_t now_ns)
 {
     const int64_t end_ns = run_fault_end_ns(r, &r->faults[i]);
-    struct outages lanes, nodes;
+    struct outages keys, nodes;
 
-    outages_of_writes(r, end_ns, now_ns, &lanes, &nodes);
-    if (unresumed_count(&lanes) + unresumed_count(&nodes) == 0 &&
-        lanes.count + nodes.count >= n->faults[i].writers) {
+    outages_of_writes(r, end_ns, now_ns, &keys, &nodes);
+    if (unresumed_count(&keys) + unresumed_count(&nodes) == 0 &&
+        keys.count + nodes.count >= n->faults[i].writers) {
         narrate_line(n, now_ns, "  after #%u, writes succeed%s again", i + 1,
                      nodes.count == r->o->nodes ? " on every node" : "");
     } else if (r->times.drain_ns == 0 &&
                stalls_excluded_ms(&r->pauses, end_ns, now_ns) < FOLLOW_MS) {
         return;
-    } else if (outages_failing_count(&lanes) + outages_failing_count(&nodes) == 0) {
+    } else if (outages_failing_count(&keys) + outages_failing_count(&nodes) == 0) {
         narrate_line(n, now_ns,
                      "  after #%u, too few writes completed to measure the recovery",
                      i + 1);

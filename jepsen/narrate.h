@@ -19,7 +19,7 @@ struct narrator {
     uint32_t pauses_count; /* Those of the run that have been considered. */
     struct narrated {
         uint8_t stage;
-        uint8_t writers; /* The nodes and lanes that tried to write during the fault. */
+        uint8_t writers; /* The nodes and keys that tried to write during the fault. */
     } faults[RUN_FAULTS_MAX];
 };
 

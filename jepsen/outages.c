@@ -242,12 +242,12 @@ void outages_measure(const struct run *r, const struct run_fault *fault,
 
 /* Measures the writes through the nodes of the mask `only`, or with 0 through all. */
 static void writes_measure(const struct window *w, uint32_t only,
-                           struct outages *out_lanes, struct outages *out_nodes)
+                           struct outages *out_keys, struct outages *out_nodes)
 {
-    struct tally lanes[WORKLOAD_LANES_MAX] = {{0}}, nodes[OPTIONS_NODES_MAX] = {{0}};
+    struct tally keys[WORKLOAD_LANES_MAX] = {{0}}, nodes[OPTIONS_NODES_MAX] = {{0}};
     const struct history *h = &w->r->history;
 
-    out_lanes->count = out_nodes->count = 0;
+    out_keys->count = out_nodes->count = 0;
     for (size_t i = w->first; i < h->count && h->ops[i].time_ns < w->end_ns; i++) {
         const struct history_op *op = &h->ops[i], *call = call_find(w, op);
 
@@ -255,21 +255,21 @@ static void writes_measure(const struct window *w, uint32_t only,
             (only != 0 && (only & CLUSTER_BIT(call->node)) == 0)) {
             continue;
         }
-        row_count(w, out_lanes, lanes, run_lane_of(w->r, op), HISTORY_WRITE, op);
+        row_count(w, out_keys, keys, run_lane_of(w->r, op), HISTORY_WRITE, op);
         if (!fails_over(w->r)) {
             row_count(w, out_nodes, nodes, call->node, HISTORY_WRITE, op);
         }
     }
-    tallies_end(w, out_lanes, lanes);
+    tallies_end(w, out_keys, keys);
     tallies_end(w, out_nodes, nodes);
 }
 
 void outages_of_writes(const struct run *r, int64_t begin_ns, int64_t end_ns,
-                       struct outages *out_lanes, struct outages *out_nodes)
+                       struct outages *out_keys, struct outages *out_nodes)
 {
     const struct window w = window_of(r, begin_ns, end_ns);
 
-    writes_measure(&w, 0, out_lanes, out_nodes);
+    writes_measure(&w, 0, out_keys, out_nodes);
 }
 
 uint32_t outages_failing_count(const struct outages *all)
@@ -288,18 +288,18 @@ double outages_recover_ms(const struct run *r, const struct run_fault *f, bool i
 {
     const double ms = is_after ? f->recover_end_ms : f->recover_ms;
     const int64_t end_ns = run_fault_end_ns(r, f);
-    struct outages lanes, nodes;
+    struct outages keys, nodes;
 
     if (ms >= 0) {
         return ms;
     }
     if (is_after) {
-        outages_of_writes(r, end_ns, KV_MAX(end_ns, r->times.quiet_ns), &lanes, &nodes);
+        outages_of_writes(r, end_ns, KV_MAX(end_ns, r->times.quiet_ns), &keys, &nodes);
     } else {
-        outages_of_writes(r, f->begin_ns, end_ns, &lanes, &nodes);
+        outages_of_writes(r, f->begin_ns, end_ns, &keys, &nodes);
     }
-    return outages_failing_count(&lanes) > 0 ? AVAILABILITY_NEVER
-                                             : AVAILABILITY_UNMEASURED;
+    return outages_failing_count(&keys) > 0 ? AVAILABILITY_NEVER
+                                            : AVAILABILITY_UNMEASURED;
 }
 
 /* ---- the verdict ---- */
@@ -346,19 +346,19 @@ static double outage_judge(const struct run *r, const struct run_fault *f,
 }
 
 /* A node that serves some groups would hide that another group has no leader. Returns
- * the longest outage of a lane, or -1. */
-static double lanes_judge(const struct run *r, const struct run_fault *f,
-                          struct verdict *v)
+ * the longest outage of a key, or -1. */
+static double keys_judge(const struct run *r, const struct run_fault *f,
+                         struct verdict *v)
 {
     const struct window w = window_of(r, f->begin_ns, end_ns_of(r, f));
-    struct outages lanes, nodes;
+    struct outages keys, nodes;
     double longest_ms = -1;
 
     if (f->tolerated == 0 || fails_over(r) || r->workload->waits) {
         return -1;
     }
-    writes_measure(&w, f->tolerated, &lanes, &nodes);
-    for (const struct outage *o = lanes.list; o < lanes.list + lanes.count; o++) {
+    writes_measure(&w, f->tolerated, &keys, &nodes);
+    for (const struct outage *o = keys.list; o < keys.list + keys.count; o++) {
         char what[96];
         double ms;
 
@@ -383,7 +383,7 @@ static double fault_judge(const struct run *r, const struct run_fault *f,
         return -1;
     }
     if (f != NULL) {
-        longest_ms = lanes_judge(r, f, v);
+        longest_ms = keys_judge(r, f, v);
     }
     outages_measure(r, f, &all);
     for (const struct outage *o = all.list; o < all.list + all.count; o++) {

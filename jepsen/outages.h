@@ -42,10 +42,11 @@ struct outages {
 void outages_measure(const struct run *r, const struct run_fault *fault,
                      struct outages *out);
 
-/* Measures all kinds of writes together, by lane and by node. In `out_lanes`, `node` is
- * the lane. Operations may still be in flight. */
+/* Measures all kinds of writes together, by key and by node. In `out_keys`, `node`
+ * numbers the --keys keys in use at a time, and a key shares its entry with those that
+ * replace it. Operations may still be in flight. */
 void outages_of_writes(const struct run *r, int64_t begin_ns, int64_t end_ns,
-                       struct outages *out_lanes, struct outages *out_nodes);
+                       struct outages *out_keys, struct outages *out_nodes);
 
 /* Returns the entries that are failing. */
 uint32_t outages_failing_count(const struct outages *all);
@@ -56,7 +57,7 @@ double outages_recover_ms(const struct run *r, const struct run_fault *f,
                           bool is_after);
 
 /* Adds the anomaly `unavailable` for each outage beyond --recovery-max at a node that
- * had to tolerate the fault, and for each lane that had one at all those nodes. The
+ * had to tolerate the fault, and for each key that had one at all those nodes. The
  * verdict is unknown if only a gap was that long, or if pauses left nothing to judge.
  * An existing cluster is judged as a whole, and only if the option was given. Clears
  * v->is_measured if that proves anything. */

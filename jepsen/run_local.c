@@ -34,7 +34,7 @@ struct local {
     int64_t work_ns; /* Earliest time to advance the task again. */
     /* While the nemesis prolongs a fault, the later steps move by as much. */
     bool is_schedule_held;
-    int64_t held_ns, turn_ns;
+    int64_t held_ns, tick_ns;
     bool has_step;
     struct nemesis_step step;
     struct nemesis_outcome outcome;
@@ -211,13 +211,13 @@ static int64_t schedule_advance_ms(struct run_loop *l)
     const int64_t now_ns = run_now_ns(l);
 
     if (t->is_schedule_held) {
-        t->held_ns += now_ns - t->turn_ns;
+        t->held_ns += now_ns - t->tick_ns;
     }
-    t->turn_ns = now_ns;
+    t->tick_ns = now_ns;
     return (now_ns - l->r->times.clean_ns - t->held_ns) / NS_PER_MS;
 }
 
-static void faults_turn(struct run_loop *l)
+static void faults_tick(struct run_loop *l)
 {
     struct local *t = l->state;
     struct run *r = l->r;
@@ -401,7 +401,7 @@ static void local_tick(struct run_loop *l)
         t->has_begun = true;
         t->has_step = nemesis_next(t->nemesis, &t->step);
     } else if (l->phase == RUN_FAULTS) {
-        faults_turn(l);
+        faults_tick(l);
     }
 }
 

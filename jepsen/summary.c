@@ -50,22 +50,22 @@ void summary_verdicts(FILE *out, const struct run *r)
     }
 }
 
-/* Like outages_recover_ms(), but also counts a gap that follows a lane's first
+/* Like outages_recover_ms(), but also counts a gap that follows a key's first
  * write. */
 static double resumed_ms(const struct run *r, const struct run_fault *f)
 {
-    struct outages lanes, nodes;
+    struct outages keys, nodes;
     double ms = f->recover_ms;
 
-    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
-    if (outages_failing_count(&lanes) > 0) {
+    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &keys, &nodes);
+    if (outages_failing_count(&keys) > 0) {
         return AVAILABILITY_NEVER;
     }
-    for (uint32_t i = 0; i < lanes.count && ms >= 0; i++) {
-        if (lanes.list[i].recover_ms < 0) {
+    for (uint32_t i = 0; i < keys.count && ms >= 0; i++) {
+        if (keys.list[i].recover_ms < 0) {
             return AVAILABILITY_UNMEASURED;
         }
-        ms = KV_MAX(ms, lanes.list[i].gap_ms);
+        ms = KV_MAX(ms, keys.list[i].gap_ms);
     }
     return ms < 0 ? AVAILABILITY_UNMEASURED : ms;
 }

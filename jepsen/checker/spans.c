@@ -27,11 +27,11 @@ static void tally_check(const struct tally *t, const char *what, struct verdict 
 
     if (t->all == 0) {
         verdict_doubt(v, "none of the transactions that %s succeeded", what);
-    } else if (t->spanning * SPANS_PART < t->all) {
+    } else if (t->spanning * SPANS_ONE_IN < t->all) {
         snprintf(a.text, sizeof a.text,
                  "only %" PRIu64 " of %" PRIu64 " transactions that %s spanned "
                  "groups; at least 1 in %d must",
-                 t->spanning, t->all, what, SPANS_PART);
+                 t->spanning, t->all, what, SPANS_ONE_IN);
         verdict_add(v, &a);
     }
 }

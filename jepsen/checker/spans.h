@@ -11,7 +11,7 @@
 #include "jepsen/verdict.h"
 
 enum {
-    SPANS_PART = 10, /* At least one in this many successes must span groups. */
+    SPANS_ONE_IN = 10, /* At least one in this many successes must span groups. */
 };
 
 /* Initializes *out and counts the successful transactions whose response names several

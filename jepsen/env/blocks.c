@@ -16,12 +16,12 @@ enum {
 
     PAGE_FLAGS_AT = 10,
     PAGE_LOWER_AT = 12,
-    PAGE_HEAD_BYTES = 16,
+    PAGE_HEADER_BYTES = 16,
     PAGE_IS_BRANCH = 1,
 
     NODE_FLAGS_AT = 4, /* After the size of the value, or the number of the child. */
     NODE_KEY_BYTES_AT = 6,
-    NODE_HEAD_BYTES = 8,
+    NODE_HEADER_BYTES = 8,
     NODE_HAS_OVERFLOW = 1,
     NODE_IS_DATABASE = 2,
 
@@ -84,32 +84,32 @@ uint32_t block_keys_count(const uint8_t *page)
 {
     size_t lower = u16_at(page + PAGE_LOWER_AT);
 
-    if (lower < PAGE_HEAD_BYTES || lower > BLOCK_BYTES) {
+    if (lower < PAGE_HEADER_BYTES || lower > BLOCK_BYTES) {
         return 0;
     }
-    return (uint32_t)(lower - PAGE_HEAD_BYTES) / 2;
+    return (uint32_t)(lower - PAGE_HEADER_BYTES) / 2;
 }
 
 const uint8_t *block_key(const uint8_t *page, uint32_t index, size_t *out_bytes)
 {
-    size_t node = u16_at(page + PAGE_HEAD_BYTES + 2 * (size_t)index);
+    size_t node = u16_at(page + PAGE_HEADER_BYTES + 2 * (size_t)index);
     size_t bytes;
 
-    if (node + NODE_HEAD_BYTES > BLOCK_BYTES) {
+    if (node + NODE_HEADER_BYTES > BLOCK_BYTES) {
         return NULL;
     }
     bytes = u16_at(page + node + NODE_KEY_BYTES_AT);
-    if (node + NODE_HEAD_BYTES + bytes > BLOCK_BYTES) {
+    if (node + NODE_HEADER_BYTES + bytes > BLOCK_BYTES) {
         return NULL;
     }
     *out_bytes = bytes;
-    return page + node + NODE_HEAD_BYTES;
+    return page + node + NODE_HEADER_BYTES;
 }
 
 static void overflow_mark(struct blocks *b, uint64_t first, uint64_t value_bytes,
                           enum block_kind kind)
 {
-    uint64_t pages = (PAGE_HEAD_BYTES + value_bytes + BLOCK_BYTES - 1) / BLOCK_BYTES;
+    uint64_t pages = (PAGE_HEADER_BYTES + value_bytes + BLOCK_BYTES - 1) / BLOCK_BYTES;
 
     for (uint64_t i = first; i < b->count && i - first < pages; i++) {
         b->kinds[i] = (uint8_t)kind;
@@ -134,23 +134,25 @@ static void tree_classify(struct blocks *b, uint64_t number, enum block_kind kin
     }
     b->kinds[number] = (uint8_t)(kind == BLOCK_LEAF && is_branch ? BLOCK_BRANCH : kind);
     for (uint32_t i = 0; i < block_keys_count(page); i++) {
-        size_t key_bytes = 0, flags, room;
+        size_t key_bytes = 0, flags, value_bytes_max;
         const uint8_t *key = block_key(page, i, &key_bytes);
         const uint8_t *node, *value;
 
         if (key == NULL) {
             continue;
         }
-        node = key - NODE_HEAD_BYTES;
+        node = key - NODE_HEADER_BYTES;
         value = key + key_bytes;
         flags = u16_at(node + NODE_FLAGS_AT);
-        room = (size_t)(page + BLOCK_BYTES - value);
+        value_bytes_max = (size_t)(page + BLOCK_BYTES - value);
         if (is_branch) {
             tree_classify(b, kv_get_u32le(node), kind, depth + 1);
-        } else if ((flags & NODE_HAS_OVERFLOW) != 0 && room >= sizeof(uint64_t)) {
+        } else if ((flags & NODE_HAS_OVERFLOW) != 0 &&
+                   value_bytes_max >= sizeof(uint64_t)) {
             overflow_mark(b, kv_get_u64le(value), kv_get_u32le(node),
                           kind == BLOCK_LEAF ? BLOCK_OVERFLOW : kind);
-        } else if ((flags & NODE_IS_DATABASE) != 0 && room >= DATABASE_BYTES) {
+        } else if ((flags & NODE_IS_DATABASE) != 0 &&
+                   value_bytes_max >= DATABASE_BYTES) {
             tree_classify(b, kv_get_u64le(value + DATABASE_ROOT_AT),
                           is_large_database(key, key_bytes) ? BLOCK_LEAF : kind,
                           depth + 1);

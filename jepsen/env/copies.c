@@ -61,16 +61,16 @@ static int inode_ask(int netlink, const struct inet_diag_sockid *id,
                      uint64_t *out_inode)
 {
     const struct {
-        struct nlmsghdr head;
+        struct nlmsghdr header;
         struct inet_diag_req_v2 body;
     } request = {
-        .head = {.nlmsg_len = sizeof request,
-                 .nlmsg_type = SOCK_DIAG_BY_FAMILY,
-                 .nlmsg_flags = NLM_F_REQUEST},
+        .header = {.nlmsg_len = sizeof request,
+                   .nlmsg_type = SOCK_DIAG_BY_FAMILY,
+                   .nlmsg_flags = NLM_F_REQUEST},
         .body = {.sdiag_family = AF_INET, .sdiag_protocol = IPPROTO_TCP, .id = *id},
     };
     struct {
-        struct nlmsghdr head;
+        struct nlmsghdr header;
         union {
             struct inet_diag_msg socket;
             struct nlmsgerr error;
@@ -84,7 +84,7 @@ static int inode_ask(int netlink, const struct inet_diag_sockid *id,
     if (recv(netlink, &reply, sizeof reply, MSG_DONTWAIT) < 0) {
         return errno;
     }
-    if (reply.head.nlmsg_type == NLMSG_ERROR) {
+    if (reply.header.nlmsg_type == NLMSG_ERROR) {
         return -reply.error.error;
     }
     *out_inode = reply.socket.idiag_inode;

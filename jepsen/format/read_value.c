@@ -82,7 +82,7 @@ static int micro_read(struct reading *r, const struct edn_node *n)
     struct history_micro m = {.is_append = edn_is(n->first, "append")};
     size_t begin = r->count;
     int64_t number = 0;
-    uint32_t head;
+    uint32_t header_ints;
     int rc;
 
     m.is_nil = !m.is_append && (value == NULL || value->kind == EDN_NIL);
@@ -98,17 +98,17 @@ static int micro_read(struct reading *r, const struct edn_node *n)
     if (rc == 0 && m.is_append) {
         rc = number_of(r, NAMES_VALUE, value, &m.element);
     }
-    head = history_micro_pack(&m, 1, NULL, 0);
-    for (uint32_t i = 0; i < head && rc == 0; i++) {
+    header_ints = history_micro_pack(&m, 1, NULL, 0);
+    for (uint32_t i = 0; i < header_ints && rc == 0; i++) {
         rc = push(r, 0);
     }
     if (rc == 0 && !m.is_append && !m.is_nil) {
         rc = push_all(r, value);
-        m.ids = r->ints + begin + head; /* They are packed in place. */
+        m.ids = r->ints + begin + header_ints; /* They are packed in place. */
         m.ids_count = value->count;
     }
     if (rc == 0) {
-        (void)history_micro_pack(&m, 1, r->ints + begin, head);
+        (void)history_micro_pack(&m, 1, r->ints + begin, header_ints);
     }
     return rc;
 }

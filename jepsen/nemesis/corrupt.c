@@ -212,7 +212,7 @@ static bool leaf_revert(struct nemesis *n, struct task *t)
 static bool rows_write(struct nemesis *n, struct task *t)
 {
     n->corrupt.written_ms = monotonic_ms();
-    if (!supervisor_turn(n, t)) {
+    if (!supervisor_poll(n, t)) {
         return false;
     }
     return fillers_write(n, t);
@@ -222,7 +222,7 @@ static bool file_observe(struct nemesis *n, struct task *t)
 {
     struct corrupt *c = &n->corrupt;
 
-    if (!supervisor_turn(n, t)) {
+    if (!supervisor_poll(n, t)) {
         return false;
     }
     if (!file_read(n, t, t->node, &c->before)) {
@@ -235,7 +235,7 @@ static bool file_observe(struct nemesis *n, struct task *t)
     return true;
 }
 
-static bool harm_try(struct nemesis *n, struct task *t)
+static bool harm_attempt(struct nemesis *n, struct task *t)
 {
     if (is_word(n, "stale-leaf")) {
         return leaf_revert(n, t);
@@ -255,13 +255,13 @@ static bool harm_try(struct nemesis *n, struct task *t)
 /* If the file has no suitable block yet, the task starts over with more writes. */
 static bool node_harm(struct nemesis *n, struct task *t)
 {
-    if (!supervisor_turn(n, t)) {
+    if (!supervisor_poll(n, t)) {
         return false;
     }
     if ((cluster_up(n->c) & CLUSTER_BIT(t->node)) == 0) {
         return task_wait(t, "node %u is not running", t->node);
     }
-    if (harm_try(n, t)) {
+    if (harm_attempt(n, t)) {
         return true;
     }
     if (!t->broken && (!is_word(n, "stale-leaf") ||
@@ -273,7 +273,7 @@ static bool node_harm(struct nemesis *n, struct task *t)
 
 static bool fault_outlast(struct nemesis *n, struct task *t)
 {
-    if (!supervisor_turn(n, t)) {
+    if (!supervisor_poll(n, t)) {
         return false;
     }
     return task_is_over(n, t);
@@ -285,7 +285,7 @@ static bool node_restart(struct nemesis *n, struct task *t)
 {
     struct cluster_node_info info;
 
-    if (!supervisor_turn(n, t)) {
+    if (!supervisor_poll(n, t)) {
         return false;
     }
     if (cluster_stop(n->c, CLUSTER_BIT(t->node), STOP_MS) != 0) {
@@ -301,7 +301,7 @@ static bool node_restart(struct nemesis *n, struct task *t)
 
 static bool rows_verify(struct nemesis *n, struct task *t)
 {
-    if (!supervisor_turn(n, t)) {
+    if (!supervisor_poll(n, t)) {
         return false;
     }
     return fillers_verify(n, t);

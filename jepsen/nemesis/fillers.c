@@ -249,7 +249,7 @@ static void versions_take(const struct kv_result *r, const char *prefix,
 
 static bool node_verify(struct nemesis *n, struct task *t, uint32_t node)
 {
-    static const char *const told[] = {"not applied", "applied", "unknown"};
+    static const char *const outcomes[] = {"not applied", "applied", "unknown"};
     const struct fillers *f = &n->corrupt.fillers;
     struct kv_request range = kv_range(kv_str(COPY_PREFIX), kv_str(GUARD_KEY));
     uint64_t rows[FILLERS_COUNT] = {0}, copies[FILLERS_COUNT] = {0};
@@ -279,7 +279,7 @@ static bool node_verify(struct nemesis *n, struct task *t, uint32_t node)
                 t,
                 "node %u has version %" PRIu64 " of filler %u and %" PRIu64
                 " of its copy; the update of %" PRIu64 " was %s",
-                node, rows[i], i, copies[i], f->version, told[f->updates[i]]);
+                node, rows[i], i, copies[i], f->version, outcomes[f->updates[i]]);
         }
     }
     return true;

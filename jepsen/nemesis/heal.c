@@ -40,13 +40,13 @@ static bool node_has_no_replicas(struct nemesis *n, struct task *t)
 
 /* While healing is enabled, it may also affect nodes that other faults keep down. */
 static const struct task_stage heal_stages[] = {
-    {"counted", task_count},        {"replicas-set", task_copies_change},
+    {"counted", task_count},        {"replicas-set", task_replicas_change},
     {"followed", task_settle},      {"at-work", task_has_work},
     {"heal-on", heal_on},           {"down", node_down},
     {"away", node_has_no_replicas}, {"healed", task_settle},
     {"due", task_is_over},          {"started", task_release},
     {"given-work", task_has_work},  {"heal-off", heal_off},
-    {"back", task_settle},          {"replicas-back", task_copies_restore},
+    {"back", task_settle},          {"replicas-back", task_replicas_restore},
     {"settled", task_settle},       {NULL, NULL},
 };
 

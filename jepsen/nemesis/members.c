@@ -5,7 +5,7 @@
 #include "jepsen/nemesis/nemesis_parts.h"
 
 enum {
-    MEMBER_COPIES_MAX = 7,
+    MEMBER_REPLICAS_MAX = 7,
 };
 
 static bool disk_empty(struct nemesis *n, struct task *t)
@@ -123,25 +123,25 @@ bool member_add(struct nemesis *n, struct task *t)
 }
 
 const struct task_stage member_remove_stages[] = {
-    {"counted", task_count},         {"replicas-set", task_copies_change},
+    {"counted", task_count},         {"replicas-set", task_replicas_change},
     {"chosen", member_mark_leaving}, {"removed", member_remove},
     {"ended", member_leave},         {"due", task_is_over},
     {"added", member_add},           {"joined", task_settle},
-    {"given-work", task_has_work},   {"replicas-back", task_copies_restore},
+    {"given-work", task_has_work},   {"replicas-back", task_replicas_restore},
     {"settled", task_settle},        {NULL, NULL},
 };
 
 /* ---- changing the replication factor ---- */
 
-static bool copies_draw(struct nemesis *n, struct task *t)
+static bool replicas_draw(struct nemesis *n, struct task *t)
 {
-    uint32_t most = KV_MIN(n->nodes, (uint32_t)MEMBER_COPIES_MAX);
+    uint32_t most = KV_MIN(n->nodes, (uint32_t)MEMBER_REPLICAS_MAX);
 
     if (!task_count(n, t)) {
         return false;
     }
     t->wanted = (uint32_t)prng_between(&t->prng, 1, most - 1);
-    if (t->wanted >= t->copies) { /* Skips the current replication factor. */
+    if (t->wanted >= t->replicas) { /* Skips the current replication factor. */
         t->wanted++;
     }
     t->skips_settle = prng_below(&t->prng, 2) == 0;
@@ -150,7 +150,7 @@ static bool copies_draw(struct nemesis *n, struct task *t)
 
 /* In half of the faults, the replication factor is changed back without waiting for the
  * groups to reach it. */
-static bool copies_follow(struct nemesis *n, struct task *t)
+static bool replicas_follow(struct nemesis *n, struct task *t)
 {
     if (t->skips_settle && t->over) {
         return true;
@@ -159,11 +159,11 @@ static bool copies_follow(struct nemesis *n, struct task *t)
 }
 
 static const struct task_stage replicas_stages[] = {
-    {"counted", copies_draw},
-    {"replicas-set", task_copies_change},
-    {"followed", copies_follow},
+    {"counted", replicas_draw},
+    {"replicas-set", task_replicas_change},
+    {"followed", replicas_follow},
     {"due", task_is_over},
-    {"replicas-back", task_copies_restore},
+    {"replicas-back", task_replicas_restore},
     {"settled", task_settle},
     {NULL, NULL},
 };

@@ -90,7 +90,7 @@ static void exit_handle(struct nemesis *n, struct task *t, uint32_t node,
     }
 }
 
-bool supervisor_turn(struct nemesis *n, struct task *t)
+bool supervisor_poll(struct nemesis *n, struct task *t)
 {
     struct task *replacement = &n->supervisor.replacement;
     struct nemesis_outcome unused;
@@ -138,7 +138,7 @@ static bool is_repaired(struct nemesis *n, struct task *t, uint32_t node)
 
 bool supervisor_settle(struct nemesis *n, struct task *t)
 {
-    if (!supervisor_turn(n, t)) {
+    if (!supervisor_poll(n, t)) {
         return false;
     }
     for (uint32_t node = 1; node <= n->nodes; node++) {

@@ -28,7 +28,7 @@ struct supervisor {
 bool supervisor_adopt(struct nemesis *n, struct task *t, uint32_t node, bool is_state);
 
 /* Handles exits and advances a replacement. Returns true if neither is pending. */
-bool supervisor_turn(struct nemesis *n, struct task *t);
+bool supervisor_poll(struct nemesis *n, struct task *t);
 
 /* A stage: waits until each supervised node is ready, has completed a pass of the
  * scrubber, and has no damaged replica. */

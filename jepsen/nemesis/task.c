@@ -266,18 +266,19 @@ bool task_count(struct nemesis *n, struct task *t)
     if (r == NULL) {
         return false;
     }
-    t->copies = (uint32_t)r->cluster->groups[r->cluster->groups_count - 1].nodes_count;
-    t->wanted = KV_MIN(t->copies, n->nodes - 1);
+    t->replicas =
+        (uint32_t)r->cluster->groups[r->cluster->groups_count - 1].nodes_count;
+    t->wanted = KV_MIN(t->replicas, n->nodes - 1);
     kv_result_free(r);
     return true;
 }
 
-static bool copies_set(struct nemesis *n, struct task *t, uint32_t count)
+static bool replicas_set(struct nemesis *n, struct task *t, uint32_t count)
 {
     const struct kv_result *r;
     bool all = true;
 
-    if (t->wanted == t->copies) {
+    if (t->wanted == t->replicas) {
         return true;
     }
     if (!task_change(n, t, kv_set_replicas(count))) {
@@ -299,14 +300,14 @@ static bool copies_set(struct nemesis *n, struct task *t, uint32_t count)
     return all;
 }
 
-bool task_copies_change(struct nemesis *n, struct task *t)
+bool task_replicas_change(struct nemesis *n, struct task *t)
 {
-    return copies_set(n, t, t->wanted);
+    return replicas_set(n, t, t->wanted);
 }
 
-bool task_copies_restore(struct nemesis *n, struct task *t)
+bool task_replicas_restore(struct nemesis *n, struct task *t)
 {
-    return copies_set(n, t, t->copies);
+    return replicas_set(n, t, t->replicas);
 }
 
 bool task_has_work(struct nemesis *n, struct task *t)

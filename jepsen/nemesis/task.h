@@ -38,7 +38,7 @@ struct task {
     uint32_t seen;     /* The nodes that the current stage has finished. */
     uint64_t epoch;    /* The newest map epoch seen. */
     uint64_t before;   /* The map epoch before the disk was lost. */
-    uint32_t copies;   /* The replication factor at the start. */
+    uint32_t replicas; /* The replication factor at the start. */
     uint32_t wanted;   /* The replication factor during the task. */
     bool skips_settle; /* Do not wait for the groups to reach `wanted`. */
     uint32_t secret;   /* The node's join secret. */
@@ -112,13 +112,13 @@ bool task_release(struct nemesis *n, struct task *t);
 /* Waits until the plan has ended the fault. */
 bool task_is_over(struct nemesis *n, struct task *t);
 
-/* Reads `copies` from the map, and sets `wanted` to the same value, but at most the
+/* Reads `replicas` from the map, and sets `wanted` to the same value, but at most the
  * number of nodes minus one. */
 bool task_count(struct nemesis *n, struct task *t);
 
-/* Set the replication factor to `wanted`, and back to `copies`. */
-bool task_copies_change(struct nemesis *n, struct task *t);
-bool task_copies_restore(struct nemesis *n, struct task *t);
+/* Set the replication factor to `wanted`, and back to `replicas`. */
+bool task_replicas_change(struct nemesis *n, struct task *t);
+bool task_replicas_restore(struct nemesis *n, struct task *t);
 
 /* Waits until the map assigns replicas to the task's node, unless there are fewer
  * replicas than nodes. */

@@ -14,7 +14,7 @@ enum {
     CLEAN_MS = 90000, /* An indirect link may outlast its cause by a minute. */
     POLL_MS = 200,
     ASK_MS = 3000,
-    MAP_TRIES = 4,
+    MAP_ATTEMPTS = 4,
 };
 
 const char *tolerated_open(struct nemesis *n)
@@ -142,7 +142,7 @@ uint32_t tolerated_if_cut(struct nemesis *n, const struct fault_grudge *cut)
     struct task asker = {.prng = n->plan.prng};
     const struct kv_result *map = NULL;
 
-    for (int i = 0; i < MAP_TRIES && map == NULL; i++) {
+    for (int i = 0; i < MAP_ATTEMPTS && map == NULL; i++) {
         map = task_map(n, &asker);
     }
     for (uint32_t i = 1; i <= n->nodes; i++) {

@@ -50,22 +50,22 @@ static bool line_parse(const char *text, struct program_line *out_line)
 {
     char *name;
     const double seconds = strtod(text, &name);
-    const char *mark;
+    const char *separator;
 
     if (strncmp(name, AFTER_TIME, strlen(AFTER_TIME)) != 0) {
         return false;
     }
     name += strlen(AFTER_TIME);
-    mark = strpbrk(name, ":|");
-    if (mark == NULL || mark == name || mark[1] != ' ') {
+    separator = strpbrk(name, ":|");
+    if (separator == NULL || separator == name || separator[1] != ' ') {
         return false;
     }
     out_line->time_ns = (int64_t)(seconds * NS_PER_S);
-    out_line->is_event = *mark == ':';
-    snprintf(out_line->name, sizeof out_line->name, "%.*s", (int)(mark - name - 1),
+    out_line->is_event = *separator == ':';
+    snprintf(out_line->name, sizeof out_line->name, "%.*s", (int)(separator - name - 1),
              name);
     snprintf(out_line->text, sizeof out_line->text, "%.*s",
-             (int)strcspn(mark + 2, "\n"), mark + 2);
+             (int)strcspn(separator + 2, "\n"), separator + 2);
     return true;
 }
 

@@ -45,11 +45,11 @@ static bool rate_admit(struct output *o, int64_t now_ns)
     if (o->omitted > 0) {
         limit_lines -= OUTPUT_LINES_PER_S;
     }
-    o->paid_ns = KV_MAX(o->paid_ns, now_ns);
-    if (o->paid_ns - now_ns >= limit_lines * LINE_COST_NS) {
+    o->refilled_ns = KV_MAX(o->refilled_ns, now_ns);
+    if (o->refilled_ns - now_ns >= limit_lines * LINE_COST_NS) {
         return false;
     }
-    o->paid_ns += LINE_COST_NS;
+    o->refilled_ns += LINE_COST_NS;
     return true;
 }
 

@@ -31,8 +31,8 @@ struct output {
         uint64_t omitted_before;
     } queue[OUTPUT_QUEUE_LINES]; /* A ring of the lines that wait for the narration. */
     uint32_t queue_first, queue_count;
-    uint64_t omitted; /* Since the last queued line. */
-    int64_t paid_ns;  /* The lines so far fit the rate from this time on. */
+    uint64_t omitted;    /* Since the last queued line. */
+    int64_t refilled_ns; /* The lines so far fit the rate from this time on. */
 };
 
 /* Takes bytes that a command has written, and sets its `last_line`. */

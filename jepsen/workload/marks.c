@@ -23,8 +23,8 @@
 
 enum {
     MARKS_AMOUNT_MAX = 5,
-    MARKS_CLOSE_PART = 3,  /* One transfer in this many empties its first account. */
-    MARKS_REREAD_PART = 4, /* One watch in this many begins with a new paged read. */
+    MARKS_CLOSE_ODDS = 3,  /* One transfer in this many empties its first account. */
+    MARKS_REREAD_ODDS = 4, /* One watch in this many begins with a new paged read. */
     MARKS_DRAWS = 6,
     MARKS_PAGE_MIN = 16,
     MARKS_FOLLOWERS_MIN = 4,
@@ -108,7 +108,7 @@ static void transfer_make(struct workload_state *s, struct work *w)
     uint64_t to = account_choose(s, w, id);
     int64_t amount;
 
-    if (s->bank[from] != 0 && prng_below(w->prng, MARKS_CLOSE_PART) == 0) {
+    if (s->bank[from] != 0 && prng_below(w->prng, MARKS_CLOSE_ODDS) == 0) {
         amount = s->bank[from];
     } else {
         amount = (int64_t)prng_between(w->prng, 1, MARKS_AMOUNT_MAX);
@@ -366,7 +366,7 @@ static void marks_next(struct workload_state *s, struct work *w)
     }
     f->is_busy = true;
     f->worker = w->worker;
-    if (prng_below(w->prng, MARKS_REREAD_PART) == 0) {
+    if (prng_below(w->prng, MARKS_REREAD_ODDS) == 0) {
         f->has_copy = false;
     }
     follow_make(s, w, follower, 0);

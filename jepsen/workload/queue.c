@@ -23,7 +23,7 @@ static void work_make(struct work *w, enum history_f f)
 
 static void queue_next(struct workload_state *s, struct work *w)
 {
-    struct workload_lane *lane = workload_lane(s, w);
+    struct workload_lane *queue = workload_lane(s, w);
     char text[WORKLOAD_KEY_BYTES];
 
     if (prng_below(w->prng, 5) == 0) {
@@ -32,9 +32,9 @@ static void queue_next(struct workload_state *s, struct work *w)
         work_make(w, HISTORY_ADD);
     }
     if (w->f == HISTORY_ADD) {
-        workload_push(w, lane->counter);
-        workload_text(w, text,
-                      (size_t)snprintf(text, sizeof text, "%" PRId64, lane->counter++));
+        workload_push(w, queue->counter);
+        workload_text(
+            w, text, (size_t)snprintf(text, sizeof text, "%" PRId64, queue->counter++));
     }
 }
 

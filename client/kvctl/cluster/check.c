@@ -93,10 +93,10 @@ static bool shares_line(const struct health_finding *f, size_t width)
 
 static void findings_print(const struct health *a, bool all)
 {
-    static const char *const marks[] = {[HEALTH_OK] = "ok",
-                                        [HEALTH_NOTE] = "- ",
-                                        [HEALTH_WARN] = "! ",
-                                        [HEALTH_BAD] = "!!"};
+    static const char *const prefixes[] = {[HEALTH_OK] = "ok",
+                                           [HEALTH_NOTE] = "- ",
+                                           [HEALTH_WARN] = "! ",
+                                           [HEALTH_BAD] = "!!"};
     size_t width = 0;
 
     for (uint32_t i = 0; i < a->count; i++) {
@@ -113,12 +113,12 @@ static void findings_print(const struct health *a, bool all)
             continue;
         }
         if (f->command[0] == '\0') {
-            printf("%s %s\n", marks[f->severity], f->what);
+            printf("%s %s\n", prefixes[f->severity], f->what);
         } else if (shares_line(f, 0)) {
-            printf("%s %-*s   %s\n", marks[f->severity],
+            printf("%s %-*s   %s\n", prefixes[f->severity],
                    shares_line(f, width) ? (int)width : 0, f->what, f->command);
         } else {
-            printf("%s %s\n      %s\n", marks[f->severity], f->what, f->command);
+            printf("%s %s\n      %s\n", prefixes[f->severity], f->what, f->command);
         }
     }
 }
@@ -225,7 +225,7 @@ static int report_get(struct ctl *ctl, const struct status *s, struct diag_repor
 static int health_settle(struct ctl *ctl, const struct status *s, uint32_t without,
                          struct diag_report *io_report, struct health *out)
 {
-    for (uint32_t looks = 1;; looks++) {
+    for (uint32_t attempts = 1;; attempts++) {
         struct diag_report next;
         int rc;
 
@@ -240,7 +240,7 @@ static int health_settle(struct ctl *ctl, const struct status *s, uint32_t witho
         if (!out->may_settle) {
             return CTL_OK;
         }
-        if (!check_pause(ctl, looks)) {
+        if (!check_pause(ctl, attempts)) {
             return CTL_OK;
         }
         kv_result_free(check_ask(ctl, s, &next));

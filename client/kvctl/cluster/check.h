@@ -16,10 +16,10 @@
 const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
                                   struct diag_report *out);
 
-/* During a leadership transfer, replicas briefly know no leader, so callers look again.
- * Sleeps after look number `looks`, counted from 1, for about 1.5 s in total. Returns
- * false instead if that look was the last. */
-bool check_pause(const struct ctl *ctl, uint32_t looks);
+/* During a leadership transfer, replicas briefly know no leader, so callers try again.
+ * Sleeps after so many `attempts`, for about 1.5 s in total. Returns false instead if
+ * no further attempt is allowed. */
+bool check_pause(const struct ctl *ctl, uint32_t attempts);
 
 /* True if the error means that the node does not know the diagnostics method. */
 static inline bool check_is_too_old(const struct kv_result *r)

@@ -231,12 +231,12 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     return failure;
 }
 
-bool check_pause(const struct ctl *ctl, uint32_t looks)
+bool check_pause(const struct ctl *ctl, uint32_t attempts)
 {
-    uint32_t pause_ms = (uint32_t)PAUSE_MS_FIRST << (looks - 1);
+    uint32_t pause_ms = (uint32_t)PAUSE_MS_FIRST << (attempts - 1);
 
-    /* Most of the timeout is left for the next look. */
-    if (looks > PAUSES_MAX || ctl_left_ms(ctl) < pause_ms + ctl->timeout_ms / 2) {
+    /* Most of the timeout is left for the next attempt. */
+    if (attempts > PAUSES_MAX || ctl_left_ms(ctl) < pause_ms + ctl->timeout_ms / 2) {
         return false;
     }
     uv_sleep(pause_ms);

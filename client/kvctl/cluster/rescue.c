@@ -70,7 +70,7 @@ static bool pos_read(const json_t *pair, struct rescue_pos *out)
 }
 
 /* Reads what a log has in addition in a report of version 2. */
-static bool tail_read(const json_t *o, struct rescue_log *out)
+static bool log_terms_read(const json_t *o, struct rescue_log *out)
 {
     const json_t *terms = json_object_get(o, "terms");
 
@@ -207,7 +207,7 @@ static bool lists_read(struct ctl *ctl, const json_t *o, uint64_t version,
             return false;
         }
         /* The logs in a report of version 1 lack their revision and terms. */
-        if (version > 1 && !tail_read(json_array_get(logs, i), &l[i])) {
+        if (version > 1 && !log_terms_read(json_array_get(logs, i), &l[i])) {
             return false;
         }
     }
@@ -401,10 +401,10 @@ static bool restarts_without_slots(const struct rescue_plan *p,
     return g->way == RESCUE_RECREATE && shard != NULL && shard->slots_count == 0;
 }
 
-/* Prints the IDs of the groups whose decision matches `like`. Returns their count and
- * sets *out_ms to the time of their newest entry. */
+/* Prints the IDs of the groups whose decision matches `pattern`. Returns their count
+ * and sets *out_ms to the time of their newest entry. */
 static uint32_t groups_list(const struct rescue_plan *p,
-                            const struct rescue_group *like, uint64_t *out_ms)
+                            const struct rescue_group *pattern, uint64_t *out_ms)
 {
     uint32_t count = 0;
 
@@ -412,8 +412,9 @@ static uint32_t groups_list(const struct rescue_plan *p,
     for (uint32_t i = 0; i < p->groups_count; i++) {
         const struct rescue_group *g = &p->groups[i];
 
-        if (g->way != like->way || g->is_whole != like->is_whole ||
-            (!g->is_whole && g->node != like->node) || restarts_without_slots(p, g) ||
+        if (g->way != pattern->way || g->is_whole != pattern->is_whole ||
+            (!g->is_whole && g->node != pattern->node) ||
+            restarts_without_slots(p, g) ||
             (i + 1 < p->groups_count && g[1].id == g->id)) { /* Not the best log. */
             continue;
         }
@@ -431,11 +432,11 @@ static uint32_t groups_list(const struct rescue_plan *p,
 
 static void groups_explain(const struct rescue_plan *p, uint32_t node)
 {
-    struct rescue_group like = {.way = RESCUE_CONTINUE, .node = node};
+    struct rescue_group pattern = {.way = RESCUE_CONTINUE, .node = node};
     char date[32] = "";
     uint64_t time_ms;
 
-    if (groups_list(p, &like, &time_ms) > 0) {
+    if (groups_list(p, &pattern, &time_ms) > 0) {
         time_t s = (time_t)(time_ms / MS_PER_S);
         struct tm tm;
 
@@ -448,8 +449,8 @@ static void groups_explain(const struct rescue_plan *p, uint32_t node)
             "writes that only the lost nodes stored are lost\n",
             node, date);
     }
-    like.way = RESCUE_RECREATE;
-    if (groups_list(p, &like, &time_ms) > 0) {
+    pattern.way = RESCUE_RECREATE;
+    if (groups_list(p, &pattern, &time_ms) > 0) {
         fprintf(stderr, ": all their keys are lost; they restart empty on node %u\n",
                 node);
     }

@@ -47,10 +47,10 @@ void auth_head_print(struct ctl *ctl)
 }
 
 /* Returns a warning about a certificate's expiry, or "" if that is more than warn_ms
- * away. `verb` is the `kvctl cert` subcommand that renews it, or NULL if there is
+ * away. `subcommand` is that of `kvctl cert` which renews it, or NULL if there is
  * none. */
 static const char *expiry_line(struct ctl *ctl, const char *what, uint64_t until_ms,
-                               uint64_t warn_ms, const char *verb)
+                               uint64_t warn_ms, const char *subcommand)
 {
     uint64_t now_ms = ctl_clock_ms();
     const char *remedy = "put the renewed CA certificate into tls.crt";
@@ -63,8 +63,8 @@ static const char *expiry_line(struct ctl *ctl, const char *what, uint64_t until
         return "";
     }
     own = own_certificate(ctl);
-    if (verb != NULL) {
-        remedy = ctl_text(ctl, "kvctl cert %s %s", verb,
+    if (subcommand != NULL) {
+        remedy = ctl_text(ctl, "kvctl cert %s %s", subcommand,
                           own.cluster[0] != '\0' ? own.cluster : "DIR");
     }
     return ctl_text(ctl, "%s %s %s: %s\n", what,

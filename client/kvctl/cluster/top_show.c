@@ -147,12 +147,12 @@ static void json_show(const struct diag_report *now, const struct diag_report *b
 /* "4,210" */
 static const char *count_text(struct ctl *ctl, uint64_t n)
 {
-    const char *tail = "";
+    const char *rest = "";
 
     for (; n >= 1000; n /= 1000) {
-        tail = ctl_text(ctl, ",%03u%s", (unsigned)(n % 1000), tail);
+        rest = ctl_text(ctl, ",%03u%s", (unsigned)(n % 1000), rest);
     }
-    return ctl_text(ctl, "%u%s", (unsigned)n, tail);
+    return ctl_text(ctl, "%u%s", (unsigned)n, rest);
 }
 
 /* "0.14", "4.1", "84" */

@@ -27,7 +27,7 @@ enum {
     CACHE_RENEW_MS = 1000,
     CACHE_RETRY_MS = 200,
     /* Divides --timeout, because libkv abandons a node that stays silent too long. */
-    CACHE_WAIT_PART = 4,
+    CACHE_WAIT_DIVISOR = 4,
     CACHE_OUTPUT_BYTES = KV_VALUE_BYTES_MAX + 1,
     CACHE_POLL_MS = 10, /* Polls a command that has closed its stdout. */
 };
@@ -271,7 +271,7 @@ static int ask(struct cache *c, const struct kv_result **out)
     int status = CTL_NO;
 
     q.deadline_ms = c->ctl->timeout_ms;
-    q.wait_ms = (uint32_t)KV_MIN(left_ms, (uint64_t)q.deadline_ms / CACHE_WAIT_PART);
+    q.wait_ms = (uint32_t)KV_MIN(left_ms, (uint64_t)q.deadline_ms / CACHE_WAIT_DIVISOR);
     r = kv_wait(c->ctl->client, q);
     if (r->error == 0 && (r->found || r->token != 0)) {
         *out = r;

@@ -141,8 +141,7 @@ uint64_t job_lease_renew(struct jobs *j);
 /* Runs the command for a job while renewing the lease, and stops the command if the
  * lease is lost. *out_status is the command's exit status, and never 0 for a stopped
  * command. If it is 0, j->at_end is the command's `txn --at-end`. */
-int job_run(struct jobs *j, const struct job *job, uint64_t try_number,
-            int *out_status);
+int job_run(struct jobs *j, const struct job *job, uint64_t attempt, int *out_status);
 /* Applies j->at_end and `own` as one transaction, if this client owns the lease. */
 int job_end(struct jobs *j, const struct kv_txn *own, bool *out_succeeded);
 

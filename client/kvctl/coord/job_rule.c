@@ -60,11 +60,11 @@ uint64_t job_number_read(struct kv_view value)
     return number;
 }
 
-uint32_t job_backoff_ms(uint32_t first_ms, uint64_t tries, uint32_t jitter)
+uint32_t job_backoff_ms(uint32_t first_ms, uint64_t attempt, uint32_t jitter)
 {
     uint32_t ms = KV_MAX(first_ms, 1u);
 
-    for (uint64_t i = 1; i < tries && ms < JOB_BACKOFF_MS_MAX; i++) {
+    for (uint64_t i = 1; i < attempt && ms < JOB_BACKOFF_MS_MAX; i++) {
         ms = KV_MIN(2 * ms, (uint32_t)JOB_BACKOFF_MS_MAX);
     }
     return ms - jitter % (ms / 4 + 1);

@@ -46,9 +46,9 @@ void job_id_next(const char *id, char out[JOB_ID_BYTES]);
  * more than 18 digits. */
 uint64_t job_number_read(struct kv_view value);
 
-/* Returns the delay after attempt number `tries`, counted from 1: `first_ms`, doubled
+/* Returns the delay after `attempt`, counted from 1: `first_ms`, doubled
  * for each further attempt, and reduced by up to a quarter by the random `jitter`. The
  * delay is at least 1. */
-uint32_t job_backoff_ms(uint32_t first_ms, uint64_t tries, uint32_t jitter);
+uint32_t job_backoff_ms(uint32_t first_ms, uint64_t attempt, uint32_t jitter);
 
 #endif

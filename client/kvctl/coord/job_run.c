@@ -213,7 +213,7 @@ static void command_wait(struct jobs *j, const struct job *job, struct ctl_child
     } while (!ctl_child_poll(child, false));
 }
 
-static int command_run(struct jobs *j, const struct job *job, uint64_t try_number,
+static int command_run(struct jobs *j, const struct job *job, uint64_t attempt,
                        const int files[2], int *out_status)
 {
     char texts[3][JOB_VARIABLE_BYTES] = {"", "", "KVCTL_TRY"};
@@ -233,9 +233,9 @@ static int command_run(struct jobs *j, const struct job *job, uint64_t try_numbe
     (void)snprintf(texts[0], sizeof texts[0], "KVCTL_JOB=%s", job->id);
     (void)snprintf(texts[1], sizeof texts[1], "KVCTL_AT_END=%d:%d:%llu", (int)getpid(),
                    files[1], (unsigned long long)st.st_ino);
-    if (try_number > 0) {
+    if (attempt > 0) {
         (void)snprintf(texts[2], sizeof texts[2], "KVCTL_TRY=%llu",
-                       (unsigned long long)try_number);
+                       (unsigned long long)attempt);
     }
     if (lease_left_ms(j) == 0) { /* Reading the job took too long. */
         *out_status = CTL_CHILD_SIGNALED + SIGTERM;
@@ -253,7 +253,7 @@ static int command_run(struct jobs *j, const struct job *job, uint64_t try_numbe
     return CTL_OK;
 }
 
-int job_run(struct jobs *j, const struct job *job, uint64_t try_number, int *out_status)
+int job_run(struct jobs *j, const struct job *job, uint64_t attempt, int *out_status)
 {
     const int files[2] = {ctl_child_input(job->value),
                           memfd_create("kvctl at end", MFD_CLOEXEC)};
@@ -261,7 +261,7 @@ int job_run(struct jobs *j, const struct job *job, uint64_t try_number, int *out
 
     arena_reset(&j->scratch);
     j->at_end = (struct kv_txn){0};
-    status = command_run(j, job, try_number, files, out_status);
+    status = command_run(j, job, attempt, files, out_status);
     for (size_t i = 0; i < KV_ARRAY_COUNT(files); i++) {
         if (files[i] >= 0) {
             (void)close(files[i]);

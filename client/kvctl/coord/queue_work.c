@@ -16,15 +16,15 @@
 #include "common/base/duration.h"
 
 enum {
-    WORK_TRIES_DEFAULT = 5,
-    WORK_TRIES_MAX = 1000 * 1000,
+    WORK_ATTEMPTS_DEFAULT = 5,
+    WORK_ATTEMPTS_MAX = 1000 * 1000,
     WORK_BACKOFF_MS_DEFAULT = 1000,
     WORK_PAGE = 16, /* Jobs in the first page of a scan. */
 };
 
 struct work {
     struct jobs *j;
-    uint64_t tries_max;
+    uint64_t attempts_max;
     uint32_t backoff_ms;
     uint32_t jitter;   /* Random; changes with each attempt. */
     bool is_contended; /* Another worker won the last job. */
@@ -61,13 +61,13 @@ static int work_remove(struct work *w, const struct work_keys *k,
                    out_done);
 }
 
-/* Releases the job with `tries` attempts used. It becomes ready after `ms`. */
-static int work_leave(struct work *w, uint64_t tries, uint32_t ms, bool *out_done)
+/* Releases the job with so many `attempts` used. It becomes ready after `ms`. */
+static int work_leave(struct work *w, uint64_t attempts, uint32_t ms, bool *out_done)
 {
     char text[JOB_PROOF_BYTES];
     struct kv_txn_op ops[2];
 
-    (void)snprintf(text, sizeof text, "%llu", (unsigned long long)tries);
+    (void)snprintf(text, sizeof text, "%llu", (unsigned long long)attempts);
     ops[0] = op_of(KV_OP_PUT, w->j->lease.proof_key, kv_str(text));
     ops[1] = op_of(ms > 0 ? KV_OP_PUT : KV_OP_DEL, w->j->lease.key, kv_str("later"));
     ops[1].ttl_ms = ms;
@@ -75,18 +75,18 @@ static int work_leave(struct work *w, uint64_t tries, uint32_t ms, bool *out_don
 }
 
 static int work_fail(struct work *w, const struct work_keys *k, const struct job *job,
-                     uint64_t tries, const char *why)
+                     uint64_t attempts, const char *why)
 {
-    uint32_t ms = job_backoff_ms(w->backoff_ms, tries, w->jitter);
+    uint32_t ms = job_backoff_ms(w->backoff_ms, attempts, w->jitter);
     bool is_unsure = w->j->is_unsure;
-    bool is_dead = tries >= w->tries_max;
+    bool is_dead = attempts >= w->attempts_max;
     bool is_ours;
     int status;
 
     if (is_dead) {
         status = work_remove(w, k, job, &is_ours);
     } else {
-        status = work_leave(w, tries, ms, &is_ours);
+        status = work_leave(w, attempts, ms, &is_ours);
     }
     if (status != CTL_OK) {
         return status;
@@ -94,19 +94,19 @@ static int work_fail(struct work *w, const struct work_keys *k, const struct job
     if (is_ours && is_dead) {
         ctl_say(
             "%s: job %s, attempt %llu: %s; marked as dead, see: kvctl queue dead %s",
-            w->j->name, job->id, (unsigned long long)tries, why, w->j->name);
+            w->j->name, job->id, (unsigned long long)attempts, why, w->j->name);
     } else if (is_ours) {
         ctl_say("%s: job %s, attempt %llu: %s; retrying in %.1fs", w->j->name, job->id,
-                (unsigned long long)tries, why, (double)ms / MS_PER_S);
+                (unsigned long long)attempts, why, (double)ms / MS_PER_S);
     } else if (!is_unsure && !w->j->is_unsure) {
         ctl_say("%s: job %s, attempt %llu: another worker has taken over the job",
-                w->j->name, job->id, (unsigned long long)tries);
+                w->j->name, job->id, (unsigned long long)attempts);
     }
     return CTL_OK;
 }
 
 static int work_run(struct work *w, const struct work_keys *k, const struct job *job,
-                    uint64_t tries)
+                    uint64_t attempts)
 {
     struct jobs *j = w->j;
     char why[JOB_PROOF_BYTES];
@@ -114,28 +114,28 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
     int ended = 0;
     int status;
 
-    if (tries > w->tries_max) {
-        return work_fail(w, k, job, tries - 1, "the worker did not report a result");
+    if (attempts > w->attempts_max) {
+        return work_fail(w, k, job, attempts - 1, "the worker did not report a result");
     }
     if (j->signal != 0) {
-        return work_leave(w, tries - 1, 0, &is_done);
+        return work_leave(w, attempts - 1, 0, &is_done);
     }
     j->runs_left--;
-    status = job_run(j, job, tries, &ended);
+    status = job_run(j, job, attempts, &ended);
     if (status != CTL_OK || (ended != 0 && j->signal != 0)) { /* Refund the attempt. */
-        int left = work_leave(w, tries - 1, 0, &is_done);
+        int left = work_leave(w, attempts - 1, 0, &is_done);
 
         return status != CTL_OK ? status : left;
     }
     if (ended != 0) {
         (void)snprintf(why, sizeof why, "exit status %d", ended);
-        return work_fail(w, k, job, tries, why);
+        return work_fail(w, k, job, attempts, why);
     }
     status = work_remove(w, k, NULL, &is_done);
     if (is_done || (status != CTL_OK && !j->is_refused)) {
         return status;
     }
-    return work_fail(w, k, job, tries,
+    return work_fail(w, k, job, attempts,
                      status != CTL_OK ? "its txn --at-end was rejected"
                                       : "a comparison in its txn --at-end was false");
 }
@@ -143,12 +143,12 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
 /* ---- taking a job ---- */
 
 static int work_take(struct work *w, const struct work_keys *k, const struct job *job,
-                     uint64_t tries_rev, bool *out_taken)
+                     uint64_t attempts_rev, bool *out_taken)
 {
     const struct job_lease *l = &w->j->lease;
     const struct kv_compare compares[] = {
         {.what = KV_WHAT_REV, .key = kv_str(k->job), .rev = job->rev},
-        {.what = KV_WHAT_REV, .key = kv_str(l->proof_key), .rev = tries_rev},
+        {.what = KV_WHAT_REV, .key = kv_str(l->proof_key), .rev = attempts_rev},
         {.what = KV_WHAT_EXISTS, .key = kv_str(l->key), .exists = false},
     };
     struct kv_txn_op ops[3] = {op_of(KV_OP_PUT, l->proof_key, kv_str(l->proof)),
@@ -162,14 +162,14 @@ static int work_take(struct work *w, const struct work_keys *k, const struct job
     return job_take(w->j, &txn, out_taken);
 }
 
-static int work_try(struct work *w, const struct job *job)
+static int work_attempt(struct work *w, const struct job *job)
 {
     struct jobs *j = w->j;
     const struct kv_result *r = NULL;
     char since[JOB_ID_BYTES];
     struct work_keys k;
     bool is_taken = false;
-    uint64_t tries, rev;
+    uint64_t attempts, rev;
     int status;
 
     job_id_next(job->id, since);
@@ -182,10 +182,10 @@ static int work_try(struct work *w, const struct job *job)
     if (status != CTL_OK) {
         return status;
     }
-    tries = job_number_read(r->value) + 1;
+    attempts = job_number_read(r->value) + 1;
     rev = r->rev;
     kv_result_free(r);
-    status = job_proof_generate(j, tries, &w->jitter);
+    status = job_proof_generate(j, attempts, &w->jitter);
     if (status == CTL_OK) {
         status = work_take(w, &k, job, rev, &is_taken);
     }
@@ -193,11 +193,11 @@ static int work_try(struct work *w, const struct job *job)
     if (status != CTL_OK || !is_taken) {
         return status;
     }
-    return work_run(w, &k, job, tries);
+    return work_run(w, &k, job, attempts);
 }
 
 /* Tries the job that the line has assigned to this worker. */
-static int work_try_own(struct work *w)
+static int work_attempt_own(struct work *w)
 {
     const struct kv_result *r = NULL;
     char key[JOB_KEY_BYTES];
@@ -210,7 +210,7 @@ static int work_try_own(struct work *w)
     if (status == CTL_OK && r->found) {
         job.value = r->value;
         job.rev = r->rev;
-        status = work_try(w, &job);
+        status = work_attempt(w, &job);
     }
     kv_result_free(r);
     return status;
@@ -285,7 +285,7 @@ static int work_loop(struct work *w)
 
     while (status == CTL_OK && j->signal == 0 && j->runs_left > 0) {
         if (w->line.own_job[0] != '\0') {
-            status = work_try_own(w);
+            status = work_attempt_own(w);
             continue;
         }
         /* Busy workers must notice expired leases too. */
@@ -299,7 +299,7 @@ static int work_loop(struct work *w)
         if (w->page.count > 0) {
             uint32_t place = w->is_contended ? w->jitter % w->page.count : 0;
 
-            status = work_try(w, &w->page.jobs[place]);
+            status = work_attempt(w, &w->page.jobs[place]);
             continue;
         }
         w->is_contended = false;
@@ -322,13 +322,14 @@ int queue_work(struct ctl *ctl)
     if (w == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    w->tries_max = WORK_TRIES_DEFAULT;
+    w->attempts_max = WORK_ATTEMPTS_DEFAULT;
     w->backoff_ms = WORK_BACKOFF_MS_DEFAULT;
     if (ctl_has(ctl, CTL_OPT_TRIES) &&
-        (!ctl_number_parse(ctl->values[CTL_OPT_TRIES], WORK_TRIES_MAX, &w->tries_max) ||
-         w->tries_max == 0)) {
+        (!ctl_number_parse(ctl->values[CTL_OPT_TRIES], WORK_ATTEMPTS_MAX,
+                           &w->attempts_max) ||
+         w->attempts_max == 0)) {
         return ctl_fail(CTL_USAGE, "--tries takes a number from 1 to %d",
-                        WORK_TRIES_MAX);
+                        WORK_ATTEMPTS_MAX);
     }
     ctl->is_long_running = true;
     status = job_time_option(ctl, CTL_OPT_BACKOFF, 1, &w->backoff_ms);

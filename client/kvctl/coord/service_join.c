@@ -171,8 +171,9 @@ static struct kv_request lock_request(const struct join *j)
     return q;
 }
 
-/* Returns the request for the key that is due. It may borrow `room`. */
-static struct kv_request key_request(const struct join *j, struct kv_extension *room)
+/* Returns the request for the key that is due. It may borrow `extension`. */
+static struct kv_request key_request(const struct join *j,
+                                     struct kv_extension *extension)
 {
     struct kv_view key = kv_str(j->key);
     struct kv_request q = kv_put(key, kv_str(j->since));
@@ -188,9 +189,9 @@ static struct kv_request key_request(const struct join *j, struct kv_extension *
         q.level = KV_LEVEL_LINEARIZABLE;
         return q;
     } else {
-        *room = (struct kv_extension){.lease_lock = kv_str(j->lock),
-                                      .lease_token = j->token};
-        q = kv_extend(q, room, sizeof *room);
+        *extension = (struct kv_extension){.lease_lock = kv_str(j->lock),
+                                           .lease_token = j->token};
+        q = kv_extend(q, extension, sizeof *extension);
     }
     q.has_if_rev = j->rev != 0 || j->is_gone;
     q.if_rev = j->rev;
@@ -200,13 +201,13 @@ static struct kv_request key_request(const struct join *j, struct kv_extension *
 static void key_ask(struct join *j)
 {
     bool is_lock = j->lock != NULL && (is_wanted(j) ? !j->is_renewed : j->rev == 0);
-    struct kv_extension room;
+    struct kv_extension extension;
     struct kv_request q;
 
     if (is_lock) {
         q = lock_request(j);
     } else {
-        q = key_request(j, &room);
+        q = key_request(j, &extension);
     }
     q.deadline_ms = KV_MIN(j->ttl_ms / 3, j->ctl->timeout_ms);
     j->ask_at = monotonic_ms() + j->ttl_ms / 3;

@@ -48,7 +48,8 @@ static int longest_first(const void *left, const void *right)
 }
 
 /* Counts the waiters, and writes them to `out` unless that is NULL. */
-static uint32_t waiters_read(struct kv_bytes list, struct waiter *out, bool *out_is_cut)
+static uint32_t waiters_read(struct kv_bytes list, struct waiter *out,
+                             bool *out_is_truncated)
 {
     struct waiter w = {0};
     uint32_t count = 0;
@@ -63,7 +64,7 @@ static uint32_t waiters_read(struct kv_bytes list, struct waiter *out, bool *out
             }
             count++;
         }
-        *out_is_cut = w.says.kind == RPC_WAIT_CUT;
+        *out_is_truncated = w.says.kind == RPC_WAIT_CUT;
     }
     return count;
 }
@@ -132,7 +133,7 @@ static void waiter_row(struct ctl *ctl, struct ctl_table *t, const struct waiter
 }
 
 static void waiters_print(struct ctl *ctl, const struct waiter *all, uint32_t count,
-                          bool is_cut)
+                          bool is_truncated)
 {
     const char *const heads[] = {"WHO", "WAITS", "FOR", "HELD BY", "SINCE", "HOLDS"};
     struct ctl_table t;
@@ -144,7 +145,7 @@ static void waiters_print(struct ctl *ctl, const struct waiter *all, uint32_t co
             (void)json_array_append_new(waits, waiter_json(&all[i]));
         }
         ctl_json_set(out, "waits", waits);
-        ctl_json_set(out, "more", json_boolean(is_cut));
+        ctl_json_set(out, "more", json_boolean(is_truncated));
         ctl_json_print(out);
         return;
     }
@@ -157,7 +158,7 @@ static void waiters_print(struct ctl *ctl, const struct waiter *all, uint32_t co
         }
         ctl_table_print(&t);
     }
-    if (is_cut) {
+    if (is_truncated) {
         ctl_say(
             "the list of waiters is truncated; to inspect one lock, use: kvctl lock "
             "info NAME");
@@ -169,7 +170,7 @@ int ctl_waits(struct ctl *ctl)
     const struct kv_result *r;
     struct kv_bytes list;
     struct waiter *all;
-    bool is_cut = false;
+    bool is_truncated = false;
     uint32_t count;
     int status = ctl_call(ctl, kv_request_make(KV_OP_WAITS, kv_nil()), &r);
 
@@ -177,13 +178,13 @@ int ctl_waits(struct ctl *ctl)
         return status;
     }
     list = kv_bytes(r->value.data, r->value.len);
-    count = waiters_read(list, NULL, &is_cut);
+    count = waiters_read(list, NULL, &is_truncated);
     all = arena_alloc(&ctl->arena, (count + 1) * sizeof *all);
     if (all == NULL) {
         status = ctl_fail(CTL_DATA, "out of memory");
     } else {
-        qsort(all, waiters_read(list, all, &is_cut), sizeof *all, longest_first);
-        waiters_print(ctl, all, count, is_cut);
+        qsort(all, waiters_read(list, all, &is_truncated), sizeof *all, longest_first);
+        waiters_print(ctl, all, count, is_truncated);
     }
     kv_result_free(r);
     return status;

@@ -26,7 +26,7 @@ enum rank {
     RANK_KEYS,
     RANK_NOTICE,
     RANK_NUMBERS,
-    RANK_HEAD,
+    RANK_HEADER,
     RANK_BLANK,
 };
 
@@ -115,12 +115,12 @@ static void flow(struct page *p, const char *style, int gap, const char *piece,
     add(p, style, "%.*s", (int)len, piece);
 }
 
-/* Splits `text` at any of `marks` and calls flow() for each piece. */
-static void flow_all(struct page *p, const char *style, int gap, const char *marks,
+/* Splits `text` at any of `separators` and calls flow() for each piece. */
+static void flow_all(struct page *p, const char *style, int gap, const char *separators,
                      const char *text)
 {
     while (*text != '\0') {
-        size_t len = strcspn(text, marks);
+        size_t len = strcspn(text, separators);
 
         flow(p, style, gap, text, len);
         text += len;
@@ -181,7 +181,7 @@ uint32_t demo_available_count(const struct demo_view *v)
 }
 
 /* Shows the addresses of the healthiest node, so that they are usable. */
-static void head_draw(struct page *p, const struct demo_view *v)
+static void header_draw(struct page *p, const struct demo_view *v)
 {
     const struct demo_node_view *n = &v->nodes[1];
     char directory[TEXT_BYTES / 2], text[TEXT_BYTES];
@@ -192,7 +192,7 @@ static void head_draw(struct page *p, const struct demo_view *v)
         }
     }
     parse_escape(v->directory, directory, sizeof directory);
-    line_new(p, RANK_HEAD);
+    line_new(p, RANK_HEADER);
     add(p, BOLD, "kvd demo:");
     add(p, PLAIN, " %u nodes in %s", v->nodes_count, directory);
     (void)snprintf(text, sizeof text,
@@ -201,7 +201,7 @@ static void head_draw(struct page *p, const struct demo_view *v)
     if (strlen(text) <= p->columns) {
         flow(p, PLAIN, 6, text, strlen(text));
     } else {
-        line_new(p, RANK_HEAD);
+        line_new(p, RANK_HEADER);
         flow_all(p, PLAIN, 1, " ", text);
     }
     (void)snprintf(text, sizeof text, "page: http://" LOCAL_HOST ":%u", n->http_port);
@@ -309,7 +309,7 @@ static void body_draw(struct page *p, const struct demo_view *v)
     }
 }
 
-static void foot_draw(struct page *p, const struct demo_view *v)
+static void footer_draw(struct page *p, const struct demo_view *v)
 {
     char text[TEXT_BYTES], number[DEMO_NUMBER_BYTES];
 
@@ -348,10 +348,10 @@ void demo_frame(const struct demo_view *v, const struct demo_screen *screen,
     struct page p = {.screen = screen,
                      .columns = KV_MIN(screen->columns, (uint32_t)COLUMNS_MAX)};
 
-    head_draw(&p, v);
+    header_draw(&p, v);
     line_new(&p, RANK_BLANK);
     body_draw(&p, v);
     line_new(&p, RANK_BLANK);
-    foot_draw(&p, v);
+    footer_draw(&p, v);
     page_print(&p, out);
 }
