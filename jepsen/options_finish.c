@@ -1,0 +1,271 @@
+/* jepsen/options_finish.c - checks the options against each other, and derives the
+ * values that the command line lacks. */
+#include "jepsen/options.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "jepsen/env/cluster.h"
+#include "jepsen/env/release.h"
+#include "jepsen/text.h"
+#include "jepsen/workload/workload.h"
+
+/* kvd's flags: ours, then those of the command line. */
+static int args_split(struct options *o, char *error, size_t error_bytes)
+{
+    char *p = o->args_text;
+    uint32_t count = 0;
+
+    snprintf(o->replicas_text, sizeof o->replicas_text, "%u", o->replicas);
+    o->args[count++] = "--replicas";
+    o->args[count++] = o->replicas_text;
+    o->args[count++] = "--journal-bytes"; /* Its space is used again within seconds. */
+    o->args[count++] = "16M";
+    if (o->evict) { /* Only rows of a checkpoint are read from the disk. */
+        o->args[count++] = "--cold-bytes=0";
+        o->args[count++] = "--checkpoint-ms=200";
+    }
+    if (o->kvd_args != NULL) {
+        if (strlen(o->kvd_args) >= sizeof o->args_text) {
+            snprintf(error, error_bytes, "--kvd-args: too long");
+            return KV_EINVAL;
+        }
+        snprintf(o->args_text, sizeof o->args_text, "%s", o->kvd_args);
+    }
+    for (;;) {
+        char *word = strsep(&p, " ");
+
+        if (word == NULL) {
+            break;
+        }
+        if (word[0] == '\0') {
+            continue;
+        }
+        if (count + 1 == OPTIONS_ARGS_MAX) {
+            snprintf(error, error_bytes, "--kvd-args: too many arguments");
+            return KV_EINVAL;
+        }
+        o->args[count++] = word;
+    }
+    o->args[count] = NULL;
+    return 0;
+}
+
+/* "WORKLOAD-NEMESIS", with what a folder's name should not have turned into '_'. */
+static void name_derive(struct options *o)
+{
+    if (o->name == NULL) {
+        snprintf(o->name_text, sizeof o->name_text, "%s-%s", o->workload, o->nemesis);
+    } else {
+        snprintf(o->name_text, sizeof o->name_text, "%s", o->name);
+    }
+    for (char *p = o->name_text; *p != '\0'; p++) {
+        bool plain = (*p >= 'a' && *p <= 'z') || (*p >= 'A' && *p <= 'Z') ||
+                     (*p >= '0' && *p <= '9') || *p == '-';
+
+        *p = plain ? *p : '_';
+    }
+    o->name = o->name_text;
+}
+
+enum kv_level options_level(const struct options *o)
+{
+    static const char *const names[] = {
+        [KV_LEVEL_LINEARIZABLE] = "linearizable",
+        [KV_LEVEL_QUORUM] = "quorum",
+        [KV_LEVEL_SESSION] = "session",
+        [KV_LEVEL_STALE] = "stale",
+    };
+
+    for (size_t i = 1; o->read_level != NULL && i < KV_ARRAY_COUNT(names); i++) {
+        if (strcmp(names[i], o->read_level) == 0) {
+            return (enum kv_level)i;
+        }
+    }
+    return KV_LEVEL_DEFAULT;
+}
+
+/* A node without a client; 0: none. */
+static uint32_t node_without(const struct options *o)
+{
+    const struct workload_setup setup = {
+        .keys = o->keys, .workers = o->concurrency, .nodes = o->nodes};
+    uint32_t left = CLUSTER_ALL(o->nodes);
+
+    for (uint32_t i = 0; i < o->concurrency; i++) {
+        left &= ~CLUSTER_BIT(workload_node(&setup, i));
+    }
+    return left == 0 ? 0 : (uint32_t)__builtin_ctz(left) + 1;
+}
+
+/* What the nodes must speak, or be. */
+static int protocols_check(const struct options *o, const struct workload *w,
+                           char *error, size_t error_bytes)
+{
+    if (o->old_version == RELEASE_FIRST && w != NULL &&
+        (w->speaks_redis || w->speaks_http)) {
+        snprintf(error, error_bytes,
+                 "--kvd-old: the workload %s needs %s, which kvd 0.1.0 lacks", w->name,
+                 w->speaks_http ? "the HTTP API" : "the Redis protocol");
+        return KV_EINVAL;
+    }
+    if (w != NULL && w->spans_groups &&
+        (o->old_version == RELEASE_FIRST || o->groups < 2)) {
+        snprintf(error, error_bytes,
+                 "%s: the workload %s needs transactions across at least two groups",
+                 o->groups < 2 ? "--groups 1" : "--kvd-old", w->name);
+        return KV_EINVAL;
+    }
+    if (o->kvd_old != NULL && o->old_version == 0) {
+        snprintf(
+            error, error_bytes,
+            "--kvd-old %.120s: prints no version of kvd; give the path of a release",
+            o->kvd_old);
+        return KV_EINVAL;
+    }
+    if (strcmp(o->indirect_links, "on") != 0 && strcmp(o->indirect_links, "off") != 0 &&
+        strcmp(o->indirect_links, "auto") != 0) {
+        snprintf(error, error_bytes, "--indirect-links %s: must be on, off or auto",
+                 o->indirect_links);
+        return KV_EINVAL;
+    }
+    if (o->lead > o->nodes) {
+        snprintf(error, error_bytes, "--lead %u: there are only %u nodes", o->lead,
+                 o->nodes);
+        return KV_EINVAL;
+    }
+    if (o->secure && o->old_version == RELEASE_FIRST) {
+        snprintf(error, error_bytes,
+                 "--secure: kvd 0.1.0 has no TLS; remove --kvd-old");
+        return KV_EINVAL;
+    }
+    return 0;
+}
+
+static int beside_split(struct options *o, char *error, size_t error_bytes)
+{
+    o->beside_count = 0;
+    for (const char *at = o->beside; at != NULL;) {
+        size_t len = strcspn(at, ",");
+        const struct workload *w;
+        char name[64];
+
+        snprintf(name, sizeof name, "%.*s", (int)len, at);
+        w = workload_find(name);
+        if (w == NULL) {
+            snprintf(error, error_bytes, "--beside: no such workload: \"%s\"", name);
+            text_add_nearest(error, error_bytes, name, "", workload_name_at);
+            return KV_EINVAL;
+        }
+        if (o->beside_count == OPTIONS_BESIDE_MAX) {
+            snprintf(error, error_bytes, "--beside: give at most %d workloads",
+                     OPTIONS_BESIDE_MAX);
+            return KV_EINVAL;
+        }
+        if (protocols_check(o, w, error, error_bytes) != 0) {
+            return KV_EINVAL;
+        }
+        o->beside_names[o->beside_count++] = w->name;
+        at = at[len] == ',' ? at + len + 1 : NULL;
+    }
+    return 0;
+}
+
+static void defaults_derive(struct options *o)
+{
+    if (!options_has(o, "rate-min")) {
+        o->rate_min = KV_MIN(o->rate_min, o->rate / 2);
+    }
+    if (options_has(o, "time") && !options_has(o, "clean") && o->clean_s >= o->time_s) {
+        o->clean_s = o->time_s / 2;
+    }
+    if (options_is_remote(o)) {
+        o->nemesis = o->fault_start != NULL ? "commands" : "manual";
+    }
+    if (o->fault_start != NULL && o->fault_ms == 0) {
+        o->fault_ms = options_period_ms(o) / 2;
+    }
+    o->replicas = o->replicas == 0 ? o->nodes : o->replicas;
+    o->concurrency = o->concurrency == 0 ? 2 * o->nodes * o->keys : o->concurrency;
+}
+
+/* Checks the options that depend on the number of replicas. */
+static int replicas_check(const struct options *o, char *error, size_t error_bytes)
+{
+    const uint32_t majority = o->replicas / 2 + 1, w = options_write_quorum(o);
+
+    if (o->replicas > o->nodes) {
+        snprintf(error, error_bytes, "--replicas %u: there are only %u nodes",
+                 o->replicas, o->nodes);
+        return KV_EINVAL;
+    }
+    if (w < majority || w > o->replicas) {
+        snprintf(error, error_bytes,
+                 "--write-quorum %u: must be from the majority, %u, to the number of "
+                 "replicas, %u",
+                 w, majority, o->replicas);
+        return KV_EINVAL;
+    }
+    return 0;
+}
+
+int options_finish(struct options *o, char *error, size_t error_bytes)
+{
+    const struct workload *w = workload_find(o->workload);
+    enum cluster_env env;
+
+    if (!cluster_env_of(o->env, &env)) {
+        snprintf(error, error_bytes, "--env %s: must be auto, netns, veth or proxy",
+                 o->env);
+        return KV_EINVAL;
+    }
+    defaults_derive(o);
+    if (replicas_check(o, error, error_bytes) != 0) {
+        return KV_EINVAL;
+    }
+    if (o->concurrency < o->keys || o->concurrency > 1024) {
+        snprintf(error, error_bytes,
+                 "--concurrency %u: must be at least --keys and at most 1024",
+                 o->concurrency);
+        return KV_EINVAL;
+    }
+    if (node_without(o) != 0) {
+        snprintf(error, error_bytes,
+                 "--concurrency %u: node %u would have no client; use %u",
+                 o->concurrency, node_without(o), 2 * o->nodes * o->keys);
+        return KV_EINVAL;
+    }
+    if (o->clean_s >= o->time_s) {
+        snprintf(error, error_bytes,
+                 "--clean %u: must be less than --time %u, to leave time for faults",
+                 o->clean_s, o->time_s);
+        return KV_EINVAL;
+    }
+    if (o->read_level != NULL && options_level(o) == KV_LEVEL_DEFAULT) {
+        snprintf(error, error_bytes,
+                 "--read-level %s: must be linearizable, quorum, session or stale",
+                 o->read_level);
+        return KV_EINVAL;
+    }
+    if (o->read_level != NULL && w != NULL && !w->takes_level) {
+        snprintf(error, error_bytes,
+                 "--read-level %s: the workload %s does not support consistency levels",
+                 o->read_level, o->workload);
+        return KV_EINVAL;
+    }
+    if (o->read_level != NULL && strcmp(o->read_level, "quorum") == 0 &&
+        strcmp(o->workload, "set") == 0) {
+        snprintf(
+            error, error_bytes,
+            "--read-level quorum: the workload set reads ranges, which do not support "
+            "this level");
+        return KV_EINVAL;
+    }
+    if (protocols_check(o, w, error, error_bytes) != 0 ||
+        beside_split(o, error, error_bytes) != 0) {
+        return KV_EINVAL;
+    }
+    name_derive(o);
+    return args_split(o, error, error_bytes);
+}
