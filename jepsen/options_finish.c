@@ -52,7 +52,8 @@ static int args_split(struct options *o, char *error, size_t error_bytes)
     return 0;
 }
 
-/* "WORKLOAD-NEMESIS", with what a folder's name should not have turned into '_'. */
+/* Names the run's directory, by default WORKLOAD-NEMESIS. Characters other than
+ * letters, digits and '-' become '_'. */
 static void name_derive(struct options *o)
 {
     if (o->name == NULL) {
@@ -64,7 +65,9 @@ static void name_derive(struct options *o)
         bool plain = (*p >= 'a' && *p <= 'z') || (*p >= 'A' && *p <= 'Z') ||
                      (*p >= '0' && *p <= '9') || *p == '-';
 
-        *p = plain ? *p : '_';
+        if (!plain) {
+            *p = '_';
+        }
     }
     o->name = o->name_text;
 }
@@ -186,8 +189,12 @@ static void defaults_derive(struct options *o)
     if (o->fault_start != NULL && o->fault_ms == 0) {
         o->fault_ms = options_period_ms(o) / 2;
     }
-    o->replicas = o->replicas == 0 ? o->nodes : o->replicas;
-    o->concurrency = o->concurrency == 0 ? 2 * o->nodes * o->keys : o->concurrency;
+    if (o->replicas == 0) {
+        o->replicas = o->nodes;
+    }
+    if (o->concurrency == 0) {
+        o->concurrency = 2 * o->nodes * o->keys;
+    }
 }
 
 /* Checks the options that depend on the number of replicas. */
@@ -262,8 +269,10 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
             "this level");
         return KV_EINVAL;
     }
-    if (protocols_check(o, w, error, error_bytes) != 0 ||
-        beside_split(o, error, error_bytes) != 0) {
+    if (protocols_check(o, w, error, error_bytes) != 0) {
+        return KV_EINVAL;
+    }
+    if (beside_split(o, error, error_bytes) != 0) {
         return KV_EINVAL;
     }
     name_derive(o);
