@@ -115,6 +115,37 @@ static void assert_voters(const struct rescue_group *g, const char *want)
 
 /* ---- groups ---- */
 
+/* The map has one replica of each group, but all five nodes still vote, with W = 5. */
+static void plan_may_have_more_rows_than_the_map_has_replicas(void **state)
+{
+    enum {
+        NODES = 5,
+        SURVIVORS = 4,
+        GROUPS = 3
+    };
+    struct world *w = world(NODES, NODES);
+    struct rescue_log logs[SURVIVORS][1 + GROUPS];
+
+    (void)state;
+    for (uint32_t group = 1; group <= GROUPS; group++) {
+        w->replicas[NODES + group - 1] = (struct rescue_replica){group, 11, 1};
+    }
+    for (uint32_t i = 0; i < SURVIVORS; i++) {
+        logs[i][0] = w->logs[i][0];
+        for (uint32_t group = 1; group <= GROUPS; group++) {
+            logs[i][group] = w->logs[i][GROUP];
+            logs[i][group].group = group;
+            logs[i][group].w = NODES;
+        }
+        w->reports[i].logs = logs[i];
+        w->reports[i].logs_count = 1 + GROUPS;
+        w->reports[i].replicas_count = NODES + GROUPS;
+    }
+    assert_true(decide(w, SURVIVORS));
+    assert_int_equal(w->plan.groups_count, 1 + GROUPS * SURVIVORS);
+    assert_true(w->plan.groups_count <= rescue_rows_max(w->reports, SURVIVORS));
+}
+
 static void most_up_to_date_log_is_chosen(void **state)
 {
     struct world *w = world(5, 5);
@@ -461,6 +492,7 @@ static void voters_of_a_new_group_count_without_a_log(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(plan_may_have_more_rows_than_the_map_has_replicas),
         cmocka_unit_test(most_up_to_date_log_is_chosen),
         cmocka_unit_test(a_majority_is_left_alone),
         cmocka_unit_test(both_halves_of_a_change_need_a_majority),

@@ -549,7 +549,6 @@ int ctl_rescue(struct ctl *ctl)
     uint32_t count = (uint32_t)ctl->words_count - 1;
     struct rescue_report *reports = arena_zalloc(&ctl->arena, count * sizeof *reports);
     struct rescue_plan plan = {0};
-    uint32_t rows = 0;
     uint32_t lost[KV_NODES_MAX];
     uint32_t lost_count = 0;
     char why[RESCUE_WHY_BYTES];
@@ -569,12 +568,12 @@ int ctl_rescue(struct ctl *ctl)
     status = lost_read(ctl, lost, &lost_count);
     for (uint32_t i = 0; status == CTL_OK && i < count; i++) {
         status = report_read(ctl, ctl->words[i + 1], &reports[i]);
-        rows = KV_MAX(rows, reports[i].replicas_count);
     }
     if (status != CTL_OK) {
         return status;
     }
-    plan.groups = arena_zalloc(&ctl->arena, rows * sizeof *plan.groups);
+    plan.groups = arena_zalloc(&ctl->arena,
+                               rescue_rows_max(reports, count) * sizeof *plan.groups);
     if (plan.groups == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }

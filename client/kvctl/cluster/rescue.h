@@ -120,7 +120,7 @@ struct rescue_group {
 
 struct rescue_plan {
     const struct rescue_report *newest; /* The report with the newest map. */
-    struct rescue_group *groups; /* In: capacity for one row per replica of that map. */
+    struct rescue_group *groups;        /* In: capacity for rescue_rows_max() rows. */
     uint32_t groups_count;
     uint64_t rev_least; /* Of rescued groups; 0 if the cluster has never resharded. */
     /* Covers groups that have a log although the newest map lacks them, so that they
@@ -137,6 +137,9 @@ const struct rescue_group *rescue_group_find(const struct rescue_plan *p, uint32
 
 /* True if the plan drops this log's replica. */
 bool rescue_drops(const struct rescue_plan *p, const struct rescue_log *log);
+
+/* Returns the most rows that a plan for these reports can have. */
+uint32_t rescue_rows_max(const struct rescue_report *reports, uint32_t count);
 
 /* Fills in the plan. Returns false if a rescue is unsafe or unnecessary, and writes the
  * reason and remedy to `why`, which has RESCUE_WHY_BYTES. */

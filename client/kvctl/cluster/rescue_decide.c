@@ -475,6 +475,25 @@ bool rescue_drops(const struct rescue_plan *p, const struct rescue_log *log)
            is_outdated(p->newest, log);
 }
 
+/* Every survivor may have a log of a group, even if the map has fewer replicas of it:
+ * the map gives the desired placement, not the actual one. */
+uint32_t rescue_rows_max(const struct rescue_report *reports, uint32_t count)
+{
+    uint32_t groups_max = 0;
+
+    for (const struct rescue_report *r = reports; r < reports + count; r++) {
+        uint32_t groups = 0;
+
+        for (uint32_t i = 0; i < r->replicas_count; i++) {
+            if (i == 0 || r->replicas[i].group != r->replicas[i - 1].group) {
+                groups++;
+            }
+        }
+        groups_max = KV_MAX(groups_max, groups);
+    }
+    return groups_max * count;
+}
+
 bool rescue_decide(const struct rescue_report *reports, uint32_t count,
                    const uint32_t *lost, uint32_t lost_count, struct rescue_plan *io,
                    char *why)
