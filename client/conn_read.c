@@ -237,13 +237,14 @@ static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
             (void)conn_keep(conn, bytes);
             return;
         }
+        if (rc != 0 && conn->state == CONN_GREETING) {
+            kv_conn_break(conn, KV_EPROTO,
+                          "the server does not speak the kvd protocol; check that "
+                          "this is the client port");
+            return;
+        }
         if (rc != 0) {
-            kv_conn_break(
-                conn, KV_EPROTO,
-                conn->state == CONN_GREETING
-                    ? "the server does not speak the kvd protocol; check that this is "
-                      "the client port"
-                    : scan_why(&conn->scan));
+            kv_conn_break(conn, KV_EPROTO, scan_why(&conn->scan));
             return;
         }
         used -= conn->in.len; /* The scanner counted the buffered part too. */

@@ -83,13 +83,16 @@ static int micro_read(struct reading *r, const struct edn_node *n)
     size_t begin = r->count;
     int64_t number = 0;
     uint32_t header_ints;
+    bool is_valid;
     int rc;
 
     m.is_nil = !m.is_append && (value == NULL || value->kind == EDN_NIL);
-    if (n->kind != EDN_LIST || n->count > 3 || key == NULL ||
-        (m.is_append
-             ? value == NULL
-             : !edn_is(n->first, "r") || (!m.is_nil && value->kind != EDN_LIST))) {
+    if (m.is_append) {
+        is_valid = value != NULL;
+    } else {
+        is_valid = edn_is(n->first, "r") && (m.is_nil || value->kind == EDN_LIST);
+    }
+    if (n->kind != EDN_LIST || n->count > 3 || key == NULL || !is_valid) {
         return read_fail(r, "a transaction's operations must be [:append key element] "
                             "or [:r key list]");
     }

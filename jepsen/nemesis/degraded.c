@@ -91,8 +91,7 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
     const uint32_t peers = is_link ? CLUSTER_BIT(peer) : others;
     const struct fault_grudge cut = links_between(node, peers, TARGETS_BOTH);
     const struct fault_grudge links = links_between(node, peers, d->way);
-    const uint32_t from = d->way == TARGETS_IN ? peer : node;
-    const uint32_t to = d->way == TARGETS_IN ? node : peer;
+    uint32_t from = node, to = peer;
     struct fault_probe p;
     bool is_seen;
 
@@ -112,6 +111,10 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     if (!links_degrade(n, &links, &d->shape, out)) {
         return false;
+    }
+    if (d->way == TARGETS_IN) {
+        from = peer;
+        to = node;
     }
     is_seen = d->probe(n, from, to, &d->shape, &p);
     nemesis_say(out, "{:from %u, :to %u, :sent %u, :received %u, :median-us %u}", from,

@@ -66,12 +66,17 @@ static bool partial_begin(struct nemesis *n, struct nemesis_fault *f,
                           struct nemesis_outcome *out)
 {
     bool is_stale = strcmp(f->word, "stale-star") == 0;
-    bool is_one_way = strcmp(f->word, "one-way") == 0;
-    const char *shape = is_stale ? "star" : is_one_way ? "link" : f->word;
+    enum targets_way way = TARGETS_BOTH;
+    const char *shape = f->word;
     struct fault_grudge g;
 
-    if (!targets_grudge(&f->prng, n->nodes, shape,
-                        is_one_way ? TARGETS_IN : TARGETS_BOTH, 0, &g)) {
+    if (is_stale) {
+        shape = "star";
+    } else if (strcmp(f->word, "one-way") == 0) {
+        shape = "link";
+        way = TARGETS_IN;
+    }
+    if (!targets_grudge(&f->prng, n->nodes, shape, way, 0, &g)) {
         return nemesis_blame(out, "a %s is impossible with %u nodes", shape, n->nodes);
     }
     for (uint32_t hub = 1; is_stale && hub <= n->nodes; hub++) {

@@ -68,7 +68,11 @@ static void exit_handle(struct nemesis *n, struct task *t, uint32_t node,
     last_line_read(info->log_path, line);
     has_advice = (status == EXIT_DATA || status == EXIT_REPLACE) &&
                  strstr(line, "kvctl node replace") != NULL;
-    s->advices = has_advice ? s->advices + 1 : 0;
+    if (has_advice) {
+        s->advices++;
+    } else {
+        s->advices = 0;
+    }
     s->exits++;
     t->seen &= ~CLUSTER_BIT(node);
     if (s->exits > EXITS_MAX) {

@@ -175,9 +175,11 @@ static void start_failure_report(const struct process *p, int error)
     } else if (strchr(name, ' ') != NULL) {
         remedy = "give each word as its own argument, or use: -- sh -c 'COMMAND'";
     } else if (error == ENOENT && access(name, F_OK) == 0) {
-        remedy = strchr(name, '/') == NULL
-                     ? "write ./ before a program in this directory"
-                     : "check the interpreter in its first line, and its line ends";
+        if (strchr(name, '/') == NULL) {
+            remedy = "write ./ before a program in this directory";
+        } else {
+            remedy = "check the interpreter in its first line, and its line ends";
+        }
     }
     snprintf(r->error, sizeof r->error, "cannot run %.300s: %s; %s", name,
              strerror(error), remedy);

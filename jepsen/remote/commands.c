@@ -80,9 +80,11 @@ static void command_run(const struct commands_options *o, bool is_start,
     pid_t pid = fork();
     int status = 0;
 
+    if (pid == 0 && is_start) {
+        command_exec("--fault-start", o->start, fault);
+    }
     if (pid == 0) {
-        command_exec(is_start ? "--fault-start" : "--fault-heal",
-                     is_start ? o->start : o->heal, fault);
+        command_exec("--fault-heal", o->heal, fault);
     }
     if (pid < 0) {
         snprintf(why, COMMANDS_WHY_BYTES, "could not be run: %.40s", strerror(errno));

@@ -69,7 +69,6 @@ static void command_end(struct remote_faults *f, struct run_loop *l, const char 
 {
     const struct options *o = l->r->o;
     bool is_start = f->state == REMOTE_FAULTS_STARTING;
-    uint32_t wait_ms = is_start ? o->fault_ms : options_period_ms(o) - o->fault_ms;
 
     const char *action = is_start ? "start-command" : "stop-command";
 
@@ -87,8 +86,13 @@ static void command_end(struct remote_faults *f, struct run_loop *l, const char 
         run_cut_short(l, "%s %s; its output is in %s/faults.log",
                       is_start ? "--fault-start" : "--fault-heal", why, l->r->dir);
     }
-    f->due_ns = run_now_ns(l) + wait_ms * NS_PER_MS;
-    f->state = is_start ? REMOTE_FAULTS_ACTIVE : REMOTE_FAULTS_IDLE;
+    if (is_start) {
+        f->due_ns = run_now_ns(l) + o->fault_ms * NS_PER_MS;
+        f->state = REMOTE_FAULTS_ACTIVE;
+    } else {
+        f->due_ns = run_now_ns(l) + (options_period_ms(o) - o->fault_ms) * NS_PER_MS;
+        f->state = REMOTE_FAULTS_IDLE;
+    }
 }
 
 static void commands_tick(struct remote_faults *f, struct run_loop *l)

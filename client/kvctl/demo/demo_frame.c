@@ -226,8 +226,11 @@ static void node_draw(struct page *p, const struct demo_view *v, uint32_t id)
         amount /= S_PER_MINUTE;
         unit = "min";
     }
-    add(p, id == v->chosen ? BOLD : PLAIN, " %c node %u   ",
-        id == v->chosen ? '>' : ' ', id);
+    if (id == v->chosen) {
+        add(p, BOLD, " > node %u   ", id);
+    } else {
+        add(p, PLAIN, "   node %u   ", id);
+    }
     if (n->state == DEMO_SERVES) {
         add(p, PLAIN, "leads %u", n->leads);
     } else if (n->state == DEMO_ENDED) {
