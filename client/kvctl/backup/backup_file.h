@@ -154,7 +154,7 @@ struct backup_writer {
 /* Initializes or resets the writer, and writes the header. */
 void backup_write_header(struct backup_writer *w, struct buf *out,
                          const struct backup_header *header);
-/* Writes a line of any kind but HEAD, END and POINT. */
+/* Writes a line of any kind but HEADER, END and POINT. */
 void backup_write_line(struct backup_writer *w, const struct backup_line *line);
 void backup_write_end(struct backup_writer *w, const struct backup_end *end);
 /* Writes a recovery point and returns its link. If end->pos is empty, the point keeps
@@ -171,7 +171,7 @@ struct backup_turn {
 };
 
 struct backup_reader {
-    struct backup_header header; /* Valid once HEAD has been read. */
+    struct backup_header header; /* Valid once HEADER has been read. */
     struct backup_end end;       /* Valid once END or POINT has been read. */
     struct backup_tally tally;
     char why[256];      /* Error text, such as "incomplete: the file is empty". */
@@ -202,7 +202,7 @@ bool backup_has_magic(struct kv_view first);
 bool backup_reader_open(struct backup_reader *r, int fd, struct kv_view first);
 void backup_reader_close(struct backup_reader *r);
 
-/* Reads the next line, HEAD first and END last. Its views are valid until the next
+/* Reads the next line, HEADER first and END last. Its views are valid until the next
  * call. Only END proves that the earlier lines are intact and that nothing follows. On
  * failure returns false and sets `why`; the exit status is then CTL_DATA. Do not call
  * it after END or a failure.
