@@ -217,7 +217,7 @@ uint64_t auth_deadline_ms(const struct node *n)
         return UINT64_MAX;
     }
     first = d->look_ms;
-    if (d->waiting_count == 0) { /* No login can time out, so polling can wait. */
+    if (d->waiting_count == 0) { /* No login awaits a hash, so polling can wait. */
         first += AUTH_FETCH_MS;
     }
     if (may_fetch(d)) {
