@@ -158,6 +158,25 @@ static void a_restart_of_an_intact_node_begins_no_generation(void **state)
     cluster_free();
 }
 
+/* Such a leader would append to a log that the other nodes are comparing. */
+static bool a_held_node_leads(struct net *of, void *ctx)
+{
+    (void)ctx;
+    for (uint32_t id = 1; id <= of->nodes_count; id++) {
+        const struct node *n = of->nodes[id].node;
+
+        if (!of->nodes[id].up || !n->is_held) {
+            continue;
+        }
+        for (group_id group = 0; group < n->groups_end; group++) {
+            if (node_group(n, group) != NULL && group_is_leader(node_group(n, group))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* Most members are intact, but only one of the group's voters is. */
 static void one_group_without_an_intact_majority_begins_a_generation(void **state)
 {
@@ -181,12 +200,72 @@ static void one_group_without_an_intact_majority_begins_a_generation(void **stat
     rev = group_rev(node_group(net->nodes[voters[2][0] - '0'].node, 1));
     stop(voters[0]);
     trusted_copy_start(voters[1]);
-    net_run_ms(net, 5000);
+    assert_false(net_run_until(net, a_held_node_leads, NULL, 10000));
     assert_serves(present, "new");
     assert_true(group_rev(node_group(net->nodes[voters[2][0] - '0'].node, 1)) - rev >
                 100000);
     start(voters[0]);
     assert_serves("12345", "again");
+    cluster_free();
+}
+
+static bool node_2_is_held(struct net *of, void *ctx)
+{
+    (void)ctx;
+    return of->nodes[2].node->is_held;
+}
+
+static struct raft_pos log_end(uint32_t id, group_id group)
+{
+    struct raft_status status;
+
+    group_raft_status(node_group(net->nodes[id].node, group), &status);
+    return status.last;
+}
+
+/* Returns a key of a group that node 2 leads. */
+static const char *key_led_by_node_2(void)
+{
+    static char key[2];
+
+    for (key[0] = 'a'; net_leader(net, net_group_of(net, key)) != 2; key[0]++) {
+        assert_true(key[0] < 'z');
+    }
+    return key;
+}
+
+static void put_send(uint32_t id, const char *key)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = q.value = kv_bytes_str(key);
+    (void)net_ask(net, net_connect(net, id), &q);
+}
+
+/* A held node describes its logs from the store, which lacks a write in flight. */
+static void a_held_node_reports_its_logs_after_their_last_write(void **state)
+{
+    struct raft_pos end;
+    const char *key;
+    group_id group;
+
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("1");
+    key = key_led_by_node_2();
+    group = net_group_of(net, key);
+    stop("13");
+    net_hang(net, 2, true);
+    put_send(2, key);
+    net_run_ms(net, 10);
+    end = log_end(2, group);
+    trusted_copy_start("1");
+    assert_true(net_run_until(net, node_2_is_held, NULL, 20000));
+    net_run_ms(net, 2000);
+    net_hang(net, 2, false);
+    assert_serves("12", "old");
+    assert_int_equal(generation_floor(net->nodes[1].node, group).last.index, end.index);
     cluster_free();
 }
 
@@ -388,6 +467,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_later_loss_of_the_intact_majority_begins_a_generation),
         cmocka_unit_test(a_restart_of_an_intact_node_begins_no_generation),
         cmocka_unit_test(one_group_without_an_intact_majority_begins_a_generation),
+        cmocka_unit_test(a_held_node_reports_its_logs_after_their_last_write),
         cmocka_unit_test(a_lost_disk_that_still_votes_is_absent),
         cmocka_unit_test(a_replacement_finishes_and_begins_no_generation),
         cmocka_unit_test(a_lost_node_can_be_removed_while_the_copy_waits),

@@ -98,6 +98,44 @@ static void a_cut_certificate_loses_its_link_and_gets_no_other(void **state)
     net_free(net);
 }
 
+/* Returns true if node 1 asks for a tunnel to node 2, after its dial to node 3 has met
+ * this certificate. */
+static bool asks_for_tunnel(struct net *net, struct env_from from)
+{
+    struct node *n = net->nodes[1].node;
+    struct link *l = tunnel_dial(n, peers_find(n->peers, 2), 3, 0);
+    uint64_t id;
+
+    assert_non_null(l);
+    id = l->id;
+    net_run_us(net, net->delay_us); /* Node 3 accepts the connection. */
+    node_link_open(n, id, true, &from);
+    l = idmap_find(&n->peers->links, id);
+    if (l != NULL) {
+        assert_int_equal(l->state, LINK_TUNNEL);
+        link_drop(n, l);
+    }
+    node_turn_end(n);
+    return l != NULL;
+}
+
+static void an_intermediate_node_needs_its_own_valid_certificate(void **state)
+{
+    struct net *net = cluster_with_auth();
+    uint64_t revoked_ms = wall_of(net);
+
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].node->config.disable_indirect_links = false;
+    }
+    user_store(net, "node/3", (struct user){.certificates_from_ms = revoked_ms}, "");
+    net_run_ms(net, 2 * PEERS_STATE_MS);
+    assert_true(asks_for_tunnel(net, node_from(3, revoked_ms)));
+    assert_false(asks_for_tunnel(net, node_from(2, revoked_ms)));
+    assert_false(asks_for_tunnel(net, node_from(3, revoked_ms - 1)));
+    net_free(net);
+}
+
 static void a_cut_link_sends_nothing_before_it_is_closed(void **state)
 {
     struct net *net = cluster_with_auth();
@@ -178,6 +216,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_hello_must_be_of_the_certificates_node),
         cmocka_unit_test(the_dialled_node_must_be_the_certificates),
         cmocka_unit_test(a_cut_certificate_loses_its_link_and_gets_no_other),
+        cmocka_unit_test(an_intermediate_node_needs_its_own_valid_certificate),
         cmocka_unit_test(a_cut_link_sends_nothing_before_it_is_closed),
         cmocka_unit_test(each_node_knows_where_authentication_is_optional),
         cmocka_unit_test(expiry_is_reported_in_the_warning_period),

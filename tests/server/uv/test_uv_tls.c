@@ -490,17 +490,18 @@ static void a_node_without_tls_is_logged_only_if_auth_is_required(void **state)
     close(listener);
 }
 
-/* This environment is all three nodes. TLS would notice a lost or repeated byte. */
-static void a_tunnel_nests_tls_and_holds_little_for_a_slow_reader(void **state)
+/* In the tests of tunnels, this environment is all three nodes. */
+static void first_leg_open(uint64_t ends[2], uint64_t legs[2])
 {
-    static const uint8_t big[24 << 20];
-    const struct env_ops *ops = stub.env->ops;
-    uint64_t ends[2], legs[2];
-
-    (void)state;
-    ends[0] = ops->link_dial(stub.env, "127.0.0.1", edge.peer_port);
+    ends[0] = stub.env->ops->link_dial(stub.env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_open == 2);
     legs[0] = stub.last_link_in;
+}
+
+static void tunnel_complete(uint64_t ends[2], uint64_t legs[2])
+{
+    const struct env_ops *ops = stub.env->ops;
+
     legs[1] = ops->link_dial_plain(stub.env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_open == 3);
     assert_false(stub.from.is_tls);
@@ -509,6 +510,18 @@ static void a_tunnel_nests_tls_and_holds_little_for_a_slow_reader(void **state)
     EDGE_UNTIL(&edge, stub.links_open == 5);
     assert_true(stub.from.is_tls && sock_of(ends[0])->outer != NULL);
     ends[1] = stub.last_link_in;
+}
+
+/* TLS would notice a lost or repeated byte. */
+static void a_tunnel_nests_tls_and_holds_little_for_a_slow_reader(void **state)
+{
+    static const uint8_t big[24 << 20];
+    const struct env_ops *ops = stub.env->ops;
+    uint64_t ends[2], legs[2];
+
+    (void)state;
+    first_leg_open(ends, legs);
+    tunnel_complete(ends, legs);
 
     for (size_t i = 0; i < 2; i++) {
         const struct uv_sock *full = sock_of(legs[1 - i]);
@@ -529,6 +542,36 @@ static void a_tunnel_nests_tls_and_holds_little_for_a_slow_reader(void **state)
     assert_int_equal(ops->link_send(stub.env, legs[0], kv_bytes_str("KVP1 forged")), 0);
     EDGE_UNTIL(&edge, uv_sock_open_link(&edge.e.net, ends[0]) == NULL);
     assert_int_equal(stub.link_bytes, 2 * sizeof big);
+}
+
+/* Only the session with the intermediate node has certificates of that CA. */
+static void a_tunnel_ends_when_its_intermediate_nodes_ca_is_removed(void **state)
+{
+    struct tls_source source = tls->source;
+    struct tls_context *own, *old;
+    uint64_t ends[2], legs[2];
+
+    (void)state;
+    made_dir("old", ca, foreign, (struct cert_spec){.names = NODE_1});
+    made_write_cert("old", "ca.crt", "a", foreign);
+    source.dir = "old";
+    old = made_context(source);
+    made_write_cert("n", "ca.crt", "a", foreign);
+    uv_tls_reload(tls);
+    own = tls->context;
+    tls->context = old;
+    first_leg_open(ends, legs);
+    tls->context = own;
+    tunnel_complete(ends, legs);
+
+    uv_tls_reload(tls);
+    assert_non_null(uv_sock_open_link(&edge.e.net, ends[0]));
+    made_write_cert("n", "ca.crt", "w", ca);
+    uv_tls_reload(tls);
+    /* The loop has not run, so the closing of a leg cannot have caused this. */
+    assert_null(uv_sock_open_link(&edge.e.net, ends[0]));
+    assert_non_null(uv_sock_open_link(&edge.e.net, ends[1]));
+    tls_context_free(old);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -553,6 +596,7 @@ int main(int argc, char **argv)
         T(a_link_that_was_dialled_has_tls_and_is_not_dialled_again),
         T(a_node_without_tls_is_logged_only_if_auth_is_required),
         T(a_tunnel_nests_tls_and_holds_little_for_a_slow_reader),
+        T(a_tunnel_ends_when_its_intermediate_nodes_ca_is_removed),
     };
 
     if (argc > 1) {

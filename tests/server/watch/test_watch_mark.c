@@ -239,6 +239,48 @@ static void a_poller_that_never_catches_up_reaches_marks(void **state)
     step_size_set(0);
 }
 
+static bool is_poll(struct net *net, const struct peer_frame *frame)
+{
+    (void)net;
+    return memmem(frame->body.data, frame->body.len, "kv.watch", 8) != NULL;
+}
+
+/* The cache starts before the feed, so it polls the replicas itself. Those of other
+ * nodes answer after version 2, and omit version 1. By then, another watch has caused a
+ * snapshot of version 1, which the cache takes. */
+static void a_mark_lacks_no_change_that_was_omitted_before_its_cut(void **state)
+{
+    const struct rpc_options now = {
+        .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
+    struct net *net = *state;
+    struct stream other;
+    struct cache cache;
+
+    step_size_set(UINT32_MAX);
+    cache_start(net, &cache);
+    version_write(net, 1, 1);
+    net_run_ms(net, 100);
+    stream_open(net, &other, 1, "w/", plain);
+    net_run_ms(net, 100);
+    net_disconnect(net, other.client); /* Its feed stays. */
+
+    net->hold = is_poll;
+    cache_poll(net, &cache, 1, ",'coalesce':true,'mark_now':true");
+    net_run_ms(net, 10);
+    stream_open(net, &other, 1, "w/", now);
+    net_run_ms(net, 200);
+    net_disconnect(net, other.client);
+    version_write(net, 2, 1);
+    net_run_ms(net, 100);
+    net_release(net);
+    while (!cache_hear(net, &cache)) {
+        assert_true(cache.unmarked_count < 10);
+        cache_poll(net, &cache, 1, ",'coalesce':true");
+    }
+    assert_int_equal(cache.version, 1);
+    step_size_set(0);
+}
+
 static void without_a_quorum_events_flow_unmarked(void **state)
 {
     struct net *net = *state;
@@ -660,6 +702,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  REDIS_TEST(watches_of_different_keys_share_a_snapshot),
                  REDIS_TEST(changes_of_other_keys_do_not_outdate_a_snapshot),
                  MANY_TEST(a_poller_that_never_catches_up_reaches_marks),
+                 MANY_TEST(a_mark_lacks_no_change_that_was_omitted_before_its_cut),
                  MANY_TEST(without_a_quorum_events_flow_unmarked),
                  MANY_TEST(one_slot_needs_no_snapshot_of_all_groups),
                  ALONE_TEST(more_watches_of_a_slot_than_share_a_read_get_their_marks),

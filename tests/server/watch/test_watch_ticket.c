@@ -89,6 +89,29 @@ static void a_new_request_does_not_take_the_cut_of_an_earlier_one(void **state)
     assert_int_equal(cache.version, 1);
 }
 
+/* The node's latest snapshot fits the position, but predates the write. */
+static void a_resumed_request_does_not_take_a_cut_from_before_it(void **state)
+{
+    struct net *net = *state;
+    struct cache cache;
+
+    step_size_set(UINT32_MAX);
+    cache_start(net, &cache);
+    cache_poll(net, &cache, 1, ",'mark_now':true");
+    assert_true(cache_hear(net, &cache));
+    version_write(net, 1, 1);
+    net->hold = is_read;
+    cache_poll(net, &cache, 1, ",'mark_now':true,'wait_ms':1");
+    assert_false(cache_hear(net, &cache));
+    cache_poll(net, &cache, 1, ",'wait_ms':1");
+    assert_false(cache_hear(net, &cache));
+    net_release(net);
+    cache_poll(net, &cache, 1, "");
+    assert_true(cache_hear(net, &cache));
+    assert_int_equal(cache.version, 1);
+    step_size_set(0);
+}
+
 /* The node keeps one ticket. */
 static void a_poll_whose_ticket_was_dropped_gets_its_mark(void **state)
 {
@@ -217,6 +240,7 @@ static void only_a_stream_whose_mark_is_overdue_ends(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_mark_arrives_although_no_poll_outlasts_a_snapshot),
                  REDIS_TEST(a_new_request_does_not_take_the_cut_of_an_earlier_one),
+                 REDIS_TEST(a_resumed_request_does_not_take_a_cut_from_before_it),
                  REDIS_TEST(a_poll_whose_ticket_was_dropped_gets_its_mark),
                  REDIS_TEST(polls_fail_on_each_node_while_their_mark_is_overdue),
                  REDIS_TEST(a_watch_outlasts_a_long_queue_of_snapshots),
