@@ -43,7 +43,7 @@ enum {
     RELAY_RETRY_MS = 50, /* After all replicas have failed, or at a handoff. */
     RELAY_BACKOFF_MS_MAX = 400,
     RELAY_LOCAL_LAG_MS = 50, /* A feed waits this long for its local replica. */
-    RELAY_STALLED_MS = 1000, /* A local replica that is so much out of date is left. */
+    RELAY_STALLED_MS = 1000, /* A replica that is so late or out of date is left. */
 };
 
 #define RELAY_LOCAL_ASK ((uint64_t)1 << 63) /* In the id of a poll of this node. */
@@ -70,6 +70,7 @@ struct relay_part {
     uint32_t node;       /* ASKED: who was asked, */
     uint64_t ask;        /* and the id of the poll. */
     uint64_t asked_cut;  /* cut_id() at its last poll. */
+    uint64_t answer_ms;  /* ASKED: when the replica must stop waiting for changes. */
     uint64_t due_ms;     /* IDLE: not before; ASKED: the deadline. */
     uint64_t stuck_ms;   /* Since when it fails; 0 if it does not. */
     struct buf answer;   /* ANSWERED: the notifications, then the position. */
@@ -379,6 +380,7 @@ static void part_ask(struct watches *ws, struct relay_part *p)
         return;
     }
     p->state = RELAY_ASKED;
+    p->answer_ms = n->now_ms + q.options.wait_ms;
     p->due_ms = n->now_ms + q.options.deadline_ms;
     if (p->node != n->config.id) {
         return;
@@ -692,11 +694,15 @@ bool relay_parts_lag(const struct watch_relay *r)
 static bool replica_is_stalled(const struct node *n, const struct relay_part *p)
 {
     const struct group *g = node_group(n, p->group);
+    uint64_t limit_ms = node_timeout_ms(n, RELAY_STALLED_MS, 4);
 
     if (p->node != n->config.id) {
-        return peers_is_stuck(n, p->node) || peers_is_slow(n, p->node);
+        /* After a cut in one direction, a node is still heard, but gets no polls. */
+        bool is_overdue = n->now_ms > p->answer_ms + limit_ms;
+
+        return is_overdue || peers_is_stuck(n, p->node) || peers_is_slow(n, p->node);
     }
-    return g != NULL && group_age_ms(g) > node_timeout_ms(n, RELAY_STALLED_MS, 4);
+    return g != NULL && group_age_ms(g) > limit_ms;
 }
 
 /* A replica with a hung disk or a slow link still answers polls, but shows changes
@@ -796,6 +802,7 @@ enum watch_list_id relay_parts_poll(struct watches *ws, struct watch *w)
         if (p->state == RELAY_ASKED && p->may_hurry && !p->is_hurried &&
             !p->is_behind) {
             p->is_hurried = true;
+            p->answer_ms = KV_MIN(p->answer_ms, n->now_ms);
             poll_end(ws, p);
         }
         while (p->state == RELAY_IDLE && p->due_ms <= n->now_ms && w->end_code == 0) {

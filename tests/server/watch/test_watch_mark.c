@@ -315,6 +315,31 @@ static void without_a_quorum_events_flow_unmarked(void **state)
     stream_is(&stream, 2, 1);
 }
 
+/* The relay polls a group's leader, which then hears nothing, but is still heard. */
+static void a_relay_leaves_a_replica_that_gets_no_polls(void **state)
+{
+    const struct rpc_options now = {
+        .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
+    struct net *net = *state;
+    uint32_t deaf = leader_of(net, "w/0"), node = 1;
+    struct stream first, second;
+
+    while (node_replica_on(net->nodes[1].node, group_of(net, "w/0"), node) != 0) {
+        node++;
+    }
+    stream_open(net, &first, node, "w/", plain);
+    net_run_ms(net, 100);
+    for (uint32_t id = 1; id <= MANY; id++) {
+        net->cut[id][deaf] = id != deaf;
+    }
+    net_run_ms(net, 1500);
+    assert_int_equal(net_put(net, node, "w/0", "v"), 0);
+    stream_open(net, &second, node, "w/", now);
+    net_run_ms(net, 1500);
+    stream_is(&first, 1, 0);
+    stream_is(&second, 1, 1);
+}
+
 static void one_slot_needs_no_snapshot_of_all_groups(void **state)
 {
     const struct rpc_options now = {
@@ -704,6 +729,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  MANY_TEST(a_poller_that_never_catches_up_reaches_marks),
                  MANY_TEST(a_mark_lacks_no_change_that_was_omitted_before_its_cut),
                  MANY_TEST(without_a_quorum_events_flow_unmarked),
+                 MANY_TEST(a_relay_leaves_a_replica_that_gets_no_polls),
                  MANY_TEST(one_slot_needs_no_snapshot_of_all_groups),
                  ALONE_TEST(more_watches_of_a_slot_than_share_a_read_get_their_marks),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
