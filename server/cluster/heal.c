@@ -1,6 +1,7 @@
 /* server/cluster/heal.c - the conditions for healing. */
 #include "server/cluster/heal.h"
 
+#include "server/cluster/desired_config.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
@@ -51,13 +52,21 @@ uint32_t heal_missed(const struct node *n)
 static bool is_needed(const struct node *n, uint32_t node)
 {
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
+        raft_id replica = map_replica_on_node(&n->map.groups[i], node);
         struct peer_status_group g;
+        bool may_vote;
 
-        if (map_replica_on_node(&n->map.groups[i], node) == 0) {
+        if (replica == 0) {
             continue;
         }
-        if (!status_broadcast_of_group(n, n->map.groups[i].id, &g) ||
-            g.w == g.voters_count) {
+        if (!status_broadcast_of_group(n, n->map.groups[i].id, &g)) {
+            return true;
+        }
+        /* The map also names a replica that is still being copied. The status omits the
+         * old voters of a joint configuration. */
+        may_vote = members_list_has(g.voters, g.voters_count, replica) ||
+                   (g.flags & PEER_STATUS_JOINT) != 0;
+        if (may_vote && g.w == g.voters_count) {
             return true;
         }
     }

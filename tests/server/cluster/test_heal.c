@@ -140,6 +140,34 @@ static void does_not_heal_a_node_that_the_write_quorum_needs(void **state)
     net_free(net);
 }
 
+/* The node gets its replicas back in the map, but no vote, because its disk hangs. */
+static void heals_a_node_that_does_not_vote_yet_with_any_write_quorum(void **state)
+{
+    struct net *net = cluster_new(4, 4, 3);
+
+    (void)state;
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, HEAL_MS);
+    net_kill(net, 4);
+    net_run_ms(net, HEAL_MS + 3000);
+    settle(net);
+    for (uint32_t group = 1; group <= GROUPS; group++) {
+        struct rpc_request q = admin_request(RPC_CLUSTER_SET_W, group, 0);
+
+        q.w = 3;
+        assert_reply(net, q, 0, "");
+    }
+    assert_int_equal(net_start(net, 4), 0);
+    net_hang(net, 4, true);
+    net_run_ms(net, HEAL_BACK_MS + 2000);
+    assert_int_equal(state_of(net, 1, 4), MAP_HERE);
+    net_kill(net, 4);
+    net_run_ms(net, HEAL_MS + 3000);
+    assert_int_equal(state_of(net, 1, 4), MAP_AWAY);
+    settle(net);
+    assert_keys(net);
+    net_free(net);
+}
+
 static void heals_only_if_other_nodes_can_take_the_replicas(void **state)
 {
     static const struct {
@@ -184,6 +212,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(does_not_heal_while_disabled_or_two_nodes_are_down),
         cmocka_unit_test(does_not_heal_a_node_that_half_of_the_voters_reach),
         cmocka_unit_test(does_not_heal_a_node_that_the_write_quorum_needs),
+        cmocka_unit_test(heals_a_node_that_does_not_vote_yet_with_any_write_quorum),
         cmocka_unit_test(heals_only_if_other_nodes_can_take_the_replicas),
     };
 
