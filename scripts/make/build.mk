@@ -233,7 +233,7 @@ $(O)/kvjepsen: $(call obj,jepsen/main.c) $(LLHTTP_OBJ) $(LIBJEPSEN) $(LIBCLIENT)
 
 # The disk layer of jepsen is loaded before kvd; it links nothing of ours, and no
 # sanitizer: the one in kvd is enough.
-$(LIBLAYER): $(LAYER_SRC) $(wildcard jepsen/layer/*.h)
+$(LIBLAYER): $(LAYER_SRC) $(wildcard jepsen/layer/*.h) common/base/duration.h
 	$(call say,LD,$@)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(ALL_CPPFLAGS) $(WARN) $(STRICT) -O2 -g -fPIC -fvisibility=hidden -shared $(LDFLAGS) -o $@ \

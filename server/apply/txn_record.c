@@ -14,8 +14,8 @@
  *   string  u16 length, bytes
  *
  * An idempotency key can be used again while a participant still has a record of its
- * earlier use. The revision ties the first record to the receipt, and the attempt_id ties
- * the others to the first. */
+ * earlier use. The revision ties the first record to the receipt, and the attempt's id
+ * ties the others to the first. */
 #include "server/apply/txn_record.h"
 
 #include "common/base/err.h"

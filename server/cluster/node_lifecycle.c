@@ -173,8 +173,8 @@ static bool next_make(const struct node *n, struct map *m)
         if (node->state == MAP_JOINING) {
             hello = peers_joining(n, node->id, node->incarnation);
         }
-        /* A release below the cluster's feature level is not admitted. */
 
+        /* A release below the cluster's feature level is not admitted. */
         if (hello != NULL && hello->level_max >= n->map.level) {
             m->nodes[i].client_port = hello->client_port;
             m->nodes[i].peer_port = hello->peer_port;

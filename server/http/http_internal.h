@@ -19,8 +19,8 @@
 #define HTTP_JSON_TYPE "Content-Type: application/json\r\n"
 
 enum {
-    HTTP_MEMORY_CHECK_MS =
-        20, /* Between two checks whether there is memory for a response. */
+    /* Between two checks whether there is memory for a response. */
+    HTTP_MEMORY_CHECK_MS = 20,
     HTTP_HEAD_BYTES_MAX = PRINCIPAL_INPUT_BYTES_MAX, /* Request line and headers. */
     HTTP_BODY_BYTES_MAX = 3 * 1024 * 1024,           /* Includes chunk framing. */
 };

@@ -18,8 +18,8 @@
 
 enum {
     SECRET_DAYS_MAX = 100 * 365,
-    REVOCATION_WAIT_MS_MAX =
-        10000, /* A later revocation time comes from a wrong clock. */
+    /* A later revocation time comes from a wrong clock. */
+    REVOCATION_WAIT_MS_MAX = 10000,
 };
 
 /* ---- the command line ---- */

@@ -368,8 +368,8 @@ int follow_prune(struct follow *f)
     if (is_done) {
         f->prune_at_us = now_us + KV_MIN(wait_ms, (uint64_t)MS_PER_DAY) * US_PER_MS;
     } else {
-        f->prune_at_us =
-            0; /* A reader holds the directory, so the next point retries. */
+        /* A reader holds the directory, so the next point retries. */
+        f->prune_at_us = 0;
     }
     return status;
 }

@@ -153,8 +153,8 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
     if (found == OBJECTS_TEXT && memchr(text.data, '\0', text.len) == NULL) {
         const char *hint = "";
 
-        if (o->end ==
-            0) { /* No object precedes this line, so it may be a table's header. */
+        /* If no object precedes this line, it may be a table's header. */
+        if (o->end == 0) {
             hint = table_hint(ctl, text);
         }
         *out_why = ctl_text(

@@ -406,8 +406,8 @@ static int point_choose(struct source *s, const char *path)
     s->base = w->base;
     s->last = w->file;
     s->header = w->header;
-    s->header.id =
-        w->end.link >> 1 | 1; /* A restore resumes only with the same point. */
+    /* A restore resumes only with the same point. */
+    s->header.id = w->end.link >> 1 | 1;
     s->end = w->end;
     point_ms = backup_point_ms(&s->end);
     s->word = ctl_text(s->ctl, "%s --at %s", s->word, backup_time_text(point_ms, time));
