@@ -62,8 +62,8 @@ enum {
     RECEIPT_VERSION_RUN = 2,
     RECEIPT_VERSION_RECORDS = 3, /* Likewise for the rows of txn_record.c. */
     RECEIPT_RECORDS = 't',
-    RECEIPT_ONCE = 'o', /* The kind of the rows for KVD ONCE. */
-    RECEIPT_LANE = 'l', /* And for a Redis session's latest batch. */
+    RECEIPT_ONCE = 'o',  /* The kind of the rows for KVD ONCE. */
+    RECEIPT_BATCH = 'l', /* And for a Redis session's latest batch. */
     /* A session's range deletes: their seqs have a floor of their own. */
     RECEIPT_DELRANGES = 'r',
 };

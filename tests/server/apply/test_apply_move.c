@@ -476,7 +476,7 @@ static void ack_all_discards_no_result_of_a_write_without_it(void **state)
 
 static void a_redis_session_keeps_its_later_batch(void **state)
 {
-    static const uint8_t key[] = {0xff, 0xff, RECEIPT_LANE, 0, 0, 0, 0, 0, 0, 0, 1};
+    static const uint8_t key[] = {0xff, 0xff, RECEIPT_BATCH, 0, 0, 0, 0, 0, 0, 0, 1};
     static const uint64_t seqs[] = {4, 9, 6};
     struct pair *p = *state;
     struct row row;

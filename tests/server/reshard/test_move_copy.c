@@ -74,7 +74,7 @@ static void the_deletion_of_a_key_is_sent(void **state)
 /* The destination may have a newer receipt of the same session. */
 static void the_deletion_of_a_redis_receipt_is_not_sent(void **state)
 {
-    static const uint8_t key[] = {0xff, 0xff, RECEIPT_LANE, 0, 0, 0, 0, 0, 0, 0, 1};
+    static const uint8_t key[] = {0xff, 0xff, RECEIPT_BATCH, 0, 0, 0, 0, 0, 0, 0, 1};
 
     assert_deletion_sends(fake_leader(*state)->group, ROW_RECEIPT,
                           kv_bytes(key, sizeof key), "0 0");
