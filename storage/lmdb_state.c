@@ -95,6 +95,7 @@ int lmdb_state_load(struct store *s, group_id group, struct state_meta *out)
     uint32_t generation = 0;
     int rc;
 
+    *out = (struct state_meta){0};
     if (group >= ls->groups_max) {
         return KV_EINVAL;
     }

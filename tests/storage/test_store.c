@@ -295,6 +295,7 @@ static void a_group_beyond_the_last_is_refused(void **state)
     struct raft_meta last = {0};
     struct kv_bytes record = model_record(&last, 1, 1, 5, 1, &last);
     struct state_meta meta = {.applied = {.pos = {1, 1}}};
+    struct state_meta loaded = {.rows_count = STATE_ROWS_DROPPED};
     struct log_state head;
     struct row row, *rows;
     uint64_t offset;
@@ -305,7 +306,8 @@ static void a_group_beyond_the_last_is_refused(void **state)
     assert_int_equal(ops->log_load(b->s, beyond, &head), 0);
     assert_int_equal(head.last.pos.index, 0);
     assert_int_equal(ops->log_repair(b->s, beyond, 1, record), KV_EINVAL);
-    assert_int_equal(ops->state_load(b->s, beyond, &meta), KV_EINVAL);
+    assert_int_equal(ops->state_load(b->s, beyond, &loaded), KV_EINVAL);
+    assert_int_equal(loaded.rows_count, 0);
     assert_int_equal(
         ops->state_get(b->s, beyond, ROW_KV, kv_bytes_str("k"), &b->arena, &row),
         KV_EINVAL);
