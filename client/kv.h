@@ -1684,7 +1684,7 @@ typedef void (*kv_renewed)(struct kv_client *client, struct kv_lease *leases,
  *
  * The callback runs once, when every lease has its result, and within the client's
  * deadline_ms. `leases` and their names are borrowed until then. The return value is as
- * in kv_start(). */
+ * in kv_start(). One invalid name, or a token of 0, fails the call and renews none. */
 KV_API int kv_lock_renew(struct kv_client *client, struct kv_lease *leases,
                          size_t count, kv_renewed callback, void *ctx);
 
