@@ -41,7 +41,8 @@ that mean the same in many commands are described once, under [shared options](#
 METRICS = """# Metrics reference
 
 Every node serves these Prometheus metrics at `/metrics` on its HTTP port. Metrics of certificates, TLS, users and the
-audit log appear only with `--tls`. [Monitoring](monitoring.md) explains scraping and alerts."""
+audit log appear only with `--tls`. [Monitoring](monitoring.md) explains scraping and alerts, and
+[Limits](limits.md#memory-by-purpose) lists the purposes of memory."""
 
 
 def output(*command: str | Path) -> str:
