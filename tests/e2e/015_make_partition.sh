@@ -81,7 +81,9 @@ ok "and three serve" within 30 serves 3 4 5
 kill -STOP "$(cat "$CLUSTER_DIR/n5/pid")"
 ok "healing does not wait for a paused node" says 0 "still paused" cluster heal
 must cluster kill 5 1
-"$BIN/kvd" --id 1 --data-dir "$work/alone" --listen "127.0.0.1:$(client_port 1)" --journal-bytes 8M 2> /dev/null &
+# On node 1's peer port, the others could dial it before it bootstraps, which would prevent that.
+"$BIN/kvd" --id 1 --data-dir "$work/alone" --listen "127.0.0.1:$(client_port 1)" --peer "127.0.0.1:$(peer_port 6)" \
+  --journal-bytes 8M 2> /dev/null &
 alone=$!
 ok "status fails if an endpoint has formed its own cluster" within 10 says 1 "belongs to another cluster" ctl status
 kill $alone && wait $alone

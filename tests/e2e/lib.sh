@@ -225,6 +225,7 @@ copy_tree() {
   for part in Makefile scripts common raft rpc storage server client jepsen tests README.md; do
     [ ! -e $part ] || cp -a "$checkout/$part" "$1/"
   done
+  mkdir "$1/docs" && cp -a "$checkout/docs/examples" "$1/docs/" # README.md runs one of them.
   for part in "$built"/*; do
     case ${part##*/} in
       debug | asan | tsan | fuzz | mutants | tools | log | *.log | *.tsv | deb | [0-9]* | canary) ;;
