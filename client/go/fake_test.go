@@ -411,8 +411,10 @@ func TestBurstsReuseConnectionsUntilTheyExpire(t *testing.T) {
 		parallel(burst, func(int) { want(t, put(ctx, c), nil) })
 	}
 	want(t, opened.Load(), int64(burst))
+	c.pool.mutex.Lock()
 	idle := c.pool.addresses[0].idle[0]
 	want(t, idle.socket.SetDeadline(time.Now().Add(idleTimeout/2)), nil)
+	c.pool.mutex.Unlock()
 	_, err := idle.reader.ReadByte()
 	want(t, err, net.ErrClosed)
 }

@@ -70,6 +70,7 @@ static const char *describe_error(const struct kv_result *r)
         return "not-applied fenced";
     case KV_ERR_DENIED:
         return "not-applied denied";
+    case KV_ERR_CLOSED:
     case KV_ERR_CONNECT:
     case KV_ERR_TIMEOUT:
     case KV_ERR_NO_LEADER:

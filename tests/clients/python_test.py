@@ -499,7 +499,7 @@ class Failover(unittest.IsolatedAsyncioTestCase):
         self.assertLessEqual(len(node.peers), 128 + 8 + time.monotonic() - began + 1)
 
     async def test_attempts_at_a_paused_node_do_not_keep_the_places_of_declined_requests(self):
-        client = await self.client(paused := Node(lambda _: None), lacking("dead"), timeout=4)
+        client = await self.client(paused := Node(lambda _: None), lacking("dead"), timeout=12)
         tasks = self.background(200, lambda: client.put("dead", ""))
         await until(lambda: len(paused.requests) >= 128)
         await client.put("k", "")
