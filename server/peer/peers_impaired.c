@@ -59,8 +59,16 @@ static bool is_clean(const struct peer *p)
            link_history_is_clean(&p->probes.history);
 }
 
-/* Returns the nearest peer with a clean link, a random one among equals, or NULL. */
-static struct peer *reference_choose(struct node *n, const struct peer *suspected)
+/* Returns true if the link is impaired, but its last seconds were good. */
+static bool seems_repaired(const struct peer *p)
+{
+    return path_is_direct(p) && p->impairment.is_impaired &&
+           link_history_is_clean(&p->probes.history);
+}
+
+/* Returns the nearest eligible peer, a random one among equals, or NULL. */
+static struct peer *reference_choose(struct node *n, const struct peer *suspected,
+                                     bool (*is_eligible)(const struct peer *p))
 {
     struct peers *ps = n->peers;
     uint64_t best_cost = UINT64_MAX;
@@ -69,7 +77,7 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         uint64_t cost;
 
-        if (p == suspected || !is_clean(p) || !ping_is_supported(n, p) ||
+        if (p == suspected || !is_eligible(p) || !ping_is_supported(n, p) ||
             !peers_is_responsive(n, p->node)) {
             continue;
         }
@@ -82,14 +90,32 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     return best;
 }
 
+/* Lets the impaired links begin their recovery tests now. */
+static void holds_end(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
+        struct holddown *hold = &p->impairment.hold;
+
+        hold->until_ms = KV_MIN(hold->until_ms, n->now_ms);
+    }
+}
+
 /* Another link is tested first, so that a full link gets no burst in vain. */
 static void comparison_begin(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
-    struct peer *reference = reference_choose(n, p);
+    struct peer *reference = reference_choose(n, p, is_clean);
     bool is_far = ping_trip_ms(p) > link_delay_ms_max(probe_distance_ms(n, p));
     struct link_burst burst;
 
+    /* Without a clean link, a hold-down time would hide this fault, and keep the
+     * leaders from a repaired node that is now the better one. */
+    if (reference == NULL) {
+        holds_end(n);
+        reference = reference_choose(n, p, seems_repaired);
+    }
     m->demand = link_demand_of(&p->probes.history, is_far);
     if (reference == NULL ||
         !link_burst_of(m->demand, probe_distance_ms(n, reference), &burst)) {
@@ -165,6 +191,7 @@ static void recovery_end(struct node *n, struct peer *p)
     if (m->test.result == PEER_TEST_FAILED) {
         m->count = 0;
         m->hold.until_ms = KV_MAX(m->hold.until_ms, n->now_ms + FAIL_PAUSE_MS);
+        m->retry.until_ms = n->now_ms + FAIL_PAUSE_MS; /* Outlasts holds_end(). */
         p->path.turn++;
         return;
     }

@@ -284,6 +284,29 @@ static void catch_up_run(struct sim *s, enum fault fault)
     return_check(s);
 }
 
+static bool node_is_impaired(const struct sim *s)
+{
+    uint32_t node = s->degraded->node;
+
+    return peers_node_is_impaired(s->nodes[1 + node % s->swarm.nodes].node, node);
+}
+
+/* The fault moves to another node while the first one is still in its hold-down time.
+ * Of three nodes, none then has a link that is neither impaired nor faulty. */
+static void fault_move(struct sim *s, struct sim_bottleneck b)
+{
+    struct degraded *d = s->degraded;
+
+    fault_begin(s, b);
+    await(s, node_is_impaired, DETECT_MS, "the first node is not impaired");
+    repair(s);
+    degraded_traffic_run(s, DETECT_MS);
+    d->node = other_draw(s, d->node);
+    fault_begin(s, b);
+    await(s, node_is_impaired, DETECT_MS, "the second node is not impaired");
+    return_check(s);
+}
+
 /* The same fault returns as soon as its mark has ended. */
 static void relapse_run(struct sim *s, enum fault fault)
 {
@@ -309,6 +332,9 @@ static void relapse_run(struct sim *s, enum fault fault)
         }
         earlier_ms = held_ms;
         roles_await(s); /* Only a direct link can fail again. */
+    }
+    if (d->peer == 0) {
+        fault_move(s, b);
     }
     s->counts.degraded_relapses++;
 }

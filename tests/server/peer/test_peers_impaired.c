@@ -117,6 +117,33 @@ static void a_narrow_node_leads_again_only_after_a_test_and_later_each_time(
     assert_true(net_run_until(net, node_1_leads, NULL, 20000));
 }
 
+/* The only link to compare with is then one that still counts as impaired. */
+static void a_narrow_node_is_found_during_the_hold_down_of_another(void **state)
+{
+    (void)state;
+    cluster_start(0);
+    for (uint32_t faults = 1; faults <= 3; faults++) {
+        assert_true(net_run_until(net, node_1_leads, NULL, 60000));
+        net_run_ms(net, 3000);
+        node_1_narrow(NARROW_BYTES_PER_S);
+        load(9, 20);
+        node_1_narrow(0);
+    }
+    net_run_ms(net, 10000);
+    assert_only_node_1_is_impaired();
+    assert_true(balance_leading(node(2)) > 0);
+
+    net_narrow(net, 2, 1, NARROW_BYTES_PER_S);
+    net_narrow(net, 2, 3, NARROW_BYTES_PER_S);
+    load(9, 20);
+    for (uint32_t id = 1; id <= 3; id++) {
+        assert_false(peers_node_is_impaired(node(id), 1));
+        assert_true(peers_node_is_impaired(node(id), 2));
+        assert_false(peers_node_is_impaired(node(id), 3));
+    }
+    assert_int_equal(balance_leading(node(2)), 0);
+}
+
 static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
 {
     uint32_t leaders[4];
@@ -225,6 +252,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(
             a_narrow_node_leads_again_only_after_a_test_and_later_each_time, teardown),
+        cmocka_unit_test_teardown(
+            a_narrow_node_is_found_during_the_hold_down_of_another, teardown),
         cmocka_unit_test_teardown(a_narrow_link_keeps_its_tunnel_and_moves_no_leader,
                                   teardown),
         cmocka_unit_test_teardown(
