@@ -1,10 +1,13 @@
 """Ages the cluster of scripts/cluster.sh, and compares its costs at the middle and the end.
 
-    ageing.py ENDPOINTS CYCLES CYCLE_SECONDS [leak]
+    ageing.py CYCLES CYCLE_SECONDS [leak]
 
 Each cycle restarts node 1 with SIGKILL or node 2 with SIGTERM, and then sends the same
 requests with names that were never used before. Node 3 runs throughout, so that a leak can
 show in its memory. With `leak`, jobs are large and never deleted. Prints a table and "ok" or "not ok" lines.
+
+CPU time per request varies by half with the machine's other work. It is therefore divided by that of
+a control cluster in $CONTROL_DIR, which is new in each cycle and gets the same requests.
 """
 import collections
 import contextlib
@@ -30,12 +33,14 @@ VALUE = b"v" * 256
 TTL_MS = 2000
 IDEM_TTL_MS = 20_000
 CLUSTER = Path(os.environ["CLUSTER_DIR"])
+CONTROL = Path(os.environ["CONTROL_DIR"])
+CONTROL_PORT_BASE = int(os.environ["PORT_BASE"]) + 50
 NODES = (1, 2, 3)
 
 # By the first word of a measure: its unit, and by which factor and amount it may grow.
 Limit = collections.namedtuple("Limit", "unit factor slack")
-LIMITS = {"cpu": Limit("us", 1.3, 0), "memory": Limit("MB", 1.1, 2), "files": Limit("MB", 1.2, 1),
-          "pages": Limit("MB", 1.1, 1)}
+LIMITS = {"cpu": Limit("% of a new cluster's", 1.3, 0), "memory": Limit("MB", 1.1, 2),
+          "files": Limit("MB", 1.2, 1), "pages": Limit("MB", 1.1, 1)}
 
 
 class Client:
@@ -108,13 +113,13 @@ def round_run(endpoint, client, names, leaks):
     watcher.conn.close()
 
 
-def process_file(node, name):
-    return Path("/proc", (CLUSTER / f"n{node}/pid").read_text().strip(), name).read_text()
+def process_file(cluster, node, name):
+    return Path("/proc", (cluster / f"n{node}/pid").read_text().strip(), name).read_text()
 
 
-def cpu_seconds():
+def cpu_seconds(cluster):
     """User and system time of all nodes."""
-    fields = [process_file(node, "stat").rsplit(") ", 1)[1].split() for node in NODES]
+    fields = [process_file(cluster, node, "stat").rsplit(") ", 1)[1].split() for node in NODES]
     return sum(int(f[11]) + int(f[12]) for f in fields) / os.sysconf("SC_CLK_TCK")
 
 
@@ -140,7 +145,7 @@ def state_megabytes(node):
 def sizes_sample(samples):
     samples["pages of the state"].append(statistics.mean(map(state_megabytes, NODES)))
     for node in NODES:
-        status = dict(line.split(":", 1) for line in process_file(node, "status").splitlines())
+        status = dict(line.split(":", 1) for line in process_file(CLUSTER, node, "status").splitlines())
         samples[f"memory of node {node}"].append(int(status["RssAnon"].split()[0]) * 1024 / 1e6)
     for part in ("log", "state", "history", "snap"):
         sizes = [directory_megabytes(CLUSTER / f"n{node}/data/{part}") for node in NODES]
@@ -153,20 +158,48 @@ def restart(cycle):
         subprocess.run(["scripts/cluster.sh", *words], check=True, stdout=subprocess.DEVNULL)
 
 
-def cycle_run(endpoints, seconds, names, counts, leaks):
+def control_renew():
+    environment = dict(os.environ, CLUSTER_DIR=str(CONTROL), PORT_BASE=str(CONTROL_PORT_BASE))
+    for command in ("wipe", "up"):
+        subprocess.run(["scripts/cluster.sh", command], env=environment, check=True, stdout=subprocess.DEVNULL)
+
+
+class Load:
+    """The clients of one cluster in one cycle."""
+
+    def __init__(self, cluster, counts):
+        self.cluster, self.counts = cluster, counts
+        self.endpoints = (cluster / "endpoints").read_text().strip().split(",")
+        self.clients = [Client(endpoint, counts) for endpoint in self.endpoints]
+        self.cpu_before, self.requests_before = cpu_seconds(cluster), counts["requests"]
+
+    def send(self, number, names, leaks):
+        at = number % len(self.clients)
+        round_run(self.endpoints[at], self.clients[at], names, leaks)
+
+    def finish(self):
+        """Returns the CPU time per request, in microseconds."""
+        for client in self.clients:
+            client.conn.close()
+        return (cpu_seconds(self.cluster) - self.cpu_before) * 1e6 / (self.counts["requests"] - self.requests_before)
+
+
+def cycle_run(seconds, names, counts, leaks):
     """Returns the cycle's mean of each measure. A slow machine takes longer for the same requests."""
-    clients = [Client(endpoint, counts) for endpoint in endpoints]
+    aged, control = Load(CLUSTER, counts), Load(CONTROL, collections.Counter())
     samples = collections.defaultdict(list)
-    began, cpu_before, requests_before = time.monotonic(), cpu_seconds(), counts["requests"]
+    began = time.monotonic()
     for number in range(seconds * ROUNDS_PER_SECOND):
-        at = number % len(clients)
-        round_run(endpoints[at], clients[at], list(itertools.islice(names, BATCH)), leaks)
+        batch = list(itertools.islice(names, BATCH))
+        # Neither cluster is always the one that wakes an idle processor.
+        for load in (aged, control) if number % 2 else (control, aged):
+            load.send(number, batch, leaks)
         if number % ROUNDS_PER_SECOND == 0:
             sizes_sample(samples)
         time.sleep(max(0, began + (number + 1) / ROUNDS_PER_SECOND - time.monotonic()))
-    samples["cpu per request"].append((cpu_seconds() - cpu_before) * 1e6 / (counts["requests"] - requests_before))
-    for client in clients:
-        client.conn.close()
+    aged_us, control_us = aged.finish(), control.finish()
+    print(f"{counts['requests']} requests so far; {aged_us:.0f} us each, and {control_us:.0f} us in a new cluster", flush=True)
+    samples["cpu per request"].append(100 * aged_us / control_us)
     return {measure: statistics.mean(values) for measure, values in samples.items()}
 
 
@@ -187,14 +220,14 @@ def compare(cycles):
               f"{measure}: {middle:.1f} {limit.unit} at the middle, {end:.1f} {limit.unit} at the end")
 
 
-def main(endpoints, cycles_count, seconds, *words):
+def main(cycles_count, seconds, *words):
     names = (f"{number:012}" for number in itertools.count(1))
     counts = collections.Counter()
     cycles = []
     for cycle in range(int(cycles_count)):
+        control_renew()
         restart(cycle)
-        cycles.append(cycle_run(endpoints.split(","), int(seconds), names, counts, "leak" in words))
-        print(f"cycle {cycle + 1}: {counts['requests']} requests so far", flush=True)
+        cycles.append(cycle_run(int(seconds), names, counts, "leak" in words))
     compare(cycles)
     print(dict(counts))
     check(counts["failures"] * 100 <= counts["requests"] and counts["events"] > 0,
