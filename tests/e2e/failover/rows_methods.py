@@ -327,8 +327,17 @@ def check_rows(t: Trial) -> None:
 
 @method("cluster.moment", Needs.ALL, op="MOMENT", is_alone=True)  # One barrier excludes another.
 def moment(t: Trial) -> None:
-    result = t.libkv(delta=2000)
-    assert result["found"] and result["value"]
+    def terms() -> list[int]:
+        return [group["term"] for group in t.cluster.status()["groups"]]
+
+    def attempt() -> bool:
+        """The protocol lets a barrier fail if a leader changes, as one may on a busy machine."""
+        before = terms()
+        result = t.libkv(delta=2000)
+        assert result["found"] or terms() != before, f"the barrier failed without an election: {result}"
+        return bool(result["found"] and result["value"])
+
+    until("the barrier returns its revisions", attempt)
 
 
 @method("user.set", Needs.META, op="USER_SET")
