@@ -592,8 +592,9 @@ static void snapshot_begin(struct watches *ws)
 static uint64_t snapshot_due_ms(const struct watches *ws)
 {
     const struct watch_snapshots *s = &ws->snapshots;
-    uint32_t pause_ms_max =
-        node_timeout_ms(ws->node, MARK_PAUSE_MS_MAX, MARK_COMMITS / 2);
+    /* Not node_timeout_ms(), which also grows with the round trip to a node that no
+     * snapshot needs. A longer timeout is harmless, but this pause delays marks. */
+    uint32_t pause_ms_max = MARK_PAUSE_MS_MAX + MARK_COMMITS / 2 * ws->node->commit_ms;
     uint32_t users_count = s->latest != NULL ? s->latest->users_count : 0;
     uint32_t marks_ms =
         KV_MIN(users_count / MARK_WATCHES_PER_MS, (uint32_t)MARK_SHORT_PAUSE_MS);

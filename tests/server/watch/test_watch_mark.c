@@ -6,6 +6,7 @@
 #include "rpc/event.h"
 #include "rpc/feature_level.h"
 #include "server/apply/effect.h"
+#include "server/cluster/balance.h"
 #include "server/group/group.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_http_fixture.h"
@@ -338,6 +339,30 @@ static void a_relay_leaves_a_replica_that_gets_no_polls(void **state)
     net_run_ms(net, 1500);
     stream_is(&first, 1, 0);
     stream_is(&second, 1, 1);
+}
+
+/* The first snapshot is slow, but the next one no longer needs the distant node. */
+static void a_distant_node_does_not_lengthen_the_pause_of_marks(void **state)
+{
+    const struct rpc_options now = {
+        .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
+    struct net *net = *state;
+    uint32_t distant = leader_of(net, "w/0"), node = 1 + distant % net->nodes_count;
+    struct stream first, second;
+
+    /* Small steps cause no election. */
+    while (net->nodes[distant].far_us < 400 * 1000) {
+        net->nodes[distant].far_us += 25 * 1000;
+        net_run_ms(net, 200);
+    }
+    stream_open(net, &first, node, "w/", now);
+    while (stats_of(net).marks == 0 || balance_leading(net->nodes[distant].node) > 0) {
+        assert_true(net->now_us < 60 * 1000 * 1000);
+        net_run_ms(net, 10);
+    }
+    stream_open(net, &second, node, "w/", now);
+    net_run_ms(net, 1100);
+    stream_is(&second, 0, 1);
 }
 
 static void one_slot_needs_no_snapshot_of_all_groups(void **state)
@@ -730,6 +755,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  MANY_TEST(a_mark_lacks_no_change_that_was_omitted_before_its_cut),
                  MANY_TEST(without_a_quorum_events_flow_unmarked),
                  MANY_TEST(a_relay_leaves_a_replica_that_gets_no_polls),
+                 REDIS_TEST(a_distant_node_does_not_lengthen_the_pause_of_marks),
                  MANY_TEST(one_slot_needs_no_snapshot_of_all_groups),
                  ALONE_TEST(more_watches_of_a_slot_than_share_a_read_get_their_marks),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
