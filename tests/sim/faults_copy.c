@@ -125,15 +125,27 @@ void faults_copy(struct sim *s, uint32_t node)
     }
 }
 
-/* ---- a copy from before a group or a change of its voters ---- */
+/* ---- copies that wait although all nodes run ---- */
 
 static bool is_held(const struct sim *s, uint32_t id)
 {
     return s->nodes[id].node != NULL && s->nodes[id].node->is_held;
 }
 
-/* Returns true if all nodes run, and one advises --trusted because of such a copy. */
-static bool outdated_copy_is_reported(const struct sim *s)
+/* Returns true if a copy is from before a group or a change of its voters, or waits for
+ * a disk that is being replaced, and --trusted gives up no node's writes. */
+static bool is_harmless_advice(const char *advice)
+{
+    if (strstr(advice, "run kvd --trusted") == NULL) {
+        return false;
+    }
+    return strstr(advice, "a copy predates") != NULL ||
+           (strstr(advice, "a voter whose disk was replaced") != NULL &&
+            strstr(advice, "given up") == NULL);
+}
+
+/* Returns true if all nodes run, and one gives such advice. */
+static bool trust_is_advised(const struct sim *s)
 {
     bool is_reported = false;
 
@@ -143,14 +155,12 @@ static bool outdated_copy_is_reported(const struct sim *s)
         if (n == NULL) {
             return false;
         }
-        is_reported |= n->is_held &&
-                       strstr(n->waiting_for, "a copy predates") != NULL &&
-                       strstr(n->waiting_for, "run kvd --trusted") != NULL;
+        is_reported |= n->is_held && is_harmless_advice(n->waiting_for);
     }
     return is_reported;
 }
 
-/* Every voter is present, so no acknowledged write is lost. */
+/* Every node is present, so no acknowledged write is lost. */
 static void waiting_nodes_trust(struct sim *s)
 {
     for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
@@ -254,7 +264,7 @@ void faults_newest_copy_event(struct sim *s)
         return;
     }
     c->due_us = s->now_us + (uint64_t)NEWEST_SAMPLE_MS * 1000;
-    if (s->healed && outdated_copy_is_reported(s)) {
+    if (s->healed && trust_is_advised(s)) {
         waiting_nodes_trust(s);
     }
     if (s->counts.newest_copies_lost + s->counts.newest_copies_given_up > 0 &&
