@@ -24,6 +24,7 @@ enum {
     RAFT_PROPOSALS_MAX = 512, /* Entries in one PROPOSE event. */
     RAFT_ENTRIES_MAX = 512,   /* Entries in one AppendEntries. */
     RAFT_READS_MAX = 64,      /* ReadIndex rounds under way; more get KV_EBUSY. */
+    RAFT_SCALE_MAX = 8,       /* Of raft_timing.window_scale. */
 };
 
 struct raft_pos {

@@ -138,7 +138,8 @@ static void options_check(const struct group_options *o)
     KV_ASSERT(l->lease_step_ms > 0);
     KV_ASSERT(l->read_count_max > 0 && l->serve_bytes_max > 0);
     KV_ASSERT(l->apply_flush_max > 0 && l->read_ahead_count > 0);
-    KV_ASSERT(l->read_ahead_bytes > 0 && l->chunks_max >= l->raft.snapshot_flight_max);
+    KV_ASSERT(l->read_ahead_bytes > 0);
+    KV_ASSERT(l->chunks_max >= RAFT_SCALE_MAX * l->raft.snapshot_flight_max);
     KV_ASSERT(l->retention_ms > 0);
     KV_ASSERT(l->marks_max > 0);
     KV_ASSERT(l->results_max > 0 && l->results_max <= RECEIPT_RESULTS_MAX);

@@ -25,8 +25,8 @@ struct group_limits {
     uint32_t results_max;       /* See struct apply; must be equal on all nodes. */
     uint32_t marks_max;         /* See struct apply; must be equal on all nodes. */
     /* Received snapshot chunks that await the disk. Must be at least what one leader
-     * keeps in flight (raft.snapshot_flight_max); only two leaders at once can send
-     * more. */
+     * keeps in flight (RAFT_SCALE_MAX times raft.snapshot_flight_max), because a
+     * refused chunk restarts the transfer. Only two leaders at once can send more. */
     uint32_t chunks_max;
     uint32_t quiet_bytes_min; /* A smaller delta waits for checkpoint_ms_max. */
     struct raft_options raft; /* The core's limits; the group sets id, seed, times. */

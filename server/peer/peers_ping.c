@@ -31,8 +31,7 @@ enum {
     ELECTION_STALL_SCALE_MAX = 3,
     STALL_KEEP_MS = 2000,
     WINDOW_TRIP_MS = 20, /* The unscaled windows are meant for this round trip. */
-    WINDOW_SCALE_MAX = 8,
-    TRIP_STEP_MS = 5, /* Rounding keeps noise from changing n->timing. */
+    TRIP_STEP_MS = 5,    /* Rounding keeps noise from changing n->timing. */
 };
 
 /* Stamps that no round trip has. The first PING of a control link has the stamp 0. */
@@ -290,7 +289,7 @@ static struct raft_timing timing_of(const struct node *n)
         .election_timeout_ms = election_ms,
         .trip_ms = voter_ms,
         .commit_ms = n->commit_ms,
-        .window_scale = KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)WINDOW_SCALE_MAX),
+        .window_scale = KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)RAFT_SCALE_MAX),
     };
 }
 

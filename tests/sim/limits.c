@@ -131,7 +131,7 @@ void limits_apply(const struct sim *s, struct node_config *c)
         /* An old version measures no round trips, so its operator sets the timeout. */
         c->election_timeout_ms = KV_MAX(c->election_timeout_ms, 3 * f->wan_ms);
     }
-    l->chunks_max = KV_MAX(l->chunks_max, l->raft.snapshot_flight_max);
+    l->chunks_max = KV_MAX(l->chunks_max, RAFT_SCALE_MAX * l->raft.snapshot_flight_max);
     if (s->swarm.is_aged) { /* Heartbeats are the main cost of a quiet time. */
         c->heartbeat_ms = c->election_timeout_ms;
     }
