@@ -140,7 +140,8 @@ bool lmdb_env_is_rolled_back(const struct lmdb_env *e);
 
 /* ---- reading ---- */
 
-/* Begins to read the newest commit. 0, KV_ENOMEM, KV_EIO, KV_EDAMAGED. */
+/* Begins to read the newest commit. 0, KV_ENOMEM, KV_EIO, KV_EDAMAGED. If its first
+ * read fails, a reader need not be closed. */
 KV_MUST_CHECK int lmdb_read_begin(struct lmdb_env *e, struct lmdb_reader *r);
 
 /* Ends it: nothing that was read is valid any more. */

@@ -22,8 +22,13 @@ int lmdb_read_begin(struct lmdb_env *e, struct lmdb_reader *r)
     }
     r->is_reading = rc == 0;
     if (rc != 0) {
+        bool has_txn = r->txn != NULL; /* Until the count falls, no swap ends it. */
+
         suspicion_leave(r->thread, e->file);
         atomic_fetch_sub(&e->reading_count, 1);
+        if (!has_txn) {
+            lmdb_reader_close(r);
+        }
     }
     return lmdb_error(rc);
 }

@@ -306,6 +306,32 @@ static void freed_pages_count_as_space_once_they_are_reusable(void **state)
 
 /* ---- failures ---- */
 
+/* The reader may be on a stack, and its owner may return without closing it. */
+static void a_reader_whose_first_read_fails_is_not_listed(void **state)
+{
+    static MDB_txn *txns[4096];
+    struct context *l = *state;
+    struct lmdb_reader reader = {0};
+    size_t count = 0;
+    bool is_listed;
+
+    while (mdb_txn_begin(l->env.env, NULL, MDB_RDONLY, &txns[count]) == 0) {
+        count++;
+        assert_true(count < KV_ARRAY_COUNT(txns));
+    }
+    assert_int_not_equal(lmdb_read_begin(&l->env, &reader), 0);
+    while (count > 0) {
+        mdb_txn_abort(txns[--count]);
+    }
+    is_listed = l->env.readers == &reader;
+    lmdb_reader_close(&reader);
+    assert_false(is_listed);
+    assert_int_equal(l->env.reading_count, 0);
+    assert_int_equal(lmdb_read_begin(&l->env, &reader), 0);
+    lmdb_read_end(&reader);
+    lmdb_reader_close(&reader);
+}
+
 static void only_a_failure_of_the_disk_ends_all_writing(void **state)
 {
     static const struct {
@@ -466,6 +492,7 @@ int main(int argc, char **argv)
         CASE(the_file_grows_in_steps_up_to_the_map),
         CASE(only_urgent_writes_use_the_ballast),
         CASE(freed_pages_count_as_space_once_they_are_reusable),
+        CASE(a_reader_whose_first_read_fails_is_not_listed),
         CASE(only_a_failure_of_the_disk_ends_all_writing),
         CASE(translates_lmdb_and_system_error_codes),
         CASE(opening_reports_what_is_damaged),
