@@ -452,6 +452,8 @@ void settle(void)
 void advance(uint64_t ms)
 {
     uint64_t end_ms = world->now_ms + ms;
+    /* Small steps leave some of what is due to further iterations. */
+    uint32_t repeats_max = step_size(16) < 16 ? 16 : 0, repeats = 0;
 
     settle();
     while (world->now_ms < end_ms) {
@@ -461,7 +463,9 @@ void advance(uint64_t ms)
             next_ms =
                 is_running(f) ? KV_MIN(next_ms, group_deadline_ms(f->group)) : next_ms;
         }
-        assert_true(next_ms > world->now_ms); /* Otherwise the event loop would spin. */
+        next_ms = KV_MAX(next_ms, world->now_ms);
+        repeats = next_ms == world->now_ms ? repeats + 1 : 0;
+        assert_true(repeats <= repeats_max); /* Otherwise the event loop would spin. */
         world->now_ms = next_ms;
         if (me != NULL && is_running(me)) {
             (void)node_clock_us(me->node);

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/disk.h"
 #include "server/times.h"
 #include "tests/lib/node_net.h"
@@ -116,6 +117,7 @@ static void an_idle_node_commits_once_a_minute_for_each_leading_node(void **stat
     };
 
     (void)state;
+    step_size_set(UINT32_MAX); /* Small steps give each record its own commit. */
     for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
         struct net *net = net_ready(nodes, IDLE_GROUPS);
         const struct disk *disk = net->nodes[1].node->disk;
@@ -134,6 +136,7 @@ static void an_idle_node_commits_once_a_minute_for_each_leading_node(void **stat
         assert_int_equal(after.state_jobs[DISK_NOTE], before.state_jobs[DISK_NOTE]);
         net_free(net);
     }
+    step_size_set(0);
 }
 
 /* No checkpoint has the time, so it must come from the log. */

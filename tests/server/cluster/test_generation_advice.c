@@ -16,6 +16,7 @@
 #include "tests/lib/disaster_fixture.h"
 #include "tests/lib/fault_sample.h"
 #include "tests/lib/node_admin_fixture.h"
+#include "tests/lib/store_dir.h"
 
 enum {
     ROUND_MS = 14000,   /* Two waits for reports, and the elections. */
@@ -575,6 +576,15 @@ static void the_advice_is_right_where_it_has_lost_data(void **state)
     tally_check(&tally);
 }
 
+/* A sanitizer needs half an hour for all combinations, so it gets one in eleven. That
+ * prime shares no factor with the choices for a node. */
+static bool is_selected(uint64_t point)
+{
+    uint64_t stride = STORE_DIR_SLOW ? 11 : 1;
+
+    return (point + fault_sample_seed()) % stride == 0 && fault_sample_has(point);
+}
+
 /* Each node is intact, older or absent, with any commands, or it is empty. */
 static void the_advice_leads_three_nodes_out_after_any_commands(void **state)
 {
@@ -590,7 +600,7 @@ static void the_advice_leads_three_nodes_out_after_any_commands(void **state)
             plan.nodes[id].dir = (enum disaster_dir)(rest % CHOICES / 4);
             plan.nodes[id].commands = rest % CHOICES % 4;
         }
-        if (plan_is_possible(&plan) && fault_sample_has(all)) {
+        if (plan_is_possible(&plan) && is_selected(all)) {
             plan_run(&plan, &tally);
         }
     }
@@ -674,7 +684,7 @@ static void the_advice_leads_every_shape_out(void **state)
                     plan_draw(shape, dirs, count, has_commands, &prng);
                 bool is_drawn = prng_below(&prng, thinning) == 0;
 
-                if (plan_is_possible(&plan) && is_drawn && fault_sample_has(point++) &&
+                if (plan_is_possible(&plan) && is_drawn && is_selected(point++) &&
                     (only == NULL || strcmp(only, shape->name) == 0)) {
                     plan_run(&plan, &tally);
                 }
