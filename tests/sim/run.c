@@ -432,11 +432,13 @@ static uint64_t clock_base_us(struct sim *s)
 
 static void world_make(struct sim *s)
 {
+    bool is_timed = s->swarm.is_partition || s->swarm.is_steady;
     uint64_t base_us = clock_base_us(s);
     char text[256] = "";
     int rc;
 
-    step_size_set(s->swarm.f.limit_portion);
+    /* Small steps slow a node down, so KV_PORTION must not reach a timed seed. */
+    step_size_set(is_timed ? UINT32_MAX : s->swarm.f.limit_portion);
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         struct sim_node *n = &s->nodes[i];
 
