@@ -56,7 +56,7 @@ extern "C" {
 #endif
 
 #define KV_VERSION_MAJOR 0
-#define KV_VERSION_MINOR 7
+#define KV_VERSION_MINOR 8
 #define KV_VERSION_PATCH 0
 
 /* ---- errors and outcomes ---- */

@@ -33,6 +33,8 @@ static const char *release_of_level(uint32_t level)
         return "0.5.0";
     case LEVEL_COALESCE:
         return "0.6.0";
+    case LEVEL_AGE:
+        return "0.7.0";
     default:
         return "an older kvd";
     }
