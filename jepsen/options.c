@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 #include "common/base/err.h"
 #include "common/util/buf.h"
 #include "common/util/parse.h"
+#include "common/util/shell.h"
 
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
@@ -561,31 +563,10 @@ void options_help(void)
     }
 }
 
-/* Appends a shell word. Only a path can be invalid UTF-8; such bytes become '?'. */
-static void word_print(struct buf *out, const char *word)
-{
-    struct kv_bytes rest = kv_bytes_str(word);
-    bool is_plain =
-        word[0] != '\0' && word[strspn(word, ALPHANUMERIC "._-/:@+,=%")] == '\0';
-
-    buf_printf(out, is_plain ? " " : " '");
-    while (rest.len > 0) {
-        size_t len = parse_char_len(rest.data, rest.len);
-
-        if (len == 0 || rest.data[0] == '\'') {
-            buf_printf(out, len == 0 ? "?" : "'\\''");
-            len = 1;
-        } else {
-            buf_append(out, rest.data, len);
-        }
-        rest = kv_bytes(rest.data + len, rest.len - len);
-    }
-    buf_append(out, "'", !is_plain);
-}
-
 void options_command(const struct options *o, char *out, size_t bytes)
 {
     char mine[OPTIONS_FAULT_BYTES_MAX + 1], theirs[128];
+    char quoted[SHELL_QUOTE_BYTES(PATH_MAX)];
     struct options usual;
     struct buf text;
 
@@ -610,14 +591,18 @@ void options_command(const struct options *o, char *out, size_t bytes)
         }
         buf_printf(&text, " --%s", row->name);
         if (row->kind != OPTION_FLAG) { /* No text is empty, so "" is a number. */
-            word_print(&text, mine[0] != '\0' ? mine : "0");
+            const char *value = mine[0] != '\0' ? mine : "0";
+
+            buf_printf(&text, " %s",
+                       shell_quote(kv_bytes_str(value), quoted, sizeof quoted));
         }
     }
     for (char *const *word = o->program; word != NULL && *word != NULL; word++) {
         if (word == o->program) {
             buf_printf(&text, " --");
         }
-        word_print(&text, *word);
+        buf_printf(&text, " %s",
+                   shell_quote(kv_bytes_str(*word), quoted, sizeof quoted));
     }
     snprintf(out, bytes, "%.*s", (int)text.len, (const char *)text.data);
     buf_close(&text);

@@ -286,7 +286,7 @@ static void the_repeated_command_is_quoted_and_has_no_local_options(void **state
     o.nodes = 3;
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     options_command(&o, command, sizeof command);
-    assert_string_equal(command, "kvjepsen --workload register --context 'a?' "
+    assert_string_equal(command, "kvjepsen --workload register --context $'a\\377' "
                                  "--fault-start 'echo '\\''$X'\\''' --fault-heal 'a;b' "
                                  "--fault-ms 2500 --concurrency 24");
 }

@@ -9,6 +9,7 @@
 #include "common/tls/base64.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
+#include "common/util/shell.h"
 
 /* ---- texts ---- */
 
@@ -101,20 +102,30 @@ void ctl_print_escaped(struct kv_view bytes)
     }
 }
 
+const char *ctl_quoted_bytes(struct ctl *ctl, struct kv_view word)
+{
+    char *out = arena_alloc(&ctl->arena, SHELL_QUOTE_BYTES(word.len));
+
+    if (out == NULL) {
+        return "";
+    }
+    return shell_quote(kv_bytes(word.data, word.len), out, SHELL_QUOTE_BYTES(word.len));
+}
+
 const char *ctl_quoted(struct ctl *ctl, const char *word)
 {
-    const char *out = "'";
-    const char *quote;
+    return ctl_quoted_bytes(ctl, kv_str(word));
+}
 
-    if (word[0] != '\0' &&
-        word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                          "0123456789._-/:@+,=%")] == '\0') {
-        return word;
-    }
-    for (; (quote = strchr(word, '\'')) != NULL; word = quote + 1) {
-        out = ctl_text(ctl, "%s%.*s'\\''", out, (int)(quote - word), word);
-    }
-    return ctl_text(ctl, "%s%s'", out, word);
+const char *ctl_operand(struct ctl *ctl, const char *word)
+{
+    return ctl_text(ctl, "%s%s", word[0] == '-' ? "-- " : "", ctl_quoted(ctl, word));
+}
+
+const char *ctl_option_text(struct ctl *ctl, const char *name, const char *value)
+{
+    return ctl_text(ctl, "--%s%c%s", name, value[0] == '-' ? '=' : ' ',
+                    ctl_quoted(ctl, value));
 }
 
 const char *ctl_hex(struct ctl *ctl, const uint8_t *bytes, size_t len)

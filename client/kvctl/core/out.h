@@ -34,8 +34,16 @@ const char *ctl_text(struct ctl *ctl, const char *format, ...) KV_PRINTF(2, 3);
 const char *ctl_escape(struct ctl *ctl, struct kv_view bytes);
 void ctl_print_escaped(struct kv_view bytes);
 
-/* Quotes `word` for a shell, or returns `word` itself if it needs no quotes. */
+/* Both return shell_quote() of a word of a suggested command. Pass the word itself, not
+ * the result of ctl_escape(). */
 const char *ctl_quoted(struct ctl *ctl, const char *word);
+const char *ctl_quoted_bytes(struct ctl *ctl, struct kv_view word);
+/* Quotes the first argument of a command, with -- before it if it begins with a dash.
+ * No option may follow it. */
+const char *ctl_operand(struct ctl *ctl, const char *word);
+/* Returns "--NAME VALUE", quoted, or "--NAME=VALUE" if the value begins with a dash. */
+const char *ctl_option_text(struct ctl *ctl, const char *name, const char *value);
+
 const char *ctl_hex(struct ctl *ctl, const uint8_t *bytes, size_t len);
 
 /* Returns the wall clock time in ms since 1970. */
