@@ -717,7 +717,8 @@ static const char *prune(uint64_t from_ms, bool is_done_wanted)
 
     o.status = backup_dir_open(&d, NULL, "./");
     backup_dir_unlock(&d);
-    o.status = o.status != CTL_OK ? o.status : backup_dir_prune(&d, from_ms, &is_done);
+    o.status = o.status != CTL_OK ? o.status
+                                  : backup_dir_prune(&d, CLUSTER, from_ms, &is_done);
     backup_dir_close(&d);
     said_end(before);
     assert_int_equal(o.status, CTL_OK);
@@ -755,6 +756,17 @@ static void pruning_keeps_the_period_and_other_files(void **state)
     }
 }
 
+static void pruning_spares_the_files_of_another_cluster(void **state)
+{
+    static const char *const scripts[] = {"base f=x +1", "changes f=y +2", NULL};
+
+    (void)state;
+    series_make(&theirs, scripts, CLUSTER + 1, FIRST_MS - 100 * 1000);
+    series_put(&theirs);
+    assert_string_equal(prune(ms_of(8), true), "56");
+    assert_string_equal(load(theirs.points[1].ms).keys, ".....y");
+}
+
 static void pruning_waits_for_readers(void **state)
 {
     struct backup_dir reader;
@@ -775,7 +787,7 @@ static void pruning_spares_a_directory_that_was_moved(void **state)
     assert_int_equal(symlink(".", "link"), 0);
     assert_int_equal(backup_dir_open(&dir, NULL, "link/"), CTL_OK);
     assert_true(unlink("link") == 0 && mkdir("link", 0700) == 0);
-    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &is_done), CTL_OK);
+    assert_int_equal(backup_dir_prune(&dir, CLUSTER, ms_of(8), &is_done), CTL_OK);
     assert_int_equal(access(ours.files[0].name, F_OK), 0);
     backup_dir_close(&dir);
 }
@@ -821,10 +833,10 @@ static void pruning_gives_turns_and_stops_when_one_fails(void **state)
     (void)state;
     assert_int_equal(backup_dir_open(&dir, NULL, "./"), CTL_OK);
     dir.turn = (struct backup_turn){turn_count, &turns};
-    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &is_done), CTL_OK);
+    assert_int_equal(backup_dir_prune(&dir, CLUSTER, ms_of(8), &is_done), CTL_OK);
     assert_int_equal(access(ours.files[0].name, F_OK), 0);
     turns = 1000;
-    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &is_done), CTL_OK);
+    assert_int_equal(backup_dir_prune(&dir, CLUSTER, ms_of(8), &is_done), CTL_OK);
     assert_int_equal(access(ours.files[0].name, F_OK), -1);
     assert_in_range(turns, 1, 999);
     backup_dir_close(&dir);
@@ -894,6 +906,7 @@ int main(int argc, char **argv)
         TEST(files_of_another_backup_give_no_wrong_state),
         TEST(two_clusters_need_an_exact_point),
         TEST(pruning_keeps_the_period_and_other_files),
+        TEST(pruning_spares_the_files_of_another_cluster),
         TEST(pruning_waits_for_readers),
         TEST(pruning_spares_a_directory_that_was_moved),
         TEST(a_period_between_files_adds_a_limited_age),

@@ -105,6 +105,10 @@ is "the restarted backup matches the export" "$(py sum "$work/export")" py sum "
 
 # ---- verify ----
 
+says "the backup of an earlier cluster at the same addresses is not replaced" 4 \
+  "kvctl: $file is a backup of cluster *" ctl backup "$file"
+mv "$file" "$work/earlier"
+must ctl backup "$file" --fast
 says "a file replaces the old one" 0 '5??? keys, ?.? MB in *' ctl backup "$file" --fast
 ok "the new file verifies" verify "$file"
 ok "it also verifies with a BOM and CRLF line endings" verify - < <(printf '\xef\xbb\xbf' && sed 's/$/\r/' "$file")
@@ -166,6 +170,8 @@ must cluster wipe
 
 SECURE=1 NGROUPS=2 ok "a secured node starts" up 1
 must ctl put shop/1 x
+says "a cluster with the same --initial-cluster does not replace the backup" 4 "kvctl: $file is a backup of cluster *" ctl backup "$file"
+rm "$file"
 says "root makes a backup without users" 0 '1 key, 0.? kB *' ctl backup "$file"
 secret=$(ctl user add saver all:shop/ | grep -m 1 -oE 'kvd_[A-Za-z0-9]{32}')
 saver() {

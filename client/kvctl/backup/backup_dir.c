@@ -269,13 +269,33 @@ static bool exclusive_trylock(struct backup_dir *d)
     return flock(d->fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
 }
 
-static int files_delete(struct backup_dir *d, size_t count)
+/* A file with a damaged header belongs to no cluster, and restores nothing. */
+static bool is_of_other_cluster(const struct backup_dir *d,
+                                const struct backup_dir_file *file, uint64_t cluster)
+{
+    struct backup_header header;
+    char path[PATH_MAX];
+    int fd = backup_dir_file_open(d, file, path);
+    bool has_header;
+
+    if (fd < 0) {
+        return false;
+    }
+    has_header = backup_header_peek(fd, &header);
+    (void)close(fd);
+    return has_header && header.cluster != cluster;
+}
+
+static int files_delete(struct backup_dir *d, size_t count, uint64_t cluster)
 {
     for (size_t i = 0; i < count; i++) {
         char name[DIR_NAME_BYTES];
 
         if (!backup_path_names(d->path, d->fd)) {
             break; /* The directory was moved aside to preserve it. */
+        }
+        if (is_of_other_cluster(d, &d->files[i], cluster)) {
+            continue;
         }
         if (unlinkat(d->fd, name_of(&d->files[i], name), 0) == 0) {
             ctl_say("deleted %s%s, which is older than --keep-for", d->path, name);
@@ -288,7 +308,8 @@ static int files_delete(struct backup_dir *d, size_t count)
     return CTL_OK;
 }
 
-int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done)
+int backup_dir_prune(struct backup_dir *d, uint64_t cluster, uint64_t from_ms,
+                     bool *out_is_done)
 {
     size_t kept = 0; /* The first file that is still needed. */
     int status;
@@ -308,11 +329,11 @@ int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done)
         struct backup_walk walk;
 
         backup_walk_to(&walk, d, d->files[kept].first_ms);
-        kept = walk.end.link != 0 ? walk.base : 0;
+        kept = walk.end.link != 0 && walk.header.cluster == cluster ? walk.base : 0;
     }
     if (status == CTL_OK && exclusive_trylock(d)) {
         *out_is_done = true;
-        status = files_delete(d, kept);
+        status = files_delete(d, kept, cluster);
         backup_dir_unlock(d);
     }
     return status;

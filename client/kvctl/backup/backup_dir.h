@@ -90,8 +90,10 @@ uint64_t backup_dir_expired_ms(const struct backup_dir *d, uint64_t now_ms,
                                uint64_t *out_wait_ms);
 
 /* Deletes the files that no point from `from_ms` on needs, and never those of the last
- * point. Logs each deletion. Sets *out_is_done unless a reader holds the directory. */
-int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done);
+ * point or of a cluster other than `cluster`. Logs each deletion. Sets *out_is_done
+ * unless a reader holds the directory. */
+int backup_dir_prune(struct backup_dir *d, uint64_t cluster, uint64_t from_ms,
+                     bool *out_is_done);
 
 /* ---- backup_walk.c ---- */
 

@@ -15,7 +15,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "client/kvctl/backup/backup_file.h"
 #include "client/kvctl/core/out.h"
 
 enum {
@@ -73,6 +72,57 @@ bool backup_out_is_dir(const char *where)
         return true;
     }
     return strcmp(where, "-") != 0 && stat(where, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
+bool backup_header_peek(int fd, struct backup_header *out)
+{
+    struct backup_line line;
+    struct backup_reader r;
+    bool is_read = backup_reader_open(&r, fd, kv_nil());
+
+    if (is_read) {
+        is_read = backup_read(&r, &line);
+    }
+    if (is_read) {
+        *out = r.header;
+    }
+    backup_reader_close(&r);
+    return is_read;
+}
+
+/* Fails unless renaming a single backup to o->path would destroy nothing but an earlier
+ * single backup of the same cluster. */
+static int replace_check(const struct backup_out *o)
+{
+    struct backup_header old;
+    const char *what = NULL;
+    struct stat st;
+    int fd;
+
+    if (stat(o->path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size == 0) {
+        return CTL_OK;
+    }
+    fd = open(o->path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return cannot(o, "read the existing file", o->path);
+    }
+    if (!backup_header_peek(fd, &old)) {
+        what = "not a backup that this kvctl can read";
+    } else if (old.cluster != o->cluster) {
+        what =
+            ctl_text(o->ctl, "a backup of cluster %016llx, not of this one, %016llx",
+                     (unsigned long long)old.cluster, (unsigned long long)o->cluster);
+    } else if (old.every_ms != 0) {
+        what = "a part of a continuous backup";
+    }
+    (void)close(fd);
+    if (what == NULL) {
+        return CTL_OK;
+    }
+    return ctl_fail(CTL_REFUSED,
+                    "%s is %s. No backup was written; move that file away, or choose "
+                    "another name",
+                    o->path, what);
 }
 
 /* Sets o->part only for a file that this call has created and locked, so that no other
@@ -158,6 +208,7 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
 {
     char real[PATH_MAX];
     struct stat st;
+    int status;
 
     out_init(o, ctl, where);
     o->cluster = cluster;
@@ -177,12 +228,16 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
     if (strcmp(where, "-") == 0 || (stat(where, &st) == 0 && !S_ISREG(st.st_mode))) {
         return stream_open(o, where);
     }
+    o->is_file = true;
     if (lstat(where, &st) == 0 && S_ISLNK(st.st_mode)) { /* Keep the symlink. */
         if (realpath(where, real) == NULL) {
-            o->is_file = true;
             return cannot(o, "follow the link", where);
         }
         o->path = ctl_text(ctl, "%s", real);
+    }
+    status = replace_check(o);
+    if (status != CTL_OK) {
+        return status;
     }
     return part_open(o, ctl_text(ctl, "%s.part", o->path));
 }
@@ -322,6 +377,12 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms)
         return ctl_fail(CTL_REFUSED,
                         "another backup has replaced %s; run only one at a time",
                         o->part);
+    }
+    if (!o->is_continuous) {
+        status = replace_check(o); /* The file may have appeared during the backup. */
+    }
+    if (status != CTL_OK) {
+        return status;
     }
     if (rename(o->part, o->path) != 0) {
         return cannot(o, "create", o->path);

@@ -2,7 +2,8 @@
  * of backups, or a pipe.
  *
  * A file is written as FILE.part under a lock, and renamed to FILE once it is complete
- * and fsynced, so a failure leaves an existing FILE unchanged. Writes to a full pipe do
+ * and fsynced, so a failure leaves an existing FILE unchanged. A nonempty FILE is
+ * replaced only if it is a single backup of the same cluster. Writes to a full pipe do
  * not block; the data is buffered in memory.
  *
  * Functions that return int return CTL_OK, or a status after a message.
@@ -11,6 +12,7 @@
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_OUT_H
 
 #include "client/kvctl/backup/backup_clock.h"
+#include "client/kvctl/backup/backup_file.h"
 #include "client/kvctl/core/ctl.h"
 #include "common/util/buf.h"
 
@@ -39,6 +41,10 @@ bool backup_path_names(const char *path, int fd);
 
 /* True if `where` is a directory or ends with a slash. */
 bool backup_out_is_dir(const char *where);
+
+/* Reads the header of a backup or change file from `fd`, which the caller still owns.
+ * Returns false if there is none that this kvctl can read. */
+bool backup_header_peek(int fd, struct backup_header *out);
 
 /* `where` is FILE, DIR/ or "-". Call backup_out_close() even after a failure. */
 int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,

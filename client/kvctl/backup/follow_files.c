@@ -364,7 +364,7 @@ int follow_prune(struct follow *f)
     from_ms = backup_dir_expired_ms(
         &f->dir, backup_clock_ms(&b->out.clock), f->keep_ms,
         f->has_clock_jumped ? b->header.every_ms : FOLLOW_EVERY_MS_MAX, &wait_ms);
-    status = backup_dir_prune(&f->dir, from_ms, &is_done);
+    status = backup_dir_prune(&f->dir, b->header.cluster, from_ms, &is_done);
     if (is_done) {
         f->prune_at_us = now_us + KV_MIN(wait_ms, (uint64_t)MS_PER_DAY) * US_PER_MS;
     } else {
