@@ -1,0 +1,267 @@
+/* client/kvctl/core/advice.c - see advice.h. */
+#include "client/kvctl/core/advice.h"
+
+#include <ctype.h>
+#include <limits.h>
+#include <stdlib.h>
+
+#include "client/kvctl/core/context.h"
+#include "client/kvctl/core/secret.h"
+#include "common/util/shell.h"
+
+enum {
+    VALUE_BYTES_MAX = 4 * PATH_MAX, /* Quoted. */
+};
+
+enum effect {
+    EFFECT_LOCAL,    /* Uses no cluster, or one that its own arguments name. */
+    EFFECT_ROTATES,  /* Uses the cluster of its CA, at the --endpoints if given. */
+    EFFECT_INSPECTS, /* Only shows the state of the cluster. */
+    EFFECT_CHANGES,  /* Changes the cluster, runs a program or copies the data. */
+    EFFECT_FENCED,   /* Also takes --fence. */
+};
+
+/* The first row that matches applies. */
+static const struct command_row {
+    const char *words;
+    enum effect effect;
+} command_rows[] = {
+    {"put", EFFECT_FENCED},           {"get", EFFECT_INSPECTS},
+    {"getset", EFFECT_FENCED},        {"del", EFFECT_FENCED},
+    {"touch", EFFECT_FENCED},         {"cas", EFFECT_FENCED},
+    {"incr", EFFECT_FENCED},          {"range", EFFECT_INSPECTS},
+    {"count", EFFECT_INSPECTS},       {"txn", EFFECT_FENCED},
+    {"watch", EFFECT_CHANGES},        {"lock info", EFFECT_INSPECTS},
+    {"lock", EFFECT_CHANGES},         {"sem", EFFECT_CHANGES},
+    {"election", EFFECT_CHANGES},     {"locks release", EFFECT_CHANGES},
+    {"locks", EFFECT_INSPECTS},       {"waits", EFFECT_INSPECTS},
+    {"queue push", EFFECT_FENCED},    {"queue list", EFFECT_INSPECTS},
+    {"queue dead", EFFECT_INSPECTS},  {"queue", EFFECT_CHANGES},
+    {"follow", EFFECT_CHANGES},       {"service list", EFFECT_INSPECTS},
+    {"service", EFFECT_CHANGES},      {"cache", EFFECT_CHANGES},
+    {"status", EFFECT_INSPECTS},      {"check", EFFECT_INSPECTS},
+    {"top", EFFECT_INSPECTS},         {"ping", EFFECT_INSPECTS},
+    {"ring", EFFECT_INSPECTS},        {"cluster", EFFECT_CHANGES},
+    {"node", EFFECT_CHANGES},         {"group", EFFECT_CHANGES},
+    {"moves cancel", EFFECT_CHANGES}, {"moves", EFFECT_INSPECTS},
+    {"rescue", EFFECT_LOCAL},         {"user list", EFFECT_INSPECTS},
+    {"user can", EFFECT_INSPECTS},    {"user", EFFECT_CHANGES},
+    {"login", EFFECT_LOCAL},          {"context", EFFECT_LOCAL},
+    {"cert rotate", EFFECT_ROTATES},  {"cert", EFFECT_LOCAL},
+    {"audit", EFFECT_INSPECTS},       {"backup list", EFFECT_LOCAL},
+    {"backup log", EFFECT_LOCAL},     {"backup verify", EFFECT_LOCAL},
+    {"backup", EFFECT_CHANGES},       {"restore", EFFECT_CHANGES},
+    {"export", EFFECT_CHANGES},       {"import", EFFECT_FENCED},
+    {"bench", EFFECT_CHANGES},        {"demo", EFFECT_LOCAL},
+    {"completion", EFFECT_LOCAL},     {"help", EFFECT_LOCAL},
+    {"version", EFFECT_LOCAL},
+};
+
+static const char program[] = "kvctl ";
+
+static const struct ctl *run;
+
+void advice_set_run(const struct ctl *ctl)
+{
+    run = ctl;
+}
+
+static bool is_word_byte(char c)
+{
+    return isalnum((unsigned char)c) != 0 || c == '-' || c == '_';
+}
+
+/* `text` follows "kvctl ". Prose, such as "kvctl cannot", has no row. */
+static enum effect effect_of(const char *text)
+{
+    for (size_t i = 0; i < KV_ARRAY_COUNT(command_rows); i++) {
+        size_t len = strlen(command_rows[i].words);
+
+        if (strncmp(text, command_rows[i].words, len) == 0 &&
+            !is_word_byte(text[len])) {
+            return command_rows[i].effect;
+        }
+    }
+    return EFFECT_LOCAL;
+}
+
+/* ---- the options of a command ---- */
+
+/* Appends `label`, the quoted value and a space. */
+static void value_append(const char *label, const char *value, struct buf *out)
+{
+    char quoted[VALUE_BYTES_MAX];
+
+    buf_printf(out, "%s%s ", label,
+               shell_quote(kv_bytes_str(value), quoted, sizeof quoted));
+}
+
+/* Appends nothing if `value` is NULL. */
+static void option_append(const char *name, const char *value, struct buf *out)
+{
+    if (value != NULL) {
+        buf_printf(out, "--%s", name);
+        value_append(value[0] == '-' && value[1] != '\0' ? "=" : " ", value, out);
+    }
+}
+
+/* Appends an option whose value may be a URL. Without its secret, kvctl asks for it. */
+static void url_append(const char *name, const char *value, struct buf *out)
+{
+    struct url url;
+    struct buf public;
+
+    if (!ctl_secret_is_in(value)) {
+        option_append(name, value, out);
+        return;
+    }
+    buf_init(&public, VALUE_BYTES_MAX);
+    if (url_parse(kv_bytes_str(value), &url) == NULL && url.user[0] != '\0') {
+        url_print(&url, &public);
+    }
+    url_wipe(&url);
+    if (public.len > 0 && public.error == 0) {
+        option_append(name, (const char *)public.data, out);
+    } else {
+        buf_printf(out, "--%s (...) ", name);
+    }
+    buf_close(&public);
+}
+
+static const char *variable(const char *name)
+{
+    const char *value = getenv(name);
+
+    return value != NULL && value[0] != '\0' ? value : NULL;
+}
+
+/* Appends "kvctl " and the variables that ctl_endpoints() and ctl_fence() would use. */
+static void variables_append(enum effect effect, struct buf *out)
+{
+    const char *context = run->values[CTL_OPT_CONTEXT];
+    const char *context_variable = context == NULL ? variable("KVCTL_CONTEXT") : NULL;
+    const char *endpoints_variable = variable("KVCTL_ENDPOINTS");
+    bool changes = effect >= EFFECT_CHANGES;
+    bool has_endpoints = run->values[CTL_OPT_ENDPOINTS] != NULL;
+
+    if (has_endpoints || (context != NULL && strcmp(context, CONTEXT_NONE) != 0)) {
+        endpoints_variable = NULL;
+    }
+    has_endpoints = has_endpoints || endpoints_variable != NULL;
+    if (changes && !has_endpoints && context == NULL && context_variable == NULL &&
+        variable("KVD_CONF") != NULL) {
+        value_append("KVD_CONF=", variable("KVD_CONF"), out);
+    }
+    /* Unlike the variable, --context conflicts with the endpoints of another cluster,
+     * and overrides KVCTL_ENDPOINTS. */
+    if (has_endpoints && context_variable != NULL) {
+        if (!ctl_secret_is_in(context_variable)) {
+            value_append("KVCTL_CONTEXT=", context_variable, out);
+        }
+        context_variable = NULL;
+    }
+    buf_printf(out, "%s", program);
+    url_append("context", context_variable, out);
+    if (changes) {
+        url_append("endpoints", endpoints_variable, out);
+    }
+    if (effect == EFFECT_FENCED && !ctl_has(run, CTL_OPT_FENCE)) {
+        option_append("fence", variable("KVCTL_FENCE"), out);
+    }
+}
+
+static void typed_append(enum effect effect, struct buf *out)
+{
+    if (effect >= EFFECT_INSPECTS) {
+        url_append("context", run->values[CTL_OPT_CONTEXT], out);
+        option_append("secret-file", run->values[CTL_OPT_SECRET_FILE], out);
+    }
+    if (effect >= EFFECT_ROTATES) {
+        url_append("endpoints", run->values[CTL_OPT_ENDPOINTS], out);
+    }
+    if (effect == EFFECT_FENCED) {
+        option_append("fence", run->values[CTL_OPT_FENCE], out);
+    }
+    if (effect >= EFFECT_CHANGES && ctl_has(run, CTL_OPT_DRY_RUN)) {
+        buf_printf(out, "--dry-run ");
+    }
+}
+
+void advice_program_append(const char *command, struct buf *out)
+{
+    enum effect effect = effect_of(command);
+
+    if (run == NULL || effect < EFFECT_INSPECTS) {
+        buf_printf(out, "%s", program);
+        return;
+    }
+    variables_append(effect, out);
+}
+
+/* Appends "kvctl " with all the options for `command`. */
+static void program_complete(const char *command, bool is_format, struct buf *out)
+{
+    struct buf words;
+
+    buf_init(&words, out->max);
+    advice_program_append(command, &words);
+    if (run != NULL) {
+        typed_append(effect_of(command), &words);
+    }
+    for (size_t i = 0; i < words.len; i++) {
+        if (is_format && words.data[i] == '%') {
+            buf_append(out, "%", 1);
+        }
+        buf_append(out, words.data + i, 1);
+    }
+    if (words.error != 0) {
+        out->error = words.error;
+    }
+    buf_close(&words);
+}
+
+/* ---- commands in a text ---- */
+
+/* Returns the length of the quoted part at text[at], or 0 if none begins there. */
+static size_t quoted_len(const char *text, size_t at)
+{
+    const char *end;
+
+    /* An apostrophe follows a letter, and an escaped quote a backslash. */
+    if ((text[at] != '"' && text[at] != '\'') ||
+        (at > 0 && (is_word_byte(text[at - 1]) || text[at - 1] == '\\'))) {
+        return 0;
+    }
+    end = strchr(text + at + 1, text[at]);
+    return end == NULL ? 0 : (size_t)(end + 1 - (text + at));
+}
+
+static bool begins_command(const char *text, size_t at)
+{
+    static const char usage[] = "usage: ";
+
+    if (strncmp(text + at, program, strlen(program)) != 0) {
+        return false;
+    }
+    if (at >= strlen(usage) &&
+        strncmp(text + at - strlen(usage), usage, strlen(usage)) == 0) {
+        return false;
+    }
+    return at == 0 || text[at - 1] == ' ' || text[at - 1] == '(';
+}
+
+void advice_complete(const char *text, bool is_format, struct buf *out)
+{
+    for (size_t at = 0; text[at] != '\0';) {
+        if (begins_command(text, at)) {
+            at += strlen(program);
+            program_complete(text + at, is_format, out);
+        } else {
+            size_t len = KV_MAX(quoted_len(text, at), (size_t)1);
+
+            buf_append(out, text + at, len);
+            at += len;
+        }
+    }
+    buf_append(out, "", 1);
+}
