@@ -141,7 +141,7 @@ $(eval $(call archive,$(LIBSERVER),$(call obj,$(SERVER_SRC)) $(LLHTTP_OBJ)))
 $(eval $(call archive,$(LIBSIM),$(call obj,$(SIM_SRC))))
 $(eval $(call archive,$(LIBTEST),$(call obj,$(TESTLIB_SRC))))
 # kvjepsen selects endpoints and credentials with kvctl's code.
-LOGIN_SRC := $(patsubst %,client/kvctl/core/%.c,context endpoints installed out secret)
+LOGIN_SRC := $(patsubst %,client/kvctl/core/%.c,advice context endpoints installed memory out secret)
 $(eval $(call archive,$(LIBJEPSEN),$(call obj,$(JEPSEN_SRC) $(LOGIN_SRC))))
 $(eval $(call archive,$(LIBCLIENT),$(call pic,$(CLIENT_SRC) $(KVBASE_SRC))))
 
