@@ -5,16 +5,22 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/desired_config.h"
 #include "server/cluster/generation_store.h"
 #include "server/cluster/revision_jump.h"
+#include "server/cluster/rollback_rule.h"
+#include "server/cluster/status_broadcast.h"
 #include "server/peer/peers.h"
+#include "server/request/subrequest.h"
 
 enum {
     ROLLBACK_POLL_MS = 100,      /* Poll interval during a suspected rollback. */
     ROLLBACK_LOG_MS = 10 * 1000, /* Between log lines about the wait. */
+    META_READ_MS = 2000,         /* The deadline of a read of `meta`. */
     NOTE_RETRY_MS = 1000,        /* After a full disk. */
     NOTE_VERSION = 1,
     NOTE_HEADER_BYTES = 12, /* u8 version, u8 flags, u64 place, u16 count. */
@@ -42,6 +48,11 @@ struct rollback_detect {
     uint64_t save_ms;     /* Earliest retry after a full disk. */
     uint64_t log_ms;      /* Time of the next log line about the wait. */
     bool rollback_stored; /* The durable note records the suspicion. */
+    struct meta_read {
+        bool is_pending, is_done;
+        uint64_t rev;
+        uint64_t end_ms; /* When the last attempt ended. */
+    } read;              /* See rollback_rule.h. */
     uint32_t starts_count;
     struct dir_start {
         raft_id replica; /* In `meta`; changes when the node's disk is replaced. */
@@ -315,6 +326,7 @@ void rollback_detect_is_older(struct node *n)
         return; /* The note is being written. */
     }
     f->is_suspected = true;
+    f->read.is_done = false;
     f->dirty = true;
     f->is_trusted = n->config.trust_data;
     claim_set(n, f, f->is_trusted ? f->claim : KV_MAX(f->claim, ROLLBACK_SUSPECTED));
@@ -372,25 +384,94 @@ int rollback_detect_claim_jump(struct node *n)
 
 void rollback_detect_generation_entered(struct node *n)
 {
+    n->rollback_detect->read.is_done = false; /* Its revisions may be lower. */
     n->rollback_detect->starts_count = 0;
     n->rollback_detect->dirty = true;
 }
 
-static uint32_t groups_suspected(const struct node *n)
+static void meta_read_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    uint32_t count = 0;
+    struct meta_read *read = owner;
 
-    for (group_id id = 0; id < n->groups_end; id++) {
+    *read = (struct meta_read){
+        .is_done = reply->error == 0, .rev = reply->at.rev, .end_ms = n->now_ms};
+}
+
+/* Reads the user table for its revision of `meta`. Every release answers that read, at
+ * any feature level and in a closed cluster. */
+static void meta_read_ensure(struct node *n, struct meta_read *read)
+{
+    struct rpc_request q;
+
+    if (read->is_done || read->is_pending || n->phase != NODE_RUNNING ||
+        n->now_ms < read->end_ms + ROLLBACK_POLL_MS) {
+        return;
+    }
+    read->is_pending = true;
+    rpc_request_init(&q, RPC_USER_FETCH, 0);
+    subrequest_group(n, NODE_META_GROUP, &q,
+                     n->now_ms + node_timeout_ms(n, META_READ_MS, 3), meta_read_done,
+                     read);
+}
+
+/* Fills in the report of this node's replica of `meta`, or else that of the leader. */
+static void meta_report_get(const struct node *n, struct rollback_view *io)
+{
+    const struct group *meta = node_group(n, NODE_META_GROUP);
+    struct peer_status_group status;
+
+    if (meta != NULL) {
+        io->reported_rev = group_rev(meta);
+        io->reported_epoch = group_map_epoch(meta);
+    } else if (status_broadcast_of_group(n, NODE_META_GROUP, &status)) {
+        /* At older feature levels, a status has no revision. */
+        io->reported_rev = n->map.level >= LEVEL_RESHARD ? status.rev : io->read_rev;
+        io->reported_epoch = status_broadcast_epoch(n, NODE_META_GROUP);
+    }
+}
+
+static bool group_is_settled(const struct node *n, group_id id)
+{
+    struct rollback_group group = {.is_open = node_group(n, id) != NULL};
+
+    if (group.is_open) {
         struct raft_status status;
 
-        if (n->groups[id] != NULL) {
-            group_raft_status(n->groups[id], &status);
-            if (status.doubtful) {
-                count++;
-            }
+        group_raft_status(n->groups[id], &status);
+        group.is_suspected = status.doubtful;
+    } else if (id != NODE_META_GROUP && map_group_find(&n->map, (uint16_t)id) == NULL) {
+        return true; /* A retired group never returns. */
+    } else {
+        struct peer_status_group status;
+
+        (void)status_broadcast_of_group(n, id, &status);
+        /* Below that feature level, no replica moves and no leader reports. */
+        group.is_reported =
+            n->map.level < LEVEL_NODES || status_broadcast_epoch(n, id) != 0;
+        /* A status does not name the old voters of a joint configuration. */
+        group.may_vote = (status.flags & PEER_STATUS_JOINT) != 0 ||
+                         members_list_has(status.voters, status.voters_count,
+                                          node_own_replica(n, id));
+    }
+    return rollback_group_is_settled(&group);
+}
+
+static struct rollback_view view_of(const struct node *n)
+{
+    const struct rollback_detect *f = n->rollback_detect;
+    uint32_t groups_end = KV_MAX(n->groups_end, map_last_group(&n->map) + 1);
+    struct rollback_view view = {.is_stored = f->rollback_stored,
+                                 .has_read = f->read.is_done,
+                                 .read_rev = f->read.rev,
+                                 .epoch = n->map.epoch};
+
+    meta_report_get(n, &view);
+    for (group_id id = 0; id < groups_end; id++) {
+        if (!group_is_settled(n, id)) {
+            view.unsettled_count++;
         }
     }
-    return count;
+    return view;
 }
 
 /* Logs what the node is waiting for: nodes that are down, or groups. */
@@ -427,25 +508,33 @@ void rollback_detect_review(struct node *n)
     }
 }
 
+static void suspicion_update(struct node *n, struct rollback_detect *f)
+{
+    struct rollback_view view;
+    enum rollback_wait wait;
+
+    meta_read_ensure(n, &f->read);
+    view = view_of(n);
+    wait = rollback_wait_decide(&view);
+    if (wait == ROLLBACK_WAIT_NONE) {
+        rollback_detect_end(n);
+    } else if (wait != ROLLBACK_WAIT_NOTE && n->now_ms >= f->log_ms) {
+        if (f->log_ms != 0) {
+            waiting_log(n, view.unsettled_count);
+        }
+        f->log_ms = n->now_ms + ROLLBACK_LOG_MS;
+    }
+}
+
 void rollback_detect_tick(struct node *n)
 {
     struct rollback_detect *f = n->rollback_detect;
     /* Only open replicas can tell that they have caught up. */
     bool has_groups = n->map_known && !n->is_held && !n->awaits_rebuild;
-    uint32_t groups;
 
     rollback_detect_review(n);
     if (f->is_suspected && has_groups) {
-        groups = groups_suspected(n);
-        /* Peers report the rollback until they hear that it is stored. */
-        if (groups == 0 && f->rollback_stored) {
-            rollback_detect_end(n);
-        } else if (groups > 0 && n->now_ms >= f->log_ms) {
-            if (f->log_ms != 0) {
-                waiting_log(n, groups);
-            }
-            f->log_ms = n->now_ms + ROLLBACK_LOG_MS;
-        }
+        suspicion_update(n, f);
     }
     if (f->claim != ROLLBACK_NONE && !f->is_suspected && has_groups) {
         if (revision_jump_settle(n)) {

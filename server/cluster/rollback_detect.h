@@ -5,7 +5,7 @@
  * acknowledgments that the node has given since. The node stores the directory's
  * location (`place` in storage/store.h). If the location changes, all its replicas
  * suspect a rollback (raft/rollback.h). That state survives restarts, and ends when
- * each replica has heard from every other voter:
+ * the node has the current map, and each replica has caught up (rollback_rule.h):
  *
  *   same location ──────────────────────────────────────────────────────────► whole
  *   other location, or still suspected ──► suspected ──all have caught up───► whole

@@ -134,7 +134,7 @@ static void the_highest_group_id_is_not_skipped(void **state)
         advance(2100);
     }
     assert_trace(
-        "10000 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the nodes "
+        "10000 ms, warn: node=2 data=copied groups=4 down=\"1\" next=\"start the nodes "
         "that are down; if a node is permanently lost, see docs/recovery.md\"\n");
     for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
         const char *type;
@@ -175,7 +175,7 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
         advance(2100);
     }
     assert_trace(
-        "10100 ms, warn: node=2 data=copied groups=2 down=\"1\" next=\"start the nodes "
+        "10100 ms, warn: node=2 data=copied groups=3 down=\"1\" next=\"start the nodes "
         "that are down; if a node is permanently lost, see docs/recovery.md\"\n");
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
     assert_int_equal(start_node(), 0);

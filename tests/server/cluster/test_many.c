@@ -17,10 +17,12 @@
 #include "server/apply/command.h"
 #include "server/cluster/change.h"
 #include "server/cluster/reconcile.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
 #include "tests/lib/node_net.h"
+#include "tests/lib/node_reshard_fixture.h"
 #include "tests/lib/fault_sample.h"
 
 enum {
@@ -290,6 +292,97 @@ static void twenty_nodes_bootstrap_a_cluster(void **state)
     assert_meta(net, 5, 10);
     assert_keys(net);
     net_free(net);
+}
+
+static bool is_whole(struct net *net, void *ctx)
+{
+    return !rollback_detect_is_suspected(node_of(net, *(uint32_t *)ctx));
+}
+
+/* Returns a key of the group; it is valid until the next call. */
+static const char *key_of(struct net *net, group_id group)
+{
+    static char key[16];
+
+    for (uint32_t i = 0;; i++) {
+        snprintf(key, sizeof key, "k%u", i);
+        if (net_group_of(net, key) == group) {
+            return key;
+        }
+    }
+}
+
+/* The copy has no replica at all. A write reaches only its node and one other voter. */
+static void a_copy_suspects_the_replicas_that_it_predates(void **state)
+{
+    struct net *net = net_new(&(struct net_options){17, .groups = 1, .replicas = 3});
+    uint32_t id = 17, others[2], count = 0;
+    const struct map_group *g;
+    struct mem_image *image;
+    const char *key;
+    char value[64];
+    bool found;
+
+    (void)state;
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    assert_int_equal(node_of(net, id)->groups_end, 0);
+    image = mem_store_image(net->nodes[id].store);
+    reshard_to(net, "1-6");
+    for (g = reshard_map(net)->groups; map_replica_on_node(g, id) == 0; g++) {
+        assert_true(g->id < 6);
+    }
+    for (uint32_t i = 0; i < g->replicas_count; i++) {
+        if (g->replicas[i].node != id) {
+            others[count++] = g->replicas[i].node;
+        }
+    }
+    key = key_of(net, g->id);
+    net_kill(net, others[0]);
+    net_run_ms(net, 2000);
+    assert_int_equal(net_put(net, id, key, "new"), 0);
+    net_kill(net, others[1]);
+    net_kill(net, id);
+    mem_store_put_back(net->nodes[id].store, image, false);
+    mem_image_free(image);
+
+    net->nodes[id].far_us = 100 * 1000; /* The map takes longer than one poll. */
+    assert_int_equal(net_start(net, id), 0);
+    assert_false(net_run_until(net, is_whole, &id, 12000));
+    assert_int_equal(net_start(net, others[0]), 0);
+    assert_int_not_equal(net_get(net, others[0], key, &found, value), 0);
+    assert_int_equal(net_start(net, others[1]), 0);
+    assert_true(net_run_until(net, is_whole, &id, WAIT_MS));
+    assert_int_equal(net_get(net, others[0], key, &found, value), 0);
+    assert_string_equal(value, "new");
+    net_free(net);
+}
+
+/* Node 17 needs only the leaders, and not the node that is down. */
+static void a_copy_without_replicas_ends_its_suspicion(void **state)
+{
+    static const uint32_t levels[] = {LEVEL_NODES, LEVEL_AGE, LEVEL_NEWEST};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(levels); i++) {
+        struct net *net =
+            net_new(&(struct net_options){17, .groups = 1, .replicas = 3});
+        struct mem_image *image;
+        uint32_t id = 17;
+
+        net->nodes[1].config.level_max = levels[i];
+        net_start_ready(net);
+        net_run_ms(net, 1000);
+        net_kill(net, 2);
+        net_kill(net, id);
+        image = mem_store_image(net->nodes[id].store);
+        mem_store_put_back(net->nodes[id].store, image, false);
+        mem_image_free(image);
+        assert_int_equal(net_start(net, id), 0);
+        assert_false(is_whole(net, &id));
+        assert_true(net_run_until(net, is_whole, &id, 10000));
+        net_free(net);
+    }
 }
 
 /* All sixteen start in `meta`, as in kvd 0.1.0, and stay there at that feature
@@ -876,6 +969,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(twenty_nodes_bootstrap_a_cluster),
+        cmocka_unit_test(a_copy_suspects_the_replicas_that_it_predates),
+        cmocka_unit_test(a_copy_without_replicas_ends_its_suspicion),
         cmocka_unit_test(the_sixteenth_bootstrap_node_gives_its_place_up),
         cmocka_unit_test(a_bootstrap_node_is_down_at_the_first_map),
         cmocka_unit_test(sixty_four_nodes_are_all_that_fit),
