@@ -7,7 +7,7 @@
 # the volumes. ../system/kubernetes.sh tests the manifests against an API server.
 . "$(dirname "$0")/lib.sh"
 
-tests=$((${KV_TEST_LONG:-0} ? 32 : 16))
+tests=$((${KV_TEST_LONG:-0} ? 35 : 19))
 if [ "${KV_TEST_MOUNTNS:-}" != entered ]; then
   plan $tests
   if ! { unshare -mn true && command -v ip && "$python" -c 'import yaml'; } > /dev/null 2>&1; then
@@ -118,6 +118,22 @@ undoes_deletion() {
   records user/1 && before=$(date -u +%FT%T.%3NZ) && kvctl "${as_writer[@]}" del --prefix user/ && records later &&
     manual '--missing' "s/--at [^ ]+/--at $before/" && [ "$(kvctl get user/1)" = ann ]
 }
+
+# ---- network access ----
+
+# reached VARIANT YAML NAMESPACE/APP...: prints the ports that these pods reach, with YAML beside the manifests.
+reached() {
+  { COMPONENTS="follow restore" "$python" "$e2e/pod.py" "$1" && printf '%s' "${2:+$'\n---'$2}"; } |
+    "$python" "$e2e/network_policy.py" "${@:3}" | paste -sd ' '
+}
+for variant in base tls; do
+  is "$variant: only the namespace reaches the nodes, and only they reach the peer port" \
+    "shop/kvd: 7410 7411 7412 shop/kvd-backup: 7410 7412 shop/kvd-backup-follow: 7410 7412 web/kvd: web/cart:" \
+    reached "$variant" "" shop/{kvd,kvd-backup,kvd-backup-follow} web/{kvd,cart}
+done
+policy=$(awk -v RS='```' '$1 == "yaml" && /NetworkPolicy/ { sub(/^yaml/, ""); print }' docs/kubernetes.md)
+is "the manual's policy admits clients and monitoring from other namespaces" \
+  "web/cart: 7410 monitoring/prometheus: 7412 other/cart:" reached base "$policy" web/cart monitoring/prometheus other/cart
 
 # ---- the variants ----
 

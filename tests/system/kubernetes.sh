@@ -5,7 +5,7 @@
 # answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
 # on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
 . "$(dirname "$0")/../e2e/lib.sh" || exit 1
-tests=41
+tests=44
 plan $tests
 
 PATH=$tools/kubernetes/bin:$PATH
@@ -119,11 +119,13 @@ quota() {
     within 30 has_quota "$1"
 }
 has_quota() { k get quota cpu -o json | jq -e --arg cpus "$1" '.status.hard["requests.cpu"] == $cpus and .status.used'; }
+reached() { k get statefulsets,networkpolicies -o json | jq .items | "$python" "$e2e/network_policy.py" "$@"; }
 has_pods() { [ "$(k get pods -o name | wc -l)" -eq "$1" ]; }
 for variant in tls base; do
   use_namespace "$variant" restricted
   must quota 2
   ok "$variant: applies without a warning under the level restricted" k apply --warnings-as-errors -k "$manifests/$variant"
+  is "$variant: the stored policy keeps other namespaces out" $'shop/cart: 7410 7412\nweb/cart:' reached shop/cart web/cart
   must k create job --from cronjob/kvd-backup now
   ok "$variant: three nodes and a backup pod are admitted under a CPU quota" within 30 has_pods 4
   must mkdir "$work/$variant"
@@ -206,6 +208,8 @@ customize() {
     has statefulset '.spec.template.spec.containers[0].args == ["--insecure", "--initial-cluster-state=existing"]'
 }
 ok "the manual's patch adds a flag" customize
+admit_clients() { block yaml NetworkPolicy | k apply --warnings-as-errors -f - >&2 && reached web/cart; }
+is "the manual's policy admits the clients of another namespace" "web/cart: 7410" admit_clients
 mount_backups() {
   bash -e <(block sh 'sleep') &&
     k get job kvd-files -o json | jq -e '.spec.template.spec.containers[0].command[0] == "sleep"'

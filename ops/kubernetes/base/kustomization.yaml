@@ -1,4 +1,4 @@
-# Three nodes without authentication, and a daily backup.
+# Three nodes without authentication that only their namespace reaches, and a daily backup.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [nodes.yaml, backup.yaml]
+resources: [nodes.yaml, network.yaml, backup.yaml]
