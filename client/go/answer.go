@@ -94,13 +94,14 @@ func (a *answer) lacksAGroup(method string, p params) bool {
 	return r.Next <= prefix || r.Next <= begin || r.Next == "\x00"
 }
 
-// lacksResults reports whether this is a duplicate without values that the response to the original has.
+// lacksResults reports whether this is a duplicate without the values that the write has read, as
+// nodes of 0.7.0 return it.
 func (a *answer) lacksResults(method string, p params) bool {
 	var r struct {
-		Succeeded, Swapped bool
-		Results            []opening
-		Value              *opening
-		Rev                int64
+		Succeeded, Swapped, Found bool
+		Results                   []opening
+		Value                     *opening
+		Rev                       int64
 	}
 	if !a.isRepeated || json.Unmarshal(a.response, &r) != nil {
 		return false
@@ -113,5 +114,8 @@ func (a *answer) lacksResults(method string, p params) bool {
 	case method == "kv.cas":
 		return !r.Swapped && r.Value == nil && r.Rev != 0
 	}
-	return method == "kv.getset"
+	return method == "kv.getset" && r.Found && r.Value == nil
 }
+
+// hasLostResults reports whether the write was applied, and no retry can return its values.
+func (a *answer) hasLostResults() bool { return a.detail.Final && a.detail.Error == "UNKNOWN" }

@@ -120,11 +120,11 @@ func readContext(name string) (l location, err error) {
 		}
 		directory = filepath.Join(home, "kvctl", name)
 	}
-	text, err := os.ReadFile(filepath.Join(directory, "url"))
+	text, err := readText(filepath.Join(directory, "url"))
 	if err != nil {
 		return l, fmt.Errorf("kvd: cannot read context %s: %w; see: kvctl context", name, err)
 	}
-	if l, err = parseURL(string(text)); err == nil {
+	if l, err = parseURL(text); err == nil {
 		l.directory, err = filepath.Abs(directory)
 	}
 	return l, err

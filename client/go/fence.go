@@ -2,93 +2,78 @@ package kvd
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
-	"regexp"
-	"strconv"
-	"strings"
 )
-
-var fencePattern = regexp.MustCompile(`(?s)^(.+):([1-9]\d{0,17})(?:,\d+)?$`)
 
 // Fence writes only while a lock is held, for example by another process. It neither
 // renews nor releases the lock.
 type Fence struct {
 	client *Client
-	name   data
-	token  int64
-	outer  [][]any // The names and tokens of enclosing locks.
+	lock   held
 }
 
 // Fence returns the fence of the holder that has this token.
 func (c *Client) Fence(name string, token int64) *Fence {
-	return &Fence{client: c, name: data(name), token: token}
+	return &Fence{client: c, lock: held{data(name), token}}
 }
 
-// FenceFromEnv returns the fence of the `kvctl lock` around this process. Its writes also
-// carry the fencing tokens of the locks around that one.
+// FenceFromEnv returns the fence of the `kvctl lock` around this process.
 func (c *Client) FenceFromEnv() (*Fence, error) {
-	parts := fencePattern.FindStringSubmatch(os.Getenv("KVCTL_FENCE"))
-	if parts == nil {
-		return nil, errors.New("kvd: KVCTL_FENCE is not NAME:TOKEN; run this within kvctl lock NAME -- COMMAND")
+	locks, err := inheritedLocks()
+	if err != nil {
+		return nil, err
 	}
-	token, _ := strconv.ParseInt(parts[2], 10, 64)
-	f := c.Fence(parts[1], token)
-	for _, item := range strings.FieldsFunc(os.Getenv("KVCTL_OUTER_FENCES"), func(r rune) bool { return r == ',' }) {
-		digits, hexName, _ := strings.Cut(item, ":")
-		token, tokenErr := strconv.ParseInt(digits, 10, 64)
-		name, nameErr := hex.DecodeString(hexName)
-		if tokenErr != nil || nameErr != nil || len(name) == 0 {
-			return nil, errors.New("kvd: KVCTL_OUTER_FENCES is malformed; pass it on as kvctl lock sets it")
-		}
-		f.outer = append(f.outer, []any{data(name), token})
+	if len(locks) == 0 {
+		return nil, errors.New("kvd: KVCTL_FENCE is not set; run this within kvctl lock NAME -- COMMAND")
 	}
-	return f, nil
+	return &Fence{client: c, lock: locks[0]}, nil
 }
 
-func (f *Fence) send(ctx context.Context, txn Txn) (TxnResult, error) {
-	fence := func(p params) { p["fence"] = []any{f.name, f.token} }
-	if f.outer != nil { // A transaction can compare the locks of only one slot.
-		return f.client.Txn(ctx, txn, fence, func(p params) { p["under"] = f.outer })
+func (f *Fence) send(ctx context.Context, compares []Compare, then []Op, fences []any) (TxnResult, error) {
+	txn := Txn{If: append([]Compare{{"lock", f.lock.name, "=", f.lock.token}}, compares...), Then: then}
+	return f.client.Unfenced().Txn(ctx, txn, func(p params) {
+		for name, value := range (params{}).withFences(fences) {
+			p[name] = value
+		}
+	})
+}
+
+// run also reports whether this lock has ended. An enclosing lock that has ended gives ErrFenced instead.
+func (f *Fence) run(ctx context.Context, compares []Compare, then []Op) (result TxnResult, hasEnded bool, err error) {
+	// A transaction compares the locks of only one slot, so the enclosing locks are only fences, as in kvctl.
+	enclosing, err := f.client.enclosingLocks(ctx)
+	if err != nil {
+		return result, false, err
+	}
+	fences := []any{f.lock}
+	for _, lock := range enclosing {
+		if lock != f.lock {
+			fences = append(fences, lock)
+		}
 	}
 	// The comparison guards only this holder's requests. The fence shows the token to the keys' groups,
-	// which then refuse former holders that send only a fence, as kvctl does.
-	if acceptsFence(txn.Then) {
-		result, err := f.client.Txn(ctx, txn, fence)
-		// After a refusal the comparison decides, because a cluster below feature level 18 can refuse a valid token.
-		if !errors.Is(err, ErrFenced) {
-			return result, err
+	// which then refuse former holders that send only a fence.
+	result, err = f.send(ctx, compares, then, fences)
+	if errors.Is(err, ErrFenced) {
+		// The refusal may concern another lock, and a cluster below feature level 18 can refuse a valid token.
+		result, err = f.send(ctx, compares, then, fences[1:])
+	}
+	if err != nil || result.Succeeded {
+		return result, false, f.client.explainCancellation(ctx, err)
+	}
+	if len(compares) > 0 { // If the lock is still held, the caller's comparison was false.
+		if check, err := f.send(ctx, nil, nil, nil); err != nil || check.Succeeded {
+			return result, false, f.client.explainCancellation(ctx, err)
 		}
 	}
-	return f.client.Txn(ctx, txn)
-}
-
-// acceptsFence is false without operations, and for reads that may include a snapshot range.
-func acceptsFence(ops []Op) bool {
-	hasRange := false
-	for _, op := range ops {
-		if op.writes() {
-			return true
-		}
-		hasRange = hasRange || len(op.fields) > 0 && op.fields[0] == "range"
-	}
-	return len(ops) > 0 && !hasRange
+	return result, true, f.lock.fencedError(nil)
 }
 
 // Txn runs a transaction while the lock is held, or fails with ErrFenced.
 func (f *Fence) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnResult, error) {
-	isHeld := Compare{"lock", f.name, "=", f.token}
-	result, err := f.send(ctx, Txn{If: append([]Compare{isHeld}, compares...), Then: then})
-	if err != nil || result.Succeeded {
-		return result, err
-	}
-	if len(compares) > 0 {
-		_, err = f.Txn(ctx, nil) // If the lock is still held, the caller's comparison was false.
-		return result, err
-	}
-	return result, &Error{Code: "FENCED", Message: fmt.Sprintf("%q is no longer held with token %d", f.name, f.token)}
+	result, _, err := f.run(ctx, compares, then)
+	return result, err
 }
 
 // Update is like Client.Update while the lock is held, or fails with ErrFenced.
@@ -108,8 +93,6 @@ func itemOf(key string, result TxnResult, err error) (Item, error) {
 	switch {
 	case err != nil:
 		return Item{}, err
-	case len(result.Results) != 1:
-		return Item{}, &Error{Code: "PROTOCOL", Message: fmt.Sprintf("the response lacks the value of %q", key)}
 	case !result.Results[0].Found:
 		return Item{}, &Error{Code: "NOT_FOUND", Message: fmt.Sprintf("%q does not exist", key)}
 	}

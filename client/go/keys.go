@@ -56,8 +56,11 @@ func ttlMilliseconds(d time.Duration) int64 {
 	return milliseconds(d)
 }
 
-// KeepTTL makes an Incr keep the key's TTL; the option TTL then applies only if it has none.
+// KeepTTL makes the option TTL of an Incr or CAS apply only if the key has no TTL or lease.
 func KeepTTL() Option { return func(p params) { p["keep_ttl"] = true } }
+
+// DropTTL makes an Incr or CAS remove the key's TTL or lease.
+func DropTTL() Option { return func(p params) { p["keep_ttl"] = false } }
 
 // IfRev makes a Put or Delete fail with ErrConflict unless the key has this revision. 0
 // requires a missing key.
@@ -110,7 +113,8 @@ type session struct {
 // Session returns a client whose reads use any replica, but see at least what it has
 // written or read. Its requests take turns. token is "", or the Token of another session.
 func (c *Client) Session(token string) *Client {
-	return &Client{transport: c.transport, session: &session{turn: make(chan struct{}, 1), token: token}}
+	return &Client{transport: c.transport, session: &session{turn: make(chan struct{}, 1), token: token},
+		isUnfenced: c.isUnfenced}
 }
 
 // Token returns the token of a Session, and otherwise "".
@@ -126,14 +130,13 @@ func (c *Client) Token() string {
 // do calls a method on keys. token points to the field of out that receives the token.
 func (c *Client) do(ctx context.Context, r request, out any, token *string) error {
 	if c.session == nil {
-		_, err := c.call(ctx, r, out)
-		return err
+		return c.callFenced(ctx, r, out)
 	}
 	if !r.isStream { // A stream could keep the turn for much longer than the timeout.
 		timeout, began := firstOf(r.timeout, c.config.Timeout), time.Now()
 		hasTurn := enter(ctx, c.session.turn, timeout*4/5)
 		if !hasTurn && ctx.Err() != nil {
-			return &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()}
+			return c.explainCancellation(ctx, &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()})
 		} else if !hasTurn {
 			return &Error{Code: "BUSY", Message: r.method + " timed out behind other requests of its session", unavailable: true}
 		}
@@ -145,7 +148,7 @@ func (c *Client) do(ctx context.Context, r request, out any, token *string) erro
 	if readMethods[r.method] && r.params["level"] == nil {
 		r.params["level"] = "session"
 	}
-	if _, err := c.call(ctx, r, out); err != nil || *token == "" {
+	if err := c.callFenced(ctx, r, out); err != nil || *token == "" {
 		return err
 	}
 	c.session.mutex.Lock()
@@ -193,12 +196,14 @@ func (c *Client) Delete(ctx context.Context, key string, options ...Option) (boo
 }
 
 // CAS sets a key if it has the expected value. To require a missing key, use Put with IfRev(0).
+// Without options, the key keeps its TTL or lease.
 func (c *Client) CAS(ctx context.Context, key, expected, value string, options ...Option) (bool, error) {
 	r, err := c.write(ctx, "kv.cas", key, params{"expected": data(expected), "new": data(value)}.with(options))
 	return r.Swapped != nil && *r.Swapped, err
 }
 
 // Incr adds to an integer value and returns the sum. A missing key counts as 0.
+// Without options, the key keeps its TTL or lease.
 func (c *Client) Incr(ctx context.Context, key string, delta int64, options ...Option) (int64, error) {
 	var r struct {
 		Value int64

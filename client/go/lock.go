@@ -81,7 +81,8 @@ type Lock struct{ *holder }
 // outage, and reported lost when the cluster refuses a renewal.
 type Lease struct{ *holder }
 
-// Lock waits for a lock until ctx ends. Once it is held, ctx has no effect on it.
+// Lock waits for a lock until ctx ends. Once it is held, the end of ctx has no effect on it.
+// The lock's Context carries its token, and those of the locks that ctx carries.
 //
 // If ctx ends the wait, the error is that of ctx. It is also ErrLocked if another client held
 // the lock, or ErrUnavailable if no node responded in time. The same applies to the other waits.
@@ -146,7 +147,11 @@ func (h *holder) start(ctx context.Context, method string, p params) error {
 		h.abandon()
 		return err
 	}
-	h.ctx, h.cancel = context.WithCancel(context.Background())
+	values := context.Background()
+	if h.expires { // A lease for keys fences no requests.
+		values = carrying(ctx, h)
+	}
+	h.ctx, h.cancel = context.WithCancel(values)
 	h.until, h.logged = sent.Add(h.ttl), make(chan struct{})
 	if h.expires {
 		go func() {
@@ -301,15 +306,7 @@ func (h *holder) end(reason error) {
 	}
 }
 
-// endIfFenced passes on the error of a write.
-func (h *holder) endIfFenced(err error) error {
-	if errors.Is(err, ErrFenced) {
-		h.end(err)
-	}
-	return err
-}
-
-func (h *holder) held() []any { return []any{data(h.name), h.token} }
+func (h *holder) held() held { return held{data(h.name), h.token} }
 
 // Token returns the fencing token.
 func (h *holder) Token() int64 { return h.token }
@@ -317,7 +314,8 @@ func (h *holder) Token() int64 { return h.token }
 // Lost returns a channel that is closed once the lock or lease is lost or released.
 func (h *holder) Lost() <-chan struct{} { return h.ctx.Done() }
 
-// Context returns a context that is canceled when Lost is closed.
+// Context returns a context that is canceled when Lost is closed. Requests with the context
+// of a Lock, or with one that derives from it, carry the lock's token.
 func (h *holder) Context() context.Context { return h.ctx }
 
 // Err returns nil while the lock or lease is held, and then an error that is ErrFenced.
@@ -325,7 +323,7 @@ func (h *holder) Err() error {
 	if h.Reason() == nil {
 		return nil
 	}
-	return &Error{Code: "FENCED", Message: fmt.Sprintf("%q is no longer held with token %d", h.name, h.token)}
+	return h.held().fencedError(nil)
 }
 
 // Reason returns nil while the lock or lease is held, and then why it ended: ErrReleased,
@@ -366,8 +364,11 @@ func (l *Lock) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnResu
 	if err := l.Err(); err != nil {
 		return TxnResult{}, err
 	}
-	result, err := l.client.Fence(l.name, l.token).Txn(ctx, compares, then...)
-	return result, l.endIfFenced(err)
+	result, hasEnded, err := l.client.Fence(l.name, l.token).run(ctx, compares, then)
+	if hasEnded {
+		l.end(err)
+	}
+	return result, err
 }
 
 // Update is like Client.Update while the lock is held, or fails with ErrFenced.
@@ -396,6 +397,9 @@ func (l *Lock) Delete(ctx context.Context, key string) error {
 
 // Put sets a key that has the lease's {tag} or name, and returns its revision.
 func (l *Lease) Put(ctx context.Context, key, value string) (int64, error) {
-	rev, err := l.client.Put(ctx, key, value, func(p params) { p["lease"] = l.held() })
-	return rev, l.endIfFenced(err)
+	rev, err := l.client.Unfenced().Put(ctx, key, value, func(p params) { p["lease"] = l.held() })
+	if errors.Is(err, ErrFenced) {
+		l.end(err)
+	}
+	return rev, err
 }

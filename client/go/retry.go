@@ -78,6 +78,7 @@ type retry struct {
 	success                 *attempt
 	final, failure, refusal *Error
 	otherCluster            *Error
+	lostResults             *Error // The write was applied, so no other error is its outcome.
 	stampRefusal            *Error // While it is final, the write waits to get a new stamp.
 	isFinalForAll           bool   // final is the outcome of every attempt.
 	isAdmitted              bool   // Some node has responded without a refusal.
@@ -511,9 +512,6 @@ func (r *retry) finish(a *attempt) bool {
 		r.latency.Store(int64(time.Since(a.began)))
 	}
 	r.hasReached.Store(true)
-	if r.hasUnanswered() && a.lacksResults(r.method, r.params) {
-		return false
-	}
 	// A later attempt may have taken over the wait for a lock. Closing its connection would leave the queue.
 	var lock struct{ Place int }
 	return index == len(r.open) || json.Unmarshal(a.response, &lock) != nil || lock.Place == 0
@@ -524,6 +522,10 @@ func (r *retry) record(a *attempt) bool {
 	if a.failure == nil && a.lacksAGroup(r.method, r.params) && (r.mayBeApplied || r.hasUnanswered()) {
 		// That group has stored no result, so another copy could delete keys there after the caller has gone on.
 		a.failure = &Error{Code: "UNKNOWN", Message: "a group has refused its step; repeat the call", unknown: true}
+	}
+	if a.failure == nil && a.lacksResults(r.method, r.params) {
+		a.detail = errorDetail{Error: "UNKNOWN", Final: true}
+		a.failure = &Error{Code: "UNKNOWN", Message: "the first attempt's results are not stored", unknown: true}
 	}
 	if a.failure == nil {
 		err := json.Unmarshal(a.response, r.out)
@@ -543,6 +545,11 @@ func (r *retry) record(a *attempt) bool {
 
 // judge decides how the request continues after a failed attempt.
 func (r *retry) judge(a *attempt) {
+	if a.hasLostResults() { // An open attempt may still have the results.
+		r.lostResults = a.failure
+		r.final = a.failure
+		return
+	}
 	code := a.failure.Code
 	if a.progress.Load() != nil {
 		r.truncations++
@@ -621,6 +628,9 @@ func (r *retry) replaceRefusedStamp() {
 
 // outcome returns the error of the whole request. cause is that of its context, or nil.
 func (r *retry) outcome(cause error) *Error {
+	if r.lostResults != nil {
+		return r.lostResults
+	}
 	failure := r.final
 	if failure == nil && !r.isAdmitted && cause != context.Canceled {
 		failure = r.refusal

@@ -74,19 +74,19 @@ func (l *login) read() (map[string]string, error) {
 	files := map[string]string{}
 	if l.directory != "" && l.scheme == "kvds" {
 		for _, name := range []string{"ca.crt", "tls.crt", "tls.key", "secret"} {
-			if text, err := os.ReadFile(filepath.Join(l.directory, name)); err == nil {
-				files[name] = string(text)
+			if text, err := readText(filepath.Join(l.directory, name)); err == nil {
+				files[name] = text
 			} else if !errors.Is(err, os.ErrNotExist) {
 				return nil, err
 			}
 		}
 	}
 	if _, hasCA := files["ca.crt"]; !hasCA && l.caFile != "" && l.config.TLS == nil {
-		text, err := os.ReadFile(l.caFile)
+		text, err := readText(l.caFile)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the CA: %w", err)
 		}
-		files["ca.crt"] = string(text)
+		files["ca.crt"] = text
 	}
 	return files, nil
 }
@@ -94,7 +94,7 @@ func (l *login) read() (map[string]string, error) {
 func (l *login) parse() (credentials, error) {
 	c := credentials{tls: l.config.TLS, secret: l.secret}
 	if l.user != "" {
-		c.secret = firstOf(l.secret, strings.TrimRight(l.files["secret"], "\r\n"))
+		c.secret = firstOf(l.secret, l.files["secret"])
 	}
 	if c.tls != nil || l.scheme != "kvds" {
 		return c, nil

@@ -28,7 +28,8 @@ var (
 // write at most once.
 type Client struct {
 	*transport
-	session *session
+	session    *session
+	isUnfenced bool
 }
 
 type transport struct {
@@ -105,7 +106,7 @@ func (c *Client) Call(ctx context.Context, method string, parameters map[string]
 		q.attempts = &attemptClock{skew: &c.clockSkew}
 	}
 	var response json.RawMessage
-	if _, err := c.call(ctx, q, &response); err != nil || result == nil {
+	if err := c.callFenced(ctx, q, &response); err != nil || result == nil {
 		return err
 	}
 	if err := json.Unmarshal(response, result); err != nil {

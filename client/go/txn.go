@@ -64,7 +64,7 @@ func OpPutLeased(key, value string, lease *Lease) Op {
 // OpDelete deletes a key. Result: Found.
 func OpDelete(key string) Op { return Op{[]any{"del", data(key)}} }
 
-// OpIncr adds to an integer value. Result: Number, Rev.
+// OpIncr adds to an integer value, and keeps the key's TTL or lease. Result: Number, Rev.
 func OpIncr(key string, delta int64) Op { return Op{[]any{"incr", data(key), delta}} }
 
 // OpRange reads [begin, end). Beside a write, both bounds need the same {tag}. Result:
@@ -82,10 +82,8 @@ type OpResult struct {
 
 // TxnResult is the result of a Txn.
 type TxnResult struct {
-	Succeeded bool // All comparisons were true.
-	// Results has one element per operation. It is nil if the transaction writes, its
-	// first response was lost, and the cluster has not kept the results; see docs/go.md.
-	Results []OpResult
+	Succeeded bool       // All comparisons were true.
+	Results   []OpResult // One for each operation of the branch that was applied.
 }
 
 type opReply struct {
@@ -123,8 +121,11 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult
 	if r.Succeeded {
 		ops = txn.Then
 	}
+	if len(r.Results) != len(ops) {
+		return TxnResult{}, &Error{Code: "PROTOCOL", Message: "the response lacks the transaction's results", unknown: q.write}
+	}
 	out := TxnResult{Succeeded: r.Succeeded}
-	for i := 0; i < len(ops) && len(r.Results) == len(ops); i++ {
+	for i := range ops {
 		result, err := r.Results[i].result(ops[i])
 		if err != nil {
 			return TxnResult{}, &Error{Code: "PROTOCOL", Message: err.Error(), unknown: q.write}

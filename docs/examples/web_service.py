@@ -71,7 +71,7 @@ class Service:
     async def campaign(self) -> None:
         while True:
             try:
-                async with self.kv.election("report", self.address, ttl=TTL, raise_if_lost=True) as leader:
+                async with self.kv.election("report", self.address, ttl=TTL) as leader:
                     await self.lead(leader)
             except RETRYABLE as error:
                 log.warning("campaigning again: %s", error)
@@ -81,7 +81,7 @@ class Service:
         self.is_leader = True
         log.info("leadership begins")
         # Before Python 3.13, a TaskGroup can lose a cancellation that arrives while a task fails.
-        job, lost = asyncio.create_task(self.report(leader)), asyncio.create_task(leader.lost.wait())
+        job, lost = asyncio.create_task(self.report()), asyncio.create_task(leader.lost.wait())
         try:
             await asyncio.wait([job, lost], return_when=asyncio.FIRST_COMPLETED)
             if job.done():
@@ -92,9 +92,9 @@ class Service:
             self.is_leader = False
             log.info("leadership ends")
 
-    async def report(self, leader: kvd.aio.Lock) -> None:
+    async def report(self) -> None:
         while True:
-            await leader.txn([], [kvd.op.incr("report/runs")])  # Refused for a former leader.
+            await self.kv.incr("report/runs")  # Carries the election's token, so a former leader is refused.
             await asyncio.sleep(1)
 
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

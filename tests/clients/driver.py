@@ -178,13 +178,11 @@ class Driver:
     def transfer(self, payer, payee, amount):
         n = int(amount)
         result = self.kv.txn([compare.number(payer, ">=", n)], [op.incr(payer, -n), op.incr(payee, n)], [op.get(payer)])
-        if result.results is None:
-            return words(result.succeeded, "lost")
         return words(result.succeeded, *(result.results if result else [result.results[0].value]))
 
     def pop(self, key):
         results = self.kv.txn(then=[op.get(key), op.delete(key)]).results
-        return words(len(results[0].value)) if results else "lost"
+        return words(len(results[0].value))
 
     def fill(self, prefix, count):
         for first in range(0, int(count), 100):

@@ -177,15 +177,17 @@ class Blocking(unittest.TestCase):
                 self.assertRaises(error, kv.lock, "signal", ttl=HOUR, cancel=stop)
                 asyncio.run(until(lambda: state("signal") == (1, 0)))
 
-    def test_a_loss_that_only_the_release_finds_is_logged_and_raised_on_request(self):
-        for take, raises in itertools.product((kv.lock, kv.lease), (False, True)):
-            with take("late", ttl=HOUR, raise_if_lost=raises) as lock:
+    def test_a_loss_that_only_the_release_finds_is_logged_and_raised(self):
+        for take, options, raises in ((kv.lock, {}, True), (kv.lock, {"raise_if_lost": True}, True),
+                                      (kv.lease, {}, False), (kv.lease, {"raise_if_lost": True}, True)):
+            with take("late", ttl=HOUR, **options) as lock:
                 self.assertIsNone(lock.lost_reason)
             self.assertEqual(lock.lost_reason, "released")
             with self.assertLogs("kvd"), self.assertRaises(kvd.Fenced) if raises else contextlib.nullcontext():
-                with take("late", ttl=HOUR, raise_if_lost=raises) as lock:
+                with take("late", ttl=HOUR, **options) as lock:
                     revoke(lock)
             self.assertEqual(lock.lost_reason, "fenced")
+        self.assertRaises(ValueError, kv.lock, "late", raise_if_lost=False)
 
     def test_a_hold_that_has_ended_or_is_in_use_cannot_be_entered(self):
         async def enter_twice(take):
@@ -212,12 +214,13 @@ class Blocking(unittest.TestCase):
                 self.assertEqual(client.txn(then=[kvd.op.incr("once/a"), kvd.op.incr("once/b")], idem="once").results, [1, 1])
 
     def test_a_loss_does_not_hide_another_exception(self):
-        with self.assertRaises(KeyError), kv.lock("hide", ttl=HOUR, raise_if_lost=True) as lock:
+        with self.assertRaises(KeyError), kv.lock("hide", ttl=HOUR) as lock:
             revoke(lock)
             raise KeyError
 
     def test_a_suspend_is_logged_and_wakes_a_waiter(self):
-        with kvd.Client(NODE, timeout=60).lock("suspend", ttl=HOUR) as lock, ThreadPoolExecutor() as pool:
+        lock = kvd.Client(NODE, timeout=60).lock("suspend", ttl=HOUR)
+        with self.assertRaises(kvd.Fenced), lock, ThreadPoolExecutor() as pool:
             self.assertIsInstance(lock.lost, threading.Event)
             waiter = pool.submit(lock.lost.wait)
             with self.assertLogs("kvd") as logs, suspended(HOUR):
@@ -260,6 +263,15 @@ class Blocking(unittest.TestCase):
         self.assertRaises(kvd.NotApplied, kv.call, "kv.put", {"key": "raw", "value": "", "if_rev": None})
         self.assertEqual(kv.get_item("raw").data, b"\xff")
 
+    def test_none_for_a_condition_is_refused(self):
+        kv.put("kept", "1")
+        self.assertRaises(ValueError, kv.put, "kept", "2", if_rev=None)
+        self.assertRaises(ValueError, kv.delete, "kept", if_rev=None)
+        self.assertRaises(ValueError, kvd.op.put, "kept", "2", lease=None)
+        self.assertRaises(ValueError, kv.delete_prefix, None)
+        self.assertRaises(TypeError, kv.txn, None, [kvd.op.delete("kept")])
+        self.assertEqual(kv.get("kept"), "1")
+
     def test_responses_of_proxies_are_read_and_others_fail_over(self):
         body, ok = b'{"at":{},"found":true,"rev":1,"value":"proxy"}', b"HTTP/1.1 200 OK\r\n"
         chunks = b"".join(b"%x;x\r\n%s\r\n" % (len(part), part) for part in (body[:20], body[20:], b""))
@@ -294,6 +306,20 @@ class Attempts(unittest.TestCase):
         with scripted(lambda _: (end.wait(), {}), lambda _: (409, {"error": "FENCED"}), timeout=1.5) as client:
             self.assertRaises(kvd.OutcomeUnknown, client.put, "k", "v")
         end.set()
+
+    def test_a_write_whose_values_are_lost_is_unknown_and_not_retried(self):
+        repeated = {"repeated": True, "rev": 5}
+        for method, response in (("kv.txn", (200, {**repeated, "succeeded": True, "results": []})),
+                                 ("kv.getset", (200, {**repeated, "found": True, "value": None})),
+                                 ("kv.cas", (200, {**repeated, "swapped": False, "value": None})),
+                                 ("kv.txn", (500, {"error": "UNKNOWN", "outcome": "unknown", "final": True}))):
+            node = mock.Mock(return_value=response)
+            with scripted(node) as client, self.assertRaises(kvd.OutcomeUnknown):
+                client.call(method, {"then": [["del", "k"]]})
+            self.assertEqual(node.call_count, 1)
+        for found, value in (True, ""), (False, None):
+            with scripted(lambda _: (200, {**repeated, "found": found, "value": value})) as client:
+                self.assertEqual(client.call("kv.getset")["value"], value)
 
     def test_the_attempt_is_corrected_by_a_field_or_by_the_message_of_an_older_node(self):
         later = time.time_ns() // 1000 + 10**10
@@ -827,7 +853,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_lost_lock_raises_at_the_end_of_its_block(self):
         with self.assertRaises(kvd.Fenced):
-            async with self.kv.lock("blocked", ttl=HOUR, raise_if_lost=True) as lock:
+            async with self.kv.lock("blocked", ttl=HOUR) as lock:
                 self.assertFalse(await lock.lost.wait(0.001))
                 with suspended(HOUR):
                     self.assertTrue(await lock.lost.wait())

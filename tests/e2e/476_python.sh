@@ -4,11 +4,12 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 
-plan 5
+plan 6
 NGROUPS=2 must up 1
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS PYTHONPATH=$checkout/client/python PYTHONUNBUFFERED=1
 ok "the tests in python_test.py pass" "$python" -B tests/clients/python_test.py
+ok "the tests in python_fences_test.py pass" "$python" -B tests/clients/python_fences_test.py
 
 awk '/^```/ { on = 0 } /^# tasks.py$/ { on = 1 } on' docs/python.md > "$work/tasks.py"
 "$python" -B -X dev "$work/tasks.py" ann > "$work/out" 2> "$work/err" &

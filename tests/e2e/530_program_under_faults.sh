@@ -11,11 +11,11 @@ plan 15
 # Each run lasts until a pause has met a holder.
 pauses=(--nemesis client-pause --copies 2 --time 1h)
 exits "a counter under a lock fails under pauses without the token" 1 \
-  jepsen "${pauses[@]}" -- "$python" docs/examples/counter.py
+  jepsen "${pauses[@]}" -- "$python" docs/examples/counter.py --unfenced
 ok "the verdict quotes the program, and says what was not judged" \
   said 'twice". kvjepsen did not judge the program'
 until_fenced='until grep -qs ^Fenced "$KVJEPSEN_DIR/out"; do
-  KVJEPSEN_SECONDS=1 "$0" docs/examples/counter.py --fence >> "$KVJEPSEN_DIR/out" || exit; done'
+  KVJEPSEN_SECONDS=1 "$0" docs/examples/counter.py >> "$KVJEPSEN_DIR/out" || exit; done'
 exits "it passes with the token, although a paused holder writes" 0 \
   jepsen "${pauses[@]}" --check 'test "$(kvctl get counter)" -gt 0' -- sh -c "$until_fenced" "$python"
 ok "the narration says that a lease expired" grep -E '#[0-9]+ ends; [0-9]+ leases? expired' "$work/exits.out"

@@ -139,7 +139,7 @@ ok "kvjepsen installs, with its manual page" alone "dpkg -i /debs/kvjepsen_*.deb
 as_ann() { alone "cd /home/ann; runuser -u ann -- ${*@Q}"; }
 kvjepsen_test as_ann kvjepsen
 ok "the packaged fencing example passes under pauses" as_ann kvjepsen --nemesis client-pause --copies 3 --interval 2 --time 10 \
-  -- python3 /usr/share/doc/kvd/examples/counter.py --fence
+  -- python3 /usr/share/doc/kvd/examples/counter.py
 must alone "dpkg --purge kvjepsen"
 
 echo "zone = mine" >> "$root/etc/kvd/kvd.conf"

@@ -34,14 +34,14 @@ def _is_final(reply: Reply) -> bool:
 
 
 def _lacks_results(method: str, params: Json, reply: Reply) -> bool:
-    """Whether this is a duplicate without values that the response to the original has."""
+    """Whether this is a duplicate without the values that the write has read, as nodes of 0.7.0 return it."""
     if not reply.get("repeated"):
         return False
     if method == "kv.txn":
-        return bool(params.get("then" if reply["succeeded"] else "else")) and not reply["results"]
+        return len(reply["results"]) < len(params.get("then" if reply["succeeded"] else "else") or ())
     if method == "kv.cas":
         return not reply["swapped"] and reply.get("value") is None and bool(reply.get("rev"))
-    return method == "kv.getset"
+    return method == "kv.getset" and bool(reply.get("found")) and reply.get("value") is None
 
 
 def _lacks_a_group(method: str, params: Json, reply: Reply) -> bool:
@@ -155,7 +155,7 @@ class Call:
         if isinstance(self._result, Reply):
             return self._result
         error = self._result or self._error_at_timeout()
-        if self._is_write and self._may_be_applied and not self._is_final:
+        if self._is_write and self._may_be_applied and not self._is_final and not isinstance(error, OutcomeUnknown):
             raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}")
         raise error
 
@@ -410,6 +410,9 @@ class Call:
             # That group has stored no result, so the copy could delete keys there after the caller has gone on.
             reply = Reply(error="UNKNOWN", outcome="unknown", message="a group has refused its step; repeat the call")
             reply.status = 200
+        if reply.status == 200 and _lacks_results(self._method, self._params, reply):
+            reply = Reply(error="UNKNOWN", outcome="unknown", final=True, message="the first attempt's results are not stored")
+            reply.status = 200
         if reply.status != 200 or "error" in reply:
             self._truncations += attempt.received_at() > 0
             self._record(attempt, reply)
@@ -429,8 +432,6 @@ class Call:
             self._transport.latency = min(now() - attempt.began, self._timeout - self._left())
         self._transport.has_reached, reply.is_repeated = True, self._has_other_copy()
         self._result = reply
-        if _lacks_results(self._method, self._params, reply) and self._has_unanswered():
-            return None
         # A later attempt may have taken over the wait for a lock. Closing its connection would leave the queue.
         return None if reply.get("place") and self._open[index:] else reply
 
@@ -445,9 +446,13 @@ class Call:
     def _judge(self, attempt: Attempt, reply: Reply) -> None:
         code = reply["error"]
         error = BY_CODE.get(code, NotApplied)(code, self._describe(attempt, reply))
-        if reply.status in FAILURE_STATUSES and not attempt.is_declined:
+        has_lost_results = code == "UNKNOWN" and _is_final(reply)
+        if reply.status in FAILURE_STATUSES and not attempt.is_declined and not has_lost_results:
             attempt.address.fail(reply["message"])
-        if isinstance(self._result, Reply):  # No error of another attempt changes that.
+        if isinstance(self._result, (Reply, OutcomeUnknown)):  # No error of another attempt changes that.
+            return
+        if has_lost_results:  # A retry would get the same error, but an open attempt may have the results.
+            self._result = OutcomeUnknown(code, error.message)
             return
         if self._wait and code in ("TIMEOUT", "UNKNOWN"):
             self._node_seconds *= 2  # A commit takes longer than the poll.

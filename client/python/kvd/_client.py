@@ -6,7 +6,7 @@ import inspect
 import threading
 import weakref
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Concatenate, Generic, ParamSpec
+from typing import Any, Concatenate, Generic, Literal, ParamSpec
 
 from . import _lock
 from ._config import Config, Endpoints, Tls
@@ -139,6 +139,7 @@ class _Holder:
 class Lock(_Holder, Fence):
     """A held lock, semaphore permit or leadership, which a thread renews.
 
+    Within its `with` block, requests of that thread carry its token, and the block raises Fenced if it is lost.
     `lost` is set no later than the lease can have ended, even if no node responds.
     """
 
@@ -198,6 +199,12 @@ class Client:
         other._shared = self._shared.with_timeout(timeout)
         return other
 
+    def unfenced(self) -> Self:
+        """Returns a client with the same connections whose requests carry no token of an enclosing lock."""
+        other = copy.copy(self)
+        other._shared = self._shared.unfenced()
+        return other
+
     def session(self, token: str = "") -> "Session":
         """Returns a client whose reads use any replica, but never go back in time."""
         return Session(self._shared, token)
@@ -236,21 +243,22 @@ class Client:
         return Fence(_lock.Fence(self._shared, name, token))
 
     # Each method returns once it holds the lock. It raises LockTimeout after `wait`, and Cancelled after `cancel`.
+    # Only a lease has a choice in `raise_if_lost`.
 
     def lock(self, name: Data, *, ttl: float = 10, wait: float | None = None,
-             raise_if_lost: bool = False, cancel: threading.Event | None = None) -> Lock:
+             raise_if_lost: Literal[True] = True, cancel: threading.Event | None = None) -> Lock:
         """Acquires a lock."""
         hold = Hold(self._shared, name, ttl, raise_if_lost)
         return Lock(run(hold.acquire("lock.acquire", {}, wait, cancel)))
 
     def semaphore(self, name: Data, permits: int, *, ttl: float = 10, wait: float | None = None,
-                  raise_if_lost: bool = False, cancel: threading.Event | None = None) -> Lock:
+                  raise_if_lost: Literal[True] = True, cancel: threading.Event | None = None) -> Lock:
         """Acquires one permit of a semaphore."""
         hold = Hold(self._shared, name, ttl, raise_if_lost)
         return Lock(run(hold.acquire("sem.acquire", {"permits": permits}, wait, cancel)))
 
     def election(self, name: Data, value: Data, *, ttl: float = 10, wait: float | None = None,
-                 raise_if_lost: bool = False, cancel: threading.Event | None = None) -> Lock:
+                 raise_if_lost: Literal[True] = True, cancel: threading.Event | None = None) -> Lock:
         """Campaigns until this client is the leader, and publishes `value`."""
         hold = Hold(self._shared, name, ttl, raise_if_lost)
         return Lock(run(hold.acquire("election.campaign", {"value": encode(value)}, wait, cancel)))

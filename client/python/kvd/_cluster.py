@@ -22,6 +22,11 @@ class Cluster:
         self.times = GroupTimes()
         self._tokens: list[str] = []  # The first one counts, so threads need no mutex.
 
+    @property
+    def id(self) -> str | None:
+        """None until a node has responded."""
+        return self._tokens[0][TOKEN_CLUSTER] if self._tokens else None
+
     def _bind(self, token: str) -> bool:
         """Returns whether the token is of this client's cluster."""
         if not self._tokens:

@@ -1,7 +1,6 @@
 """Endpoints and credentials, from arguments, a URL, the environment or a context of kvctl."""
 
 import base64
-import contextlib
 import os
 import re
 import ssl
@@ -10,8 +9,9 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from ._files import read_text
 from ._http import Connection, Target, connect
-from ._io import IO
+from ._io import IO, log
 from ._tls import Certificates
 
 DEFAULT_ENDPOINTS = "127.0.0.1:7410,127.0.0.1:7420,127.0.0.1:7430"
@@ -47,7 +47,7 @@ def _locate(endpoints: Endpoints, context: str | None) -> tuple[Url, str]:
     home = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
     directory = os.path.abspath(os.path.expanduser(name if "/" in name else f"{home}/kvctl/{name}"))
     try:
-        url = _parse(Path(directory, "url").read_text("utf-8-sig"))
+        url = _parse(read_text(Path(directory, "url")))
     except OSError as error:
         raise ValueError(f"cannot read the context {name}: {error}; see: kvctl context") from None
     if given and (given.scheme or not set(given.nodes) <= set(url.nodes)):  # Other hosts get no credentials.
@@ -62,7 +62,11 @@ class Config:
         url, directory = _locate(endpoints, context)
         self.nodes = url.nodes
         self._user, self._secret = user or url.user, secret or url.secret
-        self._secret_file = Path(directory, "secret") if directory and not self._secret else None
+        self._secret_file = Path(directory, "secret") if directory and self._user and not self._secret else None
+        try:
+            self._load_secret()
+        except OSError as error:
+            raise ValueError(f"cannot read the secret: {error}") from None
         self._tls: ssl.SSLContext | Certificates | None = None
         if isinstance(tls, (str, os.PathLike)):
             if not os.path.isdir(tls):
@@ -75,10 +79,15 @@ class Config:
         elif self._user or self._secret or url.ca:
             raise ValueError("a login or a CA needs TLS; use kvds:// endpoints, or pass tls")
 
+    def _load_secret(self) -> None:
+        if self._secret_file and self._secret_file.exists():
+            self._secret = read_text(self._secret_file) or self._secret
+
     async def connect(self, io: IO, target: Target, host: str) -> Connection:
-        if self._secret_file:
-            with contextlib.suppress(OSError):
-                self._secret = self._secret_file.read_text("utf-8-sig").rstrip("\n") or self._secret
+        try:
+            self._load_secret()
+        except (OSError, ValueError) as error:
+            log.warning("cannot read the changed secret; the previous one stays in use: %s", error)
         if isinstance(self._tls, Certificates):
             return await self._tls.connect(io, target, host)
         return await connect(io, target, host, self._tls)

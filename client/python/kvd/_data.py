@@ -1,11 +1,27 @@
 """Results, and the conversion of keys, values and durations."""
 
 import base64
+import enum
 import math
 from typing import Any, NamedTuple
 
 Data = str | bytes
 Json = dict[str, Any]
+
+
+class Absent(enum.Enum):
+    """The default of an argument that restricts a write."""
+
+    ABSENT = enum.auto()
+
+
+ABSENT = Absent.ABSENT
+
+
+def refuse_none(name: str, value: object) -> None:
+    """None usually comes from a failed request or a missing key. Ignoring it would make the write unconditional."""
+    if value is None:
+        raise ValueError(f"{name} is None; pass a value, or omit {name} to write without that condition")
 
 
 def encode(data: Data) -> Json:
@@ -102,13 +118,10 @@ def event_of(fields: Json) -> Event:
 
 
 class TxnResult(NamedTuple):
-    """Whether the comparisons were true, and one result per operation.
-
-    `results` is None if the transaction was repeated and the cluster has not kept its results.
-    """
+    """Whether the comparisons were true, and one result per operation."""
 
     succeeded: bool
-    results: list[Any] | None
+    results: list[Any]
 
     def __bool__(self) -> bool:
         return self.succeeded

@@ -3,7 +3,6 @@
 import contextlib
 import math
 import os
-import re
 import socket
 import threading
 import uuid
@@ -12,8 +11,9 @@ from typing import Literal
 
 from . import op
 from ._call import Attempts, Call
-from ._data import Data, Json, TxnResult, encode, milliseconds, present
+from ._data import ABSENT, Data, Json, TxnResult, encode, milliseconds, present
 from ._errors import Cancelled, Denied, Error, Fenced, LockTimeout, Unavailable
+from ._fences import Block, Held, held_of, inherited_locks, options_of
 from ._io import CLOCK_CHECK_SECONDS, IO, Flag, Stopped, after, log, now
 from ._reply import Reply
 from ._requests import Change, Changes, Requests
@@ -55,6 +55,12 @@ class Lost(Flag):
         reason, detail = self._ends[0]
         return Fenced("FENCED", f"{self._name!r} is lost ({reason}): {detail}")
 
+    def check(self) -> None:
+        """Raises Fenced once the hold has ended."""
+        # A forked child does not see its parent's renewals, so it relies on the cluster alone.
+        if self.pid == os.getpid() and self.is_set():
+            raise self.error()
+
     def set(self) -> None:
         self.end("released", "the program has given it up")
 
@@ -74,6 +80,8 @@ class Hold:
     """One acquisition, with its own owner. A lease for keys does not expire by the local clock."""
 
     def __init__(self, client: Requests, name: Data, ttl: float, raise_if_lost: bool, *, is_lease: bool = False) -> None:
+        if not raise_if_lost and not is_lease:
+            raise ValueError("the block of a lost lock always raises; omit raise_if_lost, and catch kvd.Fenced")
         self.client, self.name, self.token, self.lost = client, name, 0, Lost(name)
         self._ttl, self._raise_if_lost, self._is_lease = ttl, raise_if_lost, is_lease
         self._io = client._io.limited(pid=self.lost.pid)
@@ -81,6 +89,7 @@ class Hold:
         self._owner = {"name": encode(name), "owner": uuid.uuid4().hex}
         self._attempts = Attempts()
         self._is_entered = self._is_released = False
+        self._block: Block | None = None
 
     @property
     def is_own(self) -> bool:
@@ -182,6 +191,8 @@ class Hold:
             raise
         if was_held and reply and not reply["released"] and not reply.is_repeated:
             self.lost.end("fenced", "it had expired or was revoked before its release", overrule=True)
+        if self._block and self.lost.reason == "released":
+            self._block.leave()  # A block that gives up its lock early continues without it.
 
     async def enter(self) -> None:
         """Raises Fenced instead of letting a `with` block begin without the lock."""
@@ -195,10 +206,15 @@ class Hold:
         if self.is_own and self._is_entered:
             raise RuntimeError(f"{self.name!r} is already in use by a with block; acquire it again for each block")
         self._is_entered = True
+        if not self._is_lease and not self._block:
+            self._block = Block(self.name, self.token, self.client._transport.cluster, self.lost)
 
     async def exit(self, cause: BaseException | None) -> None:
+        if self._block:
+            self._block.end()
         await self.release(cause)
-        if self._raise_if_lost and cause is None and self.is_own and self.lost.reason != "released":
+        is_success = cause is None or (isinstance(cause, SystemExit) and cause.code in (None, 0))
+        if self._raise_if_lost and is_success and self.is_own and self.lost.reason != "released":
             raise self.lost.error()
 
     async def _send_release(self, io: IO, timeout: float) -> Reply:
@@ -237,19 +253,10 @@ class Hold:
     async def put_leased(self, key: Data, value: Data) -> int:
         params = {"key": encode(key), "value": encode(value), "lease": [self._owner["name"], self.token]}
         try:
-            return int((await self.client.call("kv.put", params))["rev"])
+            return int((await self.client.unfenced().call("kv.put", params))["rev"])
         except Fenced as error:
             self.lost.end("fenced", str(error))
             raise
-
-
-def _inherited_locks() -> list[tuple[Data, int]]:
-    """The locks of the enclosing `kvctl lock` commands, innermost first."""
-    inner = re.fullmatch(r"(.+):([1-9]\d*)(,\d+)?", os.environ.get("KVCTL_FENCE", ""), re.DOTALL)
-    outer = os.environ.get("KVCTL_OUTER_FENCES", "")
-    if not inner or not re.fullmatch(r"(\d+:([0-9a-fA-F]{2})+(,|$))*", outer):
-        raise ValueError("KVCTL_FENCE names no valid fence; run within kvctl lock, or pass a name and a token")
-    return [(inner[1], int(inner[2])), *((bytes.fromhex(n), int(t)) for t, n in re.findall(r"(\d+):(\w+)", outer))]
 
 
 class Fence:
@@ -258,33 +265,33 @@ class Fence:
     def __init__(self, client: Requests, name: Data | None, token: int | None, lost: Lost | None = None) -> None:
         if (name is None) != (token is None) or (token is not None and not (isinstance(token, int) and token > 0)):
             raise ValueError("a fence needs a name and an int token above 0, or neither to use KVCTL_FENCE")
-        locks = _inherited_locks() if name is None or token is None else [(name, token)]
-        self.name, self.token = locks[0]
+        if name is None or token is None:
+            if not (locks := inherited_locks()):
+                raise ValueError("KVCTL_FENCE names no fence; run within kvctl lock, or pass a name and a token")
+            name, token = locks[0]
+        self.name, self.token = name, token
         self._client, self._lost = client, lost
-        self._held: Compare = ["lock", encode(self.name), "=", self.token]
-        # A transaction compares the locks of only one slot, so outer locks are fences, as in kvctl.
-        self._inner, *self._outer = ([encode(n), t] for n, t in locks)
 
-    async def _send(self, compare: Sequence[Compare], then: Sequence[op.Op]) -> TxnResult:
-        if self._outer:
-            return await self._client._txn(compare, then, (), {"fence": self._inner, "under": self._outer})
-        kinds = {o[0] for o in then}
-        # The comparison guards only this holder's requests. The fence shows the token to the keys' groups, which then
-        # refuse former holders that send only a fence, as kvctl does. A snapshot range does not accept a fence.
-        if kinds - {"get", "range"} or kinds == {"get"}:
-            # After a refusal the comparison decides, because a cluster below feature level 18 can refuse a valid token.
-            with contextlib.suppress(Fenced):
-                return await self._client._txn(compare, then, (), {"fence": self._inner})
-        return await self._client._txn(compare, then, (), {})
+    async def _send(self, compare: Sequence[Compare], then: Sequence[op.Op], fences: Sequence[Held]) -> TxnResult:
+        is_held: Compare = ["lock", encode(self.name), "=", self.token]
+        return await self._client.unfenced()._txn([is_held, *compare], then, (), options_of(fences))
 
     async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = ()) -> TxnResult:
         """Runs a transaction while the lock is held, or raises Fenced."""
-        # A forked child does not see its parent's renewals, so it relies on the cluster alone.
-        if self._lost and self._lost.pid == os.getpid() and self._lost.is_set():
-            raise self._lost.error()
-        result = await self._send([self._held, *compare], then)
+        if self._lost:
+            self._lost.check()
+        # A transaction compares the locks of only one slot, so the enclosing locks are only fences, as in kvctl.
+        own = held_of(self.name, self.token)
+        others = [held for held in await self._client._enclosing_locks() if held != own]
+        try:
+            # The comparison guards only this holder's requests. The fence shows the token to the keys' groups,
+            # which then refuse former holders that send only a fence.
+            result = await self._send(compare, then, [own, *others])
+        except Fenced:
+            # The refusal may concern another lock, and a cluster below feature level 18 can refuse a valid token.
+            result = await self._send(compare, then, others)
         # If the lock is still held afterwards, the caller's comparison was false.
-        if result or (compare and await self._client.txn([self._held])):
+        if result or (compare and await self._send((), (), ())):
             return result
         if self._lost:
             self._lost.end("fenced", "the cluster has refused a write with its token")
@@ -292,12 +299,12 @@ class Fence:
 
     async def get(self, key: Data) -> str | None:
         """Returns a value or None while the lock is held, or raises Fenced. No former holder can write the key afterwards."""
-        item = ((await self.txn(then=[op.get(key)])).results or [None])[0]
+        item = (await self.txn(then=[op.get(key)])).results[0]
         return None if item is None else str(item.value)
 
     async def put(self, key: Data, value: Data, *, ttl: float | None = None, leased: bool = False) -> None:
         """Sets a key while the lock is held, or raises Fenced. A leased key is deleted when the hold ends."""
-        await self.txn(then=[op.put(key, value, ttl=ttl, lease=self if leased else None)])
+        await self.txn(then=[op.put(key, value, ttl=ttl, lease=self if leased else ABSENT)])
 
     async def delete(self, key: Data) -> None:
         """Deletes a key while the lock is held, or raises Fenced."""

@@ -11,8 +11,10 @@ from typing import Any, Literal
 
 from . import op
 from ._call import Attempts, Call
-from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms, milliseconds, present
+from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms,
+                    milliseconds, present, refuse_none)
 from ._errors import Conflict, NotApplied, OutcomeUnknown, Unavailable
+from ._fences import Held, entered_blocks, fenced, held_of, inherited_locks, is_fenceable
 from ._io import IO, Flag, Gate, Self, chance, now
 from ._stamp import Stamp
 from ._transport import Transport
@@ -60,6 +62,7 @@ class Requests:
         self._transport, self._io, self._timeout = transport, io, _checked(timeout)
         self._parent, self._session = parent, session
         self._closing = Flag()
+        self._is_unfenced: bool = parent is not None and parent._is_unfenced
 
     async def close(self) -> None:
         """Ends the watches and lock waits, and closes the idle connections.
@@ -75,6 +78,33 @@ class Requests:
         other = copy.copy(self)
         other._timeout, other._parent, other._closing = _checked(timeout), self, Flag()
         return other
+
+    def unfenced(self) -> Self:
+        """Returns a client with the same connections whose requests carry no token of an enclosing lock."""
+        other = self.with_timeout(self._timeout)
+        other._is_unfenced = True
+        return other
+
+    async def _enclosing_locks(self) -> list[Held]:
+        """The tokens for a request of the caller, innermost first. Raises Fenced if one of the holds has ended."""
+        if self._is_unfenced:
+            return []
+        cluster, locks = self._transport.cluster, []
+        for block in entered_blocks():
+            if cluster.id is None and block.cluster is not cluster:
+                await self._identify_cluster()
+            # A token means nothing to another cluster. An older node may not say which cluster it is of.
+            if cluster.id == block.cluster.id or None in (cluster.id, block.cluster.id):
+                block.check()
+                locks.append(block.held)
+        return locks + [held_of(name, token) for name, token in inherited_locks()]
+
+    async def _identify_cluster(self) -> None:
+        try:
+            await self._run("hello", {}, self._timeout)
+        except NotApplied as error:
+            if error.code != "BAD_REQUEST":  # A node before 0.7.0 lacks the method, but the attempt has identified it.
+                raise
 
     def _stops(self) -> list[Flag]:
         """The flags that the next close() of this client, or of one that it derives from, will set."""
@@ -101,6 +131,17 @@ class Requests:
     async def _send(self, method: str, params: Json, timeout: float | None = None) -> Json:
         if params.get("level") == "session" and "token" not in params:
             raise ValueError("a session read needs a session; use Client.session()")
+        timeout = timeout or self._timeout
+        if not (method in KEY_READS or method in KEY_WRITES) or not is_fenceable(method, params):
+            return await self._run(method, params, timeout)
+        deadline = self._io.clock() + timeout
+        for step, fields in fenced(method, params, await self._enclosing_locks(), _writes_keys(method, params)):
+            if (left := deadline - self._io.clock()) <= 0:
+                raise Unavailable("TIMEOUT", f"{method} timed out while it presented the tokens of its locks")
+            reply = await self._run(step, fields, left)
+        return reply
+
+    async def _run(self, method: str, params: Json, timeout: float) -> Json:
         writes_keys = _writes_keys(method, params)
         stamp = None
         if writes_keys and params.get("session") is None:
@@ -112,17 +153,18 @@ class Requests:
                 stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:
             params["wait_ms"] = 30_000
-        return await Call(self._transport, self._io, method, params, timeout or self._timeout,
+        return await Call(self._transport, self._io, method, params, timeout,
                           write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp,
                           attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
 
     async def _call(self, method: str, params: Json) -> Json:
         return await self.call(method, present(params))
 
-    async def _write_if(self, method: str, key: Data, params: Json) -> Json:
-        reply = await self._call(method, {"key": encode(key), **params})
+    async def _write_if(self, method: str, key: Data, params: Json, if_rev: int | Absent) -> Json:
+        refuse_none("if_rev", if_rev)
+        reply = await self._call(method, {"key": encode(key), **params, "if_rev": None if if_rev is ABSENT else if_rev})
         if not reply.get("swapped", True):
-            raise Conflict("CONFLICT", f"{key!r} has revision {reply['rev']}, not {params['if_rev']}")
+            raise Conflict("CONFLICT", f"{key!r} has revision {reply['rev']}, not {if_rev}")
         return reply
 
     # Keys
@@ -138,24 +180,30 @@ class Requests:
                                             "max_age_ms": milliseconds(max_age)})
         return item_of(reply, encode(key)) if reply["found"] else None
 
-    async def put(self, key: Data, value: Data, *, ttl: float | None = None, if_rev: int | None = None) -> int:
+    async def put(self, key: Data, value: Data, *, ttl: float | None = None, if_rev: int | Absent = ABSENT) -> int:
         """Sets a key and returns its revision. if_rev=0 requires a missing key."""
-        params = {"value": encode(value), "ttl_ms": key_ttl_ms(ttl), "if_rev": if_rev}
-        return int((await self._write_if("kv.put", key, params))["rev"])
+        params = {"value": encode(value), "ttl_ms": key_ttl_ms(ttl)}
+        return int((await self._write_if("kv.put", key, params, if_rev))["rev"])
 
-    async def delete(self, key: Data, *, if_rev: int | None = None) -> bool:
+    async def delete(self, key: Data, *, if_rev: int | Absent = ABSENT) -> bool:
         """Deletes a key and returns whether it existed."""
-        return bool((await self._write_if("kv.del", key, {"if_rev": if_rev}))["deleted"])
+        return bool((await self._write_if("kv.del", key, {}, if_rev))["deleted"])
 
-    async def cas(self, key: Data, expected: Data | None, new: Data | None) -> bool:
-        """Sets a key if it has the expected value. None stands for a missing key."""
+    async def cas(self, key: Data, expected: Data | None, new: Data | None, *, ttl: float | None = None,
+                  keep_ttl: bool | None = None) -> bool:
+        """Sets a key if it has the expected value. None stands for a missing key. Its lifetime is as in incr()."""
         params = {"key": encode(key), "expected": None if expected is None else encode(expected),
                   "new": None if new is None else encode(new)}
-        return bool((await self.call("kv.cas", params))["swapped"])
+        lifetime = present({"ttl_ms": key_ttl_ms(ttl), "keep_ttl": keep_ttl})
+        return bool((await self.call("kv.cas", {**params, **lifetime}))["swapped"])
 
-    async def incr(self, key: Data, delta: int = 1, *, ttl: float | None = None, keep_ttl: bool = False) -> int:
-        """Adds to an integer value and returns the sum. A missing key counts as 0."""
-        params = {"key": encode(key), "delta": delta, "ttl_ms": key_ttl_ms(ttl), "keep_ttl": keep_ttl or None}
+    async def incr(self, key: Data, delta: int = 1, *, ttl: float | None = None, keep_ttl: bool | None = None) -> int:
+        """Adds to an integer value and returns the sum. A missing key counts as 0.
+
+        The key keeps its TTL or lease, unless `ttl` replaces it or keep_ttl=False removes it.
+        With keep_ttl=True, `ttl` applies only to a key that has neither.
+        """
+        params = {"key": encode(key), "delta": delta, "ttl_ms": key_ttl_ms(ttl), "keep_ttl": keep_ttl}
         return int((await self._call("kv.incr", params))["value"])
 
     async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = (), otherwise: Sequence[op.Op] = (),
@@ -174,9 +222,7 @@ class Requests:
         params: Json = {"compare": list(compare), "then": list(then), "else": list(otherwise), **options}
         reply = await self._call("kv.txn", params)
         ops = then if reply["succeeded"] else otherwise
-        if len(reply["results"]) != len(ops):
-            return TxnResult(reply["succeeded"], None)
-        return TxnResult(reply["succeeded"], [op._result(o, r) for o, r in zip(ops, reply["results"])])
+        return TxnResult(reply["succeeded"], [op._result(o, r) for o, r in zip(ops, reply["results"], strict=True)])
 
     async def update(self, key: Data, change: Change) -> str | None:
         """Replaces a value by change(value) atomically, and returns the new one. None stands for a missing key.
@@ -200,7 +246,7 @@ class Requests:
                     turn = stack.enter_context(gate.place())
                     await self._io.sleep(deadline, turn)
                     continue
-                items = (await self.txn(then=[op.get(key) for key in keys])).results or []
+                items = (await self.txn(then=[op.get(key) for key in keys])).results
                 old = [item and item.value for item in items]
                 values = change(list(old))
                 if isinstance(values, (str, bytes)) or len(values) != len(keys):

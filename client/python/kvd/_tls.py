@@ -1,12 +1,17 @@
 """Certificates: a CA from a file or by its hash, and files that are reloaded before a handshake."""
 
+import codecs
 import contextlib
 import hashlib
 import os
 import re
 import ssl
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
+from ._files import read_text
 from ._http import Connection, Target, connect
 from ._io import IO, log
 
@@ -44,6 +49,18 @@ def _version(path: str) -> object:
     return None
 
 
+@contextlib.contextmanager
+def _pem_file(path: str) -> Iterator[str]:
+    """Yields a file with the text of `path` for the ssl module, which reads keys only from files."""
+    text = read_text(path).encode()
+    if Path(path).read_bytes().removeprefix(codecs.BOM_UTF8).rstrip(b"\r\n") == text:
+        yield path
+        return
+    with tempfile.TemporaryDirectory() as directory:  # Only this user can enter it.
+        Path(directory, "pem").write_bytes(text + b"\n")
+        yield os.path.join(directory, "pem")
+
+
 class Certificates:
     """`ca` is a file, a hash, or empty for the system's CAs. A ca.crt in `directory` replaces it."""
 
@@ -74,13 +91,17 @@ class Certificates:
                 context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
                 if self._pinned:
                     context.load_verify_locations(cadata=self._pinned)
+            elif self._ca_file:
+                with _pem_file(self._ca_file) as ca_file:
+                    context = ssl.create_default_context(cafile=ca_file)
             else:
-                context = ssl.create_default_context(cafile=self._ca_file or None)
+                context = ssl.create_default_context()
             context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # The cluster's CA may be an intermediate.
             if wants_node:
                 context.set_alpn_protocols(NODE_PROTOCOLS)
             if has_certificate:
-                context.load_cert_chain(self._certificate, self._key, password="")
+                with _pem_file(self._certificate) as certificate, _pem_file(self._key) as key:
+                    context.load_cert_chain(certificate, key, password="")
             contexts.append(context)
         self._has_certificate = has_certificate
         return contexts
@@ -89,9 +110,9 @@ class Certificates:
         if (versions := self._versions()) != self._loaded:
             try:
                 self._contexts = self._load()
-            except OSError as error:
+            except (OSError, ValueError) as error:
                 log.warning("cannot read the changed certificates; the previous ones stay in use: %s", error)
-                if not isinstance(error, (ssl.SSLError, FileNotFoundError)):
+                if not isinstance(error, (ssl.SSLError, FileNotFoundError, ValueError)):
                     return self._contexts  # The cause may pass without a change of the files.
             self._loaded = versions
         return self._contexts

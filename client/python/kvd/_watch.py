@@ -25,7 +25,7 @@ class Source(abc.ABC, Generic[T]):
 
     def __init__(self, client: Requests) -> None:
         self.closed = Flag()
-        self._client = client
+        self._client = client.unfenced()  # A cache also reads ranges, and may outlive a lock.
         self._stops = self.closed, *client._stops()
         self._io = client._io.limited(*self._stops)
         self._ready: deque[T] = deque()

@@ -6,7 +6,7 @@ import dataclasses
 import socket
 import weakref
 from collections.abc import AsyncIterator, Coroutine, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, Json, encode
@@ -294,17 +294,17 @@ class Client(Requests):
         return Fence(self, name, token)
 
     def lock(self, name: Data, *, ttl: float = 10, wait: float | None = None,
-             raise_if_lost: bool = False) -> Acquisition[Lock]:
+             raise_if_lost: Literal[True] = True) -> Acquisition[Lock]:
         """Acquires a lock."""
         return Acquisition(Lock, Hold(self, name, ttl, raise_if_lost), "lock.acquire", {}, wait)
 
     def semaphore(self, name: Data, permits: int, *, ttl: float = 10, wait: float | None = None,
-                  raise_if_lost: bool = False) -> Acquisition[Lock]:
+                  raise_if_lost: Literal[True] = True) -> Acquisition[Lock]:
         """Acquires one permit of a semaphore."""
         return Acquisition(Lock, Hold(self, name, ttl, raise_if_lost), "sem.acquire", {"permits": permits}, wait)
 
     def election(self, name: Data, value: Data, *, ttl: float = 10, wait: float | None = None,
-                 raise_if_lost: bool = False) -> Acquisition[Lock]:
+                 raise_if_lost: Literal[True] = True) -> Acquisition[Lock]:
         """Campaigns until this client is the leader, and publishes `value`."""
         return Acquisition(Lock, Hold(self, name, ttl, raise_if_lost), "election.campaign", {"value": encode(value)}, wait)
 

@@ -2,7 +2,7 @@
 
 from typing import Any, Protocol
 
-from ._data import Data, Json, Page, decode, encode, item_of, key_ttl_ms
+from ._data import ABSENT, Absent, Data, Json, Page, decode, encode, item_of, key_ttl_ms, refuse_none
 
 Op = list[Any]
 
@@ -19,11 +19,12 @@ def get(key: Data) -> Op:
     return ["get", encode(key)]
 
 
-def put(key: Data, value: Data, *, ttl: float | None = None, lease: _Held | None = None) -> Op:
+def put(key: Data, value: Data, *, ttl: float | None = None, lease: _Held | Absent = ABSENT) -> Op:
     """Result: the revision."""
-    if lease is not None and ttl is not None:
+    refuse_none("lease", lease)
+    if lease is not ABSENT and ttl is not None:
         raise ValueError("a key has a lease or a TTL; pass only one of them")
-    end = key_ttl_ms(ttl) if lease is None else [encode(lease.name), lease.token]
+    end = key_ttl_ms(ttl) if isinstance(lease, Absent) else [encode(lease.name), lease.token]
     return ["put", encode(key), encode(value)] + ([] if end is None else [end])
 
 
@@ -32,9 +33,11 @@ def delete(key: Data) -> Op:
     return ["del", encode(key)]
 
 
-def incr(key: Data, delta: int = 1) -> Op:
-    """Result: the new value."""
-    return ["incr", encode(key), delta]
+def incr(key: Data, delta: int = 1, *, ttl: float | None = None, keep_ttl: bool | None = None) -> Op:
+    """Result: the new value. `ttl` and `keep_ttl` work as in Client.incr()."""
+    if keep_ttl is not None:
+        return ["incr", encode(key), delta, key_ttl_ms(ttl), keep_ttl]
+    return ["incr", encode(key), delta] + ([] if ttl is None else [key_ttl_ms(ttl)])
 
 
 def range(begin: Data, end: Data) -> Op:

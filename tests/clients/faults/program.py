@@ -46,7 +46,7 @@ def count():
 
 def update(lock):
     """Returns whether the lock's holder may continue."""
-    store = kv if BUG == "no-token" else lock
+    store = kv.unfenced() if BUG == "no-token" else lock
     with Call("get") as read:
         value = int(store.get(f"guarded/{lock.name}") or 0) + 1
     if not read.is_ok:

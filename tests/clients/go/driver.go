@@ -166,16 +166,16 @@ func keys(ctx context.Context, command string, a []string) (any, error) {
 		return item.Value, err
 	case "pop":
 		r, err := kv.Txn(ctx, kvd.Txn{Then: []kvd.Op{kvd.OpGet(a[0]), kvd.OpDelete(a[0])}})
-		if r.Results == nil {
-			return "lost", err
+		if err != nil {
+			return nil, err
 		}
 		return len(r.Results[0].Value), err
 	case "transfer":
 		n := number(a[2])
 		r, err := kv.Txn(ctx, kvd.Txn{If: []kvd.Compare{kvd.Number(a[0], ">=", n)},
 			Then: []kvd.Op{kvd.OpIncr(a[0], -n), kvd.OpIncr(a[1], n)}, Else: []kvd.Op{kvd.OpGet(a[0])}})
-		if r.Results == nil {
-			return fmt.Sprint(r.Succeeded, " lost"), err
+		if err != nil {
+			return nil, err
 		} else if r.Succeeded {
 			return fmt.Sprint(true, r.Results[0].Number, r.Results[1].Number), err
 		}
