@@ -8,17 +8,27 @@
 
 const struct option_row option_rows[RPC_OPTIONS_COUNT] = {
 #define OPTION_OFFSET(type, member) offsetof(struct rpc_options, member)
-#define OPTION_ROW(id, of, from, to, ...)             \
-    {.name = #id,                                     \
-     .name_len = sizeof #id - 1,                      \
-     .type = OPTION_TYPE_##of,                        \
-     .offset = OPTION_MEMBER_##of(OPTION_OFFSET, id), \
-     .least = (from),                                 \
+#define OPTION_ROW(id, of, from, to, since, if_nil, ...) \
+    {.name = #id,                                        \
+     .name_len = sizeof #id - 1,                         \
+     .nil = OPTION_NIL_##if_nil,                         \
+     .type = OPTION_TYPE_##of,                           \
+     .offset = OPTION_MEMBER_##of(OPTION_OFFSET, id),    \
+     .least = (from),                                    \
      .most = (to)},
     RPC_OPTION_MAP(OPTION_ROW)
 #undef OPTION_ROW
 #undef OPTION_OFFSET
 };
+
+bool rpc_option_refuses_nil(enum rpc_option option, enum rpc_method method)
+{
+    enum option_nil nil = option_rows[option].nil;
+
+    return rpc_method_takes(method, RPC_OPT_BIT(option)) &&
+           (nil == OPTION_NIL_REFUSED ||
+            (nil == OPTION_NIL_READS && rpc_method_is_write(method)));
+}
 
 /* ---- decoding ---- */
 
@@ -265,6 +275,10 @@ static int decode_pair(const struct parse *p, const msgpack_object_kv *pair,
     }
     *io_seen |= RPC_OPT_BIT(option);
     if (unpack_is_nil(&pair->val)) {
+        if (rpc_option_refuses_nil(option, p->method)) {
+            return REFUSE(p, "option %s is nil; give it a value, or omit it",
+                          option_rows[option].name);
+        }
         return 0;
     }
     if ((method_rows[p->method].options & RPC_OPT_BIT(option)) == 0) {

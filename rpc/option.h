@@ -39,6 +39,13 @@ enum option_type {
     OPTION_TYPE_TRACE,        /* A bool, or a traceparent (rpc/trace.h). */
 };
 
+/* What the value nil means. */
+enum option_nil {
+    OPTION_NIL_ABSENT,  /* The option was not given. */
+    OPTION_NIL_READS,   /* Likewise in a read, but a write is refused. */
+    OPTION_NIL_REFUSED, /* The request is refused. */
+};
+
 /* M(C type, member): the member of struct rpc_options for an option of each type. */
 #define OPTION_MEMBER_BOOL(M, name)         M(bool, name)
 #define OPTION_MEMBER_U32(M, name)          M(uint32_t, name)
@@ -83,9 +90,13 @@ struct option_row {
     uint16_t offset; /* In struct rpc_options. */
     uint8_t name_len;
     uint8_t type; /* enum option_type */
+    uint8_t nil;  /* enum option_nil */
 };
 
 extern const struct option_row option_rows[RPC_OPTIONS_COUNT];
+
+/* Returns true if `method` takes the option, and does not treat nil as absent. */
+bool rpc_option_refuses_nil(enum rpc_option option, enum rpc_method method);
 
 struct msgpack_object;
 

@@ -130,6 +130,7 @@ static int decode_param(const struct request_parse *p, enum method_param kind,
     case PARAM_BYTES:
         return decode_bytes(p, row, number, o, member);
     case PARAM_BOUND:
+        p->q->has_nil_bound |= unpack_is_nil(o);
         return decode_nullable(p, row, number, o, member);
     case PARAM_EXPECTED:
         p->q->has_expected = !unpack_is_nil(o);
@@ -151,6 +152,7 @@ static int decode_param(const struct request_parse *p, enum method_param kind,
                    : REFUSE(p, "parameter %u (%s) must be a signed 64-bit int, got %s",
                             number, row->label, unpack_type_name(o));
     case PARAM_TXN_LIST:
+        p->q->has_nil_compares |= kind == P_COMPARE && unpack_is_nil(o);
         return rpc_txn_decode(o, (enum rpc_txn_list)(kind - P_COMPARE), member,
                               p->error);
     case PARAM_WATCHED:

@@ -20,169 +20,172 @@
 
 /* ---- options ---- */
 
-/* X(name, type, least, most, since, description)
+/* X(name, type, least, most, since, nil, description)
  *   name         the key in the options' map, and the member of struct rpc_options
  *   type         enum option_type (rpc/option.h)
  *   least, most  the bounds of a number, or of the length of bytes or of a list
+ *   nil          enum option_nil (rpc/option.h). An option that restricts a write must
+ *                refuse nil, which is what an undefined variable becomes
  *   description  Markdown for docs/protocol.md, without quotes or backslashes
  * Options are encoded in this order, so add new ones at the end. */
 #define RPC_OPTION_MAP(X)                                                              \
-    X(level, CONSISTENCY, 0, 0, 0,                                                     \
+    X(level, CONSISTENCY, 0, 0, 0, ABSENT,                                             \
       "The [consistency level](#consistency-levels) of a read of keys; for `hello`, "  \
       "the default level. Other methods ignore it.")                                   \
-    X(r, U32, 1, KV_QUORUM_MAX, 0,                                                     \
+    X(r, U32, 1, KV_QUORUM_MAX, 0, ABSENT,                                             \
       "At level `quorum`: the number of replicas that must respond.")                  \
-    X(w, U32, 1, KV_QUORUM_MAX, 0,                                                     \
+    X(w, U32, 1, KV_QUORUM_MAX, 0, ABSENT,                                             \
       "The number of replicas that must have the write on disk, if above the "         \
       "group's W.")                                                                    \
-    X(token, TOKEN, 0, KV_TOKEN_BYTES_MAX, 0,                                          \
+    X(token, TOKEN, 0, KV_TOKEN_BYTES_MAX, 0, ABSENT,                                  \
       "The client's session token. The result contains the updated token.")            \
-    X(max_age_ms, U32, 0, KV_OPTION_MS_MAX, 0,                                         \
+    X(max_age_ms, U32, 0, KV_OPTION_MS_MAX, 0, ABSENT,                                 \
       "At the levels `stale` and `session`: the maximum staleness.")                   \
-    X(session, U64, 0, UINT64_MAX, 0,                                                  \
+    X(session, U64, 0, UINT64_MAX, 0, ABSENT,                                          \
       "The session id, above 0, for [deduplication](#exactly-once).")                  \
-    X(seq, U64, 0, UINT64_MAX, 0,                                                      \
+    X(seq, U64, 0, UINT64_MAX, 0, ABSENT,                                              \
       "The write's sequence number in its `session`.")                                 \
-    X(ack, U64, 0, UINT64_MAX, 0,                                                      \
+    X(ack, U64, 0, UINT64_MAX, 0, ABSENT,                                              \
       "The session's writes with a lower `seq` in this slot have completed; for "      \
       "`kv.delrange`, all lower ones of that method. At most `seq`, which is the "     \
       "default.")                                                                      \
-    X(idem, BYTES, 1, KV_IDEM_BYTES_MAX, 0,                                            \
+    X(idem, BYTES, 1, KV_IDEM_BYTES_MAX, 0, REFUSED,                                   \
       "An idempotency key of the caller's choice.")                                    \
-    X(idem_ttl_ms, U32, 1, KV_IDEM_TTL_MS_MAX, 0,                                      \
-      "How long the result of a write with `idem` is kept; default 5 minutes. Must "   \
-      "be the same in every retry.")                                                   \
-    X(stamp, U64, 0, UINT64_MAX, 0,                                                    \
+    X(idem_ttl_ms, U32, 1, KV_IDEM_TTL_MS_MAX, 0, ABSENT,                              \
+      "How long the result of a write with `idem` is kept: by default a day, or 5 "    \
+      "minutes with `stamp`. Must be the same in every retry.")                        \
+    X(stamp, U64, 0, UINT64_MAX, 0, ABSENT,                                            \
       "The cluster time of the first attempt, in ms. Required with `session`, and "    \
       "optional with `idem`. Must be the same in every retry.")                        \
-    X(fence, FENCE, 1, KV_LOCK_NAME_BYTES_MAX, 0,                                      \
+    X(fence, FENCE, 1, KV_LOCK_NAME_BYTES_MAX, 0, REFUSED,                             \
       "A fencing token, for a write or a linearizable read; see [Locks](#locks).")     \
-    X(if_rev, U64, 0, UINT64_MAX, 0,                                                   \
+    X(if_rev, U64, 0, UINT64_MAX, 0, REFUSED,                                          \
       "Writes only if the key has this revision; 0 requires that the key does not "    \
       "exist.")                                                                        \
-    X(ttl_ms, U32, 1, KV_TTL_MS_MAX, 0,                                                \
+    X(ttl_ms, U32, 1, KV_TTL_MS_MAX, 0, ABSENT,                                        \
       "The key's TTL. For an acquire, the duration of the lease: 100 ms to 7 days, "   \
       "default 10,000.")                                                               \
-    X(wait_ms, U32, 0, KV_OPTION_MS_MAX, 0,                                            \
+    X(wait_ms, U32, 0, KV_OPTION_MS_MAX, 0, ABSENT,                                    \
       "How long an acquire waits in the queue, an `info` method waits for a change "   \
       "(with `after`), or a `kv.get` waits for another client to fill the key (with "  \
       "`fill_ms`). The default, 0, does not wait.")                                    \
-    X(deadline_ms, U32, 1, KV_OPTION_MS_MAX, 0,                                        \
+    X(deadline_ms, U32, 1, KV_OPTION_MS_MAX, 0, ABSENT,                                \
       "How long the client will wait; default 5,000 plus `wait_ms`. More than "        \
       "60,000 is treated as 60,000, except for [an acquire](#locks) without this "     \
       "option.")                                                                       \
-    X(limit, U32, 1, KV_RANGE_ITEMS_MAX, 0,                                            \
+    X(limit, U32, 1, KV_RANGE_ITEMS_MAX, 0, READS,                                     \
       "The maximum number of items; for `kv.delrange`, of keys per group. Default "    \
       "1,000.")                                                                        \
-    X(forward, BOOL, 0, 0, 0,                                                          \
+    X(forward, BOOL, 0, 0, 0, ABSENT,                                                  \
       "If false, the node fails with `NOT_LEADER host:port` instead of forwarding "    \
       "the request.")                                                                  \
-    X(owner, BYTES, 1, KV_LOCK_OWNER_BYTES_MAX, 0,                                     \
+    X(owner, BYTES, 1, KV_LOCK_OWNER_BYTES_MAX, 0, ABSENT,                             \
       "Identifies the client of a lock, and is required for an acquire. Must be the "  \
       "same when a request is repeated.")                                              \
-    X(value, BYTES, 1, KV_LOCK_VALUE_BYTES_MAX, 0,                                     \
+    X(value, BYTES, 1, KV_LOCK_VALUE_BYTES_MAX, 0, ABSENT,                             \
       "A label for the holder of a lock, which the `info` methods return.")            \
-    X(prefix, PREFIX, 0, KV_KEY_BYTES_MAX, 0,                                          \
+    X(prefix, PREFIX, 0, KV_KEY_BYTES_MAX, 0, READS,                                   \
       "Restricts a range to the keys with this [prefix](#ranges). `kv.watch` takes "   \
       "only a bool, and then watches all keys that begin with its key.")               \
-    X(prev, BOOL, 0, 0, 0,                                                             \
+    X(prev, BOOL, 0, 0, 0, ABSENT,                                                     \
       "Includes the key's previous value in events.")                                  \
-    X(only, EVENT_FILTER, 0, 0, 0,                                                     \
+    X(only, EVENT_FILTER, 0, 0, 0, ABSENT,                                             \
       "Filters the events; `del` selects every event that removes a key.")             \
-    X(pos, TOKEN, 0, KV_TOKEN_BYTES_MAX, 0,                                            \
+    X(pos, TOKEN, 0, KV_TOKEN_BYTES_MAX, 0, ABSENT,                                    \
       "Resumes a watch after this position.")                                          \
-    X(group, U32, 1, KV_GROUPS_MAX - 1, 0,                                             \
+    X(group, U32, 1, KV_GROUPS_MAX - 1, 0, ABSENT,                                     \
       "Watches only the keys of this group.")                                          \
-    X(leaders, BOOL, 0, 0, 0,                                                          \
+    X(leaders, BOOL, 0, 0, 0, ABSENT,                                                  \
       "Subscribes to leader notifications.")                                           \
-    X(ttl, BOOL, 0, 0, 0,                                                              \
+    X(ttl, BOOL, 0, 0, 0, ABSENT,                                                      \
       "Appends `ttl_ms` to the items and events of keys that have a TTL.")             \
-    X(dry_run, BOOL, 0, 0, 0,                                                          \
+    X(dry_run, BOOL, 0, 0, 0, REFUSED,                                                 \
       "Reports the effect without changing anything.")                                 \
-    X(disk_is_gone, BOOL, 0, 0, 0,                                                     \
+    X(disk_is_gone, BOOL, 0, 0, 0, ABSENT,                                             \
       "Asserts that no node will ever run on the old disk again, so that no write "    \
       "waits for it.")                                                                 \
-    X(reader, BOOL, 0, 0, 0,                                                           \
+    X(reader, BOOL, 0, 0, 0, ABSENT,                                                   \
       "The new node is a learner in every group and never votes.")                     \
-    X(others, BYTES, 1, KV_OTHERS_BYTES_MAX, 0,                                        \
+    X(others, BYTES, 1, KV_OTHERS_BYTES_MAX, 0, ABSENT,                                \
       "Further nodes to remove at the same time, such as `3,4`.")                      \
-    X(restore, U64, 0, UINT64_MAX, 0,                                                  \
+    X(restore, U64, 0, UINT64_MAX, 0, ABSENT,                                          \
       "The id with which the cluster was [closed](#cluster-changes).")                 \
-    X(fill, U64, 0, UINT64_MAX, LEVEL_PATTERNS,                                        \
+    X(fill, U64, 0, UINT64_MAX, LEVEL_PATTERNS, READS,                                 \
       "A [fill token](#fill-tokens) that a get renews or releases, or that a put "     \
       "requires.")                                                                     \
-    X(fill_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PATTERNS,                               \
+    X(fill_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PATTERNS, ABSENT,                       \
       "Requests a [fill token](#fill-tokens) that is valid for this long.")            \
-    X(early_ms, U32, 0, KV_TTL_MS_MAX, LEVEL_PATTERNS,                                 \
+    X(early_ms, U32, 0, KV_TTL_MS_MAX, LEVEL_PATTERNS, ABSENT,                         \
       "With `fill_ms`: a key that expires within this time counts as a cache miss.")   \
-    X(under, LOCKS, 0, RPC_UNDER_MAX, LEVEL_PATTERNS,                                  \
+    X(under, LOCKS, 0, RPC_UNDER_MAX, LEVEL_PATTERNS, REFUSED,                         \
       "For an acquire, the locks that the client keeps until it has this lock, for "   \
       "[deadlock detection](locks.md#deadlock-detection). For a write with `fence`, "  \
       "additional fencing tokens. For a keepalive, [further leases](#locks) to "       \
       "renew, from feature level 18.")                                                 \
-    X(after, U64, 0, UINT64_MAX, LEVEL_PATTERNS,                                       \
+    X(after, U64, 0, UINT64_MAX, LEVEL_PATTERNS, ABSENT,                               \
       "The `last_token` that the client knows. The request waits for it to change.")   \
-    X(hashes, BOOL, 0, 0, 0,                                                           \
+    X(hashes, BOOL, 0, 0, 0, ABSENT,                                                   \
       "Includes the hashes of secrets in `user.list`, for a backup.")                  \
-    X(user, BYTES, 1, USER_NAME_BYTES_MAX, 0,                                          \
+    X(user, BYTES, 1, USER_NAME_BYTES_MAX, 0, ABSENT,                                  \
       "The user name for the login.")                                                  \
-    X(secret, BYTES, 1, USER_SECRET_BYTES_MAX, 0,                                      \
+    X(secret, BYTES, 1, USER_SECRET_BYTES_MAX, 0, ABSENT,                              \
       "The secret for the login.")                                                     \
-    X(by, BYTES, 1, USER_BY_BYTES_MAX, 0,                                              \
+    X(by, BYTES, 1, USER_BY_BYTES_MAX, 0, ABSENT,                                      \
       "The user on whose behalf a node executes the request (`rpc/user.h`).")          \
-    X(trace, TRACE, 0, 0, 0,                                                           \
+    X(trace, TRACE, 0, 0, 0, ABSENT,                                                   \
       "Adds `trace` to the result, and [`quorums`](guarantees.md#quorum-reads) to "    \
       "that of a quorum read.")                                                        \
-    X(one_slot, BOOL, 0, 0, 0,                                                         \
+    X(one_slot, BOOL, 0, 0, 0, ABSENT,                                                 \
       "Fails with `CROSS_SLOT` if the keys are in different slots.")                   \
-    X(long_ttl, BOOL, 0, 0, LEVEL_NUMBERS,                                             \
+    X(long_ttl, BOOL, 0, 0, LEVEL_NUMBERS, ABSENT,                                     \
       "Does not cap the returned `ttl_ms` at 4,294,967,295 (49 days).")                \
-    X(long_ttl_ms, U64, 1, KV_LONG_TTL_MS_MAX, LEVEL_NUMBERS,                          \
+    X(long_ttl_ms, U64, 1, KV_LONG_TTL_MS_MAX, LEVEL_NUMBERS, ABSENT,                  \
       "A TTL of any length; overrides `ttl_ms`.")                                      \
-    X(layout, U64, 0, UINT64_MAX, 0,                                                   \
+    X(layout, U64, 0, UINT64_MAX, 0, ABSENT,                                           \
       "The `layout` of the cluster map that the client used; 0 if the map has no "     \
       "`sharding`.")                                                                   \
-    X(limit_bytes, U32, 1, KV_RANGE_BYTES_MAX, LEVEL_WAN,                              \
+    X(limit_bytes, U32, 1, KV_RANGE_BYTES_MAX, LEVEL_WAN, ABSENT,                      \
       "The size of keys and values at which a page ends. Default 1 MiB. The item "     \
       "that reaches the size is returned whole.")                                      \
-    X(keep_ttl, BOOL, 0, 0, LEVEL_API,                                                 \
-      "Keeps the key's TTL; `ttl_ms` then applies only if the key has none.")          \
-    X(attempt, U64, 0, UINT64_MAX, LEVEL_ATTEMPTS,                                     \
+    X(keep_ttl, BOOL, 0, 0, LEVEL_API, ABSENT,                                         \
+      "Whether the key keeps its TTL or lease, as it does by default without "         \
+      "`ttl_ms`. If true, `ttl_ms` applies only to a key that has neither.")           \
+    X(attempt, U64, 0, UINT64_MAX, LEVEL_ATTEMPTS, ABSENT,                             \
       "The client's clock in microseconds, above 0. It protects a lock against "       \
       "[late requests](locks.md#late-requests).")                                      \
-    X(waiter, U64, 0, UINT64_MAX, 0,                                                   \
+    X(waiter, U64, 0, UINT64_MAX, 0, ABSENT,                                           \
       "Identifies a lock wait, so that a node can cancel it when its client "          \
       "disconnects.")                                                                  \
-    X(partial, BOOL, 0, 0, LEVEL_ATTEMPTS,                                             \
+    X(partial, BOOL, 0, 0, LEVEL_ATTEMPTS, ABSENT,                                     \
       "Lets a count return after a part of its range; see [Ranges](#ranges).")         \
-    X(step_keys, U32, 1, KV_RANGE_ITEMS_MAX, LEVEL_ATTEMPTS,                           \
+    X(step_keys, U32, 1, KV_RANGE_ITEMS_MAX, LEVEL_ATTEMPTS, ABSENT,                   \
       "The maximum number of keys in one step of a group's count.")                    \
-    X(lease, LEASE, 1, KV_LOCK_NAME_BYTES_MAX, LEVEL_ATTEMPTS,                         \
+    X(lease, LEASE, 1, KV_LOCK_NAME_BYTES_MAX, LEVEL_ATTEMPTS, REFUSED,                \
       "Binds the key to a held lock; see [leased keys](locks.md#leased-keys).")        \
-    X(leased, BOOL, 0, 0, LEVEL_ATTEMPTS,                                              \
+    X(leased, BOOL, 0, 0, LEVEL_ATTEMPTS, ABSENT,                                      \
       "As `ttl`, and appends `true` after the `ttl_ms` of a leased key.")             \
-    X(snapshot, BOOL, 0, 0, LEVEL_ATTEMPTS,                                            \
+    X(snapshot, BOOL, 0, 0, LEVEL_ATTEMPTS, ABSENT,                                    \
       "Reads the whole range [at one point in time]"                                   \
       "(transactions.md#snapshot-ranges).")                                            \
-    X(consistent, BOOL, 0, 0, LEVEL_PROGRESS,                                          \
+    X(consistent, BOOL, 0, 0, LEVEL_PROGRESS, ABSENT,                                  \
       "Makes a watch send [marks](watches.md#consistent-watches): positions at "       \
       "which its keys have a state that existed.")                                     \
-    X(mark_now, BOOL, 0, 0, LEVEL_PROGRESS,                                            \
+    X(mark_now, BOOL, 0, 0, LEVEL_PROGRESS, ABSENT,                                    \
       "With `consistent`: sends a first mark that is later than the request, even "    \
       "if nothing changes.")                                                           \
-    X(mark_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PROGRESS,                               \
+    X(mark_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PROGRESS, ABSENT,                       \
       "With `consistent`: the minimum time between marks.")                            \
-    X(value_bytes, U32, 1, KV_VALUE_BYTES_MAX, LEVEL_PROGRESS,                         \
+    X(value_bytes, U32, 1, KV_VALUE_BYTES_MAX, LEVEL_PROGRESS, ABSENT,                 \
       "A group's page ends at a larger value, with its key and the revision 0.")      \
-    X(coalesce, BOOL, 0, 0, LEVEL_COALESCE,                                            \
+    X(coalesce, BOOL, 0, 0, LEVEL_COALESCE, ABSENT,                                    \
       "Lets a watch [omit a change](watches.md#coalescing) if the same notification "  \
       "has a later change of that key.")                                               \
-    X(skip, U32, 0, UINT32_MAX, LEVEL_COALESCE,                                        \
+    X(skip, U32, 0, UINT32_MAX, LEVEL_COALESCE, ABSENT,                                \
       "The number of changes after `pos` that a node's poll has already fetched.")     \
-    X(fail_fast, BOOL, 0, 0, 0,                                                        \
+    X(fail_fast, BOOL, 0, 0, 0, ABSENT,                                                \
       "A node that is [cut off](#cut-off-nodes) from the quorum fails with "           \
       "`NO_LEADER` at once, instead of waiting for a leader.")                         \
-    X(ack_all, BOOL, 0, 0, LEVEL_AGE,                                                  \
+    X(ack_all, BOOL, 0, 0, LEVEL_AGE, ABSENT,                                          \
       "`ack` covers the session's writes that have this option, in [all slots]"        \
       "(#exactly-once). Must be the same in every retry.")
 

@@ -53,12 +53,13 @@ static void print_method(enum rpc_method method)
 }
 
 static void print_option(const char *name, const char *type, uint64_t least,
-                         uint64_t most, uint64_t bit, const char *text)
+                         uint64_t most, uint64_t bit, const char *nil, const char *text)
 {
     if ((bit & RPC_OPTIONS_INTERNAL) == 0) {
         printf("{\"name\":\"%s\",\"type\":\"%s\",\"least\":%" PRIu64
-               ",\"most\":%" PRIu64 ",\"bit\":%" PRIu64 ",\"text\":\"%s\"},\n",
-               name, type, least, most, bit, text);
+               ",\"most\":%" PRIu64 ",\"bit\":%" PRIu64
+               ",\"nil\":\"%s\",\"text\":\"%s\"},\n",
+               name, type, least, most, bit, nil, text);
     }
 }
 
@@ -67,8 +68,8 @@ int main(void)
     printf("{\"all\":%" PRIu64 ",\"read\":%" PRIu64 ",\"write\":%" PRIu64
            ",\"options\":[",
            RPC_TAKES_ANY, RPC_TAKES_READ & ~RPC_OPTIONS_RESERVED, RPC_TAKES_WRITE);
-#define PRINT_OPTION(name, type, least, most, since, text) \
-    print_option(#name, #type, least, most, RPC_OPT_BIT(RPC_OPT_##name), text);
+#define PRINT_OPTION(name, type, least, most, since, nil, text) \
+    print_option(#name, #type, least, most, RPC_OPT_BIT(RPC_OPT_##name), #nil, text);
     RPC_OPTION_MAP(PRINT_OPTION)
 #undef PRINT_OPTION
     printf("null],\"methods\":[");

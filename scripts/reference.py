@@ -199,6 +199,7 @@ def metrics_page(bin_dir: Path) -> list[str]:
 
 Row = dict[str, Any]
 
+NIL_NOTES = {"ABSENT": "", "READS": "; not nil in a write", "REFUSED": "; not nil"}
 OPTION_TYPES = {
     "BOOL": "bool",
     "U32": "int, {range}",
@@ -234,7 +235,7 @@ def option_type(option: Row) -> str:
         bounds = f"{least} to 2⁶³ − 1"
     elif option["name"].endswith("_ms") and rest == 0:
         bounds += f" ({days} days)" if days > 1 else " (24 hours)"
-    return OPTION_TYPES[option["type"]].format(range=bounds)
+    return OPTION_TYPES[option["type"]].format(range=bounds) + NIL_NOTES[option["nil"]]
 
 
 def option_names(rows: Row, bits: int) -> list[str]:

@@ -49,7 +49,8 @@ static struct http_json_field param_field(enum method_param kind, const char *na
     case PARAM_TXN_LIST:
     case PARAM_ITEMS:
         return (struct http_json_field){name, FIELD_LIST,
-                                        .is_required = kind == P_ITEMS};
+                                        .is_required = kind == P_ITEMS,
+                                        .refuses_null = kind == P_COMPARE};
     }
     KV_UNREACHABLE();
 }
@@ -100,8 +101,10 @@ uint32_t http_json_fields(enum rpc_method method,
             .is_required =
                 option == RPC_OPT_owner && rpc_method_lock(method) == RPC_LOCK_ACQUIRE,
             .is_option = true,
+            .refuses_null = rpc_option_refuses_nil(option, method),
         };
     }
-    out[count++] = (struct http_json_field){.name = "cluster", .type = FIELD_WORD};
+    out[count++] = (struct http_json_field){
+        .name = "cluster", .type = FIELD_WORD, .refuses_null = true};
     return count;
 }

@@ -32,7 +32,8 @@ struct http_json_field {
     const char *name;
     enum http_json_type type;
     bool is_required;
-    bool is_option; /* It is sent in the options' map under the same name. */
+    bool is_option;    /* It is sent in the options' map under the same name. */
+    bool refuses_null; /* Although it is optional, null does not count as absent. */
 };
 
 enum {

@@ -189,23 +189,8 @@ static int refuse_type(const struct convert *c, const struct http_json_field *fi
     return REFUSE(c, "field %s must be %s", field->name, texts[field->type]);
 }
 
-/* A null here usually comes from an earlier request that failed. Ignoring it would make
- * the write unconditional. */
-static bool is_condition(const struct http_json_field *field)
-{
-    static const char *const names[] = {"if_rev", "fence",   "under",  "fill",
-                                        "lease",  "compare", "cluster"};
-
-    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
-        if (strcmp(field->name, names[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Stores a reference to `value`. An optional field that is null counts as absent,
- * except for conditions and the bounds of a range. */
+ * except for the bounds of a range and the fields that restrict a write. */
 static int field_set(struct convert *c, struct kv_bytes name, json_t *value)
 {
     uint32_t i = field_find(c, name);
@@ -218,7 +203,7 @@ static int field_set(struct convert *c, struct kv_bytes name, json_t *value)
         return REFUSE(c, "field %s is given twice", field->name);
     }
     if (json_is_null(value) && !field->is_required && field->type != FIELD_NULLABLE &&
-        !is_condition(field)) {
+        !field->refuses_null) {
         c->writes_nulls |=
             strcmp(field->name, "key") == 0 || strcmp(field->name, "prefix") == 0;
         return 0;
@@ -390,17 +375,11 @@ static int pack_params(struct convert *c, uint32_t count)
     if (row->kind == RPC_KIND_WATCH) {
         return pack_watched(c);
     }
-    /* A forgotten bound must not delete all keys. */
-    if (c->call->method == RPC_KV_DELRANGE && field_get(c, "prefix") == NULL &&
-        !(has_bound(c, c->values[0]) && has_bound(c, c->values[1]))) {
-        return REFUSE(c,
-                      "field %s is missing; give prefix, or both begin and end "
-                      "(an empty string is unbounded)",
-                      has_bound(c, c->values[0]) ? "end" : "begin");
-    }
     for (uint32_t i = 0; i < count && rc == 0; i++) {
         if (c->values[i] == NULL && row->params[i].kind == P_DELTA) {
             pack_uint(c->out, 1);
+        } else if (c->values[i] == NULL && row->params[i].kind == P_COMPARE) {
+            pack_array(c->out, 0);
         } else if (c->values[i] == NULL && row->params[i].kind == P_TOKEN) {
             if (field_get(c, "owner") == NULL) {
                 return REFUSE(c, "field %s is missing; give token or owner", "token");

@@ -67,6 +67,50 @@ uint16_t resolve_first_slot(const struct rpc_request *q)
     return slot_of(q->key);
 }
 
+/* Refuses a nil parameter that would have restricted a write, as the decoder refuses
+ * such an option. Another node's message is exempt: 0.7.0 forwards a transaction that
+ * came over HTTP without compares with nil in their place. */
+static int nil_params_check(const struct request *req, struct rpc_error *out_error)
+{
+    const struct rpc_request *q = &req->rpc;
+
+    if (req->origin == REQ_FROM_PEER) {
+        return 0;
+    }
+    if (q->has_nil_compares) {
+        return rpc_error_set(out_error, KV_EBADREQUEST,
+                             "kv.txn: the compare list is nil; for an unconditional "
+                             "transaction, give an empty list");
+    }
+    if (q->method == RPC_KV_DELRANGE && q->has_nil_bound && !q->options.prefix) {
+        return rpc_error_set(out_error, KV_EBADREQUEST,
+                             "kv.delrange: a bound is nil or missing; give prefix, or "
+                             "both begin and end (an empty string is unbounded)");
+    }
+    return 0;
+}
+
+/* Appends req->message with the options that were added for an idempotency key. The
+ * message is edited, because the lists of a decoded transaction cannot be encoded. */
+static void idem_options_add(const struct request *req, bool adds_ttl, struct buf *out)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    struct buf stamped;
+
+    if (!adds_ttl) {
+        rpc_option_add(out, req->message, "stamp", o->stamp);
+        return;
+    }
+    buf_init(&stamped, out->max);
+    rpc_option_add(&stamped, req->message, "stamp", o->stamp);
+    if (stamped.error == 0) {
+        rpc_option_add(out, buf_bytes(&stamped), "idem_ttl_ms", o->idem_ttl_ms);
+    } else {
+        out->error = stamped.error;
+    }
+    buf_close(&stamped);
+}
+
 int resolve_options(const struct node *n, struct request *req,
                     struct rpc_error *out_error)
 {
@@ -74,11 +118,12 @@ int resolve_options(const struct node *n, struct request *req,
     bool has_prefix = (o->has & BIT(prefix)) != 0 &&
                       rpc_method_claims(req->rpc.method) == RPC_CLAIMS_RANGE;
     bool needs_stamp = (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem);
+    bool needs_ttl = needs_stamp && (o->has & BIT(idem_ttl_ms)) == 0;
     struct buf b;
-    int rc;
+    int rc = nil_params_check(req, out_error);
 
-    if (!has_prefix && !needs_stamp) {
-        return 0;
+    if (rc != 0 || (!has_prefix && !needs_stamp)) {
+        return rc;
     }
     if (o->prefix) {
         rc = bounds_narrow(req, out_error);
@@ -91,14 +136,18 @@ int resolve_options(const struct node *n, struct request *req,
         req->restamps_left = RESOLVE_RESTAMPS_MAX;
         o->has |= BIT(stamp);
     }
+    if (needs_ttl) {
+        o->idem_ttl_ms = KV_IDEM_TTL_MS_MAX;
+        o->has |= BIT(idem_ttl_ms);
+    }
     o->has &= ~BIT(prefix);
     o->prefix = false;
     /* The message may be forwarded, so it must carry the resolved options too. */
     buf_init(&b, KV_REQUEST_BYTES_MAX + 64);
     if (has_prefix) {
         rpc_request_encode(&b, &req->rpc);
-    } else { /* The lists of a decoded transaction cannot be encoded. */
-        rpc_option_add(&b, req->message, "stamp", o->stamp);
+    } else {
+        idem_options_add(req, needs_ttl, &b);
     }
     if (b.len > KV_REQUEST_BYTES_MAX) {
         rc = rpc_error_set(out_error, KV_ETOOLARGE,

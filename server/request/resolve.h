@@ -3,6 +3,9 @@
  * A range's `prefix` becomes its bounds, and `idem` without `stamp` gets a stamp. The
  * message is rewritten, so other nodes receive only what every version understands.
  *
+ * Such a key is the caller's, who may run the whole job again, so its result is kept
+ * for a day by default. A client that stamps a key identifies only its own retries.
+ *
  * The stamp is chosen once per request. Every copy that nodes send to each other has
  * that stamp, and is refused once the stored result may have expired. A client's own
  * retry gets a new stamp, so it is deduplicated only while the result is stored.

@@ -175,6 +175,46 @@ static void echoes_the_largest_msgid(void **state)
     assert_true(f->q.msgid == 0xffffffff);
 }
 
+static void refuses_nil_for_an_option_that_restricts_a_write(void **state)
+{
+    static const struct {
+        const char *method;
+        uint32_t params;
+        const char *option;
+        bool is_refused;
+    } rows[] = {
+        {"kv.put", 2, "if_rev", true},
+        {"kv.put", 2, "fence", true},
+        {"kv.put", 2, "under", true},
+        {"kv.put", 2, "lease", true},
+        {"kv.put", 2, "fill", true},
+        {"kv.put", 2, "idem", true},
+        {"kv.delrange", 2, "prefix", true},
+        {"kv.delrange", 2, "limit", true},
+        {"kv.get", 1, "fence", true},
+        {"cluster.cancel_groups", 0, "dry_run", true},
+        {"kv.put", 2, "ttl_ms", false},
+        {"kv.put", 2, "prefix", false},
+        {"kv.range", 2, "prefix", false},
+        {"kv.range", 2, "limit", false},
+        {"kv.get", 1, "fill", false},
+    };
+    struct fixture *f = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        begin(f, rows[i].method, rows[i].params + 1);
+        for (uint32_t param = 0; param < rows[i].params; param++) {
+            pack_bin(&f->b, BYTES("k"));
+        }
+        pack_map(&f->b, 1);
+        pack_str(&f->b, rows[i].option);
+        pack_nil(&f->b);
+        assert_int_equal(decode(f), rows[i].is_refused ? KV_EBADREQUEST : 0);
+        assert_true(!rows[i].is_refused ||
+                    strstr(f->error.text, rows[i].option) != NULL);
+    }
+}
+
 static void has_defaults_where_options_are_absent_or_nil(void **state)
 {
     struct fixture *f = *state;
@@ -722,6 +762,7 @@ static const struct CMUnitTest tests[] = {
     TEST(bytes_are_views_into_the_message),
     TEST(takes_integers_of_any_width),
     TEST(echoes_the_largest_msgid),
+    TEST(refuses_nil_for_an_option_that_restricts_a_write),
     TEST(has_defaults_where_options_are_absent_or_nil),
     TEST(reads_every_option),
     TEST(reads_notifications),
