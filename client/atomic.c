@@ -194,6 +194,7 @@ static int write_set(struct kv_draft *d, struct kv_view key, struct kv_view valu
         rc = view_keep(d, key, &write->key);
     }
     write->op = value.data != NULL ? KV_OP_PUT : KV_OP_DEL;
+    write->limit = value.data != NULL ? KV_TXN_KEEP_TTL : 0;
     if (rc != 0) {
         return rc;
     }

@@ -5,6 +5,7 @@
  */
 #include "client/client.h"
 
+#include "rpc/error_detail.h"
 #include "rpc/method.h"
 
 #include <stdio.h>
@@ -158,7 +159,6 @@ static void call_finish(struct kv_call *call, const struct kv_result *result,
         call->callback(c, result, call->ctx);
         kv_client_settle(c);
     }
-    kv_result_free(call->fallback);
     kv_mem_free(call);
     timer_arm(c);
 }
@@ -202,11 +202,6 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
     char text[CLIENT_TEXT_MAX];
     struct kv_result result;
 
-    if (call->fallback != NULL) {
-        kv_overlap_end(call, kv_attempt_share_ms(call));
-        call_finish(call, call->fallback, NULL);
-        return;
-    }
     if (error == KV_ECONNECT) {
         error = kv_route_unreachable(call);
     }
@@ -449,44 +444,12 @@ static void earlier_failed(struct kv_call *earlier, enum kv_outcome outcome)
     }
 }
 
-/* True if the reply is a duplicate's, without values that the original's reply has. */
-static bool lacks_values(const struct kv_call *call, const struct rpc_reply *reply)
+static bool is_success_without_values(const struct kv_call *call,
+                                      const struct rpc_reply *reply)
 {
-    if (reply->error != 0 || !reply->repeated) {
-        return false;
-    }
-    if (call->op == KV_OP_TXN) {
-        return call->has_ops[reply->succeeded] && reply->results.count == 0;
-    }
-    if (call->op == KV_OP_CAS) {
-        return !reply->swapped && !reply->has_value && reply->rev != 0;
-    }
-    return call->op == KV_OP_GETSET;
-}
-
-/* Keeps the reply as the call's fallback if it lacks values. Returns false if the call
- * should end with it instead, which includes a lack of memory. */
-static bool fallback_keep(struct kv_call *call, const struct rpc_reply *reply)
-{
-    const struct kv_result *copy;
-    struct kv_result result;
-
-    if (!lacks_values(call, reply)) {
-        return false;
-    }
-    if (kv_result_build(call->client, call, reply, &result) != 0) {
-        return false;
-    }
-    copy = kv_result_copy(&result);
-    if (copy->error != 0) {
-        kv_result_free(copy);
-        return false;
-    }
-    kv_session_saw(call->client, reply);
-    kv_result_free(call->fallback);
-    call->fallback = copy;
-    call->is_unknown = true; /* So that its stamp is never replaced. */
-    return true;
+    return reply->error == 0 && call->client->cluster_level < LEVEL_RESULTS &&
+           rpc_reply_lacks_values(reply, call->request.method,
+                                  call->has_ops[reply->succeeded]);
 }
 
 /* Returns the call, off its connection, if it takes the reply as its own, or NULL. */
@@ -515,11 +478,6 @@ static struct kv_call *earlier_answered(struct kv_call *earlier,
                            (const char *)reply->error_detail.data);
         }
         earlier_failed(earlier, kv_err_outcome(reply->error));
-        return NULL;
-    }
-    /* The latest sending may have overtaken this one, and then has the values. */
-    if (call->phase == CALL_SENT && fallback_keep(call, reply)) {
-        (void)kv_overlap_free(earlier);
         return NULL;
     }
     kv_call_detach(call);
@@ -601,6 +559,15 @@ static void call_refused(struct kv_call *call, const char *cause)
     kv_call_wake(call, kv_client_now(call->client));
 }
 
+/* A retry would get the same error, but an earlier sending may bring the values. */
+static void call_lacks_values(struct kv_call *call, const char *cause)
+{
+    call->is_unknown = true;
+    call->last_error = KV_EUNKNOWN;
+    (void)snprintf(call->last_cause, sizeof call->last_cause, "%s", cause);
+    call_give_up(call, KV_EUNKNOWN, KV_OUTCOME_UNKNOWN);
+}
+
 static void call_checked(struct kv_call *call, const struct rpc_reply *reply)
 {
     if (!kv_attempt_has_passed(call, reply)) {
@@ -616,7 +583,16 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_client *c = call->client;
     char cause[CLIENT_CAUSE_MAX];
+    struct rpc_reply failure;
+    struct rpc_error error;
 
+    if (is_success_without_values(call, reply)) {
+        rpc_error_detail_format(
+            (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, reply->rev}, 0, &error);
+        failure = (struct rpc_reply){.error = error.code,
+                                     .error_detail = kv_bytes_str(error.text)};
+        reply = &failure;
+    }
     call = call->parent != NULL ? earlier_answered(call, reply) : call;
     if (call == NULL) {
         return;
@@ -661,17 +637,17 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
             kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE, cause);
             return;
         }
+        if (rpc_error_detail_parse(reply->error, reply->error_detail).cause ==
+            RPC_CAUSE_NO_VALUES) {
+            call_lacks_values(call, cause);
+            return;
+        }
         call->is_turned_away = true;
         kv_call_failed(call, reply->error, kv_err_outcome(reply->error), cause);
         return;
     }
     if (call->hook != NULL) {
         call_finish(call, NULL, reply);
-        return;
-    }
-    if (call->earlier != NULL && fallback_keep(call, reply)) {
-        call->has_given_up = true;
-        kv_call_wake(call, call->deadline_at);
         return;
     }
     kv_call_done(call, reply);

@@ -243,6 +243,9 @@ static void extension_fill(struct kv_call *call, const struct kv_extension *from
             (struct rpc_under){bytes_take(call, from->lease_lock), from->lease_token};
         o->has |= RPC_OPT_BIT(RPC_OPT_lease);
     }
+    if (from->drop_ttl != 0) {
+        o->has |= RPC_OPT(keep_ttl); /* It is false, unless kv_keep_ttl() was used. */
+    }
     if (from->leased != 0) {
         o->leased = true;
         o->has |= RPC_OPT_BIT(RPC_OPT_leased);
@@ -327,11 +330,9 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     extension_fill(call, &spec->extension);
     if (from->idem.len > 0) {
         q->options.idem = bytes_take(call, from->idem);
-        q->options.has |= RPC_OPT_BIT(RPC_OPT_idem);
-    }
-    if (from->idem_ttl_ms != 0) {
-        q->options.idem_ttl_ms = from->idem_ttl_ms;
-        q->options.has |= RPC_OPT_BIT(RPC_OPT_idem_ttl_ms);
+        q->options.idem_ttl_ms =
+            from->idem_ttl_ms != 0 ? from->idem_ttl_ms : (uint32_t)KV_IDEM_TTL_MS_MAX;
+        q->options.has |= RPC_OPT(idem) | RPC_OPT(idem_ttl_ms);
     }
     if (from->no_forward) {
         q->options.forward = false;

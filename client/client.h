@@ -142,12 +142,9 @@ struct kv_call {
     uint64_t return_at; /* After a cut-off node's refusal: its backoff ends; else 0. */
     uint32_t returns;   /* How often a node that it had left has refused it again. */
     uint64_t left[CLIENT_CONNS_MAX / 64]; /* The conns that it has left, by `place`. */
-    struct kv_call *twin;    /* Of a read its hedge, and the other way round; NULL. */
-    struct kv_call *earlier; /* The list of its earlier sendings, latest first. */
-    struct kv_call *parent;  /* Of an earlier sending; otherwise NULL. */
-    /* A duplicate's result that lacks values, while another sending may still bring
-     * them; or NULL. It ends the call in place of any error. */
-    const struct kv_result *fallback;
+    struct kv_call *twin;      /* Of a read its hedge, and the other way round; NULL. */
+    struct kv_call *earlier;   /* The list of its earlier sendings, latest first. */
+    struct kv_call *parent;    /* Of an earlier sending; otherwise NULL. */
     bool has_ops[2];           /* Of a transaction, indexed by `succeeded`. */
     uint32_t pause_ms;         /* The last one between two tries. */
     uint32_t heap_at;          /* Its place in client->heap. */

@@ -300,10 +300,9 @@ struct kv_txn_op {
     uint32_t ttl_ms;
 };
 
-/* Values for `limit` in a PUT or INCR of a transaction. An INCR ignores its ttl_ms
- * without one of them. They need feature level 14. */
+/* Values for `limit` in a PUT or INCR of a transaction. They need feature level 14. */
 enum {
-    KV_TXN_SET_TTL = 0x40000001,  /* An INCR gives the key the TTL ttl_ms. */
+    KV_TXN_SET_TTL = 0x40000001,  /* An INCR sets the TTL even if ttl_ms is 0. */
     KV_TXN_KEEP_TTL = 0x40000002, /* As kv_keep_ttl(). */
     KV_TXN_LEASE = 0x40000003,    /* A PUT binds its key to kv_extension.lease_lock. */
 };
@@ -360,8 +359,8 @@ struct kv_request {
     struct kv_view owner; /* For a lock, identifies the holder; must be unique. */
     uint32_t permits;     /* Permits of a semaphore; 0 or 1 means a plain lock. */
     /* For a lock: the lease duration; 0 means 10 seconds. For put, getset and add, and
-     * from feature level 14 for incr and cas: the key's TTL, up to 30 days; 0 means
-     * none. Every write of a key replaces its previous TTL; but see kv_keep_ttl(). */
+     * from feature level 14 for incr and cas: the key's TTL, up to 30 days. With 0,
+     * incr and cas keep the key's TTL or lease, and the others leave it without. */
     uint32_t ttl_ms;
     /* For a lock: the time to wait in the queue, within deadline_ms; 0 is none. */
     uint32_t wait_ms;
@@ -374,8 +373,8 @@ struct kv_request {
     struct kv_view fence_lock;
     uint64_t fence_token;
     uint64_t fence_oldest; /* For a semaphore, result.oldest; 0 uses fence_token. */
-    /* The idempotency key of a write, 1 to 255 bytes. Within idem_ttl_ms (default 5
-     * minutes, at most one day), a write with this key is applied at most once, even if
+    /* The idempotency key of a write, 1 to 255 bytes. Within idem_ttl_ms (by default
+     * and at most one day), a write with this key is applied at most once, even if
      * several clients send it. */
     struct kv_view idem;
     uint32_t idem_ttl_ms;
@@ -409,6 +408,8 @@ struct kv_extension {
      * more than 10,000 keys or 2 MiB. Needs feature level 15. Result: items, value (the
      * position from which a watch reports exactly the later changes). */
     uint64_t snapshot;
+    /* For kv_incr() and kv_cas() without ttl_ms: 1 removes the key's TTL or lease. */
+    uint64_t drop_ttl;
 };
 
 /* Marks the TTL of a leased key, if the range or watch has the option `leased`. The
@@ -485,8 +486,7 @@ KV_INLINE struct kv_request kv_keep_fill(struct kv_view key, uint64_t token,
     return request;
 }
 
-/* Sets a key only if the fill token is still valid. Result: swapped (unknown if
- * `repeated` is set), rev. */
+/* Sets a key only if the fill token is still valid. Result: swapped, rev. */
 KV_INLINE struct kv_request kv_put_fill(struct kv_view key, struct kv_view value,
                                         uint64_t token)
 {
@@ -497,8 +497,7 @@ KV_INLINE struct kv_request kv_put_fill(struct kv_view key, struct kv_view value
     return request;
 }
 
-/* Sets a key and returns its previous value. Result: rev, found, value. If `repeated`
- * is set, value is nil, because the server does not store it for retries. */
+/* Sets a key and returns its previous value. Result: rev, found, value. */
 KV_INLINE struct kv_request kv_getset(struct kv_view key, struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_GETSET, key);
@@ -547,8 +546,8 @@ KV_INLINE struct kv_request kv_incr(struct kv_view key, int64_t delta)
     return request;
 }
 
-/* Makes a kv_incr() or kv_cas() keep the key's TTL. request.ttl_ms then applies only if
- * the key is missing or has no TTL, as a rate limiter needs. Needs feature level 14. */
+/* Makes the request.ttl_ms of a kv_incr() or kv_cas() apply only if the key is missing
+ * or has no TTL, as a rate limiter needs. Needs feature level 14. */
 KV_INLINE struct kv_request kv_keep_ttl(struct kv_request request)
 {
     request.change |= KV_CHANGE_KEEP_TTL;
@@ -1190,10 +1189,8 @@ struct kv_result {
     size_t ats_count;        /* 0 after an error. */
     /* For kv_status() and kv_map(); otherwise NULL. */
     const struct kv_cluster *cluster;
-    /* An earlier attempt applied the write, and this is its stored result. A
-     * transaction then has `results` only from feature level 16 and up to 4 KiB, a
-     * getset has no previous value, and a failed cas has a value only if that value is
-     * still current. */
+    /* An earlier attempt applied the write, and this is its stored result. If the
+     * values that it read are not stored, the call fails with KV_ERR_UNKNOWN instead. */
     bool repeated;
     uint32_t sendings;           /* How many times the request was sent; may be 0. */
     const char *endpoint;        /* The "host:port" contacted last, or "". */
@@ -1487,7 +1484,8 @@ typedef int (*kv_atomic_body)(struct kv_draft *draft, void *ctx);
  * directly on the client are not part of the transaction.
  *
  * A run may read 128 keys and write 128 keys. The commit is limited to 1.5 MiB, and all
- * values that the run gets and puts to 64 MiB. Ranges are not supported.
+ * values that the run gets and puts to 64 MiB. Ranges are not supported. A key that is
+ * put keeps its TTL or lease.
  *
  * Returns a result as kv_wait() does, with `runs` set:
  *   error 0, succeeded     The writes were committed exactly once; see `ats`.

@@ -140,9 +140,8 @@ static int op_take(const struct kv_txn_op *from, const struct rpc_under *lease,
         return 0;
     case KV_OP_INCR:
         out->verb = RPC_TXN_INCR;
-        return from->limit == KV_TXN_SET_TTL || from->limit == KV_TXN_KEEP_TTL
-                   ? ttl_take(from, out, out_wrong)
-                   : 0;
+        out->drops_ttl = from->limit == KV_TXN_SET_TTL && from->ttl_ms == 0;
+        return ttl_take(from, out, out_wrong);
     case KV_OP_RANGE:
         out->verb = RPC_TXN_RANGE;
         return from->limit > KV_RANGE_ITEMS_MAX

@@ -13,6 +13,10 @@ static const struct {
 } rows[RPC_CAUSES_COUNT] = {
     [RPC_CAUSE_OVERLOAD] = {KV_EBUSY, " ms:", NULL, ""},
     [RPC_CAUSE_CUT_OFF] = {KV_ENOLEADER, " ms without a quorum:", NULL, ""},
+    [RPC_CAUSE_NO_VALUES] =
+        {KV_EUNKNOWN, " is the rev of the first attempt", NULL,
+         ", which was executed, but the values that it read are not "
+         "stored; read the keys"},
     [RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP] =
         {KV_ESESSION, " is the group's time in ms: the request predates", NULL,
          " the cluster's bootstrap; this attempt changed nothing"},
@@ -90,9 +94,10 @@ struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text)
 
 const char *rpc_cause_field(enum rpc_cause cause)
 {
-    return cause == RPC_CAUSE_OTHER      ? NULL
-           : cause == RPC_CAUSE_OVERLOAD ? "retry_after_ms"
-           : cause == RPC_CAUSE_CUT_OFF  ? "cut_off_ms"
-           : rpc_cause_is_stamp(cause)   ? "stamp"
-                                         : "attempt";
+    return cause == RPC_CAUSE_OTHER       ? NULL
+           : cause == RPC_CAUSE_OVERLOAD  ? "retry_after_ms"
+           : cause == RPC_CAUSE_CUT_OFF   ? "cut_off_ms"
+           : cause == RPC_CAUSE_NO_VALUES ? "rev"
+           : rpc_cause_is_stamp(cause)    ? "stamp"
+                                          : "attempt";
 }

@@ -14,6 +14,8 @@ enum rpc_cause {
     RPC_CAUSE_OVERLOAD, /* The number is the time in ms to wait before a retry. */
     /* Option fail_fast. The number is how long the node has lacked a quorum, in ms. */
     RPC_CAUSE_CUT_OFF,
+    /* A duplicate whose values are not stored. The number is its result's `rev`. */
+    RPC_CAUSE_NO_VALUES,
     /* Option stamp. The number is the group's time in ms. */
     RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP,
     RPC_CAUSE_STAMP_OLD,
@@ -36,8 +38,8 @@ static inline bool rpc_cause_is_stamp(enum rpc_cause cause)
     return cause >= RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP && cause <= RPC_CAUSE_STAMP_AHEAD;
 }
 
-/* Sets the code and text for a cause of a stamp or an attempt. `ahead_s` is shown if
- * that is ahead. */
+/* Sets the code and text for a cause that has no function of its own. `ahead_s` is
+ * shown if a stamp or an attempt is ahead. */
 void rpc_error_detail_format(struct rpc_error_detail detail, uint64_t ahead_s,
                              struct rpc_error *out);
 void rpc_error_overload_format(uint32_t retry_ms, const char *why,

@@ -395,3 +395,21 @@ int rpc_reply_decode(struct rpc_decoder *d, struct kv_bytes message,
     }
     return rc;
 }
+
+bool rpc_reply_lacks_values(const struct rpc_reply *r, enum rpc_method method,
+                            bool has_ops)
+{
+    if (!r->repeated) {
+        return false;
+    }
+    switch (method) {
+    case RPC_KV_TXN:
+        return has_ops && r->results.count == 0;
+    case RPC_KV_CAS:
+        return !r->swapped && !r->has_value && r->rev != 0;
+    case RPC_KV_GETSET:
+        return r->found && r->value.len == 0;
+    default:
+        return false;
+    }
+}

@@ -240,7 +240,11 @@ static bool ttl_read(struct item *it, struct rpc_txn_op *out)
     if (it->count == 5 && !unpack_bool(&it->fields[4], &out->keep_ttl)) {
         return refuse(it, KV_EBADREQUEST, "keep_ttl must be true or false");
     }
-    return it->count == 3 || (it->count == 5 && unpack_is_nil(&it->fields[3])) ||
+    if (it->count == 5 && unpack_is_nil(&it->fields[3])) {
+        out->drops_ttl = out->verb == RPC_TXN_INCR && !out->keep_ttl;
+        return true;
+    }
+    return it->count == 3 ||
            (unpack_u32(&it->fields[3], KV_TTL_MS_MAX, &out->ttl_ms) &&
             out->ttl_ms > 0) ||
            refuse(it, KV_EBADREQUEST, "ttl_ms must be an int from 1 ms to 30 days");
@@ -390,8 +394,9 @@ static void op_pack(struct buf *b, const struct rpc_txn_op *op)
     bool has_ttl = verb_has_ttl(op->verb) && op->ttl_ms > 0;
     bool is_short = op->verb == RPC_TXN_GET || op->verb == RPC_TXN_DEL;
     bool has_lease = op->lease.token != 0;
+    bool has_keep_ttl = op->keep_ttl || op->drops_ttl;
 
-    pack_array(b, (is_short ? 2u : 3u) + (op->keep_ttl                        ? 2u
+    pack_array(b, (is_short ? 2u : 3u) + (has_keep_ttl                        ? 2u
                                           : has_limit || has_ttl || has_lease ? 1u
                                                                               : 0u));
     pack_str(b, rpc_txn_verb_name(op->verb));
@@ -405,11 +410,11 @@ static void op_pack(struct buf *b, const struct rpc_txn_op *op)
         pack_lock(b, &op->lease);
     } else if (has_limit || has_ttl) {
         pack_uint(b, has_ttl ? op->ttl_ms : op->limit);
-    } else if (op->keep_ttl) {
+    } else if (has_keep_ttl) {
         pack_nil(b);
     }
-    if (op->keep_ttl) {
-        pack_bool(b, true);
+    if (has_keep_ttl) {
+        pack_bool(b, op->keep_ttl);
     }
 }
 

@@ -97,6 +97,7 @@ struct rpc_txn_op {
     uint32_t limit;  /* range: items at most, 1..KV_RANGE_ITEMS_MAX; 0: default. */
     uint32_t ttl_ms; /* put, add, incr: 1..KV_TTL_MS_MAX; 0: the key does not end. */
     bool keep_ttl;   /* put, incr: an existing TTL takes precedence over ttl_ms. */
+    bool drops_ttl;  /* incr: keep_ttl is false without ttl_ms, rather than omitted. */
     bool is_wide;    /* range: it spans all groups. Only server/apply/txn.c sets it. */
     struct rpc_under lease; /* put, without ttl_ms and keep_ttl. Token 0: none. */
 };

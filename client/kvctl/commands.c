@@ -79,8 +79,8 @@ const struct ctl_command ctl_commands[] = {
     {keys, "cas", "KEY EXPECTED NEW",
      "set a key if it has the expected value (compare-and-swap)",
      "Either EXPECTED or NEW may be - to read it from stdin. Exit status 1 if the\n"
-     "comparison fails; then nothing changes. Otherwise the key loses its TTL unless\n"
-     "--keep-ttl is given.\n",
+     "comparison fails; then nothing changes. The key keeps its TTL or lease unless\n"
+     "--ttl is given.\n",
      "  kvctl cas greeting hello hi\n"
      "  kvctl cas --absent greeting hello  # create the key if it is missing\n"
      "  kvctl cas --delete greeting hello  # delete the key if its value is hello\n",
@@ -89,7 +89,7 @@ const struct ctl_command ctl_commands[] = {
      2, 3, ctl_cas},
     {keys, "incr", "KEY [DELTA]", "add to an integer value and print the result",
      "Atomically adds DELTA (default: 1) to a signed 64-bit decimal value. A missing\n"
-     "key counts as 0. The key loses its TTL unless --keep-ttl is given.\n",
+     "key counts as 0. The key keeps its TTL or lease unless --ttl is given.\n",
      "  kvctl incr counter\n"
      "  kvctl incr counter -5\n"
      "  kvctl incr visits --idem order-4711  # adds once, even if repeated\n"

@@ -62,7 +62,7 @@ static const struct help_option rows[] = {
     {CTL_OPT_IDEM, NULL, "KEY",
      "idempotency key; a repeated write with this key is applied only once"},
     {CTL_OPT_IDEM_TTL, NULL, "TIME",
-     "how long the cluster remembers the --idem key (default: 5m, maximum: 24h)"},
+     "how long the cluster remembers the --idem key (default and maximum: 24h)"},
     {CTL_OPT_EXPLAIN, NULL, "",
      "print to stderr which node and revision served the request; for a quorum read "
      "also N, W, R and the nodes that replied"},
@@ -72,8 +72,7 @@ static const struct help_option rows[] = {
      "of \"queue work\" or \"follow\", without \"else\" or other options"},
     {CTL_OPT_ONE_SLOT, NULL, "",
      "reject the transaction if its keys span several hash slots"},
-    {CTL_OPT_KEEP_TTL, NULL, "",
-     "keep the key's TTL; --ttl then applies only if the key has none"},
+    {CTL_OPT_KEEP_TTL, NULL, "", "apply --ttl only if the key has no TTL or lease"},
     {CTL_OPT_TTL, " lock sem election ", "TIME",
      "lease duration, renewed automatically (default: 10s, minimum: 1s)"},
     {CTL_OPT_TTL, " queue ", "TIME",

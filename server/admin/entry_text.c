@@ -368,7 +368,7 @@ static void body_print(struct buf *b, const struct command *c)
 static void prefixes_print(struct buf *b, const struct command *c)
 {
     nonzero_print(b, "ttl_ms", c->ttl_ms);
-    flag_print(b, "keep_ttl", c->keep_ttl);
+    flag_print(b, "keep_ttl", command_keeps_ttl(c));
     if (c->has_if_rev) {
         number_print(b, "if_rev", c->if_rev);
     }

@@ -10,6 +10,7 @@
 #include "server/apply/initial_rev.h"
 #include "server/apply/history.h"
 #include "server/apply/number.h"
+#include "server/apply/txn_record.h"
 
 enum {
     APPLY_SCRATCH_BLOCK_BYTES = 4096,
@@ -153,8 +154,8 @@ static int put_row(struct apply *a, const struct command *c, struct kv_bytes val
         .kind = ROW_KV, .slot = c->slot, .rev = rev, .key = c->key, .value = value};
     struct ttl ttl = apply_ttl_of(a, c->ttl_ms, rev, 0);
 
-    return c->keep_ttl ? apply_key_put_keep_ttl(a, &row, &ttl)
-                       : apply_key_put(a, &row, &ttl);
+    return command_keeps_ttl(c) ? apply_key_put_keep_ttl(a, &row, &ttl)
+                                : apply_key_put(a, &row, &ttl);
 }
 
 /* Finds the key's row. *out_found false: there is none. */
@@ -185,7 +186,7 @@ static int do_cas(struct apply *a, const struct command *c, struct arena *keep,
         if (found && keep != NULL && arena_copy(keep, row.value, &out->value) != 0) {
             out->code = KV_ENOMEM;
         }
-        return 0;
+        return found ? txn_record_value_put(a, c, out->rev, row.value) : 0;
     }
     out->swapped = true;
     if (c->has_replacement) {
@@ -333,6 +334,12 @@ static int do_getset(struct apply *a, const struct command *c, struct arena *kee
     if (out->has_value && keep != NULL &&
         arena_copy(keep, row.value, &out->value) != 0) {
         out->results_lost = true;
+    }
+    if (out->has_value) {
+        rc = txn_record_value_put(a, c, out->rev, row.value);
+    }
+    if (rc != 0) {
+        return rc;
     }
     return put_row(a, c, c->value, out->rev);
 }

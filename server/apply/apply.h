@@ -111,6 +111,7 @@ struct apply_result {
     bool more;             /* delrange: the group has more keys of the range, */
     struct kv_bytes next;  /* from here on; in the caller's arena. */
     bool succeeded;        /* txn: all compares were true. */
+    bool lacks_values;     /* A repeated cas or getset whose value is not stored. */
     bool results_lost;     /* Carried out, but `keep` had no room for what it read. */
     const struct rpc_txn_result *results; /* txn, in the caller's arena. */
     uint32_t results_count;

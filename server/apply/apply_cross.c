@@ -383,6 +383,7 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
         txn_eval_init(&e, a, held->part.txn, keep);
         e.number = held->part.rev; /* Sequential keys must match the vote. */
         e.is_decided = true;
+        p.flags = held->part.flags;
         p.label = held->part.label;
         p.txn = held->part.txn;
         rc = apply_txn_list(&e, c, &p, out);

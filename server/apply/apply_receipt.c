@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "server/apply/apply_parts.h"
+#include "server/apply/txn_record.h"
 
 enum {
     RECEIPT_VERSION = 1,
@@ -129,20 +130,37 @@ static int row_find(struct apply *a, struct kv_bytes key, struct row *out)
 
 /* ---- what is known ---- */
 
-/* The current value, if it is still the one that the cas saw. */
+/* Finds the value that a cas or getset has read: the stored one, or else the key's
+ * current value, if that is still the one that a cas saw. */
 static int repeat_value(struct apply *a, const struct command *c, struct arena *keep,
                         struct apply_result *io)
 {
     struct row row;
-    int rc = state_get(a->st, ROW_KV, c->key, &a->scratch, &row);
+    int rc = txn_record_value_get(a, c, io->rev, &row.value);
 
-    if (rc == 0 && row.rev == io->rev) {
-        io->has_value = true;
-        if (arena_copy(keep, row.value, &io->value) != 0) {
-            io->code = KV_ENOMEM;
+    if (rc == KV_ENOTFOUND && c->kind != COMMAND_KV_GETSET) {
+        rc = state_get(a->st, ROW_KV, c->key, &a->scratch, &row);
+        if (rc == 0 && row.rev != io->rev) {
+            rc = KV_ENOTFOUND;
         }
     }
-    return rc == KV_ENOTFOUND ? 0 : rc;
+    if (rc == KV_ENOTFOUND) {
+        io->lacks_values = true;
+        return 0;
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    io->has_value = true;
+    if (arena_copy(keep, row.value, &io->value) == 0) {
+        return 0;
+    }
+    if (c->kind == COMMAND_KV_GETSET) {
+        io->results_lost = true;
+    } else {
+        io->code = KV_ENOMEM;
+    }
+    return 0;
 }
 
 /* Says where the range goes on. A client that has lost the lock since must not learn
@@ -182,9 +200,7 @@ static int repeat(struct apply *a, const struct command *c, const uint8_t *resul
     if (c->keeps_results && io->code == 0 && keep != NULL) {
         return apply_txn_repeat(a, c, keep, io);
     }
-    if (c->kind == COMMAND_KV_GETSET) {
-        io->has_value = (flags & RECEIPT_HAS_VALUE) != 0; /* The value is not kept. */
-    } else if ((flags & RECEIPT_HAS_VALUE) != 0 && keep != NULL) {
+    if ((flags & RECEIPT_HAS_VALUE) != 0 && keep != NULL) {
         return repeat_value(a, c, keep, io);
     }
     return 0;

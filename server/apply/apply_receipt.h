@@ -25,9 +25,9 @@
  * at the client, is not kept, and is refused.
  *
  * Every outcome is kept, also those that changed nothing: a cas that did not swap must
- * not swap when a copy of it comes late. Values are not kept, they may have 1 MiB: a
- * repeated cas reads the key again, and tells the value if it is still the same.
- * The results of a transaction's operations have rows of their own (txn_record.h).
+ * not swap when a copy of it comes late. The values that a write has read have rows
+ * of their own (txn_record.h). If they are missing, a repeated cas reads the key again,
+ * and returns the value if it is still the same.
  *
  * A transaction that another group decides has a pending result from its PREPARE to its
  * END, with the PREPARE's revision. Any write that finds a pending result changes
@@ -62,6 +62,7 @@ enum {
     RECEIPT_VERSION_RUN = 2,
     RECEIPT_VERSION_RECORDS = 3, /* Likewise for the rows of txn_record.c. */
     RECEIPT_RECORDS = 't',
+    RECEIPT_LARGE_RECORD = 'v',
     RECEIPT_ONCE = 'o',  /* The kind of the rows for KVD ONCE. */
     RECEIPT_BATCH = 'l', /* And for a Redis session's latest batch. */
     /* A session's range deletes: their seqs have a floor of their own. */
@@ -83,7 +84,7 @@ struct apply_receipt {
 /* Looks up what is known of the command, before it is carried out.
  *
  * time_ms  of the entry.
- * keep     [in] takes the current value for a repeated cas; may be NULL.
+ * keep     [in] takes the values of a repeated write; may be NULL.
  * Returns 0: with is_answered *io is complete (a repeated result; KV_ESESSION;
  * KV_EEXIST: the number or key was used for another request; KV_EBUSY: too many results
  * wait to be acknowledged; KV_EAGAIN: the stamp lies ahead of time; KV_ENOTFOUND, or

@@ -103,8 +103,14 @@ static int evaluate_and_record(struct txn_eval *e, const struct part *p)
 int apply_txn_list(struct txn_eval *e, const struct command *c, const struct part *p,
                    struct apply_result *out)
 {
-    int rc = p->label.len > 0 ? evaluate_and_record(e, p) : txn_eval_list(e, p->list);
+    int rc;
 
+    e->preserves = (p->flags & PART_PRESERVES) != 0;
+    if (p->label.len > 0) {
+        rc = evaluate_and_record(e, p);
+    } else {
+        rc = txn_eval_list(e, p->list);
+    }
     out->code = e->sum.code;
     out->is_lease_over = out->code == KV_EFENCED;
     if (rc != 0 || out->code != 0) {
@@ -123,7 +129,7 @@ int apply_txn(struct apply *a, const struct command *c, struct arena *keep,
               struct apply_result *out)
 {
     uint8_t room[PART_LABEL_BYTES_MAX];
-    struct part p = {.txn = c->txn};
+    struct part p = {.flags = c->preserves ? PART_PRESERVES : 0, .txn = c->txn};
     struct txn_eval e;
     int rc;
 

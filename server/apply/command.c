@@ -31,7 +31,8 @@ enum {
     COMMAND_PREFIX_CONFIRMED = 4096,
     COMMAND_PREFIX_READS = 8192,
     COMMAND_PREFIX_ACK_ALL = 16384,
-    COMMAND_PREFIXES_KNOWN = 32767,
+    COMMAND_PREFIX_PRESERVES = 32768,
+    COMMAND_PREFIXES_KNOWN = 65535,
     COMMAND_PREFIXES_CONDITIONAL = COMMAND_PREFIX_FENCE | COMMAND_PREFIX_IF_REV |
                                    COMMAND_PREFIX_LEASE | COMMAND_PREFIX_READS,
     COMMAND_SESSION_BYTES = 4 * 8,
@@ -74,6 +75,7 @@ static uint32_t prefix_mask(const struct command *c)
                       (c->idem.is_wide ? COMMAND_PREFIX_WIDE_IDEM : 0) |
                       (c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
                       (c->session.ack_all ? COMMAND_PREFIX_ACK_ALL : 0) |
+                      (c->preserves ? COMMAND_PREFIX_PRESERVES : 0) |
                       (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
                       (c->fence.outer.len > 0 ? COMMAND_PREFIX_OUTER : 0) |
                       (c->fence.is_exact ? COMMAND_PREFIX_EXACT : 0) |
@@ -109,6 +111,8 @@ static bool prefixes_fit(enum command_kind kind, uint32_t mask)
             command_traits(kind)->keys == COMMAND_KEYS_RUN) &&
            ((mask & COMMAND_PREFIX_ATTEMPT) == 0 ||
             command_is(kind, COMMAND_ATTEMPT)) &&
+           ((mask & COMMAND_PREFIX_PRESERVES) == 0 ||
+            command_is(kind, COMMAND_PRESERVES)) &&
            ((mask & COMMAND_PREFIX_LEASE) == 0 ||
             (kind == COMMAND_KV_PUT &&
              (mask & (COMMAND_PREFIX_TTL | COMMAND_PREFIX_LONG_TTL)) == 0)) &&
@@ -865,6 +869,7 @@ static int read_prefixes(struct fields *r, uint8_t version, struct command *c)
     }
     c->fence.is_exact = (mask & COMMAND_PREFIX_EXACT) != 0;
     c->session.ack_all = (mask & COMMAND_PREFIX_ACK_ALL) != 0;
+    c->preserves = (mask & COMMAND_PREFIX_PRESERVES) != 0;
     c->idem.is_wide = (mask & COMMAND_PREFIX_WIDE_IDEM) != 0;
     r->bad = r->bad || version != version_of(mask) || !prefixes_fit(c->kind, mask) ||
              (mask & (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM)) ==

@@ -34,6 +34,10 @@
  *               RUN_FREES. From LEVEL_AGE on
  *   16384 ACK_ALL  no bytes: command_session.ack_all; only with SESSION, and only of
  *               kinds that write one key. From LEVEL_AGE on
+ *   32768 PRESERVES  no bytes: a KV_CAS, a KV_INCR and a transaction's plain incr keep
+ *               the key's TTL or lease, and the values read are stored for retries
+ *               (txn_record.h). It is no new kind, because a receipt's hash covers kind
+ *               and body, and a retry must match across an upgrade. From LEVEL_RESULTS on
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -120,6 +124,7 @@ enum {
     COMMAND_ATTEMPT = 32, /* It may have the prefix ATTEMPT. */
     /* Its result depends on rows even without a prefix (command_is_conditional()). */
     COMMAND_CONDITIONAL = 64,
+    COMMAND_PRESERVES = 128, /* It may have the prefix PRESERVES. */
 };
 
 /* X(name, number, feature level since which it exists, keys, what else). Numbers are
@@ -129,11 +134,15 @@ enum {
       COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_BLIND)                    \
     X(COMMAND_KV_DEL, 2, 1, COMMAND_KEYS_ONE,                                         \
       COMMAND_SLOT | COMMAND_IF_REV | COMMAND_URGENT)                                 \
-    X(COMMAND_KV_CAS, 3, 1, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_CONDITIONAL)     \
-    X(COMMAND_KV_INCR, 4, 1, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_CONDITIONAL)    \
-    X(COMMAND_KV_TXN, 5, 1, COMMAND_KEYS_TXN, COMMAND_SLOT | COMMAND_CONDITIONAL)     \
+    X(COMMAND_KV_CAS, 3, 1, COMMAND_KEYS_ONE,                                         \
+      COMMAND_SLOT | COMMAND_CONDITIONAL | COMMAND_PRESERVES)                         \
+    X(COMMAND_KV_INCR, 4, 1, COMMAND_KEYS_ONE,                                        \
+      COMMAND_SLOT | COMMAND_CONDITIONAL | COMMAND_PRESERVES)                         \
+    X(COMMAND_KV_TXN, 5, 1, COMMAND_KEYS_TXN,                                         \
+      COMMAND_SLOT | COMMAND_CONDITIONAL | COMMAND_PRESERVES)                         \
     X(COMMAND_KV_GETSET, 6, 1, COMMAND_KEYS_ONE,                                      \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_CONDITIONAL)              \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_CONDITIONAL |             \
+          COMMAND_PRESERVES)                                                          \
     /* The first keys of a range, in all slots of the group. */                       \
     X(COMMAND_KV_DELRANGE, 7, 1, COMMAND_KEYS_ALL,                                    \
       COMMAND_SLOT | COMMAND_URGENT | COMMAND_CONDITIONAL)                            \
@@ -156,7 +165,7 @@ enum {
       COMMAND_URGENT | COMMAND_CONDITIONAL)                                           \
     /* A transaction of several slots of this group. */                               \
     X(COMMAND_TXN_WIDE, 13, LEVEL_CROSS, COMMAND_KEYS_WIDE,                           \
-      COMMAND_SLOT | COMMAND_CONDITIONAL)                                             \
+      COMMAND_SLOT | COMMAND_CONDITIONAL | COMMAND_PRESERVES)                         \
     /* What Redis commands have done at the leader; the first only deletes. */        \
     X(COMMAND_RUN_FREES, 14, LEVEL_REDIS, COMMAND_KEYS_RUN,                           \
       COMMAND_SLOT | COMMAND_URGENT)                                                  \
@@ -201,7 +210,7 @@ enum {
     X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)                      \
     /* As KV_CAS and KV_INCR, but they set or keep a TTL. */                          \
     X(COMMAND_KV_CAS_TTL, 52, LEVEL_API, COMMAND_KEYS_ONE,                            \
-      COMMAND_SLOT | COMMAND_TTL | COMMAND_CONDITIONAL)                               \
+      COMMAND_SLOT | COMMAND_TTL | COMMAND_CONDITIONAL | COMMAND_PRESERVES)           \
     X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE,                           \
       COMMAND_SLOT | COMMAND_TTL | COMMAND_CONDITIONAL)
 
@@ -279,6 +288,7 @@ struct command {
     bool keep_ttl;               /* CAS_TTL, INCR_TTL */
     bool give_back;              /* LOCK_CANCEL */
     bool keeps_results;          /* KV_TXN, TXN_WIDE: see txn_record.h. */
+    bool preserves;              /* The prefix is there. */
     uint32_t permits;            /* LOCK_ACQUIRE: 1..KV_LOCK_PERMITS_MAX. */
     uint32_t remainder_ms;       /* LOCK_REMAINDER, whose `token` is a claim's id. */
     uint64_t ttl_ms;             /* LOCK_ACQUIRE: at least KV_LOCK_TTL_MS_MIN; PUT,
@@ -343,6 +353,13 @@ const struct command_traits *command_traits(enum command_kind kind);
 static inline bool command_is(enum command_kind kind, unsigned flag)
 {
     return (command_traits(kind)->flags & flag) != 0;
+}
+
+/* True if a write of one key keeps the TTL or lease that the key has. */
+static inline bool command_keeps_ttl(const struct command *c)
+{
+    return c->keep_ttl ||
+           (c->preserves && (c->kind == COMMAND_KV_CAS || c->kind == COMMAND_KV_INCR));
 }
 
 /* May it be proposed in a cluster of this feature level? A replica that does not know a

@@ -11,7 +11,7 @@
  *             keeps the TTL; 9, an incr that sets it; 10, an incr that keeps it; from
  *             LEVEL_ATTEMPTS on: 11, a leased put: u64 token, u16 lock bytes, lock,
  *             then as put; 12, a wide range: as range with the limit 0, and either
- *             bound may be empty
+ *             bound may be empty. The ttl of 9 may be 0 only from LEVEL_RESULTS on
  *
  * Little-endian. The numbers of what, test and the other verbs are those of rpc/txn.h
  * plus one: a zero is never right.
@@ -37,7 +37,7 @@ struct txn_shape {
     struct kv_bytes key, other; /* That one, and the first of another slot, if any. */
     struct kv_bytes far_lock;   /* A lock that is compared in another slot, if any. */
     uint32_t wide_count;        /* Ranges that are not within one {tag}. */
-    bool has_items, has_lock, writes;
+    bool has_items, has_lock, writes, drops_ttl;
 };
 
 static inline bool txn_verb_writes(enum rpc_txn_verb verb)
@@ -48,14 +48,15 @@ static inline bool txn_verb_writes(enum rpc_txn_verb verb)
 /* Encodes the lists of a decoded request into `arena`, and finds its shape. A
  * range within one {tag} has that tag's slot. Any other range is wide: every group
  * reads all its keys between the bounds. kv.add becomes a transaction of one add.
+ * `level` is the cluster's feature level.
  *
  * Returns 0; KV_EBADREQUEST (no operation and no compare, so no slot); KV_ECROSSSLOT
  * (a prefix without a {tag}; a wide range with a limit, or beside a write);
  * KV_ETOOLARGE (more than KV_REQUEST_BYTES_MAX in the log; a prefix without room for
  * its number; too many wide ranges); KV_ENOMEM. */
-KV_MUST_CHECK int txn_encode(const struct rpc_request *q, struct arena *arena,
-                             struct kv_bytes *out_body, struct txn_shape *out_shape,
-                             struct rpc_error *out_error);
+KV_MUST_CHECK int txn_encode(const struct rpc_request *q, uint32_t level,
+                             struct arena *arena, struct kv_bytes *out_body,
+                             struct txn_shape *out_shape, struct rpc_error *out_error);
 
 /* Is this a body as txn_encode() writes it? */
 bool txn_is_valid(struct kv_bytes body);

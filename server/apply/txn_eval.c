@@ -113,8 +113,12 @@ static int lease_admit(struct txn_eval *e, struct txn_write *w)
 static int row_set(struct txn_eval *e, struct kv_bytes key, struct kv_bytes value,
                    const struct rpc_txn_op *op)
 {
-    struct txn_write w = {key,          value, op->ttl_ms, false,
-                          op->keep_ttl, false, op->lease};
+    bool is_plain_incr = op->verb == RPC_TXN_INCR && op->ttl_ms == 0 && !op->drops_ttl;
+    struct txn_write w = {.key = key,
+                          .value = value,
+                          .ttl_ms = op->ttl_ms,
+                          .keep_ttl = op->keep_ttl || (is_plain_incr && e->preserves),
+                          .lease = op->lease};
     bool existed;
     int rc = 0;
 

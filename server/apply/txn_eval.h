@@ -28,6 +28,7 @@ struct txn_eval {
     uint64_t rev;          /* The revision that the writes will have. */
     uint64_t number;       /* The number in the sequential keys of `add`. */
     bool is_decided;       /* The transaction has committed, so no lease refuses it. */
+    bool preserves;        /* See PART_PRESERVES. */
     struct arena *scratch; /* For rows read and values computed. */
     struct arena *keep;    /* For the results; NULL if they are not wanted. */
 

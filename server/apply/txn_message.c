@@ -5,11 +5,6 @@
 #include "common/base/hash.h"
 #include "server/apply/command.h"
 
-enum {
-    PART_FLAGS = PART_ALONE | PART_FAILS | PART_FENCED | PART_FIRST | PART_WHOLE |
-                 PART_GUARD | PART_LABEL,
-};
-
 _Static_assert(PART_HEAD_BYTES + 3 * KV_TXN_OPS_MAX * PART_MEMBER_BYTES + 2 +
                        PART_LABEL_BYTES_MAX + PART_TXN_BYTES_MAX <=
                    KV_RUN_BYTES_MAX,
@@ -125,8 +120,7 @@ static bool part_read(struct kv_bytes bytes, struct part *out)
                                   PART_LABEL_BYTES_MAX);
     }
     out->txn = fields_bytes(&f, f.left, 0, PART_TXN_BYTES_MAX);
-    return !f.bad && out->id.group < KV_GROUPS_MAX && (out->flags & ~PART_FLAGS) == 0 &&
-           list < RPC_TXN_LISTS_COUNT;
+    return !f.bad && out->id.group < KV_GROUPS_MAX && list < RPC_TXN_LISTS_COUNT;
 }
 
 bool part_decode(struct kv_bytes bytes, struct part *out)

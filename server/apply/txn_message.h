@@ -68,6 +68,8 @@ enum {
      * DECIDE: the results are stored (txn_record.h). A txn.read returns each record as
      * the value of a result, and `succeeded` unless a prepared part may add another. */
     PART_LABEL = 64,
+    /* From LEVEL_RESULTS on. PREPARE, DECIDE: as the prefix PRESERVES of command.h. */
+    PART_PRESERVES = 128,
 };
 
 /* Identifies an attempt. A term has at most one leader, so ids are never reused. */

@@ -1,4 +1,4 @@
-/* server/apply/txn_record.h - the results of a transaction, stored for its retries.
+/* server/apply/txn_record.h - the values that a write has read, stored for its retries.
  *
  * A receipt (apply_receipt.h) says that a transaction was applied. From LEVEL_PROGRESS
  * on, each entry that executes operations of such a transaction also stores their
@@ -7,7 +7,9 @@
  *
  * A retry collects the records from all its slots, which may have moved since, and
  * merges them. Records never decide whether a write is applied. If one is missing, the
- * retry has no results.
+ * retry fails with RPC_CAUSE_NO_VALUES.
+ *
+ * A getset, and a cas that did not swap, store the value as the record of one get.
  *
  * A stored result names its operation's verb, key and range end, and is returned only
  * for the same operation. Permissions were checked for the retry's operations, so they
@@ -22,11 +24,15 @@
 
 /* These are part of the effect of log entries, and cannot change. */
 enum {
-    /* Keys and values of one record, plus TXN_RECORD_ITEM_BYTES for each operation and
-     * each item of a range. */
-    TXN_RECORD_BYTES_MAX = 4096,
+    /* The values of one record, plus the key and TXN_RECORD_ITEM_BYTES for each item of
+     * a range. */
+    TXN_RECORD_BYTES_MAX = 64 * 1024,
+    /* The limit instead for an entry without PRESERVES, in which each operation also
+     * counts as an item. */
+    TXN_RECORD_OLD_BYTES_MAX = 4096,
     TXN_RECORD_ITEM_BYTES = 24,
-    TXN_RECORD_ROW_BYTES_MAX = 64 * 1024, /* Beyond it, the oldest records go. */
+    TXN_RECORD_SHARED_BYTES_MAX = 480,    /* A larger record has a row of its own. */
+    TXN_RECORD_ROW_BYTES_MAX = 64 * 1024, /* Of a shared row; the oldest records go. */
 };
 
 struct txn_records {
@@ -40,10 +46,19 @@ struct txn_records {
 struct kv_bytes txn_record_label(const struct command *c,
                                  uint8_t room[PART_LABEL_BYTES_MAX]);
 
-/* Stores the results of p->list, unless they are too large. Also uses the id, the label
- * and the body of `p`. Returns as apply_entry(). */
+/* Stores the results of p->list, unless they are too large. Also uses the id, the
+ * flags, the label and the body of `p`. Returns as apply_entry(). */
 KV_MUST_CHECK int txn_record_put(struct apply *a, const struct part *p,
                                  const struct rpc_txn_result *results);
+
+/* Stores the value that the cas or getset `c` has read, unless it is too large or `c`
+ * lacks PRESERVES or a receipt. `rev` is that of its result. Returns as apply_entry(). */
+KV_MUST_CHECK int txn_record_value_put(struct apply *a, const struct command *c,
+                                       uint64_t rev, struct kv_bytes value);
+
+/* Finds that value, in a->scratch. Returns as apply_entry(), or KV_ENOTFOUND. */
+KV_MUST_CHECK int txn_record_value_get(struct apply *a, const struct command *c,
+                                       uint64_t rev, struct kv_bytes *out_value);
 
 /* Appends the records in the slots of p->txn that have p->label, copied into `arena`.
  * Returns 0, KV_EFORMAT or an error of state_get(). */

@@ -176,8 +176,8 @@ static void at_fill(struct rpc_at *at, const struct request *req,
     at->has_swapped = (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
                       result_shape_of(req->rpc.method) != &result_cas;
     at->swapped = r->swapped;
-    if (fill_is_asked(req)) { /* A receipt does not tell a put from a refused one. */
-        at->has_swapped = !r->is_repeated;
+    if (fill_is_asked(req)) {
+        at->has_swapped = true;
         at->swapped = r->rev == r->entry_rev;
     }
 }
@@ -222,6 +222,17 @@ static void reply_fenced(struct group *g, struct done *d)
     }
 }
 
+/* True for a duplicate that cannot return what the first attempt has read. */
+static bool lacks_values(const struct request *req, const struct apply_result *r)
+{
+    if (r->is_repeated && req->rpc.method == RPC_KV_TXN) {
+        return r->results_count <
+               req->txn.data[r->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE];
+    }
+    /* A receipt does not tell a put with a fill token from a refused one. */
+    return r->lacks_values || (r->is_repeated && fill_is_asked(req));
+}
+
 static void reply_done(struct group *g, struct done *d)
 {
     const struct apply_result *r = &d->result;
@@ -251,6 +262,11 @@ static void reply_done(struct group *g, struct done *d)
                 d->req, KV_EUNKNOWN,
                 "the write was applied, but there is no memory for its results; read "
                 "the keys");
+            return;
+        }
+        if (lacks_values(d->req, r)) {
+            reply_detail(d->req, (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, r->rev},
+                         0);
             return;
         }
         g->node->hooks->publish(g->node, d->req->run.published);

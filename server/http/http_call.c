@@ -8,6 +8,7 @@
 
 #include "rpc/error_detail.h"
 #include "rpc/feature_level.h"
+#include "server/apply/txn.h"
 #include "server/group/group.h"
 #include "server/http/openapi.h"
 #include "server/lock/lock_wait.h"
@@ -71,17 +72,14 @@ static void dedup_begin(struct http_session *s)
     }
 }
 
-/* Returns true if `q` is a transaction with an operation other than these two. */
-static bool txn_has_other_verb(const struct rpc_request *q, enum rpc_txn_verb a,
-                               enum rpc_txn_verb b)
+static bool txn_writes(const struct rpc_request *q)
 {
-    for (int list = RPC_TXN_THEN; q->method == RPC_KV_TXN && list < RPC_TXN_LISTS_COUNT;
-         list++) {
+    for (int list = RPC_TXN_THEN; list < RPC_TXN_LISTS_COUNT; list++) {
         for (uint32_t i = 0; i < q->txn[list].count; i++) {
             struct rpc_txn_op op;
 
             rpc_txn_op_get(&q->txn[list], i, &op);
-            if (op.verb != a && op.verb != b) {
+            if (txn_verb_writes(op.verb)) {
                 return true;
             }
         }
@@ -106,12 +104,6 @@ static void dedup_number(struct http_session *s, const struct rpc_request *q)
         return;
     }
     s->request.slot = slot;
-    for (int succeeded = 0; succeeded < 2; succeeded++) {
-        s->request.needs_results[succeeded] =
-            q->method == RPC_KV_GETSET ||
-            (txn_has_other_verb(q, RPC_TXN_PUT, RPC_TXN_DEL) &&
-             q->txn[succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE].count > 0);
-    }
     dedup_begin(s);
 }
 
@@ -169,6 +161,9 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
             "use POST /v1/kv.get");
         return;
     }
+    s->request.is_conditional = (o->has & (BIT(if_rev) | BIT(fill))) != 0;
+    s->request.has_ops[false] = q->txn[RPC_TXN_ELSE].count > 0;
+    s->request.has_ops[true] = q->txn[RPC_TXN_THEN].count > 0;
     if (q->method == RPC_KV_WATCH) {
         http_poll_begin(s, o);
     } else if (q->method == RPC_KV_RANGE && (o->has & BIT(token)) == 0) {
@@ -184,8 +179,7 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
         /* http_call_cancel() needs the request to leave the lock's queue. */
         buf_append_bytes(&s->held, buf_bytes(&frontend->message));
     } else if (q->method == RPC_KV_TXN &&
-               (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem) &&
-               !txn_has_other_verb(q, RPC_TXN_GET, RPC_TXN_RANGE)) {
+               (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem) && !txn_writes(q)) {
         /* A duplicate may lack results, and reading again is harmless. */
         dedup_number(s, q);
         option_strip(frontend, "idem");
@@ -322,43 +316,6 @@ static void respond_raw(struct http_session *s, const struct rpc_reply *reply)
     http_respond(s, 200, headers, reply->value);
 }
 
-/* Handles the results that need more than a conversion. Returns false for others. */
-static bool result_handle(struct http_session *s, struct kv_bytes tail,
-                          bool is_numbered)
-{
-    const struct http_request *r = &s->request;
-    bool is_raw_get = r->is_raw && r->method == RPC_KV_GET;
-    struct rpc_reply reply;
-
-    if (r->method == RPC_KV_WATCH) {
-        s->state = HTTP_STATE_POLL;
-        http_wake(s);
-        return true;
-    }
-    if (!is_raw_get && !(is_numbered && rpc_method_tells_values(r->method))) {
-        return false;
-    }
-    if (rpc_reply_decode_tail(&s->frontend->decoder, tail, r->method, &reply) != 0) {
-        http_refuse(s, 0, is_raw_get ? KV_EBUSY : KV_EUNKNOWN,
-                    "no memory for the response");
-    } else if (is_raw_get) {
-        respond_raw(s, &reply);
-    } else if (reply.repeated && r->needs_results[reply.succeeded] &&
-               reply.results.count == 0) {
-        http_refuse(s, 0, KV_EUNKNOWN,
-                    "the write was applied, but its results were lost with the leader; "
-                    "read the keys");
-    } else if (reply.repeated && r->method == RPC_KV_CAS && !reply.swapped &&
-               !reply.has_value && reply.rev != 0) {
-        http_refuse(s, 0, KV_ENOLEADER,
-                    "the compare was false, and the key's value was lost with the "
-                    "leader; try again");
-    } else {
-        return false;
-    }
-    return true;
-}
-
 /* Returns true if every node gives this error to every copy of the request. Below the
  * newest feature level, another node may know an option that is refused here. */
 static bool error_is_final(const struct node *n, int code)
@@ -378,7 +335,8 @@ static void respond_error(struct http_session *s, const struct request *req, int
     int status = http_json_error(code, text, body);
     uint8_t slots[KV_SLOTS / 8];
 
-    if (rpc_method_is_write(s->request.method) && error_is_final(n, code)) {
+    if (detail.cause == RPC_CAUSE_NO_VALUES ||
+        (rpc_method_is_write(s->request.method) && error_is_final(n, code))) {
         http_json_error_add_true("final", body);
     }
     /* A client has no map, so it cannot tell which other keys have this group's time.
@@ -389,6 +347,45 @@ static void respond_error(struct http_session *s, const struct request *req, int
         http_json_error_add_hex("slots", kv_bytes(slots, sizeof slots), body);
     }
     http_respond_json(s, status);
+}
+
+/* Handles the results that need more than a conversion. Returns false for others. */
+static bool result_handle(struct http_session *s, const struct request *req,
+                          struct kv_bytes tail)
+{
+    const struct http_request *r = &s->request;
+    bool is_raw_get = r->is_raw && r->method == RPC_KV_GET;
+    bool may_lack_values = s->frontend->node->map.level < LEVEL_RESULTS &&
+                           rpc_method_tells_values(r->method);
+    struct rpc_reply reply;
+
+    if (r->method == RPC_KV_WATCH) {
+        s->state = HTTP_STATE_POLL;
+        http_wake(s);
+        return true;
+    }
+    if (!is_raw_get && !(r->is_raw && r->is_conditional) && !may_lack_values) {
+        return false;
+    }
+    if (rpc_reply_decode_tail(&s->frontend->decoder, tail, r->method, &reply) != 0) {
+        http_refuse(s, 0, is_raw_get ? KV_EBUSY : KV_EUNKNOWN,
+                    "no memory for the response");
+    } else if (is_raw_get) {
+        respond_raw(s, &reply);
+    } else if (r->is_raw && !reply.swapped) {
+        int status = http_json_reply(r->method, tail, &s->frontend->body);
+
+        http_respond_json(s, status == 200 ? 412 : status);
+    } else if (rpc_reply_lacks_values(&reply, r->method, r->has_ops[reply.succeeded])) {
+        struct rpc_error error;
+
+        rpc_error_detail_format(
+            (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, reply.rev}, 0, &error);
+        respond_error(s, req, error.code, kv_bytes_str(error.text));
+    } else {
+        return false;
+    }
+    return true;
 }
 
 /* A large result is converted in http_flush(), within the work budget. */
@@ -427,7 +424,6 @@ void http_call_convert(struct http_session *s)
 void http_call_reply(void *session, const struct request *req, struct kv_bytes response)
 {
     struct http_session *s = session;
-    bool is_numbered = s->request.once.session != 0;
     struct kv_bytes tail = {0}, text = {0};
     uint32_t msgid;
     int code;
@@ -448,7 +444,7 @@ void http_call_reply(void *session, const struct request *req, struct kv_bytes r
                     "no memory for the response");
     } else if (code != 0) {
         respond_error(s, req, code, text);
-    } else if (!result_handle(s, tail, is_numbered)) {
+    } else if (!result_handle(s, req, tail)) {
         respond_converted(s, tail);
     }
 }

@@ -82,9 +82,8 @@ struct http_request {
     bool is_raw;            /* /v1/kv/KEY */
     bool omits_body;        /* HEAD */
     bool is_chunked, keeps_alive, is_1_0;
-    /* Indexed by `succeeded`: a duplicate's reply may lack values that were asked
-     * for. */
-    bool needs_results[2];
+    bool is_conditional;    /* It has the option if_rev or fill. */
+    bool has_ops[2];        /* Of a transaction, indexed by `succeeded`. */
     uint32_t scanned_bytes; /* Of the head or the body. */
     uint32_t last_four;     /* The last bytes scanned of the head. */
     uint32_t body_bytes;

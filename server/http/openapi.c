@@ -313,6 +313,11 @@ static json_t *raw_operation(enum rpc_method method, const char *id)
     }
     if (method == RPC_KV_GET) {
         tojson_set(&answers, "404", parse("{'description':'The key does not exist.'}"));
+    } else {
+        tojson_set(&answers, "412",
+                   json_pack("{ssso}", "description",
+                             "The condition is false, and nothing was changed.",
+                             "content", result_content(method)));
     }
     operation = json_pack("{sssoso}", "operationId", id, "parameters", list,
                           "responses", answers);

@@ -361,7 +361,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
         struct part p = {.id = x->id,
                          .age = x->age,
                          .rev = heat,
-                         .flags = s == alone ? PART_ALONE : 0,
+                         .flags = x->flags | (s == alone ? PART_ALONE : 0),
                          .label = x->label,
                          .txn = s->txn};
         uint64_t options = RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under);
@@ -602,6 +602,7 @@ static void decision_send(struct cross *x)
     struct part p = {.id = x->id,
                      .hash = kv_hash64(whole.data, whole.len),
                      .age = x->age,
+                     .flags = x->flags,
                      .label = x->label,
                      .txn = x->shares[0].txn};
     uint64_t options;
@@ -711,17 +712,19 @@ static void collection_send(struct cross *x)
  * still be outstanding. The round is repeated until every group's reply is final. */
 static void on_records(struct cross *x)
 {
-    bool is_final = true, is_complete;
+    bool is_complete;
 
     if (x->records == NULL) { /* The pause has ended. */
         collection_send(x);
         return;
     }
+    x->are_records_final = true;
     for (uint32_t i = 0; i < x->shares_count; i++) {
-        is_final = is_final && x->shares[i].holds;
+        x->are_records_final = x->are_records_final && x->shares[i].holds;
     }
     is_complete = cross_records_merge(x);
-    if (is_complete || is_final || x->node->now_ms >= x->collect_deadline_ms ||
+    if (is_complete || x->are_records_final ||
+        x->node->now_ms >= x->collect_deadline_ms ||
         (cross_is_outdated(x) && !x->is_repeated)) {
         on_results(x);
     } else if (cross_is_outdated(x)) {

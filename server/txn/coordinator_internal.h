@@ -60,6 +60,7 @@ struct cross {
     uint32_t tries, waited_ms, repeats_count;
     uint32_t end_rounds; /* Rounds of txn.end without a client. */
     uint32_t attempt_timeout_ms;
+    uint8_t flags;       /* Of every PREPARE and DECIDE. */
     bool takes_claims;   /* The attempt is read-only, and takes read claims. */
     struct share *first; /* Where the last attempt failed, or NULL. */
 
@@ -73,7 +74,8 @@ struct cross {
     struct kv_bytes label;       /* In the request's arena; empty if none are stored. */
     struct txn_records *records; /* Of the current round, in `kept`; or NULL. */
     uint64_t collect_deadline_ms;
-    bool is_collected; /* `results` are the stored ones. */
+    bool is_collected;      /* `results` are the stored ones. */
+    bool are_records_final; /* All groups have replied, and will store no more. */
 
     /* The outcome. */
     enum rpc_txn_list list; /* The branch to apply; RPC_TXN_COMPARES for none. */

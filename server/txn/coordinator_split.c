@@ -173,10 +173,15 @@ bool coordinator_request(struct node *n, struct request *req)
 {
     struct rpc_error error = {0};
     struct txn_shape shape;
-    int rc = txn_encode(&req->rpc, &req->arena, &req->txn, &shape, &error);
+    uint32_t level = n->map_known ? n->map.level : (uint32_t)LEVEL_NEWEST;
+    int rc = txn_encode(&req->rpc, level, &req->arena, &req->txn, &shape, &error);
 
     if (rc != 0) {
         reply_error(req, rc == KV_ENOMEM ? KV_EBUSY : rc, "%s", error.text);
+        return false;
+    }
+    /* This encoding depends on the feature level, which was only assumed. */
+    if (shape.drops_ttl && !n->map_known && level_gate_defers(n, req)) {
         return false;
     }
     req->slot = shape.slot;
@@ -328,6 +333,7 @@ struct cross *cross_split(struct node *n, struct request *req)
         return NULL;
     }
     x->req = req;
+    x->flags = has_level(n, LEVEL_RESULTS) ? PART_PRESERVES : 0;
     x->results = space;
     x->routes = routes;
     x->routes_count = items;
@@ -611,11 +617,16 @@ void cross_answer(struct cross *x)
         more.ats = ats_of(x);
         more.ats_count = x->shares_count;
     }
-    /* A duplicate has no results, unless the stored ones were collected. */
-    if (x->is_repeated && !x->is_collected) {
-        reply.results_count = 0;
-    }
     x->req = NULL;
+    /* A duplicate has no results, unless the stored ones were collected. */
+    if (x->is_repeated && !x->is_collected && reply.results_count > 0) {
+        if (x->label.len == 0 || x->are_records_final) {
+            reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, x->rev},
+                         0);
+            return;
+        }
+        x->is_lost = true; /* A group has not replied; a retry may reach it. */
+    }
     if (more.ats == NULL || x->is_lost) {
         if (req->is_write) {
             reply_error(

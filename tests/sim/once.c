@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
+#include "common/base/hash.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/bank.h"
 #include "tests/sim/cross.h"
@@ -454,10 +455,10 @@ static void write_gave_up(struct sim *s, struct once *o, struct once_write *w)
     write_over(s, o, w, w->may_be ? LINEAR_UNKNOWN : LINEAR_FAIL);
 }
 
-/* Returns 0 for a reply without results. */
+/* Covers the value of a cas or getset, and the results of a transaction. */
 static uint64_t results_digest(const struct rpc_reply *r)
 {
-    uint64_t digest = r->results.count;
+    uint64_t digest = r->results.count + kv_hash64(r->value.data, r->value.len);
     struct rpc_reply_op op;
 
     for (uint32_t i = 0; i < r->results.count; i++) {
@@ -492,8 +493,6 @@ static void write_done(struct sim *s, struct sim_client *c, struct once *o,
     if (!w->has_place) {
         c->op = w->op;
         ask_take(s, c, r);
-        /* Another value than the one that it met may be there by now. */
-        c->op.has_shown = c->op.has_shown && !r->repeated;
         w->op = c->op;
     }
     write_over(s, o, w, LINEAR_OK);
@@ -550,10 +549,9 @@ static void copy_answered(struct sim *s, struct sim_client *c, struct once *o,
                    "client %u: the idempotency key %s is forgotten before its %u ms",
                    c->number, w->idem, w->q.options.idem_ttl_ms);
     }
-    if (r->error == 0 && r->results.count > 0 && w->results != 0 &&
-        results_digest(r) != w->results) {
+    if (r->error == 0 && results_digest(r) != w->results) {
         judge_fail(&s->judge, JUDGE_ONCE,
-                   "client %u: the copy of the transaction at rev %" PRIu64
+                   "client %u: the copy of the write at rev %" PRIu64
                    " has other results",
                    c->number, w->rev);
     }

@@ -91,7 +91,6 @@ static void a_later_write_unbinds_a_key_unless_it_keeps_the_ttl(void **state)
     kept.has_expected = kept.has_replacement = true;
     kept.expected = kv_bytes_str("v");
     kept.replacement = kv_bytes_str("w");
-    OPTION(kept, keep_ttl, true);
     assert_runs(kept, "ok");
     assert_txn(3, "get B6 get B7 get B8", "then w v+ w");
     assert_runs(on_lock(RPC_LOCK_RELEASE, token), "ok");

@@ -118,6 +118,55 @@ static void delrange_refuses_an_empty_prefix(void **state)
     assert_int_equal(done(net, range_of(RPC_KV_COUNT, "", "", "")).reply.count, 5);
 }
 
+static void a_write_refuses_a_nil_bound_or_compare_list(void **state)
+{
+#define MESSAGE(text)                         \
+    {                                         \
+        "\x94\x00\x01" text, sizeof(text) + 2 \
+    }
+#define DELRANGE "\xabkv.delrange"
+#define TXN      "\xa6kv.txn\x93"
+#define THEN_DEL_B \
+    "\x91\x92\xa3" \
+    "del"          \
+    "\xa1"         \
+    "b"            \
+    "\xc0"
+    static const struct {
+        struct {
+            const char *data;
+            size_t len;
+        } message;
+        int error;
+        uint32_t keys_left;
+    } rows[] = {
+        {MESSAGE(DELRANGE "\x92\xc0\xc0"), KV_EBADREQUEST, 8},
+        {MESSAGE(DELRANGE "\x92\xa0\xc0"), KV_EBADREQUEST, 8},
+        {MESSAGE(DELRANGE "\x92\xc0\xa1z"), KV_EBADREQUEST, 8},
+        {MESSAGE(DELRANGE "\x93\xc0\xc0\x81\xa6prefix\xc2"), KV_EBADREQUEST, 8},
+        {MESSAGE(TXN "\xc0" THEN_DEL_B), KV_EBADREQUEST, 8},
+        {MESSAGE(TXN "\x90" THEN_DEL_B), 0, 7},
+        {MESSAGE(DELRANGE "\x93\xc0\xc0\x81\xa6prefix\xa1\xff"), 0, 6},
+        {MESSAGE(DELRANGE "\x92\xa0\xa0"), 0, 0},
+    };
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    keys_put(net);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct kv_bytes response, tail, text;
+        uint32_t msgid;
+
+        net_send(net, c, rows[i].message.data, rows[i].message.len);
+        assert_true(net_run_until(net, net_has_reply, c, 2000));
+        assert_true(net_take(c, &response));
+        assert_int_equal(rpc_response_split(response, &msgid, &tail), 0);
+        assert_int_equal(rpc_tail_error(tail, &text), rows[i].error);
+        assert_int_equal(done(net, range_of(RPC_KV_COUNT, "", "", "")).reply.count,
+                         rows[i].keys_left);
+    }
+}
+
 static void a_prefix_needs_permission_only_for_its_keys(void **state)
 {
     static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_COUNT,
@@ -175,6 +224,22 @@ static void idem_without_a_stamp_is_applied_once_at_any_node(void **state)
     assert_int_equal(done(net, requests[0]).reply.number, 3); /* The result expired. */
 }
 
+static void a_key_without_a_stamp_lasts_a_day_by_default(void **state)
+{
+    static const uint64_t hour_ms = KV_IDEM_TTL_MS_MAX / 24;
+    struct net *net = *state;
+    struct rpc_request q = with_idem(request_of(RPC_KV_INCR, "a"), "one");
+    struct group *g =
+        node_group(net->nodes[leader_of(net, "a")].node, group_of(net, "a"));
+
+    q.options.has &= ~BIT(idem_ttl_ms);
+    assert_int_equal(call_at(net, follower_of(net, "a"), q).reply.number, 1);
+    g->time_state->own.clock.time_ms += 23 * hour_ms;
+    assert_int_equal(done(net, q).reply.number, 1);
+    g->time_state->own.clock.time_ms += 2 * hour_ms;
+    assert_int_equal(done(net, q).reply.number, 2);
+}
+
 static void the_stamp_suits_a_group_whose_time_lags(void **state)
 {
     struct net *net = *state;
@@ -190,44 +255,68 @@ static void the_stamp_suits_a_group_whose_time_lags(void **state)
 
 /* ---- TTL options ---- */
 
-/* Writes "n" in one of four ways: incr, cas, and incr or put in a transaction that
- * spans groups. */
-static struct rpc_request update_of(uint32_t way, uint32_t ttl_ms, bool keep_ttl)
+enum way {
+    INCR,
+    CAS,
+    INCR_IN_ONE_SLOT,
+    INCR_ACROSS_GROUPS,
+    PUT_ACROSS_GROUPS,
+    WAYS_COUNT,
+};
+
+enum keep_ttl {
+    OMITTED,
+    KEEP,
+    DROP,
+};
+
+/* Writes "0" to the key "n". */
+static struct rpc_request update_of(enum way way, uint32_t ttl_ms, enum keep_ttl keep)
 {
-    const struct rpc_txn_op ops[] = {{RPC_TXN_DEL, .key = kv_bytes_str("b")},
-                                     {RPC_TXN_DEL, .key = kv_bytes_str("a")},
-                                     {way == 2 ? RPC_TXN_INCR : RPC_TXN_PUT,
-                                      kv_bytes_str("n"), kv_bytes_str("0"),
-                                      .ttl_ms = ttl_ms, .keep_ttl = keep_ttl}};
-    struct rpc_request q = request_of(way == 0 ? RPC_KV_INCR : RPC_KV_CAS, "n");
+    bool is_put = way == PUT_ACROSS_GROUPS;
+    const struct rpc_txn_op ops[] = {
+        {RPC_TXN_DEL, .key = kv_bytes_str("b")},
+        {RPC_TXN_DEL, .key = kv_bytes_str("a")},
+        {is_put ? RPC_TXN_PUT : RPC_TXN_INCR, kv_bytes_str("n"), kv_bytes_str("0"),
+         .ttl_ms = ttl_ms, .keep_ttl = keep == KEEP, .drops_ttl = keep == DROP}};
+    struct rpc_request q = request_of(way == INCR ? RPC_KV_INCR : RPC_KV_CAS, "n");
 
     q.delta = 0;
     q.has_expected = q.has_replacement = true;
     q.expected = q.replacement = kv_bytes_str("0");
     q.options.ttl_ms = ttl_ms;
-    q.options.keep_ttl = keep_ttl;
-    q.options.has = (ttl_ms > 0 ? BIT(ttl_ms) : 0) | (keep_ttl ? BIT(keep_ttl) : 0);
-    return way < 2 ? q : txn_of(ops, 3);
+    q.options.keep_ttl = keep == KEEP;
+    q.options.has =
+        (ttl_ms > 0 ? BIT(ttl_ms) : 0) | (keep != OMITTED ? BIT(keep_ttl) : 0);
+    if (way == INCR_IN_ONE_SLOT) {
+        return txn_of(ops + 2, 1);
+    }
+    return way <= CAS ? q : txn_of(ops, 3);
 }
 
 static void updates_set_keep_or_remove_the_ttl(void **state)
 {
     static const struct {
         uint32_t ttl_ms;
-        bool keep_ttl;
+        enum keep_ttl keep;
         uint32_t left_ms; /* After another 500 ms. */
     } steps[] = {
-        {0, true, 0},        {5000, true, 4500}, {9000, true, 4000},  {0, true, 3500},
-        {9000, false, 8500}, {0, false, 0},      {1500, false, 1000}, {0, true, 500},
+        {0, KEEP, 0},    {0, OMITTED, 0},       {5000, KEEP, 4500}, {9000, KEEP, 4000},
+        {0, KEEP, 3500}, {9000, OMITTED, 8500}, {0, OMITTED, 8000}, {7000, DROP, 6500},
+        {0, DROP, 0},    {1500, OMITTED, 1000}, {0, KEEP, 500},
     };
     struct net *net = *state;
 
-    for (uint32_t way = 0; way < 4; way++) {
+    for (uint32_t way = 0; way < WAYS_COUNT; way++) {
         assert_int_equal(net_put(net, 1, "n", "0"), 0);
         for (size_t i = 0; i < KV_ARRAY_COUNT(steps); i++) {
             uint32_t left_ms = steps[i].left_ms;
 
-            (void)done(net, update_of(way, steps[i].ttl_ms, steps[i].keep_ttl));
+            if (way == PUT_ACROSS_GROUPS && steps[i].keep == OMITTED &&
+                steps[i].ttl_ms == 0) {
+                left_ms = 0;
+            }
+            (void)done(net, update_of(way, steps[i].ttl_ms, steps[i].keep));
             net_run_ms(net, 500);
             assert_in_range(done(net, request_of(RPC_KV_GET, "n")).reply.ttl_ms,
                             left_ms == 0 ? 0 : left_ms - 200, left_ms);
@@ -237,15 +326,44 @@ static void updates_set_keep_or_remove_the_ttl(void **state)
     }
 }
 
+static void level_set(struct net *net, uint32_t level)
+{
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net->nodes[id].node->map.level = level;
+    }
+}
+
+/* Nodes of 0.7.0 must be able to apply these entries, and do remove the TTL. */
+static void a_retry_is_recognized_across_the_level_that_keeps_ttls(void **state)
+{
+    static const char *const idems[] = {"0", "1", "2", "3"};
+    struct net *net = *state;
+
+    for (enum way way = 0; way < PUT_ACROSS_GROUPS; way++) {
+        assert_int_equal(net_put(net, 1, "n", "0"), 0);
+        level_set(net, LEVEL_RESULTS - 1);
+        for (enum keep_ttl keep = OMITTED; keep <= DROP; keep += DROP) {
+            (void)done(net, update_of(way, 5000, OMITTED));
+            (void)done(net, update_of(way, 0, keep));
+            assert_int_equal(done(net, request_of(RPC_KV_GET, "n")).reply.ttl_ms, 0);
+        }
+        (void)done(net, with_idem(update_of(way, 0, OMITTED), idems[way]));
+        level_set(net, LEVEL_RESULTS);
+        assert_true(done(net, with_idem(update_of(way, 0, OMITTED), idems[way]))
+                        .reply.repeated);
+    }
+}
+
 static void ttl_options_are_part_of_an_idempotent_request(void **state)
 {
     struct net *net = *state;
 
-    assert_false(done(net, with_idem(update_of(0, 5000, true), "i")).reply.repeated);
-    assert_true(done(net, with_idem(update_of(0, 5000, true), "i")).reply.repeated);
-    assert_int_equal(call_at(net, 1, with_idem(update_of(0, 5000, false), "i")).error,
-                     KV_EBADREQUEST);
-    assert_int_equal(call_at(net, 1, with_idem(update_of(0, 6000, true), "i")).error,
+    assert_false(done(net, with_idem(update_of(INCR, 5000, KEEP), "i")).reply.repeated);
+    assert_true(done(net, with_idem(update_of(INCR, 5000, KEEP), "i")).reply.repeated);
+    assert_int_equal(
+        call_at(net, 1, with_idem(update_of(INCR, 5000, OMITTED), "i")).error,
+        KV_EBADREQUEST);
+    assert_int_equal(call_at(net, 1, with_idem(update_of(INCR, 6000, KEEP), "i")).error,
                      KV_EBADREQUEST);
 }
 
@@ -254,7 +372,7 @@ static void ttl_options_wait_for_their_level(void **state)
     struct net *net = *state;
     struct map *leaders_map = &net->nodes[leader_of(net, "n")].node->map;
     struct net_client *c = net_connect(net, follower_of(net, "n"));
-    struct rpc_request q = update_of(0, 1000, false);
+    struct rpc_request q = update_of(INCR, 1000, OMITTED);
 
     /* A leader whose map lags lets the other node retry. */
     leaders_map->level = LEVEL_API - 1;
@@ -264,23 +382,24 @@ static void ttl_options_wait_for_their_level(void **state)
     assert_true(net_run_until(net, net_has_reply, c, 2000));
     assert_true(done(net, request_of(RPC_KV_GET, "n")).reply.ttl_ms > 0);
 
-    for (uint32_t id = 1; id <= NODES; id++) {
-        net->nodes[id].node->map.level = LEVEL_API - 1;
-    }
-    for (uint32_t way = 0; way < 4; way++) {
-        assert_has(call_at(net, 1, update_of(way, 0, true)).text,
+    level_set(net, LEVEL_API - 1);
+    for (uint32_t way = 0; way < WAYS_COUNT; way++) {
+        assert_has(call_at(net, 1, update_of(way, 0, KEEP)).text,
                    "kvctl cluster upgrade");
-        assert_int_equal(call_at(net, 1, update_of(way, 1000, false)).error,
-                         way == 3 ? 0 : KV_EBADREQUEST);
-        (void)done(net, update_of(way, 0, false));
+        assert_int_equal(call_at(net, 1, update_of(way, 1000, OMITTED)).error,
+                         way == PUT_ACROSS_GROUPS ? 0 : KV_EBADREQUEST);
+        (void)done(net, update_of(way, 0, OMITTED));
     }
 }
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_prefix_narrows_the_bounds),
                  REDIS_TEST(delrange_refuses_an_empty_prefix),
+                 REDIS_TEST(a_write_refuses_a_nil_bound_or_compare_list),
                  AUTH_TEST(a_prefix_needs_permission_only_for_its_keys),
                  REDIS_TEST(idem_without_a_stamp_is_applied_once_at_any_node),
+                 REDIS_TEST(a_key_without_a_stamp_lasts_a_day_by_default),
                  REDIS_TEST(the_stamp_suits_a_group_whose_time_lags),
                  REDIS_TEST(updates_set_keep_or_remove_the_ttl),
+                 REDIS_TEST(a_retry_is_recognized_across_the_level_that_keeps_ttls),
                  REDIS_TEST(ttl_options_are_part_of_an_idempotent_request),
                  REDIS_TEST(ttl_options_wait_for_their_level))

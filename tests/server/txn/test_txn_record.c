@@ -46,26 +46,78 @@ static void every_verb_is_repeated_after_changes_and_restarts(void **state)
     }
 }
 
-static void results_above_the_limit_are_omitted_as_a_whole(void **state)
+static void assert_lacks_values(const char *words)
 {
-    static const char *const texts[] = {"get B2 incr B1 1",
-                                        "incr A1 1 get B2 incr B1 1"};
-    size_t fits =
-        TXN_RECORD_BYTES_MAX - 2 * (TXN_RECORD_ITEM_BYTES + strlen(key("B1")));
+    assert_has(words, "UNKNOWN");
+    assert_has(words, "is the rev of the first attempt");
+}
+
+static void level_set(uint32_t level)
+{
+    for (uint32_t node = 1; node <= NODES; node++) {
+        the_net->nodes[node].node->map.level = level;
+    }
+}
+
+static void a_retry_has_all_results_up_to_the_limit_or_fails(void **state)
+{
+    static const char *const texts[] = {"get B2 del B2", "incr A1 1 get B2 del B2"};
+    const size_t limits[] = {TXN_RECORD_OLD_BYTES_MAX -
+                                 2 * (TXN_RECORD_ITEM_BYTES + strlen(key("B2"))),
+                             TXN_RECORD_BYTES_MAX};
+    static struct txn_reply first;
     char text[32];
 
     (void)state;
-    for (uint32_t i = 0; i < 4; i++) {
+    for (uint32_t i = 0; i < 8; i++) {
+        uint32_t excess = i / 2 % 2;
         uint64_t since_ms = now_ms();
 
-        (void)snprintf(text, sizeof text, "put B2 *%zu", fits + i / 2);
+        level_set(LEVEL_RESULTS - 1 + i / 4);
+        (void)snprintf(text, sizeof text, "put B2 *%zu", limits[i / 4] + excess);
         assert_txn(1, text, "then ok");
         (void)snprintf(text, sizeof text, "%u", i);
-        assert_has(run(1, once(text, txn(texts[i % 2]))), "then");
-        assert_int_equal(last.reply.results.count, 2 + i % 2);
-        assert_has(run(1, once(text, txn(texts[i % 2]))), "then repeated");
-        assert_int_equal(last.reply.results.count, i < 2 ? 2 + i : 0);
+        assert_has(run(1, once(text, txn(texts[i % 2]))), " *");
+        first = last;
+        if (excess == 0) {
+            assert_repeats(once(text, txn(texts[i % 2])), &first);
+        } else {
+            assert_lacks_values(run(1, once(text, txn(texts[i % 2]))));
+        }
         assert_in_range(now_ms() - since_ms, 0, 100);
+    }
+}
+
+static void a_retried_getset_or_cas_has_its_value_or_fails(void **state)
+{
+    static const struct {
+        uint32_t level, bytes;
+        bool is_stored;
+    } rows[] = {
+        {LEVEL_RESULTS - 1, 100, false},
+        {LEVEL_RESULTS, 100, true},
+        {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX - 1, true},
+        {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX, true},
+        {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX + 1, false},
+    };
+    char idem[16], value[16];
+
+    (void)state;
+    for (uint32_t i = 0; i < 2 * KV_ARRAY_COUNT(rows); i++) {
+        struct rpc_request q = on(i % 2 == 0 ? RPC_KV_GETSET : RPC_KV_CAS, "B2", "new");
+
+        level_set(rows[i / 2].level);
+        (void)snprintf(idem, sizeof idem, "%u", i);
+        (void)snprintf(value, sizeof value, "*%u", rows[i / 2].bytes);
+        assert_string_equal(run(1, on(RPC_KV_PUT, "B2", value)), "ok");
+        assert_string_equal(run(1, once(idem, q)), value);
+        assert_string_equal(run(1, on(RPC_KV_PUT, "B2", "later")), "ok");
+        if (rows[i / 2].is_stored) {
+            assert_string_equal(run(3, once(idem, q)), value);
+        } else {
+            assert_lacks_values(run(3, once(idem, q)));
+        }
+        assert_get(1, "B2", "later");
     }
 }
 
@@ -78,7 +130,7 @@ static void nothing_is_stored_below_the_feature_level(void **state)
         the_net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
         assert_has(run(1, once(texts[i], txn(texts[i]))), "then 10");
         the_net->nodes[1].node->map.level = LEVEL_PROGRESS;
-        assert_string_equal(run(1, once(texts[i], txn(texts[i]))), "then repeated");
+        assert_lacks_values(run(1, once(texts[i], txn(texts[i]))));
     }
 }
 
@@ -93,7 +145,7 @@ static void a_retry_waits_for_a_part_that_only_reads(void **state)
     OPTION(q, seq, 1);
     original = stop_at(hold_ends, q);
     copy = begin(3, q);
-    assert_string_equal(run(3, within(200, q)), "then repeated");
+    assert_has(run(3, within(200, q)), "UNKNOWN the transaction was applied");
     assert_waits(copy, 1);
     net_release(*state);
     assert_ends(original, "then 101 50");
@@ -244,6 +296,69 @@ static void records_go_when_crowded_out_acknowledged_or_expired(void **state)
     assert_null(merged(numbered(body, 17, 1), body, revs[17]));
 }
 
+static uint32_t receipt_rows(void)
+{
+    struct kv_bytes all = {0}, next;
+    uint32_t count;
+
+    assert_int_equal(state_count(machine->st, ROW_RECEIPT, all, all, UINT32_MAX,
+                                 &machine->keep, &count, &next),
+                     0);
+    return count;
+}
+
+static void a_full_window_keeps_all_records_until_they_are_acknowledged(void **state)
+{
+    static const size_t sizes[] = {TXN_RECORD_SHARED_BYTES_MAX - 50, 5000};
+    struct command sweep = {
+        .kind = COMMAND_RECEIPT_SWEEP, .rows_max = 9, .key = kv_bytes("", 1)};
+    struct kv_bytes body = BODY("\1", GET("a"));
+    uint64_t revs[RECEIPT_RESULTS_MAX], ack = 1;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(sizes); i++, ack += RECEIPT_RESULTS_MAX) {
+        value_put("a", sizes[i]);
+        for (uint64_t at = 0; at < RECEIPT_RESULTS_MAX; at++) {
+            struct command c = numbered(body, ack + at, ack);
+
+            c.preserves = true;
+            revs[at] = machine_run(machine, &c).rev;
+        }
+        for (uint64_t at = 0; at < RECEIPT_RESULTS_MAX; at++) {
+            const struct rpc_txn_result *r =
+                merged(numbered(body, ack + at, ack), body, revs[at]);
+
+            assert_true(r != NULL && r->value.len == sizes[i]);
+        }
+        assert_int_equal(receipt_rows(), 2 + i * RECEIPT_RESULTS_MAX);
+    }
+    struct command next = numbered(body, ack, ack);
+
+    next.preserves = true;
+    (void)machine_run(machine, &next);
+    assert_int_equal(receipt_rows(), 3);
+    machine->time_ms += KV_RETENTION_MS + 1;
+    (void)machine_run(machine, &sweep);
+    assert_int_equal(receipt_rows(), 0);
+}
+
+/* The `ack` of a write with ack_all says nothing about the session's other writes. */
+static void ack_all_leaves_the_records_of_transactions(void **state)
+{
+    struct command c = numbered(BODY("\1", GET("a")), 1, 1);
+    struct command getset = machine_command(COMMAND_KV_GETSET, "a");
+    uint64_t rev;
+
+    (void)state;
+    value_put("a", 10);
+    c.preserves = getset.preserves = true;
+    rev = machine_run(machine, &c).rev;
+    getset.session = (struct command_session){7, 2, 2, machine->time_ms, true};
+    assert_int_equal(machine_run(machine, &getset).value.len, 10);
+    assert_int_equal(machine_run(machine, &getset).value.len, 10);
+    assert_non_null(merged(c, c.txn, rev));
+}
+
 static void a_request_without_memory_still_stores_its_results(void **state)
 {
     struct command c = numbered(BODY("\2", GET("a") DEL("a")), 1, 1);
@@ -265,13 +380,16 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CROSS_TEST(every_verb_is_repeated_after_changes_and_restarts),
-        CROSS_TEST(results_above_the_limit_are_omitted_as_a_whole),
+        CROSS_TEST(a_retry_has_all_results_up_to_the_limit_or_fails),
+        CROSS_TEST(a_retried_getset_or_cas_has_its_value_or_fails),
         CROSS_TEST(nothing_is_stored_below_the_feature_level),
         CROSS_TEST(a_retry_waits_for_a_part_that_only_reads),
         CROSS_TEST(results_survive_the_loss_of_a_participants_reply),
         MACHINE_TEST(a_result_is_returned_only_for_its_own_operation),
         MACHINE_TEST(records_of_an_earlier_use_are_ignored),
         MACHINE_TEST(records_go_when_crowded_out_acknowledged_or_expired),
+        MACHINE_TEST(a_full_window_keeps_all_records_until_they_are_acknowledged),
+        MACHINE_TEST(ack_all_leaves_the_records_of_transactions),
         MACHINE_TEST(a_request_without_memory_still_stores_its_results),
     };
 
