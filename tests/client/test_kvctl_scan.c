@@ -3,11 +3,15 @@
  * longer. */
 #include "tests/lib/kvctl_fixture.h"
 
+#include "client/kvctl/core/memory.h"
 #include "client/kvctl/core/scan.h"
+#include "rpc/reply.h"
 
 enum {
     KEYS = 6,
     KEY_BYTES = 480,
+    PAGES = 100,
+    PAGE_ITEMS = 50,
 };
 
 static void fill(struct box *box)
@@ -96,6 +100,89 @@ static void deletions_go_on_where_they_ended(void **state)
     assert_string_equal(box->out, "");
 }
 
+static void the_timeout_applies_to_each_page(void **state)
+{
+    static const struct {
+        const char *words;
+        enum rpc_method method;
+    } rows[] = {{"range", RPC_KV_RANGE},
+                {"range -o json", RPC_KV_RANGE},
+                {"export", RPC_KV_RANGE},
+                {"del --prefix p", RPC_KV_DELRANGE}};
+    struct box *box = *state;
+
+    fill(box);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        fake_server_script(box->server, (struct fake_step){.method = rows[i].method,
+                                                           .action = FAKE_OK_LATE,
+                                                           .ms = 2000,
+                                                           .times = KEYS});
+        assert_int_equal(run(box, rows[i].words), 0);
+        fake_server_forget_script(box->server);
+    }
+}
+
+static void json_that_was_cut_short_is_invalid(void **state)
+{
+    struct box *box = *state;
+
+    fill(box);
+    fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE});
+    fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE,
+                                                       .action = FAKE_ERROR,
+                                                       .code = KV_EDENIED});
+    assert_int_equal(run(box, "range -o json"), CTL_AUTH);
+    assert_non_null(strstr(box->out, "{\"items\":[{\"key\":\"p."));
+    assert_null(json_loads(box->out, 0, NULL));
+}
+
+/* ---- memory ---- */
+
+static atomic_size_t pages_count, held_early_bytes, held_last_bytes;
+
+static void page_answer(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_at at = {.group = 1, .node = 1, .term = 3, .rev = 1};
+    struct rpc_item items[PAGE_ITEMS];
+    size_t page = ++pages_count;
+
+    for (size_t i = 0; i < PAGE_ITEMS; i++) {
+        items[i] = (struct rpc_item){
+            .key = kv_bytes_str("{svc/web}/a"), .value = kv_bytes_str("1"), .rev = 1};
+    }
+    held_last_bytes = kv_mem_held().bytes;
+    if (page == 3) {
+        held_early_bytes = held_last_bytes;
+    }
+    rpc_reply_range(b, q->msgid,
+                    &(struct rpc_range_result){.ats = &at,
+                                               .ats_count = 1,
+                                               .items = items,
+                                               .items_count = PAGE_ITEMS,
+                                               .more = page < PAGES,
+                                               .next = kv_bytes_str("{svc/web}/b")});
+}
+
+static void memory_does_not_grow_with_a_listing(void **state)
+{
+    static const char *const commands[] = {"range", "range -o json", "range -o table",
+                                           "export", "service list web -o json"};
+    struct box *box = *state;
+
+    box->runs_here = true;
+    ctl_memory_require_for_json(); /* So that kv_mem_held() counts JSON. */
+    fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE,
+                                                       .action = FAKE_SAYS,
+                                                       .says = page_answer,
+                                                       .times = FAKE_FOREVER});
+    for (size_t i = 0; i < KV_ARRAY_COUNT(commands); i++) {
+        pages_count = 0;
+        assert_int_equal(run(box, commands[i]), 0);
+        assert_int_equal(pages_count, PAGES);
+        assert_in_range(held_last_bytes, 0, held_early_bytes + 32 * 1024);
+    }
+}
+
 /* ---- bytes ---- */
 
 static void prefix_ends_after_its_last_key(void **state)
@@ -166,6 +253,9 @@ static const struct CMUnitTest tests[] = {
     WITH_BOX(ranges_continue_after_the_longest_keys),
     WITH_BOX(exports_go_on_where_they_ended),
     WITH_BOX(deletions_go_on_where_they_ended),
+    WITH_BOX(the_timeout_applies_to_each_page),
+    WITH_BOX(json_that_was_cut_short_is_invalid),
+    WITH_BOX(memory_does_not_grow_with_a_listing),
 };
 
 BOX_MAIN("client/kvctl_scan", tests)

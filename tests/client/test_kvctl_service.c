@@ -477,7 +477,8 @@ static void a_list_has_the_addresses_and_since_when(void **state)
          "{\"address\":\"f:6\",\"since\":0}]}\n");
     fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE});
     fails(box->server, RPC_KV_RANGE, KV_EDENIED, 1);
-    says(box, "service list web",
+    says(box, "service list web -o json",
+         "| {\"instances\":[{\"address\":\"a\",\"since\":1899999995000}\n"
          "! kvctl: DENIED no\n"
          "= 6\n");
     fails(box->server, RPC_CLUSTER_STATUS, KV_EDENIED, 3);

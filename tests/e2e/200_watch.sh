@@ -2,7 +2,7 @@
 # tests/e2e/200_watch.sh - kvctl watch reports changes, resumes from a position, and leaves a dead node.
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
-plan 13
+plan 14
 
 ok "three nodes start" up 3
 ok "a key is written" ctl put a 0
@@ -67,6 +67,15 @@ must ctl put big small
 must wait $watcher
 ok "a command reads the value, whatever it holds" cmp "$work/stdin" <(cat "$work/big"; printf small)
 is "and has it in its environment where it fits" $'put none\nput small' grep -v '^pos ' "$work/stdin.err"
+
+# One transaction is one batch. The command's parent is a copy of kvctl.
+puts=()
+for i in {1..40}; do puts+=("then" put "{m}$i" 1); done
+watch "$work/sizes" --count 40 --prefix '{m}' -- sh -c 'awk "/^VmSize/ { print \$2 }" /proc/$PPID/status'
+must ctl txn "${puts[@]}"
+must wait $watcher
+ok "memory does not grow with the changes of a batch" \
+  awk 'NR == 2 { early = $1 } END { exit !(NR == 40 && $1 - early < 4096) }' "$work/sizes"
 
 # Told of one node only, and that one dies.
 KVCTL_ENDPOINTS="127.0.0.1:$(client_port 1)" watch "$work/left" --count 1 left

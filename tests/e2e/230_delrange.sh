@@ -36,7 +36,7 @@ no_quorum() { # What a leader had in its log before it was alone may still be do
   case $? in 4 | 5) ;; *) return 1 ;; esac
 }
 ok "with two dead it is refused, or unknown" no_quorum
-ok "it says how many, and where to go on" grep "0 keys were confirmed deleted; resume with: --from 'user/'" "$work/del.err"
+ok "it says how many, and where to go on" grep "0 keys were confirmed deleted; resume with: --from user/" "$work/del.err"
 ok "the nodes come back" up 3
 resume() { ctl --timeout 1m del --prefix user/ --from user/; [ $? -le 1 ]; } # 1: they were deleted before.
 must resume

@@ -119,6 +119,7 @@ int job_open(struct ctl *ctl, const char *name, int words, struct jobs **out)
     }
     j->ctl = ctl;
     j->name = name;
+    j->operand = ctl_operand(ctl, name);
     status = options_read(j, words);
     if (status != CTL_OK) {
         return status;

@@ -47,6 +47,7 @@ struct job_lease {
 struct jobs {
     struct ctl *ctl;
     const char *name;
+    const char *operand;        /* ctl_operand() of the name. */
     const char *const *command; /* NULL if there is no command. */
     const char *variables[2];   /* From ctl_variables(). */
     uint64_t runs_left;         /* Remaining jobs of --count. */

@@ -321,8 +321,10 @@ static int lock_get(struct ctl_lock *l)
              (l->must_ask || now_ms() < l->wait_until));
     if (status == CTL_NO && !l->is_victim) {
         (void)lock_leave(l);
-        return ctl_fail(CTL_NO, "%s is held by another client; see: kvctl lock info %s",
-                        l->name, l->name);
+        /* After --, `lock info` would take the name for a command. */
+        return ctl_fail(CTL_NO, "%s is held by another client; see: kvctl %s %s",
+                        l->name, l->name[0] == '-' ? "locks" : "lock info",
+                        ctl_operand(l->ctl, l->name));
     }
     if (status != CTL_OK && status != CTL_CONNECT && status != CTL_USAGE) {
         (void)lock_leave(l);

@@ -11,7 +11,6 @@
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 #include "common/base/step_size.h"
-#include "common/io/monotonic.h"
 #include "common/util/text.h"
 #include "rpc/limits.h"
 
@@ -136,30 +135,31 @@ static size_t page_print(struct ctl *ctl, const struct page *page)
 }
 
 /* Reads the holders of the locks in `names`, and prints them. */
-static int page_show(struct ctl *ctl, const struct kv_result *names, size_t *io_holders)
+static int page_show(struct ctl *ctl, struct ctl_scan *scan,
+                     const struct kv_result *names)
 {
+    size_t *holders = scan->ctx;
     struct page page = {.names = names};
     int status;
 
-    if (names->items_count > LOCKS_PAGE || names->next.len > KV_BOUND_BYTES_MAX) {
+    if (names->items_count > LOCKS_PAGE) {
         return ctl_fail(CTL_DATA, "%s sent an invalid page of locks", names->endpoint);
     }
     status = infos_read(ctl, &page);
     if (status == CTL_OK) {
-        *io_holders += page_print(ctl, &page);
+        *holders += page_print(ctl, &page);
     }
     for (size_t i = 0; i < names->items_count; i++) {
         kv_result_free(page.infos[i]);
     }
-    return ctl_flush(status);
+    return status;
 }
 
 static int locks_list(struct ctl *ctl, const char *prefix)
 {
-    uint8_t next[KV_BOUND_BYTES_MAX], end[KV_LOCK_NAME_BYTES_MAX];
-    struct kv_request list;
+    uint8_t end[KV_LOCK_NAME_BYTES_MAX];
     size_t holders = 0;
-    bool more = true;
+    struct ctl_scan scan = {.take = page_show, .ctx = &holders};
     int status;
 
     if (strlen(prefix) > sizeof end) {
@@ -167,26 +167,13 @@ static int locks_list(struct ctl *ctl, const char *prefix)
             CTL_USAGE,
             "the prefix is longer than 256 bytes, the limit for a lock name");
     }
-    list = kv_lock_list(kv_str(prefix), kv_mem(end, ctl_prefix_end(prefix, end)));
-    list.limit = step_size(LOCKS_PAGE);
-    list.level = KV_LEVEL_LINEARIZABLE;
+    scan.request =
+        kv_lock_list(kv_str(prefix), kv_mem(end, ctl_prefix_end(prefix, end)));
+    scan.request.limit = step_size(LOCKS_PAGE);
+    scan.request.level = KV_LEVEL_LINEARIZABLE;
     status = ctl_loop_open(ctl);
-    while (status == CTL_OK && more) {
-        const struct kv_result *names;
-
-        uv_update_time(ctl_loop_uv(ctl)); /* A pager may have blocked the output. */
-        ctl->deadline_at = monotonic_ms() + ctl->timeout_ms;
-        status = ctl_call(ctl, list, &names);
-        if (status != CTL_OK) {
-            break;
-        }
-        status = page_show(ctl, names, &holders);
-        more = names->more;
-        if (status == CTL_OK && more) {
-            memcpy(next, names->next.data, names->next.len);
-            list.key = kv_mem(next, names->next.len);
-        }
-        kv_result_free(names);
+    if (status == CTL_OK) {
+        status = ctl_scan_run(ctl, &scan);
     }
     if (status == CTL_OK && holders == 0 && ctl->format != CTL_JSON) {
         ctl_say("no lock is held%s", prefix[0] != '\0' ? " with this prefix" : "");
@@ -217,7 +204,7 @@ static int token_revoke(struct ctl *ctl, const char *name, uint64_t token,
 
     if (status == CTL_UNKNOWN) {
         ctl_say("to finish the release, run: kvctl locks release %s %llu",
-                ctl_quoted(ctl, name), (unsigned long long)token);
+                ctl_operand(ctl, name), (unsigned long long)token);
     }
     if (status != CTL_OK) {
         return status;
@@ -239,7 +226,7 @@ static int token_revoke(struct ctl *ctl, const char *name, uint64_t token,
     } else {
         ctl_say("%s is not held with token %llu, so nothing was released; see: kvctl "
                 "locks %s",
-                shown, (unsigned long long)token, ctl_quoted(ctl, name));
+                shown, (unsigned long long)token, ctl_operand(ctl, name));
     }
     kv_result_free(r);
     return status;
@@ -274,7 +261,7 @@ static int locks_release(struct ctl *ctl)
             CTL_USAGE,
             "semaphore %s has %zu holders, so a TOKEN is required; list them with: "
             "kvctl locks %s",
-            ctl_escape(ctl, kv_str(name)), info->items_count, ctl_quoted(ctl, name));
+            ctl_escape(ctl, kv_str(name)), info->items_count, ctl_operand(ctl, name));
     } else {
         status = token_revoke(ctl, name, holder->rev, holder);
     }

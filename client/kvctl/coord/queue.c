@@ -72,18 +72,30 @@ struct queue_counts {
     int64_t oldest_ms; /* -1 if unknown. */
 };
 
-static int count_read(struct jobs *j, char kind, uint64_t *out)
+/* Counts in parts, so that the timeout applies to each. */
+static int count_read(struct jobs *j, char kind, uint64_t *io_count)
 {
     char begin[JOB_KEY_BYTES], end[JOB_KEY_BYTES];
-    const struct kv_result *r = NULL;
-    int status = job_call(
-        j,
+    struct kv_extension extension = {.partial = 1};
+    struct kv_request request = kv_extend(
         kv_count(job_key(j->name, kind, "0", begin), job_key(j->name, kind, "g", end)),
-        &r);
+        &extension, sizeof extension);
+    const struct kv_result *previous = NULL; /* Owns request.key. */
 
-    *out = status == CTL_OK ? (uint64_t)r->number : 0;
-    kv_result_free(r);
-    return status;
+    do {
+        const struct kv_result *r = NULL;
+        int status = job_call(j, request, &r);
+
+        kv_result_free(previous);
+        if (status != CTL_OK) {
+            return status;
+        }
+        *io_count += (uint64_t)r->number;
+        request.key = r->next;
+        previous = r;
+    } while (previous->more);
+    kv_result_free(previous);
+    return CTL_OK;
 }
 
 /* Counts the `w/` keys whose job exists. A job may expire or be deleted during its
@@ -273,6 +285,7 @@ static int dead_walk(struct jobs *j, struct job_page *page, uint64_t *io_count)
             }
             job_id_after(page->jobs[i].id, from);
         }
+        status = ctl_flush(status);
     } while (status == CTL_OK && j->signal == 0 && page->count > 0 &&
              page->result->more);
     return status;
@@ -299,7 +312,7 @@ static int move_run(struct jobs *j, struct job_page *page)
             status = dead_move(j, &page->jobs[0], &count);
         } else if (status == CTL_OK) {
             ctl_say("queue %s has no dead job %s; see: kvctl queue dead %s", j->name,
-                    ctl->words[i], j->name);
+                    ctl->words[i], j->operand);
             lacks = true;
         }
     }
@@ -354,7 +367,7 @@ static int queue_move(struct ctl *ctl)
             CTL_USAGE,
             "queue %s takes either job IDs or --all; list the IDs with: kvctl queue "
             "dead %s",
-            ctl->words[0], ctl->words[1]);
+            ctl->words[0], ctl_operand(ctl, ctl->words[1]));
     }
     for (int i = 2; i < ctl->words_count; i++) {
         if (!job_id_read(kv_str(ctl->words[i]), 0, id)) {
@@ -362,7 +375,7 @@ static int queue_move(struct ctl *ctl)
                 CTL_USAGE,
                 "\"%s\" is not a job ID of 18 hex digits; list the IDs with: kvctl "
                 "queue dead %s",
-                ctl->words[i], ctl->words[1]);
+                ctl->words[i], ctl_operand(ctl, ctl->words[1]));
         }
     }
     return queue_with(ctl, move_run);

@@ -94,7 +94,7 @@ static int work_fail(struct work *w, const struct work_keys *k, const struct job
     if (is_ours && is_dead) {
         ctl_say(
             "%s: job %s, attempt %llu: %s; marked as dead, see: kvctl queue dead %s",
-            w->j->name, job->id, (unsigned long long)attempts, why, w->j->name);
+            w->j->name, job->id, (unsigned long long)attempts, why, w->j->operand);
     } else if (is_ours) {
         ctl_say("%s: job %s, attempt %llu: %s; retrying in %.1fs", w->j->name, job->id,
                 (unsigned long long)attempts, why, (double)ms / MS_PER_S);

@@ -78,8 +78,10 @@ struct list {
     const char *prefix;
     uint8_t end[KV_KEY_BYTES_MAX];
     size_t end_len;
-    uint32_t level; /* The cluster's feature level. */
-    bool is_followed;
+    uint32_t level;   /* The cluster's feature level. */
+    bool is_followed; /* Otherwise each page is printed and removed from `items`. */
+    bool has_printed;
+    struct ctl_json_list json;
     uint32_t limit; /* Not 0: read one page of this size. */
     struct buf items;
     uint64_t rev; /* No page was older than this revision. */
@@ -118,6 +120,49 @@ static void key_append(const struct list *l, struct buf *items, struct kv_view k
     instance_append(items, address, &instance);
 }
 
+static bool list_next(struct kv_bytes *io, const char **out_address,
+                      struct instance *out)
+{
+    size_t len;
+
+    if (io->len == 0) {
+        return false;
+    }
+    *out_address = (const char *)io->data;
+    len = strlen(*out_address) + 1 + sizeof *out;
+    memcpy(out, io->data + len - sizeof *out, sizeof *out);
+    *io = kv_bytes(io->data + len, io->len - len);
+    return true;
+}
+
+static json_t *instance_json(const char *address, uint64_t since_ms)
+{
+    return json_pack("{ss sI}", "address", address, "since", (json_int_t)since_ms);
+}
+
+/* Prints l->items and removes them. */
+static void list_print(struct list *l)
+{
+    struct kv_bytes rest = buf_bytes(&l->items);
+    uint64_t now_ms = ctl_clock_ms();
+    struct instance one;
+    char span[TEXT_AMOUNT_BYTES];
+    const char *address;
+
+    while (list_next(&rest, &address, &one)) {
+        if (l->ctl->format == CTL_JSON) {
+            ctl_json_list_add(&l->json, instance_json(address, one.since_ms));
+        } else if (one.since_ms == 0) {
+            printf("%s\n", address);
+        } else {
+            printf("%s  since %s\n", address,
+                   text_span(now_ms - KV_MIN(one.since_ms, now_ms), span));
+        }
+        l->has_printed = true;
+    }
+    buf_reset(&l->items);
+}
+
 static void on_page(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct list *l = ctx;
@@ -135,7 +180,10 @@ static void on_page(struct kv_client *client, const struct kv_result *r, void *c
         }
     }
     l->pages_count++;
-    if (r->error == 0 && r->more && l->limit == 0) {
+    if (!l->is_followed && l->items.error == 0) {
+        list_print(l);
+    }
+    if (r->error == 0 && r->more && l->limit == 0 && ferror(stdout) == 0) {
         list_ask(l, r->next);
         return;
     }
@@ -200,54 +248,6 @@ static int list_read(struct list *l, const char *address, uint32_t limit)
         return memory_fail();
     }
     return CTL_OK;
-}
-
-static bool list_next(struct kv_bytes *io, const char **out_address,
-                      struct instance *out)
-{
-    size_t len;
-
-    if (io->len == 0) {
-        return false;
-    }
-    *out_address = (const char *)io->data;
-    len = strlen(*out_address) + 1 + sizeof *out;
-    memcpy(out, io->data + len - sizeof *out, sizeof *out);
-    *io = kv_bytes(io->data + len, io->len - len);
-    return true;
-}
-
-static void list_print_json(const struct buf *items)
-{
-    struct kv_bytes rest = buf_bytes(items);
-    json_t *instances = json_array();
-    const char *address;
-    struct instance one;
-
-    while (list_next(&rest, &address, &one)) {
-        (void)json_array_append_new(instances,
-                                    json_pack("{ss sI}", "address", address, "since",
-                                              (json_int_t)one.since_ms));
-    }
-    ctl_json_print(json_pack("{so}", "instances", instances));
-}
-
-static void list_print(const struct buf *items)
-{
-    struct kv_bytes rest = buf_bytes(items);
-    uint64_t now_ms = ctl_clock_ms();
-    struct instance one;
-    char span[TEXT_AMOUNT_BYTES];
-    const char *address;
-
-    while (list_next(&rest, &address, &one)) {
-        if (one.since_ms == 0) {
-            printf("%s\n", address);
-        } else {
-            printf("%s  since %s\n", address,
-                   text_span(now_ms - KV_MIN(one.since_ms, now_ms), span));
-        }
-    }
 }
 
 /* ---- follow ---- */
@@ -603,23 +603,16 @@ static int command_run(struct follow *f)
     return c.status;
 }
 
-static int members_print_json(const struct follow *f)
+static void members_print_json(const struct follow *f)
 {
-    struct buf items;
-    int status = CTL_OK;
+    struct ctl_json_list list = {.name = "instances"};
 
-    buf_init(&items, SERVICE_LIST_BYTES_MAX);
     for (size_t i = 0; i < f->members_count; i++) {
-        instance_append(&items, kv_bytes_str(f->members[i].address),
-                        &(struct instance){.since_ms = f->members[i].since_ms});
+        const struct member *m = &f->members[i];
+
+        ctl_json_list_add(&list, instance_json(m->address, m->since_ms));
     }
-    if (items.error != 0) {
-        status = memory_fail();
-    } else {
-        list_print_json(&items);
-    }
-    buf_close(&items);
-    return status;
+    ctl_json_list_end(&list, CTL_OK, NULL);
 }
 
 /* Prints the list or passes it to the command, if its addresses have changed. */
@@ -651,10 +644,11 @@ static int list_report(struct follow *f)
         return command_run(f);
     }
     if (f->list.ctl->format == CTL_JSON) {
-        return ctl_flush(members_print_json(f));
+        members_print_json(f);
+    } else {
+        printf("%.*s\n", (int)f->reported.len,
+               f->reported.len > 0 ? (const char *)f->reported.data : "");
     }
-    printf("%.*s\n", (int)f->reported.len,
-           f->reported.len > 0 ? (const char *)f->reported.data : "");
     return ctl_flush(CTL_OK);
 }
 
@@ -723,7 +717,7 @@ static void list_close(struct list *l)
 static int service_list(struct ctl *ctl)
 {
     const char *const *command;
-    struct list l = {0};
+    struct list l = {.json.name = "instances"};
     int status = list_open(ctl, &l, &command);
 
     if (status == CTL_OK) {
@@ -731,13 +725,13 @@ static int service_list(struct ctl *ctl)
     }
     if (status == CTL_OK && l.failure != NULL) {
         status = ctl_result_fail(ctl, l.failure);
-    } else if (status == CTL_OK) {
-        if (ctl->format == CTL_JSON) {
-            list_print_json(&l.items);
-        } else {
-            list_print(&l.items);
-        }
-        status = l.items.len > 0 ? CTL_OK : CTL_NO;
+    }
+    status = ctl_flush(status);
+    if (ctl->format == CTL_JSON) {
+        ctl_json_list_end(&l.json, status, NULL);
+    }
+    if (status == CTL_OK && !l.has_printed) {
+        status = CTL_NO;
     }
     list_close(&l);
     return status;

@@ -158,11 +158,6 @@ static void waiters_print(struct ctl *ctl, const struct waiter *all, uint32_t co
         }
         ctl_table_print(&t);
     }
-    if (is_truncated) {
-        ctl_say(
-            "the list of waiters is truncated; to inspect one lock, use: kvctl lock "
-            "info NAME");
-    }
 }
 
 int ctl_waits(struct ctl *ctl)
@@ -185,6 +180,10 @@ int ctl_waits(struct ctl *ctl)
     } else {
         qsort(all, waiters_read(list, all, &is_truncated), sizeof *all, longest_first);
         waiters_print(ctl, all, count, is_truncated);
+    }
+    if (status == CTL_OK && is_truncated) {
+        status = ctl_fail(CTL_DATA, "the list of waiters is truncated; to inspect one "
+                                    "lock, use: kvctl lock info NAME");
     }
     kv_result_free(r);
     return status;

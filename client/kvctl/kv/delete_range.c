@@ -1,6 +1,5 @@
 /* client/kvctl/kv/delete_range.c - `del --prefix` and `del --range`, step by step. */
 #include <stdio.h>
-#include <uv.h>
 
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
@@ -11,10 +10,9 @@
 
 enum {
     SCAN_KEY_MAX = 480,
-    NS_PER_MS = 1000 * 1000,
 };
 
-/* The remaining range of a deletion. */
+/* The range of a deletion. */
 struct scan_del {
     uint8_t begin[SCAN_KEY_MAX + 1];
     size_t begin_len;
@@ -69,54 +67,37 @@ static int del_bounds(const struct ctl *ctl, struct scan_del *d)
     return CTL_OK;
 }
 
-/* Deletes in steps until the range is empty or a step fails. */
-static int del_steps(struct ctl *ctl, struct scan_del *d)
+static int del_take(struct ctl *ctl, struct ctl_scan *scan,
+                    const struct kv_result *step)
 {
-    const struct kv_result *r;
-    bool more = true;
-    int status;
+    struct ctl_progress *progress = scan->ctx;
 
-    while (more) {
-        /* The timeout applies to each step, because the number of steps is unknown. */
-        ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
-        status = ctl_call(
-            ctl,
-            kv_delrange(kv_mem(d->begin, d->begin_len), kv_mem(d->end, d->end_len)),
-            &r);
-        if (status != CTL_OK) {
-            return status;
-        }
-        ctl_progress_show(&d->progress, d->progress.count + (uint64_t)r->number);
-        more = r->more && r->next.len <= sizeof d->begin;
-        if (more) {
-            d->begin_len = r->next.len;
-            memcpy(d->begin, r->next.data, d->begin_len);
-        }
-        kv_result_free(r);
-    }
+    (void)ctl;
+    ctl_progress_show(progress, progress->count + (uint64_t)step->number);
     return CTL_OK;
 }
 
-static void del_print(struct ctl *ctl, const struct scan_del *d, bool is_complete)
+static void del_print(struct ctl *ctl, const struct ctl_scan *scan, uint64_t count)
 {
     json_t *out;
 
     if (ctl->format == CTL_JSON) {
         out = json_object();
-        ctl_json_set(out, "deleted", json_integer((json_int_t)d->progress.count));
-        ctl_json_set(out, "complete", json_boolean(is_complete));
-        if (!is_complete) {
-            ctl_json_bytes(out, "next", kv_mem(d->begin, d->begin_len));
+        ctl_json_set(out, "deleted", json_integer((json_int_t)count));
+        ctl_json_set(out, "complete", json_boolean(scan->is_done));
+        if (!scan->is_done) {
+            ctl_json_bytes(out, "next", scan->request.key);
         }
         ctl_json_print(out);
-    } else if (is_complete) {
-        printf("%llu\n", (unsigned long long)d->progress.count);
+    } else if (scan->is_done) {
+        printf("%llu\n", (unsigned long long)count);
     }
 }
 
 int ctl_del_range(struct ctl *ctl)
 {
     struct scan_del d = {.progress = {.what = "keys deleted"}};
+    struct ctl_scan scan = {.take = del_take, .ctx = &d.progress};
     int status = del_bounds(ctl, &d);
 
     if (status == CTL_OK) {
@@ -128,12 +109,12 @@ int ctl_del_range(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    status = del_steps(ctl, &d);
+    scan.request = kv_delrange(kv_mem(d.begin, d.begin_len), kv_mem(d.end, d.end_len));
+    status = ctl_scan_run(ctl, &scan);
     ctl_progress_end(&d.progress);
-    del_print(ctl, &d, status == CTL_OK);
+    del_print(ctl, &scan, d.progress.count);
     if (status != CTL_OK) {
-        ctl_resume_print(ctl, &d.progress, "confirmed deleted",
-                         kv_mem(d.begin, d.begin_len));
+        ctl_resume_print(ctl, &d.progress, "confirmed deleted", scan.request.key);
         return status;
     }
     return d.progress.count > 0 ? CTL_OK : CTL_NO;

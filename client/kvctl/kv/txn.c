@@ -383,8 +383,8 @@ static void bytewise_warn(struct ctl *ctl, const struct kv_txn *txn)
         if (c->what == KV_WHAT_VALUE && c->test >= KV_TEST_LT &&
             looks_numeric(c->value.data)) {
             ctl_say("warning: \"if value\" compares bytes, so 9 is greater than 30; to "
-                    "compare integers, use: if number %s '%s' %s",
-                    ctl_quoted(ctl, c->key.data), test_names[c->test],
+                    "compare integers, use: if number %s %s %s",
+                    ctl_quoted(ctl, c->key.data), ctl_quoted(ctl, test_names[c->test]),
                     strchr(c->value.data, '.') == NULL ? (const char *)c->value.data
                                                        : "INTEGER");
         }

@@ -9,6 +9,7 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/memory.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/kv/commands.h"
 #include "common/util/encoding.h"
@@ -40,6 +41,7 @@ struct run {
     int status;
     bool is_done;
     struct arena scratch; /* Texts of one batch. */
+    struct arena child;   /* For starting one command. */
     const char *pos;      /* All before it was told in full; hex, in `kept`. */
     struct arena kept;
 };
@@ -48,11 +50,8 @@ struct run {
 
 static const char *hex_of(struct arena *a, struct kv_view bytes)
 {
-    char *text = arena_alloc(a, 2 * bytes.len + 1);
+    char *text = ctl_memory_require(arena_alloc(a, 2 * bytes.len + 1));
 
-    if (text == NULL) {
-        return "";
-    }
     *encoding_hex(kv_bytes(bytes.data, bytes.len), text) = '\0';
     return text;
 }
@@ -122,10 +121,7 @@ static const char *variable(struct arena *a, const char *name, struct kv_view va
         (value.len > 0 && memchr(value.data, 0, value.len) != NULL)) {
         return name;
     }
-    text = arena_alloc(a, len + value.len + 2);
-    if (text == NULL) {
-        return name;
-    }
+    text = ctl_memory_require(arena_alloc(a, len + value.len + 2));
     memcpy(text, name, len);
     text[len] = '=';
     if (value.len > 0) {
@@ -140,7 +136,7 @@ static const char *variable(struct arena *a, const char *name, struct kv_view va
 static int run_command(struct run *r, const char *type, const struct kv_event *e,
                        const char *pos)
 {
-    struct arena *a = &r->scratch;
+    struct arena *a = &r->child;
     char rev[24];
     int rev_len = snprintf(rev, sizeof rev, "%llu", (unsigned long long)e->rev);
     const char *const variables[] = {
@@ -164,6 +160,7 @@ static int run_command(struct run *r, const char *type, const struct kv_event *e
                         strerror(errno));
     }
     status = ctl_child_start(&c, a);
+    arena_reset(a);
     (void)close(c.input);
     return status == CTL_OK && ctl_child_poll(&c, true) ? c.status : status;
 }
@@ -365,9 +362,11 @@ int ctl_watch(struct ctl *ctl)
         return status;
     }
     arena_init(&r.scratch, 16 * 1024, 0);
+    arena_init(&r.child, 16 * 1024, 0);
     arena_init(&r.kept, 1024, 0);
     status = watch_run(&r, &o);
     arena_close(&r.scratch);
+    arena_close(&r.child);
     arena_close(&r.kept);
     return status;
 }
