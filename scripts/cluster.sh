@@ -340,7 +340,7 @@ endpoints_write() {
 
 # From now on kvctl comes with TLS, as root.
 url_write() {
-  echo "kvds://$(cut -d , -f 1-32 "$dir/endpoints")" | tee "$dir/tls/url" > "$dir/tls/root/url"
+  echo "kvds://$(cut -d , -f 1-32 "$dir/endpoints")" > "$dir/tls/root/url"
 }
 
 # kvctl for this cluster, whatever the environment names.
@@ -373,7 +373,7 @@ certificates_make() {
   done
   rm -rf "$dir/local"
   "$BIN/kvctl" cert create "$dir/local" "${hosts[@]}" --context none > /dev/null || exit 1
-  rm "$dir/local/url" "$dir/local/root/url"
+  rm "$dir/local/root/url"
   mv "$dir/local" "$dir/tls" || exit 1
 }
 

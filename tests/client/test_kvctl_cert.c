@@ -46,8 +46,7 @@ static void create_writes_a_ca_its_dirs_and_a_context(void **state)
          "+ prod/root/ca.crt 644 authority 1\n"
          "+ prod/root/tls.crt 644 #1 by 1 kvd://prod/root, 0 s + 7 d\n"
          "+ prod/root/tls.key 600 key 1\n"
-         "+ prod/root/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n"
-         "+ prod/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n");
+         "+ prod/root/url 644 kvds://10.0.0.1:7410,localhost:7410\\n\n");
     says(
         box, "cert create prod 10.0.0.1",
         "! kvctl: prod/ already has a CA, and kvctl does not overwrite its key. To add "
@@ -136,7 +135,7 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
          "--initial-cluster "
          "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
          "5=[::1]:7410:7411,6=e:1:65535'\n"
-         "|   scp -rp 'a b/one'/node4 [fd00::1]:/etc/kvd/tls\n"
+         "|   scp -rp 'a b/one'/node4 '[fd00::1]':/etc/kvd/tls\n"
          "|   kvd --id 4 --data-dir /var/lib/kvd --tls /etc/kvd/tls "
          "--initial-cluster "
          "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
@@ -150,7 +149,7 @@ static void hosts_get_the_ports_that_are_named_or_the_next_free_ones(void **stat
          "--initial-cluster "
          "'1=db:7410:7411,2=db:81:82,3=db:7430:7431,4=[fd00::1]:65534:65535,"
          "5=[::1]:7410:7411,6=e:1:65535'\n");
-    (void)slurp("a b/one/url", url);
+    (void)slurp("a b/one/root/url", url);
     assert_string_equal(
         url, "kvds://db:7410,db:81,db:7430,[fd00::1]:65534,[::1]:7410,e:1\n");
     assert_int_equal(access("config", F_OK), -1);
@@ -303,7 +302,7 @@ static void create_finishes_what_a_crash_has_left(void **state)
     /* In reverse order of writing. A crash leaves the files from some row on. */
     static const char *const files[] = {
         "config/kvctl/.current", "config/kvctl/prod/tls.key",
-        "config/kvctl/prod",     "prod/url",
+        "config/kvctl/prod",     "prod/root/url",
         "prod/root/tls.crt",     "prod/root",
         "prod/node1/tls.crt",    "prod/node1",
         "prod/ca.key",           "prod/ca.crt",
@@ -356,7 +355,7 @@ static void a_node_gets_a_dir_or_other_names(void **state)
     says(box, "cert node prod 4 fd00::4+db4 --ttl 36h",
          "| prod/node4/    for fd00::4+db4, until 2030-03-19 05:46 UTC\n"
          "| Next:\n"
-         "|   scp -rp prod/node4 [fd00::4]:/etc/kvd/tls\n"
+         "|   scp -rp prod/node4 '[fd00::4]':/etc/kvd/tls\n"
          "+ prod/node4 700 /\n"
          "+ prod/node4/ca.crt 644 authority 1\n"
          "+ prod/node4/tls.crt 644 #3 by 1 kvd://prod/node/4 fd00::4+db4, 5 s + 1.5 d\n"
@@ -365,7 +364,7 @@ static void a_node_gets_a_dir_or_other_names(void **state)
         box, "cert node prod 4",
         "| prod/node4/    for fd00::4+db4, until 2035-03-17\n"
         "| Next (kvd reloads the files after 10 s, or on SIGHUP):\n"
-        "|   scp -p prod/node4/* [fd00::4]:/etc/kvd/tls/\n"
+        "|   scp -p prod/node4/* '[fd00::4]':/etc/kvd/tls/\n"
         "+ prod/node4/tls.crt 644 #4 by 1 kvd://prod/node/4 fd00::4+db4, 5 s + 1826 d\n"
         "+ prod/node4/tls.key 600 key 5\n"
         "+ prod/old 700 /\n"
@@ -425,6 +424,7 @@ static void users_and_root_get_dirs_with_the_url(void **state)
 
     run_ok(box, "cert create prod 10.0.0.1");
     fake_clock.elapsed_ms += 7000;
+    file_create("prod/root/url", "kvds://10.0.0.9:7410\n"); /* The node has moved. */
     says(box, "cert user prod shop",
          "| prod/user-shop/ for shop, until 2031-03-17\n"
          "| The certificate is valid only if kvctl user add shop was run first. Try: "
@@ -433,7 +433,7 @@ static void users_and_root_get_dirs_with_the_url(void **state)
          "+ prod/user-shop/ca.crt 644 authority 1\n"
          "+ prod/user-shop/tls.crt 644 #3 by 1 kvd://prod/user/shop, 7 s + 365 d\n"
          "+ prod/user-shop/tls.key 600 key 4\n"
-         "+ prod/user-shop/url 644 kvds://10.0.0.1:7410\\n\n");
+         "+ prod/user-shop/url 644 kvds://10.0.0.9:7410\\n\n");
     file_create("prod/user-shop/url", "kvds://own:1\n");
     says(box, "cert user prod shop --ttl 1s -o json",
          "| {\"cluster\":\"prod\",\"folders\":[{\"path\":\"prod/user-shop\","
@@ -460,7 +460,6 @@ static void users_and_root_get_dirs_with_the_url(void **state)
          "+ prod/old/root.1/tls.key 600 key 1\n"
          "+ prod/root/tls.crt 644 #5 by 1 kvd://prod/root, 7 s + 31 d\n"
          "+ prod/root/tls.key 600 key 6\n");
-    tree_remove("prod/url");
     tree_remove("prod/root/url");
     tree_remove("prod/root/tls.crt");
     says(box, "cert root prod",

@@ -348,8 +348,8 @@ static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
     says(box, "cert rotate prod --new",
          "| step 1 of 3: prod/ca.crt contains the old CA and a new one\n"
          "| Next, copy prod/ca.crt into each node's --tls directory, and run:\n"
-         "|   echo kvds://HOST:PORT,... > prod/url\n"
          "|   kvctl cert root prod\n"
+         "|   echo kvds://HOST:PORT,... > prod/root/url\n"
          "| Once all clients have ca.crt, issue and copy a certificate for each node "
          "and user:\n"
          "|   kvctl cert node prod NODE HOST\n"
@@ -358,12 +358,12 @@ static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
          "| A client whose URL has ?ca=HASH must switch to ?ca=FILE.\n"
          "| Root can log in again once the nodes have ca.crt. Then: kvctl cert rotate "
          "prod\n");
-    file_create("prod/url", "kvds://localhost:1\n");
     says(box, "cert root prod",
          "| prod/root/     for you: all permissions, until 2030-03-24; reissue with: "
          "kvctl cert root prod\n"
          "| Use it with --context prod/root, or make it the default: kvctl context "
          "prod/root\n");
+    file_create("prod/root/url", "kvds://localhost:1\n");
     run_ok(box, "context prod/root");
 }
 

@@ -57,7 +57,8 @@ void cert_init(struct ctl *ctl, struct cert *out)
     *out =
         (struct cert){.ctl = ctl, .directories = json_array(), .lines = json_array()};
     out->dir = ctl_text(ctl, "%.*s", (int)len, dir);
-    out->typed = ctl_quoted(ctl, out->dir);
+    out->typed =
+        ctl_quoted(ctl, ctl_text(ctl, "%s%s", dir[0] == '-' ? "./" : "", out->dir));
     name = strrchr(out->dir, '/') != NULL ? strrchr(out->dir, '/') + 1 : out->dir;
     if (cert_word_is_valid(name) && name[0] != '.') {
         (void)snprintf(out->cluster, sizeof out->cluster, "%s", name);
@@ -144,7 +145,7 @@ const char *const *cert_dirs(const struct cert *c)
 int cert_dir_done(struct cert *c, const char *name)
 {
     struct ctl *ctl = c->ctl;
-    const char *path = cert_path(c, name);
+    const char *path = cert_path(c, name), *root = cert_path(c, USER_ROOT);
     char why[TLS_WHY_BYTES], uri[TLS_URI_BYTES];
     const char *whom, *until;
     struct tls_cert_params o;
@@ -176,9 +177,9 @@ int cert_dir_done(struct cert *c, const char *name)
     ctl_json_set(one, "until_ms", json_integer((json_int_t)o.name.until_ms));
     (void)json_array_append_new(c->directories, one);
     /* With the nodes' URL, a client's subdirectory can serve as a context. */
-    if (o.name.kind != TLS_NODE && file_exists(ctl, c->dir, "url") &&
+    if (o.name.kind != TLS_NODE && file_exists(ctl, root, "url") &&
         !file_exists(ctl, path, "url")) {
-        return file_copy(ctl, c->dir, path, "url");
+        return file_copy(ctl, root, path, "url");
     }
     return CTL_OK;
 }
@@ -354,12 +355,13 @@ void cert_copy_print(struct cert *c, const char *name, const char *files)
         return;
     }
     o.hosts[strcspn(o.hosts, "+")] = '\0';
+    name = ctl_quoted(c->ctl, name);
     if (cert_host_is_local(o.hosts)) {
         cert_print(c, "  cp -p %s/%s/%s DIR/    unless the node runs with --tls %s/%s",
                    c->typed, name, files, c->typed, name);
     } else {
         cert_print(c, "  scp -p %s/%s/%s %s:/etc/kvd/tls/", c->typed, name, files,
-                   cert_host_text(c->ctl, o.hosts));
+                   ctl_quoted(c->ctl, cert_host_text(c->ctl, o.hosts)));
     }
 }
 

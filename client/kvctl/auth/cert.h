@@ -1,8 +1,9 @@
 /* client/kvctl/auth/cert.h - the local directory of a cluster's CA, which the `cert`
  * subcommands share.
  *
- *   prod/ca.key, ca.crt, url        url lists the nodes given to `cert create`
+ *   prod/ca.key, ca.crt
  *   prod/node1/, root/, user-shop/  certificates; the last two are also contexts
+ *   prod/root/url                   the nodes; copied into each new user's context
  *   prod/old/                       replaced keys
  *
  * Functions that return int return CTL_OK, or a status after a message.
@@ -19,7 +20,7 @@
 struct cert {
     struct ctl *ctl;
     const char *dir;
-    const char *typed; /* `dir`, quoted for a shell. */
+    const char *typed; /* `dir` as a word of a suggested command. */
     char cluster[TLS_WORD_BYTES_MAX + 1];
     struct tls_signers signers;  /* From ca.crt when the command started. */
     json_t *directories, *lines; /* For -o json: directories written, lines printed. */
@@ -42,8 +43,8 @@ const char *cert_path(const struct cert *c, const char *name);
 const char *const *cert_dirs(const struct cert *c);
 
 /* cert_dir_make() issues a new key and certificate into a subdirectory, then calls
- * cert_dir_done(). That prints a summary and adds the nodes' URL to a client's
- * subdirectory. */
+ * cert_dir_done(). That prints a summary and adds root's URL to a user's
+ * subdirectory that has none. */
 int cert_dir_make(struct cert *c, const char *name, struct tls_cert_params *order);
 int cert_dir_done(struct cert *c, const char *name);
 /* Replaces the key and certificate in an existing subdirectory. */

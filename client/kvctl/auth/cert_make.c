@@ -143,7 +143,7 @@ static void starts_print(struct cert *c, const struct place *places, uint32_t co
             continue;
         }
         cert_print(c, "  scp -rp %s/node%u %s:/etc/kvd/tls", c->typed, id,
-                   cert_host_text(ctl, places[id - 1].first));
+                   ctl_quoted(ctl, cert_host_text(ctl, places[id - 1].first)));
         cert_print(c,
                    "  kvd --id %u --data-dir /var/lib/kvd --tls /etc/kvd/tls "
                    "--initial-cluster %s",
@@ -198,7 +198,7 @@ static int context_choose(struct cert *c, const char **out_name, const char **ou
             CTL_USAGE,
             "context %s already exists; choose another name, or delete it: kvctl "
             "context del %s",
-            *out_name, ctl_quoted(ctl, *out_name));
+            *out_name, ctl_operand(ctl, *out_name));
     }
     if (status != CTL_OK) {
         return status;
@@ -299,7 +299,7 @@ static int create_write(struct cert *c, const struct place *places, uint32_t cou
     (void)chmod(cert_path(c, "."), 0700); /* The directory may already exist. */
     status = certificates_write(c, hosts, count);
     if (status == CTL_OK) {
-        status = file_put(ctl, c->dir, "url", url);
+        status = file_put(ctl, cert_path(c, USER_ROOT), "url", url);
     }
     if (status == CTL_OK) {
         cert_print(
@@ -417,7 +417,7 @@ static int node_issue(struct cert *c)
     } else if (!cert_host_is_local(place.first)) {
         cert_print(c, "Next:");
         cert_print(c, "  scp -rp %s/%s %s:/etc/kvd/tls", c->typed, name,
-                   cert_host_text(ctl, place.first));
+                   ctl_quoted(ctl, cert_host_text(ctl, place.first)));
     }
     return CTL_OK;
 }
@@ -446,7 +446,7 @@ static int user_issue(struct cert *c)
             c,
             "The certificate is valid only if kvctl user add %s was run first. Try: "
             "kvctl --context %s/%s status",
-            user, c->typed, name);
+            ctl_operand(c->ctl, user), c->typed, name);
     }
     return status;
 }

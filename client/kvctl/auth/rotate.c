@@ -144,7 +144,7 @@ static const char *obstacle(struct cert *c, const struct node_view *v,
         return ctl_text(c->ctl,
                         "node %u still has its old certificate; issue a new one: "
                         "kvctl cert node %s %u %s",
-                        id, c->typed, id, v->node->host);
+                        id, c->typed, id, ctl_quoted(c->ctl, v->node->host));
     }
     if (need == NEED_NOBODY_OLD && by_old > 0) {
         return ctl_text(c->ctl,
@@ -231,8 +231,8 @@ static void rebuild_print(struct cert *c)
 {
     cert_print(
         c, "Next, copy %s/ca.crt into each node's --tls directory, and run:", c->dir);
-    cert_print(c, "  echo kvds://HOST:PORT,... > %s/url", c->typed);
     cert_print(c, "  kvctl cert root %s", c->typed);
+    cert_print(c, "  echo kvds://HOST:PORT,... > %s/root/url", c->typed);
     cert_print(
         c,
         "Once all clients have ca.crt, issue and copy a certificate for each node and "
