@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 65
+plan 67
 
 cd "$work" || exit 1
 port=$(client_port 1)
@@ -77,6 +77,15 @@ says "an administrator sets limits" 0 "shop: *; at each node 1000 requests/s, 50
   ann user limit shop --limit 1000/s --connections 50
 says "user revoke reports access that remains" 0 "*ann still has read:web/x through: read web/, like web" \
   root user revoke ann read:web/x
+ann watch --pos --count 1 web/a > /dev/null 2> watched &
+watcher=$!
+must within 20 grep '^pos ' watched
+echo 'the next password' > next
+must root user secret ann --password < next
+exits "a replaced password is refused" 6 ann get web/a
+must root put web/a 1
+exits "a connection that logged in with it is closed" 6 wait $watcher
+mv next password
 says "a role has no secret" 1 "kvctl: web is a role*" root user secret web
 says "a role cannot be deleted while a user has it" 4 "refused: *" root user del web
 says "user list as JSON" 0 '{"user":"ann",*"like":?"web"?,*"kind":"password"*"limit_per_s":1000,"connections":50}*{"user":"web",*}' \

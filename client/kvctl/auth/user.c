@@ -186,7 +186,7 @@ static int edit_add(struct change *c)
             CTL_NO,
             "user %s already exists; nothing was changed. To grant permissions: kvctl "
             "user allow %s PERMISSION. To issue a new secret: kvctl user secret %s",
-            c->name, c->name, c->name);
+            c->name, ctl_operand(c->ctl, c->name), ctl_operand(c->ctl, c->name));
     }
     if (c->secret.kind == 0) { /* A role. */
         u->certificates_from_ms = USER_NEVER;
@@ -245,8 +245,15 @@ static int edit_secret(struct change *c)
         struct user_secret old = u->secrets[i];
 
         old.until_ms = old.until_ms == 0 ? end_ms : KV_MIN(old.until_ms, end_ms);
-        if (old.until_ms > now_ms &&
-            memcmp(old.salt, c->secret.salt, sizeof old.salt) != 0) {
+        if (old.until_ms <= now_ms ||
+            memcmp(old.salt, c->secret.salt, sizeof old.salt) == 0) {
+            continue; /* Expired, or written by an earlier attempt of this change. */
+        }
+        /* Programs need time to receive a new secret. A person replaces a password in
+         * order to lock out whoever knows it, so all nodes must apply that change. */
+        if (old.kind == USER_SECRET_PASSWORD) {
+            c->only_grants = false;
+        } else {
             u->secrets[kept++] = old;
         }
     }
@@ -254,8 +261,8 @@ static int edit_secret(struct change *c)
         return ctl_fail(
             CTL_NO,
             "user %s already has the maximum of %d valid secrets. Wait for one to "
-            "expire, or revoke them: kvctl user secret %s --now",
-            c->name, USER_SECRETS_MAX, c->name);
+            "expire, or revoke them: kvctl user secret --now %s",
+            c->name, USER_SECRETS_MAX, ctl_operand(c->ctl, c->name));
     }
     u->secrets[kept] = c->secret;
     u->secrets_count = kept + 1;
@@ -327,7 +334,7 @@ static const char *cut_text(const struct change *c)
     return ctl_text(c->ctl,
                     "secrets and certificates are revoked, and connections are "
                     "closed. Next: kvctl user secret %s",
-                    name);
+                    ctl_operand(c->ctl, name));
 }
 
 static void change_print(const struct change *c)
@@ -358,7 +365,7 @@ static void change_print(const struct change *c)
         if (c->text[0] != '\0') {
             printf("secret, shown only now: %s    ", c->text);
         }
-        printf("On %s's machine: kvctl login '%s'\n", c->name, c->login);
+        printf("On %s's machine: kvctl login %s\n", c->name, ctl_quoted(ctl, c->login));
         if (u.secrets_count > 1) {
             printf("the previous secret expires %s\n",
                    ctl_date(ctl, u.secrets[u.secrets_count - 2].until_ms));
@@ -474,9 +481,9 @@ static int limit(struct ctl *ctl)
 {
     if (!ctl_has(ctl, CTL_OPT_LIMIT) && !ctl_has(ctl, CTL_OPT_CONNECTIONS)) {
         return ctl_fail(CTL_USAGE,
-                        "no limit was given; for example: kvctl user limit %s --limit "
-                        "1000/s --connections 50",
-                        ctl->words[1]);
+                        "no limit was given; for example: kvctl user limit --limit "
+                        "1000/s --connections 50 %s",
+                        ctl_operand(ctl, ctl->words[1]));
     }
     return change(ctl, edit_limit);
 }

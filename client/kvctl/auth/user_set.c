@@ -46,7 +46,7 @@ static int unknown_fail(const struct change *c)
     return ctl_fail(
         CTL_UNKNOWN,
         "it is unknown whether user %s was changed. Check with: kvctl user list %s%s",
-        c->name, c->name,
+        c->name, ctl_operand(c->ctl, c->name),
         c->secret.kind != 0 ? "; if so, issue a new secret: kvctl user secret" : "");
 }
 

@@ -357,7 +357,7 @@ int user_can(struct ctl *ctl)
             CTL_USAGE,
             "invalid arguments; use: kvctl user can %s ACTION KEY, with read, write, "
             "delete, lock, watch or all; or: kvctl user can %s admin",
-            ctl->words[1], ctl->words[1]);
+            ctl_operand(ctl, ctl->words[1]), ctl_operand(ctl, ctl->words[1]));
     }
     /* A watch reveals values, so it also needs the read permission. */
     if ((wanted.actions & USER_WATCH) != 0) {
