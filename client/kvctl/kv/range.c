@@ -176,7 +176,9 @@ static int range_snapshot(struct ctl *ctl, struct kv_view begin, struct kv_view 
         return ctl_fail(CTL_USAGE, "--snapshot reads the current state of the whole "
                                    "range; omit --limit, --level and --max-age");
     }
-    status = status == CTL_OK ? ctl_call(ctl, request, &r) : status;
+    if (status == CTL_OK) {
+        status = ctl_call(ctl, request, &r);
+    }
     if (status != CTL_OK) {
         return status;
     }
