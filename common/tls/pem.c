@@ -16,6 +16,7 @@
 #include "common/base/arena.h"
 #include "common/base/check.h"
 #include "common/base/err.h"
+#include "common/util/parse.h"
 
 enum {
     FILE_BYTES_MAX = 1024 * 1024,
@@ -185,9 +186,16 @@ static int no_passphrase(char *to, int capacity, int is_writing, void *unused)
     return -1;
 }
 
+/* OpenSSL does not find a BEGIN line that has white space before it. */
+static struct kv_bytes pem_text(const struct file *f)
+{
+    return parse_trim(kv_bytes(f->data, f->len));
+}
+
 static int certs_parse(const struct file *f, STACK_OF(X509) * certs)
 {
-    BIO *bio = BIO_new_mem_buf(f->data, (int)f->len);
+    struct kv_bytes text = pem_text(f);
+    BIO *bio = BIO_new_mem_buf(text.data, (int)text.len);
     const char *rest = f->data, *newline;
 
     if (bio == NULL) {
@@ -204,7 +212,7 @@ static int certs_parse(const struct file *f, STACK_OF(X509) * certs)
             BIO_free(bio);
             return KV_ENOMEM;
         }
-        rest = f->data + f->len - BIO_ctrl_pending(bio);
+        rest = (const char *)text.data + text.len - BIO_ctrl_pending(bio);
     }
     BIO_free(bio);
     /* OpenSSL skips a truncated BEGIN line as a comment. */
@@ -274,7 +282,8 @@ int pem_chain_read(const char *path, const char *name, STACK_OF(X509) * *out,
 
 static int key_parse(const struct file *f, EVP_PKEY **out)
 {
-    BIO *bio = BIO_new_mem_buf(f->data, (int)f->len);
+    struct kv_bytes text = pem_text(f);
+    BIO *bio = BIO_new_mem_buf(text.data, (int)text.len);
     EVP_PKEY *key;
 
     if (bio == NULL) {

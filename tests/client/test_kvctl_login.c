@@ -173,10 +173,15 @@ static void a_secret_is_one_line_of_1_to_256_bytes(void **state)
     struct box *box = *state;
 
     stdin_set(box, " a password \r\n\n");
-    part_says(box, secret_print, "get -", "| 12 bytes: ' a password '\n");
-    stdin_set(box, " \"kvd_0123456789abcdefghijklmnopqrstuv\" \n");
+    part_says(box, secret_print, "get -", "| 10 bytes: 'a password'\n");
+    stdin_set(box, "\xef\xbb\xbf \"kvd_0123456789abcdefghijklmnopqrstuv\" \n");
     part_says(box, secret_print, "get -",
-              "| 36 bytes: 'kvd_0123456789abcdefghijklmnopqrstuv'\n");
+              "| 38 bytes: '\"kvd_0123456789abcdefghijklmnopqrstuv\"'\n");
+    stdin_set(box, "caf\xe9");
+    part_says(box, secret_print, "get -",
+              "! kvctl: cannot read the secret from stdin: it is not valid UTF-8; save "
+              "it as UTF-8 text\n"
+              "= 2\n");
     stdin_set(box, "x");
     part_says(box, secret_print, "get -", "| 1 bytes: 'x'\n");
     stdin_set(box, repeated('a', 256));
@@ -191,7 +196,7 @@ static void a_secret_is_one_line_of_1_to_256_bytes(void **state)
     part_says(box, secret_print, "get empty",
               "! kvctl: empty is empty; it must contain only the secret\n"
               "= 2\n");
-    file_create("two", "\nb");
+    file_create("two", "a\nb");
     part_says(box, secret_print, "get two",
               "! kvctl: two has more than one line; it must contain only the secret\n"
               "= 2\n");

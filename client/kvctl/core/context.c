@@ -187,6 +187,93 @@ const char *file_path(struct ctl *ctl, const char *typed)
 
 /* ---- contexts ---- */
 
+/* Returns why the bytes are not UTF-8 text, or NULL. */
+static const char *encoding_fault(struct kv_bytes file)
+{
+    struct kv_bytes mark = kv_bytes(file.data, KV_MIN(file.len, (size_t)2));
+
+    if (kv_bytes_equal(mark, kv_bytes_str("\xff\xfe")) ||
+        kv_bytes_equal(mark, kv_bytes_str("\xfe\xff"))) {
+        return "it is UTF-16; save it as UTF-8 text";
+    }
+    if (memchr(file.data, '\0', file.len) != NULL) {
+        return "it has a NUL byte; save it as UTF-8 text";
+    }
+    if (!parse_is_utf8(file)) {
+        return "it is not valid UTF-8; save it as UTF-8 text";
+    }
+    return NULL;
+}
+
+char *context_file_text(struct ctl *ctl, const char *path, const char **out_cause)
+{
+    uint8_t bytes[FILE_BYTES_MAX];
+    ssize_t len = file_bytes(path, bytes);
+    int error = len < 0 ? errno : EILSEQ;
+    struct kv_bytes file = kv_bytes(bytes, len < 0 ? 0 : (size_t)len);
+    const char *cause = len < 0 ? strerror(error) : encoding_fault(file);
+    char *text = NULL;
+
+    if (cause == NULL) {
+        file = parse_trim(file); /* A byte order mark counts as white space. */
+        text = arena_zalloc(&ctl->arena, file.len + 1);
+        error = ENOMEM;
+        cause = "out of memory";
+    }
+    if (text != NULL) {
+        memcpy(text, file.data, file.len);
+    } else if (out_cause != NULL) {
+        *out_cause = cause;
+    }
+    secret_wipe(bytes, sizeof bytes);
+    errno = error;
+    return text;
+}
+
+/* libkv explains a file that cannot be read, and how to convert one in DER format. */
+static int certificate_check(const char *path)
+{
+    enum {
+        DER_SEQUENCE = 0x30
+    };
+    uint8_t bytes[FILE_BYTES_MAX];
+    const char *cause = NULL;
+    struct stat st;
+    ssize_t len;
+
+    if (stat(path, &st) != 0 || !S_ISREG(st.st_mode)) { /* A pipe would block. */
+        return CTL_OK;
+    }
+    len = file_bytes(path, bytes);
+    if (len > 0 && bytes[0] != DER_SEQUENCE) {
+        cause = encoding_fault(kv_bytes(bytes, (size_t)len));
+    }
+    secret_wipe(bytes, sizeof bytes);
+    if (cause != NULL) {
+        return ctl_fail(CTL_USAGE, "cannot read %s: %s", path, cause);
+    }
+    return CTL_OK;
+}
+
+int context_certificates_check(struct ctl *ctl)
+{
+    static const char *const names[] = {"ca.crt", "tls.crt", "tls.key"};
+    const char *dir = ctl->tls_dir;
+    bool has_own_ca = dir != NULL && file_exists(ctl, dir, "ca.crt");
+    int status = CTL_OK;
+
+    if (!has_own_ca && ctl->url.ca_file[0] != '\0') {
+        status = certificate_check(ctl->url.ca_file);
+    }
+    if (dir == NULL) {
+        return status;
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names) && status == CTL_OK; i++) {
+        status = certificate_check(ctl_text(ctl, "%s/%s", dir, names[i]));
+    }
+    return status;
+}
+
 const char *context_home(struct ctl *ctl)
 {
     const char *config = getenv("XDG_CONFIG_HOME");

@@ -18,8 +18,8 @@
 /* ---- files ---- */
 
 bool file_exists(struct ctl *ctl, const char *dir, const char *name);
-/* Returns a text file as decoded by parse_decode(), without trailing newlines; "-" is
- * stdin. Returns NULL with errno set on failure. */
+/* Returns a file of settings as decoded by parse_decode(), without trailing newlines.
+ * Returns NULL with errno set on failure. */
 char *file_text(struct ctl *ctl, const char *path);
 int file_put(struct ctl *ctl, const char *dir, const char *name, const char *line);
 int file_copy(struct ctl *ctl, const char *from, const char *to, const char *name);
@@ -29,6 +29,13 @@ const char *const *file_names(struct ctl *ctl, const char *dir);
 const char *file_path(struct ctl *ctl, const char *typed);
 
 /* ---- contexts ---- */
+
+/* Reads a URL, secret, certificate or key; "-" is stdin. Returns UTF-8 text without its
+ * byte order mark and surrounding white space, as the Python and Go clients do. On
+ * failure, returns NULL and sets errno and *out_cause, which may be NULL. */
+char *context_file_text(struct ctl *ctl, const char *path, const char **out_cause);
+/* Refuses a certificate or key in ctl->tls_dir or ctl->url that is not such text. */
+int context_certificates_check(struct ctl *ctl);
 
 /* Returns ~/.config/kvctl, or NULL without HOME and XDG_CONFIG_HOME. */
 const char *context_home(struct ctl *ctl);

@@ -47,12 +47,11 @@ int ctl_secret_refuse(const char *word)
     return CTL_OK;
 }
 
-/* Copies the secret to `out` and wipes `text`. Surrounding spaces may be part of a
- * password, but are trimmed from a generated secret, where they come from pasting. */
+/* Copies the secret to `out` and wipes `text`. A typed password loses its surrounding
+ * white space too, because a context could not store it. */
 static int secret_keep(char *text, const char *from, char *out)
 {
-    struct kv_bytes bare = parse_bare(kv_bytes_str(text));
-    struct kv_bytes secret = secret_is_generated(bare) ? bare : kv_bytes_str(text);
+    struct kv_bytes secret = parse_trim(kv_bytes_str(text));
     const char *wrong = NULL;
 
     if (secret.len == 0) {
@@ -75,7 +74,8 @@ static int secret_keep(char *text, const char *from, char *out)
 
 int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
 {
-    char *text = file_text(ctl, path);
+    const char *cause = NULL;
+    char *text = context_file_text(ctl, path, &cause);
     const char *from = strcmp(path, "-") == 0 ? "stdin" : path;
 
     if (text == NULL) {
@@ -84,8 +84,7 @@ int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
             strlen(path) == SECRET_TEXT_BYTES - 1) {
             return argument_refuse();
         }
-        return ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from,
-                        strerror(errno));
+        return ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from, cause);
     }
     return secret_keep(text, from, out);
 }

@@ -521,6 +521,13 @@ func execute(ctx context.Context, words []string) string {
 	switch words[0] {
 	case "connect":
 		return connect(words[1:])
+	case "put-in-context": // For context_files.py, which needs the message.
+		client, err := kvd.New(kvd.Config{Context: a[0], Timeout: time.Minute})
+		if err != nil {
+			return err.Error()
+		}
+		_, err = client.Put(ctx, a[1], "1")
+		return describe("ok", err)
 	case "setenv":
 		os.Setenv(a[0], a[1])
 	case "close":
