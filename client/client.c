@@ -9,6 +9,7 @@
 #include "client/auth.h"
 #include "client/fill.h"
 #include "client/share.h"
+#include "common/io/std_streams.h"
 #include "rpc/slot.h"
 
 enum {
@@ -222,6 +223,9 @@ int kv_new(const struct kv_options *options, struct kv_client **out_client)
         return KV_ENOMEM;
     }
     rc = client_init(c, options);
+    if (rc == 0 && !std_streams_hold()) {
+        rc = KV_EIO;
+    }
     if (rc == 0 && c->loop == NULL) {
         rc = loop_make(c);
     }

@@ -9,6 +9,7 @@
 #include "client/auth.h"
 #include "client/share.h"
 #include "common/base/step_size.h"
+#include "common/io/std_streams.h"
 #include "common/tls/secret.h"
 
 #include <stdio.h>
@@ -424,8 +425,10 @@ static void conn_connect_address(struct kv_conn *conn)
 {
     struct kv_client *c = conn->client;
     const struct sockaddr *addr = (struct sockaddr *)&conn->addrs[conn->addr_next++];
-    int rc = stream_init(&conn->stream, &c->io->streams, c->loop, conn);
+    int rc;
 
+    (void)std_streams_hold(); /* The program may have closed them since kv_new(). */
+    rc = stream_init(&conn->stream, &c->io->streams, c->loop, conn);
     if (rc != 0) {
         conn->state = CONN_IDLE;
         conn_fail_soon(conn, KV_ECONNECT, rc, "socket");

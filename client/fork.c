@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "common/io/monotonic.h"
+#include "common/io/std_streams.h"
 
 static bool is_inherited(const struct kv_client *c)
 {
@@ -86,7 +87,7 @@ static int client_renew(struct kv_client *c)
     if (rc != 0) {
         goto fail;
     }
-    if (uv_loop_init(loop) != 0) {
+    if (!std_streams_hold() || uv_loop_init(loop) != 0) {
         rc = KV_EIO;
         goto fail;
     }
@@ -140,5 +141,5 @@ bool kv_fork_prepare_close(struct kv_client *c)
             call->is_unknown = true;
         }
     }
-    return uv_loop_fork(c->loop) == 0;
+    return std_streams_hold() && uv_loop_fork(c->loop) == 0;
 }

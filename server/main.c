@@ -11,6 +11,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/io/std_streams.h"
 #include "common/tls/heap.h"
 #include "rpc/feature_level.h"
 #include "common/util/parse.h"
@@ -819,18 +820,6 @@ static int failpoints_begin(int argc, char **argv)
 #define failpoints_begin(argc, argv) (-1)
 #endif
 
-/* If kvd is started with closed standard streams, no data file may get their numbers:
- * log lines would be written into it. */
-static bool streams_hold(void)
-{
-    int fd;
-
-    do {
-        fd = open("/dev/null", O_RDWR);
-    } while (fd >= 0 && fd <= STDERR_FILENO);
-    return fd >= 0 && close(fd) == 0;
-}
-
 static void version_print(void)
 {
     puts("kvd " KV_VERSION_STRING);
@@ -857,7 +846,7 @@ int main(int argc, char **argv)
         return status;
     }
     signals_prepare_early();
-    if (!streams_hold() || k == NULL) {
+    if (!std_streams_hold() || k == NULL) {
         complain("out of memory, or /dev/null is missing");
         return UV_ENV_EXIT_BROKEN;
     }

@@ -1,6 +1,7 @@
 /* tests/client/test_fork.c - clients that a child process inherits. The fake server's
  * thread runs in the parent. A child reports by its exit status: 0, or a line
  * number. */
+#include <errno.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -103,6 +104,42 @@ static void a_child_has_its_own_session_and_connections(void **state)
     assert_int_equal(fake_server_requests(rig->server, RPC_HELLO), 1 + CHILDREN + 1);
 }
 
+static void streams_close(void)
+{
+    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+        (void)close(fd);
+    }
+}
+
+/* A daemon closes its streams before it creates a client, after fork(), or between the
+ * client's creation and its first connection. */
+static void closed_standard_streams_get_no_socket(void **state)
+{
+    const char *endpoint = fake_server_endpoint(((struct rig *)*state)->server);
+    struct kv_client *c;
+
+    assert_int_equal(kv_open(endpoint, &c), 0);
+    for (int way = 0; way < 3; way++) {
+        pid_t child = fork();
+        char byte = 0;
+
+        if (child != 0) {
+            child_wait(child);
+            continue;
+        }
+        CHILD_CHECK(way != 0 || kv_open(endpoint, &c) == 0);
+        streams_close();
+        CHILD_CHECK(way != 1 || kv_open(endpoint, &c) == 0);
+        CHILD_CHECK(incr(c));
+        CHILD_CHECK(read(STDIN_FILENO, &byte, 1) < 0 && errno == EBADF);
+        CHILD_CHECK(write(STDOUT_FILENO, &byte, 1) < 0 && errno == EBADF);
+        streams_close(); /* The client uses none of them. */
+        child_incr(c);
+        _exit(0);
+    }
+    kv_free(c);
+}
+
 static void on_event(struct kv_client *c, struct kv_watch *w,
                      const struct kv_watch_batch *e, void *ctx)
 {
@@ -184,6 +221,7 @@ int main(int argc, char **argv)
 #define CASE(test, setup) cmocka_unit_test_setup_teardown(test, setup, rig_teardown)
     const struct CMUnitTest tests[] = {
         CASE(a_child_has_its_own_session_and_connections, rig_setup),
+        CASE(closed_standard_streams_get_no_socket, rig_setup),
         CASE(a_child_leaves_the_parents_loop_and_calls_alone, rig_setup),
         CASE(a_child_leaves_the_parents_loop_and_calls_alone, rig_setup_beside),
     };
