@@ -167,11 +167,17 @@ bool auth_table_is_stale(const struct auth *d)
 
 bool auth_table_may_lag(const struct auth *d)
 {
-    return auth_table_is_stale(d) || cut_off_is_from(d->node, NODE_META_GROUP);
+    return auth_table_is_stale(d) || d->node->map.closed != 0 ||
+           cut_off_is_from(d->node, NODE_META_GROUP);
 }
 
 int auth_refuse_stale(const struct auth *d, struct rpc_error *out_error)
 {
+    if (d->node->map.closed != 0 && !auth_table_is_stale(d)) {
+        return rpc_error_set(
+            out_error, KV_ENOLEADER,
+            "the cluster is being restored and knows its users when the restore completes; until then, log in as root");
+    }
     return rpc_error_set(
         out_error, KV_ENOLEADER,
         "node %u does not have the current user table; try another node, or run kvctl "
