@@ -324,6 +324,9 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
                  kv_err_text(rc));
     }
     if (rc == 0) {
+        rc = ignored_start_check(n, error_text, error_bytes);
+    }
+    if (rc == 0) {
         rc = auth_start(n);
         snprintf(
             error_text, error_bytes, "%s",

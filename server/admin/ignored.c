@@ -4,8 +4,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/base/err.h"
 #include "common/util/address.h"
+#include "common/util/shell.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/standalone.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 
@@ -30,31 +33,61 @@ static bool was_member(const struct node *n, uint32_t node)
            (node > last_initial || bootstrap_replica(n) != 0);
 }
 
-static bool check_initial_cluster(const struct node *n, struct ignored_setting *out)
+/* Counts the nodes of --initial-cluster that were never members. *out_first is set if
+ * there are any. */
+static uint32_t strangers_count(const struct node *n,
+                                const struct node_address **out_first)
 {
-    const struct node_address *first = NULL;
-    char address[ADDRESS_TEXT_BYTES];
     uint32_t count = 0;
 
     for (uint32_t i = 0; n->config.join == 0 && i < n->config.nodes_count; i++) {
         const struct node_address *a = &n->config.nodes[i];
 
         if (map_node_find(&n->map, a->id) == NULL && !was_member(n, a->id)) {
-            if (first == NULL) {
-                first = a;
+            if (count == 0) {
+                *out_first = a;
             }
             count++;
         }
     }
-    if (first == NULL) {
+    return count;
+}
+
+int ignored_start_check(const struct node *n, char *out_error, size_t error_bytes)
+{
+    const struct node_address *first = NULL;
+    uint32_t count;
+
+    if (!n->map_known || n->phase == NODE_HALTED || standalone_is_confirmed(n)) {
+        return 0;
+    }
+    count = strangers_count(n, &first);
+    if (count == 0 || 2 * count < n->config.nodes_count) {
+        return 0;
+    }
+    (void)snprintf(
+        out_error, error_bytes,
+        "--initial-cluster lists %u nodes, but this data directory belongs to a cluster that never had node %u; restore the previous flags and grow that cluster with kvctl node add, or move the directory away to start without its data",
+        n->config.nodes_count, first->id);
+    return KV_EINVAL;
+}
+
+static bool check_initial_cluster(const struct node *n, struct ignored_setting *out)
+{
+    const struct node_address *first = NULL;
+    uint32_t count = strangers_count(n, &first);
+    char address[ADDRESS_TEXT_BYTES], word[SHELL_QUOTE_BYTES(ADDRESS_TEXT_BYTES)];
+
+    if (count == 0) {
         return false;
     }
     SET(out->what,
         "--initial-cluster is ignored after the first start: %u of its %u nodes %s not "
         "in the cluster",
         count, n->config.nodes_count, count == 1 ? "is" : "are");
+    (void)address_print(first->host, first->client_port, address);
     SET(out->command, "kvctl node add %u --listen %.200s", first->id,
-        address_print(first->host, first->client_port, address));
+        shell_quote(kv_bytes_str(address), word, sizeof word));
     return true;
 }
 

@@ -17,6 +17,12 @@ struct ignored_setting {
     char command[DIAG_TEXT_MAX + 1];
 };
 
+/* Returns KV_EINVAL and a line of text unless most nodes of --initial-cluster are or
+ * were members of the stored cluster. So two clusters never serve under one list. A node
+ * that was confirmed with --standalone is exempt. Call it after loading the map. */
+KV_MUST_CHECK int ignored_start_check(const struct node *n, char *out_error,
+                                      size_t error_bytes);
+
 /* Writes the ignored settings and returns their number, 0 until the map is known. */
 uint32_t ignored_find(const struct node *n,
                       struct ignored_setting out[DIAG_IGNORED_MAX]);

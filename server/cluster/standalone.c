@@ -89,6 +89,11 @@ int standalone_confirm(struct store *s)
     return s->ops->note_save(s, note_name, kv_bytes(note, sizeof note));
 }
 
+bool standalone_is_confirmed(const struct node *n)
+{
+    return n->standalone->is_confirmed;
+}
+
 static void note_done(struct node *n, struct disk_job *job)
 {
     if (job->result == KV_ENOSPACE) {

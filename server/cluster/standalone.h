@@ -61,5 +61,6 @@ bool standalone_is_listening(const struct node *n);
 /* Confirms that a stopped node belongs to a cluster of its own, so that no claim has an
  * effect. Returns 0 or an error of the store. */
 KV_MUST_CHECK int standalone_confirm(struct store *s);
+bool standalone_is_confirmed(const struct node *n);
 
 #endif

@@ -5,6 +5,7 @@
 #include "rpc/feature_level.h"
 #include "server/admin/admin.h"
 #include "server/admin/ignored.h"
+#include "server/cluster/standalone.h"
 #include "server/cluster/bootstrap.h"
 #include "server/peer/peers_parts.h"
 #include "tests/lib/node_admin_fixture.h"
@@ -757,14 +758,14 @@ static void ignored_settings_are_reported(void **state)
     c->first_rev = (uint64_t)1 << 52;
     assert_ignored(net, 1, "first-rev", "new cluster");
     *c = first;
-    c->nodes_count = 3;
-    assert_ignored(net, 1, "initial-cluster", "kvctl node add 2 --listen node2:1002");
     net->nodes[2].config.nodes_count = 3;
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 1000);
     assert_non_null(strstr(net->nodes[2].node->waiting_for, "kvctl node add"));
     net_kill(net, 2);
     add_node(net, 2); /* The directory of the refused start will do. */
+    c->nodes_count = 3;
+    assert_ignored(net, 1, "initial-cluster", "kvctl node add 3 --listen node3:1003");
     add_node(net, 3);
     assert_ignored(net, 1, "", "");
     c->replicas = 3;
@@ -777,6 +778,38 @@ static void ignored_settings_are_reported(void **state)
     settle(net);
     assert_ignored(net, 1, "", "");
     net_free(net);
+}
+
+/* Otherwise the other nodes of the list could serve as a second cluster. */
+static void a_list_of_mostly_other_nodes_is_refused(void **state)
+{
+    static const struct {
+        uint32_t members, listed;
+        int code;
+    } rows[] = {
+        {1, 2, KV_EINVAL}, {1, 3, KV_EINVAL}, {2, 3, 0}, {2, 4, KV_EINVAL}, {3, 5, 0}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net = cluster_new(5, rows[i].members, rows[i].members);
+        struct net_node *node = &net->nodes[1];
+
+        net_kill(net, 1);
+        node->config.nodes_count = rows[i].listed;
+        assert_int_equal(net_start(net, 1), rows[i].code);
+        if (rows[i].code != 0) {
+            assert_non_null(strstr(node->error_text, "to start without its data"));
+            node->config.nodes_count = rows[i].members;
+            assert_int_equal(net_start(net, 1), 0);
+        }
+        settle(net);
+        net_kill(net, 1);
+        assert_int_equal(mem_store_reopen(node->store), 0);
+        assert_int_equal(standalone_confirm(mem_store_base(node->store)), 0);
+        node->config.nodes_count = rows[i].listed;
+        assert_int_equal(net_start(net, 1), 0);
+        net_free(net);
+    }
 }
 
 static void an_added_node_with_an_empty_disk_asks_to_be_replaced(void **state)
@@ -876,6 +909,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_node_is_ready_once_it_has_caught_up),
         cmocka_unit_test(a_cold_start_of_a_majority_becomes_ready),
         cmocka_unit_test(ignored_settings_are_reported),
+        cmocka_unit_test(a_list_of_mostly_other_nodes_is_refused),
         cmocka_unit_test(an_added_node_with_an_empty_disk_asks_to_be_replaced),
         cmocka_unit_test(nodes_of_another_cluster_are_reported),
         cmocka_unit_test(cluster_state_existing_prevents_a_bootstrap),
