@@ -5,7 +5,7 @@
 # answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
 # on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
 . "$(dirname "$0")/../e2e/lib.sh" || exit 1
-tests=44
+tests=48
 plan $tests
 
 PATH=$tools/kubernetes/bin:$PATH
@@ -199,6 +199,17 @@ exits "rollout.sh refuses that StatefulSet" 1 rollout
 ok "the TLS variant can be applied over it" k apply --dry-run=server -k "$manifests/tls"
 ok "so can the kustomization" k apply -k "$manifests"
 ok "that stops no pod" settle 3
+ok "rollout.sh then replaces all pods" complete_rollout
+
+# ---- clusters that have the manifests of the latest release ----
+
+git -C "$checkout" archive --prefix latest/ "$("$e2e/released.sh" commit):ops/kubernetes" | tar xf - -C "$work"
+use_namespace latest baseline
+must k apply -k "$work/latest"
+must set_ready True 0 1 2
+ok "the kustomization can be applied over that of the latest release" k apply -k "$manifests"
+ok "that stops no pod" settle 3
+is "and keeps other namespaces out" web/cart: reached web/cart
 ok "rollout.sh then replaces all pods" complete_rollout
 
 # ---- the manual ----
