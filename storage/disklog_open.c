@@ -279,7 +279,7 @@ static int journal_replay(struct disklog *l, struct log_scan *s,
             "the journal is older than data.mdb: one of them was replaced by a copy";
         rc = KV_ELOST;
     }
-    if (rc != 0 || l->is_read_only) {
+    if (rc != 0 || l->is_read_only || l->journal.disk.has_failed) {
         return rc;
     }
     return journal_file_replay_end(&l->journal, newest);
@@ -307,6 +307,23 @@ static int scan_begin(struct disklog *l, struct log_scan *s,
     return rc;
 }
 
+/* Returns the result of a replay that ended with `rc`. Unreadable bytes count as zeros,
+ * which is right only for a bad block whose entries other replicas can supply. */
+static int read_errors_check(struct disklog *l, int rc, const char **out_reason)
+{
+    const struct journal_disk *d = &l->journal.disk;
+    char name[JOURNAL_NAME_BYTES];
+
+    if (d->read_error == 0 || (rc == 0 && !d->has_failed)) {
+        return rc;
+    }
+    journal_file_name(l->journal.form.nonce, name);
+    (void)snprintf(l->reason, sizeof l->reason, "%s cannot be read: %s", name,
+                   strerror(d->read_error));
+    *out_reason = l->reason;
+    return KV_EIO;
+}
+
 static int index_build(struct disklog *l, const struct log_boundary *boundary,
                        bool is_clean, const char **out_reason)
 {
@@ -332,7 +349,8 @@ static int index_build(struct disklog *l, const struct log_boundary *boundary,
     }
     log_scan_close(&s);
     log_reader_end(&l->loop);
-    return rc;
+    l->journal.disk.is_replaying = l->is_read_only;
+    return read_errors_check(l, rc, out_reason);
 }
 
 /* ---- open and close ---- */
@@ -390,6 +408,9 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
     int rc = 0;
 
     if (!l->is_read_only && faccessat(log_fd, "data.mdb", F_OK, 0) != 0) {
+        if (errno != ENOENT) {
+            return KV_EIO;
+        }
         /* A journal without data.mdb may be left by an interrupted creation or
          * migration. Otherwise a new log would discard its commits. */
         if (faccessat(log_fd, "next", F_OK, 0) != 0 && journal_file_any(log_fd) &&

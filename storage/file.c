@@ -8,6 +8,10 @@
 
 #include "common/base/err.h"
 
+enum {
+    BAD_BLOCK_READS = 3,
+};
+
 int file_error(int code)
 {
     errno = code;
@@ -82,6 +86,41 @@ ssize_t file_read(int fd, void *out, size_t len, uint64_t offset)
         got += (size_t)done;
     }
     return (ssize_t)got;
+}
+
+bool file_is_disk_error(int code)
+{
+    /* Some file systems report a wrong checksum with the last two. */
+    return code == EIO || code == EBADMSG || code == EUCLEAN;
+}
+
+static bool is_readable(int fd, uint64_t offset, size_t len, uint64_t page_bytes)
+{
+    for (uint64_t at = offset; at < offset + len; at += page_bytes - at % page_bytes) {
+        uint8_t byte;
+
+        if (file_read(fd, &byte, 1, at) < 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool file_has_bad_block(int fd, uint64_t offset, size_t len)
+{
+    int os_error = errno;
+    uint64_t page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
+    uint64_t other = offset < page_bytes ? page_bytes : 0;
+    bool is_bad = file_is_disk_error(os_error);
+
+    for (int i = 0; is_bad && i < BAD_BLOCK_READS; i++) {
+        /* A page from the cache would not show that the disk works. */
+        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+        is_bad = is_readable(fd, other, 1, page_bytes) &&
+                 !is_readable(fd, offset, len, page_bytes);
+    }
+    errno = os_error;
+    return is_bad;
 }
 
 void file_read_ahead(int fd, uint64_t offset, uint64_t bytes)

@@ -4,6 +4,7 @@
 #ifndef KV_STORAGE_FILE_H
 #define KV_STORAGE_FILE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -31,6 +32,15 @@ KV_MUST_CHECK int file_write(int fd, const void *data, size_t len, uint64_t offs
 
 /* Returns the bytes read, fewer than `len` only at end of file, or -1 on failure. */
 KV_MUST_CHECK ssize_t file_read(int fd, void *out, size_t len, uint64_t offset);
+
+/* Returns true if this errno value of a read comes from the disk. */
+bool file_is_disk_error(int code);
+
+/* Call it after a read of these bytes has failed. Returns true if they are repeatedly
+ * unreadable while the disk reads another page of the file, which must have two pages.
+ * Otherwise the error says nothing about the file: a network disk may be failing over.
+ * Drops the file from the page cache, so it is only for a start. Keeps errno. */
+bool file_has_bad_block(int fd, uint64_t offset, size_t len);
 
 /* Linux silently shortens a read-ahead request to the device's limit, which is at least
  * this much with default settings. */

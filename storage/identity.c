@@ -115,7 +115,7 @@ int identity_open(struct lmdb_store *ls, uint64_t incarnation, const char **out_
         (void)KV_FAILPOINT(open_identity_state);
     }
     if (rc == 0) { /* Before counting the boot sets the flag. */
-        rc = notes_copy_open(ls, id.incarnation, log_has_flag(ls));
+        rc = notes_copy_open(ls, id.incarnation, log_has_flag(ls), out_reason);
         ls->rebuild.notes_are_lost = ls->notes.is_partial;
     }
     if (rc == 0) { /* Before this start counts: log_v1_is_newer() compares that. */

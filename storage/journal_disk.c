@@ -18,7 +18,7 @@
 int journal_disk_open(struct journal_disk *d, int dir_fd, const char *name,
                       uint64_t bytes)
 {
-    *d = (struct journal_disk){.bytes = bytes, .direct_fd = -1};
+    *d = (struct journal_disk){.bytes = bytes, .direct_fd = -1, .is_replaying = true};
     d->fd = openat(dir_fd, name, O_RDWR | O_CLOEXEC);
     /* A failing disk is often mounted read-only. A start has refused that already, but
      * disklog_inspect() only reads. */
@@ -125,15 +125,34 @@ int journal_disk_put(struct journal_disk *d, uint64_t place, const uint8_t *in,
     return 0;
 }
 
-void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,
+/* Call it after a read at this offset of the file has failed. */
+static void read_error_record(struct journal_disk *d, uint64_t at)
+{
+    uint64_t block = at / JOURNAL_BLOCK_BYTES + 1;
+
+    if (!d->is_replaying || d->has_failed || block == d->bad_block) {
+        return;
+    }
+    d->read_error = errno;
+    d->has_failed = !file_has_bad_block(d->fd, at, 1);
+    d->bad_block = block;
+}
+
+bool journal_disk_get(struct journal_disk *d, uint64_t place, uint8_t *out,
                       uint64_t bytes)
 {
+    bool is_read = true;
+
     while (bytes > 0) {
         uint64_t at = place % d->bytes;
         uint64_t len = KV_MIN(bytes, d->bytes - at);
         ssize_t got = pread(d->fd, out, len, (off_t)at);
 
         if (got <= 0 && !(got < 0 && errno == EINTR)) {
+            if (got < 0) {
+                read_error_record(d, at);
+            }
+            is_read = false;
             len = KV_MIN(bytes, JOURNAL_SECTOR_BYTES - place % JOURNAL_SECTOR_BYTES);
             memset(out, 0, len);
             got = (ssize_t)len;
@@ -143,9 +162,10 @@ void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out
         out += got;
         bytes -= (uint64_t)got;
     }
+    return is_read;
 }
 
-void journal_disk_get_direct(const struct journal_disk *d, uint64_t place, uint8_t *out,
+void journal_disk_get_direct(struct journal_disk *d, uint64_t place, uint8_t *out,
                              uint64_t bytes)
 {
     for (uint64_t done = 0, len; done < bytes; done += len) {

@@ -16,9 +16,14 @@ struct journal_disk {
     uint64_t bytes; /* File size. */
     int fd;         /* Buffered; -1 if closed. */
     int direct_fd;  /* O_DIRECT; -1 if unsupported. */
+    /* While the log is replayed there is one thread, and read errors are recorded. */
+    bool is_replaying;
+    int read_error;     /* The errno value of a failed read; 0: there was none. */
+    bool has_failed;    /* Not all such reads were of bad blocks. */
+    uint64_t bad_block; /* The number of the last bad block, plus 1. */
 };
 
-/* Returns 0, KV_ENOTFOUND or KV_EIO. */
+/* Sets is_replaying. Returns 0, KV_ENOTFOUND or KV_EIO. */
 KV_MUST_CHECK int journal_disk_open(struct journal_disk *d, int dir_fd,
                                     const char *name, uint64_t bytes);
 /* Creates, preallocates and opens the file. Returns 0, KV_ENOSPACE or KV_EIO. */
@@ -38,13 +43,13 @@ void journal_disk_release(uint8_t *memory, uint64_t bytes);
 KV_MUST_CHECK int journal_disk_put(struct journal_disk *d, uint64_t place,
                                    const uint8_t *in, uint64_t bytes);
 
-/* Unreadable bytes are returned as zeros, which never form a valid sector. */
-void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,
+/* Unreadable bytes are returned as zeros, which never form a valid sector. Returns false if there are any. */
+bool journal_disk_get(struct journal_disk *d, uint64_t place, uint8_t *out,
                       uint64_t bytes);
 
 /* The same for whole blocks, into memory from journal_disk_alloc(). Bypasses the page
  * cache where possible. Only while no thread writes. */
-void journal_disk_get_direct(const struct journal_disk *d, uint64_t place, uint8_t *out,
+void journal_disk_get_direct(struct journal_disk *d, uint64_t place, uint8_t *out,
                              uint64_t bytes);
 
 /* Starts reading these bytes into the page cache. */

@@ -343,7 +343,9 @@ int journal_file_replay_end(struct journal_file *r, uint64_t newest)
         uint64_t bytes = r->end.place - at;
         uint8_t *sectors = newest_at(r, at, &bytes);
 
-        journal_disk_get(&r->disk, at, sectors, bytes);
+        if (!journal_disk_get(&r->disk, at, sectors, bytes)) {
+            return KV_EIO; /* The zeros must not replace the commit. */
+        }
         rc = journal_disk_put(&r->disk, at, sectors, bytes);
         at += bytes;
     }

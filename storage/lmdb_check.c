@@ -120,9 +120,11 @@ static int bytes_read(struct walk *w, uint64_t offset, void *out, size_t bytes)
     }
     got = file_read(w->c->fd, out, bytes, offset);
     if (got < 0) {
-        /* Some file systems report a wrong checksum with the last two. */
-        bool is_damage = errno == EIO || errno == EBADMSG || errno == EUCLEAN;
+        /* A running node only raises the suspicion; its next start decides. */
+        bool is_damage = w->c->is_live ? file_is_disk_error(errno)
+                                       : file_has_bad_block(w->c->fd, offset, bytes);
 
+        w->c->is_unreadable = true;
         return fail(w, is_damage ? KV_EDAMAGED : KV_EIO, "page %llu cannot be read: %s",
                     number, strerror(errno));
     }
@@ -585,6 +587,7 @@ static int file_walk(struct walk *w)
 
     w->page_bytes = LMDB_PAGE_BYTES_MIN;
     w->c->detail[0] = 0;
+    w->c->is_unreadable = false;
     if (fstat(w->c->fd, &st) == 0 && st.st_size == 0) {
         return 0;
     }

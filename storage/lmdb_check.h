@@ -38,10 +38,11 @@ struct lmdb_check {
                   struct kv_bytes value);
     void *ctx;
     char detail[LMDB_CHECK_DETAIL_BYTES]; /* Out: why the result is not 0. */
+    bool is_unreadable;                   /* Out: that is a read error. */
 };
 
 /* Checks the newest commit: meta pages, trees, overflow pages, marks and freelist.
- * Returns 0 or KV_EDAMAGED; a page that the disk cannot read is damage. All other
+ * Returns 0 or KV_EDAMAGED; a bad block (file_has_bad_block()) is damage. All other
  * results say nothing about the file: KV_ENOMEM, KV_EIO, KV_EFORMAT (another version of
  * LMDB) and KV_ECLOSED (canceled). An empty file is a new environment. */
 KV_MUST_CHECK int lmdb_check_file(struct lmdb_check *c);

@@ -49,7 +49,9 @@ static int files_open(struct log_view *v, const char *dir, uint32_t groups_max,
     store_verify(dir, groups_max, VERIFY_LOG, &report);
     if (report.log.result != VERIFY_SOUND) {
         (void)snprintf(out_why, LOG_VIEW_WHY_BYTES, "%s", report.log.text);
-        return report.log.result == VERIFY_UNKNOWN ? KV_EFORMAT : KV_EDAMAGED;
+        return report.log.result == VERIFY_DAMAGED || report.log.result == VERIFY_LOST
+                   ? KV_EDAMAGED
+                   : KV_EFORMAT;
     }
     rc = disklog_inspect(&v->log, &o, &reason);
     if (rc != 0) {

@@ -109,19 +109,23 @@ static int copy_read(int dir, struct notes_copy *io)
     struct stat st;
     int rc = KV_ENOTFOUND;
 
-    if (fd < 0 && (errno == ENOENT || errno == EIO)) {
+    if (fd < 0 && errno == ENOENT) {
         return KV_ENOTFOUND;
     }
     if (fd < 0) {
         return file_error(errno);
     }
-    if (fstat(fd, &st) == 0 && st.st_size > 0 && st.st_size <= COPY_BYTES_MAX) {
+    if (fstat(fd, &st) != 0) {
+        rc = KV_EIO;
+    } else if (st.st_size > 0 && st.st_size <= COPY_BYTES_MAX) {
         size_t len = (size_t)st.st_size;
 
         image = kv_mem_zalloc(len);
         if (image == NULL) {
             rc = KV_ENOMEM;
-        } else if (file_read(fd, image, len, 0) == (ssize_t)len) {
+        } else if (file_read(fd, image, len, 0) != (ssize_t)len) {
+            rc = KV_EIO;
+        } else {
             rc = copy_decode(kv_bytes(image, len), io);
         }
     }
@@ -321,11 +325,12 @@ static int copy_abandon(struct lmdb_store *ls)
     return file_sync_dir(ls->dir_fd, "log");
 }
 
-int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag)
+int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag,
+                    const char **out_reason)
 {
     struct notes_copy *c = &ls->notes;
     bool is_provisional = ls->rebuild.is_provisional;
-    bool must_write;
+    bool is_unreadable, must_write;
     int rc;
 
     *c = (struct notes_copy){.is_kept = true, .incarnation = incarnation};
@@ -333,7 +338,8 @@ int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag)
         file_discard(ls->dir_fd, next_file);
     }
     rc = copy_read(ls->dir_fd, c);
-    if (rc != 0 && rc != KV_ENOTFOUND) {
+    is_unreadable = rc == KV_EIO && file_is_disk_error(errno);
+    if (rc != 0 && rc != KV_ENOTFOUND && !is_unreadable) {
         return rc;
     }
     must_write = rc != 0 || !has_flag || (c->is_partial && !is_provisional);
@@ -344,6 +350,11 @@ int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag)
         c->is_partial = false;
         notes_copy_close(c);
     } else if (must_write && !notes_salvage(ls)) {
+        if (is_unreadable && has_flag) { /* It is the only copy, and may be intact. */
+            *out_reason = NOTES_COPY_FILE
+                " cannot be read; check the disk and try again; only if the error persists, delete that file";
+            return KV_EIO;
+        }
         c->is_partial = true;
         rc = note_place_forget(ls);
     }

@@ -61,6 +61,9 @@ static enum verify_result result_of(int rc)
     if (rc == KV_EDAMAGED) {
         return VERIFY_DAMAGED;
     }
+    if (rc == KV_EIO) {
+        return VERIFY_UNREADABLE;
+    }
     return rc == KV_ELOST ? VERIFY_LOST : VERIFY_UNKNOWN;
 }
 
@@ -77,6 +80,9 @@ static void file_check(int dir_fd, const char *name, struct lmdb_check *c,
     }
     rc = lmdb_check_file(c);
     (void)close(c->fd);
+    if (c->is_unreadable && name == log_file) {
+        rc = KV_EIO;
+    }
     if (rc != 0) {
         found(f, result_of(rc), "%s: %s", name, c->detail);
     }
@@ -295,6 +301,10 @@ static void journal_check(struct verify *v)
             v->report.needs_peer[group] = true;
         }
     }
+    if (rc == 0 && log.journal.disk.has_failed) {
+        found(&v->report.log, VERIFY_UNREADABLE, "log: the journal cannot be read: %s",
+              strerror(log.journal.disk.read_error));
+    }
     disklog_close(&log);
 }
 
@@ -443,7 +453,8 @@ bool store_verify_state_fails(int dir_fd)
     struct verify v = {.dir_fd = dir_fd};
 
     state_check(&v);
-    return v.report.state.result == VERIFY_DAMAGED;
+    return v.report.state.result == VERIFY_DAMAGED ||
+           v.report.state.result == VERIFY_UNREADABLE;
 }
 
 bool store_verify_state_freelist(int dir_fd)

@@ -36,6 +36,9 @@ enum verify_result {
     VERIFY_UNKNOWN,    /* The check did not finish, or the format is another one. */
     VERIFY_DAMAGED,    /* The file cannot be used. */
     VERIFY_LOST,       /* It is missing, or does not belong to the other one. */
+    /* A read has failed, so the file may be intact. Only a bad block of the state
+     * counts as damage instead, because other replicas can supply the state. */
+    VERIFY_UNREADABLE,
 };
 
 struct verify_finding {
@@ -70,7 +73,7 @@ bool store_verify_note_read(const char *dir, const struct verify_report *report,
 /* Returns false if the directory is new, or its first start did not complete. */
 bool store_verify_has_store(int dir_fd);
 
-/* Returns true if VERIFY_STATE finds damage. Runs in this process. */
+/* Returns true if VERIFY_STATE finds damage or a read error. Runs in this process. */
 bool store_verify_state_fails(int dir_fd);
 
 /* Returns true if the state's freelist passes lmdb_check_freelist(). */

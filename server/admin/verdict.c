@@ -14,6 +14,8 @@ static enum verdict finding_verdict(const struct verify_finding *f, bool is_log)
         return is_log ? VERDICT_REPLACE : VERDICT_REBUILD;
     case VERIFY_LOST:
         return VERDICT_LOST;
+    case VERIFY_UNREADABLE:
+        return VERDICT_UNREADABLE;
     case VERIFY_UNKNOWN:
         break;
     }
@@ -50,6 +52,8 @@ const char *verdict_advice(enum verdict v, uint32_t node,
             "kvctl help restore",
         [VERDICT_LOST] =
             "restore the original files, or start with an empty --data-dir",
+        [VERDICT_UNREADABLE] =
+            "the data may be intact, so check the disk and try again; only if the error persists, replace the disk",
         [VERDICT_REPLACE] = "replace the disk, start with an empty --data-dir",
     };
     char id[16] = "ID";

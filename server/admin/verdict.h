@@ -10,16 +10,17 @@
 
 enum verdict {
     VERDICT_SOUND,
-    VERDICT_REPAIR,  /* The node starts, and fetches entries or rows again. */
-    VERDICT_UNKNOWN, /* The check did not finish. */
-    VERDICT_REBUILD, /* The node starts, and fetches its whole state again. */
-    VERDICT_RESTORE, /* The only copy of a group is damaged. */
-    VERDICT_LOST,    /* A file is missing or foreign. */
-    VERDICT_REPLACE, /* The log is damaged. */
+    VERDICT_REPAIR,     /* The node starts, and fetches entries or rows again. */
+    VERDICT_UNKNOWN,    /* The check did not finish. */
+    VERDICT_REBUILD,    /* The node starts, and fetches its whole state again. */
+    VERDICT_RESTORE,    /* The only copy of a group is damaged. */
+    VERDICT_LOST,       /* A file is missing or foreign. */
+    VERDICT_UNREADABLE, /* A read has failed, which may pass. */
+    VERDICT_REPLACE,    /* The log is damaged. */
 };
 
 enum {
-    VERDICT_ADVICE_BYTES = 200,
+    VERDICT_ADVICE_BYTES = 256,
 };
 
 /* *out_finding is the finding that decides. */

@@ -57,7 +57,7 @@ static int confirm(const struct uv_store *u, bool has_open_failed, bool *out_is_
     /* A start decides that in damaged_open(). */
     r.has_only_copy = u->is_offline && rebuild_lacks_replica(dir, &r);
     v = verdict_of(&r, &finding);
-    if (v == VERDICT_REPLACE || v == VERDICT_RESTORE ||
+    if (v == VERDICT_REPLACE || v == VERDICT_RESTORE || v == VERDICT_UNREADABLE ||
         (v == VERDICT_REBUILD && u->is_offline)) {
         fprintf(stderr, "%skvd: --data-dir: %s/%s; %s\n", u->prefix, dir, finding->text,
                 verdict_advice(v, u->config->node.id, advice));
@@ -199,6 +199,7 @@ int uv_store_verify(const struct uv_store *u)
         [VERDICT_UNKNOWN] = UV_ENV_EXIT_DATA,
         [VERDICT_RESTORE] = UV_ENV_EXIT_REPLACE,
         [VERDICT_LOST] = UV_ENV_EXIT_DATA,
+        [VERDICT_UNREADABLE] = UV_ENV_EXIT_DATA,
         [VERDICT_REPLACE] = UV_ENV_EXIT_REPLACE,
     };
     const struct verify_finding *finding;

@@ -25,6 +25,11 @@ static struct {
     bool skip_syncs;
     struct fault_io_odd odd;
     uint32_t interrupts; /* Of the call that is being made again. */
+    struct unreadable {
+        const char *name; /* NULL: all files are readable. */
+        int64_t from, to;
+        uint32_t spared;
+    } unreadable;
     bool drop_syncs;
     struct fault_recording *recording; /* NULL: not written down. */
 } io = {.failed = "", .space = FAULT_IO_ENDLESS};
@@ -46,6 +51,7 @@ void fault_io_begin(const char *dir)
     io.skip_syncs = false;
     io.odd = (struct fault_io_odd){0};
     io.interrupts = 0;
+    io.unreadable.name = NULL;
     io.recording = NULL;
 }
 
@@ -55,6 +61,11 @@ void fault_io_fail(uint64_t nth, int err)
     io.fail_at = nth;
     io.fail_errno = err;
     io.failed = "";
+}
+
+void fault_io_unreadable(const char *name, int64_t from, int64_t to, uint32_t spared)
+{
+    io.unreadable = (struct unreadable){name, from, to, spared};
 }
 
 uint64_t fault_io_calls(void)
@@ -297,6 +308,23 @@ static bool is_refused(int fd)
            (fcntl(fd, F_GETFL) & O_DIRECT) != 0;
 }
 
+static bool is_unreadable(int fd, size_t len, off_t offset)
+{
+    struct unreadable *u = &io.unreadable;
+    char room[PATH_MAX];
+    const char *path = u->name != NULL ? path_of(fd, room) : NULL;
+
+    if (path == NULL || strstr(path, u->name) == NULL || offset >= u->to ||
+        offset + (off_t)len <= u->from) {
+        return false;
+    }
+    if (u->spared > 0) {
+        u->spared--;
+        return false;
+    }
+    return true;
+}
+
 ssize_t fault_io_pread(int fd, void *out, size_t len, off_t offset)
 {
     char room[PATH_MAX];
@@ -305,6 +333,13 @@ ssize_t fault_io_pread(int fd, void *out, size_t len, off_t offset)
 
     if (is_odd(path) && is_interrupted(path)) {
         return -1;
+    }
+    if (is_unreadable(fd, len, offset)) {
+        if (offset >= io.unreadable.from) {
+            errno = EIO;
+            return -1;
+        }
+        len = (size_t)(io.unreadable.from - offset); /* The bytes before a bad block. */
     }
     return syscall(SYS_pread64, fd, out, len_of(path, len), offset);
 }

@@ -23,6 +23,10 @@ void fault_io_begin(const char *dir);
 /* The nth call of interest from now (1: the next) fails with `err`; 0: none. */
 void fault_io_fail(uint64_t nth, int err);
 
+/* Reads of files whose path contains `name` fail with EIO within bytes [from, to), but
+ * only after `spared` reads there. NULL: none do. Reads through a map are not affected. */
+void fault_io_unreadable(const char *name, int64_t from, int64_t to, uint32_t spared);
+
 /* Calls of interest since fault_io_begin() or fault_io_fail(). */
 uint64_t fault_io_calls(void);
 
