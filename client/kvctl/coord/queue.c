@@ -53,7 +53,6 @@ static int queue_push(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    /* Derive the ID from the revision, because a deduplicated retry has no results. */
     key = rpc_txn_numbered(kv_bytes_str(keys[0]), r->rev, 0, buffer);
     (void)job_id_read(kv_mem(key.data, key.len), ops[0].key.len, id);
     if (ctl->format == CTL_JSON) {

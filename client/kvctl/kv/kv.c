@@ -113,7 +113,7 @@ static bool is_swapped(const struct ctl *ctl, const struct kv_result *r)
 
 /* ---- commands ---- */
 
-/* --ttl and --keep-ttl of a key. CTL_OK, or CTL_USAGE after a message. */
+/* Reads --ttl TIME and --keep-ttl. Returns CTL_OK, or CTL_USAGE after a message. */
 static int ttl_take(const struct ctl *ctl, struct kv_request *out)
 {
     if (ctl_has(ctl, CTL_OPT_KEEP_TTL)) {
@@ -128,6 +128,22 @@ static int ttl_take(const struct ctl *ctl, struct kv_request *out)
                 ctl->values[CTL_OPT_TTL]);
         }
     }
+    return CTL_OK;
+}
+
+/* As ttl_take(), for `cas` and `incr`, which keep a lifetime unless --ttl is given.
+ * `extension` must live as long as the request. */
+static int lifetime_take(const struct ctl *ctl, struct kv_extension *extension,
+                         struct kv_request *out)
+{
+    if (!ctl_has(ctl, CTL_OPT_TTL) || strcmp(ctl->values[CTL_OPT_TTL], "never") != 0) {
+        return ttl_take(ctl, out);
+    }
+    if (ctl_has(ctl, CTL_OPT_KEEP_TTL)) {
+        return ctl_fail(CTL_USAGE, "--ttl never and --keep-ttl are mutually exclusive");
+    }
+    *extension = (struct kv_extension){.drop_ttl = 1};
+    *out = kv_extend(*out, extension, sizeof *extension);
     return CTL_OK;
 }
 
@@ -267,7 +283,6 @@ int ctl_getset(struct ctl *ctl)
 {
     const struct kv_result *r;
     int status = set_call(ctl, KV_OP_GETSET, &r);
-    bool is_kept;
 
     if (status != CTL_OK) {
         return status;
@@ -276,24 +291,15 @@ int ctl_getset(struct ctl *ctl)
         return not_swapped(ctl, r);
     }
     status = r->found ? CTL_OK : CTL_NO;
-    is_kept = !r->found || !r->repeated; /* Else the value before is not known. */
     if (ctl->format == CTL_JSON) {
         json_t *out = json_result(r);
 
         ctl_json_set(out, "found", json_boolean(r->found));
-        if (is_kept) {
-            ctl_json_bytes(out, "value", r->value);
-        }
+        ctl_json_bytes(out, "value", r->value);
         ctl_json_print(out);
     } else if (!r->found) {
         (void)ctl_fail(CTL_NO, "the key was set and had no previous value: %s",
                        ctl_escape(ctl, kv_str(ctl->words[0])));
-    } else if (!is_kept) {
-        status =
-            ctl_fail(CTL_DATA,
-                     "an earlier attempt has already set %s; the previous value is not "
-                     "available",
-                     ctl_escape(ctl, kv_str(ctl->words[0])));
     } else if (ctl->format == CTL_TABLE) {
         table_one(ctl, "BEFORE", ctl_escape(ctl, r->value), r->rev);
     } else {
@@ -304,7 +310,8 @@ int ctl_getset(struct ctl *ctl)
 }
 
 /* Which words are what depends on --absent and --delete. */
-static int cas_request(struct ctl *ctl, struct kv_request *out)
+static int cas_request(struct ctl *ctl, struct kv_extension *extension,
+                       struct kv_request *out)
 {
     bool is_absent = ctl_has(ctl, CTL_OPT_ABSENT);
     bool is_delete = ctl_has(ctl, CTL_OPT_DELETE);
@@ -330,7 +337,10 @@ static int cas_request(struct ctl *ctl, struct kv_request *out)
         status = ctl_value_take(ctl, ctl->words[ctl->words_count - 1], &value);
     }
     *out = kv_cas(kv_str(ctl->words[0]), expected, value);
-    return status == CTL_OK ? ttl_take(ctl, out) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    return lifetime_take(ctl, extension, out);
 }
 
 /* Is a line end behind EXPECTED the only difference? A file or echo leaves one, which
@@ -346,7 +356,8 @@ int ctl_cas(struct ctl *ctl)
 {
     const struct kv_result *r;
     struct kv_request request;
-    int status = cas_request(ctl, &request);
+    struct kv_extension extension;
+    int status = cas_request(ctl, &extension, &request);
 
     if (status == CTL_OK) {
         status = ctl_call(ctl, request, &r);
@@ -365,12 +376,9 @@ int ctl_cas(struct ctl *ctl)
     } else if (ctl->format == CTL_TABLE) {
         table_one(ctl, "RESULT", r->swapped ? "swapped" : "not swapped", r->rev);
     } else if (!r->swapped) {
-        /* A repeated answer has the value only while it is the current one. */
         (void)ctl_fail(CTL_NO, "not swapped: %s %s%s%s",
                        ctl_escape(ctl, kv_str(ctl->words[0])),
-                       r->found     ? "has the value "
-                       : r->rev > 0 ? "had another value"
-                                    : "does not exist",
+                       r->found ? "has the value " : "does not exist",
                        r->found ? ctl_escape(ctl, r->value) : "",
                        r->found && is_newline_apart(request.expected, r->value)
                            ? "; EXPECTED ends with a newline; omit it with: printf %s"
@@ -417,6 +425,7 @@ int ctl_incr(struct ctl *ctl)
     const struct kv_result *r;
     const char *text = ctl->words_count == 2 ? ctl->words[1] : "1";
     struct kv_request request;
+    struct kv_extension extension;
     char *end = NULL;
     long long delta;
     int status;
@@ -429,7 +438,7 @@ int ctl_incr(struct ctl *ctl)
             "\"%s\" is not a 64-bit integer; for example: kvctl incr counter 5", text);
     }
     request = kv_incr(kv_str(ctl->words[0]), delta);
-    status = ttl_take(ctl, &request);
+    status = lifetime_take(ctl, &extension, &request);
     status = status == CTL_OK ? ctl_call(ctl, request, &r) : status;
     if (status != CTL_OK) {
         return status;

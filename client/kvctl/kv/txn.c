@@ -117,7 +117,8 @@ static int parse_compare(struct parse *p)
     return CTL_OK;
 }
 
-/* `ttl 10s` behind a put or add, or `lease` behind a put. */
+/* Parses `ttl TIME` after a put, add or incr, `lease` after a put, and `ttl never`
+ * after an incr. */
 static int parse_ttl(struct parse *p, struct kv_txn_op *op)
 {
     const char *const *w;
@@ -134,6 +135,10 @@ static int parse_ttl(struct parse *p, struct kv_txn_op *op)
     w = take(p, 2, "\"ttl TIME\"");
     if (w == NULL) {
         return CTL_USAGE;
+    }
+    if (op->op == KV_OP_INCR && strcmp(w[1], "never") == 0) {
+        op->limit = KV_TXN_SET_TTL;
+        return CTL_OK;
     }
     op->ttl_ms = ctl_time_parse(w[1]);
     return op->ttl_ms > 0
@@ -178,6 +183,9 @@ static int parse_op(struct parse *p, int list)
     }
     if (row->op == KV_OP_INCR && !number_read(w[1], true, &op->delta)) {
         return ctl_fail(CTL_USAGE, "txn: \"%s\" is not a 64-bit integer", w[1]);
+    }
+    if (row->op == KV_OP_INCR) {
+        return parse_ttl(p, op);
     }
     return CTL_OK;
 }
@@ -508,17 +516,7 @@ int ctl_txn(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    if (r->repeated && r->results_count == 0) {
-        (void)ctl_fail(
-            CTL_OK,
-            "an earlier attempt has already applied the transaction; its results are "
-            "not available");
-        if (ctl->format == CTL_JSON) {
-            print_result(ctl, &txn, r);
-        }
-        status = r->succeeded ? CTL_OK : CTL_NO;
-    } else if (r->results_count !=
-               (r->succeeded ? txn.then_count : txn.otherwise_count)) {
+    if (r->results_count != (r->succeeded ? txn.then_count : txn.otherwise_count)) {
         status =
             ctl_fail(CTL_DATA,
                      "the node returned a wrong number of results for the transaction");
