@@ -4,6 +4,7 @@
 #include <signal.h>
 #include <stdio.h>
 
+#include "client/start.h"
 #include "rpc/waits.h"
 
 enum {
@@ -156,6 +157,11 @@ static int user_check(struct kv_client *c, const struct kv_request *q)
 static bool is_known(enum kv_op op)
 {
     return op >= KV_OP_GET && (size_t)op < KV_ARRAY_COUNT(start_rows);
+}
+
+enum rpc_method start_method(enum kv_op op)
+{
+    return is_known(op) ? start_rows[op].method : RPC_UNKNOWN;
 }
 
 /* Refuses what the server would refuse, before it costs a round trip. */

@@ -107,3 +107,17 @@ const char *shell_quote(struct kv_bytes word, char *out, size_t out_bytes)
     }
     return out;
 }
+
+void shell_mark_cut(char *text, size_t text_bytes, int len)
+{
+    size_t at;
+
+    if (len < 0 || (size_t)len < text_bytes || text_bytes <= sizeof omitted) {
+        return;
+    }
+    at = text_bytes - sizeof omitted - 1;
+    while (at > 0 && ((uint8_t)text[at] & 0xc0) == 0x80) {
+        at--; /* Within a character. */
+    }
+    (void)snprintf(text + at, text_bytes - at, " %s", omitted);
+}

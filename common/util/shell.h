@@ -25,4 +25,8 @@
  * Put -- before such an argument, and write such a value as --NAME=VALUE. */
 const char *shell_quote(struct kv_bytes word, char *out, size_t out_bytes);
 
+/* Ends a message with (...) if snprintf() has cut it, so that a command at its end
+ * cannot run with a part of its arguments. `len` is what snprintf() has returned. */
+void shell_mark_cut(char *text, size_t text_bytes, int len);
+
 #endif

@@ -1,5 +1,8 @@
 /* tests/client/test_kvctl_call.c - kvctl's exit status and message for each error, and
  * its size limits. */
+#include "client/kvctl/core/fence.h"
+#include "client/start.h"
+#include "common/util/suggest.h"
 #include "tests/lib/kvctl_fixture.h"
 
 #include <sys/mman.h>
@@ -27,6 +30,7 @@ static const struct failure failures[] = {
     {KV_OP_DEL, KV_ERR_CLOSED, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
     {KV_OP_CAS, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
     {KV_OP_INCR, KV_ERR_TIMEOUT, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
+    {KV_OP_GETSET, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
     {KV_OP_LOCK, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 4, ". Try: kvctl status"},
     {EVERY_OP, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 5, ""},
     /* Certainly not done. */
@@ -120,6 +124,40 @@ static void each_error_has_a_status_and_a_next_step(void **state)
             }
         }
     }
+}
+
+/* A fence goes with the operations on keys, and the outer fences with those that write.
+ * The lists are written out, so that a change of the method table shows here. */
+static void each_operation_takes_the_fences_that_its_method_accepts(void **state)
+{
+    static const char reads[] = " kv.get kv.range kv.count lock.list ";
+    static const char writes[] =
+        " kv.put kv.del kv.cas kv.incr kv.txn kv.add kv.getset "
+        "kv.touch kv.delrange ";
+    struct ctl ctl = {.given = CTL_BIT(FENCE), .values = {[CTL_OPT_FENCE] = "inner:2"}};
+    enum kv_op op = KV_OP_GET;
+
+    (void)state;
+    arena_init(&ctl.arena, 1024, 0);
+    assert_int_equal(setenv("KVCTL_FENCE", "outer:1", 1), 0);
+    for (; start_method(op) != RPC_UNKNOWN; op++) {
+        const char *name = rpc_method_name(start_method(op));
+        struct kv_request request = kv_request_make(op, kv_str("k"));
+        const struct kv_held *outer;
+
+        assert_int_equal(ctl_takes_fence(op),
+                         suggest_one_of(name, reads) || suggest_one_of(name, writes));
+        if (ctl_takes_fence(op)) {
+            assert_int_equal(ctl_fence(&ctl, &request), CTL_OK);
+            assert_int_equal(request.fence_token, 2);
+            assert_int_equal((request.change & KV_CHANGE_OUTER_FENCES) != 0,
+                             suggest_one_of(name, writes));
+            assert_int_equal(ctl_outer_fences_for_read(&ctl, &request, &outer),
+                             suggest_one_of(name, reads));
+        }
+    }
+    assert_true(op > KV_OP_NODE_UNDRAIN);
+    arena_close(&ctl.arena);
 }
 
 /* ---- as much as there may be ---- */
@@ -293,6 +331,7 @@ static const struct CMUnitTest tests[] = {
     WITH_BOX(values_of_less_than_64_kib_are_variables),
     WITH_BOX(a_command_ends_when_kvctl_is_killed),
     cmocka_unit_test(each_error_has_a_status_and_a_next_step),
+    WITH_BOX(each_operation_takes_the_fences_that_its_method_accepts),
     WITH_BOX(keys_and_bounds_have_up_to_480_bytes),
     WITH_BOX(stdin_holds_up_to_a_mebibyte),
     WITH_BOX(limits_a_transaction_to_128_comparisons_and_operations),

@@ -41,12 +41,28 @@ static void never_writes_a_part_of_a_word(void **state)
     assert_string_equal(shell_quote(kv_bytes("a\0b", 3), out, 8), "(...)");
 }
 
+static void marks_a_message_that_was_cut(void **state)
+{
+    char text[16];
+
+    (void)state;
+    (void)snprintf(text, sizeof text, "rm -r /a/b/c/de");
+    shell_mark_cut(text, sizeof text, 15);
+    assert_string_equal(text, "rm -r /a/b/c/de");
+    shell_mark_cut(text, sizeof text, 16);
+    assert_string_equal(text, "rm -r /a/ (...)");
+    (void)snprintf(text, sizeof text, "rm -r /a\xc3\xa4/c/de");
+    shell_mark_cut(text, sizeof text, 16);
+    assert_string_equal(text, "rm -r /a (...)");
+}
+
 /* Each byte alone, and beside a digit, a quote, a backslash and a control character. */
 static void bash_reads_back_every_byte(void **state)
 {
     static const char *const tails[] = {"", "7", "'", "\\", "\n"};
     static char script[32768], wanted[8192], got[8192];
-    size_t script_len = (size_t)sprintf(script, "printf '%%s\\0'"), wanted_len = 0;
+    size_t script_len = (size_t)snprintf(script, sizeof script, "printf '%%s\\0'"),
+           wanted_len = 0;
     FILE *shell;
 
     (void)state;
@@ -54,13 +70,15 @@ static void bash_reads_back_every_byte(void **state)
         char *word = wanted + wanted_len;
         char out[SHELL_QUOTE_BYTES(2)], shown[sizeof out];
 
-        wanted_len += (size_t)sprintf(word, "%c%s", (int)(i % 255 + 1), tails[i / 255]);
+        wanted_len +=
+            (size_t)snprintf(word, 3, "%c%s", (int)(i % 255 + 1), tails[i / 255]);
         wanted_len++;
         (void)shell_quote(kv_bytes_str(word), out, sizeof out);
         parse_escape(out, shown, sizeof shown);
         assert_string_equal(shown, out);
         assert_true(parse_is_utf8(kv_bytes_str(out)));
-        script_len += (size_t)sprintf(script + script_len, " %s", out);
+        script_len += (size_t)snprintf(script + script_len, sizeof script - script_len,
+                                       " %s", out);
     }
     assert_int_equal(setenv("SCRIPT", script, 1), 0);
     shell = popen("bash -c \"$SCRIPT\"", "r");
@@ -73,6 +91,7 @@ static void bash_reads_back_every_byte(void **state)
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(uses_the_plainest_form),
     cmocka_unit_test(never_writes_a_part_of_a_word),
+    cmocka_unit_test(marks_a_message_that_was_cut),
     cmocka_unit_test(bash_reads_back_every_byte),
 };
 

@@ -11,6 +11,7 @@
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/token.h"
+#include "client/start.h"
 #include "common/util/address.h"
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
@@ -144,35 +145,46 @@ static int status_of(const struct kv_result *result)
 }
 
 /* The command that shows more, for an error; with the key where `*out_key` is set. */
-static const char *next_of(const struct kv_result *result, int status, bool *out_key)
+static const char *next_of(struct ctl *ctl, const struct kv_result *result, int status,
+                           bool *out_key)
 {
-    bool is_write = result->op == KV_OP_PUT || result->op == KV_OP_DEL ||
-                    result->op == KV_OP_CAS || result->op == KV_OP_INCR;
+    enum rpc_method method = start_method(result->op);
+    bool writes_key =
+        rpc_method_is_write(method) && rpc_method_claims(method) == RPC_CLAIMS_KEY;
     bool is_mistake = result->error == KV_ERR_BAD_REQUEST ||
                       result->error == KV_ERR_OVERFLOW ||
                       result->error == KV_ERR_TOO_LARGE;
 
     *out_key = false;
-    if ((status == CTL_UNKNOWN && !is_write) || result->error == KV_ERR_FENCED ||
+    if ((status == CTL_UNKNOWN && !writes_key) || result->error == KV_ERR_FENCED ||
         result->error == KV_ERR_CROSS_SLOT) {
         return ""; /* Or the text says what to do. */
     }
     if (status == CTL_UNKNOWN ||
         (status == CTL_REFUSED && is_mistake && result->op == KV_OP_INCR)) {
         *out_key = true; /* What is there decides what to do. */
-        return ". Try: kvctl get ";
+        return ctl_text(ctl, ". Try: kvctl get ");
     }
     if (status == CTL_REFUSED && !is_mistake) {
-        return strstr(result->text, "kvctl status") != NULL ? ""
-                                                            : ". Try: kvctl status";
+        return strstr(result->text, "kvctl status") != NULL
+                   ? ""
+                   : ctl_text(ctl, ". Try: kvctl status");
     }
     return status == CTL_REFUSED || status == CTL_USAGE ? ". See: kvctl help" : "";
 }
 
-/* Did a server refuse to change the cluster? Then it said why, and what to do next. */
+/* Returns true for a method that changes the cluster itself, or backs it up. */
+static bool is_administrative(enum rpc_method method)
+{
+    return rpc_method_needs(method) == RPC_NEEDS_ADMIN ||
+           (rpc_method_is_write(method) && !rpc_method_takes(method, RPC_OPT(fence)) &&
+            rpc_method_kind(method) != RPC_KIND_LOCK);
+}
+
+/* A node that refuses such a request says why, and what to do next. */
 static bool is_refusal(const struct kv_result *result, int status)
 {
-    return result->op >= KV_OP_UPGRADE && status == CTL_REFUSED &&
+    return is_administrative(start_method(result->op)) && status == CTL_REFUSED &&
            result->sendings > 0 && result->error != KV_ERR_CONNECT &&
            result->error != KV_ERR_CLOSED;
 }
@@ -197,9 +209,10 @@ static const char *said_of(struct ctl *ctl, const char *text, const char *endpoi
 
 static void refusal_print(struct ctl *ctl, const struct kv_result *result)
 {
+    const char *said = said_of(ctl, result->text, result->endpoint);
     char shown[CTL_MESSAGE_BYTES];
 
-    parse_escape(said_of(ctl, result->text, result->endpoint), shown, sizeof shown);
+    parse_escape(ctl_advice(ctl, said), shown, sizeof shown);
     (void)fflush(stdout);
     (void)fprintf(stderr, "refused: %s\n", shown);
 }
@@ -222,7 +235,8 @@ static int denial_print(struct ctl *ctl, const struct kv_result *result)
                         said, remedy != NULL ? "" : "or ", ctl_quoted(ctl, context),
                         ctl_quoted(ctl, ctl->endpoints));
     }
-    return ctl_fail(CTL_AUTH, "%s%s%s", is_early ? "" : "DENIED ", said,
+    return ctl_fail(CTL_AUTH, "%s%s%s", is_early ? "" : "DENIED ",
+                    ctl_advice(ctl, said),
                     names ? ctl_text(ctl, " (context %s)", ctl->context) : "");
 }
 
@@ -250,10 +264,10 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
         refusal_print(ctl, result);
         return status;
     }
-    next = next_of(result, status, &with_key);
+    next = next_of(ctl, result, status, &with_key);
     /* Only for these commands is the first argument the key. */
     if (with_key && ctl->command != NULL &&
-        !suggest_one_of(ctl->command->name, " put del cas incr getset ")) {
+        !suggest_one_of(ctl->command->name, " put del cas incr getset touch ")) {
         with_key = false;
         next = "";
     }
@@ -261,9 +275,8 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
     if (next[0] == '.' && len > 0 && result->text[len - 1] == '?') {
         next++; /* One mark ends a sentence. */
     }
-    return ctl_fail(status, "%s%s%s%s", result->text, next,
-                    with_key && ctl->words[0][0] == '-' ? "-- " : "",
-                    with_key ? ctl_quoted(ctl, ctl->words[0]) : "");
+    return ctl_fail(status, "%s%s%s", ctl_advice(ctl, result->text), next,
+                    with_key ? ctl_operand(ctl, ctl->words[0]) : "");
 }
 
 void ctl_deadline_renew(struct ctl *ctl)
@@ -307,14 +320,6 @@ static int idem_take(const struct ctl *ctl, struct kv_request *out)
         }
     }
     return CTL_OK;
-}
-
-/* All that reads or writes keys. */
-static bool takes_fence(enum kv_op op)
-{
-    return op == KV_OP_ADD || op == KV_OP_TOUCH ||
-           (op != KV_OP_STATUS && op != KV_OP_MAP && op != KV_OP_SET_W &&
-            op < KV_OP_UPGRADE && (op < KV_OP_LOCK || op > KV_OP_LOCK_INFO));
 }
 
 int ctl_wait(struct ctl *ctl, struct kv_request request,
@@ -469,7 +474,7 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     }
     if (ctl_has(ctl, CTL_OPT_SNAPSHOT)) {
         status = snapshot_fences_read(ctl, &request);
-    } else if (takes_fence(request.op)) {
+    } else if (ctl_takes_fence(request.op)) {
         status = ctl_fence(ctl, &request);
         status = status == CTL_OK ? outer_fences_read(ctl, request) : status;
     }

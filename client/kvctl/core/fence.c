@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "client/kvctl/core/out.h"
+#include "client/start.h"
 
 struct fence {
     struct kv_held held;
@@ -115,9 +116,14 @@ static int fences_load(struct ctl *ctl, const char *text)
     return CTL_OK;
 }
 
+bool ctl_takes_fence(enum kv_op op)
+{
+    return rpc_method_takes(start_method(op), RPC_OPT(fence));
+}
+
 static bool is_read(enum kv_op op)
 {
-    return op == KV_OP_GET || op == KV_OP_RANGE || op == KV_OP_COUNT;
+    return !rpc_method_is_write(start_method(op));
 }
 
 int ctl_fence(struct ctl *ctl, struct kv_request *request)

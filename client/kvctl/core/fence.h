@@ -29,6 +29,9 @@ const char *ctl_held_format(struct ctl *ctl, struct kv_held held);
  * it. */
 const char *ctl_outer_fences_variable(struct ctl *ctl);
 
+/* Returns true if the method of this operation accepts a fencing token. */
+bool ctl_takes_fence(enum kv_op op);
+
 /* Adds the fences of --fence and of all enclosing locks to a request on keys. A read
  * gets only the innermost one. Returns CTL_OK, or a status after a message. */
 int ctl_fence(struct ctl *ctl, struct kv_request *request);

@@ -6,10 +6,15 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "client/kvctl/core/advice.h"
 #include "common/tls/base64.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
 #include "common/util/shell.h"
+
+enum {
+    ADVICE_BYTES_MAX = 1024 * 1024,
+};
 
 /* ---- texts ---- */
 
@@ -18,37 +23,68 @@ __attribute__((weak)) const char *ctl_program(void)
     return "kvctl";
 }
 
+/* Returns `format` with its suggested commands completed. The result may be in `room`,
+ * which the caller must close. */
+__attribute__((format_arg(1))) static const char *format_complete(const char *format,
+                                                                  struct buf *room)
+{
+    buf_init(room, ADVICE_BYTES_MAX);
+    if (strstr(format, "kvctl ") == NULL) {
+        return format;
+    }
+    advice_complete(format, true, room);
+    return room->error == 0 ? (const char *)room->data : "out of memory";
+}
+
 void ctl_say(const char *format, ...)
 {
     char text[CTL_MESSAGE_BYTES];
-    char shown[CTL_MESSAGE_BYTES];
+    char shown[4 * CTL_MESSAGE_BYTES];
+    struct buf room;
     va_list args;
+    int len;
 
     (void)fflush(stdout);
     va_start(args, format);
-    (void)vsnprintf(text, sizeof text, format, args);
+    len = vsnprintf(text, sizeof text, format_complete(format, &room), args);
     va_end(args);
+    buf_close(&room);
+    shell_mark_cut(text, sizeof text, len);
     parse_escape(text, shown, sizeof shown);
     (void)fprintf(stderr, "%s: %s\n", ctl_program(), shown);
 }
 
 const char *ctl_text(struct ctl *ctl, const char *format, ...)
 {
+    struct buf room;
     va_list args;
     char *text;
     int len;
 
+    format = format_complete(format, &room);
     va_start(args, format);
     len = vsnprintf(NULL, 0, format, args);
     va_end(args);
     text = len < 0 ? NULL : arena_alloc(&ctl->arena, (size_t)len + 1);
-    if (text == NULL) {
-        return "";
+    if (text != NULL) {
+        va_start(args, format);
+        (void)vsnprintf(text, (size_t)len + 1, format, args);
+        va_end(args);
     }
-    va_start(args, format);
-    (void)vsnprintf(text, (size_t)len + 1, format, args);
-    va_end(args);
-    return text;
+    buf_close(&room);
+    return text != NULL ? text : "";
+}
+
+const char *ctl_advice(struct ctl *ctl, const char *text)
+{
+    struct buf complete;
+    const char *out;
+
+    buf_init(&complete, ADVICE_BYTES_MAX);
+    advice_complete(text, false, &complete);
+    out = ctl_text(ctl, "%s", complete.error == 0 ? (const char *)complete.data : "");
+    buf_close(&complete);
+    return out;
 }
 
 /* Writes the next character or escaped byte to out[4]; returns how many bytes it took

@@ -1,6 +1,7 @@
 /* client/kvctl/core/out.h - output: messages, escaped bytes, JSON and tables.
  *
- * Returned strings live in ctl->arena, and are "" if memory runs out.
+ * Returned strings live in ctl->arena, and are "" if memory runs out. Each kvctl
+ * command in a format gets the user's cluster, fence and dry run (advice.h).
  *
  * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_CORE_OUT_H
@@ -29,6 +30,10 @@ int ctl_flush(int status);
 /* ---- text ---- */
 
 const char *ctl_text(struct ctl *ctl, const char *format, ...) KV_PRINTF(2, 3);
+
+/* Completes the kvctl commands in a text that is no format, such as a node's error. Do
+ * not pass a user's text, unless it is in quotes. */
+const char *ctl_advice(struct ctl *ctl, const char *text);
 
 /* Both keep printable UTF-8 and write backslashes and all other bytes as \xNN. */
 const char *ctl_escape(struct ctl *ctl, struct kv_view bytes);
