@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "common/util/shell.h"
 #include "rpc/method.h"
 #include "rpc/pack.h"
 #include "rpc/scan.h"
@@ -18,6 +19,7 @@ int rpc_error_set(struct rpc_error *e, int code, const char *format, ...)
     va_start(args, format);
     len = vsnprintf(e->text, sizeof e->text, format, args);
     va_end(args);
+    shell_mark_cut(e->text, sizeof e->text, len);
     e->code = code;
     e->len = len < 0 ? 0 : (uint32_t)KV_MIN((size_t)len, sizeof e->text - 1);
     e->text[e->len] = '\0';

@@ -14,6 +14,7 @@
 
 #include "common/base/err.h"
 #include "common/base/ioctl.h"
+#include "common/util/shell.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/listing.h"
@@ -96,9 +97,12 @@ int open_failed(const struct opening *op, int code, const char *format, ...)
     va_list args;
 
     if (op->text_bytes > 0) {
+        int len;
+
         va_start(args, format);
-        (void)vsnprintf(op->text, op->text_bytes, format, args);
+        len = vsnprintf(op->text, op->text_bytes, format, args);
         va_end(args);
+        shell_mark_cut(op->text, op->text_bytes, len);
         text_escape(op->text);
     }
     return code;
@@ -235,7 +239,9 @@ static int access_check(const struct opening *op, const char *name, bool is_dir)
     bool is_all = strcmp(name, ".") == 0;
     const char *slash = is_all ? "" : "/";
     const char *suffix = is_all ? "" : name;
+    const char *options_end = op->o->dir[0] == '-' ? "-- " : "";
     int dir = op->ls->dir_fd;
+    char quoted[PATH_MAX];
     struct stat st = {0};
 
     if (faccessat(dir, name, R_OK | W_OK | (is_dir ? X_OK : 0), AT_EACCESS) == 0) {
@@ -246,17 +252,19 @@ static int access_check(const struct opening *op, const char *name, bool is_dir)
                            op->o->dir, slash, suffix, strerror(errno));
     }
     (void)fstatat(dir, name, &st, 0);
+    (void)shell_quote(kv_bytes_str(op->o->dir), quoted, sizeof quoted);
     if (st.st_uid == geteuid()) {
-        return open_failed(op, KV_EINVAL,
-                           "%s%s%s is write-protected; fix it with: chmod -R u+rwX %s",
-                           op->o->dir, slash, suffix, op->o->dir);
+        return open_failed(
+            op, KV_EINVAL,
+            "%s%s%s is write-protected; fix it with: chmod -R u+rwX %s%s", op->o->dir,
+            slash, suffix, options_end, quoted);
     }
     return open_failed(
         op, KV_EINVAL,
         "%s%s%s belongs to user %lu and is not writable by user %lu; run kvd as the "
-        "owner, or run as root: chown -R %lu %s",
+        "owner, or run as root: chown -R %lu %s%s",
         op->o->dir, slash, suffix, (unsigned long)st.st_uid, (unsigned long)geteuid(),
-        (unsigned long)geteuid(), op->o->dir);
+        (unsigned long)geteuid(), options_end, quoted);
 }
 
 /* Returns true if `name` is kvd's whatever it contains: kvd has created it with the

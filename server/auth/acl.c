@@ -4,6 +4,7 @@
  * transaction may require more. The keys of a Redis command batch are known only during
  * evaluation, so the batch carries its principal's permissions in option `by`, and
  * server/redis/eval/ checks each key. */
+#include "common/util/shell.h"
 #include "server/auth/auth_internal.h"
 
 #include <stdio.h>
@@ -28,7 +29,7 @@ struct acl_check {
 
 /* ---- keys and ranges ---- */
 
-/* Returns true if the text needs no quoting in a shell command. */
+/* Returns true if the text is short and plain enough to be shown without quotes. */
 static bool is_word(struct kv_bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
@@ -43,12 +44,8 @@ static bool is_word(struct kv_bytes text)
 /* Returns the prefix to suggest for a permission on `key`: up to its last slash. */
 static struct kv_bytes prefix_suggest(struct kv_bytes key)
 {
-    const uint8_t *slash;
+    const uint8_t *slash = memrchr(key.data, '/', key.len);
 
-    if (key.len == 0) {
-        return kv_bytes_str("");
-    }
-    slash = memrchr(key.data, '/', key.len);
     if (slash != NULL) {
         key.len = (size_t)(slash - key.data) + 1;
     }
@@ -59,9 +56,13 @@ static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_byt
 {
     const char *action = user_action_word(lacking);
     char quoted[TEXT_QUOTE_BYTES];
-    struct kv_bytes shown = key, advised = prefix_suggest(key);
+    char advised[SHELL_QUOTE_BYTES(USER_NAME_BYTES_MAX)] = "";
+    struct kv_bytes shown = key;
 
     *a->denied = key;
+    if (key.len > 0) {
+        (void)shell_quote(prefix_suggest(key), advised, sizeof advised);
+    }
     if (key.len == 0) {
         shown = kv_bytes_str("all keys");
     } else if (!is_word(key)) {
@@ -70,10 +71,10 @@ static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_byt
     return rpc_error_set(
         a->error, KV_EDENIED,
         "user %.*s lacks the %s permission on %.*s; grant it with: kvctl user allow "
-        "%.*s %s:%.*s",
+        "%.*s %s:%s",
         (int)a->name.len, (const char *)a->name.data, action, (int)shown.len,
         (const char *)shown.data, (int)a->name.len, (const char *)a->name.data, action,
-        (int)advised.len, (const char *)advised.data);
+        advised);
 }
 
 static int need_key(const struct acl_check *a, uint32_t actions, struct kv_bytes key)
@@ -111,6 +112,16 @@ static bool part_next(const struct acl_check *a, uint32_t action, struct kv_byte
     return true;
 }
 
+/* Returns true if all keys with `prefix` are in the range; `end` may be empty. */
+static bool prefix_is_within(struct kv_bytes prefix, struct kv_bytes begin,
+                             struct kv_bytes end)
+{
+    struct kv_bytes end_head = kv_bytes(end.data, KV_MIN(end.len, prefix.len));
+
+    return kv_bytes_compare(begin, prefix) <= 0 &&
+           (end.len == 0 || kv_bytes_compare(prefix, end_head) < 0);
+}
+
 /* Rejects a partly permitted range and lists the permitted prefixes. A filtered result
  * could be mistaken for a complete one. */
 static int refuse_part(const struct acl_check *a, uint32_t action,
@@ -120,6 +131,7 @@ static int refuse_part(const struct acl_check *a, uint32_t action,
                           : action == USER_DELETE ? "del"
                                                   : "watch";
     char list[PERMISSIONS_LIST_BYTES + USER_NAME_BYTES_MAX + 2] = "";
+    char quoted[SHELL_QUOTE_BYTES(USER_NAME_BYTES_MAX)];
     struct kv_bytes last = {0};
     size_t len = 0;
 
@@ -128,14 +140,16 @@ static int refuse_part(const struct acl_check *a, uint32_t action,
                                 (const char *)last.data);
     }
     *a->denied = begin;
-    if (last.len == 0) {
+    /* A suggested deletion must not reach beyond the range that was asked for. */
+    if (last.len == 0 ||
+        (action == USER_DELETE && !prefix_is_within(last, begin, end))) {
         last = kv_bytes_str("PREFIX");
     }
     return rpc_error_set(
         a->error, KV_EDENIED,
-        "user %.*s may %s only part of this range%s%s; try: kvctl %s --prefix %.*s",
+        "user %.*s may %s only part of this range%s%s; try: kvctl %s --prefix %s",
         (int)a->name.len, (const char *)a->name.data, user_action_word(action),
-        len > 0 ? ":" : "", list, command, (int)last.len, (const char *)last.data);
+        len > 0 ? ":" : "", list, command, shell_quote(last, quoted, sizeof quoted));
 }
 
 static int need_range(const struct acl_check *a, uint32_t actions,

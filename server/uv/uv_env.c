@@ -14,6 +14,7 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "common/util/shell.h"
 #include "server/node.h"
 #include "server/uv/uv_machine.h"
 #include "server/uv/uv_memory.h"
@@ -157,9 +158,18 @@ static void op_log(struct env *env, enum log_level level, const char *line)
     }
 }
 
-/* What a person should do now. */
-static const char *halt_advice(int code)
+enum {
+    ADVICE_DIR_BYTES = 256, /* Quoted. */
+    ADVICE_BYTES = ADVICE_DIR_BYTES + 128,
+};
+
+/* Returns what the operator should do. The text may be in `room`. */
+static const char *halt_advice(const struct uv_env *e, int code,
+                               char room[ADVICE_BYTES])
 {
+    const char *dir = e->data_dir != NULL ? e->data_dir : "DIR";
+    char quoted[ADVICE_DIR_BYTES];
+
     switch (code) {
     case KV_EIO:
         return "repair the disk, then restart this node";
@@ -169,8 +179,12 @@ static const char *halt_advice(int code)
         return "restore this node's current data directory, unless the node was "
                "replaced or the cluster restored";
     case KV_EDAMAGED:
-        return "restart this node, which checks its stored data; if it halts again, "
-               "run kvd --data-dir DIR --verify and follow its advice";
+        (void)snprintf(
+            room, ADVICE_BYTES,
+            "restart this node, which checks its stored data; if it halts again, "
+            "run kvd --data-dir %s --verify and follow its advice",
+            shell_quote(kv_bytes_str(dir), quoted, sizeof quoted));
+        return room;
     default:
         return "leave the data directory untouched and report this as a bug";
     }
@@ -195,7 +209,10 @@ void uv_env_halt(struct uv_env *e, int code, const char *why, const char *remedy
 
 static void op_halt(struct env *env, int code, const char *why)
 {
-    uv_env_halt(env_of(env), code, why, halt_advice(code));
+    struct uv_env *e = env_of(env);
+    char advice[ADVICE_BYTES];
+
+    uv_env_halt(e, code, why, halt_advice(e, code, advice));
 }
 
 /* ---- the rest of the seam ---- */

@@ -9,6 +9,7 @@
 #include "common/base/duration.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "common/util/shell.h"
 #include "server/admin/expiry.h"
 #include "server/uv/uv_env.h"
 
@@ -196,11 +197,13 @@ static int context_read(struct uv_tls *t, struct tls_context **out,
     t->changed_ms = 0;
     rc = tls_context_new(&t->source, out, why);
     if (rc == 0 && tls_context_info(*out)->is_key_readable) {
+        char dir[PATH_MAX];
+
         uv_env_log(
             t->e, LOG_WARN,
             "tls=odd why=\"a private key is readable by all users\" next=\"chmod 600 "
             "%s/*.key\"",
-            t->source.dir);
+            shell_quote(kv_bytes_str(t->source.dir), dir, sizeof dir));
     }
     return rc;
 }

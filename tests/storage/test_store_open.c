@@ -255,7 +255,7 @@ static void a_path_that_is_no_dir_is_named(void **state)
         "cannot create /dev/null/? ~?: Not a directory; its parent directory must "
         "exist and be writable");
     assert_int_not_equal(store_open(&l->options, &l->s, small, sizeof small), 0);
-    assert_string_equal(small, "cannot ");
+    assert_string_equal(small, "c (...)");
     assert_int_not_equal(store_open(&l->options, &l->s, small, 1), 0);
     assert_string_equal(small, "");
     assert_int_not_equal(store_open(&l->options, &l->s, NULL, 0), 0);

@@ -223,6 +223,12 @@ static void refusals_say_what_to_do(void **state)
         over(net, c, RPC_KV_RANGE, "", "").text,
         "user shop may read only part of this range: rates/ shop/; try: kvctl range "
         "--prefix shop/");
+    assert_has(call_on_key(net, c, RPC_KV_GET, "{a,b}/c").text, "shop read:'{a,b}/'");
+    assert_has(over(net, c, RPC_KV_DELRANGE, "a", "z").text, "del --prefix shop/");
+    assert_has(over(net, c, RPC_KV_DELRANGE, "shop/5", "z").text,
+               "del --prefix PREFIX");
+    assert_has(over(net, c, RPC_KV_DELRANGE, "a", "shop/5").text,
+               "del --prefix PREFIX");
     assert_has(call_on_key(net, c, RPC_KV_GET, "$(reboot)/a").text,
                "allow shop read:PREFIX");
     assert_has(call_on_key(net, c, RPC_USER_LIST, "shop").text,
