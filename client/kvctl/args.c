@@ -188,10 +188,11 @@ static struct mistake option_unknown(struct ctl *ctl, const char *text,
 
 /* An option at argv[*at]; its value may be the next argument. `command` is NULL if the
  * option precedes it. */
-static struct mistake option_parse(struct ctl *ctl, const char *command, int argc,
-                                   char **argv, int *at)
+static struct mistake option_parse(struct ctl *ctl, const char *command,
+                                   struct ctl_line *line, int *at)
 {
-    const char *text = argv[*at], *next = *at + 1 < argc ? argv[*at + 1] : NULL;
+    char **argv = line->argv;
+    const char *text = argv[*at], *next = *at + 1 < line->argc ? argv[*at + 1] : NULL;
     const char *name = text + (text[1] == '-' ? 2 : 1), *wrong = NULL;
     size_t len = strcspn(name, "=");
     int found = option_find(name, len);
@@ -205,6 +206,7 @@ static struct mistake option_parse(struct ctl *ctl, const char *command, int arg
         return option_unknown(ctl, text, next != NULL ? next : "");
     }
     ctl->given |= (ctl_bits)1 << found;
+    line->option_at[found] = *at;
     if (!takes_value(found, command != NULL ? command : next)) {
         wrong = name[len] != '\0' ? "takes no value" : NULL;
     } else if (name[len] != '\0') {
@@ -226,7 +228,8 @@ static bool is_option(const char *text)
     return text[0] == '-' && text[1] != '\0' && !(text[1] >= '0' && text[1] <= '9');
 }
 
-static int mistake_report(struct ctl *ctl, struct mistake m)
+static int mistake_report(struct ctl *ctl, const struct ctl_line *line,
+                          struct mistake m)
 {
     bool is_read =
         ctl->command != NULL && suggest_one_of(ctl->command->name, " get range count ");
@@ -239,19 +242,21 @@ static int mistake_report(struct ctl *ctl, struct mistake m)
                         m.what);
     }
     return ctl_fail(CTL_USAGE, "%s; %s", m.what,
-                    ctl_option_hint(ctl, m.word, m.is_unknown));
+                    ctl_option_hint(ctl, line, m.word, m.is_unknown));
 }
 
-static int command_check(struct ctl *ctl)
+static int command_check(struct ctl *ctl, struct ctl_line *line)
 {
     const struct ctl_command *command = ctl->command;
     ctl_bits foreign = ctl->given & ~(CTL_OPTIONS_GLOBAL | command->options);
 
     for (int i = 0; foreign != 0 && i < CTL_OPTIONS_COUNT; i++) {
         if ((foreign & ((ctl_bits)1 << i)) != 0) {
-            return ctl_fail(CTL_USAGE, "%s has no option --%s; %s", command->name,
-                            ctl_option_syntax[i].name,
-                            ctl_option_hint(ctl, ctl_option_syntax[i].name, false));
+            line->wrong_at = line->option_at[i];
+            return ctl_fail(
+                CTL_USAGE, "%s has no option --%s; %s", command->name,
+                ctl_option_syntax[i].name,
+                ctl_option_hint(ctl, line, ctl_option_syntax[i].name, false));
         }
     }
     if (ctl->words_count < command->words_min ||
@@ -268,6 +273,7 @@ static int command_check(struct ctl *ctl)
 int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
 {
     const char *name = NULL;
+    struct ctl_line line = {.argc = argc, .argv = argv};
     struct mistake first = {0};
     bool is_ended = false;
     int status;
@@ -278,11 +284,16 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
             is_ended = true;
             ctl->words_ended = ctl->words_count;
         } else if (!is_ended && is_option(argv[i])) {
-            struct mistake m = option_parse(ctl, name, argc, argv, &i);
+            int at = i;
+            struct mistake m = option_parse(ctl, name, &line, &i);
 
-            first = first.what != NULL ? first : m;
+            if (first.what == NULL && m.what != NULL) {
+                first = m;
+                line.wrong_at = at;
+            }
         } else if (name == NULL) {
             name = argv[i];
+            line.command_at = i;
         } else if (ctl->words_count == CTL_WORDS_MAX) {
             return ctl_fail(CTL_USAGE, "too many arguments; see: kvctl help %s", name);
         } else {
@@ -291,7 +302,7 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
     }
     if (first.what != NULL) {
         ctl->command = name == NULL ? NULL : ctl_command_find(name);
-        return mistake_report(ctl, first);
+        return mistake_report(ctl, &line, first);
     }
     if (ctl_secret_refuse(name) != CTL_OK ||
         ctl_secret_refuse(ctl->values[CTL_OPT_ENDPOINTS]) != CTL_OK ||
@@ -311,7 +322,7 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
     }
     ctl->command = name == NULL ? NULL : ctl_command_find(name);
     if (name != NULL && ctl->command == NULL) {
-        return ctl_command_unknown(name);
+        return ctl_command_unknown(ctl, &line, name);
     }
     if (ctl_has(ctl, CTL_OPT_HELP)) {
         ctl->words[0] = name;
@@ -319,6 +330,6 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
         ctl->command = ctl_command_find("help");
         return CTL_OK;
     }
-    status = command_check(ctl);
+    status = command_check(ctl, &line);
     return status == CTL_OK ? values_check(ctl) : status;
 }

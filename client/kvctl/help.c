@@ -32,8 +32,9 @@ const char help_conventions[] =
     "\n"
     "If neither endpoints nor a context are given, kvctl tries these in order: the\n"
     "file cluster/endpoints of a local cluster (next to the build directory, then\n"
-    "in the current directory), the current context, and the node configured in\n"
-    "/etc/kvd/kvd.conf or $KVD_CONF.\n";
+    "in the current directory) or the current context, and the node configured in\n"
+    "/etc/kvd/kvd.conf or $KVD_CONF. If the local cluster and the current context\n"
+    "differ, choose one with --context NAME or --context none.\n";
 
 /* Subjects that are not commands, by their usual names. */
 static const struct help_topic {
@@ -188,7 +189,7 @@ int ctl_help(struct ctl *ctl)
             const char *const *topic = help_topic_find(ctl->words[0]);
 
             if (topic == NULL) {
-                return ctl_command_unknown(ctl->words[0]);
+                return ctl_command_unknown(ctl, NULL, ctl->words[0]);
             }
             topic_print(topic);
             return CTL_OK;

@@ -1,11 +1,14 @@
 /* client/kvctl/hints.c - suggests what an unknown command or option may have meant.
  *
  * A hint names only what works with the command at hand; tests/e2e/hints.py follows
- * each. */
+ * each. A suggested command is the typed one with the wrong words replaced. It keeps
+ * every other option, also an unknown one, because any of them may restrict it. */
 #include <limits.h>
 #include <strings.h>
 
+#include "client/kvctl/core/advice.h"
 #include "client/kvctl/core/out.h"
+#include "client/kvctl/core/secret.h"
 #include "client/kvctl/help.h"
 #include "client/kvctl/kvctl.h"
 #include "common/util/address.h"
@@ -13,45 +16,50 @@
 
 enum {
     TYPO_EDITS = 2, /* The largest edit distance that counts as a typo. */
+    LINE_BYTES_MAX = CTL_MESSAGE_BYTES / 2,
 };
 
 /* What other stores call our commands, and how ours are written. */
-static const struct {
+static const struct other_command {
     const char *names; /* With a blank around each. */
     const char *ours;
+    const char *arguments;
+    bool keeps_arguments; /* Typed arguments mean the same to our command. */
 } command_others[] = {
-    {" set add insert store write save create update upsert ", "put KEY VALUE"},
-    {" setex psetex expire pexpire lease ", "put --ttl 10s KEY VALUE"},
-    {" ttl pttl ", "get -o json KEY (see the field ttl_ms)"},
-    {" kv ", "put KEY VALUE, get KEY, del KEY"},
-    {" read fetch show cat print find exists getkey ", "get KEY"},
-    {" delete rm remove unlink unset erase drop deleterange ", "del KEY"},
-    {" deleteall rmr deltree ", "del --prefix P"},
-    {" flush flushall flushdb truncate ", "del --range '' ''"},
-    {" ls list scan keys dir all getall dump-keys ",
-     "range [--prefix P] [--keys-only]"},
-    {" dbsize size total ", "count [--prefix P]"},
-    {" mget getmulti ", "txn then get A then get B"},
-    {" mset putall ", "import FILE"},
-    {" setnx putnx ", "cas --absent KEY VALUE"},
-    {" compare-and-swap compareandswap cad testandset ", "cas KEY EXPECTED NEW"},
-    {" incrby inc increment counter ", "incr KEY [DELTA]"},
-    {" decr decrby decrement ", "incr KEY -1"},
-    {" multi exec transaction begin ", "txn if ... then ..."},
-    {" subscribe psubscribe listen observe tail monitor ", "watch KEY"},
-    {" snapshot dump bgsave ", "backup FILE"},
-    {" load ", "import FILE"},
-    {" doctor ", "check"},
-    {" elect leader campaign ", "election NAME"},
-    {" semaphore ", "sem NAME N -- COMMAND"},
-    {" enqueue lpush rpush xadd ", "queue push NAME VALUE"},
-    {" mutex unlock ", "lock NAME -- COMMAND"},
-    {" info health ping member members endpoint nodes operator ", "status"},
-    {" benchmark perf ", "bench"},
-    {" auth signin ", "login kvds://USER@HOST:PORT"},
-    {" logout ", "context del NAME"},
-    {" acl role users grant passwd ", "user add|allow|secret|list"},
-    {" man usage ", "help"},
+    {" set store write save upsert ", "put", "KEY VALUE", true},
+    {" add insert create update ", "put", "KEY VALUE", false},
+    {" setex psetex expire pexpire lease ", "put", "--ttl 10s KEY VALUE", false},
+    {" ttl pttl ", "get", "-o json KEY (see the field ttl_ms)", false},
+    {" kv ", "put", "KEY VALUE, get KEY, del KEY", false},
+    {" read fetch show cat print find exists getkey ", "get", "KEY", true},
+    {" delete rm remove unlink unset erase drop deleterange ", "del", "KEY", true},
+    {" deleteall rmr deltree ", "del", "--prefix P", false},
+    {" flush flushall flushdb truncate ", "del", "--range '' ''", false},
+    {" ls list scan keys dir all getall dump-keys ", "range",
+     "[--prefix P] [--keys-only]", false},
+    {" dbsize size total ", "count", "[--prefix P]", false},
+    {" mget getmulti ", "txn", "then get A then get B", false},
+    {" mset putall ", "import", "FILE", false},
+    {" setnx putnx ", "cas", "--absent KEY VALUE", false},
+    {" compare-and-swap compareandswap cad testandset ", "cas", "KEY EXPECTED NEW",
+     false},
+    {" incrby inc increment counter ", "incr", "KEY [DELTA]", true},
+    {" decr decrby decrement ", "incr", "KEY -1", false},
+    {" multi exec transaction begin ", "txn", "if ... then ...", false},
+    {" subscribe psubscribe listen observe tail monitor ", "watch", "KEY", false},
+    {" snapshot dump bgsave ", "backup", "FILE", false},
+    {" load ", "import", "FILE", true},
+    {" doctor ", "check", "", false},
+    {" elect leader campaign ", "election", "NAME", false},
+    {" semaphore ", "sem", "NAME N -- COMMAND", false},
+    {" enqueue lpush rpush xadd ", "queue push", "NAME VALUE", false},
+    {" mutex unlock ", "lock", "NAME -- COMMAND", false},
+    {" info health ping member members endpoint nodes operator ", "status", "", false},
+    {" benchmark perf ", "bench", "", false},
+    {" auth signin ", "login", "kvds://USER@HOST:PORT", false},
+    {" logout ", "context", "del NAME", false},
+    {" acl role users grant passwd ", "user", "add|allow|secret|list", false},
+    {" man usage ", "help", "", false},
 };
 
 /* Options that other stores have, and ours with a sample value. */
@@ -90,7 +98,120 @@ static void nearer(const char *word, const char *name, int *best, const char **o
     }
 }
 
-int ctl_command_unknown(const char *word)
+/* ---- the typed line, corrected ---- */
+
+/* What to change in the typed line. */
+struct correction {
+    const char *command;      /* Replaces the typed command. */
+    const char *arguments;    /* Follow the command; quoted already. May be NULL. */
+    bool drops_words;         /* All typed arguments are left out, except options. */
+    const char *dropped_word; /* An element of argv to leave out, or NULL. */
+    int dropped_at;           /* The position of an option to leave out, or 0. */
+};
+
+static bool is_dropped(const struct ctl *ctl, const struct ctl_line *line,
+                       const struct correction *c, int at)
+{
+    for (int i = 0; c->drops_words && i < ctl->words_count; i++) {
+        if (ctl->words[i] == line->argv[at]) {
+            return true;
+        }
+    }
+    return at == c->dropped_at || line->argv[at] == c->dropped_word;
+}
+
+/* Messages end up in logs, so a hint does not repeat a secret, also not one in an
+ * option of another store. */
+static bool may_be_secret(struct ctl *ctl, const struct ctl_line *line, int at)
+{
+    const char *typed = line->argv[at];
+    bool has_own_value = typed[0] == '-' && strchr(typed, '=') != NULL;
+    const char *option = has_own_value ? typed : line->argv[at - 1];
+    const char *name = option + strspn(option, "-");
+
+    name = ctl_text(ctl, "%.*s", (int)strcspn(name, "="), name);
+    if (option[0] != '-' || (!has_own_value && strchr(option, '=') != NULL)) {
+        name = "";
+    }
+    if (suggest_one_of(name, " user password pass secret auth a ")) {
+        return true;
+    }
+    /* A key such as user:ann@example.com has the form of a URL without its scheme. */
+    return ctl_secret_is_in(typed) && (strstr(typed, "://") != NULL ||
+                                       suggest_one_of(name, " endpoints context "));
+}
+
+/* Without a `line`, returns only the command and arguments of the correction. */
+static const char *line_correct(struct ctl *ctl, const struct ctl_line *line,
+                                struct correction c)
+{
+    const char *command = c.command, *text;
+    struct buf out;
+
+    if (c.arguments != NULL && c.arguments[0] != '\0') {
+        command = ctl_text(ctl, "%s %s", command, c.arguments);
+    }
+    if (line == NULL) {
+        return ctl_text(ctl, "kvctl %s", command);
+    }
+    buf_init(&out, LINE_BYTES_MAX);
+    if (!c.drops_words && ctl->words_count > 0) {
+        advice_program_append(ctl_text(ctl, "%s %s", c.command, ctl->words[0]), &out);
+    } else {
+        advice_program_append(c.command, &out);
+    }
+    for (int i = 1; i < line->argc; i++) {
+        const char *typed = line->argv[i];
+
+        if (i == line->command_at) {
+            buf_printf(&out, "%s ", command);
+        } else if (is_dropped(ctl, line, &c, i)) {
+            continue;
+        } else if (may_be_secret(ctl, line, i)) {
+            buf_printf(&out, "(...) ");
+        } else {
+            buf_printf(&out, "%s ", ctl_quoted(ctl, typed));
+        }
+    }
+    if (out.error == 0) {
+        text = ctl_text(ctl, "%.*s", (int)out.len - 1, (const char *)out.data);
+    } else {
+        text = ctl_text(ctl, "kvctl help %.*s", (int)strcspn(command, " "), command);
+    }
+    buf_close(&out);
+    return text;
+}
+
+static const char *line_rename(struct ctl *ctl, const struct ctl_line *line,
+                               const char *name)
+{
+    return line_correct(ctl, line, (struct correction){.command = name});
+}
+
+static const char *line_translate(struct ctl *ctl, const struct ctl_line *line,
+                                  const struct other_command *other)
+{
+    struct correction c = {
+        .command = other->ours, .arguments = other->arguments, .drops_words = true};
+
+    if (line != NULL && other->keeps_arguments &&
+        (ctl->words_count > 0 || ctl_has(ctl, CTL_OPT_PREFIX))) {
+        return line_rename(ctl, line, other->ours);
+    }
+    /* Whoever names a part of the keys does not mean all of them. */
+    if (line != NULL && strcmp(other->ours, "del") == 0) {
+        if (ctl_has(ctl, CTL_OPT_PREFIX)) {
+            c.arguments = NULL;
+        } else if (ctl->words_count > 0) {
+            c.arguments = "--prefix P";
+        }
+    }
+    return line_correct(ctl, line, c);
+}
+
+/* ---- commands ---- */
+
+int ctl_command_unknown(struct ctl *ctl, const struct ctl_line *line, const char *word)
 {
     const char *meant = NULL;
     int best = INT_MAX;
@@ -119,14 +240,14 @@ int ctl_command_unknown(const char *word)
     /* Exact names, ours and those of other stores, go before guesses at a typo. */
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
         if (strcasecmp(c->name, word) == 0) {
-            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: kvctl %s", word,
-                            c->name);
+            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: %s", word,
+                            line_rename(ctl, line, c->name));
         }
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(command_others); i++) {
         if (suggest_one_of(word, command_others[i].names)) {
-            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: kvctl %s", word,
-                            command_others[i].ours);
+            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: %s", word,
+                            line_translate(ctl, line, &command_others[i]));
         }
     }
     for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
@@ -137,11 +258,13 @@ int ctl_command_unknown(const char *word)
                         help_topic_find(word)[0]);
     }
     if (meant != NULL) {
-        return ctl_fail(CTL_USAGE, "unknown command \"%s\"; did you mean: kvctl %s",
-                        word, meant);
+        return ctl_fail(CTL_USAGE, "unknown command \"%s\"; did you mean: %s", word,
+                        line_rename(ctl, line, meant));
     }
     return ctl_fail(CTL_USAGE, "unknown command \"%s\"; see: kvctl help", word);
 }
+
+/* ---- options ---- */
 
 static bool accepts(const struct ctl_command *c, int option)
 {
@@ -152,29 +275,44 @@ static bool accepts(const struct ctl_command *c, int option)
 
 /* etcdctl and Consul take the prefix as an argument, and list it with get. Returns
  * kvctl's form of such a command line, or NULL. */
-static const char *prefix_hint(struct ctl *ctl, const char *word)
+static const char *prefix_hint(struct ctl *ctl, const struct ctl_line *line,
+                               const char *word)
 {
-    const char *name = ctl->command->name, *prefix = ctl->values[CTL_OPT_PREFIX];
+    const char *name = ctl->command->name;
     bool is_get = strcmp(name, "get") == 0;
-    const char *separator, *keys_only = "";
+    bool is_keys = is_get && strcmp(word, "keys") == 0;
+    int keys_count = ctl->words_ended > 0 ? ctl->words_ended : ctl->words_count;
+    struct correction c = {.command = is_get ? "range" : name};
 
     if (!suggest_one_of(name, " get range count del watch ") ||
         !(suggest_one_of(word, " prefix recurse recursive ") ||
           (is_get && suggest_one_of(word, " keys keys-only limit ")))) {
         return NULL;
     }
-    if (prefix == NULL) {
-        prefix = ctl->words_count == 1 ? ctl->words[0] : "P";
+    if (is_keys || suggest_one_of(word, " recurse recursive ") ||
+        (strcmp(word, "prefix") == 0 && ctl->values[CTL_OPT_PREFIX] == NULL)) {
+        c.dropped_at = line->wrong_at;
     }
-    separator = prefix[0] == '-' ? "=" : " ";
-    if (ctl_has(ctl, CTL_OPT_KEYS_ONLY) && suggest_one_of(name, " get range ")) {
-        keys_only = " --keys-only";
+    if (is_keys && ctl->values[CTL_OPT_KEYS] != NULL) {
+        /* Consul's -keys has no value, so what follows it is the prefix. */
+        c.dropped_word = ctl->values[CTL_OPT_KEYS];
+    } else if (keys_count == 1) {
+        c.dropped_word = ctl->words[0];
     }
-    return ctl_text(ctl, "use: kvctl %s --prefix%s%s%s", is_get ? "range" : name,
-                    separator, ctl_quoted(ctl, prefix), keys_only);
+    if (ctl->values[CTL_OPT_PREFIX] != NULL) {
+        c.dropped_word = NULL;
+    } else {
+        c.arguments = ctl_option_text(ctl, "prefix",
+                                      c.dropped_word != NULL ? c.dropped_word : "P");
+    }
+    if (is_keys) {
+        c.command = "range --keys-only";
+    }
+    return ctl_text(ctl, "use: %s", line_correct(ctl, line, c));
 }
 
-const char *ctl_option_hint(struct ctl *ctl, const char *word, bool is_unknown)
+const char *ctl_option_hint(struct ctl *ctl, const struct ctl_line *line,
+                            const char *word, bool is_unknown)
 {
     const struct ctl_command *c = ctl->command;
     const char *meant = NULL;
@@ -182,7 +320,7 @@ const char *ctl_option_hint(struct ctl *ctl, const char *word, bool is_unknown)
     int best = INT_MAX;
 
     if (c != NULL) {
-        meant = prefix_hint(ctl, word);
+        meant = prefix_hint(ctl, line, word);
     }
     if (meant != NULL) {
         return meant;

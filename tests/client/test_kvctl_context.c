@@ -136,9 +136,10 @@ static void context_sources_apply_in_order_of_precedence(void **state)
     assert_int_equal(unsetenv("KVCTL_CONTEXT"), 0);
     plain_make(box, "cluster");
     assert_int_equal(rename("cluster/url", "cluster/endpoints"), 0);
+    assert_int_equal(run(box, "put a 1"), CTL_USAGE);
+    assert_message(box, "name different clusters; add --context prod, or");
+    assert_int_equal(run(box, "context none"), 0);
     assert_int_equal(run(box, "put a 1"), 0);
-    assert_int_equal(run(box, "context prod"), 0);
-    assert_message(box, "cluster/endpoints takes precedence over the current context");
     (void)close(closed);
 }
 

@@ -133,7 +133,7 @@ static void finds_the_endpoints_beside_its_build_dir(void **state)
     endpoints_write("top/cluster/endpoints", "127.0.0.1:1");
     assert_int_equal(symlink("/bin/true", "top/scripts/cluster.sh"), 0);
     assert_int_equal(run(box, "get greeting"), 3);
-    (void)snprintf(hint, sizeof hint, "Try: make -C '%s/top' up\n", box->directory);
+    (void)snprintf(hint, sizeof hint, "Try: make -C %s/top up\n", box->directory);
     assert_message(box, hint);
 
     assert_int_equal(unlink("top/cluster/endpoints"), 0);
@@ -143,7 +143,7 @@ static void finds_the_endpoints_beside_its_build_dir(void **state)
     assert_int_equal(run(box, "get greeting"), 3);
     (void)snprintf(
         hint, sizeof hint,
-        "no endpoints are configured; start a cluster with: make -C '%s/top' up, or "
+        "no endpoints are configured; start a cluster with: make -C %s/top up, or "
         "specify endpoints with: --endpoints HOST:PORT,... (or, for example: export "
         "KVCTL_ENDPOINTS=127.0.0.1:7410)\n",
         box->directory);

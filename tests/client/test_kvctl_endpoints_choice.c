@@ -86,13 +86,22 @@ static void sources_apply_in_order_of_precedence(void **state)
     part_says(box, first, "status", "");
     file_create("cluster/endpoints", " l:4\n");
     part_says(box, chosen, "status",
+              "! kvctl: the current context and ./cluster/endpoints name "
+              "different clusters; "
+              "add --context shop, or for the local cluster --context none, or "
+              "run: kvctl context none\n"
+              "= 2\n");
+    part_says(box, chosen, "status --context none",
               "| l:4 from ./cluster/endpoints\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=l:4\n");
-    part_says(
-        box, first, "status",
-        "! kvctl: ./cluster/endpoints takes precedence over the current context\n");
-    file_create("cluster/tls/root/url", "kvds://l:5\n");
+    file_create("cluster/endpoints",
+                "b:2,l:4,a:1\n"); /* A login to the local cluster. */
     part_says(box, chosen, "status",
+              "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
+              "| context shop, directory BOX/config/kvctl/shop, secret 'kept'\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    file_create("cluster/tls/root/url", "kvds://l:5\n");
+    part_says(box, chosen, "status --context none",
               "| kvds://l:5 from ./cluster/tls/root/url\n"
               "| context ./cluster/tls/root, directory ./cluster/tls/root, secret ''\n"
               "| KVCTL_CONTEXT=BOX/cluster/tls/root KVCTL_ENDPOINTS\n");
@@ -118,9 +127,7 @@ static void sources_apply_in_order_of_precedence(void **state)
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=o:7\n");
     variable_set("KVCTL_ENDPOINTS", "");
     variable_set("KVCTL_CONTEXT", "");
-    part_says(
-        box, first, "status",
-        "! kvctl: ./cluster/endpoints takes precedence over the current context\n");
+    part_says(box, first, "status", "");
 }
 
 static void a_context_gives_its_login_to_its_own_nodes_only(void **state)

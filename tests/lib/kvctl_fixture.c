@@ -188,7 +188,7 @@ static int run_here(const struct box *box, int argc, char **argv)
     return status;
 }
 
-int run(struct box *box, const char *words)
+static int run_capture(struct box *box, const char *words)
 {
     char own[OWN_MAX] = "";
     char line[OWN_MAX];
@@ -267,6 +267,34 @@ int run(struct box *box, const char *words)
         box->out_len = slurp("out", box->out);
     }
     (void)slurp("err", box->err);
+    return status;
+}
+
+/* Removes the fixture's own option from the commands that kvctl suggests in `text`.
+ * Returns the number of bytes removed. */
+static size_t endpoints_remove(const struct box *box, char *text, size_t len)
+{
+    char added[OWN_MAX];
+    size_t kept = strlen("kvctl "), left = len;
+    size_t added_len = (size_t)snprintf(added, sizeof added, "kvctl --endpoints %s ",
+                                        fake_server_endpoint(box->server));
+    char *at;
+
+    while ((at = memmem(text, left, added, added_len)) != NULL) {
+        memmove(at + kept, at + added_len, left + 1 - (size_t)(at + added_len - text));
+        left -= added_len - kept;
+    }
+    return len - left;
+}
+
+int run(struct box *box, const char *words)
+{
+    int status = run_capture(box, words);
+
+    if (!box->without_endpoints) {
+        box->out_len -= endpoints_remove(box, box->out, box->out_len);
+        (void)endpoints_remove(box, box->err, strlen(box->err));
+    }
     return status;
 }
 

@@ -74,7 +74,8 @@ int box_teardown(void **state);
 #define WITH_BOX(test) cmocka_unit_test_setup_teardown(test, box_setup, box_teardown)
 
 /* Runs kvctl with the arguments in `words` (see word_next()). Returns its exit status,
- * or -N if signal N killed it. */
+ * or -N if signal N killed it. The --endpoints that this function adds are removed from
+ * the suggested commands in the output. */
 int run(struct box *box, const char *words);
 /* Checks that stderr is one line that starts with "kvctl: " and contains `part`. */
 void assert_message(const struct box *box, const char *part);

@@ -42,12 +42,16 @@ static int health_refine(struct ctl *ctl, const struct status *s, struct health 
             HEALTH_BAD, "no-leader", 0,
             ctl_text(ctl, "%u of %zu groups have no leader and cannot accept writes",
                      leaderless_of(s), s->groups_count),
-            "kvctl status"};
+            ctl_text(ctl, "kvctl status")};
         a->worst = HEALTH_BAD;
     }
     for (uint32_t i = 0; i < a->count; i++) {
-        all[count++] = a->findings[i];
+        all[count] = a->findings[i];
+        all[count].what = ctl_advice(ctl, a->findings[i].what);
+        all[count].command = ctl_advice(ctl, a->findings[i].command);
+        count++;
     }
+    a->verdict = ctl_advice(ctl, a->verdict);
     a->findings = all;
     a->count = count;
     return CTL_OK;
@@ -155,8 +159,9 @@ static void rest_print(struct ctl *ctl, const struct health *a)
         }
     }
     if (count > 0) {
-        printf("ok %u%s: %s...   (all: kvctl check --all)\n", count,
-               count < a->count ? " more" : " checks", some);
+        printf("ok %u%s: %s...   (all: %s)\n", count,
+               count < a->count ? " more" : " checks", some,
+               ctl_text(ctl, "kvctl check --all"));
     }
 }
 

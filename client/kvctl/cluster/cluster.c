@@ -144,11 +144,12 @@ static const char *state_groups_text(struct ctl *ctl, const struct status *s,
 static void job_print(struct ctl *ctl, const struct status *s)
 {
     if (view_has_job(s->sharding)) {
-        printf("\nresharding%s: %s%s%s. See: kvctl moves\n",
+        printf("\nresharding%s: %s%s%s. See: %s\n",
                s->sharding->is_canceled ? " (canceled)" : "",
                view_job_left(ctl, s->sharding),
                state_groups_text(ctl, s, KV_GROUP_JOINING),
-               state_groups_text(ctl, s, KV_GROUP_LEAVING));
+               state_groups_text(ctl, s, KV_GROUP_LEAVING),
+               ctl_text(ctl, "kvctl moves"));
     }
 }
 
@@ -344,8 +345,8 @@ static void status_tables(struct ctl *ctl, const struct status *s,
     ctl_table_print(&t);
     if (level_of(s) != 0 && level_max_of(s) > level_of(s)) {
         printf("\n"
-               "feature level %u; %u is available: kvctl cluster upgrade\n",
-               level_of(s), level_max_of(s));
+               "feature level %u; %u is available: %s\n",
+               level_of(s), level_max_of(s), ctl_text(ctl, "kvctl cluster upgrade"));
     }
 }
 
@@ -480,7 +481,8 @@ static int status_verdict(struct ctl *ctl, const struct status *s,
         return ctl_fail(
             CTL_NO, "%u of %zu nodes do not respond. %s", down, s->map->nodes_count,
             reach_has(reach, REACH_UNREACHABLE)
-                ? "They are stopped, or the network is cut. See: kvctl check"
+                ? ctl_text(ctl,
+                           "They are stopped, or the network is cut. See: kvctl check")
                 : ctl_hint_up(ctl));
     }
     if (leaderless > 0) {
@@ -524,25 +526,26 @@ static int service_verdict(struct ctl *ctl, const struct diag_report *r,
 
 /* Prints faulty links, and the nodes that wait, are impaired or run twice, to stderr.
  * Returns CTL_NO if there is such a node or one is cut off, and otherwise `status`. */
-static int findings_print(const struct diag_report *r, const struct health *health,
-                          int status)
+static int findings_print(struct ctl *ctl, const struct diag_report *r,
+                          const struct health *health, int status)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         if (diag_is_waiting(&r->nodes[i].diag)) {
-            status = ctl_fail(CTL_NO, "node %u is waiting: %s",
-                              (uint32_t)r->nodes[i].id, r->nodes[i].diag.waiting);
+            status =
+                ctl_fail(CTL_NO, "node %u is waiting: %s", (uint32_t)r->nodes[i].id,
+                         ctl_advice(ctl, r->nodes[i].diag.waiting));
         }
     }
     for (uint32_t i = 0; i < health->count; i++) {
         const struct health_finding *f = &health->findings[i];
 
         if (suggest_one_of(f->id, " twin node-impaired ")) {
-            status = ctl_fail(CTL_NO, "%s; %s", f->what, f->command);
+            status = ctl_fail(CTL_NO, "%s; %s", f->what, ctl_advice(ctl, f->command));
         } else if (f->severity >= HEALTH_WARN &&
                    suggest_one_of(f->id,
                                   " minority link-down link-impaired link-indirect "
                                   "test-partition ")) {
-            ctl_say("%s. Next: %s", f->what, f->command);
+            ctl_say("%s. Next: %s", f->what, ctl_advice(ctl, f->command));
         }
     }
     return reach_has(&health->reach, REACH_CUT_OFF) ? CTL_NO : status;
@@ -550,14 +553,14 @@ static int findings_print(const struct diag_report *r, const struct health *heal
 
 /* Prints the nodes' ignored settings to stderr. Returns `status`, or CTL_NO if that was
  * CTL_OK and a setting needs action. */
-static int ignored_print(const struct diag_report *r, int status)
+static int ignored_print(struct ctl *ctl, const struct diag_report *r, int status)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         const struct diag *f = &r->nodes[i].diag;
 
         for (uint32_t k = 0; k < f->ignored_count; k++) {
             (void)ctl_fail(CTL_NO, "node %u: %s. Next: %s", (uint32_t)r->nodes[i].id,
-                           f->ignored[k].what, f->ignored[k].command);
+                           f->ignored[k].what, ctl_advice(ctl, f->ignored[k].command));
             if (status == CTL_OK && health_of_ignored(&f->ignored[k]) >= HEALTH_WARN) {
                 status = CTL_NO;
             }
@@ -595,7 +598,7 @@ static int status_print(struct ctl *ctl, const struct status *s,
         job_print(ctl, s);
         auth_lines_print(ctl, s);
         if (health->spare.is_known) {
-            printf("\n%s\n", health->verdict);
+            printf("\n%s\n", ctl_advice(ctl, health->verdict));
         }
     }
     status = status_verdict(ctl, s, &health->reach);
@@ -606,7 +609,7 @@ static int status_print(struct ctl *ctl, const struct status *s,
                           "shown, and writes may go to either. See: kvctl check",
                           s->foreign);
     }
-    return ignored_print(report, findings_print(report, health, status));
+    return ignored_print(ctl, report, findings_print(ctl, report, health, status));
 }
 
 int ctl_status(struct ctl *ctl)

@@ -325,11 +325,11 @@ int ctl_node_drain(struct ctl *ctl)
     }
     json = membership_json(r);
     if (ctl->format != CTL_JSON) {
-        printf("%s\n", ctl_escape(ctl, r->told));
+        printf("%s\n", ctl_advice(ctl, ctl_escape(ctl, r->told)));
         (void)fflush(stdout);
     }
     if (r->value.len > 0) {
-        ctl_say("warning: %s", ctl_escape(ctl, r->value));
+        ctl_say("warning: %s", ctl_advice(ctl, ctl_escape(ctl, r->value)));
     }
     if (wait_ms > 0 && !request.dry_run) {
         status = drain_wait(ctl, request.node, r->epoch, wait_ms, json);

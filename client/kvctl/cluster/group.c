@@ -112,11 +112,11 @@ static void result_print(struct ctl *ctl, const struct plan *p,
         }
         ctl_json_print(out);
     } else {
-        printf("%s\n", ctl_escape(ctl, r->told));
+        printf("%s\n", ctl_advice(ctl, ctl_escape(ctl, r->told)));
     }
     (void)fflush(stdout);
     if (r->value.len > 0) {
-        ctl_say("warning: %s", ctl_escape(ctl, r->value));
+        ctl_say("warning: %s", ctl_advice(ctl, ctl_escape(ctl, r->value)));
     }
 }
 
@@ -243,7 +243,7 @@ static int resize(struct ctl *ctl)
 /* Accepts a group that is leaving or was removed, so that a repetition succeeds. */
 static int remove_groups(struct ctl *ctl)
 {
-    const char *again = "kvctl group remove";
+    const char *again = ctl_text(ctl, "kvctl group remove");
     uint64_t ids[CTL_WORDS_MAX];
     int count = ctl->words_count - 1;
     struct plan before, p;

@@ -53,7 +53,7 @@ static void change_print(struct ctl *ctl, const struct kv_result *r)
     if (ctl->format == CTL_JSON) {
         ctl_json_print(membership_json(r));
     } else {
-        printf("%s\n", ctl_escape(ctl, r->told));
+        printf("%s\n", ctl_advice(ctl, ctl_escape(ctl, r->told)));
     }
 }
 
@@ -377,15 +377,16 @@ static const char *start_line(struct ctl *ctl, const char *listen, const char *t
     const char *zone_option = "", *security_option = "";
 
     if (zone != NULL) {
-        zone_option = ctl_text(ctl, " --zone %s", zone);
+        zone_option = ctl_text(ctl, " %s", ctl_option_text(ctl, "zone", zone));
     }
     if (ctl->url.scheme == URL_TLS) {
         security_option = " --tls /etc/kvd/tls";
     } else if (!is_loopback(listen)) {
         security_option = " --insecure";
     }
-    return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s --join %s@%s", listen,
-                    zone_option, security_option, ticket, members);
+    return ctl_text(ctl, "kvd --data-dir DIR --listen %s%s%s --join %s",
+                    ctl_quoted(ctl, listen), zone_option, security_option,
+                    ctl_quoted(ctl, ctl_text(ctl, "%s@%s", ticket, members)));
 }
 
 /* Returns the command that issues the node's certificate, or "" without TLS. */
@@ -405,7 +406,8 @@ static const char *certificate_line(struct ctl *ctl, unsigned long node,
         signers.cluster[0] = '\0';
     }
     return ctl_text(ctl, "kvctl cert node %s %lu %s",
-                    signers.cluster[0] != '\0' ? signers.cluster : "DIR", node, host);
+                    signers.cluster[0] != '\0' ? signers.cluster : "DIR", node,
+                    ctl_quoted(ctl, host));
 }
 
 /* A join ticket is NODE.SECRET, or just NODE if the node has already joined. */
@@ -430,7 +432,7 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         first = ctl_text(ctl, "first here:   %s\n", certificate);
     }
     if (r->value.len > 0) {
-        note = ctl_escape(ctl, r->value);
+        note = ctl_advice(ctl, ctl_escape(ctl, r->value));
     }
     if (note[0] != '\0') {
         stop = ". ";

@@ -24,7 +24,7 @@ const char *view_stuck_text(struct ctl *ctl, const struct kv_move *m)
 {
     char span[TEXT_AMOUNT_BYTES];
     const char *text = ctl_text(ctl, "STUCK for %s: %s", text_span(m->still_ms, span),
-                                ctl_escape(ctl, m->why));
+                                ctl_advice(ctl, ctl_escape(ctl, m->why)));
 
     /* Moves of `meta`, which follows the node set, and rebuilds of a lost disk cannot
      * be canceled. */
@@ -90,8 +90,8 @@ const char *view_job_stuck_text(struct ctl *ctl, const struct kv_job *job)
                          strstr(job->why, "moves cancel s") == NULL;
 
     return ctl_text(ctl, "STUCK for %s: %s%s", text_span(job->still_ms, span),
-                    ctl_escape(ctl, kv_str(job->why)),
-                    offers_cancel ? ", or: kvctl moves cancel s" : "");
+                    ctl_advice(ctl, ctl_escape(ctl, kv_str(job->why))),
+                    offers_cancel ? ctl_text(ctl, ", or: kvctl moves cancel s") : "");
 }
 
 static const char *group_text(struct ctl *ctl, uint32_t group)

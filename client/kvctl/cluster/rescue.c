@@ -299,7 +299,7 @@ static int report_read(struct ctl *ctl, const char *name, struct rescue_report *
         return ctl_fail(CTL_USAGE,
                         "%s is not a node report; create one on the node with: kvd "
                         "--data-dir DIR --report > %s",
-                        name, name);
+                        name, ctl_quoted(ctl, name));
     }
     return CTL_OK;
 }

@@ -279,7 +279,8 @@ static void screen_draw(struct top *t, bool is_fresh)
     }
     printf("\n%s", health.verdict);
     if (health.worst >= HEALTH_WARN) {
-        printf("\n!  %s   (all: kvctl check)", health.findings[0].what);
+        printf("\n!  %s   (all: %s)", health.findings[0].what,
+               ctl_text(t->frame, "kvctl check"));
     }
 }
 

@@ -249,7 +249,8 @@ void top_show(struct ctl *ctl, const struct diag_report *now,
     }
     ctl_table_print(&t);
     if (count < now->nodes_count) {
-        printf("and %u more: kvctl top --count 1\n", now->nodes_count - count);
+        printf("and %u more: %s\n", now->nodes_count - count,
+               ctl_text(ctl, "kvctl top --count 1"));
     }
     if (top_is_minority(now)) {
         (void)fprintf(notes_stream(),

@@ -103,7 +103,7 @@ static const char *make_up(struct ctl *ctl, const char *directory)
     if (there.st_ino == here.st_ino && there.st_dev == here.st_dev) {
         return "make up";
     }
-    return ctl_text(ctl, "make -C '%s' up", directory);
+    return ctl_text(ctl, "make -C %s up", ctl_quoted(ctl, directory));
 }
 
 const char *ctl_hint_up(struct ctl *ctl)
@@ -413,45 +413,80 @@ static int installed_take(struct ctl *ctl, const char *path)
             CTL_AUTH,
             "the node configured in %s requires authentication, and you cannot read "
             "any credentials in %s/; log in with: kvctl login "
-            "'kvds://USER@%s/?ca=FILE'",
-            path, login, node.address);
+            "%s",
+            path, login,
+            ctl_quoted(ctl, ctl_text(ctl, "kvds://USER@%s/?ca=FILE", node.address)));
     }
     return url_take(ctl, ctl_text(ctl, "%s", node.address), path);
+}
+
+/* Selects the local cluster, whose file lists `hosts`. */
+static int local_take(struct ctl *ctl, const char *hosts)
+{
+    const char *context = ctl_text(ctl, "%s/%s", ctl->cluster_dir, local_context);
+
+    if (file_exists(ctl, context, "url")) {
+        return context_take(ctl, context);
+    }
+    return url_take(ctl, hosts, ctl->endpoints_from);
+}
+
+/* Selects the current context beside a local cluster, if it is a login to that cluster.
+ * Otherwise either choice could write to a cluster that the user does not mean. */
+static int current_beside_local_take(struct ctl *ctl, const char *current,
+                                     const char *local_hosts)
+{
+    const char *local_from = ctl->endpoints_from;
+    struct kv_bytes rest, item;
+    int status = context_take(ctl, current);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    rest = kv_bytes_str(ctl->endpoints);
+    while (address_next(&rest, &item)) {
+        if (!list_has(local_hosts, item)) {
+            ctl->endpoints = NULL;
+            return ctl_fail(
+                CTL_USAGE,
+                "the current context and %s name different clusters; add %s, or "
+                "for the local cluster --context none, or run: kvctl context none",
+                local_from, ctl_option_text(ctl, "context", current));
+        }
+    }
+    return CTL_OK;
 }
 
 /* Selects the endpoints if no option or variable specifies them. */
 static int default_take(struct ctl *ctl, bool takes_current)
 {
-    const char *text = variable_mistyped(ctl);
-    const char *local;
+    const char *mistyped = variable_mistyped(ctl);
+    const char *current = takes_current ? context_current(ctl) : NULL;
+    const char *local_hosts, *installed;
 
-    if (text != NULL) {
+    if (mistyped != NULL) {
         return ctl_fail(
             CTL_USAGE, "unknown environment variable %s; did you mean KVCTL_ENDPOINTS?",
-            text);
+            mistyped);
     }
-    text = local_read(ctl);
-    if (text != NULL) {
-        local = ctl_text(ctl, "%s/%s", ctl->cluster_dir, local_context);
-        if (file_exists(ctl, local, "url")) {
-            return context_take(ctl, local);
-        }
-        return url_take(ctl, text, ctl->endpoints_from);
+    local_hosts = local_read(ctl);
+    if (local_hosts != NULL && current != NULL) {
+        return current_beside_local_take(ctl, current, local_hosts);
+    }
+    if (local_hosts != NULL) {
+        return local_take(ctl, local_hosts);
     }
     /* If the local cluster's file is unreadable, do not fall back to another
      * cluster. */
     if (ctl->endpoints_from != NULL) {
         return nothing_found(ctl);
     }
-    if (takes_current) {
-        text = context_current(ctl);
+    if (current != NULL) {
+        return context_take(ctl, current);
     }
-    if (text != NULL) {
-        return context_take(ctl, text);
-    }
-    text = installed_path();
-    if (text != NULL) {
-        return installed_take(ctl, text);
+    installed = installed_path();
+    if (installed != NULL) {
+        return installed_take(ctl, installed);
     }
     return nothing_found(ctl);
 }
@@ -558,14 +593,12 @@ const char *ctl_context_for_endpoints(struct ctl *ctl)
 
 const char *ctl_endpoints_first(struct ctl *ctl)
 {
+    (void)ctl;
     if (variable("KVCTL_ENDPOINTS") != NULL) {
         return "KVCTL_ENDPOINTS";
     }
     if (variable("KVCTL_CONTEXT") != NULL) {
         return "KVCTL_CONTEXT";
-    }
-    if (local_read(ctl) != NULL) {
-        return ctl->endpoints_from;
     }
     return NULL;
 }
