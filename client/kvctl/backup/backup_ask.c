@@ -33,7 +33,7 @@ int backup_denied(const struct backup *b, const char *what)
     return ctl_fail(CTL_AUTH,
                     "DENIED a backup needs %s, which user %s lacks; grant it with: "
                     "kvctl user allow %s read,watch: admin",
-                    what, name, name);
+                    what, name, ctl_quoted(b->ctl, name));
 }
 
 int backup_other_cluster(const struct backup *b)

@@ -22,6 +22,15 @@ enum {
     DIR_TAIL_BYTES = 2 * KV_TOKEN_BYTES_MAX, /* Holds the line of any point. */
 };
 
+const char *backup_path_word(const char *path, char out[BACKUP_WORD_BYTES])
+{
+    bool looks_like_option = path[0] == '-' && path[1] != '\0';
+    char whole[PATH_MAX + 2];
+
+    (void)snprintf(whole, sizeof whole, "%s%s", looks_like_option ? "./" : "", path);
+    return shell_quote(kv_bytes_str(whole), out, BACKUP_WORD_BYTES);
+}
+
 static const char *name_of(const struct backup_dir_file *file, char out[DIR_NAME_BYTES])
 {
     char time[BACKUP_TIME_BYTES];

@@ -25,12 +25,14 @@
 
 #include "client/kvctl/backup/backup_file.h"
 #include "client/kvctl/core/ctl.h"
+#include "common/util/shell.h"
 
 #define BACKUP_DIR_IS_CHANGES \
     "this is a change file of a continuous backup; name its directory instead"
 
 enum {
     BACKUP_PROBLEM_BYTES = 2048,
+    BACKUP_WORD_BYTES = SHELL_QUOTE_BYTES(PATH_MAX),
 };
 
 /* ---- backup_dir.c ---- */
@@ -53,6 +55,10 @@ struct backup_dir {
     struct buf list;         /* Holds `files`. */
     struct buf others;       /* The NUL-terminated names of ordinary backups. */
 };
+
+/* Writes a path, or "-", as an argument of a suggested command, and returns `out`.
+ * Options may follow it. */
+const char *backup_path_word(const char *path, char out[BACKUP_WORD_BYTES]);
 
 /* Lists the directory, and keeps its files from being deleted until it is closed or
  * unlocked. Call backup_dir_close() even after a failure. */

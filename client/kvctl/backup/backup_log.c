@@ -303,9 +303,10 @@ static void on_point(struct backup_walk *w, bool is_next)
 static void on_problem(struct backup_walk *w, const char *problem)
 {
     struct log *l = w->ctx;
+    char word[BACKUP_WORD_BYTES];
 
     ctl_say("%s. The log omits unusable recovery points; see: kvctl backup list %s",
-            problem, l->dir.path);
+            problem, backup_path_word(l->dir.path, word));
     l->has_problem = true;
 }
 

@@ -291,17 +291,19 @@ void backup_walk_to(struct backup_walk *w, struct backup_dir *dir, uint64_t unti
 
 int backup_dir_is_empty(const struct backup_dir *dir)
 {
+    char word[BACKUP_WORD_BYTES];
+
     return ctl_fail(
         CTL_DATA,
         "%s is a directory without a continuous backup; name one backup file, "
         "or see: kvctl backup list %s",
-        dir->path, dir->path);
+        dir->path, backup_path_word(dir->path, word));
 }
 
 int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t at_ms)
 {
     char at[BACKUP_TIME_BYTES], last[BACKUP_TIME_BYTES], next[BACKUP_TIME_BYTES];
-    char path[PATH_MAX];
+    char path[PATH_MAX], word[BACKUP_WORD_BYTES];
 
     if (dir->count == 0) {
         return backup_dir_is_empty(dir);
@@ -314,7 +316,7 @@ int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t a
         return ctl_fail(
             CTL_DATA,
             "%s. No earlier recovery point is usable; see: kvctl backup list %s",
-            w->problem, dir->path);
+            w->problem, backup_path_word(dir->path, word));
     }
     if (w->end.link == 0) {
         return ctl_fail(
@@ -333,7 +335,8 @@ int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t a
             "%s belongs to another cluster than the last usable recovery point for "
             "this time; see: kvctl backup list %s. To use that point, of cluster "
             "%016llx: --at %s",
-            path, dir->path, (unsigned long long)w->header.cluster, last);
+            path, backup_path_word(dir->path, word),
+            (unsigned long long)w->header.cluster, last);
     }
     if (w->problem[0] != '\0') {
         return ctl_fail(CTL_DATA,

@@ -474,6 +474,7 @@ int follow_resume(struct follow *f, const char *path)
 {
     uint64_t cluster = f->changes.backup.header.cluster;
     struct backup_walk *w = arena_zalloc(&f->ctl->arena, sizeof *w);
+    char word[BACKUP_WORD_BYTES];
     int status;
 
     if (w == NULL) {
@@ -513,7 +514,7 @@ int follow_resume(struct follow *f, const char *path)
             "error: %s. Taking a new base; for the usable recovery points, see: kvctl "
             "backup list %s",
             w->problem[0] != '\0' ? w->problem : "the last position is invalid",
-            f->dir.path);
+            backup_path_word(f->dir.path, word));
         return follow_point_withdraw(f, CTL_OK);
     }
     f->has_clock_jumped = faccessat(f->dir.fd, FOLLOW_WRONG_CLOCK, F_OK, 0) == 0;
