@@ -758,6 +758,11 @@ static int kvd_main(char **argv)
         return puts("no way") > 0;
     }
     server = fake_server_start(1, port);
+    for (char **word = argv; word[0] != NULL; word++) {
+        if (strcmp(word[0], "--tls") == 0) {
+            fake_server_lock(server, (struct fake_lock){.dir = word[1]});
+        }
+    }
     model_start(server);
     fake_server_forget_script(server);
     fake_server_script(server, (struct fake_step){.action = FAKE_SAYS,

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 58
+plan 59
 
 file=$work/kvd.jsonl
 items=$(seq -s ' ' 500)
@@ -106,6 +106,23 @@ sed 's|"user/12345","value":"ann"|"user/12345","value":"anm"|' "$file" > "$work/
 
 says "a drill restores it here, and compares" 0 \
   "*$TMPDIR/kvd-drill.*: $keys keys *verified*" ctl backup drill "$file"
+# stranger_served: pauses a drill once its node is ready, and asks the node for a key without a certificate.
+stranger_served() {
+  local drill port
+  "$BIN/kvctl" --endpoints "$(endpoints)" backup drill "$file" > /dev/null 2>&1 &
+  drill=$!
+  until pgrep -P "$drill" > "$work/node"; do kill -0 "$drill" || return; done
+  kill -STOP "$drill"
+  within 60 grep -aq -e --initial-cluster "/proc/$(< "$work/node")/cmdline"
+  port=$(grep -aoP '1=127.0.0.1:\K[0-9]+' "/proc/$(< "$work/node")/cmdline")
+  within 60 curl -fsS --noproxy '*' "http://127.0.0.1:$((port + 2))/readyz" > /dev/null
+  ctl_to "127.0.0.1:$port" count
+  ctl_to "kvds://127.0.0.1:$port/?ca=$(echo "$TMPDIR"/kvd-drill.*/tls/ca.crt)" count
+  stat -c %a "$TMPDIR"/kvd-drill.*
+  kill -CONT "$drill"
+  wait "$drill"
+}
+says "its node and its directory are private" 0 "*TLS*DENIED*700" stranger_served
 is "nothing is left of it" "" ls -A "$TMPDIR"
 noted() { ctl check --all | grep -i 'last drill' | grep '^ok'; }
 ok "kvctl check shows the drill" within 30 noted

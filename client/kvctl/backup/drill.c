@@ -2,7 +2,8 @@
  * temporary local node.
  *
  * A drill needs no cluster, and contacts the user's cluster only to record that it
- * succeeded. The node runs without TLS, so user rows are validated but not restored. */
+ * succeeded. The node admits only this kvctl. User rows are validated but not
+ * restored, so the backup's credentials do not work there either. */
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -125,7 +126,7 @@ static void report(struct drill *d, const char *directory, uint64_t took_ms,
 static int drill_run(struct drill *d)
 {
     const struct local_options options = {
-        .name = "drill", .parent = source_dir(), .nodes = 1};
+        .name = "drill", .parent = source_dir(), .nodes = 1, .is_private = true};
     uint64_t began_ms = monotonic_ms();
     int status = local_open(&d->local, d->ctl, &options);
     const char *directory = d->local.directory;

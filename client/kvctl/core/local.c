@@ -18,6 +18,7 @@
 #include "client/kvctl/core/out.h"
 #include "common/base/duration.h"
 #include "common/io/monotonic.h"
+#include "common/tls/make.h"
 
 enum {
     PORT_BASE = 15000,
@@ -247,7 +248,7 @@ int local_partition(const struct local *l, uint32_t nodes)
 
 int local_start(struct local *l, uint32_t id)
 {
-    char data[PATH_MAX], path[PATH_MAX], partition[PATH_MAX];
+    char data[PATH_MAX], path[PATH_MAX], partition[PATH_MAX], tls[PATH_MAX];
     char number[WORD_BYTES], peer[WORD_BYTES], http[WORD_BYTES];
     const char *words[LOCAL_FLAGS_MAX + 16] = {
         l->kvd,     "--id",   number, "--data-dir", data, "--initial-cluster",
@@ -268,6 +269,11 @@ int local_start(struct local *l, uint32_t id)
         (void)snprintf(partition, sizeof partition, "%s/partition", l->directory);
         words[count++] = "--partition-file";
         words[count++] = partition;
+    }
+    if (l->options.is_private) {
+        (void)snprintf(tls, sizeof tls, "%s/tls/node%u", l->directory, id);
+        words[count++] = "--tls";
+        words[count++] = tls;
     }
     for (size_t i = 0; l->options.flags != NULL && l->options.flags[i] != NULL; i++) {
         KV_ASSERT(i < LOCAL_FLAGS_MAX);
@@ -473,6 +479,18 @@ int local_run(struct local *l)
 
 /* ---- opening and closing ---- */
 
+static int certificates_make(const struct local *l)
+{
+    char why[TLS_WHY_BYTES];
+    int rc = tls_make_cluster(ctl_text(l->ctl, "%s/tls", l->directory), l->options.name,
+                              NULL, l->options.nodes, ctl_clock_ms(), why);
+
+    if (rc != 0) {
+        return ctl_fail(CTL_DATA, "%s", why);
+    }
+    return CTL_OK;
+}
+
 int local_open(struct local *l, struct ctl *ctl, const struct local_options *options)
 {
     int status;
@@ -495,7 +513,11 @@ int local_open(struct local *l, struct ctl *ctl, const struct local_options *opt
     if (status != CTL_OK) {
         return status;
     }
-    return local_dir_take(l);
+    status = local_dir_take(l);
+    if (status != CTL_OK || !options->is_private) {
+        return status;
+    }
+    return certificates_make(l);
 }
 
 void local_point(const struct local *l, struct ctl *ctl)
@@ -521,6 +543,10 @@ void local_point(const struct local *l, struct ctl *ctl)
     ctl->failures[0] = '\0';
     ctl->endpoints = l->endpoints;
     ctl->endpoints_from = l->directory;
+    if (l->options.is_private) {
+        ctl->url.scheme = URL_TLS;
+        ctl->tls_dir = ctl_text(ctl, "%s/tls/" USER_ROOT, l->directory);
+    }
 }
 
 bool local_close(struct local *l)

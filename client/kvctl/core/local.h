@@ -8,7 +8,7 @@
  *
  * The kernel kills the nodes when kvctl exits for any reason. Their directory is
  * deleted by local_close(), or else by the next local_open() with the same parent and
- * name. The nodes listen on loopback without TLS or authentication, so any user of this
+ * name. The nodes listen on loopback. Without options.is_private, any user of this
  * machine can access them.
  *
  * Threads:  one, which must outlive the nodes (PR_SET_PDEATHSIG). */
@@ -42,7 +42,10 @@ struct local_options {
     /* Node I uses ports from port_base + 10 * I. The base grows by 100 until all ports
      * are free. 0 means 15000. */
     uint16_t port_base;
-    bool may_partition;       /* See local_partition(). */
+    bool may_partition; /* See local_partition(). */
+    /* The nodes require TLS and a certificate of a temporary CA, which is kept in the
+     * directory. local_point() selects root's. */
+    bool is_private;
     const char *const *flags; /* Additional kvd arguments, NULL-terminated, or NULL. */
 };
 
