@@ -2,8 +2,8 @@
 """usage: from-redis.py HOST:PORT [DB] | kvctl import -
 
 Prints the strings, hashes, sets and sorted sets of a running Redis as JSON lines, with their
-TTLs. Keys of other types, and keys or values too long for kvd, are skipped and counted on
-stderr. Without DB, all databases are exported. Key K of database 3 becomes {db3}K, which
+TTLs. Keys of other types, and keys or values too long for kvd, are skipped and reported on
+stderr, and the exit status is then 1. Without DB, all databases are exported. Key K of database 3 becomes {db3}K, which
 Redis clients of kvd see as K in database 3. Credentials come from REDISCLI_AUTH and
 REDISCLI_USER. Keys that are written during the export may or may not be included.
 
@@ -24,10 +24,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 Command = Sequence[object]
-Counts = collections.Counter[str]
 TypedKeys = list[tuple[bytes, bytes]]
 
 KEY_MAX, VALUE_MAX, DATABASES = 480, 1 << 20, 16
+KEY_SHOWN = 80  # Bytes of a key in a message.
 MAGIC = b"\xff\xfekvd\x00\x01\xfd"  # The packed values of server/redis/eval/object.h.
 TOO_LONG = "too long for kvd"
 # For each type: the command that returns the size, the largest size that can fit, the read command.
@@ -52,6 +52,18 @@ UNSUPPORTED = {
 
 class RedisError(Exception):
     """An error reply from Redis."""
+
+
+class Tally:
+    """Counts keys by a description, and remembers the first key of each."""
+
+    def __init__(self) -> None:
+        self.counts = collections.Counter[str]()
+        self.firsts: dict[str, str] = {}
+
+    def add(self, what: str, key: bytes) -> None:
+        self.counts[what] += 1
+        self.firsts.setdefault(what, json.dumps(key[:KEY_SHOWN].decode(errors="replace")))
 
 
 class Redis:
@@ -140,80 +152,89 @@ def field(name: str, data: bytes) -> dict[str, object]:
         return {name + "_b64": base64.b64encode(data).decode()}
 
 
-def importable(redis: Redis, prefix: bytes, keys: list[bytes], left: Counts) -> TypedKeys:
+def importable(redis: Redis, prefix: bytes, keys: list[bytes], left: Tally) -> TypedKeys:
     """Returns the keys that may fit in kvd, with their types."""
     known = []
     for key, kind in zip(keys, list(redis.replies([["TYPE", k] for k in keys]))):
+        if kind == b"none":  # The key has expired or was deleted after SCAN.
+            continue
         if kind not in TYPES:
-            left["of type " + kind.decode()] += kind != b"none"
+            left.add("of type " + kind.decode(), prefix + key)
         elif not prefix and re.match(rb"\Z|\{(db([1-9]|1[0-5])|redis)\}", key):
-            left["whose name is empty, or that of another database in kvd"] += 1
+            left.add("whose name is empty, or that of another database in kvd", key)
         elif len(prefix + key) > KEY_MAX:
-            left[TOO_LONG] += 1
+            left.add(TOO_LONG, prefix + key)
         else:
             known.append((key, kind))
     sizes = list(redis.replies([[TYPES[kind][0], key] for key, kind in known]))
-    fitting = [(k, kind) for (k, kind), n in zip(known, sizes) if (n or 0) <= TYPES[kind][1]]
-    left[TOO_LONG] += len(known) - len(fitting)
+    fitting = []
+    for (key, kind), size in zip(known, sizes):
+        if (size or 0) <= TYPES[kind][1]:
+            fitting.append((key, kind))
+        else:
+            left.add(TOO_LONG, prefix + key)
     return fitting
 
 
-def print_keys(
-    redis: Redis, prefix: bytes, keys: TypedKeys, done: Counts, left: Counts, examples: dict[str, bytes]
-) -> None:
+def print_keys(redis: Redis, prefix: bytes, keys: TypedKeys, left: Tally, warned: Tally) -> int:
+    """Returns the number of keys printed."""
     commands: list[Command] = []
     for key, kind in keys:
         verb, *rest = TYPES[kind][2]
         commands += [[verb, key, *rest], ["PTTL", key]]
     replies = redis.replies(commands)
+    count = 0
     for (key, kind), value, ttl in zip(keys, replies, replies):
-        if value is None or value == [] or ttl == -2:
-            left["that were deleted or changed type during the export"] += 1
+        if ttl == -2:  # The key has expired or was deleted.
+            continue
+        if value is None or value == []:
+            left.add("replaced during the export", prefix + key)
             continue
         warning = unusable(kind, value)
         value = packed(kind, value)
         if len(value) > VALUE_MAX:
-            left[TOO_LONG] += 1
+            left.add(TOO_LONG, prefix + key)
             continue
         line = {**field("key", prefix + key), **field("value", value)}
         if ttl >= 0:
             line["ttl_ms"] = max(1, ttl)
         print(json.dumps(line))
-        done["keys"] += 1
+        count += 1
         if warning:
-            done[warning] += 1
-            examples.setdefault(warning, prefix + key)
+            warned.add(warning, prefix + key)
+    return count
 
 
-def print_all(redis: Redis, wanted: int | None) -> None:
-    done, left = Counts(), Counts()
-    examples: dict[str, bytes] = {}
+def print_all(redis: Redis, wanted: int | None) -> bool:
+    """Returns True if no key was left out."""
+    count, left, warned = 0, Tally(), Tally()
     if os.environ.get("REDISCLI_AUTH"):
         user = os.environ.get("REDISCLI_USER")
         redis.call("AUTH", *([user] if user else []), os.environ["REDISCLI_AUTH"])
-    for db, count in re.findall(rb"^db(\d+):keys=(\d+)", redis.call("INFO", "keyspace"), re.M):
-        db = int(db)
+    for db in map(int, re.findall(rb"^db(\d+):keys=", redis.call("INFO", "keyspace"), re.M)):
         if wanted not in (None, db):
-            continue
-        if db >= DATABASES:
-            left[f"of database {db}, which kvd lacks"] += int(count)
             continue
         if db > 0:  # INFO lists database 0 first, and Redis Cluster has no SELECT.
             redis.call("SELECT", db)
         prefix, cursor = b"{db%d}" % db if db > 0 else b"", None
         while cursor != b"0":
             cursor, keys = redis.call("SCAN", cursor or 0, "COUNT", 200)
-            print_keys(redis, prefix, importable(redis, prefix, keys, left), done, left, examples)
+            if db < DATABASES:
+                count += print_keys(redis, prefix, importable(redis, prefix, keys, left), left, warned)
+            else:
+                for key in keys:
+                    left.add(f"of database {db}, which kvd lacks", key)
     sys.stdout.flush()
-    summary = [f"{done['keys']} keys"]
-    summary += [f"left out: {n} {why}" for why, n in sorted(left.items()) if n]
+    summary = [f"{count} keys"]
+    summary += [f"left out: {left.counts[why]} {why} (first key: {key})" for why, key in sorted(left.firsts.items())]
     print("from-redis: " + "; ".join(summary), file=sys.stderr)
     warnings = [
-        f"exported {what} (count: {done[what]}, first key: {json.dumps(key.decode(errors='replace'))})"
-        for what, key in sorted(examples.items())
+        f"exported {what} (count: {warned.counts[what]}, first key: {key})"
+        for what, key in sorted(warned.firsts.items())
     ]
     for warning in [*warnings, *command_warnings(redis)]:
         print(f"from-redis: warning: {warning}; keep the programs that need them on Redis", file=sys.stderr)
+    return not left.counts
 
 
 def main(words: list[str]) -> int:
@@ -225,7 +246,7 @@ def main(words: list[str]) -> int:
         print("from-redis: " + __doc__.splitlines()[0], file=sys.stderr)
         return 2
     try:
-        print_all(Redis(address[1], int(address[2])), int(words[1]) if words[1:] else None)
+        is_complete = print_all(Redis(address[1], int(address[2])), int(words[1]) if words[1:] else None)
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         print("from-redis: the pipe or the connection was closed; the export is incomplete", file=sys.stderr)
@@ -234,7 +255,7 @@ def main(words: list[str]) -> int:
         hint = " Set REDISCLI_AUTH" if str(error).startswith("NOAUTH") else ""
         print(f"from-redis: {words[0]}: {error}{hint}", file=sys.stderr)
         return 1
-    return 0
+    return 0 if is_complete else 1
 
 
 if __name__ == "__main__":

@@ -46,7 +46,7 @@ static bool see_object(struct seen *s, struct ctl *ctl, const struct objects *o,
     json_t *object = record_parse(ctl, o, found, &why);
 
     if (object != NULL) {
-        why = record_read(ctl, object, o->list, r);
+        why = record_read(ctl, object, o, r);
     }
     if (why != NULL) {
         see(s, "%d: %s", (int)o->begin, why);
@@ -190,13 +190,10 @@ static void errors_include_the_line_number(void **state)
     assert_reads("{\"key\":\"b\",\"key\":\"c\"}", "1: invalid JSON: duplicate...");
 }
 
-/* Strings in dumps of other stores are base64; those that were decoded since, as by jq
- * with @base64d, are text. */
+#define ETCD(records) "{\"header\":{},\"kvs\":[" records "]}"
+
 static void dumps_of_consul_and_etcd_are_decoded(void **state)
 {
-    static const char leased[] = "{\"key\":\"Zm9v\",\"mod_revision\":2,\"lease\":9}";
-    struct seen s;
-
     (void)state;
     assert_reads(
         "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"NQ==\"\n"
@@ -211,19 +208,37 @@ static void dumps_of_consul_and_etcd_are_decoded(void **state)
                  "foo=bar a=1 ");
     assert_reads("{\"header\":{},\"kvs\":[{\"key\":\"Af8C\",\"value\":\"Af8C\"}]}",
                  "\x01\xff\x02=\x01\xff\x02 ");
-    assert_reads("{\"header\":{},\"kvs\":[{\"key\":\"a-b\",\"value\":\"true\"}]}",
-                 "a-b=true ");
-    assert_reads("{\"key\":\"Zm9v\",\"mod_revision\":2,\"value\":\"YmFy\"}",
-                 "foo=bar ");
-    assert_reads("{\"key\":\"a\",\"flags\":0,\"value\":\"hello\"}\n"
-                 "{\"key\":\"b\",\"flags\":0,\"value\":\"true\"}\n",
-                 "a=hello b=true ");
-    assert_reads("{\"key\":\"b\",\"flags\":0,\"value\":\"true\"}\n",
-                 "1: \"value\" could be plain text or base64...");
+    assert_reads("[{\"key\":\"b\",\"flags\":0,\"value\":\"Af8C\"}]", "b=\x01\xff\x02 ");
+    assert_reads(ETCD("{\"key\":\"YQ==\"},{\"key\":\"Yg==\",\"value\":\"Mg==\"}"),
+                 "a= b=2 ");
     assert_reads("{\"key\":\"Zm9v\",\"value\":\"YmFy\"}", "Zm9v=YmFy ");
+}
 
-    s = read_file(leased, strlen(leased), 1000, 0);
-    assert_int_equal(s.lost, RECORD_LOSS(LEASE) | RECORD_LOSS(VALUE));
+static void edited_and_ambiguous_dumps_are_rejected(void **state)
+{
+    (void)state;
+    assert_reads(ETCD("{\"key\":\"a-b\",\"value\":\"true\"}"),
+                 "1: \"key\" is not valid base64, which the format...");
+    assert_reads("[{\"key\":\"a\",\"flags\":0,\"value\":\"hello\"}]",
+                 "1: \"value\" is not valid base64, which the format...");
+    assert_reads("{\"key\":\"port\",\"mod_revision\":2,\"value\":\"YmFy\"}",
+                 "1: this record is not in the array that etcd writes...");
+    assert_reads("[{\"key\":\"port\",\"mod_revision\":2,\"value\":\"YmFy\"}]",
+                 "1: this record is not in the array that etcd writes...");
+    assert_reads("{\"key\":\"b\",\"flags\":0,\"value\":\"true\"}",
+                 "1: this record is not in the array that Consul writes...");
+    assert_reads(ETCD("{\"key\":\"YQ==\"}"),
+                 "a= 1: no key of this dump has a value...");
+}
+
+static void only_an_enclosing_object_may_have_unknown_fields(void **state)
+{
+    (void)state;
+    assert_reads("{\"new\":1,\"items\":[" A "],\"pos\":\"00\"}", "a=1 ");
+    assert_reads("{\"header\":{},\"rows\":[" A "]}", "1: unknown field \"rows\"...");
+    assert_reads("{\"items\":{\"a\":\"1\"}}", "1: \"kvs\" or \"items\" must be...");
+    assert_reads("{\"key\":\"b\",\"value\":\"2\",\"header\":1}",
+                 "1: unknown field \"header\"...");
 }
 
 /* Reading resumes after the lines that are no longer needed. */
@@ -331,7 +346,7 @@ static const char *read_long(const char *name, size_t bytes, bool is_coded)
                               json_string("x"));
     arena_close(&ctl.arena);
     arena_init(&ctl.arena, ARENA_BYTES, 0);
-    why = record_read(&ctl, object, OBJECTS_LINES, &r);
+    why = record_read(&ctl, object, &(struct objects){0}, &r);
     json_decref(object);
     if (why == NULL) {
         assert_int_equal(strcmp(name, "key") == 0 ? r.key.len : r.value.len, bytes);
@@ -369,6 +384,8 @@ static void limits_key_and_value_sizes(void **state)
     (void)read_long("key", 1, false); /* Gives the text's memory back. */
 }
 
+#define RECORD "{\"key\":\"YQ==\",\"value\":\"YQ==\",%s}"
+
 /* Dropped fields of a dump are counted unless they are empty. */
 static void counts_only_meaningful_dropped_fields(void **state)
 {
@@ -391,7 +408,9 @@ static void counts_only_meaningful_dropped_fields(void **state)
         char line[128];
         struct seen s;
 
-        (void)snprintf(line, sizeof line, "{\"key\":\"YQ==\",\"value\":\"YQ==\",%s}",
+        (void)snprintf(line, sizeof line,
+                       strstr(rows[i].fields, "flags") != NULL ? "[" RECORD "]"
+                                                               : ETCD(RECORD),
                        rows[i].fields);
         s = read_file(line, strlen(line), 1000, 0);
         assert_true(strstr(s.text, "=a ") != NULL);
@@ -509,6 +528,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(utf_16_is_decoded),
         cmocka_unit_test(errors_include_the_line_number),
         cmocka_unit_test(dumps_of_consul_and_etcd_are_decoded),
+        cmocka_unit_test(edited_and_ambiguous_dumps_are_rejected),
+        cmocka_unit_test(only_an_enclosing_object_may_have_unknown_fields),
         cmocka_unit_test(a_list_can_be_read_from_its_middle),
     };
 

@@ -3,7 +3,7 @@
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
-plan 48
+plan 57
 
 ok "a node starts" up 1 # A refusal is definite only while leaders stay.
 "$python" - > "$work/in.jsonl" << 'END'
@@ -120,6 +120,31 @@ echo '{"header":{"revision":2},"kvs":[{"key":"Zm9v","mod_revision":2,"lease":7,"
 exits "that of etcd, too" 0 ctl import "$work/etcd.json" --leased
 is "keys as well" bar ctl get foo
 ok "what cannot be kept is said" grep "a lease (.*): 1, the first in line 1" "$work/exits.out"
+
+# reimported ARGS...: imports the JSON output of that command, after own/a has changed.
+reimported() {
+  ctl "$@" -o json > "$work/own.json" && ctl put own/a changed > /dev/null && ctl import "$work/own.json" 2> /dev/null && ctl get own/a
+}
+must ctl put own/a saved
+is "the output of get is imported" saved reimported get own/a
+is "also of a quorum read" saved reimported get own/a --level quorum
+is "that of range" saved reimported range --prefix own/
+is "that of range --snapshot" saved reimported range --prefix own/ --snapshot
+must ctl lock "{own}" -- sh -c '"$1" put --lease {own}leased 1 && "$1" get {own}leased -o json > "$2"' - "$BIN/kvctl" "$work/own.json"
+exits "a leased key is skipped" 1 ctl import "$work/own.json"
+ok "and named" grep '1 skipped, the first "{own}leased" in line 1: ' "$work/exits.out"
+ctl get own/none -o json > "$work/own.json"
+exits "a key that was not found is rejected" 7 ctl import "$work/own.json"
+"$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix own/ --consistent --prev -o json > "$work/own.json" &
+watcher=$!
+must within 20 grep '"mark"' "$work/own.json"
+must ctl put own/a watched
+must within 20 grep '"watched"' "$work/own.json"
+kill "$watcher" && wait "$watcher"
+must ctl del own/a
+ok "the output of watch is imported, with its marks" ctl import "$work/own.json"
+is "and has the last value" watched ctl get own/a
+
 gzip -c "$work/one.jsonl" > "$work/one.gz"
 exits "a compressed file is refused" 7 ctl import "$work/one.gz"
 ok "in one line" grep -cx "kvctl: $work/one.gz is compressed by gzip; .*" "$work/exits.out"

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 57
+plan 59
 
 file=$work/kvd.jsonl
 

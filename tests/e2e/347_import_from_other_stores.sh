@@ -31,7 +31,7 @@ etcd_fill() {
   lease=$(etcdctl lease grant 3600 | cut -d ' ' -f 2)
   for i in $(seq 17); do etcdctl put --lease "$lease" "leased/$i" 1 || return 1; done
 }
-from_etcd() { etcdctl get "" --prefix -w json | ctl import - "$@" 2>&1 | tail -n 1; }
+from_etcd() { etcdctl get "" --prefix -w json | ctl import - "$@" 2>&1; }
 same_as_etcd() {
   "$python" - <(etcdctl get e/ --prefix -w json) <(ctl export e/) << 'END'
 import json, sys
@@ -45,8 +45,8 @@ END
 if command -v etcd > /dev/null && type -P etcdctl > /dev/null; then
   must etcd_start "$work/etcd"
   ok "etcd takes keys" etcd_fill
-  says "they are imported, and what is left out is counted" 0 \
-    "*3,002 keys imported; 17 skipped: *--leased*; 2 skipped: *" from_etcd
+  says "they are imported, and what is left out is a failure" 1 \
+    '*3,002 keys imported; 17 skipped, the first "leased/1" *--leased*; 2 skipped, the first "e/000*' from_etcd
   is "byte for byte" "3002 True" same_as_etcd
   is "none had a lease" 0 ctl count --prefix leased/
   from_etcd leased/ --leased > /dev/null
@@ -100,9 +100,9 @@ END
   } | old --raw > /dev/null
   exits "from-redis.py needs the password" 1 from_redis
   ok "and says so" grep -x "from-redis: .* NOAUTH .* Set REDISCLI_AUTH" "$work/exits.out"
-  bring() { REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl import - 2>&1; }
-  is "a running Redis is imported" "kvctl: 712 lines imported" bring
-  says "what is left out is counted" 0 "*712 keys; *1 of type list; *1 too long*1 whose name*" \
+  bring() { (set -o pipefail && REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl import - 2>&1); }
+  says "a running Redis is imported, and what is left out is a failure" 1 "kvctl: 712 lines imported" bring
+  says "what is left out is counted" 0 "*712 keys; *1 of type list (first key: ?list?); *1 too long*1 whose name*" \
     head -n 1 "$work/redis.err"
   says "values whose commands kvd lacks are reported" 0 \
     '*PFCOUNT*"visitors?u001b"*GEO *"places"*(SETBIT)*(PFADD)*(GEOADD)*(RPUSH)*' cat "$work/redis.err"
@@ -120,8 +120,8 @@ select 3
 hgetall hash
 END
   ok "keys keep their TTLs" test "$(redis_at 1 ttl session)" -gt 3000 -a "$(redis_at 1 ttl year)" -gt 31530000
-  one() { REDISCLI_AUTH=word from_redis 3 | wc -l; }
-  is "one database can be chosen" 1 one
+  one() { (set -o pipefail && REDISCLI_AUTH=word from_redis 3 | wc -l); }
+  is "one database can be chosen, and is complete" 1 one
   exits "dump.rdb is not read" 7 ctl import "$work/dump.rdb"
   ok "it is recognized" grep -x "kvctl: .* is a dump.rdb, .*from-redis.py.*" "$work/exits.out"
 else

@@ -31,7 +31,7 @@ static bool take(struct ctl *ctl, const struct objects *o, enum objects_found fo
 
     KV_ASSERT((object == NULL) == (why != NULL));
     if (object != NULL) {
-        why = record_read(ctl, object, o->list, r);
+        why = record_read(ctl, object, o, r);
     }
     if (why != NULL) {
         KV_ASSERT(why[0] != '\0' && strchr(why, '\n') == NULL);

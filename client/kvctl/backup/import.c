@@ -3,7 +3,11 @@
  * Puts are pipelined. After a failure, kvctl prints the number of lines before the
  * first incomplete put, from which --skip resumes. Two puts of one key are never in
  * flight together, so the last value in the file wins. A backup is recognized by its
- * first bytes and passed to import_backup.c. */
+ * first bytes and passed to import_backup.c.
+ *
+ * The dump of another store is read to its end before its first put. If a tool has
+ * decoded its base64, only a later string may show that, and the earlier ones would be
+ * stored wrongly. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -26,6 +30,7 @@ enum {
     IO_BUFFER_BYTES = 64 * 1024,
     IO_IN_FLIGHT = 64, /* Default number of puts in flight. */
     IO_IN_FLIGHT_MAX = 1024,
+    IO_KEY_SHOWN = 80, /* Bytes of a key in a message. */
 };
 
 /* ---- puts in flight ---- */
@@ -37,6 +42,12 @@ struct import_slot {
     uint64_t line;   /* First line of the put's object; 0 if the slot is free. */
     uint64_t resume; /* Line from which to read that object again. */
     uint64_t hash;   /* Hash of the key. */
+};
+
+/* The keys that are skipped for one reason, which makes the import fail. */
+struct import_skipped {
+    uint64_t count;
+    const char *first; /* Names the first key and its line. */
 };
 
 struct import {
@@ -56,13 +67,15 @@ struct import {
     uint64_t bytes_read;
     struct objects objects;
     struct record record;
+    struct held held;
     /* Line from which to read the current object again; 0 once its put has started. */
     uint64_t current_resume;
     struct kv_bytes prefix;
     uint64_t imported;
     struct {
         uint64_t elsewhere; /* Keys outside the prefix. */
-        uint64_t there, leased, too_long;
+        uint64_t there;
+        struct import_skipped leased, too_long, filters;
     } left;
     bool is_foreign; /* The input is a dump of another store. */
     bool is_partial; /* The dump is marked as incomplete. */
@@ -87,6 +100,9 @@ static uint64_t lines_done(const struct import *im)
     uint64_t least =
         im->current_resume != 0 ? im->current_resume : objects_lines(&im->objects) + 1;
 
+    if (im->held.resume != 0) {
+        least = KV_MIN(least, im->held.resume);
+    }
     for (uint32_t i = 0; i < im->in_flight_max; i++) {
         if (im->slots[i].line != 0 && im->slots[i].resume < least) {
             least = im->slots[i].resume;
@@ -204,7 +220,7 @@ static void lost_count(struct import *im)
             continue;
         }
         if (im->lost[i].count == 0) {
-            im->lost[i].line = im->objects.begin;
+            im->lost[i].line = im->record.line;
         }
         im->lost[i].count++;
     }
@@ -231,32 +247,45 @@ static void record_put(struct import *im)
         }
     }
     if (rc != 0) { /* Only the first failure is reported. */
-        line_wrong(im, CTL_DATA, im->objects.begin, kv_last_error(im->client));
+        line_wrong(im, CTL_DATA, im->record.line, kv_last_error(im->client));
         return;
     }
-    *slot = (struct import_slot){.im = im,
-                                 .line = im->objects.begin,
-                                 .resume = im->current_resume,
-                                 .hash = hash};
+    *slot = (struct import_slot){
+        .im = im, .line = im->record.line, .resume = im->current_resume, .hash = hash};
     im->current_resume = 0;
     im->in_flight++;
     lost_count(im);
+}
+
+static void skipped_count(struct import *im, struct import_skipped *skipped)
+{
+    const struct record *r = &im->record;
+    struct kv_view shown =
+        kv_mem(r->key.data, KV_MIN(r->key.len, (size_t)IO_KEY_SHOWN));
+
+    if (skipped->count == 0) {
+        skipped->first =
+            ctl_text(im->ctl, "\"%s%s\" in line %llu", ctl_escape(im->ctl, shown),
+                     shown.len < r->key.len ? "..." : "", (unsigned long long)r->line);
+    }
+    skipped->count++;
 }
 
 /* Returns true if the record is skipped, and counts the reason. */
 static bool record_is_left(struct import *im)
 {
     const struct record *r = &im->record;
-    bool has_key = r->key.len > 0;
 
-    if (has_key && (r->key.len < im->prefix.len ||
-                    memcmp(r->key.data, im->prefix.data, im->prefix.len) != 0)) {
+    if (r->key.len < im->prefix.len ||
+        memcmp(r->key.data, im->prefix.data, im->prefix.len) != 0) {
         im->left.elsewhere++;
     } else if ((r->lost & RECORD_LOSS(LEASE)) != 0 &&
                !ctl_has(im->ctl, CTL_OPT_LEASED)) {
-        im->left.leased++;
+        skipped_count(im, &im->left.leased);
     } else if (r->is_long) {
-        im->left.too_long++;
+        skipped_count(im, &im->left.too_long);
+    } else if (filter_is_head(r->value)) {
+        skipped_count(im, &im->left.filters);
     } else {
         return false;
     }
@@ -371,7 +400,16 @@ static enum objects_found object_find(struct import *im)
     return found;
 }
 
-/* Reads the next object and starts its put. */
+/* Stops after a failure that has been reported, unless `status` is CTL_OK. */
+static void status_take(struct import *im, int status)
+{
+    if (status != CTL_OK) {
+        im->is_ended = true;
+        im->status = status;
+    }
+}
+
+/* Reads the next object, and holds its record or starts its put. */
 static void object_next(struct import *im)
 {
     enum objects_found found = object_find(im);
@@ -385,7 +423,7 @@ static void object_next(struct import *im)
     im->current_resume = im->objects.resume;
     object = record_parse(im->ctl, &im->objects, found, &why);
     if (object != NULL) {
-        why = record_read(im->ctl, object, im->objects.list, &im->record);
+        why = record_read(im->ctl, object, &im->objects, &im->record);
     }
     im->is_foreign = im->is_foreign || im->record.is_foreign;
     im->is_partial = im->is_partial || im->record.is_partial;
@@ -393,10 +431,28 @@ static void object_next(struct import *im)
         line_wrong(im, CTL_DATA, im->objects.begin, why);
     } else if (im->record.is_frame || record_is_left(im)) {
         im->current_resume = 0;
+    } else if (im->is_foreign) {
+        status_take(im, held_add(&im->held, &im->record));
+        im->current_resume = 0;
     } else {
         record_put(im);
     }
     json_decref(object);
+}
+
+/* Starts the put of the next held record. */
+static void held_next(struct import *im)
+{
+    if (im->held.taken == im->held.count) {
+        im->held.resume = 0; /* Every put has started. */
+        im->is_ended = true;
+        return;
+    }
+    status_take(im, held_take(&im->held, &im->record));
+    if (!im->is_ended) {
+        im->current_resume = im->record.resume;
+        record_put(im);
+    }
 }
 
 /* ---- the command ---- */
@@ -405,19 +461,32 @@ static void import_progress(struct import *im)
 {
     uint64_t at = im->bytes_read - (im->text_end - im->text_at);
 
-    im->progress.percent = im->file_bytes == 0 ? 0 : (int)(at * 100 / im->file_bytes);
+    if (im->held.count > 0) {
+        im->progress.percent = (int)(im->held.taken * 100 / im->held.count);
+    } else if (im->file_bytes > 0) {
+        im->progress.percent = (int)(at * 100 / im->file_bytes);
+    }
     ctl_progress_show(&im->progress, lines_done(im));
 }
 
-static void import_run(struct import *im)
+static void steps_run(struct import *im, void (*step)(struct import *im))
 {
     for (uint64_t count = 1; !im->is_ended; count++) {
-        object_next(im);
+        step(im);
         (void)uv_run(im->loop, UV_RUN_NOWAIT);
         import_look(im);
         if (count % IO_SHOW_LINES == 0) {
             import_progress(im);
         }
+    }
+}
+
+static void import_run(struct import *im)
+{
+    steps_run(im, object_next);
+    if (im->status == CTL_OK && im->held.count > 0) {
+        im->is_ended = false;
+        steps_run(im, held_next);
     }
     while (im->in_flight > 0 && !im->is_dropped) {
         (void)uv_run(im->loop, UV_RUN_ONCE);
@@ -486,6 +555,15 @@ static void left_print(const struct import *im, uint64_t count, const char *why)
     }
 }
 
+static void skipped_print(const struct import *im, const struct import_skipped *skipped,
+                          const char *why)
+{
+    if (skipped->count > 0) {
+        fprintf(stderr, "; %s skipped, the first %s: %s",
+                restore_count(im->ctl, skipped->count, NULL), skipped->first, why);
+    }
+}
+
 static void import_report(const struct import *im, uint64_t skip)
 {
     static const char *const texts[] = {
@@ -516,18 +594,25 @@ static void import_report(const struct import *im, uint64_t skip)
     }
     left_print(im, im->left.there, "already present");
     left_print(im, im->left.elsewhere, "outside the prefix");
-    left_print(
-        im, im->left.leased,
-        "skipped: they had an etcd lease and would never expire in kvd (--leased "
-        "imports them)");
-    left_print(im, im->left.too_long,
-               "skipped: the key exceeds 480 bytes or the value exceeds 1 MiB");
+    skipped_print(im, &im->left.leased,
+                  "they had a lease and would never expire (--leased imports them)");
+    skipped_print(im, &im->left.too_long,
+                  "the key exceeds 480 bytes or the value exceeds 1 MiB");
+    skipped_print(im, &im->left.filters,
+                  "only a backup has the bits of a Bloom filter");
     if (im->status != CTL_OK) {
         fprintf(stderr, "; resume with: --skip %llu", (unsigned long long)skip);
     } else if (im->bytes_read == 0) {
         fprintf(stderr, ": %s is empty", im->name);
     }
     (void)fputc('\n', stderr);
+}
+
+/* Empty input counts, because that is what a failed export leaves. */
+static bool is_incomplete(const struct import *im)
+{
+    return im->left.leased.count > 0 || im->left.too_long.count > 0 ||
+           im->left.filters.count > 0 || im->is_partial || im->bytes_read == 0;
 }
 
 static int import_all(struct import *im)
@@ -561,6 +646,9 @@ static int import_all(struct import *im)
         return import_backup(ctl, im->file, kv_mem(im->raw, im->raw_len));
     }
     import_report(im, skip);
+    if (im->status == CTL_OK && is_incomplete(im)) {
+        return CTL_NO;
+    }
     return im->status;
 }
 
@@ -609,6 +697,7 @@ int ctl_import(struct ctl *ctl)
     im->in_flight_max = (uint32_t)in_flight;
     im->progress.what = "lines done"; /* Includes the lines skipped by --skip. */
     status = import_all(im);
+    held_close(&im->held);
     if (im->file >= 0) {
         (void)close(im->file);
     }

@@ -1,11 +1,14 @@
 /* client/kvctl/backup/import.h - the stages in which `import` parses a file.
  *
  * Bytes are decoded to UTF-8 (utf_), split into JSON objects with line numbers
- * (objects_), and converted to keys and values (record_). The stages perform no I/O and
- * hold at most one object, however long the file is. Each state belongs to one thread
- * at a time. */
+ * (objects_), and converted to keys and values (record_). These stages perform no I/O
+ * and hold at most one object, however long the file is. The records of another store's
+ * dump then wait in a temporary file (held_). Each state belongs to one thread at a
+ * time. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_IMPORT_H
 #define KV_CLIENT_KVCTL_BACKUP_IMPORT_H
+
+#include <stdio.h>
 
 #include "client/kvctl/core/out.h"
 
@@ -96,8 +99,7 @@ enum {
     X(FLAGS, "flags (kvd does not store them)")                               \
     X(LEASE, "a lease (its TTL is not in the file, so they will not expire)") \
     X(SESSION, "a Consul session (they are not locked in kvd)")               \
-    X(PLACE, "a namespace or partition (it is not added to the key)")         \
-    X(VALUE, "no value in the file (imported as empty; was --keys-only used?)")
+    X(PLACE, "a namespace or partition (it is not added to the key)")
 
 enum record_loss {
 #define RECORD_LOSS_ENUM(name, text) RECORD_LOST_##name,
@@ -108,25 +110,20 @@ enum record_loss {
 
 #define RECORD_LOSS(name) (1u << RECORD_LOST_##name)
 
-/* The encoding of the strings in another store's dump. */
-enum record_coding {
-    RECORD_UNKNOWN,
-    RECORD_BASE64,
-    RECORD_TEXT, /* A tool has already decoded them. */
-};
-
 struct record {
     struct kv_view key; /* Points into the object or into `bytes`. */
     struct kv_view value;
-    uint64_t ttl_ms;   /* 0: no TTL. */
-    uint32_t lost;     /* RECORD_LOSS() bits. */
-    bool is_frame;     /* The object only enclosed an array. */
-    bool is_partial;   /* The frame says that the dump is partial. */
-    bool is_foreign;   /* The object is from another store's dump. */
-    bool is_long;      /* The key or value is too long for kvd, and left empty. */
-    bool is_enveloped; /* The object is in the array "kvs" of etcdctl's output. */
-    enum record_coding coding; /* Applies to all records of a file. */
-    uint8_t *bytes;            /* The caller's buffer of RECORD_BYTES. */
+    uint64_t ttl_ms; /* 0: no TTL. */
+    uint32_t lost;   /* RECORD_LOSS() bits. */
+    uint64_t line;   /* The object's first line. */
+    uint64_t resume; /* Line from which to read the object again. */
+    bool is_frame;   /* The object has no key: it enclosed an array, or is a mark. */
+    bool is_partial; /* The frame says that the dump is partial. */
+    bool is_foreign; /* The object is from another store's dump. */
+    bool is_long;    /* The key or value is too long for kvd, and is cut off. */
+    /* Counted over the records of etcd since the last frame: */
+    uint64_t etcd_keys, etcd_values;
+    uint8_t *bytes; /* The caller's buffer of RECORD_BYTES. */
 };
 
 /* Parses what objects_take() found. Returns an object that the caller must release, or
@@ -134,8 +131,23 @@ struct record {
 json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_found found,
                      const char **out_why);
 /* Reads a key and value in the format of kvctl, Consul or etcd. Returns NULL or an
- * error text. */
-const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list list,
+ * error text. `o` has found the object. Pass the same *out for a whole file. */
+const char *record_read(struct ctl *ctl, const json_t *object, const struct objects *o,
                         struct record *out);
+
+/* ---- import_held.c ---- */
+
+/* A queue of records, which is filled first and then emptied. A zeroed struct is empty.
+ * Functions that return int return CTL_OK, or a status after a message. */
+struct held {
+    FILE *file;
+    uint64_t count, taken;
+    uint64_t resume; /* Of the record taken last, or else of the first; 0: none. */
+};
+
+int held_add(struct held *h, const struct record *r);
+/* Requires taken < count. The key and value are copied to out->bytes. */
+int held_take(struct held *h, struct record *out);
+void held_close(struct held *h);
 
 #endif

@@ -34,11 +34,16 @@ static void report(struct ctl *ctl, const struct backup_import *m, int status)
     const struct putter *p = &m->putter;
     uint32_t users = restore_users_count(&m->source);
     const char *text = ctl_text(ctl, "%s imported", restore_count(ctl, p->done, "key"));
+    char word[BACKUP_WORD_BYTES];
 
     putter_warn(p);
     if (p->there > 0) {
         text = ctl_text(ctl, "%s; %s already present", text,
                         restore_count(ctl, p->there, NULL));
+    }
+    if (p->expired > 0) {
+        text = ctl_text(ctl, "%s; %s expired since the backup", text,
+                        restore_count(ctl, p->expired, NULL));
     }
     if (status != CTL_OK) {
         text = ctl_text(ctl, "%s; repeat the command to retry", text);
@@ -54,7 +59,8 @@ static void report(struct ctl *ctl, const struct backup_import *m, int status)
             ctl,
             "%s. To undo a deletion, choose a time before it with --at; see: kvctl "
             "backup log %s %s",
-            text, ctl_quoted(ctl, m->source.dir.path), ctl_quoted(ctl, m->prefix.data));
+            text, backup_path_word(m->source.dir.path, word),
+            ctl_operand(ctl, m->prefix.data));
     }
     ctl_say("%s", text);
 }
@@ -89,6 +95,8 @@ int import_backup(struct ctl *ctl, int fd, struct kv_view first)
     }
     if (status == CTL_OK) {
         m->putter.put.has_if_rev = ctl_has(ctl, CTL_OPT_MISSING);
+        /* A key may be missing because it has expired, and must then stay so. */
+        m->putter.keeps_expiry = ctl_has(ctl, CTL_OPT_MISSING);
         status = putter_end(&m->putter, source_walk(&m->source, line_put, m));
         report(ctl, m, status);
     }

@@ -7,10 +7,12 @@
  *   {"key":"dXNlci8x","mod_revision":2,"value":"YW5u"}        `etcdctl get -w json`
  *
  * The format is detected from fields that only one program writes. Fields outside that
- * format are rejected, so that no data is dropped silently. A tool such as jq's
- * @base64d may have decoded another store's strings; the first nonempty string decides
- * this for the file. Within etcdctl's envelope, a string that is valid base64 is taken
- * as base64. */
+ * format are rejected, so that no data is dropped silently.
+ *
+ * The format alone determines the encoding: base64 for Consul's values, and for etcd's
+ * keys and values. The contents cannot, because words such as "true" are valid base64.
+ * A record outside the array of its format has passed through a tool such as jq, which
+ * may have decoded it, so it is rejected as ambiguous. */
 #include "client/kvctl/backup/import.h"
 #include "rpc/limits.h"
 #include "common/util/parse.h"
@@ -25,13 +27,16 @@ enum {
 };
 
 #define LINE_LOOKS "A line looks like: {\"key\":\"user/1\",\"value\":\"ann\"}"
+#define NAME_ENCODING                                                             \
+    "Import the unedited dump, or keep only two fields: key and value for text, " \
+    "or key_b64 and value_b64 for base64"
 
 enum form {
     KVCTL,
     CONSUL,
     CONSUL_API,
     ETCD,
-    FRAME, /* An object that enclosed an array of keys. */
+    FRAME, /* An object around an array of keys; etcd omits an empty array. */
 };
 
 static const struct field_row {
@@ -46,10 +51,13 @@ static const struct field_row {
     {"key_b64", KVCTL, false, 0},
     {"value_b64", KVCTL, false, 0},
     {"rev", KVCTL, false, 0},
-    /* `at` and `found` come from `get` and `watch` with -o json. */
+    /* From `get` and `watch` with -o json: */
     {"at", KVCTL, false, 0},
     {"found", KVCTL, false, 0},
+    {"leased", KVCTL, false, RECORD_LOSS(LEASE)},
+    {"quorums", KVCTL, false, 0},
     {"type", KVCTL, false, 0},
+    {"pos", KVCTL, false, 0},
     {"prev", KVCTL, false, 0},
     {"prev_b64", KVCTL, false, 0},
     {"key", CONSUL, false, 0},
@@ -77,7 +85,6 @@ static const struct field_row {
     {"count", FRAME, false, 0},
     {"more", FRAME, false, 0},
     {"items", FRAME, true, 0},
-    {"at", FRAME, false, 0},
 };
 
 /* ---- JSON ---- */
@@ -181,24 +188,32 @@ json_t *record_parse(struct ctl *ctl, const struct objects *o, enum objects_foun
 
 /* ---- fields ---- */
 
+static bool has_key(const json_t *object)
+{
+    return json_object_get(object, "key") != NULL ||
+           json_object_get(object, "key_b64") != NULL;
+}
+
 static enum form form_of(const json_t *object, enum objects_list list)
 {
     for (size_t i = 0; i < KV_ARRAY_COUNT(field_rows); i++) {
-        if (field_rows[i].is_unique &&
-            json_object_get(object, field_rows[i].name) != NULL) {
-            return field_rows[i].form;
+        const struct field_row *row = &field_rows[i];
+
+        if (row->is_unique && json_object_get(object, row->name) != NULL &&
+            !(row->form == FRAME && has_key(object))) {
+            return row->form;
         }
     }
     return list == OBJECTS_KVS ? ETCD : KVCTL;
 }
 
-/* True for 0, "0", an empty string and "default", Consul's default namespace. */
+/* True for 0, "0", false, an empty string and "default", Consul's default namespace. */
 static bool is_default(const json_t *value)
 {
     const char *text = json_string_value(value);
 
     if (text == NULL) {
-        return json_number_value(value) == 0;
+        return json_number_value(value) == 0 && !json_is_true(value);
     }
     return text[0] == '\0' || strcmp(text, "0") == 0 || strcmp(text, "default") == 0;
 }
@@ -209,8 +224,7 @@ static const char *shape_hint(const json_t *object, enum objects_list list,
 {
     const json_t *value = json_object_get(object, name);
 
-    if (json_object_get(object, "key") != NULL ||
-        json_object_get(object, "key_b64") != NULL) {
+    if (has_key(object)) {
         return "";
     }
     if (list == OBJECTS_LINES && json_is_object(json_array_get(value, 0))) {
@@ -282,26 +296,11 @@ static const char *fields_check(struct ctl *ctl, const json_t *object, enum form
 
 /* ---- bytes ---- */
 
-/* True for UTF-8 without control characters other than white space. */
-static bool is_text(struct kv_view bytes)
-{
-    json_t *text = json_stringn(bytes.data, bytes.len);
-    bool is = text != NULL;
-
-    json_decref(text);
-    for (size_t i = 0; i < bytes.len && is; i++) {
-        uint8_t c = ((const uint8_t *)bytes.data)[i];
-
-        is = c >= ' ' || (c >= '\t' && c <= '\r');
-    }
-    return is;
-}
-
 /* Describes how to read the key or the value. */
 struct part {
     const char *name;  /* The field with the plain text. */
     const char *coded; /* The field with base64. */
-    bool is_foreign;   /* `name` also holds base64, unless a tool decoded it. */
+    bool is_foreign;   /* `name` also holds base64. */
     size_t len_max;    /* Maximum length in bytes. */
     uint8_t *bytes;    /* Buffer for decoding. */
     /* Skip the record instead of failing if it exceeds `len_max`: other stores have
@@ -315,21 +314,25 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
 {
     const void *data = json_string_value(json);
     size_t len = json_string_length(json);
-    bool is_long = is_base64 ? len > BASE64_LEN(p->len_max) : len > p->len_max;
+    bool is_long = false;
 
     if (data == NULL) {
         return ctl_text(ctl, "\"%s\" must be a string: \"%s\":\"...\"", name, name);
     }
-    if (is_base64 && !is_long) {
+    if (is_base64) {
+        is_long = len > BASE64_LEN(p->len_max);
+        len = KV_MIN(len, BASE64_LEN(p->len_max));
         if (!base64_decode(kv_bytes(data, len), p->bytes, len / 4 * 3, &len)) {
-            return ctl_text(ctl, "\"%s\" is not valid base64%s", name,
-                            p->is_foreign ? ", unlike the earlier strings in this file"
-                                          : "");
+            return ctl_text(
+                ctl, "\"%s\" is not valid base64%s", name,
+                p->is_foreign ? ", which the format of this dump requires; has a tool "
+                                "decoded it? " NAME_ENCODING
+                              : "");
         }
         data = p->bytes;
-        is_long = len > p->len_max;
     }
-    *out = kv_mem(data, is_long ? 0 : len);
+    is_long = is_long || len > p->len_max;
+    *out = kv_mem(data, KV_MIN(len, p->len_max));
     *p->is_long = *p->is_long || is_long;
     if (is_long && !p->may_be_long) {
         return ctl_text(ctl, "\"%s\" is longer than %zu bytes", name, p->len_max);
@@ -337,43 +340,12 @@ static const char *string_read(struct ctl *ctl, const struct part *p, const char
     return NULL;
 }
 
-/* Decides whether another store's strings are still base64. Returns NULL, or an error
- * text if that is ambiguous. */
-static const char *coding_read(struct ctl *ctl, const struct part *p,
-                               const json_t *json, struct record *out)
-{
-    const char *text = json_string_value(json);
-    size_t len = json_string_length(json);
-    size_t got = 0;
-
-    if (out->coding != RECORD_UNKNOWN || len == 0 || len > RECORD_BYTES / 3 * 4) {
-        return NULL;
-    }
-    if (!base64_decode(kv_bytes(text, len), out->bytes, RECORD_BYTES, &got)) {
-        out->coding = RECORD_TEXT;
-    } else if (out->is_enveloped || text[len - 1] == '=' ||
-               is_text(kv_mem(out->bytes, got))) {
-        out->coding = RECORD_BASE64;
-    } else {
-        return ctl_text(
-            ctl,
-            "\"%s\" could be plain text or base64. If it is text, keep only key and "
-            "value: jq 'map({key, value})'; otherwise, for %s",
-            p->name,
-            p->bytes == out->bytes ? "etcd: import the unedited output of etcdctl"
-                                   : "Consul: jq 'map({key, value_b64: .value})'");
-    }
-    return NULL;
-}
-
 /* Returns NULL or an error text. */
 static const char *part_read(struct ctl *ctl, const json_t *object,
-                             const struct part *p, struct record *r,
-                             struct kv_view *out)
+                             const struct part *p, struct kv_view *out)
 {
     const json_t *text = json_object_get(object, p->name);
     const json_t *base64 = json_object_get(object, p->coded);
-    const char *why = NULL;
 
     if ((text == NULL) == (base64 == NULL)) {
         return ctl_text(
@@ -383,14 +355,7 @@ static const char *part_read(struct ctl *ctl, const json_t *object,
     if (base64 != NULL) {
         return string_read(ctl, p, p->coded, base64, true, out);
     }
-    if (p->is_foreign) {
-        why = coding_read(ctl, p, text, r);
-    }
-    if (why != NULL) {
-        return why;
-    }
-    return string_read(ctl, p, p->name, text,
-                       p->is_foreign && r->coding == RECORD_BASE64, out);
+    return string_read(ctl, p, p->name, text, p->is_foreign, out);
 }
 
 /* Reads the TTL; 0 if there is none. Returns NULL or an error text. */
@@ -411,10 +376,12 @@ static const char *ttl_read(const json_t *object, uint64_t *out)
     return NULL;
 }
 
-const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list list,
-                        struct record *out)
+/* ---- records ---- */
+
+/* Returns NULL or an error text. */
+static const char *pair_read(struct ctl *ctl, const json_t *object, enum form form,
+                             struct record *out)
 {
-    enum form form = form_of(object, list);
     bool is_api = form == CONSUL_API;
     const struct part key = {.name = is_api ? "Key" : "key",
                              .coded = "key_b64",
@@ -433,35 +400,109 @@ const char *record_read(struct ctl *ctl, const json_t *object, enum objects_list
     const json_t *text = json_object_get(object, value.name);
     const char *why;
 
-    out->lost = 0;
-    out->is_frame = form == FRAME;
-    out->is_partial = form == FRAME && json_is_true(json_object_get(object, "more"));
-    out->is_foreign =
-        form == FRAME ? json_object_get(object, "header") != NULL : form != KVCTL;
-    out->is_long = false;
-    out->is_enveloped = list == OBJECTS_KVS;
-    why = fields_check(ctl, object, form, list, &out->lost);
-    if (why != NULL || form == FRAME) {
-        return why;
-    }
-    why = part_read(ctl, object, &key, out, &out->key);
-    if (why == NULL && out->key.len == 0 && !out->is_long) {
-        why = "the key is empty";
-    }
+    why = part_read(ctl, object, &key, &out->key);
     if (why != NULL) {
         return why;
+    }
+    if (out->key.len == 0) {
+        return "the key is empty";
+    }
+    if (form == ETCD) {
+        out->etcd_keys++;
+        out->etcd_values += text != NULL;
     }
     /* Consul's API writes an empty value as null, and etcd omits it. */
     if ((is_api && json_is_null(text)) || (form == ETCD && text == NULL)) {
         out->value = kv_mem("", 0);
-        if (text == NULL) {
-            out->lost |= RECORD_LOSS(VALUE);
-        }
     } else {
-        why = part_read(ctl, object, &value, out, &out->value);
+        why = part_read(ctl, object, &value, &out->value);
     }
     if (why != NULL) {
         return why;
     }
     return ttl_read(object, &out->ttl_ms);
+}
+
+/* Returns NULL or an error text. */
+static const char *frame_read(struct ctl *ctl, const json_t *object,
+                              enum objects_list list, struct record *out)
+{
+    const json_t *array = json_object_get(object, "kvs");
+    bool lacks_values = out->etcd_keys > 0 && out->etcd_values == 0;
+
+    out->is_frame = true;
+    out->is_partial = json_is_true(json_object_get(object, "more"));
+    out->is_foreign = json_object_get(object, "header") != NULL;
+    out->etcd_keys = out->etcd_values = 0;
+    if (lacks_values) {
+        return "no key of this dump has a value, so it may come from --keys-only. Dump "
+               "the keys without that option, or if all values are empty: jq "
+               "'.kvs[].value = \"\"'";
+    }
+    if (array == NULL) {
+        array = json_object_get(object, "items");
+    }
+    /* Without the array, an unknown field may hold the keys. */
+    if (array == NULL) {
+        return fields_check(ctl, object, FRAME, list, &out->lost);
+    }
+    /* objects_take() has put null in place of an array that it has read. */
+    if (!json_is_null(array)) {
+        return "\"kvs\" or \"items\" must be an array of keys in the outermost object";
+    }
+    return NULL;
+}
+
+/* True if a record of another store is where that store writes it. */
+static bool is_in_place(enum form form, const struct objects *o)
+{
+    if (o->list == OBJECTS_LINES) {
+        return o->skip > 0; /* The array may have begun in the skipped lines. */
+    }
+    return o->list == (form == ETCD ? OBJECTS_KVS : OBJECTS_ARRAY);
+}
+
+static bool is_type(const json_t *object, const char *name)
+{
+    const char *type = json_string_value(json_object_get(object, "type"));
+
+    return type != NULL && strcmp(type, name) == 0;
+}
+
+const char *record_read(struct ctl *ctl, const json_t *object, const struct objects *o,
+                        struct record *out)
+{
+    enum form form = form_of(object, o->list);
+    const char *why;
+
+    *out = (struct record){.line = o->begin,
+                           .resume = o->resume,
+                           .is_foreign = form != KVCTL,
+                           .etcd_keys = out->etcd_keys,
+                           .etcd_values = out->etcd_values,
+                           .bytes = out->bytes};
+    if (form == FRAME) {
+        return frame_read(ctl, object, o->list, out);
+    }
+    if (form != KVCTL && !is_in_place(form, o)) {
+        return ctl_text(
+            ctl,
+            "this record is not in the array that %s writes, so its strings "
+            "could be base64 or already decoded. " NAME_ENCODING,
+            form == ETCD ? "etcd" : "Consul");
+    }
+    why = fields_check(ctl, object, form, o->list, &out->lost);
+    if (why != NULL) {
+        return why;
+    }
+    if (is_type(object, "mark") && !has_key(object)) {
+        out->is_frame = true;
+        return NULL;
+    }
+    if (is_type(object, "delete") || is_type(object, "expire") ||
+        json_is_false(json_object_get(object, "found"))) {
+        return "this key was deleted or not found, but an import deletes nothing. To "
+               "leave out such lines: jq -c 'select(.value // .value_b64)'";
+    }
+    return pair_read(ctl, object, form, out);
 }

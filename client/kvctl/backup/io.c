@@ -16,19 +16,20 @@
 #include <uv.h>
 
 #include "client/kvctl/backup/commands.h"
+#include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 #include "client/kvctl/core/ttl.h"
+#include "common/base/duration.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 
 enum {
     IO_KEY_MAX = 480,
     IO_PAGE = 1000,
-    NS_PER_MS = 1000 * 1000,
     IO_AGE_UNKNOWN = INT32_MAX, /* Of an answer: no leader was heard of. */
 };
 
@@ -76,8 +77,10 @@ struct export
     struct ctl_progress progress;
     struct kv_request request;
     struct kv_extension extension;
-    enum kv_level fallback; /* Where there is no leader; DEFAULT: none. */
-    uint64_t age_ms;        /* The oldest answer. */
+    enum kv_level fallback;   /* Where there is no leader; DEFAULT: none. */
+    uint64_t age_ms;          /* The oldest answer. */
+    uint64_t filters;         /* Bloom filters, whose bits an export lacks. */
+    const char *first_filter; /* Its key, escaped. */
     bool has_capped_ttl;
     bool is_old; /* Some answer may lack writes. */
 };
@@ -171,6 +174,19 @@ static int export_write(struct export *e, const struct kv_result *r)
     return status;
 }
 
+static void filters_count(struct ctl *ctl, struct export *e, const struct kv_result *r)
+{
+    for (size_t i = 0; i < r->items_count; i++) {
+        if (!filter_is_head(r->items[i].value)) {
+            continue;
+        }
+        if (e->filters == 0) {
+            e->first_filter = ctl_escape(ctl, r->items[i].key);
+        }
+        e->filters++;
+    }
+}
+
 /* The user of the file must know that writes may be missing. */
 static void export_tell_age(const struct export *e)
 {
@@ -204,6 +220,7 @@ int ctl_export(struct ctl *ctl)
         if (status == CTL_OK) {
             more = r->more && r->next.len <= sizeof e.begin;
             status = export_write(&e, r);
+            filters_count(ctl, &e, r);
             kv_result_free(r);
         }
     }
@@ -214,6 +231,13 @@ int ctl_export(struct ctl *ctl)
     }
     if (status != CTL_OK && e.progress.count > 0) {
         ctl_resume_print(ctl, &e.progress, "exported", kv_mem(e.begin, e.begin_len));
+    }
+    if (status == CTL_OK && e.filters > 0) {
+        return ctl_fail(
+            CTL_NO,
+            "the export lacks the bits of %s, the first \"%s\"; to save them: "
+            "kvctl backup FILE",
+            restore_count(ctl, e.filters, "Bloom filter"), e.first_filter);
     }
     return status;
 }

@@ -89,6 +89,9 @@ int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_lin
 
 /* Returns the directory for large temporary files: $TMPDIR, or /var/tmp. */
 const char *source_dir(void);
+/* Creates a private file there. It is unlinked, so it disappears however kvctl exits.
+ * Returns its descriptor, or -1 with errno. */
+int source_temporary_open(void);
 
 /* ---- restore_filter.c ---- */
 
@@ -131,6 +134,8 @@ struct putter {
     const struct source *source;
     struct kv_request put; /* Template for all puts. */
     bool reads_back;       /* Verify each key with a TTL right after its put. */
+    bool keeps_expiry;     /* Keys expire when they would have without the backup. */
+    uint64_t expired;      /* Keys skipped because that time has passed. */
     uint64_t done, there;  /* Keys written; keys skipped because they exist. */
     uint64_t capped;       /* Keys for which backup_ttl_is_capped() is true. */
     struct filters filters;

@@ -239,15 +239,28 @@ int putter_turn(struct putter *p)
     return p->status;
 }
 
-/* Returns the key's remaining TTL at the barrier, at least 1 ms; 0 if it has none. */
-static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
+/* Returns the time from which the key's remaining TTL is measured. */
+static uint64_t ttl_origin_ms(const struct putter *p, const struct backup_line *l)
 {
     uint64_t moment_ms = p->source->end.moment_ms;
+
+    /* The real expiry time of a capped TTL is unknown. */
+    if (!p->keeps_expiry || backup_ttl_is_capped(&p->source->header, l)) {
+        return moment_ms;
+    }
+    return KV_MAX(moment_ms, ctl_clock_ms());
+}
+
+/* Returns the key's remaining TTL, at least 1 ms; 0 if it has none. */
+static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
+{
+    uint64_t origin_ms;
 
     if (l->until_ms == 0) {
         return 0;
     }
-    return l->until_ms > moment_ms ? l->until_ms - moment_ms : 1;
+    origin_ms = ttl_origin_ms(p, l);
+    return l->until_ms > origin_ms ? l->until_ms - origin_ms : 1;
 }
 
 static void puts_wait(struct putter *p)
@@ -302,6 +315,11 @@ int putter_put(struct putter *p, const struct backup_line *l)
 {
     int status;
 
+    if (l->kind == BACKUP_KEY && p->keeps_expiry && l->until_ms != 0 &&
+        l->until_ms <= ttl_origin_ms(p, l)) {
+        p->expired++;
+        return putter_turn(p);
+    }
     if (l->kind == BACKUP_KEY) {
         status = filters_note(&p->filters, l);
         if (status != CTL_OK) {

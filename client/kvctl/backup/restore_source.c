@@ -94,6 +94,20 @@ const char *source_dir(void)
     return directory != NULL && directory[0] != '\0' ? directory : "/var/tmp";
 }
 
+int source_temporary_open(void)
+{
+    char path[PATH_MAX];
+    int fd;
+
+    (void)snprintf(path, sizeof path, "%s/kvd-restore.XXXXXX", source_dir());
+    fd = mkstemp(path);
+    if (fd >= 0) {
+        (void)unlink(path);
+        (void)fcntl(fd, F_SETFD, FD_CLOEXEC);
+    }
+    return fd;
+}
+
 /* *out_len is 0 at the end of the file. */
 static int read_some(const struct source *s, int fd, uint8_t *to, size_t capacity,
                      size_t *out_len)
@@ -135,24 +149,19 @@ static int copy_write(const struct source *s, struct kv_view bytes)
     return CTL_OK;
 }
 
-/* The copy is unlinked, so it disappears however kvctl exits. */
 static int copy_make(struct source *s, int fd, struct kv_view first)
 {
     uint8_t *buffer = arena_alloc(&s->ctl->arena, SOURCE_BUFFER_BYTES);
-    char path[PATH_MAX];
     size_t len = 1;
     int status;
 
     if (buffer == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    (void)snprintf(path, sizeof path, "%s/kvd-restore.XXXXXX", source_dir());
-    s->fd = mkstemp(path);
+    s->fd = source_temporary_open();
     if (s->fd < 0) {
         return copy_fail(s);
     }
-    (void)unlink(path);
-    (void)fcntl(s->fd, F_SETFD, FD_CLOEXEC);
     status = copy_write(s, first);
     while (status == CTL_OK && len > 0) {
         status = read_some(s, fd, buffer, SOURCE_BUFFER_BYTES, &len);
@@ -427,12 +436,13 @@ int source_open_prefix(struct source *s, struct ctl *ctl, const char *path, int 
                        struct kv_view first, struct kv_view prefix)
 {
     uint8_t start[SOURCE_MAGIC_BYTES];
+    char word[BACKUP_WORD_BYTES];
     struct stat about = {0};
     int status = CTL_OK;
 
     *s = (struct source){.ctl = ctl,
                          .name = name_of(ctl, path),
-                         .word = ctl_quoted(ctl, path),
+                         .word = ctl_text(ctl, "%s", backup_path_word(path, word)),
                          .prefix = prefix,
                          .fd = -1};
     buf_init(&s->users, USERS_BYTES_MAX);
