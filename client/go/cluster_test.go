@@ -42,6 +42,20 @@ func TestUpdateCreatesDeletesAndKeepsTTLs(t *testing.T) {
 	must(c.Get(ctx, p+"c"))
 }
 
+func TestChangeKeepsALifetimeUnlessItDropsOrReplacesIt(t *testing.T) {
+	c, p := cluster(t)
+	for _, change := range []func(...Option){
+		func(options ...Option) { must(c.Incr(ctx, p, 1, options...)) },
+		func(options ...Option) { must(c.CAS(ctx, p, "0", "1", options...)) },
+	} {
+		for hours, options := range [][]Option{{DropTTL()}, nil, {TTL(2 * time.Hour)}} {
+			must(c.Put(ctx, p, "0", TTL(time.Hour)))
+			change(options...)
+			want(t, must(c.Get(ctx, p)).TTL.Round(time.Hour), time.Duration(hours)*time.Hour)
+		}
+	}
+}
+
 func TestUpdateOfALockIsFenced(t *testing.T) {
 	c, p := cluster(t)
 	lock, add := must(c.Lock(ctx, p, time.Hour)), func(v map[string]string) error { v[p] += "x"; return nil }
@@ -96,6 +110,8 @@ func TestCallKeepsBytesAndReportsMistakes(t *testing.T) {
 	want(t, string(r.Value), "\x00\xc8")
 	want(t, c.Call(ctx, "lock.acquire", params{"name": p, "owner": "me", "wait_ms": 1e7}, nil), nil)
 	want(t, c.Call(ctx, "kv.put", params{"key": p, "value": ""}, r), ErrNotApplied)
+	want(t, c.Call(ctx, "kv.del", params{"key": p, "idem": nil}, nil), ErrNotApplied)
+	want(t, c.Call(ctx, "kv.delrange", params{"prefix": nil}, nil), ErrNotApplied)
 	want(t, c.Call(ctx, "no such/method", nil, nil), ErrNotApplied)
 	want(t, c.Call(ctx, "kv.put", params{"key": func() {}}, nil), ErrNotApplied)
 	want(t, c.Call(ctx, "kv.put", params{"key": p, "value": strings.Repeat("x", 20<<20)}, nil), ErrTooLarge)

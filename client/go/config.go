@@ -15,7 +15,7 @@ import (
 
 const (
 	defaultEndpoints = "127.0.0.1:7410,127.0.0.1:7420,127.0.0.1:7430"
-	maxTimeout       = 4 * time.Minute // The cluster remembers an idempotency key for 5.
+	maxTimeout       = 4 * time.Minute // The cluster remembers an automatic idempotency key for 5.
 )
 
 var (

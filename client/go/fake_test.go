@@ -202,6 +202,15 @@ func TestWriteWhoseValuesAreLostIsUnknownAndNotRetried(t *testing.T) {
 	}
 }
 
+func TestCallersIdemLastsADay(t *testing.T) {
+	seen := make(chan any, 3)
+	c := fake(t, func(_ string, p params) (int, string) { seen <- p["idem_ttl_ms"]; return 200, "{}" })
+	must(0, c.Call(ctx, "kv.incr", params{"key": "k", "idem": "order"}, nil))
+	must(c.Incr(ctx, "k", 1, Idem("order")))
+	must(c.Incr(ctx, "k", 1))
+	want(t, [3]any{<-seen, <-seen, <-seen}, [3]any{86400e3, 86400e3, nil})
+}
+
 // The keys a and c are in one group, and b is in another one whose time is a day earlier.
 func TestEachGroupRefusesOneStamp(t *testing.T) {
 	refused := make(chan string, 100)

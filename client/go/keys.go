@@ -93,9 +93,7 @@ func Prev() Option { return func(p params) { p["prev"] = true } }
 func Consistent() Option { return func(p params) { p["consistent"] = true } }
 
 // Idem names a write. Repeating it within a day has no effect, even in another process.
-func Idem(id string) Option {
-	return func(p params) { p["idem"], p["idem_ttl_ms"] = data(id), milliseconds(24*time.Hour) }
-}
+func Idem(id string) Option { return func(p params) { p["idem"] = data(id) } }
 
 func (p params) with(options []Option) params {
 	for _, option := range options {

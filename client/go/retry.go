@@ -17,6 +17,7 @@ const (
 	maxPause       = 500 * time.Millisecond
 	maxCorrections = 8
 	maxTruncations = 3 // Later responses do not extend the timeout of a stream.
+	callersIdemTTL = 24 * time.Hour
 	never          = 1e6 * time.Hour
 )
 
@@ -92,7 +93,11 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 		q.timeout = shorter(q.timeout, time.Until(end))
 	}
 	isIdentified := q.write && idemMethods[q.method] && q.params["session"] == nil
-	if isIdentified && q.params["idem"] == nil {
+	_, hasIdem := q.params["idem"] // The node refuses nil.
+	if isIdentified && hasIdem && !q.params.hasAny("idem_ttl_ms", "stamp") {
+		q.params["idem_ttl_ms"] = milliseconds(callersIdemTTL) // A node assumes it only for a request without a stamp.
+	}
+	if isIdentified && !hasIdem {
 		if w := t.writers.take(&q); w != nil {
 			defer t.writers.giveBack(w)
 			w.number(q.params)

@@ -263,12 +263,31 @@ class Blocking(unittest.TestCase):
         self.assertRaises(kvd.NotApplied, kv.call, "kv.put", {"key": "raw", "value": "", "if_rev": None})
         self.assertEqual(kv.get_item("raw").data, b"\xff")
 
+    def test_a_change_keeps_a_lifetime_unless_it_drops_or_replaces_it(self):
+        changes = (lambda **options: kv.incr("life", **options), lambda **options: kv.cas("life", "0", "1", **options),
+                   lambda **options: kv.txn(then=[kvd.op.incr("life", **options)]))
+        for change, (options, hours) in itertools.product(changes, (({}, 1), ({"keep_ttl": False}, 0), ({"ttl": 2 * HOUR}, 2),
+                                                                    ({"ttl": 2 * HOUR, "keep_ttl": True}, 1))):
+            kv.put("life", "0", ttl=HOUR)
+            change(**options)
+            item = kv.get_item("life")
+            self.assertEqual((item.value, round((item.ttl or 0) / HOUR)), ("1", hours))
+
+    def test_a_callers_idem_lasts_a_day(self):
+        node = mock.Mock(return_value=SERVED)
+        with scripted(node) as client:
+            client.call("kv.incr", {"key": "k", "idem": "order"})
+            client.put("k", "v")
+        self.assertEqual([call.args[0].get("idem_ttl_ms") for call in node.call_args_list], [86_400_000, None])
+
     def test_none_for_a_condition_is_refused(self):
         kv.put("kept", "1")
         self.assertRaises(ValueError, kv.put, "kept", "2", if_rev=None)
         self.assertRaises(ValueError, kv.delete, "kept", if_rev=None)
         self.assertRaises(ValueError, kvd.op.put, "kept", "2", lease=None)
         self.assertRaises(ValueError, kv.delete_prefix, None)
+        self.assertRaises(kvd.NotApplied, kv.call, "kv.del", {"key": "kept", "idem": None})
+        self.assertRaises(kvd.NotApplied, kv.call, "kv.delrange", {"prefix": None})
         self.assertRaises(TypeError, kv.txn, None, [kvd.op.delete("kept")])
         self.assertEqual(kv.get("kept"), "1")
 

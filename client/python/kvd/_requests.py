@@ -25,7 +25,8 @@ Change = Callable[[str | None], Data | None]
 Changes = Callable[[list[str | None]], Sequence[Data | None]]
 Commit = Callable[[Sequence[Compare], Sequence[op.Op]], Awaitable[TxnResult]]
 
-TIMEOUT_MAX = 240.0  # The cluster remembers an idempotency key for 300 s.
+TIMEOUT_MAX = 240.0  # The cluster remembers an automatic idempotency key for 300 s.
+CALLERS_IDEM_TTL_MS = 86_400_000
 PAGE_KEYS = 1000
 METHOD = re.compile(r"[a-z_.]+")
 KEEP_TTL = [None, True]  # The last arguments of a put in a transaction.
@@ -145,10 +146,12 @@ class Requests:
         writes_keys = _writes_keys(method, params)
         stamp = None
         if writes_keys and params.get("session") is None:
-            if params.get("idem") is None:
+            if "idem" not in params:  # The node refuses None.
                 # Nodes store results in the order of their keys. With the time first, results of
                 # the same age share pages on disk.
                 params["idem"] = f"{int(time.time()):08x}{os.urandom(12).hex()}"
+            elif params.get("stamp") is None and params.get("idem_ttl_ms") is None:
+                params["idem_ttl_ms"] = CALLERS_IDEM_TTL_MS  # A node assumes it only for a request without a stamp.
             if params.get("stamp") is None:
                 stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:
@@ -212,7 +215,7 @@ class Requests:
 
         Repeating a transaction with its `idem` within a day has no effect, even in another process.
         """
-        options = {} if idem is None else {"idem": encode(idem), "idem_ttl_ms": 86_400_000}
+        options = {} if idem is None else {"idem": encode(idem)}
         return await self._txn(compare, then, otherwise, options)
 
     async def _txn(self, compare: Sequence[Compare], then: Sequence[op.Op], otherwise: Sequence[op.Op],
