@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "client/kvctl/core/advice.h"
+#include "client/kvctl/core/memory.h"
 #include "common/tls/base64.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
@@ -65,14 +66,13 @@ const char *ctl_text(struct ctl *ctl, const char *format, ...)
     va_start(args, format);
     len = vsnprintf(NULL, 0, format, args);
     va_end(args);
-    text = len < 0 ? NULL : arena_alloc(&ctl->arena, (size_t)len + 1);
-    if (text != NULL) {
-        va_start(args, format);
-        (void)vsnprintf(text, (size_t)len + 1, format, args);
-        va_end(args);
-    }
+    KV_ASSERT(len >= 0);
+    text = ctl_memory_require(arena_alloc(&ctl->arena, (size_t)len + 1));
+    va_start(args, format);
+    (void)vsnprintf(text, (size_t)len + 1, format, args);
+    va_end(args);
     buf_close(&room);
-    return text != NULL ? text : "";
+    return text;
 }
 
 const char *ctl_advice(struct ctl *ctl, const char *text)
@@ -82,7 +82,9 @@ const char *ctl_advice(struct ctl *ctl, const char *text)
 
     buf_init(&complete, ADVICE_BYTES_MAX);
     advice_complete(text, false, &complete);
-    out = ctl_text(ctl, "%s", complete.error == 0 ? (const char *)complete.data : "");
+    out = ctl_text(
+        ctl, "%s",
+        (const char *)ctl_memory_require(complete.error == 0 ? complete.data : NULL));
     buf_close(&complete);
     return out;
 }
@@ -112,13 +114,10 @@ static size_t escape_next(const uint8_t *p, size_t left, char *out, size_t *out_
 const char *ctl_escape(struct ctl *ctl, struct kv_view bytes)
 {
     const uint8_t *p = bytes.data;
-    char *out = arena_alloc(&ctl->arena, 4 * bytes.len + 1);
+    char *out = ctl_memory_require(arena_alloc(&ctl->arena, 4 * bytes.len + 1));
     size_t used = 0;
     size_t len;
 
-    if (out == NULL) {
-        return "";
-    }
     for (size_t i = 0; i < bytes.len; used += len) {
         i += escape_next(p + i, bytes.len - i, out + used, &len);
     }
@@ -140,11 +139,9 @@ void ctl_print_escaped(struct kv_view bytes)
 
 const char *ctl_quoted_bytes(struct ctl *ctl, struct kv_view word)
 {
-    char *out = arena_alloc(&ctl->arena, SHELL_QUOTE_BYTES(word.len));
+    char *out =
+        ctl_memory_require(arena_alloc(&ctl->arena, SHELL_QUOTE_BYTES(word.len)));
 
-    if (out == NULL) {
-        return "";
-    }
     return shell_quote(kv_bytes(word.data, word.len), out, SHELL_QUOTE_BYTES(word.len));
 }
 
@@ -166,12 +163,12 @@ const char *ctl_option_text(struct ctl *ctl, const char *name, const char *value
 
 const char *ctl_hex(struct ctl *ctl, const uint8_t *bytes, size_t len)
 {
-    char *out = arena_zalloc(&ctl->arena, 2 * len + 1);
+    char *out = ctl_memory_require(arena_zalloc(&ctl->arena, 2 * len + 1));
 
-    for (size_t i = 0; out != NULL && i < len; i++) {
+    for (size_t i = 0; i < len; i++) {
         (void)snprintf(out + 2 * i, 3, "%02x", bytes[i]);
     }
-    return out != NULL ? out : "";
+    return out;
 }
 
 uint64_t ctl_clock_ms(void)
@@ -204,16 +201,13 @@ void ctl_json_set(json_t *object, const char *name, json_t *value)
     (void)json_object_set_new(object, name, value);
 }
 
-/* As RFC 4648 wants it. NULL when there is no memory. */
+/* As RFC 4648 wants it. */
 static json_t *base64(struct kv_view bytes)
 {
     size_t text_len = BASE64_LEN(bytes.len);
-    char *text = kv_mem_zalloc(text_len + 1);
+    char *text = ctl_memory_require(kv_mem_zalloc(text_len + 1));
     json_t *out;
 
-    if (text == NULL) {
-        return NULL;
-    }
     base64_encode(kv_bytes(bytes.data, bytes.len), text);
     out = json_stringn(text, text_len);
     kv_mem_free(text);
@@ -263,10 +257,7 @@ void ctl_table_begin(struct ctl_table *t, struct ctl *ctl, uint32_t rows_max,
     size_t cells = ((size_t)rows_max + 1) * (size_t)columns;
 
     *t = (struct ctl_table){.ctl = ctl, .columns = columns};
-    t->cells = arena_zalloc(&ctl->arena, cells * sizeof *t->cells);
-    if (t->cells == NULL) {
-        return;
-    }
+    t->cells = ctl_memory_require(arena_zalloc(&ctl->arena, cells * sizeof *t->cells));
     t->rows_max = rows_max;
     memcpy(t->cells, heads, (size_t)columns * sizeof *heads);
 }
@@ -328,9 +319,6 @@ void ctl_table_print(const struct ctl_table *t)
     int widths[CTL_COLUMNS_MAX] = {0};
     bool is_framed = t->ctl->format == CTL_TABLE;
 
-    if (t->cells == NULL) {
-        return;
-    }
     KV_ASSERT(t->columns <= CTL_COLUMNS_MAX);
     for (uint32_t row = 0; row <= t->rows_count; row++) {
         for (int c = 0; c < t->columns; c++) {

@@ -1,7 +1,7 @@
 /* client/kvctl/core/out.h - output: messages, escaped bytes, JSON and tables.
  *
- * Returned strings live in ctl->arena, and are "" if memory runs out. Each kvctl
- * command in a format gets the user's cluster, fence and dry run (advice.h).
+ * Returned strings live in ctl->arena. Without memory, kvctl exits (memory.h). Each
+ * kvctl command in a format gets the user's cluster, fence and dry run (advice.h).
  *
  * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_CORE_OUT_H
