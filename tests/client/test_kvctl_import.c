@@ -462,7 +462,7 @@ static void identifies_other_formats_by_their_first_bytes(void **state)
         {"REDIS0", 6, "from-redis.py"},
         {"\0\0\0\0\0\0\0\0\4\0\0\0\0\0\0\0\xed\xda\x0c\xed", 20,
          "etcdctl snapshot restore"},
-        {"\0\0\0\0\0\0\0\0\0\0\b\0\0\0\0\0\xde\xc0\xef\xbe", 20, "kvctl export"}};
+        {"\0\0\0\0\0\0\0\0\0\0\b\0\0\0\0\0\xde\xc0\xef\xbe", 20, "--level stale"}};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {

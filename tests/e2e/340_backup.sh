@@ -116,7 +116,7 @@ says "a truncated file is rejected" 7 'kvctl: stdin: incomplete: the file ends a
 says "a file with a changed byte is rejected" 7 'kvctl: stdin: damaged: lines 1 to * do not match their checksum' \
   verify - < <(sed '100s/vv/vw/' "$file")
 says "a compressed file is recognized" 7 '*it is compressed*gzip -dc' verify - < <(gzip -1 < "$file")
-says "an export is recognized" 7 '*kvctl import' verify "$work/export"
+says "an export is recognized" 7 '*an export can only be imported' verify "$work/export"
 says "no cluster is needed" 0 'verified: *' ctl_to "127.0.0.1:$(client_port 7)" backup verify "$file"
 
 # ---- what fails leaves the old file alone ----

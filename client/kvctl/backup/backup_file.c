@@ -674,7 +674,7 @@ static bool not_a_backup(struct backup_reader *r, struct kv_view text)
          "it is encoded as UTF-16; pipe it through: iconv -f UTF-16 -t UTF-8"},
         {"\xfe\xff",
          "it is encoded as UTF-16; pipe it through: iconv -f UTF-16 -t UTF-8"},
-        {"{\"key", "the header line is missing. To load an export, use: kvctl import"},
+        {"{\"key", "the header line is missing; an export can only be imported"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {

@@ -157,7 +157,7 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
         return;
     }
     /* The slot stays occupied, so that lines_done() excludes this line. */
-    line_wrong(im, failure_status(r), slot->line, r->text);
+    line_wrong(im, failure_status(r), slot->line, ctl_advice(im->ctl, r->text));
 }
 
 static uint64_t hash_of(struct kv_view key)

@@ -131,8 +131,9 @@ static const char *error_text(struct ctl *ctl, const struct objects *o,
     }
     switch (json_error_code(error)) {
     case json_error_invalid_utf8:
-        return "invalid UTF-8. If the file is Windows-1252, try: iconv -f CP1252 -t "
-               "UTF-8 FILE | kvctl import -";
+        return ctl_advice(
+            ctl, "invalid UTF-8. If the file is Windows-1252, try: iconv -f CP1252 -t "
+                 "UTF-8 FILE | kvctl import -");
     case json_error_premature_end_of_input:
         return "the JSON object is incomplete; is the file truncated?";
     case json_error_out_of_memory:
@@ -219,8 +220,8 @@ static bool is_default(const json_t *value)
 }
 
 /* Suggests a jq command that converts an object without a key field; otherwise "". */
-static const char *shape_hint(const json_t *object, enum objects_list list,
-                              const char *name)
+static const char *shape_hint(struct ctl *ctl, const json_t *object,
+                              enum objects_list list, const char *name)
 {
     const json_t *value = json_object_get(object, name);
 
@@ -228,7 +229,8 @@ static const char *shape_hint(const json_t *object, enum objects_list list,
         return "";
     }
     if (list == OBJECTS_LINES && json_is_object(json_array_get(value, 0))) {
-        return ". For an array in a field: jq -c '.FIELD[]' FILE | kvctl import -";
+        return ctl_advice(
+            ctl, ". For an array in a field: jq -c '.FIELD[]' FILE | kvctl import -");
     }
     if (list == OBJECTS_ARRAY) {
         return ". For records: jq -c '.[] | {key: \"user/\\(.id)\", value: tojson}' "
@@ -265,7 +267,7 @@ static const char *field_unknown(struct ctl *ctl, const json_t *object,
         }
     }
     return ctl_text(ctl, "unknown field \"%s\". " LINE_LOOKS "%s", shown,
-                    shape_hint(object, list, name));
+                    shape_hint(ctl, object, list, name));
 }
 
 /* Returns NULL, or an error text for a field that the format does not have. */

@@ -13,7 +13,6 @@
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <uv.h>
 
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/restore.h"
@@ -23,7 +22,6 @@
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 #include "client/kvctl/core/ttl.h"
-#include "common/base/duration.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 
@@ -75,14 +73,14 @@ struct export
     uint8_t end[IO_KEY_MAX + 1];
     size_t begin_len, end_len;
     struct ctl_progress progress;
-    struct kv_request request;
+    struct ctl_scan scan;
     struct kv_extension extension;
-    enum kv_level fallback;   /* Where there is no leader; DEFAULT: none. */
-    uint64_t age_ms;          /* The oldest answer. */
-    uint64_t filters;         /* Bloom filters, whose bits an export lacks. */
-    const char *first_filter; /* Its key, escaped. */
-    bool has_capped_ttl;
-    bool is_old; /* Some answer may lack writes. */
+    enum kv_level fallback; /* Where there is no leader; DEFAULT: none. */
+    uint64_t age_ms;        /* The oldest answer. */
+    bool is_old;            /* Some answer may lack writes. */
+    uint64_t filters;       /* Bloom filters, whose bits an export lacks. */
+    uint8_t first_filter[IO_KEY_MAX];
+    size_t first_filter_len;
 };
 
 /* Bounds and level out of the command line. CTL_OK, or CTL_USAGE after a message. */
@@ -105,14 +103,15 @@ static int export_begin(const struct ctl *ctl, struct export *e)
     if (kv_bytes_compare(kv_bytes(e->begin, e->begin_len), kv_bytes_str(prefix)) < 0) {
         return ctl_fail(CTL_USAGE, "the --from key sorts before the prefix");
     }
-    e->request =
-        kv_extend(kv_range(kv_nil(), kv_nil()), &e->extension, sizeof e->extension);
-    e->request.limit = step_size(IO_PAGE);
-    e->request.with_ttl = true;
-    status = ctl_level_take(ctl, &e->request);
-    if (status == CTL_OK && e->request.level == KV_LEVEL_DEFAULT) {
+    e->scan.request =
+        kv_extend(kv_range(kv_mem(e->begin, e->begin_len), kv_mem(e->end, e->end_len)),
+                  &e->extension, sizeof e->extension);
+    e->scan.request.limit = step_size(IO_PAGE);
+    e->scan.request.with_ttl = true;
+    status = ctl_level_take(ctl, &e->scan.request);
+    if (status == CTL_OK && e->scan.request.level == KV_LEVEL_DEFAULT) {
         /* An export is kept: of an old state only where there is no newer one. */
-        e->request.level = KV_LEVEL_LINEARIZABLE;
+        e->scan.request.level = KV_LEVEL_LINEARIZABLE;
         status = ctl_level_default(&options);
         e->fallback =
             options.level == KV_LEVEL_STALE || options.level == KV_LEVEL_SESSION
@@ -122,43 +121,32 @@ static int export_begin(const struct ctl *ctl, struct export *e)
     return status;
 }
 
-/* Reads a page, at the level for all runs if the better one cannot be had. */
-static int export_read(struct ctl *ctl, struct export *e, const struct kv_result **out)
+static void filters_count(struct export *e, const struct kv_result *page)
 {
-    int status;
+    for (size_t i = 0; i < page->items_count; i++) {
+        const struct kv_item *item = &page->items[i];
 
-    e->request.key = kv_mem(e->begin, e->begin_len);
-    e->request.value = kv_mem(e->end, e->end_len);
-    /* The timeout is for each page: nobody knows how long all will take. */
-    ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
-    status = ctl_call_with_ttls(ctl, &e->request, out, &e->has_capped_ttl);
-    if (status == CTL_REFUSED && e->fallback != KV_LEVEL_DEFAULT) {
-        (void)ctl_fail(
-            CTL_OK,
-            "continuing with possibly stale data from replicas (KVCTL_LEVEL=%s)",
-            ctl_level_name(e->fallback));
-        e->request.level = e->fallback;
-        e->fallback = KV_LEVEL_DEFAULT;
-        return export_read(ctl, e, out);
-    }
-    for (size_t i = 0; status == CTL_OK && i < (*out)->ats_count; i++) {
-        const struct kv_at *at = &(*out)->ats[i];
-
-        if (at->level == KV_LEVEL_STALE || at->level == KV_LEVEL_SESSION) {
-            e->is_old = true;
-            e->age_ms = KV_MAX(e->age_ms, at->age_ms);
+        if (!filter_is_head(item->value)) {
+            continue;
         }
+        if (e->filters == 0) {
+            e->first_filter_len = KV_MIN(item->key.len, sizeof e->first_filter);
+            memcpy(e->first_filter, item->key.data, e->first_filter_len);
+        }
+        e->filters++;
     }
-    return status;
 }
 
-/* Prints a page, and moves on behind it once it is written. */
-static int export_write(struct export *e, const struct kv_result *r)
+/* Prints a page as a whole or not at all. */
+static int export_take(struct ctl *ctl, struct ctl_scan *scan,
+                       const struct kv_result *page)
 {
+    struct export *e = scan->ctx;
     off_t whole = file_end();
-    size_t count = export_page(r);
+    size_t count = export_page(page);
     int status = ctl_flush(CTL_OK);
 
+    (void)ctl;
     if (status != CTL_OK) {
         /* Half a line would stay on a full disk. */
         if (whole >= 0 && ftruncate(STDOUT_FILENO, whole) == 0) {
@@ -166,25 +154,31 @@ static int export_write(struct export *e, const struct kv_result *r)
         }
         return status;
     }
-    ctl_progress_show(&e->progress, e->progress.count + count);
-    if (r->more && r->next.len <= sizeof e->begin) {
-        e->begin_len = r->next.len;
-        memcpy(e->begin, r->next.data, e->begin_len);
+    for (size_t i = 0; i < page->ats_count; i++) {
+        const struct kv_at *at = &page->ats[i];
+
+        if (at->level == KV_LEVEL_STALE || at->level == KV_LEVEL_SESSION) {
+            e->is_old = true;
+            e->age_ms = KV_MAX(e->age_ms, at->age_ms);
+        }
     }
-    return status;
+    filters_count(e, page);
+    ctl_progress_show(&e->progress, e->progress.count + count);
+    return CTL_OK;
 }
 
-static void filters_count(struct ctl *ctl, struct export *e, const struct kv_result *r)
+/* Exports all pages, and continues at the level of KVCTL_LEVEL if one is refused. */
+static int export_pages(struct ctl *ctl, struct export *e)
 {
-    for (size_t i = 0; i < r->items_count; i++) {
-        if (!filter_is_head(r->items[i].value)) {
-            continue;
-        }
-        if (e->filters == 0) {
-            e->first_filter = ctl_escape(ctl, r->items[i].key);
-        }
-        e->filters++;
+    int status = ctl_scan_run(ctl, &e->scan);
+
+    if (status != CTL_REFUSED || e->fallback == KV_LEVEL_DEFAULT) {
+        return status;
     }
+    ctl_say("continuing with possibly stale data from replicas (KVCTL_LEVEL=%s)",
+            ctl_level_name(e->fallback));
+    e->scan.request.level = e->fallback;
+    return ctl_scan_run(ctl, &e->scan);
 }
 
 /* The user of the file must know that writes may be missing. */
@@ -205,39 +199,33 @@ static void export_tell_age(const struct export *e)
 
 int ctl_export(struct ctl *ctl)
 {
-    struct export e = {.progress = {.what = "keys exported"}};
-    const struct kv_result *r;
+    struct export e = {.progress = {.what = "keys exported"},
+                       .scan = {.take = export_take, .ctx = &e}};
     int status = export_begin(ctl, &e);
     uint32_t level = 0;
-    bool more = true;
 
     status = status == CTL_OK ? ctl_loop_open(ctl) : status;
     status = status == CTL_OK ? ctl_feature_level(ctl, &level) : status;
-    e.request.change |= level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
+    e.scan.request.change |= level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
     e.extension.leased = level >= LEVEL_ATTEMPTS;
-    while (more && status == CTL_OK) {
-        status = export_read(ctl, &e, &r);
-        if (status == CTL_OK) {
-            more = r->more && r->next.len <= sizeof e.begin;
-            status = export_write(&e, r);
-            filters_count(ctl, &e, r);
-            kv_result_free(r);
-        }
+    if (status == CTL_OK) {
+        status = export_pages(ctl, &e);
     }
     ctl_progress_end(&e.progress);
     export_tell_age(&e);
-    if (e.has_capped_ttl) {
+    if (e.scan.has_capped_ttl) {
         ctl_say_ttls_capped();
     }
     if (status != CTL_OK && e.progress.count > 0) {
-        ctl_resume_print(ctl, &e.progress, "exported", kv_mem(e.begin, e.begin_len));
+        ctl_resume_print(ctl, &e.progress, "exported", e.scan.request.key);
     }
     if (status == CTL_OK && e.filters > 0) {
         return ctl_fail(
             CTL_NO,
             "the export lacks the bits of %s, the first \"%s\"; to save them: "
             "kvctl backup FILE",
-            restore_count(ctl, e.filters, "Bloom filter"), e.first_filter);
+            restore_count(ctl, e.filters, "Bloom filter"),
+            ctl_escape(ctl, kv_mem(e.first_filter, e.first_filter_len)));
     }
     return status;
 }

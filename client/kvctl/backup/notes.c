@@ -53,7 +53,7 @@ int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_not
     if (r->error != 0) {
         ctl_say(
             "the cluster did not record this %s, so kvctl check will not show it: %s",
-            name, r->text);
+            name, ctl_advice(ctl, r->text));
     }
     kv_result_free(r);
     return CTL_OK;
@@ -73,7 +73,7 @@ int ctl_points_expect(struct ctl *ctl, uint32_t every_ms)
     }
     if (r->error != 0) {
         ctl_say("kvctl check will not show that a recovery point is missing: %s",
-                r->text);
+                ctl_advice(ctl, r->text));
     }
     kv_result_free(r);
     return CTL_OK;

@@ -304,19 +304,23 @@ static void report(const struct restore *re)
            source_time_remark(re->ctl, end));
     names_print(
         "restored users:", re->users,
-        ". Check for any that were deleted or revoked after the backup: kvctl user "
-        "list");
+        ctl_advice(
+            re->ctl,
+            ". Check for any that were deleted or revoked after the backup: kvctl user "
+            "list"));
     names_print("users left unchanged in this cluster:", re->kept, "");
     if (is_above_majority(end->w)) {
-        printf(
-            "The write quorum (%s) is not restored; to set it: kvctl cluster set-w\n",
-            end->w);
+        printf("The write quorum (%s) is not restored; to set it: %s\n", end->w,
+               ctl_advice(re->ctl, "kvctl cluster set-w"));
     }
     printf("The cluster is open. Restart the clients of the old cluster.\n");
     if (re->source.header.every_ms != 0) {
         printf(
-            "This cluster has no continuous backup yet, and kvctl check warns until it "
-            "has. Start one in a new directory: kvctl backup DIR/ --follow\n");
+            "%s\n",
+            ctl_advice(
+                re->ctl,
+                "This cluster has no continuous backup yet, and kvctl check warns until it "
+                "has. Start one in a new directory: kvctl backup DIR/ --follow"));
     } else if (re->cluster != re->source.header.cluster &&
                strcmp(re->ctl->words[0], "-") != 0) {
         printf("To back up this cluster under the same name, first move %s away.\n",
@@ -432,7 +436,8 @@ static int abandon(struct ctl *ctl)
     status = ctl_restore_open(ctl, id);
     if (status == CTL_OK) {
         printf("The cluster is open with its current data; nothing was deleted. To add "
-               "the backup's remaining keys: kvctl import FILE --missing\n");
+               "the backup's remaining keys: %s\n",
+               ctl_advice(ctl, "kvctl import FILE --missing"));
     }
     return status;
 }

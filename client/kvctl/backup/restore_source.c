@@ -197,6 +197,7 @@ static int magic_read(const struct source *s, int fd, uint8_t *start,
             s->ctl,
             "encoded as UTF-16; try: iconv -f UTF-16 -t UTF-8 FILE | kvctl %s -",
             command);
+        what = ctl_advice(s->ctl, what);
     }
     if (what != NULL || out->len == 0) {
         return ctl_fail(CTL_DATA, "%s is %s", s->name, what != NULL ? what : "empty");
