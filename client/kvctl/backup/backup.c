@@ -340,11 +340,8 @@ int ctl_backup(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl backup %s",
                         ctl->command->words);
     }
-    /* Without a directory, `list` and `log` name files, as in earlier releases. */
     if (strcmp(first, "verify") == 0 || strcmp(first, "drill") == 0 ||
-        (strcmp(first, "log") == 0 && ctl->words_count > 1) ||
-        (strcmp(first, "list") == 0 &&
-         (ctl->words_count > 1 || ctl_has(ctl, CTL_OPT_ALL)))) {
+        strcmp(first, "log") == 0 || strcmp(first, "list") == 0) {
         return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
     }
     if (ctl->words_count > 1) {
@@ -362,15 +359,6 @@ int ctl_backup(struct ctl *ctl)
             "--%s does not apply to a single backup; see --follow in: kvctl help "
             "backup",
             stray);
-    }
-    if (strcmp(first, "list") == 0) {
-        ctl_say(
-            "writing a backup to the file \"list\"; to list backups: kvctl backup list "
-            "DIR/");
-    } else if (strcmp(first, "log") == 0) {
-        ctl_say(
-            "writing a backup to the file \"log\"; to list changes: kvctl backup log "
-            "DIR/ PREFIX");
     }
     return make_run(ctl, first);
 }
