@@ -442,11 +442,11 @@ static int user_issue(struct cert *c)
     (void)snprintf(o.name.user, sizeof o.name.user, "%s", user);
     status = issue(c, name, &o);
     if (status == CTL_OK) {
-        cert_print(
-            c,
-            "The certificate is valid only if kvctl user add %s was run first. Try: "
-            "kvctl --context %s/%s status",
-            ctl_operand(c->ctl, user), c->typed, name);
+        cert_print(c,
+                   "The certificate is valid only if %s was run first. Try: "
+                   "kvctl --context %s/%s status",
+                   ctl_text(c->ctl, "kvctl user add %s", ctl_operand(c->ctl, user)),
+                   c->typed, name);
     }
     return status;
 }

@@ -226,6 +226,11 @@ static int clients_ask(struct cert *c)
 
 /* ---- the steps ---- */
 
+static const char *rotate_command(const struct cert *c)
+{
+    return ctl_text(c->ctl, "kvctl cert rotate %s", c->typed);
+}
+
 /* After the whole directory was lost, there is nothing to renew from. */
 static void rebuild_print(struct cert *c)
 {
@@ -273,10 +278,10 @@ static int step_trust(struct cert *c)
                "Also give %s/ca.crt to each client, as its ?ca=FILE or in its context.",
                c->dir);
     cert_print(c, "A client whose URL has ?ca=HASH must switch to ?ca=FILE.");
-    cert_print(c, "%s: kvctl cert rotate %s",
+    cert_print(c, "%s: %s",
                is_new ? "Root can log in again once the nodes have ca.crt. Then"
                       : "Then",
-               c->typed);
+               rotate_command(c));
     return CTL_OK;
 }
 
@@ -303,7 +308,7 @@ static int step_sign(struct cert *c, const uint8_t *hash)
     }
     cert_copies_print(c, "*");
     cert_print(c, "Give each user who has a certificate their updated directory.");
-    cert_print(c, "Then: kvctl cert rotate %s", c->typed);
+    cert_print(c, "Then: %s", rotate_command(c));
     return CTL_OK;
 }
 
@@ -360,8 +365,8 @@ static int all_at_once(struct cert *c)
     cert_print(
         c,
         "Nodes with the new files cannot connect to nodes with the old ones. Each "
-        "client needs %s/ca.crt. Then review the users: kvctl user list",
-        c->dir);
+        "client needs %s/ca.crt. Then review the users: %s",
+        c->dir, ctl_advice(c->ctl, "kvctl user list"));
     return CTL_OK;
 }
 

@@ -320,8 +320,10 @@ static const char *cut_text(const struct change *c)
     const char *name = c->name;
 
     if (strcmp(name, USER_ROOT) == 0) {
-        return "all root certificates are revoked, including yours. Next: kvctl cert "
-               "root DIR, then review the users: kvctl user list";
+        return ctl_text(
+            c->ctl,
+            "all root certificates are revoked, including yours. Next: kvctl cert "
+            "root DIR, then review the users: kvctl user list");
     }
     if (user_name_is_reserved(kv_bytes_str(name))) {
         return ctl_text(

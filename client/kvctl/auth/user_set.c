@@ -47,7 +47,10 @@ static int unknown_fail(const struct change *c)
         CTL_UNKNOWN,
         "it is unknown whether user %s was changed. Check with: kvctl user list %s%s",
         c->name, ctl_operand(c->ctl, c->name),
-        c->secret.kind != 0 ? "; if so, issue a new secret: kvctl user secret" : "");
+        c->secret.kind != 0
+            ? ctl_text(c->ctl, "; if so, issue a new secret: kvctl user secret %s",
+                       ctl_operand(c->ctl, c->name))
+            : "");
 }
 
 /* Sets *out_is_done if an earlier attempt with an unknown outcome was applied. */

@@ -200,7 +200,7 @@ static void output_store(struct cache *c)
     q.deadline_ms = c->ctl->timeout_ms;
     r = kv_wait(c->ctl->client, q);
     if (r->error != 0) {
-        ctl_say("the output may not have been cached: %s", r->text);
+        ctl_say("the output may not have been cached: %s", ctl_advice(c->ctl, r->text));
         token_renew(c, 0);
     }
     kv_result_free(r);

@@ -9,6 +9,7 @@
 #include <uv.h>
 
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cause.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
@@ -230,7 +231,7 @@ int job_call(struct jobs *j, struct kv_request request, const struct kv_result *
             !j->has_answer) {
             status = ctl_result_fail(j->ctl, j->result);
         } else if (pause_ms == JOB_PAUSE_MS) {
-            ctl_say("%s: retrying: %s", j->name, j->result->text);
+            ctl_say_cause(j->result->text, "%s: retrying", j->name);
         }
         kv_result_free(j->result);
         if (status != CTL_OK) {
@@ -326,7 +327,7 @@ static int watch_fail(const struct jobs *j, const struct kv_watch_batch *batch)
         return ctl_other_cluster_fail();
     }
     return ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
-                    "%s: watch: %s", j->name, batch->text);
+                    "%s: watch: %s", j->name, ctl_advice(j->ctl, batch->text));
 }
 
 static void on_batch(struct kv_client *client, struct kv_watch *watch,

@@ -19,6 +19,7 @@
 #include "client/kvctl/coord/commands.h"
 #include "client/kvctl/coord/lock_guard.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cause.h"
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
@@ -210,7 +211,7 @@ static bool lock_leave(struct ctl_lock *l)
     (void)ctl_loop_call(l->ctl, q, &r);
     if (l->token != 0 && r != NULL && r->error != 0) {
         ctl_say("warning: the lock %s may stay held until its lease expires: %s",
-                l->name, r->text);
+                l->name, ctl_advice(l->ctl, r->text));
     }
     had_nothing = r != NULL && r->error == 0 && !r->released && r->sendings == 1;
     kv_result_free(r);
@@ -243,7 +244,7 @@ static int lock_unanswered(struct ctl_lock *l, const struct kv_result *r)
         return ctl_result_fail(l->ctl, r);
     }
     if (!l->has_told) {
-        (void)ctl_fail(CTL_NO, "waiting for %s: %s", l->name, r->text);
+        ctl_say_cause(r->text, "waiting for %s", l->name);
         l->has_told = true;
     }
     ctl_loop_turn(l->ctl, LOCK_PAUSE_MS);
@@ -305,6 +306,19 @@ static int lock_ask(struct ctl_lock *l)
     return status;
 }
 
+static int held_fail(const struct ctl_lock *l)
+{
+    const char *operand = ctl_operand(l->ctl, l->name);
+
+    /* Such a name needs --, after which `lock info` would take it for a command. */
+    if (l->name[0] == '-') {
+        return ctl_fail(CTL_NO, "%s is held by another client; see: kvctl locks %s",
+                        l->name, operand);
+    }
+    return ctl_fail(CTL_NO, "%s is held by another client; see: kvctl lock info %s",
+                    l->name, operand);
+}
+
 /* Gets it, or says why not. A grant that was slow is no grant: its time may be over. */
 static int lock_get(struct ctl_lock *l)
 {
@@ -321,10 +335,7 @@ static int lock_get(struct ctl_lock *l)
              (l->must_ask || now_ms() < l->wait_until));
     if (status == CTL_NO && !l->is_victim) {
         (void)lock_leave(l);
-        /* After --, `lock info` would take the name for a command. */
-        return ctl_fail(CTL_NO, "%s is held by another client; see: kvctl %s %s",
-                        l->name, l->name[0] == '-' ? "locks" : "lock info",
-                        ctl_operand(l->ctl, l->name));
+        return held_fail(l);
     }
     if (status != CTL_OK && status != CTL_CONNECT && status != CTL_USAGE) {
         (void)lock_leave(l);
@@ -337,7 +348,7 @@ static int lock_get(struct ctl_lock *l)
 static void lock_lose(struct ctl_lock *l, const char *why)
 {
     if (!l->is_lost) {
-        ctl_say("lost the lock %s: %s", l->name, why);
+        ctl_say_cause(why, "lost the lock %s", l->name);
         ctl_child_stop(&l->child, l->valid_until);
         l->is_lost = true;
     }

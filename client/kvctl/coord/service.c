@@ -8,6 +8,7 @@
 
 #include "client/kvctl/coord/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cause.h"
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
@@ -508,8 +509,8 @@ static int members_read(struct follow *f)
     }
     status = list_read(&f->list, first != NULL ? first->address : "", limit);
     if (status == CTL_OK && f->list.failure != NULL && !f->has_warned) {
-        ctl_say("the last list may be out of date; retrying: %s",
-                f->list.failure->text);
+        ctl_say_cause(f->list.failure->text,
+                      "the last list may be out of date; retrying");
     }
     f->has_warned = f->list.failure != NULL;
     if (status != CTL_OK || f->list.failure != NULL) {
@@ -543,9 +544,9 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         f->status = ctl_other_cluster_fail();
     } else if (batch->error == KV_ERR_DENIED || batch->error == KV_ERR_BAD_REQUEST) {
         f->status = ctl_fail(batch->error == KV_ERR_DENIED ? CTL_AUTH : CTL_REFUSED,
-                             "%s", batch->text);
+                             "%s", ctl_advice(f->list.ctl, batch->text));
     } else if (batch->error == 0 && batch->text[0] != '\0') {
-        ctl_say("%s", batch->text);
+        ctl_say_cause(batch->text, "watch");
     } else if (batch->error == 0) {
         f->is_watching = true;
     }

@@ -17,6 +17,7 @@
 
 #include "client/kvctl/coord/service.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cause.h"
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
@@ -131,7 +132,7 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
         j->is_ending = true;
     } else if (r->error != 0) {
         if (!j->has_warned && r->error != KV_ERR_CLOSED) {
-            ctl_say("%s may not be registered; retrying: %s", j->key, r->text);
+            ctl_say_cause(r->text, "%s may not be registered; retrying", j->key);
         }
         /* After an unknown outcome, an existing key may be our own. */
         if (r->outcome == KV_UNKNOWN && r->op != KV_OP_LOCK) {

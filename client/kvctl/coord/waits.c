@@ -4,6 +4,7 @@
 
 #include "client/kvctl/coord/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cause.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "common/util/text.h"
@@ -239,7 +240,7 @@ static int follow(struct ctl *ctl, uint64_t lines_max)
             status = ctl_result_fail(ctl, r);
         } else if (r->error != 0) {
             if (!has_reported) {
-                ctl_say("the last line may be out of date; retrying: %s", r->text);
+                ctl_say_cause(r->text, "the last line may be out of date; retrying");
             }
             ctl_loop_turn(ctl, FOLLOW_PAUSE_MS);
         }

@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cause.h"
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/memory.h"
@@ -225,15 +226,15 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     (void)watch;
     if (batch->error != 0) {
         if (!r->is_done) {
-            finish(r,
-                   batch->error == KV_ERR_OTHER_CLUSTER
-                       ? ctl_other_cluster_fail()
-                       : ctl_fail(status_of(batch->error), "watch: %s", batch->text));
+            finish(r, batch->error == KV_ERR_OTHER_CLUSTER
+                          ? ctl_other_cluster_fail()
+                          : ctl_fail(status_of(batch->error), "watch: %s",
+                                     ctl_advice(r->ctl, batch->text)));
         }
         return;
     }
     if (batch->text[0] != '\0') {
-        (void)ctl_fail(CTL_OK, "watch: %s", batch->text);
+        ctl_say_cause(batch->text, "watch");
         return;
     }
     arena_reset(&r->scratch);
