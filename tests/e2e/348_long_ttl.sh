@@ -42,11 +42,12 @@ NGROUPS=2 ok "a node starts" up 1
 must fill
 is "Redis commands set the TTLs" "" wrong_ttls
 ok "a backup is taken" ctl backup "$work/backup"
-ctl export > "$work/export"
+ctl export 2> /dev/null | grep -v '"bf.add/' > "$work/export"
 TMPDIR=$work ok "a drill reads the TTLs back" ctl backup drill "$work/backup"
 is "restore keeps them" "" wrong_after restore "$work/backup"
 is "with the bits of a Bloom filter" 1 redis_at 1 bf.exists "bf.add/${ttls[3]}" m
 is "an import of the backup keeps them" "" wrong_after import "$work/backup"
 is "so does one with --missing" "" wrong_after import "$work/backup" --missing
+unset 'types[-1]' # An export cannot carry a Bloom filter.
 is "and so does an import of an export" "" wrong_after import "$work/export"
 done_testing
