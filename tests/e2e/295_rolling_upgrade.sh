@@ -171,7 +171,11 @@ for release in "${releases[@]}"; do
   else
     ok "the mixed cluster is at level $old_level" level "$old_level"
   fi
-  exits "draining needs the new feature level" 4 ctl_at 2 node drain 3
+  if [ "$old_level" -lt 18 ]; then
+    exits "draining needs the new feature level" 4 ctl_at 2 node drain 3
+  else
+    ok "draining needs no upgrade" within 30 ctl_at 2 node drain 3
+  fi
   ok "node 2 is upgraded again" replace 2 "$BIN"
   if [ "$release" = 0.1.0 ]; then
     exits "a cross-slot transaction needs the new feature level" 4 two_slots

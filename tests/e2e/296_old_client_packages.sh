@@ -11,7 +11,7 @@ clients_need_tools
 KV_TEST_RELEASES='' released_or_skip
 old=$(dirname "${release_bin[${releases[0]}]}")
 scenarios=$old/tests/clients
-plan $((12 + 2 * $(grep -c '^= ' "$scenarios/scenarios.txt")))
+plan $((12 + 3 * $(grep -c '^= ' "$scenarios/scenarios.txt")))
 
 ok "the release's Go program builds with its package" go_driver "$scenarios" "$old" "$work/old" || done_testing
 ok "and with the current one" go_driver "$scenarios" "$checkout" "$work/new" || done_testing
@@ -49,5 +49,6 @@ for l in python go; do
 done
 
 scenarios_run "$scenarios" "go=exec $work/old/driver" \
-  "py=PYTHONPATH=$old/client/python exec $python -B $scenarios/driver.py"
+  "py=PYTHONPATH=$old/client/python exec $python -B $scenarios/driver.py" \
+  "aio=PYTHONPATH=$old/client/python exec $python -B $scenarios/driver.py aio"
 done_testing
