@@ -9,7 +9,12 @@
     fill.py leases PORT           leased keys, lock attempts and snapshots of kvd 0.4.0; prints what clients must see
     fill.py forget PORT           waits five minutes, until an attempt is forgotten; prints the same
     fill.py results PORT          the stored results of transactions of kvd 0.5.0; prints the same
+    fill.py replay PORT FILE      writes whose effect a later level changes; prints the same, and writes to FILE
+                                  the retries whose values kvd 0.7.0 has not stored
+    fill.py acks PORT             the receipts of `ack_all` of kvd 0.7.0; prints what clients must see
     fill.py fences PORT FILE      makes a group forget fencing marks; prints the same, and writes that of level 18 to FILE
+    fill.py lease PORT NAME       takes or renews a lock for a week; prints what clients must see
+    fill.py transact PORT PID     kills the node during cross-group transactions
     fill.py reshard PORT          adds group 4; prints what clients must see afterwards
     fill.py cancel PORT PID       cancels a job during a move, which waits while node 3 (PID) is paused
     fill.py prepare PORT PID...   opens two cross-group transactions, then kills the nodes
@@ -327,6 +332,80 @@ def results(c):
                               {"repeated": True, "results": c.call(*request)["results"]}]))
 
 
+def lines_write(path, lines):
+    with open(path, "w", encoding="utf-8") as file:
+        file.writelines(json.dumps(line) + "\n" for line in lines)
+
+
+def lifetimes(c):
+    """Changes keys that have a TTL or a lease, without options, and yields what is left of their lifetimes."""
+    lock = "{b}replay"
+    lease = [lock, c.call("lock.acquire", lock, {"owner": "o", "ttl_ms": 7 * DAY})["token"]]
+    writes = {
+        "incr": lambda key: ["kv.incr", key, 1],
+        "cas": lambda key: ["kv.cas", key, "1", "2"],
+        "getset": lambda key: ["kv.getset", key, "2"],
+        "txn": lambda key: ["kv.txn", [], [["incr", key, 1]], []],
+        "cross": lambda key: ["kv.txn", [], [["incr", "replay/" + t, 1] for t in TAGS] + [["incr", key, 1]], []],
+    }
+    for name, write in writes.items():
+        for kind, lifetime in (("ttl", {"ttl_ms": DAY}), ("lease", {"lease": lease})):
+            key = f"{lock}/{name}/{kind}"
+            c.call("kv.put", key, "1", lifetime)
+            c.call(*write(key))
+            got = c.call("kv.get", key)
+            yield f"{name} has had its effect on a {kind}", ["kv.get", key, {"level": "stale"}], {
+                "value": "2", "rev": got["rev"], "leased": got.get("leased"),
+                "ttl_ms": got.get("ttl_ms") and ["above", DAY - HOUR]}
+
+
+def replay(c, path):
+    lines, retries = list(lifetimes(c)), []
+    large = "x" * 5000  # A record of results holds 4,096 bytes.
+    for i, name in enumerate(("idem", "session")):
+        key, counter = f"{{b}}replay/{name}", f"{{b}}replay/{name}/count"
+        c.call("kv.put", key, large)
+        for j, request in enumerate((
+                ["kv.txn", [], [["get", key], ["incr", counter, 1]], []],
+                ["kv.txn", [], [["get", key], ["incr", counter, 1], ["incr", "replay/{a}", 1]], []],
+                ["kv.cas", key, "another value", "never written"],
+                ["kv.getset", key, "small"],
+                ["kv.getset", key, "last"])):
+            request.append({**c.session(j + 1, 1), "session": 6000} if i else c.idem(f"replay{j}", idem_ttl_ms=DAY))
+            first = c.call(*request)
+            want = {k: first[k] for k in ("rev", "value", "results") if k in first}
+            retries.append((f"a {request[0]} comes again", request, ["either", want, "UNKNOWN"]))
+        lines += [("each transaction was applied once", ["kv.get", counter, {"level": "stale"}], {"value": "2"}),
+                  ("so was each getset", ["kv.get", key, {"level": "stale"}], {"value": "last", "rev": first["rev"]})]
+    lines_write(path, retries)
+    for line in lines:
+        print(json.dumps(line))
+
+
+def acks(c):
+    """The keys are in two slots of one group, so the second write acknowledges the first."""
+    keys = [f"acks/{i}" for i in range(20)]
+    first, second = [k for k in keys if c.call("kv.get", k)["at"][0] == 2][:2]
+    requests = [["kv.incr", key, 1, {**c.session(seq, seq), "session": 7000, "ack_all": True}]
+                for seq, key in ((1, first), (2, second))]
+    answers = [c.call(*request) for request in requests]
+    print(json.dumps(["a write that was acknowledged in another slot is refused", requests[0], "SESSION_EXPIRED"]))
+    print(json.dumps(["the last write comes again", requests[1], {"rev": answers[1]["rev"], "repeated": True}]))
+
+
+def lease(c, name):
+    token = c.call("lock.acquire", name, {"owner": "o", "ttl_ms": 7 * DAY, "attempt": c.stamp * 1000})["token"]
+    print(json.dumps(["a long lease is held", ["lock.info", name], {"holders": [{"token": token}]}]))
+
+
+def transact(c, pid):
+    for i in range(400):
+        c.conn.conn.send("kv.txn", [[], [["incr", f"pairs/{i % 20}/{t}", 1] for t in TAGS], []])
+        if i >= 20:
+            c.conn.conn.receive()
+    os.kill(int(pid), signal.SIGKILL)
+
+
 def fences(c, path):
     """All locks share a slot, so the floor that the forgotten marks leave is above the first tokens."""
     key, week = "{b}fenced", {"ttl_ms": 7 * DAY}
@@ -350,6 +429,7 @@ def fences(c, path):
     def put(fence):
         return ["kv.put", key, "x", {"fence": fence}]
 
+    is_exact = c.call("cluster.status")["level"] >= 18
     held = use("{a}held", "first")
     former, successor = pass_on("{a}forgotten")
     for first in range(0, 10000, 200):  # A group keeps 10,000 marks.
@@ -358,7 +438,7 @@ def fences(c, path):
         tokens = [[name, grant["token"]] for name, grant in zip(names, grants)]
         pipelined("kv.get", [[key, {"fence": fence}] for fence in tokens])
         pipelined("lock.release", tokens)
-    assert old_data.ask(c.conn, put(held)) == "FENCED", "no floor was written"
+    assert is_exact or old_data.ask(c.conn, put(held)) == "FENCED", "no floor was written"
     recent_former, recent = pass_on("{a}recent")
 
     always = [("a floor refuses a former holder", put(former), "FENCED"),
@@ -370,8 +450,7 @@ def fences(c, path):
                 *always]
     for line in always:
         print(json.dumps(line))
-    with open(path, "w", encoding="utf-8") as file:
-        file.writelines(json.dumps(line) + "\n" for line in upgraded)
+    lines_write(path, upgraded)
 
 
 def hot_key(c):
@@ -509,5 +588,5 @@ def prepare(c, *pids):
 if __name__ == "__main__":
     steps = {"begin": begin, "many": many, "all": everything, "more": more, "options": options, "results": results,
              "fences": fences, "leases": leases, "forget": forget, "reshard": reshard, "cancel": cancel,
-             "prepare": prepare}
+             "prepare": prepare, "replay": replay, "acks": acks, "lease": lease, "transact": transact}
     steps[sys.argv[1]](Cluster(int(sys.argv[2])), *sys.argv[3:])

@@ -1,10 +1,9 @@
 #!/bin/bash
 # tests/data/make.sh - makes VERSION/three.tar.gz anew: the folders of three nodes.
 #
-#   make.sh OLD_KVD OLD_KVCTL [continuous|fences]
+#   make.sh OLD_KVD OLD_KVCTL [continuous|fences|previous|rescued|unrestored|six]
 #
-# With `continuous`, it makes VERSION/continuous.tar.gz instead; see make_continuous.sh.
-# With `fences`, it makes VERSION/fences.tar.gz: one node whose table of fencing marks has overflowed.
+# With a NAME, it makes VERSION/NAME.tar.gz instead; see make_continuous.sh and make_small.sh.
 # Nodes 2 and 3 never write their state out of memory: all of it is in their logs, but for
 # the one group that node 2 got as a snapshot. Node 1 writes its state at once, and keeps a
 # short log. From kvd 0.2.0 on the cluster uses TLS, and VERSION/backup.jsonl.gz is made, too.
@@ -13,7 +12,7 @@
 # Env: PORT_BASE (22900).
 set -eu -o pipefail
 
-[ $# -eq 2 ] || [[ ${*:3} == @(continuous|fences) ]] || { sed -n '2,4s/^# *//p' "$0" >&2; exit 2; }
+[ $# -eq 2 ] || [[ ${*:3} == @(continuous|fences|previous|rescued|unrestored|six) ]] || { sed -n '2,4s/^# *//p' "$0" >&2; exit 2; }
 # TTLs keep running while a node is down unless the boot id changes (server/times.h). A
 # random boot id in a private mount namespace stops them for every later reader. The wall
 # clock is set back because a restore refuses users who were created in the future.
@@ -103,13 +102,8 @@ if [ "${3:-}" = continuous ]; then
   . tests/data/make_continuous.sh
   exit
 fi
-if [ "${3:-}" = fences ]; then
-  NODES=1 SECURE=0 up "$soon"
-  fill fences "$work/upgraded.jsonl" > "$work/requests.jsonl"
-  scripts/cluster.sh stop 1
-  mv "$CLUSTER_DIR/n1/data" "$work/n1"
-  mkdir -p "tests/data/$version"
-  tar cf - -C "$work" --owner 0 --group 0 n1 requests.jsonl upgraded.jsonl | gzip -9n > "tests/data/$version/fences.tar.gz"
+if [ $# -eq 3 ]; then
+  . tests/data/make_small.sh
   exit
 fi
 
@@ -153,6 +147,11 @@ if since 0.2.0; then
   fill more >> "$work/reads.jsonl"
   files+=(secrets users.json reads.jsonl pending.jsonl)
   until_is 1 each leads_data_groups
+fi
+if since 0.7.0; then
+  fill replay "$work/retries.jsonl" > "$work/replay.jsonl"
+  fill acks > "$work/acks.jsonl"
+  files+=(replay.jsonl retries.jsonl acks.jsonl)
 fi
 
 fill all > "$work/requests.jsonl"

@@ -12,7 +12,8 @@ case $release in
   0.2.0) plan 37 ;;
   0.3.0) plan 39 ;;
   0.4.0) plan 41 ;;
-  *) plan 42 ;;
+  0.5.0 | 0.6.0) plan 42 ;;
+  *) plan 47 ;;
 esac
 
 data=$work/data
@@ -24,7 +25,7 @@ export SECURE=1
 export KVD_ARGS="--election-timeout-ms 3000 --request-deadline-ms 60000 --redis-deadline-ms 60000"
 
 root() { ctl --timeout 60s "$@"; }
-requests() { "$python" "$e2e/old_data.py" "$(client_port 1)" "$data/$1.jsonl"; }
+requests() { "$python" "$e2e/old_data.py" "$(client_port "${2:-1}")" "$data/$1.jsonl"; }
 # login USER SECRET ARG...: kvctl as that user.
 login() {
   KVCTL_ENDPOINTS="kvds://$1:$2@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" "$BIN/kvctl" --timeout 60s "${@:3}"
@@ -72,6 +73,13 @@ if [ "$release" != 0.2.0 ]; then
   ok "each group has its slots" same_ring
 fi
 [ ! -e "$data/results.jsonl" ] || ok "retried transactions have their results" requests results
+if [ -e "$data/replay.jsonl" ]; then
+  ok "a session's acknowledgment covers all slots" requests acks
+  ok "a retry returns the values that its first attempt read, or fails" requests retries
+  for i in 1 2 3; do
+    ok "on node $i, incr, cas, getset and transactions have the effect that they had" within 30 requests replay $i
+  done
+fi
 has_leases() { [ -e "$data/leased.jsonl" ]; }
 ! has_leases || ok "leased keys end with their leases, and late lock attempts are refused" requests leased
 for i in 1 2 3; do

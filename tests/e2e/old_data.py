@@ -4,7 +4,8 @@
     old_data.py PORT FILE    prints each wrong answer, and "right=N wrong=N"; 1 when one is wrong
 
 A line of FILE is [sentence, [method, param...], answer]: an error's word, or what the result has
-at least. ["above", N] stands for any number above N. tests/data/fill.py writes such files.
+at least. ["above", N] stands for any number above N, ["either", A, B] for A or B, and null for a field
+that is nil or absent. tests/data/fill.py writes such files.
 The method "redis" sends a Redis command; its params are the database and the command's words.
 The method "watch" takes a prefix, a position in hex and a count, and returns that many events.
 If the cluster in $CLUSTER_DIR has certificates, connections use TLS and log in as root.
@@ -82,9 +83,11 @@ class Client:
 
 def has(got, want):
     if isinstance(want, dict):
-        return isinstance(got, dict) and all(k in got and has(got[k], want[k]) for k in want)
+        return isinstance(got, dict) and all(has(got.get(k), want[k]) for k in want)
     if isinstance(want, list) and want[:1] == ["above"]:
         return isinstance(got, int) and got > want[1]
+    if isinstance(want, list) and want[:1] == ["either"]:
+        return any(has(got, one) for one in want[1:])
     if isinstance(want, list):
         return isinstance(got, list) and len(got) == len(want) and all(map(has, got, want))
     return got == want

@@ -1,5 +1,5 @@
-/* tests/server/test_old_data.c - tests/data/VERSION/three.tar.gz contains every kind of
- * row and log entry that the release writes.
+/* tests/server/test_old_data.c - tests/data/VERSION/ contains every kind of row and log
+ * entry that the release writes, and replaying them has the effect that it had.
  *
  * The end-to-end scripts 292 to 294 check what clients read from it. */
 #include <setjmp.h>
@@ -11,10 +11,12 @@
 #include <stdlib.h>
 
 #include "raft/record.h"
+#include "server/apply/apply.h"
 #include "server/apply/command.h"
 #include "server/apply/effect.h"
 #include "server/apply/move_step.h"
 #include "server/apply/txn_message.h"
+#include "server/cluster/generation_store.h"
 #include "storage/lmdb_env.h"
 #include "tests/lib/store_dir.h"
 
@@ -23,7 +25,8 @@ enum {
     GROUPS_MAX = 8,
     KINDS_MAX = 64, /* Of rows, commands, entries. */
     READ_BYTES = 1024 * 1024,
-    IDS_MAX = 4096,
+    REPLAY_DELTA_BYTES = 16 * 1024 * 1024,
+    IDS_MAX = 16384,
 };
 
 /* X(name, feature level, test of the command `c` and its `body`): optional fields, each
@@ -66,6 +69,10 @@ enum {
     X(label, LEVEL_PROGRESS,                                                          \
       c->kind == COMMAND_TXN_PREPARE && part_of(c->part).label.len > 0)               \
     X(acts_again, LEVEL_ATTEMPTS, c->acts_again)                                      \
+    X(exact_fence, LEVEL_AGE, c->fence.is_exact)                                      \
+    X(confirmed_mark, LEVEL_AGE, c->fence.confirmed_rev != 0)                         \
+    X(reads, LEVEL_AGE, c->reads.len > 0)                                             \
+    X(ack_all, LEVEL_AGE, c->session.ack_all)                                         \
     /* Later levels do not log these locks. */                                        \
     X(snapshot_lock, LEVEL_ATTEMPTS,                                                  \
       f->level > LEVEL_ATTEMPTS ||                                                    \
@@ -90,7 +97,11 @@ enum command_part {
     X(binding, LEVEL_ATTEMPTS, r->kind == ROW_BINDING)                                \
     X(attempt, LEVEL_ATTEMPTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'a')       \
     X(attempt_floor, LEVEL_ATTEMPTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'f') \
-    X(txn_record, LEVEL_PROGRESS, r->kind == ROW_RECEIPT && r->key.data[2] == 't')
+    X(txn_record, LEVEL_PROGRESS, r->kind == ROW_RECEIPT && r->key.data[2] == 't')    \
+    X(lock_with_remainder, LEVEL_AGE, r->kind == ROW_LOCK && r->value.data[0] == 2)   \
+    X(group_wide_session, LEVEL_AGE,                                                  \
+      r->kind == ROW_RECEIPT && r->key.data[2] == 's' &&                              \
+          move_row_slot(r->kind, r->key) == MOVE_SLOT_GROUP)
 
 enum row_form {
 #define FORM_ENUM(name, since, test) FORM_##name,
@@ -108,8 +119,10 @@ struct ids {
 /* Counts of each kind, over all data directories. */
 struct found {
     const char *version;
-    uint32_t level;  /* The release's newest feature level. */
-    group_id groups; /* With group 0. */
+    uint32_t level;            /* The release's newest feature level. */
+    group_id groups;           /* With group 0. */
+    char dir[STORE_DIR_BYTES]; /* Has a directory for each unpacked archive. */
+    uint32_t generations;      /* Notes of a generation. */
     uint32_t rows[KINDS_MAX];
     uint32_t forms[FORMS_COUNT];
     uint32_t receipts[256]; /* By the type letter in their keys. */
@@ -319,46 +332,83 @@ static void lmdb_last_find(const char *data_dir, raft_index out_last[GROUPS_MAX]
     mdb_env_close(env);
 }
 
-static void dirs_read(struct found *f)
+static void archive_unpack(const struct found *f, const char *archive)
 {
-    char dir[STORE_DIR_BYTES], text[2 * STORE_DIR_BYTES];
+    char command[2 * STORE_DIR_BYTES];
 
-    store_dir_make(dir);
-    snprintf(text, sizeof text, "tar xzf tests/data/%s/three.tar.gz -C %s", f->version,
-             dir);
-    assert_int_equal(system(text), 0);
+    snprintf(command, sizeof command,
+             "tar xzf tests/data/%s/%s.tar.gz --one-top-level -C %s", f->version,
+             archive, f->dir);
+    assert_int_equal(system(command), 0);
+}
+
+static struct store *node_open(const struct found *f, const char *archive, int node)
+{
+    char dir[2 * STORE_DIR_BYTES], error[400];
+    /* Unlike store_dir_open(), this has room for the id of a retired group. */
+    const struct store_options options = {.dir = dir,
+                                          .map_bytes = 64 * 1024 * 1024,
+                                          .journal_bytes = 1024 * 1024,
+                                          .reserve_bytes = 64 * 1024,
+                                          .step_bytes = 16 * 1024,
+                                          .groups_max = GROUPS_MAX,
+                                          .incarnation_seed = 1};
+    struct store *s;
+
+    snprintf(dir, sizeof dir, "%s/%s/n%d", f->dir, archive, node);
+    assert_int_equal(store_dir_open_as(&options, &s, error, sizeof error), 0);
+    return s;
+}
+
+static struct log_state group_count(struct found *f, struct store *s, group_id group)
+{
+    struct state_meta meta;
+
+    assert_int_equal(s->ops->state_load(s, group, &meta), 0);
+    rows_count(f, s, group);
+    return log_count(f, s, group, meta.applied.pos.index);
+}
+
+static void three_read(struct found *f)
+{
+    archive_unpack(f, "three");
     for (int node = 1; node <= NODES; node++) {
-        /* Unlike store_dir_open(), this has room for the id of a retired group. */
-        const struct store_options options = {.dir = text,
-                                              .map_bytes = 64 * 1024 * 1024,
-                                              .journal_bytes = 1024 * 1024,
-                                              .reserve_bytes = 64 * 1024,
-                                              .step_bytes = 16 * 1024,
-                                              .groups_max = GROUPS_MAX,
-                                              .incarnation_seed = 1};
         raft_index lmdb_last[GROUPS_MAX] = {0};
-        char error[400];
+        char dir[2 * STORE_DIR_BYTES];
         struct store *s;
 
-        snprintf(text, sizeof text, "%s/n%d", dir, node);
+        snprintf(dir, sizeof dir, "%s/three/n%d", f->dir, node);
         if (f->level > LEVEL_FIRST) { /* kvd 0.1.0 has no log in LMDB. */
-            lmdb_last_find(text, lmdb_last);
+            lmdb_last_find(dir, lmdb_last);
         }
-        assert_int_equal(store_dir_open_as(&options, &s, error, sizeof error), 0);
+        s = node_open(f, "three", node);
         for (group_id group = 0; group < f->groups; group++) {
-            struct state_meta meta;
-            struct log_state log;
+            struct log_state log = group_count(f, s, group);
 
-            assert_int_equal(s->ops->state_load(s, group, &meta), 0);
-            rows_count(f, s, group);
-            log = log_count(f, s, group, meta.applied.pos.index);
             f->has_lmdb_entries[node - 1] |= lmdb_last[group] > log.base.pos.index;
             f->has_journal_entries[node - 1] |=
                 log.last.pos.index > KV_MAX(lmdb_last[group], log.base.pos.index);
         }
         s->ops->close(s);
     }
-    store_dir_remove(dir);
+}
+
+/* Adds the counts of an archive that has only node 1. */
+static void single_read(struct found *f, const char *archive)
+{
+    struct generation_report *report = calloc(1, sizeof(*report));
+    struct store *s;
+
+    assert_non_null(report);
+    archive_unpack(f, archive);
+    s = node_open(f, archive, 1);
+    for (group_id group = 0; group < f->groups; group++) {
+        (void)group_count(f, s, group);
+    }
+    assert_int_equal(generation_store_load(s, report), 0);
+    f->generations += report->generation.id != 0;
+    s->ops->close(s);
+    free(report);
 }
 
 static struct found releases[] = {
@@ -368,13 +418,26 @@ static struct found releases[] = {
     {.version = "0.4.0", .level = LEVEL_ATTEMPTS, .groups = 5},
     {.version = "0.5.0", .level = LEVEL_PROGRESS, .groups = 5},
     {.version = "0.6.0", .level = LEVEL_COALESCE, .groups = 5},
+    {.version = "0.7.0", .level = LEVEL_AGE, .groups = 5},
 };
 static struct found *release; /* Of the running group of tests. */
 
 static int release_read(void **state)
 {
-    dirs_read(release);
+    store_dir_make(release->dir);
+    three_read(release);
+    if (release->level >= LEVEL_AGE) {
+        single_read(release, "fences");
+        single_read(release, "rescued");
+    }
     *state = release;
+    return 0;
+}
+
+static int release_remove(void **state)
+{
+    (void)state;
+    store_dir_remove(release->dir);
     return 0;
 }
 
@@ -401,12 +464,12 @@ static void each_kind_of_command_is_still_to_be_applied(void **state)
 {
     const struct found *f = *state;
     const struct want wants[] = {
-/* Only a rescue writes RESCUE and MOVE_ADOPT. */
-#define WANT(name, number, since, keys, flags)                                   \
-    {#name,                                                                      \
-     (since) <= f->level && name != COMMAND_RESCUE && name != COMMAND_MOVE_ADOPT \
-         ? f->commands[number]                                                   \
-         : 1},
+/* Only a rescue writes RESCUE and MOVE_ADOPT, and none is stored before 0.7.0. */
+#define IS_OF_RESCUE(name) (name == COMMAND_RESCUE || name == COMMAND_MOVE_ADOPT)
+#define WANT(name, number, since, keys, flags)                     \
+    {#name, (IS_OF_RESCUE(name) ? LEVEL_AGE : (since)) <= f->level \
+                ? f->commands[number]                              \
+                : 1},
         COMMAND_KINDS(WANT)
 #undef WANT
 #define WANT(name, since, test) \
@@ -445,6 +508,7 @@ static void each_kind_of_row_is_in_a_state(void **state)
         {"ROW_TTL", f->rows[ROW_TTL]},
         {"ROW_DUE", f->rows[ROW_DUE]},
         {"log that goes on from a snapshot or a checkpoint", f->snapshots},
+        {"generation", f->level >= LEVEL_AGE ? f->generations : 1},
 #define WANT(name, since, test) \
     {#name, (since) <= f->level ? f->forms[FORM_##name] : 1},
         ROW_FORMS(WANT)
@@ -493,17 +557,70 @@ static void long_logs_have_entries_in_lmdb_and_in_the_journal(void **state)
     }
 }
 
+/* Applies the group's log up to `last`, and returns the hash of all changes. */
+static uint64_t replay(struct store *s, group_id group, raft_index last)
+{
+    struct apply *a = calloc(1, sizeof(*a));
+    struct arena arena;
+    struct state *st;
+    uint64_t hash;
+
+    assert_non_null(a);
+    arena_init(&arena, READ_BYTES, 0);
+    assert_int_equal(state_open(s, group, REPLAY_DELTA_BYTES, &st), 0);
+    assert_int_equal(apply_open(a, st), 0);
+    for (raft_index index = state_meta_get(st)->applied.pos.index + 1; index <= last;
+         index++) {
+        struct apply_result result;
+        struct raft_entry entry;
+        struct kv_bytes *records;
+        uint32_t count;
+
+        assert_int_equal(s->ops->log_read(s, group, index, index + 1, READ_BYTES,
+                                          &arena, &records, &count),
+                         0);
+        assert_int_equal(raft_record_decode(records[0], &entry), 0);
+        assert_int_equal(apply_entry(a, &entry, NULL, &result), 0);
+    }
+    hash = state_meta_get(st)->changes_hash;
+    apply_close(a);
+    state_close(st);
+    arena_close(&arena);
+    free(a);
+    return hash;
+}
+
+/* The release has applied the entries on node 1. Node 2 has them only in its log. */
+static void a_replay_makes_the_changes_that_the_release_made(void **state)
+{
+    const struct found *f = *state;
+    struct store *applied = node_open(f, "three", 1);
+    struct store *logged = node_open(f, "three", 2);
+
+    for (group_id group = 0; group < f->groups; group++) {
+        struct state_meta want;
+
+        assert_int_equal(applied->ops->state_load(applied, group, &want), 0);
+        assert_int_equal(replay(logged, group, want.applied.pos.index),
+                         want.changes_hash);
+    }
+    logged->ops->close(logged);
+    applied->ops->close(applied);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_kind_of_command_is_still_to_be_applied),
         cmocka_unit_test(each_type_of_entry_is_still_to_be_applied),
         cmocka_unit_test(each_kind_of_row_is_in_a_state),
+        cmocka_unit_test(a_replay_makes_the_changes_that_the_release_made),
     };
     const struct CMUnitTest tests_since_0_2_0[] = {
         cmocka_unit_test(each_kind_of_command_is_still_to_be_applied),
         cmocka_unit_test(each_type_of_entry_is_still_to_be_applied),
         cmocka_unit_test(each_kind_of_row_is_in_a_state),
+        cmocka_unit_test(a_replay_makes_the_changes_that_the_release_made),
         cmocka_unit_test(rows_added_by_0_2_0_are_in_a_state),
         cmocka_unit_test(one_prepared_transaction_is_undecided_and_one_decided),
         cmocka_unit_test(long_logs_have_entries_in_lmdb_and_in_the_journal),
@@ -517,10 +634,11 @@ int main(int argc, char **argv)
         char name[64];
 
         snprintf(name, sizeof name, "server/old_data %s", release->version);
-        failed += release->level == LEVEL_FIRST
-                      ? cmocka_run_group_tests_name(name, tests, release_read, NULL)
-                      : cmocka_run_group_tests_name(name, tests_since_0_2_0,
-                                                    release_read, NULL);
+        failed +=
+            release->level == LEVEL_FIRST
+                ? cmocka_run_group_tests_name(name, tests, release_read, release_remove)
+                : cmocka_run_group_tests_name(name, tests_since_0_2_0, release_read,
+                                              release_remove);
     }
     return failed;
 }
