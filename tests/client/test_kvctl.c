@@ -312,14 +312,15 @@ static void the_timeout_is_for_the_whole_command(void **state)
     struct rpc_options first, second;
 
     fake_server_put(box->server, "a", "1");
-    fake_server_put(box->server, "b", "2");
-    fake_server_limit(box->server, 1);
+    /* Under two locks, a get takes two requests. */
+    assert_int_equal(setenv("KVCTL_FENCE", "outer:1", 1), 0);
     fake_clock.step_ms = 100;
-    assert_int_equal(run_frozen(box, "range --timeout 1m"), 0);
+    assert_int_equal(run_frozen(box, "get a --fence inner:2 --timeout 1m"), 0);
     fake_clock.step_ms = 0;
-    assert_true(fake_server_options_at(box->server, RPC_KV_RANGE, 0, &first));
-    assert_true(fake_server_options_at(box->server, RPC_KV_RANGE, 1, &second));
-    /* The first page took several readings of the clock. */
+    assert_int_equal(unsetenv("KVCTL_FENCE"), 0);
+    assert_true(fake_server_options_at(box->server, RPC_KV_GET, 0, &first));
+    assert_true(fake_server_options_at(box->server, RPC_KV_GET, 1, &second));
+    /* The first request took several readings of the clock. */
     assert_true(second.deadline_ms < first.deadline_ms);
 }
 
