@@ -43,7 +43,8 @@ void journal_disk_release(uint8_t *memory, uint64_t bytes);
 KV_MUST_CHECK int journal_disk_put(struct journal_disk *d, uint64_t place,
                                    const uint8_t *in, uint64_t bytes);
 
-/* Unreadable bytes are returned as zeros, which never form a valid sector. Returns false if there are any. */
+/* Unreadable bytes are returned as zeros, which never form a valid sector. Returns
+ * false if there are any. */
 bool journal_disk_get(struct journal_disk *d, uint64_t place, uint8_t *out,
                       uint64_t bytes);
 

@@ -352,7 +352,8 @@ int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation, bool has_flag,
     } else if (must_write && !notes_salvage(ls)) {
         if (is_unreadable && has_flag) { /* It is the only copy, and may be intact. */
             *out_reason = NOTES_COPY_FILE
-                " cannot be read; check the disk and try again; only if the error persists, delete that file";
+                " cannot be read; check the disk and try again; only if the error "
+                "persists, delete that file";
             return KV_EIO;
         }
         c->is_partial = true;

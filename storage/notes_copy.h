@@ -41,7 +41,8 @@ struct notes_copy {
 };
 
 /* Makes the copy and the open state equal. `has_flag`: the identity record has the
- * flag, which the caller sets afterwards. Returns 0, an error of the state, or KV_EIO with *out_reason if the notes are only in a copy that cannot be read. */
+ * flag, which the caller sets afterwards. Returns 0, an error of the state, or KV_EIO
+ * with *out_reason if the notes are only in a copy that cannot be read. */
 KV_MUST_CHECK int notes_copy_open(struct lmdb_store *ls, uint64_t incarnation,
                                   bool has_flag, const char **out_reason);
 void notes_copy_close(struct notes_copy *c);

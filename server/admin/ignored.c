@@ -67,7 +67,10 @@ int ignored_start_check(const struct node *n, char *out_error, size_t error_byte
     }
     (void)snprintf(
         out_error, error_bytes,
-        "--initial-cluster lists %u nodes, but this data directory belongs to a cluster that never had node %u; restore the previous flags and grow that cluster with kvctl node add, or move the directory away to start without its data",
+        "--initial-cluster lists %u nodes, but this data directory belongs to a "
+        "cluster that never had node %u; restore the previous flags and grow that "
+        "cluster with kvctl node add, or move the directory away to start without "
+        "its data",
         n->config.nodes_count, first->id);
     return KV_EINVAL;
 }

@@ -18,8 +18,9 @@ struct ignored_setting {
 };
 
 /* Returns KV_EINVAL and a line of text unless most nodes of --initial-cluster are or
- * were members of the stored cluster. So two clusters never serve under one list. A node
- * that was confirmed with --standalone is exempt. Call it after loading the map. */
+ * were members of the stored cluster. So two clusters never serve under one list. A
+ * node that was confirmed with --standalone is exempt. Call it after loading the
+ * map. */
 KV_MUST_CHECK int ignored_start_check(const struct node *n, char *out_error,
                                       size_t error_bytes);
 

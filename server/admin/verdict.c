@@ -53,7 +53,8 @@ const char *verdict_advice(enum verdict v, uint32_t node,
         [VERDICT_LOST] =
             "restore the original files, or start with an empty --data-dir",
         [VERDICT_UNREADABLE] =
-            "the data may be intact, so check the disk and try again; only if the error persists, replace the disk",
+            "the data may be intact, so check the disk and try again; only if the "
+            "error persists, replace the disk",
         [VERDICT_REPLACE] = "replace the disk, start with an empty --data-dir",
     };
     char id[16] = "ID";

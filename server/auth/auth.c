@@ -176,7 +176,8 @@ int auth_refuse_stale(const struct auth *d, struct rpc_error *out_error)
     if (d->node->map.closed != 0 && !auth_table_is_stale(d)) {
         return rpc_error_set(
             out_error, KV_ENOLEADER,
-            "the cluster is being restored and knows its users when the restore completes; until then, log in as root");
+            "the cluster is being restored and knows its users when the restore "
+            "completes; until then, log in as root");
     }
     return rpc_error_set(
         out_error, KV_ENOLEADER,

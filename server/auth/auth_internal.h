@@ -110,7 +110,8 @@ static inline struct principal *principals_next(const struct principal *g)
 /* Returns true if the user table may be outdated, and so must not authorize users. */
 bool auth_table_is_stale(const struct auth *d);
 /* Returns true if the table may lack a new user or secret, so that a failed login says
- * nothing about the credentials. A node that is cut off, or whose cluster is closed for a restore, still admits the users that it has. */
+ * nothing about the credentials. A node that is cut off, or whose cluster is closed for
+ * a restore, still admits the users that it has. */
 bool auth_table_may_lag(const struct auth *d);
 int auth_refuse_stale(const struct auth *d, struct rpc_error *out_error);
 /* Verifies a secret. Returns 0 and the user's matching secret, KV_EAGAIN while a

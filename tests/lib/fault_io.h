@@ -24,7 +24,8 @@ void fault_io_begin(const char *dir);
 void fault_io_fail(uint64_t nth, int err);
 
 /* Reads of files whose path contains `name` fail with EIO within bytes [from, to), but
- * only after `spared` reads there. NULL: none do. Reads through a map are not affected. */
+ * only after `spared` reads there. NULL: none do. Reads through a map are not
+ * affected. */
 void fault_io_unreadable(const char *name, int64_t from, int64_t to, uint32_t spared);
 
 /* Calls of interest since fault_io_begin() or fault_io_fail(). */

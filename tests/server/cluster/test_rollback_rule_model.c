@@ -3,9 +3,10 @@
  *
  * The node has no replica of `meta`. The second map adds a group with a replica on the
  * node. Later maps take that replica away and give it back; the group's voters follow
- * with a delay. As a voter, the replica acknowledges a write. At any time it starts from a copy with any earlier map
- * and no replica, and it may crash again and again. Reports come from any replica of
- * `meta`, however far behind. The model follows every order of these steps.
+ * with a delay. As a voter, the replica acknowledges a write. At any time it starts
+ * from a copy with any earlier map and no replica, and it may crash again and again.
+ * Reports come from any replica of `meta`, however far behind. The model follows every
+ * order of these steps.
  *
  * The node's suspicion is ended by rollback_wait_decide(). That of its replica ends
  * with the write, as tests/raft/test_rollback_model.c shows. A revision of `meta` is
