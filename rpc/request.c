@@ -130,7 +130,6 @@ static int decode_param(const struct request_parse *p, enum method_param kind,
     case PARAM_BYTES:
         return decode_bytes(p, row, number, o, member);
     case PARAM_BOUND:
-        p->q->has_nil_bound |= unpack_is_nil(o);
         return decode_nullable(p, row, number, o, member);
     case PARAM_EXPECTED:
         p->q->has_expected = !unpack_is_nil(o);
@@ -152,7 +151,6 @@ static int decode_param(const struct request_parse *p, enum method_param kind,
                    : REFUSE(p, "parameter %u (%s) must be a signed 64-bit int, got %s",
                             number, row->label, unpack_type_name(o));
     case PARAM_TXN_LIST:
-        p->q->has_nil_compares |= kind == P_COMPARE && unpack_is_nil(o);
         return rpc_txn_decode(o, (enum rpc_txn_list)(kind - P_COMPARE), member,
                               p->error);
     case PARAM_WATCHED:
@@ -240,6 +238,19 @@ static int request_snapshot(const struct request_parse *p)
                ? 0
                : REFUSE(p, "option snapshot requires consistency level %s",
                         "linearizable");
+}
+
+/* An undefined variable becomes nil, and must not delete the rest of the keys. */
+static int request_delrange(const struct request_parse *p, const msgpack_object *bounds)
+{
+    if (p->q->options.prefix ||
+        (!unpack_is_nil(&bounds[0]) && !unpack_is_nil(&bounds[1]))) {
+        return 0;
+    }
+    return REFUSE(p,
+                  "%s is nil or missing; give prefix, or both begin and end (an empty "
+                  "string is unbounded)",
+                  unpack_is_nil(&bounds[0]) ? "begin" : "end");
 }
 
 static int request_watch(const struct request_parse *p)
@@ -346,6 +357,9 @@ static int request_body(const struct request_parse *p, const msgpack_object *par
     }
     if (rc == 0 && p->q->options.lease.token != 0) {
         rc = request_lease(p);
+    }
+    if (rc == 0 && p->q->method == RPC_KV_DELRANGE) {
+        rc = request_delrange(p, params->via.array.ptr);
     }
     if (rc == 0 && p->q->options.snapshot) {
         rc = request_snapshot(p);

@@ -29,15 +29,13 @@ struct rpc_request {
     struct kv_bytes replacement;
     struct kv_bytes
         begin; /* range, delrange, watch; included; empty: from the first key. */
-    struct kv_bytes end;   /* The same, excluded; empty: to the last key. */
-    bool is_range;         /* watch: begin and end, not `key`. */
-    bool has_nil_bound;    /* range, delrange; decoded: `begin` or `end` was nil. */
-    bool has_nil_compares; /* txn, decoded: the list of compares was nil. */
-    uint64_t watch;        /* unwatch */
-    int64_t delta;         /* incr. */
-    uint32_t group;        /* set_w, cancel */
-    uint32_t w;            /* set_w: 0 is the majority; set_replicas: 0 is none said. */
-    uint32_t count;        /* set_replicas: how many; set_heal: ms. */
+    struct kv_bytes end; /* The same, excluded; empty: to the last key. */
+    bool is_range;       /* watch: begin and end, not `key`. */
+    uint64_t watch;      /* unwatch */
+    int64_t delta;       /* incr. */
+    uint32_t group;      /* set_w, cancel */
+    uint32_t w;          /* set_w: 0 is the majority; set_replicas: 0 is none said. */
+    uint32_t count;      /* set_replicas: how many; set_heal: ms. */
     /* add, replace, remove; upgrade: it need not be asked; 0: all are. */
     uint32_t node;
     struct rpc_txn_items txn[RPC_TXN_LISTS_COUNT]; /* txn, decoded. */

@@ -378,8 +378,6 @@ static int pack_params(struct convert *c, uint32_t count)
     for (uint32_t i = 0; i < count && rc == 0; i++) {
         if (c->values[i] == NULL && row->params[i].kind == P_DELTA) {
             pack_uint(c->out, 1);
-        } else if (c->values[i] == NULL && row->params[i].kind == P_COMPARE) {
-            pack_array(c->out, 0);
         } else if (c->values[i] == NULL && row->params[i].kind == P_TOKEN) {
             if (field_get(c, "owner") == NULL) {
                 return REFUSE(c, "field %s is missing; give token or owner", "token");

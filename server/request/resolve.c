@@ -67,29 +67,6 @@ uint16_t resolve_first_slot(const struct rpc_request *q)
     return slot_of(q->key);
 }
 
-/* Refuses a nil parameter that would have restricted a write, as the decoder refuses
- * such an option. Another node's message is exempt: 0.7.0 forwards a transaction that
- * came over HTTP without compares with nil in their place. */
-static int nil_params_check(const struct request *req, struct rpc_error *out_error)
-{
-    const struct rpc_request *q = &req->rpc;
-
-    if (req->origin == REQ_FROM_PEER) {
-        return 0;
-    }
-    if (q->has_nil_compares) {
-        return rpc_error_set(out_error, KV_EBADREQUEST,
-                             "kv.txn: the compare list is nil; for an unconditional "
-                             "transaction, give an empty list");
-    }
-    if (q->method == RPC_KV_DELRANGE && q->has_nil_bound && !q->options.prefix) {
-        return rpc_error_set(out_error, KV_EBADREQUEST,
-                             "kv.delrange: a bound is nil or missing; give prefix, or "
-                             "both begin and end (an empty string is unbounded)");
-    }
-    return 0;
-}
-
 /* Appends req->message with the options that were added for an idempotency key. The
  * message is edited, because the lists of a decoded transaction cannot be encoded. */
 static void idem_options_add(const struct request *req, bool adds_ttl, struct buf *out)
@@ -120,10 +97,10 @@ int resolve_options(const struct node *n, struct request *req,
     bool needs_stamp = (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem);
     bool needs_ttl = needs_stamp && (o->has & BIT(idem_ttl_ms)) == 0;
     struct buf b;
-    int rc = nil_params_check(req, out_error);
+    int rc;
 
-    if (rc != 0 || (!has_prefix && !needs_stamp)) {
-        return rc;
+    if (!has_prefix && !needs_stamp) {
+        return 0;
     }
     if (o->prefix) {
         rc = bounds_narrow(req, out_error);

@@ -1,5 +1,6 @@
 /* tests/client/test_call_failover.c - deadlines, failover, backoff, routing and hedging
  * of calls, on a fake clock. */
+#include "rpc/error_detail.h"
 #include "tests/lib/client_fixture.h"
 #include "tests/lib/replies.h"
 
@@ -241,16 +242,32 @@ static void the_outcome_is_that_of_all_overlapping_sendings(void **state)
 static void on_getset(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     (void)c;
-    assert_int_equal(r->error, 0);
-    *(const char **)ctx = r->repeated ? "duplicate" : "original";
+    assert_int_equal(r->outcome, r->error == 0 ? KV_DONE : KV_UNKNOWN);
+    assert_true(r->error == 0 ? r->value.len == 3
+                              : strstr(r->text, "7 is the rev") != NULL);
+    *(const char **)ctx = r->error == 0 ? "original" : "duplicate";
 }
 
-static void reply_getset(uint32_t node, bool is_repeated)
-{
-    struct rpc_at at = fx_at(node);
+enum getset_reply {
+    ORIGINAL,
+    DUPLICATE,
+    DUPLICATE_OF_OLD_NODE,
+};
 
-    at.repeated = is_repeated;
-    rpc_reply_getset(&fx.out, fx_pop_request(node), &at, NULL, 7);
+static void reply_getset(uint32_t node, enum getset_reply kind)
+{
+    struct rpc_item old = {.value = kv_bytes_str(kind == ORIGINAL ? "old" : "")};
+    struct rpc_at at = fx_at(node);
+    struct rpc_error error;
+
+    at.repeated = kind != ORIGINAL;
+    if (kind == DUPLICATE) {
+        rpc_error_detail_format((struct rpc_error_detail){RPC_CAUSE_NO_VALUES, 7}, 0,
+                                &error);
+        rpc_reply_error(&fx.out, fx_pop_request(node), &error);
+    } else {
+        rpc_reply_getset(&fx.out, fx_pop_request(node), &at, &old, 7);
+    }
     fx_send(node);
 }
 
@@ -263,8 +280,8 @@ static void a_duplicate_without_values_waits_for_the_original(void **state)
     };
 
     (void)state;
-    for (uint32_t i = 0; i < 6; i++) {
-        uint32_t original = 1 + i % 2, fate = i / 2;
+    for (uint32_t i = 0; i < 12; i++) {
+        uint32_t original = 1 + i % 2, fate = i / 2 % 3;
         const char *got = NULL;
 
         client_make(TWO, 900);
@@ -274,10 +291,10 @@ static void a_duplicate_without_values_waits_for_the_original(void **state)
         fx_advance(1);
         fx_advance(300);
         fx_advance(1);
-        reply_getset(3 - original, true);
+        reply_getset(3 - original, i < 6 ? DUPLICATE : DUPLICATE_OF_OLD_NODE);
         assert_null(got);
         if (fate == ANSWERS) {
-            reply_getset(original, false);
+            reply_getset(original, ORIGINAL);
         } else if (fate == BREAKS) {
             fx_disconnect(original);
         }

@@ -203,7 +203,8 @@ static void each_option_is_sent_where_it_is_set(void **state)
         {del, OPTIONS(RPC_KV_DEL, HAS(w), .w = 1)},
         {del, OPTIONS(RPC_KV_DEL, HAS(if_rev), .if_rev = 12)},
         {del, OPTIONS(RPC_KV_DEL, HAS(if_rev), .if_rev = 0)},
-        {del, OPTIONS(RPC_KV_DEL, HAS(idem), .idem = BYTES("n"))},
+        {del, OPTIONS(RPC_KV_DEL, HAS(idem) | HAS(idem_ttl_ms), .idem = BYTES("n"),
+                      .idem_ttl_ms = KV_IDEM_TTL_MS_MAX)},
         {del, OPTIONS(RPC_KV_DEL, HAS(idem) | HAS(idem_ttl_ms), .idem = BYTES("n"),
                       .idem_ttl_ms = 1)},
     };

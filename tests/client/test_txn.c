@@ -287,7 +287,9 @@ static void limit_selects_the_ttl_options(void **state)
 {
     const struct kv_view k = kv_str("k");
     const struct kv_txn_op ops[] = {
+        {KV_OP_INCR, k, .ttl_ms = 0},
         {KV_OP_INCR, k, .ttl_ms = 7},
+        {KV_OP_INCR, k, .limit = KV_TXN_SET_TTL},
         {KV_OP_INCR, k, .limit = KV_TXN_SET_TTL, .ttl_ms = 7},
         {KV_OP_INCR, k, .limit = KV_TXN_KEEP_TTL, .ttl_ms = 7},
         {KV_OP_PUT, k, k, .limit = KV_TXN_KEEP_TTL},
@@ -295,6 +297,8 @@ static void limit_selects_the_ttl_options(void **state)
     const struct kv_bytes key = kv_bytes_str("k");
     const struct rpc_txn_op sent[] = {
         {RPC_TXN_INCR, key, .ttl_ms = 0},
+        {RPC_TXN_INCR, key, .ttl_ms = 7},
+        {RPC_TXN_INCR, key, .drops_ttl = true},
         {RPC_TXN_INCR, key, .ttl_ms = 7},
         {RPC_TXN_INCR, key, .ttl_ms = 7, .keep_ttl = true},
         {RPC_TXN_PUT, key, key, .keep_ttl = true},
@@ -306,10 +310,10 @@ static void limit_selects_the_ttl_options(void **state)
     (void)state;
     buf_init(&got, 4096);
     buf_init(&want, 4096);
-    assert_int_equal(kv_txn_pack(&(struct kv_txn){.then = ops, .then_count = 4},
+    assert_int_equal(kv_txn_pack(&(struct kv_txn){.then = ops, .then_count = 6},
                                  &(struct kv_extension){0}, &got, &first, &wrong),
                      0);
-    rpc_txn_encode(&want, &(struct rpc_txn){.ops = {sent}, .ops_count = {4}});
+    rpc_txn_encode(&want, &(struct rpc_txn){.ops = {sent}, .ops_count = {6}});
     assert_true(kv_bytes_equal(buf_bytes(&got), buf_bytes(&want)));
     buf_close(&got);
     buf_close(&want);

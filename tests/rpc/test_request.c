@@ -215,6 +215,23 @@ static void refuses_nil_for_an_option_that_restricts_a_write(void **state)
     }
 }
 
+static void refuses_a_nil_bound_of_a_range_delete_without_a_prefix(void **state)
+{
+    struct fixture *f = *state;
+
+    for (uint32_t i = 0; i < 8; i++) {
+        bool has_prefix = i / 4 == 1;
+
+        begin(f, "kv.delrange", 3);
+        pack_bin_or_nil(&f->b, i % 2 == 1, BYTES(""));
+        pack_bin_or_nil(&f->b, i / 2 % 2 == 1, BYTES(""));
+        pack_map(&f->b, 1);
+        pack_str(&f->b, "prefix");
+        pack_bool(&f->b, has_prefix);
+        assert_int_equal(decode(f), has_prefix || i == 3 ? 0 : KV_EBADREQUEST);
+    }
+}
+
 static void has_defaults_where_options_are_absent_or_nil(void **state)
 {
     struct fixture *f = *state;
@@ -763,6 +780,7 @@ static const struct CMUnitTest tests[] = {
     TEST(takes_integers_of_any_width),
     TEST(echoes_the_largest_msgid),
     TEST(refuses_nil_for_an_option_that_restricts_a_write),
+    TEST(refuses_a_nil_bound_of_a_range_delete_without_a_prefix),
     TEST(has_defaults_where_options_are_absent_or_nil),
     TEST(reads_every_option),
     TEST(reads_notifications),

@@ -499,12 +499,12 @@ static void a_ttl_row_with_a_wrong_key_is_rejected(void **state)
     }
 }
 
-static void a_repeated_getset_says_that_there_was_a_value(void **state)
+static void a_repeated_getset_says_that_its_value_is_missing(void **state)
 {
     struct outcome o = outcome_of(5, 0, 0, true);
 
     (void)state;
-    assert_true(o.result.is_repeated && o.result.has_value);
+    assert_true(o.result.is_repeated && o.result.lacks_values);
     assert_int_equal(o.result.rev, 1007);
     assert_int_equal(o.told_bytes, 0);
 }
@@ -519,7 +519,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(reloading_discards_everything_cached_from_the_old_state),
         cmocka_unit_test(a_row_of_a_wrong_length_is_rejected),
         cmocka_unit_test(a_ttl_row_with_a_wrong_key_is_rejected),
-        cmocka_unit_test(a_repeated_getset_says_that_there_was_a_value),
+        cmocka_unit_test(a_repeated_getset_says_that_its_value_is_missing),
     };
 
     if (argc > 1) {

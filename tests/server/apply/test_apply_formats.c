@@ -232,6 +232,7 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b3 b2 h9 w2048 h1 'k",
         "b3 b2 h9 w6148 q5 h1 'l q9 h1 'k",
         "b3 b2 h9 w16384 h1 'k",
+        "b3 b2 h9 w32768 h1 'k",
         "b3 b7 h9 w16385 q1 q1 q1 q1 h1 h0 h0",
         "b3 b2 h9 w8192 w12 b1 h1 'k q0 h1 'k",
         "b3 b15 h9 w8192 w0",
@@ -245,7 +246,7 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b3 b12 h0 w6176 q4 q9 q5 h1 'l",
     };
     static const char *const later[] = {
-        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w32768 h1 'k",
+        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w65536 h1 'k",
         "b1 b0 h9",       "b1 b255 h9",
     };
     struct command c;

@@ -182,6 +182,22 @@ static void the_header_idempotency_key_is_the_option_idem(void **state)
                     200, "'repeated':true");
 }
 
+static void a_raw_write_whose_condition_is_false_has_status_412(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, follower_of(net, "k"));
+
+    assert_response(web_ask(net, c, "PUT /v1/kv/k?if_rev=0", "", "ann"), 200,
+                    "'swapped':true");
+    assert_response(web_ask(net, c, "PUT /v1/kv/k?if_rev=0", "", "bob"), 412,
+                    "'swapped':false");
+    assert_response(web_ask(net, c, "PUT /v1/kv/k?fill=5", "", "bob"), 412,
+                    "'swapped':false");
+    assert_response(web_ask(net, c, "DELETE /v1/kv/k?if_rev=1", "", ""), 412,
+                    "'deleted':false");
+    assert_response(web_ask(net, c, "GET /v1/kv/k", "", ""), 200, "ann");
+}
+
 /* Sends a write to a follower, and kills the leader after `delay_us`. */
 static const char *call_across_failover(struct net *net, const char *method,
                                         const char *body, uint64_t delay_us)
@@ -243,21 +259,20 @@ static void a_resent_transaction_has_its_results(void **state)
 static void lost_values_are_reported_instead_of_omitted(void **state)
 {
     static const char *const rows[][2] = {
-        {"kv.getset", "{'key':'k','value':'old'}"},
-        {"kv.txn", "{'then':[['get','k'],['put','k','old'],['get','{k}large']]}"}};
+        {"kv.getset", "{'key':'k','value':'new'}"},
+        {"kv.txn", "{'then':[['get','k'],['put','k','new']]}"}};
     struct net *net = *state;
-    static char large[4097];
+    static char large[64 * 1024 + 2];
 
     memset(large, 'x', sizeof large - 1);
-    assert_int_equal(net_put(net, 1, "{k}large", large), 0);
-    assert_int_equal(net_put(net, 1, "k", "old"), 0);
     for (size_t row = 0; row < KV_ARRAY_COUNT(rows); row++) {
         const char *said = "";
 
         for (uint64_t i = 1; i <= 12 && said[0] != '5'; i++) {
+            assert_int_equal(net_put(net, 1, "k", large), 0);
             said = call_across_failover(net, rows[row][0], rows[row][1],
                                         i * net->delay_us);
-            assert_has(said, said[0] == '2' ? "'value':'old'" : "was applied");
+            assert_has(said, said[0] == '2' ? "'value':'xxx" : "'final':true");
         }
         assert_response(said, 500, "'outcome':'unknown'");
     }
@@ -343,6 +358,7 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(the_header_idempotency_key_is_the_option_idem),
     REDIS_TEST(a_write_survives_its_leader_and_is_applied_once),
     REDIS_TEST(a_resent_transaction_has_its_results),
+    REDIS_TEST(a_raw_write_whose_condition_is_false_has_status_412),
     REDIS_TEST(lost_values_are_reported_instead_of_omitted),
     REDIS_TEST(without_a_leader_the_outcome_says_whether_the_write_was_sent),
     REDIS_TEST(concurrent_writes_of_one_key_all_succeed),

@@ -193,19 +193,17 @@ static void omitted_parameters_have_defaults(void **state)
 static void destructive_parameters_have_no_default(void **state)
 {
     (void)state;
-    assert_refused(post("kv.delrange", ""), "field begin is missing");
-    assert_refused(post("kv.delrange", "{'begin':'a'}"), "field end is missing");
-    assert_refused(post("kv.delrange", "{'end':'a'}"), "field begin is missing");
-    assert_refused(post("kv.delrange", "{'prefix':null}"), "field begin is missing");
-    assert_refused(post("kv.delrange", "{'prefix':null,'begin':null,'end':null}"),
-                   "field begin is missing");
-    assert_refused(post("kv.delrange", "{'begin':'a','end':null,'prefix':null}"),
-                   "field end is missing");
-    assert_int_equal(post("kv.delrange", "{'prefix':null,'begin':'a','end':''}"), 0);
+    assert_refused(post("kv.delrange", ""), "begin is nil or missing");
+    assert_refused(post("kv.delrange", "{'begin':'a'}"), "end is nil or missing");
+    assert_refused(post("kv.delrange", "{'end':'a'}"), "begin is nil or missing");
+    assert_refused(post("kv.delrange", "{'begin':null,'end':null}"), "begin is nil");
+    assert_refused(post("kv.delrange", "{'prefix':null}"), "field prefix must be");
+    assert_refused(post("kv.delrange", "{'prefix':null,'begin':'a','end':''}"),
+                   "field prefix must be");
+    assert_int_equal(post("kv.delrange", "{'begin':'a','end':''}"), 0);
     assert_int_equal(post("kv.delrange", "{'prefix':'p/','begin':null,'end':null}"), 0);
     assert_refused(post("kv.delrange", "{'prefix':false}"), "field prefix must be");
     assert_int_equal(post("kv.delrange", "{'prefix':'p/'}"), 0);
-    assert_int_equal(post("kv.delrange", "{'begin':null,'end':null}"), 0);
     assert_refused(post("kv.cas", "{'key':'k','expected':'a'}"),
                    "field new is missing");
     assert_refused(post("kv.cas", "{'key':'k','new':'a'}"),
@@ -410,6 +408,8 @@ static void errors_have_fields_and_the_wording_that_clients_match(void **state)
     static const char *const rows[RPC_CAUSES_COUNT][3] = {
         [RPC_CAUSE_OVERLOAD] = {"BUSY", "retry_after_ms", "70 ms: "},
         [RPC_CAUSE_CUT_OFF] = {"NO_LEADER", "cut_off_ms", "70 ms without a quorum:"},
+        [RPC_CAUSE_NO_VALUES] = {"UNKNOWN", "rev",
+                                 "70 is the rev of the first attempt"},
         [RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP] =
             {"SESSION_EXPIRED", "stamp",
              "70 is the group's time in ms: the request predates"},

@@ -118,55 +118,6 @@ static void delrange_refuses_an_empty_prefix(void **state)
     assert_int_equal(done(net, range_of(RPC_KV_COUNT, "", "", "")).reply.count, 5);
 }
 
-static void a_write_refuses_a_nil_bound_or_compare_list(void **state)
-{
-#define MESSAGE(text)                         \
-    {                                         \
-        "\x94\x00\x01" text, sizeof(text) + 2 \
-    }
-#define DELRANGE "\xabkv.delrange"
-#define TXN      "\xa6kv.txn\x93"
-#define THEN_DEL_B \
-    "\x91\x92\xa3" \
-    "del"          \
-    "\xa1"         \
-    "b"            \
-    "\xc0"
-    static const struct {
-        struct {
-            const char *data;
-            size_t len;
-        } message;
-        int error;
-        uint32_t keys_left;
-    } rows[] = {
-        {MESSAGE(DELRANGE "\x92\xc0\xc0"), KV_EBADREQUEST, 8},
-        {MESSAGE(DELRANGE "\x92\xa0\xc0"), KV_EBADREQUEST, 8},
-        {MESSAGE(DELRANGE "\x92\xc0\xa1z"), KV_EBADREQUEST, 8},
-        {MESSAGE(DELRANGE "\x93\xc0\xc0\x81\xa6prefix\xc2"), KV_EBADREQUEST, 8},
-        {MESSAGE(TXN "\xc0" THEN_DEL_B), KV_EBADREQUEST, 8},
-        {MESSAGE(TXN "\x90" THEN_DEL_B), 0, 7},
-        {MESSAGE(DELRANGE "\x93\xc0\xc0\x81\xa6prefix\xa1\xff"), 0, 6},
-        {MESSAGE(DELRANGE "\x92\xa0\xa0"), 0, 0},
-    };
-    struct net *net = *state;
-    struct net_client *c = net_connect(net, 1);
-
-    keys_put(net);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct kv_bytes response, tail, text;
-        uint32_t msgid;
-
-        net_send(net, c, rows[i].message.data, rows[i].message.len);
-        assert_true(net_run_until(net, net_has_reply, c, 2000));
-        assert_true(net_take(c, &response));
-        assert_int_equal(rpc_response_split(response, &msgid, &tail), 0);
-        assert_int_equal(rpc_tail_error(tail, &text), rows[i].error);
-        assert_int_equal(done(net, range_of(RPC_KV_COUNT, "", "", "")).reply.count,
-                         rows[i].keys_left);
-    }
-}
-
 static void a_prefix_needs_permission_only_for_its_keys(void **state)
 {
     static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_COUNT,
@@ -394,7 +345,7 @@ static void ttl_options_wait_for_their_level(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_prefix_narrows_the_bounds),
                  REDIS_TEST(delrange_refuses_an_empty_prefix),
-                 REDIS_TEST(a_write_refuses_a_nil_bound_or_compare_list),
+
                  AUTH_TEST(a_prefix_needs_permission_only_for_its_keys),
                  REDIS_TEST(idem_without_a_stamp_is_applied_once_at_any_node),
                  REDIS_TEST(a_key_without_a_stamp_lasts_a_day_by_default),

@@ -266,7 +266,7 @@ static void the_keys_in_another_order_are_not_written_again(void **state)
             heat(node, "A1");
         }
         assert_has(run(2, once(idem, txn(order[1]))), "used for a different request");
-        assert_has(run(3, once(idem, txn(order[0]))), "repeated");
+        assert_has(run(3, once(idem, txn(order[0]))), "the first attempt");
         assert_formatted(run(1, on(RPC_KV_GET, "A1", "")), "%u", 101 + i);
     }
 }

@@ -67,9 +67,9 @@ static void all_groups_vote_and_then_get_the_decision(void **state)
     begin();
     ask(WRITE_THREE " {w 1}]");
     assert_trace(
-        "link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=0 list=0 "
+        "link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=128 list=0 "
         "rev=4 try=70.1.1 items=0,1,0\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=0 list=0 "
+        "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=128 list=0 "
         "rev=4 try=70.1.1 items=0,1,0\n");
     assert_true(is_open(1) && !is_open(2));
     votes(2, VOTE_DONE);
@@ -131,11 +131,11 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
     assert_trace(
         "link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 "
         "rev=112 try=70.1.1\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=1 list=0 "
+        "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=129 list=0 "
         "rev=4 try=70.1.2 items=0,1,0\n");
     votes(2, VOTE_DONE);
     assert_trace(
-        "link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 "
+        "link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=128 list=0 "
         "rev=4 try=70.1.2 items=0,1,0\n");
     votes(1, VOTE_VOID);
     advance_linked(10);
@@ -144,7 +144,7 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
         "rev=112 try=70.1.2\n"
         "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 "
         "rev=212 try=70.1.2\n"
-        "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=1 "
+        "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=129 "
         "list=0 rev=4 try=70.1.3 items=0,1,0\n");
     votes(1, VOTE_DONE);
     votes(2, VOTE_DONE);
@@ -152,7 +152,7 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
     votes(1, VOTE_DONE, .value = "one");
     votes(2, VOTE_DONE, .value = "two");
     assert_trace(
-        "link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=0 list=0 "
+        "link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=128 list=0 "
         "rev=4 try=70.1.3 items=0,1,0\n"
         "link 101 to 1: FORWARD 10 flags=8001 left=4933 txn.end flags=0 list=1 "
         "rev=112 try=70.1.3\n"
@@ -236,7 +236,7 @@ static void the_votes_determine_the_outcome(void **state)
     votes(2, VOTE_DONE, .is_false = true);
     goes_on();
     assert_trace(
-        "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+        "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=129 list=0 "
         "rev=4 try=70.1.1 items=1,1,0\n"
         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.end flags=0 list=0 "
         "rev=212 try=70.1.1\n"
@@ -247,7 +247,7 @@ static void the_votes_determine_the_outcome(void **state)
     votes(2, VOTE_FENCED);
     goes_on();
     assert_trace(
-        "link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+        "link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.prepare flags=129 list=0 "
         "rev=0 try=70.1.2 items=0,1,0 {fence [k1 5]}\n"
         "link 101 to 1: FORWARD 4 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
         "try=70.1.2\n"
@@ -257,7 +257,7 @@ static void the_votes_determine_the_outcome(void **state)
     votes(2, VOTE_DONE, .sum = {.code = KV_EOVERFLOW});
     goes_on();
     assert_trace(
-        "link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 "
+        "link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=129 list=0 "
         "rev=4 try=70.1.3 items=0,1,0\n"
         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
         "try=70.1.3\n"
@@ -356,7 +356,7 @@ static void a_read_validates_and_locks_below_level_16(void **state)
         "rev=0 items=1,1,0\n"
         "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
         "rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
+        "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=129 list=0 "
         "rev=0 try=70.1.5 items=1,1,0\n");
     votes(2, VOTE_DONE);
     goes_on();
@@ -458,8 +458,7 @@ static void a_repeated_transaction_drops_its_parts(void **state)
     }
     assert_non_null(strstr(trace_buf, "txn.end flags=0 list=0 rev=212 try=70.1.2\n"));
     assert_null(strstr(trace_buf, "list=1"));
-    assert_non_null(strstr(trace_buf, ", repeated true, "));
-    assert_non_null(strstr(trace_buf, "succeeded true, rev 3, results []}\n"));
+    assert_non_null(strstr(trace_buf, "#2 UNKNOWN 3 is the rev of the first attempt"));
 }
 
 static void a_group_that_does_not_count_its_replicas_has_one(void **state)
