@@ -7,7 +7,7 @@
 
 clients_need_tools
 scenarios=$PWD/tests/clients
-plan $((11 + 3 * $(cat "$scenarios"/{scenarios,secure}.txt | grep -c '^= ')))
+plan $((12 + 3 * $(cat "$scenarios"/{scenarios,secure}.txt | grep -c '^= ')))
 
 from_git() {
   mkdir -p "$work/repository/client" && cp -RL client/python "$work/repository/client/" &&
@@ -49,4 +49,6 @@ must kvctl login "$url" --secret-file <(echo "$secret")
 run_clients env ALL="127.0.0.1:$(client_port 1)" CA="$CLUSTER_DIR/tls/ca.crt" SECRET="$secret" \
   PRINTED="${url/@/:$secret@}" CONTEXT="$(basename "$XDG_CONFIG_HOME"/kvctl/*/)" \
   "$python" "$scenarios/run.py" "$scenarios/secure.txt" "${drivers[@]}"
+ok "kvctl, Python and Go read the files of a context by one rule" \
+  "$python" "$scenarios/context_files.py" "$work/driver/driver" "$XDG_CONFIG_HOME"/kvctl/*/ "$CLUSTER_DIR/tls/root"
 done_testing

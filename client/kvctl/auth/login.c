@@ -65,7 +65,7 @@ static int ca_save(struct ctl *ctl, const char *directory)
     const char *pem = "";
 
     if (ctl->url.ca_file[0] != '\0') {
-        pem = file_text(ctl, ctl->url.ca_file);
+        pem = context_file_text(ctl, ctl->url.ca_file, NULL);
     } else if (ctl->url.has_ca_hash) {
         pem = kv_authority_pem(ctl->client);
     }
@@ -179,7 +179,7 @@ int ctl_login(struct ctl *ctl)
 static bool context_read(struct ctl *ctl, const char *directory, const char **out_user,
                          const char **out_hosts)
 {
-    const char *text = file_text(ctl, ctl_text(ctl, "%s/url", directory));
+    const char *text = context_file_text(ctl, ctl_text(ctl, "%s/url", directory), NULL);
     char why[TLS_WHY_BYTES];
     struct tls_cert_params o;
     struct url url;

@@ -165,14 +165,14 @@ static int url_take(struct ctl *ctl, const char *text, const char *from)
 
 static int context_take(struct ctl *ctl, const char *name)
 {
-    const char *directory = NULL, *path, *text;
+    const char *directory = NULL, *path, *text, *why = NULL;
     int status = context_dir(ctl, name, &directory);
 
     if (status != CTL_OK) {
         return status;
     }
     path = ctl_text(ctl, "%s/url", directory);
-    text = file_text(ctl, path);
+    text = context_file_text(ctl, path, &why);
     if (text == NULL) {
         int cause = errno;
 
@@ -189,7 +189,7 @@ static int context_take(struct ctl *ctl, const char *name)
                             "context %s does not exist (%s); see: kvctl context", name,
                             path);
         }
-        return ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(cause));
+        return ctl_fail(CTL_DATA, "cannot read %s: %s", path, why);
     }
     status = url_take(ctl, text, path);
     ctl->context = name;
@@ -301,7 +301,11 @@ static int secret_take(struct ctl *ctl)
 {
     const char *file = ctl->values[CTL_OPT_SECRET_FILE];
     struct url *url = &ctl->url;
+    int status = context_certificates_check(ctl);
 
+    if (status != CTL_OK) {
+        return status;
+    }
     if (url->user[0] == '\0') {
         if (file != NULL) {
             return ctl_fail(CTL_USAGE,
@@ -552,7 +556,7 @@ int ctl_endpoints_as(struct ctl *ctl, const char *context)
 
 static bool context_lists(struct ctl *ctl, const char *directory, const char *hosts)
 {
-    const char *text = file_text(ctl, ctl_text(ctl, "%s/url", directory));
+    const char *text = context_file_text(ctl, ctl_text(ctl, "%s/url", directory), NULL);
     struct kv_bytes rest = kv_bytes_str(hosts), item;
     struct url url;
     bool lists = false;
