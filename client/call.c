@@ -444,14 +444,6 @@ static void earlier_failed(struct kv_call *earlier, enum kv_outcome outcome)
     }
 }
 
-static bool is_success_without_values(const struct kv_call *call,
-                                      const struct rpc_reply *reply)
-{
-    return reply->error == 0 && call->client->cluster_level < LEVEL_RESULTS &&
-           rpc_reply_lacks_values(reply, call->request.method,
-                                  call->has_ops[reply->succeeded]);
-}
-
 /* Returns the call, off its connection, if it takes the reply as its own, or NULL. */
 static struct kv_call *earlier_answered(struct kv_call *earlier,
                                         const struct rpc_reply *reply)
@@ -586,7 +578,8 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     struct rpc_reply failure;
     struct rpc_error error;
 
-    if (is_success_without_values(call, reply)) {
+    if (rpc_reply_lacks_values(reply, call->request.method,
+                               call->has_ops[reply->succeeded])) {
         rpc_error_detail_format(
             (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, reply->rev}, 0, &error);
         failure = (struct rpc_reply){.error = error.code,

@@ -408,7 +408,7 @@ bool rpc_reply_lacks_values(const struct rpc_reply *r, enum rpc_method method,
     case RPC_KV_CAS:
         return !r->swapped && !r->has_value && r->rev != 0;
     case RPC_KV_GETSET:
-        return r->found && r->value.len == 0;
+        return r->found && !r->has_value;
     default:
         return false;
     }

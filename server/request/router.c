@@ -675,7 +675,8 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
         forward_again(n, req, node_of_address(n, text));
     } else if (code == KV_ENOLEADER) {
         forward_again(n, req, 0);
-    } else if (code == KV_EUNKNOWN && req->is_write && may_repeat(req)) {
+    } else if (code == KV_EUNKNOWN && req->is_write && may_repeat(req) &&
+               rpc_error_detail_parse(code, text).cause != RPC_CAUSE_NO_VALUES) {
         /* A leader says so, too, when the deadline passes. A node without a replica
          * that forgot him would know none until the next STATE. */
         req->may_be_held = true;

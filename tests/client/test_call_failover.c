@@ -243,8 +243,7 @@ static void on_getset(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     (void)c;
     assert_int_equal(r->outcome, r->error == 0 ? KV_DONE : KV_UNKNOWN);
-    assert_true(r->error == 0 ? r->value.len == 3
-                              : strstr(r->text, "7 is the rev") != NULL);
+    assert_int_equal(r->value.len, r->error == 0 ? 3 : 0);
     *(const char **)ctx = r->error == 0 ? "original" : "duplicate";
 }
 
@@ -256,7 +255,8 @@ enum getset_reply {
 
 static void reply_getset(uint32_t node, enum getset_reply kind)
 {
-    struct rpc_item old = {.value = kv_bytes_str(kind == ORIGINAL ? "old" : "")};
+    struct rpc_item old = {.value = kind == ORIGINAL ? kv_bytes_str("old")
+                                                     : kv_bytes(NULL, 0)};
     struct rpc_at at = fx_at(node);
     struct rpc_error error;
 

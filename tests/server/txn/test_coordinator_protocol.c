@@ -356,7 +356,7 @@ static void a_read_validates_and_locks_below_level_16(void **state)
         "rev=0 items=1,1,0\n"
         "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
         "rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=129 list=0 "
+        "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
         "rev=0 try=70.1.5 items=1,1,0\n");
     votes(2, VOTE_DONE);
     goes_on();

@@ -95,6 +95,7 @@ static void a_retried_getset_or_cas_has_its_value_or_fails(void **state)
         bool is_stored;
     } rows[] = {
         {LEVEL_RESULTS - 1, 100, false},
+        {LEVEL_RESULTS, 0, true},
         {LEVEL_RESULTS, 100, true},
         {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX - 1, true},
         {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX, true},
@@ -110,10 +111,13 @@ static void a_retried_getset_or_cas_has_its_value_or_fails(void **state)
         (void)snprintf(idem, sizeof idem, "%u", i);
         (void)snprintf(value, sizeof value, "*%u", rows[i / 2].bytes);
         assert_string_equal(run(1, on(RPC_KV_PUT, "B2", value)), "ok");
-        assert_string_equal(run(1, once(idem, q)), value);
+        (void)run(1, once(idem, q));
+        assert_true(last.reply.has_value && last.reply.value.len == rows[i / 2].bytes);
         assert_string_equal(run(1, on(RPC_KV_PUT, "B2", "later")), "ok");
         if (rows[i / 2].is_stored) {
-            assert_string_equal(run(3, once(idem, q)), value);
+            (void)run(3, once(idem, q));
+            assert_true(last.reply.repeated && last.reply.has_value);
+            assert_int_equal(last.reply.value.len, rows[i / 2].bytes);
         } else {
             assert_lacks_values(run(3, once(idem, q)));
         }
