@@ -1,29 +1,17 @@
 /* client/kvctl/run.c - one run of kvctl: arguments in, one command, an exit status. */
-#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/core/advice.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/terminal.h"
 #include "client/kvctl/core/token.h"
 #include "client/kvctl/kvctl.h"
+#include "common/io/std_streams.h"
 #include "common/util/parse.h"
-
-/* Closed standard streams: their numbers must not go to sockets. What is opened in
- * their place fails as they do, so that a result that cannot be written is an error. */
-static void streams_hold(void)
-{
-    static const int modes[] = {O_WRONLY, O_RDONLY, O_RDONLY};
-
-    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
-        if (fcntl(fd, F_GETFD) == -1 && open("/dev/null", modes[fd]) == -1) {
-            return; /* No /dev/null: as well as it goes. */
-        }
-    }
-}
 
 /* Files of variables leave line ends and quotes around the values. They are removed
  * here, once for kvctl and the commands that it runs. */
@@ -53,11 +41,12 @@ int ctl_run(int argc, char **argv)
     struct ctl ctl = {0};
     int status;
 
-    streams_hold();
+    (void)std_streams_hold();
     /* A closed connection or pipe is an error like others, not the end. */
     (void)sigaction(SIGPIPE, &ignore, NULL);
     arena_init(&ctl.arena, 16 * 1024, 0);
     environment_tidy(&ctl);
+    advice_set_run(&ctl);
     status = terminal_filter_open(&err, &stderr) ? ctl_args_parse(&ctl, argc, argv)
                                                  : ctl_fail(CTL_DATA, "out of memory");
     if (status == CTL_OK && !ctl_has(&ctl, CTL_OPT_RAW) &&
@@ -77,6 +66,7 @@ int ctl_run(int argc, char **argv)
     status = ctl_flush(status);
     kv_free(ctl.client);
     ctl_loop_close(&ctl);
+    advice_set_run(NULL);
     url_wipe(&ctl.url);
     arena_close(&ctl.arena);
     terminal_filter_close(&out);

@@ -42,7 +42,8 @@ static int chosen_as(struct ctl *ctl)
 
 static int first(struct ctl *ctl)
 {
-    context_warn(ctl);
+    (void)ctl;
+    context_warn();
     return CTL_OK;
 }
 

@@ -249,13 +249,14 @@ static void the_nodes_are_asked_as_root_unless_a_context_is_named(void **state)
          "= 2\n");
     says(box, "cert rotate prod --context prod",
          "! kvctl: not ready for step 2: clients without the new prod/ca.crt could not "
-         "connect. When all have it: kvctl cert rotate prod --yes\n"
+         "connect. When all have it: kvctl --context prod cert rotate prod --yes\n"
          "= 4\n");
     says(box,
          textf("cert rotate prod --endpoints kvds://%s",
                fake_server_endpoint(box->server)),
          "! kvctl: not ready for step 2: clients without the new prod/ca.crt could not "
-         "connect. When all have it: kvctl cert rotate prod --yes\n"
+         "connect. When all have it: kvctl --endpoints kvds://127.0.0.1:PORT1 "
+         "cert rotate prod --yes\n"
          "= 4\n");
 }
 

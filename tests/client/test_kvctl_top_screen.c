@@ -40,12 +40,7 @@ static void says_report(struct buf *b, const struct rpc_request *q)
 static struct screen screen_begin(struct box *box, unsigned short rows)
 {
     char name[64], own[OWN_MAX] = "";
-    char *argv[] = {own,
-                    (char *)"kvctl",
-                    (char *)"top",
-                    (char *)"--endpoints",
-                    (char *)(uintptr_t)fake_server_endpoint(box->server),
-                    NULL};
+    char *argv[] = {own, (char *)"kvctl", (char *)"top", NULL};
     struct screen s = {.box = box, .master = terminal_open(name, sizeof name)};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t how;
@@ -53,6 +48,8 @@ static struct screen screen_begin(struct box *box, unsigned short rows)
     fake_server_script(box->server, (struct fake_step){.method = RPC_CLUSTER_FACTS,
                                                        .action = FAKE_SAYS,
                                                        .says = says_report});
+    assert_int_equal(setenv("KVCTL_ENDPOINTS", fake_server_endpoint(box->server), 1),
+                     0);
     box->out_len = 0;
     box->out[0] = '\0';
     assert_true(readlink("/proc/self/exe", own, sizeof own - 1) > 0);

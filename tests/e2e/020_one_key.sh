@@ -26,7 +26,7 @@ ok "incr adds" ctl incr counter 2
 is "the sum is there" 7 ctl get counter
 must ctl put word hello
 exits "incr refuses a value that is no number" 4 ctl incr word
-ok "and names the command that shows it" grep 'kvctl get word$' "$work/exits.out"
+ok "and names the command that shows it" grep 'kvctl --endpoints [^ ]* get word$' "$work/exits.out"
 head -c 300000 /dev/urandom | base64 -w 0 > "$work/big"
 from_stdin() { ctl put big - < "$work/big"; }
 ok "a value of 400 kB comes from stdin" from_stdin

@@ -18,7 +18,7 @@ exits "a node that is well is not replaced" 4 ctl node replace 2
 must lose 2
 ok "a node with an empty directory says what to do" within 15 waits 2
 is "the other two serve" 300 keys
-ok "and say what is wrong with it" within 15 status_says "empty disk (mounted?): kvctl node replace 2"
+ok "and say what is wrong with it" within 15 status_says "empty disk (mounted?): kvctl --endpoints $(endpoints) node replace 2"
 ok "what would be done is only told" within 30 ctl node replace 2 --dry-run
 ok "the empty disk is let in, and gets everything" within 30 ctl node replace 2 --wait 1m
 ok "again: nothing is to be done" ctl node replace 2

@@ -26,7 +26,7 @@ start_first() { start 1 "$BIN" --id 1 --groups 2 "$@"; }
 stop() { local i; for i; do kill "${pids[i]}" && wait "${pids[i]}" || return; done; }
 lose_first() { stop 1 && rm -r "$home/n1"; }
 readyz() { curl -sS --noproxy '*' "http://127.0.0.1:$(http_port 1)/readyz?verbose"; }
-both_ways='*kvctl node replace 1*--standalone*'
+both_ways='*kvctl *node replace 1*--standalone*'
 
 grow() {
   local i join

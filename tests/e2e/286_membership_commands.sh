@@ -42,11 +42,11 @@ must up 3
 seq 300 | sed 's/.*/{"key":"user\/&","value":"&"}/' > "$work/users.jsonl"
 must admin import "$work/users.jsonl"
 
-ok "replacing a healthy node is rejected" within 15 prints 4 "kvctl node remove 3" node replace 3
+ok "replacing a healthy node is rejected" within 15 prints 4 "kvctl --endpoints $(endpoints) node remove 3" node replace 3
 ok "removing a node is rejected if no other node can take its replicas" within 15 prints 4 \
   "3 nodes for 3 replicas" node remove 2
 must lose 3
-ok "status shows an empty disk" within 30 prints 1 "kvctl node replace 3" status
+ok "status shows an empty disk" within 30 prints 1 "kvctl --endpoints $(endpoints) node replace 3" status
 ok "--dry-run counts the replicas for the empty disk" within 30 json 0 'replicas == 9' node replace 3 --dry-run
 ok "node replace admits the empty disk" within 30 admin node replace 3
 ok "the moves complete, and none is left" settled
@@ -60,7 +60,7 @@ ok "with an explicit W, set-replicas requires a new one" within 15 prints 4 "--w
   cluster set-replicas 5 --dry-run
 must lose 3
 ok "replacing a disk that the write quorum needs is rejected" within 30 prints 4 \
-  "kvctl node replace 3 --disk-is-gone" node replace 3
+  "kvctl --endpoints $(endpoints) node replace 3 --disk-is-gone" node replace 3
 ok "--disk-is-gone confirms the replacement" within 15 gone
 must settled
 must within 15 admin cluster set-w majority

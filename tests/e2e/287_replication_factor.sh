@@ -38,8 +38,8 @@ must cluster wipe
 ok "five nodes start with REPLICAS=3" up_with NODES=5 REPLICAS=3
 ok "each group has three voters" within 60 groups_have "2 of 3"
 ok "check names set-replicas, and exits 0" \
-  within 60 says "kvctl cluster set-replicas 5" ctl check
-ok "node add names it too" says "stays 3; to raise it once all nodes are up: kvctl cluster set-replicas 5" \
+  within 60 says "kvctl --endpoints $(endpoints) cluster set-replicas 5" ctl check
+ok "node add names it too" says "stays 3; to raise it once all nodes are up: kvctl --endpoints $(endpoints) --dry-run cluster set-replicas 5" \
   add 6 --dry-run
 restart() { cluster down && cluster up && within 60 groups_have "2 of 3"; }
 ok "the factor is remembered" restart

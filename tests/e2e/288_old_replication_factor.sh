@@ -55,8 +55,8 @@ for release in "${releases[@]}"; do
   ok "no node took the others for another cluster" no_warning
   if [ "$release" = 0.2.0 ]; then
     ok "check names set-replicas, and exits 0" \
-      within 60 says "kvctl cluster set-replicas 5" ctl check
-    ok "node add names it too" within 60 says "kvctl cluster set-replicas 5" \
+      within 60 says "kvctl --endpoints $(endpoints) cluster set-replicas 5" ctl check
+    ok "node add names it too" within 60 says "kvctl --endpoints $(endpoints) --dry-run cluster set-replicas 5" \
       ctl node add --listen "127.0.0.1:$(client_port 6)" --dry-run
   fi
   must cluster wipe

@@ -34,7 +34,7 @@ ok "a key is written" root put greeting hello
 two_slots() { root txn 'then' put foo 1 'then' put bar 2; }
 exits "a cross-slot transaction is rejected at the old feature level" 4 two_slots
 cp "$work/exits.out" "$work/refusal"
-ok "the error names the remedy" grep 'CROSS_SLOT.*kvctl cluster upgrade' "$work/refusal"
+ok "the error names the remedy" grep 'CROSS_SLOT.*kvctl .*cluster upgrade' "$work/refusal"
 ok "the feature level is raised" within 30 ctl cluster upgrade
 ok "the cross-slot transaction succeeds" within 30 two_slots
 ok "the nodes stop" cluster down

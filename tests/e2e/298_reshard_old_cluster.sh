@@ -132,7 +132,7 @@ done
 
 restart() { cluster down && cluster up; }
 ok "they restart with the current kvd" restart
-[ "$base" != 0.2.0 ] || ok "resharding needs the new feature level" within 30 fails 4 "kvctl cluster upgrade" ctl group add
+[ "$base" != 0.2.0 ] || ok "resharding needs the new feature level" within 30 fails 4 " cluster upgrade" ctl group add
 ok "the cluster is upgraded" within 30 ctl cluster upgrade
 
 counters_begin

@@ -178,7 +178,7 @@ is "a certificate issued right after user cut is valid" 1 kvctl --context prod/u
 must root user del shop
 exits "deleting the user invalidates the certificate" 6 kvctl --context prod/user-shop get shop/a
 must root user add shop all:shop/
-says "the certificate is invalid for a new user of the same name" 6 "*predates kvctl user add*" kvctl --context prod/user-shop get shop/a
+says "the certificate is invalid for a new user of the same name" 6 "*predates kvctl --context prod/user-shop user add*" kvctl --context prod/user-shop get shop/a
 root user cut node/3 > /dev/null 2>&1
 is_out() { root status 2>&1 | grep 'node 3 is cut off from .*certificate was revoked'; }
 ok "a revoked node is excluded, and status reports it" within 60 is_out

@@ -178,7 +178,7 @@ saver() {
   KVCTL_ENDPOINTS="kvds://saver:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" \
     "$BIN/kvctl" --timeout 1m backup "$work/saved"
 }
-says "a user who cannot read all keys is denied" 6 'kvctl: DENIED a backup needs permission to read all keys, *kvctl user allow saver read,watch: admin' saver
+says "a user who cannot read all keys is denied" 6 'kvctl: DENIED a backup needs permission to read all keys, *kvctl --endpoints * user allow saver read,watch: admin' saver
 must ctl user allow saver read:
 says "a user without the admin permission is denied" 6 'kvctl: DENIED a backup needs permission to read the users, *' saver
 must ctl user allow saver admin

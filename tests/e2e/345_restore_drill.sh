@@ -131,7 +131,7 @@ says "a changed byte fails a drill" 7 "kvctl: */flipped: *" ctl backup drill "$w
 # ---- keys were deleted by mistake ----
 
 says "a cluster with keys is not restored" 4 \
-  "*already has keys*kvctl import $file" ctl restore "$file"
+  "*already has keys*kvctl --endpoints * import $file" ctl restore "$file"
 ok "and stays open" ctl put user/00003 newer
 must ctl del --prefix user/1
 must ctl del seen
@@ -154,8 +154,8 @@ must ctl backup "$work/other" --fast
 ok "the cluster is wiped" nodes_end
 NGROUPS=16 ok "five nodes with 16 groups start" up 5
 says "a truncated file is not restored" 7 "kvctl: */cut: incomplete: *" ctl restore "$work/cut"
-says "nor an export" 7 "kvctl: stdin is not a backup: * kvctl import -" ctl restore - <<< '{"key":"a","value":"1"}'
-says "nor what is compressed" 7 "kvctl: stdin is compressed by gzip; try: zcat FILE | kvctl restore -" \
+says "nor an export" 7 "kvctl: stdin is not a backup: * kvctl *import -" ctl restore - <<< '{"key":"a","value":"1"}'
+says "nor what is compressed" 7 "kvctl: stdin is compressed by gzip; try: zcat FILE | kvctl *restore -" \
   ctl restore - < <(gzip -c "$work/cut")
 is "which leaves the cluster open and empty" 0 ctl count
 

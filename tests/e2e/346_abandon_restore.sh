@@ -27,9 +27,9 @@ must ctl del a
 must ctl del c
 must ctl put --ttl 1h b mine
 ok "the cluster is closed with a conflicting key" close
-says "the restore does not overwrite that key" 4 "refused: key \"b\" was written before *: kvctl restore --abandon $id" ctl restore "$file"
-says "without an id, --abandon names it" 4 "refused: * kvctl restore --abandon $id" ctl restore --abandon
-says "a wrong one is refused" 4 "refused: * kvctl restore --abandon $id" ctl restore --abandon 0000000000000002
+says "the restore does not overwrite that key" 4 "refused: key \"b\" was written before *: kvctl --endpoints * restore --abandon $id" ctl restore "$file"
+says "without an id, --abandon names it" 4 "refused: * kvctl --endpoints * restore --abandon $id" ctl restore --abandon
+says "a wrong one is refused" 4 "refused: * kvctl --endpoints * restore --abandon $id" ctl restore --abandon 0000000000000002
 ok "the cluster is still closed" within 10 fits 4 "*being restored*" ctl --timeout 1s get b
 says "with the id it opens" 0 "The cluster is open with its current data; *" ctl restore --abandon "$id"
 says "--abandon is idempotent" 0 "*no restore is in progress." ctl restore --abandon "$id"
@@ -60,7 +60,7 @@ says "also the second time" 4 "refused: *first-rev*" ctl restore "$work/future"
 says "the cluster stays closed" 4 "*being restored*" ctl --timeout 300ms get a
 says "and accepts another backup" 0 "restored 3 keys *" ctl restore "$file"
 must bootstrap_closed
-says "without a backup, --abandon explains" 4 "refused: *no keys, run: kvctl restore --abandon 0*4" ctl restore --abandon
+says "without a backup, --abandon explains" 4 "refused: *no keys, run: kvctl --endpoints * restore --abandon 0*4" ctl restore --abandon
 ok "and opens the cluster" ctl restore --abandon 0000000000000004
 is "which is empty" 0 ctl count
 done_testing

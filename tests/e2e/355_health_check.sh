@@ -40,7 +40,7 @@ ok "status ends with the same number" within 60 prints 0 "*
 This cluster can lose 2 more nodes." ctl status
 ok "a node may be stopped" within 60 prints 0 "The cluster is healthy and stays available without node 2." \
   ctl check --without 2
-ok "the missing backup is a note" within 60 prints 0 "*-  there has been no backup yet * kvctl backup FILE*" ctl check
+ok "the missing backup is a note" within 60 prints 0 "*-  there has been no backup yet* kvctl --* backup FILE*" ctl check
 must within 60 ctl backup "$work/kvd.jsonl"
 ok "a backup clears the note" within 60 prints 0 "*ok the last backup is * old*" ctl check --all
 must within 60 shop_add
@@ -76,7 +76,7 @@ ok "--without rejects stopping another node, although a majority would remain" \
 kill -STOP "$(pid_of 4)"
 ok "a second node is paused: fault tolerance drops again immediately" spare_at_most 0
 ok "check names both nodes and the group at risk" within 60 prints 1 \
-  "!  node 1 is down for *kvctl node replace 1
+  "!  node 1 is down for *kvctl --* node replace 1
 !  node 4 is unreachable for *
 !  no fault tolerance left: one more failure can stop group meta*
 This cluster cannot lose another node." ctl check
@@ -105,8 +105,8 @@ must cluster stop 3
 rm -rf "$CLUSTER_DIR/n3/data"
 must cluster start 3
 ok "a node with an empty disk does not count" within 60 prints 1 \
-  "*node 3 is waiting: this data directory is empty*kvctl node replace 3*can lose 1 more node." ctl check
-ok "it knows no users, and refers them to root" within 60 prints '[34]' "*kvctl status as root*" \
+  "*node 3 is waiting: this data directory is empty*kvctl --* node replace 3*can lose 1 more node." ctl check
+ok "it knows no users, and refers them to root" within 60 prints '[34]' "*kvctl *status as root*" \
   as_shop --endpoints "127.0.0.1:$(client_port 3)" --timeout 1s check
 ok "it is replaced through itself" within 60 ctl_at 3 node replace 3 --wait 1m
 ok "the cluster is then healthy" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
@@ -128,7 +128,7 @@ if ! why=$(released_missing 0.1.0); then
   cluster stop 3 > /dev/null
   must up 3
   ok "a new node among them is found and queried" within 60 prints 0 \
-    "*nodes 1 2: up, but *mixed versions*kvctl check --all)" ctl check
+    "*nodes 1 2: up, but *mixed versions*kvctl *check --all)" ctl check
   ok "also by top" within 60 prints 0 "*1  *says no more*3  *B" ctl top
   ok "status then omits the fault tolerance" within 60 prints 0 False json '"spare" in j' ctl status
   cluster wipe > /dev/null

@@ -79,6 +79,32 @@ def prefix_hints():
         yield None if listed == "a b/1\na b/2\n" else f"{line}: {said}"
 
 
+def paste(line):
+    """Runs a line in a shell whose default cluster is another one."""
+    return subprocess.run(["bash", "-c", line], cwd=HOME, stdin=subprocess.DEVNULL,
+                          env={"HOME": HOME, "PATH": f"{BIN}:{os.environ['PATH']}",
+                               "KVCTL_ENDPOINTS": "no-port"},
+                          capture_output=True, text=True, timeout=120, check=False)
+
+
+def pasted_hints():
+    """A hint deletes exactly its prefix in the chosen cluster, unless it was restricted."""
+    patient = ["--timeout", "1m"]
+    for prefix in "it's $HOME; *", "-a\\b\n\x1b\udcff'", "kvctl del x":
+        assert kvctl([*patient, "put", "--", f"{prefix}/1", "v"], ENDPOINT).returncode == 0
+        typed = ["del", "--recurse", "--", prefix]
+        for options, endpoint, left in [(["--dry-run"], ENDPOINT, "1"),
+                                        (["--fence", "no token"], ENDPOINT, "1"),
+                                        ([], ENDPOINT, "0"),
+                                        (["--endpoints", ENDPOINT], "no-port", "0")]:
+            said = kvctl([*patient, *options, *typed], endpoint).stderr
+            pasted = paste(said.partition("; use: ")[2])
+            count = kvctl([*patient, "count", f"--prefix={prefix}"], ENDPOINT).stdout.strip()
+            is_right = count == left and (pasted.returncode == 0) == (left == "0")
+            yield None if is_right else f"{said}: {pasted.stderr}"
+            assert kvctl([*patient, "put", "--", f"{prefix}/1", "v"], ENDPOINT).returncode == 0
+
+
 def report(sentence, results, least):
     results = list(results)
     failures = [result for result in results if result is not None]
@@ -91,3 +117,4 @@ report("hints for other stores' commands", (follow([n]) for n in names("command_
 report("hints for wrong options", option_hints(), 80)
 report("commands in messages", message_hints(), 80)
 report("ways to list a prefix lead to its keys", prefix_hints(), 7)
+report("pasted hints keep the cluster, the fence and the dry run", pasted_hints(), 12)

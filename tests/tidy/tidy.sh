@@ -291,6 +291,10 @@ check_plain() { # a call with an effect has its own statement, and ?: is not nes
   "$here/plain.py" 2>&1
 }
 
+check_advice() { # a suggested command keeps the user's cluster, and is quoted by shell_quote()
+  "$here/advice.py" 2>&1
+}
+
 check_steps() { # tests/SIZES.md lists each step_size() of the server, and only what exists
   "$here/steps.py" 2>&1
 }

@@ -222,7 +222,7 @@ static int context_write(struct cert *c, const char *name, const char *directory
         return status;
     }
     cert_print(c, "kvctl now uses the context \"%s\", as root", name);
-    context_warn(c->ctl);
+    context_warn();
     return CTL_OK;
 }
 

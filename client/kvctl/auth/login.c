@@ -122,7 +122,7 @@ static void current_print(struct ctl *ctl, const char *name, const char *user)
                user[0] != '\0' ? ", as " : "", user);
     }
     if (name != NULL) {
-        context_warn(ctl);
+        context_warn();
     }
 }
 
@@ -249,7 +249,7 @@ static int context_list(struct ctl *ctl)
         ctl_table_print(&t);
     }
     if (current != NULL) {
-        context_warn(ctl);
+        context_warn();
     }
     return CTL_OK;
 }

@@ -15,7 +15,7 @@ enum {
 
 enum effect {
     EFFECT_LOCAL,    /* Uses no cluster, or one that its own arguments name. */
-    EFFECT_ROTATES,  /* Uses the cluster of its CA, at the --endpoints if given. */
+    EFFECT_ROTATES,  /* Uses the cluster of its CA, unless options name one. */
     EFFECT_INSPECTS, /* Only shows the state of the cluster. */
     EFFECT_CHANGES,  /* Changes the cluster, runs a program or copies the data. */
     EFFECT_FENCED,   /* Also takes --fence. */
@@ -172,11 +172,9 @@ static void variables_append(enum effect effect, struct buf *out)
 
 static void typed_append(enum effect effect, struct buf *out)
 {
-    if (effect >= EFFECT_INSPECTS) {
+    if (effect >= EFFECT_ROTATES) {
         url_append("context", run->values[CTL_OPT_CONTEXT], out);
         option_append("secret-file", run->values[CTL_OPT_SECRET_FILE], out);
-    }
-    if (effect >= EFFECT_ROTATES) {
         url_append("endpoints", run->values[CTL_OPT_ENDPOINTS], out);
     }
     if (effect == EFFECT_FENCED) {
@@ -236,18 +234,34 @@ static size_t quoted_len(const char *text, size_t at)
     return end == NULL ? 0 : (size_t)(end + 1 - (text + at));
 }
 
+static bool follows(const char *text, size_t at, const char *words)
+{
+    size_t len = strlen(words);
+
+    return at >= len && strncmp(text + at - len, words, len) == 0;
+}
+
+/* Returns true after "on node 2, run: ". The user's endpoints are wrong for such a
+ * command, because they lead to the node that cannot execute it. */
+static bool is_for_other_machine(const char *text, size_t at)
+{
+    static const char run_words[] = ", run: ";
+
+    if (!follows(text, at, run_words)) {
+        return false;
+    }
+    at -= strlen(run_words);
+    while (at > 0 && isdigit((unsigned char)text[at - 1]) != 0) {
+        at--;
+    }
+    return follows(text, at, " on node ") || follows(text, at, " on a member");
+}
+
 static bool begins_command(const char *text, size_t at)
 {
-    static const char usage[] = "usage: ";
-
-    if (strncmp(text + at, program, strlen(program)) != 0) {
-        return false;
-    }
-    if (at >= strlen(usage) &&
-        strncmp(text + at - strlen(usage), usage, strlen(usage)) == 0) {
-        return false;
-    }
-    return at == 0 || text[at - 1] == ' ' || text[at - 1] == '(';
+    return strncmp(text + at, program, strlen(program)) == 0 &&
+           (at == 0 || text[at - 1] == ' ' || text[at - 1] == '(') &&
+           !follows(text, at, "usage: ") && !is_for_other_machine(text, at);
 }
 
 void advice_complete(const char *text, bool is_format, struct buf *out)

@@ -25,8 +25,9 @@
 /* Sets the run whose options suggested commands get. With NULL they get none. */
 void advice_set_run(const struct ctl *ctl);
 
-/* Appends `text` with its commands completed, and a NUL. Quoted parts and usage lines
- * stay as they are. If `is_format`, the result is a printf format like `text`. */
+/* Appends `text` with its commands completed, and a NUL. Quoted parts, usage lines and
+ * commands for another machine stay as they are. If `is_format`, the result is a printf
+ * format like `text`. */
 void advice_complete(const char *text, bool is_format, struct buf *out);
 
 /* Appends "kvctl " with what the variables of this run add to `command`, such as

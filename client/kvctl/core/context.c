@@ -372,9 +372,9 @@ int context_use(struct ctl *ctl, const char *name)
     return file_put(ctl, context_home(ctl), ".current", name);
 }
 
-void context_warn(struct ctl *ctl)
+void context_warn(void)
 {
-    const char *first = ctl_endpoints_first(ctl);
+    const char *first = ctl_endpoints_first();
 
     if (first != NULL) {
         ctl_say("%s takes precedence over the current context", first);

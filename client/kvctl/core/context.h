@@ -47,7 +47,7 @@ const char *context_current(struct ctl *ctl);
 int context_home_make(struct ctl *ctl);
 int context_use(struct ctl *ctl, const char *name);
 /* Warns if another source of endpoints overrides the current context. */
-void context_warn(struct ctl *ctl);
+void context_warn(void);
 /* Returns the first unused context name among `wanted`, "wanted-2" and so on. */
 const char *context_free_name(struct ctl *ctl, const char *wanted);
 

@@ -595,9 +595,8 @@ const char *ctl_context_for_endpoints(struct ctl *ctl)
     return NULL;
 }
 
-const char *ctl_endpoints_first(struct ctl *ctl)
+const char *ctl_endpoints_first(void)
 {
-    (void)ctl;
     if (variable("KVCTL_ENDPOINTS") != NULL) {
         return "KVCTL_ENDPOINTS";
     }
