@@ -74,7 +74,8 @@ static void only_commands_are_completed(void **state)
         completed("--dry-run --secret-file 'a b' --endpoints kvds://u@h:1",
                   "the node's job (kvctl moves), or: kvctl moves cancel s"),
         "the node's job (kvctl --secret-file 'a b' --endpoints kvds://u@h:1 moves), "
-        "or: kvctl --secret-file 'a b' --endpoints kvds://u@h:1 --dry-run moves cancel s");
+        "or: kvctl --secret-file 'a b' --endpoints kvds://u@h:1 --dry-run "
+        "moves cancel s");
 }
 
 static void variables_are_written_out_without_secrets(void **state)

@@ -19,7 +19,7 @@ int ctl_endpoints_as(struct ctl *ctl, const char *context);
 /* Returns the local cluster's context or the current one, if it lists endpoints that
  * were given without credentials. Otherwise returns NULL. */
 const char *ctl_context_for_endpoints(struct ctl *ctl);
-/* Names the variable that takes precedence over the current context, or returns NULL. */
+/* Names the variable that overrides the current context, or returns NULL. */
 const char *ctl_endpoints_first(void);
 
 /* Fills in default options and the selected credentials for a client of `hosts`. */
