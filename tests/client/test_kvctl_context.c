@@ -172,7 +172,7 @@ static int type(const char *keys, char out_shown[256])
         (void)dup2(slave, STDIN_FILENO);
         (void)dup2(slave, STDERR_FILENO);
         signal_set(SIGINT, SIG_DFL);
-        _exit(ctl_secret_ask("?", secret) != CTL_OK || strcmp(secret, " a b") != 0);
+        _exit(ctl_secret_ask("?", secret) != CTL_OK || strcmp(secret, "a b") != 0);
     }
     len = read(master, out_shown, 1);
     assert_int_equal(write(master, keys, strlen(keys)), strlen(keys));
