@@ -99,7 +99,10 @@ const struct ctl_command ctl_commands[] = {
      "Lists the keys from BEGIN up to, but excluding, END (default: all keys). Each\n"
      "line has the key, a tab and the value. Unprintable bytes are shown as \\xNN\n"
      "unless --raw is given. Without --snapshot, the list can mix keys from before\n"
-     "and after a concurrent transaction.\n",
+     "and after a concurrent transaction.\n"
+     "\n"
+     "--timeout applies to each page of keys. With -o table, each page is a table.\n"
+     "If an error ends the listing, JSON output stays incomplete.\n",
      "  kvctl range\n"
      "  kvctl range a b --limit 10\n"
      "  kvctl range --prefix user/ --keys-only\n"
@@ -136,7 +139,8 @@ const struct ctl_command ctl_commands[] = {
      "  put KEY VALUE [ttl TIME]     set a key\n"
      "  put KEY VALUE lease          set a key as put --lease does\n"
      "  del KEY                      delete a key\n"
-     "  incr KEY DELTA               add to an integer value\n"
+     "  incr KEY DELTA [ttl TIME]    add to an integer value; the key keeps its TTL\n"
+     "                               or lease unless TIME is given, or never\n"
      "  range BEGIN END              read a range; beside a write, BEGIN and END need\n"
      "                               the same {tag}\n"
      "  add PREFIX VALUE [ttl TIME]  create a key named PREFIX plus a sequence\n"
@@ -229,7 +233,8 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl locks release deploy       # whoever holds the lock\n",
      0, 0, 3, ctl_locks},
     {coord, "waits", "", "show which clients are waiting for which locks",
-     "Lists the waiters of all locks, semaphores and elections, longest wait first.\n",
+     "Lists the waiters of all locks, semaphores and elections, longest wait first.\n"
+     "Exit status 7 if the list is truncated.\n",
      "  kvctl waits\n", 0, 0, 0, ctl_waits},
     {coord, "queue", "push|work|list|dead|retry|drop NAME ...",
      "push jobs to a work queue, run workers and manage failed jobs",
@@ -424,8 +429,8 @@ const struct ctl_command ctl_commands[] = {
      "  allow USER PERMISSION...   grant permissions\n"
      "  revoke USER PERMISSION...  revoke permissions\n"
      "  can USER [ACTION KEY]      test a permission; exit status 1 if denied\n"
-     "  secret USER                issue a new secret; the old ones expire within 24\n"
-     "                             hours\n"
+     "  secret USER                issue a new secret or password; an old password is\n"
+     "                             revoked, and old secrets expire within 24 hours\n"
      "  cut USER|root|node/N       revoke all secrets and certificates immediately\n"
      "  limit USER                 set --limit or --connections\n"
      "\n"
@@ -464,7 +469,8 @@ const struct ctl_command ctl_commands[] = {
      "\n"
      "kvctl takes its endpoints from the first of these sources: --endpoints,\n"
      "--context, KVCTL_ENDPOINTS, KVCTL_CONTEXT, the file cluster/endpoints of a\n"
-     "local cluster, the current context, /etc/kvd/kvd.conf. With --context,\n"
+     "local cluster or the current context, /etc/kvd/kvd.conf. If the local cluster\n"
+     "is not that of the context, choose one with --context. With --context NAME,\n"
      "--endpoints may only select among the context's endpoints. The credentials of\n"
      "KVCTL_CONTEXT are used only if all the endpoints belong to that context.\n",
      "  kvctl context                 # list contexts; * marks the current one\n"
@@ -505,8 +511,8 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl audit check /var/lib/kvd\n", 0, 1, 2, ctl_audit},
     {backup, "backup", "FILE|DIR/|- | list|log DIR/ | verify|drill FILE",
      "write, list, verify or test point-in-time backups",
-     "  FILE           back up all keys and users; a failed backup leaves an existing\n"
-     "                 FILE unchanged\n"
+     "  FILE           back up all keys and users; only a complete backup replaces an\n"
+     "                 existing FILE, which must be empty or of the same cluster\n"
      "  DIR/           back up to a new file in DIR\n"
      "  DIR/ --follow  keep a continuous backup in DIR, until kvctl is stopped;\n"
      "                 SIGTERM makes a last recovery point, and creating the file\n"
@@ -547,7 +553,8 @@ const struct ctl_command ctl_commands[] = {
      "Exports all keys, or those that begin with PREFIX. Bytes that are not UTF-8\n"
      "appear in base64 as key_b64 and value_b64. An export is not a snapshot:\n"
      "concurrent writes may or may not be included. Leased keys are skipped.\n"
-     "--timeout applies to each page of keys.\n",
+     "--timeout applies to each page of keys. Exit status 1 if a key is a Bloom\n"
+     "filter, whose bits only a backup holds.\n",
      "  kvctl export > all.jsonl\n"
      "  kvctl export user/ --from user/7 >> users.jsonl  # resume an export\n"
      "  kvctl export --level stale > rest.jsonl          # works without a quorum\n",
@@ -563,7 +570,8 @@ const struct ctl_command ctl_commands[] = {
      "\n"
      "Lines with the same key are applied in order. The import stops at the first\n"
      "line that fails, or at Ctrl-C, and prints how to resume. --timeout applies to\n"
-     "each put.\n",
+     "each put. Exit status 1 if a key was skipped, or if the input is empty or\n"
+     "marked as partial.\n",
      "  kvctl import all.jsonl\n"
      "  kvctl import all.jsonl --skip 1200      # resume an interrupted import\n"
      "  kvctl import kvd.jsonl user/ --missing  # recover deleted keys\n"

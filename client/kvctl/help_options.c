@@ -84,6 +84,9 @@ static const struct help_option rows[] = {
     {CTL_OPT_TTL, " cert ", "TIME",
      "validity of the certificate (default: 5 years for a node, 1 year for a user, "
      "7d for root; at most 31d for root)"},
+    {CTL_OPT_TTL, " cas incr ", "TIME",
+     "expire the key after TIME, or with \"never\" remove its TTL or lease (default: "
+     "keep it)"},
     {CTL_OPT_TTL, NULL, "TIME",
      "expire the key after TIME (default: never, maximum: 30d)"},
     {CTL_OPT_WAIT, " lock sem election ", "TIME",
@@ -207,9 +210,10 @@ static const struct help_option rows[] = {
      "abandon an unfinished restore and admit clients to the partial data; needs the "
      "backup's ID instead of FILE"},
     {CTL_OPT_SKIP, NULL, "N", "skip the first N lines; not for a backup"},
-    {CTL_OPT_MISSING, NULL, "", "import only keys that do not exist"},
+    {CTL_OPT_MISSING, NULL, "",
+     "import only keys that do not exist; from a backup, they keep their expiry time"},
     {CTL_OPT_LEASED, NULL, "",
-     "also import keys that had an etcd lease; they will not expire"},
+     "also import keys that had a lease; they will not expire"},
     {CTL_OPT_FLIGHT, " import ", "N",
      "puts in flight (default: 64, or 256 for a backup)"},
     {CTL_OPT_FLIGHT, " restore ", "N", "puts in flight (default: 256)"},
