@@ -571,10 +571,56 @@ static void call_checked(struct kv_call *call, const struct rpc_reply *reply)
     kv_conn_take(call->last, call);
 }
 
-void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
+static void call_error_take(struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_client *c = call->client;
     char cause[CLIENT_CAUSE_MAX];
+
+    if (reply->error == KV_ENOTLEADER) {
+        kv_route_suspect(c, call->last);
+        call->hint = kv_route_hint(c, reply->error_detail);
+    }
+    if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
+        kv_route_turn(c, call->last); /* It may be cut off from the others. */
+        kv_health_reconnect(call, kv_attempt_share_ms(call));
+    }
+    (void)snprintf(cause, sizeof cause, "%.*s", (int)reply->error_detail.len,
+                   (const char *)reply->error_detail.data);
+    if (kv_cut_off_is_refusal(reply) && kv_retry_may(call, reply->error)) {
+        call_refused(call, cause);
+        return;
+    }
+    if (reply->error == KV_ENOLEADER) {
+        /* The map or a hint may name this node, and would lead back to it. */
+        kv_call_leave(call, call->last);
+        call->hint = NULL;
+    }
+    /* The text is that of released nodes. With one of them in the cluster, its
+     * level is below 11, where outer fences do not count. */
+    if (reply->error == KV_EBADREQUEST && call->op != KV_OP_LOCK &&
+        call->op != KV_OP_LOCK_KEEPALIVE &&
+        (strstr(cause, "takes no option under") != NULL ||
+         strstr(cause, "unknown option \"under\"") != NULL)) {
+        call->last->lacks_under = true;
+        kv_call_failed(call, KV_ENOTLEADER, KV_OUTCOME_NOT_DONE, cause);
+        return;
+    }
+    if (kv_session_restamp(call, reply)) {
+        kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE, cause);
+        return;
+    }
+    if (rpc_error_detail_parse(reply->error, reply->error_detail).cause ==
+        RPC_CAUSE_NO_VALUES) {
+        call_lacks_values(call, cause);
+        return;
+    }
+    call->is_turned_away = true;
+    kv_call_failed(call, reply->error, kv_err_outcome(reply->error), cause);
+}
+
+void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
+{
+    struct kv_client *c = call->client;
     struct rpc_reply failure;
     struct rpc_error error;
 
@@ -597,46 +643,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     kv_route_learn(c, call, reply);
     kv_health_reply(call, reply);
     if (reply->error != 0) {
-        if (reply->error == KV_ENOTLEADER) {
-            kv_route_suspect(c, call->last);
-            call->hint = kv_route_hint(c, reply->error_detail);
-        }
-        if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
-            kv_route_turn(c, call->last); /* It may be cut off from the others. */
-            kv_health_reconnect(call, kv_attempt_share_ms(call));
-        }
-        (void)snprintf(cause, sizeof cause, "%.*s", (int)reply->error_detail.len,
-                       (const char *)reply->error_detail.data);
-        if (kv_cut_off_is_refusal(reply) && kv_retry_may(call, reply->error)) {
-            call_refused(call, cause);
-            return;
-        }
-        if (reply->error == KV_ENOLEADER) {
-            /* The map or a hint may name this node, and would lead back to it. */
-            kv_call_leave(call, call->last);
-            call->hint = NULL;
-        }
-        /* The text is that of released nodes. With one of them in the cluster, its
-         * level is below 11, where outer fences do not count. */
-        if (reply->error == KV_EBADREQUEST && call->op != KV_OP_LOCK &&
-            call->op != KV_OP_LOCK_KEEPALIVE &&
-            (strstr(cause, "takes no option under") != NULL ||
-             strstr(cause, "unknown option \"under\"") != NULL)) {
-            call->last->lacks_under = true;
-            kv_call_failed(call, KV_ENOTLEADER, KV_OUTCOME_NOT_DONE, cause);
-            return;
-        }
-        if (kv_session_restamp(call, reply)) {
-            kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE, cause);
-            return;
-        }
-        if (rpc_error_detail_parse(reply->error, reply->error_detail).cause ==
-            RPC_CAUSE_NO_VALUES) {
-            call_lacks_values(call, cause);
-            return;
-        }
-        call->is_turned_away = true;
-        kv_call_failed(call, reply->error, kv_err_outcome(reply->error), cause);
+        call_error_take(call, reply);
         return;
     }
     if (call->hook != NULL) {

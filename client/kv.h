@@ -1190,7 +1190,7 @@ struct kv_result {
     /* For kv_status() and kv_map(); otherwise NULL. */
     const struct kv_cluster *cluster;
     /* An earlier attempt applied the write, and this is its stored result. If the
-     * values that it read are not stored, the call fails with KV_ERR_UNKNOWN instead. */
+     * values that it read are missing, the call fails with KV_ERR_UNKNOWN instead. */
     bool repeated;
     uint32_t sendings;           /* How many times the request was sent; may be 0. */
     const char *endpoint;        /* The "host:port" contacted last, or "". */

@@ -37,7 +37,8 @@
  *   32768 PRESERVES  no bytes: a KV_CAS, a KV_INCR and a transaction's plain incr keep
  *               the key's TTL or lease, and the values read are stored for retries
  *               (txn_record.h). It is no new kind, because a receipt's hash covers kind
- *               and body, and a retry must match across an upgrade. From LEVEL_RESULTS on
+ *               and body, and a retry must match across an upgrade. From LEVEL_RESULTS
+ *               on
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:

@@ -207,7 +207,7 @@ static int record_store(struct apply *a, uint16_t slot, struct kv_bytes label,
     if (!preserves || record.len <= TXN_RECORD_SHARED_BYTES_MAX) {
         return row_append(a, shared, label, record);
     }
-    /* This comes first, since it deletes the record of an idempotency key's last use. */
+    /* This comes first: it deletes the record of an idempotency key's last use. */
     rc = row_append(a, shared, label, kv_bytes(NULL, 0));
     if (rc != 0) {
         return rc;

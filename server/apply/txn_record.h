@@ -52,7 +52,8 @@ KV_MUST_CHECK int txn_record_put(struct apply *a, const struct part *p,
                                  const struct rpc_txn_result *results);
 
 /* Stores the value that the cas or getset `c` has read, unless it is too large or `c`
- * lacks PRESERVES or a receipt. `rev` is that of its result. Returns as apply_entry(). */
+ * lacks PRESERVES or a receipt. `rev` is that of its result. Returns as
+ * apply_entry(). */
 KV_MUST_CHECK int txn_record_value_put(struct apply *a, const struct command *c,
                                        uint64_t rev, struct kv_bytes value);
 

@@ -224,7 +224,8 @@ static void join_exits_when_the_cluster_refuses_a_request(void **state)
         "> 0: kv.put {svc/web}/a 1900000000000 ttl=15000 within=4900\n"
         "> 5000: kv.touch {svc/web}/a ttl=15000 within=4900 if_rev=11\n"
         "> 5000: kv.del {svc/web}/a ttl=0 within=4900 if_rev=11\n"
-        "! kvctl: kv.touch \"{svc/web}/a\": BAD_REQUEST: no (127.0.0.1:PORT1). See: kvctl help\n"
+        "! kvctl: kv.touch \"{svc/web}/a\": BAD_REQUEST: no (127.0.0.1:PORT1). "
+        "See: kvctl help\n"
         "= 4\n");
     assert_string_equal(
         joined(box, JOIN_SCRIPT("d", 0, 0, false, NULL), "web a -- sleep 300"),

@@ -259,9 +259,12 @@ int context_certificates_check(struct ctl *ctl)
 {
     static const char *const names[] = {"ca.crt", "tls.crt", "tls.key"};
     const char *dir = ctl->tls_dir;
-    bool has_own_ca = dir != NULL && file_exists(ctl, dir, "ca.crt");
+    bool has_own_ca = false;
     int status = CTL_OK;
 
+    if (dir != NULL) {
+        has_own_ca = file_exists(ctl, dir, "ca.crt");
+    }
     if (!has_own_ca && ctl->url.ca_file[0] != '\0') {
         status = certificate_check(ctl->url.ca_file);
     }
