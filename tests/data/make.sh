@@ -156,7 +156,7 @@ fi
 
 fill all > "$work/requests.jsonl"
 began=$SECONDS # From here on the last keys have ten seconds.
-ctl export | grep -v '"ttl_ms"' > "$work/keys.jsonl"
+{ ctl export || [ $? -eq 1 ]; } | grep -v '"ttl_ms"' > "$work/keys.jsonl"
 [ "$version" = 0.1.0 ] || ctl backup "$work/backup.jsonl" --fast
 until_is 0 each metric 1 group_delta_bytes
 for i in 2 3; do

@@ -34,7 +34,8 @@ user() { login "$1" "$(sed -n "s/^$1 //p" "$data/secrets")" "${@:2}"; }
 # A restore assigns new revisions. A Bloom filter's value contains one; `reads` tests filters.
 without_revs() { sed 's/,"rev":[0-9]*//; s/r:bloom",.*/r:bloom"}/'; }
 # same_keys FILTER COMMAND...: the command's export, without keys that expire, is keys.jsonl.
-same_keys() { "${@:2}" | grep -v '"ttl_ms"' | "$1" | diff - <("$1" < "$data/keys.jsonl"); }
+# Its exit status is 1, because the data has Bloom filters.
+same_keys() { { "${@:2}" || [ $? -eq 1 ]; } | grep -v '"ttl_ms"' | "$1" | diff - <("$1" < "$data/keys.jsonl"); }
 without_pending() { grep -v '^{"key":"pending/'; }
 same_users() { root user list -o json | without_revs | diff - <(without_revs < "$data/users.json"); }
 queue_counts() { root queue list mail | sed 's/  oldest.*//'; }
