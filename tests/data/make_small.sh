@@ -27,7 +27,7 @@ archive() {
   ls -l "tests/data/$version/$1.tar.gz"
 }
 
-keys_save() { ctl export | grep -v '"ttl_ms"' > "$work/files/keys.jsonl"; }
+keys_save() { { ctl export || [ $? -eq 1 ]; } | grep -v '"ttl_ms"' > "$work/files/keys.jsonl"; }
 
 # expect SENTENCE REQUEST ANSWER: adds a request, which the release itself must answer so.
 expect() {

@@ -21,7 +21,8 @@ plan $((4 * ${#rows[@]}))
 
 data=$work/data
 requests() { "$python" "$e2e/old_data.py" "$(client_port "$1")" "$data/$2.jsonl"; }
-same_keys() { ctl_at "$1" export --level stale | grep -v '"ttl_ms"' | diff - "$data/keys.jsonl"; }
+# An export that meets a Bloom filter has the exit status 1.
+same_keys() { { ctl_at "$1" export --level stale || [ $? -eq 1 ]; } | grep -v '"ttl_ms"' | diff - "$data/keys.jsonl"; }
 zones=(- a b c a b c)
 zone() { [ "$nodes" -lt 6 ] || echo "--zone ${zones[$1]}"; }
 
