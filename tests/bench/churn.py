@@ -47,10 +47,10 @@ def first_key_us(prefix):
 
 def jobs_pass(prefix, is_stored):
     parts = [[f"{prefix}{n:09}" for n in range(first, first + 100)] for first in range(0, JOBS, 100)]
-    many([("kv.txn", [], [["put", key, "job"] for key in part], None) for part in parts])
+    many([("kv.txn", None, [["put", key, "job"] for key in part], None) for part in parts])
     if is_stored:
         time.sleep(3)  # A group that is idle for a second writes a checkpoint.
-    many([("kv.txn", [], [["del", key] for key in part], None) for part in parts])
+    many([("kv.txn", None, [["del", key] for key in part], None) for part in parts])
 
 
 def ping_forever(longest_us):

@@ -222,7 +222,7 @@ class Supervisor:
 
     def put(self, rows):
         ops = [["put", key, value] for key, value in rows.items()]
-        self.until("a write", lambda: HOLDER.call("kv.txn", [], ops, None))
+        self.until("a write", lambda: HOLDER.call("kv.txn", None, ops, None))
 
     def restart(self):
         """A clean stop commits to both LMDB files, and so uses their freelists."""
