@@ -223,18 +223,27 @@ func (q request) fenced(enclosing []held) (earlier []request, last request, err 
 // readsBeforeTxn returns nil unless a read-only transaction has a range, which would need a
 // {tag} with a fence.
 func (p params) readsBeforeTxn(fences []any) (reads []request) {
-	var gets [][]json.RawMessage
-	for _, op := range append(p.entries("then"), p.entries("else")...) {
-		if len(op) >= 3 && string(op[0]) == `"range"` {
-			reads = append(reads, firstKeys(params{"begin": op[1], "end": op[2]}, fences)...)
-		} else {
-			gets = append(gets, op)
+	gets := map[string][][]json.RawMessage{}
+	for _, branch := range []string{"then", "else"} {
+		for _, op := range p.entries(branch) {
+			if len(op) >= 3 && string(op[0]) == `"range"` {
+				reads = append(reads, firstKeys(params{"begin": op[1], "end": op[2]}, fences)...)
+			} else {
+				gets[branch] = append(gets[branch], op)
+			}
 		}
 	}
-	if reads != nil && len(gets)+len(p.entries("compare")) > 0 {
+	if reads == nil {
+		return nil
+	}
+	// Either branch may run, so the gets of both are made. Together they could exceed the limit of one list.
+	if len(gets["then"])+len(p.entries("compare")) > 0 {
 		rest := p.only("compare").withFences(fences)
-		rest["then"] = gets
+		rest["then"] = gets["then"]
 		reads = append(reads, request{method: "kv.txn", params: rest})
+	}
+	if len(gets["else"]) > 0 {
+		reads = append(reads, request{method: "kv.txn", params: params{"then": gets["else"]}.withFences(fences)})
 	}
 	return reads
 }
@@ -260,7 +269,7 @@ func (p params) fences() (fences []any, isValid bool) {
 	}
 	if _, hasUnder := p["under"]; hasUnder {
 		p.decode("under", &under)
-		if under == nil || fence == nil {
+		if under == nil || (fence == nil && len(under) > 0) {
 			return nil, false
 		}
 	}

@@ -159,12 +159,16 @@ class Blocking(unittest.TestCase):
             pool.submit(second.close).result()
         self.assertEqual(tokens(), [])
 
-    def test_a_block_continues_after_its_own_release_but_not_after_that_of_another_thread(self):
-        with kv.lock("first", ttl=HOUR) as a, kv.lock("second", ttl=HOUR) as b, ThreadPoolExecutor() as pool:
-            a.release()
-            self.assertEqual(tokens(), [b.token])
-            pool.submit(b.release).result()
-            self.assertRaises(kvd.Fenced, tokens)
+    def test_a_block_is_refused_after_its_release_as_by_a_signal_handler(self):
+        with kv.lock("released", ttl=HOUR) as lock:
+            lock.release()
+            self.assertRaises(kvd.Fenced, kv.put, "released", "1")
+        self.assertIsNone(kv.get("released"))
+
+    def test_both_branches_of_a_transaction_with_a_range_can_be_full(self):
+        gets = [op.get(f"full/{i}") for i in range(127)]
+        with kv.lock("full", ttl=HOUR):
+            self.assertEqual(len(kv.txn([], [op.range("full/", "full0"), *gets], gets).results), 128)
 
     def test_a_forked_child_carries_the_token(self):
         with self.assertRaises(kvd.Fenced), kv.lock("forked", ttl=HOUR) as lock:
@@ -198,7 +202,8 @@ class Blocking(unittest.TestCase):
                 self.assertRaisesRegex(kvd.NotApplied, "BAD_REQUEST", kv.call, "kv.put", {**put, **empty})
             kv.call("kv.put", {**put, "fence": ["own", own.token]})
             take_over(lock)
-            self.assertRaises(kvd.Fenced, kv.call, "kv.put", {**put, "fence": ["own", own.token]})
+            for fences in {"fence": ["own", own.token]}, {"under": []}, {"fence": ["own", own.token], "under": []}:
+                self.assertRaises(kvd.Fenced, kv.call, "kv.put", {**put, **fences})
         own.release()
 
     def test_the_locks_of_kvctl_enclose_the_program(self):
@@ -262,6 +267,23 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
         await job(20)
         self.assertEqual(await self.kv.get("chain"), "20")
+
+    async def test_a_task_of_a_lost_block_can_take_the_lock_itself(self):
+        async def job():
+            async with self.kv.lock("lost-chain", ttl=HOUR):
+                return await self.kv.incr("lost-chain")
+
+        with self.assertRaises(kvd.Fenced):
+            async with self.kv.lock("lost-chain", ttl=HOUR) as lock:
+                following = asyncio.create_task(job())
+                revoke(lock)
+        self.assertEqual(await following, 1)
+
+    async def test_a_successful_exit_does_not_hide_a_loss(self):
+        with self.assertRaises(kvd.Fenced):
+            async with self.kv.lock("exit", ttl=HOUR) as lock:
+                revoke(lock)
+                sys.exit(0)
 
     async def test_a_generator_that_another_task_closes_leaves_no_token(self):
         async def hold():

@@ -284,6 +284,7 @@ class Blocking(unittest.TestCase):
         kv.put("kept", "1")
         self.assertRaises(ValueError, kv.put, "kept", "2", if_rev=None)
         self.assertRaises(ValueError, kv.delete, "kept", if_rev=None)
+        self.assertRaises(ValueError, kv.txn, then=[kvd.op.delete("kept")], idem=None)
         self.assertRaises(ValueError, kvd.op.put, "kept", "2", lease=None)
         self.assertRaises(ValueError, kv.delete_prefix, None)
         self.assertRaises(kvd.NotApplied, kv.call, "kv.del", {"key": "kept", "idem": None})

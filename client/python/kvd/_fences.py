@@ -34,9 +34,9 @@ class Block:
 
     def __init__(self, name: Data, token: int, cluster: Cluster, lost: _Lost) -> None:
         self.held, self.cluster, self._name, self._lost = held_of(name, token), cluster, name, lost
-        self.is_void = self._has_left = False
+        self.is_void = self._has_ended = False
         # A task that has outlived a block and takes a lock of its own is protected by that one.
-        self._entry = _blocks.set((self, *(block for block in entered_blocks() if not block._is_released())))
+        self._entry = _blocks.set((self, *(block for block in entered_blocks() if not block._has_ended)))
 
     def _is_released(self) -> bool:
         return self._lost.pid == os.getpid() and self._lost.reason == "released"
@@ -45,25 +45,22 @@ class Block:
         """Raises Fenced once the hold has ended."""
         if self._is_released():
             raise Fenced("FENCED", f"the caller is within the block of {self._name!r}, which was released; "
-                                   "finish the task within the block, or use unfenced()")
+                                   "make the request before that, or use unfenced()")
         self._lost.check()
 
-    def leave(self) -> bool:
-        """Leaves the block if the caller is the thread or task that has entered it. Returns whether it is left."""
-        if not self._has_left:
-            # Blocks can end in any order, so the value that reset() restores is of no use.
-            others = tuple(block for block in entered_blocks() if block is not self)
-            try:
-                _blocks.reset(self._entry)
-            except ValueError:
-                return False
-            _blocks.set(others)
-            self._has_left = True
-        return True
-
     def end(self) -> None:
-        # Another task can finish a generator, but cannot take the block off the list of the task that has started it.
-        self.is_void = not self.leave()
+        """Takes the block off the list of the thread or task that has entered it."""
+        if self._has_ended:
+            return
+        self._has_ended = True
+        # Blocks can end in any order, so the value that reset() restores is of no use.
+        others = tuple(block for block in entered_blocks() if block is not self)
+        try:
+            _blocks.reset(self._entry)
+        except ValueError:  # Another task finishes a generator, and cannot change the list of the one that began it.
+            self.is_void = True
+            return
+        _blocks.set(others)
 
 
 def entered_blocks() -> list[Block]:
@@ -108,18 +105,20 @@ def fenced(method: str, params: Json, enclosing: Sequence[Held], writes: bool) -
     own = [params["fence"], *(params.get("under") or ())] if params.get("fence") else []
     fences = own + [held for held in enclosing if held not in own]
     # The node refuses an empty fence, which a lock that was not acquired leaves. Replacing it would hide that.
-    is_invalid = ("fence" in params and not own) or ("under" in params and not (own and params["under"]))
+    under = params.get("under", ())
+    is_invalid = under is None or (not own and ("fence" in params or bool(under)))
     if not fences or is_invalid:
         return [(method, params)]
     if len(fences) > FENCES_MAX:
         raise TooLarge("TOO_LARGE", f"{method} is within {len(fences)} locks; nest at most {FENCES_MAX}")
+    params = _without_fences(params)
     if method == "kv.txn" and not writes:
         return _fenced_reading_txn(params, fences)
     if writes:
         return [(method, {**params, **options_of(fences)})]
     if params.get("snapshot"):
         bounds = {name: params[name] for name in ("prefix", "begin", "end") if name in params}
-        return [*_first_keys(bounds, fences), (method, _without_fences(params))]
+        return [*_first_keys(bounds, fences), (method, params)]
     limit = {"limit": 1} if method == "kv.range" else {}
     earlier = [(method, {**params, **limit, "fence": held}) for held in fences[1:]]
     return [*earlier, (method, {**params, "fence": fences[0]})]
@@ -135,14 +134,17 @@ def _first_keys(bounds: Json, fences: Sequence[Held]) -> list[tuple[str, Json]]:
 
 def _fenced_reading_txn(params: Json, fences: Sequence[Held]) -> list[tuple[str, Json]]:
     """With a fence, a range of a transaction would need a {tag}."""
-    ops = [*(params.get("then") or ()), *(params.get("else") or ())]
-    ranges, gets = ([o for o in ops if o[0] == kind] for kind in ("range", "get"))
+    branches = [params.get("then") or (), params.get("else") or ()]
+    ranges = [o for branch in branches for o in branch if o[0] == "range"]
     if not ranges:
         return [("kv.txn", {**params, **options_of(fences)})]
     earlier = [read for o in ranges for read in _first_keys(dict(zip(("begin", "end"), o[1:])), fences)]
-    if gets or params.get("compare"):
-        earlier.append(("kv.txn", {"compare": params.get("compare") or [], "then": gets, **options_of(fences)}))
-    return [*earlier, ("kv.txn", _without_fences(params))]
+    # Either branch may run, so the gets of both are made. Together they could exceed the limit of one list.
+    for compare, branch in zip((params.get("compare") or [], []), branches):
+        gets = [o for o in branch if o[0] == "get"]
+        if compare or gets:
+            earlier.append(("kv.txn", {"compare": compare, "then": gets, **options_of(fences)}))
+    return [*earlier, ("kv.txn", params)]
 
 
 def held_of(name: Data, token: int) -> Held:

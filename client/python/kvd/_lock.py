@@ -191,8 +191,6 @@ class Hold:
             raise
         if was_held and reply and not reply["released"] and not reply.is_repeated:
             self.lost.end("fenced", "it had expired or was revoked before its release", overrule=True)
-        if self._block and self.lost.reason == "released":
-            self._block.leave()  # A block that gives up its lock early continues without it.
 
     async def enter(self) -> None:
         """Raises Fenced instead of letting a `with` block begin without the lock."""
@@ -212,8 +210,8 @@ class Hold:
     async def exit(self, cause: BaseException | None) -> None:
         if self._block:
             self._block.end()
-        await self.release(cause)
         is_success = cause is None or (isinstance(cause, SystemExit) and cause.code in (None, 0))
+        await self.release(None if is_success else cause)
         if self._raise_if_lost and is_success and self.is_own and self.lost.reason != "released":
             raise self.lost.error()
 

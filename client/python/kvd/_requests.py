@@ -210,12 +210,13 @@ class Requests:
         return int((await self._call("kv.incr", params))["value"])
 
     async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = (), otherwise: Sequence[op.Op] = (),
-                  *, idem: str | None = None) -> TxnResult:
+                  *, idem: str | Absent = ABSENT) -> TxnResult:
         """Applies `then` if all comparisons are true, and else `otherwise`, atomically.
 
         Repeating a transaction with its `idem` within a day has no effect, even in another process.
         """
-        options = {} if idem is None else {"idem": encode(idem)}
+        refuse_none("idem", idem)
+        options = {} if isinstance(idem, Absent) else {"idem": encode(idem)}
         return await self._txn(compare, then, otherwise, options)
 
     async def _txn(self, compare: Sequence[Compare], then: Sequence[op.Op], otherwise: Sequence[op.Op],
