@@ -1,6 +1,7 @@
 /* client/errors.c - what libkv says about errors: codes, words, one-line texts. */
 #include "client/client.h"
 #include "common/util/encoding.h"
+#include "rpc/error_detail.h"
 
 #include <stdio.h>
 
@@ -167,6 +168,9 @@ void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome
     char key[4 * KEY_SHOWN_MAX + 8] = "";
     const char *method = rpc_method_name(call->request.method);
     const char *cause = call->last_cause;
+    bool needs_no_step =
+        rpc_method_reads_keys(call->request.method) ||
+        rpc_error_detail_parse(error, kv_bytes_str(cause)).cause == RPC_CAUSE_NO_VALUES;
 
     if (call->request.key.len > 0) {
         key[0] = ' ';
@@ -179,9 +183,7 @@ void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome
         text, CLIENT_TEXT_MAX, "%s%s: %s: %s%s%s%s%s%s", method, key, kv_errname(error),
         cause, upgrade_step(error, cause), call->last != NULL ? " (" : "",
         call->last != NULL ? call->last->name : "", call->last != NULL ? ")" : "",
-        rpc_method_reads_keys(call->request.method)
-            ? ""
-            : next_step(call->op, error, outcome));
+        needs_no_step ? "" : next_step(call->op, error, outcome));
 }
 
 const char *kv_version(void)

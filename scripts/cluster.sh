@@ -350,9 +350,15 @@ ctl() {
   KVCTL_ENDPOINTS='' KVCTL_CONTEXT='' KVCTL_OUTPUT=simple "$BIN/kvctl" "${where[@]}" "$@"
 }
 
+has_context() {
+  [ -n "${KVCTL_CONTEXT:-}" ] || grep -qsvx none "${XDG_CONFIG_HOME:-${HOME:-}/.config}/kvctl/.current"
+}
+
 # The command with which the user reaches this cluster.
 ctl_command() {
-  if [ "$CLUSTER_DIR" = cluster ]; then
+  if [ "$CLUSTER_DIR" = cluster ] && has_context; then
+    echo "$BIN/kvctl --context none"
+  elif [ "$CLUSTER_DIR" = cluster ]; then
     echo "$BIN/kvctl"
   elif [ -f "$dir/tls/root/url" ]; then
     echo "$BIN/kvctl --context $(printf %q "$CLUSTER_DIR/tls/root")"

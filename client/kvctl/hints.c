@@ -11,6 +11,7 @@
 #include "client/kvctl/core/secret.h"
 #include "client/kvctl/help.h"
 #include "client/kvctl/kvctl.h"
+#include "common/tls/secret.h"
 #include "common/util/address.h"
 #include "common/util/suggest.h"
 
@@ -28,7 +29,8 @@ static const struct other_command {
 } command_others[] = {
     {" set store write save upsert ", "put", "KEY VALUE", true},
     {" add insert create update ", "put", "KEY VALUE", false},
-    {" setex psetex expire pexpire lease ", "put", "--ttl 10s KEY VALUE", false},
+    {" setex psetex lease ", "put", "--ttl 10s KEY VALUE", false},
+    {" expire pexpire ", "touch", "KEY 10s", false},
     {" ttl pttl ", "get", "-o json KEY (see the field ttl_ms)", false},
     {" kv ", "put", "KEY VALUE, get KEY, del KEY", false},
     {" read fetch show cat print find exists getkey ", "get", "KEY", true},
@@ -53,7 +55,8 @@ static const struct other_command {
     {" elect leader campaign ", "election", "NAME", false},
     {" semaphore ", "sem", "NAME N -- COMMAND", false},
     {" enqueue lpush rpush xadd ", "queue push", "NAME VALUE", false},
-    {" mutex unlock ", "lock", "NAME -- COMMAND", false},
+    {" mutex ", "lock", "NAME -- COMMAND", false},
+    {" unlock ", "locks release", "NAME TOKEN", false},
     {" info health ping member members endpoint nodes operator ", "status", "", false},
     {" benchmark perf ", "bench", "", false},
     {" auth signin ", "login", "kvds://USER@HOST:PORT", false},
@@ -133,12 +136,16 @@ static bool may_be_secret(struct ctl *ctl, const struct ctl_line *line, int at)
     if (option[0] != '-' || (!has_own_value && strchr(option, '=') != NULL)) {
         name = "";
     }
-    if (suggest_one_of(name, " user password pass secret auth a ")) {
+    /* Consul's -token is a secret, but kvctl's --token names a file. */
+    if (suggest_one_of(name, " user password pass secret auth a ") ||
+        (strcmp(name, "token") == 0 && option[1] != '-') ||
+        secret_is_generated(kv_bytes_str(typed))) {
         return true;
     }
     /* A key such as user:ann@example.com has the form of a URL without its scheme. */
-    return ctl_secret_is_in(typed) && (strstr(typed, "://") != NULL ||
-                                       suggest_one_of(name, " endpoints context "));
+    return ctl_secret_is_in(typed) &&
+           (strstr(typed, "://") != NULL ||
+            suggest_one_of(name, " endpoint endpoints context "));
 }
 
 /* Without a `line`, returns only the command and arguments of the correction. */
@@ -152,7 +159,7 @@ static const char *line_correct(struct ctl *ctl, const struct ctl_line *line,
         command = ctl_text(ctl, "%s %s", command, c.arguments);
     }
     if (line == NULL) {
-        return ctl_text(ctl, "kvctl %s", command);
+        return ctl_advice(ctl, ctl_text(ctl, "kvctl %s", command));
     }
     buf_init(&out, LINE_BYTES_MAX);
     if (!c.drops_words && ctl->words_count > 0) {

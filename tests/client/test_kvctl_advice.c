@@ -92,7 +92,8 @@ static void variables_are_written_out_without_secrets(void **state)
     variable_set("KVCTL_CONTEXT", "");
     variable_set("KVCTL_ENDPOINTS", "kvds://ann:hunter2@h:1");
     variable_set("KVCTL_FENCE", "l:7");
-    assert_string_equal(completed("", "kvctl status"), "kvctl status");
+    assert_string_equal(completed("", "kvctl status"),
+                        "kvctl --endpoints kvds://ann@h:1 status");
     assert_string_equal(completed("", "kvctl del k"),
                         "kvctl --endpoints kvds://ann@h:1 --fence l:7 del k");
     assert_string_equal(completed("--context d --fence m:1", "kvctl del k"),
@@ -134,6 +135,9 @@ static void a_hint_is_the_typed_line_corrected(void **state)
         {"del -recurse a --user root:pw", "del --prefix P a --user (...)"},
         {"del a --prefix --endpoints=kvds://u:pw@h:1", "del --prefix a (...)"},
         {"logn kvds://u:pw@h:1", "login (...)"},
+        {"logn kvd_0123456789abcdefghijklmnopqrstuv", "login (...)"},
+        {"get -recurse a -token=b1gs33cr3t", "range --prefix a (...)"},
+        {"--context s help flush", "--context s del --range '' ''"},
     };
     struct box *box = *state;
 

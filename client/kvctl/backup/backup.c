@@ -344,6 +344,10 @@ int ctl_backup(struct ctl *ctl)
         strcmp(first, "log") == 0 || strcmp(first, "list") == 0) {
         return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
     }
+    if (strcmp(first, "restore") == 0) {
+        return ctl_fail(CTL_USAGE,
+                        "backup has no subcommand restore; use: kvctl restore FILE");
+    }
     if (ctl->words_count > 1) {
         return ctl_fail(CTL_USAGE,
                         "too many arguments after \"%s\"; usage: kvctl backup %s",

@@ -100,6 +100,10 @@ static uint64_t lines_done(const struct import *im)
     uint64_t least =
         im->current_resume != 0 ? im->current_resume : objects_lines(&im->objects) + 1;
 
+    /* A dump that has not passed its check must be checked again as a whole. */
+    if (im->is_foreign && im->held.taken == 0) {
+        return im->objects.skip;
+    }
     if (im->held.resume != 0) {
         least = KV_MIN(least, im->held.resume);
     }

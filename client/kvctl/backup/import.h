@@ -18,6 +18,10 @@ enum {
     UTF_DETECT_BYTES = 20, /* Bytes needed to detect a file's type. */
 };
 
+/* Returns the typed words that select the keys of an import, each after a space. A
+ * suggested import without them would overwrite other keys. */
+const char *import_selection(struct ctl *ctl);
+
 /* Detects unsupported file types from the first UTF_DETECT_BYTES bytes, or from all of
  * a shorter file. Returns NULL, or a description and remedy that complete "FILE is
  * ...". `command` is the kvctl command to suggest, such as "import". */

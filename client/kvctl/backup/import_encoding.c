@@ -44,6 +44,23 @@ static const struct magic_row {
      NULL, NULL},
 };
 
+const char *import_selection(struct ctl *ctl)
+{
+    const char *words = "";
+
+    if (ctl_has(ctl, CTL_OPT_MISSING)) {
+        words = " --missing";
+    }
+    if (ctl_has(ctl, CTL_OPT_LEASED)) {
+        words = ctl_text(ctl, "%s --leased", words);
+    }
+    if (ctl->words_count < 2 || strcmp(ctl->command->name, "import") != 0) {
+        return words;
+    }
+    return ctl_text(ctl, "%s %s%s", words, ctl->words[1][0] == '-' ? "-- " : "",
+                    ctl_quoted(ctl, ctl->words[1]));
+}
+
 const char *utf_detect(struct ctl *ctl, struct kv_bytes start, const char *command)
 {
     for (size_t i = 0; i < KV_ARRAY_COUNT(magic_rows); i++) {
@@ -52,13 +69,15 @@ const char *utf_detect(struct ctl *ctl, struct kv_bytes start, const char *comma
         if (start.len >= row->at + row->len &&
             memcmp(start.data + row->at, row->bytes, row->len) == 0) {
             if (row->export != NULL) {
-                return ctl_text(ctl, "%s: %s | kvctl import -", row->what, row->export);
+                return ctl_text(ctl, "%s: %s | kvctl import -%s", row->what,
+                                row->export, import_selection(ctl));
             }
             if (row->filter == NULL) {
                 return row->what;
             }
-            return ctl_advice(ctl, ctl_text(ctl, "%s; try: %s FILE | kvctl %s -",
-                                            row->what, row->filter, command));
+            return ctl_advice(ctl, ctl_text(ctl, "%s; try: %s FILE | kvctl %s -%s",
+                                            row->what, row->filter, command,
+                                            import_selection(ctl)));
         }
     }
     return NULL;

@@ -114,8 +114,8 @@ static const char *table_hint(struct ctl *ctl, struct kv_view text)
     }
     return ctl_text(ctl,
                     ". For columns named key and value: mlr %s --ojsonl "
-                    "-S cat FILE | kvctl import -",
-                    format);
+                    "-S cat FILE | kvctl import -%s",
+                    format, import_selection(ctl));
 }
 
 static const char *error_text(struct ctl *ctl, const struct objects *o,
@@ -131,9 +131,11 @@ static const char *error_text(struct ctl *ctl, const struct objects *o,
     }
     switch (json_error_code(error)) {
     case json_error_invalid_utf8:
-        return ctl_advice(
-            ctl, "invalid UTF-8. If the file is Windows-1252, try: iconv -f CP1252 -t "
-                 "UTF-8 FILE | kvctl import -");
+        return ctl_text(
+            ctl,
+            "invalid UTF-8. If the file is Windows-1252, try: iconv -f CP1252 -t "
+            "UTF-8 FILE | kvctl import -%s",
+            import_selection(ctl));
     case json_error_premature_end_of_input:
         return "the JSON object is incomplete; is the file truncated?";
     case json_error_out_of_memory:
@@ -229,8 +231,9 @@ static const char *shape_hint(struct ctl *ctl, const json_t *object,
         return "";
     }
     if (list == OBJECTS_LINES && json_is_object(json_array_get(value, 0))) {
-        return ctl_advice(
-            ctl, ". For an array in a field: jq -c '.FIELD[]' FILE | kvctl import -");
+        return ctl_text(
+            ctl, ". For an array in a field: jq -c '.FIELD[]' FILE | kvctl import -%s",
+            import_selection(ctl));
     }
     if (list == OBJECTS_ARRAY) {
         return ". For records: jq -c '.[] | {key: \"user/\\(.id)\", value: tojson}' "

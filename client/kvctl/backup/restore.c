@@ -315,12 +315,12 @@ static void report(const struct restore *re)
     }
     printf("The cluster is open. Restart the clients of the old cluster.\n");
     if (re->source.header.every_ms != 0) {
-        printf(
-            "%s\n",
-            ctl_advice(
-                re->ctl,
-                "This cluster has no continuous backup yet, and kvctl check warns "
-                "until it has. Start one in a new directory: kvctl backup DIR/ --follow"));
+        printf("%s\n",
+               ctl_advice(
+                   re->ctl,
+                   "This cluster has no continuous backup yet, and kvctl check warns "
+                   "until it has. Start one in a new directory: "
+                   "kvctl backup DIR/ --follow"));
     } else if (re->cluster != re->source.header.cluster &&
                strcmp(re->ctl->words[0], "-") != 0) {
         printf("To back up this cluster under the same name, first move %s away.\n",

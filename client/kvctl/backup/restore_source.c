@@ -195,8 +195,8 @@ static int magic_read(const struct source *s, int fd, uint8_t *start,
     if (what == NULL && parse_utf16_high(kv_bytes(start, out->len)) >= 0) {
         what = ctl_text(
             s->ctl,
-            "encoded as UTF-16; try: iconv -f UTF-16 -t UTF-8 FILE | kvctl %s -",
-            command);
+            "encoded as UTF-16; try: iconv -f UTF-16 -t UTF-8 FILE | kvctl %s -%s",
+            command, import_selection(s->ctl));
         what = ctl_advice(s->ctl, what);
     }
     if (what != NULL || out->len == 0) {

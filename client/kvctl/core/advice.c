@@ -7,6 +7,7 @@
 
 #include "client/kvctl/core/context.h"
 #include "client/kvctl/core/secret.h"
+#include "common/tls/secret.h"
 #include "common/util/shell.h"
 
 enum {
@@ -99,8 +100,14 @@ static void value_append(const char *label, const char *value, struct buf *out)
 /* Appends nothing if `value` is NULL. */
 static void option_append(const char *name, const char *value, struct buf *out)
 {
-    if (value != NULL) {
-        buf_printf(out, "--%s", name);
+    if (value == NULL) {
+        return;
+    }
+    buf_printf(out, "--%s", name);
+    if (secret_is_generated(
+            kv_bytes_str(value))) { /* It was typed in a file's place. */
+        buf_printf(out, " (...) ");
+    } else {
         value_append(value[0] == '-' && value[1] != '\0' ? "=" : " ", value, out);
     }
 }
@@ -141,14 +148,13 @@ static void variables_append(enum effect effect, struct buf *out)
     const char *context = run->values[CTL_OPT_CONTEXT];
     const char *context_variable = context == NULL ? variable("KVCTL_CONTEXT") : NULL;
     const char *endpoints_variable = variable("KVCTL_ENDPOINTS");
-    bool changes = effect >= EFFECT_CHANGES;
     bool has_endpoints = run->values[CTL_OPT_ENDPOINTS] != NULL;
 
     if (has_endpoints || (context != NULL && strcmp(context, CONTEXT_NONE) != 0)) {
         endpoints_variable = NULL;
     }
     has_endpoints = has_endpoints || endpoints_variable != NULL;
-    if (changes && !has_endpoints && context == NULL && context_variable == NULL &&
+    if (!has_endpoints && context == NULL && context_variable == NULL &&
         variable("KVD_CONF") != NULL) {
         value_append("KVD_CONF=", variable("KVD_CONF"), out);
     }
@@ -162,9 +168,7 @@ static void variables_append(enum effect effect, struct buf *out)
     }
     buf_printf(out, "%s", program);
     url_append("context", context_variable, out);
-    if (changes) {
-        url_append("endpoints", endpoints_variable, out);
-    }
+    url_append("endpoints", endpoints_variable, out);
     if (effect == EFFECT_FENCED && !ctl_has(run, CTL_OPT_FENCE)) {
         option_append("fence", variable("KVCTL_FENCE"), out);
     }

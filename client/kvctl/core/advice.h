@@ -4,8 +4,9 @@
  * be no less restricted than the command that printed it. So "kvctl node remove 3"
  * becomes "kvctl --context prod --dry-run node remove 3". A command gets:
  *
- *   --context, --endpoints, --secret-file, KVCTL_CONTEXT   if it uses a cluster
- *   KVCTL_ENDPOINTS, KVD_CONF, --dry-run                   unless it only inspects
+ *   --context, --endpoints, --secret-file, KVCTL_CONTEXT,
+ *   KVCTL_ENDPOINTS, KVD_CONF                              if it uses a cluster
+ *   --dry-run                                              unless it only inspects
  *   --fence, KVCTL_FENCE                                   if it takes a fence to write
  *
  * A variable may have been set for one command only, so it is written out, without any
