@@ -623,9 +623,10 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     struct kv_client *c = call->client;
     struct rpc_reply failure;
     struct rpc_error error;
+    bool has_fill = (call->request.options.has & RPC_OPT(fill)) != 0;
 
     if (rpc_reply_lacks_values(reply, call->request.method,
-                               call->has_ops[reply->succeeded])) {
+                               has_fill || call->has_ops[reply->succeeded])) {
         rpc_error_detail_format(
             (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, reply->rev}, 0, &error);
         failure = (struct rpc_reply){.error = error.code,

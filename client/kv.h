@@ -589,11 +589,11 @@ KV_INLINE struct kv_request kv_count(struct kv_view begin, struct kv_view end)
     return request;
 }
 
-/* Deletes one batch of the keys in [begin, end); bounds are as in kv_range(). Each
- * group deletes its first `limit` keys (default 1,000), up to 1 MiB of data. The
- * deletion is not atomic across groups, and after KV_UNKNOWN it may be partly applied.
- * If `more` is set, continue at `next`. Result: number (of deleted keys), more,
- * next. */
+/* Deletes one batch of the keys in [begin, end). An empty bound is unbounded, but a nil
+ * one is refused, so that an unset view does not delete all keys. Each group deletes
+ * its first `limit` keys (default 1,000), up to 1 MiB of data. The deletion is not
+ * atomic across groups, and after KV_UNKNOWN it may be partly applied. If `more` is
+ * set, continue at `next`. Result: number (of deleted keys), more, next. */
 KV_INLINE struct kv_request kv_delrange(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_DELRANGE, begin);

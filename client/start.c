@@ -202,6 +202,14 @@ static int request_check(struct kv_client *c, const struct kv_request *q)
     if (q->deadline_ms > KV_OPTION_MS_MAX || q->max_age_ms > KV_OPTION_MS_MAX) {
         return refuse(c, KV_EINVAL, "deadline_ms or max_age_ms exceeds 7 days");
     }
+    if (q->op == KV_OP_DELRANGE && (q->key.data == NULL || q->value.data == NULL)) {
+        return refuse(c, KV_EINVAL,
+                      "a bound of kv_delrange() is nil; kv_str(\"\") is unbounded");
+    }
+    if (q->idem.data != NULL && q->idem.len == 0) {
+        return refuse(c, KV_EINVAL,
+                      "idem is empty; for a write without one, leave it nil");
+    }
     if (q->idem.len > 0 && !rpc_method_is_once(start_rows[q->op].method)) {
         return refuse(c, KV_EINVAL, "idem applies only to writes of keys");
     }

@@ -249,7 +249,7 @@ static void mark(struct work *w, enum history_mark_kind kind, int64_t account,
         (struct history_mark){kind, w->key * BANK_ACCOUNTS + (uint32_t)account, rev};
 }
 
-/* A transfer has read what it compared. One that is `repeated` may lack results. */
+/* A transfer has read what it compared. */
 static enum work_step groups_result(struct workload_state *s, struct work *w,
                                     const struct kv_result *r)
 {
@@ -265,7 +265,7 @@ static enum work_step groups_result(struct workload_state *s, struct work *w,
         }
         return WORK_OK;
     }
-    if (r->results_count != t->keys_count && (!r->repeated || r->results_count > 0)) {
+    if (r->results_count != t->keys_count) {
         return WORK_BAD;
     }
     for (size_t i = 0; i < t->txn.compares_count; i++) {

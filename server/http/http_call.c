@@ -161,7 +161,8 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
             "use POST /v1/kv.get");
         return;
     }
-    s->request.is_conditional = (o->has & (BIT(if_rev) | BIT(fill))) != 0;
+    s->request.has_fill = q->method == RPC_KV_PUT && (o->has & BIT(fill)) != 0;
+    s->request.is_conditional = s->request.has_fill || (o->has & BIT(if_rev)) != 0;
     s->request.has_ops[false] = q->txn[RPC_TXN_ELSE].count > 0;
     s->request.has_ops[true] = q->txn[RPC_TXN_THEN].count > 0;
     if (q->method == RPC_KV_WATCH) {
@@ -356,7 +357,7 @@ static bool result_handle(struct http_session *s, const struct request *req,
     const struct http_request *r = &s->request;
     bool is_raw_get = r->is_raw && r->method == RPC_KV_GET;
     bool may_lack_values = s->frontend->node->map.level < LEVEL_RESULTS &&
-                           rpc_method_tells_values(r->method);
+                           (rpc_method_tells_values(r->method) || r->has_fill);
     struct rpc_reply reply;
 
     if (r->method == RPC_KV_WATCH) {
@@ -372,16 +373,17 @@ static bool result_handle(struct http_session *s, const struct request *req,
                     "no memory for the response");
     } else if (is_raw_get) {
         respond_raw(s, &reply);
-    } else if (r->is_raw && !reply.swapped) {
-        int status = http_json_reply(r->method, tail, &s->frontend->body);
-
-        http_respond_json(s, status == 200 ? 412 : status);
-    } else if (rpc_reply_lacks_values(&reply, r->method, r->has_ops[reply.succeeded])) {
+    } else if (rpc_reply_lacks_values(&reply, r->method,
+                                      r->has_fill || r->has_ops[reply.succeeded])) {
         struct rpc_error error;
 
         rpc_error_detail_format(
             (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, reply.rev}, 0, &error);
         respond_error(s, req, error.code, kv_bytes_str(error.text));
+    } else if (r->is_raw && !reply.swapped) {
+        int status = http_json_reply(r->method, tail, &s->frontend->body);
+
+        http_respond_json(s, status == 200 ? 412 : status);
     } else {
         return false;
     }

@@ -140,6 +140,7 @@ static void each_operation_needs_what_it_has_to_know(void **state)
         NEEDS_KEY = 1,
         NEEDS_VALUE = 2,
         HAS_IDEM = 4,
+        NEEDS_BOUNDS = 8,
     };
     const struct kv_view k = kv_str("k");
     const struct {
@@ -154,7 +155,7 @@ static void each_operation_needs_what_it_has_to_know(void **state)
         {kv_incr(k, 1), NEEDS_KEY | HAS_IDEM},
         {kv_range(k, k), 0},
         {kv_count(k, k), 0},
-        {kv_delrange(k, k), HAS_IDEM},
+        {kv_delrange(k, k), HAS_IDEM | NEEDS_BOUNDS},
         {kv_lock(k, k), NEEDS_KEY},
         {kv_lock_keepalive(k, 1), NEEDS_KEY},
         {kv_lock_release(k, 1), NEEDS_KEY},
@@ -172,12 +173,19 @@ static void each_operation_needs_what_it_has_to_know(void **state)
         q.idem = k;
         expect_start(rig, q, (rows[i].diag & HAS_IDEM) != 0 ? 0 : KV_ERR_INVALID,
                      "idem applies only to writes of keys");
+        q.idem = kv_str("");
+        expect_start(rig, q, KV_ERR_INVALID, "idem is empty");
         q = rows[i].q;
         q.key = kv_str("");
         expect_start(rig, q, (rows[i].diag & NEEDS_KEY) != 0 ? KV_ERR_INVALID : 0,
                      "the key is empty");
         q = rows[i].q;
         q.value = kv_nil();
+        if ((rows[i].diag & NEEDS_BOUNDS) != 0) {
+            expect_start(rig, q, KV_ERR_INVALID, "a bound of kv_delrange() is nil");
+            expect_start(rig, kv_delrange(kv_nil(), k), KV_ERR_INVALID, "a bound");
+            continue;
+        }
         expect_start(rig, q, (rows[i].diag & NEEDS_VALUE) != 0 ? KV_ERR_INVALID : 0,
                      "the value is nil");
     }

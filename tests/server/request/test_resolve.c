@@ -345,7 +345,6 @@ static void ttl_options_wait_for_their_level(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_prefix_narrows_the_bounds),
                  REDIS_TEST(delrange_refuses_an_empty_prefix),
-
                  AUTH_TEST(a_prefix_needs_permission_only_for_its_keys),
                  REDIS_TEST(idem_without_a_stamp_is_applied_once_at_any_node),
                  REDIS_TEST(a_key_without_a_stamp_lasts_a_day_by_default),
