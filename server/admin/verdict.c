@@ -78,7 +78,7 @@ static void finding_print(const struct verify_finding *f, const char *if_sound,
 {
     static const char *const marks[] = {
         [VERIFY_SOUND] = "ok",   [VERIFY_REPAIRABLE] = "!", [VERIFY_UNKNOWN] = "?",
-        [VERIFY_DAMAGED] = "NO", [VERIFY_LOST] = "NO",
+        [VERIFY_DAMAGED] = "NO", [VERIFY_LOST] = "NO",      [VERIFY_UNREADABLE] = "?",
     };
 
     fprintf(to, "%-2s %s\n", marks[f->result],

@@ -12,7 +12,8 @@
  *      caught up, or the group's leader has reported voters without such a replica.
  *
  * A report without the read proves nothing, even from a majority of `meta`: a map is
- * committed before most voters have applied it.
+ * committed before most voters have applied it. Step 3 assumes that the report is not
+ * from a deposed leader whose voters predate the node's replica.
  *
  * None of this is stored. After a crash, the node begins again unless the end of the
  * suspicion is durable, and then so are the logs and votes of its replicas.

@@ -5,7 +5,7 @@
 # Three secured nodes, each with a directory that stands for a machine. service.py stands in for
 # systemd and systemctl.
 . "$(dirname "$0")/lib.sh"
-plan 31
+plan 32
 
 jailed=
 if ! command -v systemd-analyze > /dev/null; then
@@ -62,6 +62,10 @@ upgrade alone
 echo "groups = 3" >> alone/kvd.conf
 is "nor with settings that would keep it down" "1 " turns restart alone
 sed -i '$d' alone/kvd.conf
+cp alone/kvd.conf alone/before.conf
+printf '%s\n' "[initial-cluster]" "1 = 127.0.0.1:$(client_port 4)" "2 = 127.0.0.1:$(client_port 2)" >> alone/kvd.conf
+is "nor with a list of nodes that it never had" "1 " turns restart alone
+mv alone/before.conf alone/kvd.conf
 is "otherwise a single node is restarted at once" "0 down alone up alone" turns restart alone
 must unit alone stop
 is "it reports STOPPING=1 and exits with status 0" "STOPPING=1 0" sh -c 'echo $(grep STOPPING alone/told) $(cat alone/status)'

@@ -2,7 +2,7 @@
 # tests/e2e/502_verify.sh - kvd --verify, --check and --report on sound and damaged data directories.
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
-plan 18
+plan 19
 
 data=$work/data
 node=(--id 1 --data-dir "$data" --listen "127.0.0.1:$(client_port 1)" --reserve-bytes 1M --journal-bytes 1M)
@@ -55,6 +55,15 @@ must zero state/data.mdb
 ok "a zeroed leaf of the state is named" says 1 "NO state/data.mdb: page" --data-dir "$data" --verify
 ok "--check does not promise a start" says 0 "needs other replicas" "${node[@]}" --check
 ok "--report names the file and the remedy" says 7 "run kvd --verify" --data-dir "$data" --report
+
+must rm -r "$data"
+must cp -a "$work/whole" "$data"
+must gcc -shared -fPIC -o "$work/unreadable.so" "$e2e/unreadable_block.c"
+unreadable() {
+  printf 'an unreadable block' | dd of="$data/log/data.mdb" conv=notrunc status=none &&
+    KV_UNREADABLE_OFFSET=0 LD_PRELOAD=$work/unreadable.so says "$@"
+}
+ok "a read error is not taken for damage" unreadable 7 "?  log/data.mdb: page 0 cannot be read" --data-dir "$data" --verify
 
 must zero log/data.mdb
 ok "a zeroed leaf of the log needs a replacement" says 8 "kvctl node replace" --data-dir "$data" --verify
