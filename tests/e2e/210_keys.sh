@@ -18,10 +18,10 @@ exits "it exits 1 where there was nothing" 1 ctl getset new x
 is "and sets all the same" x ctl get new
 exits "what is no revision is refused" 2 ctl put --if-rev x k 1
 is "with a key of its own it prints it once" 4 ctl getset k 5 --idem j1
-exits "and says so when it is asked again" 7 ctl getset k 5 --idem j1
-ok "in words" grep "the previous value is not available" "$work/exits.out"
+is "and again when it is asked again" 4 ctl getset k 5 --idem j1
+is "without setting it again" 5 ctl get k
 exits "a cas, too" 1 ctl cas k a b --idem j2
 must ctl put k 6
 again() { ctl cas k a b --idem j2 2>&1; [ $? -eq 1 ]; }
-is "does not take the key for gone" "kvctl: not swapped: k had another value" again
+ok "names the value that it found then" grep -w 5 <(again)
 done_testing

@@ -21,7 +21,7 @@ must ctl put k w
 is "a put without a TTL removes it" 0 left k
 must ctl put --ttl 1h n 1
 must ctl incr n
-is "so does incr" 0 left n
+ok "incr keeps it" has_an_hour n
 is "incr sets a TTL if the key has none" 1 ctl incr hits --ttl 1h --keep-ttl
 is "a second incr counts on" 2 ctl incr hits --ttl 9h --keep-ttl
 ok "cas can keep the TTL" ctl cas hits 2 3 --keep-ttl
