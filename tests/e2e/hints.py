@@ -73,9 +73,9 @@ def prefix_hints():
         assert kvctl(["--timeout", "1m", "put", key, "v"], ENDPOINT).returncode == 0
     for line in ["get P --prefix", "get --prefix P", "get --recurse P", "get -recurse P",
                  "get P --prefix --keys-only", "range P --prefix", "--recurse get P"]:
-        said = kvctl([word.replace("P", "a b/") for word in line.split()]).stderr
+        said = kvctl([word.replace("P", "a b/") for word in line.split()], ENDPOINT).stderr
         hint = shlex.split(said.partition("use: kvctl ")[2])
-        listed = kvctl(["--timeout", "1m", *hint], ENDPOINT).stdout.replace("\tv", "")
+        listed = kvctl(["--timeout", "1m", *hint]).stdout.replace("\tv", "")
         yield None if listed == "a b/1\na b/2\n" else f"{line}: {said}"
 
 
