@@ -279,6 +279,30 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 revoke(lock)
         self.assertEqual(await following, 1)
 
+    async def test_a_task_of_a_lost_block_is_refused_within_another_lock(self):
+        async def job():
+            await ended.wait()
+            async with self.kv.lock("item", ttl=HOUR):
+                await self.kv.put("deposed", "former holder")
+
+        ended = asyncio.Event()
+        with self.assertRaises(kvd.Fenced):
+            async with self.kv.lock("deposed", ttl=HOUR) as lock:
+                following = asyncio.create_task(job())
+                revoke(lock)
+        async with self.kv.lock("deposed", ttl=HOUR):
+            await self.kv.put("deposed", "successor")
+        ended.set()
+        with self.assertRaises(kvd.Fenced):
+            await following
+        self.assertEqual(await self.kv.get("deposed"), "successor")
+
+    async def test_a_lock_that_was_released_early_can_be_taken_again_within_its_block(self):
+        async with self.kv.lock("early", ttl=HOUR) as lock:
+            await lock.release()
+            async with self.kv.lock("early", ttl=HOUR):
+                self.assertEqual(await self.kv.incr("early"), 1)
+
     async def test_a_successful_exit_does_not_hide_a_loss(self):
         with self.assertRaises(kvd.Fenced):
             async with self.kv.lock("exit", ttl=HOUR) as lock:

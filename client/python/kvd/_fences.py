@@ -35,8 +35,13 @@ class Block:
     def __init__(self, name: Data, token: int, cluster: Cluster, lost: _Lost) -> None:
         self.held, self.cluster, self._name, self._lost = held_of(name, token), cluster, name, lost
         self.is_void = self._has_ended = False
-        # A task that has outlived a block and takes a lock of its own is protected by that one.
-        self._entry = _blocks.set((self, *(block for block in entered_blocks() if not block._has_ended)))
+        self._entry = _blocks.set((self, *(block for block in entered_blocks() if not self._replaces(block))))
+
+    def _replaces(self, outer: "Block") -> bool:
+        """A task can outlive a block and take a lock of its own. After a loss, only the same lock protects it again."""
+        if outer.held[0] == self.held[0]:
+            return outer._has_ended or outer._is_released()
+        return outer._has_ended and outer._is_released()
 
     def _is_released(self) -> bool:
         return self._lost.pid == os.getpid() and self._lost.reason == "released"
