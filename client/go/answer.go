@@ -111,6 +111,8 @@ func (a *answer) lacksResults(method string, p params) bool {
 		return len(r.Results) < len(p.entries("then"))
 	case method == "kv.txn":
 		return len(r.Results) < len(p.entries("else"))
+	case method == "kv.put":
+		return p.hasAny("fill")
 	case method == "kv.cas":
 		return !r.Swapped && r.Value == nil && r.Rev != 0
 	}

@@ -332,10 +332,11 @@ class Attempts(unittest.TestCase):
         for method, response in (("kv.txn", (200, {**repeated, "succeeded": True, "results": []})),
                                  ("kv.getset", (200, {**repeated, "found": True, "value": None})),
                                  ("kv.cas", (200, {**repeated, "swapped": False, "value": None})),
+                                 ("kv.put", (200, repeated)),
                                  ("kv.txn", (500, {"error": "UNKNOWN", "outcome": "unknown", "final": True}))):
             node = mock.Mock(return_value=response)
             with scripted(node) as client, self.assertRaises(kvd.OutcomeUnknown):
-                client.call(method, {"then": [["del", "k"]]})
+                client.call(method, {"then": [["del", "k"]], "fill": 1})
             self.assertEqual(node.call_count, 1)
         for found, value in (True, ""), (False, None):
             with scripted(lambda _: (200, {**repeated, "found": found, "value": value})) as client:

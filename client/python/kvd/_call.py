@@ -39,6 +39,8 @@ def _lacks_results(method: str, params: Json, reply: Reply) -> bool:
         return False
     if method == "kv.txn":
         return len(reply["results"]) < len(params.get("then" if reply["succeeded"] else "else") or ())
+    if method == "kv.put":
+        return params.get("fill") is not None
     if method == "kv.cas":
         return not reply["swapped"] and reply.get("value") is None and bool(reply.get("rev"))
     return method == "kv.getset" and bool(reply.get("found")) and reply.get("value") is None
