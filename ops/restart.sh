@@ -102,8 +102,9 @@ fi
 node_read
 if [ "$nodes" = 1 ]; then
   settings_check
-  # The start would refuse this, but kvd --check cannot read the cluster of a running node.
-  [ "$(grep -cE '^\s*[0-9]+\s*=' "$KVD_CONF")" -le 1 ] ||
+  # The start may refuse this, and kvd --check cannot read the cluster of a running node.
+  listed=$(sed 's/[#;].*//' "$KVD_CONF" | grep -oE '(^|[^[:alnum:]])[0-9]+\s*=' | wc -l)
+  [ "$listed" -le 1 ] ||
     postpone "it runs alone, but initial-cluster lists other nodes; see kvctl check"
   echo "restarting node $id, the only node of its cluster"
   exec systemctl restart kvd.service

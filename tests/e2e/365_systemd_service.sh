@@ -5,7 +5,7 @@
 # Three secured nodes, each with a directory that stands for a machine. service.py stands in for
 # systemd and systemctl.
 . "$(dirname "$0")/lib.sh"
-plan 32
+plan 33
 
 jailed=
 if ! command -v systemd-analyze > /dev/null; then
@@ -63,8 +63,11 @@ echo "groups = 3" >> alone/kvd.conf
 is "nor with settings that would keep it down" "1 " turns restart alone
 sed -i '$d' alone/kvd.conf
 cp alone/kvd.conf alone/before.conf
-printf '%s\n' "[initial-cluster]" "1 = 127.0.0.1:$(client_port 4)" "2 = 127.0.0.1:$(client_port 2)" >> alone/kvd.conf
+first=127.0.0.1:$(client_port 4):$(peer_port 4) second=127.0.0.1:$(client_port 2):$(peer_port 2)
+printf '%s\n' "[initial-cluster]" "1 = $first" "2 = $second" >> alone/kvd.conf
 is "nor with a list of nodes that it never had" "1 " turns restart alone
+echo "initial-cluster = 1=$first,2=$second" | cat alone/before.conf - > alone/kvd.conf
+is "nor with that list on one line" "1 " turns restart alone
 mv alone/before.conf alone/kvd.conf
 is "otherwise a single node is restarted at once" "0 down alone up alone" turns restart alone
 must unit alone stop
