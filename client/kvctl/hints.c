@@ -11,7 +11,6 @@
 #include "client/kvctl/core/secret.h"
 #include "client/kvctl/help.h"
 #include "client/kvctl/kvctl.h"
-#include "common/tls/secret.h"
 #include "common/util/address.h"
 #include "common/util/suggest.h"
 
@@ -138,8 +137,7 @@ static bool may_be_secret(struct ctl *ctl, const struct ctl_line *line, int at)
     }
     /* Consul's -token is a secret, but kvctl's --token names a file. */
     if (suggest_one_of(name, " user password pass secret auth a ") ||
-        (strcmp(name, "token") == 0 && option[1] != '-') ||
-        secret_is_generated(kv_bytes_str(typed))) {
+        (strcmp(name, "token") == 0 && option[1] != '-') || ctl_secret_is_bare(typed)) {
         return true;
     }
     /* A key such as user:ann@example.com has the form of a URL without its scheme. */

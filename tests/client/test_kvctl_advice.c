@@ -136,6 +136,8 @@ static void a_hint_is_the_typed_line_corrected(void **state)
         {"del a --prefix --endpoints=kvds://u:pw@h:1", "del --prefix a (...)"},
         {"logn kvds://u:pw@h:1", "login (...)"},
         {"logn kvd_0123456789abcdefghijklmnopqrstuv", "login (...)"},
+        {"logn --secret-file=kvd_0123456789abcdefghijklmnopqrstuv", "login (...)"},
+        {"rm kvd_x", "del kvd_x"},
         {"get -recurse a -token=b1gs33cr3t", "range --prefix a (...)"},
         {"--context s help flush", "--context s del --range '' ''"},
     };

@@ -7,7 +7,6 @@
 
 #include "client/kvctl/core/context.h"
 #include "client/kvctl/core/secret.h"
-#include "common/tls/secret.h"
 #include "common/util/shell.h"
 
 enum {
@@ -104,8 +103,7 @@ static void option_append(const char *name, const char *value, struct buf *out)
         return;
     }
     buf_printf(out, "--%s", name);
-    if (secret_is_generated(
-            kv_bytes_str(value))) { /* It was typed in a file's place. */
+    if (ctl_secret_is_bare(value)) { /* It was typed in a file's place. */
         buf_printf(out, " (...) ");
     } else {
         value_append(value[0] == '-' && value[1] != '\0' ? "=" : " ", value, out);

@@ -20,6 +20,14 @@ static int argument_refuse(void)
         "kvctl login or KVCTL_ENDPOINTS");
 }
 
+bool ctl_secret_is_bare(const char *word)
+{
+    const char *at = strstr(word, SECRET_PREFIX);
+
+    return at != NULL && strlen(at) == SECRET_TEXT_BYTES - 1 &&
+           (at == word || at[-1] == '=');
+}
+
 /* Matches by shape instead of parsing, to catch otherwise malformed URLs too. */
 bool ctl_secret_is_in(const char *word)
 {
@@ -80,8 +88,7 @@ int ctl_secret_read(struct ctl *ctl, const char *path, char *out)
 
     if (text == NULL) {
         /* The user may have passed the secret itself, which must not be echoed. */
-        if (secret_is_generated(kv_bytes_str(path)) &&
-            strlen(path) == SECRET_TEXT_BYTES - 1) {
+        if (ctl_secret_is_bare(path)) {
             return argument_refuse();
         }
         return ctl_fail(CTL_USAGE, "cannot read the secret from %s: %s", from, cause);

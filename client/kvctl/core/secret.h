@@ -12,8 +12,11 @@
 /* Does `word`, which may be NULL, look like a URL with a secret? */
 bool ctl_secret_is_in(const char *word);
 
-/* Rejects such a command line argument, because other users of the machine can read
- * it. */
+/* Is `word` a generated secret, alone or after "="? A key may have the same prefix. */
+bool ctl_secret_is_bare(const char *word);
+
+/* Rejects a command line argument with a secret, because other users of the machine can
+ * read it. */
 int ctl_secret_refuse(const char *word);
 
 /* Reads the secret from a file, or from stdin if `path` is "-". */
