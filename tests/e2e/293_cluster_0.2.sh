@@ -68,6 +68,10 @@ ok "one prepared transaction commits and one aborts, each atomically" requests p
 ok "keys, locks, fencing tokens and sessions are as they were" requests requests
 slot_counts() { grep -oE '"id":[0-9]+,"slots":[0-9]+'; }
 same_ring() { root ring -o json | slot_counts | diff - <(slot_counts < "$data/ring.json"); }
+if [[ $release == 0.[34].0 ]]; then
+  # These releases stored no results of such transactions, so a retry fails. It is still not applied again.
+  sed -i '/a transaction on a hot key comes again/s/{"repeated": true}/"UNKNOWN"/' "$data/resharded.jsonl"
+fi
 if [ "$release" != 0.2.0 ]; then
   # The requests go to node 1, whose log is too short to rebuild the watch history.
   ok "moved keys, locks and receipts are there, and a watch resumes across the job" requests resharded
