@@ -54,7 +54,9 @@ must cp -a "$data" "$work/whole"
 must zero state/data.mdb
 ok "a zeroed leaf of the state is named" says 1 "NO state/data.mdb: page" --data-dir "$data" --verify
 ok "--check does not promise a start" says 0 "needs other replicas" "${node[@]}" --check
-ok "--report names the file and the remedy" says 7 "run kvd --verify" --data-dir "$data" --report
+# Which page is zeroed varies. If opening the store reads it, --report has already verified the file.
+has_remedy() { says 7 state/data.mdb --data-dir "$data" --report && grep -E "run kvd --verify|start the node: it rebuilds" "$work/out"; }
+ok "--report names the file and the remedy" has_remedy
 
 must rm -r "$data"
 must cp -a "$work/whole" "$data"
