@@ -221,7 +221,7 @@ for i in 1 2; do must within 30 grep -q "generation=" "$work/$i.log"; done
 stop 3
 initial 3
 state 1 "Restored, and the newest copy of a group is lost" "which was on node 3"
-must within 30 grep -F "$advice" "$work/1.log"
+must within 30 grep -F "${advice/KVD_CONF=$work\/1.conf /}" "$work/1.log"
 stop_all
 mv "$work/n3" "$work/lost"
 for i in 1 2; do must offline $i --restored && must offline $i --trusted; done
