@@ -145,7 +145,8 @@ def _fenced_reading_txn(params: Json, fences: Sequence[Held]) -> list[tuple[str,
         return [("kv.txn", {**params, **options_of(fences)})]
     earlier = [read for o in ranges for read in _first_keys(dict(zip(("begin", "end"), o[1:])), fences)]
     # Either branch may run, so the gets of both are made. Together they could exceed the limit of one list.
-    for compare, branch in zip((params.get("compare") or [], []), branches):
+    compares: list[Any] = [params.get("compare") or [], []]
+    for compare, branch in zip(compares, branches):
         gets = [o for o in branch if o[0] == "get"]
         if compare or gets:
             earlier.append(("kv.txn", {"compare": compare, "then": gets, **options_of(fences)}))
