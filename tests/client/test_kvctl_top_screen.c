@@ -78,10 +78,19 @@ static bool screen_read(const struct screen *s)
     return len > 0;
 }
 
-static void screen_begins_with(const struct screen *s, const char *text)
+/* A kvctl command in `plain` must appear with the endpoint of this cluster. */
+static void screen_begins_with(const struct screen *s, const char *plain)
 {
-    static char got[OUT_MAX];
+    static char got[OUT_MAX], text[OUT_MAX];
+    const char *command = strstr(plain, "kvctl ");
 
+    if (command == NULL) {
+        (void)snprintf(text, sizeof text, "%s", plain);
+    } else {
+        (void)snprintf(
+            text, sizeof text, "%.*skvctl --endpoints %s %s", (int)(command - plain),
+            plain, fake_server_endpoint(s->box->server), command + strlen("kvctl "));
+    }
     while (s->box->out_len < strlen(text) &&
            strncmp(s->box->out, text, s->box->out_len) == 0 && screen_read(s)) {
     }
@@ -129,7 +138,7 @@ static void shows_as_many_nodes_as_fit(void **state)
 
         screen_begins_with(&s, cases[i].text);
         assert_int_equal(screen_end(&s, cases[i].keys), 0);
-        assert_null(strstr(s.box->out, "kvctl check"));
+        assert_null(strstr(s.box->out, "(all: "));
     }
 }
 
