@@ -14,6 +14,7 @@ from unittest import mock
 import kvd
 import kvd.aio
 from kvd import compare, op
+from kvd._fences import Block
 from python_test import HOUR, NODE, SERVED, kv, revoke, scripted, suspended
 
 FENCED = {
@@ -185,6 +186,13 @@ class Blocking(unittest.TestCase):
         with scripted(node) as other, kv.lock("here", ttl=HOUR):
             other.put("k", "v")
         self.assertNotIn("fence", node.call_args.args[0])
+
+    def test_a_lock_of_another_cluster_does_not_replace_a_lost_block_of_its_name(self):
+        with self.assertRaises(kvd.Fenced), kv.lock("twin", ttl=HOUR) as lock:
+            late = contextvars.copy_context()
+            take_over(lock)
+        late.run(Block, "twin", 1, mock.Mock(id="another cluster"), mock.Mock())
+        self.assertRaises(kvd.Fenced, late.run, kv.put, "twin", "late")
 
     def test_17_locks_can_be_nested(self):
         with contextlib.ExitStack() as stack:

@@ -39,7 +39,8 @@ class Block:
 
     def _replaces(self, outer: "Block") -> bool:
         """A task can outlive a block and take a lock of its own. After a loss, only the same lock protects it again."""
-        if outer.held[0] == self.held[0]:
+        ids = outer.cluster.id, self.cluster.id
+        if outer.held[0] == self.held[0] and (ids[0] == ids[1] or None in ids):
             return outer._has_ended or outer._is_released()
         return outer._has_ended and outer._is_released()
 
