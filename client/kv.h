@@ -593,7 +593,9 @@ KV_INLINE struct kv_request kv_count(struct kv_view begin, struct kv_view end)
  * one is refused, so that an unset view does not delete all keys. Each group deletes
  * its first `limit` keys (default 1,000), up to 1 MiB of data. The deletion is not
  * atomic across groups, and after KV_UNKNOWN it may be partly applied. If `more` is
- * set, continue at `next`. Result: number (of deleted keys), more, next. */
+ * set, continue at `next`. Result: number (of deleted keys), more, next.
+ *
+ * kv_mem(NULL, 0) is empty, not nil. */
 KV_INLINE struct kv_request kv_delrange(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_DELRANGE, begin);
