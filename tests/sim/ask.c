@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
+#include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "tests/sim/shards.h"
 
@@ -142,7 +143,7 @@ struct rpc_error_detail ask_detail(const struct rpc_reply *r)
     return rpc_error_detail_parse(code, text);
 }
 
-static void history_append(struct sim *s, const struct linear_op *op)
+void ask_history(struct sim *s, const struct linear_op *op)
 {
     if (s->ops_count == s->ops_cap) {
         s->ops_cap = s->ops_cap == 0 ? 1024 : s->ops_cap * 2;
@@ -152,40 +153,15 @@ static void history_append(struct sim *s, const struct linear_op *op)
     s->ops[s->ops_count++] = *op;
 }
 
-/* If `cas` may have replaced the value that `end` lets expire, its own may expire. */
-static void expiry_inherit(struct sim *s, struct linear_op end,
-                           const struct linear_op *cas)
-{
-    if (end.kind == LINEAR_EXPIRE && cas->kind == LINEAR_CAS && cas->keeps_ttl &&
-        cas->key == end.key && cas->expected == end.expected && cas->value != 0 &&
-        cas->outcome != LINEAR_FAIL && (cas->outcome != LINEAR_OK || cas->condition)) {
-        end.expected = end.value = cas->value;
-        history_append(s, &end);
-    }
-}
-
-void ask_history(struct sim *s, const struct linear_op *op)
-{
-    size_t at = s->ops_count;
-
-    history_append(s, op);
-    if (op->kind != LINEAR_EXPIRE && !op->keeps_ttl) {
-        return;
-    }
-    /* The two can be recorded in either order, and an expiry can be inherited again. */
-    for (; at < s->ops_count; at++) {
-        for (size_t i = 0; i < at; i++) {
-            expiry_inherit(s, s->ops[at], &s->ops[i]);
-            expiry_inherit(s, s->ops[i], &s->ops[at]);
-        }
-    }
-}
-
 void ask_finish(struct sim *s, struct sim_client *c, enum linear_outcome outcome,
                 int error)
 {
     c->op.outcome = outcome;
     c->op.return_us = s->now_us;
+    /* A request with an unknown outcome can still be proposed after an upgrade. */
+    if (outcome != LINEAR_UNKNOWN && s->level_seen < LEVEL_RESULTS) {
+        c->op.keeps_ttl = false;
+    }
     s->counts.ops_ok += outcome == LINEAR_OK;
     s->counts.ops_fail += outcome == LINEAR_FAIL;
     s->counts.ops_unknown += outcome == LINEAR_UNKNOWN;

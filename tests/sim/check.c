@@ -2,13 +2,45 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
+#include "rpc/feature_level.h"
+#include "tests/sim/ask.h"
 #include "tests/sim/wan.h"
+
+/* Returns whether `cas` may have replaced the value that `end` lets expire, and kept
+ * its TTL. */
+static bool inherits(const struct linear_op *cas, const struct linear_op *end)
+{
+    return cas->kind == LINEAR_CAS && cas->keeps_ttl && cas->key == end->key &&
+           cas->expected == end->expected && cas->value != 0 &&
+           cas->outcome != LINEAR_FAIL && (cas->outcome != LINEAR_OK || cas->condition);
+}
+
+/* Adds an expiry for each value that may have inherited one. The loop also visits the
+ * expiries that it adds, because they can be inherited again. */
+static void expiries_inherit(struct sim *s)
+{
+    for (size_t at = 0; at < s->ops_count; at++) {
+        for (size_t i = 0; s->ops[at].kind == LINEAR_EXPIRE && i < s->ops_count; i++) {
+            if (inherits(&s->ops[i], &s->ops[at])) {
+                struct linear_op end = s->ops[at];
+
+                end.expected = end.value = s->ops[i].value;
+                ask_history(s, &end);
+            }
+        }
+    }
+}
 
 void check_history(struct sim *s)
 {
-    const struct linear_op **list = kv_mem_zalloc((s->ops_count + 1) * sizeof *list);
     uint32_t keys = s->swarm.keys + SIM_GROUPS_MAX + LARGE_KEYS;
+    const struct linear_op **list;
 
+    /* Below this feature level, a cas removes the TTL. */
+    if (s->level_seen >= LEVEL_RESULTS) {
+        expiries_inherit(s);
+    }
+    list = kv_mem_zalloc((s->ops_count + 1) * sizeof *list);
     KV_ASSERT(list != NULL);
     for (uint32_t key = 0; key < keys && !sim_failed(s); key++) {
         const struct linear_op *bad = NULL;

@@ -380,6 +380,9 @@ void disks_check(struct sim *s, uint32_t node)
     if (n->map_known && n->map.epoch > s->epoch_seen) {
         away_count(s, &n->map);
     }
+    if (n->map_known) {
+        s->level_seen = KV_MAX(s->level_seen, (uint32_t)n->map.level);
+    }
     if (n->map_known && n->map.level > n->config.level_max) {
         judge_fail(&s->judge, JUDGE_LEVEL,
                    "node %u of feature level %u has a map of level %u", node,

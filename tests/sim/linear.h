@@ -40,7 +40,7 @@ struct linear_op {
     enum linear_outcome outcome;
     bool condition; /* CAS: it swapped; DELETE: there was a value. */
     bool has_shown; /* CAS that did not swap: the reply said what the value was. */
-    bool keeps_ttl; /* CAS: the new value expires when `expected` would have. */
+    bool keeps_ttl; /* CAS: the new value may expire when `expected` would have. */
     bool is_redis;
     uint64_t expected; /* CAS; ADD: what is added, as int64_t. */
     uint64_t value;    /* WRITE, CAS: new one. READ: the one that was read. ADD: sum. */

@@ -644,6 +644,7 @@ struct sim {
     raft_index learns_at[SIM_GROUPS_MAX][JUDGE_NODES_MAX + 1];
     uint64_t epoch_seen;   /* Of the newest map that was seen. */
     bool is_upgrading;     /* The operator asked for a higher level. */
+    uint32_t level_seen;   /* The highest feature level that any node's map has had. */
     struct rescue *rescue; /* NULL: that act is not on (rescue.h). */
     bool is_rescued;       /* The judge is told no more of logs and replicas. */
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
