@@ -16,6 +16,7 @@
 #   arm64      clang and qemu-user, and the libraries for arm64, unpacked into $BUILD/tools
 #   bench      what the benchmarks need, except etcd
 #   etcd       etcd 3.5 of Debian 13, unpacked into $BUILD/tools, unless ETCD names a program
+#   etcd-clients     Go, python3-etcd3, and etcd's Go client, unpacked into $BUILD/tools
 #   kubernetes the Kubernetes servers, kubectl and etcd in $BUILD/tools, from conda-forge;
 #              without micromamba, their test is skipped
 #   compose    Docker Compose in the same way, unless docker has it
@@ -45,6 +46,7 @@ npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1
 want=
 want_tools=
 want_etcd=
+want_etcd_clients=
 want_kubernetes=
 want_compose=
 want_pythons=
@@ -77,11 +79,12 @@ for kind in "${@:-build}"; do
     arm64) want="$want $build_packages clang lld qemu-user" ;;
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
+    etcd-clients) want="$want golang-go python3-etcd3" want_etcd_clients=1 ;;
     kubernetes) want_kubernetes=1 && continue ;;
     compose) want_compose=1 && continue ;;
     python) want_pythons='3.9 3.10 3.11 3.12.1 3.13 3.14' && continue ;;
     tools) want_tools=1 && continue ;;
-    *) echo "usage: deps.sh build|up|test|ci|old|deb|static|container-test|wheel|deb-test|arm64|bench|etcd|kubernetes|compose|python|tools ..." >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|static|container-test|wheel|deb-test|arm64|bench|etcd|etcd-clients|kubernetes|compose|python|tools ..." >&2; exit 2 ;;
   esac
   kinds="$kinds $kind"
 done
@@ -171,7 +174,7 @@ if [[ "$kinds " == *" arm64 "* && -n ${BUILD:-} ]]; then
   "$(dirname "$0")/sysroot.sh" arm64 "$BUILD/tools/arm64" "${libraries[@]}" || exit 2
 fi
 
-[ -n "$want_tools$want_etcd" ] || exit 0
+[ -n "$want_tools$want_etcd$want_etcd_clients" ] || exit 0
 mkdir -p "$tools" || exit 1
 
 # unpack PACKAGE DIR: a Debian package's files, without its service or its scripts.
@@ -202,6 +205,21 @@ END
   fi
   rm -rf "$tools/etcd-3.5"
   mv "$tmp/root" "$tools/etcd-3.5"
+  rm -rf "$tmp"
+fi
+
+# Only the Go sources are unpacked. Installing them would also bring protoc and systemd's headers.
+if [[ -n $want_etcd_clients && ! -d $tools/etcd-go ]]; then
+  tmp=$(mktemp -d "$tools/deb.XXXXXX")
+  chmod 755 "$tmp"
+  mapfile -t sources < <(apt-get -s install --no-install-recommends golang-etcd-server-dev | awk '/^Inst golang-.*-dev / { print $2 }')
+  if ! (cd "$tmp" && apt-get -qq download golang-etcd-server-dev "${sources[@]}" &&
+    printf '%s\n' ./*.deb | xargs -I {} dpkg-deb -x {} root); then
+    rm -rf "$tmp"
+    echo "deps: cannot get etcd's Go client, golang-etcd-server-dev; run apt-get update" >&2
+    exit 2
+  fi
+  mv "$tmp/root/usr/share/gocode" "$tools/etcd-go"
   rm -rf "$tmp"
 fi
 

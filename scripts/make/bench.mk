@@ -31,6 +31,14 @@ bench-limits: $(O)/tests/bench/bench_limits ## measure the machine's fsync, LMDB
 bench-versus: deps-bench all $(O)/kvrival $(O)/kvdelay $(O)/kvd-brief ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5 ROWS=all WRITE=1)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
 
+$(O)/kvfeatures: $(call obj,tests/bench/features_libkv.c client/kvctl/bench/hist.c) $(LIBCLIENT)
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls) -lm)
+
+.PHONY: bench-features
+bench-features: deps-bench server client $(O)/kvfeatures ## compare each feature through libkv, Go and Python with etcd's clients (ROWS=all CLIENTS="libkv go python asyncio" ROUNDS=3 SECONDS_EACH=2 LEAD=1)
+	@BUILD='$(BUILD)' scripts/deps.sh etcd-clients
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/features.sh
+
 $(O)/kvvolume: $(call obj,tests/bench/volume.c)
 	$(call link,)
 
