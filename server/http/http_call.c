@@ -406,6 +406,13 @@ static void respond_converted(struct http_session *s, struct kv_bytes tail)
     http_respond_json(s, http_json_reply(s->request.method, tail, &s->frontend->body));
 }
 
+/* The result follows the nil that a successful response has in place of an error. */
+static void respond_msgpack(struct http_session *s, struct kv_bytes tail)
+{
+    http_respond(s, 200, "Content-Type: " HTTP_MSGPACK "\r\n",
+                 kv_bytes(tail.data + 1, tail.len - 1));
+}
+
 void http_call_convert(struct http_session *s)
 {
     struct node *n = s->frontend->node;
@@ -446,7 +453,11 @@ void http_call_reply(void *session, const struct request *req, struct kv_bytes r
                     "no memory for the response");
     } else if (code != 0) {
         respond_error(s, req, code, text);
-    } else if (!result_handle(s, req, tail)) {
+    } else if (result_handle(s, req, tail)) {
+        return;
+    } else if (s->request.prefers_msgpack) {
+        respond_msgpack(s, tail);
+    } else {
         respond_converted(s, tail);
     }
 }

@@ -158,7 +158,11 @@ static int on_header_value(llhttp_t *parser, const char *at, size_t len)
 {
     struct head_parse *p = parser->data;
 
-    p->head->accepts_html |= p->is_accept && memmem(at, len, "text/html", 9) != NULL;
+    if (p->is_accept) {
+        p->head->accepts_html |= memmem(at, len, "text/html", 9) != NULL;
+        p->head->prefers_msgpack |=
+            text_is(text_before(kv_bytes(at, len), ','), HTTP_MSGPACK);
+    }
     if (p->value != NULL && len > 0) {
         /* A value that is already there is continued on this line. */
         if (p->value->len > 0) {
@@ -554,6 +558,7 @@ int http_head_admit(struct http_session *s, const struct http_head *h,
         return rc;
     }
     r->keeps_alive = h->keeps_alive;
+    r->prefers_msgpack = h->prefers_msgpack && !r->is_raw;
     r->body_bytes = (uint32_t)h->body_bytes;
     r->idem_bytes = (uint32_t)h->headers[HTTP_IDEMPOTENCY_KEY].len;
     return 0;

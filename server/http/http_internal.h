@@ -17,6 +17,7 @@
 #include "server/work_budget.h"
 
 #define HTTP_JSON_TYPE "Content-Type: application/json\r\n"
+#define HTTP_MSGPACK   "application/msgpack"
 
 enum {
     /* Between two checks whether there is memory for a response. */
@@ -73,7 +74,8 @@ struct http_head {
     uint32_t repeated; /* A bit for each header that is repeated or folded. */
     bool is_chunked, keeps_alive, is_1_0;
     bool accepts_html;
-    bool is_proxied; /* It has a header that proxies add. */
+    bool prefers_msgpack; /* It is the first type in Accept. */
+    bool is_proxied;      /* It has a header that proxies add. */
 };
 
 /* The current request; zeroed after each response. */
@@ -82,6 +84,7 @@ struct http_request {
     bool is_raw;            /* /v1/kv/KEY */
     bool omits_body;        /* HEAD */
     bool is_chunked, keeps_alive, is_1_0;
+    bool prefers_msgpack;   /* The result needs no conversion. */
     bool has_fill;          /* It is a put with a fill token. */
     bool is_conditional;    /* It has the option if_rev or fill. */
     bool has_ops[2];        /* Of a transaction, indexed by `succeeded`. */

@@ -155,6 +155,51 @@ static void only_an_error_that_every_copy_gets_is_final(void **state)
     map->level++;
 }
 
+static void a_result_is_messagepack_if_accept_begins_with_it(void **state)
+{
+    static const char packed[] =
+        WEB_JSON "Accept: Application/MsgPack , application/json\r\n";
+    static const struct {
+        const char *request, *headers, *body;
+        int status;
+    } others[] = {
+        {"POST /v1/kv.get", WEB_JSON "Accept: */*\r\n", "{'key':'k'}", 200},
+        {"POST /v1/kv.get", WEB_JSON "Accept: application/json,application/msgpack\r\n",
+         "{'key':'k'}", 200},
+        {"POST /v1/kv.get", WEB_JSON "Accept: application/msgpack;q=0\r\n",
+         "{'key':'k'}", 200},
+        {"POST /v1/kv.get", packed, "{'key':'k','level':'none'}", 400},
+        {"POST /v1/kv.watch", packed, "{'key':'k','wait_ms':0}", 200},
+        {"POST /v1/hello", packed, "{}", 200},
+        {"PUT /v1/kv/other", packed, "v", 200},
+    };
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct rpc_decoder decoder;
+    struct rpc_reply reply;
+    const char *response;
+    size_t len;
+    uint8_t tail[512] = {0xc0};
+
+    assert_response(web_ask(net, c, "PUT /v1/kv/k", "", "\xff\n"), 200, "'rev':");
+    response = web_ask(net, c, "POST /v1/kv.get", packed, "{'key':'k'}");
+    assert_response(response, 200, "Content-Type: application/msgpack\r\n");
+    len = strtoul(strstr(response, "Length: ") + strlen("Length: "), NULL, 10);
+    assert_in_range(len, 1, sizeof tail - 1);
+    memcpy(tail + 1, c->in.data + c->at - len, len);
+    assert_int_equal(rpc_decoder_init(&decoder), 0);
+    assert_int_equal(
+        rpc_reply_decode_tail(&decoder, kv_bytes(tail, len + 1), RPC_KV_GET, &reply),
+        0);
+    assert_true(kv_bytes_equal(reply.value, kv_bytes_str("\xff\n")));
+    rpc_decoder_close(&decoder);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
+        response =
+            web_ask(net, c, others[i].request, others[i].headers, others[i].body);
+        assert_response(response, others[i].status, WEB_JSON);
+    }
+}
+
 static void the_header_idempotency_key_is_the_option_idem(void **state)
 {
     static const char *const headers[] = {
@@ -355,6 +400,7 @@ static void a_lock_waiter_that_disconnects_leaves_the_queue(void **state)
 REDIS_TESTS_MAIN(
     REDIS_TEST(methods_work_on_every_node_as_openapi_describes),
     REDIS_TEST(only_an_error_that_every_copy_gets_is_final),
+    REDIS_TEST(a_result_is_messagepack_if_accept_begins_with_it),
     REDIS_TEST(the_header_idempotency_key_is_the_option_idem),
     REDIS_TEST(a_write_survives_its_leader_and_is_applied_once),
     REDIS_TEST(a_resent_transaction_has_its_results),
