@@ -14,9 +14,9 @@ type answer struct {
 	foreignStatus int // Of a response that is not a node's.
 	askedAt       time.Time
 	response      []byte
+	result        *reply // The decoded response of a method on keys, or nil.
 	failure       *Error // nil for a result.
 	detail        errorDetail
-	isRepeated    bool // The result is that of a duplicate.
 }
 
 // noAnswer is the end of a request without a node's response.
@@ -25,10 +25,10 @@ func noAnswer(err error) *answer {
 }
 
 // answerOf tells a node's response from those of proxies and other servers.
-func answerOf(method string, status int, response []byte) *answer {
+func answerOf(method string, status int, response []byte, isMsgpack bool) *answer {
 	got := &answer{status: status, response: response}
 	switch {
-	case status == http.StatusOK && got.isResult(method):
+	case status == http.StatusOK && got.isResult(method, isMsgpack):
 	case status == http.StatusOK || !got.isError():
 		got = noAnswer(fmt.Errorf("status %d is not a response of a node's client port", status))
 		got.foreignStatus = status // A proxy can send any status after it has passed the request on.
@@ -46,32 +46,33 @@ func (a *answer) isError() bool {
 	return json.Unmarshal(a.response, &a.detail) == nil && a.detail.Error != "" && a.detail.Outcome != ""
 }
 
-// isResult also sets isRepeated.
-func (a *answer) isResult(method string) bool {
+// isResult also sets result.
+func (a *answer) isResult(method string, isMsgpack bool) bool {
+	if isKeyMethod(method) {
+		a.result = decodeReply(a.response, isMsgpack)
+		return a.result != nil
+	}
 	if method == "hello" {
 		var h hello
 		return json.Unmarshal(a.response, &h) == nil && h.Server == "kvd" && h.Cluster != "" && h.Token != ""
 	}
-	var r struct {
-		At, Pos, Events opening
-		Repeated        bool
-	}
+	var r struct{ At, Pos, Events opening }
 	if json.Unmarshal(a.response, &r) != nil {
 		return false
 	}
-	a.isRepeated = r.Repeated
 	if method == "kv.watch" {
 		return r.Pos == '"' && r.Events == '['
 	}
-	return r.At == '{' || r.At == '['
+	return r.At.isContainer()
 }
 
-// opening is the first character of a JSON value, which tells its type.
-type opening byte
-
-func (o *opening) UnmarshalJSON(text []byte) error {
-	*o = opening(text[0])
-	return nil
+// decode stores the result in out, which is a pointer.
+func (a *answer) decode(out any) error {
+	if r, isReply := out.(*reply); isReply {
+		*r = *a.result
+		return nil
+	}
+	return json.Unmarshal(a.response, out)
 }
 
 // isFinal reports whether an error is the outcome of every attempt of a write. Proxies and
@@ -81,11 +82,8 @@ func (a *answer) isFinal() bool { return a.detail.Final || a.detail.Error == "OV
 // lacksAGroup reports whether this step of a range delete continues where it began, as it does if one
 // group has refused it.
 func (a *answer) lacksAGroup(method string, p params) bool {
-	var r struct {
-		More bool
-		Next data
-	}
-	if method != "kv.delrange" || json.Unmarshal(a.response, &r) != nil || !r.More {
+	r := a.result
+	if method != "kv.delrange" || !r.More {
 		return false
 	}
 	var prefix, begin data
@@ -97,13 +95,8 @@ func (a *answer) lacksAGroup(method string, p params) bool {
 // lacksResults reports whether this is a duplicate without the values that the write has read, as
 // nodes of 0.7.0 return it.
 func (a *answer) lacksResults(method string, p params) bool {
-	var r struct {
-		Succeeded, Swapped, Found bool
-		Results                   []opening
-		Value                     *opening
-		Rev                       int64
-	}
-	if !a.isRepeated || json.Unmarshal(a.response, &r) != nil {
+	r := a.result
+	if r == nil || !r.Repeated {
 		return false
 	}
 	switch {
@@ -114,9 +107,9 @@ func (a *answer) lacksResults(method string, p params) bool {
 	case method == "kv.put":
 		return p.hasAny("fill")
 	case method == "kv.cas":
-		return !r.Swapped && r.Value == nil && r.Rev != 0
+		return (r.Swapped == nil || !*r.Swapped) && !r.Value.isSet && r.Rev != 0
 	}
-	return method == "kv.getset" && r.Found && r.Value == nil
+	return method == "kv.getset" && r.Found && !r.Value.isSet
 }
 
 // hasLostResults reports whether the write was applied, and no retry can return its values.

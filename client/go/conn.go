@@ -2,7 +2,6 @@ package kvd
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -16,26 +15,13 @@ import (
 	"time"
 )
 
-const largeBody = 1 << 16
-
-// conn is an HTTP/1.1 connection. http.Transport is not used, because it hides whether a
-// request was sent, can lose a TLS alert, and cannot be asked for a new connection.
-type conn struct {
-	socket    net.Conn
-	stream    net.Conn // The socket, or TLS on it.
-	reader    *bufio.Reader
-	secret    string
-	idleSince time.Time
-}
-
-func (c *conn) close() { c.socket.Close() }
-
 // attempt is one sending of a request to one address.
 type attempt struct {
 	address     *address
 	began, end  time.Time
 	wait, share time.Duration // A node may hold it for wait.
-	abandon     context.CancelFunc
+	cancel      context.CancelFunc
+	busy        atomic.Pointer[conn] // The connection on which it waits, or nil.
 	isProbe     bool
 	reconnects  bool // It takes no idle connection.
 	expiries    int  // Of the request's earlier attempts.
@@ -50,8 +36,22 @@ type attempt struct {
 	answer
 }
 
+// abandon makes the attempt end promptly. Closing the connection ends a read or write that
+// blocks, so no further goroutine has to wait for the context.
+func (a *attempt) abandon() {
+	a.cancel()
+	if c := a.busy.Swap(nil); c != nil {
+		c.close()
+	}
+}
+
 // sent returns the zero time until the attempt is sent.
-func (a *attempt) sent() time.Time { return *firstOf(a.sentAt.Load(), &time.Time{}) }
+func (a *attempt) sent() time.Time {
+	if at := a.sentAt.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
 
 // mayApply reports whether a node can have received a request that it may accept.
 func (a *attempt) mayApply() bool { return !a.sent().IsZero() && a.stamp.Load() != noTime }
@@ -74,14 +74,15 @@ func (a *attempt) overdueAt(deadline time.Time) time.Time {
 
 // transfer reports the progress of a body to its attempt. size is -1 if it is unknown.
 type transfer struct {
-	io.ReadCloser
+	io.Reader
 	attempt      *attempt
 	began, moved time.Time
 	count, size  int64
+	isResponse   bool
 }
 
 func (t *transfer) Read(p []byte) (int, error) {
-	n, err := t.ReadCloser.Read(p)
+	n, err := t.Reader.Read(p)
 	t.count, t.moved = t.count+int64(n), time.Now()
 	copied := *t
 	t.attempt.progress.Store(&copied)
@@ -96,8 +97,8 @@ type line struct {
 	conn    *conn
 }
 
-// send makes the attempt. It has no timeout, and returns promptly when ctx ends. body
-// completes the request once the node is known to be of the client's cluster.
+// send makes the attempt. It has no timeout, and returns promptly once it is abandoned.
+// body completes the request once the node is known to be of the client's cluster.
 func (t *transport) send(ctx context.Context, a *attempt, q *request, body func(identity) []byte) {
 	l := &line{transport: t, attempt: a}
 	got, node := l.deliver(ctx, q, body)
@@ -135,7 +136,7 @@ func (l *line) deliver(ctx context.Context, q *request, body func(identity) []by
 	}
 	text, now := body(node), time.Now()
 	l.attempt.sentAt.Store(&now)
-	return l.exchange(ctx, q.method, text, l.attempt), node
+	return l.exchange(ctx, post{method: q.method, body: text, takesMsgpack: q.takesMsgpack}, l.attempt), node
 }
 
 // connect returns nil once the line has a connection.
@@ -174,57 +175,35 @@ func (l *line) ask(ctx context.Context, method string, p params) *answer {
 	if p != nil {
 		body, _ = json.Marshal(p) // It has only strings and numbers.
 	}
-	return l.exchange(ctx, method, body, &attempt{}) // This is no progress of the caller's request.
+	return l.exchange(ctx, post{method: method, body: body}, &attempt{}) // This is no progress of the caller's request.
 }
 
 // exchange sends a request and reads its response. It reports their progress to a.
-func (l *line) exchange(ctx context.Context, method string, body []byte, a *attempt) *answer {
+func (l *line) exchange(ctx context.Context, request post, a *attempt) *answer {
 	c, askedAt := l.conn, time.Now()
-	request, err := http.NewRequest(http.MethodPost, "http://"+l.attempt.address.endpoint+"/v1/"+method, bytes.NewReader(body))
-	if err != nil {
-		return &answer{failure: &Error{Code: "CONNECT", Message: err.Error()}}
-	}
-	request.Header.Set("Content-Type", "application/json")
-	if c.secret != "" {
-		request.SetBasicAuth(l.login.user, c.secret)
-	}
-	if len(body) > largeBody {
-		request.Body = &transfer{ReadCloser: request.Body, attempt: a, began: askedAt, size: request.ContentLength}
-	}
-	var status int
-	var text []byte
-	done := make(chan bool, 1)
-	go func() {
-		_ = request.Write(c.stream) // If this fails, a response or an alert may say why.
-		var response *http.Response
-		if response, err = http.ReadResponse(c.reader, request); err == nil {
-			if status = response.StatusCode; status == http.StatusOK { // Repeated errors must not extend a deadline.
-				response.Body = &transfer{ReadCloser: response.Body, attempt: a, began: time.Now(), size: response.ContentLength}
-			}
-			text, err = io.ReadAll(response.Body)
-		}
-		done <- err == nil && !response.Close && status >= 200 && c.reader.Buffered() == 0
-	}()
-	isReusable := false
-	select {
-	case <-ctx.Done():
+	l.attempt.busy.Store(c)
+	if ctx.Err() != nil { // abandon may have run before it could see the connection.
 		c.close()
-		<-done
-	case isReusable = <-done:
 	}
-	if !isReusable {
+	_ = c.write(request, a) // If this fails, a response or an alert may say why.
+	response, err := c.read(a)
+	wasAbandoned := l.attempt.busy.Swap(nil) == nil
+	if err != nil || wasAbandoned || !response.isReusable {
 		c.close()
 		l.conn = nil
 	}
 	switch {
 	case err == nil:
-		got := answerOf(method, status, text)
+		got := answerOf(request.method, response.status, response.body, response.isMsgpack)
 		got.askedAt = askedAt
+		if t := a.progress.Load(); got.result != nil && t != nil {
+			got.result.arrival = arrival{bytes: t.count, began: t.began.Sub(askedAt), done: t.moved.Sub(askedAt)}
+		}
 		if got.status != 0 {
 			l.roundTrip.Store(int64(shorter(time.Duration(l.roundTrip.Load()), time.Since(askedAt))))
 		}
 		return got
-	case status == 0 && isTLSRefusal(err):
+	case response.status == 0 && isTLSRefusal(err):
 		return l.broken(err)
 	case ctx.Err() != nil:
 		return noAnswer(errors.New("no response in time"))
@@ -247,7 +226,7 @@ func (t *transport) dial(ctx context.Context, a *address, wantsNodeCert bool) (*
 		return nil, err
 	}
 	login := t.login.reload()
-	c := &conn{socket: socket, stream: socket, secret: login.secret}
+	c := &conn{socket: socket, stream: socket, headers: headersFor(a.endpoint, t.login.user, login.secret)}
 	if login.tls != nil {
 		stream := tls.Client(socket, login.tlsFor(host, wantsNodeCert))
 		if err := stream.HandshakeContext(ctx); err != nil {
@@ -259,6 +238,6 @@ func (t *transport) dial(ctx context.Context, a *address, wantsNodeCert bool) (*
 		}
 		c.stream = stream
 	}
-	c.reader = bufio.NewReader(c.stream)
+	c.reader, c.writer = bufio.NewReader(c.stream), bufio.NewWriter(c.stream)
 	return c, nil
 }

@@ -48,7 +48,8 @@ type Error struct {
 
 	unknown     bool
 	unavailable bool
-	locked      bool // The context has ended a wait for a lock that another client held.
+	locked      bool  // The context has ended a wait for a lock that another client held.
+	received    int64 // The bytes of results that have arrived only in part.
 	cause       error
 }
 

@@ -133,7 +133,7 @@ func (f *follower) read(ctx context.Context) error {
 func (f *follower) readSnapshot(ctx context.Context) (pos string, err error) {
 	q := snapshotRequest(f.prefix, nil)
 	q.isStream = true // On a narrow link, the response takes longer than the timeout.
-	snapshot, err := f.client.read(ctx, q)
+	snapshot, err := f.client.do(ctx, q)
 	for _, item := range snapshot.items() {
 		f.take(item)
 	}

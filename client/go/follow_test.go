@@ -242,8 +242,3 @@ func TestFollowContinuesItsPagesAfterAnOutage(t *testing.T) {
 	hasEnded.Store(true)
 	want(t, (<-done).Error(), "2 keys")
 }
-
-func TestALimitDoesNotEnlargePages(t *testing.T) {
-	c := fake(t, func(_ string, p params) (int, string) { want(t, p["limit"], 1000.0); return 200, "{}" })
-	want(t, c.Range(ctx, "", nil, Limit(5000)), nil)
-}

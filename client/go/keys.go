@@ -17,31 +17,6 @@ type Item struct {
 	Leased     bool
 }
 
-// reply has the fields of all results of keys, and of a range's items.
-type reply struct {
-	Key, Value, Next             data
-	Rev, Count                   int64
-	TTL                          int64 `json:"ttl_ms"`
-	Found, Leased, Deleted, More bool
-	Swapped                      *bool
-	Items                        []reply
-	Token                        string
-}
-
-func (r *reply) item(key string) Item {
-	const longest = 1<<63 - 1
-	ttl := shorter(time.Duration(r.TTL), longest/time.Millisecond) * time.Millisecond
-	return Item{Key: key, Value: string(r.Value), Rev: r.Rev, TTL: ttl, Leased: r.Leased}
-}
-
-func (r *reply) items() []Item {
-	items := make([]Item, len(r.Items))
-	for i := range r.Items {
-		items[i] = r.Items[i].item(string(r.Items[i].Key))
-	}
-	return items
-}
-
 // An Option changes a request. The cluster refuses an option that the method does not take.
 type Option func(params)
 
@@ -78,12 +53,6 @@ func Stale(maxAge time.Duration) Option {
 func Between(begin, end string) Option {
 	return func(p params) { p["begin"], p["end"] = data(begin), data(end) }
 }
-
-// Limit ends a Range after count keys, which must be at least 1.
-func Limit(count int) Option { return func(p params) { p["limit"] = count } }
-
-// KeysOnly leaves the values of a Range empty. The node still sends them.
-func KeysOnly() Option { return func(p params) { p["keys_only"] = true } }
 
 // Prev adds the previous values to the events of WatchWith and WatchPrefixWith.
 func Prev() Option { return func(p params) { p["prev"] = true } }
@@ -125,11 +94,17 @@ func (c *Client) Token() string {
 	return c.session.token
 }
 
-// do calls a method on keys. token points to the field of out that receives the token.
-func (c *Client) do(ctx context.Context, r request, out any, token *string) error {
+// do calls a method on keys.
+func (c *Client) do(ctx context.Context, q request) (r reply, err error) {
 	if c.session == nil {
-		return c.callFenced(ctx, r, out)
+		err = c.callFenced(ctx, q, &r)
+	} else {
+		err = c.callInSession(ctx, q, &r)
 	}
+	return r, err
+}
+
+func (c *Client) callInSession(ctx context.Context, r request, out *reply) error {
 	if !r.isStream { // A stream could keep the turn for much longer than the timeout.
 		timeout, began := firstOf(r.timeout, c.config.Timeout), time.Now()
 		hasTurn := enter(ctx, c.session.turn, timeout*4/5)
@@ -146,25 +121,20 @@ func (c *Client) do(ctx context.Context, r request, out any, token *string) erro
 	if readMethods[r.method] && r.params["level"] == nil {
 		r.params["level"] = "session"
 	}
-	if err := c.callFenced(ctx, r, out); err != nil || *token == "" {
+	if err := c.callFenced(ctx, r, out); err != nil || out.Token == "" {
 		return err
 	}
 	c.session.mutex.Lock()
 	defer c.session.mutex.Unlock()
 	if !r.isStream || c.session.token == sent { // A stream's token lacks the writes that overtook it.
-		c.session.token = *token
+		c.session.token = out.Token
 	}
 	return nil
 }
 
-func (c *Client) read(ctx context.Context, q request) (r reply, err error) {
-	err = c.do(ctx, q, &r, &r.Token)
-	return r, err
-}
-
 func (c *Client) write(ctx context.Context, method, key string, p params) (r reply, err error) {
 	p["key"] = data(key)
-	err = c.do(ctx, request{method: method, params: p, write: true}, &r, &r.Token)
+	r, err = c.do(ctx, request{method: method, params: p, write: true})
 	if err == nil && p["if_rev"] != nil && r.Swapped != nil && !*r.Swapped {
 		return reply{}, &Error{Code: "CONFLICT", Message: fmt.Sprintf("%q has revision %d, not %d", key, r.Rev, p["if_rev"])}
 	}
@@ -174,7 +144,7 @@ func (c *Client) write(ctx context.Context, method, key string, p params) (r rep
 // Get reads a key, or fails with ErrNotFound. By default the read is linearizable.
 func (c *Client) Get(ctx context.Context, key string, options ...Option) (Item, error) {
 	p := params{"key": data(key), "long_ttl": true}.with(options)
-	r, err := c.read(ctx, request{method: "kv.get", params: p})
+	r, err := c.do(ctx, request{method: "kv.get", params: p})
 	if err == nil && !r.Found {
 		err = &Error{Code: "NOT_FOUND", Message: fmt.Sprintf("%q does not exist", key)}
 	}
@@ -190,7 +160,7 @@ func (c *Client) Put(ctx context.Context, key, value string, options ...Option) 
 // Delete deletes a key and reports whether it existed.
 func (c *Client) Delete(ctx context.Context, key string, options ...Option) (bool, error) {
 	r, err := c.write(ctx, "kv.del", key, params{}.with(options))
-	return r.Deleted, err
+	return r.Deleted.number != 0, err
 }
 
 // CAS sets a key if it has the expected value. To require a missing key, use Put with IfRev(0).
@@ -203,64 +173,14 @@ func (c *Client) CAS(ctx context.Context, key, expected, value string, options .
 // Incr adds to an integer value and returns the sum. A missing key counts as 0.
 // Without options, the key keeps its TTL or lease.
 func (c *Client) Incr(ctx context.Context, key string, delta int64, options ...Option) (int64, error) {
-	var r struct {
-		Value int64
-		Token string
-	}
-	p := params{"key": data(key), "delta": delta}.with(options)
-	err := c.do(ctx, request{method: "kv.incr", params: p, write: true}, &r, &r.Token)
-	return r.Value, err
-}
-
-// pages calls each for the items of a range, and returns the first page's token, also with an
-// error. After a failed request, the parameters of q begin at the page that is missing.
-func (c *Client) pages(ctx context.Context, q request, each func(Item) error) (pos string, err error) {
-	const pageMax = 1000 // The nodes' default. On a narrow link, a larger page may miss the timeout.
-	p := q.params
-	left, hasLimit := p["limit"].(int)
-	isKeysOnly := p["keys_only"] != nil
-	delete(p, "keys_only")
-	for {
-		if left > pageMax {
-			p["limit"] = pageMax
-		} else if hasLimit {
-			p["limit"] = left
-		}
-		page, err := c.read(ctx, q)
-		if err != nil {
-			return pos, err
-		}
-		if pos == "" {
-			pos = page.Token
-		}
-		for _, item := range page.items() {
-			if isKeysOnly {
-				item.Value = ""
-			}
-			if err := each(item); err != nil {
-				return pos, err
-			}
-		}
-		left -= len(page.Items)
-		if !page.More || hasLimit && left <= 0 {
-			return pos, nil
-		}
-		p["begin"] = page.Next
-	}
-}
-
-// Range calls each for the keys with the prefix, in order, until it returns an error.
-// The keys are read in pages, so they are not a snapshot.
-func (c *Client) Range(ctx context.Context, prefix string, each func(Item) error, options ...Option) error {
-	p := params{"prefix": data(prefix), "leased": true, "long_ttl": true}.with(options)
-	_, err := c.pages(ctx, request{method: "kv.range", params: p}, each)
-	return err
+	r, err := c.write(ctx, "kv.incr", key, params{"delta": delta}.with(options))
+	return r.Value.number, err
 }
 
 // Snapshot reads the keys with the prefix at one point in time. A watch from pos reports
 // exactly the later changes. It fails with ErrTooLarge above 10,000 keys or 2 MiB.
 func (c *Client) Snapshot(ctx context.Context, prefix string, options ...Option) (items []Item, pos string, err error) {
-	r, err := c.read(ctx, snapshotRequest(prefix, options))
+	r, err := c.do(ctx, snapshotRequest(prefix, options))
 	return r.items(), r.Token, err
 }
 
@@ -269,12 +189,12 @@ func snapshotRequest(prefix string, options []Option) request {
 	return request{method: "kv.range", params: p.with(options)}
 }
 
-// Count returns the number of keys with the prefix. Keys that are written or deleted
-// meanwhile may or may not be counted.
+// Count returns the number of keys with the prefix. A count of up to 10,000 is one point in
+// time. In a larger one, keys that are written or deleted meanwhile may or may not be counted.
 func (c *Client) Count(ctx context.Context, prefix string, options ...Option) (count int64, err error) {
 	p := params{"prefix": data(prefix), "partial": true}.with(options)
 	for {
-		page, err := c.read(ctx, request{method: "kv.count", params: p})
+		page, err := c.do(ctx, request{method: "kv.count", params: p})
 		if err != nil {
 			return 0, err
 		}
@@ -290,20 +210,14 @@ func (c *Client) Count(ctx context.Context, prefix string, options ...Option) (c
 // number. It works in steps: after ErrUnknown, at least that number is deleted.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string) (deleted int64, err error) {
 	for begin := data(""); ; {
-		var r struct {
-			Deleted int64
-			More    bool
-			Next    data
-			Token   string
-		}
 		p := params{"prefix": data(prefix), "begin": begin}
-		err := c.do(ctx, request{method: "kv.delrange", params: p, write: true}, &r, &r.Token)
+		r, err := c.do(ctx, request{method: "kv.delrange", params: p, write: true})
 		var failure *Error
 		if errors.As(err, &failure) && deleted > 0 {
 			message := fmt.Sprintf("%d keys were deleted before %s: %s", deleted, failure.Code, failure.Message)
 			return deleted, &Error{Code: "UNKNOWN", Message: message, unknown: true, cause: failure.cause}
 		}
-		deleted, begin = deleted+r.Deleted, r.Next
+		deleted, begin = deleted+r.Deleted.number, r.Next
 		if err != nil || !r.More {
 			return deleted, err
 		}

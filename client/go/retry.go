@@ -35,6 +35,8 @@ type request struct {
 	isStream bool          // Its caller repeats it, so it may return before its wait ends.
 	attempts *attemptClock // For an acquire or a release.
 	serves   *check        // nil unless this is the read of a check.
+
+	takesMsgpack bool // The result is decoded into a reply.
 }
 
 func (q *request) isPoll() bool { return q.wait > 0 || q.serves != nil }
@@ -71,6 +73,7 @@ type retry struct {
 	started        int
 	corrections    int
 	truncations    int
+	received       int64           // The bytes of the truncated results.
 	number         int64           // The option attempt.
 	stamp          *stamp          // nil unless the client stamps this write.
 	foreign        map[string]bool // The endpoints that belong to another cluster.
@@ -105,10 +108,9 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 			q.params["idem"] = orderedID(time.Now())
 		}
 	}
-	attemptCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r := &retry{request: q, transport: t, ctx: attemptCtx, out: out,
-		deadline: time.Now().Add(q.timeout), waitUntil: time.Now().Add(q.wait),
+	_, q.takesMsgpack = out.(*reply)
+	now := time.Now()
+	r := &retry{request: q, transport: t, ctx: ctx, out: out, deadline: now.Add(q.timeout), waitUntil: now.Add(q.wait),
 		admission: t.admissions.of(&q), results: make(chan *attempt), pause: firstPause,
 		tried: map[*address]bool{}, refused: map[*address]bool{}, declined: map[*address]bool{}}
 	if isIdentified && q.params["stamp"] == nil {
@@ -125,7 +127,9 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 		sleepUntil(ctx, r.deadline)
 	}
 	r.endCheck()
-	cancel()
+	for _, a := range r.open {
+		a.abandon()
+	}
 	for range r.open {
 		a := <-r.results
 		if r.success == nil && !r.record(a) && !time.Now().Before(a.overdueAt(time.Now())) {
@@ -406,53 +410,53 @@ func (r *retry) start(a *attempt) {
 	r.open, r.latest = append(r.open, a), a
 	r.started++
 	q := r.request // judge changes the original.
-	ctx, abandon := context.WithCancel(r.ctx)
-	a.abandon = abandon
+	ctx, cancel := context.WithCancel(r.ctx)
+	a.cancel = cancel
 	go func() {
-		defer abandon()
+		defer cancel()
 		r.send(ctx, a, &q, func(node identity) []byte { return r.complete(body, &q, a, node) })
 		r.results <- a
 	}()
 }
 
 // encode sets r.text.
-func (r *retry) encode() error {
-	p := params{}
+func (r *retry) encode() (err error) {
+	r.text = append(make([]byte, 0, 256), '{')
 	for name, value := range r.params {
-		p[name] = value
-	}
-	delete(p, "deadline_ms")
-	if r.stamp != nil {
-		delete(p, "stamp")
-	}
-	if r.wait > 0 {
-		delete(p, "wait_ms")
-	}
-	if r.attempts != nil {
-		delete(p, "attempt")
-	}
-	text, err := json.Marshal(p)
-	if err != nil {
-		return err
-	}
-	r.text = text[:len(text)-1]
-	if len(p) > 0 {
-		r.text = append(r.text, ',')
+		if r.isPerAttempt(name) {
+			continue
+		}
+		if r.text, err = appendField(r.text, name, value); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// isPerAttempt reports whether body or complete sets a field.
+func (r *retry) isPerAttempt(name string) bool {
+	switch name {
+	case "stamp":
+		return r.stamp != nil
+	case "wait_ms":
+		return r.wait > 0
+	case "attempt":
+		return r.attempts != nil
+	}
+	return name == "deadline_ms"
 }
 
 // body returns the fields that are known before an attempt has identified its node.
 func (r *retry) body() []byte {
 	text := append(make([]byte, 0, len(r.text)+160), r.text...)
 	if r.wait > 0 {
-		text = fmt.Appendf(text, `"wait_ms":%d,`, milliseconds(longer(time.Until(r.waitUntil), 1)))
+		text = appendNumber(text, "wait_ms", milliseconds(longer(time.Until(r.waitUntil), 1)))
 	}
 	if r.attempts != nil {
 		if r.number == 0 || len(r.open) == 0 { // Of overlapping attempts, only one takes effect.
 			r.number = r.attempts.next()
 		}
-		text = fmt.Appendf(text, `"attempt":%d,`, r.number)
+		text = appendNumber(text, "attempt", r.number)
 	}
 	return text
 }
@@ -461,10 +465,10 @@ func (r *retry) body() []byte {
 // the attempt's goroutine, so it reads only q and the constant fields of r.
 func (r *retry) complete(text []byte, q *request, a *attempt, node identity) []byte {
 	if r.stamp != nil {
-		text = fmt.Appendf(text, `"stamp":%d,`, r.stamp.assign(a))
+		text = appendNumber(text, "stamp", r.stamp.assign(a))
 	}
 	if _, isGiven := q.params["cluster"]; node.cluster != "" && !isGiven {
-		text = fmt.Appendf(text, `"cluster":%q,`, node.cluster)
+		text, _ = appendField(text, "cluster", node.cluster) // Any string can be encoded.
 	}
 	if _, isGiven := q.params["fail_fast"]; node.takesFailFast && !isGiven {
 		text = append(text, `"fail_fast":true,`...)
@@ -474,7 +478,9 @@ func (r *retry) complete(text []byte, q *request, a *attempt, node identity) []b
 	if q.wait == 0 {
 		a.hold = limit
 	}
-	return fmt.Appendf(text, `"deadline_ms":%d}`, milliseconds(longer(limit, 1)))
+	text = appendNumber(text, "deadline_ms", milliseconds(longer(limit, 1)))
+	text[len(text)-1] = '}' // Replaces the last comma.
+	return text
 }
 
 // finish handles the end of an attempt, and reports whether its success ends the request.
@@ -533,12 +539,15 @@ func (r *retry) record(a *attempt) bool {
 		a.failure = &Error{Code: "UNKNOWN", Message: "the first attempt's results are not stored", unknown: true}
 	}
 	if a.failure == nil {
-		err := json.Unmarshal(a.response, r.out)
+		err := a.decode(r.out)
 		if err == nil {
 			r.success = a
 			return true
 		}
 		a.answer = *noAnswer(err)
+	}
+	if t := a.progress.Load(); t != nil && t.isResponse {
+		r.received += t.count
 	}
 	a.failure.Message += fmt.Sprintf(" (%s at %s)", r.method, a.address.endpoint)
 	if a.status != 0 || !r.isAdmitted { // A node's error says more than a missing response.
@@ -657,6 +666,7 @@ func (r *retry) outcome(cause error) *Error {
 			failure.Code, failure.Message = "CANCELED", cause.Error()+": "+failure.Message
 		}
 	}
+	failure.received = r.received
 	failure.cause, failure.unknown = cause, r.mayBeApplied && !r.isFinalForAll
 	if failure.unknown {
 		failure.Message = "the write may have been applied; its last attempt got " + failure.Code + ": " + failure.Message

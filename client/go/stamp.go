@@ -162,6 +162,9 @@ func slotOf(key string) int {
 
 // decode converts a parameter of any type. A malformed one leaves out unchanged; the node refuses it.
 func (p params) decode(name string, out any) {
+	if p[name] == nil {
+		return
+	}
 	if text, err := json.Marshal(p[name]); err == nil {
 		_ = json.Unmarshal(text, out)
 	}
@@ -175,7 +178,10 @@ func (p params) entries(name string) (list [][]json.RawMessage) {
 
 // firstKey returns the first key, prefix or lock name of a request, or "".
 func (p params) firstKey() string {
-	var key data
+	key, isOwn := p["key"].(data)
+	if isOwn {
+		return string(key)
+	}
 	for _, name := range []string{"compare", "then", "else"} {
 		if list := p.entries(name); len(list) > 0 && len(list[0]) > 1 {
 			_ = json.Unmarshal(list[0][1], &key)
@@ -197,7 +203,19 @@ func (p params) hasWrites() bool { return p.hasOperation(false) }
 func (p params) hasReads() bool { return p.hasOperation(true) }
 
 func (p params) hasOperation(reads bool) bool {
-	for _, op := range append(p.entries("then"), p.entries("else")...) {
+	return p.listHasOperation("then", reads) || p.listHasOperation("else", reads)
+}
+
+func (p params) listHasOperation(name string, reads bool) bool {
+	if ops, isOwn := p[name].([]Op); isOwn { // Only the parameters of Call need a conversion.
+		for _, op := range ops {
+			if op.writes() != reads {
+				return true
+			}
+		}
+		return false
+	}
+	for _, op := range p.entries(name) {
 		if len(op) > 0 && reads == (string(op[0]) == `"get"` || string(op[0]) == `"range"`) {
 			return true
 		}

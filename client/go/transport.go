@@ -14,7 +14,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 )
 
 var (
@@ -121,46 +120,3 @@ func durationOf(ms any) time.Duration {
 	d, _ := time.ParseDuration(string(text) + "ms")
 	return longer(d, 0)
 }
-
-// withData converts the byte slices and strings that package json would alter.
-func withData(value any) any {
-	v := reflect.ValueOf(value)
-	switch _, encodesItself := value.(json.Marshaler); {
-	case encodesItself:
-	case v.Kind() == reflect.String && !utf8.ValidString(v.String()):
-		return data(v.String())
-	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
-		return data(v.Bytes())
-	case v.Kind() == reflect.Slice && !v.IsNil():
-		list := make([]any, v.Len())
-		for i := range list {
-			list[i] = withData(v.Index(i).Interface())
-		}
-		return list
-	}
-	return value
-}
-
-// Bytes is a string type for the keys and values in a result of Call.
-type Bytes = data
-
-// data is a key or value in JSON: a string, or {"b64": ...} for any bytes.
-type data string
-
-type base64Data struct {
-	B64 []byte `json:"b64"`
-}
-
-func (d data) MarshalJSON() ([]byte, error) { return json.Marshal(base64Data{append([]byte{}, d...)}) }
-
-func (d *data) UnmarshalJSON(text []byte) error {
-	if text[0] != '{' {
-		return json.Unmarshal(text, (*string)(d))
-	}
-	var wrapped base64Data
-	err := json.Unmarshal(text, &wrapped)
-	*d = data(wrapped.B64)
-	return err
-}
-
-type params map[string]any

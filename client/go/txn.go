@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strconv"
 	"time"
 )
 
@@ -86,35 +85,18 @@ type TxnResult struct {
 	Results   []OpResult // One for each operation of the branch that was applied.
 }
 
-type opReply struct {
-	reply
-	Value json.RawMessage // A number for incr.
-}
-
-func (r *opReply) result(op Op) (out OpResult, err error) {
-	if op.fields[0] == "incr" {
-		out.Number, err = strconv.ParseInt(string(r.Value), 10, 64)
-	} else if r.Value != nil {
-		err = json.Unmarshal(r.Value, &r.reply.Value)
-	}
-	out.Item, out.Found = r.item(string(op.fields[1].(data))), r.Found || r.Deleted
-	out.Items, out.Next = r.items(), string(r.Next)
-	return out, err
+func (r *reply) result(op Op) OpResult {
+	return OpResult{Item: r.item(string(op.fields[1].(data))), Found: r.Found || r.Deleted.number != 0,
+		Number: r.Value.number, Items: r.items(), Next: string(r.Next)}
 }
 
 // Txn runs a transaction atomically, in whichever groups its keys are.
 func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult, error) {
 	p := params{"compare": append([]Compare{}, txn.If...), "then": txn.Then, "else": txn.Else}
 	q := request{method: "kv.txn", params: p.with(options)}
-	for _, op := range append(append([]Op{}, txn.Then...), txn.Else...) {
-		q.write = q.write || op.writes()
-	}
-	var r struct {
-		Succeeded bool
-		Results   []opReply
-		Token     string
-	}
-	if err := c.do(ctx, q, &r, &r.Token); err != nil {
+	q.write = q.params.hasWrites()
+	r, err := c.do(ctx, q)
+	if err != nil {
 		return TxnResult{}, err
 	}
 	ops := txn.Else
@@ -125,12 +107,11 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult
 		return TxnResult{}, &Error{Code: "PROTOCOL", Message: "the response lacks the transaction's results", unknown: q.write}
 	}
 	out := TxnResult{Succeeded: r.Succeeded}
-	for i := range ops {
-		result, err := r.Results[i].result(ops[i])
-		if err != nil {
-			return TxnResult{}, &Error{Code: "PROTOCOL", Message: err.Error(), unknown: q.write}
-		}
-		out.Results = append(out.Results, result)
+	if len(ops) > 0 {
+		out.Results = make([]OpResult, len(ops))
+	}
+	for i, op := range ops {
+		out.Results[i] = r.Results[i].result(op)
 	}
 	return out, nil
 }
