@@ -116,7 +116,7 @@ class Blocking(unittest.TestCase):
 
     def test_a_later_page_of_a_range_is_fenced(self):
         kv.txn(then=[op.put("pages/a", "1"), op.put("pages/b", "1")])
-        with mock.patch("kvd._requests.PAGE_KEYS", 1), self.assertRaises(kvd.Fenced), kv.lock("pages", ttl=HOUR) as lock:
+        with mock.patch("kvd._pages.PAGE_KEYS_MAX", 1), self.assertRaises(kvd.Fenced), kv.lock("pages", ttl=HOUR) as lock:
             items = kv.range("pages/")
             next(items)
             take_over(lock)

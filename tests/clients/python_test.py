@@ -123,7 +123,7 @@ class Blocking(unittest.TestCase):
             members = {n: v for n, v in inspect.getmembers(cls) if n[0] != "_" and n != "aclose"}
             return {n: callable(v) and [p for p in inspect.signature(v).parameters.values() if p.name != "cancel"]
                     for n, v in members.items()}
-        for name in "Client", "Session", "Lock", "Lease", "Fence", "Watch", "Cache":
+        for name in "Client", "Session", "Lock", "Lease", "Fence", "Range", "Watch", "Cache":
             self.assertEqual(api(getattr(kvd, name)), api(getattr(kvd.aio, name)))
 
     def test_a_mock_has_the_kind_and_signature_of_each_method(self):
@@ -612,6 +612,68 @@ class Failover(unittest.IsolatedAsyncioTestCase):
         client._transport.round_trip = 5
         await client.put("k", "")
         self.assertLess(node.requests[-1]["deadline_ms"], 55_000)
+
+
+class Pages(unittest.TestCase):
+    def steps(self, work, replies):
+        """Returns the sizes that the requests ask for. `replies` has the seconds that each takes."""
+        async def send(_, method, params):
+            sizes.append((params["limit"], params.get("limit_bytes")))
+            time.append(time[-1] + replies[len(sizes) - 1])
+            return {"items": [], "deleted": 1, "more": len(sizes) < len(replies), "next": "k"}
+
+        sizes, time = [], [0]
+        with mock.patch("kvd._requests.Requests._send", send), mock.patch("kvd._io.now", lambda: time[-1]):
+            work(kv.with_timeout(10))
+        return sizes
+
+    def test_a_range_within_the_limits_is_one_page_and_a_larger_one_says_so(self):
+        async def read(limit):
+            async with kvd.aio.Client(NODE, timeout=60) as client:
+                items = client.range("{listed}", limit=limit)
+                return [(item.key, items.paged) async for item in items]
+
+        keys = [f"{{listed}}{i:05}" for i in range(10_001)]
+        for i in range(0, len(keys), 128):
+            kv.txn(then=[kvd.op.put(key, "") for key in keys[i:i + 128]])
+        for limit, is_paged in (1, False), (10_000, False), (10_001, True), (None, True):
+            items, expected = kv.range("{listed}", limit=limit), [(key, is_paged) for key in keys[:limit]]
+            self.assertTrue([(item.key, items.paged) for item in items] == asyncio.run(read(limit)) == expected, limit)
+        self.assertEqual(kv.delete_prefix("{listed}"), len(keys))
+
+    def test_items_keep_their_bytes_and_ttls(self):
+        values = {"items/a": "", 'items/b"\\': "\0\n", "items/\xe9": '"' * 1000, "items/\udcff": "\udcfe"}
+        revs = [kv.put(key, value) for key, value in values.items()]
+        self.assertEqual(list(kv.range("items/")), [(*pair, rev, None, False) for pair, rev in zip(values.items(), revs)])
+        kv.put(b"items/a", b"1", ttl=HOUR)
+        self.assertEqual([(item.value, item.ttl > 1) for item in kv.range("items/a", keys_only=True)], [("", True)])
+
+    def test_pages_shrink_after_slow_replies_and_grow_after_quick_ones(self):
+        self.assertEqual(self.steps(lambda client: list(client.range()), [1, 2, 2, 1, 1, 1]),
+                         [(10_000, None), (10_000, None), (5000, 1 << 20), (2500, 1 << 19), (5000, 1 << 20), (10_000, None)])
+
+    def test_a_distant_cluster_does_not_keep_pages_small(self):
+        self.assertEqual(self.steps(lambda client: list(client.range()), [2] * 20)[-1], (10_000, None))
+
+    def test_the_steps_of_a_deletion_grow(self):
+        sizes = self.steps(lambda client: client.delete_prefix("k"), [0, 0, 2, 0, 0, 0, 0])
+        self.assertEqual([keys for keys, _ in sizes], [1250, 2500, 5000, 2500, 5000, 10_000, 10_000])
+
+    def test_only_a_page_that_was_too_slow_is_requested_again_and_only_once(self):
+        def listing(refuse, serves_small):
+            def node(params):
+                limits.add(params["limit"])
+                return (200, {"items": [], "more": False, "next": None}) if serves_small and params["limit"] < 100 else refuse()
+
+            limits = set()
+            with scripted(node, timeout=0.5) as client, contextlib.suppress(kvd.Unavailable):
+                list(client.range())
+                limits.add("listed")
+            return limits
+
+        self.assertEqual(listing(lambda: time.sleep(1) or CUT_OFF, True), {10_000, 40, "listed"})
+        self.assertEqual(listing(lambda: (429, {"error": "BUSY"}), False), {10_000, 40})
+        self.assertEqual(listing(lambda: CUT_OFF, True), {10_000})
 
 
 class Stamps(unittest.TestCase):

@@ -6,7 +6,7 @@ if sys.version_info < (3, 10):
     raise ImportError("kvd needs Python 3.10 or newer, but this is %d.%d; use a newer Python" % sys.version_info[:2])
 
 from . import compare, op
-from ._client import Cache, Client, Fence, Lease, Lock, Session, Stream, Watch
+from ._client import Cache, Client, Fence, Lease, Lock, Range, Session, Stream, Watch
 from ._data import Event, Item, Page, Snapshot, TxnResult
 from ._errors import (
     Cancelled,
@@ -27,7 +27,7 @@ from ._requests import Level
 
 __version__ = "0.8.0"
 __all__ = [
-    "Client", "Session", "Lock", "Lease", "Fence", "Stream", "Cache", "Watch", "compare", "op",
+    "Client", "Session", "Lock", "Lease", "Fence", "Range", "Stream", "Cache", "Watch", "compare", "op",
     "Event", "Item", "Page", "Snapshot", "TxnResult", "Level", "Reason",
     "Error", "NotApplied", "OutcomeUnknown", "Cancelled", "Compacted", "Conflict", "Denied",
     "Fenced", "LockTimeout", "OtherCluster", "TooLarge", "Unavailable",

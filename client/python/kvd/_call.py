@@ -157,6 +157,7 @@ class Call:
         if isinstance(self._result, Reply):
             return self._result
         error = self._result or self._error_at_timeout()
+        self._failure._is_slow = self._failure.code in ("TIMEOUT", "BUSY") or any(a.is_sent for a in self._open)
         if self._is_write and self._may_be_applied and not self._is_final and not isinstance(error, OutcomeUnknown):
             raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}")
         raise error

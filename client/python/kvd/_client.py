@@ -5,7 +5,7 @@ import functools
 import inspect
 import threading
 import weakref
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Concatenate, Generic, Literal, ParamSpec
 
 from . import _lock
@@ -15,7 +15,8 @@ from ._errors import Cancelled
 from ._follow import Changes, Follower, Versions
 from ._io import Blocking, Self, T, log, run
 from ._lock import Hold, Reason
-from ._requests import Level, Pages, Requests, SessionState
+from ._pages import Pages
+from ._requests import Level, Requests, SessionState, pages_of
 from ._transport import Transport
 from ._watch import Events, Leaders, Source
 
@@ -30,6 +31,33 @@ def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> 
     setattr(call, "__signature__", inspect.signature(method))
     delattr(call, "__wrapped__")  # unittest.mock would follow it, and take the method for a coroutine function.
     return call
+
+
+def _items(client: Requests, pages: Pages) -> Generator[Item, None, None]:
+    while pages.has_more:
+        yield from run(pages.read(client))
+
+
+class Range:
+    """An iterator of Items, which reads a page when its first item is needed."""
+
+    def __init__(self, client: Requests, pages: Pages) -> None:
+        self._pages, self._items = pages, _items(client, pages)
+
+    @property
+    def paged(self) -> bool:
+        """Whether the result takes several pages, and so is not one point in time. It is known from the first item on."""
+        return self._pages.is_paged
+
+    def close(self) -> None:
+        """Ends the iteration."""
+        self._items.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Item:
+        return next(self._items)
 
 
 class Stream(Generic[T]):
@@ -210,11 +238,9 @@ class Client:
         return Session(self._shared, token)
 
     def range(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
-              max_age: float | None = None, limit: int | None = None, keys_only: bool = False) -> Iterator[Item]:
-        """Yields the keys with the prefix in [begin, end), in order. This is not a snapshot."""
-        pages = Pages(prefix, begin, end, level, max_age, limit, keys_only)
-        while pages.has_more:
-            yield from run(pages.read(self._shared))
+              max_age: float | None = None, limit: int | None = None, keys_only: bool = False) -> Range:
+        """Yields the keys with the prefix in [begin, end), in order. A linearizable range is one point in time unless it is `paged`."""
+        return Range(self._shared, pages_of(prefix, begin, end, level, max_age, limit, keys_only))
 
     def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None, prev: bool = False,
               consistent: bool = False) -> Watch:

@@ -76,6 +76,14 @@ def item_of(fields: Json, key: str | Json | None = None) -> Item:
                 ttl_ms / 1000 if ttl_ms else None, fields.get("leased", False))
 
 
+def items_of(page: Json) -> list[Item]:
+    """Most items have text and no TTL. They need neither item_of() nor Item's constructor, which cost more than their JSON."""
+    new = tuple.__new__
+    return [new(Item, (key, value, fields["rev"], None, False))
+            if type(key := fields["key"]) is type(value := fields["value"]) is str and not fields.get("ttl_ms")
+            else item_of(fields) for fields in page["items"]]
+
+
 class Page(NamedTuple):
     """The result of a range in a transaction."""
 

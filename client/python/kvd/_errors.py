@@ -24,6 +24,8 @@ class NotApplied(Error):
 class Unavailable(NotApplied):
     """No node could serve the request before its timeout."""
 
+    _is_slow = False  # A node has received the request, and might serve a smaller one in time.
+
 
 class OtherCluster(NotApplied):
     """All endpoints belong to another cluster than the one that the client first reached."""

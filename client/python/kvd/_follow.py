@@ -17,7 +17,8 @@ from collections.abc import Iterable
 from ._data import Data, Event, Item
 from ._errors import Compacted, NotApplied, TooLarge
 from ._io import T, chance, log, now
-from ._requests import Pages, Requests
+from ._pages import Pages
+from ._requests import Requests, pages_of
 from ._watch import Events, Source
 
 CONFIRM_SECONDS = 5.0  # At this age, the next poll asks for a mark.
@@ -91,7 +92,7 @@ class Follower(Source[T]):
             try:
                 items, pos = await client.snapshot(self._prefix)
             except TooLarge:
-                self._pages = Pages(self._prefix, level="linearizable")
+                self._pages = pages_of(self._prefix, level="linearizable")
             else:
                 self._take_items(items)
                 self._events = Events(self._client, self._prefix, True, pos)

@@ -2,7 +2,6 @@
 
 import contextlib
 import copy
-import math
 import os
 import re
 import time
@@ -11,11 +10,12 @@ from typing import Any, Literal
 
 from . import op
 from ._call import Attempts, Call
-from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms,
-                    milliseconds, present, refuse_none)
+from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, items_of,
+                    key_ttl_ms, milliseconds, present, refuse_none)
 from ._errors import Conflict, NotApplied, OutcomeUnknown, Unavailable
 from ._fences import Held, entered_blocks, fenced, held_of, inherited_locks, is_fenceable
 from ._io import IO, Flag, Gate, Self, chance, now
+from ._pages import Pages, Window
 from ._stamp import Stamp
 from ._transport import Transport
 from .compare import Compare, rev
@@ -27,7 +27,7 @@ Commit = Callable[[Sequence[Compare], Sequence[op.Op]], Awaitable[TxnResult]]
 
 TIMEOUT_MAX = 240.0  # The cluster remembers an automatic idempotency key for 300 s.
 CALLERS_IDEM_TTL_MS = 86_400_000
-PAGE_KEYS = 1000
+DELETE_SHARE = 1 / 8  # Of the first step of a range delete, in which the groups serve no other request.
 METHOD = re.compile(r"[a-z_.]+")
 KEEP_TTL = [None, True]  # The last arguments of a put in a transaction.
 KEY_READS = {"kv.get", "kv.range", "kv.count"}
@@ -37,6 +37,11 @@ LOCK_WRITES = (".acquire", ".campaign", ".release", ".resign", ".revoke")
 
 def _bounds(prefix: Data, begin: Data, end: Data) -> Json:
     return {"prefix": encode(prefix), "begin": encode(begin), "end": encode(end)}
+
+
+def pages_of(prefix: Data, begin: Data = "", end: Data = "", level: Level | None = None, max_age: float | None = None,
+             limit: int | None = None, keys_only: bool = False) -> Pages:
+    return Pages({**_bounds(prefix, begin, end), "level": level, "max_age_ms": milliseconds(max_age)}, limit, keys_only)
 
 
 def _writes_keys(method: str, params: Json) -> bool:
@@ -270,11 +275,11 @@ class Requests:
     async def snapshot(self, prefix: Data = "", *, begin: Data = "", end: Data = "") -> Snapshot:
         """Reads a range at one point in time. Raises TooLarge above 10,000 keys or 2 MiB."""
         reply = await self._call("kv.range", {**_bounds(prefix, begin, end), "snapshot": True, "level": "linearizable"})
-        return Snapshot([item_of(i) for i in reply["items"]], reply["token"])
+        return Snapshot(items_of(reply), reply["token"])
 
     async def count(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
                     max_age: float | None = None) -> int:
-        """Counts the keys with the prefix in [begin, end). This is not a snapshot."""
+        """Counts the keys with the prefix in [begin, end). A linearizable count of up to 10,000 is one point in time."""
         params = {**_bounds(prefix, begin, end), "level": level, "max_age_ms": milliseconds(max_age), "partial": True}
         count = 0
         while True:
@@ -287,14 +292,16 @@ class Requests:
         """Deletes the keys with a prefix, which must not be empty, and returns their number. This is not atomic."""
         if not prefix:
             raise ValueError("an empty prefix would delete all keys; use call('kv.delrange', ...) for that")
-        count, begin = 0, None
+        count, begin, window = 0, None, Window(DELETE_SHARE)
         while True:
+            began = self._io.clock()
             try:
-                page = await self._call("kv.delrange", {"prefix": encode(prefix), "begin": begin})
+                page = await self._call("kv.delrange", {"prefix": encode(prefix), "begin": begin, "limit": window.keys()})
             except NotApplied as error:
                 if count == 0:
                     raise
                 raise OutcomeUnknown("UNKNOWN", f"only {count} keys were deleted; repeat the call after {error}") from None
+            window.note_reply(self._io.clock() - began, self._timeout)
             count, begin = count + int(page["deleted"]), page["next"]
             if not page["more"]:
                 return count
@@ -306,23 +313,3 @@ class Requests:
 
 def leader_of(reply: Json) -> str | None:
     return decode(reply["holders"][0]["value"] or "") if reply["holders"] else None
-
-
-class Pages:
-    """Reads a range page by page, while `has_more`. `pos` is the position of the first page."""
-
-    def __init__(self, prefix: Data, begin: Data = "", end: Data = "", level: Level | None = None,
-                 max_age: float | None = None, limit: int | None = None, keys_only: bool = False) -> None:
-        if limit is not None and limit < 0:
-            raise ValueError("limit must not be negative")
-        self._params = {**_bounds(prefix, begin, end), "level": level, "max_age_ms": milliseconds(max_age),
-                        "leased": True, "long_ttl": True}
-        self._left, self._keys_only = math.inf if limit is None else limit, keys_only
-        self.has_more, self.pos = self._left > 0, ""
-
-    async def read(self, client: Requests) -> list[Item]:
-        page = await client._call("kv.range", {**self._params, "limit": min(self._left, PAGE_KEYS)})
-        self._left -= len(page["items"])
-        self._params["begin"] = page["next"]
-        self.has_more, self.pos = page["more"] and self._left > 0, self.pos or page.get("token", "")
-        return [item_of({**fields, "value": ""} if self._keys_only else fields) for fields in page["items"]]

@@ -5,7 +5,7 @@ import contextlib
 import dataclasses
 import socket
 import weakref
-from collections.abc import AsyncIterator, Coroutine, Generator
+from collections.abc import AsyncGenerator, Awaitable, Coroutine, Generator
 from typing import Any, Generic, Literal, TypeVar
 
 from ._config import Config, Endpoints, Tls
@@ -14,11 +14,12 @@ from ._errors import Cancelled
 from ._follow import Changes, Follower, Versions
 from ._io import IO, Flag, Job, Ready, Self, Sockets, T, after
 from ._lock import Fence, Hold, Reason
-from ._requests import Level, Pages, Requests, SessionState
+from ._pages import Pages
+from ._requests import Level, Requests, SessionState, pages_of
 from ._transport import Transport
 from ._watch import Events, Leaders, Source
 
-__all__ = ["Client", "Session", "Acquisition", "Lock", "Lease", "Lost", "Fence", "Stream", "Cache", "Watch"]
+__all__ = ["Client", "Session", "Acquisition", "Lock", "Lease", "Lost", "Fence", "Range", "Stream", "Cache", "Watch"]
 
 _tasks: set[asyncio.Task[None]] = set()  # An event loop has only weak references to its tasks.
 
@@ -77,6 +78,36 @@ class _Asyncio(IO):
         await job(dataclasses.replace(self, deferred=deferred))
         if deferred:
             raise deferred.pop()
+
+
+async def _items(client: Requests, pages: Pages) -> AsyncGenerator[Item, None]:
+    while pages.has_more:
+        for item in await pages.read(client):
+            yield item
+
+
+class Range:
+    """Like kvd.Range."""
+
+    def __init__(self, client: Requests, pages: Pages) -> None:
+        self._pages, self._items = pages, _items(client, pages)
+
+    @property
+    def paged(self) -> bool:
+        """Whether the result takes several pages, and so is not one point in time. It is known from the first item on."""
+        return self._pages.is_paged
+
+    async def close(self) -> None:
+        """Ends the iteration."""
+        await self._items.aclose()
+
+    aclose = close
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __anext__(self) -> Awaitable[Item]:
+        return self._items.__anext__()
 
 
 class Stream(Generic[T]):
@@ -261,13 +292,10 @@ class Client(Requests):
         """Returns a client whose reads use any replica, but never go back in time."""
         return Session(self, token)
 
-    async def range(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
-                    max_age: float | None = None, limit: int | None = None, keys_only: bool = False) -> AsyncIterator[Item]:
-        """Yields the keys with the prefix in [begin, end), in order. This is not a snapshot."""
-        pages = Pages(prefix, begin, end, level, max_age, limit, keys_only)
-        while pages.has_more:
-            for item in await pages.read(self):
-                yield item
+    def range(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
+              max_age: float | None = None, limit: int | None = None, keys_only: bool = False) -> Range:
+        """Yields the keys with the prefix in [begin, end), in order. A linearizable range is one point in time unless it is `paged`."""
+        return Range(self, pages_of(prefix, begin, end, level, max_age, limit, keys_only))
 
     def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None, prev: bool = False,
               consistent: bool = False) -> Watch:
