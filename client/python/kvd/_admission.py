@@ -1,7 +1,5 @@
 """Bounds the requests of a client that are in flight or retrying. See docs/protocol.md ("Attempts")."""
 
-import math
-
 from ._io import Gate, chance
 
 REQUESTS_MAX, RELEASES_MAX = 128, 64  # In flight.
@@ -22,12 +20,10 @@ class Admission:
     def has_queue(self) -> bool:
         return self.places is not None and self.places.callers() > self.places.count
 
-    def hold_seconds(self, least: float, timeout: float) -> float:
-        """How long a node may hold an attempt. This falls from `timeout` to `least` as the places fill."""
-        if not self.places or least >= timeout:
-            return math.inf
-        free = max(1 - self.places.callers() / self.places.count, 0)
-        return math.inf if free >= 0.75 else least * math.pow(timeout / least, free / 0.75)
+    def room(self) -> float:
+        """Falls from 1, while three quarters of the places are free, to 0."""
+        free = 1 - self.places.callers() / self.places.count if self.places else 1
+        return 1 if free >= 0.75 else max(free / 0.75, 0)
 
     def stall_seconds(self) -> float:
         """The pause that keeps the rate of retries independent of the number of stalled requests."""

@@ -6,7 +6,7 @@ import math
 import time
 
 from ._addresses import Address
-from ._data import Json, encode, first_key
+from ._data import Json, base64_of, encode, first_key
 from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, Unavailable
 from ._http import STEP_BYTES
 from ._io import IO, Gate, Nested, Stopped, Task, Turn, chance, now
@@ -91,8 +91,8 @@ class Call:
         self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
         self._admission = transport.admissions.of(method, self._is_poll)
         self._turns: list[tuple[Gate, Turn]] = []
-        self._text = self._encode()
-        self._is_large = len(self._text) > STEP_BYTES
+        self._parts = self._encode()
+        self._is_large = sum(map(len, self._parts)) > STEP_BYTES
         self._check: Check | None = None  # Precedes the next attempt of a large request.
         self._declined: set[Address] = set()
         self._setbacks = self._expiries = 0
@@ -119,26 +119,15 @@ class Call:
 
     async def _run(self) -> Reply:
         try:
+            if (until := self._start_first()) and (reply := await self._collect(until)):
+                return reply
             while (left := self._left()) > 0 and not self._is_decided():
                 if now() >= (start_at := self._next_start(left)):
                     self._advance()
-                    continue
-                if not self._open and not self._check:
+                elif not self._open and not self._check:
                     await self._step_aside(start_at)
-                    continue
-                checks = [self._check.task] if self._check and not self._check.task.is_done else []
-                waits = [a.task.wait for a in self._open] + [task.wait for task in checks]
-                ready = await self._io.wait(min(start_at, now() + left), *waits)
-                for task in checks:
-                    task.step(ready)
-                for attempt in list(self._open):
-                    if not attempt.task.is_done:
-                        attempt.task.step(ready)
-                    if attempt.task.is_done and (reply := self._finish(attempt)):
-                        return reply
-                if self._declined and self._admission.has_queue():
-                    self._abandon_silent_attempts()
-                self._replace_refused_stamp()
+                elif reply := await self._collect(min(start_at, now() + left)):
+                    return reply
             for attempt in self._open:
                 self._record(attempt, attempt.unanswered())
                 if now() >= attempt.overdue_at(now()):
@@ -161,6 +150,25 @@ class Call:
         if self._is_write and self._may_be_applied and not self._is_final and not isinstance(error, OutcomeUnknown):
             raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}")
         raise error
+
+    async def _collect(self, until: float) -> Reply | None:
+        """Waits until an attempt or the check can continue. Returns a reply that ends the request."""
+        waits = [attempt.task.wait for attempt in self._open]
+        check = self._check.task if self._check and not self._check.task.is_done else None
+        if check:
+            waits.append(check.wait)
+        ready = await self._io.wait(until, *waits)
+        if check:
+            check.step(ready)
+        for attempt in self._open[:]:
+            if not attempt.task.is_done:
+                attempt.task.step(ready)
+            if attempt.task.is_done and (reply := self._finish(attempt)):
+                return reply
+        if self._declined and self._admission.has_queue():
+            self._abandon_silent_attempts()
+        self._replace_refused_stamp()
+        return None
 
     def _error_at_timeout(self) -> Error:
         if self._is_admitted:
@@ -188,7 +196,7 @@ class Call:
         return PROBE_SECONDS + 3 * max(self._transport.latency, self._transport.round_trip)
 
     def _has_unanswered(self) -> bool:
-        return any(attempt.may_apply for attempt in self._open)
+        return bool(self._open) and any(attempt.may_apply for attempt in self._open)
 
     def _has_other_copy(self) -> bool:
         return self._may_be_applied or self._has_unanswered()
@@ -244,9 +252,13 @@ class Call:
                 attempt.address.fail("no response in time")
 
     def _hold_max(self) -> float:
-        """How long a node may hold the next attempt, so that others get a place."""
-        seconds = self._admission.hold_seconds(self._prompt() * max(self._expiries, 1), self._timeout)
-        return seconds if seconds < math.inf and self._may_expire_early() else math.inf
+        """How long a node may hold the next attempt, so that others get a place. It falls from the timeout as the places fill."""
+        if (room := self._admission.room()) == 1:
+            return math.inf
+        least = self._prompt() * max(self._expiries, 1)
+        if least >= self._timeout or not self._may_expire_early():
+            return math.inf
+        return least * math.pow(self._timeout / least, room)
 
     def _may_expire_early(self) -> bool:
         """Whether the retry of an attempt that is cut short returns all that the attempt would have."""
@@ -257,6 +269,19 @@ class Call:
         return self._method.startswith(("kv.", "lock.", "sem.", "election."))
 
     # Starting attempts
+
+    def _start_first(self) -> float | None:
+        """Starts a small request at the first address if that has not failed, which is what _advance() would choose.
+
+        Returns a time before which no further attempt is due. Most requests have ended by then.
+        """
+        addresses, left = self._transport.addresses(), self._left()
+        if self._is_large or addresses[0].failed_at > -math.inf or left < 1.5 * self._grace():
+            return None
+        self._io.check()
+        share = self._bounded(self._share(len(addresses)))
+        self._start(addresses[0], share, False)
+        return self._open[0].began + min(share, left)
 
     def _next_start(self, left: float) -> float:
         # A late attempt would only make the outcome unknown.
@@ -319,13 +344,19 @@ class Call:
             address.failed_at = self._wait_until = now()
         if rested or (self._declined and self._has_fallback(address)):
             share = min(share, self._prompt())
-        elif self._transport.has_reached:  # A node that has not even reported its timeout is silent.
-            share = min(share, self._hold_max() + self._prompt())
+        else:
+            share = self._bounded(share)
         return address, share, bool(rested)
+
+    def _bounded(self, share: float) -> float:
+        """A node that has not even reported its timeout is silent."""
+        if self._transport.has_reached and (hold := self._hold_max()) < share:
+            return min(share, hold + self._prompt())
+        return share
 
     def _start(self, address: Address, share: float, is_probe: bool) -> None:
         # Behind a load balancer, only a new connection reaches another node.
-        if any(attempt.address is address for attempt in self._open):
+        if self._open and any(attempt.address is address for attempt in self._open):
             address.close_idle()
         reconnects = bool(self._declined) and (address in self._declined or address.is_quiet()) and address.has_spare()
         if reconnects:
@@ -375,16 +406,19 @@ class Call:
             share = least  # The deadline of an enclosing asyncio.timeout() is unknown.
         return max(min(max(share, least), self._share_max), min(1.5 * self._transport.latency, left / 2))
 
-    def _encode(self) -> bytes:
+    def _encode(self) -> list[bytes]:
         """The fields that are the same in all attempts, without the closing brace."""
-        varying = ["deadline_ms", "wait_ms" if self._wait else "", "stamp" if self._stamp else ""]
-        fields = {name: value for name, value in self._params.items() if name not in varying}
-        return ENCODER.encode(fields)[:-1].encode() + (b", " if fields else b"")
+        fields, parts = self._params.copy(), []
+        for varying in "deadline_ms", "wait_ms" if self._wait else "", "stamp" if self._stamp else "":
+            fields.pop(varying, None)
+        if isinstance(fields.get("value"), bytes):  # The encoder would copy it twice, and search it for escapes.
+            parts = [b'"value": {"b64": "', base64_of(fields.pop("value")), b'"}, ']
+        return [ENCODER.encode(fields)[:-1].encode(), b", " if fields else b"", *parts]
 
-    def _body(self, attempt: Attempt) -> bytes:
+    def _body(self, attempt: Attempt) -> list[bytes]:
         if (left := self._left()) <= 0:  # After a suspend, the cluster may have forgotten the write's `idem`.
             raise TimeoutError("no connection in time")
-        self._was_sent, parts = True, [self._text]
+        self._was_sent, parts = True, self._parts.copy()
         if self._wait:
             parts.append(b'"wait_ms": %d, ' % max(round((self._wait_until - now()) * 1000), 1))
         if self._attempts:
@@ -401,7 +435,7 @@ class Call:
         seconds = min(left - self._grace(), self._node_seconds, self._hold_max())
         attempt.hold = math.inf if self._wait else seconds
         parts.append(b'"deadline_ms": %d}' % max(round(seconds * 1000), 1))
-        return b"".join(parts)
+        return parts
 
     # Responses
 
@@ -522,6 +556,9 @@ class Check(Call):
     async def _ask(self) -> None:
         with contextlib.suppress(Error):
             await self.run()
+
+    def _start_first(self) -> None:
+        return None
 
     def _choose(self, untried: list[Address]) -> tuple[Address, float, bool]:
         address = min(untried, key=Address.rank) if self._started else self._address

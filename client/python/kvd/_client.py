@@ -5,7 +5,7 @@ import functools
 import inspect
 import threading
 import weakref
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Iterator
 from typing import Any, Concatenate, Generic, Literal, ParamSpec
 
 from . import _lock
@@ -53,8 +53,8 @@ class Range:
         """Ends the iteration."""
         self._items.close()
 
-    def __iter__(self) -> Self:
-        return self
+    def __iter__(self) -> Iterator[Item]:
+        return self._items  # A loop then needs no call of __next__() per item.
 
     def __next__(self) -> Item:
         return next(self._items)

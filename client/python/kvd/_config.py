@@ -11,7 +11,7 @@ from urllib.parse import unquote
 
 from ._files import read_text
 from ._http import Connection, Target, connect
-from ._io import IO, log
+from ._io import Nested, log
 from ._tls import Certificates
 
 DEFAULT_ENDPOINTS = "127.0.0.1:7410,127.0.0.1:7420,127.0.0.1:7430"
@@ -83,7 +83,7 @@ class Config:
         if self._secret_file and self._secret_file.exists():
             self._secret = read_text(self._secret_file) or self._secret
 
-    async def connect(self, io: IO, target: Target, host: str) -> Connection:
+    async def connect(self, io: Nested, target: Target, host: str) -> Connection:
         try:
             self._load_secret()
         except (OSError, ValueError) as error:

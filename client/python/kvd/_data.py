@@ -1,12 +1,15 @@
 """Results, and the conversion of keys, values and durations."""
 
-import base64
+import binascii
 import enum
 import math
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 Data = str | bytes
 Json = dict[str, Any]
+
+TEXT_LENGTH_MAX = 256
 
 
 class Absent(enum.Enum):
@@ -24,18 +27,29 @@ def refuse_none(name: str, value: object) -> None:
         raise ValueError(f"{name} is None; pass a value, or omit {name} to write without that condition")
 
 
-def encode(data: Data) -> Json:
+def bytes_of(data: Data) -> bytes:
     if isinstance(data, str):
-        data = data.encode("utf-8", "surrogateescape")
-    elif not isinstance(data, (bytes, bytearray)):
+        return data.encode("utf-8", "surrogateescape")
+    if not isinstance(data, (bytes, bytearray)):
         raise TypeError(f"a key or value must be str or bytes, not {type(data).__name__}")
-    return {"b64": base64.b64encode(data).decode()}
+    return bytes(data)
+
+
+def base64_of(data: Data) -> bytes:
+    return binascii.b2a_base64(bytes_of(data), newline=False)
+
+
+def encode(data: Data) -> str | Json:
+    """Short, printable ASCII stays a string. Anything else could grow by its escapes, and so becomes base64."""
+    if isinstance(data, str) and len(data) <= TEXT_LENGTH_MAX and data.isascii() and data.isprintable():
+        return data
+    return {"b64": base64_of(data).decode()}
 
 
 def decode(field: str | Json) -> str:
     if isinstance(field, str):
         return field
-    return base64.b64decode(field["b64"]).decode("utf-8", "surrogateescape")
+    return binascii.a2b_base64(field["b64"]).decode("utf-8", "surrogateescape")
 
 
 def present(params: Json) -> Json:
@@ -70,18 +84,23 @@ class Item(NamedTuple):
         return self.value.encode("utf-8", "surrogateescape")
 
 
+_new = tuple.__new__  # The constructor of a NamedTuple costs as much as parsing an item.
+
+
 def item_of(fields: Json, key: str | Json | None = None) -> Item:
     ttl_ms = fields.get("ttl_ms")
-    return Item(decode(key or fields["key"]), decode(fields["value"]), fields["rev"],
-                ttl_ms / 1000 if ttl_ms else None, fields.get("leased", False))
+    return _new(Item, (decode(key or fields["key"]), decode(fields["value"]), fields["rev"],
+                       ttl_ms / 1000 if ttl_ms else None, fields.get("leased", False)))
 
 
-def items_of(page: Json) -> list[Item]:
-    """Most items have text and no TTL. They need neither item_of() nor Item's constructor, which cost more than their JSON."""
-    new = tuple.__new__
-    return [new(Item, (key, value, fields["rev"], None, False))
-            if type(key := fields["key"]) is type(value := fields["value"]) is str and not fields.get("ttl_ms")
-            else item_of(fields) for fields in page["items"]]
+def items_of(page: Json) -> Iterator[Item]:
+    """Builds each item when it is needed, which spares the garbage collector. Most have text and no TTL."""
+    for fields in page["items"]:
+        key, value = fields["key"], fields["value"]
+        if type(key) is type(value) is str and "ttl_ms" not in fields:
+            yield _new(Item, (key, value, fields["rev"], None, False))
+        else:
+            yield item_of(fields)
 
 
 class Page(NamedTuple):
@@ -141,6 +160,6 @@ def first_key(params: Json) -> bytes:
         entries = params.get("compare") or params.get("then") or params.get("else")
         names = (params.get(name) for name in ("key", "prefix", "name", "begin"))
         key = entries[0][1] if entries else next(filter(None, names), "")
-        return base64.b64decode((key if isinstance(key, dict) else encode(key))["b64"])
+        return binascii.a2b_base64(key["b64"]) if isinstance(key, dict) else bytes_of(key)
     except (LookupError, TypeError, ValueError):
         return b""

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any, Protocol
 
 from ._cluster import Cluster
-from ._data import Data, Json, encode
+from ._data import Data, Json, decode, encode
 from ._errors import Fenced, TooLarge
 
 FENCES_MAX = 17  # The option `fence`, and 16 in the option `under`.
@@ -155,4 +155,5 @@ def _fenced_reading_txn(params: Json, fences: Sequence[Held]) -> list[tuple[str,
 
 
 def held_of(name: Data, token: int) -> Held:
-    return [encode(name), token]
+    """The name has one form for str and bytes, so that fences can be compared."""
+    return [encode(decode(encode(name))), token]

@@ -98,7 +98,7 @@ class Follower(Source[T]):
                 self._events = Events(self._client, self._prefix, True, pos)
                 self._publish()
                 return
-        items = await self._pages.read(client)
+        items = list(await self._pages.read(client))
         self._take_items(items)
         self._revs.update((item.key, item.rev) for item in items)
         if not self._pages.has_more:

@@ -5,15 +5,16 @@ import os
 import re
 import socket
 import ssl
-from collections.abc import Callable
 from typing import Any
 
-from ._io import IO, T, now
+from ._io import Nested, now
 
 Target = tuple[int, Any]  # An address family and a socket address.
 STEP_BYTES = 1 << 16
+RECEIVE_BYTES_MAX = 1 << 20
 HEAD_BYTES_MAX = 1 << 16
 BODY_BYTES_MAX = 1 << 28
+WOULD_BLOCK = BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError
 # These match a response's head in lower case.
 STATUS = re.compile(rb"http/1\.([01]) (\d{3})")
 CLOSE = re.compile(rb"\nconnection:.*close")
@@ -56,62 +57,86 @@ class Connection:
             return isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
         return False
 
-    async def exchange(self, io: IO, request: bytes) -> tuple[int, bytes]:
+    async def exchange(self, io: Nested, request: bytes) -> tuple[int, bytearray]:
         """Sends a request, and returns the status and the body of the response."""
-        rest, upload = memoryview(request), Transfer(len(request))
-        self.is_reusable, self.transfer = False, upload if len(request) > STEP_BYTES else None
-        # A node that refuses a certificate or a large body states its reason before it closes.
-        with contextlib.suppress(ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
-            while rest:
-                count = await _when_ready(io, self.sock, lambda: self.sock.send(rest[:STEP_BYTES]), write=True)
-                rest = rest[count:]
-                upload.add(count)
+        self.is_reusable, self.transfer = False, Transfer(len(request)) if len(request) > STEP_BYTES else None
+        is_sent = await self._send(io, request)
         await io.ready(self.sock)
         head = (await self._through(io, b"\r\n\r\n")).lower()
         status = STATUS.match(head)
         if not status:
             raise ValueError("the response is not HTTP; use a node's client port")
-        body = await self._body(io, head, is_result=status[2] == b"200")
-        self.is_reusable = status[1] == b"1" and not (rest or self._input or CLOSE.search(head))
+        length, is_chunked = LENGTH.search(head), CHUNKED.search(head)
+        count = int(length[1]) if length and not is_chunked else None
+        if count == len(self._input):
+            body, self._input, self.transfer = self._input, bytearray(), None
+        else:
+            # Repeated errors must not extend a deadline.
+            self.transfer = Transfer(count or 0, len(self._input)) if status[2] == b"200" else None
+            if is_chunked:
+                body = await self._chunks(io)
+            else:
+                body = await (self._rest(io) if count is None else self._take(io, count))
+        self.is_reusable = status[1] == b"1" and is_sent and not (self._input or CLOSE.search(head))
         self.used_at = now()
         return int(status[2]), body
 
-    async def _body(self, io: IO, head: bytes, is_result: bool) -> bytes:
-        length = LENGTH.search(head)
-        # Repeated errors must not extend a deadline.
-        self.transfer = Transfer(int(length[1]) if length else 0, len(self._input)) if is_result else None
-        if CHUNKED.search(head):  # Only proxies send chunks.
-            body = bytearray()
-            while (size := int((await self._through(io, b"\r\n")).split(b";")[0], 16)) > 0:
-                if len(body) + size > BODY_BYTES_MAX:
-                    raise ValueError("the response is too large")
-                body += (await self._take(io, size + 2))[:-2]
-            self._input[:0] = b"\r\n"
-            await self._through(io, b"\r\n\r\n")  # Any trailer fields.
-            return bytes(body)
-        if length:
-            return await self._take(io, int(length[1]))
+    async def _send(self, io: Nested, request: bytes) -> bool:
+        """Returns False if the node has closed the connection. It first states why it refuses a certificate or a body."""
+        rest = memoryview(request)
+        while rest:
+            try:
+                count = self.sock.send(rest[:STEP_BYTES])
+            except WOULD_BLOCK as error:
+                await io.ready(self.sock, write=not isinstance(error, ssl.SSLWantReadError))
+                continue
+            except (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
+                return False
+            rest = rest[count:]
+            if self.transfer:
+                self.transfer.add(count)
+        return True
+
+    async def _chunks(self, io: Nested) -> bytearray:
+        """Only proxies send chunks."""
+        body = bytearray()
+        while (size := int((await self._through(io, b"\r\n")).split(b";")[0], 16)) > 0:
+            if len(body) + size > BODY_BYTES_MAX:
+                raise ValueError("the response is too large")
+            body += (await self._take(io, size + 2))[:-2]
+        self._input[:0] = b"\r\n"
+        await self._through(io, b"\r\n\r\n")  # Any trailer fields.
+        return body
+
+    async def _rest(self, io: Nested) -> bytearray:
         with contextlib.suppress(ConnectionError):
             while True:
                 await self._receive(io, BODY_BYTES_MAX)
-        return bytes(self._input)
+        return self._input
 
-    async def _through(self, io: IO, end: bytes) -> bytes:
+    async def _through(self, io: Nested, end: bytes) -> bytearray:
         while (index := self._input.find(end)) < 0:
             await self._receive(io, HEAD_BYTES_MAX)
-        return await self._take(io, index + len(end))
-
-    async def _take(self, io: IO, count: int) -> bytes:
-        while len(self._input) < count:
-            await self._receive(io, BODY_BYTES_MAX)
-        data = bytes(self._input[:count])
-        del self._input[:count]
+        data = self._input[:index + len(end)]
+        del self._input[:len(data)]
         return data
 
-    async def _receive(self, io: IO, bytes_max: int) -> None:
+    async def _take(self, io: Nested, count: int) -> bytearray:
+        while (missing := count - len(self._input)) > 0:
+            await self._receive(io, BODY_BYTES_MAX, min(max(missing, STEP_BYTES), RECEIVE_BYTES_MAX))
+        data, self._input = self._input, self._input[count:]
+        del data[count:]
+        return data
+
+    async def _receive(self, io: Nested, bytes_max: int, step_bytes: int = STEP_BYTES) -> None:
         if len(self._input) > bytes_max:
             raise ValueError("the response is too large")
-        data = await _when_ready(io, self.sock, lambda: self.sock.recv(STEP_BYTES))
+        while True:
+            try:
+                data = self.sock.recv(step_bytes)
+                break
+            except WOULD_BLOCK as error:
+                await io.ready(self.sock, write=isinstance(error, ssl.SSLWantWriteError))
         if not data:
             raise ConnectionError("the connection was closed before the response")
         self._input += data
@@ -119,18 +144,15 @@ class Connection:
             self.transfer.add(len(data))
 
 
-async def _when_ready(io: IO, sock: socket.socket, call: Callable[[], T], *, write: bool = False) -> T:
+async def _shake_hands(io: Nested, sock: ssl.SSLSocket) -> None:
     while True:
         try:
-            return call()
-        except BlockingIOError:
-            wants_write = write
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
-            wants_write = isinstance(error, ssl.SSLWantWriteError)
-        await io.ready(sock, write=wants_write)
+            return sock.do_handshake()
+        except WOULD_BLOCK as error:
+            await io.ready(sock, write=isinstance(error, ssl.SSLWantWriteError))
 
 
-async def connect(io: IO, target: Target, host: str, tls: ssl.SSLContext | None = None) -> Connection:
+async def connect(io: Nested, target: Target, host: str, tls: ssl.SSLContext | None = None) -> Connection:
     sock = socket.socket(target[0], socket.SOCK_STREAM)
     try:
         sock.setblocking(False)
@@ -142,7 +164,7 @@ async def connect(io: IO, target: Target, host: str, tls: ssl.SSLContext | None 
             raise OSError(code, os.strerror(code))
         if tls is not None:
             sock = secure = tls.wrap_socket(sock, server_hostname=host, do_handshake_on_connect=False)
-            await _when_ready(io, sock, secure.do_handshake)
+            await _shake_hands(io, secure)
         return Connection(sock)
     except BaseException:
         sock.close()

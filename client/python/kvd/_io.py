@@ -20,7 +20,7 @@ import threading
 import time
 import typing
 from collections.abc import Callable, Collection, Coroutine, Generator, Iterator
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 if TYPE_CHECKING:
     from typing_extensions import Self as Self
@@ -39,11 +39,12 @@ log = logging.getLogger("kvd")
 chance = random.SystemRandom()  # Programs that seed `random` must not all choose the same node.
 
 
-def now() -> float:
-    """Monotonic seconds. On Linux they include the time that the machine was suspended."""
-    if sys.platform == "linux":
+if sys.platform == "linux":
+    def now() -> float:
+        """Monotonic seconds, which include the time that the machine was suspended."""
         return time.clock_gettime(7)  # CLOCK_BOOTTIME, which some builds of Python do not name.
-    return time.monotonic()
+else:
+    now = time.monotonic
 
 
 def after(seconds: float | None) -> float:
@@ -67,13 +68,18 @@ class Flag(threading.Event):
             wake()
 
 
-class Wait(NamedTuple):
+@dataclasses.dataclass(slots=True)
+class Wait:
     sockets: Sockets
     flags: list[Flag]
     until: float
 
     def __await__(self) -> Generator["Wait", Any, Ready]:
-        return cast(Ready, (yield self))
+        ready: Ready = yield self
+        return ready
+
+
+NO_WAIT = Wait({}, [], 0)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -109,13 +115,6 @@ class IO(abc.ABC):
             flags += each.flags
             until = min(until, each.until)
         return await self._wait(sockets, flags, max(min(until, self.deadline) - now(), 0))
-
-    async def ready(self, sock: socket.socket, *, write: bool = False) -> None:
-        pid = os.getpid()
-        while sock not in await self.wait(math.inf, Wait({sock: write}, [], math.inf)) and pid == os.getpid():
-            pass
-        if pid != os.getpid():
-            raise ConnectionError("the connection belongs to the parent process")
 
     async def sleep(self, until: float, flag: Flag | None = None) -> bool:
         """Waits for a time or a flag, and returns whether the flag is set."""
@@ -157,6 +156,8 @@ class Blocking(IO):
         for sock, write in sockets.items():
             poll.register(sock, select.POLLOUT if write else select.POLLIN)
         events = dict(poll.poll(seconds * 1000))
+        if len(events) == len(sockets):
+            return sockets
         return [sock for sock in sockets if sock.fileno() in events]
 
 
@@ -167,6 +168,14 @@ class Nested(IO):
 
     def clock(self) -> float:
         return now() - sum(self.pauses)
+
+    async def ready(self, sock: socket.socket, *, write: bool = False) -> None:
+        """Waits for a socket. Only the task's owner has limits, and closes the task when they are reached."""
+        pid, wait = os.getpid(), Wait({sock: write}, [], math.inf)
+        while sock not in await wait and pid == os.getpid():
+            pass
+        if pid != os.getpid():
+            raise ConnectionError("the connection belongs to the parent process")
 
     async def _wait(self, sockets: Sockets, flags: list[Flag], seconds: float) -> Ready:
         return await Wait(sockets, flags, now() + seconds)
@@ -183,7 +192,7 @@ class Task(Generic[T]):
 
     def step(self, ready: Ready | None) -> None:
         """Runs the coroutine until it waits again or ends. Its exceptions propagate."""
-        self.is_done, self.wait = True, Wait({}, [], 0)
+        self.is_done, self.wait = True, NO_WAIT
         try:
             self.wait, self.is_done = self._coroutine.send(ready), False
         except StopIteration as end:
@@ -195,7 +204,8 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     try:
         coroutine.send(None)
     except StopIteration as end:
-        return cast(T, end.value)
+        result: T = end.value
+        return result
     raise AssertionError("a blocking call was suspended")
 
 

@@ -1,6 +1,7 @@
 """Listings in pages, whose size follows the speed of the link, for both clients."""
 
 import math
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from ._data import Item, Json, items_of
@@ -40,16 +41,13 @@ class Pages:
         self._window = Window(1)  # A result within the limits of a snapshot is then one atomic page.
         self.has_more, self.is_paged, self.pos = self._left > 0, False, ""
 
-    async def read(self, client: "Requests") -> list[Item]:
+    async def read(self, client: "Requests") -> Iterator[Item]:
         page = await self._fetch(client)
-        items = items_of(page)
-        if self._keys_only:
-            items = [item._replace(value="") for item in items]
-        self._left -= len(items)
+        self._left -= len(page["items"])
         self._params["begin"] = page["next"]
         self.has_more, self.pos = page["more"] and self._left > 0, self.pos or page.get("token", "")
         self.is_paged |= self.has_more
-        return items
+        return (item._replace(value="") for item in items_of(page)) if self._keys_only else items_of(page)
 
     async def _fetch(self, client: "Requests") -> Json:
         window = self._window

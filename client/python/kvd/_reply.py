@@ -8,6 +8,7 @@ from typing import Any
 OLD_PHRASES = {"retry_after_ms": " ms:",
                "attempt": " is (the node's time in micro|a later attempt|the latest forgotten attempt)",
                "stamp": " is the group's time"}
+DECODER = json.JSONDecoder()
 
 
 class Reply(dict[str, Any]):
@@ -31,8 +32,8 @@ def _is_result(method: str, reply: Reply) -> bool:
     return isinstance(reply.get("at"), (dict, list))
 
 
-def reply_of(method: str, status: int, text: bytes) -> Reply:
-    reply = Reply(json.loads(text) if text.startswith(b"{") else {})
+def reply_of(method: str, status: int, text: bytearray) -> Reply:
+    reply = Reply(DECODER.decode(text.decode()) if text.startswith(b"{") else {})
     if status == 200:
         is_valid = _is_result(method, reply)
     else:

@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from . import op
 from ._call import Attempts, Call
-from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, items_of,
+from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, bytes_of, decode, encode, item_of, items_of,
                     key_ttl_ms, milliseconds, present, refuse_none)
 from ._errors import Conflict, NotApplied, OutcomeUnknown, Unavailable
 from ._fences import Held, entered_blocks, fenced, held_of, inherited_locks, is_fenceable
@@ -120,18 +120,26 @@ class Requests:
         """Calls any method of docs/http.md with the usual retries, and returns its JSON result."""
         if not METHOD.fullmatch(method):
             raise ValueError(f"{method!r} is not the name of a method, such as kv.get")
-        fields = dict(params or {})
+        return await self._submit(method, dict(params or {}))
+
+    def _call(self, method: str, params: Json) -> Awaitable[Json]:
+        return self._submit(method, present(params))
+
+    def _submit(self, method: str, fields: Json) -> Awaitable[Json]:
         if self._session is None or not (method in KEY_READS or method in KEY_WRITES):
-            return await self._send(method, fields)
+            return self._send(method, fields)
+        return self._send_in_turn(self._session, method, fields)
+
+    async def _send_in_turn(self, session: SessionState, method: str, fields: Json) -> Json:
         if method in KEY_READS:
             fields.setdefault("level", "session")
         deadline = self._io.clock() + self._timeout
-        with self._session.gate.place() as turn:
+        with session.gate.place() as turn:
             has_turn = await self._io.sleep(now() + self._timeout * 4 / 5, turn)
             if not has_turn or (left := deadline - self._io.clock()) <= 0:
                 raise Unavailable("BUSY", f"{method} timed out behind other requests of its session")
-            reply = await self._send(method, {**fields, "token": self._session.token}, left)
-            self._session.token = reply.get("token", self._session.token)
+            reply = await self._send(method, {**fields, "token": session.token}, left)
+            session.token = reply.get("token", session.token)
             return reply
 
     async def _send(self, method: str, params: Json, timeout: float | None = None) -> Json:
@@ -165,9 +173,6 @@ class Requests:
                           write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp,
                           attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
 
-    async def _call(self, method: str, params: Json) -> Json:
-        return await self.call(method, present(params))
-
     async def _write_if(self, method: str, key: Data, params: Json, if_rev: int | Absent) -> Json:
         refuse_none("if_rev", if_rev)
         reply = await self._call(method, {"key": encode(key), **params, "if_rev": None if if_rev is ABSENT else if_rev})
@@ -184,13 +189,13 @@ class Requests:
 
     async def get_item(self, key: Data, *, level: Level | None = None, max_age: float | None = None) -> Item | None:
         """Like get(), with the revision, the TTL and the exact bytes."""
-        reply = await self._call("kv.get", {"key": encode(key), "level": level, "long_ttl": True,
-                                            "max_age_ms": milliseconds(max_age)})
-        return item_of(reply, encode(key)) if reply["found"] else None
+        field = encode(key)
+        reply = await self._call("kv.get", {"key": field, "level": level, "long_ttl": True, "max_age_ms": milliseconds(max_age)})
+        return item_of(reply, field) if reply["found"] else None
 
     async def put(self, key: Data, value: Data, *, ttl: float | None = None, if_rev: int | Absent = ABSENT) -> int:
         """Sets a key and returns its revision. if_rev=0 requires a missing key."""
-        params = {"value": encode(value), "ttl_ms": key_ttl_ms(ttl)}
+        params = {"value": bytes_of(value), "ttl_ms": key_ttl_ms(ttl)}
         return int((await self._write_if("kv.put", key, params, if_rev))["rev"])
 
     async def delete(self, key: Data, *, if_rev: int | Absent = ABSENT) -> bool:
@@ -275,7 +280,7 @@ class Requests:
     async def snapshot(self, prefix: Data = "", *, begin: Data = "", end: Data = "") -> Snapshot:
         """Reads a range at one point in time. Raises TooLarge above 10,000 keys or 2 MiB."""
         reply = await self._call("kv.range", {**_bounds(prefix, begin, end), "snapshot": True, "level": "linearizable"})
-        return Snapshot(items_of(reply), reply["token"])
+        return Snapshot(list(items_of(reply)), reply["token"])
 
     async def count(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
                     max_age: float | None = None) -> int:

@@ -13,7 +13,7 @@ from typing import Any
 
 from ._files import read_text
 from ._http import Connection, Target, connect
-from ._io import IO, log
+from ._io import Nested, log
 
 # With these ALPN names a node presents tls.crt and its CA, even if it has a public.crt.
 NODE_PROTOCOLS = ["http/1.1", "kvd-node"]
@@ -117,7 +117,7 @@ class Certificates:
             self._loaded = versions
         return self._contexts
 
-    async def connect(self, io: IO, target: Target, host: str) -> Connection:
+    async def connect(self, io: Nested, target: Target, host: str) -> Connection:
         contexts = self._current()
         if self._pinned or not self._hash:
             try:
@@ -132,7 +132,7 @@ class Certificates:
         contexts[:] = sorted(contexts, key=lambda context: context is not other)
         return connection
 
-    async def _fetch_ca(self, io: IO, target: Target, host: str) -> bytes:
+    async def _fetch_ca(self, io: Nested, target: Target, host: str) -> bytes:
         """The ssl module has no verification callback, so a connection without requests fetches the CA."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

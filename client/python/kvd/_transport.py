@@ -69,7 +69,7 @@ class Attempt:
     """
 
     def __init__(self, transport: Transport, address: Address, method: str, params: Json,
-                 body: Callable[["Attempt"], bytes], *, wait: float, share: float, is_poll: bool, is_probe: bool,
+                 body: Callable[["Attempt"], list[bytes]], *, wait: float, share: float, is_poll: bool, is_probe: bool,
                  reconnects: bool) -> None:
         self.address, self.began, self.wait, self.is_probe = address, now(), wait, is_probe
         self._config, self._cluster, self._share, self._is_poll = transport.config, transport.cluster, share, is_poll
@@ -101,7 +101,7 @@ class Attempt:
         why = "no connection in time" if self.address.target else f"cannot resolve {endpoint.host}: {endpoint.lookup_error}"
         return Reply(error="CONNECT", message=why, outcome="not_done")
 
-    async def _run(self, method: str, params: Json, body: Callable[["Attempt"], bytes]) -> Reply:
+    async def _run(self, method: str, params: Json, body: Callable[["Attempt"], list[bytes]]) -> Reply:
         try:
             reply = await self._send(method, params, body)
             if self.cluster and reply.status == 400 and OLD_UNKNOWN_FIELD.search(reply["message"]):
@@ -121,13 +121,15 @@ class Attempt:
             if self._connection is not None:
                 self.address.give(self._connection, self.is_declined)
 
-    async def _send(self, method: str, params: Json, body: Callable[["Attempt"], bytes]) -> Reply:
-        await self._connect()
-        cluster = await self._identify(params)
-        if isinstance(cluster, Reply):
-            return cluster
+    async def _send(self, method: str, params: Json, body: Callable[["Attempt"], list[bytes]]) -> Reply:
+        connection, cluster = self._connection, self.address.cluster()
+        if connection is None or self._is_spent or cluster is None:
+            await self._connect()
+            identity = await self._identify(params)
+            if isinstance(identity, Reply):
+                return identity
+            cluster, connection = identity, await self._connect()
         self.cluster = cluster
-        connection = await self._connect()
         request = self._request(method, body(self))
         self.is_sent = True
         return await self._exchange(connection, method, request)
@@ -144,7 +146,7 @@ class Attempt:
     async def _ask(self, method: str, params: Json) -> Reply:
         connection = await self._connect()
         # Without a body, a node that lacks the path keeps the connection open.
-        reply = await self._exchange(connection, method, self._request(method, json.dumps(params).encode() if params else b""))
+        reply = await self._exchange(connection, method, self._request(method, [json.dumps(params).encode()] if params else []))
         connection.transfer = None  # This was no progress of the request itself.
         if method == "hello":
             self._transport.round_trip = now() - reply.sent
@@ -179,6 +181,8 @@ class Attempt:
             idle = None if self._reconnects else self.address.take()
             return idle or await self._config.connect(NESTED, self.address.target, endpoint.host)
 
-    def _request(self, method: str, body: bytes) -> bytes:
-        return b"POST /v1/%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s" % (
-            method.encode(), self.address.endpoint.host_header(), len(body), self._config.login_header(), body)
+    def _request(self, method: str, body: list[bytes]) -> bytes:
+        """The body comes in parts, so that a large one is copied only here."""
+        head = b"POST /v1/%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n" % (
+            method.encode(), self.address.endpoint.host_header(), sum(map(len, body)), self._config.login_header())
+        return b"".join([head, *body])

@@ -5,7 +5,7 @@ import contextlib
 import dataclasses
 import socket
 import weakref
-from collections.abc import AsyncGenerator, Awaitable, Coroutine, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Coroutine, Generator
 from typing import Any, Generic, Literal, TypeVar
 
 from ._config import Config, Endpoints, Tls
@@ -32,29 +32,36 @@ class _Asyncio(IO):
     deferred: list[asyncio.CancelledError] | None = None  # Collects the cancellations within finish().
 
     async def _wait(self, sockets: Sockets, flags: list[Flag], seconds: float) -> Ready:
-        loop, woken, ready = asyncio.get_running_loop(), asyncio.Event(), set()
+        loop, ready = asyncio.get_running_loop(), set()
+        woken: asyncio.Future[None] = loop.create_future()
+
+        def resume() -> None:
+            if not woken.done():
+                woken.set_result(None)
 
         def on_ready(sock: socket.socket) -> None:
             ready.add(sock)
-            woken.set()
+            resume()
 
         def wake() -> None:
             with contextlib.suppress(RuntimeError):  # The loop is closed.
                 if asyncio._get_running_loop() is loop:
-                    woken.set()  # A burst of thread-safe calls would fill the pipe that delivers signals.
+                    resume()  # A burst of thread-safe calls would fill the pipe that delivers signals.
                 else:
-                    loop.call_soon_threadsafe(woken.set)
+                    loop.call_soon_threadsafe(resume)
 
-        flags = [flag for flag in (*self.stops, *flags) if isinstance(flag, Flag)]
+        if self.stops:
+            flags = [flag for flag in (*self.stops, *flags) if isinstance(flag, Flag)]
         files = [(sock.fileno(), sock, write) for sock, write in sockets.items()]
-        timer = loop.call_later(seconds, woken.set)
+        timer = loop.call_later(seconds, resume)
         try:
             for fd, sock, write in files:
                 (loop.add_writer if write else loop.add_reader)(fd, on_ready, sock)
             for flag in flags:
                 flag.wakers.add(wake)
-            if not any(flag.is_set() for flag in flags):
-                await woken.wait()
+                if flag.is_set():
+                    resume()
+            await woken
         except asyncio.CancelledError as error:
             if self.deferred is None:
                 raise
@@ -103,8 +110,8 @@ class Range:
 
     aclose = close
 
-    def __aiter__(self) -> Self:
-        return self
+    def __aiter__(self) -> AsyncIterator[Item]:
+        return self._items
 
     def __anext__(self) -> Awaitable[Item]:
         return self._items.__anext__()

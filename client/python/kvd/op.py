@@ -49,5 +49,5 @@ def _result(op: Op, reply: Json) -> Any:
     if op[0] == "get":
         return item_of(reply, op[1]) if reply["found"] else None
     if op[0] == "range":
-        return Page(items_of(reply), decode(reply["next"]) if reply["more"] else None)
+        return Page(list(items_of(reply)), decode(reply["next"]) if reply["more"] else None)
     return reply[{"put": "rev", "del": "deleted", "incr": "value"}[op[0]]]
