@@ -32,7 +32,7 @@
     X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")  \
     X(LEVEL_COALESCE, 17, "watch options coalesce, skip; TUNNEL; checkpoint turns")   \
     X(LEVEL_AGE, 18, "exact fences; long leases' remainders; TIME; drained nodes")    \
-    X(LEVEL_RESULTS, 19, "incr and cas keep TTLs; stored values of 64 KiB")
+    X(LEVEL_RESULTS, 19, "incr and cas keep TTLs; results of 64 KiB; atomic ranges")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

@@ -23,10 +23,12 @@ enum {
     KV_REQUEST_NODES_MAX = 4096,        /* MessagePack items in one request. */
     KV_TXN_OPS_MAX = 128,               /* Compares, thens and elses, each. */
     KV_TXN_WIDE_RANGES_MAX = 16,        /* Ranges without a {tag} in one transaction. */
-    KV_RANGE_ITEMS_DEFAULT = 1000,      /* Without option `limit`. */
+    KV_RANGE_ITEMS_DEFAULT = 1000,      /* Without `limit`, except for kv.range. */
     KV_RANGE_ITEMS_MAX = 10000,
-    KV_RANGE_BYTES_MAX = 1024 * 1024,    /* Keys and values of a range reply: the item
-                                             * that reaches it is the last one. */
+    /* Keys and values of a kv.range reply: the item that reaches it is the last one. */
+    KV_RANGE_BYTES_MAX = 2 * 1024 * 1024,
+    /* The same for other reads of many rows. Applying log entries depends on it. */
+    KV_SCAN_BYTES_MAX = 1024 * 1024,
     KV_TOKEN_BYTES_MAX = 12 * 1024 + 64, /* Option token: a position of each group. */
     KV_IDEM_BYTES_MAX = 255,             /* Option idem: it is part of a row's key. */
     KV_QUORUM_MAX = RAFT_REPLICAS_MAX,   /* Options r and w. */

@@ -173,6 +173,7 @@ void rpc_reply_txn_more(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     struct kv_bytes                                                               \
         value; /* cas: the current value; add: the key; txn.*: the vote. */       \
     struct kv_bytes next;                                                         \
+    struct kv_bytes changed;  /* With the option since; empty: no key has. */     \
     const struct rpc_at *ats; /* One per group of a range or transaction. */      \
     const struct rpc_item *items;                                                 \
     const struct rpc_txn_result *results;                                         \
@@ -354,6 +355,7 @@ struct rpc_reply {
     uint64_t rev;
     struct rpc_list items;     /* range (rpc_reply_item_get()) */
     struct kv_bytes next;      /* range, delrange */
+    struct kv_bytes changed;   /* range, count with the option since */
     struct rpc_list results;   /* txn (rpc_reply_result_get()) */
     uint32_t tries, waited_ms; /* txn over groups; else 0 */
     uint32_t node;             /* hello, status, map */

@@ -230,8 +230,9 @@ RESULT(cas, HEAD,
 RESULT(incr, HEAD, FIELD(value, INT, number, number, REQUIRED), REV);
 RESULT(add, HEAD, FIELD(key, BIN, value, value, REQUIRED, HAS_VALUE), REV);
 
-RESULT(range, PAGE, SAME(items, ITEMS, REQUIRED));
-RESULT(count, PAGE, FIELD(count, UINT, number, count, REQUIRED));
+#define CHANGED SAME(changed, BIN, IF(changed), INTERNAL)
+RESULT(range, PAGE, CHANGED, SAME(items, ITEMS, REQUIRED));
+RESULT(count, PAGE, CHANGED, FIELD(count, UINT, number, count, REQUIRED));
 RESULT(delrange,
     FIELD(at, ATS, ats, ats, REQUIRED),
     AT_EXTRAS,

@@ -75,7 +75,7 @@
       "option.")                                                                       \
     X(limit, U32, 1, KV_RANGE_ITEMS_MAX, 0, READS,                                     \
       "The maximum number of items; for `kv.delrange`, of keys per group. Default "    \
-      "1,000.")                                                                        \
+      "10,000 for `kv.range`, and otherwise 1,000.")                                   \
     X(forward, BOOL, 0, 0, 0, ABSENT,                                                  \
       "If false, the node fails with `NOT_LEADER host:port` instead of forwarding "    \
       "the request.")                                                                  \
@@ -145,7 +145,7 @@
       "The `layout` of the cluster map that the client used; 0 if the map has no "     \
       "`sharding`.")                                                                   \
     X(limit_bytes, U32, 1, KV_RANGE_BYTES_MAX, LEVEL_WAN, ABSENT,                      \
-      "The size of keys and values at which a page ends. Default 1 MiB. The item "     \
+      "The size of keys and values at which a page ends. Default 2 MiB. The item "     \
       "that reaches the size is returned whole.")                                      \
     X(keep_ttl, BOOL, 0, 0, LEVEL_API, ABSENT,                                         \
       "Whether the key keeps its TTL or lease, as it does by default without "         \
@@ -187,7 +187,10 @@
       "`NO_LEADER` at once, instead of waiting for a leader.")                         \
     X(ack_all, BOOL, 0, 0, LEVEL_AGE, ABSENT,                                          \
       "`ack` covers the session's writes that have this option, in [all slots]"        \
-      "(#exactly-once). Must be the same in every retry.")
+      "(#exactly-once). Must be the same in every retry.")                             \
+    X(since, U64, 0, UINT64_MAX, 0, ABSENT,                                            \
+      "A group's reply names the lowest key that may have changed after this "         \
+      "revision.")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
@@ -195,7 +198,7 @@
 /* Options that only nodes send. The JSON API does not offer them. */
 #define RPC_OPTIONS_INTERNAL                                                           \
     (RPC_OPT(by) | RPC_OPT(waiter) | RPC_OPT(step_keys) | RPC_OPT(value_bytes) |       \
-     RPC_OPT(skip))
+     RPC_OPT(skip) | RPC_OPT(since))
 
 /* The sets of options that methods take. */
 #define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward) | RPC_OPT(fail_fast))
@@ -207,10 +210,12 @@
     (RPC_TAKES_READ | RPC_OPT(fill) | RPC_OPT(fill_ms) | RPC_OPT(early_ms) |           \
      RPC_OPT(long_ttl))
 #define RPC_TAKES_SPAN  (RPC_TAKES_READ | RPC_OPT(prefix))
-#define RPC_TAKES_COUNT (RPC_TAKES_SPAN | RPC_OPT(partial) | RPC_OPT(step_keys))
+#define RPC_TAKES_COUNT                                                                \
+    (RPC_TAKES_SPAN | RPC_OPT(partial) | RPC_OPT(step_keys) | RPC_OPT(since))
 #define RPC_TAKES_RANGE                                                                \
     (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(ttl) |           \
-     RPC_OPT(long_ttl) | RPC_OPT(leased) | RPC_OPT(snapshot) | RPC_OPT(value_bytes))
+     RPC_OPT(long_ttl) | RPC_OPT(leased) | RPC_OPT(snapshot) | RPC_OPT(value_bytes) |  \
+     RPC_OPT(since))
 #define RPC_TAKES_LOCKS (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(by))
 #define RPC_TAKES_PREPARE                                                              \
     (RPC_TAKES_ANY | RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(ack) | RPC_OPT(idem) |  \

@@ -57,6 +57,7 @@
     X(bootstrap,        NO,   YES,      NO)       \
     X(standalone,       NO,   YES,      YES)      \
     X(times,            NO,   YES,      NO)       \
+    X(atomic_reads,     NO,   NO,       YES)      \
     X(moves,            NO,   NO,       YES)      \
     X(revision_jump,    NO,   NO,       YES)      \
     X(stages,           NO,   NO,       YES)      \

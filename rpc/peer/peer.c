@@ -387,11 +387,14 @@ void peer_state_encode(struct buf *b, const struct peer_state *states, uint32_t 
     KV_ASSERT(count <= KV_GROUPS_MAX);
     pack_array(b, count);
     for (uint32_t i = 0; i < count; i++) {
-        pack_array(b, 4);
+        pack_array(b, states[i].rev != 0 ? 5 : 4);
         pack_uint(b, states[i].group);
         pack_uint(b, states[i].leader);
         pack_uint(b, states[i].term);
         pack_uint(b, states[i].applied);
+        if (states[i].rev != 0) {
+            pack_uint(b, states[i].rev);
+        }
     }
 }
 
@@ -412,8 +415,13 @@ int peer_state_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena 
     for (uint32_t i = 0; i < list.size; i++) {
         const msgpack_object *one = &list.ptr[i];
         const msgpack_object *items = one->via.array.ptr;
+        bool has_rev = unpack_is_array(one, 5);
 
-        if (!unpack_is_array(one, 4) ||
+        states[i].rev = 0;
+        if (has_rev && !unpack_uint(&items[4], UINT64_MAX, &states[i].rev)) {
+            return KV_EPROTO;
+        }
+        if ((!has_rev && !unpack_is_array(one, 4)) ||
             !unpack_u32(&items[0], UINT32_MAX, &states[i].group) ||
             !unpack_u32(&items[1], UINT32_MAX, &states[i].leader) ||
             !unpack_uint(&items[2], UINT64_MAX, &states[i].term) ||

@@ -23,7 +23,7 @@
  *   FORWARD_REPLY      [id, tail (bin)]
  *   FETCH_ENTRY        [id, group, index, hash]
  *   FETCH_ENTRY_REPLY  [id, group, index, record (bin) or nil]
- *   STATE              [[group, leader, term, applied]...]
+ *   STATE              [[group, leader, term, applied, rev]...]; rev is optional
  *   QUORUM_ASK         [id, group, key (bin), goal]
  *   QUORUM_ANSWER      [id, group, replica, applied, pending, term, rev, config_index,
  *                      before_index, is_committed, config (bin), before (bin),
@@ -205,6 +205,7 @@ struct peer_state {
     uint32_t leader; /* Node id; 0: unknown. */
     raft_term term;
     raft_index applied;
+    uint64_t rev; /* Of `applied`, from LEVEL_RESULTS on; 0 is not sent. */
 };
 void peer_state_encode(struct buf *b, const struct peer_state *states, uint32_t count);
 KV_MUST_CHECK int peer_state_decode(struct rpc_decoder *d, struct kv_bytes body,

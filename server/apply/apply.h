@@ -200,12 +200,6 @@ KV_MUST_CHECK int apply_decision_names(struct apply *a, const struct part *ask,
  * transaction needs no slot for a wide range, and a whole one needs all. */
 bool apply_owns_claims(const struct apply *a, const struct claims *claims,
                        bool is_part);
-/* May a key of a transaction's claims have changed behind this revision? */
-bool apply_has_changed(const struct apply *a, const struct claims *claims,
-                       uint64_t rev);
-/* The same for the second round `read`. It is exact while the reader has its claim. */
-bool apply_read_has_changed(const struct apply *a, const struct claims *claims,
-                            const struct part *read);
 
 /* When a key ends, in replicated time. */
 struct ttl {

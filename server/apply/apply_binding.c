@@ -236,7 +236,7 @@ int apply_binding_end(struct apply *a, struct kv_bytes lock, uint64_t token)
 
         rc = state_range(a->st, ROW_BINDING, kv_bytes(s.begin, sizeof s.begin),
                          kv_bytes(s.end, sizeof s.end), step_size(KV_LEASE_KEYS_MAX),
-                         KV_RANGE_BYTES_MAX, &a->scratch, &rows, &count, &more);
+                         KV_SCAN_BYTES_MAX, &a->scratch, &rows, &count, &more);
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             if (rows[i].key.len != KEY_BYTES) {
                 return KV_EFORMAT;

@@ -15,7 +15,6 @@
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"
-#include "server/apply/history.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
 
@@ -431,34 +430,4 @@ int apply_ask(struct apply *a, const struct command *c, struct apply_result *out
 
     out->vote.word = is_named ? VOTE_DONE : VOTE_VOID;
     return rc;
-}
-
-/* ---- reads ---- */
-
-bool apply_has_changed(const struct apply *a, const struct claims *claims, uint64_t rev)
-{
-    bool changed = rev < a->loaded_rev;
-
-    for (uint32_t i = 0; i < claims->count && !changed; i++) {
-        const struct claim *c = &claims->items[i];
-
-        if (c->slot < KV_SLOTS) {
-            changed = a->changed[c->slot % APPLY_CHANGED_CELLS] > rev;
-        } else {
-            changed = a->history == NULL ||
-                      history_has_changed(a->history, c->begin, c->end, rev);
-        }
-    }
-    return changed;
-}
-
-bool apply_read_has_changed(const struct apply *a, const struct claims *claims,
-                            const struct part *read)
-{
-    const struct prepared *claim = txn_locks_find(&a->read_claims, &read->id);
-
-    if (claim == NULL) {
-        return apply_has_changed(a, claims, read->rev);
-    }
-    return read->rev < KV_MAX(a->loaded_rev, claim->changed_rev);
 }

@@ -82,7 +82,7 @@ int apply_seals_read(struct apply *a, uint32_t node, struct arena *arena,
     bool more;
     int rc = state_range(a->st, ROW_SEAL, key_of(node, 1, begin),
                          key_of(node, UINT64_MAX, end), AUDIT_SEALS_MAX,
-                         KV_RANGE_BYTES_MAX, arena, &rows, &count, &more);
+                         KV_SCAN_BYTES_MAX, arena, &rows, &count, &more);
 
     *out = kv_bytes(NULL, 0);
     if (rc != 0 || count == 0) {

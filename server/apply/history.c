@@ -480,26 +480,23 @@ struct history_place history_find(const struct history *h, uint64_t rev)
     return place;
 }
 
-bool history_has_changed(const struct history *h, struct kv_bytes begin,
-                         struct kv_bytes end, uint64_t rev)
+struct kv_bytes history_lowest_changed(const struct history *h, struct kv_bytes begin,
+                                       struct kv_bytes end, uint64_t rev)
 {
-    struct history_place place;
+    struct history_place place = history_find(h, rev);
+    struct kv_bytes lowest = {0};
     struct history_batch batch;
     struct history_change c;
 
-    if (rev < h->floor) {
-        return true;
-    }
-    place = history_find(h, rev);
     while (history_next(&place, &batch)) {
         while (history_take(&batch.changes, &c)) {
             if (kv_bytes_compare(c.key, begin) >= 0 &&
                 (end.len == 0 || kv_bytes_compare(c.key, end) < 0)) {
-                return true;
+                lowest = end = c.key;
             }
         }
     }
-    return false;
+    return lowest;
 }
 
 void history_check(const struct history *h)

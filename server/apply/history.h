@@ -130,9 +130,10 @@ uint64_t history_floor(const struct history *h, bool wants_prev);
 bool history_quarter(const struct history *h, uint64_t *io_mark);
 /* The place of the first batch behind `rev`. Needs rev >= floor. */
 struct history_place history_find(const struct history *h, uint64_t rev);
-/* May a key in [begin, end) have changed after `rev`? An empty `end` is unbounded. */
-bool history_has_changed(const struct history *h, struct kv_bytes begin,
-                         struct kv_bytes end, uint64_t rev);
+/* Returns a view of the lowest key in [begin, end) that has changed after `rev`, or
+ * empty bytes. An empty `end` is unbounded. Needs rev >= floor. */
+struct kv_bytes history_lowest_changed(const struct history *h, struct kv_bytes begin,
+                                       struct kv_bytes end, uint64_t rev);
 /* The place of the batch added last; there must be one. */
 struct history_place history_newest(const struct history *h);
 /* Reads the batch behind the place and steps over it. False: there is none yet. */

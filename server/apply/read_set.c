@@ -72,7 +72,7 @@ void read_set_add_range(struct buf *b, const struct apply_range *range)
 
 static struct read read_next(struct fields *f)
 {
-    struct read r = {.range = {.kind = fields_u8(f), .bytes_max = KV_RANGE_BYTES_MAX}};
+    struct read r = {.range = {.kind = fields_u8(f), .bytes_max = KV_SCAN_BYTES_MAX}};
 
     r.is_range = r.range.kind == READ_SET_RANGE;
     if (r.is_range) {

@@ -23,7 +23,7 @@
 /* Returns the version of a row that exists. `until_ms` is as from ttl_until_shown(). */
 uint64_t read_set_version(uint64_t rev, uint64_t until_ms, uint64_t time_ms);
 
-/* Append one read. The range has been read with KV_RANGE_BYTES_MAX. */
+/* Append one read. The range has been read with KV_SCAN_BYTES_MAX. */
 void read_set_add_row(struct buf *b, uint8_t kind, struct kv_bytes key,
                       uint64_t version);
 void read_set_add_range(struct buf *b, const struct apply_range *range);

@@ -524,6 +524,27 @@ size_t txn_wide_bytes(struct kv_bytes body)
     return bytes;
 }
 
+int txn_of_range(struct kv_bytes begin, struct kv_bytes end, struct arena *arena,
+                 struct kv_bytes *out_body)
+{
+    uint8_t *body =
+        arena_zalloc(arena, TXN_HEAD_BYTES + 1 + 2 + begin.len + 2 + end.len + 4);
+    uint8_t *p;
+
+    KV_ASSERT(begin.len <= KV_KEY_BYTES_MAX);
+    KV_ASSERT(end.len <= KV_KEY_BYTES_MAX);
+    if (body == NULL) {
+        return KV_ENOMEM;
+    }
+    body[RPC_TXN_THEN] = 1;
+    p = fields_put_u8(body + TXN_HEAD_BYTES, TXN_RANGE_WIDE);
+    p = fields_put_bytes(fields_put_u16(p, begin.len), begin);
+    p = fields_put_bytes(fields_put_u16(p, end.len), end);
+    p = fields_put_u32(p, 0);
+    *out_body = kv_bytes(body, (size_t)(p - body));
+    return 0;
+}
+
 bool txn_is_valid(struct kv_bytes body)
 {
     struct rpc_txn_compare compare;

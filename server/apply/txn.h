@@ -58,6 +58,11 @@ KV_MUST_CHECK int txn_encode(const struct rpc_request *q, uint32_t level,
                              struct arena *arena, struct kv_bytes *out_body,
                              struct txn_shape *out_shape, struct rpc_error *out_error);
 
+/* Encodes into `arena` the body that reads one wide range. No bound may be longer than
+ * a key. Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int txn_of_range(struct kv_bytes begin, struct kv_bytes end,
+                               struct arena *arena, struct kv_bytes *out_body);
+
 /* Is this a body as txn_encode() writes it? */
 bool txn_is_valid(struct kv_bytes body);
 

@@ -242,6 +242,29 @@ const struct prepared *txn_locks_holder(const struct txn_locks *l,
     return oldest;
 }
 
+struct kv_bytes txn_locks_lowest_written(const struct txn_locks *l,
+                                         struct kv_bytes begin)
+{
+    struct kv_bytes lowest = {0};
+
+    for (const struct prepared *p = l->first; p != NULL; p = p->next) {
+        for (uint32_t i = 0; i < p->claims.count; i++) {
+            const struct claim *c = &p->claims.items[i];
+
+            if (!c->writes || !reaches(c, begin)) {
+                continue;
+            }
+            if (kv_bytes_compare(c->begin, begin) < 0) {
+                return begin; /* It lies within the prefix of an add. */
+            }
+            if (lowest.len == 0 || kv_bytes_compare(c->begin, lowest) < 0) {
+                lowest = c->begin;
+            }
+        }
+    }
+    return lowest;
+}
+
 void txn_locks_key_changed(const struct txn_locks *l, struct kv_bytes key,
                            uint16_t slot, uint64_t rev)
 {

@@ -103,6 +103,9 @@ struct prepared *txn_locks_find(const struct txn_locks *l, const struct attempt_
 const struct prepared *txn_locks_holder(const struct txn_locks *l,
                                         const struct claims *claims,
                                         const struct attempt_id *own);
+/* Returns the lowest key from `begin` on that a part may write, or empty bytes. */
+struct kv_bytes txn_locks_lowest_written(const struct txn_locks *l,
+                                         struct kv_bytes begin);
 /* Raises changed_rev to `rev` in each part that claims the key. */
 void txn_locks_key_changed(const struct txn_locks *l, struct kv_bytes key,
                            uint16_t slot, uint64_t rev);

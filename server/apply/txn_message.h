@@ -59,8 +59,10 @@ enum {
     PART_FAILS = 2,  /* DECIDE: a compare in another group is false. */
     PART_FENCED = 4, /* DECIDE: another group has seen a newer fencing token. */
     /* From LEVEL_WAN on. */
-    PART_FIRST = 8,  /* PREPARE: the first group's part. It reserves the receipt. */
-    PART_WHOLE = 16, /* txn.decide, never an entry: coordinate all of `txn`. */
+    PART_FIRST = 8, /* PREPARE: the first group's part. It reserves the receipt. */
+    /* txn.decide, never an entry: coordinate all of `txn`. From LEVEL_RESULTS on also
+     * txn.read: evaluate the compares, `then` if they hold, and `else`. */
+    PART_WHOLE = 16,
     /* From LEVEL_ATTEMPTS on. PREPARE, DECIDE: another group stores the receipt, and
      * this one only looks for other uses of the idempotency key (apply_receipt.h). */
     PART_GUARD = 32,

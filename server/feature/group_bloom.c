@@ -117,7 +117,7 @@ static int owners_read(struct group *g, const char *prefix, struct row **out_row
                                 : kv_bytes_str(prefix);
 
     return state_range(g->st, ROW_BLOOM, begin, kv_bytes(&end, 1),
-                       step_size(BLOOM_BATCH_FILTERS), KV_RANGE_BYTES_MAX,
+                       step_size(BLOOM_BATCH_FILTERS), KV_SCAN_BYTES_MAX,
                        &g->records_arena, out_rows, out_count, out_more);
 }
 

@@ -187,7 +187,7 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
 {
     const struct view *s = ctx;
     struct apply_range range = {
-        .kind = io->kind, .rows_max = io->rows_max, .bytes_max = KV_RANGE_BYTES_MAX};
+        .kind = io->kind, .rows_max = io->rows_max, .bytes_max = KV_SCAN_BYTES_MAX};
     struct range_bounds bounds;
     struct claim claim;
     struct claims one = claims_of_range(io->begin, io->end, false, &claim);

@@ -35,7 +35,7 @@ static int table_append(struct group *g, struct buf *table)
 
         arena_reset(&page);
         rc = state_range(g->st, ROW_USER, begin, kv_bytes(NULL, 0),
-                         step_size(USER_PAGE_ROWS), KV_RANGE_BYTES_MAX, &page, &rows,
+                         step_size(USER_PAGE_ROWS), KV_SCAN_BYTES_MAX, &page, &rows,
                          &count, &more);
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             user_item_append(

@@ -733,6 +733,11 @@ uint64_t group_rev(const struct group *g)
     return apply_rev(&g->apply, group_applied(g));
 }
 
+uint64_t group_commit_rev(const struct group *g)
+{
+    return apply_rev(&g->apply, KV_MAX(g->commit, group_applied(g)));
+}
+
 raft_term group_term(const struct group *g)
 {
     return g->term;

@@ -183,6 +183,8 @@ bool group_can_show(const struct group *g);
 uint64_t group_age_ms(const struct group *g);
 /* The revision of what it applied last. */
 uint64_t group_rev(const struct group *g);
+/* At most the revision of the last entry that it knows to be committed. */
+uint64_t group_commit_rev(const struct group *g);
 /* Of the cluster map in its state; the group `meta` only. */
 uint64_t group_map_epoch(const struct group *g);
 /* Group meta: its users as a table (rpc/user.h), unless that has `known_rev`. */

@@ -16,6 +16,7 @@
  *
  * Source: diss. §6.4. No leases; a tag is never used twice.
  */
+#include "server/apply/apply_changes.h"
 #include "server/feature/fill.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
@@ -156,15 +157,17 @@ void group_read_confirmed(struct group *g, const struct raft_read *read)
 
 /* A confirmation shows that the leader led when the read arrived at the follower. That
  * is enough for a keepalive, because the client counts its lease from the moment of
- * sending, and a later leader grants the full TTL. Fenced reads, transactions and
- * barriers first do work at the leader, so they keep a round that follows this work. */
+ * sending, and a later leader grants the full TTL. Fenced reads, txn.ask and barriers
+ * first do work at the leader, so they keep a round that follows this work. */
 struct raft_confirmation group_read_confirmation(const struct group *g,
                                                  const struct request *req)
 {
     enum rpc_method method = req->rpc.method;
+    bool only_reads = rpc_method_reads_keys(method) ||
+                      rpc_method_kind(method) == RPC_KIND_LOCK ||
+                      method == RPC_KV_TXN || method == RPC_TXN_READ;
 
-    if (g->halted != 0 || req->rpc.options.fence_lock.len > 0 ||
-        !(rpc_method_reads_keys(method) || rpc_method_kind(method) == RPC_KIND_LOCK)) {
+    if (g->halted != 0 || req->rpc.options.fence_lock.len > 0 || !only_reads) {
         return (struct raft_confirmation){0};
     }
     return raft_confirmation_get(g->raft);
@@ -418,11 +421,37 @@ bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
            (out->end.len == 0 || kv_bytes_compare(out->begin, out->end) < 0);
 }
 
+static bool has_since(const struct rpc_options *o)
+{
+    return (o->has & RPC_OPT(since)) != 0;
+}
+
+/* Only the leader has read claims, which can show what the history has forgotten. */
+static bool since_needs_leader(const struct group *g, const struct rpc_options *o)
+{
+    return has_since(o) && !group_is_leader(g) &&
+           !apply_history_reaches(&g->apply, o->since);
+}
+
+/* A range with the option since does not wait for key locks, because they may lie
+ * beyond the merged page. It reports a locked key as changed. */
+static struct kv_bytes range_changed(const struct group *g, const struct rpc_request *q)
+{
+    struct kv_bytes locked = txn_locks_lowest_written(&g->apply.locks, q->begin);
+    struct kv_bytes changed;
+
+    if (locked.len == 0 || (q->end.len > 0 && kv_bytes_compare(locked, q->end) >= 0)) {
+        return apply_lowest_changed(&g->apply, q->begin, q->end, q->options.since);
+    }
+    changed = apply_lowest_changed(&g->apply, q->begin, locked, q->options.since);
+    return changed.len > 0 ? changed : locked;
+}
+
 static int range_rows(struct group *g, const struct rpc_request *q, struct arena *arena,
                       struct reply_result *reply)
 {
     const struct rpc_options *o = &q->options;
-    uint32_t limit = o->limit == 0 ? KV_RANGE_ITEMS_DEFAULT : o->limit;
+    uint32_t limit = o->limit == 0 ? KV_RANGE_ITEMS_MAX : o->limit;
     struct range_bounds bounds;
     struct apply_range range = {.kind = ROW_KV,
                                 .rows_max = KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX),
@@ -440,6 +469,9 @@ static int range_rows(struct group *g, const struct rpc_request *q, struct arena
     reply->rows_count = range.count;
     reply->more = range.more;
     reply->next = range.next;
+    if (has_since(o)) {
+        reply->changed = range_changed(g, q);
+    }
     if (rc == 0 && range.more && range.count > 0) {
         rc = range_next(arena, range.rows[range.count - 1].key, &reply->next);
     }
@@ -460,14 +492,15 @@ static void rows_served(struct group *g, const struct reply_result *reply)
 
 /* The subrequest has shown that the state at io->at is recent enough, and so is every
  * later state. A later state is not read if it has other slots, or if a prepared
- * transaction may hide a write. */
+ * transaction may hide a write that the reply would not report. */
 bool group_range_read(struct group *g, const struct rpc_request *q, struct arena *arena,
                       struct reply_result *io)
 {
     uint64_t rev;
     int rc;
 
-    if (!group_can_show(g) || g->apply.locks.count > 0 ||
+    if (!group_can_show(g) || (g->apply.locks.count > 0 && !has_since(&q->options)) ||
+        since_needs_leader(g, &q->options) ||
         g->apply.move.rule.version != io->at.version ||
         g->node->served_bytes / DEFERRED_SHARES >= g->options.limits.serve_bytes_max) {
         return false;
@@ -507,6 +540,11 @@ int group_read_count(struct group *g, struct request *req, struct reply_result *
     reply->number = range.count;
     reply->more = range.more;
     reply->next = range.next;
+    if (rc == 0 && has_since(&req->rpc.options)) {
+        reply->changed = apply_lowest_changed(&g->apply, req->rpc.begin,
+                                              range.more ? range.next : req->rpc.end,
+                                              req->rpc.options.since);
+    }
     return rc;
 }
 
@@ -549,7 +587,11 @@ static int range_read(struct group *g, struct request *req, group_read_fn *read,
     if (range_resubmit(g->node, req)) {
         return GROUP_READ_TAKEN;
     }
-    if (req->may_defer && g->apply.locks.count == 0) {
+    if (req->is_local && since_needs_leader(g, &req->rpc.options)) {
+        group_reroute(g, req, false);
+        return GROUP_READ_TAKEN;
+    }
+    if (req->may_defer && (g->apply.locks.count == 0 || has_since(&req->rpc.options))) {
         reply_deferred(req, &io->at);
         return GROUP_READ_TAKEN;
     }

@@ -25,7 +25,7 @@ static int page_append(struct group *g, struct request *req, struct kv_bytes beg
                                 .begin = begin,
                                 .end = end,
                                 .rows_max = page->limit - page->count,
-                                .bytes_max = KV_RANGE_BYTES_MAX - page->bytes};
+                                .bytes_max = KV_SCAN_BYTES_MAX - page->bytes};
     int rc = apply_range(&g->apply, &range, &req->arena);
     const struct row *rows = range.rows;
 
@@ -57,7 +57,7 @@ static int page_append_permitted(struct group *g, struct request *req,
 
         is_last = until.len == 0 || (end.len > 0 && kv_bytes_compare(until, end) >= 0);
         if (is_permitted &&
-            (page->count == page->limit || page->bytes >= KV_RANGE_BYTES_MAX)) {
+            (page->count == page->limit || page->bytes >= KV_SCAN_BYTES_MAX)) {
             page->more = true;
         } else if (is_permitted) {
             rc = page_append(g, req, begin, is_last ? end : until, page);

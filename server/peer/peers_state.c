@@ -9,6 +9,7 @@
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
+#include "server/txn/atomic_read.h"
 
 /* An older peer knows no other reason to keep leadership away from a node. */
 static bool says_stuck(const struct node *n, const struct peer *p)
@@ -63,10 +64,14 @@ void state_frame(struct node *n, struct peer *p, bool whole)
             continue;
         }
         group_raft_status(n->groups[i], &status);
-        states[count++] = (struct peer_state){.group = i,
-                                              .leader = group_leader_node(n->groups[i]),
-                                              .term = status.term,
-                                              .applied = status.applied};
+        states[count] = (struct peer_state){.group = i,
+                                            .leader = group_leader_node(n->groups[i]),
+                                            .term = status.term,
+                                            .applied = status.applied};
+        if (n->map.level >= LEVEL_RESULTS && group_can_show(n->groups[i])) {
+            states[count].rev = group_rev(n->groups[i]);
+        }
+        count++;
     }
     head.flags = flags_of(n, p);
     auth_stats_get(n, &auth);
@@ -118,6 +123,9 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
             return KV_EPROTO;
         }
         leader_cache_heard(n, p->node, s->group, s->leader, s->term);
+        if (s->rev != 0) {
+            atomic_reads_observe(n, s->group, s->rev);
+        }
         if (s->leader == n->config.id && node_group(n, s->group) != NULL) {
             group_on_peer_applied(node_group(n, s->group), p->node, s->applied);
         }

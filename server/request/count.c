@@ -35,6 +35,7 @@ struct count_part {
 struct count {
     struct fanout fanout;
     bool is_partial;
+    uint64_t steps_count, keys_seen; /* Of this attempt, over all groups. */
     /* Of a partial count. Between rounds, `low` is the lowest of the groups' last
      * positions, and each group's oldest position is at or below it. */
     struct count_position low;
@@ -82,11 +83,17 @@ static bool step_prepare(void *state, void *part, struct rpc_request *q)
 
 static bool step_gather(void *state, void *part, const struct rpc_reply *reply)
 {
-    const struct count *c = state;
+    struct count *c = state;
     struct count_position *positions = ((struct count_part *)part)->positions;
 
     if (reply->error != 0) {
         return false;
+    }
+    c->steps_count++;
+    c->keys_seen += reply->count;
+    if (c->keys_seen > KV_RANGE_ITEMS_MAX) {
+        fanout_release(&c->fanout);
+        c->fanout.is_atomic = false; /* See needs_repeat(). */
     }
     memmove(positions, positions + 1, LAST * sizeof *positions);
     positions[LAST].keys += reply->count;
@@ -112,7 +119,9 @@ static bool round_plan(struct count *c)
             c->low = parts[i].positions[LAST];
         }
     }
-    c->is_settling = !c->low.is_end && c->fanout.node->now_ms >= c->stop_ms;
+    /* A count that can be one point in time does not stop early. */
+    c->is_settling =
+        !c->low.is_end && c->fanout.node->now_ms >= c->stop_ms && !c->fanout.is_atomic;
     for (uint32_t i = 0; c->is_settling && i < c->fanout.parts_count; i++) {
         struct count_position *positions = parts[i].positions;
 
@@ -124,32 +133,45 @@ static bool round_plan(struct count *c)
     return !c->low.is_end;
 }
 
-static void round_finish(void *state)
+static uint64_t keys_sum(const struct count *c)
 {
-    struct count *c = state;
+    const struct count_part *parts = c->fanout.parts;
+    uint64_t keys = 0;
+
+    for (uint32_t i = 0; i < c->fanout.parts_count; i++) {
+        keys += parts[i].positions[LAST].keys;
+    }
+    return keys;
+}
+
+static void attempt_begin(struct count *c)
+{
+    c->low = (struct count_position){0};
+    c->is_settling = false;
+    c->steps_count = c->keys_seen = 0;
+    fanout_attempt(&c->fanout, &c->fanout.req->arena, kv_bytes(NULL, 0));
+}
+
+static void round_start(void *state)
+{
+    fanout_round(state);
+}
+
+/* A single step is one point in time by itself. A larger count is not repeated, because
+ * it would hold writers back for as long as it takes. */
+static bool needs_repeat(const struct count *c)
+{
+    return c->fanout.is_atomic && c->steps_count > 1 &&
+           fanout_has_changed(&c->fanout, kv_bytes(NULL, 0));
+}
+
+static void count_answer(struct count *c)
+{
     struct fanout *f = &c->fanout;
-    const struct count_part *parts = f->parts;
-    struct rpc_count_result result = {.ats_count = f->parts_count};
+    struct rpc_count_result result = {
+        .ats_count = f->parts_count, .keys = keys_sum(c), .more = c->is_settling};
     struct buf b;
 
-    if (fanout_replan(f, &f->req->arena)) {
-        c->low = (struct count_position){0};
-        c->is_settling = false;
-        fanout_round(f);
-        return;
-    }
-    if (f->error.code != 0) {
-        reply_error(f->req, f->error.code, "%s", f->error.text);
-        return;
-    }
-    if (c->is_partial && round_plan(c)) {
-        fanout_round(f);
-        return;
-    }
-    for (uint32_t i = 0; i < f->parts_count; i++) {
-        result.keys += parts[i].positions[LAST].keys;
-    }
-    result.more = c->is_settling;
     if (result.more) {
         result.next = position_key(&c->low);
     }
@@ -165,6 +187,26 @@ static void round_finish(void *state)
     buf_close(&b);
 }
 
+static void round_finish(void *state)
+{
+    struct count *c = state;
+    struct fanout *f = &c->fanout;
+
+    if (f->error.code == 0 && !f->is_outdated && c->is_partial && round_plan(c)) {
+        fanout_round(f);
+        return;
+    }
+    fanout_release(f);
+    if (fanout_replan(f, &f->req->arena) ||
+        (f->error.code == 0 && needs_repeat(c) && fanout_reset(f, &f->req->arena))) {
+        attempt_begin(c);
+    } else if (f->error.code != 0) {
+        reply_error(f->req, f->error.code, "%s", f->error.text);
+    } else {
+        count_answer(c);
+    }
+}
+
 static const struct fanout_ops count_ops = {
     .state_bytes = sizeof(struct count),
     .part_bytes = sizeof(struct count_part),
@@ -172,6 +214,7 @@ static const struct fanout_ops count_ops = {
                RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence),
     .prepare = step_prepare,
     .gather = step_gather,
+    .start = round_start,
     .finish = round_finish,
 };
 
@@ -193,5 +236,5 @@ void count_submit(struct node *n, struct request *req)
     c->is_partial = req->rpc.options.partial;
     c->stop_ms =
         n->now_ms + (KV_MAX(req->deadline_ms, n->now_ms) - n->now_ms) / STOP_DIVISOR;
-    fanout_round(&c->fanout);
+    attempt_begin(c);
 }

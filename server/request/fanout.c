@@ -2,7 +2,9 @@
 #include "server/request/fanout.h"
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
+#include "server/group/group_internal.h"
 #include "server/request/cut_off.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -98,8 +100,24 @@ void *fanout_new(const struct fanout_ops *ops, struct request *req, struct arena
     if (!plan(f, arena)) {
         return NULL;
     }
+    atomic_read_init(&f->retry.read, f->node, f->deadline_ms);
     request_move(req, REQ_WAITING);
     return f;
+}
+
+static void no_memory(struct fanout *f)
+{
+    (void)rpc_error_set(&f->error, KV_EBUSY,
+                        "no memory for the parts of the request; try again");
+}
+
+bool fanout_reset(struct fanout *f, struct arena *arena)
+{
+    if (!plan(f, arena)) {
+        no_memory(f);
+        return false;
+    }
+    return true;
 }
 
 bool fanout_replan(struct fanout *f, struct arena *arena)
@@ -112,6 +130,7 @@ bool fanout_replan(struct fanout *f, struct arena *arena)
         return false;
     }
     f->retry.count++;
+    f->retry.follows_error = true;
     f->retry.start_ms = n->now_ms;
     if (n->map.layout == f->layout) { /* This node has yet to learn the new layout. */
         f->retry.start_ms += pause_ms;
@@ -120,12 +139,115 @@ bool fanout_replan(struct fanout *f, struct arena *arena)
         (void)rpc_error_set(&f->error, KV_ETIMEOUT,
                             "slots were still moving between groups at the deadline; "
                             "try again, or see: kvctl moves");
-    } else if (!plan(f, arena)) {
-        (void)rpc_error_set(&f->error, KV_EBUSY,
-                            "no memory for the parts of the request; try again");
+        return false;
     }
-    return f->error.code == 0;
+    return fanout_reset(f, arena);
 }
+
+/* ---- atomic reads ---- */
+
+/* After a transient error the parts are read anyway. Their replies show whether the
+ * plan is outdated, and they can still succeed. */
+static void bases_ready(void *owner)
+{
+    struct fanout *f = owner;
+    const struct rpc_error *error = &f->retry.read.error;
+
+    f->pending--;
+    f->retry.follows_error = error->code != 0;
+    if (error->code != 0 &&
+        (!subrequest_error_is_transient(error->code) ||
+         f->node->now_ms >= f->deadline_ms || f->node->phase == NODE_HALTED)) {
+        f->error = *error;
+        f->ops->finish(f);
+        return;
+    }
+    for (uint32_t i = 0; i < f->parts_count; i++) {
+        part_at(f, i)->since = f->retry.read.parts[i].since;
+    }
+    f->ops->start(f);
+}
+
+/* Gives the attempt a part for each group, with the keys from the range's begin up to
+ * `end`. Returns false if memory runs out. */
+static bool atomic_parts_make(struct fanout *f, struct arena *arena,
+                              struct kv_bytes end)
+{
+    struct atomic_read *r = &f->retry.read;
+    struct kv_bytes begin = f->req->rpc.begin, keys;
+    struct range_bounds bounds;
+
+    /* A bound can be a byte longer than a key. Both are rounded outward. */
+    begin.len = KV_MIN(begin.len, (size_t)KV_KEY_BYTES_MAX);
+    (void)group_range_bounds(begin, end, &bounds);
+    r->parts_count = 0;
+    r->parts = arena_zalloc(arena, f->parts_count * sizeof *r->parts);
+    if (r->parts == NULL || txn_of_range(begin, bounds.end, arena, &keys) != 0) {
+        return false;
+    }
+    for (; r->parts_count < f->parts_count; r->parts_count++) {
+        r->parts[r->parts_count].group = part_at(f, r->parts_count)->group;
+        r->parts[r->parts_count].keys = keys;
+    }
+    return true;
+}
+
+void fanout_attempt(struct fanout *f, struct arena *arena, struct kv_bytes until)
+{
+    const struct rpc_request *q = &f->req->rpc;
+    struct atomic_read *r = &f->retry.read;
+
+    f->changed_len = 0;
+    f->is_atomic =
+        q->options.level == RPC_LINEARIZABLE && f->node->map.level >= LEVEL_RESULTS;
+    if (!f->is_atomic) {
+        f->ops->start(f);
+        return;
+    }
+    /* If an attempt with claims has failed, its result has reached beyond them. */
+    if (until.len == 0 || (r->takes_claims && !f->retry.follows_error)) {
+        until = q->end;
+    }
+    if (r->tries > 0 && f->node->now_ms >= f->deadline_ms) {
+        (void)rpc_error_set(&f->error, KV_ETIMEOUT,
+                            "keys of the range kept changing until the deadline; try "
+                            "again with a longer timeout or a lower limit");
+    } else if (!atomic_parts_make(f, arena, until)) {
+        no_memory(f);
+    }
+    if (f->error.code != 0) {
+        f->ops->finish(f);
+        return;
+    }
+    f->pending++;
+    atomic_read_begin(r, f->retry.follows_error ? ATOMIC_AFTER_ERROR : 0, bases_ready,
+                      f);
+}
+
+void fanout_changed_add(struct fanout *f, struct kv_bytes key)
+{
+    if (key.len > 0 && !fanout_has_changed(f, key)) {
+        f->changed_len = KV_MIN(key.len, sizeof f->changed);
+        memcpy(f->changed, key.data, f->changed_len);
+    }
+}
+
+bool fanout_has_changed(const struct fanout *f, struct kv_bytes until)
+{
+    return f->changed_len > 0 &&
+           (until.len == 0 ||
+            kv_bytes_compare(kv_bytes(f->changed, f->changed_len), until) < 0);
+}
+
+void fanout_release(struct fanout *f)
+{
+    if (f->is_atomic) {
+        atomic_read_release(&f->retry.read);
+        f->retry.read.parts_count = 0;
+    }
+}
+
+/* ---- rounds ---- */
 
 static void pending_release(struct fanout *f)
 {
@@ -142,6 +264,9 @@ void fanout_request(const struct fanout *f, struct rpc_request *out)
     out->end = f->req->rpc.end;
     out->options = f->req->rpc.options;
     out->options.has &= f->ops->options;
+    if (f->is_atomic) {
+        out->options.has |= RPC_OPT(since);
+    }
     if (f->retry.count > 0) { /* A replica may lag for any length of time. */
         out->options.level = RPC_LINEARIZABLE;
         out->options.has &=
@@ -159,6 +284,7 @@ static void part_send(struct fanout *f, struct fanout_part *p)
     p->is_sending = true;
     while (p->is_due && f->req != NULL) {
         fanout_request(f, &q);
+        q.options.since = p->since;
         if (f->ops->prepare != NULL && !f->ops->prepare(f, p, &q)) {
             break;
         }
@@ -182,6 +308,10 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     if (reply->error == 0) {
         p->at = reply->at;
         f->is_outdated |= p->at.version != p->version;
+        fanout_changed_add(f, reply->changed);
+        if (f->is_atomic) {
+            atomic_reads_observe(n, p->group, p->at.rev);
+        }
     } else if (kv_err_outcome(reply->error) != KV_OUTCOME_UNKNOWN &&
                map_group_is_retired(&n->map, p->group)) {
         f->is_outdated = true;
@@ -216,7 +346,7 @@ void fanout_round_template(struct fanout *f, const struct subrequest_template *t
 
         p->is_in_flight = true;
         f->pending++;
-        subrequest_template_send(f->node, p->group, t, f->retry.start_ms,
+        subrequest_template_send(f->node, p->group, t, p->since, f->retry.start_ms,
                                  f->deadline_ms, part_done, p);
     }
     pending_release(f);
@@ -231,18 +361,4 @@ struct rpc_at *fanout_ats(const struct fanout *f, struct arena *arena)
         ats[i].version = 0;
     }
     return ats;
-}
-
-const struct fanout *fanout_of_first(const struct request *req)
-{
-    const struct fanout_part *p = req->owner;
-    uint32_t first = 0;
-
-    if (req->origin != REQ_FROM_INTERNAL || req->on_done != part_done) {
-        return NULL;
-    }
-    while (!part_at(p->fanout, first)->is_in_flight) {
-        first++;
-    }
-    return p == part_at(p->fanout, first) ? p->fanout : NULL;
 }

@@ -23,6 +23,9 @@
  * replies must carry rpc_at.version: those to write parts and those that
  * group_read_answer() builds do, but group_at() alone does not set it.
  *
+ * A caller that needs one point in time (server/txn/atomic_read.h) begins with
+ * fanout_attempt(), and repeats that while fanout_has_changed().
+ *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_REQUEST_FANOUT_H
@@ -30,12 +33,14 @@
 
 #include "server/node.h"
 #include "server/request/subrequest.h"
+#include "server/txn/atomic_read.h"
 
 /* One group's share. First member of the caller's per-group state. */
 struct fanout_part {
     struct fanout *fanout;
     group_id group;
     uint64_t version; /* Of the group, in the map of the plan. */
+    uint64_t since;   /* Its base revision, if the fan-out is atomic. */
     struct rpc_at at; /* Of its last successful reply; zero before. */
     bool is_due, is_sending, is_in_flight;
 };
@@ -44,6 +49,8 @@ struct fanout_part {
 struct fanout_retry {
     uint32_t count;    /* Outdated plans. After the first, reads are linearizable. */
     uint64_t start_ms; /* Subrequests wait until then. */
+    struct atomic_read read;
+    bool follows_error; /* As ATOMIC_AFTER_ERROR. */
 };
 
 /* First member of the caller's state. */
@@ -59,6 +66,10 @@ struct fanout {
     bool is_outdated; /* The replies may omit or repeat slots. */
     struct fanout_retry retry;
     uint32_t pending; /* Subrequests in flight, plus one during fanout_round(). */
+
+    bool is_atomic;     /* The subrequests have the option since. */
+    size_t changed_len; /* The lowest key that they have reported; 0: none. */
+    uint8_t changed[KV_BOUND_BYTES_MAX];
 };
 
 struct fanout_ops {
@@ -70,6 +81,8 @@ struct fanout_ops {
     /* Takes a reply, which may be an error. Returns true to have another subrequest
      * prepared for the part in this round. */
     bool (*gather)(void *state, void *part, const struct rpc_reply *reply);
+    /* Starts the first round after fanout_attempt(). May be NULL. */
+    void (*start)(void *state);
     /* The round has ended. May start another round, or free the state. */
     void (*finish)(void *state);
 };
@@ -98,12 +111,28 @@ void fanout_round_template(struct fanout *f, const struct subrequest_template *t
  * the deadline is too near or `arena` has no memory. */
 KV_MUST_CHECK bool fanout_replan(struct fanout *f, struct arena *arena);
 
+/* Replaces the parts with zeroed ones for the current map. Returns false and sets
+ * `error` if `arena` has no memory. */
+KV_MUST_CHECK bool fanout_reset(struct fanout *f, struct arena *arena);
+
+/* Begins an attempt to read the request's range at one point in time, if the request is
+ * linearizable and the feature level allows it. Calls start(), or finish() with `error`
+ * set; possibly before it returns. `until` is where the result is expected to end, or
+ * empty. Only up to there does the attempt wait for locks, or hold writers back. */
+void fanout_attempt(struct fanout *f, struct arena *arena, struct kv_bytes until);
+
+/* Records the field `changed` of a part that was read without a subrequest. */
+void fanout_changed_add(struct fanout *f, struct kv_bytes key);
+
+/* Returns true if a key below `until` may have changed during the attempt. An empty
+ * `until` is the end of the range. */
+bool fanout_has_changed(const struct fanout *f, struct kv_bytes until);
+
+/* Ends an attempt, so that writers need not wait for its claims to expire. */
+void fanout_release(struct fanout *f);
+
 /* Returns the `at` of every part, without the version, as an array in `arena`; or NULL
  * if memory runs out. */
 struct rpc_at *fanout_ats(const struct fanout *f, struct arena *arena);
-
-/* For node_check(): returns the fan-out whose first subrequest in flight is `req`, or
- * NULL. A walk over all requests thus finds each waiting fan-out once. */
-const struct fanout *fanout_of_first(const struct request *req);
 
 #endif

@@ -393,15 +393,36 @@ static struct index_ask *ask_open(struct node *n, group_id group)
     return ask;
 }
 
+/* True for the part of a read-only transaction that needs no read claim. */
+static bool is_plain_txn_read(const struct request *req)
+{
+    struct part p;
+
+    if (req->rpc.method != RPC_TXN_READ) {
+        return false;
+    }
+    p = part_of(req->rpc.value);
+    return p.list != RPC_TXN_COMPARES && p.id.term == 0;
+}
+
 /* May it be answered by a follower? What it carries may need the leader. */
 static bool is_for_followers(const struct node *n, const struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
 
-    return rpc_method_reads_keys(req->rpc.method) && !is_question(&req->rpc) &&
-           req->tries == 0 && req->origin != REQ_FROM_PEER &&
-           o->level == RPC_LINEARIZABLE && o->fence_lock.len == 0 && o->forward &&
+    return req->tries == 0 && req->origin != REQ_FROM_PEER &&
+           (rpc_method_reads_keys(req->rpc.method) || is_plain_txn_read(req)) &&
+           !is_question(&req->rpc) && o->level == RPC_LINEARIZABLE &&
+           o->fence_lock.len == 0 && o->forward &&
            req->deadline_ms > n->now_ms + 2 * ask_timeout_ms(n);
+}
+
+/* A leader's question pays only if the read waits for the batches of other groups. */
+static bool is_worth_asking(const struct group *g, const struct request *req)
+{
+    return !group_is_leader(g) ||
+           ((req->may_defer || req->rpc.method == RPC_TXN_READ) &&
+            group_read_has_pairs(g));
 }
 
 bool index_read_submit(struct node *n, struct request *req)
@@ -409,8 +430,8 @@ bool index_read_submit(struct node *n, struct request *req)
     const struct group *g = node_group(n, req->group);
     struct index_ask *ask;
 
-    if (g == NULL || !is_for_followers(n, req) || !group_can_show(g) ||
-        (group_is_leader(g) && !group_read_has_pairs(g))) {
+    if (g == NULL || !is_worth_asking(g, req) || !is_for_followers(n, req) ||
+        !group_can_show(g)) {
         return false;
     }
     ask = ask_open(n, req->group);

@@ -36,9 +36,9 @@ KV_MUST_CHECK int index_reads_new(struct index_reads **out);
 /* Ends what it holds; before the router goes, which has the questions under way. */
 void index_reads_free(struct node *n);
 
-/* Takes a read of a group that this node follows in, or a range's first subrequest to a
- * group that it leads. False: it is not one that can be answered this way, or not now;
- * nothing was done with it. */
+/* Takes a read of a group that this node follows in, or the subrequest of a range or
+ * read-only transaction to a group that it leads. False: it is not one that can be
+ * answered this way, or not now; nothing was done with it. */
 bool index_read_submit(struct node *n, struct request *req);
 
 /* Turn end: sends the questions of this turn, and gives up overdue batches. */

@@ -27,7 +27,7 @@ enum priority priority_of_message(struct kv_bytes message)
 
 bool priority_is_bulk(const struct rpc_request *q, bool is_part)
 {
-    uint32_t limit = q->options.limit == 0 ? KV_RANGE_ITEMS_DEFAULT : q->options.limit;
+    uint32_t limit = q->options.limit == 0 ? KV_RANGE_ITEMS_MAX : q->options.limit;
 
     if (rpc_method_claims(q->method) != RPC_CLAIMS_RANGE) {
         /* Redis commands that read one whole group are a step of KEYS or SCAN. */

@@ -4,6 +4,7 @@
 
 #include "common/base/err.h"
 #include "common/base/step_size.h"
+#include "common/util/dlist.h"
 #include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -34,10 +35,11 @@ struct range_part {
 
 /* A range under way. Lives until its request is answered and no part is under way. */
 struct range {
-    struct fanout fanout; /* Its `req` is NULL once the request is answered. */
-    struct arena arena;   /* Everything but the items that parts own. */
-    size_t parts_bytes;   /* Of those. */
-    size_t bytes;         /* Counted in ranges. */
+    struct fanout fanout;   /* Its `req` is NULL once the request is answered. */
+    struct dlist_link link; /* In ranges. */
+    struct arena arena;     /* Everything but the items that parts own. */
+    size_t parts_bytes;     /* Of those. */
+    size_t bytes;           /* Counted in ranges. */
     struct subrequest_template first; /* The subrequest of the first round. */
     uint32_t limit;
     size_t limit_bytes;
@@ -46,7 +48,7 @@ struct range {
     uint32_t *heap;           /* Parts that have items, by their next key. */
     uint32_t heap_count;
     struct rpc_item *items; /* Merged. */
-    uint32_t items_count;
+    uint32_t items_count, items_cap;
     uint32_t wanted_count; /* Parts in the next round. */
     struct kv_bytes stop;  /* The page ends below this key; empty: none. */
     bool is_at_stop;       /* All items below it are merged. */
@@ -54,6 +56,7 @@ struct range {
 
 struct ranges {
     size_t bytes, bytes_max;
+    struct dlist all;
     uint32_t count;
     const struct range *oversized; /* The one range that ignores bytes_max, or NULL. */
 };
@@ -137,7 +140,9 @@ static void range_free(struct range *g)
     struct ranges *rs = g->fanout.node->ranges;
     struct arena arena = g->arena;
 
+    fanout_release(&g->fanout);
     parts_clear(g);
+    dlist_remove(&rs->all, &g->link);
     rs->oversized = rs->oversized == g ? NULL : rs->oversized;
     rs->bytes -= g->bytes;
     rs->count--;
@@ -156,6 +161,35 @@ static void range_fail(struct range *g, int code, struct kv_bytes text)
 }
 
 /* ---- merging ---- */
+
+/* Makes room for `count` items, up to the limit, in place of the merged ones. Returns 0
+ * or KV_ENOMEM. */
+static int items_reserve(struct range *g, uint32_t count)
+{
+    uint32_t cap = KV_MIN(KV_MAX(count, 2 * g->items_cap), g->limit);
+    struct rpc_item *items;
+
+    if (KV_MIN(count, g->limit) <= g->items_cap) {
+        return 0;
+    }
+    items = arena_alloc(&g->arena, cap * sizeof *items);
+    if (items == NULL) {
+        return KV_ENOMEM;
+    }
+    g->items = items;
+    g->items_cap = cap;
+    return 0;
+}
+
+static uint32_t parts_items_count(const struct range *g)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
+        count += g->parts[i].items_count;
+    }
+    return count;
+}
 
 static bool part_before(const struct range *g, uint32_t a, uint32_t b)
 {
@@ -279,37 +313,46 @@ static bool range_merge(struct range *g)
 
 /* ---- the answer ---- */
 
-static void range_answer(struct range *g)
+/* Sets the page's `more` and `next`, which may point into `room`. */
+static void page_end_set(const struct range *g, uint8_t room[KV_BOUND_BYTES_MAX],
+                         struct rpc_result *io)
+{
+    io->more = g->stop.len > 0;
+    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
+        const struct range_part *p = &g->parts[i];
+
+        io->more = io->more || !p->is_done || p->at < p->items_count;
+    }
+    /* A full page does not depend on the keys after it, unless it denies that there are
+     * any. */
+    if (g->items_count == g->limit &&
+        fanout_has_changed(&g->fanout, kv_bytes(NULL, 0))) {
+        io->more = true;
+    }
+    if (g->is_at_stop) {
+        io->next = g->stop;
+    } else if (io->more && g->items_count > 0) {
+        struct kv_bytes last = g->items[g->items_count - 1].key;
+
+        *fields_put_bytes(room, last) = 0;
+        io->next = kv_bytes(room, last.len + 1);
+    }
+}
+
+static void page_send(struct range *g, struct rpc_result *page)
 {
     struct request *parent = g->fanout.req;
-    struct rpc_result result = {.ats = fanout_ats(&g->fanout, &g->arena),
-                                .ats_count = g->fanout.parts_count,
-                                .items = g->items,
-                                .items_count = g->items_count};
-    uint8_t next[KV_KEY_BYTES_MAX + 1];
-    uint32_t i;
 
-    if (result.ats == NULL) {
+    page->ats = fanout_ats(&g->fanout, &g->arena);
+    page->ats_count = g->fanout.parts_count;
+    page->items = g->items;
+    page->items_count = g->items_count;
+    if (page->ats == NULL) {
         range_fail(g, KV_EBUSY, kv_bytes_str("no memory to merge the range"));
         return;
     }
-    result.more = g->stop.len > 0;
-    for (i = 0; i < g->fanout.parts_count; i++) {
-        const struct range_part *p = &g->parts[i];
-
-        result.more = result.more || !p->is_done || p->at < p->items_count;
-    }
-    if (g->is_at_stop) {
-        result.next = g->stop;
-    } else if (result.more && g->items_count > 0) {
-        struct kv_bytes last = g->items[g->items_count - 1].key;
-
-        memcpy(next, last.data, last.len);
-        next[last.len] = 0;
-        result.next = kv_bytes(next, last.len + 1);
-    }
     g->fanout.req = NULL;
-    reply_page(parent, &result);
+    reply_page(parent, page);
 }
 
 /* ---- parts ---- */
@@ -370,7 +413,9 @@ static void limits_apply(const struct range *g, struct part_limits limits,
     q->options.limit = limits.items;
     q->options.has |= RPC_OPT(limit);
     if (q->method == RPC_KV_RANGE && level >= LEVEL_WAN) {
-        q->options.limit_bytes = limits.bytes;
+        q->options.limit_bytes =
+            level >= LEVEL_RESULTS ? limits.bytes
+                                   : KV_MIN(limits.bytes, (uint32_t)KV_SCAN_BYTES_MAX);
         q->options.has |= RPC_OPT(limit_bytes);
     }
     q->options.value_bytes = 0;
@@ -411,11 +456,15 @@ static struct kv_bytes bytes_put(uint8_t **io_at, struct kv_bytes bytes)
 static int part_take(struct range *g, struct range_part *p,
                      const struct rpc_reply *reply)
 {
-    struct rpc_item *views = g->items; /* Unused during a round. */
+    struct rpc_item *views;
     uint32_t count = 0;
     size_t bytes = 0;
     uint8_t *at;
 
+    if (items_reserve(g, reply->items.count) != 0) {
+        return KV_ENOMEM;
+    }
+    views = g->items; /* Unused during a round. */
     part_clear(g, p);
     p->is_read = true;
     p->is_wanted = p->lacks_value = false;
@@ -519,6 +568,7 @@ static int part_take_rows(struct range *g, struct range_part *p,
     p->lacks_value = r->rows_count > 0 && r->rows[r->rows_count - 1].omitted;
     p->is_done = r->rows_count == 0 || (!r->more && !p->lacks_value);
     p->base.at = r->at;
+    fanout_changed_add(&g->fanout, r->changed);
     return 0;
 }
 
@@ -530,7 +580,8 @@ static bool part_read(struct range *g, struct range_part *p, struct part_limits 
     struct group *group = node_group(g->fanout.node, p->base.group);
     struct reply_result rows = {.at = p->base.at};
 
-    limits_apply(g, limits, LEVEL_PROGRESS, q);
+    limits_apply(g, limits, LEVEL_NEWEST, q);
+    q->options.since = p->base.since;
     if (group == NULL ||
         g->arena.used_bytes >= 32768 * step_size(RANGE_DEFERRED_BYTES / 32768) ||
         !range_admit(g) || !group_range_read(group, q, &g->arena, &rows) ||
@@ -564,10 +615,15 @@ static bool parts_read(struct range *g)
 }
 
 /* Merges a page, and reads deferred parts as far as it needs them. Returns false if
- * another round is needed. */
+ * another round is needed, or if the request has failed. */
 static bool range_complete(struct range *g)
 {
     while (parts_read(g)) {
+        if (items_reserve(g, parts_items_count(g)) != 0) {
+            range_fail(g, KV_EBUSY, kv_bytes_str("no memory to merge the range"));
+            return false;
+        }
+        range_account(g);
         if (range_merge(g)) {
             return true;
         }
@@ -577,34 +633,75 @@ static bool range_complete(struct range *g)
 
 /* ---- rounds ---- */
 
-static void range_start(struct node *n, struct request *req, struct fanout_retry retry);
+static void range_start(struct request *req, const struct fanout_retry *retry,
+                        struct kv_bytes until);
+
+/* Frees the range, and starts its request again. `until` is as in fanout_attempt(). */
+static void range_restart(struct range *g, struct kv_bytes until)
+{
+    struct request *req = g->fanout.req;
+    uint8_t room[KV_BOUND_BYTES_MAX];
+    struct fanout_retry retry;
+
+    (void)fields_put_bytes(room, until);
+    fanout_release(&g->fanout);
+    retry = g->fanout.retry;
+    range_free(g);
+    range_start(req, &retry, kv_bytes(room, until.len));
+}
 
 /* Answers when nothing is missing; else asks all parts that have run out. */
 static void round_finish(void *state)
 {
     struct range *g = state;
+    uint8_t room[KV_BOUND_BYTES_MAX];
+    struct rpc_result page = {0};
 
     if (g->fanout.is_outdated) {
         parts_clear(g); /* A new plan overwrites the parts. */
     }
     if (g->fanout.req != NULL && fanout_replan(&g->fanout, &g->arena)) {
-        struct request *req = g->fanout.req;
-        struct fanout_retry retry = g->fanout.retry;
-
-        range_free(g);
-        range_start(req->node, req, retry);
+        range_restart(g, kv_bytes(NULL, 0));
         return;
     }
     if (g->fanout.error.code != 0) {
         range_fail(g, g->fanout.error.code, kv_bytes_str(g->fanout.error.text));
     } else if (g->fanout.req != NULL && range_complete(g)) {
-        range_answer(g);
+        page_end_set(g, room, &page);
+        if (fanout_has_changed(&g->fanout, page.next)) {
+            range_restart(g, page.next);
+            return;
+        }
+        page_send(g, &page);
     }
     if (g->fanout.req != NULL) {
         fanout_round(&g->fanout);
     } else {
         range_free(g);
     }
+}
+
+/* Sends the first round. A fence must hold when the rows are read, so it rules out
+ * deferring. */
+static void round_start(void *state)
+{
+    struct range *g = state;
+    struct part_limits limits = limits_first(g, false);
+    struct rpc_request q;
+
+    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
+        g->parts[i].limits = limits;
+    }
+    fanout_request(&g->fanout, &q);
+    limits_apply(g, limits, g->fanout.node->map.level, &q);
+    if (subrequest_template_init(g->fanout.node, &q, &g->arena, &g->first) != 0) {
+        range_fail(g, KV_EBUSY, kv_bytes_str(RANGE_BUSY_TEXT));
+        range_free(g);
+        return;
+    }
+    g->first.may_defer = q.method == RPC_KV_RANGE && q.options.fence_lock.len == 0;
+    range_account(g);
+    fanout_round_template(&g->fanout, &g->first);
 }
 
 static const struct fanout_ops range_ops = {
@@ -616,35 +713,24 @@ static const struct fanout_ops range_ops = {
                RPC_OPT_BIT(RPC_OPT_leased) | RPC_OPT_BIT(RPC_OPT_by),
     .prepare = part_prepare,
     .gather = part_gather,
+    .start = round_start,
     .finish = round_finish,
 };
 
 /* ---- the request ---- */
 
-/* Prepares the subrequest of the first round. A fence must hold when the rows are read,
- * so it rules out deferring. Returns 0 or KV_ENOMEM. */
-static int range_first(struct range *g, struct arena *arena)
+static uint32_t limit_of(const struct rpc_request *q)
 {
-    struct part_limits limits = limits_first(g, false);
-    struct rpc_request q;
-    int rc;
-
-    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
-        g->parts[i].limits = limits;
+    if (q->options.limit != 0) {
+        return KV_MIN(q->options.limit, (uint32_t)KV_RANGE_ITEMS_MAX);
     }
-    fanout_request(&g->fanout, &q);
-    limits_apply(g, limits, g->fanout.node->map.level, &q);
-    rc = subrequest_template_init(g->fanout.node, &q, arena, &g->first);
-    g->first.may_defer = q.method == RPC_KV_RANGE && q.options.fence_lock.len == 0;
-    return rc;
+    return q->method == RPC_KV_RANGE ? KV_RANGE_ITEMS_MAX : KV_RANGE_ITEMS_DEFAULT;
 }
 
-static struct range *range_make(struct node *n, struct request *req,
-                                struct fanout_retry retry)
+static struct range *range_make(struct node *n, struct request *req)
 {
     struct arena arena;
     struct range *g;
-    uint32_t limit = req->rpc.options.limit;
 
     arena_init(&arena, RANGE_ARENA_BLOCK_BYTES, 0);
     g = fanout_new(&range_ops, req, &arena);
@@ -652,32 +738,43 @@ static struct range *range_make(struct node *n, struct request *req,
         arena_close(&arena);
         return NULL;
     }
-    g->limit = limit == 0 ? KV_RANGE_ITEMS_DEFAULT
-                          : KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX);
-    g->limit_bytes = range_bytes_max(&req->rpc.options);
-    g->fanout.retry = retry;
+    g->limit = limit_of(&req->rpc);
+    g->limit_bytes = req->rpc.method == RPC_KV_RANGE
+                         ? range_bytes_max(&req->rpc.options)
+                         : KV_SCAN_BYTES_MAX;
     g->parts = g->fanout.parts;
     g->heap = arena_zalloc(&arena, g->fanout.parts_count * sizeof(*g->heap));
-    g->items = arena_alloc(&arena, g->limit * sizeof(*g->items));
-    if (g->heap == NULL || g->items == NULL || range_first(g, &arena) != 0) {
+    if (g->heap == NULL) {
         arena_close(&arena);
         return NULL;
     }
     g->arena = arena;
+    dlist_prepend(&n->ranges->all, &g->link);
     n->ranges->count++;
     range_account(g);
     return g;
 }
 
-static void range_start(struct node *n, struct request *req, struct fanout_retry retry)
+/* `retry` is NULL for the first attempt. */
+static void range_start(struct request *req, const struct fanout_retry *retry,
+                        struct kv_bytes until)
 {
-    struct range *g = range_memory_is_used(n) ? NULL : range_make(n, req, retry);
+    struct node *n = req->node;
+    struct range *g = range_memory_is_used(n) ? NULL : range_make(n, req);
 
     if (g == NULL) {
         admission_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
         return;
     }
-    fanout_round_template(&g->fanout, &g->first);
+    if (retry != NULL) {
+        g->fanout.retry = *retry;
+    }
+    /* The page of a single group is one point in time by itself. */
+    if (req->rpc.method == RPC_KV_RANGE && g->fanout.parts_count > 1) {
+        fanout_attempt(&g->fanout, &g->arena, until);
+    } else {
+        round_start(g);
+    }
 }
 
 void range_submit(struct node *n, struct request *req)
@@ -692,7 +789,7 @@ void range_submit(struct node *n, struct request *req)
         router_submit(n, req);
         return;
     }
-    range_start(n, req, (struct fanout_retry){0});
+    range_start(req, NULL, kv_bytes(NULL, 0));
 }
 
 bool range_resubmit(struct node *n, struct request *req)
@@ -704,33 +801,27 @@ bool range_resubmit(struct node *n, struct request *req)
     req->is_part = false;
     req->stages.passed_to = 0;
     req->stages.is_traced_there = false;
-    range_start(n, req, (struct fanout_retry){0});
+    range_start(req, NULL, kv_bytes(NULL, 0));
     return true;
 }
 
 /* ---- accounts ---- */
 
-/* Between turns a range waits for parts: it is counted with the first of them. */
-static void range_add_up(const struct request *req, void *ctx)
-{
-    const struct fanout *f = fanout_of_first(req);
-    struct ranges *sum = ctx;
-
-    if (f != NULL && f->ops == &range_ops) {
-        const struct range *g = (const struct range *)f;
-
-        sum->count++;
-        sum->bytes += g->arena.taken_bytes + g->parts_bytes;
-        arena_check(&g->arena);
-    }
-}
-
+/* Between turns, every range waits for subrequests. */
 void ranges_check(const struct node *n, bool is_quiet)
 {
-    struct ranges sum = {0};
+    uint32_t count = 0;
+    size_t bytes = 0;
 
-    request_pool_each(n->requests, range_add_up, &sum);
-    KV_ASSERT(sum.count == n->ranges->count);
-    KV_ASSERT(sum.bytes == n->ranges->bytes);
-    KV_ASSERT_IMPLIES(is_quiet, sum.count == 0);
+    for (struct dlist_link *l = n->ranges->all.first; l != NULL; l = l->next) {
+        const struct range *g = DLIST_ITEM(l, struct range, link);
+
+        KV_ASSERT(g->fanout.pending > 0);
+        arena_check(&g->arena);
+        count++;
+        bytes += g->bytes;
+    }
+    KV_ASSERT(count == n->ranges->count);
+    KV_ASSERT(bytes == n->ranges->bytes);
+    KV_ASSERT_IMPLIES(is_quiet, count == 0);
 }

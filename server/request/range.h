@@ -14,8 +14,9 @@
  * A group returns only the key of a large value at first. Further rounds fetch the
  * values that belong to the page, so memory does not grow with the number of groups.
  *
- * Each part is of one moment and linearizable by itself; there is no snapshot across
- * groups. The range starts over if slots change their group meanwhile (fanout.h).
+ * A linearizable page is one point in time (server/txn/atomic_read.h). Each group names
+ * the lowest key that has changed or is locked, and the range starts over if such a key
+ * lies within the page. It also does if slots change their group meanwhile (fanout.h).
  *
  * A group with many hidden rows may return no items but a resume key. The merged page
  * ends at that key, and so may be empty although `more` is set.

@@ -21,6 +21,7 @@
 #include "server/request/reply.h"
 #include "server/stages.h"
 #include "server/request/admission.h"
+#include "server/txn/coordinator.h"
 
 enum {
     ROUTER_LISTS = KV_GROUPS_MAX + 1, /* The last one: no map yet. */
@@ -288,7 +289,8 @@ static struct kv_bytes forward_message(struct node *n, struct request *req,
         }
     }
     buf_reset(b);
-    if (req->origin == REQ_FROM_REDIS) {
+    /* The message of a template lacks the value of `since` (subrequest.h). */
+    if (req->origin == REQ_FROM_REDIS || (req->rpc.options.has & RPC_OPT(since)) != 0) {
         rpc_request_encode(b, &req->rpc);
     } else if ((req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_trace)) != 0 &&
                !knows_trace(n, node)) {
@@ -439,10 +441,13 @@ static void route(struct node *n, struct request *req)
     if (router_refuses_closed(n, req) || route_local(n, req, g)) {
         return;
     }
+    if (req->is_cross && !req->is_write && coordinator_read_submit(n, req)) {
+        return;
+    }
     if (g != NULL && group_is_leader(g)) {
         if (req->retry_ms > n->now_ms) {
             wait_push(n, req, req->group);
-        } else if (!req->may_defer || !index_read_submit(n, req)) {
+        } else if (!index_read_submit(n, req)) {
             node_group_touch(n, req->group);
             group_submit(g, req);
         }

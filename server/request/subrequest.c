@@ -104,6 +104,9 @@ static void subrequest_send(struct node *n, const group_id *group,
         req->slot = slot_of(q->key);
     }
     req->retry_ms = start_ms;
+    if (q->method == RPC_TXN_READ) { /* A follower may serve it without validation. */
+        req->txn = part_of(req->rpc.value).txn;
+    }
     if (request_is_redis_batch(req)) {
         eval_request_submit(n, req);
     } else if (group_fence_take_outer(n, req)) {
@@ -122,6 +125,37 @@ void subrequest_group_later(struct node *n, group_id group, const struct rpc_req
                             void *owner)
 {
     subrequest_send(n, &group, q, start_ms, deadline_ms, done, owner);
+}
+
+static void reply_ignore(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    (void)reply;
+}
+
+void subrequest_part(struct node *n, group_id group, enum rpc_method method,
+                     const struct part *p, const struct rpc_options *options,
+                     uint64_t deadline_ms, request_done *done, void *owner)
+{
+    uint8_t *bytes = kv_mem_realloc(NULL, part_bytes(p));
+    struct rpc_request q;
+
+    if (done == NULL) {
+        done = reply_ignore;
+    }
+    if (bytes == NULL) {
+        subrequest_refuse(n, kv_bytes_str("no memory for the transaction; try again"),
+                          done, owner);
+        return;
+    }
+    rpc_request_init(&q, method, 0);
+    q.value = part_encode(p, bytes);
+    if (options != NULL) {
+        q.options = *options;
+    }
+    subrequest_group(n, group, &q, deadline_ms, done, owner);
+    kv_mem_free(bytes);
 }
 
 int subrequest_template_init(struct node *n, const struct rpc_request *q,
@@ -148,8 +182,9 @@ int subrequest_template_init(struct node *n, const struct rpc_request *q,
 }
 
 void subrequest_template_send(struct node *n, group_id group,
-                              const struct subrequest_template *t, uint64_t start_ms,
-                              uint64_t deadline_ms, request_done *done, void *owner)
+                              const struct subrequest_template *t, uint64_t since,
+                              uint64_t start_ms, uint64_t deadline_ms,
+                              request_done *done, void *owner)
 {
     struct request *req = subrequest_admit(n, t->message, done, owner);
 
@@ -157,6 +192,7 @@ void subrequest_template_send(struct node *n, group_id group,
         return;
     }
     req->rpc = t->rpc;
+    req->rpc.options.since = since;
     req->may_defer = t->may_defer;
     req->is_part = true;
     req->group = group;

@@ -10,7 +10,15 @@
 #ifndef KV_SERVER_REQUEST_SUBREQUEST_H
 #define KV_SERVER_REQUEST_SUBREQUEST_H
 
+#include "common/base/err.h"
 #include "server/request/request.h"
+
+/* Returns true if a subrequest that failed with `code` may succeed when repeated. */
+static inline bool subrequest_error_is_transient(int code)
+{
+    return code == KV_ETIMEOUT || code == KV_ENOLEADER ||
+           kv_err_outcome(code) == KV_OUTCOME_UNKNOWN;
+}
 
 /* Sends a copy of `q` to `group`. Other nodes accept only the methods that have
  * per-group parts, such as ranges and command batches.
@@ -25,6 +33,13 @@ void subrequest_group_later(struct node *n, group_id group, const struct rpc_req
                             uint64_t start_ms, uint64_t deadline_ms, request_done *done,
                             void *owner);
 
+/* As subrequest_group(), for a txn.* method. `options` may be NULL, and so may `done`
+ * if the reply does not matter. */
+struct part;
+void subrequest_part(struct node *n, group_id group, enum rpc_method method,
+                     const struct part *p, const struct rpc_options *options,
+                     uint64_t deadline_ms, request_done *done, void *owner);
+
 /* A range that is encoded and decoded once, and then sent to many groups. */
 struct subrequest_template {
     struct kv_bytes message;
@@ -37,10 +52,12 @@ struct subrequest_template {
 KV_MUST_CHECK int subrequest_template_init(struct node *n, const struct rpc_request *q,
                                            struct arena *arena,
                                            struct subrequest_template *out);
-/* As subrequest_group_later(), for a template. */
+/* As subrequest_group_later(), for a template. `since` is the value of that option, if
+ * the template has it. */
 void subrequest_template_send(struct node *n, group_id group,
-                              const struct subrequest_template *t, uint64_t start_ms,
-                              uint64_t deadline_ms, request_done *done, void *owner);
+                              const struct subrequest_template *t, uint64_t since,
+                              uint64_t start_ms, uint64_t deadline_ms,
+                              request_done *done, void *owner);
 
 /* As subrequest_group(), to the group that owns the request's key or lock. */
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,

@@ -17,12 +17,7 @@
 #include "server/txn/group_txn.h"
 
 enum {
-    CROSS_EQUAL_ATTEMPTS_MAX = 8, /* Then a reader counts as older than all writers. */
-    CROSS_SLOW_READ_MS = 100,     /* After so long, a read takes claims at once. */
-    CROSS_SLOW_KEEP_MS = 30 * 1000, /* So do the same reads during this time. */
-    CROSS_REPEATS_MAX = 3,          /* Of slow first rounds. */
-    CROSS_ROUND_MS = 500, /* The most that a further round is expected to take. */
-    CROSS_HEAT_MIN = 4,   /* A single conflict may count twice, because of its retry. */
+    CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
 };
 
 /* The client's options that the entry with the receipt inherits. */
@@ -35,6 +30,15 @@ static const uint64_t cross_once_options =
 uint32_t coordinator_lock_wait_ms(const struct node *n)
 {
     return node_timeout_ms(n, COORDINATOR_LOCK_WAIT_MS, 4);
+}
+
+uint64_t coordinator_age(const struct node *n, uint32_t waited_ms)
+{
+    uint64_t random_bits = n->env->ops->random(n->env) >> (64 - COORDINATOR_AGE_SHIFT);
+    uint64_t wall_ms = n->env->ops->wall_ms(n->env);
+
+    return (wall_ms - KV_MIN(wall_ms, (uint64_t)waited_ms)) << COORDINATOR_AGE_SHIFT |
+           random_bits;
 }
 
 /* Returns the local replica of the first group, marked for flushing, or NULL. */
@@ -82,19 +86,13 @@ static struct share *share_find_hot(struct cross *x)
 
 /* ---- subrequests ---- */
 
-/* Returns true if a retry may succeed. */
-static bool is_transient(int code)
-{
-    return code == KV_ETIMEOUT || code == KV_ENOLEADER ||
-           kv_err_outcome(code) == KV_OUTCOME_UNKNOWN;
-}
-
-static void error_note(struct share *s, int code, struct kv_bytes text)
+void share_error_note(struct share *s, int code, struct kv_bytes text)
 {
     struct cross *x = s->cross;
 
     s->error = code;
-    if (x->failed == NULL || (is_transient(x->failed->error) && !is_transient(code))) {
+    if (x->failed == NULL || (subrequest_error_is_transient(x->failed->error) &&
+                              !subrequest_error_is_transient(code))) {
         x->failed = s;
         (void)snprintf(x->text, sizeof x->text, "%.*s", (int)text.len,
                        text.len > 0 ? (const char *)text.data : "");
@@ -155,15 +153,11 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         x->succeeded = reply->succeeded;
         x->is_repeated = reply->repeated;
         x->rev = reply->rev;
-    } else if (x->phase == CROSS_READ) { /* Results over the limit are dropped. */
-        txn_sum_add(&x->sum, &s->vote.sums[0]);
-        if (s->vote.word == VOTE_DONE || s->vote.word == VOTE_CHANGED) {
-            s->is_sent = false; /* The group has released its read claim. */
+        if (!x->is_repeated && s->vote.word == VOTE_DONE) {
+            cross_results_take(s, reply);
         }
-    }
-    if ((x->phase == CROSS_DECIDE || x->phase == CROSS_READ) && !x->is_repeated &&
-        s->vote.word == VOTE_DONE && x->sum.code == 0) {
-        cross_results_take(s, reply);
+    } else if (x->phase == CROSS_READ) {
+        cross_read_take(s, reply);
     }
 }
 
@@ -181,9 +175,10 @@ static void share_done(struct node *n, void *owner, const struct rpc_reply *repl
 
     (void)n;
     if (reply->error != 0) {
-        error_note(s, reply->error, reply->error_detail);
+        share_error_note(s, reply->error, reply->error_detail);
     } else if (!vote_decode(reply->value, &s->vote)) {
-        error_note(s, KV_EUNKNOWN, kv_bytes_str("a group's reply cannot be decoded"));
+        share_error_note(s, KV_EUNKNOWN,
+                         kv_bytes_str("a group's reply cannot be decoded"));
     } else if (s->cross->phase < CROSS_DECIDE && share_is_outdated(s, reply)) {
         s->vote.word = VOTE_MOVED; /* A prepared part stays to be aborted. */
     } else {
@@ -195,67 +190,46 @@ static void share_done(struct node *n, void *owner, const struct rpc_reply *repl
     pending_release(s->cross);
 }
 
-/* `options` selects the client's options that the subrequest inherits. */
-static void share_send(struct share *s, enum rpc_method method, const struct part *p,
-                       uint64_t options, uint64_t deadline_ms)
+void share_send(struct share *s, enum rpc_method method, const struct part *p,
+                uint64_t options, uint64_t deadline_ms)
 {
     struct cross *x = s->cross;
-    uint8_t *bytes = kv_mem_zalloc(part_bytes(p));
-    struct rpc_request q;
+    struct rpc_options inherited;
 
     s->error = 0;
     s->vote = (struct vote){0};
-    if (bytes == NULL) {
-        error_note(s, KV_EBUSY,
-                   kv_bytes_str("no memory for the transaction; try again"));
-        return;
-    }
-    rpc_request_init(&q, method, 0);
-    q.value = part_encode(p, bytes);
-    if (x->req != NULL) {
-        q.options = x->req->rpc.options;
-        q.options.has &= options;
+    if (options != 0) {
+        inherited = x->req->rpc.options;
+        inherited.has &= options;
     }
     x->pending++;
-    subrequest_group(x->node, s->member.group, &q, deadline_ms, share_done, s);
-    kv_mem_free(bytes);
+    subrequest_part(x->node, s->member.group, method, p,
+                    options != 0 ? &inherited : NULL, deadline_ms, share_done, s);
 }
 
-/* The subrequests of a phase are sent between step_begin() and step_end(). */
-static void step_begin(struct cross *x, enum cross_phase phase)
+void cross_phase_begin(struct cross *x, enum cross_phase phase)
 {
     x->phase = phase;
     x->failed = NULL;
     x->pending++;
 }
 
-static void step_end(struct cross *x)
+void cross_phase_end(struct cross *x)
 {
     pending_release(x);
 }
 
-static void reply_ignore(struct node *n, void *owner, const struct rpc_reply *reply)
-{
-    (void)n;
-    (void)owner;
-    (void)reply;
-}
-
-/* Aborts a prepared part or releases a read claim, without waiting. If the message is
- * lost, the participant requests the part's outcome, and the claim expires. */
+/* Aborts a prepared part without waiting. If the message is lost, the participant
+ * requests the part's outcome. */
 static void share_drop(struct share *s)
 {
     struct node *n = s->cross->node;
     struct part p = {.id = s->cross->id, .rev = s->member.rev};
-    uint8_t bytes[PART_HEAD_BYTES];
-    struct rpc_request q;
 
     if (s->is_sent) {
         s->is_sent = false;
-        rpc_request_init(&q, s->cross->takes_claims ? RPC_TXN_READ : RPC_TXN_END, 0);
-        q.value = part_encode(&p, bytes);
-        subrequest_group(n, s->member.group, &q,
-                         n->now_ms + coordinator_lock_wait_ms(n), reply_ignore, NULL);
+        subrequest_part(n, s->member.group, RPC_TXN_END, &p, NULL,
+                        n->now_ms + coordinator_lock_wait_ms(n), NULL, NULL);
     }
 }
 
@@ -292,8 +266,9 @@ static void refuse(struct cross *x)
             "changed; see kvctl status",
             s->member.group);
     } else {
-        reply_error(req, is_transient(s->error) ? KV_ETIMEOUT : s->error, "%s",
-                    x->text);
+        reply_error(req,
+                    subrequest_error_is_transient(s->error) ? KV_ETIMEOUT : s->error,
+                    "%s", x->text);
     }
     cross_free(x);
 }
@@ -311,39 +286,13 @@ static uint64_t attempt_deadline_ms(const struct cross *x)
     return KV_MIN(x->req->deadline_ms, x->node->now_ms + x->attempt_timeout_ms);
 }
 
-/* `bytes_max` limits the results of a second round, unless it is 0. */
-static void read_send(struct share *s, uint32_t bytes_max)
+/* Waits until the first group's keys are free, without holding any locks. */
+static void wait_send(struct cross *x)
 {
-    struct cross *x = s->cross;
-    uint64_t deadline_ms = x->req->deadline_ms;
-    struct part p = {.txn = s->txn};
-
-    if (x->takes_claims) {
-        p.id = x->id;
-        /* Ages come from wall clocks, so a writer's may always be the lower one. */
-        p.age = x->tries > CROSS_EQUAL_ATTEMPTS_MAX ? x->age / 2 : x->age;
-        s->is_sent = true;
-    }
-    if (x->phase == CROSS_READ) {
-        p.list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
-        p.rev = s->at.rev;
-        p.sums[0].bytes = bytes_max;
-    } else if (x->takes_claims) {
-        deadline_ms = attempt_deadline_ms(x);
-    }
-    share_send(s, RPC_TXN_READ, &p, 0, deadline_ms);
-}
-
-/* Each group may have results up to the limit of the whole transaction. To bound the
- * bytes in flight, a group with more than its share first returns only their size. */
-static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
-{
-    x->round_ms = x->node->now_ms;
-    step_begin(x, phase);
-    for (uint32_t i = 0; i < count; i++) {
-        read_send(&x->shares[i], 2 * TXN_RESULT_BYTES_MAX / count);
-    }
-    step_end(x);
+    cross_phase_begin(x, CROSS_WAIT);
+    share_send(x->shares, RPC_TXN_READ, &(struct part){.txn = x->shares[0].txn}, 0,
+               x->req->deadline_ms);
+    cross_phase_end(x);
 }
 
 /* Sends txn.prepare to `alone` or, if that is NULL, to all that have not voted. */
@@ -355,7 +304,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
     if (alone == NULL) {
         deadline_ms = attempt_deadline_ms(x);
     }
-    step_begin(x, CROSS_PREPARE);
+    cross_phase_begin(x, CROSS_PREPARE);
     for (uint32_t i = 1; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
         struct part p = {.id = x->id,
@@ -378,7 +327,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
             share_send(s, RPC_TXN_PREPARE, &p, options, deadline_ms);
         }
     }
-    step_end(x);
+    cross_phase_end(x);
 }
 
 /* Lets the group of `s` coordinate. A transaction is delegated at most once. */
@@ -387,10 +336,10 @@ static void delegation_send(struct cross *x, struct share *s)
     struct part p = {.age = x->age, .flags = PART_WHOLE, .txn = x->req->txn};
 
     x->may_delegate = false;
-    step_begin(x, CROSS_DELEGATE);
+    cross_phase_begin(x, CROSS_DELEGATE);
     share_send(s, RPC_TXN_DECIDE, &p, cross_once_options | RPC_OPT_BIT(RPC_OPT_w),
                x->req->deadline_ms);
-    step_end(x);
+    cross_phase_end(x);
 }
 
 /* Routes the request again, and frees `x`. A delegate returns it to the first group. */
@@ -408,73 +357,35 @@ static void resubmit(struct cross *x)
     cross_free(x);
 }
 
-/* Returns true if this read, or a recent one of the same keys, has lost much time in
- * attempts without claims. */
-static bool claims_recall(const struct cross *x, bool follows_error)
-{
-    uint64_t hash = kv_hash64(x->req->txn.data, x->req->txn.len);
-    struct cross_slow_read *slow = cross_slow_read_of(x->node, hash);
-    uint64_t now_ms = x->node->now_ms;
-
-    if (follows_error) {
-        slow->until_ms = 0;
-    } else if (x->tries > 1 && x->waited_ms >= CROSS_SLOW_READ_MS) {
-        *slow = (struct cross_slow_read){hash, now_ms + CROSS_SLOW_KEEP_MS};
-    }
-    return slow->hash == hash && now_ms < slow->until_ms;
-}
-
-/* Starts an attempt of a read-only transaction, or returns false if it needs locks.
- * After an error it takes no claims, so that it delays no writer while it waits for a
- * group that is unavailable. */
-static bool read_begin(struct cross *x, bool follows_error)
-{
-    bool is_late = 4 * (uint64_t)x->waited_ms > x->req->deadline_ms - x->begin_ms;
-    bool is_contended = x->tries > x->node->config.limits.unclaimed_tries ||
-                        (x->tries > 1 && is_late && !follows_error);
-
-    if (is_contended && x->node->map.level < LEVEL_PROGRESS) {
-        return false;
-    }
-    x->takes_claims = false;
-    if (x->node->map.level >= LEVEL_PROGRESS) {
-        bool was_slow = claims_recall(x, follows_error);
-
-        x->takes_claims = (was_slow || is_contended) && !follows_error;
-    }
-    if (x->takes_claims) { /* Slow attempts need claims that last as long. */
-        x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, x->waited_ms / 2);
-        x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, 6 * x->node->commit_ms);
-        attempt_timeout_double(x);
-    }
-    reads_send(x, CROSS_COMPARE, x->shares_count);
-    return true;
-}
-
-static void attempt_begin(struct cross *x)
+void cross_attempt_begin(struct cross *x)
 {
     struct node *n = x->node;
-    struct group *g = group_of(x);
     struct share *first = x->first, *hot;
+    struct group *g;
 
     if (n->now_ms >= x->req->deadline_ms) {
         refuse(x);
         return;
     }
-    /* Leadership or slots have moved, or this delegate is not a participant. */
-    if (g == NULL || !group_is_leader(g) || cross_is_outdated(x) ||
-        (x->req->is_part && x->place == 0)) {
+    if (cross_is_outdated(x)) {
         resubmit(x);
         return;
     }
     x->first = NULL;
-    x->takes_claims = false;
-    /* The last attempt failed in this group. Wait for its keys without any locks. */
-    if (first == x->shares) {
-        reads_send(x, CROSS_WAIT, 1);
+    x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
+    if (!x->req->is_write && cross_read_begin(x, x->failed != NULL || first != NULL)) {
         return;
     }
-    x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
+    /* Leadership has moved, or this delegate is not a participant. */
+    g = group_of(x);
+    if (g == NULL || !group_is_leader(g) || (x->req->is_part && x->place == 0)) {
+        resubmit(x);
+        return;
+    }
+    if (first == x->shares) { /* The last attempt failed in this group. */
+        wait_send(x);
+        return;
+    }
     if (first != NULL && first->vote.word == VOTE_HOT) {
         hot = first;
     } else {
@@ -493,9 +404,6 @@ static void attempt_begin(struct cross *x)
         x->shares[i].member.rev = 0;
     }
     x->tries++;
-    if (!x->req->is_write && read_begin(x, x->failed != NULL || first != NULL)) {
-        return;
-    }
     /* A PREPARE that is sent alone may wait for any lock (txn_rule_waits()). */
     prepares_send(x, x->shares_count == 2 ? &x->shares[1] : first);
 }
@@ -504,7 +412,8 @@ static void attempt_begin(struct cross *x)
 static void attempt_abort(struct cross *x, struct share *s)
 {
     shares_drop(x);
-    if (x->failed != NULL && !is_transient(x->failed->error)) {
+    atomic_read_release(&x->read);
+    if (x->failed != NULL && !subrequest_error_is_transient(x->failed->error)) {
         refuse(x);
         return;
     }
@@ -518,30 +427,7 @@ static void attempt_abort(struct cross *x, struct share *s)
     }
 }
 
-/* While a slow first round waited in one group, older transactions may have passed the
- * claims in another. The round is then repeated if the deadline allows, because a
- * failed second round would release the claims and admit all waiting writers. */
-static void on_compares(struct cross *x)
-{
-    const struct node *n = x->node;
-    uint64_t took_ms = n->now_ms - x->round_ms;
-
-    if (x->takes_claims && x->repeats_count < CROSS_REPEATS_MAX &&
-        took_ms >= CROSS_SLOW_READ_MS + 4 * (uint64_t)n->timing.trip_ms &&
-        n->now_ms + 3 * KV_MIN(took_ms, (uint64_t)CROSS_ROUND_MS) <
-            x->req->deadline_ms) {
-        x->repeats_count++;
-        reads_send(x, CROSS_COMPARE, x->shares_count);
-        return;
-    }
-    x->succeeded = true;
-    for (uint32_t i = 0; i < x->shares_count; i++) {
-        x->succeeded = x->succeeded && x->shares[i].holds;
-    }
-    reads_send(x, CROSS_READ, x->shares_count);
-}
-
-static struct share *share_find_vote(struct cross *x, enum vote_word word)
+struct share *share_find_vote(struct cross *x, enum vote_word word)
 {
     for (uint32_t i = 0; i < x->shares_count; i++) {
         if (x->shares[i].vote.word == word) {
@@ -549,48 +435,6 @@ static struct share *share_find_vote(struct cross *x, enum vote_word word)
         }
     }
     return NULL;
-}
-
-/* Repeats the second round in the groups that returned only a size. */
-static void large_reads_send(struct cross *x)
-{
-    step_begin(x, CROSS_READ);
-    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
-        if (s->vote.word == VOTE_LARGE) {
-            x->sum.bytes -= s->vote.sums[0].bytes;
-            x->sum.items -= s->vote.sums[0].items;
-            read_send(s, 0);
-        }
-    }
-    step_end(x);
-}
-
-/* Without compares, the other groups' replies cannot make the results smaller. */
-static bool is_too_large(const struct cross *x)
-{
-    return x->phase == CROSS_READ && x->sum.code != 0 &&
-           x->req->txn.data[RPC_TXN_COMPARES] == 0;
-}
-
-static void on_reads(struct cross *x)
-{
-    if (share_find_vote(x, VOTE_CHANGED) != NULL && !is_too_large(x)) {
-        shares_drop(x);
-        attempt_begin(x);
-        return;
-    }
-    if (x->sum.code == 0 && share_find_vote(x, VOTE_LARGE) != NULL) {
-        large_reads_send(x);
-        return;
-    }
-    shares_drop(x);
-    x->rev = x->shares[0].at.rev;
-    if (x->sum.code != 0) {
-        coordinator_refuse_too_large(cross_request_take(x));
-    } else {
-        cross_answer(x);
-    }
-    cross_free(x);
 }
 
 /* Runs even if a compare failed or a size limit is exceeded. Without a receipt, a
@@ -623,7 +467,7 @@ static void decision_send(struct cross *x)
         end = part_member_put(end, &s->member);
     }
     p.members = kv_bytes(members, (size_t)(end - members));
-    step_begin(x, CROSS_DECIDE);
+    cross_phase_begin(x, CROSS_DECIDE);
     /* In a delegate, the first group's PREPARE has reserved the receipt. */
     if (x->req->is_write && x->place == 0) {
         options = cross_once_options;
@@ -631,7 +475,7 @@ static void decision_send(struct cross *x)
         options = cross_guard_set(x, &p);
     }
     share_send(x->shares, RPC_TXN_DECIDE, &p, options, x->req->deadline_ms);
-    step_end(x);
+    cross_phase_end(x);
 }
 
 static void on_votes(struct cross *x)
@@ -664,12 +508,12 @@ static void on_votes(struct cross *x)
 static void replica_counts_send(struct cross *x)
 {
     x->replicas = UINT32_MAX;
-    step_begin(x, CROSS_COUNT);
+    cross_phase_begin(x, CROSS_COUNT);
     for (uint32_t i = 0; i < x->shares_count; i++) {
         share_send(&x->shares[i], RPC_TXN_END, &(struct part){.id = x->id},
                    RPC_OPT_BIT(RPC_OPT_w), x->req->deadline_ms);
     }
-    step_end(x);
+    cross_phase_end(x);
 }
 
 static void on_replicas(struct cross *x)
@@ -699,13 +543,13 @@ static void collection_send(struct cross *x)
         on_results(x);
         return;
     }
-    step_begin(x, CROSS_COLLECT);
+    cross_phase_begin(x, CROSS_COLLECT);
     for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
         s->holds = false;
         share_send(s, RPC_TXN_READ, &(struct part){.label = x->label, .txn = s->txn}, 0,
                    x->collect_deadline_ms);
     }
-    step_end(x);
+    cross_phase_end(x);
 }
 
 /* A part that only reads does not delay the votes of a retry, so the original's END may
@@ -825,7 +669,7 @@ static void ends_send(struct cross *x)
         cross_free(x); /* The next leader finds the decision in its state. */
         return;
     }
-    step_begin(x, CROSS_END);
+    cross_phase_begin(x, CROSS_END);
     for (uint32_t i = 0; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
         struct part p = {.id = x->id, .rev = s->member.rev, .list = x->list};
@@ -837,7 +681,7 @@ static void ends_send(struct cross *x)
     if (x->req == NULL) {
         x->end_rounds++;
     }
-    step_end(x);
+    cross_phase_end(x);
 }
 
 /* The txn.decide may be in the log, so the group resolves it and sends txn.end. */
@@ -893,32 +737,32 @@ static void on_delegation(struct cross *x)
     } else if (kv_err_outcome(x->failed->error) == KV_OUTCOME_UNKNOWN) {
         reply_error(cross_request_take(x), KV_EUNKNOWN, "%s", x->text);
         cross_free(x);
-    } else if (is_transient(x->failed->error)) {
+    } else if (subrequest_error_is_transient(x->failed->error)) {
         refuse(x);
     } else {
         x->failed = NULL;
-        attempt_begin(x);
+        cross_attempt_begin(x);
     }
 }
 
 void cross_step(struct cross *x)
 {
-    if (x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT &&
+    if (x->phase >= CROSS_BASES && x->phase <= CROSS_WAIT &&
         (x->failed != NULL || share_find_vote(x, VOTE_MOVED) != NULL) &&
-        !is_too_large(x)) {
+        !cross_read_is_too_large(x)) {
         attempt_abort(x, share_find_vote(x, VOTE_MOVED));
         return;
     }
     switch (x->phase) {
     case CROSS_BEGIN:
     case CROSS_WAIT:
-        attempt_begin(x);
+        cross_attempt_begin(x);
         return;
-    case CROSS_COMPARE:
-        on_compares(x);
+    case CROSS_BASES:
+        cross_read_on_bases(x);
         return;
     case CROSS_READ:
-        on_reads(x);
+        cross_read_on_results(x);
         return;
     case CROSS_PREPARE:
         on_votes(x);

@@ -1,11 +1,11 @@
 /* server/txn/coordinator.h - the coordinator of cross-group transactions, which
- * runs at the leader of a transaction's first group.
+ * runs at the leader of a transaction's first group, or at any node if it only reads.
  *
  *   kv.txn ──► txn.prepare elsewhere ──all votes──► txn.decide ──► txn.end ──► done
  *      ▲          └──conflict, timeout───┐              └──conflict┐
  *      └── wait there, holding no locks ◄┴──── abort all parts ◄───┘
  *
- *   read-only ──► txn.read: compares ──► txn.read: results, if unchanged ──► done
+ *   read-only ──► base revisions ──► txn.read: results, if unchanged ──► done
  *
  * This is two-phase commit in which each vote is an entry in its group's log. One entry
  * holds the decision, the first group's own part and the receipt; it is the commit
@@ -17,12 +17,10 @@
  * of the original are applied by then. A round of txn.read then collects the stored
  * results (server/apply/txn_record.h), as it does if the reply to a txn.end is lost.
  *
- * A read-only transaction is atomic if no group changed or locked its keys between the
- * two rounds. After three failed attempts, or a slow one, it holds writers back with
- * read claims (group_read_claim.h), or below LEVEL_PROGRESS with locks. Only such a
- * transaction may have a wide range (server/apply/txn.h), which goes to every group.
- * The results must then come from the groups' versions in one cluster map, as in
- * fanout.h.
+ * A read-only transaction is an atomic read (atomic_read.h). Below LEVEL_PROGRESS it
+ * holds writers back with locks instead of read claims. Only such a transaction may
+ * have a wide range (server/apply/txn.h), which goes to every group. The results must
+ * then come from the groups' versions in one cluster map, as in fanout.h.
  *
  * Slots may move between groups (move_rule.h), but never out of a group with a prepared
  * part. A group that lacks a slot votes VOTE_MOVED, and the attempt is aborted. The
@@ -64,6 +62,9 @@ enum {
  * about three commits. */
 uint32_t coordinator_lock_wait_ms(const struct node *n);
 
+/* Returns the age of a transaction or read that began `waited_ms` ago. */
+uint64_t coordinator_age(const struct node *n, uint32_t waited_ms);
+
 /* An attempt's time for collecting votes, or for holding read claims, doubles after
  * each failure, up to this limit. */
 static inline uint32_t coordinator_attempt_ms_max(const struct node *n)
@@ -88,6 +89,9 @@ bool coordinator_request(struct node *n, struct request *req);
 void coordinator_classify(const struct node *n, struct request *req);
 /* Executes and completes a request with is_cross, at the leader of its group. */
 void coordinator_submit(struct node *n, struct request *req);
+/* The same for a transaction that only reads, at any node. Returns false, and does
+ * nothing, if the request must go to the leader. */
+bool coordinator_read_submit(struct node *n, struct request *req);
 /* Completes a transaction that reads or replaces too much data with KV_ETOOLARGE. */
 void coordinator_refuse_too_large(struct request *req);
 

@@ -6,6 +6,7 @@
 
 #include "common/util/dlist.h"
 #include "server/apply/txn_record.h"
+#include "server/txn/atomic_read.h"
 #include "server/txn/coordinator.h"
 
 /* One participant: a group and its share of a transaction. */
@@ -17,7 +18,7 @@ struct share {
     uint64_t version;     /* With a wide range: the group's, in the map of the split. */
 
     /* State of the current attempt. */
-    bool is_sent;  /* The group may hold locks or a read claim. */
+    bool is_sent;  /* The group may hold locks. */
     bool has_vote; /* `member.rev`, `holds` and `vote` are valid. */
     bool has_ended;
     bool holds;
@@ -33,9 +34,9 @@ struct cross_route {
 
 enum cross_phase {
     CROSS_BEGIN,
-    CROSS_COMPARE, /* Read-only: the first round. */
-    CROSS_READ,    /* Read-only: the second round. */
-    CROSS_WAIT,    /* Waits for the first group's keys, holding no locks. */
+    CROSS_BASES, /* Read-only: waits for the base revisions (atomic_read.h). */
+    CROSS_READ,  /* Read-only: reads the keys. */
+    CROSS_WAIT,  /* Waits for the first group's keys, holding no locks. */
     CROSS_PREPARE,
     CROSS_DECIDE,
     CROSS_END,
@@ -56,13 +57,16 @@ struct cross {
     struct attempt_id id;
     uint64_t age; /* The wait-die timestamp, which all attempts share. */
     uint64_t begin_ms;
-    uint64_t round_ms; /* When the latest round of reads was sent. */
-    uint32_t tries, waited_ms, repeats_count;
+    uint32_t tries, waited_ms;
     uint32_t end_rounds; /* Rounds of txn.end without a client. */
     uint32_t attempt_timeout_ms;
     uint8_t flags;       /* Of every PREPARE and DECIDE. */
-    bool takes_claims;   /* The attempt is read-only, and takes read claims. */
     struct share *first; /* Where the last attempt failed, or NULL. */
+
+    /* A transaction that only reads. */
+    struct atomic_read read; /* Has a part for each share, in the request's arena. */
+    bool reads_both;         /* The branch is not known yet; see PART_WHOLE. */
+    struct rpc_txn_result *else_results; /* Meanwhile; in the request's arena. */
 
     /* Delegation. */
     bool may_delegate;
@@ -96,11 +100,6 @@ struct cross {
     struct share shares[]; /* [0] is the coordinator's; in a delegate, [1] the first. */
 };
 
-/* A read-only transaction that needed read claims. */
-struct cross_slow_read {
-    uint64_t hash, until_ms;
-};
-
 /* True for the first group's share in a delegate. */
 static inline bool share_is_first(const struct share *s)
 {
@@ -111,6 +110,30 @@ static inline bool share_is_first(const struct share *s)
 
 /* Starts the next phase of a transaction that is ready. May free `x`. */
 void cross_step(struct cross *x);
+/* Starts the next attempt, or ends the transaction at its deadline. May free `x`. */
+void cross_attempt_begin(struct cross *x);
+/* The subrequests of a phase are sent between these two. */
+void cross_phase_begin(struct cross *x, enum cross_phase phase);
+void cross_phase_end(struct cross *x);
+/* `options` selects the client's options that the subrequest inherits. */
+void share_send(struct share *s, enum rpc_method method, const struct part *p,
+                uint64_t options, uint64_t deadline_ms);
+/* Records a share's error. The client gets the first one that is not transient. */
+void share_error_note(struct share *s, int code, struct kv_bytes text);
+/* Returns the first share with this vote, or NULL. */
+struct share *share_find_vote(struct cross *x, enum vote_word word);
+
+/* ---- coordinator_read.c ---- */
+
+/* Starts an attempt of a read-only transaction, or returns false if it needs locks. */
+bool cross_read_begin(struct cross *x, bool follows_error);
+/* The steps after CROSS_BASES and CROSS_READ. The second may free `x`. */
+void cross_read_on_bases(struct cross *x);
+void cross_read_on_results(struct cross *x);
+/* Records a group's reply in CROSS_READ. */
+void cross_read_take(struct share *s, const struct rpc_reply *reply);
+/* Returns true if the replies so far already exceed the limits of a transaction. */
+bool cross_read_is_too_large(const struct cross *x);
 
 /* ---- coordinator_table.c ---- */
 
@@ -123,8 +146,6 @@ void cross_free(struct cross *x);
 struct request *cross_request_take(struct cross *x);
 uint64_t cross_number_next(struct node *n);
 struct heat_table *cross_heat(const struct node *n);
-/* Returns the table entry for a hash, which another hash may occupy. */
-struct cross_slow_read *cross_slow_read_of(const struct node *n, uint64_t hash);
 
 /* ---- coordinator_split.c ---- */
 
@@ -142,6 +163,8 @@ bool share_is_outdated(const struct share *s, const struct rpc_reply *reply);
 void cross_results_clear(struct cross *x);
 /* Copies a share's results for the branch that x->succeeded selects. */
 void cross_results_take(struct share *s, const struct rpc_reply *reply);
+/* Copies a share's results for both branches, from the reply to PART_WHOLE. */
+void cross_branches_take(struct share *s, const struct rpc_reply *reply);
 /* Adds the records in a reply to x->records. */
 void cross_records_take(struct cross *x, const struct rpc_reply *reply);
 /* Merges x->records into x->results. Returns false if a result is missing. */

@@ -310,6 +310,28 @@ static int label_set(const struct node *n, struct cross *x)
     return arena_copy(&x->req->arena, txn_record_label(&c, room), &x->label);
 }
 
+/* Prepares a transaction that only reads. Returns 0 or KV_ENOMEM. */
+static int read_parts_make(struct node *n, struct cross *x)
+{
+    struct request *req = x->req;
+    size_t else_count = req->txn.data[RPC_TXN_ELSE];
+    struct atomic_part *parts =
+        arena_alloc(&req->arena, x->shares_count * sizeof *parts);
+
+    x->else_results = arena_alloc(&req->arena, (else_count + 1) * sizeof *x->results);
+    if (parts == NULL || x->else_results == NULL) {
+        return KV_ENOMEM;
+    }
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        parts[i].group = x->shares[i].member.group;
+        parts[i].keys = x->shares[i].txn;
+    }
+    atomic_read_init(&x->read, n, req->deadline_ms);
+    x->read.parts = parts;
+    x->read.parts_count = x->shares_count;
+    return 0;
+}
+
 struct cross *cross_split(struct node *n, struct request *req)
 {
     uint16_t groups[PART_MEMBERS_MAX];
@@ -352,7 +374,7 @@ struct cross *cross_split(struct node *n, struct request *req)
             s->version = map_group_find(&n->map, s->member.group)->version;
         }
         p = share_write(s, n, req->txn, routes, p);
-        if (claims_of_txn(s->txn, &req->arena, &s->claims) != 0) {
+        if (req->is_write && claims_of_txn(s->txn, &req->arena, &s->claims) != 0) {
             kv_mem_free(x);
             return NULL;
         }
@@ -361,7 +383,7 @@ struct cross *cross_split(struct node *n, struct request *req)
         x->shares[1].member.lists |= 1u << RPC_TXN_THEN | 1u << RPC_TXN_ELSE;
     }
     x->may_delegate = may_delegate(n, x);
-    if (label_set(n, x) != 0) {
+    if (label_set(n, x) != 0 || (!req->is_write && read_parts_make(n, x) != 0)) {
         kv_mem_free(x);
         return NULL;
     }
@@ -485,6 +507,9 @@ void cross_results_clear(struct cross *x)
     x->sum = (struct txn_sum){0};
     memset(x->results, 0,
            KV_MAX(counts[RPC_TXN_THEN], counts[RPC_TXN_ELSE]) * sizeof *x->results);
+    if (x->else_results != NULL) {
+        memset(x->else_results, 0, counts[RPC_TXN_ELSE] * sizeof *x->else_results);
+    }
 }
 
 static int item_compare(const void *a, const void *b)
@@ -505,18 +530,19 @@ static void results_sort(const struct reply_result *reply)
     }
 }
 
-void cross_results_take(struct share *s, const struct rpc_reply *reply)
+/* Copies a share's results of one branch, which begin at result *io_taken. */
+static void branch_take(struct share *s, const struct rpc_reply *reply,
+                        enum rpc_txn_list list, uint32_t *io_taken,
+                        struct rpc_txn_result *results)
 {
     struct cross *x = s->cross;
     struct rpc_reply_op result;
     struct rpc_txn_op op;
     struct txn_reader r;
-    uint32_t count =
-        txn_reader_at(&r, x->req->txn, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE);
+    uint32_t count = txn_reader_at(&r, x->req->txn, list);
     const struct cross_route *routes = x->routes + r.counts[RPC_TXN_COMPARES];
-    uint32_t taken = 0;
 
-    if (!x->succeeded) {
+    if (list == RPC_TXN_ELSE) {
         routes += r.counts[RPC_TXN_THEN];
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -525,13 +551,32 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
             x->phase != CROSS_DELEGATE) {
             continue;
         }
-        if (taken == reply->results.count) {
+        if (*io_taken == reply->results.count) {
             x->is_lost = true;
             return;
         }
-        rpc_reply_result_get(reply, taken++, &result);
-        result_keep(x, &op, &result, &x->results[i]);
+        rpc_reply_result_get(reply, (*io_taken)++, &result);
+        result_keep(x, &op, &result, &results[i]);
     }
+}
+
+void cross_results_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+    uint32_t taken = 0;
+
+    branch_take(s, reply, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE, &taken,
+                x->results);
+}
+
+void cross_branches_take(struct share *s, const struct rpc_reply *reply)
+{
+    uint32_t taken = 0;
+
+    if (s->holds) {
+        branch_take(s, reply, RPC_TXN_THEN, &taken, s->cross->results);
+    }
+    branch_take(s, reply, RPC_TXN_ELSE, &taken, s->cross->else_results);
 }
 
 void cross_records_take(struct cross *x, const struct rpc_reply *reply)

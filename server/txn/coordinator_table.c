@@ -8,7 +8,6 @@
 
 enum {
     CROSS_PAUSE_MS = 10, /* Before a retry after an error. */
-    CROSS_SLOW_READS = 64,
     CROSS_KEPT_BLOCK_BYTES = 1024,
     CROSS_OVERLAP_MAX = 64, /* Recent transactions that a new one is compared with. */
 };
@@ -20,7 +19,6 @@ struct crosses {
     uint64_t pause_ms; /* The earliest end of a pause. */
     raft_term terms[KV_GROUPS_MAX];
     struct heat_table heat;
-    struct cross_slow_read slow_reads[CROSS_SLOW_READS];
 };
 
 /* Returns the node's newest transaction, or NULL. */
@@ -113,11 +111,6 @@ struct heat_table *cross_heat(const struct node *n)
     return &n->crosses->heat;
 }
 
-struct cross_slow_read *cross_slow_read_of(const struct node *n, uint64_t hash)
-{
-    return &n->crosses->slow_reads[hash % CROSS_SLOW_READS];
-}
-
 /* Counts a conflict if a transaction in progress uses one of the group's keys of `x`.
  * These keys are not locked, so this keeps them hot while they would conflict. */
 static void overlap_count(const struct cross *x)
@@ -141,27 +134,26 @@ static void overlap_count(const struct cross *x)
 void coordinator_submit(struct node *n, struct request *req)
 {
     struct cross *x = NULL;
-    uint64_t random_bits;
 
     if (crosses_of(n) != NULL) {
         x = cross_split(n, req);
     }
-    random_bits = n->env->ops->random(n->env);
     if (x == NULL) {
         reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
         return;
     }
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     x->id.group = x->shares[0].member.group;
-    x->age = n->env->ops->wall_ms(n->env) << COORDINATOR_AGE_SHIFT |
-             random_bits >> (64 - COORDINATOR_AGE_SHIFT);
+    x->age = coordinator_age(n, 0);
     if (req->is_part) {
         x->age = part_of(req->rpc.value).age;
     }
     x->begin_ms = n->now_ms;
     x->attempt_timeout_ms = coordinator_lock_wait_ms(n);
     cross_add(n, x);
-    overlap_count(x);
+    if (req->is_write) {
+        overlap_count(x);
+    }
 }
 
 static const struct cross *cross_find(const struct node *n, const struct attempt_id *id)

@@ -13,6 +13,7 @@
 #include "server/txn/group_txn.h"
 
 #include "common/base/step_size.h"
+#include "server/apply/apply_changes.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_record.h"
 #include "server/apply/txn_rule.h"
@@ -138,12 +139,11 @@ static void serve_ask(struct group *g, struct request *req)
 
 /* ---- txn.read and read-only kv.txn ---- */
 
-/* Evaluates a whole kv.txn. For txn.read, evaluates only p->list, which may be the
+/* Evaluates a whole kv.txn. For txn.read, evaluates only `list`, which may be the
  * compares. */
-static int read_evaluate(struct group *g, struct request *req, const struct part *p,
+static int read_evaluate(struct group *g, struct request *req, enum rpc_txn_list list,
                          struct reply_result *reply)
 {
-    enum rpc_txn_list list = p->list;
     struct arena scratch;
     struct txn_eval e;
     int rc = 0;
@@ -172,6 +172,55 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
         return KV_ENOMEM;
     }
     return rc;
+}
+
+/* Evaluates a txn.read with PART_WHOLE. The compares of other groups may still fail, so
+ * the results of `else` follow those of `then`. */
+static int branches_evaluate(struct group *g, struct request *req,
+                             struct reply_result *reply)
+{
+    struct reply_result branches[2] = {0};
+    struct rpc_txn_result *results;
+    int rc = read_evaluate(g, req, RPC_TXN_COMPARES, reply);
+
+    if (rc == 0 && reply->succeeded) {
+        rc = read_evaluate(g, req, RPC_TXN_THEN, &branches[0]);
+    }
+    if (rc == 0) {
+        rc = read_evaluate(g, req, RPC_TXN_ELSE, &branches[1]);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    results = arena_alloc(&req->arena,
+                          (branches[0].results_count + branches[1].results_count + 1) *
+                              sizeof *results);
+    if (results == NULL) {
+        return KV_ENOMEM;
+    }
+    reply->results = results;
+    for (uint32_t b = 0; b < KV_ARRAY_COUNT(branches); b++) {
+        reply->vote.sums[b] = branches[b].vote.sums[0];
+        for (uint32_t i = 0; i < branches[b].results_count; i++) {
+            results[reply->results_count++] = branches[b].results[i];
+        }
+    }
+    return 0;
+}
+
+/* Returns true if the results exceed the coordinator's limit, or if those of two
+ * branches exceed the limits of one reply. */
+static bool results_are_large(const struct part *p, const struct reply_result *reply)
+{
+    struct txn_sum sum = reply->vote.sums[0];
+
+    if ((p->flags & PART_WHOLE) != 0) {
+        txn_sum_add(&sum, &reply->vote.sums[1]);
+        if (sum.code != 0 || reply->results_count > KV_TXN_OPS_MAX) {
+            return true;
+        }
+    }
+    return p->sums[0].bytes != 0 && sum.bytes > p->sums[0].bytes;
 }
 
 /* Serves a txn.read with PART_LABEL. */
@@ -234,20 +283,22 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     if (req->is_part && p.list == RPC_TXN_COMPARES && first_round_waits(g, req, &p)) {
         return;
     }
-    /* The second round is valid only if no key has changed since the first. */
+    /* The results are valid only if no key has changed since the attempt began. */
     if (rc == 0 && p.list != RPC_TXN_COMPARES &&
         apply_read_has_changed(&g->apply, &claims, &p)) {
         group_read_claim_release(g, &p.id);
         group_txn_reply(g, req, VOTE_CHANGED);
         return;
     }
-    if (rc == 0) {
-        rc = read_evaluate(g, req, &p, reply);
+    if (rc == 0 && (p.flags & PART_WHOLE) != 0) {
+        rc = branches_evaluate(g, req, reply);
+    } else if (rc == 0) {
+        rc = read_evaluate(g, req, p.list, reply);
     }
     reply->rev = reply->at.rev;
-    /* Results above the coordinator's limit are only measured. It may then repeat
-     * this round, so the claim stays. */
-    if (p.sums[0].bytes != 0 && reply->vote.sums[0].bytes > p.sums[0].bytes) {
+    /* Large results are only measured. The coordinator may then repeat this round, so
+     * the claim stays. */
+    if (results_are_large(&p, reply)) {
         reply->vote.word = VOTE_LARGE;
         reply->results_count = 0;
     } else if (rc == 0 && p.list != RPC_TXN_COMPARES) {
@@ -292,7 +343,8 @@ static bool part_fits(const struct request *req, const struct part *p)
             writes = writes || txn_verb_writes(op.verb);
         }
     }
-    if ((p->flags & PART_WHOLE) != 0 && method != RPC_TXN_DECIDE) {
+    if ((p->flags & PART_WHOLE) != 0 && method != RPC_TXN_DECIDE &&
+        (method != RPC_TXN_READ || p->list != RPC_TXN_THEN)) {
         return false;
     }
     return !writes && (method != RPC_TXN_PREPARE || p->members.len == 0) &&
@@ -330,7 +382,7 @@ bool group_txn_request(struct group *g, struct request *req)
     }
     req->txn = p.txn;
     req->slot = p.txn.len > 0 ? txn_first_slot(p.txn) : 0;
-    req->is_cross = (p.flags & PART_WHOLE) != 0;
+    req->is_cross = req->rpc.method == RPC_TXN_DECIDE && (p.flags & PART_WHOLE) != 0;
     if (!req->is_cross && lacks_slot(g, req)) {
         group_txn_reply(g, req, VOTE_MOVED);
         return false;
@@ -500,7 +552,7 @@ static int decisions_scan(struct group *g)
         uint32_t count = 0;
 
         rc = state_range(g->st, ROW_TXN, begin, kv_bytes(bounds + 1, 1),
-                         step_size(CROSS_SCAN_ROWS), KV_RANGE_BYTES_MAX,
+                         step_size(CROSS_SCAN_ROWS), KV_SCAN_BYTES_MAX,
                          &g->records_arena, &rows, &count, &more);
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             struct part p;

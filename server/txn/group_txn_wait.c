@@ -401,13 +401,20 @@ static bool is_recheck(const struct request *req)
            part_of(req->rpc.value).list != RPC_TXN_COMPARES;
 }
 
+/* True for a range whose reply names the lowest locked key. */
+static bool reports_locks(const struct request *req)
+{
+    return req->rpc.method == RPC_KV_RANGE &&
+           (req->rpc.options.has & RPC_OPT(since)) != 0;
+}
+
 bool group_txn_wait_read(struct group *g, struct request *req)
 {
     bool is_new = req->parked == NULL;
     const struct prepared *holder;
     struct parked *p;
 
-    if (!respects_locks(req) || request_is_redis_batch(req)) {
+    if (!respects_locks(req) || request_is_redis_batch(req) || reports_locks(req)) {
         return false;
     }
     p = parked_of(req);

@@ -152,7 +152,7 @@ static uint64_t keys_digest(const struct applied *a, struct kv_bytes txn)
 
         if (c->span == CLAIM_RANGE) {
             rc = state_range(a->g->st, ROW_KV, c->begin, c->end, TRIES_RANGE_ROWS,
-                             KV_RANGE_BYTES_MAX, arena, &rows, &count, &more);
+                             KV_SCAN_BYTES_MAX, arena, &rows, &count, &more);
         } else if (c->span == CLAIM_KEY) {
             rc = state_get(a->g->st, ROW_KV, c->begin, arena, &row);
             count = rc == 0;

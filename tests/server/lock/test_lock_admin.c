@@ -277,10 +277,10 @@ static void long_ttls_are_capped_only_for_readers_without_the_option(void **stat
     }
 }
 
-/* The last of the locks {t}a0 to {t}a3 takes the page beyond KV_RANGE_BYTES_MAX. */
+/* The last of the locks {t}a0 to {t}a3 takes the page beyond KV_SCAN_BYTES_MAX. */
 static void a_page_of_large_locks_ends_between_two_permissions(void **state)
 {
-    static const uint8_t value[KV_RANGE_BYTES_MAX / 4];
+    static const uint8_t value[KV_SCAN_BYTES_MAX / 4];
     static const char *const names[] = {"{t}a0", "{t}a1", "{t}a2",
                                         "{t}a3", "{t}b",  "{t}c"};
     struct net *net = *state;

@@ -2,6 +2,8 @@
  * transactions. test_coordinator_model.c covers their possible orders. */
 #include "tests/server/txn_test.h"
 
+#include "server/apply/apply_changes.h"
+
 #include <stdio.h>
 
 #include "common/base/err.h"
