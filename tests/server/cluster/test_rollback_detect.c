@@ -249,6 +249,23 @@ static void the_suspicion_clears_once_the_data_is_durable(void **state)
     net_free(net);
 }
 
+/* Its peers report the rollback until they hear that it is stored. */
+static void the_suspicion_lasts_until_it_is_stored(void **state)
+{
+    struct net *net = only_one_knows(true);
+
+    (void)state;
+    assert_int_equal(net_start(net, 1), 0);
+    assert_int_equal(net_start(net, 2), 0);
+    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    assert_int_equal(net_start(net, 3), 0);
+    net->nodes[3].state_hangs = true;
+    net_run_ms(net, 5000);
+    assert_true(rollback_detect_is_suspected(net->nodes[3].node));
+    assert_false(rollback_detect_is_stored(net->nodes[3].node));
+    net_free(net);
+}
+
 /* Rolls node 3 back in place, to an image that is `starts` starts old. */
 static void put_back(struct net *net, uint32_t starts)
 {
@@ -433,6 +450,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_cleared_suspicion_does_not_return),
         cmocka_unit_test(the_suspicion_clears_in_an_idle_cluster),
         cmocka_unit_test(the_suspicion_clears_once_the_data_is_durable),
+        cmocka_unit_test(the_suspicion_lasts_until_it_is_stored),
         cmocka_unit_test(an_older_copy_waits_for_nodes_with_newer_data),
         cmocka_unit_test(a_snapshot_of_the_machine_is_an_older_copy),
         cmocka_unit_test(a_rolled_back_voter_counts_again_once_it_has_caught_up),
