@@ -112,6 +112,7 @@ void group_limits_init(struct group_limits *l)
         .read_batches_max = GROUP_READ_BATCHES,
         .read_count_max = 4096,
         .serve_bytes_max = (size_t)1024 * 1024,
+        .atomic_count_max = KV_RANGE_ITEMS_MAX,
         .unclaimed_tries = 3,
         .lease_step_ms = 60 * 60 * 1000,
         .count_max = step_size(GROUP_COUNT_KEYS),

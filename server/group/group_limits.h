@@ -16,6 +16,7 @@ struct group_limits {
     uint32_t read_count_max;    /* Requests per ReadIndex round. */
     size_t serve_bytes_max;     /* Bytes read per event loop iteration of the node. */
     uint32_t count_max;         /* Keys per step of kv.count. */
+    uint32_t atomic_count_max;  /* Keys of a count that is one point in time. */
     uint32_t unclaimed_tries;   /* Attempts of a reader before it claims its keys. */
     uint32_t lease_step_ms;     /* Between stored remainders (lease_rule.h). */
     uint32_t apply_flush_max;   /* Entries applied per flush. */

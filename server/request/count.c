@@ -59,6 +59,7 @@ static bool step_prepare(void *state, void *part, struct rpc_request *q)
     const struct count *c = state;
     const struct count_position *positions =
         ((const struct count_part *)part)->positions;
+    uint64_t step_keys;
 
     if (c->fanout.error.code != 0 || c->fanout.is_outdated || positions[LAST].is_end) {
         return false;
@@ -69,8 +70,13 @@ static bool step_prepare(void *state, void *part, struct rpc_request *q)
     if (!c->is_partial) {
         return true;
     }
-    q->options.step_keys =
-        KV_MIN(ROUND_KEYS / c->fanout.parts_count, (uint32_t)KV_RANGE_ITEMS_MAX);
+    step_keys = ROUND_KEYS / c->fanout.parts_count;
+    /* An atomic count cannot stop early, so a group with many of its keys must not
+     * need many rounds. */
+    if (c->fanout.is_atomic) {
+        step_keys = KV_MAX(step_keys, 3 * positions[LAST].keys);
+    }
+    q->options.step_keys = (uint32_t)KV_MIN(step_keys, (uint64_t)KV_RANGE_ITEMS_MAX);
     q->options.has |= RPC_OPT(step_keys);
     if (c->is_settling) {
         q->end = position_key(&c->low);
@@ -91,7 +97,7 @@ static bool step_gather(void *state, void *part, const struct rpc_reply *reply)
     }
     c->steps_count++;
     c->keys_seen += reply->count;
-    if (c->keys_seen > KV_RANGE_ITEMS_MAX) {
+    if (c->keys_seen > c->fanout.node->config.limits.atomic_count_max) {
         fanout_release(&c->fanout);
         c->fanout.is_atomic = false; /* See needs_repeat(). */
     }
@@ -197,8 +203,11 @@ static void round_finish(void *state)
         return;
     }
     fanout_release(f);
-    if (fanout_replan(f, &f->req->arena) ||
-        (f->error.code == 0 && needs_repeat(c) && fanout_reset(f, &f->req->arena))) {
+    if (fanout_replan(f, &f->req->arena)) {
+        attempt_begin(c);
+        return;
+    }
+    if (f->error.code == 0 && needs_repeat(c) && fanout_reset(f, &f->req->arena)) {
         attempt_begin(c);
     } else if (f->error.code != 0) {
         reply_error(f->req, f->error.code, "%s", f->error.text);

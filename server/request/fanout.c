@@ -130,7 +130,7 @@ bool fanout_replan(struct fanout *f, struct arena *arena)
         return false;
     }
     f->retry.count++;
-    f->retry.follows_error = true;
+    f->retry.read.tries = 0; /* No writer has won, so the pause must delay none. */
     f->retry.start_ms = n->now_ms;
     if (n->map.layout == f->layout) { /* This node has yet to learn the new layout. */
         f->retry.start_ms += pause_ms;
@@ -154,7 +154,6 @@ static void bases_ready(void *owner)
     const struct rpc_error *error = &f->retry.read.error;
 
     f->pending--;
-    f->retry.follows_error = error->code != 0;
     if (error->code != 0 &&
         (!subrequest_error_is_transient(error->code) ||
          f->node->now_ms >= f->deadline_ms || f->node->phase == NODE_HALTED)) {
@@ -205,7 +204,7 @@ void fanout_attempt(struct fanout *f, struct arena *arena, struct kv_bytes until
         return;
     }
     /* If an attempt with claims has failed, its result has reached beyond them. */
-    if (until.len == 0 || (r->takes_claims && !f->retry.follows_error)) {
+    if (until.len == 0 || (r->takes_claims && r->error.code == 0)) {
         until = q->end;
     }
     if (r->tries > 0 && f->node->now_ms >= f->deadline_ms) {
@@ -220,8 +219,7 @@ void fanout_attempt(struct fanout *f, struct arena *arena, struct kv_bytes until
         return;
     }
     f->pending++;
-    atomic_read_begin(r, f->retry.follows_error ? ATOMIC_AFTER_ERROR : 0, bases_ready,
-                      f);
+    atomic_read_begin(r, r->error.code != 0 ? ATOMIC_AFTER_ERROR : 0, bases_ready, f);
 }
 
 void fanout_changed_add(struct fanout *f, struct kv_bytes key)

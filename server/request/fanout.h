@@ -50,7 +50,6 @@ struct fanout_retry {
     uint32_t count;    /* Outdated plans. After the first, reads are linearizable. */
     uint64_t start_ms; /* Subrequests wait until then. */
     struct atomic_read read;
-    bool follows_error; /* As ATOMIC_AFTER_ERROR. */
 };
 
 /* First member of the caller's state. */

@@ -200,6 +200,7 @@ static void round_send(struct atomic_read *r)
         struct atomic_part *p = &r->parts[i];
         struct part message = atomic_part_message(p);
 
+        message.rev = 0;
         p->is_claimed = r->takes_claims;
         subrequest_part(n, p->group, RPC_TXN_READ, &message, NULL, deadline_ms,
                         part_done, p);

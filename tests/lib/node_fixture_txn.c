@@ -325,6 +325,14 @@ bool hold_ends(struct net *net, const struct peer_frame *f)
     return f->head.from == 1 && is_method(f, "txn.end");
 }
 
+bool hold_questions(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.from == 1 && f->head.to == 2 &&
+           (f->head.kind == PEER_READ_INDEX || is_method(f, "kv.range") ||
+            is_method(f, "kv.count") || is_method(f, "txn.read"));
+}
+
 bool has_held(struct net *net, void *ctx)
 {
     return net->held_count > *(uint32_t *)ctx;

@@ -88,6 +88,8 @@ bool is_method(const struct peer_frame *f, const char *name);
 /* For net.hold: node 2's votes and read results for node 1; node 1's txn.end. */
 bool hold_votes(struct net *net, const struct peer_frame *f);
 bool hold_ends(struct net *net, const struct peer_frame *f);
+/* For net.hold: what confirms node 1's reads of the groups that node 2 leads. */
+bool hold_questions(struct net *net, const struct peer_frame *f);
 /* Sends `q` to node 1. Returns once a frame is held and followers have caught up. */
 struct net_client *stop_at(bool (*hold)(struct net *, const struct peer_frame *),
                            struct rpc_request q);

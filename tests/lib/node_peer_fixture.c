@@ -427,7 +427,7 @@ void receive_map(uint64_t link)
 
 void receive_state(uint64_t link, group_id group, uint32_t leader, raft_term term)
 {
-    peer_state_encode(&fx.body, &(struct peer_state){group, leader, term, 0, 0}, 1);
+    peer_state_encode(&fx.body, &(struct peer_state){group, leader, term, 0, 5}, 1);
     receive_frame(link, PEER_STATE, 0);
 }
 

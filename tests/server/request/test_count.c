@@ -48,6 +48,7 @@ static struct box *box_new(uint32_t nodes, uint32_t node)
     b->net = net_new(&o);
     for (uint32_t id = 1; id <= nodes; id++) {
         b->net->nodes[id].config.limits.count_max = STEP;
+        b->net->nodes[id].config.limits.atomic_count_max = STEP;
     }
     net_start_ready(b->net);
     b->c = net_connect(b->net, node);

@@ -48,19 +48,19 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
     ask("kv.range [a y {limit 90, ttl true, trace false, deadline_ms 1000}]");
     assert_trace(
         "link 101 to 1: FORWARD 1 flags=8001 left=950 kv.range [a y {limit 53, ttl "
-        "true, limit_bytes 699051}]\n"
+        "true, limit_bytes 1398102, since 5}]\n"
         "link 101 to 1: FORWARD 2 flags=8002 left=950 kv.range [a y {limit 53, ttl "
-        "true, limit_bytes 699051}]\n"
+        "true, limit_bytes 1398102, since 5}]\n"
         "link 101 to 1: FORWARD 3 flags=8046 left=950 kv.range [a y {limit 53, ttl "
-        "true, limit_bytes 699051}]\n");
+        "true, limit_bytes 1398102, since 5}]\n");
     lists(1, "ad", true);
     lists(2, "be", false);
     lists(FAR, "cf", true);
     assert_trace(
         "link 101 to 1: FORWARD 4 flags=8001 left=950 kv.range [a y {limit 90, ttl "
-        "true, limit_bytes 1048576}]\n"
+        "true, limit_bytes 2097152, since 5}]\n"
         "link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl "
-        "true, limit_bytes 1048576}]\n");
+        "true, limit_bytes 2097152, since 5}]\n");
     lists(1, "adg", false);
     lists(FAR, "cf", false);
     assert_trace(
@@ -73,11 +73,11 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
     lists(1, "d", false);
     assert_trace(
         "link 101 to 1: FORWARD 6 flags=8001 left=4950 kv.range [a y {limit 3, "
-        "limit_bytes 699051}]\n"
+        "limit_bytes 1398102, since 111}]\n"
         "link 101 to 1: FORWARD 7 flags=8002 left=4950 kv.range [a y {limit 3, "
-        "limit_bytes 699051}]\n"
+        "limit_bytes 1398102, since 211}]\n"
         "link 101 to 1: FORWARD 8 flags=8046 left=4950 kv.range [a y {limit 3, "
-        "limit_bytes 699051}]\n"
+        "limit_bytes 1398102, since 7011}]\n"
         "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
         "1 linearizable 0]], more true, next c~, items [[a v 70] [b v 70] [c v "
         "70]]}\n");
@@ -88,12 +88,12 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
     lists(FAR, "a", true);
     assert_int_equal(ranges_count(self->ranges), 0);
     assert_trace(
-        "link 101 to 1: FORWARD 9 flags=8001 left=4950 kv.range [a y {limit 435, "
-        "limit_bytes 699051}]\n"
-        "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 435, "
-        "limit_bytes 699051}]\n"
-        "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 435, "
-        "limit_bytes 699051}]\n"
+        "link 101 to 1: FORWARD 9 flags=8001 left=4950 kv.range [a y {limit 3937, "
+        "limit_bytes 1398102, since 111}]\n"
+        "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 3937, "
+        "limit_bytes 1398102, since 211}]\n"
+        "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 3937, "
+        "limit_bytes 1398102, since 7011}]\n"
         "#3 BUSY first\n");
     step_size_set(0);
 }
@@ -108,7 +108,7 @@ static void ranges_share_their_memory(void **state)
         ask("kv.range [a y {limit 10000}]");
     }
     assert_non_null(strstr(trace_buf, "the node's memory for ranges is used up"));
-    assert_in_range(ranges_count(self->ranges), 4, 5);
+    assert_in_range(ranges_count(self->ranges), 100, 140);
     trace_clear();
     lists(1, "a", false); /* A range without any items yet is refused. */
     assert_non_null(strstr(trace_buf, "the node's memory for ranges is used up"));
@@ -458,7 +458,7 @@ static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
     lists(1, "bc", true);
     assert_trace(
         "link 101 to 1: FORWARD 4 flags=8001 left=4950 kv.range [a y {limit 10, "
-        "limit_bytes 1048576}]\n"
+        "limit_bytes 2097152, since 5}]\n"
         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
         "1 linearizable 0]], more true, next c~, items [[a v 2] [b v 1] [c v 1]]}\n");
     ask("kv.range [a y {limit 10000}]");
@@ -469,7 +469,7 @@ static void a_group_that_gives_all_that_fits_is_not_asked_again(void **state)
     lists(1, "b", false);
     assert_trace(
         "link 101 to 1: FORWARD 8 flags=8001 left=4950 kv.range [a y {limit "
-        "7870, limit_bytes 1048576}]\n"
+        "7870, limit_bytes 2097152, since 111}]\n"
         "#2 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
         "1 linearizable 0]], more false, next nil, items [[b v 1]]}\n");
     step_size_set(0);

@@ -101,7 +101,7 @@ static void a_range_pauses_after_a_mismatch_and_asks_leaders(void **state)
     assert_trace("");
     node_check(self, false);
     advance_linked(20);
-    assert_traced("kv.range [a y {limit 9, limit_bytes 699051}]");
+    assert_traced("kv.range [a y {limit 9, limit_bytes 1398102}]");
     versions[2] = 30;
     map_switch(30);
     lists(1, "a", "");

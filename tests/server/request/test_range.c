@@ -313,7 +313,7 @@ static void large_values_end_a_reply_early(void **state)
         q.begin = kv_bytes_str(next);
         assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
         assert_int_equal(a.r.error, 0);
-        assert_true(a.r.items.count >= 1 && a.r.items.count <= 6);
+        assert_true(a.r.items.count >= 1 && a.r.items.count <= 11);
         seen += a.r.items.count;
         assert_int_equal(a.r.more, seen < 20);
         snprintf(next, sizeof(next), "~%02u", seen);

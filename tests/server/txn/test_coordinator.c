@@ -264,33 +264,28 @@ static void traced_transactions_succeed_at_every_node(void **state)
 
 /* ---- reads ---- */
 
-/* A key of A changes after each read of B. */
 static void below_level_16_a_disturbed_read_takes_locks(void **state)
 {
-    struct net_client *c = stop_at(hold_votes, txn("get A1 get B1"));
-    uint64_t rev = group_rev(replica(2, "B"));
-    uint32_t none = 0, count = 0;
-    char want[32];
+    uint32_t none = 0;
+    struct net_client *c;
 
     the_net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
-    while (stats(2, "B").txn_open == 0) {
-        assert_int_equal(group_rev(replica(2, "B")), rev);
-        (void)run(1, on(RPC_KV_INCR, "A1", ""));
-        assert_true(++count <= 6);
-        net_release(*state);
-        the_net->hold = hold_votes;
-        assert_true(net_run_until(*state, has_held, &none, 100));
-    }
+    the_net->nodes[1].node->config.limits.unclaimed_tries = 1;
+    c = stop_at(hold_questions, txn("get A1 get B1"));
+    (void)run(2, on(RPC_KV_INCR, "B1", ""));
     net_release(*state);
-    (void)snprintf(want, sizeof want, "then %u 50", 100 + count);
-    assert_ends(c, want);
-    assert_int_equal(last.reply.tries, 4);
+    the_net->hold = hold_votes;
+    assert_true(net_run_until(*state, has_held, &none, 100));
+    assert_int_equal(stats(2, "B").txn_open, 1);
+    net_release(*state);
+    assert_ends(c, "then 100 51");
+    assert_int_equal(last.reply.tries, 2);
 }
 
 static void a_read_compares_and_reads_atomically(void **state)
 {
-    struct net_client *c = stop_at(hold_votes, txn("if A1 = 100 if B1 = 50 then get B1 "
-                                                   "else get A1"));
+    struct net_client *c =
+        stop_at(hold_questions, txn("if A1 = 100 if B1 = 50 then get B1 else get A1"));
 
     assert_txn(3, "del C1 incr A1 -1 incr B1 1", "then ok 99 51");
     net_release(*state);

@@ -302,8 +302,6 @@ static void missing_results_are_reported_as_lost(void **state)
     begin();
     ask(READ_TWO "]");
     goes_on();
-    votes(2, VOTE_DONE);
-    goes_on();
     trace_restart();
     votes(2, VOTE_DONE);
     assert_trace("#1 BUSY the transaction's results are lost; try again\n");
@@ -322,6 +320,7 @@ static void a_read_validates_and_locks_below_level_16(void **state)
     (void)state;
     step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     begin();
+    self->map.level = LEVEL_RESULTS - 1; /* Compares need a round of their own. */
     ask(READ_TWO "]");
     goes_on();
     votes(2, VOTE_DONE);
@@ -357,13 +356,13 @@ static void a_read_validates_and_locks_below_level_16(void **state)
         "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
         "rev=211 items=1,1,0\n"
         "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
-        "rev=0 try=70.1.5 items=1,1,0\n");
+        "rev=0 try=70.1.1 items=1,1,0\n");
     votes(2, VOTE_DONE);
     goes_on();
     votes(2, VOTE_DONE, .value = "two");
     assert_trace(
         "link 101 to 1: FORWARD 10 flags=8002 left=4938 txn.end flags=0 list=1 "
-        "rev=212 try=70.1.5\n"
+        "rev=212 try=70.1.1\n"
         "#2 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
         "1 linearizable 0]], tries 4, waited_ms 12, succeeded true, rev 3, results "
         "[{found true, rev 33, value two}]}\n");

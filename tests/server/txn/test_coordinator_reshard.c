@@ -145,7 +145,8 @@ static bool hold_parts_from_3(struct net *net, const struct peer_frame *f)
 {
     (void)net;
     return f->head.from == 3 &&
-           (is_method(f, "txn.prepare") || is_method(f, "txn.read"));
+           (is_method(f, "txn.prepare") || is_method(f, "txn.read") ||
+            is_method(f, "kv.range") || f->head.kind == PEER_READ_INDEX);
 }
 
 static void parts_for_a_former_owner_are_sent_to_the_new_one(void **state)

@@ -20,21 +20,11 @@ static bool is_claimed(const char *name)
     return replica((uint32_t)(name[0] - 'A' + 1), name)->apply.read_claims.count > 0;
 }
 
-/* Changes A1 between the rounds of three attempts. Then B's first reply is held. */
+/* Starts a read whose first attempt takes claims, and holds B's first reply. */
 static struct net_client *stop_with_claims(const char *text)
 {
-    struct net_client *reader = stop_at(hold_votes, txn(text));
-    uint32_t none = 0;
-
-    for (int round = 0; round < 6; round++) {
-        assert_false(is_claimed("B"));
-        (void)run(1, on(RPC_KV_INCR, "A1", ""));
-        net_release(the_net);
-        the_net->hold = hold_votes;
-        assert_true(net_run_until(the_net, has_held, &none, 100));
-    }
-    net_run_ms(the_net, 2);
-    return reader;
+    the_net->nodes[1].node->config.limits.unclaimed_tries = 0;
+    return stop_at(hold_votes, txn(text));
 }
 
 static void claims_hold_writers_back_without_an_entry(void **state)
@@ -51,8 +41,8 @@ static void claims_hold_writers_back_without_an_entry(void **state)
     assert_get(2, "B1", "50");
     assert_string_equal(run(2, within(20, on(RPC_KV_PUT, "B5", "x"))), "ok");
     net_release(*state);
-    assert_ends(reader, "then 106 [2]");
-    assert_int_equal(last.reply.tries, 4);
+    assert_ends(reader, "then 100 [2]");
+    assert_int_equal(last.reply.tries, 1);
     assert_false(is_claimed("A") || is_claimed("B") || is_claimed("C"));
     assert_ends(put, "ok");
     assert_string_equal(hear(*state, redis, 1), "+OK");
@@ -69,30 +59,37 @@ static void a_claim_ends_without_its_coordinator(void **state)
 
     the_net->hold = hold_coordinator;
     assert_string_equal(run(2, within(250, on(RPC_KV_PUT, "B1", "x"))), "ok");
-    assert_string_equal(run(1, within(100, on(RPC_KV_INCR, "A1", ""))), "107");
+    assert_string_equal(run(1, within(100, on(RPC_KV_INCR, "A1", ""))), "101");
     for (int i = 0; i < 100; i++) { /* The reader waits for B without claims. */
         net_run_ms(*state, 20);
         assert_false(is_claimed("A"));
     }
     net_release(*state);
-    assert_ends(reader, "then 107 x 0");
+    assert_ends(reader, "then 101 x 0");
 }
 
-static void a_read_that_was_slow_without_claims_begins_with_them(void **state)
+static void a_slow_read_takes_claims_in_its_second_attempt(void **state)
 {
-    struct net_client *reader = stop_at(hold_votes, txn(GETS));
+    struct net_client *reader = stop_at(hold_questions, txn(GETS));
+    uint32_t none = 0;
 
-    net_run_ms(*state, 100);
-    (void)run(1, on(RPC_KV_INCR, "A1", ""));
-    net_release(*state);
-    assert_ends(reader, "then 101 50 0");
-    for (int i = 0; i < 2; i++) {
-        reader = stop_at(hold_votes, txn(GETS));
-        assert_int_equal(is_claimed("B"), i == 0);
+    net_run_ms(*state, 150);
+    (void)run(2, on(RPC_KV_INCR, "B1", ""));
+    for (int round = 0; round < 2; round++) {
+        assert_false(is_claimed("B"));
         net_release(*state);
-        assert_ends(reader, "then 101 50 0");
-        net_run_ms(*state, i == 0 ? 30000 : 0);
+        the_net->hold = hold_votes;
+        assert_true(net_run_until(*state, has_held, &none, 100));
     }
+    assert_true(is_claimed("B"));
+    net_release(*state);
+    assert_ends(reader, "then 100 51 0");
+    assert_int_equal(last.reply.tries, 2);
+    /* The next read of these keys delays nobody. */
+    reader = stop_at(hold_questions, txn(GETS));
+    assert_false(is_claimed("A") || is_claimed("B") || is_claimed("C"));
+    net_release(*state);
+    assert_ends(reader, "then 100 51 0");
 }
 
 static void a_slow_first_round_is_repeated_with_its_claims(void **state)
@@ -100,11 +97,11 @@ static void a_slow_first_round_is_repeated_with_its_claims(void **state)
     struct net_client *reader = stop_with_claims("get A1 get B1");
 
     the_net->nodes[1].wall_off_ms = -1000;
-    assert_txn(1, "incr A1 1 incr C1 1", "then 107 1");
+    assert_txn(1, "incr A1 1 incr C1 1", "then 101 1");
     net_run_ms(*state, 100);
     net_release(*state);
-    assert_ends(reader, "then 107 50");
-    assert_int_equal(last.reply.tries, 4);
+    assert_ends(reader, "then 101 50");
+    assert_int_equal(last.reply.tries, 1);
 }
 
 static void a_lost_claim_costs_one_attempt(void **state)
@@ -114,8 +111,8 @@ static void a_lost_claim_costs_one_attempt(void **state)
     txn_locks_clear(&replica(2, "B")->apply.read_claims);
     assert_string_equal(run(2, on(RPC_KV_PUT, "B1", "x")), "ok");
     net_release(*state);
-    assert_ends(reader, "then 106 x 0");
-    assert_int_equal(last.reply.tries, 5);
+    assert_ends(reader, "then 100 x 0");
+    assert_int_equal(last.reply.tries, 2);
 }
 
 static void only_an_older_transaction_passes_a_claim(void **state)
@@ -126,10 +123,10 @@ static void only_an_older_transaction_passes_a_claim(void **state)
     assert_waits(younger, 30);
     assert_int_equal(stats(3, "C").txn_open, 0);
     the_net->nodes[1].wall_off_ms = -1000;
-    assert_txn(1, "incr A1 1 incr C1 1", "then 107 1");
+    assert_txn(1, "incr A1 1 incr C1 1", "then 101 1");
     net_release(*state);
-    assert_has(end(reader), "then 107 5");
-    assert_int_equal(last.reply.tries, 5);
+    assert_has(end(reader), "then 101 5");
+    assert_int_equal(last.reply.tries, 2);
     assert_ends(younger, "then 51 2");
     assert_in_range(last.reply.tries, 2, 3);
 }
@@ -152,7 +149,7 @@ static void a_younger_reader_lets_a_waiting_write_go_first(void **state)
     younger = younger_reader_begin();
     assert_waits(younger, 30);
     net_release(*state);
-    assert_ends(older, "then 106 50 0");
+    assert_ends(older, "then 100 50 0");
     assert_ends(put, "ok");
     assert_has(end(younger), "then x ");
 }
@@ -174,26 +171,26 @@ static void a_younger_reader_lets_a_waiting_expiry_go_first(void **state)
     younger = younger_reader_begin();
     assert_waits(younger, 30);
     net_release(*state);
-    assert_ends(older, "then 106 50 0");
+    assert_ends(older, "then 100 50 0");
     assert_has(end(younger), "then 50 ");
 }
 
 /* Each round takes 300 ms, so the deadline leaves no time for a fourth attempt. */
 static void a_slow_reader_claims_sooner_and_for_longer(void **state)
 {
-    struct net_client *reader = stop_at(hold_votes, within(2000, txn(GETS)));
+    struct net_client *reader = stop_at(hold_questions, within(2000, txn(GETS)));
     struct net_client *writers[8];
     uint32_t count = 0;
 
     while (!is_answered(*state, reader)) {
         assert_true(count < KV_ARRAY_COUNT(writers));
-        writers[count++] = begin(1, on(RPC_KV_INCR, "A1", ""));
+        writers[count++] = begin(2, on(RPC_KV_INCR, "B1", ""));
         net_run_ms(*state, 300);
         net_release(*state);
         the_net->hold = hold_votes;
         net_run_ms(*state, 5);
     }
-    assert_ends(reader, "then 102 50 0");
+    assert_ends(reader, "then 100 52 0");
     assert_int_equal(last.reply.tries, 2);
     net_release(*state);
     while (count > 0) {
@@ -295,7 +292,7 @@ static void expiry_and_overlapping_readers_take_turns(void **state)
 
 REDIS_TESTS_MAIN(CROSS_TEST(claims_hold_writers_back_without_an_entry),
                  CROSS_TEST(a_claim_ends_without_its_coordinator),
-                 CROSS_TEST(a_read_that_was_slow_without_claims_begins_with_them),
+                 CROSS_TEST(a_slow_read_takes_claims_in_its_second_attempt),
                  CROSS_TEST(a_slow_first_round_is_repeated_with_its_claims),
                  CROSS_TEST(a_lost_claim_costs_one_attempt),
                  CROSS_TEST(only_an_older_transaction_passes_a_claim),

@@ -47,11 +47,11 @@ static void waits_for_a_partly_applied_transaction(void **state)
     assert_ends(writer, "then ok ok");
 }
 
-/* Node 2's first result is held, so a write there falls between the two rounds. */
+/* The question to node 2 is held, so a write there falls within the attempt. */
 static void only_a_write_within_its_bounds_makes_it_read_again(void **state)
 {
     for (int is_within = 0; is_within < 2; is_within++) {
-        struct net_client *reader = stop_at(hold_votes, txn("get A1 range A B5"));
+        struct net_client *reader = stop_at(hold_questions, txn("get A1 range A B5"));
 
         assert_string_equal(run(2, on(RPC_KV_PUT, is_within ? "B4" : "B5", "x")), "ok");
         net_release(*state);
@@ -86,6 +86,8 @@ static void a_large_share_is_sent_only_if_the_total_fits(void **state)
     assert_txn(1, "get A1 range A C9", "then 100 [5]");
     assert_int_equal(last.reply.tries, 1);
     assert_txn(1, "put C2 *700000 put C3 *700000", "then ok ok");
+    /* With claims the leaders read, so the results would travel. */
+    the_net->nodes[1].node->config.limits.unclaimed_tries = 0;
     the_net->hold = bytes_count;
     assert_has(run(1, txn("get A1 range A C9")), "TOO_LARGE");
     assert_in_range(bytes_to_coordinator, 1, 10000);
