@@ -159,6 +159,8 @@ static void txn_consider(struct note_builder *x, const char *did)
         [RPC_TXN_INCR] = "incr", [RPC_TXN_RANGE] = "range", [RPC_TXN_ADD] = "add",
     };
     const struct rpc_txn_items *lists = x->req->rpc.txn;
+    /* The transaction stands for Redis commands (server/redis/redis_sets.c). */
+    bool is_sets = x->req->run.count > 0;
 
     for (uint32_t i = 0; i < lists[RPC_TXN_COMPARES].count; i++) {
         struct rpc_txn_compare compare;
@@ -172,12 +174,13 @@ static void txn_consider(struct note_builder *x, const char *did)
             struct rpc_txn_op op;
 
             rpc_txn_op_get(&lists[list], i, &op);
-            item_consider(x, (struct audit_item){.did = did,
-                                                 .what = verbs[op.verb],
-                                                 .list = (enum rpc_txn_list)list,
-                                                 .has_end = op.verb == RPC_TXN_RANGE,
-                                                 .key = op.key,
-                                                 .end = op.value});
+            item_consider(x,
+                          (struct audit_item){.did = is_sets ? "set" : did,
+                                              .what = is_sets ? NULL : verbs[op.verb],
+                                              .list = (enum rpc_txn_list)list,
+                                              .has_end = op.verb == RPC_TXN_RANGE,
+                                              .key = op.key,
+                                              .end = op.value});
         }
     }
 }

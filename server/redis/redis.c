@@ -139,6 +139,8 @@ void redis_free(struct redis *frontend)
         buf_close(&frontend->inputs[--frontend->inputs_count]);
     }
     redis_parts_free(frontend);
+    redis_sets_free(frontend);
+    redis_abandoned_steps_free(frontend);
     redis_scripts_free(frontend);
     redis_cursors_free(frontend);
     redis_channels_free(frontend);
@@ -637,6 +639,7 @@ void redis_flush(struct node *n)
         s->is_ready = false;
         session_flush(s);
     }
+    redis_sets_flush(frontend);
 }
 
 /* Returns when redis_flush() is due: 0 if work is pending, UINT64_MAX if never. */
@@ -672,7 +675,7 @@ static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
         if (p->state == PART_SENT) {
             sent++;
         }
-        if (p->state == PART_SENT && p->is_write) {
+        if (p->state == PART_SENT && p->once.session != 0) {
             (*io_dedup)++;
         }
     }

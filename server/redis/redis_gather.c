@@ -1,38 +1,53 @@
 /* server/redis/redis_gather.c - groups a session's commands into batches.
  *
- * A session has at most one batch per slot in flight, so the commands of a slot execute
- * in arrival order. Batches of different slots run concurrently. Until a batch is sent,
- * later commands of its slot join it, even across commands of other slots. */
+ * A write starts after all earlier commands of its session have ended, and no later
+ * command starts before it ends. Only reads of different slots, and the keys of one
+ * command, run concurrently. A command need not wait for an unsent batch that it can
+ * join: one of its slot or, for a plain SET, one of plain SETs. */
 #include "server/redis/redis_internal.h"
 
 #include "common/base/step_size.h"
 #include "rpc/slot.h"
+#include "server/apply/txn_message.h"
 
-/* Returns the batch that a command with `header` must not overtake. If there is none,
- * returns NULL and sets *out_is_full if the session's window is full. */
-static struct redis_part *blocking_part_find(const struct redis_session *s,
-                                             struct eval_header header,
-                                             bool *out_is_full)
+/* Returns true if the call must not overtake the batch `p`. */
+static bool must_follow(const struct redis_call *c, struct eval_header header,
+                        const struct redis_part *p)
 {
-    uint32_t batches = 0;
+    if (p->header.slot == header.slot ||
+        ((p->header.flags | header.flags) & EVAL_LOOSE) != 0) {
+        return true;
+    }
+    /* The first key of a split command has waited for the earlier commands. */
+    return (c->is_write || p->is_write) && c->s->spread_at <= 1;
+}
+
+/* Returns the batch that the call must follow, or NULL. Sets *out_must_wait if there
+ * are several, or if there is none but too many bytes are in flight. */
+static struct redis_part *blocking_part_find(const struct redis_call *c,
+                                             struct eval_header header,
+                                             bool *out_must_wait)
+{
+    struct redis_part *found = NULL;
     size_t bytes = 0;
 
-    for (struct redis_part *p = s->head; p != NULL; p = p->next) {
+    for (struct redis_part *p = c->s->head; p != NULL; p = p->next) {
         if (p->state == PART_DONE || p->state == PART_MERGED) {
             continue;
         }
-        if (p->header.slot == header.slot ||
-            ((p->header.flags | header.flags) & EVAL_LOOSE) != 0) {
-            return p;
-        }
-        if (p->is_write && p->returns_values) {
-            batches++;
-        }
         bytes += p->body.len;
+        if (!must_follow(c, header, p)) {
+            continue;
+        }
+        if (found != NULL) {
+            *out_must_wait = true;
+            return found;
+        }
+        found = p;
     }
-    *out_is_full = batches >= REDIS_WINDOW_LEAST + s->window ||
-                   bytes >= 128 * step_size(REDIS_SENT_BYTES_MAX / 128);
-    return NULL;
+    *out_must_wait =
+        found == NULL && bytes >= 128 * step_size(REDIS_SENT_BYTES_MAX / 128);
+    return found;
 }
 
 /* Returns true if the command is to be a quorum read. It must need nothing but the rows
@@ -51,10 +66,18 @@ static bool may_join(const struct redis_call *c, const struct redis_part *p,
     if (c->s->is_late && p->is_write != c->is_write) {
         return false; /* The writes will be refused, but the reads are served. */
     }
-    return p->state == PART_OPEN && !p->is_alone && p->header.db == header.db &&
+    if (p->state != PART_OPEN || p->is_alone || c->raw.len == 0) {
+        return false;
+    }
+    if (p->is_wide || p->header.slot != header.slot) {
+        return p->is_sets && redis_is_plain_set(c) &&
+               p->count < 2 * step_size(REDIS_PART_COMMANDS_MAX / 2) &&
+               p->body.len + c->raw.len < PART_TXN_BYTES_MAX;
+    }
+    return p->header.db == header.db &&
            ((p->header.flags ^ header.flags) & EVAL_RESP3) == 0 &&
            p->is_quorum == is_quorum_read(c) && p->max_age_ms == c->s->max_age_ms &&
-           p->count < 2 * step_size(REDIS_PART_COMMANDS_MAX / 2) && c->raw.len > 0 &&
+           p->count < 2 * step_size(REDIS_PART_COMMANDS_MAX / 2) &&
            p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
 }
 
@@ -80,11 +103,11 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_header head
                                    bool is_alone)
 {
     struct redis_session *s = c->s;
-    bool is_full = false;
-    struct redis_part *p = blocking_part_find(s, header, &is_full);
+    bool must_wait;
+    struct redis_part *p = blocking_part_find(c, header, &must_wait);
 
     c->is_deferred = true;
-    if (is_full || s->parts >= 4 * step_size(REDIS_PARTS_MAX / 4)) {
+    if (must_wait || s->parts >= 4 * step_size(REDIS_PARTS_MAX / 4)) {
         return NULL;
     }
     if (p != NULL) {
@@ -94,11 +117,10 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_header head
         if (!join(s, p)) {
             return NULL;
         }
+        p->is_sets = p->is_sets && redis_is_plain_set(c);
+        p->is_wide |= p->header.slot != header.slot;
         c->is_deferred = false;
         return p;
-    }
-    if (s->head == NULL && s->in_at == 0) {
-        s->window = 0; /* A new pipeline begins, whose replies may be larger. */
     }
     p = redis_part_push(s, PART_OPEN);
     if (p == NULL) {
@@ -113,6 +135,7 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_header head
     p->header = header;
     p->header.flags |= EVAL_FREES;
     p->is_alone = is_alone;
+    p->is_sets = redis_is_plain_set(c);
     p->max_age_ms = s->max_age_ms;
     p->is_quorum = is_quorum_read(c);
     p->count = p->own = 1;
@@ -225,8 +248,6 @@ void redis_cmd_keyed(struct redis_call *c)
         resp_command(&p->body, c->all);
     }
     p->is_write |= c->is_write;
-    p->returns_values |=
-        (c->command->flags & (CMD_R | CMD_SCRIPT)) != 0 || c->command->name[0] == 'g';
     p->token = c->token;
     buf_append_bytes(&p->lock, c->lock);
     if (c->is_write && (c->command->flags & CMD_FREES) == 0) {

@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "common/util/dlist.h"
+#include "common/util/idmap.h"
 #include "rpc/feature_level.h"
 #include "server/auth/principal.h"
 #include "server/redis/redis.h"
@@ -28,10 +29,6 @@ enum {
     REDIS_UNREAD_BYTES_MAX = 8 * 1024 * 1024, /* Above this, no command starts. */
     REDIS_REPLY_BYTES_MAX = 16 * 1024 * 1024,
     REDIS_PARTS_MAX = 256,
-    /* A write batch that returns values cannot be repeated, and its reply size is
-     * unknown. This many may be in flight initially and after a large reply; each small
-     * reply widens the window by one. */
-    REDIS_WINDOW_LEAST = 16,
     REDIS_SENT_BYTES_MAX = 4 * 1024 * 1024,
     REDIS_PART_COMMANDS_MAX = 1024,
     REDIS_PART_BYTES_ENOUGH = 256 * 1024,
@@ -83,19 +80,23 @@ struct redis_part {
     enum redis_join join;
     bool is_last; /* The last part of a joined reply. */
     bool is_write;
-    bool returns_values;
+    bool is_sets;   /* All commands are plain SETs (redis_sets.c), */
+    bool is_wide;   /* and they have several slots, */
+    bool is_split;  /* and their transaction was refused. */
     bool is_alone;  /* No other command may join the batch. */
     bool is_quorum; /* All commands are quorum reads. */
     bool is_own;    /* See request_run.is_own. */
     struct eval_header header;
-    uint32_t count; /* Top-level commands in `body` that have no reply yet. */
-    uint32_t own;   /* How many of the first commands reply through this part. */
+    uint32_t count;     /* Top-level commands in `body` that have no reply yet. */
+    uint32_t own;       /* How many of the first commands reply through this part. */
+    uint32_t txn_count; /* How many of the first SETs are in the transaction. */
     uint32_t retries;
     uint32_t max_age_ms;     /* For a stale read; 0 if linearizable. */
     struct once_ticket once; /* Of a write. */
     uint64_t begin_us;
     uint64_t token; /* The token of KVD FENCE, or 0. */
     struct buf lock, body, replies;
+    struct dlist_link sets_link; /* In redis_sets.queue, or in its transaction. */
 };
 
 enum channel_kind {
@@ -149,7 +150,6 @@ struct redis_session {
     struct redis_part *head, *tail;
     struct redis_part *open, *open_last; /* Not sent yet. */
     uint32_t parts, parked;
-    uint32_t window;   /* Added to REDIS_WINDOW_LEAST. */
     size_t held_bytes; /* Replies buffered in parts. */
 
     /* The current command waits for a subrequest, whose reply goes to `fetched`. */
@@ -177,6 +177,13 @@ struct redis_session {
     char name[REDIS_NAME_BYTES], library[REDIS_NAME_BYTES], version[REDIS_NAME_BYTES];
 };
 
+/* The node's wide batches of SETs (redis_sets.c). */
+struct redis_sets {
+    struct dlist queue; /* Collected in this pass over the sessions. */
+    struct dlist txns;  /* In flight. */
+    struct idmap keys;  /* The hash of each key in `txns`, to its transaction. */
+};
+
 struct redis {
     struct node *node;
     struct dlist sessions; /* The newest is first. */
@@ -198,6 +205,7 @@ struct redis {
 
     struct redis_part *spare; /* Unused parts. */
     uint32_t spare_count;
+    struct redis_sets sets;
 
     struct name_table scripts;
     struct redis_script *scripts_oldest, *scripts_newest;
@@ -209,6 +217,7 @@ struct redis {
     uint16_t cursors_taken[REDIS_SCANS_TAKEN_MAX];
     uint32_t cursors_taken_count;
     struct redis_walk *asking, **asking_end; /* Wait for a position; oldest first. */
+    struct dlist abandoned_steps;            /* In flight for walks that have ended. */
     struct redis_walk *key_count_walk;
     uint64_t key_count_next_ms;
     uint64_t keys[EVAL_DATABASES]; /* The latest key counts, for INFO. */
@@ -321,6 +330,12 @@ struct redis_part *redis_part_push(struct redis_session *s,
  * parts, as space permits. */
 void redis_parts_send(struct redis_session *s, bool parked);
 void redis_parts_free(struct redis *frontend);
+/* Sends the commands in the first `bytes` of the body, which are of p->header.slot. */
+void redis_batch_send(struct redis_part *p, size_t bytes);
+/* Completes the first p->txn_count SETs with the outcome of their transaction. */
+void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply);
+/* Adds the options with which the router can retry a write. */
+void redis_options_number(const struct once_ticket *once, struct rpc_options *o);
 /* Writes a kvd error with the error word that Redis clients act on. */
 void redis_error(struct resp_out out, const struct rpc_reply *reply);
 
@@ -328,7 +343,7 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply);
 
 /* Returns the part to whose body the caller must append one command; the command is
  * already counted. Returns NULL, and defers the call, if it must wait for another
- * part. */
+ * part. c->is_write must say whether the command may write. */
 struct redis_part *redis_part_open(struct redis_call *c, struct eval_header header,
                                    bool is_alone);
 /* Defers the call and returns a part whose reply goes to s->fetched, or NULL if the
@@ -337,6 +352,16 @@ struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot);
 void redis_part_add(struct redis_part *p, struct resp_args a, bool is_write);
 /* Gets the slot of the command's database or first key; false if there is none. */
 bool redis_slot_of(const struct redis_call *c, uint16_t *out);
+
+/* ---- redis_sets.c ---- */
+
+/* Returns true if the command may share a batch with plain SETs of other slots. */
+bool redis_is_plain_set(const struct redis_call *c);
+/* Sends the first SETs of a wide batch, now or in redis_sets_flush(). */
+void redis_sets_send(struct redis_part *p);
+/* Sends the collected batches. Call after each pass over the sessions. */
+void redis_sets_flush(struct redis *frontend);
+void redis_sets_free(struct redis *frontend);
 
 /* ---- redis_lock.c ---- */
 
@@ -366,6 +391,11 @@ void redis_scripts_free(struct redis *frontend);
  * `waits`, always recounts and defers the call until then. */
 void redis_key_count_refresh(struct redis_call *c, bool waits);
 void redis_walk_free(struct redis_walk *w);
+
+/* ---- redis_walk_ahead.c ---- */
+
+/* Call only at shutdown, when no subrequest will complete any more. */
+void redis_abandoned_steps_free(struct redis *frontend);
 
 /* ---- redis_scan.c ---- */
 

@@ -149,6 +149,8 @@ void redis_cmd_exec(struct redis_call *c)
     if (!s->has_slot && s->db == 0) {
         header.flags |= EVAL_LOOSE;
     }
+    /* A stale read could reach a replica that lags the revisions of WATCH. */
+    c->is_write = s->multi_writes || (s->watched_count > 0 && s->max_age_ms > 0);
     p = redis_part_open(c, header, true);
     if (p == NULL) {
         return;
@@ -160,9 +162,7 @@ void redis_cmd_exec(struct redis_call *c)
     buf_append_bytes(&p->body, buf_bytes(&s->watched));
     buf_append_bytes(&p->body, buf_bytes(&s->multi));
     p->header = header;
-    p->returns_values = true;
-    /* A stale read could reach a replica that lags the revisions of WATCH. */
-    p->is_write = s->multi_writes || (s->watched_count > 0 && s->max_age_ms > 0);
+    p->is_write = c->is_write;
     redis_multi_end(s);
 }
 

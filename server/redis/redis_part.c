@@ -1,6 +1,7 @@
 /* server/redis/redis_part.c - sends batches and writes their replies in order. */
 #include "server/redis/redis_internal.h"
 
+#include "rpc/error_detail.h"
 #include "server/request/conn.h"
 #include "server/request/request_stats.h"
 #include "server/stages.h"
@@ -350,7 +351,8 @@ static void part_end(struct redis_part *p)
         next->count = p->count;
         next->header = p->header;
         next->is_write = p->is_write;
-        next->returns_values = p->returns_values;
+        next->is_wide = p->is_wide;
+        next->is_split = p->is_split;
         next->max_age_ms = p->max_age_ms;
         next->is_quorum = p->is_quorum;
         next->state = PART_PARKED;
@@ -423,14 +425,35 @@ static bool part_prepare_retry(struct node *n, struct redis_part *p,
     return false;
 }
 
+/* Removes the first `count` commands, which have their replies, from the body. If the
+ * batch has stopped early, its remaining commands are sent again. */
+static void commands_drop(struct redis_part *p, uint32_t count)
+{
+    struct kv_bytes rest =
+        kv_bytes(p->body.data + EVAL_HEADER_BYTES, p->body.len - EVAL_HEADER_BYTES);
+
+    if (p->count == 0) {
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        KV_ASSERT(resp_skip(&rest));
+    }
+    memmove(p->body.data + EVAL_HEADER_BYTES, rest.data, rest.len);
+    buf_rewind(&p->body, EVAL_HEADER_BYTES + rest.len);
+}
+
+static void written_note(struct redis_session *s, group_id group)
+{
+    group %= KV_GROUPS_MAX;
+    s->written[group / 64] |= (uint64_t)1 << (group % 64);
+}
+
 static void part_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct redis_part *p = owner;
     struct redis_session *s = p->session;
     uint32_t count =
         (uint32_t)KV_MIN(KV_MAX(reply->count, (uint64_t)1), (uint64_t)p->count);
-    struct kv_bytes rest =
-        kv_bytes(p->body.data + EVAL_HEADER_BYTES, p->body.len - EVAL_HEADER_BYTES);
     uint64_t now_us = node_recent_us(n); /* reply.c has just read the clock. */
 
     redis_session_fetch(s);
@@ -438,15 +461,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
                       reply->error, now_us - KV_MIN(now_us, p->begin_us));
     stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
-        group_id group =
-            reply->error == 0 ? reply->at.group % KV_GROUPS_MAX : p->once.group;
-
-        s->written[group / 64] |= (uint64_t)1 << (group % 64);
-    }
-    if (reply->value.len > PART_LARGE_BYTES) {
-        s->window = 0;
-    } else {
-        s->window = KV_MIN(s->window + 1, (uint32_t)REDIS_PARTS_MAX);
+        written_note(s, reply->error == 0 ? reply->at.group : p->once.group);
     }
     if (part_prepare_retry(n, p, reply)) {
         part_end(p);
@@ -456,73 +471,68 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
         part_refuse(p, p->count, reply->error, reply->error_detail);
     } else if (!p->is_write && reply->value.len > conn_output_room(n)) {
         part_refuse(p, count, KV_EBUSY, kv_bytes_str(CONN_OUTPUT_FULL_TEXT));
-    } else if (reply->value.len > PART_SMALL_BYTES && p != s->head &&
-               s->frontend->held_bytes > 2 * s->frontend->bytes_max) {
-        part_refuse(
-            p, count, KV_EUNKNOWN,
-            kv_bytes_str(
-                "the command was executed, but the node has no memory for its reply"));
     } else {
         replies_distribute(p, reply->value, count, false);
     }
-    /* The batch may have stopped early. Its remaining commands are sent again. */
-    for (uint32_t i = 0; p->count > 0 && i < count; i++) {
-        KV_ASSERT(resp_skip(&rest));
+    commands_drop(p, count);
+    part_end(p);
+}
+
+/* Notes the groups that a transaction may have written. */
+static void txn_written_note(struct redis_session *s, const struct rpc_reply *reply)
+{
+    const struct map *map = &s->frontend->node->map;
+    struct rpc_at at;
+
+    for (uint32_t i = 0; i < reply->ats.count; i++) {
+        rpc_reply_at_get(reply, i, &at);
+        written_note(s, at.group);
     }
-    if (p->count > 0) {
-        memmove(p->body.data + EVAL_HEADER_BYTES, rest.data, rest.len);
-        buf_rewind(&p->body, EVAL_HEADER_BYTES + rest.len);
+    for (uint32_t i = 0; reply->ats.count == 0 && i < map->groups_count; i++) {
+        written_note(s, map->groups[i].id);
+    }
+}
+
+void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply)
+{
+    struct node *n = p->session->frontend->node;
+    int code = reply->error;
+    uint64_t took_us = node_recent_us(n) - KV_MIN(node_recent_us(n), p->begin_us);
+
+    request_stats_add(n->request_stats, RPC_REDIS_WRITE, code, took_us);
+    stages_commands(n, true, p->txn_count, took_us);
+    if (code == 0 || kv_err_outcome(code) != KV_OUTCOME_NOT_DONE) {
+        txn_written_note(p->session, reply);
+    }
+    if (code == 0 || rpc_error_detail_parse(code, reply->error_detail).cause ==
+                         RPC_CAUSE_NO_VALUES) {
+        replies_distribute(p, kv_bytes_str("+OK\r\n"), p->txn_count, true);
+        commands_drop(p, p->txn_count);
+    } else if (code == KV_ETOOLARGE || code == KV_EDENIED || code == KV_EBUSY) {
+        p->is_split = true; /* Each SET by itself may not have this error. */
+    } else {
+        part_refuse(p, p->count, code, reply->error_detail);
     }
     part_end(p);
 }
 
 /* ---- sending ---- */
 
-/* Gives a write a session and sequence number, so that the router can retry it. */
-static void part_number(struct node *n, struct redis_part *p, struct rpc_options *o)
+void redis_options_number(const struct once_ticket *once, struct rpc_options *o)
 {
-    (void)once_begin(n, ONCE_GROUP, p->header.slot, &p->once);
-    o->session = p->once.session;
-    o->seq = p->once.seq;
-    o->stamp = p->once.stamp_ms;
-    o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
-              RPC_OPT_BIT(RPC_OPT_stamp);
+    o->session = once->session;
+    o->seq = once->seq;
+    o->stamp = once->stamp_ms;
+    o->has |= RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(stamp);
 }
 
-static void part_send(struct redis_part *p)
+static void options_set(struct node *n, struct redis_part *p, struct rpc_options *o)
 {
-    struct redis_session *s = p->session;
-    struct node *n = s->frontend->node;
-    struct request *req = NULL;
-    struct rpc_options *o;
-    size_t len = p->body.len;
-    bool is_whole = p->body.error == 0 && p->lock.error == 0;
-
-    p->state = PART_SENT;
-    if (p->is_write && redis_refuses_late(s)) {
-        part_refuse(p, p->count, KV_EBUSY, kv_bytes_str(PAUSE_REFUSAL_TEXT));
-        part_end(p);
-        return;
-    }
-    /* The header is rewritten in place, because its flags or slot may have changed. */
-    buf_rewind(&p->body, 0);
-    eval_header_encode(&p->body, &p->header);
-    p->body.len = len;
-    if (!is_whole || request_new(n->requests, buf_bytes(&p->body), &req) != 0) {
-        struct rpc_error error;
-
-        admission_pool_error(n, PRIORITY_ORDINARY, &error);
-        part_refuse(p, p->count, KV_EBUSY, kv_bytes(error.text, error.len));
-        part_end(p);
-        return;
-    }
-    rpc_request_init(&req->rpc, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ, 0);
-    req->rpc.value = req->message;
-    o = &req->rpc.options;
     o->deadline_ms = n->config.redis_deadline_ms;
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
-        part_number(n, p, o);
+        (void)once_begin(n, ONCE_GROUP, p->header.slot, &p->once);
+        redis_options_number(&p->once, o);
     } else if (p->is_quorum) {
         o->level = RPC_QUORUM;
         o->has |= RPC_OPT_BIT(RPC_OPT_level);
@@ -536,13 +546,56 @@ static void part_send(struct redis_part *p)
         o->fence_token = p->token;
         o->has |= RPC_OPT_BIT(RPC_OPT_fence);
     }
+}
+
+static void part_refuse_memory(struct redis_part *p)
+{
+    struct rpc_error error;
+
+    admission_pool_error(p->session->frontend->node, PRIORITY_ORDINARY, &error);
+    part_refuse(p, p->count, KV_EBUSY, kv_bytes(error.text, error.len));
+    part_end(p);
+}
+
+void redis_batch_send(struct redis_part *p, size_t bytes)
+{
+    struct node *n = p->session->frontend->node;
+    size_t len = p->body.len;
+    struct request *req;
+
+    /* The header is rewritten in place, because its flags or slot may have changed. */
+    buf_rewind(&p->body, 0);
+    eval_header_encode(&p->body, &p->header);
+    p->body.len = len;
+    if (request_new(n->requests, kv_bytes(p->body.data, bytes), &req) != 0) {
+        part_refuse_memory(p);
+        return;
+    }
+    rpc_request_init(&req->rpc, p->is_write ? RPC_REDIS_WRITE : RPC_REDIS_READ, 0);
+    req->rpc.value = req->message;
+    options_set(n, p, &req->rpc.options);
     req->origin = REQ_FROM_REDIS;
-    req->principal = s->principal;
+    req->principal = p->session->principal;
     req->run.is_own = p->is_own;
     req->owner = p;
     req->on_done = part_done;
-    p->begin_us = node_recent_us(n);
     n->hooks->dispatch(n, req);
+}
+
+static void part_send(struct redis_part *p)
+{
+    p->state = PART_SENT;
+    p->begin_us = node_recent_us(p->session->frontend->node);
+    if (p->is_write && redis_refuses_late(p->session)) {
+        part_refuse(p, p->count, KV_EBUSY, kv_bytes_str(PAUSE_REFUSAL_TEXT));
+        part_end(p);
+    } else if (p->body.error != 0 || p->lock.error != 0) {
+        part_refuse_memory(p);
+    } else if (p->is_wide) {
+        redis_sets_send(p);
+    } else {
+        redis_batch_send(p, p->body.len);
+    }
 }
 
 /* Returns the first parked part that can be sent again, or NULL. */

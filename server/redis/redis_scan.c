@@ -136,6 +136,7 @@ static void scan_continue(struct redis_walk *w, const struct redis_cursor *at)
             redis_walk_next_group(w);
         } else if (kv_bytes_compare(bound_bytes(&at->from), bound_bytes(&w->low)) > 0) {
             w->from = at->from;
+            w->is_mid_span = true;
         }
     }
     redis_walk_step(w);

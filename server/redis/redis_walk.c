@@ -17,7 +17,9 @@
 enum {
     WALK_STEP_KEYS = 1000,
     WALK_SCAN_KEYS_MAX = 10000,
-    WALK_PAUSE_MS = 10, /* Before a step is repeated. */
+    WALK_AHEAD_STEPS = 32, /* Sent before their turn, */
+    WALK_AHEAD_KEYS = 250, /* each for so many keys at most. */
+    WALK_PAUSE_MS = 10,    /* Before a step is repeated. */
     /* INFO counts so many stored keys of a database at most, per group and in all. */
     KEY_COUNT_GROUP_KEYS_MAX = 1000,
     KEY_COUNT_KEYS_MAX = 16000,
@@ -105,6 +107,7 @@ static bool span_is_permitted(struct redis_walk *w)
 void redis_walk_next_group(struct redis_walk *w)
 {
     w->group++;
+    w->is_mid_span = false;
     w->from = w->low;
 }
 
@@ -114,6 +117,7 @@ static void span_advance(struct redis_walk *w)
         redis_walk_next_group(w);
     } else {
         w->from = w->to;
+        w->is_mid_span = false;
     }
 }
 
@@ -135,8 +139,7 @@ static bool has_slots(const struct map *m, group_id group)
 
 static bool is_wanted(struct redis_walk *w, const struct map_group *g)
 {
-    if (g->id == NODE_META_GROUP ||
-        (w->only_led && !node_leads(w->frontend->node, g->id))) {
+    if (g->id == NODE_META_GROUP) {
         return false;
     }
     if (w->kind != WALK_WAIT) {
@@ -190,6 +193,7 @@ static const struct map_group *span_next(struct redis_walk *w)
 void redis_walk_free(struct redis_walk *w)
 {
     if (w != NULL) {
+        redis_walk_ahead_drop(w);
         buf_close(&w->filter);
         redis_gathered(w->frontend, &w->found);
         buf_close(&w->found);
@@ -238,12 +242,10 @@ void redis_walk_end(struct redis_walk *w, const struct rpc_reply *failed)
     redis_wake(s);
 }
 
-static void step_done(struct node *n, void *owner, const struct rpc_reply *reply);
-
-static void step_keys(struct redis_walk *w, struct buf *body)
+static void step_keys(const struct redis_walk *w, uint64_t keys_max, struct buf *body)
 {
     struct resp_out out = {.buf = body};
-    uint64_t count = KV_MIN(w->wanted - w->examined, (uint64_t)WALK_STEP_KEYS);
+    uint64_t count = KV_MIN(w->wanted - w->examined, keys_max);
     char space[RESP_NUMBER_BYTES];
 
     eval_header_encode(body, &(struct eval_header){.db = (uint8_t)w->db});
@@ -261,48 +263,108 @@ static bool asks_stored(const struct redis_walk *w)
     return w->takes_stored && w->stored_group != w->group;
 }
 
-void redis_walk_step(struct redis_walk *w)
+/* Builds the step at the walk's position, which lists at most `keys_max` keys. The
+ * request points into the walk and into `body`. Returns false if memory runs out. */
+static bool step_build(const struct redis_walk *w, const struct map_group *g,
+                       uint64_t keys_max, struct buf *body, struct rpc_request *q)
 {
     static const enum rpc_method methods[] = {[WALK_KEYS] = RPC_REDIS_READ,
                                               [WALK_COUNT] = RPC_KV_COUNT,
                                               [WALK_DELETE] = RPC_KV_DELRANGE,
                                               [WALK_WAIT] = RPC_REDIS_WRITE};
+    struct kv_bytes ping = kv_bytes_str("ping"), counts = kv_bytes_str("kvd.counts");
+
+    rpc_request_init(q, asks_stored(w) ? RPC_REDIS_READ : methods[w->kind], 0);
+    if (w->kind == WALK_KEYS) {
+        step_keys(w, keys_max, body);
+    } else if (asks_stored(w)) {
+        eval_header_encode(body, &(struct eval_header){0});
+        resp_command(body, (struct resp_args){&counts, 1});
+    } else if (w->kind == WALK_COUNT &&
+               w->frontend->node->map.level >= LEVEL_ATTEMPTS) {
+        /* Each step has its own deadline, which must suffice for reads from disk. */
+        q->options.step_keys = WALK_STEP_KEYS;
+        q->options.has = RPC_OPT(step_keys);
+    } else if (w->kind == WALK_WAIT) {
+        /* A replica with this entry has all earlier ones. */
+        eval_header_encode(body, &(struct eval_header){.flags = EVAL_FREES});
+        resp_command(body, (struct resp_args){&ping, 1});
+        q->options.w = (uint32_t)KV_MIN(w->wanted, (uint64_t)g->replicas_count);
+        q->options.deadline_ms = NODE_DEADLINE_MS_MAX;
+        q->options.has = RPC_OPT_BIT(RPC_OPT_w) | RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    }
+    q->value = buf_bytes(body);
+    q->begin = bound_bytes(&w->from);
+    q->end = bound_bytes(&w->to);
+    return body->error == 0 && w->filter.error == 0;
+}
+
+/* Sends the first steps of the spans after the current one. */
+static void steps_send_ahead(struct redis_walk *w)
+{
+    const struct bound from = w->from, to = w->to;
+    group_id group = w->group;
+    uint32_t db = w->db;
+    struct buf body;
+
+    redis_walk_ahead_drop(w);
+    buf_init(&body, KV_RUN_BYTES_MAX);
+    for (uint32_t i = 0; i < WALK_AHEAD_STEPS; i++) {
+        const struct map_group *g;
+        struct rpc_request q;
+
+        span_advance(w);
+        g = span_next(w);
+        if (g == NULL) {
+            break;
+        }
+        buf_reset(&body);
+        if (!step_build(w, g, WALK_AHEAD_KEYS, &body, &q)) {
+            break;
+        }
+        redis_walk_ahead_send(w, &q);
+    }
+    buf_close(&body);
+    w->group = group;
+    w->from = from;
+    w->to = to;
+    w->db = db;
+    w->is_complete = false;
+}
+
+/* A step in the middle of a span is likely to find all the keys that a SCAN wants. */
+static bool reads_ahead(const struct redis_walk *w)
+{
+    return (w->kind == WALK_KEYS || w->kind == WALK_COUNT) && !w->takes_stored &&
+           !w->is_mid_span;
+}
+
+void redis_walk_step(struct redis_walk *w)
+{
     struct node *n = w->frontend->node;
     const struct map_group *g = span_next(w);
     uint64_t deadline_ms = n->now_ms + n->config.redis_deadline_ms;
-    struct kv_bytes ping = kv_bytes_str("ping"), counts = kv_bytes_str("kvd.counts");
     struct rpc_request q;
     struct buf body;
+    bool is_built;
 
     if (g == NULL ||
         (w->kind == WALK_KEYS && (w->examined >= w->wanted || w->found.error != 0))) {
         redis_walk_end(w, NULL);
         return;
     }
-    buf_init(&body, KV_RUN_BYTES_MAX);
-    rpc_request_init(&q, asks_stored(w) ? RPC_REDIS_READ : methods[w->kind], 0);
-    if (w->kind == WALK_KEYS) {
-        step_keys(w, &body);
-    } else if (asks_stored(w)) {
-        eval_header_encode(&body, &(struct eval_header){0});
-        resp_command(&body, (struct resp_args){&counts, 1});
-    } else if (w->kind == WALK_COUNT && n->map.level >= LEVEL_ATTEMPTS) {
-        /* Each step has its own deadline, which must suffice for reads from disk. */
-        q.options.step_keys = WALK_STEP_KEYS;
-        q.options.has = RPC_OPT(step_keys);
-    } else if (w->kind == WALK_WAIT) {
-        /* A replica with this entry has all earlier ones. */
-        eval_header_encode(&body, &(struct eval_header){.flags = EVAL_FREES});
-        resp_command(&body, (struct resp_args){&ping, 1});
-        q.options.w = (uint32_t)KV_MIN(w->wanted, (uint64_t)g->replicas_count);
-        q.options.deadline_ms = NODE_DEADLINE_MS_MAX;
-        q.options.has = RPC_OPT_BIT(RPC_OPT_w) | RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    if (redis_walk_ahead_take(w)) {
+        return;
+    }
+    if (reads_ahead(w) && n->phase == NODE_RUNNING) {
+        steps_send_ahead(w);
+    }
+    if (w->kind == WALK_WAIT) {
         deadline_ms = KV_MAX(w->end_ms, n->now_ms + 1);
     }
-    q.value = buf_bytes(&body);
-    q.begin = bound_bytes(&w->from);
-    q.end = bound_bytes(&w->to);
-    if (body.error != 0 || w->filter.error != 0 || n->phase != NODE_RUNNING) {
+    buf_init(&body, KV_RUN_BYTES_MAX);
+    is_built = step_build(w, g, WALK_STEP_KEYS, &body, &q);
+    if (!is_built || n->phase != NODE_RUNNING) {
         redis_walk_end(
             w, &(struct rpc_reply){.error = KV_EBUSY,
                                    .error_detail = kv_bytes_str(
@@ -310,7 +372,7 @@ void redis_walk_step(struct redis_walk *w)
     } else {
         subrequest_group_later(n, g->id, &q,
                                w->outdated_ms != 0 ? n->now_ms + WALK_PAUSE_MS : 0,
-                               deadline_ms, step_done, w);
+                               deadline_ms, redis_walk_step_done, w);
     }
     buf_close(&body);
 }
@@ -388,6 +450,8 @@ static void walk_restart(struct redis_walk *w)
     w->group = w->stored_group = 0;
     w->from = w->low;
     w->examined = 0;
+    w->is_mid_span = false;
+    redis_walk_ahead_drop(w);
     redis_gathered(w->frontend, &w->found);
     if (w->kind != WALK_DELETE) {
         memset(w->counts, 0, sizeof w->counts);
@@ -415,7 +479,7 @@ static void step_repeat(struct redis_walk *w)
                    "again, or see: kvctl moves")});
 }
 
-static void step_done(struct node *n, void *owner, const struct rpc_reply *reply)
+void redis_walk_step_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct redis_walk *w = owner;
     const struct map_group *g = map_group_find(&n->map, (uint16_t)w->group);
@@ -437,6 +501,7 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
         redis_walk_end(w, reply);
         return;
     }
+    w->is_mid_span = true;
     if (reply->at.version != g->version) {
         step_repeat(w);
         return;
@@ -583,8 +648,6 @@ void redis_cmd_randomkey(struct redis_call *c)
     walk_forget(c->s);
 }
 
-/* In database 0, counts only the groups that this node leads, because cluster clients
- * add up the replies of all nodes. */
 void redis_cmd_dbsize(struct redis_call *c)
 {
     struct redis_walk *w;
@@ -596,7 +659,6 @@ void redis_cmd_dbsize(struct redis_call *c)
     }
     w = walk_new(c, WALK_COUNT, 1u << c->s->db);
     if (w != NULL) {
-        w->only_led = c->s->db == 0;
         redis_walk_step(w);
     }
 }

@@ -1,5 +1,5 @@
 /* server/redis/redis_walk_internal.h - the state of a walk over all groups, shared by
- * redis_walk.c and redis_scan.c.
+ * redis_walk.c, redis_walk_ahead.c and redis_scan.c.
  *
  * Threads:  the event loop's. */
 #ifndef KV_SERVER_REDIS_REDIS_WALK_INTERNAL_H
@@ -30,7 +30,6 @@ struct redis_walk {
     enum walk_kind kind;
     uint32_t databases;     /* A bitmap. */
     uint32_t needs;         /* Skips keys on which the user lacks this permission. */
-    bool only_led;          /* Skips groups that this node does not lead. */
     struct bound low, high; /* Enclose all matches; an empty `high` is unbounded. */
     struct buf filter;      /* KEYS: pattern and type, as bulk strings. */
     uint64_t wanted;        /* KEYS: keys to examine; WAIT: replicas. */
@@ -50,7 +49,9 @@ struct redis_walk {
     uint64_t outdated_ms; /* Since when this step is being repeated; 0: it is not. */
     group_id group;       /* Groups with lower ids are done. */
     struct bound from, to;
-    uint32_t db; /* Of the current span. */
+    uint32_t db;        /* Of the current span. */
+    bool is_mid_span;   /* The step continues or repeats an earlier one. */
+    struct dlist ahead; /* Steps of later spans that were sent early, in order. */
 
     uint64_t counts[EVAL_DATABASES + 1]; /* WAIT: [0] is the replica count. */
     struct buf found;                    /* Bulk strings. */
@@ -82,8 +83,23 @@ void redis_walk_next_group(struct redis_walk *w);
 /* Starts or continues the walk at its position. May end the walk. */
 void redis_walk_step(struct redis_walk *w);
 
+/* Processes the reply to the current step of the walk `owner`, and continues. */
+request_done redis_walk_step_done;
+
 /* Wakes the walk's session. `failed` is NULL on success; otherwise the session replies
  * with that error, and the walk is freed. */
 void redis_walk_end(struct redis_walk *w, const struct rpc_reply *failed);
+
+/* ---- redis_walk_ahead.c ---- */
+
+/* Sends `q`, the step at the walk's position, and keeps its reply for later. */
+void redis_walk_ahead_send(struct redis_walk *w, const struct rpc_request *q);
+
+/* Returns true if the step at the walk's position was sent early. Its reply then goes
+ * to redis_walk_step_done(), possibly before this function returns. */
+bool redis_walk_ahead_take(struct redis_walk *w);
+
+/* Forgets the steps that were sent early. */
+void redis_walk_ahead_drop(struct redis_walk *w);
 
 #endif

@@ -88,7 +88,7 @@ static void commands_of_one_slot_travel_together_with_others_between(void **stat
     char want[32];
 
     for (int i = 1; i <= COUNT; i++) {
-        say(net, c, "incr a\nping\nincrby b 2\nget b\n");
+        say(net, c, "incr a\nping\nincrby {a}b 2\nget {a}b\n");
     }
     for (int i = 1; i <= COUNT; i++) {
         (void)snprintf(want, sizeof want, ":%d +PONG :%d %d", i, 2 * i, 2 * i);

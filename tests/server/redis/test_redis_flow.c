@@ -212,11 +212,10 @@ static void a_transaction_waits_for_memory_only_when_all_have_too_much(void **st
 /* ---- replies ---- */
 
 /* The replies after a blocked write are buffered until they exceed the limit. */
-static void without_room_reads_go_again_and_writes_say_that_they_were_done(void **state)
+static void without_room_reads_go_again_and_writes_wait(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
-    uint32_t unknown = 0;
 
     for (int i = 0; i < 6; i++) {
         say(net, c, "setrange k%d %d x\n", i, LARGE - 1);
@@ -243,17 +242,13 @@ static void without_room_reads_go_again_and_writes_say_that_they_were_done(void 
     net_run_ms(net, 5);
     (void)send_step(net, c, "<6*getset k# small ; >ping");
     net_run_ms(net, 50);
-    assert_in_range(redis_of(net)->held_bytes, LARGE, 3 * LARGE);
+    assert_in_range(redis_of(net)->held_bytes, 0, LARGE + 100);
+    assert_asks(net_connect(net, 1), "strlen k5", ":100000");
     net_stall(c, false);
     net_run_ms(net, 2000);
     while (has_answer(net, c)) {
-        unknown += kv_bytes_equal(
-            hear_raw(net, c),
-            kv_bytes_str(
-                "-UNKNOWN the command was executed, but the node has no memory for "
-                "its reply\r\n"));
+        assert_int_not_equal(hear_raw(net, c).data[0], '-');
     }
-    assert_in_range(unknown, 2, 5);
     assert_asks(c, "get k5", "small");
     step_size_set(0);
 }
@@ -368,14 +363,13 @@ static void cluster_info_counts_nodes_by_their_state(void **state)
     }
 }
 
-REDIS_TESTS_MAIN(
-    REDIS_TEST(a_fragmented_pipeline_matches_a_sequential_model),
-    ALONE_TEST(the_remainder_of_a_batch_is_resubmitted),
-    ALONE_TEST(reading_stops_and_goes_on_at_the_bounds_of_input),
-    ALONE_TEST(limits_commands_per_pass_and_work_per_iteration),
-    ALONE_TEST(a_transaction_waits_for_memory_only_when_all_have_too_much),
-    ALONE_TEST(without_room_reads_go_again_and_writes_say_that_they_were_done),
-    ALONE_TEST(keys_that_find_no_room_say_why),
-    ALONE_TEST(messages_of_a_turn_have_a_bound_together),
-    REDIS_TEST(many_subscriptions_in_one_turn_reach_the_others),
-    REDIS_TEST(cluster_info_counts_nodes_by_their_state))
+REDIS_TESTS_MAIN(REDIS_TEST(a_fragmented_pipeline_matches_a_sequential_model),
+                 ALONE_TEST(the_remainder_of_a_batch_is_resubmitted),
+                 ALONE_TEST(reading_stops_and_goes_on_at_the_bounds_of_input),
+                 ALONE_TEST(limits_commands_per_pass_and_work_per_iteration),
+                 ALONE_TEST(a_transaction_waits_for_memory_only_when_all_have_too_much),
+                 ALONE_TEST(without_room_reads_go_again_and_writes_wait),
+                 ALONE_TEST(keys_that_find_no_room_say_why),
+                 ALONE_TEST(messages_of_a_turn_have_a_bound_together),
+                 REDIS_TEST(many_subscriptions_in_one_turn_reach_the_others),
+                 REDIS_TEST(cluster_info_counts_nodes_by_their_state))

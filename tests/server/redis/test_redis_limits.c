@@ -266,7 +266,10 @@ static void commands_of_a_slot_and_a_kind_form_one_batch(void **state)
     } rows[] = {
         {"get a ; get a ; ping ; get {a}b", 1, 0},
         {"get a ; incr a ; get a", 0, 1},
-        {"get a ; incr b ; get a ; get b", 1, 1},
+        {"get a ; get b ; get a ; get b", 2, 0},
+        {"get a ; incr b ; get a ; get b", 3, 1},
+        {"set a v ; set b v", 0, 2},
+        {"set a v ; set b v ; set c v", 0, 1},
         {"get a ; hello 3 ; get a ; get a ; hello 2", 2, 0},
         {"get {db1}a ; select 1 ; get a ; mget b c ; select 0", 2, 0},
         {"get a ; kvd level stale 5000 ; get a ; get a ; kvd level linearizable", 2, 0},
@@ -314,12 +317,11 @@ static void a_session_has_a_limit_of_batches_in_flight(void **state)
         const char *step;
         uint32_t runs;
     } rows[] = {
-        {"<40*multi ; del k# ; exec ; >ping", REDIS_WINDOW_LEAST},
-        {"<40*getset k# v ; >ping", REDIS_WINDOW_LEAST},
-        {"<40*getset k# v ; >ping", REDIS_WINDOW_LEAST},
-        {"<40*eval return 1 k# ; >ping", REDIS_WINDOW_LEAST},
-        {"<40*set k# v ; >ping", 40},
-        {"<300*set {#} v ; >ping", REDIS_PARTS_MAX},
+        {"<40*multi ; del k# ; exec ; >ping", 1},
+        {"<40*getset k# v ; >ping", 1},
+        {"<40*eval return 1 k# ; >ping", 1},
+        {"del <40*k# >", 40},
+        {"del <300*{#} >", REDIS_PARTS_MAX},
         {"set a v ; eval return 0 ; set b v", 1},
         {"eval return 0 ; set b v", 1},
         {"set a v ; publish c m ; set b v", 1},
@@ -650,7 +652,11 @@ static void a_flush_that_has_begun_is_not_said_to_be_undone(void **state)
     assert_memory_equal(ask(net, c, "info keyspace"), "-CLUSTERDOWN ", 13);
     assert_memory_equal(ask(net, c, "flushall"), "-UNKNOWN ", 9);
     assert_memory_equal(ask(net, c, "flushall"), "-CLUSTERDOWN ", 13);
-    assert_asks(c, "dbsize", ":0");
+    assert_memory_equal(ask(net, c, "dbsize"), "-CLUSTERDOWN ", 13);
+    for (int i = 0; i < 20; i++) {
+        say(net, c, "get k%d\n", i);
+        assert_string_not_equal(hear(net, c, 1), "v");
+    }
     net_free(net);
 }
 

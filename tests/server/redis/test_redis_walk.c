@@ -111,20 +111,17 @@ static void a_scan_whose_position_was_evicted_omits_no_key(void **state)
     assert_string_equal(hear(net, c, 1), "*2 0 *4 a b c d");
 }
 
-static void counts_add_up_and_flushes_keep_to_their_database(void **state)
+static void all_nodes_count_all_keys_and_flushes_keep_to_their_database(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
     for (uint32_t step = 1; step <= 2; step++) {
-        long sum = 0;
-
         fill(net, c);
         step_size_set(step);
         for (uint32_t id = 1; id <= NODES; id++) {
-            sum += strtol(ask(net, net_connect(net, id), "dbsize") + 1, NULL, 10);
+            assert_formatted(ask(net, net_connect(net, id), "dbsize"), ":%d", KEYS + 4);
         }
-        assert_int_equal(sum, KEYS + 4);
         assert_has(ask(net, c, "info keyspace"),
                    "db0:keys=64,expires=0,avg_ttl=0\r\ndb1:keys=60,");
         assert_asks(c, "flushdb\nkeys *\nrandomkey", "+OK *0 _");
@@ -134,6 +131,31 @@ static void counts_add_up_and_flushes_keep_to_their_database(void **state)
         assert_asks(c, "flushall\ndbsize", "+OK :0");
         step_size_set(0);
     }
+}
+
+/* A round trip between nodes takes 10 ms. */
+static void walks_ask_the_groups_in_parallel(void **state)
+{
+    static const char *const commands[] = {"scan 0 count 1000", "scan 0 match k7",
+                                           "keys *", "dbsize", "randomkey"};
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    fill(net, c);
+    step_size_set(UINT32_MAX);
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net->nodes[id].far_us = 5000;
+        for (group_id g = 1; g < net->nodes[id].node->groups_end; g++) {
+            net->nodes[id].node->groups[g]->options.limits.count_max = 10000;
+        }
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(commands); i++) {
+        uint64_t begin_us = net->now_us;
+
+        assert_int_not_equal(ask(net, c, commands[i])[0], '-');
+        assert_in_range(net->now_us - begin_us, 10000, 15000);
+    }
+    step_size_set(0);
 }
 
 static void plain_info_has_the_keys_counted_without_waiting(void **state)
@@ -266,12 +288,14 @@ static void a_client_may_go_in_the_middle_of_a_walk(void **state)
     net_kill(net, 2);
 }
 
-REDIS_TESTS_MAIN(REDIS_TEST(scan_finds_each_key_of_its_database_once_at_any_step),
-                 REDIS_TEST(keys_of_the_greatest_length_are_walked_over),
-                 REDIS_TEST(a_scan_whose_position_was_evicted_omits_no_key),
-                 REDIS_TEST(counts_add_up_and_flushes_keep_to_their_database),
-                 REDIS_TEST(plain_info_has_the_keys_counted_without_waiting),
-                 ALONE_TEST(info_reads_no_keys_of_large_databases),
-                 ALONE_TEST(dbsize_is_exact_and_counts_1000_keys_per_step),
-                 REDIS_TEST(wait_counts_the_disks_that_hold_what_was_written),
-                 REDIS_TEST(a_client_may_go_in_the_middle_of_a_walk))
+REDIS_TESTS_MAIN(
+    REDIS_TEST(scan_finds_each_key_of_its_database_once_at_any_step),
+    REDIS_TEST(keys_of_the_greatest_length_are_walked_over),
+    REDIS_TEST(a_scan_whose_position_was_evicted_omits_no_key),
+    REDIS_TEST(all_nodes_count_all_keys_and_flushes_keep_to_their_database),
+    REDIS_TEST(walks_ask_the_groups_in_parallel),
+    REDIS_TEST(plain_info_has_the_keys_counted_without_waiting),
+    ALONE_TEST(info_reads_no_keys_of_large_databases),
+    ALONE_TEST(dbsize_is_exact_and_counts_1000_keys_per_step),
+    REDIS_TEST(wait_counts_the_disks_that_hold_what_was_written),
+    REDIS_TEST(a_client_may_go_in_the_middle_of_a_walk))
