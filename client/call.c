@@ -709,6 +709,9 @@ static void call_expire(struct kv_call *call)
         kv_health_silence(call);
         kv_route_suspect(call->client, conn);
     }
+    if (was_sent) {
+        kv_conn_drop_page(conn, call);
+    }
     if (conn != NULL) {
         kv_conn_settle(conn);
     }

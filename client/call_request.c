@@ -254,6 +254,7 @@ static void extension_fill(struct kv_call *call, const struct kv_extension *from
         o->snapshot = true;
         o->has |= RPC_OPT_BIT(RPC_OPT_snapshot);
     }
+    o->limit_bytes = (uint32_t)from->limit_bytes; /* See kv_session_stamp(). */
     call->may_be_partial = from->partial != 0;
 }
 

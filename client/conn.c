@@ -158,6 +158,13 @@ void kv_conn_end(struct kv_conn *conn)
     }
 }
 
+void kv_conn_drop_page(struct kv_conn *conn, const struct kv_call *call)
+{
+    if (call->op == KV_OP_RANGE && conn->in.len > 0) {
+        conn->is_suspect = true;
+    }
+}
+
 void kv_conn_settle(struct kv_conn *conn)
 {
     /* A ping must not keep a silent connection open. */

@@ -18,11 +18,11 @@ enum {
  * options that point into the call's memory. */
 static bool may_copy(const struct kv_call *call)
 {
-    const uint64_t plain = RPC_OPT_BIT(RPC_OPT_deadline_ms) |
-                           RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_r) |
-                           RPC_OPT_BIT(RPC_OPT_max_age_ms) |
-                           RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_ttl) |
-                           RPC_OPT_BIT(RPC_OPT_limit) | RPC_OPT(fail_fast);
+    const uint64_t plain =
+        RPC_OPT_BIT(RPC_OPT_deadline_ms) | RPC_OPT_BIT(RPC_OPT_level) |
+        RPC_OPT_BIT(RPC_OPT_r) | RPC_OPT_BIT(RPC_OPT_max_age_ms) |
+        RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_ttl) |
+        RPC_OPT_BIT(RPC_OPT_limit) | RPC_OPT(limit_bytes) | RPC_OPT(fail_fast);
 
     return (call->op == KV_OP_GET || call->op == KV_OP_RANGE) && call->hook == NULL &&
            (call->request.options.has & ~plain) == 0 &&

@@ -410,6 +410,10 @@ struct kv_extension {
     uint64_t snapshot;
     /* For kv_incr() and kv_cas() without ttl_ms: 1 removes the key's TTL or lease. */
     uint64_t drop_ttl;
+    /* For kv_range(): the page ends with the item at which its keys and values reach
+     * this size. At most 2 MiB, which is also the default; nodes of 0.7.0 accept 1 MiB.
+     * Ignored below feature level 13. */
+    uint64_t limit_bytes;
 };
 
 /* Marks the TTL of a leased key, if the range or watch has the option `leased`. The
@@ -566,9 +570,10 @@ KV_INLINE struct kv_request kv_add(struct kv_view prefix, struct kv_view value)
     return request;
 }
 
-/* Reads the keys in [begin, end) in bytewise order. An empty bound is unlimited. Each
- * group answers separately, so the result is not a snapshot. For a snapshot, see
- * kv_extension.snapshot. Result: items, more, next. */
+/* Reads the keys in [begin, end) in bytewise order. An empty bound is unlimited. A
+ * linearizable result shows one point in time. It holds up to 10,000 keys and 2 MiB; if
+ * `more` is set, the range continues at `next`, and that page is a later point in time.
+ * Result: items, more, next. */
 KV_INLINE struct kv_request kv_range(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_RANGE, begin);
@@ -578,7 +583,8 @@ KV_INLINE struct kv_request kv_range(struct kv_view begin, struct kv_view end)
 }
 
 /* Counts the keys in [begin, end) without transferring them; bounds are as in
- * kv_range(). A key that is written or deleted concurrently may or may not be counted.
+ * kv_range(). A linearizable count of up to 10,000 keys shows one point in time. In a
+ * larger one, a key that is written or deleted concurrently may or may not be counted.
  * For a range that takes longer than one deadline, see kv_extension.partial.
  * Result: number; with `partial`, also more, next. */
 KV_INLINE struct kv_request kv_count(struct kv_view begin, struct kv_view end)

@@ -56,6 +56,7 @@ void kv_overlap_end(struct kv_call *call, uint32_t patience_ms)
         struct kv_conn *conn = earlier->conn;
 
         kv_call_detach(earlier);
+        kv_conn_drop_page(conn, earlier);
         kv_conn_settle(conn);
         /* A silent connection closes after its last call, which may be a long wait. */
         if (earlier->sent_at <= call->sent_at &&

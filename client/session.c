@@ -231,6 +231,9 @@ void kv_session_stamp(struct kv_call *call)
             o->partial = true;
             o->has |= RPC_OPT(partial);
         }
+        if (o->limit_bytes != 0 && c->cluster_level >= LEVEL_WAN) {
+            o->has |= RPC_OPT(limit_bytes);
+        }
         return;
     }
     if (!call->is_write || !call->is_repeatable) {

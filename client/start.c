@@ -347,6 +347,11 @@ static int extension_take(struct kv_client *c, struct kv_request *q,
     if ((out->leased != 0 || out->snapshot != 0) && q->op != KV_OP_RANGE) {
         return refuse(c, KV_EINVAL, "only kv_range() takes `leased` and `snapshot`");
     }
+    if (out->limit_bytes != 0 &&
+        (q->op != KV_OP_RANGE || out->limit_bytes > KV_RANGE_BYTES_MAX)) {
+        return refuse(c, KV_EINVAL,
+                      "only kv_range() takes limit_bytes, of up to 2 MiB");
+    }
     if ((out->lease_lock.len > 0 || out->lease_token != 0) &&
         ((q->op != KV_OP_PUT && q->op != KV_OP_TXN) || out->lease_token == 0 ||
          out->lease_lock.data == NULL || out->lease_lock.len == 0 ||

@@ -58,7 +58,7 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(TTL) | CTL_BIT(IF_REV) | CTL_BIT(RAW) | OPTIONS_FENCED, 2, 2, ctl_getset},
     {keys, "del", "KEY | --prefix P | --range BEGIN END",
      "delete a key, a prefix or a range of keys",
-     "A prefix or range is not deleted atomically, but in steps of up to 1,000 keys\n"
+     "A prefix or range is not deleted atomically, but in steps of up to 10,000 keys\n"
      "per Raft group, and --timeout applies to each step. kvctl then prints the\n"
      "number of deleted keys or, if interrupted, the --from option that resumes.\n"
      "Exit status 1 if nothing was deleted.\n",
@@ -98,8 +98,11 @@ const struct ctl_command ctl_commands[] = {
     {keys, "range", "[BEGIN [END]]", "list keys and values in key order",
      "Lists the keys from BEGIN up to, but excluding, END (default: all keys). Each\n"
      "line has the key, a tab and the value. Unprintable bytes are shown as \\xNN\n"
-     "unless --raw is given. Without --snapshot, the list can mix keys from before\n"
-     "and after a concurrent transaction.\n"
+     "unless --raw is given.\n"
+     "\n"
+     "The list is one point in time if it fits a page: 10,000 keys and 2 MiB, or less\n"
+     "after a timeout. Otherwise each page is, and kvctl says so on stderr, or with\n"
+     "\"paged\":true in JSON. kvctl export reads one point in time at any size.\n"
      "\n"
      "--timeout applies to each page of keys. With -o table, each page is a table.\n"
      "If an error ends the listing, JSON output stays incomplete.\n",
@@ -112,8 +115,9 @@ const struct ctl_command ctl_commands[] = {
      0, 2, ctl_range},
     {keys, "count", "[BEGIN [END]]", "count the keys in a range",
      "Counts the keys from BEGIN up to, but excluding, END (default: all keys). The\n"
-     "servers do the counting, so no keys are transferred. A long count is made in\n"
-     "parts, and --timeout applies to each part.\n",
+     "servers do the counting, so no keys are transferred. A count of up to 10,000\n"
+     "keys is one point in time. A larger one is made in pages, and says so on\n"
+     "stderr, or with \"paged\":true in JSON. --timeout applies to each page.\n",
      "  kvctl count\n"
      "  kvctl count --prefix user/\n",
      OPTIONS_READ | CTL_BIT(PREFIX), 0, 2, ctl_count},
@@ -551,10 +555,12 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(FLIGHT) | CTL_BIT(ABANDON) | CTL_BIT(AT), 0, 1, ctl_restore},
     {backup, "export", "[PREFIX]", "print keys and values as JSON lines",
      "Exports all keys, or those that begin with PREFIX. Bytes that are not UTF-8\n"
-     "appear in base64 as key_b64 and value_b64. An export is not a snapshot:\n"
-     "concurrent writes may or may not be included. Leased keys are skipped.\n"
-     "--timeout applies to each page of keys. Exit status 1 if a key is a Bloom\n"
-     "filter, whose bits only a backup holds.\n",
+     "appear in base64 as key_b64 and value_b64. Leased keys are skipped.\n"
+     "\n"
+     "The keys are sorted, and show one point in time. Above 10,000 keys or 2 MiB,\n"
+     "that needs the watch permission and room for a copy in $TMPDIR. --timeout\n"
+     "applies to each page of keys. Exit status 1 if a failure has prevented the one\n"
+     "point in time, or if a key is a Bloom filter, whose bits only a backup holds.\n",
      "  kvctl export > all.jsonl\n"
      "  kvctl export user/ --from user/7 >> users.jsonl  # resume an export\n"
      "  kvctl export --level stale > rest.jsonl          # works without a quorum\n",

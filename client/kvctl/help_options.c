@@ -25,7 +25,7 @@ static const struct help_option rows[] = {
      "select the keys from BEGIN up to, but excluding, END; an empty END is "
      "unbounded"},
     {CTL_OPT_SNAPSHOT, NULL, "",
-     "read all keys at one point in time; up to 10,000 keys and 2 MiB"},
+     "fail unless all keys are of one point in time; up to 10,000 keys and 2 MiB"},
     {CTL_OPT_KEYS_ONLY, NULL, "", "print keys without their values"},
     {CTL_OPT_LIMIT, " user ", "N/s",
      "maximum requests per second for the user at each node; 0 is unlimited "
@@ -214,9 +214,8 @@ static const struct help_option rows[] = {
      "import only keys that do not exist; from a backup, they keep their expiry time"},
     {CTL_OPT_LEASED, NULL, "",
      "also import keys that had a lease; they will not expire"},
-    {CTL_OPT_FLIGHT, " import ", "N",
-     "puts in flight (default: 64, or 256 for a backup)"},
-    {CTL_OPT_FLIGHT, " restore ", "N", "puts in flight (default: 256)"},
+    {CTL_OPT_FLIGHT, " import restore ", "N",
+     "fixed number of puts in flight (default: as many as are answered quickly)"},
     {CTL_OPT_FLIGHT, NULL, "N", "requests in flight per client (default: 1)"},
     {CTL_OPT_MIX, NULL, "WEIGHTS",
      "weights of get, put, del, incr, cas and range; for example get=9,put=1 "

@@ -296,7 +296,8 @@ static void reads_have_levels(void **state)
     /* But rather that than nothing. */
     fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE,
                                                        .action = FAKE_ERROR,
-                                                       .code = KV_ETIMEOUT});
+                                                       .code = KV_ETIMEOUT,
+                                                       .times = 2});
     assert_int_equal(run(box, "export"), 0);
     assert_true(fake_server_options(box->server, RPC_KV_RANGE, &o));
     assert_int_equal(o.level, RPC_STALE);

@@ -122,6 +122,37 @@ static void the_timeout_applies_to_each_page(void **state)
     }
 }
 
+/* Leaves requests for large pages unanswered. */
+static void small_page_answer(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_at at = {.group = 1, .node = 1, .term = 3, .rev = 1};
+
+    if (q->options.limit < 100) {
+        rpc_reply_range(b, q->msgid,
+                        &(struct rpc_range_result){.ats = &at, .ats_count = 1});
+    }
+}
+
+static void a_page_that_times_out_is_requested_once_more(void **state)
+{
+    static const char *const commands[] = {"range", "export"};
+    struct box *box = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(commands); i++) {
+        fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE,
+                                                           .action = FAKE_SAYS,
+                                                           .says = small_page_answer,
+                                                           .times = FAKE_FOREVER});
+        assert_int_equal(run(box, commands[i]), CTL_OK);
+        fake_server_forget_script(box->server);
+        fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE,
+                                                           .action = FAKE_SILENT,
+                                                           .times = FAKE_FOREVER});
+        assert_int_equal(run(box, commands[i]), CTL_REFUSED);
+        fake_server_forget_script(box->server);
+    }
+}
+
 static void json_that_was_cut_short_is_invalid(void **state)
 {
     struct box *box = *state;
@@ -254,6 +285,7 @@ static const struct CMUnitTest tests[] = {
     WITH_BOX(exports_go_on_where_they_ended),
     WITH_BOX(deletions_go_on_where_they_ended),
     WITH_BOX(the_timeout_applies_to_each_page),
+    WITH_BOX(a_page_that_times_out_is_requested_once_more),
     WITH_BOX(json_that_was_cut_short_is_invalid),
     WITH_BOX(memory_does_not_grow_with_a_listing),
 };

@@ -1,10 +1,12 @@
 #!/usr/bin/python3
-"""tests/e2e/backup.py - generates load during a backup and reads backups without kvctl; for 340 and 342.
+"""tests/e2e/backup.py - generates load during a backup and reads backups without kvctl; for 221, 340 and 342.
 
     backup.py rows N                     lines for kvctl import: k00000, k00001, ...
     backup.py write ENDPOINTS            changes those keys until SIGTERM; a line for each change
     backup.py judge BACKUP CHANGES       checks the backup against those changes at its barrier
     backup.py move ENDPOINTS             moves money between accounts of all groups until SIGTERM; a line for each transfer
+    backup.py shuffle ENDPOINTS PREFIX   renames and increments keys at both ends of PREFIX until SIGTERM; a line for each transaction
+    backup.py whole EXPORT COUNT         checks that an export is sorted, has COUNT keys, and no part of such a transaction
     backup.py money FILE...              the sums of the accounts in backups or exports, each one once
     backup.py sum FILE                   how many keys a backup or export holds, and their hash
     backup.py ending BACKUP SECONDS      the keys with a TTL, which must expire about SECONDS after the barrier
@@ -81,6 +83,34 @@ def move(endpoints):
                 over.wait(0.05)
 
     run_until_sigterm(over, mover, MOVERS)
+
+
+def shuffle(endpoints, prefix):
+    over = threading.Event()
+
+    def shuffler(number):
+        conn = Conn(int(endpoints.split(",")[0].rsplit(":", 1)[1]), timeout=60)
+        turn = 0
+        while not over.wait(0.002):
+            old, new = (f"{prefix}{'az'[t % 2]}/name/{number}/{t}" for t in (turn, turn + 1))
+            conn.call("kv.txn", [], [["del", old], ["put", new, "x"], ["incr", f"{prefix}a/sum/{number}", -1],
+                                     ["incr", f"{prefix}z/sum/{number}", 1]], [])
+            turn += 1
+            os.write(1, b"shuffled\n")
+
+    run_until_sigterm(over, shuffler, 2)
+
+
+def whole(path, count):
+    with open(path, encoding="utf-8") as file:
+        lines = [json.loads(line) for line in file]
+    keys = [line["key"] for line in lines]
+    assert keys == sorted(set(keys)), "the keys are not sorted, or repeat"
+    for number in range(2):
+        sums = [int(line["value"]) for line in lines if line["key"].endswith(f"/sum/{number}")]
+        turns = [int(key.rsplit("/", 1)[1]) for key in keys if f"/name/{number}/" in key]
+        assert len(turns) == 1 and sums == [-turns[0], turns[0]], f"sums {sums} with names {turns}"
+    assert len(keys) == int(count), f"{len(keys)} keys"
 
 
 def run_until_sigterm(over, work, count):
@@ -177,5 +207,5 @@ def catch(path, *command):
 
 
 if __name__ == "__main__":
-    verbs = {f.__name__: f for f in (rows, write, move, money, judge, ending, knows, redis, catch)}
+    verbs = {f.__name__: f for f in (rows, write, move, shuffle, whole, money, judge, ending, knows, redis, catch)}
     sys.exit({**verbs, "sum": sum_of}[sys.argv[1]](*sys.argv[2:]))

@@ -211,7 +211,7 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
     while (status == CTL_OK) {
         uint64_t pause_us = ASK_RETRY_US;
 
-        status = ctl_loop_call(b->ctl, request, out);
+        status = ctl_wait(b->ctl, request, out);
         if (status != CTL_OK || (*out)->error == 0 || (*out)->error == expected) {
             return status;
         }

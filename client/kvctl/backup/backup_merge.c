@@ -152,3 +152,14 @@ bool backup_merge_barrier(struct backup_merge *m, const struct token_at *ats,
     done_check(m);
     return true;
 }
+
+void backup_merge_mark(struct backup_merge *m)
+{
+    KV_ASSERT(m->phase == BACKUP_MOMENT);
+    memset(m->goal, 0xff, sizeof m->goal);
+    m->phase = BACKUP_LAST;
+    release(m);
+    if (m->held.error == 0) {
+        m->phase = BACKUP_DONE;
+    }
+}

@@ -87,4 +87,8 @@ void backup_merge_page_end(struct backup_merge *m, bool more, struct kv_bytes ne
 KV_MUST_CHECK bool backup_merge_barrier(struct backup_merge *m,
                                         const struct token_at *ats, uint32_t count);
 
+/* Call in MOMENT instead, at a mark of a consistent watch that was requested in this
+ * phase. The changes up to the mark are written. */
+void backup_merge_mark(struct backup_merge *m);
+
 #endif

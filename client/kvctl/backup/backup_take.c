@@ -5,14 +5,12 @@
 #include <uv.h>
 
 #include "client/kvctl/core/ttl.h"
-#include "common/base/step_size.h"
 #include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
 enum {
     TAKE_ATTEMPTS = 3,
     TAKE_UNVERIFIED_ATTEMPTS = 8, /* Enough for a rolling restart of seven nodes. */
-    TAKE_PAGE = 1000,
     TAKE_HELD_BYTES = 256 * 1024 * 1024,
 };
 
@@ -88,21 +86,21 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     }
 }
 
-void backup_watch_options(const struct backup *b, struct kv_watch_options *out)
+void backup_watch_options(uint32_t level, struct kv_watch_options *out)
 {
     kv_watch_options_init(out);
     out->what = KV_WATCH_PREFIX;
     out->key = kv_str("");
     out->ttl = true;
-    out->long_ttl = b->header.level >= LEVEL_NUMBERS;
-    out->leased = b->header.level >= LEVEL_ATTEMPTS;
+    out->long_ttl = level >= LEVEL_NUMBERS;
+    out->leased = level >= LEVEL_ATTEMPTS;
 }
 
 static int watch_begin(struct backup *b)
 {
     struct kv_watch_options options;
 
-    backup_watch_options(b, &options);
+    backup_watch_options(b->header.level, &options);
     options.callback = on_batch;
     options.ctx = b;
     if (kv_watch_start(b->ctl->client, &options, &b->watch) != 0) {
@@ -122,7 +120,6 @@ int backup_page_take(struct backup *b)
     uint64_t now_ms;
     int status;
 
-    request.limit = step_size(TAKE_PAGE);
     request.with_ttl = true;
     request.change = b->header.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
     /* A continuous backup outlives rollbacks, after which nodes refuse its token. */

@@ -85,7 +85,7 @@ void backup_forget(struct backup *b);
 int backup_take(struct backup *b);
 
 /* Sets the options of a watch on all keys, except for the callback. */
-void backup_watch_options(const struct backup *b, struct kv_watch_options *out);
+void backup_watch_options(uint32_t level, struct kv_watch_options *out);
 /* Converts event `i` of that watch, except for the change's group. */
 struct backup_change backup_change_of(const struct kv_watch_batch *batch, size_t i,
                                       uint64_t now_ms);

@@ -102,7 +102,7 @@ int follow_watch_start(struct follow *f)
 
     follow_watch_stop(f);
     b->watch_at_us = 0;
-    backup_watch_options(b, &options);
+    backup_watch_options(b->header.level, &options);
     options.pos = kv_mem(f->pos.data, f->pos.len);
     options.callback = on_batch;
     options.ctx = f;

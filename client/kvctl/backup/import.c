@@ -28,8 +28,7 @@ enum {
     IO_OBJECT_MAX = 8 * 1024 * 1024, /* A value of 1 MiB, each byte as \u00XX. */
     IO_SHOW_LINES = 16,              /* Objects between progress updates. */
     IO_BUFFER_BYTES = 64 * 1024,
-    IO_IN_FLIGHT = 64, /* Default number of puts in flight. */
-    IO_IN_FLIGHT_MAX = 1024,
+    IO_BUCKETS = 4096,
     IO_KEY_SHOWN = 80, /* Bytes of a key in a message. */
 };
 
@@ -42,6 +41,8 @@ struct import_slot {
     uint64_t line;   /* First line of the put's object; 0 if the slot is free. */
     uint64_t resume; /* Line from which to read that object again. */
     uint64_t hash;   /* Hash of the key. */
+    struct import_slot *next; /* In its bucket, or in the free list. */
+    struct window_ticket ticket;
 };
 
 /* The keys that are skipped for one reason, which makes the import fail. */
@@ -80,8 +81,7 @@ struct import {
     bool is_foreign; /* The input is a dump of another store. */
     bool is_partial; /* The dump is marked as incomplete. */
     bool is_backup;
-    uint32_t in_flight;
-    uint32_t in_flight_max;
+    struct flight flight;
     bool is_ended;   /* No more objects are read. */
     bool is_dropped; /* Puts in flight are abandoned. */
     bool is_refused; /* The whole file was rejected. */
@@ -91,7 +91,10 @@ struct import {
         uint64_t count;
         uint64_t line; /* First line with this loss. */
     } lost[RECORD_LOSSES];
-    struct import_slot slots[IO_IN_FLIGHT_MAX];
+    struct import_slot slots[FLIGHT_PUTS_MAX];
+    uint32_t slots_count; /* Of those that have been used. */
+    struct import_slot *free;
+    struct import_slot *buckets[IO_BUCKETS]; /* The occupied slots, by hash. */
 };
 
 /* Returns the number of leading lines that are certainly imported. */
@@ -107,7 +110,7 @@ static uint64_t lines_done(const struct import *im)
     if (im->held.resume != 0) {
         least = KV_MIN(least, im->held.resume);
     }
-    for (uint32_t i = 0; i < im->in_flight_max; i++) {
+    for (uint32_t i = 0; i < im->slots_count; i++) {
         if (im->slots[i].line != 0 && im->slots[i].resume < least) {
             least = im->slots[i].resume;
         }
@@ -143,16 +146,30 @@ static int failure_status(const struct kv_result *r)
     }
 }
 
+/* Returns the link to the occupied slot with this hash, or the NULL link that ends its
+ * bucket. */
+static struct import_slot **slot_find(struct import *im, uint64_t hash)
+{
+    struct import_slot **link = &im->buckets[hash % IO_BUCKETS];
+
+    while (*link != NULL && (*link)->hash != hash) {
+        link = &(*link)->next;
+    }
+    return link;
+}
+
 static void on_put(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct import_slot *slot = ctx;
     struct import *im = slot->im;
 
     (void)client;
-    im->in_flight--;
+    flight_end(&im->flight, slot->ticket, r);
     uv_stop(im->loop); /* Lets the caller of uv_run() check its condition. */
     if (r->error == 0) {
-        slot->line = 0;
+        *slot_find(im, slot->hash) = slot->next;
+        *slot = (struct import_slot){.next = im->free};
+        im->free = slot;
         if (im->put.has_if_rev && !r->swapped) {
             im->left.there++;
         } else {
@@ -191,30 +208,30 @@ static void import_look(struct import *im)
     }
 }
 
-/* Waits until a slot is free and no put of this key is in flight. Returns NULL if a
- * failure or a signal ends the import meanwhile. */
-static struct import_slot *slot_take(struct import *im, uint64_t hash)
+/* Waits until the window has room and no put of this key is in flight. Returns false if
+ * a failure or a signal ends the import meanwhile. */
+static bool room_wait(struct import *im, uint64_t hash)
 {
     while (!im->is_ended) {
-        struct import_slot *found = NULL;
-        bool clashes = false;
-
-        for (uint32_t i = 0; i < im->in_flight_max; i++) {
-            struct import_slot *slot = &im->slots[i];
-
-            if (slot->line == 0) {
-                found = slot;
-            } else if (slot->hash == hash) {
-                clashes = true;
-            }
-        }
-        if (found != NULL && !clashes) {
-            return found;
+        if (*slot_find(im, hash) == NULL && flight_admit(&im->flight)) {
+            return true;
         }
         (void)uv_run(im->loop, UV_RUN_ONCE);
         import_look(im);
     }
-    return NULL;
+    return false;
+}
+
+static struct import_slot *slot_take(struct import *im)
+{
+    struct import_slot *slot = im->free;
+
+    if (slot == NULL) {
+        KV_ASSERT(im->slots_count < KV_ARRAY_COUNT(im->slots));
+        return &im->slots[im->slots_count++];
+    }
+    im->free = slot->next;
+    return slot;
 }
 
 static void lost_count(struct import *im)
@@ -234,17 +251,18 @@ static void record_put(struct import *im)
 {
     struct kv_request request = kv_with_ttl(im->put, im->record.ttl_ms);
     uint64_t hash = hash_of(im->record.key);
-    struct import_slot *slot = slot_take(im, hash);
+    struct import_slot *slot;
     int rc;
 
-    if (slot == NULL) {
+    if (!room_wait(im, hash)) {
         return;
     }
+    slot = slot_take(im);
     request.key = im->record.key;
     request.value = im->record.value;
     rc = kv_start(im->client, request, on_put, slot);
-    while (rc == KV_ERR_BUSY && im->in_flight > 0 && !im->is_ended) {
-        (void)uv_run(im->loop, UV_RUN_ONCE); /* 64 MiB are queued for a node. */
+    while (rc == KV_ERR_BUSY && im->flight.puts > 0 && !im->is_ended) {
+        (void)uv_run(im->loop, UV_RUN_ONCE); /* The connection to a node is full. */
         import_look(im);
         if (!im->is_ended) {
             rc = kv_start(im->client, request, on_put, slot);
@@ -254,10 +272,13 @@ static void record_put(struct import *im)
         line_wrong(im, CTL_DATA, im->record.line, kv_last_error(im->client));
         return;
     }
-    *slot = (struct import_slot){
-        .im = im, .line = im->record.line, .resume = im->current_resume, .hash = hash};
+    *slot = (struct import_slot){.im = im,
+                                 .line = im->record.line,
+                                 .resume = im->current_resume,
+                                 .hash = hash,
+                                 .ticket = flight_begin(&im->flight, &request)};
+    *slot_find(im, hash) = slot;
     im->current_resume = 0;
-    im->in_flight++;
     lost_count(im);
 }
 
@@ -492,7 +513,7 @@ static void import_run(struct import *im)
         im->is_ended = false;
         steps_run(im, held_next);
     }
-    while (im->in_flight > 0 && !im->is_dropped) {
+    while (im->flight.puts > 0 && !im->is_dropped) {
         (void)uv_run(im->loop, UV_RUN_ONCE);
         import_look(im);
     }
@@ -659,7 +680,7 @@ static int import_all(struct import *im)
 int ctl_import(struct ctl *ctl)
 {
     struct import *im = arena_zalloc(&ctl->arena, sizeof *im);
-    uint64_t in_flight = IO_IN_FLIGHT;
+    struct flight flight;
     uint64_t skip = 0;
     char *object;
     int status;
@@ -669,11 +690,9 @@ int ctl_import(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "\"%s\" is not a number of lines",
                         ctl->values[CTL_OPT_SKIP]);
     }
-    if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
-        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], IO_IN_FLIGHT_MAX, &in_flight) ||
-         in_flight == 0)) {
-        return ctl_fail(CTL_USAGE, "--flight must be a number from 1 to %d",
-                        IO_IN_FLIGHT_MAX);
+    status = flight_init(&flight, ctl);
+    if (status != CTL_OK) {
+        return status;
     }
     object = arena_alloc(&ctl->arena, IO_OBJECT_MAX);
     if (im != NULL) {
@@ -698,7 +717,7 @@ int ctl_import(struct ctl *ctl)
         return status;
     }
     im->ctl = ctl;
-    im->in_flight_max = (uint32_t)in_flight;
+    im->flight = flight;
     im->progress.what = "lines done"; /* Includes the lines skipped by --skip. */
     status = import_all(im);
     held_close(&im->held);

@@ -91,6 +91,7 @@ int import_backup(struct ctl *ctl, int fd, struct kv_view first)
         status = ctl_loop_open(ctl);
     }
     if (status == CTL_OK) {
+        ctl->is_long_running = true; /* Puts go straight to the leaders. */
         status = ctl_open(ctl);
     }
     if (status == CTL_OK) {

@@ -479,6 +479,7 @@ static int restore(struct ctl *ctl)
         status = ctl_loop_open(ctl);
     }
     if (status == CTL_OK) {
+        ctl->is_long_running = true; /* Puts go straight to the leaders. */
         status = ctl_open(ctl);
     }
     if (status == CTL_OK) {

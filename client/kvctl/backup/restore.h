@@ -10,6 +10,7 @@
 
 #include "client/kvctl/backup/backup_dir.h"
 #include "client/kvctl/core/out.h"
+#include "client/kvctl/backup/flight.h"
 #include "client/kvctl/core/scan.h"
 
 /* ---- restore_later.c: finds the last line for each key; no I/O ---- */
@@ -142,8 +143,8 @@ struct putter {
     struct ctl_progress progress;
     int status; /* The first failure. */
     struct putter_slot *free;
-    uint32_t in_flight;
-    uint64_t in_flight_bytes, turns;
+    struct flight flight;
+    uint64_t turns;
 };
 
 /* Parses --flight. The putter must outlive ctl's client. */

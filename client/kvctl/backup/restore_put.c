@@ -12,9 +12,6 @@
 #include "common/io/monotonic.h"
 
 enum {
-    PUTTER_IN_FLIGHT = 256,
-    PUTTER_IN_FLIGHT_MAX = 1024,
-    PUTTER_BYTES = 8 * 1024 * 1024, /* In flight; more would only queue at the nodes. */
     PUTTER_TURN_LINES = 32,
     /* Tolerated difference between the leader's clock and ours. */
     PUTTER_DRIFT_MS = 1000,
@@ -24,7 +21,7 @@ enum {
 struct putter_slot {
     struct putter *putter;
     struct putter_slot *next; /* In the free list. */
-    size_t bytes;
+    struct window_ticket ticket;
     /* For reading back: */
     struct sum sum;   /* count is 0 if the key is not read back. */
     uint64_t ttl_ms;  /* The TTL of the put. */
@@ -67,7 +64,7 @@ int restore_call(struct ctl *ctl, struct kv_request request,
 
     uv_update_time(ctl_loop_uv(ctl));
     request.deadline_ms = ctl->timeout_ms;
-    status = ctl_loop_call(ctl, request, out);
+    status = ctl_wait(ctl, request, out);
     if (status == CTL_OK && (*out)->error != 0) {
         status = ctl_result_fail(ctl, *out);
         kv_result_free(*out);
@@ -101,8 +98,7 @@ static void slot_end(struct putter_slot *slot, const struct kv_result *r)
             p->status = ctl_result_fail(p->ctl, r);
         }
     }
-    p->in_flight--;
-    p->in_flight_bytes -= slot->bytes;
+    flight_end(&p->flight, slot->ticket, r);
     slot->next = p->free;
     p->free = slot;
 }
@@ -187,25 +183,23 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
 
 int putter_init(struct putter *p, struct ctl *ctl, const struct source *source)
 {
-    uint64_t in_flight = PUTTER_IN_FLIGHT;
     struct putter_slot *slots;
+    struct flight flight;
+    int status = flight_init(&flight, ctl);
 
-    if (ctl_has(ctl, CTL_OPT_FLIGHT) &&
-        (!ctl_number_parse(ctl->values[CTL_OPT_FLIGHT], PUTTER_IN_FLIGHT_MAX,
-                           &in_flight) ||
-         in_flight == 0)) {
-        return ctl_fail(CTL_USAGE, "--flight must be a number from 1 to %d",
-                        PUTTER_IN_FLIGHT_MAX);
+    if (status != CTL_OK) {
+        return status;
     }
-    slots = arena_zalloc(&ctl->arena, in_flight * sizeof *slots);
+    slots = arena_zalloc(&ctl->arena, flight.puts_max * sizeof *slots);
     if (slots == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
     *p = (struct putter){.ctl = ctl,
                          .source = source,
+                         .flight = flight,
                          .put = kv_put(kv_nil(), kv_nil()),
                          .progress = {.what = "keys written"}};
-    for (uint64_t i = 0; i < in_flight; i++) {
+    for (uint64_t i = 0; i < flight.puts_max; i++) {
         slots[i].putter = p;
         slots[i].next = p->free;
         p->free = &slots[i];
@@ -263,11 +257,40 @@ static uint64_t ttl_of(const struct putter *p, const struct backup_line *l)
     return l->until_ms > origin_ms ? l->until_ms - origin_ms : 1;
 }
 
+static bool put_admit(struct putter *p)
+{
+    /* A read starts in a callback, which cannot wait for room on its connection. */
+    if (p->reads_back && p->flight.puts >= KV_INFLIGHT_PER_CONN_MAX) {
+        return false;
+    }
+    return flight_admit(&p->flight);
+}
+
 static void puts_wait(struct putter *p)
 {
-    while (p->in_flight > 0 && p->ctl->ended_by == 0) {
+    while (p->flight.puts > 0 && p->ctl->ended_by == 0) {
         loop_run(p, UV_RUN_ONCE);
     }
+}
+
+/* Returns false after a failure or a signal. */
+static bool put_start(struct putter *p, struct kv_request put, struct putter_slot *slot)
+{
+    while (p->status == CTL_OK) {
+        int rc;
+
+        uv_update_time(ctl_loop_uv(p->ctl)); /* The deadline starts at loop time. */
+        rc = kv_start(p->ctl->client, put, on_put, slot);
+        if (rc == 0) {
+            return true;
+        }
+        if (rc == KV_ERR_BUSY && p->flight.puts > 0) {
+            loop_run(p, UV_RUN_ONCE); /* The connection to a node is full. */
+        } else {
+            start_fail(p);
+        }
+    }
+    return false;
 }
 
 static int key_put(struct putter *p, const struct backup_line *l)
@@ -276,8 +299,7 @@ static int key_put(struct putter *p, const struct backup_line *l)
     struct kv_request request = kv_with_ttl(p->put, ttl_ms);
     struct putter_slot *slot;
 
-    while (p->status == CTL_OK &&
-           (p->free == NULL || p->in_flight_bytes > PUTTER_BYTES)) {
+    while (p->status == CTL_OK && !put_admit(p)) {
         loop_run(p, UV_RUN_ONCE);
     }
     if (p->status != CTL_OK) {
@@ -290,7 +312,6 @@ static int key_put(struct putter *p, const struct backup_line *l)
     }
     request.deadline_ms = p->ctl->timeout_ms;
     slot = p->free;
-    slot->bytes = l->key.len + l->value.len;
     slot->sum = (struct sum){0};
     if (p->reads_back && ttl_ms != 0) {
         KV_ASSERT(l->key.len <= sizeof slot->key);
@@ -300,14 +321,11 @@ static int key_put(struct putter *p, const struct backup_line *l)
         slot->key_len = l->key.len;
         memcpy(slot->key, l->key.data, l->key.len);
     }
-    uv_update_time(ctl_loop_uv(p->ctl)); /* The deadline starts at loop time. */
-    if (kv_start(p->ctl->client, request, on_put, slot) != 0) {
-        start_fail(p);
+    p->free = slot->next; /* Other slots may become free meanwhile. */
+    if (!put_start(p, request, slot)) {
         return p->status;
     }
-    p->free = slot->next;
-    p->in_flight++;
-    p->in_flight_bytes += slot->bytes;
+    slot->ticket = flight_begin(&p->flight, &request);
     return putter_turn(p);
 }
 

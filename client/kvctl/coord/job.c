@@ -14,6 +14,7 @@
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "client/kvctl/core/page.h"
 #include "common/io/monotonic.h"
 
 enum {
@@ -190,20 +191,28 @@ static void on_result(struct kv_client *client, const struct kv_result *result,
     uv_stop(ctl_loop_uv(j->ctl));
 }
 
-/* Sends the request once. Signals do not interrupt it, so that a job's state change
- * completes. */
+/* Like ctl_wait(), but signals do not interrupt the request, so that a job's state
+ * change completes. */
 static int call_once(struct jobs *j, struct kv_request request)
 {
-    j->result = NULL;
-    j->asked_at = monotonic_ms();
-    if (kv_start(j->ctl->client, request, on_result, j) != 0) {
-        j->is_refused = true;
-        return ctl_fail(CTL_USAGE, "%s", kv_last_error(j->ctl->client));
+    for (;;) {
+        struct ctl_page page;
+
+        ctl_page_begin(j->ctl, request, &page);
+        j->result = NULL;
+        j->asked_at = monotonic_ms();
+        if (kv_start(j->ctl->client, page.request, on_result, j) != 0) {
+            j->is_refused = true;
+            return ctl_fail(CTL_USAGE, "%s", kv_last_error(j->ctl->client));
+        }
+        while (j->result == NULL) {
+            job_poll(j, JOB_POLL_MS);
+        }
+        if (!ctl_page_end(j->ctl, &page, j->result) || j->signal != 0) {
+            return CTL_OK;
+        }
+        kv_result_free(j->result);
     }
-    while (j->result == NULL) {
-        job_poll(j, JOB_POLL_MS);
-    }
-    return CTL_OK;
 }
 
 int job_call(struct jobs *j, struct kv_request request, const struct kv_result **out)
@@ -266,8 +275,8 @@ int job_transact(struct jobs *j, const struct kv_txn *txn, bool *out_succeeded)
 void job_page_close(struct job_page *page)
 {
     kv_result_free(page->result);
-    page->result = NULL;
-    page->count = 0;
+    kv_mem_free(page->jobs);
+    *page = (struct job_page){0};
 }
 
 int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
@@ -289,6 +298,10 @@ int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
             return status;
         }
         io->result = r;
+        io->jobs = kv_mem_zalloc((r->items_count + 1) * sizeof *io->jobs);
+        if (io->jobs == NULL) {
+            return ctl_fail(CTL_DATA, "out of memory");
+        }
         for (size_t i = 0; i < KV_MIN(r->items_count, (size_t)limit); i++) {
             struct job *job = &io->jobs[io->count];
 

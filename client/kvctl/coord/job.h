@@ -14,9 +14,10 @@
 
 #include "client/kvctl/core/ctl.h"
 #include "client/kvctl/coord/job_rule.h"
+#include "rpc/limits.h"
 
 enum {
-    JOB_PAGE_MAX = 1000,
+    JOB_PAGE_MAX = KV_RANGE_ITEMS_MAX, /* The window of core/page.h reduces it. */
     JOB_WATCHES = 2,
     JOB_PROOF_BYTES = 64,
     JOB_OWN_OPS_MAX = 5,     /* Operations that kvctl adds to `txn --at-end`. */
@@ -80,7 +81,7 @@ struct job {
 
 struct job_page {
     const struct kv_result *result; /* Owns the values. */
-    struct job jobs[JOB_PAGE_MAX];
+    struct job *jobs;
     uint32_t count; /* 0 only if no jobs are left. */
 };
 

@@ -11,11 +11,15 @@
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 #include "common/base/step_size.h"
+#include "common/io/monotonic.h"
 #include "common/util/text.h"
 #include "rpc/limits.h"
 
 enum {
-    LOCKS_PAGE = 256,
+    /* Each lock of a page takes a request, and these are in flight together. */
+    LOCKS_PAGE_MIN = 16,
+    LOCKS_PAGE_START = 256,
+    LOCKS_PAGE_MAX = KV_INFLIGHT_PER_CONN_MAX / 2,
 };
 
 /* `kvctl lock` shows HOST:PID in the value; other clients may set only the owner. */
@@ -37,9 +41,15 @@ static json_t *holder_json(const struct kv_item *holder)
 
 /* ---- listing ---- */
 
+struct listing {
+    size_t holders;
+    struct window window;
+};
+
 struct page {
     const struct kv_result *names;
-    const struct kv_result *infos[LOCKS_PAGE]; /* One per name; NULL while in flight. */
+    const struct kv_result
+        *infos[LOCKS_PAGE_MAX]; /* One per name; NULL while in flight. */
 };
 
 static void on_info(struct kv_client *client, const struct kv_result *r, void *ctx)
@@ -138,16 +148,19 @@ static size_t page_print(struct ctl *ctl, const struct page *page)
 static int page_show(struct ctl *ctl, struct ctl_scan *scan,
                      const struct kv_result *names)
 {
-    size_t *holders = scan->ctx;
+    struct listing *l = scan->ctx;
     struct page page = {.names = names};
     int status;
 
-    if (names->items_count > LOCKS_PAGE) {
+    if (names->items_count > LOCKS_PAGE_MAX) {
         return ctl_fail(CTL_DATA, "%s sent an invalid page of locks", names->endpoint);
     }
     status = infos_read(ctl, &page);
     if (status == CTL_OK) {
-        *holders += page_print(ctl, &page);
+        window_reply(&l->window, window_send(&l->window, l->window.size, scan->sent_ms),
+                     monotonic_ms());
+        scan->request.limit = step_size(l->window.size);
+        l->holders += page_print(ctl, &page);
     }
     for (size_t i = 0; i < names->items_count; i++) {
         kv_result_free(page.infos[i]);
@@ -158,8 +171,8 @@ static int page_show(struct ctl *ctl, struct ctl_scan *scan,
 static int locks_list(struct ctl *ctl, const char *prefix)
 {
     uint8_t end[KV_LOCK_NAME_BYTES_MAX];
-    size_t holders = 0;
-    struct ctl_scan scan = {.take = page_show, .ctx = &holders};
+    struct listing l = {0};
+    struct ctl_scan scan = {.take = page_show, .ctx = &l};
     int status;
 
     if (strlen(prefix) > sizeof end) {
@@ -169,13 +182,18 @@ static int locks_list(struct ctl *ctl, const char *prefix)
     }
     scan.request =
         kv_lock_list(kv_str(prefix), kv_mem(end, ctl_prefix_end(prefix, end)));
-    scan.request.limit = step_size(LOCKS_PAGE);
+    window_init(&l.window,
+                (struct window_limits){.min = LOCKS_PAGE_MIN,
+                                       .start = LOCKS_PAGE_START,
+                                       .max = LOCKS_PAGE_MAX},
+                ctl->timeout_ms);
+    scan.request.limit = step_size(l.window.size);
     scan.request.level = KV_LEVEL_LINEARIZABLE;
     status = ctl_loop_open(ctl);
     if (status == CTL_OK) {
         status = ctl_scan_run(ctl, &scan);
     }
-    if (status == CTL_OK && holders == 0 && ctl->format != CTL_JSON) {
+    if (status == CTL_OK && l.holders == 0 && ctl->format != CTL_JSON) {
         ctl_say("no lock is held%s", prefix[0] != '\0' ? " with this prefix" : "");
     }
     return status;

@@ -10,10 +10,6 @@
 #include "common/base/duration.h"
 #include "rpc/txn.h"
 
-enum {
-    QUEUE_DEAD_PAGE = 100,
-};
-
 /* ---- push ---- */
 
 static struct kv_view now_text(char buffer[JOB_PROOF_BYTES])
@@ -274,7 +270,7 @@ static int dead_walk(struct jobs *j, struct job_page *page, uint64_t *io_count)
     int status;
 
     do {
-        status = job_page_read(j, 'd', from, QUEUE_DEAD_PAGE, page);
+        status = job_page_read(j, 'd', from, JOB_PAGE_MAX, page);
         for (uint32_t i = 0; i < page->count && status == CTL_OK && j->signal == 0;
              i++) {
             if (io_count != NULL) {

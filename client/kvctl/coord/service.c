@@ -87,11 +87,8 @@ struct list {
     struct buf items;
     uint64_t rev; /* No page was older than this revision. */
     uint32_t pages_count;
-    bool is_asking;
     const struct kv_result *failure;
 };
-
-static void list_ask(struct list *l, struct kv_view from);
 
 static void instance_append(struct buf *items, struct kv_bytes address,
                             const struct instance *instance)
@@ -164,12 +161,9 @@ static void list_print(struct list *l)
     buf_reset(&l->items);
 }
 
-static void on_page(struct kv_client *client, const struct kv_result *r, void *ctx)
+static void page_take(struct list *l, const struct kv_result *r)
 {
-    struct list *l = ctx;
-
-    (void)client;
-    for (size_t i = 0; r->error == 0 && i < r->items_count; i++) {
+    for (size_t i = 0; i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
         uint64_t ttl_ms = kv_item_ttl_ms(item);
 
@@ -184,36 +178,21 @@ static void on_page(struct kv_client *client, const struct kv_result *r, void *c
     if (!l->is_followed && l->items.error == 0) {
         list_print(l);
     }
-    if (r->error == 0 && r->more && l->limit == 0 && ferror(stdout) == 0) {
-        list_ask(l, r->next);
-        return;
-    }
-    l->failure = NULL;
-    if (r->error != 0) {
-        l->failure = kv_result_copy(r);
-        if (l->failure == NULL) {
-            l->items.error = KV_ERR_NO_MEMORY;
-        }
-    }
-    l->is_asking = false;
 }
 
-static void list_ask(struct list *l, struct kv_view from)
+static int page_read(struct list *l, struct kv_view from, const struct kv_result **out)
 {
     struct kv_request request = kv_range(from, kv_mem(l->end, l->end_len));
     struct kv_extension extension = {.leased = l->level >= LEVEL_ATTEMPTS};
 
-    request.limit = l->limit != 0 ? l->limit : KV_RANGE_ITEMS_MAX;
+    request.limit = l->limit;
     request.deadline_ms = l->ctl->timeout_ms;
     if (l->is_followed) { /* The list must not be older than the start of the watch. */
         request.level = KV_LEVEL_LINEARIZABLE;
         request.with_ttl = true;
         request = kv_extend(request, &extension, sizeof extension);
     }
-    l->is_asking = kv_start(l->ctl->client, request, on_page, l) == 0;
-    if (!l->is_asking) {
-        l->items.error = KV_ERR_NO_MEMORY;
-    }
+    return ctl_wait(l->ctl, request, out);
 }
 
 static int memory_fail(void)
@@ -226,7 +205,8 @@ static int memory_fail(void)
 static int list_read(struct list *l, const char *address, uint32_t limit)
 {
     char from[KV_KEY_BYTES_MAX + 1];
-    struct ctl *ctl = l->ctl;
+    const struct kv_result *page = NULL;
+    int status;
 
     kv_result_free(l->failure);
     l->failure = NULL;
@@ -234,16 +214,24 @@ static int list_read(struct list *l, const char *address, uint32_t limit)
     l->rev = l->pages_count = 0;
     buf_reset(&l->items);
     (void)snprintf(from, sizeof from, "%s%s", l->prefix, address);
-    list_ask(l, kv_str(from));
-    while (l->is_asking) {
-        ctl->ended_by = ctl_loop_signal(ctl);
-        if (ctl->ended_by != 0) {
+    status = page_read(l, kv_str(from), &page);
+    while (status == CTL_OK && page->error == 0) {
+        const struct kv_result *previous = page;
+
+        page_take(l, page);
+        if (!page->more || limit != 0 || ferror(stdout) != 0) {
             break;
         }
-        ctl_loop_turn(ctl, SERVICE_PAUSE_MS);
+        status = page_read(l, previous->next, &page);
+        kv_result_free(previous);
     }
-    if (ctl->ended_by != 0) {
-        return CTL_UNKNOWN;
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (page->error != 0) {
+        l->failure = page;
+    } else {
+        kv_result_free(page);
     }
     if (l->items.error != 0) {
         return memory_fail();

@@ -10,6 +10,7 @@
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "client/kvctl/core/page.h"
 #include "client/kvctl/core/token.h"
 #include "client/start.h"
 #include "common/util/address.h"
@@ -322,14 +323,31 @@ static int idem_take(const struct ctl *ctl, struct kv_request *out)
     return CTL_OK;
 }
 
-int ctl_wait(struct ctl *ctl, struct kv_request request,
-             const struct kv_result **out_result)
+static int wait_once(struct ctl *ctl, struct kv_request request,
+                     const struct kv_result **out_result)
 {
     if (ctl->loop != NULL) {
         return ctl_loop_call(ctl, request, out_result);
     }
     *out_result = kv_wait(ctl->client, request);
     return CTL_OK;
+}
+
+int ctl_wait(struct ctl *ctl, struct kv_request request,
+             const struct kv_result **out_result)
+{
+    for (;;) {
+        struct ctl_page page;
+        int status;
+
+        ctl_page_begin(ctl, request, &page);
+        status = wait_once(ctl, page.request, out_result);
+        if (status != CTL_OK || !ctl_page_end(ctl, &page, *out_result)) {
+            return status;
+        }
+        kv_result_free(*out_result);
+        ctl_deadline_renew(ctl);
+    }
 }
 
 /* Carries out a request. *out_result may be an error. */

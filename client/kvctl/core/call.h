@@ -23,8 +23,9 @@ uint32_t ctl_left_ms(const struct ctl *ctl);
  * goes on without it. This grows with --timeout and with the measured round trip. */
 uint32_t ctl_node_ms(const struct ctl *ctl);
 
-/* Sends the request as it is, and waits. Returns CTL_OK and a result that may be an
- * error, or the status of ctl_loop_call(). */
+/* Sends the request and waits. A range is sized, and repeated after a timeout, as
+ * page.h describes. Returns CTL_OK and a result that may be an error, or the status of
+ * ctl_loop_call(). */
 int ctl_wait(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result);
 

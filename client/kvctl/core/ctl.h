@@ -11,6 +11,7 @@
 
 #include "client/kv.h"
 #include "client/kvctl/core/cmdline.h"
+#include "client/kvctl/core/window.h"
 #include "client/url.h"
 #include "common/base/arena.h"
 #include "common/base/check.h"
@@ -89,7 +90,8 @@ struct ctl {
     /* The output rests on node `view_of`, which may be cut off from the majority of
      * `view_group`. The node is 0 if there is no such doubt; see cluster_find.h. */
     uint32_t view_of, view_group;
-    bool is_change; /* A success comes from a leader, whichever node was asked. */
+    bool is_change;      /* A success comes from a leader, whichever node was asked. */
+    struct window pages; /* page.c; zeroed until the first page. */
     struct ctl_fences *fences;       /* fence.c; NULL until they are first needed. */
     struct arena arena;              /* Texts and tables, until the end. */
     char failures[CTL_FAILURES_MAX]; /* "h:p (connection refused), ..." */

@@ -23,6 +23,7 @@ static int page_read(struct ctl *ctl, struct ctl_scan *scan,
     /* Neither the number of pages nor the time that the reader of stdout takes has a
      * bound. */
     ctl_deadline_renew(ctl);
+    scan->sent_ms = monotonic_ms();
     if (scan->request.with_ttl) {
         return ctl_call_with_ttls(ctl, &scan->request, out_page, &scan->has_capped_ttl);
     }
@@ -40,6 +41,7 @@ static int page_take(struct ctl *ctl, struct ctl_scan *scan,
         return ctl_fail(CTL_DATA, "%s sent a page with an invalid continuation key",
                         page->endpoint);
     }
+    scan->pages_count++;
     arena_init(&ctl->arena, lasting.block_bytes, 0);
     status = scan->take(ctl, scan, page);
     arena_close(&ctl->arena);

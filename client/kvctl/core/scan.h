@@ -23,6 +23,8 @@ struct ctl_scan {
      * it returns, so it must not call ctl_call(). */
     int (*take)(struct ctl *ctl, struct ctl_scan *scan, const struct kv_result *page);
     void *ctx;
+    uint64_t pages_count; /* Including the page that `take` is called with. */
+    uint64_t sent_ms;     /* When that page was requested, in monotonic_ms(). */
     bool is_done;
     bool has_capped_ttl; /* See ctl_call_with_ttls(). */
     uint8_t next[KV_BOUND_BYTES_MAX];

@@ -7,9 +7,12 @@
 #include "client/kvctl/core/scan.h"
 #include "client/kvctl/kv/commands.h"
 #include "common/base/bytes.h"
+#include "common/io/monotonic.h"
 
 enum {
     SCAN_KEY_MAX = 480,
+    DEL_KEYS_MIN = 125, /* Of each group in one step. */
+    DEL_KEYS_START = 1000,
 };
 
 /* The range of a deletion. */
@@ -19,6 +22,7 @@ struct scan_del {
     uint8_t end[SCAN_KEY_MAX + 1];
     size_t end_len;
     struct ctl_progress progress; /* Counts only confirmed deletions. */
+    struct window window;
 };
 
 /* Parses the bounds. Returns CTL_OK, or CTL_USAGE after a message. */
@@ -70,10 +74,13 @@ static int del_bounds(const struct ctl *ctl, struct scan_del *d)
 static int del_take(struct ctl *ctl, struct ctl_scan *scan,
                     const struct kv_result *step)
 {
-    struct ctl_progress *progress = scan->ctx;
+    struct scan_del *d = scan->ctx;
 
     (void)ctl;
-    ctl_progress_show(progress, progress->count + (uint64_t)step->number);
+    ctl_progress_show(&d->progress, d->progress.count + (uint64_t)step->number);
+    window_reply(&d->window, window_send(&d->window, d->window.size, scan->sent_ms),
+                 monotonic_ms());
+    scan->request.limit = d->window.size;
     return CTL_OK;
 }
 
@@ -97,7 +104,7 @@ static void del_print(struct ctl *ctl, const struct ctl_scan *scan, uint64_t cou
 int ctl_del_range(struct ctl *ctl)
 {
     struct scan_del d = {.progress = {.what = "keys deleted"}};
-    struct ctl_scan scan = {.take = del_take, .ctx = &d.progress};
+    struct ctl_scan scan = {.take = del_take, .ctx = &d};
     int status = del_bounds(ctl, &d);
 
     if (status == CTL_OK) {
@@ -110,6 +117,12 @@ int ctl_del_range(struct ctl *ctl)
         return status;
     }
     scan.request = kv_delrange(kv_mem(d.begin, d.begin_len), kv_mem(d.end, d.end_len));
+    window_init(&d.window,
+                (struct window_limits){.min = DEL_KEYS_MIN,
+                                       .start = DEL_KEYS_START,
+                                       .max = KV_RANGE_ITEMS_MAX},
+                ctl->timeout_ms);
+    scan.request.limit = d.window.size;
     status = ctl_scan_run(ctl, &scan);
     ctl_progress_end(&d.progress);
     del_print(ctl, &scan, d.progress.count);

@@ -6,11 +6,6 @@
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 #include "client/kvctl/kv/commands.h"
-#include "common/base/step_size.h"
-
-enum {
-    RANGE_PAGE = 1000, /* Items asked for at a time. */
-};
 
 /* BEGIN and END, or --prefix; `end_bytes` has room for a key. CTL_OK, or CTL_USAGE
  * after a message. */
@@ -43,7 +38,8 @@ struct listing {
     struct ctl_json_list items;
     json_t *ats;                /* Each group's first, and therefore oldest, `at`. */
     bool has_at[KV_GROUPS_MAX]; /* By group ID. */
-    const char *pos;            /* Of a snapshot, in hex; otherwise NULL. */
+    bool is_paged;
+    const char *pos; /* Of a snapshot, in hex; otherwise NULL. */
 };
 
 static json_t *item_json(const struct ctl *ctl, const struct kv_item *item)
@@ -128,13 +124,13 @@ static void range_print(struct ctl *ctl, struct listing *l,
     l->count += page->items_count;
 }
 
-/* Returns the size of the page that follows `count` items; 0 at the end of --limit. */
+/* Returns the limit of the page that follows `count` items; 0 at the end of --limit. */
 static uint32_t page_limit(const struct ctl *ctl, uint64_t count)
 {
     uint64_t left =
         ctl->limit == 0 ? UINT64_MAX : ctl->limit - KV_MIN(count, (uint64_t)ctl->limit);
 
-    return (uint32_t)KV_MIN(left, (uint64_t)step_size(RANGE_PAGE));
+    return (uint32_t)KV_MIN(left, (uint64_t)KV_RANGE_ITEMS_MAX);
 }
 
 static int range_take(struct ctl *ctl, struct ctl_scan *scan,
@@ -143,6 +139,7 @@ static int range_take(struct ctl *ctl, struct ctl_scan *scan,
     struct listing *l = scan->ctx;
 
     range_print(ctl, l, page);
+    l->is_paged = scan->pages_count > 1;
     scan->request.limit = page_limit(ctl, l->count);
     scan->is_done = scan->request.limit == 0;
     return CTL_OK;
@@ -213,7 +210,11 @@ int ctl_range(struct ctl *ctl)
     status = (is_snapshot ? range_snapshot : range_pages)(ctl, begin, end, &l);
     if (ctl->format == CTL_JSON) {
         ctl_json_list_end(&l.items, status,
-                          json_pack("{sO ss*}", "at", l.ats, "pos", l.pos));
+                          json_pack("{sO ss* so*}", "at", l.ats, "pos", l.pos, "paged",
+                                    l.is_paged ? json_true() : NULL));
+    } else if (status == CTL_OK && l.is_paged) {
+        ctl_say("the list was read in pages, so it is not one point in time; for that, "
+                "use: kvctl export");
     }
     json_decref(l.ats);
     return status;
@@ -221,13 +222,18 @@ int ctl_range(struct ctl *ctl)
 
 /* ---- count ---- */
 
-static void count_print(const struct ctl *ctl, const struct kv_result *r, int64_t keys)
+static void count_print(const struct ctl *ctl, const struct kv_result *r, int64_t keys,
+                        bool is_paged)
 {
     json_t *object;
     json_t *ats;
 
     if (ctl->format != CTL_JSON) {
         printf("%lld\n", (long long)keys);
+        if (is_paged) {
+            ctl_say("the keys were counted in pages, so the number is not of one "
+                    "point in time");
+        }
         return;
     }
     object = json_object();
@@ -237,6 +243,9 @@ static void count_print(const struct ctl *ctl, const struct kv_result *r, int64_
     }
     ctl_json_set(object, "count", json_integer((json_int_t)keys));
     ctl_json_set(object, "at", ats);
+    if (is_paged) {
+        ctl_json_set(object, "paged", json_true());
+    }
     ctl_json_print(object);
 }
 
@@ -247,7 +256,9 @@ static int count_take(struct ctl *ctl, struct ctl_scan *scan,
 
     *keys += page->number;
     if (!page->more) {
-        count_print(ctl, page, *keys);
+        /* A node counts a larger range in pages too, even for one reply. */
+        count_print(ctl, page, *keys,
+                    scan->pages_count > 1 || *keys > KV_RANGE_ITEMS_MAX);
     }
     return CTL_OK;
 }
