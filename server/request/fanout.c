@@ -146,17 +146,25 @@ bool fanout_replan(struct fanout *f, struct arena *arena)
 
 /* ---- atomic reads ---- */
 
-/* After a transient error the parts are read anyway. Their replies show whether the
- * plan is outdated, and they can still succeed. */
+/* Returns true if the parts are read although the first round has failed. Their replies
+ * show whether the plan is outdated. A round with claims has a short timeout, but any
+ * other has used up the request's time. */
+static bool may_read_anyway(const struct fanout *f)
+{
+    const struct atomic_read *r = &f->retry.read;
+
+    return subrequest_error_is_transient(r->error.code) &&
+           (r->takes_claims || r->error.code != KV_ETIMEOUT) &&
+           f->node->now_ms < f->deadline_ms && f->node->phase != NODE_HALTED;
+}
+
 static void bases_ready(void *owner)
 {
     struct fanout *f = owner;
     const struct rpc_error *error = &f->retry.read.error;
 
     f->pending--;
-    if (error->code != 0 &&
-        (!subrequest_error_is_transient(error->code) ||
-         f->node->now_ms >= f->deadline_ms || f->node->phase == NODE_HALTED)) {
+    if (error->code != 0 && !may_read_anyway(f)) {
         f->error = *error;
         f->ops->finish(f);
         return;

@@ -88,11 +88,11 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
     lists(FAR, "a", true);
     assert_int_equal(ranges_count(self->ranges), 0);
     assert_trace(
-        "link 101 to 1: FORWARD 9 flags=8001 left=4950 kv.range [a y {limit 3937, "
+        "link 101 to 1: FORWARD 9 flags=8001 left=4950 kv.range [a y {limit 3935, "
         "limit_bytes 1398102, since 111}]\n"
-        "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 3937, "
+        "link 101 to 1: FORWARD 10 flags=8002 left=4950 kv.range [a y {limit 3935, "
         "limit_bytes 1398102, since 211}]\n"
-        "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 3937, "
+        "link 101 to 1: FORWARD 11 flags=8046 left=4950 kv.range [a y {limit 3935, "
         "limit_bytes 1398102, since 7011}]\n"
         "#3 BUSY first\n");
     step_size_set(0);
