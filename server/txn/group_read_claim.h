@@ -1,5 +1,5 @@
-/* server/txn/group_read_claim.h - read claims: how a read-only transaction holds
- * writers back without a log entry.
+/* server/txn/group_read_claim.h - read claims: how an atomic read (atomic_read.h)
+ * holds writers back without a log entry.
  *
  *   first round ──earlier writes have gone──► claimed ──log applied──► answered
  *                                                └──second round, deadline──► released
@@ -8,8 +8,8 @@
  * that took it. Meanwhile conflicting writes wait (group_txn_wait.h), and so does the
  * group's expiry of keys. read_claim_rule.h keeps both sides from starving.
  *
- * Safety does not depend on a claim. The second round checks that no key has changed
- * (apply_has_changed()), so a claim that is lost or passed costs one more attempt.
+ * Safety does not depend on a claim. The read checks that no key has changed
+ * (server/apply/apply_changes.h), so a claim that is lost or passed costs one more attempt.
  *
  * Threads: loop thread. */
 #ifndef KV_SERVER_TXN_GROUP_READ_CLAIM_H
