@@ -14,8 +14,9 @@ type answer struct {
 	foreignStatus int // Of a response that is not a node's.
 	askedAt       time.Time
 	response      []byte
-	result        *reply // The decoded response of a method on keys, or nil.
-	failure       *Error // nil for a result.
+	result        *reply     // The decoded response of a method on keys, or nil.
+	poll          *pollReply // That of kv.watch, or nil.
+	failure       *Error     // nil for a result.
 	detail        errorDetail
 }
 
@@ -25,10 +26,11 @@ func noAnswer(err error) *answer {
 }
 
 // answerOf tells a node's response from those of proxies and other servers.
-func answerOf(method string, status int, response []byte, isMsgpack bool) *answer {
-	got := &answer{status: status, response: response}
+func answerOf(request post, received response) *answer {
+	status := received.status
+	got := &answer{status: status, response: received.body}
 	switch {
-	case status == http.StatusOK && got.isResult(method, isMsgpack):
+	case status == http.StatusOK && got.isResult(request, received.isMsgpack):
 	case status == http.StatusOK || !got.isError():
 		got = noAnswer(fmt.Errorf("status %d is not a response of a node's client port", status))
 		got.foreignStatus = status // A proxy can send any status after it has passed the request on.
@@ -46,9 +48,10 @@ func (a *answer) isError() bool {
 	return json.Unmarshal(a.response, &a.detail) == nil && a.detail.Error != "" && a.detail.Outcome != ""
 }
 
-// isResult also sets result.
-func (a *answer) isResult(method string, isMsgpack bool) bool {
-	if isKeyMethod(method) {
+// isResult also sets result or poll.
+func (a *answer) isResult(request post, isMsgpack bool) bool {
+	method := request.method
+	if request.takesMsgpack || idemMethods[method] { // The result of a write is examined for Call too.
 		a.result = decodeReply(a.response, isMsgpack)
 		return a.result != nil
 	}
@@ -56,23 +59,25 @@ func (a *answer) isResult(method string, isMsgpack bool) bool {
 		var h hello
 		return json.Unmarshal(a.response, &h) == nil && h.Server == "kvd" && h.Cluster != "" && h.Token != ""
 	}
-	var r struct{ At, Pos, Events opening }
-	if json.Unmarshal(a.response, &r) != nil {
-		return false
-	}
 	if method == "kv.watch" {
-		return r.Pos == '"' && r.Events == '['
+		a.poll = &pollReply{}
+		return json.Unmarshal(a.response, a.poll) == nil && a.poll.Pos != nil && a.poll.Events != nil
 	}
-	return r.At.isContainer()
+	var r struct{ At opening }
+	return json.Unmarshal(a.response, &r) == nil && r.At.isContainer()
 }
 
 // decode stores the result in out, which is a pointer.
 func (a *answer) decode(out any) error {
-	if r, isReply := out.(*reply); isReply {
+	switch r := out.(type) {
+	case *reply:
 		*r = *a.result
-		return nil
+	case *pollReply:
+		*r = *a.poll
+	default:
+		return json.Unmarshal(a.response, out)
 	}
-	return json.Unmarshal(a.response, out)
+	return nil
 }
 
 // isFinal reports whether an error is the outcome of every attempt of a write. Proxies and

@@ -98,15 +98,15 @@ type line struct {
 }
 
 // send makes the attempt. It has no timeout, and returns promptly once it is abandoned.
-// body completes the request once the node is known to be of the client's cluster.
-func (t *transport) send(ctx context.Context, a *attempt, q *request, body func(identity) []byte) {
+// compose completes the request once the node is known to be of the client's cluster.
+func (t *transport) send(ctx context.Context, a *attempt, q *request, compose func(identity) post) {
 	l := &line{transport: t, attempt: a}
-	got, node := l.deliver(ctx, q, body)
+	got, node := l.deliver(ctx, q, compose)
 	if node.cluster != "" && got.status == http.StatusBadRequest && oldUnknownField.MatchString(got.detail.Message) {
 		// The address now leads to an older node, as a load balancer does during an upgrade.
 		a.sentAt.Store(nil)
 		t.pool.identify(a.address, identity{isOlder: true})
-		got, _ = l.deliver(ctx, q, body)
+		got, _ = l.deliver(ctx, q, compose)
 	}
 	if got.status != 0 {
 		t.pool.noteResponse(a.address)
@@ -121,7 +121,7 @@ func (t *transport) send(ctx context.Context, a *attempt, q *request, body func(
 	a.answer = *got
 }
 
-func (l *line) deliver(ctx context.Context, q *request, body func(identity) []byte) (got *answer, node identity) {
+func (l *line) deliver(ctx context.Context, q *request, compose func(identity) post) (got *answer, node identity) {
 	if got = l.connect(ctx); got != nil {
 		return got, identity{}
 	}
@@ -134,9 +134,9 @@ func (l *line) deliver(ctx context.Context, q *request, body func(identity) []by
 	if ctx.Err() != nil || until(l.attempt.end) <= 0 { // After a suspend, the caller's time is over.
 		return noAnswer(errors.New("no connection in time")), identity{}
 	}
-	text, now := body(node), time.Now()
+	composed, now := compose(node), time.Now()
 	l.attempt.sentAt.Store(&now)
-	return l.exchange(ctx, post{method: q.method, body: text, takesMsgpack: q.takesMsgpack}, l.attempt), node
+	return l.exchange(ctx, composed, l.attempt), node
 }
 
 // connect returns nil once the line has a connection.
@@ -194,8 +194,12 @@ func (l *line) exchange(ctx context.Context, request post, a *attempt) *answer {
 	}
 	switch {
 	case err == nil:
-		got := answerOf(request.method, response.status, response.body, response.isMsgpack)
+		got := answerOf(request, response)
 		got.askedAt = askedAt
+		if request.takesMsgpack && got.result != nil { // Its caller needs only the reply, which has copies.
+			got.response = nil
+			freeBody(response.body)
+		}
 		if t := a.progress.Load(); got.result != nil && t != nil {
 			got.result.arrival = arrival{bytes: t.count, began: t.began.Sub(askedAt), done: t.moved.Sub(askedAt)}
 		}

@@ -172,10 +172,8 @@ func (q *request) isFenceable() bool {
 	if q.method == "kv.get" {
 		return !q.params.hasAny("fill", "fill_ms")
 	}
-	return isKeyMethod(q.method)
+	return keyReadMethods[q.method] || idemMethods[q.method]
 }
-
-func isKeyMethod(method string) bool { return keyReadMethods[method] || idemMethods[method] }
 
 // fenced returns the requests that carry out q with its own tokens and the enclosing ones.
 //

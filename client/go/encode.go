@@ -36,10 +36,17 @@ func (d *data) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*string)(d))
 }
 
+var plainBytes = func() (table [256]bool) {
+	for c := ' '; c <= '~'; c++ {
+		table[c] = c != '"' && c != '\\'
+	}
+	return table
+}()
+
 // isPlain reports whether s is ASCII that needs no escape in a JSON string.
 func isPlain(s string) bool {
 	for i := 0; i < len(s); i++ {
-		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+		if !plainBytes[s[i]] {
 			return false
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 )
 
@@ -40,13 +41,14 @@ func headersFor(endpoint, user, secret string) string {
 // post is a request for /v1/METHOD.
 type post struct {
 	method       string // Escaped for a path.
-	body         []byte
+	body, ending []byte // The attempts of a request share the body, and have their own endings.
 	takesMsgpack bool
 }
 
 // write sends a request, and reports the progress of a large one to a. Only the method and the
 // length vary, so it does without the URL and the map of headers of an http.Request.
 func (c *conn) write(request post, a *attempt) error {
+	size := int64(len(request.body) + len(request.ending))
 	head := append(c.writer.AvailableBuffer(), "POST /v1/"...)
 	head = append(head, request.method...)
 	head = append(head, " HTTP/1.1\r\n"...)
@@ -55,18 +57,32 @@ func (c *conn) write(request post, a *attempt) error {
 		head = append(head, "Accept: "+msgpackType+", application/json\r\n"...)
 	}
 	head = append(head, "Content-Length: "...)
-	head = strconv.AppendInt(head, int64(len(request.body)), 10)
+	head = strconv.AppendInt(head, size, 10)
 	_, _ = c.writer.Write(append(head, "\r\n\r\n"...)) // Flush returns the first error.
-	if len(request.body) <= largeBody {
+	if size <= largeBody {
 		_, _ = c.writer.Write(request.body)
+		_, _ = c.writer.Write(request.ending)
 		return c.writer.Flush()
 	}
-	body := &transfer{Reader: bytes.NewReader(request.body), attempt: a, began: time.Now(), size: int64(len(request.body))}
-	if _, err := c.writer.ReadFrom(body); err != nil {
+	body := io.MultiReader(bytes.NewReader(request.body), bytes.NewReader(request.ending))
+	if _, err := c.writer.ReadFrom(&transfer{Reader: body, attempt: a, began: time.Now(), size: size}); err != nil {
 		return err
 	}
 	return c.writer.Flush()
 }
+
+// bodies has the buffers of decoded responses, as *[]byte. Allocating one for each page or
+// large value would double the work of the garbage collector.
+var bodies sync.Pool
+
+func newBody(size int64) []byte {
+	if spare, _ := bodies.Get().(*[]byte); spare != nil && int64(cap(*spare)) >= size {
+		return (*spare)[:size]
+	}
+	return make([]byte, size)
+}
+
+func freeBody(body []byte) { bodies.Put(&body) }
 
 type response struct {
 	status     int // 0 unless the head has arrived.
@@ -87,7 +103,7 @@ func (c *conn) read(a *attempt) (got response, err error) {
 		body = &transfer{Reader: body, attempt: a, began: time.Now(), size: size, isResponse: true}
 	}
 	if size >= 0 && size <= maxAllocated && head.Body != http.NoBody {
-		got.body = make([]byte, size)
+		got.body = newBody(size)
 		_, err = io.ReadFull(body, got.body)
 	} else {
 		got.body, err = io.ReadAll(body)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file decodes the results of the methods on keys. They arrive as MessagePack, or as
+// This file decodes the results of keys and watches. Those of keys arrive as MessagePack, or as
 // JSON from a node of 0.7.0 and through a gateway that drops the header Accept.
 
 // reply has the fields of all results of keys, and of a transaction's operations.
@@ -49,6 +49,18 @@ func (r *reply) items() []Item {
 		items[i] = r.Items[i].item()
 	}
 	return items
+}
+
+// pollReply is a result of kv.watch, which is always JSON.
+type pollReply struct {
+	Pos    *string
+	Mark   bool
+	Events []struct {
+		Type       string
+		Key, Value data
+		Prev       *data
+		Rev        int64
+	}
 }
 
 // scalar is a field whose type depends on the method.

@@ -406,7 +406,7 @@ func (r *retry) start(a *attempt) {
 	if r.isOpenAt(a.address) { // Behind a load balancer, only a new connection reaches another node.
 		r.pool.closeIdle(a.address)
 	}
-	body := r.body()
+	fields := r.attemptFields()
 	r.open, r.latest = append(r.open, a), a
 	r.started++
 	q := r.request // judge changes the original.
@@ -414,7 +414,9 @@ func (r *retry) start(a *attempt) {
 	a.cancel = cancel
 	go func() {
 		defer cancel()
-		r.send(ctx, a, &q, func(node identity) []byte { return r.complete(body, &q, a, node) })
+		r.send(ctx, a, &q, func(node identity) post {
+			return post{method: q.method, body: r.text, ending: r.complete(fields, &q, a, node), takesMsgpack: q.takesMsgpack}
+		})
 		r.results <- a
 	}()
 }
@@ -433,7 +435,7 @@ func (r *retry) encode() (err error) {
 	return nil
 }
 
-// isPerAttempt reports whether body or complete sets a field.
+// isPerAttempt reports whether attemptFields or complete sets a field.
 func (r *retry) isPerAttempt(name string) bool {
 	switch name {
 	case "stamp":
@@ -446,9 +448,9 @@ func (r *retry) isPerAttempt(name string) bool {
 	return name == "deadline_ms"
 }
 
-// body returns the fields that are known before an attempt has identified its node.
-func (r *retry) body() []byte {
-	text := append(make([]byte, 0, len(r.text)+160), r.text...)
+// attemptFields returns the fields of an attempt that are known before it has identified its node.
+func (r *retry) attemptFields() []byte {
+	text := make([]byte, 0, 160)
 	if r.wait > 0 {
 		text = appendNumber(text, "wait_ms", milliseconds(longer(time.Until(r.waitUntil), 1)))
 	}
@@ -461,7 +463,7 @@ func (r *retry) body() []byte {
 	return text
 }
 
-// complete adds the other fields to the result of body, at the time of sending. It runs in
+// complete adds the other fields to the result of attemptFields, at the time of sending. It runs in
 // the attempt's goroutine, so it reads only q and the constant fields of r.
 func (r *retry) complete(text []byte, q *request, a *attempt, node identity) []byte {
 	if r.stamp != nil {

@@ -64,16 +64,7 @@ func (c *Client) watch(ctx context.Context, keys params, pos string) (*Watch, er
 }
 
 func (w *Watch) poll(ctx context.Context, wait time.Duration) error {
-	var r struct {
-		Pos    string
-		Mark   bool
-		Events []struct {
-			Type       string
-			Key, Value data
-			Prev       *data
-			Rev        int64
-		}
-	}
+	var r pollReply
 	if w.nextPos != "" {
 		w.keys["pos"] = w.nextPos
 	}
@@ -93,7 +84,7 @@ func (w *Watch) poll(ctx context.Context, wait time.Duration) error {
 		w.events = append(w.events, Event{Type: "mark"})
 	}
 	delete(w.keys, "mark_now") // The position remembers it.
-	w.pos, w.nextPos, w.answered = w.nextPos, r.Pos, time.Now()
+	w.pos, w.nextPos, w.answered = w.nextPos, *r.Pos, time.Now()
 	return nil
 }
 
