@@ -29,6 +29,7 @@
 
 enum {
     IO_KEY_MAX = 480,
+    IO_BATCH_KEYS = 1000, /* A failed write loses at most this many lines. */
     IO_AGE_UNKNOWN = INT32_MAX, /* Of an answer: no leader was heard of. */
 };
 
@@ -137,20 +138,16 @@ static void filter_count(struct export *e, const struct backup_change *key)
     e->filters++;
 }
 
-/* Prints a queue of keys as a whole or not at all; an export_print_fn. */
-static int keys_print(void *ctx, const struct buf *keys)
+/* Prints the next keys of a queue, all of them or none, and advances *io_at. */
+static int batch_print(struct export *e, const struct buf *keys, size_t *io_at)
 {
-    struct export *e = ctx;
     struct backup_change key = {0};
     off_t whole = file_end();
     uint64_t count = 0;
     int status;
 
-    if (keys->error != 0) {
-        return ctl_fail(CTL_DATA, "out of memory");
-    }
-    for (size_t at = 0; at < keys->len; count++) {
-        key = backup_change_next(keys, &at);
+    for (; *io_at < keys->len && count < IO_BATCH_KEYS; count++) {
+        key = backup_change_next(keys, io_at);
         key_print(&key, e->read_ms);
         filter_count(e, &key);
     }
@@ -171,7 +168,20 @@ static int keys_print(void *ctx, const struct buf *keys)
     return CTL_OK;
 }
 
-/* Like keys_print(), but stops after a signal. */
+static int keys_print(struct export *e, const struct buf *keys)
+{
+    int status = CTL_OK;
+
+    if (keys->error != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    for (size_t at = 0; at < keys->len && status == CTL_OK;) {
+        status = batch_print(e, keys, &at);
+    }
+    return status;
+}
+
+/* Like keys_print(), but stops after a signal; an export_print_fn. */
 static int spooled_print(void *ctx, const struct buf *keys)
 {
     struct export *e = ctx;
