@@ -54,7 +54,8 @@ struct worker {
 static int marks_add(struct worker *w, const struct kv_result *r)
 {
     struct history *h = w->all->o.history;
-    bool is_atomic = r->op == KV_OP_TXN || (r->op == KV_OP_RANGE && r->value.len > 0);
+    bool is_atomic =
+        r->op == KV_OP_TXN || (r->op == KV_OP_RANGE && w->work.marks_count > 0);
     int rc = 0;
 
     for (size_t i = 1; is_atomic && i < r->ats_count && rc == 0; i++) {

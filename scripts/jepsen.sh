@@ -66,6 +66,7 @@ marks-kill marks kill:one 5 --replicas 3 --rate 200 --keys 2
 marks-partition marks partition:one 6 --replicas 3 --rate 200 --keys 2
 marks-reshard marks groups,kill:one,partition:one 5 --replicas 3 --interval 3 --rate 200 --keys 2
 groups-partition txn-groups partition 5
+ranges scan partition 5 --replicas 3 --beside bank-groups --rate 300
 groups-swarm txn-groups swarm 3
 groups-kill bank-groups kill:leaders 3
 groups-power bank-groups power 3

@@ -42,9 +42,25 @@ static void range_check(struct verdict *v, const struct history_op *op,
     }
 }
 
+static void relay_check(struct verdict *v, const struct history_op *op, int64_t count)
+{
+    struct verdict_anomaly a = {.kind = "inverted-count",
+                                .key = op->key,
+                                .ops = {op->mate, op->index},
+                                .ops_count = 2};
+
+    if (count != 1 && count != 2) {
+        snprintf(a.text, sizeof a.text,
+                 "row %" PRIu64 " counted %" PRId64
+                 " keys in a range that always had one or two",
+                 op->index, count);
+        verdict_add(v, &a);
+    }
+}
+
 void scan_check(const struct history *h, struct verdict *out)
 {
-    uint64_t ranges = 0, counts = 0;
+    uint64_t ranges = 0, counts = 0, relay_counts = 0;
 
     verdict_init(out, "scan");
     for (size_t i = 0; i < h->count; i++) {
@@ -59,6 +75,11 @@ void scan_check(const struct history *h, struct verdict *out)
             range_check(out, op, ints);
             continue;
         }
+        if (op->key == SCAN_RELAY) {
+            relay_counts++;
+            relay_check(out, op, op->value.count == 1 ? ints[0] : 0);
+            continue;
+        }
         counts++;
         if (op->value.count != 1 || ints[0] != SCAN_KEYS) {
             blame(out, op, "wrong-count", "counted", op->value.count > 0 ? ints[0] : 0);
@@ -69,4 +90,5 @@ void scan_check(const struct history *h, struct verdict *out)
     }
     verdict_fact(out, "ranges", (double)ranges);
     verdict_fact(out, "counts", (double)counts);
+    verdict_fact(out, "relay_counts", (double)relay_counts);
 }

@@ -114,6 +114,7 @@ static int node_take(const char *host, const struct kv_cluster *status,
             s->partial = status->node;
         }
     }
+    s->level = KV_MIN(s->level, status->level);
     o->nodes[o->nodes_count++] =
         (struct observed_node){.id = status->node, .endpoint = host};
     return 0;
@@ -123,7 +124,7 @@ int survey_take(struct login *login, struct observed *observed, struct survey *o
                 char out_error[SURVEY_ERROR_BYTES])
 {
     const struct kv_result *map = ask(login, login_host(login, 0), kv_map(), out_error);
-    struct survey s = {0};
+    struct survey s = {.level = UINT32_MAX};
     const char *host;
     int rc = 0;
 

@@ -14,6 +14,7 @@ enum {
 
 struct survey {
     uint32_t nodes;   /* In the cluster map. */
+    uint32_t level;   /* The lowest feature level that an endpoint reports. */
     uint32_t groups;  /* That own slots. */
     uint32_t partial; /* The id of an endpoint that lacks one of those groups, or 0. */
 };

@@ -7,8 +7,8 @@
  * kv.txn, by gets or by a range. Every look must add up to the same total.
  *
  * The accounts of `bank` share a {tag}. Those of `bank-groups` lie in any groups, and
- * its range is a snapshot range; the revisions that were read and written go into the
- * history.
+ * its range is a kv.range, with or without `snapshot`; the revisions that were read and
+ * written go into the history.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -25,6 +25,7 @@ enum {
     STAGE_READ = 0, /* Even stages read, odd ones write. */
     BY_GETS = 0,    /* How a look reads: `extra`. */
     BY_RANGE = 1,
+    BY_SNAPSHOT = 2, /* Only across groups. */
 };
 
 static void account_add(struct work *w, int64_t account)
@@ -51,6 +52,18 @@ static void look_make(struct work *w, int64_t how)
     workload_name(w, w->end, w->txn.is_spread ? "bank/%u0" : "{bank/%u}0", w->key);
 }
 
+static int64_t look_draw(const struct workload_state *s, struct work *w)
+{
+    static const int64_t spread[] = {BY_GETS, BY_RANGE, BY_RANGE, BY_SNAPSHOT};
+    int64_t how;
+
+    if (!w->txn.is_spread) {
+        return (int64_t)prng_below(w->prng, 2);
+    }
+    how = spread[prng_below(w->prng, KV_ARRAY_COUNT(spread))];
+    return how == BY_RANGE && s->setup.has_old_level ? BY_SNAPSHOT : how;
+}
+
 static void bank_next(struct workload_state *s, struct work *w)
 {
     int64_t from = (int64_t)prng_below(w->prng, BANK_ACCOUNTS);
@@ -58,7 +71,7 @@ static void bank_next(struct workload_state *s, struct work *w)
 
     workload_lane(s, w);
     if (workload_is_reader(s, w->worker)) {
-        look_make(w, (int64_t)prng_below(w->prng, 2));
+        look_make(w, look_draw(s, w));
         return;
     }
     to += to >= from;
@@ -121,7 +134,7 @@ static struct kv_request bank_request(struct workload_state *s, struct work *w)
         return workload_txn_read(w);
     }
     if (t->is_spread) {
-        w->extension = (struct kv_extension){.snapshot = 1};
+        w->extension = (struct kv_extension){.snapshot = w->extra == BY_SNAPSHOT};
         return kv_extend(kv_range(kv_str(w->name), kv_str(w->end)), &w->extension,
                          sizeof w->extension);
     }
@@ -244,9 +257,7 @@ static void groups_next(struct workload_state *s, struct work *w)
 static void mark(struct work *w, enum history_mark_kind kind, int64_t account,
                  uint64_t rev)
 {
-    KV_ASSERT(w->marks_count < KV_ARRAY_COUNT(w->marks));
-    w->marks[w->marks_count++] =
-        (struct history_mark){kind, w->key * BANK_ACCOUNTS + (uint32_t)account, rev};
+    workload_mark(w, kind, w->key * BANK_ACCOUNTS + (uint32_t)account, rev);
 }
 
 /* A transfer has read what it compared. */

@@ -134,6 +134,19 @@ bool workload_has_prefix(const struct work *w, struct kv_view name)
     return len == 0 || (name.len >= len && memcmp(name.data, w->prefix, len) == 0);
 }
 
+static bool branch_is_confined(const struct work *w, const struct kv_txn_op *ops,
+                               size_t count)
+{
+    bool is_confined = true;
+
+    for (size_t i = 0; i < count; i++) {
+        is_confined &=
+            workload_has_prefix(w, ops[i].key) &&
+            (ops[i].op != KV_OP_RANGE || workload_has_prefix(w, ops[i].value));
+    }
+    return is_confined;
+}
+
 bool workload_is_confined(const struct work *w, const struct kv_request *request)
 {
     const struct kv_txn *t =
@@ -152,13 +165,8 @@ bool workload_is_confined(const struct work *w, const struct kv_request *request
     for (size_t i = 0; i < t->compares_count; i++) {
         is_confined &= workload_has_prefix(w, t->compares[i].key);
     }
-    for (size_t i = 0; i < t->then_count; i++) {
-        const struct kv_txn_op *op = &t->then[i];
-
-        is_confined &= workload_has_prefix(w, op->key) &&
-                       (op->op != KV_OP_RANGE || workload_has_prefix(w, op->value));
-    }
-    return is_confined && t->otherwise_count == 0;
+    return is_confined && branch_is_confined(w, t->then, t->then_count) &&
+           branch_is_confined(w, t->otherwise, t->otherwise_count);
 }
 
 /* ---- values ---- */
@@ -306,6 +314,13 @@ struct kv_request workload_txn_write(struct work *w, uint32_t ops_count)
                              .then = t->ops,
                              .then_count = ops_count};
     return kv_transact(&t->txn);
+}
+
+void workload_mark(struct work *w, enum history_mark_kind kind, uint32_t key,
+                   uint64_t rev)
+{
+    KV_ASSERT(w->marks_count < KV_ARRAY_COUNT(w->marks));
+    w->marks[w->marks_count++] = (struct history_mark){kind, key, rev};
 }
 
 void workload_work_close(struct work *w)

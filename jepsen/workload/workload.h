@@ -39,6 +39,7 @@ enum {
     WORKLOAD_CHECKERS_MAX = 8,
     WORKLOAD_ROOM = 128,   /* Bytes left behind a text, for a transaction's elements. */
     WORKLOAD_TXN_KEYS = 5, /* Of one transaction. */
+    WORKLOAD_MARKS_MAX = 64,           /* Keys whose revisions one row reports. */
     WORKLOAD_BANK_TOTAL = 50,          /* In all accounts of a bank, always. */
     WORKLOAD_LARGE_BYTES = 256 * 1024, /* Of a value of the workload `large`. */
     WORKLOAD_WATCHERS = 15,
@@ -106,8 +107,8 @@ struct work {
     char *expected;                /* cas: what must be there; workload_expect(). */
     size_t expected_len, expected_cap; /* bytes */
     struct work_txn txn;
-    struct kv_extension extension;                /* The request may point to it. */
-    struct history_mark marks[WORKLOAD_TXN_KEYS]; /* Set by result(), for its row. */
+    struct kv_extension extension;                 /* The request may point to it. */
+    struct history_mark marks[WORKLOAD_MARKS_MAX]; /* Set by result(), for its row. */
     uint32_t marks_count;
     uint64_t token;    /* Of a lock that was taken for the operation. */
     uint32_t sleep_ms; /* Set by result(): WORK_MORE waits so long before it goes on. */
@@ -136,6 +137,7 @@ struct workload_setup {
     uint32_t nodes;
     uint32_t ops_per_key; /* About; then a fresh key. */
     uint32_t deadline_ms; /* Of an operation. */
+    bool has_old_level;   /* Only snapshot ranges and transactions read atomically. */
 };
 
 struct workload_state;
@@ -239,6 +241,7 @@ struct workload_state {
     uint32_t keys_count; /* Keys ever used are 0..keys_count-1. */
     uint64_t begun;      /* watch: operations. scan, marks: writes. */
     uint64_t written;    /* scan: a mask of the keys that exist. */
+    int64_t relayed;     /* scan: the steps of the relay that were acknowledged. */
     uint32_t
         groups[WORKLOAD_LANES_MAX]; /* watch: by tag, the group of its last write. */
     struct workload_watcher watchers[WORKLOAD_WATCHERS];
@@ -307,6 +310,10 @@ void workload_micros(struct work *w, const struct history_micro *micros,
  * they were then: `ops` are the caller's to fill, behind it. Both point into *w. */
 struct kv_request workload_txn_read(struct work *w);
 struct kv_request workload_txn_write(struct work *w, uint32_t ops_count);
+
+/* Reports in the operation's row that it read or wrote this revision of a key. */
+void workload_mark(struct work *w, enum history_mark_kind kind, uint32_t key,
+                   uint64_t rev);
 
 /* Gives the memory of a work back. */
 void workload_work_close(struct work *w);

@@ -65,6 +65,22 @@ static void rejects_unknown_and_unordered_keys(void **state)
     expect("out-of-order", SCAN_KEYS, 3, 9, SCAN_KEYS);
 }
 
+static void rejects_a_count_that_the_relay_never_had(void **state)
+{
+    (void)state;
+    for (int64_t count = 0; count <= 3; count++) {
+        struct history h;
+        struct verdict v;
+
+        history_init(&h);
+        read_add(&h, SCAN_RELAY, &count, 1);
+        scan_check(&h, &v);
+        assert_int_equal(v.valid == VERDICT_INVALID, count == 0 || count == 3);
+        verdict_close(&v);
+        history_close(&h);
+    }
+}
+
 static void a_history_without_a_count_is_unknown(void **state)
 {
     (void)state;
@@ -98,6 +114,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(rejects_a_missing_key),
         cmocka_unit_test(rejects_a_doubled_key),
         cmocka_unit_test(rejects_unknown_and_unordered_keys),
+        cmocka_unit_test(rejects_a_count_that_the_relay_never_had),
         cmocka_unit_test(a_history_without_a_count_is_unknown),
         cmocka_unit_test(reads_start_after_every_key_was_written),
     };

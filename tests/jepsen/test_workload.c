@@ -740,11 +740,18 @@ static void a_bank_of_any_groups_names_what_it_read_and_wrote(void **unused)
     workload_work_close(&k);
 
     k = work_of(4); /* A reader. */
-    do {
+    for (uint64_t snapshot = 0; snapshot < 2; snapshot++) {
+        do {
+            next_of(w, &k, HISTORY_READ);
+        } while (w->request(&state, &k).op != KV_OP_RANGE ||
+                 k.extension.snapshot != snapshot);
+        assert_string_equal(k.name, "bank/1/");
+    }
+    state.setup.has_old_level = true;
+    for (int i = 0; i < 20; i++) {
         next_of(w, &k, HISTORY_READ);
-    } while (w->request(&state, &k).op != KV_OP_RANGE);
-    assert_int_equal(k.extension.snapshot, 1);
-    assert_string_equal(k.name, "bank/1/");
+        assert_true(w->request(&state, &k).op == KV_OP_TXN || k.extension.snapshot);
+    }
     do {
         next_of(w, &k, HISTORY_READ);
     } while (w->request(&state, &k).op != KV_OP_TXN);
