@@ -100,6 +100,7 @@ void cross_open(struct sim *s)
     KV_ASSERT(x != NULL);
     x->beat_us = 1000 * faults_draw_between(s, 60, 400);
     x->lists = lists_new();
+    steps_init(&x->steps);
     for (uint32_t i = 0; i < CROSS_ACCOUNTS; i++) {
         snprintf(x->accounts[i], sizeof x->accounts[i], "x-account-%u", i);
     }
@@ -109,6 +110,7 @@ void cross_close(struct sim *s)
 {
     if (s->crossers != NULL) {
         lists_free(s->crossers->lists);
+        steps_close(&s->crossers->steps);
         kv_mem_free(s->crossers);
     }
 }
@@ -166,6 +168,31 @@ bool cross_is_beat(struct sim *s, struct sim_client *c)
     }
     c->wake_us = s->now_us - since_us + s->crossers->beat_us + draw(c, CROSS_BEAT_US);
     return since_us < CROSS_BEAT_US;
+}
+
+void cross_continue(struct sim *s, struct sim_client *c, bool has_more)
+{
+    c->wake_us = s->now_us;
+    if (!has_more) {
+        (void)cross_is_beat(s, c);
+    }
+}
+
+bool cross_reads_are_atomic(const struct sim *s, const struct sim_client *c)
+{
+    const struct node *n = s->nodes[c->node].node;
+
+    return n != NULL && n->map_known && n->map.level >= LEVEL_RESULTS;
+}
+
+void cross_short_page_check(struct sim *s, const struct sim_client *c)
+{
+    /* A group ends its page after it has skipped many hidden rows. */
+    if (s->shards == NULL) {
+        judge_fail(&s->judge, JUDGE_ATOMIC,
+                   "node %u: a range of client %u that fits into one page has more",
+                   c->node, c->number);
+    }
 }
 
 static struct kv_bytes account_draw(struct sim *s, struct sim_client *c)

@@ -4,7 +4,9 @@
  *                  transactions on the keys that all clients share
  *   cross_lists.c  list reads and appends, also as single requests and in RESP
  *   cross_leases.c    puts with leases, alone and in transactions
- *   cross_snapshot.c  snapshot ranges of the accounts
+ *   cross_snapshot.c  ranges of the accounts, with and without `snapshot`
+ *   cross_steps.c     one sequence of puts, deletes and renames
+ *   cross_ranges.c    ranges, counts and transactions that read that sequence's keys
  *   once.c         one client that retries transfers
  *
  * They send in synchronized bursts (beats), so that locks conflict even at a low rate.
@@ -16,6 +18,7 @@
 #include "tests/sim/ask.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/lists.h"
+#include "tests/sim/steps.h"
 
 enum {
     CROSS_ACCOUNTS = 12,
@@ -30,6 +33,7 @@ struct crossers {
     char accounts[CROSS_ACCOUNTS][ASK_NAME_BYTES];
     uint64_t shown[SIM_GROUPS_MAX]; /* Highest token that each group accepted. */
     struct lists *lists;
+    struct steps steps;
     uint32_t keys, elements, adds; /* Allocated so far. */
     struct cross_list {
         uint32_t key;     /* Odd: one sequential key per element. Even: one value. */
@@ -45,7 +49,7 @@ struct crossers {
 };
 
 extern const struct client_kind kind_cross_lists, kind_cross_redis, kind_cross_leases,
-    kind_cross_snapshot;
+    kind_cross_snapshot, kind_cross_steps, kind_cross_ranges;
 
 /* Draws the faults of ambush.h, and bounds the load on a shared key. */
 void cross_swarm(struct sim *s, const struct sim_swarm *fixed);
@@ -57,6 +61,12 @@ void cross_judge(struct sim *s, const struct peace *p);
 
 /* Returns whether a beat is in progress, and sets c->wake_us to the next beat. */
 bool cross_is_beat(struct sim *s, struct sim_client *c);
+/* Sets c->wake_us after a reply: to now if `has_more`, or else to the next beat. */
+void cross_continue(struct sim *s, struct sim_client *c, bool has_more);
+/* Returns whether the client's node promises one point in time without `snapshot`. */
+bool cross_reads_are_atomic(const struct sim *s, const struct sim_client *c);
+/* Call for a page that ends before its limits. Only resharding can excuse that. */
+void cross_short_page_check(struct sim *s, const struct sim_client *c);
 /* Writes increments that sum to 0. Returns their count. */
 uint32_t cross_transfer(struct sim *s, struct sim_client *c,
                         struct rpc_txn_op out[CROSS_LEGS_MAX]);
@@ -70,5 +80,10 @@ void cross_send(struct sim *s, struct sim_client *c, struct rpc_request *q,
 /* Counts a reply, and fails the seed on an unexpected error. */
 enum linear_outcome cross_outcome(struct sim *s, struct sim_client *c,
                                   const struct rpc_reply *r);
+
+/* The name of a key of steps.h. The names ascend with the numbers. */
+struct kv_bytes cross_step_key(uint32_t key, char out[ASK_NAME_BYTES]);
+/* Returns whether the keys that a step puts have a TTL. They never expire in a seed. */
+bool cross_step_has_ttl(const struct sim *s, uint32_t step);
 
 #endif

@@ -1,5 +1,5 @@
-/* tests/sim/cross_snapshot.c - a client that reads the bank's accounts as a snapshot
- * range (invariant 39). */
+/* tests/sim/cross_snapshot.c - a client that reads the bank's accounts as a range,
+ * with or without `snapshot`, or in a transaction (invariant 39). */
 #include <inttypes.h>
 
 #include "common/base/arena.h"
@@ -27,8 +27,10 @@ static bool snapshot_choose(struct sim *s, struct sim_client *c, struct buf *b)
     }
     q.begin = range.key;
     q.end = range.value;
-    q.options.snapshot = true;
-    q.options.has |= RPC_OPT(snapshot);
+    if (!cross_reads_are_atomic(s, c) || ask_chance(c, 3)) {
+        q.options.snapshot = true;
+        q.options.has |= RPC_OPT(snapshot);
+    }
     ask_send(s, c, &q, b);
     return true;
 }
@@ -75,7 +77,7 @@ static void snapshot_take(struct sim *s, struct sim_client *c,
 
     if (c->method == RPC_KV_TXN) {
         rpc_reply_result_get(r, 0, &range);
-    } else if (ask_chance(c, 4)) {
+    } else if (r->token.len > 0 && ask_chance(c, 4)) {
         position_check(s, r);
     }
     for (uint32_t i = 0; i < range.items.count; i++) {
@@ -90,7 +92,11 @@ static void snapshot_take(struct sim *s, struct sim_client *c,
         rpc_reply_at_get(r, i, &at);
         judge_reply(&s->judge, at.group, at.rev, c->least[at.group]);
     }
-    cross_sum_check(s, sum, "in a snapshot range");
+    if (r->more) {
+        cross_short_page_check(s, c);
+        return;
+    }
+    cross_sum_check(s, sum, "in a range");
     s->counts.snapshot_ranges++;
 }
 

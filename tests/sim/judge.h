@@ -76,7 +76,8 @@ enum {
     X(50, JUDGE_PATH, "only a broken path is replaced")                     \
     X(51, JUDGE_STARVES, "steady transactions starve no request")           \
     X(52, JUDGE_DEGRADED, "a degraded link is no worse than a cut one")     \
-    X(53, JUDGE_IMPAIRED, "only a degraded link is impaired")
+    X(53, JUDGE_IMPAIRED, "only a degraded link is impaired")               \
+    X(54, JUDGE_ATOMIC, "a read of several keys is one point in time")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

@@ -14,7 +14,6 @@ enum {
     PARTITION_ONE_IN = 64,     /* Of the seeds. */
     CONTENDED_ONE_IN = 128,    /* Of the seeds, */
     CONTENDED_SLOW_ONE_IN = 8, /* and of those of --strain and --wan. */
-    CONTENDED_WRITERS = 16,
     CONTENDED_ROUNDS = 3,
     CONTENDED_COMMITS = 90, /* For one round. */
     FAULTS_COUNT = 4,
@@ -81,7 +80,8 @@ static void contended_swarm(struct sim *s, struct prng *own)
 
     w->is_contended = true;
     w->old_nodes = 0;
-    w->clients = KV_MIN(w->clients + CONTENDED_WRITERS, (uint32_t)SIM_CLIENTS_MAX);
+    w->clients = KV_MIN(w->clients + PARTITION_WRITERS + PARTITION_READERS,
+                        (uint32_t)SIM_CLIENTS_MAX);
     if (w->f.wan_ms == 0 || s->options->strains) {
         w->f.fsync_ms = (uint32_t)prng_between(own, 50, 900);
     }

@@ -26,6 +26,12 @@ enum partition_request {
     PARTITION_REQUESTS,
 };
 
+/* The clients that send requests without pause in a contended seed. */
+enum {
+    PARTITION_WRITERS = 16, /* Transactions. */
+    PARTITION_READERS = 4,  /* Ranges and counts of the writers' keys. */
+};
+
 /* Returns the longest time that a commit takes in the seed. */
 static inline uint32_t partition_commit_ms(const struct sim *s)
 {

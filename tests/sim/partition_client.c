@@ -17,7 +17,7 @@ enum {
 
 struct asker {
     enum partition_request request;
-    bool is_writer; /* Sends transactions without pause in a contended seed. */
+    bool is_steady; /* Sends requests without pause in a contended seed. */
     uint64_t round_us;
     uint32_t left; /* Successes that the round needs; also the group of the next key. */
     int error;     /* The latest of the round. */
@@ -31,11 +31,17 @@ struct asker {
 static void asker_open(struct sim *s, struct sim_client *c)
 {
     struct asker *a = c->own = kv_mem_zalloc(sizeof *a);
+    uint32_t first_steady = PARTITION_REQUESTS * s->swarm.nodes;
 
     KV_ASSERT(a != NULL);
-    a->is_writer = c->number >= PARTITION_REQUESTS * s->swarm.nodes;
-    a->request = a->is_writer ? PARTITION_TXN
-                              : (enum partition_request)(c->number / s->swarm.nodes);
+    a->is_steady = c->number >= first_steady;
+    if (!a->is_steady) {
+        a->request = (enum partition_request)(c->number / s->swarm.nodes);
+    } else if (c->number < first_steady + PARTITION_WRITERS) {
+        a->request = PARTITION_TXN;
+    } else {
+        a->request = PARTITION_RANGE;
+    }
 }
 
 struct kv_bytes partition_name_in(const struct sim *s, uint32_t group,
@@ -88,27 +94,38 @@ static const struct {
     [PARTITION_PUT] = {"put", RPC_KV_PUT},
     [PARTITION_GET] = {"get", RPC_KV_GET},
     [PARTITION_QUORUM_GET] = {"quorum get", RPC_KV_GET},
-    [PARTITION_RANGE] = {"range", RPC_KV_RANGE},
+    [PARTITION_RANGE] = {"range or count", RPC_KV_RANGE},
     [PARTITION_TXN] = {"transaction", RPC_KV_TXN},
     [PARTITION_SNAPSHOT] = {"snapshot range", RPC_KV_RANGE},
     [PARTITION_FENCED_PUT] = {"lock with a fenced put", RPC_KV_PUT},
     [PARTITION_MARK] = {"mark", RPC_KV_WATCH},
 };
 
+static enum rpc_method method_of(const struct sim_client *c)
+{
+    const struct asker *a = c->own;
+
+    if (a->request == PARTITION_FENCED_PUT && a->token == 0) {
+        return RPC_LOCK_ACQUIRE;
+    }
+    if (a->request == PARTITION_RANGE && (c->number + a->turn) % 3 == 0) {
+        return RPC_KV_COUNT;
+    }
+    return requests[a->request].method;
+}
+
 static bool asker_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct asker *a = c->own;
-    bool acquires = a->request == PARTITION_FENCED_PUT && a->token == 0;
     char name[ASK_NAME_BYTES];
     struct rpc_request q;
     struct buf txn;
 
-    if ((a->left == 0 && !(a->is_writer && s->strain.is_contending)) ||
+    if ((a->left == 0 && !(a->is_steady && s->strain.is_contending)) ||
         a->watch_conn == c->conn || kinds_group_of(s, KEYS_END) == 0) {
         return false;
     }
-    ask_begin(s, c, &q, acquires ? RPC_LOCK_ACQUIRE : requests[a->request].method,
-              LINEAR_ADD);
+    ask_begin(s, c, &q, method_of(c), LINEAR_ADD);
     c->op.key = ASK_OTHER_KEYS;
     q.key = q.value =
         partition_name_in(s, 1 + (KV_MAX(a->left, 1u) - 1 + a->turn) % s->last_group,
@@ -155,7 +172,7 @@ static void asker_answer(struct sim *s, struct sim_client *c, const struct rpc_r
     /* Writers that stay in step would leave gaps for the readers. */
     c->wake_us =
         s->now_us +
-        (a->is_writer ? prng_below(&c->prng, 1000ull * partition_commit_ms(s)) : 0);
+        (a->is_steady ? prng_below(&c->prng, 1000ull * partition_commit_ms(s)) : 0);
     if (c->method == RPC_KV_WATCH) {
         a->watch_conn = c->conn;
     } else if (c->method == RPC_LOCK_ACQUIRE) {

@@ -202,6 +202,10 @@ struct sim_swarm {
     X(cross_shared)          \
     X(cross_lists)           \
     X(cross_redis)           \
+    X(cross_steps)           \
+    X(cross_pages)           \
+    X(cross_counts)          \
+    X(cross_reads_beside)    \
     X(cross_overflows)       \
     X(cross_fenced)          \
     X(cross_with_w)          \
