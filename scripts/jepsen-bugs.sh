@@ -52,6 +52,8 @@ REDIS_IGNORES_PENDING_BATCH kill-redis-counter redis-counter kill:leaders 3 24 -
 REDIS_EVALUATES_BEFORE_APPLY leaders-killed-redis-counter redis-counter kill:leaders 5 200 -
 LEASE_REPLY_EARLY partition-leased leased partition 3 24 -
 SNAPSHOT_UNCHECKED partition-bank-groups bank-groups partition 3 24 -
+RANGE_UNCHECKED partition-scan scan partition 3 24 -
+COUNT_UNCHECKED partition-scan scan partition 3 24 -
 END
 }
 

@@ -383,6 +383,13 @@
       "a prepared put binds its key to a lease that has ended", "")                    \
     X(LEASE_REPLY_EARLY, "", "a release does not wait for the lease's keys", "")       \
     X(LEASE_NOT_MOVED, "", "a move drops the lease of a key", "")                      \
+    X(RANGE_UNCHECKED, "", "a range ignores changes after its base", "")               \
+    X(RANGE_CHECKS_FIRST_KEY, "", "only a range's first key is checked", "")           \
+    X(RANGE_KEEPS_LAST_CHANGE, "", "a range forgets the lowest change", "")            \
+    X(RANGE_BASE_AFTER_READ, "", "a range takes its base after reading", "")           \
+    X(RANGE_IGNORES_KEY_LOCKS, "", "a range passes a prepared write", "")              \
+    X(COUNT_UNCHECKED, "", "a count ignores changes after its base", "")               \
+    X(BRANCH_OF_FIRST_GROUP, "", "one group chooses the branch of a read", "")         \
     X(SNAPSHOT_UNCHECKED, "", "a snapshot range ignores changes between its rounds",   \
       "")                                                                              \
     X(SNAPSHOT_VERSION, "", "a snapshot range ignores handoffs of slots", "")          \
