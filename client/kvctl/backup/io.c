@@ -29,7 +29,7 @@
 
 enum {
     IO_KEY_MAX = 480,
-    IO_BATCH_KEYS = 1000, /* A failed write loses at most this many lines. */
+    IO_BATCH_KEYS = 1000,       /* A failed write loses at most this many lines. */
     IO_AGE_UNKNOWN = INT32_MAX, /* Of an answer: no leader was heard of. */
 };
 

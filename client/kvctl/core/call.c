@@ -336,17 +336,25 @@ static int wait_once(struct ctl *ctl, struct kv_request request,
 int ctl_wait(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result)
 {
-    for (;;) {
+    for (bool is_repeated = false;; is_repeated = true) {
         struct ctl_page page;
         int status;
 
         ctl_page_begin(ctl, request, &page);
         status = wait_once(ctl, page.request, out_result);
-        if (status != CTL_OK || !ctl_page_end(ctl, &page, *out_result)) {
+        if (status != CTL_OK) {
             return status;
         }
+        if (ctl_page_end(ctl, &page, *out_result)) {
+            ctl_deadline_renew(ctl);
+        } else if (is_repeated && (*out_result)->error == KV_ERR_CONNECT &&
+                   ctl_left_ms(ctl) > RETRY_PAUSE_MS) {
+            /* The abandoned page can congest the link for a while. */
+            uv_sleep(RETRY_PAUSE_MS);
+        } else {
+            return CTL_OK;
+        }
         kv_result_free(*out_result);
-        ctl_deadline_renew(ctl);
     }
 }
 

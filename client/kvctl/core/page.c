@@ -44,14 +44,22 @@ void ctl_page_begin(struct ctl *ctl, struct kv_request request, struct ctl_page 
     out->is_sized = true;
 }
 
+/* libkv reports its last obstacle. On a link that the page has saturated, that can be a
+ * failed connection to another node. */
+static bool may_be_too_large(const struct kv_result *result)
+{
+    return result->sendings > 0 &&
+           (result->error == KV_ERR_TIMEOUT || result->error == KV_ERR_BUSY ||
+            result->error == KV_ERR_CLOSED || result->error == KV_ERR_CONNECT);
+}
+
 bool ctl_page_end(struct ctl *ctl, const struct ctl_page *page,
                   const struct kv_result *result)
 {
     if (!page->is_sized) {
         return false;
     }
-    /* libkv reports BUSY only when the timeout has passed. */
-    if (result->error == KV_ERR_TIMEOUT || result->error == KV_ERR_BUSY) {
+    if (may_be_too_large(result)) {
         return window_timeout(&ctl->pages);
     }
     if (result->error == 0) {
