@@ -85,7 +85,17 @@ clusters_start() {
       quietly load "$system" go fill 1 1 ${data_sets[$data]} 0
     done
   done
+  # A restart ends the slow reads that a burst of writes causes in etcd.
+  etcd_stop
+  etcd_start
   leaders_rest
+}
+
+# No round pays for the history, the inserts or the expiring keys of an earlier one.
+clusters_wipe() {
+  etcd_stop
+  rm -rf "$work"/etcd?
+  quietly cluster wipe
 }
 
 # measure SYSTEM CLIENT OPERATION COUNT CALLERS DATA: prints the load's result and the nodes' CPU time.
@@ -100,9 +110,6 @@ measure() {
 
 round_run() {
   local name operation count callers data target client system result
-  # A restart ends the slow reads that earlier writes cause in etcd.
-  etcd_stop
-  etcd_start
   while IFS=$'\t' read -r name operation count callers data target; do
     for client in $clients; do
       for system in kvd etcd; do
@@ -118,11 +125,12 @@ round_run() {
 rows_select > "$work/rows"
 etcd_needed
 go_build
-clusters_start
 mkdir -p "$(dirname "$out")"
 : > "$out.tsv"
 for ((round = 1; round <= rounds; round++)); do
+  clusters_start
   round_run "$round"
+  clusters_wipe
   echo "round $round of $rounds done after $SECONDS s, load average $(cut -d ' ' -f 1-3 /proc/loadavg)" >&2
 done
 "$python" -B tests/bench/features_report.py "$out.tsv" > "$out.md" && cat "$out.md"

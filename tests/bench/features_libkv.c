@@ -20,9 +20,9 @@
 
 enum {
     KEY_BYTES = 32,
-    COUNT_MAX = 100, /* Of the operations of a transaction. */
-    TTL_MS = 600000, /* No key expires while later rows run. */
-    PATIENCE_S = 60, /* After the time of the run. */
+    COUNT_MAX = 100,  /* Of the operations of a transaction. */
+    TTL_MS = 3600000, /* No key expires while later rows run. */
+    PATIENCE_S = 60,  /* After the time of the run. */
     INSERT_PERCENT = 5,
     INSERT_KEYS = 1000 * 1000 * 1000,
 };

@@ -15,7 +15,7 @@ import time
 import kvd
 import kvd.aio
 
-TTL_SECONDS = 600  # No key expires while later rows run.
+TTL_SECONDS = 3600  # No key expires while later rows run.
 LOCK_TTL_SECONDS = 10
 PATIENCE_SECONDS = 120  # After the time of the run.
 INSERT_SHARE = 0.05

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	ttl           = 10 * time.Minute // No key expires while later rows run.
+	ttl           = time.Hour // No key expires while later rows run.
 	lockTTL       = 10 * time.Second
 	insertPercent = 5
 	scatter       = 4294967311 // A prime, which spreads the popular keys of YCSB.
