@@ -93,11 +93,13 @@ def item_of(fields: Json, key: str | Json | None = None) -> Item:
                        ttl_ms / 1000 if ttl_ms else None, fields.get("leased", False)))
 
 
-def items_of(page: Json) -> Iterator[Item]:
-    """Builds each item when it is needed, which spares the garbage collector. Most have text and no TTL."""
-    for fields in page["items"]:
+def take_items(page: Json) -> Iterator[Item]:
+    """Empties the page. Replacing its fields one by one reuses their memory, and spares the garbage collector."""
+    rest = page.pop("items")[::-1]
+    while rest:
+        fields = rest.pop()
         key, value = fields["key"], fields["value"]
-        if type(key) is type(value) is str and "ttl_ms" not in fields:
+        if type(key) is type(value) is str and "ttl_ms" not in fields:  # As most items are.
             yield _new(Item, (key, value, fields["rev"], None, False))
         else:
             yield item_of(fields)

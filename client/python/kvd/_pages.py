@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from ._data import Item, Json, items_of
+from ._data import Item, Json, take_items
 from ._errors import Unavailable
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ class Pages:
         self._params["begin"] = page["next"]
         self.has_more, self.pos = page["more"] and self._left > 0, self.pos or page.get("token", "")
         self.is_paged |= self.has_more
-        return (item._replace(value="") for item in items_of(page)) if self._keys_only else items_of(page)
+        return (item._replace(value="") for item in take_items(page)) if self._keys_only else take_items(page)
 
     async def _fetch(self, client: "Requests") -> Json:
         window = self._window

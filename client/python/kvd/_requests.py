@@ -10,8 +10,8 @@ from typing import Any, Literal
 
 from . import op
 from ._call import Attempts, Call
-from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, bytes_of, decode, encode, item_of, items_of,
-                    key_ttl_ms, milliseconds, present, refuse_none)
+from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, bytes_of, decode, encode, item_of, key_ttl_ms,
+                    milliseconds, present, refuse_none, take_items)
 from ._errors import Conflict, NotApplied, OutcomeUnknown, Unavailable
 from ._fences import Held, entered_blocks, fenced, held_of, inherited_locks, is_fenceable
 from ._io import IO, Flag, Gate, Self, chance, now
@@ -280,7 +280,7 @@ class Requests:
     async def snapshot(self, prefix: Data = "", *, begin: Data = "", end: Data = "") -> Snapshot:
         """Reads a range at one point in time. Raises TooLarge above 10,000 keys or 2 MiB."""
         reply = await self._call("kv.range", {**_bounds(prefix, begin, end), "snapshot": True, "level": "linearizable"})
-        return Snapshot(list(items_of(reply)), reply["token"])
+        return Snapshot(list(take_items(reply)), reply["token"])
 
     async def count(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
                     max_age: float | None = None) -> int:

@@ -2,7 +2,7 @@
 
 from typing import Any, Protocol
 
-from ._data import ABSENT, Absent, Data, Json, Page, decode, encode, item_of, items_of, key_ttl_ms, refuse_none
+from ._data import ABSENT, Absent, Data, Json, Page, decode, encode, item_of, key_ttl_ms, refuse_none, take_items
 
 Op = list[Any]
 
@@ -49,5 +49,5 @@ def _result(op: Op, reply: Json) -> Any:
     if op[0] == "get":
         return item_of(reply, op[1]) if reply["found"] else None
     if op[0] == "range":
-        return Page(list(items_of(reply)), decode(reply["next"]) if reply["more"] else None)
+        return Page(list(take_items(reply)), decode(reply["next"]) if reply["more"] else None)
     return reply[{"put": "rev", "del": "deleted", "incr": "value"}[op[0]]]
