@@ -5,7 +5,7 @@
 
 Uses the cluster of $KVCTL_ENDPOINTS, and the prefix bench-snapshot/. The two kinds of read
 alternate, first alone and then beside a process that rewrites all keys in one transaction
-after another. Exit status 1 if a snapshot mixed two versions.
+after another. Exit status 1 if a read mixed two versions.
 """
 import itertools
 import multiprocessing
@@ -45,7 +45,7 @@ def measure(title):
         percentiles = statistics.quantiles(times[kind], n=100)
         print(f"  {kind}: {reads} reads, {mixed[kind]} mixed, {len(set().union(*values[kind]))} versions, "
               f"p50 {percentiles[49]:.2f} ms, p99 {percentiles[98]:.2f} ms, max {max(times[kind]):.0f} ms")
-    return mixed["snapshot"]
+    return sum(mixed.values())
 
 
 write(0)
