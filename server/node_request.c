@@ -143,6 +143,10 @@ static bool request_decode(struct node *n, struct request *req)
     if (rc == 0 && (o->has & RPC_OPTIONS_RESERVED) != 0 && !may_wait(req)) {
         rc = rpc_options_refuse(o, RPC_SERVES_ALL, &error);
     }
+    if (rc == 0 && (o->has & RPC_OPT(since)) != 0 && req->origin != REQ_FROM_PEER) {
+        rc = rpc_error_set(&error, KV_EBADREQUEST,
+                           "option since is reserved for nodes; omit it");
+    }
     if (rc == 0 && o->fence_lock.len > 0 && o->level != RPC_LINEARIZABLE) {
         rc = rpc_error_set(&error, KV_EBADREQUEST,
                            "option fence requires consistency level linearizable");

@@ -1,6 +1,7 @@
 /* server/apply/apply_changes.c - finds the keys that have changed after a revision. */
 #include "server/apply/apply_changes.h"
 
+#include "rpc/slot.h"
 #include "server/apply/history.h"
 
 static uint64_t applied_rev(const struct apply *a)
@@ -71,30 +72,45 @@ struct kv_bytes apply_lowest_changed(const struct apply *a, struct kv_bytes begi
     return unchanged->end;
 }
 
-static bool claim_has_changed(const struct apply *a, const struct claim *c,
-                              uint64_t rev)
+/* Returns false if the claim's slot has not changed. */
+static bool claim_may_have_changed(const struct apply *a, const struct claim *c,
+                                   uint64_t rev)
 {
-    uint8_t after[KV_BOUND_BYTES_MAX];
-    struct kv_bytes end = c->end;
+    return c->slot == KV_SLOTS || a->changed[c->slot % APPLY_CHANGED_CELLS] > rev;
+}
 
-    if (c->slot < KV_SLOTS && a->changed[c->slot % APPLY_CHANGED_CELLS] <= rev) {
-        return false;
+static bool history_meets(const struct history *h, const struct claims *claims,
+                          uint64_t rev)
+{
+    struct history_place place = history_find(h, rev);
+    struct history_batch batch;
+    struct history_change c;
+
+    while (history_next(&place, &batch)) {
+        while (history_take(&batch.changes, &c)) {
+            struct claim room;
+            struct claims write = claims_of_key(c.key, slot_of(c.key), true, &room);
+
+            if (claims_meet(&write, claims) != NULL) {
+                return true;
+            }
+        }
     }
-    if (c->span == CLAIM_KEY) {
-        *fields_put_bytes(after, c->begin) = 0;
-        end = kv_bytes(after, c->begin.len + 1);
-    }
-    return apply_lowest_changed(a, c->begin, end, rev).len > 0;
+    return false;
 }
 
 bool apply_has_changed(const struct apply *a, const struct claims *claims, uint64_t rev)
 {
-    bool has_changed = !is_comparable(a, rev);
-
-    for (uint32_t i = 0; i < claims->count && !has_changed; i++) {
-        has_changed = claim_has_changed(a, &claims->items[i], rev);
+    if (!is_comparable(a, rev)) {
+        return true;
     }
-    return has_changed;
+    for (uint32_t i = 0; rev < applied_rev(a) && i < claims->count; i++) {
+        if (claim_may_have_changed(a, &claims->items[i], rev)) {
+            return !apply_history_reaches(a, rev) ||
+                   history_meets(a->history, claims, rev);
+        }
+    }
+    return false;
 }
 
 bool apply_read_has_changed(const struct apply *a, const struct claims *claims,

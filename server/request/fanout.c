@@ -211,8 +211,7 @@ void fanout_attempt(struct fanout *f, struct arena *arena, struct kv_bytes until
         f->ops->start(f);
         return;
     }
-    /* If an attempt with claims has failed, its result has reached beyond them. */
-    if (until.len == 0 || (r->takes_claims && r->error.code == 0)) {
+    if (until.len == 0) {
         until = q->end;
     }
     if (r->tries > 0 && f->node->now_ms >= f->deadline_ms) {
@@ -243,6 +242,25 @@ bool fanout_has_changed(const struct fanout *f, struct kv_bytes until)
     return f->changed_len > 0 &&
            (until.len == 0 ||
             kv_bytes_compare(kv_bytes(f->changed, f->changed_len), until) < 0);
+}
+
+/* A result that has outgrown its claims could do so again, as when a queue's first keys
+ * keep being deleted. */
+struct kv_bytes fanout_until_next(const struct fanout *f, struct kv_bytes result_end)
+{
+    const struct atomic_read *r = &f->retry.read;
+    struct rpc_txn_op claimed;
+    struct txn_reader reader;
+
+    if (!r->takes_claims || r->error.code != 0) {
+        return result_end;
+    }
+    (void)txn_reader_at(&reader, r->parts[0].keys, RPC_TXN_THEN);
+    txn_next_op(&reader, &claimed);
+    if (claimed.value.len > 0 && kv_bytes_compare(result_end, claimed.value) > 0) {
+        return kv_bytes(NULL, 0);
+    }
+    return result_end;
 }
 
 void fanout_release(struct fanout *f)

@@ -127,6 +127,9 @@ void fanout_changed_add(struct fanout *f, struct kv_bytes key);
  * `until` is the end of the range. */
 bool fanout_has_changed(const struct fanout *f, struct kv_bytes until);
 
+/* Returns the `until` of the next attempt, given where the result of this one ends. */
+struct kv_bytes fanout_until_next(const struct fanout *f, struct kv_bytes result_end);
+
 /* Ends an attempt, so that writers need not wait for its claims to expire. */
 void fanout_release(struct fanout *f);
 

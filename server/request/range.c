@@ -669,7 +669,7 @@ static void round_finish(void *state)
     } else if (g->fanout.req != NULL && range_complete(g)) {
         page_end_set(g, room, &page);
         if (fanout_has_changed(&g->fanout, page.next)) {
-            range_restart(g, page.next);
+            range_restart(g, fanout_until_next(&g->fanout, page.next));
             return;
         }
         page_send(g, &page);

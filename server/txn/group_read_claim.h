@@ -9,7 +9,8 @@
  * group's expiry of keys. read_claim_rule.h keeps both sides from starving.
  *
  * Safety does not depend on a claim. The read checks that no key has changed
- * (server/apply/apply_changes.h), so a claim that is lost or passed costs one more attempt.
+ * (server/apply/apply_changes.h), so a claim that is lost or passed costs one more
+ * attempt.
  *
  * Threads: loop thread. */
 #ifndef KV_SERVER_TXN_GROUP_READ_CLAIM_H

@@ -330,18 +330,28 @@ static bool is_claim_release(const struct request *req, const struct part *p)
     return req->rpc.method == RPC_TXN_READ && p->id.term != 0 && p->txn.len == 0;
 }
 
+static bool list_writes(struct kv_bytes body, enum rpc_txn_list list)
+{
+    struct txn_reader r;
+    struct rpc_txn_op op;
+
+    for (uint32_t left = txn_reader_at(&r, body, list); left > 0; left--) {
+        txn_next_op(&r, &op);
+        if (txn_verb_writes(op.verb)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool part_fits(const struct request *req, const struct part *p)
 {
     enum rpc_method method = req->rpc.method;
-    struct txn_reader r;
-    struct rpc_txn_op op;
     bool writes = false;
 
     if (method == RPC_TXN_READ && p->txn.len > 0 && p->list != RPC_TXN_COMPARES) {
-        for (uint32_t left = txn_reader_at(&r, p->txn, p->list); left > 0; left--) {
-            txn_next_op(&r, &op);
-            writes = writes || txn_verb_writes(op.verb);
-        }
+        writes = list_writes(p->txn, p->list) ||
+                 ((p->flags & PART_WHOLE) != 0 && list_writes(p->txn, RPC_TXN_ELSE));
     }
     if ((p->flags & PART_WHOLE) != 0 && method != RPC_TXN_DECIDE &&
         (method != RPC_TXN_READ || p->list != RPC_TXN_THEN)) {

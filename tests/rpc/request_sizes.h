@@ -217,6 +217,8 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return BYTES("owner", 1, KV_LOCK_OWNER_BYTES_MAX);
     case RPC_OPT_value:
         return BYTES("value", 1, KV_LOCK_VALUE_BYTES_MAX);
+    case RPC_OPT_since:
+        return ANY_INT("since");
     case RPC_OPT_fill:
         return ANY_INT("fill");
     case RPC_OPT_fill_ms:

@@ -746,7 +746,7 @@ static void states_come_back_as_they_were(void **state)
 {
     struct fixture *f = *state;
     struct peer_state states[3] = {
-        {.group = 1, .leader = 2, .term = 3, .applied = 4},
+        {.group = 1, .leader = 2, .term = 3, .applied = 4, .rev = 5},
         {.group = UINT32_MAX, .term = UINT64_MAX, .applied = UINT64_MAX},
         {0}};
     struct peer_state *got;

@@ -127,7 +127,7 @@ static void a_question_is_answered_only_in_its_term(void **state)
     assert_int_equal(group_read_question(f->group, 99).term, 0); /* No voter. */
 }
 
-static void fenced_reads_and_transactions_get_no_confirmation(void **state)
+static void reads_that_follow_work_at_the_leader_get_no_confirmation(void **state)
 {
     struct fake_world *w = *state;
     struct fake_node *f = fake_leader(w);
@@ -139,6 +139,8 @@ static void fenced_reads_and_transactions_get_no_confirmation(void **state)
     req.rpc.options.fence_lock = kv_bytes_str("l");
     assert_int_equal(group_read_confirmation(g, &req).term, 0);
     req = (struct request){.rpc.method = RPC_TXN_READ};
+    assert_int_equal(group_read_confirmation(g, &req).term, group_term(f->group));
+    req.rpc.method = RPC_TXN_ASK;
     assert_int_equal(group_read_confirmation(g, &req).term, 0);
     req.rpc.method = RPC_MOMENT_HOLD;
     assert_int_equal(group_read_confirmation(g, &req).term, 0);
@@ -787,7 +789,7 @@ GROUP_TESTS_MAIN("server/group_read", GROUP_TEST(a_cut_off_leader_answers_no_rea
                  GROUP_TEST(a_leader_that_slept_gives_reads_back),
                  GROUP_TEST(a_confirmation_serves_only_its_own_read),
                  GROUP_TEST(a_question_is_answered_only_in_its_term),
-                 GROUP_TEST(fenced_reads_and_transactions_get_no_confirmation),
+                 GROUP_TEST(reads_that_follow_work_at_the_leader_get_no_confirmation),
                  cmocka_unit_test(a_read_waits_for_its_index),
                  TRACE_TEST(reads_return_all_fields_and_count_bytes),
                  TRACE_TEST(remaining_ttl_is_at_least_a_millisecond),

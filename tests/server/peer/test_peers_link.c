@@ -596,7 +596,8 @@ static void a_state_frame_has_leaders_and_the_auth_mode(void **state)
     static const uint16_t flags[] = {[RPC_AUTH_OFF] = 0,
                                      [RPC_AUTH_OPTIONAL] = FLAG(TLS),
                                      [RPC_AUTH_REQUIRED] = FLAG(TLS) | FLAG(LOCKED)};
-    const struct peer_state states[] = {{5, 1, 7, 0}, {2, 3, 7, 0}, {6, 3, 7, 9}};
+    const struct peer_state states[] = {
+        {5, 1, 7, 0, 0}, {2, 3, 7, 0, 0}, {6, 3, 7, 9, 0}};
     enum rpc_auth_state auth;
 
     (void)state;

@@ -126,7 +126,7 @@ static void users_are(uint64_t rev)
 
 static void nodes_tell_each_other_of_a_newer_table(void **state)
 {
-    struct peer_state states[] = {{2, 3, 8, 5}, {.applied = 44}};
+    struct peer_state states[] = {{2, 3, 8, 5, 0}, {.applied = 44}};
 
     (void)state;
     fx.config.auth = RPC_AUTH_OPTIONAL;

@@ -544,11 +544,12 @@ static void reads_get_the_level_of_their_connection(void **state)
     ask("kv.get [@2]");
     ask("kv.get [@2 {r 1}]");
     ask("kv.count [a b]");
-    assert_trace("link 101 to 1: ASK 1 r2 k7 goal=0\n"
-                 "link 1 to 3: ASK 1 r2 k7 goal=0\n"
-                 "link 101 to 1: ASK 2 r2 k7 goal=0\n"
-                 "link 101 to 1: FORWARD 7 flags=8001 left=4950 kv.count [a b]\n"
-                 "link 101 to 1: FORWARD 8 flags=8002 left=4950 kv.count [a b]\n");
+    assert_trace(
+        "link 101 to 1: ASK 1 r2 k7 goal=0\n"
+        "link 1 to 3: ASK 1 r2 k7 goal=0\n"
+        "link 101 to 1: ASK 2 r2 k7 goal=0\n"
+        "link 101 to 1: FORWARD 7 flags=8001 left=4950 kv.count [a b {since 5}]\n"
+        "link 101 to 1: FORWARD 8 flags=8002 left=4950 kv.count [a b {since 5}]\n");
 }
 
 int main(int argc, char **argv)

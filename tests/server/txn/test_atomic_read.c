@@ -212,13 +212,12 @@ static void writes_that_displace_the_history_starve_no_range(void **state)
     step_size_set(0);
 }
 
-static void ttls_and_fences_work_in_an_atomic_range(void **state)
+static void a_fenced_range_is_atomic(void **state)
 {
     uint64_t token = lock_take("Cl");
     struct rpc_request q = fenced("Cl", token, all(RPC_KV_RANGE));
     struct net_client *reader;
 
-    OPTION(q, ttl, true);
     assert_string_equal(run(1, q), "[3]");
     reader = stop_at(hold_questions, q);
     assert_txn(3, "del C1 put B2 x", "then ok ok");
@@ -228,7 +227,17 @@ static void ttls_and_fences_work_in_an_atomic_range(void **state)
     assert_has(run(1, fenced("Cl", token, all(RPC_KV_RANGE))), "FENCED");
 }
 
-REDIS_TESTS_MAIN(CROSS_TEST(every_read_takes_one_round_trip_and_no_entry),
+static void a_client_cannot_choose_the_base_revision(void **state)
+{
+    struct rpc_request q = all(RPC_KV_RANGE);
+
+    (void)state;
+    OPTION(q, since, 0);
+    assert_has(run(1, q), "BAD_REQUEST option since is reserved for nodes");
+}
+
+REDIS_TESTS_MAIN(CROSS_TEST(a_client_cannot_choose_the_base_revision),
+                 CROSS_TEST(every_read_takes_one_round_trip_and_no_entry),
                  CROSS_TEST(only_the_chosen_branch_counts_toward_the_limits),
                  CROSS_TEST(a_later_write_is_not_seen_without_an_earlier_one),
                  CROSS_TEST(a_range_waits_for_a_partly_applied_transaction),
@@ -237,4 +246,4 @@ REDIS_TESTS_MAIN(CROSS_TEST(every_read_takes_one_round_trip_and_no_entry),
                  CROSS_TEST(a_lock_after_the_page_does_not_delay_it),
                  CROSS_TEST(steady_writers_starve_no_range_or_count),
                  CROSS_TEST(writes_that_displace_the_history_starve_no_range),
-                 CROSS_TEST(ttls_and_fences_work_in_an_atomic_range))
+                 CROSS_TEST(a_fenced_range_is_atomic))

@@ -3,7 +3,7 @@
  *
  * The keys 0 and 2 lie in one group, and key 1 in the other. The reader uses replicas
  * that lag by any amount, and a base revision may be as old as it likes. A writer puts
- * or deletes one key, or changes a key of each group by two-phase commit, whose protocol
+ * or deletes one key, or changes a key of each group by two-phase commit, which
  * cross_model.h checks. A read-only transaction or a count is a range without a limit.
  *
  * Safety: an accepted page is the beginning of the state at one moment of the attempt.
