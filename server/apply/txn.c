@@ -545,6 +545,29 @@ int txn_of_range(struct kv_bytes begin, struct kv_bytes end, struct arena *arena
     return 0;
 }
 
+int txn_of_keys(const struct kv_bytes *keys, uint32_t count, struct arena *arena,
+                struct kv_bytes *out_body)
+{
+    size_t bytes = TXN_HEAD_BYTES;
+    uint8_t *body, *p;
+
+    KV_ASSERT(count <= KV_TXN_OPS_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        bytes += 1 + 2 + keys[i].len;
+    }
+    body = arena_zalloc(arena, bytes);
+    if (body == NULL) {
+        return KV_ENOMEM;
+    }
+    body[RPC_TXN_THEN] = (uint8_t)count;
+    p = body + TXN_HEAD_BYTES;
+    for (uint32_t i = 0; i < count; i++) {
+        p = write_op(p, &(struct rpc_txn_op){.verb = RPC_TXN_GET, .key = keys[i]});
+    }
+    *out_body = kv_bytes(body, bytes);
+    return 0;
+}
+
 bool txn_is_valid(struct kv_bytes body)
 {
     struct rpc_txn_compare compare;

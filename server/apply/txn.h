@@ -63,6 +63,11 @@ KV_MUST_CHECK int txn_encode(const struct rpc_request *q, uint32_t level,
 KV_MUST_CHECK int txn_of_range(struct kv_bytes begin, struct kv_bytes end,
                                struct arena *arena, struct kv_bytes *out_body);
 
+/* Encodes into `arena` the body that gets 1 to KV_TXN_OPS_MAX valid keys. Returns 0 or
+ * KV_ENOMEM. */
+KV_MUST_CHECK int txn_of_keys(const struct kv_bytes *keys, uint32_t count,
+                              struct arena *arena, struct kv_bytes *out_body);
+
 /* Is this a body as txn_encode() writes it? */
 bool txn_is_valid(struct kv_bytes body);
 

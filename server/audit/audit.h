@@ -58,10 +58,10 @@ void audit_command(const struct principal *g, const struct eval_command *command
  * about an audited key: `key` itself or, with `is_prefix`, one that begins with it. */
 void audit_subscription(const struct principal *g, const struct eval_command *command,
                         struct kv_bytes name, struct kv_bytes key, bool is_prefix);
-/* Logs the audited keys of the Redis command `a`, which was refused with `code` before
- * it was sent to a group. `g` is NULL on a node without authentication. */
-void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,
-                           int code);
+/* Logs the audited keys of the Redis command `a`, which has ended with `code` and has
+ * no audit report from a group. `g` is NULL on a node without authentication. */
+void audit_command_keys(const struct principal *g, struct resp_args a, uint8_t db,
+                        int code);
 /* Logs the start of a Redis command if it iterates over keys that it does not name. */
 void audit_walk(const struct principal *g, const struct eval_command *command,
                 uint8_t db);

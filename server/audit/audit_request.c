@@ -536,8 +536,8 @@ void audit_walk(const struct principal *g, const struct eval_command *command,
     }
 }
 
-void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,
-                           int code)
+void audit_command_keys(const struct principal *g, struct resp_args a, uint8_t db,
+                        int code)
 {
     struct audit_who who;
     struct unit u = {.who = &who, .db = db, .code = code};

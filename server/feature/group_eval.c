@@ -40,6 +40,7 @@
 #include "common/base/step_size.h"
 #include "raft/record.h"
 #include "rpc/slot.h"
+#include "server/apply/apply_changes.h"
 #include "server/apply/read_set.h"
 #include "server/feature/fill.h"
 #include "server/feature/group_time.h"
@@ -303,8 +304,8 @@ static struct eval_world world_of(struct view *s)
 
 /* Evaluates the batch. The replies in req->run are valid until the caller calls
  * eval_result_release(). */
-static int evaluate(struct group *g, struct request *req, struct eval_world *w,
-                    struct eval_result *out)
+static int evaluate(struct group *g, struct request *req, struct kv_bytes body,
+                    struct eval_world *w, struct eval_result *out)
 {
     struct node *n = g->node;
     int rc;
@@ -314,7 +315,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
         w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }
     group_read_pass_begin(g);
-    rc = group_read_pass_end(g, eval_evaluate(n->run, w, req->run.body, out));
+    rc = group_read_pass_end(g, eval_evaluate(n->run, w, body, out));
     for (const struct eval_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
          k = k->next_changed) {
         rc = key_check_locks(w->ctx, k->named.kind, k->named.name, true);
@@ -378,20 +379,99 @@ void group_eval_prefetch(struct group *g, struct request *req)
 
 /* ---- reads ---- */
 
+void group_eval_since_encode(struct buf *body, const struct part *since)
+{
+    struct resp_out out = {.buf = body};
+    char space[RESP_NUMBER_BYTES];
+    uint8_t *bytes;
+
+    resp_list(out, RESP_ARRAY, 2);
+    resp_str(out, "kvd.since");
+    resp_line(out, '$', resp_print_int((int64_t)part_bytes(since), space));
+    bytes = buf_reserve(body, part_bytes(since));
+    if (bytes != NULL) {
+        (void)part_encode(since, bytes);
+    }
+    buf_append(body, "\r\n", 2);
+}
+
+/* Removes the kvd.since from the end of a body. Returns 0, KV_EPROTO or KV_ENOMEM. */
+static int since_decode(struct kv_bytes *io_body, struct arena *arena, struct part *out)
+{
+    struct kv_bytes rest =
+        kv_bytes(io_body->data + EVAL_HEADER_BYTES, io_body->len - EVAL_HEADER_BYTES);
+    struct resp_args since;
+    int rc;
+
+    if (!resp_skip(&rest)) {
+        return KV_EPROTO;
+    }
+    io_body->len -= rest.len;
+    rc = resp_split(&rest, arena, &since);
+    if (rc != 0) {
+        return rc;
+    }
+    if (since.count != 2 || !part_decode(since.v[1], out) || out->txn.len == 0) {
+        return KV_EPROTO;
+    }
+    return 0;
+}
+
+/* Checks and removes a body's kvd.since. Returns true if it has completed or rerouted
+ * the request. A locked key needs no check: the evaluation waits for it, and the
+ * request is then served again. */
+static bool since_takes(struct group *g, struct request *req,
+                        const struct reply_result *reply, struct kv_bytes *io_body)
+{
+    struct claims claims;
+    struct part since;
+    int rc = since_decode(io_body, &req->arena, &since);
+
+    if (rc == 0) {
+        rc = claims_of_txn(since.txn, &req->arena, &claims);
+    }
+    if (rc != 0) {
+        refuse(g, req, rc);
+        return true;
+    }
+    if (!apply_owns_claims(&g->apply, &claims, true)) {
+        req->run.answers = kv_bytes_str(GROUP_EVAL_MOVED);
+    } else if (since.list != RPC_TXN_THEN ||
+               !apply_read_has_changed(&g->apply, &claims, &since)) {
+        return false;
+    } else if (since.id.term != 0 && req->is_local && !group_is_leader(g)) {
+        /* The leader's read claim can show what the history has forgotten. */
+        group_reroute(g, req, false);
+        return true;
+    } else {
+        req->run.answers = kv_bytes_str(GROUP_EVAL_CHANGED);
+    }
+    req->run.count = 1;
+    reply_result(req, reply);
+    return true;
+}
+
 int group_eval_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct node *n = g->node;
     struct view s = {.g = g, .req = req};
     struct eval_world w = world_of(&s);
+    struct kv_bytes body = req->run.body;
+    struct eval_header header;
     struct eval_result result;
     int rc = 0;
 
+    if (eval_header_decode(body, &header) && (header.flags & EVAL_ANY_SLOT) != 0) {
+        if (since_takes(g, req, reply, &body)) {
+            return GROUP_READ_TAKEN;
+        }
+    }
     if (n->run == NULL) {
         rc = eval_new_within(n->config.memory_bytes_max, &n->run);
     }
     request_fetch_rest(req);
     if (rc == 0) {
-        rc = evaluate(g, req, &w, &result);
+        rc = evaluate(g, req, body, &w, &result);
     }
     if (rc != 0) {
         refuse(g, req, rc);
@@ -599,7 +679,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
             begin_us = node_clock_us(n);
         }
         reads_begin(&s, w.gone_ms);
-        rc = evaluate(g, req, &w, &result);
+        rc = evaluate(g, req, req->run.body, &w, &result);
         if (rc == 0) {
             rc = reads_keep(&s, out);
         }

@@ -15,6 +15,18 @@ struct group_eval {
     struct buf reads; /* The read set of the last batch. */
 };
 
+/* A read with EVAL_ANY_SLOT is part of an atomic read (server/txn/atomic_read.h). Its
+ * one command is followed by `kvd.since PART`, where PART is a txn.read that names the
+ * command's keys. Instead of executing the command, the group may give one of these
+ * replies: PART has the list `then`, and a key has changed after its revision; or the
+ * group lacks a key's slot. */
+#define GROUP_EVAL_CHANGED "-KVDCHANGED\r\n"
+#define GROUP_EVAL_MOVED   "-KVDMOVED\r\n"
+
+/* Appends kvd.since to a body, which records any error. */
+struct part;
+void group_eval_since_encode(struct buf *body, const struct part *since);
+
 /* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
 void group_eval_prefetch(struct group *g, struct request *req);
 /* Serves a read-only batch from the current state. */

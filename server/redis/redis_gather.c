@@ -10,11 +10,34 @@
 #include "rpc/slot.h"
 #include "server/apply/txn_message.h"
 
+static bool slots_have(const uint8_t *slots, uint16_t slot)
+{
+    return (slots[slot / 8] >> (slot % 8) & 1) != 0;
+}
+
+static bool shares_slot(const struct redis_call *c, uint16_t slot,
+                        const struct redis_part *p)
+{
+    uint8_t common = 0;
+
+    if (c->slots == NULL) {
+        return p->slots.len > 0 ? slots_have(p->slots.data, slot)
+                                : p->header.slot == slot;
+    }
+    if (p->slots.len == 0) {
+        return slots_have(c->slots, p->header.slot);
+    }
+    for (size_t i = 0; i < KV_SLOTS / 8; i++) {
+        common |= c->slots[i] & p->slots.data[i];
+    }
+    return common != 0;
+}
+
 /* Returns true if the call must not overtake the batch `p`. */
 static bool must_follow(const struct redis_call *c, struct eval_header header,
                         const struct redis_part *p)
 {
-    if (p->header.slot == header.slot ||
+    if (shares_slot(c, header.slot, p) ||
         ((p->header.flags | header.flags) & EVAL_LOOSE) != 0) {
         return true;
     }
@@ -228,6 +251,27 @@ static void spread(struct redis_call *c, struct eval_header header)
     s->spread_at = 0;
 }
 
+/* Gives a read of several slots one part, which redis_mget.c executes. */
+static void atomic_read_open(struct redis_call *c, struct eval_header header)
+{
+    uint8_t slots[KV_SLOTS / 8] = {0};
+    struct redis_part *p;
+
+    c->s->frontend->loop_work += (size_t)c->a.count * 64;
+    for (uint32_t i = 1; i < c->a.count; i++) {
+        uint16_t slot = slot_of(c->a.v[i]);
+
+        slots[slot / 8] |= (uint8_t)(1u << (slot % 8));
+    }
+    c->slots = slots;
+    p = redis_part_open(c, header, true);
+    c->slots = NULL;
+    if (p != NULL) {
+        resp_command(&p->body, c->a);
+        buf_append(&p->slots, slots, sizeof slots);
+    }
+}
+
 void redis_cmd_keyed(struct redis_call *c)
 {
     struct eval_header header = {.db = c->s->db, .flags = c->s->is_3 ? EVAL_RESP3 : 0};
@@ -236,7 +280,11 @@ void redis_cmd_keyed(struct redis_call *c)
     if (!redis_slot_of(c, &header.slot)) {
         header.flags |= EVAL_LOOSE;
     } else if (spreads(c, header.slot)) {
-        spread(c, header);
+        if (c->s->spread_at == 0 && redis_is_atomic_read(c)) {
+            atomic_read_open(c, header);
+        } else {
+            spread(c, header);
+        }
         return;
     }
     p = redis_part_open(c, header, c->token != 0 || (header.flags & EVAL_LOOSE) != 0);

@@ -46,6 +46,8 @@ enum {
     REDIS_SCANS_TAKEN_MAX = 256,
 };
 
+struct redis_mget;
+
 /* How a part's reply is used. */
 enum redis_join {
     JOIN_NONE,  /* Sent to the client. */
@@ -96,6 +98,9 @@ struct redis_part {
     uint64_t begin_us;
     uint64_t token; /* The token of KVD FENCE, or 0. */
     struct buf lock, body, replies;
+    /* Empty, unless the part is one read of several slots: then a bitmap of those. */
+    struct buf slots;
+    struct redis_mget *mget;     /* While that read runs; owned. */
     struct dlist_link sets_link; /* In redis_sets.queue, or in its transaction. */
 };
 
@@ -264,8 +269,9 @@ struct redis_call {
     struct kv_bytes lock; /* KVD FENCE */
     uint64_t token;
     struct resp_out out;
-    bool is_deferred; /* [out] Call the handler again later. */
-    bool is_last;     /* [out] Close the connection after the reply. */
+    const uint8_t *slots; /* A bitmap, for a read of several slots; or NULL. */
+    bool is_deferred;     /* [out] Call the handler again later. */
+    bool is_last;         /* [out] Close the connection after the reply. */
 };
 
 /* ---- redis.c ---- */
@@ -330,6 +336,8 @@ struct redis_part *redis_part_push(struct redis_session *s,
  * parts, as space permits. */
 void redis_parts_send(struct redis_session *s, bool parked);
 void redis_parts_free(struct redis *frontend);
+/* Completes the batch of the part `owner`, or its first reply->count commands. */
+request_done redis_part_done;
 /* Sends the commands in the first `bytes` of the body, which are of p->header.slot. */
 void redis_batch_send(struct redis_part *p, size_t bytes);
 /* Completes the first p->txn_count SETs with the outcome of their transaction. */
@@ -362,6 +370,17 @@ void redis_sets_send(struct redis_part *p);
 /* Sends the collected batches. Call after each pass over the sessions. */
 void redis_sets_flush(struct redis *frontend);
 void redis_sets_free(struct redis *frontend);
+
+/* ---- redis_mget.c ---- */
+
+/* Returns true if a command whose keys are in several slots is a read that is to show
+ * one point in time. */
+bool redis_is_atomic_read(const struct redis_call *c);
+/* Executes the part's one command, and calls redis_part_done(), possibly before it
+ * returns. Returns false instead if memory runs out. */
+bool redis_mget_start(struct redis_part *p);
+/* Call only while it has no subrequest, or at shutdown. `m` may be NULL. */
+void redis_mget_free(struct redis_mget *m);
 
 /* ---- redis_lock.c ---- */
 

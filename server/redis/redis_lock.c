@@ -186,7 +186,7 @@ bool redis_fence_check(struct redis_call *c)
         call->error.code = KV_EBUSY; /* The fenced command was not sent. */
     }
     if (!is_held) {
-        audit_command_refused(s->principal, c->all, s->db, call->error.code);
+        audit_command_keys(s->principal, c->all, s->db, call->error.code);
         error_write(c, &call->error);
         if (s->is_closing) {
             s->ignores_input = true; /* Stop at the first failure. */

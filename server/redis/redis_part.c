@@ -67,12 +67,14 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
             return NULL;
         }
         buf_init(&p->lock, KV_LOCK_NAME_BYTES_MAX);
+        buf_init(&p->slots, KV_SLOTS / 8);
         buf_init(&p->body, KV_RUN_BYTES_MAX);
         buf_init(&p->replies, 2 * (size_t)REDIS_REPLY_BYTES_MAX);
     }
     *p = (struct redis_part){.session = s,
                              .state = state,
                              .lock = p->lock,
+                             .slots = p->slots,
                              .body = p->body,
                              .replies = p->replies};
     if (s->head == NULL) {
@@ -87,7 +89,9 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
 
 static void part_free(struct redis_part *p)
 {
+    redis_mget_free(p->mget);
     buf_close(&p->lock);
+    buf_close(&p->slots);
     buf_close(&p->body);
     buf_close(&p->replies);
     kv_mem_free(p);
@@ -104,6 +108,7 @@ static void part_pop(struct redis_session *s)
         return;
     }
     buf_reset(&p->lock);
+    buf_reset(&p->slots);
     redis_buf_reset(&p->body);
     p->next = s->frontend->spare;
     s->frontend->spare = p;
@@ -448,7 +453,7 @@ static void written_note(struct redis_session *s, group_id group)
     s->written[group / 64] |= (uint64_t)1 << (group % 64);
 }
 
-static void part_done(struct node *n, void *owner, const struct rpc_reply *reply)
+void redis_part_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct redis_part *p = owner;
     struct redis_session *s = p->session;
@@ -578,7 +583,7 @@ void redis_batch_send(struct redis_part *p, size_t bytes)
     req->principal = p->session->principal;
     req->run.is_own = p->is_own;
     req->owner = p;
-    req->on_done = part_done;
+    req->on_done = redis_part_done;
     n->hooks->dispatch(n, req);
 }
 
@@ -589,8 +594,12 @@ static void part_send(struct redis_part *p)
     if (p->is_write && redis_refuses_late(p->session)) {
         part_refuse(p, p->count, KV_EBUSY, kv_bytes_str(PAUSE_REFUSAL_TEXT));
         part_end(p);
-    } else if (p->body.error != 0 || p->lock.error != 0) {
+    } else if (p->body.error != 0 || p->lock.error != 0 || p->slots.error != 0) {
         part_refuse_memory(p);
+    } else if (p->slots.len > 0) {
+        if (!redis_mget_start(p)) {
+            part_refuse_memory(p);
+        }
     } else if (p->is_wide) {
         redis_sets_send(p);
     } else {

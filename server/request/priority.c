@@ -2,6 +2,7 @@
 #include "server/request/priority.h"
 
 #include "server/handlers.h"
+#include "server/redis/eval/eval.h"
 
 enum {
     PRIORITY_SERVED_PER_MS = 50, /* The approximate throughput of a loaded node. */
@@ -25,14 +26,22 @@ enum priority priority_of_message(struct kv_bytes message)
     return PRIORITY_ORDINARY;
 }
 
+/* A Redis read that is addressed to a group is part of an MGET, or else a step of KEYS
+ * or SCAN. */
+static bool names_its_keys(struct kv_bytes body)
+{
+    struct eval_header header;
+
+    return eval_header_decode(body, &header) && (header.flags & EVAL_ANY_SLOT) != 0;
+}
+
 bool priority_is_bulk(const struct rpc_request *q, bool is_part)
 {
     uint32_t limit = q->options.limit == 0 ? KV_RANGE_ITEMS_MAX : q->options.limit;
 
     if (rpc_method_claims(q->method) != RPC_CLAIMS_RANGE) {
-        /* Redis commands that read one whole group are a step of KEYS or SCAN. */
         return is_part && handler_is(q->method, HANDLER_RESP) &&
-               !rpc_method_is_write(q->method);
+               !rpc_method_is_write(q->method) && !names_its_keys(q->value);
     }
     if (rpc_method_is_write(q->method)) {
         return !is_part; /* A delete that has started is not rejected. */

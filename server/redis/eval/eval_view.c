@@ -110,7 +110,8 @@ static bool is_in_slot(struct eval *r, struct kv_bytes key)
 {
     uint16_t slot = r->header.db == 0 ? slot_of(key) : r->header.slot;
 
-    if (slot == r->header.slot) {
+    if (slot == r->header.slot ||
+        ((r->header.flags & EVAL_ANY_SLOT) != 0 && !r->world->may_write)) {
         r->header.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
     }

@@ -280,7 +280,7 @@ static void commands_of_a_slot_and_a_kind_form_one_batch(void **state)
          "exec ; kvd level linearizable",
          2, 1},
         {"mget a {a}b", 1, 0},
-        {"mget a {a}b b", 3, 0},
+        {"mget a {a}b b", 1, 0},
         {"del a b", 0, 2},
         {"kvd rev a ; kvd once n get b", 1, 1},
         {"eval_ro " ECHOES " 1 a x ; evalsha_ro " ECHOES_ID " 1 a y", 1, 0},

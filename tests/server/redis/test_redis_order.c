@@ -96,6 +96,20 @@ static void a_read_waits_for_an_earlier_write_of_another_slot(void **state)
     assert_string_equal(hear(net, a, 2), "+OK 1");
 }
 
+static void pairs_of_writes_to_one_key_keep_their_order(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    assert_no_errors(net, c, send_step(net, c, "<20*set k# v ; ><20*del k# ; >ping"));
+    for (int i = 0; i < 20; i++) {
+        say(net, c, "zadd z%d 1 a\nzremrangebyscore z%d 1 1\n", i, i);
+        say(net, c, "incrby n%d 2\nexpire n%d 0\n", i, i);
+    }
+    assert_no_errors(net, c, 80);
+    assert_asks(c, "dbsize", ":0");
+}
+
 /* ---- SETs that are written together ---- */
 
 static void a_load_of_sets_takes_one_transaction_per_128_keys(void **state)
@@ -223,6 +237,7 @@ static void wait_covers_all_groups_of_a_transaction(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_write_waits_for_the_earlier_commands_of_other_slots),
                  REDIS_TEST(a_read_waits_for_an_earlier_write_of_another_slot),
+                 REDIS_TEST(pairs_of_writes_to_one_key_keep_their_order),
                  REDIS_TEST(a_load_of_sets_takes_one_transaction_per_128_keys),
                  REDIS_TEST(many_clients_can_set_the_same_keys),
                  REDIS_TEST(sets_in_one_transaction_act_like_separate_ones),

@@ -120,6 +120,7 @@ static void assert_exact_walks(struct net *net, struct net_client *c)
     keys_mark(answer, seen);
     assert_all_seen(seen);
     assert_int_equal(ask(net, c, "randomkey")[0], 'k');
+    assert_asks(c, "dbsize", ":100");
     assert_has(ask(net, c, "info keyspace"), "db0:keys=100,");
     for (int db = 0; db < EVAL_DATABASES; db++) {
         assert_int_equal(net->nodes[1].node->redis->keys[db], db == 0 ? KEYS : 1);
@@ -139,6 +140,21 @@ static void walks_are_exact_during_and_after_a_job(void **state)
     assert_exact_walks(net, c);
     reshard_finish(net);
     assert_exact_walks(net, c);
+}
+
+static void sets_and_exists_reach_all_keys_during_a_job(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = fill(net);
+
+    reshard_start(net, "1,3-5");
+    while (group_has_slots(net, 2)) {
+        assert_no_errors(net, c, send_step(net, c, "<20*set k# w ; >ping"));
+        for (int i = 0; i < 10; i++) {
+            assert_string_equal(hear(net, c, send_step(net, c, "exists <100*k# >")),
+                                ":100");
+        }
+    }
 }
 
 static void flushdb_deletes_only_its_database_during_a_job(void **state)
@@ -492,6 +508,7 @@ static void all_due_keys_expire_before_a_handoff(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(scan_finds_keys_that_move_to_a_group_it_has_passed),
                  REDIS_TEST(walks_are_exact_during_and_after_a_job),
+                 REDIS_TEST(sets_and_exists_reach_all_keys_during_a_job),
                  REDIS_TEST(flushdb_deletes_only_its_database_during_a_job),
                  REDIS_TEST(pipelines_keep_their_order_and_wait_counts_all_replicas),
                  REDIS_TEST(a_retry_in_the_destination_gets_the_stored_reply),
