@@ -6,7 +6,7 @@
  *   cross_leases.c    puts with leases, alone and in transactions
  *   cross_snapshot.c  ranges of the accounts, with and without `snapshot`
  *   cross_steps.c     one sequence of puts, deletes and renames
- *   cross_ranges.c    ranges, counts and transactions that read that sequence's keys
+ *   cross_ranges.c    ranges, counts, transactions and MGET of that sequence's keys
  *   once.c         one client that retries transfers
  *
  * They send in synchronized bursts (beats), so that locks conflict even at a low rate.
@@ -49,7 +49,7 @@ struct crossers {
 };
 
 extern const struct client_kind kind_cross_lists, kind_cross_redis, kind_cross_leases,
-    kind_cross_snapshot, kind_cross_steps, kind_cross_ranges;
+    kind_cross_snapshot, kind_cross_steps, kind_cross_ranges, kind_cross_mget;
 
 /* Draws the faults of ambush.h, and bounds the load on a shared key. */
 void cross_swarm(struct sim *s, const struct sim_swarm *fixed);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "rpc/resp.h"
 #include "tests/sim/cross.h"
 
 enum {
@@ -310,3 +311,67 @@ static void reader_open(struct sim *s, struct sim_client *c)
 
 const struct client_kind kind_cross_ranges = {
     .open = reader_open, .choose = reader_choose, .answer = reader_answer};
+
+/* ---- RESP: MGET and EXISTS ---- */
+
+static bool resp_choose(struct sim *s, struct sim_client *c, struct buf *b)
+{
+    char names[STEPS_KEYS][ASK_NAME_BYTES];
+    struct kv_bytes words[1 + STEPS_KEYS];
+    struct reader *k = c->own;
+    struct rpc_request q;
+    uint32_t count = 0;
+
+    if (!read_begin(s, c)) {
+        return false;
+    }
+    ask_begin(s, c, &q, RPC_REDIS_READ, LINEAR_READ);
+    c->op.key = ASK_OTHER_KEYS;
+    k->view.keys = span_keys(&k->spans[0], kv_bytes(NULL, 0));
+    k->view.is_count = ask_chance(c, 3);
+    words[count++] = kv_bytes_str(k->view.is_count ? "EXISTS" : "MGET");
+    for (uint32_t key = k->spans[0].begin; key < k->spans[0].end; key++) {
+        words[count++] = cross_step_key(key, names[key]);
+    }
+    resp_command(b, (struct resp_args){words, count});
+    ask_tell(s, c);
+    return true;
+}
+
+static bool resp_hear(struct sim *s, struct sim_client *c, struct kv_bytes *io)
+{
+    struct reader *k = c->own;
+    const struct span *span = &k->spans[0];
+    struct kv_bytes reply = *io, rest = *io;
+    struct resp_item head, item;
+
+    if (!c->busy || !resp_skip(&rest)) {
+        return false;
+    }
+    *io = rest;
+    KV_ASSERT(resp_next(&reply, &head));
+    if (head.type == '-') {
+        read_end(s, c, LINEAR_UNKNOWN, 0);
+        return true;
+    }
+    if (head.type != (k->view.is_count ? ':' : '*') ||
+        (head.type == '*' && head.number != span->end - span->begin)) {
+        sim_fail(s, "node %u: a reply to MGET or EXISTS has the wrong form", c->node);
+    }
+    k->view.count = (uint64_t)head.number;
+    for (uint32_t key = span->begin; key < span->end && resp_next(&reply, &item);
+         key++) {
+        if (item.type == '$') {
+            k->view.state.values[key] = (uint32_t)cross_amount(s, item.text);
+        }
+    }
+    if (k->is_atomic) {
+        view_check(s, c, k->view.is_count ? "EXISTS" : "MGET");
+        s->counts.cross_mgets++;
+    }
+    read_end(s, c, LINEAR_OK, 0);
+    return true;
+}
+
+const struct client_kind kind_cross_mget = {
+    .open = reader_open, .choose = resp_choose, .hear = resp_hear};

@@ -100,7 +100,7 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
         &kind_cross,        &kind_cross_lists,  &kind_once,        &kind_cross_lists,
         &kind_cross,        &kind_cross_redis,  &kind_cross_lists, &kind_cross_snapshot,
         &kind_cross_leases, &kind_cross_leases, &kind_cross_steps, &kind_cross_ranges,
-        &kind_cross_ranges};
+        &kind_cross_ranges, &kind_cross_mget};
     uint32_t but_cross = s->swarm.kinds & ~(1u << KINDS_cross);
     uint32_t but_large = but_cross & ~(1u << KINDS_large);
     uint32_t but_fill = but_large & ~(1u << KINDS_fill);

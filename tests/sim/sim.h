@@ -205,6 +205,7 @@ struct sim_swarm {
     X(cross_steps)           \
     X(cross_pages)           \
     X(cross_counts)          \
+    X(cross_mgets)           \
     X(cross_reads_beside)    \
     X(cross_overflows)       \
     X(cross_fenced)          \
