@@ -1,6 +1,7 @@
 /* server/txn/coordinator_read.c - the phases of a cross-group transaction that only
  * reads. atomic_read.h explains why its result is one point in time. */
 #include "rpc/feature_level.h"
+#include "server/peer/peers.h"
 #include "server/request/admission.h"
 #include "server/request/reply.h"
 #include "server/txn/coordinator_internal.h"
@@ -10,6 +11,9 @@ bool coordinator_read_submit(struct node *n, struct request *req)
     /* Without read claims it may need key locks, which only a leader can take. */
     if (n->map.level < LEVEL_PROGRESS || !req->rpc.options.forward) {
         return false;
+    }
+    if (peers_node_is_impaired(n, n->config.id)) {
+        return false; /* The leaders would grant it no claims. */
     }
     if (!reply_has_room(req)) {
         admission_reply(req, 0, "too many replies are unread; read them and try again");

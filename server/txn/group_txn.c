@@ -18,6 +18,7 @@
 #include "server/apply/txn_record.h"
 #include "server/apply/txn_rule.h"
 #include "server/feature/group_time.h"
+#include "server/peer/peers.h"
 #include "server/request/subrequest.h"
 #include "server/txn/coordinator.h"
 #include "server/txn/group_read_claim.h"
@@ -254,7 +255,10 @@ static void serve_records(struct group *g, struct request *req, const struct par
 static bool first_round_waits(struct group *g, struct request *req,
                               const struct part *p)
 {
-    bool takes_claim = p->id.term != 0;
+    /* A claim would hold writers back for a round trip over the reader's slow link. */
+    bool is_slow =
+        req->origin == REQ_FROM_PEER && peers_is_slow(g->node, req->asker.node);
+    bool takes_claim = p->id.term != 0 && !is_slow;
 
     if ((takes_claim || g->apply.read_claims.count > 0) &&
         group_txn_wait_read(g, req)) {

@@ -7,6 +7,7 @@
 
 #include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
+#include "server/group/group_internal.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "tests/lib/node_net.h"
@@ -115,6 +116,36 @@ static void a_narrow_node_leads_again_only_after_a_test_and_later_each_time(
     node_1_narrow(0);
     assert_false(net_run_until(net, node_1_leads, NULL, 18000));
     assert_true(net_run_until(net, node_1_leads, NULL, 20000));
+}
+
+static bool is_claimed(struct net *unused, void *ctx)
+{
+    (void)unused;
+    (void)ctx;
+    for (group_id id = 1; id <= 3; id++) {
+        if (node_group(node(net_leader(net, id)), id)->apply.read_claims.count > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void a_read_at_an_impaired_node_holds_no_writer_back(void **state)
+{
+    struct rpc_request q;
+
+    (void)state;
+    cluster_start(0);
+    node_1_narrow(NARROW_BYTES_PER_S);
+    load(9, 20);
+    assert_only_node_1_is_impaired();
+    rpc_request_init(&q, RPC_KV_RANGE, 0);
+    q.begin = kv_bytes_str("x");
+    for (uint32_t id = 1; id <= 2; id++) {
+        node(id)->config.limits.unclaimed_tries = 0;
+        (void)net_ask(net, net_connect(net, id), &q);
+        assert_int_equal(net_run_until(net, is_claimed, NULL, 3000), id == 2);
+    }
 }
 
 /* The only link to compare with is then one that still counts as impaired. */
@@ -258,6 +289,8 @@ int main(void)
                                   teardown),
         cmocka_unit_test_teardown(
             a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time, teardown),
+        cmocka_unit_test_teardown(a_read_at_an_impaired_node_holds_no_writer_back,
+                                  teardown),
         cmocka_unit_test_teardown(overload_on_equal_links_impairs_nothing, teardown),
         cmocka_unit_test_teardown(
             a_distant_node_is_impaired_but_not_a_region_or_equal_distances, teardown),
