@@ -21,7 +21,7 @@ LITERALS = {"nil": None, "empty": "", "False": False, "0": 0}
 
 
 async def done(result):
-    if inspect.isasyncgen(result):
+    if hasattr(result, "__aiter__"):
         return [item async for item in result]
     return await result if inspect.isawaitable(result) else result
 
