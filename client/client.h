@@ -687,7 +687,7 @@ bool kv_conn_has_room(const struct kv_conn *conn, size_t bytes);
 
 /* Call before kv_conn_settle() when a sent call leaves without its response. If a page
  * is still arriving and no other call is on the connection, that closes it. On a narrow
- * link, the rest of the page would delay every later response. */
+ * link, the rest of the page would delay every later response. Its watches resume. */
 void kv_conn_drop_page(struct kv_conn *conn, const struct kv_call *call);
 
 /* Closes the connection when no call is on it: after a silence, or retired. */

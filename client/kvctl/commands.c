@@ -100,11 +100,12 @@ const struct ctl_command ctl_commands[] = {
      "line has the key, a tab and the value. Unprintable bytes are shown as \\xNN\n"
      "unless --raw is given.\n"
      "\n"
-     "The list is one point in time if it fits a page: 10,000 keys and 2 MiB, or less\n"
-     "after a timeout. Otherwise each page is, and kvctl says so on stderr, or with\n"
+     "A linearizable list is one point in time if it fits a page: 10,000 keys and\n"
+     "2 MiB. Otherwise each page is, and kvctl says so on stderr, or with\n"
      "\"paged\":true in JSON. kvctl export reads one point in time at any size.\n"
      "\n"
-     "--timeout applies to each page of keys. With -o table, each page is a table.\n"
+     "--timeout applies to each page of keys. A page that times out is requested once\n"
+     "more, smaller. With -o table, each page is a table.\n"
      "If an error ends the listing, JSON output stays incomplete.\n",
      "  kvctl range\n"
      "  kvctl range a b --limit 10\n"
@@ -115,9 +116,9 @@ const struct ctl_command ctl_commands[] = {
      0, 2, ctl_range},
     {keys, "count", "[BEGIN [END]]", "count the keys in a range",
      "Counts the keys from BEGIN up to, but excluding, END (default: all keys). The\n"
-     "servers do the counting, so no keys are transferred. A count of up to 10,000\n"
-     "keys is one point in time. A larger one is made in pages, and says so on\n"
-     "stderr, or with \"paged\":true in JSON. --timeout applies to each page.\n",
+     "servers do the counting, so no keys are transferred. A linearizable count of\n"
+     "up to 10,000 keys is one point in time. A larger one is made in pages, and says\n"
+     "so on stderr, or with \"paged\":true in JSON. --timeout applies to each page.\n",
      "  kvctl count\n"
      "  kvctl count --prefix user/\n",
      OPTIONS_READ | CTL_BIT(PREFIX), 0, 2, ctl_count},

@@ -328,6 +328,9 @@ bool redis_may_reply(struct redis_session *s);
 /* Appends to a reply that is assembled from many. Marks `b` as starved instead if all
  * sessions together hold too much output. redis_gathered() releases the bytes. */
 void redis_gather(struct redis *frontend, struct buf *b, struct kv_bytes bytes);
+/* The same for one of several buffers of a reply, which has `own_bytes` so far. */
+void redis_gather_share(struct redis *frontend, struct buf *b, struct kv_bytes bytes,
+                        size_t own_bytes);
 void redis_gathered(struct redis *frontend, struct buf *b);
 /* Appends a part to the reply queue. Without memory, closes `s` and returns NULL. */
 struct redis_part *redis_part_push(struct redis_session *s,

@@ -60,6 +60,9 @@ bool redis_is_atomic_read(const struct redis_call *c)
         c->n->map.level < LEVEL_RESULTS || c->a.count - 1 > KV_RANGE_ITEMS_MAX) {
         return false;
     }
+    if (c->n->map.closed != 0) {
+        return false; /* The router refuses ordinary batches, but no subrequests. */
+    }
     /* The evaluator words and audits these errors. */
     for (uint32_t i = 1; i < c->a.count; i++) {
         struct kv_bytes key = c->a.v[i];
@@ -303,7 +306,7 @@ static void values_take(struct mget_share *s, struct kv_bytes values)
     if (m->values_bytes > TXN_RESULT_BYTES_MAX + keys_count(m) * MGET_ITEM_BYTES) {
         checks_end(m);
     }
-    redis_gather(m->frontend, &s->values, values);
+    redis_gather_share(m->frontend, &s->values, values, m->values_bytes - values.len);
     if (s->values.error != 0) {
         no_memory(m);
     }

@@ -175,13 +175,19 @@ bool redis_may_reply(struct redis_session *s)
 
 void redis_gather(struct redis *frontend, struct buf *b, struct kv_bytes bytes)
 {
+    redis_gather_share(frontend, b, bytes, b->len);
+}
+
+void redis_gather_share(struct redis *frontend, struct buf *b, struct kv_bytes bytes,
+                        size_t own_bytes)
+{
     size_t before = b->len;
     struct conns_stats conns;
 
-    if (b->error == 0 && b->len + bytes.len > PART_LARGE_BYTES) {
+    if (b->error == 0 && own_bytes + bytes.len > PART_LARGE_BYTES) {
         conns_stats_get(frontend->node->conns, &conns);
         b->is_starved = frontend->gathered_bytes + conns.output_bytes >
-                        2 * frontend->bytes_max + b->len;
+                        2 * frontend->bytes_max + own_bytes;
         if (b->is_starved) {
             b->error = KV_ENOMEM;
         }
@@ -513,7 +519,8 @@ void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply)
                          RPC_CAUSE_NO_VALUES) {
         replies_distribute(p, kv_bytes_str("+OK\r\n"), p->txn_count, true);
         commands_drop(p, p->txn_count);
-    } else if (code == KV_ETOOLARGE || code == KV_EDENIED || code == KV_EBUSY) {
+    } else if (code == KV_ETOOLARGE || code == KV_EDENIED || code == KV_EBUSY ||
+               code == KV_ENOSPACE) {
         p->is_split = true; /* Each SET by itself may not have this error. */
     } else {
         part_refuse(p, p->count, code, reply->error_detail);

@@ -15,6 +15,7 @@
 #include "common/base/hash.h"
 #include "rpc/slot.h"
 #include "server/apply/txn_message.h"
+#include "server/cluster/leader_cache.h"
 #include "server/node_parts.h"
 #include "server/redis/eval/object.h"
 
@@ -71,13 +72,16 @@ static void sets_next(struct sets *sets)
     sets->value = items[3].text;
 }
 
-/* Returns true if the batch changes its slot often enough for a transaction to pay. */
+/* Returns true if the batch changes its slot often enough for a transaction to pay,
+ * among the SETs that a transaction would take. */
 static bool has_many_runs(const struct redis_part *p)
 {
+    struct sets sets = sets_of(p);
     uint32_t runs = 0;
     uint16_t slot = KV_SLOTS;
 
-    for (struct sets sets = sets_of(p); sets.rest.len > 0 && runs < SETS_RUNS_MIN;) {
+    for (uint32_t i = 0;
+         i < KV_TXN_OPS_MAX && sets.rest.len > 0 && runs < SETS_RUNS_MIN; i++) {
         uint16_t before = slot;
 
         sets_next(&sets);
@@ -250,6 +254,7 @@ static bool txn_has_room(const struct sets_txn *t, const struct redis_part *p)
 /* Adds the batch's first SETs to `t`, and sets p->txn_count to their number. */
 static void txn_add(struct redis *frontend, struct sets_txn *t, struct redis_part *p)
 {
+    const struct node *n = frontend->node;
     struct sets sets = sets_of(p);
 
     for (p->txn_count = 0; sets.rest.len > 0 && t->count < KV_TXN_OPS_MAX;
@@ -257,6 +262,10 @@ static void txn_add(struct redis *frontend, struct sets_txn *t, struct redis_par
         uint64_t id;
 
         sets_next(&sets);
+        /* An unavailable group would fail the other sessions' SETs too. */
+        if (leader_cache_find(n, n->map.slots[slot_of(sets.key)]) == 0) {
+            break;
+        }
         id = key_id(frontend, sets.key);
         if (idmap_find(&frontend->sets.keys, id) != NULL) {
             break;

@@ -538,6 +538,10 @@ static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
         resp_error(c->out, "CLUSTERDOWN the cluster has no map yet");
         return NULL;
     }
+    if (c->n->map.closed != 0) { /* The router does not refuse subrequests. */
+        resp_error(c->out, "CLUSTERDOWN the cluster is being restored");
+        return NULL;
+    }
     w = kv_mem_zalloc(sizeof *w);
     if (w == NULL) {
         resp_error(c->out, "TRYAGAIN no memory for the command");
@@ -673,8 +677,9 @@ void redis_key_count_refresh(struct redis_call *c, bool waits)
         walk_forget(c->s);
         return;
     }
-    if (!c->n->map_known || (!waits && (frontend->key_count_walk != NULL ||
-                                        c->n->now_ms < frontend->key_count_next_ms))) {
+    if (!c->n->map_known || c->n->map.closed != 0 ||
+        (!waits && (frontend->key_count_walk != NULL ||
+                    c->n->now_ms < frontend->key_count_next_ms))) {
         return;
     }
     w = walk_new(c, WALK_COUNT, (1u << EVAL_DATABASES) - 1);

@@ -172,6 +172,8 @@ ok "writes are rejected" within 10 fits 4 "*being restored*" ctl --timeout 1s pu
 ok "reads are rejected" within 10 fits 4 "*being restored*" ctl --timeout 1s get paid
 ok "stale reads are rejected" within 10 fits 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
 with_redis says "Redis commands are rejected" 0 "*being restored*" redis_at 4 set intruder 1
+with_redis says "so is an MGET of several slots" 0 "*being restored*" redis_at 4 mget paid intruder
+with_redis says "and DBSIZE" 0 "*being restored*" redis_at 4 dbsize
 exits "another backup is refused" 4 ctl restore "$work/other"
 says "the same backup resumes, also from a pipe" 0 "*resuming*restored $keys keys *verified?The cluster is open*" ctl restore - < <(cat "$file")
 exported() { ctl export | sum_of; }

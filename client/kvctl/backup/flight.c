@@ -36,7 +36,7 @@ bool flight_admit(struct flight *f)
         f->is_full = true;
         return false;
     }
-    return f->puts < f->puts_max;
+    return f->puts < f->puts_max && f->bytes < FLIGHT_BYTES_MAX;
 }
 
 struct window_ticket flight_begin(struct flight *f, const struct kv_request *put)

@@ -351,6 +351,7 @@ int ctl_wait(struct ctl *ctl, struct kv_request request,
                    ctl_left_ms(ctl) > RETRY_PAUSE_MS) {
             /* The abandoned page can congest the link for a while. */
             uv_sleep(RETRY_PAUSE_MS);
+            request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1u);
         } else {
             return CTL_OK;
         }
