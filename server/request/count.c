@@ -208,7 +208,9 @@ static void round_finish(void *state)
         return;
     }
     if (f->error.code == 0 && needs_repeat(c) && fanout_reset(f, &f->req->arena)) {
-        attempt_begin(c);
+        if (!fanout_hands_over(f->req, &f->retry)) {
+            attempt_begin(c);
+        }
     } else if (f->error.code != 0) {
         reply_error(f->req, f->error.code, "%s", f->error.text);
     } else {

@@ -5,6 +5,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
+#include "server/peer/peers.h"
 #include "server/request/cut_off.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -242,6 +243,15 @@ bool fanout_has_changed(const struct fanout *f, struct kv_bytes until)
     return f->changed_len > 0 &&
            (until.len == 0 ||
             kv_bytes_compare(kv_bytes(f->changed, f->changed_len), until) < 0);
+}
+
+/* Only a contended read moves, because its result then crosses the slow link. */
+bool fanout_hands_over(struct request *req, const struct fanout_retry *retry)
+{
+    struct node *n = req->node;
+
+    return atomic_read_is_contended(&retry->read, 0) &&
+           peers_node_is_impaired(n, n->config.id) && router_hand_over(n, req);
 }
 
 /* A result that has outgrown its claims could do so again, as when a queue's first keys

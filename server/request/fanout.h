@@ -127,6 +127,11 @@ void fanout_changed_add(struct fanout *f, struct kv_bytes key);
  * `until` is the end of the range. */
 bool fanout_has_changed(const struct fanout *f, struct kv_bytes until);
 
+/* Call before another attempt. The leaders grant no read claims to an impaired node, so
+ * it passes a read that needs them to another node. Returns true if it has. */
+KV_MUST_CHECK bool fanout_hands_over(struct request *req,
+                                     const struct fanout_retry *retry);
+
 /* Returns the `until` of the next attempt, given where the result of this one ends. */
 struct kv_bytes fanout_until_next(const struct fanout *f, struct kv_bytes result_end);
 

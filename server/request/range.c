@@ -647,7 +647,9 @@ static void range_restart(struct range *g, struct kv_bytes until)
     fanout_release(&g->fanout);
     retry = g->fanout.retry;
     range_free(g);
-    range_start(req, &retry, kv_bytes(room, until.len));
+    if (!fanout_hands_over(req, &retry)) {
+        range_start(req, &retry, kv_bytes(room, until.len));
+    }
 }
 
 /* Answers when nothing is missing; else asks all parts that have run out. */

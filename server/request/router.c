@@ -10,6 +10,7 @@
 #include "rpc/feature_level.h"
 #include "common/util/idmap.h"
 #include "server/handlers.h"
+#include "server/request/count.h"
 #include "server/request/cut_off.h"
 #include "server/request/index_read.h"
 #include "server/node_parts.h"
@@ -428,6 +429,42 @@ static void route_to_node(struct node *n, struct request *req)
     }
 }
 
+bool router_hand_over(struct node *n, struct request *req)
+{
+    if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward || req->tries > 0 ||
+        n->now_ms >= req->deadline_ms) {
+        return false;
+    }
+    for (uint32_t i = 0; i < n->map.groups_count; i++) {
+        group_id group = n->map.groups[i].id;
+        uint32_t leader = leader_cache_find(n, group);
+
+        if (leader != 0 && leader != n->config.id && peers_is_responsive(n, leader)) {
+            req->group = group;
+            forward(n, req, leader);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns true if it has taken a request whose router_hand_over() has failed. No single
+ * group may answer it, so it starts again at this node. */
+static bool route_back(struct node *n, struct request *req)
+{
+    if (req->is_part ||
+        (req->rpc.method != RPC_KV_RANGE && req->rpc.method != RPC_KV_COUNT)) {
+        return false;
+    }
+    req->retry_ms = 0;
+    if (req->rpc.method == RPC_KV_RANGE) {
+        range_submit(n, req);
+    } else {
+        count_submit(n, req);
+    }
+    return true;
+}
+
 /* Where a request goes now. It is in no list. */
 static void route(struct node *n, struct request *req)
 {
@@ -439,6 +476,9 @@ static void route(struct node *n, struct request *req)
         return;
     }
     if (router_refuses_closed(n, req) || route_local(n, req, g)) {
+        return;
+    }
+    if (route_back(n, req)) {
         return;
     }
     if (req->is_cross && !req->is_write && coordinator_read_submit(n, req)) {

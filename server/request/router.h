@@ -55,6 +55,9 @@ bool router_flush(struct node *n);
 
 /* Where to: local leader, another node, or waiting for a leader. */
 void router_submit(struct node *n, struct request *req);
+/* Passes a client's whole kv.range or kv.count to a node that leads a group. Returns
+ * false, and does nothing, if no other node can take it. */
+bool router_hand_over(struct node *n, struct request *req);
 /* Sends one node a request of this node's own, once. Returns the number that its answer
  * will carry (server/admin/diagnostics_collect.h hears it); 0: it cannot be sent. */
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,

@@ -255,9 +255,9 @@ static void serve_records(struct group *g, struct request *req, const struct par
 static bool first_round_waits(struct group *g, struct request *req,
                               const struct part *p)
 {
-    /* A claim would hold writers back for a round trip over the reader's slow link. */
-    bool is_slow =
-        req->origin == REQ_FROM_PEER && peers_is_slow(g->node, req->asker.node);
+    /* A claim would hold writers back for a round trip to an impaired node. */
+    bool is_slow = req->origin == REQ_FROM_PEER &&
+                   peers_node_is_impaired(g->node, req->asker.node);
     bool takes_claim = p->id.term != 0 && !is_slow;
 
     if ((takes_claim || g->apply.read_claims.count > 0) &&

@@ -148,6 +148,47 @@ static void a_read_at_an_impaired_node_holds_no_writer_back(void **state)
     }
 }
 
+static void writers_starve_no_read_at_an_impaired_node(void **state)
+{
+    static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_COUNT, RPC_KV_TXN};
+    struct rpc_txn_op all = {
+        .verb = RPC_TXN_RANGE, .key = kv_bytes_str("x"), .value = kv_bytes_str("y")};
+    struct net_client *writer, *reader;
+    struct rpc_request put, q;
+    struct rpc_decoder d;
+    struct rpc_reply reply;
+    struct kv_bytes message;
+    struct buf packed;
+
+    (void)state;
+    cluster_start(0);
+    net->nodes[1].far_us = 400000;
+    load_with(12, 20, 1, 100);
+    assert_only_node_1_is_impaired();
+    assert_int_equal(rpc_decoder_init(&d), 0);
+    buf_init(&packed, 1024);
+    rpc_txn_encode(&packed, &(struct rpc_txn){.ops = {&all}, .ops_count = {1}});
+    rpc_request_init(&put, RPC_KV_PUT, 0);
+    put.key = put.value = all.key;
+    writer = net_connect(net, 3);
+    reader = net_connect(net, 1);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
+        rpc_request_init(&q, methods[i], 0);
+        q.begin = all.key;
+        q.txn_packed = buf_bytes(&packed);
+        (void)net_ask(net, reader, &q);
+        while (!net_take(reader, &message)) {
+            (void)net_ask(net, writer, &put);
+            net_run_ms(net, 100);
+        }
+        assert_int_equal(rpc_reply_decode(&d, message, methods[i], &reply), 0);
+        assert_int_equal(reply.error, 0);
+        assert_int_equal(reply.items.count + reply.count + reply.results.count, 1);
+    }
+    buf_close(&packed);
+    rpc_decoder_close(&d);
+}
+
 /* The only link to compare with is then one that still counts as impaired. */
 static void a_narrow_node_is_found_during_the_hold_down_of_another(void **state)
 {
@@ -291,6 +332,7 @@ int main(void)
             a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time, teardown),
         cmocka_unit_test_teardown(a_read_at_an_impaired_node_holds_no_writer_back,
                                   teardown),
+        cmocka_unit_test_teardown(writers_starve_no_read_at_an_impaired_node, teardown),
         cmocka_unit_test_teardown(overload_on_equal_links_impairs_nothing, teardown),
         cmocka_unit_test_teardown(
             a_distant_node_is_impaired_but_not_a_region_or_equal_distances, teardown),

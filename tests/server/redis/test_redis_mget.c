@@ -184,7 +184,7 @@ static void values_beyond_a_snapshot_are_still_returned(void **state)
     assert_string_equal(hear(net, c, send_step(net, c, "exists k0 <127*k1 >")), ":128");
 }
 
-static void below_its_feature_level_mget_reads_key_by_key(void **state)
+static void below_its_feature_level_mget_returns_all_values(void **state)
 {
     struct net *net =
         net_new(&(struct net_options){.nodes = NODES, .groups = GROUPS, .replicas = 3});
@@ -215,5 +215,5 @@ REDIS_TESTS_MAIN(REDIS_TEST(mget_shows_a_state_that_existed),
                  REDIS_TEST(other_types_and_expired_keys_read_as_in_one_slot),
                  REDIS_TEST(reads_of_10000_keys_and_pipelines_take_one_round_trip),
                  ALONE_TEST(values_beyond_a_snapshot_are_still_returned),
-                 cmocka_unit_test(below_its_feature_level_mget_reads_key_by_key),
+                 cmocka_unit_test(below_its_feature_level_mget_returns_all_values),
                  REDIS_TEST(a_node_may_end_in_the_middle_of_a_read))
