@@ -79,7 +79,7 @@ for kind in "${@:-build}"; do
     arm64) want="$want $build_packages clang lld qemu-user" ;;
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
-    etcd-clients) want="$want golang-go python3-etcd3" want_etcd_clients=1 ;;
+    etcd-clients) want="$want golang-go python3-etcd3" want_etcd_clients=${BUILD:+1} ;;
     kubernetes) want_kubernetes=1 && continue ;;
     compose) want_compose=1 && continue ;;
     python) want_pythons='3.9 3.10 3.11 3.12.1 3.13 3.14' && continue ;;

@@ -122,6 +122,7 @@ void ask_send(struct sim *s, struct sim_client *c, const struct rpc_request *q,
 {
     struct rpc_request sent = *q;
 
+    c->is_snapshot = q->options.snapshot;
     ask_tell(s, c);
     shards_asked(c, q);
     /* The checkers then hold a cut-off node to its "not applied". */

@@ -262,6 +262,10 @@ enum linear_outcome cross_outcome(struct sim *s, struct sim_client *c,
                                   const struct rpc_reply *r)
 {
     if (r->error == 0) {
+        if (c->is_snapshot && (r->more || r->token.len == 0)) {
+            judge_fail(&s->judge, JUDGE_ATOMIC,
+                       "node %u: a snapshot has more, or no token", c->node);
+        }
         s->counts.cross_many_groups += r->ats.count > 3;
         s->counts.cross_tried_again += r->tries > 1;
         return LINEAR_OK;

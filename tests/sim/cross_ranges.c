@@ -351,6 +351,9 @@ static bool resp_hear(struct sim *s, struct sim_client *c, struct kv_bytes *io)
     *io = rest;
     KV_ASSERT(resp_next(&reply, &head));
     if (head.type == '-') {
+        if (head.text.len >= 3 && memcmp(head.text.data, "ERR", 3) == 0) {
+            sim_fail(s, "node %u: MGET or EXISTS was refused", c->node);
+        }
         read_end(s, c, LINEAR_UNKNOWN, 0);
         return true;
     }

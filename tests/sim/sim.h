@@ -514,6 +514,7 @@ struct sim_client {
     enum rpc_level level;                 /* levels.c: asked for, */
     uint32_t max_age_ms;                  /* with this bound; UINT32_MAX: none, */
     bool has_token;                       /* and with a token. */
+    bool is_snapshot;                     /* The request has that option. */
     uint8_t token[SIM_TOKEN_BYTES];
     size_t token_len;
     uint64_t seen[SIM_GROUPS_MAX]; /* What the token stands for. */
