@@ -97,7 +97,7 @@ func (c *conn) read(a *attempt) (got response, err error) {
 	if err != nil {
 		return got, err
 	}
-	got.status, got.isMsgpack = head.StatusCode, head.Header.Get("Content-Type") == msgpackType
+	got.status = head.StatusCode
 	body, size := io.Reader(head.Body), head.ContentLength
 	if got.status == http.StatusOK { // Repeated errors must not extend a deadline.
 		body = &transfer{Reader: body, attempt: a, began: time.Now(), size: size, isResponse: true}
@@ -108,6 +108,8 @@ func (c *conn) read(a *attempt) (got response, err error) {
 	} else {
 		got.body, err = io.ReadAll(body)
 	}
+	// Gateways may rewrite Content-Type. JSON is text, and a MessagePack map begins above 0x7f.
+	got.isMsgpack = got.status == http.StatusOK && len(got.body) > 0 && got.body[0] > 0x7f
 	got.isReusable = !head.Close && got.status >= 200 && c.reader.Buffered() == 0
 	return got, err
 }

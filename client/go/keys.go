@@ -189,8 +189,8 @@ func snapshotRequest(prefix string, options []Option) request {
 	return request{method: "kv.range", params: p.with(options)}
 }
 
-// Count returns the number of keys with the prefix. A count of up to 10,000 is one point in
-// time. In a larger one, keys that are written or deleted meanwhile may or may not be counted.
+// Count returns the number of keys with the prefix. A linearizable count of up to 10,000 is one
+// point in time. A larger one may or may not include keys that are written or deleted meanwhile.
 func (c *Client) Count(ctx context.Context, prefix string, options ...Option) (count int64, err error) {
 	p := params{"prefix": data(prefix), "partial": true}.with(options)
 	for {
@@ -209,8 +209,10 @@ func (c *Client) Count(ctx context.Context, prefix string, options ...Option) (c
 // DeletePrefix deletes the keys with a prefix, which must not be empty, and returns their
 // number. It works in steps: after ErrUnknown, at least that number is deleted.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string) (deleted int64, err error) {
+	size := newWindow(c.config.Timeout)
+	size.bytes /= 8
 	for begin := data(""); ; {
-		p := params{"prefix": data(prefix), "begin": begin}
+		p := params{"prefix": data(prefix), "begin": begin, "limit": size.keys()}
 		r, err := c.do(ctx, request{method: "kv.delrange", params: p, write: true})
 		var failure *Error
 		if errors.As(err, &failure) && deleted > 0 {
@@ -221,5 +223,7 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string) (deleted int64
 		if err != nil || !r.More {
 			return deleted, err
 		}
+		r.arrival.bytes = size.bytes // The size of the reply says nothing about that of the step.
+		size.noteReply(r.arrival)
 	}
 }

@@ -40,6 +40,9 @@ func (w *window) setOption(p params) {
 	}
 }
 
+// keys is the same share of the nodes' limit on keys.
+func (w *window) keys() int64 { return pageItemsMax * w.bytes / pageBytesMax }
+
 // halve also makes the window smaller than a page that has not filled it.
 func (w *window) halve(pageBytes int64) {
 	for w.bytes > pageBytesMin {
@@ -83,9 +86,10 @@ func KeysOnly() Option { return func(p params) { p["keys_only"] = true } }
 // time. The flag is set before the first call of each.
 func Paged(isPaged *bool) Option { return func(p params) { p["paged"] = isPaged } }
 
-// Range calls each for the keys with the prefix, in order, until it returns an error. It shows
-// one point in time, unless the keys exceed the limits of Snapshot or the link is too slow to
-// carry them within the timeout. It then reads pages, each of which is one point in time.
+// Range calls each for the keys with the prefix, in order, until it returns an error. If
+// linearizable, it shows one point in time, unless the keys exceed the limits of Snapshot or the
+// link is too slow to carry them within the timeout. It then reads pages, each of which is one
+// point in time.
 func (c *Client) Range(ctx context.Context, prefix string, each func(Item) error, options ...Option) error {
 	p := params{"prefix": data(prefix), "leased": true, "long_ttl": true}.with(options)
 	_, err := c.pages(ctx, request{method: "kv.range", params: p}, each)
@@ -101,7 +105,7 @@ func (c *Client) pages(ctx context.Context, q request, each func(Item) error) (p
 	isPaged, _ := p["paged"].(*bool)
 	delete(p, "keys_only")
 	delete(p, "paged")
-	size := newWindow(c.config.Timeout)
+	size, mayRestart := newWindow(c.config.Timeout), true
 	for {
 		if left > pageItemsMax {
 			p["limit"] = pageItemsMax
@@ -115,10 +119,16 @@ func (c *Client) pages(ctx context.Context, q request, each func(Item) error) (p
 		} else if err != nil {
 			return pos, err
 		}
+		isLast := !page.More || hasLimit && left <= int64(len(page.Items))
+		if mayRestart && !isLast && size.bytes == pageBytesMin {
+			// The cause may have been an outage, which must not split the result.
+			size.bytes, mayRestart = pageBytesMax, false
+			continue
+		}
+		mayRestart = false
 		size.noteReply(page.arrival)
 		pos = firstOf(pos, page.Token)
 		left -= int64(len(page.Items))
-		isLast := !page.More || hasLimit && left <= 0
 		if isPaged != nil { // Only the first page sets it.
 			*isPaged, isPaged = !isLast, nil
 		}

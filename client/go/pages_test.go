@@ -86,3 +86,32 @@ func TestOnlyAnOverloadGetsOneMoreRequestForTheSmallestPage(t *testing.T) {
 		want(t, smallest.Load(), code != "NO_LEADER")
 	}
 }
+
+func TestAnOutageDoesNotSplitASmallRange(t *testing.T) {
+	t.Parallel()
+	var isOver atomic.Bool
+	c := fake(t, func(_ string, p params) (int, string) {
+		isSmall := p["limit_bytes"] != nil
+		if isSmall {
+			isOver.Store(true)
+		} else if !isOver.Load() {
+			return refuse(429, "BUSY", "")
+		}
+		return 200, fmt.Sprintf(`{"items":[{"key":"k"}],"more":%t,"next":"l"}`, isSmall)
+	})
+	c.config.Timeout = time.Second
+	isPaged := true
+	want(t, c.Range(ctx, "", ignore, Paged(&isPaged)), nil)
+	want(t, isPaged, false)
+}
+
+func TestTheStepsOfADeletionGrow(t *testing.T) {
+	var limit atomic.Int64
+	limit.Store(1250)
+	c := fake(t, func(_ string, p params) (int, string) {
+		want(t, p["limit"], float64(limit.Load()))
+		return 200, fmt.Sprintf(`{"deleted":1,"more":%t,"next":"l"}`, limit.Add(limit.Load()) <= pageItemsMax)
+	})
+	c.config.Timeout = time.Hour
+	want(t, must(c.DeletePrefix(ctx, "k")), int64(4))
+}

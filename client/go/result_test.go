@@ -102,6 +102,7 @@ func TestResultsAreTheSameThroughAGatewayThatDropsAccept(t *testing.T) {
 				if r.StatusCode == 200 && r.Request.URL.Path != "/v1/hello" && r.Header.Get("Content-Type") != contentType {
 					others.Add(1)
 				}
+				r.Header.Set("Content-Type", r.Header.Get("Content-Type")+"; charset=UTF-8")
 				return nil
 			},
 		})

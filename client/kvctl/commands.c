@@ -104,8 +104,8 @@ const struct ctl_command ctl_commands[] = {
      "2 MiB. Otherwise each page is, and kvctl says so on stderr, or with\n"
      "\"paged\":true in JSON. kvctl export reads one point in time at any size.\n"
      "\n"
-     "--timeout applies to each page of keys. A page that times out is requested once\n"
-     "more, smaller. With -o table, each page is a table.\n"
+     "--timeout applies to each page of keys. A page that times out is requested\n"
+     "again, smaller. With -o table, each page is a table.\n"
      "If an error ends the listing, JSON output stays incomplete.\n",
      "  kvctl range\n"
      "  kvctl range a b --limit 10\n"

@@ -342,7 +342,7 @@ static void denied_exits_6_and_damage_7(void **state)
 
 /* ---- the rest ---- */
 
-/* Puts of 64 MiB are on their way, and the next one waits: it is no wrong line. */
+/* Puts of 8 MiB are on their way, and the next one waits: it is no wrong line. */
 static void a_signal_ends_an_import_that_waits_for_room(void **state)
 {
     static char value[1024 * 1024 + 1];
@@ -355,7 +355,7 @@ static void a_signal_ends_an_import_that_waits_for_room(void **state)
     file = fopen("lines", "we");
     assert_non_null(file);
     memset(value, 'v', sizeof value - 1);
-    for (int i = 0; i < 66; i++) {
+    for (int i = 0; i < 10; i++) {
         (void)fprintf(file, "{\"key\":\"k%d\",\"value\":\"%s\"}\n", i, value);
     }
     assert_int_equal(fclose(file), 0);
@@ -366,10 +366,10 @@ static void a_signal_ends_an_import_that_waits_for_room(void **state)
     box->signal = SIGTERM;
     box->signals_again = true;
     box->signal_at = RPC_KV_PUT;
-    box->signal_after = 63; /* Their keys take some bytes, too. */
+    box->signal_after = 8;
     assert_int_equal(run(box, "import - --flight 1024 --timeout 10m"), -SIGTERM);
     assert_string_equal(box->err, "kvctl: 0 lines imported; resume with: --skip 0\n");
-    assert_int_equal(fake_server_requests(box->server, RPC_KV_PUT), 63);
+    assert_int_equal(fake_server_requests(box->server, RPC_KV_PUT), 8);
     (void)unlink("lines");
 }
 

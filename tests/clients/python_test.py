@@ -675,6 +675,18 @@ class Pages(unittest.TestCase):
         self.assertEqual(listing(lambda: (429, {"error": "BUSY"}), False), {10_000, 40})
         self.assertEqual(listing(lambda: CUT_OFF, True), {10_000})
 
+    def test_an_outage_does_not_split_a_small_range(self):
+        def node(params):
+            limits.append(params["limit"])
+            if 40 not in limits:
+                return 429, {"error": "BUSY"}
+            return 200, {"items": [], "more": params["limit"] == 40, "next": "k"}
+
+        limits = []
+        with scripted(node, timeout=0.5) as client:
+            items = client.range()
+            self.assertEqual((list(items), items.paged, limits[-2:]), ([], False, [40, 10_000]))
+
 
 class Stamps(unittest.TestCase):
     """The keys a and c are in one group, and b is in another one whose time is a day earlier."""

@@ -92,6 +92,7 @@ struct ctl {
     uint32_t view_of, view_group;
     bool is_change;      /* A success comes from a leader, whichever node was asked. */
     struct window pages; /* page.c; zeroed until the first page. */
+    bool has_had_page;   /* page.c */
     struct ctl_fences *fences;       /* fence.c; NULL until they are first needed. */
     struct arena arena;              /* Texts and tables, until the end. */
     char failures[CTL_FAILURES_MAX]; /* "h:p (connection refused), ..." */

@@ -62,8 +62,16 @@ bool ctl_page_end(struct ctl *ctl, const struct ctl_page *page,
     if (may_be_too_large(result)) {
         return window_timeout(&ctl->pages);
     }
-    if (result->error == 0) {
-        window_reply(&ctl->pages, page->ticket, monotonic_ms());
+    if (result->error != 0) {
+        return false;
     }
+    /* A first page may have timed out in an outage, which must not split the result. */
+    if (!ctl->has_had_page && result->more && ctl->pages.size == PAGE_KEYS_MIN) {
+        ctl->has_had_page = true;
+        ctl->pages.size = KV_RANGE_ITEMS_MAX;
+        return true;
+    }
+    ctl->has_had_page = true;
+    window_reply(&ctl->pages, page->ticket, monotonic_ms());
     return false;
 }

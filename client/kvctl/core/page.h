@@ -21,8 +21,8 @@ struct ctl_page {
  * to the window; a limit of 0 takes the whole window. */
 void ctl_page_begin(struct ctl *ctl, struct kv_request request, struct ctl_page *out);
 
-/* Adapts the window. Returns true if the page has failed and a smaller one may succeed;
- * the caller then frees the result and begins again. */
+/* Adapts the window. Returns true if the page must be requested again in another
+ * size; the caller then frees the result and begins again. */
 bool ctl_page_end(struct ctl *ctl, const struct ctl_page *page,
                   const struct kv_result *result);
 

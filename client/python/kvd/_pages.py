@@ -50,7 +50,7 @@ class Pages:
         return (item._replace(value="") for item in take_items(page)) if self._keys_only else take_items(page)
 
     async def _fetch(self, client: "Requests") -> Json:
-        window = self._window
+        window, may_restart = self._window, not self.is_paged
         while True:
             params, began = {**self._params, "limit": min(self._left, window.keys())}, client._io.clock()
             if window.share < 1:  # The maximum is the default, and nodes of 0.7.0 refuse more than half of it.
@@ -62,5 +62,9 @@ class Pages:
                     raise
                 window.share = SHARE_MIN  # With halving, a cluster that does not respond would cost many timeouts.
             else:
+                is_split = window.share == SHARE_MIN and page["more"] and len(page["items"]) < self._left
+                if is_split and may_restart:  # The cause may have been an outage, which must not split the result.
+                    window.share, may_restart = 1, False
+                    continue
                 window.note_reply(client._io.clock() - began, client._timeout)
                 return page
