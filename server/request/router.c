@@ -487,7 +487,7 @@ static void route(struct node *n, struct request *req)
     if (g != NULL && group_is_leader(g)) {
         if (req->retry_ms > n->now_ms) {
             wait_push(n, req, req->group);
-        } else if (!index_read_submit(n, req)) {
+        } else if (!req->is_part || !index_read_submit(n, req)) {
             node_group_touch(n, req->group);
             group_submit(g, req);
         }

@@ -12,7 +12,7 @@ KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
 
 # All locks have the tag {l}, and so share a slot. The keys are in the two other groups.
-group_of() { kvctl ring "$1" | sed 's/.*, group \([0-9]*\).*/\1/'; }
+group_of() { kvctl ring "$1" | sed -n 's/.*, group \([0-9]*\).*/\1/p'; }
 home=$(group_of '{l}')
 declare -A key_in=()
 for i in $(seq 30); do

@@ -298,8 +298,8 @@ static void scenario_explore(const struct scenario *s, struct totals *io)
             io->rejected += !is_accepted;
             continue;
         }
-        for (uint8_t writer = 0; writer < WRITERS; writer++) {
-            writer_step(&search, s, w, writer);
+        for (int writer = 0; writer < WRITERS; writer++) {
+            writer_step(&search, s, w, (uint8_t)writer);
         }
         for (int id = 0; id < GROUPS; id++) {
             reader_step(&search, s, &w, id);
@@ -315,9 +315,10 @@ static int writers_list(struct writer *out)
 {
     int count = 0;
 
-    for (uint8_t first = 0; first < 2 * KEYS; first++) {
-        for (uint8_t second = 0; second <= 2 * KEYS; second++) {
-            struct writer w = {{first / 2, first % 2}, {second / 2, second % 2}};
+    for (int first = 0; first < 2 * KEYS; first++) {
+        for (int second = 0; second <= 2 * KEYS; second++) {
+            struct writer w = {{(uint8_t)(first / 2), first % 2},
+                               {(uint8_t)(second / 2), second % 2}};
 
             if (w.prepared.key == NO_KEY ||
                 group_of(w.prepared.key) != group_of(w.decided.key)) {
