@@ -18,8 +18,9 @@
 
 enum {
     MGET_BLOCK_BYTES = 4096,
-    MGET_ITEM_BYTES = 16, /* What RESP adds to a value, at most. */
-    MGET_PAUSE_MS = 5,    /* After a slot has moved. */
+    MGET_ITEM_BYTES = 16,   /* What RESP adds to a value, at most. */
+    MGET_PAUSE_MS = 5,      /* After a slot has moved. */
+    MGET_REPEAT_TRIPS = 32, /* For two transactions, the claims and the read. */
     MGET_STEP_KEYS_MIN = EVAL_REPLY_BYTES_MAX / (KV_VALUE_BYTES_MAX + MGET_ITEM_BYTES),
 };
 
@@ -230,6 +231,10 @@ static void pending_release(struct redis_mget *m)
     if (m->error.code != 0 || !(m->has_changed || m->has_moved)) {
         mget_end(m);
         return;
+    }
+    /* Between distant nodes, waiting for writers takes more than the usual deadline. */
+    if (m->read.tries == 1) {
+        m->read.deadline_ms += MGET_REPEAT_TRIPS * (uint64_t)n->timing.trip_ms;
     }
     m->start_ms = m->has_moved ? n->now_ms + MGET_PAUSE_MS : 0;
     if (n->now_ms + MGET_PAUSE_MS >= m->read.deadline_ms) {

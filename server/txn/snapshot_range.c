@@ -54,7 +54,7 @@ static void txn_done(struct node *n, void *owner, const struct rpc_reply *reply)
         reply_error(
             req, KV_ETOOLARGE,
             "the range exceeds a snapshot's limit of %d keys or %d bytes; read it "
-            "in pages without the option snapshot, or use kvctl backup",
+            "in pages without the option snapshot, or use kvctl export",
             KV_RANGE_ITEMS_MAX, TXN_RESULT_BYTES_MAX);
     } else if (reply->error != 0) {
         reply_error(req, reply->error, "%.*s", (int)reply->error_detail.len,

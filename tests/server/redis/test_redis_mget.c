@@ -84,6 +84,22 @@ static void mget_shows_a_state_that_existed(void **state)
     assert_true(r.written > 20);
 }
 
+/* A round trip takes 200 ms, and a transaction holds its locks for several. */
+static void distant_writers_do_not_make_mget_fail(void **state)
+{
+    struct net *net = *state;
+    struct race r = race_begin(net);
+
+    assert_no_errors(net, r.reader, send_step(net, r.reader, "<8*set k# 0 ; >ping"));
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net->nodes[id].far_us = 50000;
+    }
+    net_run_ms(net, 10000);
+    for (uint32_t round = 0; round < 10; round++) {
+        assert_memory_equal(race_read(net, &r, "", "mget <8*k# >"), "*8 ", 3);
+    }
+}
+
 static int key_led_by(struct net *net, uint32_t node)
 {
     char key[16];
@@ -211,6 +227,7 @@ static void a_node_may_end_in_the_middle_of_a_read(void **state)
 }
 
 REDIS_TESTS_MAIN(REDIS_TEST(mget_shows_a_state_that_existed),
+                 REDIS_TEST(distant_writers_do_not_make_mget_fail),
                  REDIS_TEST(exists_finds_one_of_two_keys_that_replace_each_other),
                  REDIS_TEST(other_types_and_expired_keys_read_as_in_one_slot),
                  REDIS_TEST(reads_of_10000_keys_and_pipelines_take_one_round_trip),

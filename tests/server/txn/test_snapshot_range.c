@@ -67,7 +67,7 @@ static void an_oversized_range_is_refused_with_alternatives(void **state)
     assert_string_equal(run(3, snapshot_of_all()), "[5]");
     assert_txn(1, "put C2 *700000", "then ok");
     assert_has(run(3, snapshot_of_all()), "TOO_LARGE");
-    assert_has(last.words, "in pages without the option snapshot, or use kvctl backup");
+    assert_has(last.words, "in pages without the option snapshot, or use kvctl export");
 }
 
 static size_t bytes_to_coordinator;
