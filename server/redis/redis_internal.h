@@ -323,6 +323,8 @@ struct kv_bytes redis_user(const struct redis_session *s);
 
 /* Queues a reply of the front end itself, after all earlier replies. */
 void redis_reply_queue(struct redis_session *s, struct kv_bytes reply);
+/* Returns the deadline of a command, from now. */
+uint32_t redis_command_ms(const struct node *n);
 /* Returns false if too many replies are unread; redis_drained() wakes the session. */
 bool redis_may_reply(struct redis_session *s);
 /* Appends to a reply that is assembled from many. Marks `b` as starved instead if all

@@ -18,9 +18,8 @@
 
 enum {
     MGET_BLOCK_BYTES = 4096,
-    MGET_ITEM_BYTES = 16,   /* What RESP adds to a value, at most. */
-    MGET_PAUSE_MS = 5,      /* After a slot has moved. */
-    MGET_REPEAT_TRIPS = 32, /* For two transactions, the claims and the read. */
+    MGET_ITEM_BYTES = 16, /* What RESP adds to a value, at most. */
+    MGET_PAUSE_MS = 5,    /* After a slot has moved. */
     MGET_STEP_KEYS_MIN = EVAL_REPLY_BYTES_MAX / (KV_VALUE_BYTES_MAX + MGET_ITEM_BYTES),
 };
 
@@ -232,10 +231,6 @@ static void pending_release(struct redis_mget *m)
         mget_end(m);
         return;
     }
-    /* Between distant nodes, waiting for writers takes more than the usual deadline. */
-    if (m->read.tries == 1) {
-        m->read.deadline_ms += MGET_REPEAT_TRIPS * (uint64_t)n->timing.trip_ms;
-    }
     m->start_ms = m->has_moved ? n->now_ms + MGET_PAUSE_MS : 0;
     if (n->now_ms + MGET_PAUSE_MS >= m->read.deadline_ms) {
         (void)rpc_error_set(&m->error, KV_ETIMEOUT,
@@ -270,7 +265,7 @@ static void step_send(struct mget_share *s)
         since.list = RPC_TXN_THEN;
     }
     if (s->step_keys < KV_TXN_OPS_MAX) { /* Large values may take any time. */
-        deadline_ms = n->now_ms + n->config.redis_deadline_ms;
+        deadline_ms = n->now_ms + redis_command_ms(n);
     }
     header.flags |= EVAL_ANY_SLOT;
     buf_init(&body, KV_RUN_BYTES_MAX);
@@ -410,7 +405,7 @@ bool redis_mget_start(struct redis_part *p)
     m->frontend = frontend;
     arena_init(&m->arena, MGET_BLOCK_BYTES, 0);
     arena_init(&m->plan, MGET_BLOCK_BYTES, 0);
-    atomic_read_init(&m->read, n, n->now_ms + n->config.redis_deadline_ms);
+    atomic_read_init(&m->read, n, n->now_ms + redis_command_ms(n));
     if (resp_split(&command, &m->arena, &m->args) != 0) {
         redis_mget_free(m);
         return false;

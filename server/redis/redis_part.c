@@ -9,6 +9,7 @@
 #include "common/base/prefetch.h"
 
 enum {
+    COMMAND_TRIPS = 16,
     PARTS_SPARE_MAX = 1024,
     PART_RETRIES_MAX = 2, /* Retries with a corrected slot. */
     PART_LARGE_BYTES = 64 * 1024,
@@ -530,6 +531,13 @@ void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply)
 
 /* ---- sending ---- */
 
+/* SETs in a transaction, an MGET that reads again, and commands that wait for either
+ * take many round trips, which must not fail them between distant nodes. */
+uint32_t redis_command_ms(const struct node *n)
+{
+    return n->config.redis_deadline_ms + COMMAND_TRIPS * n->timing.trip_ms;
+}
+
 void redis_options_number(const struct once_ticket *once, struct rpc_options *o)
 {
     o->session = once->session;
@@ -540,7 +548,7 @@ void redis_options_number(const struct once_ticket *once, struct rpc_options *o)
 
 static void options_set(struct node *n, struct redis_part *p, struct rpc_options *o)
 {
-    o->deadline_ms = n->config.redis_deadline_ms;
+    o->deadline_ms = redis_command_ms(n);
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
         (void)once_begin(n, ONCE_GROUP, p->header.slot, &p->once);

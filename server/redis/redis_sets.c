@@ -167,7 +167,7 @@ static struct request *txn_request(struct node *n, struct sets_txn *t)
     rpc_txn_encode(&packed, &(struct rpc_txn){.ops = {puts}, .ops_count = {t->count}});
     rpc_request_init(&q, RPC_KV_TXN, 0);
     q.txn_packed = buf_bytes(&packed);
-    q.options.deadline_ms = n->config.redis_deadline_ms;
+    q.options.deadline_ms = redis_command_ms(n);
     q.options.has = RPC_OPT(deadline_ms);
     if (once_begin(n, ONCE_ANY_SLOT, slot_of(puts[0].key), &t->once)) {
         redis_options_number(&t->once, &q.options);

@@ -343,7 +343,7 @@ void redis_walk_step(struct redis_walk *w)
 {
     struct node *n = w->frontend->node;
     const struct map_group *g = span_next(w);
-    uint64_t deadline_ms = n->now_ms + n->config.redis_deadline_ms;
+    uint64_t deadline_ms = n->now_ms + redis_command_ms(n);
     struct rpc_request q;
     struct buf body;
     bool is_built;

@@ -73,8 +73,7 @@ void redis_walk_ahead_send(struct redis_walk *w, const struct rpc_request *q)
         (struct walk_ahead){.walk = w, .group = w->group, .from = w->from, .to = w->to};
     buf_init(&a->value, EVAL_REPLY_BYTES_MAX);
     dlist_append(&w->ahead, &a->link);
-    subrequest_group(n, w->group, q, n->now_ms + n->config.redis_deadline_ms,
-                     ahead_done, a);
+    subrequest_group(n, w->group, q, n->now_ms + redis_command_ms(n), ahead_done, a);
 }
 
 bool redis_walk_ahead_take(struct redis_walk *w)

@@ -84,7 +84,7 @@ static void mget_shows_a_state_that_existed(void **state)
     assert_true(r.written > 20);
 }
 
-/* A round trip takes 200 ms, and a transaction holds its locks for several. */
+/* A round trip takes 300 ms, and a transaction holds its locks for several. */
 static void distant_writers_do_not_make_mget_fail(void **state)
 {
     struct net *net = *state;
@@ -92,7 +92,7 @@ static void distant_writers_do_not_make_mget_fail(void **state)
 
     assert_no_errors(net, r.reader, send_step(net, r.reader, "<8*set k# 0 ; >ping"));
     for (uint32_t id = 1; id <= NODES; id++) {
-        net->nodes[id].far_us = 50000;
+        net->nodes[id].far_us = 75000;
     }
     net_run_ms(net, 10000);
     for (uint32_t round = 0; round < 10; round++) {
