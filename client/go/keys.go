@@ -223,7 +223,8 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string) (deleted int64
 		if err != nil || !r.More {
 			return deleted, err
 		}
-		r.arrival.bytes = size.bytes // The size of the reply says nothing about that of the step.
+		r.arrival.bytes = size.bytes                               // The size of the reply says nothing about that of the step.
+		size.distance = shorter(size.distance, c.config.Timeout/4) // More is the step's own work.
 		size.noteReply(r.arrival)
 	}
 }

@@ -250,7 +250,7 @@ bool fanout_hands_over(struct request *req, const struct fanout_retry *retry)
 {
     struct node *n = req->node;
 
-    return atomic_read_is_contended(&retry->read, 0) &&
+    return retry->read.tries > 0 && atomic_read_is_contended(&retry->read, 0) &&
            peers_node_is_impaired(n, n->config.id) && router_hand_over(n, req);
 }
 

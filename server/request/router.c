@@ -475,10 +475,10 @@ static void route(struct node *n, struct request *req)
         route_to_node(n, req);
         return;
     }
-    if (router_refuses_closed(n, req) || route_local(n, req, g)) {
+    if (route_back(n, req)) {
         return;
     }
-    if (route_back(n, req)) {
+    if (router_refuses_closed(n, req) || route_local(n, req, g)) {
         return;
     }
     if (req->is_cross && !req->is_write && coordinator_read_submit(n, req)) {

@@ -336,6 +336,8 @@ static int wait_once(struct ctl *ctl, struct kv_request request,
 int ctl_wait(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result)
 {
+    uint32_t deadline_ms = request.deadline_ms;
+
     for (bool is_repeated = false;; is_repeated = true) {
         struct ctl_page page;
         int status;
@@ -347,6 +349,7 @@ int ctl_wait(struct ctl *ctl, struct kv_request request,
         }
         if (ctl_page_end(ctl, &page, *out_result)) {
             ctl_deadline_renew(ctl);
+            request.deadline_ms = deadline_ms;
         } else if (is_repeated && (*out_result)->error == KV_ERR_CONNECT &&
                    ctl_left_ms(ctl) > RETRY_PAUSE_MS) {
             /* The abandoned page can congest the link for a while. */
