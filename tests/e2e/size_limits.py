@@ -116,8 +116,8 @@ def large_values_in_all_groups(nodes, groups):
     nodes[0].fill(keys, VALUE)
     for n in nodes:
         page = n.call("kv.range", "big/", "big0")
-        assert [item[:2] for item in page["items"]] == [[keys[0].encode(), VALUE]] and page["more"]
-        assert n.post("kv.range", begin=page["next"].decode())["items"][0]["key"] == keys[1]
+        assert [item[:2] for item in page["items"]] == [[key.encode(), VALUE] for key in keys[:2]] and page["more"]
+        assert n.post("kv.range", begin=page["next"].decode())["items"][0]["key"] == keys[2]
         assert n.call("kv.count", "big/", "big0")["count"] == len(keys)
         assert n.redis("MGET", *keys[:15]) == [VALUE] * 15
         assert error_of(n.redis, "MGET", *keys[:16]).startswith("ERR")
@@ -153,7 +153,7 @@ def pages_and_snapshots(nodes, _):
     for n in nodes:
         assert len(n.call("kv.range", "many/", "many0", {"limit": 10000})["items"]) == 10000
         assert len(n.post("kv.range", prefix="many/", snapshot=True)["items"]) == 10000
-        assert len(n.call("kv.range", "page/", "page0")["items"]) == MIB // 2010 + 1
+        assert len(n.call("kv.range", "page/", "page0")["items"]) == 2 * MIB // 2010 + 1
         assert len(n.post("kv.range", prefix="two/", snapshot=True)["items"]) == 2
         ranges = [["range", key, key + "~"] for key in names("many/", 16)]
         assert len(n.call("kv.txn", [], ranges, [])["results"]) == 16
