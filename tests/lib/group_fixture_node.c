@@ -578,6 +578,13 @@ bool peers_is_responsive(const struct node *n, uint32_t node)
     return false;
 }
 
+bool peers_node_is_impaired(const struct node *n, uint32_t node)
+{
+    (void)n;
+    (void)node;
+    return false;
+}
+
 bool peers_is_slow(const struct node *n, uint32_t node)
 {
     (void)n;
