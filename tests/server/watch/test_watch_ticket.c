@@ -31,7 +31,9 @@ static const char *poll_call(struct net *net, uint32_t node, const char *options
 static bool is_read(struct net *net, const struct peer_frame *frame)
 {
     (void)net;
-    return memmem(frame->body.data, frame->body.len, "txn.read", 8) != NULL ||
+    return frame->head.kind == PEER_READ_INDEX ||
+           memmem(frame->body.data, frame->body.len, "kv.range", 8) != NULL ||
+           memmem(frame->body.data, frame->body.len, "txn.read", 8) != NULL ||
            memmem(frame->body.data, frame->body.len, "kv.txn", 6) != NULL;
 }
 
@@ -202,11 +204,11 @@ static void a_watch_outlasts_a_long_queue_of_snapshots(void **state)
         stream_open(net, &streams[i], 1, (char[]){(char)('a' + i), 0}, now);
     }
     step_size_set(1);
-    for (uint32_t i = 0; i < 60; i++) {
+    for (uint32_t i = 0; i < 30; i++) {
         net->hold = is_read;
-        net_run_ms(net, 350);
+        net_run_ms(net, 700);
         net_release(net);
-        assert_true(i != 30 || stats_of(net).marks < KV_ARRAY_COUNT(streams));
+        assert_true(i != 15 || stats_of(net).marks < KV_ARRAY_COUNT(streams));
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
         stream_is(&streams[i], 0, 1);
