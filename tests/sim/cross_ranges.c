@@ -351,8 +351,11 @@ static bool resp_hear(struct sim *s, struct sim_client *c, struct kv_bytes *io)
     *io = rest;
     KV_ASSERT(resp_next(&reply, &head));
     if (head.type == '-') {
-        if (head.text.len >= 3 && memcmp(head.text.data, "ERR", 3) == 0) {
-            sim_fail(s, "node %u: MGET or EXISTS was refused", c->node);
+        /* A low feature level has no Redis commands. */
+        if (k->is_atomic && head.text.len >= 3 &&
+            memcmp(head.text.data, "ERR", 3) == 0) {
+            sim_fail(s, "node %u: MGET or EXISTS was refused: %.*s", c->node,
+                     (int)head.text.len, (const char *)head.text.data);
         }
         read_end(s, c, LINEAR_UNKNOWN, 0);
         return true;
