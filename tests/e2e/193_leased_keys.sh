@@ -67,7 +67,7 @@ says "and fences former holders" 4 '*FENCED*' kvctl put cfg/host old --fence "$f
 says "it takes no limit" 2 '*omit --limit*' kvctl range --snapshot --limit 1
 must kvctl import - < <(seq -f '{"key":"many/%g","value":"v"}' 10000)
 is "it has up to 10,000 keys" 10000 wc -l < <(kvctl range --prefix many/ --snapshot)
-says "a larger one is refused with the alternatives" 4 '*TOO_LARGE*pages*backup*' kvctl range --snapshot
+says "a larger one is refused with the alternatives" 4 '*TOO_LARGE*pages*export*' kvctl range --snapshot
 says "beside a writer of transactions it has no mixed version" 0 '*snapshot: 300 reads, 0 mixed*' \
   env PYTHONPATH=client/python "$python" -B tests/bench/snapshot.py 300
 
