@@ -319,6 +319,17 @@ void status_broadcast_frame(struct node *n, struct peer *p)
     arena_reset(&n->peers->arena_out);
 }
 
+/* A full disk makes the sweeps of receipts due, so the groups need new timers. */
+static void peer_full_note(struct node *n)
+{
+    for (group_id id = 0; n->now_ms >= n->peer_full_ms && id < n->groups_end; id++) {
+        if (node_group(n, id) != NULL) {
+            node_group_touch(n, id);
+        }
+    }
+    n->peer_full_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS;
+}
+
 int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
 {
     struct peer_status status;
@@ -336,7 +347,7 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
                              status.stored_epoch,
                              KV_MIN(status.commit_ms, (uint32_t)LATENCY_MS_MAX)};
     if (status.is_full) {
-        n->peer_full_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS;
+        peer_full_note(n);
     }
     /* A late status may still describe an earlier move. */
     if (status.move.id != 0 && status.move.id >= n->status_broadcast->move.id) {

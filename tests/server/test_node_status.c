@@ -57,6 +57,20 @@ static void the_status_is_what_this_node_knows(void **state)
         "#6 {at [0 0 0 2 linearizable 0], closed true}\n");
 }
 
+/* Their timers depend on it, because a full disk makes sweeps due. */
+static void only_the_first_report_of_a_full_disk_wakes_the_groups(void **state)
+{
+    (void)state;
+    start_led();
+    for (int report = 0; report < 2; report++) {
+        peer_status_encode(&fx.body,
+                           &(struct peer_status){.epoch = EPOCH, .is_full = true});
+        frame_input(101, PEER_STATUS, 0);
+        assert_int_equal((self->touched[0] >> 1 & 1) != 0, report == 0);
+        advance(1);
+    }
+}
+
 static void voters_are_reported_as_sorted_node_ids(void **state)
 {
     struct peer_status_group g = {.w = 3, .voters_count = 4, .voters = {2, 3, 9, 21}};
@@ -89,6 +103,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CLIENT_TEST(the_status_is_what_this_node_knows),
+        CLIENT_TEST(only_the_first_report_of_a_full_disk_wakes_the_groups),
         CLIENT_TEST(voters_are_reported_as_sorted_node_ids),
     };
 
