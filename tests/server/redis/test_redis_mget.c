@@ -64,6 +64,7 @@ static void mget_shows_a_state_that_existed(void **state)
     struct net *net = *state;
     struct race r = race_begin(net);
 
+    step_size_set(UINT32_MAX); /* Small steps would divide the transaction. */
     assert_no_errors(net, r.reader, send_step(net, r.reader, "<8*set k# 0 ; >ping"));
     for (uint32_t round = 0; round < ROUNDS; round++) {
         const char *said =
@@ -82,6 +83,7 @@ static void mget_shows_a_state_that_existed(void **state)
         }
     }
     assert_true(r.written > 20);
+    step_size_set(0);
 }
 
 /* A round trip takes 300 ms, and a transaction holds its locks for several. */
