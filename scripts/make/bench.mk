@@ -83,6 +83,10 @@ bench-failover: deps-bench all $(O)/kvrival ## measure the write outage after a 
 bench-links: server client $(if $(filter etcd,$(SYSTEM)),deps-bench) ## measure service during slow and lossy links, and check its targets; needs root (ROWS=all CLUSTER_SIZE=3 TLS=0 SYSTEM=kvd)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/links.sh
 
+.PHONY: bench-overload
+bench-overload: deps-bench server client $(O)/kvrival $(O)/kvvolume ## measure successful writes against the offered load, for kvd and etcd; needs root (ROWS="link disk cpu" SYSTEMS="kvd etcd" LOADS="0.5 1 2 10")
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/overload.sh
+
 bench-hour: all ## run three nodes at full load for SECONDS=3600; fails on a spurious election
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/hour.sh '$(or $(SECONDS),3600)'
 

@@ -80,7 +80,8 @@ struct rival {
 struct rival_call {
     uint8_t *body; /* RIVAL_GRPC_HEAD free bytes, then the protobuf message. */
     size_t body_len;
-    bool stays_open; /* The request stream does not end after the message. */
+    bool stays_open;     /* The request stream does not end after the message. */
+    uint32_t timeout_ms; /* After which the server cancels the call; 0: never. */
     /* Receives each response message. With NULL, their bytes are only counted. */
     void (*on_message)(struct rival_call *call, const uint8_t *data, size_t len);
     void (*on_close)(struct rival_client *c, struct rival_call *call, bool good);

@@ -7,6 +7,7 @@
  * with rival_grpc_start().
  */
 #include <nghttp2/nghttp2.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/arena.h"
@@ -191,7 +192,7 @@ static void body_frame(struct rival_call *call)
 void rival_grpc_start(struct rival_client *c, const char *path, struct rival_call *call)
 {
     const char *scheme = c->tls != NULL ? "https" : "http";
-    const nghttp2_nv headers[] = {
+    nghttp2_nv headers[7] = {
         HEADER(":method", "POST"),
         HEADER(":scheme", scheme),
         HEADER(":path", path),
@@ -199,15 +200,23 @@ void rival_grpc_start(struct rival_client *c, const char *path, struct rival_cal
         HEADER("content-type", "application/grpc"),
         HEADER("te", "trailers"),
     };
+    size_t count = KV_ARRAY_COUNT(headers) - 1;
+    char timeout[16];
     nghttp2_data_provider body = {.source.ptr = call, .read_callback = on_body};
     struct etcd *w = c->wire;
 
+    if (call->timeout_ms != 0) {
+        (void)snprintf(timeout, sizeof timeout, "%um", (unsigned)call->timeout_ms);
+        headers[count] = (nghttp2_nv)HEADER("grpc-timeout", timeout);
+        headers[count].flags = NGHTTP2_NV_FLAG_NO_COPY_NAME; /* The value is local. */
+        count++;
+    }
     body_frame(call);
     call->got = 0;
     call->in_len = 0;
     call->status_ok = false;
-    call->stream = nghttp2_submit_request(w->session, NULL, headers,
-                                          KV_ARRAY_COUNT(headers), &body, call);
+    call->stream =
+        nghttp2_submit_request(w->session, NULL, headers, count, &body, call);
     check(call->stream);
 }
 

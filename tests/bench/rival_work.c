@@ -12,6 +12,8 @@
  *               have their previous put in a whole version
  *     renew     renews the leases in turn; `fill` with -l grants them
  *     renew-batch  the same, but libkv gets the renewals that are due in one call
+ *     overload  puts, with -f of them in flight per client. Prints a line for each: its
+ *               start and end in ns of the monotonic clock, and "ok" or its error
  *
  * The YCSB mixes draw zipfian keys. The unit that is counted is a transaction: one of
  * the above, for `lock` one that changes the holder, and for `watch` and `cache` one
@@ -69,6 +71,7 @@ struct workload {
     bool reads_before_write;
     bool caches;
     bool batches;
+    bool overloads;
 };
 
 static const struct workload workloads[] = {
@@ -92,6 +95,7 @@ static const struct workload workloads[] = {
     {.name = "cache", .kind = KIND_WATCH, .caches = true},
     {.name = "renew", .kind = KIND_RENEW},
     {.name = "renew-batch", .kind = KIND_RENEW, .batches = true},
+    {.name = "overload", .writes_percent = 100, .overloads = true},
 };
 
 /* The beginning of a watched key's value. */
@@ -373,6 +377,11 @@ void rival_work_done(struct rival_worker *w, const char *error)
         watch_advance(w);
         return;
     }
+    if (work->load->overloads) {
+        printf("%" PRIu64 " %" PRIu64 " %s\n", w->begun_ns, work->last_ns,
+               error != NULL ? error : "ok");
+        (void)fflush(stdout);
+    }
     if (error != NULL) {
         failure_count(work->setup.rival, error);
     } else if (transaction_continue(w)) {
@@ -424,14 +433,18 @@ int rival_work_run(struct rival *r, const char *endpoints, uint64_t warmup_ms,
     static struct rival_work work;
     static uv_timer_t patience;
     const struct workload *load = workload_find(r);
+    uint32_t workers_per_client = load->overloads ? r->flight : 1;
 
+    r->clients *= workers_per_client;
     work = (struct rival_work){
         .setup = {.rival = r,
                   .loop = uv_default_loop(),
                   .endpoints = endpoints,
                   .watches = load->kind == KIND_WATCH,
                   .caches = load->caches,
-                  .batches = load->batches},
+                  .batches = load->batches,
+                  .cancels = load->overloads,
+                  .workers_per_client = workers_per_client},
         .store = r->wire == &rival_etcd ? &rival_store_etcd : &rival_store_libkv,
         .load = load,
         .workers = kv_mem_zalloc(r->clients * sizeof *work.workers),

@@ -1,7 +1,8 @@
 /* tests/bench/rival_work.h - workloads that run unchanged on etcd and on kvd.
  *
  * rival_work.c chooses the operations and checks their results. A store translates
- * them for one system. A worker is one client, with one operation in flight.
+ * them for one system. A worker has one operation in flight, and usually
+ * its own client.
  *
  * Threads: one, on a libuv loop. */
 #ifndef KV_TESTS_BENCH_RIVAL_WORK_H
@@ -51,7 +52,9 @@ struct rival_setup {
     uint32_t lease_s;                 /* A lease that outlasts the run; 0: no locks. */
     bool watches;                     /* Each worker watches its `key`, */
     bool caches;                      /* or the prefix, with whole versions. */
-    bool batches; /* The renewals of several workers may share a call. */
+    bool batches;                /* The renewals of several workers may share a call. */
+    bool cancels;                /* etcd is told the deadline, as kvd always is. */
+    uint32_t workers_per_client; /* These are consecutive. */
 };
 
 struct rival_store {

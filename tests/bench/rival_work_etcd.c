@@ -351,7 +351,10 @@ static void etcd_open(const struct rival_setup *setup, struct rival_worker *w)
     }
     w->store = e;
     e->call = (struct rival_call){.body = e->body, .ctx = w};
-    if (setup->rival->shared && w->id >= endpoints) {
+    e->call.timeout_ms = setup->cancels ? setup->deadline_ms : 0;
+    if (w->id % setup->workers_per_client != 0) {
+        e->connection = ((struct etcd_worker *)w[-1].store)->connection;
+    } else if (setup->rival->shared && w->id >= endpoints) {
         e->connection = ((struct etcd_worker *)(w - endpoints)->store)->connection;
     } else {
         e->connection = connection_open(setup, w->id);

@@ -220,6 +220,11 @@ static void libkv_open(const struct rival_setup *setup, struct rival_worker *w)
         rival_die("out of memory");
     }
     (void)snprintf(k->owner, sizeof k->owner, "%d-%u", (int)getpid(), (unsigned)w->id);
+    if (previous != NULL && w->id % setup->workers_per_client != 0) {
+        k->client = previous->client;
+        rival_work_ready(w);
+        return;
+    }
     kv_options_init(&options);
     options.endpoints = setup->endpoints;
     options.loop = setup->loop;
