@@ -166,6 +166,8 @@ static const struct resource_text {
     {"users", "users", "no user can be added", FEWER_USERS, false},
     {"user_bytes", "bytes for users", "no user or permission can be added", FEWER_USERS,
      false},
+    {"lock_bytes", "bytes for the locks of a group", "new acquires get BUSY",
+     "release locks that are not needed (kvctl locks), or raise --memory-bytes", false},
     {"starts", "start numbers", "other nodes take a restart for a rollback",
      "find out why it restarts so often; replace its data directory: kvctl node "
      "replace",

@@ -21,6 +21,7 @@
 #include "server/cluster/rollback_detect.h"
 #include "server/condition.h"
 #include "server/group/group.h"
+#include "server/lock/lock_memory.h"
 #include "server/request/conn.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
@@ -166,6 +167,9 @@ static void write_latency(const struct request_stats *m, struct buf *b)
       "Bytes of applied changes that are not yet checkpointed.", gs.delta_bytes)       \
     X("group_tail_bytes", "gauge", "Bytes of log entries held in memory.",             \
       gs.tail_bytes)                                                                   \
+    X("group_lease_bytes", "gauge",                                                    \
+      "Bytes of the leases of lock holders and waiters; leader only.",                 \
+      lock_memory_bytes(g))                                                            \
     X("group_requests_waiting", "gauge", "Requests waiting in the group.",             \
       group_requests_count(g))                                                         \
     X("group_expiry_overdue_seconds", "gauge",                                         \
@@ -518,6 +522,8 @@ static void write_node(struct node *n, struct buf *b)
     line(b, "kvd_memory_bytes{purpose=\"deltas\"} %zu", n->deltas.bytes);
     gauge(b, "memory_budget_bytes", n->config.memory_bytes_max,
           "The memory budget (--memory-bytes).");
+    gauge(b, "lease_share_bytes", lock_memory_share_bytes(n),
+          "Each group's limit for kvd_group_lease_bytes; then new acquires get BUSY.");
     gauge(b, "memory_limit_bytes", n->config.memory_limit_bytes,
           "The cgroup's memory limit at startup, or physical memory; 0 if unknown.");
     gauge(b, "ranges", ranges_count(n->ranges), "Range requests in flight.");

@@ -5,6 +5,7 @@
 #include "server/cluster/rescue.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/config/config_keys.h"
+#include "server/lock/lock_memory.h"
 
 enum {
     /* An operator may choose large node ids, and replica ids start above them. So the
@@ -45,6 +46,19 @@ static struct diag_resource node_ids_of(const struct map *m)
     return (struct diag_resource){"node_ids", CONFIG_NODE_ID_MAX - last, NODE_IDS_WARN};
 }
 
+/* The fullest of the groups that the node leads. */
+static struct diag_resource lock_bytes_of(const struct node *n)
+{
+    size_t most = 0;
+
+    for (group_id id = 0; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL) {
+            most = KV_MAX(most, lock_memory_bytes(n->groups[id]));
+        }
+    }
+    return share_of("lock_bytes", most, lock_memory_share_bytes(n));
+}
+
 uint32_t resources_list(const struct node *n,
                         struct diag_resource out[DIAG_RESOURCES_MAX])
 {
@@ -59,6 +73,7 @@ uint32_t resources_list(const struct node *n,
         out[count++] = node_ids_of(m);
         out[count++] = (struct diag_resource){"replica_ids", UINT32_MAX - m->next,
                                               REPLICA_IDS_WARN};
+        out[count++] = lock_bytes_of(n);
     }
     if (n->config.auth != RPC_AUTH_OFF) {
         auth_stats_get(n, &auth);

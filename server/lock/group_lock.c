@@ -32,7 +32,7 @@
 #include "server/lock/deadlock.h"
 #include "server/lock/group_binding.h"
 #include "server/lock/lease_remainder.h"
-#include "server/times.h"
+#include "server/lock/lock_memory.h"
 
 enum {
     LOCK_FULL_RETRY_MS = 2000, /* Each refusal of a full queue costs a log entry. */
@@ -298,7 +298,8 @@ static void wait_begin(struct group *g, struct lease *l, struct request *req,
     if (!l->deciding) {
         (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
     }
-    if (!l->is_holder && lease_text_set(&l->under, req->rpc.options.under) &&
+    if (!l->is_holder &&
+        leases_under_set(&g->lock_state->leases, l, req->rpc.options.under) &&
         l->under.len > 0 && g->lock_state->leases.tell_ms == 0) {
         g->lock_state->leases.tell_ms = g->now_ms + DEADLOCK_OLD_MS;
     }
@@ -603,6 +604,11 @@ static void wait_pause(struct group *g, struct lease *l)
     }
     (void)lease_take_request(l);
     (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
+    if (lock_memory_is_full(g)) {
+        /* A waiter is admitted only once, but any repetition can add the option. The
+         * next repetition brings it again. */
+        (void)leases_under_set(&g->lock_state->leases, l, kv_bytes(NULL, 0));
+    }
     answer_not_held(g, req, l->place);
     lease_remainder_restart(g, &g->lock_state->leases, l);
 }
@@ -916,27 +922,9 @@ void group_lock_command(const struct group *g, const struct request *req,
     }
 }
 
-bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound)
-{
-    uint64_t attempt = req->rpc.options.attempt;
-    uint64_t now_ms = KV_MAX(n->env->ops->wall_ms(n->env), times_latest_ms(n));
-
-    if (!attempt_rule_is_ahead(attempt, now_ms, bound)) {
-        return false;
-    }
-    reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_ATTEMPT_AHEAD, now_ms * 1000},
-                 (attempt / 1000 - now_ms) / 1000);
-    return true;
-}
-
 bool group_lock_request(struct group *g, struct request *req)
 {
     struct lease *l = waiter_of(g, req);
-    struct env *env = g->node->env;
-    uint64_t bound = 0;
-    struct command c;
-    bool waited;
-    int rc;
 
     if (l != NULL && g->now_ms < l->reading_ms) {
         /* Its entry would overtake the repeated acquire that the owner sent before. */
@@ -947,23 +935,10 @@ bool group_lock_request(struct group *g, struct request *req)
         rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
         acquire_load(g, req, l);
     }
-    if (!attempt_rule_is_ahead(req->rpc.options.attempt, env->ops->wall_ms(env), 0)) {
-        return true;
-    }
-    if (!group_has_applied_term(g) || !group_can_show(g) ||
-        !apply_owns(&g->apply, req->slot)) {
-        group_reroute(g, req, true);
+    if (!group_lock_attempt_admit(g, req)) {
         return false;
     }
-    group_command_of(g, req, &c);
-    waited = state_wait(g->st, true); /* Three rows, and only after a wrong clock. */
-    rc = apply_lock_attempt_bound(&g->apply, &c, &req->arena, &bound);
-    (void)state_wait(g->st, waited);
-    if (rc != 0) {
-        group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
-        return false;
-    }
-    return !group_lock_refuses_attempt(g->node, req, bound);
+    return lock_memory_admit(g, req);
 }
 
 void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)

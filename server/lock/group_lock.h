@@ -54,14 +54,20 @@ group_read_fn group_lock_serve;
 bool group_lock_is_repeat(const struct group *g, const struct request *req);
 /* Makes such an acquire wait for the grant, or reroutes it if it now needs an entry. */
 group_read_fn group_lock_repeat_serve;
-/* Validates the option attempt of an acquire or a release (server/handlers.h), and
- * keeps the request behind a repeated acquire of its owner. */
+/* Validates an acquire or a release (server/handlers.h): its option attempt, and the
+ * memory for its lease. Keeps the request behind a repeated acquire of its owner. */
 bool group_lock_request(struct group *g, struct request *req);
-/* Returns true, and completes the request, if attempt_rule_is_ahead() on this node. */
-bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound);
 /* Fills in the command of an acquire or a release. */
 void group_lock_command(const struct group *g, const struct request *req,
                         struct command *out);
+
+/* ---- group_lock_attempt.c ---- */
+
+/* Returns true, and completes the request, if attempt_rule_is_ahead() on this node. */
+bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound);
+/* The same rule at the leader, which knows the owner's last attempt. Returns false if
+ * it has completed or rerouted the request. */
+bool group_lock_attempt_admit(struct group *g, struct request *req);
 
 /* ---- group_lock_batch.c ---- */
 

@@ -116,6 +116,26 @@ static bool make_room(struct leases *t)
     return true;
 }
 
+/* ---- memory ---- */
+
+_Static_assert(sizeof(struct lease) + 7 * sizeof(void *) <= LEASE_FIXED_BYTES,
+               "two words for malloc, and five for the heap and the cells");
+
+static uint32_t bytes_of(const struct lease *l)
+{
+    if (l->id == LEASE_FOLLOWER) {
+        return 0;
+    }
+    return (uint32_t)(LEASE_FIXED_BYTES + l->name.len + l->owner.len + l->under.len);
+}
+
+static void bytes_update(struct leases *t, struct lease *l)
+{
+    t->bytes -= l->bytes;
+    l->bytes = bytes_of(l);
+    t->bytes += l->bytes;
+}
+
 /* ---- outside ---- */
 
 bool lease_text_set(struct kv_bytes *text, struct kv_bytes to)
@@ -128,6 +148,14 @@ bool lease_text_set(struct kv_bytes *text, struct kv_bytes to)
     kv_mem_free((void *)(uintptr_t)text->data);
     *text = kv_bytes(copy, copy == NULL ? 0 : to.len);
     return text->len == to.len;
+}
+
+bool leases_under_set(struct leases *t, struct lease *l, struct kv_bytes to)
+{
+    bool is_set = lease_text_set(&l->under, to);
+
+    bytes_update(t, l);
+    return is_set;
 }
 
 static void lease_free(struct lease *l)
@@ -170,6 +198,7 @@ struct lease *leases_add(struct leases *t, const struct lease_ask *ask)
     memcpy(l->data + ask->name.len, ask->owner.data, ask->owner.len);
     l->name = kv_bytes(l->data, ask->name.len);
     l->owner = kv_bytes(l->data + ask->name.len, ask->owner.len);
+    bytes_update(t, l);
     cell_push(t, l);
     t->heap[t->count] = l;
     heap_up(t, t->count++);
@@ -216,6 +245,7 @@ void leases_remove(struct leases *t, struct lease *l)
         l->owner_next->owner_link = l->owner_link;
     }
     t->count--;
+    t->bytes -= l->bytes;
     if (last != l) {
         heap_put(t, at, last);
         heap_up(t, at);
@@ -255,6 +285,7 @@ void leases_reorder(struct leases *t, struct lease *l)
 void leases_check(const struct leases *t)
 {
     uint32_t count = 0;
+    size_t bytes = 0;
 
     for (uint32_t i = 0; i < t->cells_count; i++) {
         for (const struct lease *l = t->cells[i]; l != NULL; l = l->next) {
@@ -263,7 +294,9 @@ void leases_check(const struct leases *t)
             KV_ASSERT(*l->link == l);
             KV_ASSERT(l->owner_link == NULL || *l->owner_link == l);
             count++;
+            bytes += l->bytes;
         }
     }
     KV_ASSERT(count == t->count);
+    KV_ASSERT(bytes == t->bytes);
 }

@@ -22,6 +22,11 @@ struct request;
 /* The id of all leases of a lock's followers. */
 #define LEASE_FOLLOWER UINT64_MAX
 
+enum {
+    /* A struct lease, with malloc's header and its average part of the tables. */
+    LEASE_FIXED_BYTES = 280,
+};
+
 /* A waiter's last applied acquire, which its client may repeat without a log entry. */
 struct lease_acquire {
     bool is_known; /* If false, it must be read from the state. */
@@ -55,6 +60,7 @@ struct lease {
     struct kv_bytes under;    /* Waiter: option under; its own, as the next. */
     struct kv_bytes deadlock; /* Waiter: why it is a victim; empty: it is none. */
     uint32_t heap_at;
+    uint32_t bytes;           /* Its part of leases.bytes. */
     struct lease *next;       /* Of the same cell, */
     struct lease **link;      /* and what points here. */
     struct lease *owner_next; /* Waiter: the same in the table by owner. */
@@ -69,6 +75,7 @@ struct leases {
     uint32_t heap_cap;
     struct lease **cells; /* cells_count by claim, then as many by owner. */
     uint32_t cells_count;
+    size_t bytes;     /* Of holders and waiters. A follower ends with its request. */
     uint64_t tell_ms; /* When waits with `under` are looked at; 0: there are none. */
 };
 
@@ -102,7 +109,9 @@ void leases_set(struct leases *t, struct lease *l, uint64_t deadline_ms);
 void leases_postpone(struct leases *t, struct lease *l, uint64_t deadline_ms);
 /* Sets heap_ms to deadline_ms, and moves the lease accordingly. */
 void leases_reorder(struct leases *t, struct lease *l);
-/* Makes `under` or `deadlock` a copy of `to`. False: no memory, it is empty. */
+/* As lease_text_set() for l->under, which counts toward t->bytes. */
+bool leases_under_set(struct leases *t, struct lease *l, struct kv_bytes to);
+/* Makes a lease's text a copy of `to`. False: no memory, it is empty. */
 bool lease_text_set(struct kv_bytes *text, struct kv_bytes to);
 
 /* Asserts that the table holds what the heap does. */

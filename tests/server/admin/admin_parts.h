@@ -24,6 +24,7 @@
 #include "server/cluster/nodes.h"
 #include "server/reshard/reshard_status.h"
 #include "server/group/group.h"
+#include "server/lock/lock_memory.h"
 #include "server/peer/peers.h"
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
@@ -82,6 +83,8 @@ RETURNS(group_id, group_id_get(const struct group *g), g->id)
 RETURNS(uint32_t, group_leader_node(const struct group *g), g->leader)
 RETURNS(bool, group_is_leader(const struct group *g), g->leader == parts.node.config.id)
 RETURNS(uint32_t, group_requests_count(const struct group *g), g->requests)
+RETURNS(size_t, lock_memory_bytes(const struct group *g), 150 + g->id)
+RETURNS(size_t, lock_memory_share_bytes(const struct node *n), 817)
 RETURNS(uint64_t, group_age_ms(const struct group *g), g->age_ms)
 RETURNS(int, group_halted(const struct group *g), g->halted)
 RETURNS(const struct state_meta *, group_state_meta(const struct group *g), &g->meta)

@@ -296,6 +296,7 @@ static const struct figure {
     {"memory_bytes{purpose=\"client_output\"}", 1200100, 1200100},
     {"memory_bytes{purpose=\"deltas\"}", 600000, 610000},
     {"memory_budget_bytes", 67108864, 67108864},
+    {"lease_share_bytes", 33554432, 33554432},
     {"requests_total{method=\"kv.get\",outcome=\"ok\"}", 5, 5},
     {"requests_total{method=\"kv.put\",outcome=\"ok\"}", 6, 6},
     {"requests_total{method=\"kv.watch\",outcome=\"ok\"}", 1, 1},
@@ -311,6 +312,7 @@ static const struct figure {
     {"group_rows_bytes{group=\"1\"}", 600000, 610000},
     {"group_delta_bytes{group=\"1\"}", 600000, 610000},
     {"group_tail_bytes{group=\"1\"}", 600000, 610000},
+    {"group_lease_bytes{group=\"1\"}", 2 * 280, 2 * 300}, /* A holder and a waiter. */
     {"group_proposals_total{group=\"1\"}", 8, 8},
     {"group_applied_total{group=\"1\"}", 10, 10},
     {"group_reads_total{group=\"1\"}", 5, 5},
