@@ -4,9 +4,9 @@
  * one node can lead them all. A leader whose leases fill the share refuses the acquires
  * that would add a holder or a waiter. It decides that before it proposes them.
  *
- * The limit never applies to a claim that is in the log or in the state, because a claim
- * without a lease would never end. A group is therefore above its share after acquires
- * that were in flight, after a handoff of slots, or with less memory than before.
+ * The limit never applies to a claim that is in the log or in the state, which would
+ * never end without a lease. A group is therefore above its share after acquires that
+ * were in flight, after a handoff of slots, or with less memory than before.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_LOCK_LOCK_MEMORY_H
