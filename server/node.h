@@ -373,6 +373,9 @@ bool node_stopped(const struct node *n);
  * asserts that both agree. is_quiet: and that nothing is under way, as when each
  * request was answered and the clients have gone. */
 void node_check(const struct node *n, bool is_quiet);
+/* The part of node_check() that asserts that no group's timer fires after its deadline.
+ * It is cheap enough to run after every turn. */
+void node_timers_check(const struct node *n);
 /* Frees everything; links and conns are the environment's to close. No job running. */
 void node_free(struct node *n);
 

@@ -14,14 +14,20 @@
 #include "server/warm.h"
 #include "server/watch/watch.h"
 
-/* Checks that the group's timer fires no later than the group's deadline. */
-static void group_timer_check(const struct node *n, const struct group *g, group_id id)
+void node_timers_check(const struct node *n)
 {
-    uint64_t bit = (uint64_t)1 << (id % 64);
+    if (n->phase == NODE_HALTED) {
+        return;
+    }
+    for (group_id id = 0; id < n->groups_end; id++) {
+        const struct group *g = n->groups[id];
+        uint64_t bit = (uint64_t)1 << (id % 64);
 
-    if ((n->touched[id / 64] & bit) == 0) {
-        KV_ASSERT(timers_get(n->timers, id) <= group_deadline_ms(g));
-        KV_ASSERT(((n->waiting[id / 64] & bit) != 0) == (group_requests_count(g) > 0));
+        if (g != NULL && (n->touched[id / 64] & bit) == 0) {
+            KV_ASSERT(timers_get(n->timers, id) <= group_deadline_ms(g));
+            KV_ASSERT(((n->waiting[id / 64] & bit) != 0) ==
+                      (group_requests_count(g) > 0));
+        }
     }
 }
 
@@ -47,12 +53,12 @@ void node_check(const struct node *n, bool is_quiet)
     peers_check(n->peers);
     disk_check(n->disk);
     warm_check(n->warm);
+    node_timers_check(n);
     for (group_id id = 0; id < n->groups_end; id++) {
         if (n->groups[id] != NULL) {
             struct raft_status status;
 
             group_check(n->groups[id], is_quiet);
-            group_timer_check(n, n->groups[id], id);
             group_raft_status(n->groups[id], &status);
             if (group_is_leader(n->groups[id])) {
                 leading++;

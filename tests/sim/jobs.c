@@ -107,15 +107,23 @@ static void spawn(struct slot *w, const struct sim_command *c, uint64_t step)
     w->pid = pid; /* Not in the child: the slot is shared. */
 }
 
-static const char *death(int status)
+static const char *death(int signal)
 {
-    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF) {
+    if (signal == SIGPROF) {
         return "it hangs: it took too much CPU time";
     }
-    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT) {
+    if (signal == SIGABRT) {
         return "an assertion failed (see above)";
     }
     return "its process died";
+}
+
+static void death_report(struct slot *w, const struct sim_command *c, int signal)
+{
+    w->sim.gone = true;
+    judge_fail(&w->sim.judge, JUDGE_HEALTH, "%s", death(signal));
+    report_failure(&w->sim, &c->run);
+    fflush(stdout);
 }
 
 /* The process died in the middle of a seed: that one failed, the others go on. */
@@ -123,10 +131,7 @@ static void bury(struct slot *w, const struct sim_command *c, int status, uint64
 {
     w->total.seeds++;
     w->total.failed++;
-    w->sim.gone = true;
-    judge_fail(&w->sim.judge, JUDGE_HEALTH, "%s", death(status));
-    report_failure(&w->sim, &c->run);
-    fflush(stdout);
+    death_report(w, c, WIFSIGNALED(status) ? WTERMSIG(status) : 0);
     w->seed += step;
     w->pid = 0;
     if (w->seed <= c->last) {
@@ -161,6 +166,31 @@ static void wait_all(struct slot *slots, const struct sim_command *c)
     }
 }
 
+/* With --jobs 0 no parent reports an abort, so the process does that itself. It then
+ * still dies of the signal, for a debugger or a core dump. */
+static struct {
+    struct slot *slot;
+    const struct sim_command *command;
+} alone;
+
+static void on_abort(int signal)
+{
+    death_report(alone.slot, alone.command, signal);
+}
+
+static void work_alone(struct slot *w, const struct sim_command *c)
+{
+    const struct sigaction report = {.sa_handler = on_abort,
+                                     .sa_flags = (int)SA_RESETHAND};
+    struct sigaction before;
+
+    alone.slot = w;
+    alone.command = c;
+    KV_ASSERT(sigaction(SIGABRT, &report, &before) == 0);
+    work(w, c, 1);
+    KV_ASSERT(sigaction(SIGABRT, &before, NULL) == 0);
+}
+
 void jobs_run(const struct sim_command *c, struct jobs_total *out)
 {
     uint32_t count = KV_MAX(c->jobs, 1u);
@@ -171,7 +201,7 @@ void jobs_run(const struct sim_command *c, struct jobs_total *out)
         if (c->jobs > 0) {
             spawn(&slots[i], c, count);
         } else {
-            work(&slots[i], c, count);
+            work_alone(&slots[i], c);
         }
     }
     if (c->jobs > 0) {

@@ -584,6 +584,9 @@ void world_turn_end(struct sim *s, uint32_t id)
         world_crash_node(s, id);
         return;
     }
+    if (!n->is_in_turn) {
+        node_timers_check(n->node);
+    }
     deadline_us = KV_MAX(world_time_us(n, node_deadline_ms(n->node)), s->now_us);
     deadline_us =
         n->is_in_turn ? n->busy_until_us : KV_MAX(deadline_us, n->busy_until_us);
