@@ -81,6 +81,7 @@ static const struct exception {
     {"count", "degraded_harmless", "rare without --degraded"},
     {"count", "degraded_relapses", "rare without --degraded"},
     {"count", "degraded_quorums", "rare without --degraded"},
+    {"count", "overload_seeds", "only with --overload"},
     {"count", "tcp_test_bytes", "rare without --degraded"},
     {"count", "tcp_too_large", "rare without --degraded"},
     {"count", "tcp_retransmits", "rare without --degraded"},

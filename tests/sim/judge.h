@@ -77,7 +77,10 @@ enum {
     X(51, JUDGE_STARVES, "steady transactions starve no request")           \
     X(52, JUDGE_DEGRADED, "a degraded link is no worse than a cut one")     \
     X(53, JUDGE_IMPAIRED, "only a degraded link is impaired")               \
-    X(54, JUDGE_ATOMIC, "a read of several keys is one point in time")
+    X(54, JUDGE_ATOMIC, "a read of several keys is one point in time")      \
+    X(55, JUDGE_RECOVERY, "requests succeed again after any stall")         \
+    X(56, JUDGE_REST, "a reaction to a fault ends with the fault")          \
+    X(57, JUDGE_ADMISSION, "only the load above the capacity is refused")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

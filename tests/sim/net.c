@@ -362,6 +362,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         return KV_EBUSY;
     }
     s->counts.frames++;
+    s->counts.frame_bytes += frames.len;
     auth_sim_frames(s, l, frames);
     other = link_at(s, l->other);
     if (!other->open || (l->far != 0 && !link_at(s, l->far)->open)) {

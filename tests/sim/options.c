@@ -278,6 +278,7 @@ static void usage(FILE *out)
         "  --steady            check latency, traffic and elections on such a network\n"
         "  --partitions        check that requests succeed during tolerated faults\n"
         "  --degraded          check the same on lossy, narrow and slow links\n"
+        "  --overload          check the recovery from stalls, and writes under overload\n"
         "  --aged              add long pauses, quiet times and reboots to every seed\n"
         "  --indirect          enable indirect links in every seed; default: in half\n"
         "  --strain            give every seed the faults apply and fsync\n"
@@ -334,6 +335,7 @@ enum option_code {
     OPT_STEADY,
     OPT_PARTITIONS,
     OPT_DEGRADED,
+    OPT_OVERLOAD,
     OPT_AGED,
     OPT_INDIRECT,
     OPT_STRAIN,
@@ -369,6 +371,8 @@ static bool option_switch(int code, struct sim_command *c)
         return c->run.partitions = true;
     case OPT_DEGRADED:
         return c->run.degraded = true;
+    case OPT_OVERLOAD:
+        return c->run.overload = true;
     case OPT_AGED:
         return c->run.aged = true;
     case OPT_INDIRECT:
@@ -465,6 +469,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"steady", no_argument, NULL, OPT_STEADY},
         {"partitions", no_argument, NULL, OPT_PARTITIONS},
         {"degraded", no_argument, NULL, OPT_DEGRADED},
+        {"overload", no_argument, NULL, OPT_OVERLOAD},
         {"aged", no_argument, NULL, OPT_AGED},
         {"indirect", no_argument, NULL, OPT_INDIRECT},
         {"strain", no_argument, NULL, OPT_STRAIN},
@@ -581,6 +586,7 @@ void options_print(const struct sim_options *o, FILE *out)
     fputs(o->steady ? " --steady" : "", out);
     fputs(o->partitions ? " --partitions" : "", out);
     fputs(o->degraded ? " --degraded" : "", out);
+    fputs(o->overload ? " --overload" : "", out);
     fputs(o->aged ? " --aged" : "", out);
     fputs(o->indirect ? " --indirect" : "", out);
     fputs(o->strains ? " --strain" : "", out);

@@ -30,6 +30,7 @@ struct sim_options {
     bool steady;                        /* Every seed is a steady seed (wan.h). */
     bool partitions;                    /* Every seed is one of partition.h. */
     bool degraded;                      /* Every seed is one of degraded.h. */
+    bool overload;                      /* Every seed is one of overload.h. */
     bool aged;                          /* Every seed is one of age.h. */
     bool indirect;                      /* No seed disables indirect links. */
     bool trusts;                        /* Every seed has the fault of trust.h. */

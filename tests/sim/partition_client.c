@@ -5,6 +5,7 @@
 #include "rpc/txn.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/degraded.h"
+#include "tests/sim/load.h"
 #include "tests/sim/partition.h"
 
 enum {
@@ -135,6 +136,8 @@ static bool asker_choose(struct sim *s, struct sim_client *c, struct buf *b)
     q.options.deadline_ms = DEADLINE_MS + DEADLINE_COMMITS * partition_commit_ms(s);
     if (s->swarm.is_degraded) {
         q.options.deadline_ms = DEGRADED_DEADLINE_MS;
+    } else if (s->swarm.is_overload) {
+        q.options.deadline_ms = LOAD_DEADLINE_MS;
     }
     q.options.has |= RPC_OPT(deadline_ms);
     a->first_us = a->first_us == 0 ? s->now_us : a->first_us;

@@ -20,7 +20,9 @@
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/levels.h"
+#include "tests/sim/load.h"
 #include "tests/sim/options.h"
+#include "tests/sim/overload.h"
 #include "tests/sim/partition.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/probes.h"
@@ -218,6 +220,9 @@ static void run_faults(struct sim *s)
     if (s->swarm.is_steady) {
         steady_run(s);
         s->end_us = s->now_us;
+    } else if (s->swarm.is_overload) {
+        overload_run(s);
+        s->end_us = s->now_us;
     } else if (s->swarm.is_degraded) {
         degraded_run(s);
         s->end_us = s->now_us;
@@ -412,6 +417,7 @@ static void world_free(struct sim *s)
     kv_mem_free(s->heap);
     tcp_free_all(s);
     kv_mem_free(s->degraded);
+    load_free(s);
     kv_mem_free(s->links);
     kv_mem_free(s->jumps);
     kv_mem_free(s->ops);

@@ -50,17 +50,19 @@ struct sim_swarm {
     uint32_t bug;           /* Planted (tests/lib/bug.h); never drawn. */
     struct sim_strengths f; /* Faults: faults.h. */
     uint32_t log_window, checkpoint_ms;
-    uint32_t value_bytes;    /* Of the clients of the kind `large`. */
-    bool is_steady;          /* steady.c runs instead of faults. */
-    bool is_partition;       /* partition.c does, */
-    bool is_contended;       /* with steady transactions in place of faults. */
-    bool is_degraded;        /* Or degraded.c runs, with the same clients. */
-    bool is_aged;            /* Episodes of age.c interrupt the faults. */
-    uint32_t direct_nodes;   /* Bits by id: they have --disable-indirect-links. */
-    uint32_t old_nodes;      /* Bits by id: they run kvd 0.5.0. */
-    uint32_t previous_nodes; /* Bits by id: they run kvd 0.6.0. */
-    bool lmdb;               /* The real store on a simulated disk. */
-    bool keep;               /* Leave its folders behind. */
+    uint32_t log_bytes_per_s; /* That a disk writes to the log; 0: no limit. */
+    uint32_t value_bytes;     /* Of the clients of the kind `large`. */
+    bool is_steady;           /* steady.c runs instead of faults. */
+    bool is_partition;        /* partition.c does, */
+    bool is_contended;        /* with steady transactions in place of faults. */
+    bool is_degraded;         /* Or degraded.c runs, with the same clients. */
+    bool is_overload;         /* Or overload.c does. */
+    bool is_aged;             /* Episodes of age.c interrupt the faults. */
+    uint32_t direct_nodes;    /* Bits by id: they have --disable-indirect-links. */
+    uint32_t old_nodes;       /* Bits by id: they run kvd 0.5.0. */
+    uint32_t previous_nodes;  /* Bits by id: they run kvd 0.6.0. */
+    bool lmdb;                /* The real store on a simulated disk. */
+    bool keep;                /* Leave its folders behind. */
 };
 
 /* Counted where it happens; printed as the table of what happened. disk_*: with
@@ -261,6 +263,7 @@ struct sim_swarm {
     X(degraded_harmless)     \
     X(degraded_relapses)     \
     X(degraded_quorums)      \
+    X(overload_seeds)        \
     X(links_impaired)        \
     X(tcp_retransmits)       \
     X(tcp_bytes)             \
@@ -282,6 +285,7 @@ struct sim_swarm {
     X(tunnel_copies)         \
     X(dials_cut)             \
     X(frames)                \
+    X(frame_bytes)           \
     X(nodes_left)            \
     X(replicas_closed)       \
     X(nodes_added)           \
@@ -343,6 +347,7 @@ struct tries;
 struct shards;
 struct steady;
 struct degraded;
+struct load;
 struct tcp_sender;
 
 struct sim_node {
@@ -387,7 +392,7 @@ struct sim_node {
     uint64_t image_generation; /* The number of that copy's generation. */
     bool has_misread;          /* A read of this life will fail, or did. */
     bool has_io_error;         /* A write of this life will fail, or did. */
-    uint64_t disk_slow_until_us;
+    uint64_t disk_slow_until_us, disk_stalled_until_us;
     uint64_t disk_late_until_us; /* A job runs that `slow` or `stall` has delayed. */
     uint32_t memory_in;          /* Allocations until one fails (memory.h). */
     bool has_memory_fault;       /* One will fail in this life, or did. */
@@ -661,6 +666,7 @@ struct sim {
     uint64_t long_send_us;     /* The arrival of the latest send of over a second. */
     struct steady *steady;     /* NULL except during steady_run(). */
     struct degraded *degraded; /* NULL except in a degraded seed. */
+    struct load *load;         /* NULL except in an overload seed. */
     struct sim_link *links;
     size_t links_cap; /* Link ids are 1 + index. */
     struct sim_client clients[SIM_CLIENTS_MAX];

@@ -65,6 +65,9 @@ uint32_t strain_fsync_ms(const struct sim *s)
 {
     uint64_t faults_end_us = SIM_BEGIN_US + (uint64_t)s->options->time_ms * 1000;
 
+    if (s->swarm.is_overload) {
+        return s->swarm.f.fsync_ms;
+    }
     if (s->swarm.is_contended) {
         return s->strain.is_contending ? s->swarm.f.fsync_ms : 0;
     }
@@ -142,7 +145,7 @@ void strain_run(struct sim *s)
 {
     const struct sim_strengths *f = &s->swarm.f;
 
-    if ((f->fsync_ms == 0 && f->apply_ms == 0) || s->swarm.is_contended) {
+    if ((f->fsync_ms == 0 && f->apply_ms == 0) || s->swarm.is_partition) {
         return;
     }
     s->end_us = UINT64_MAX;

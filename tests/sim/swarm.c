@@ -9,6 +9,7 @@
 #include "tests/sim/flood.h"
 #include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/overload.h"
 #include "tests/sim/partition.h"
 #include "tests/sim/rings.h"
 #include "tests/sim/strain.h"
@@ -259,6 +260,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     age_swarm(s, fixed);
     tunnel_swarm(s);
     degraded_swarm(s, fixed);
+    overload_swarm(s, fixed);
     s->counts.loss_above_10_percent += w->f.loss_ppm > 100000;
     s->counts.loss_above_25_percent += w->f.loss_ppm > 250000;
     s->counts.dup_above_40_percent += w->f.dup_ppm > 400000;

@@ -41,6 +41,7 @@ static void prints_the_options_that_repeat_a_run(void **ctx)
         " --time 60s --value-bytes 65536 --wan --steady --probes",
         " --time 20s --partitions --indirect",
         " --time 20s --degraded",
+        " --time 20s --overload",
         " --time 60s --without crash,loss",
         " --time 60s --only crash,loss",
         " --time 60s --only member,rescue",

@@ -1,12 +1,13 @@
 /* tests/sim/watch.c - what the judge, the trace and the coverage are told. */
 #include "raft/quorum.h"
 #include "server/cluster/generation.h"
-#include "server/group/group.h"
+#include "server/group/group_internal.h"
 #include "server/watch/watch_relay.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/load.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/stale.h"
 
@@ -272,6 +273,9 @@ void watch_stepped(struct env *e, const struct env_step *step)
     if (v.st.role == RAFT_LEADER && p->role != RAFT_LEADER) {
         faults_elected(s, n->id, v.group);
     }
+    if (v.st.role == RAFT_LEADER) {
+        load_appended(s, step->update);
+    }
     cover_config(&s->cover, p, &v);
     trace_step(s, &v, n->id, p, step->event, step->update);
     if (p->role == RAFT_LEADER && v.st.role == RAFT_LEADER && p->term == v.st.term &&
@@ -394,7 +398,7 @@ void watch_turn(struct sim *s, uint32_t id)
                          {"bytes of log in memory", stats.tail_bytes,
                           n->config.memory_bytes_max},
                          {"bytes of changes in memory", stats.delta_bytes,
-                          3 * n->config.delta_bytes_max + entry_bytes(s, gi)},
+                          3 * g->options.delta_bytes_max + entry_bytes(s, gi)},
                          {"requests that wait", group_requests_count(g), 65536},
                      },
                      3);

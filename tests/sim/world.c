@@ -10,6 +10,7 @@
 #include "tests/sim/auth_sim.h"
 #include "tests/sim/degraded.h"
 #include "tests/sim/jumps.h"
+#include "tests/sim/load.h"
 #include "tests/sim/probes.h"
 #include "tests/sim/progress.h"
 #include "tests/sim/shards.h"
@@ -105,6 +106,10 @@ static void disk_start(struct sim_node *n, enum disk_lane lane)
         us *= s->slow_factor;
     }
     us += faults_job_stall_us(s, n->id, job);
+    us += KV_MAX(n->disk_stalled_until_us, s->now_us) - s->now_us;
+    if (job->kind == DISK_LOG && s->swarm.log_bytes_per_s != 0) {
+        us += (uint64_t)job->u.log.bytes * 1000000 / s->swarm.log_bytes_per_s;
+    }
     if (us > usual_us) {
         n->disk_late_until_us = KV_MAX(n->disk_late_until_us, s->now_us + us);
     }
@@ -249,6 +254,7 @@ static int env_conn_send(struct env *e, uint64_t conn, struct kv_bytes messages)
     }
     tables_check(of_env(e)->sim, of_env(e)->id);
     probes_hear(of_env(e)->sim, conn, messages);
+    load_hear(of_env(e)->sim, conn, messages);
     client_from_node(of_env(e)->sim, of_env(e)->id, conn, messages);
     return 0;
 }
@@ -257,6 +263,7 @@ static void env_conn_close(struct env *e, uint64_t conn, bool now)
 {
     MEMORY_OURS();
     (void)now;
+    load_closed(of_env(e)->sim, conn);
     client_close_from_node(of_env(e)->sim, of_env(e)->id, conn);
 }
 
@@ -431,12 +438,15 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->log_window = s->swarm.log_window;
     c->checkpoint_ms_max = s->swarm.checkpoint_ms;
     c->limits.quiet_bytes_min = 0; /* More checkpoints for faults to interrupt. */
-    c->delta_bytes_max = 1024 * 1024;
-    /* Small enough for a start to be cheap, and for limits to be met. */
-    c->memory_bytes_max = KV_MAX(16u * 1024 * 1024, 512 * s->swarm.value_bytes);
+    /* Small enough for a start to be cheap, and for limits to be met. But they must not
+     * do the work of the admission rule that an overload seed tests. */
+    if (!s->swarm.is_overload) {
+        c->delta_bytes_max = 1024 * 1024;
+        c->memory_bytes_max = KV_MAX(16u * 1024 * 1024, 512 * s->swarm.value_bytes);
+        c->requests_max = 4096;
+    }
     c->max_connections = 64;
     c->history_bytes_max = 256 * 1024;
-    c->requests_max = 4096;
     c->vnodes = 32;
     c->scrub_bytes_per_s = 128 * 1024;
     c->scrub_pause_s = (s->swarm.kinds & 1u << KINDS_stale) != 0 ? 5 : 0;
