@@ -278,7 +278,7 @@ static void usage(FILE *out)
         "  --steady            check latency, traffic and elections on such a network\n"
         "  --partitions        check that requests succeed during tolerated faults\n"
         "  --degraded          check the same on lossy, narrow and slow links\n"
-        "  --overload          check the recovery from stalls, and writes under overload\n"
+        "  --overload          check the recovery from stalls and from overload\n"
         "  --aged              add long pauses, quiet times and reboots to every seed\n"
         "  --indirect          enable indirect links in every seed; default: in half\n"
         "  --strain            give every seed the faults apply and fsync\n"

@@ -469,7 +469,7 @@ void overload_run(struct sim *s)
     }
     o.node = operator_leader(s, faults_draw_between(s, 1, s->last_group));
     scenario.bottleneck.run(s, &o);
-    sim_run_for(s, WARM_MS);
+    sim_run_for(s, START_MS); /* A new distance may cause elections. */
     before = rest_measure(s);
     load_open(s);
     steady_load_run(s, &o, WARM_MS);

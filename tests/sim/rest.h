@@ -18,7 +18,7 @@ struct rest {
 
 /* Both run the world, in which all nodes must be up and no client may send. */
 struct rest rest_measure(struct sim *s);
-/* Fails the seed unless the cluster is as `before` within the longest hold-down time. */
+/* Fails the seed unless it is as `before` within the longest hold-down time. */
 void rest_await(struct sim *s, const struct rest *before, const char *scenario);
 
 #endif
