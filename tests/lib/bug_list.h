@@ -404,6 +404,7 @@
     X(NO_LINK_IS_IMPAIRED, "", "a slow or lossy link stays in use", "kvd 0.6.0")       \
     X(OVERLOAD_IMPAIRS, "", "a link is impaired although no other is better", "")      \
     X(RELAPSE_FORGOTTEN, "", "a link's hold-down time never grows", "")                \
+    X(FULL_DISK_WAKES_NO_GROUP, "", "timers ignore a peer's full disk", "kvd 0.7.0")   \
     X(EXPIRY_AWAITS_IDLE, "", "keys expire only if all entries are applied",           \
       "kvd 0.4.0")                                                                     \
     X(TIME_FROM_ENTRIES, "", "a replica takes an old entry's time as the present",     \

@@ -19,7 +19,7 @@ failed=0
 
 # cpu_limited SECONDS COMMAND...: unlike timeout(1), it does not count waiting for a CPU.
 cpu_limited() (
-  ulimit -t "$1" && exec "${@:2}"
+  ulimit -c 0 -t "$1" && exec "${@:2}"
 )
 
 check() { # what, command...
@@ -70,5 +70,9 @@ for bug; do
   check "$bug: its trace ends with the report" \
     [ "$(grep -c '^\[ *[0-9.]* ms\] ' "$work/trace")" -ge 5 -a "$(violated "$work/trace")" = "$number" ]
 done
+# This bug fails an assertion, which without a parent process ends kvsim.
+{ cpu_limited 120 "$kvsim" --bug FULL_DISK_WAKES_NO_GROUP --only full,limit_retention --kinds once \
+  --seeds "1..$seeds" --quiet --jobs 0 > "$work/report"; } 2> /dev/null
+check "an abort with --jobs 0 has a report with all parts" report_is_whole
 echo "1..$n"
 exit $failed
