@@ -103,6 +103,10 @@ static const struct option_row rows[] = {
      SCOPE_LOCAL},
     {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0,
      "extra options for kvd, as one space-separated argument", SCOPE_LOCAL},
+    {"bottleneck", OPTION_TEXT, AT(bottleneck), 0, 0,
+     "link, site (the links of node 3), disk or cpu: limit that, write half of the "
+     "capacity throughout, and require a recovery from each fault",
+     SCOPE_LOCAL},
     {"evict", OPTION_FLAG, AT(evict), 0, 0,
      "keep evicting the nodes' data from the page cache, so that reads wait for "
      "the disk",
@@ -167,8 +171,8 @@ static const struct option_row rows[] = {
      "milliseconds that an operation may take", SCOPE_WORKLOAD},
     {"recovery-max", OPTION_MS, AT(recovery_max_ms), 1, 3600000,
      "milliseconds for which a kind of operation may fail at a node that must tolerate "
-     "the fault, or be slow after links were degraded; a running cluster is judged "
-     "only if this is given",
+     "the fault, be slow after links were degraded, or fail after a fault with "
+     "--bottleneck; a running cluster is judged only if this is given",
      SCOPE_WORKLOAD},
     {"read-level", OPTION_TEXT, AT(read_level), 0, 0,
      "consistency level of reads: linearizable, quorum, session or stale (default: "
@@ -439,7 +443,8 @@ static const char *scope_refusal(const struct options *o, const struct option_ro
                    ? NULL
                    : "needs a running cluster; add --endpoints or --context";
     case SCOPE_LOCAL:
-        if (row->at == AT(beside) && o->program != NULL) {
+        if ((row->at == AT(beside) || row->at == AT(bottleneck)) &&
+            o->program != NULL) {
             return WORKLOAD_ONLY;
         }
         if (is_check || !options_is_remote(o) ||

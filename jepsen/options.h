@@ -40,6 +40,7 @@ struct options {
     bool has_old_level;         /* The cluster may run below LEVEL_RESULTS. */
     const char *indirect_links; /* "on", "off" or "auto" */
     const char *kvd_args;
+    const char *bottleneck; /* See bottleneck.h; NULL: none. */
     bool evict;
     bool secure; /* TLS everywhere, and clients log in. */
     /* A user's program instead of a workload. */

@@ -6,10 +6,17 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "jepsen/bottleneck.h"
 #include "jepsen/env/cluster.h"
 #include "jepsen/env/release.h"
 #include "jepsen/text.h"
 #include "jepsen/workload/workload.h"
+
+/* The defaults with --bottleneck. */
+enum {
+    BOTTLENECK_RATE = 10,     /* The workload is not part of the measured load. */
+    BOTTLENECK_JUDGED_S = 10, /* After the last fault and --recovery-max. */
+};
 
 /* kvd's flags: ours, then those of the command line. */
 static int args_split(struct options *o, char *error, size_t error_bytes)
@@ -146,6 +153,27 @@ static int protocols_check(const struct options *o, const struct workload *w,
     return 0;
 }
 
+static int bottleneck_check(const struct options *o, char *error, size_t error_bytes)
+{
+    const struct fault_limits *limits;
+
+    if (o->bottleneck == NULL) {
+        return 0;
+    }
+    limits = bottleneck_limits(o->bottleneck);
+    if (limits == NULL) {
+        snprintf(error, error_bytes, "--bottleneck %s: must be link, site, disk or cpu",
+                 o->bottleneck);
+        return KV_EINVAL;
+    }
+    if (limits->link_bytes_per_s != 0 && o->nodes < 3) {
+        snprintf(error, error_bytes, "--bottleneck %s: needs at least 3 nodes",
+                 o->bottleneck);
+        return KV_EINVAL;
+    }
+    return 0;
+}
+
 static int beside_split(struct options *o, char *error, size_t error_bytes)
 {
     o->beside_count = 0;
@@ -177,6 +205,12 @@ static int beside_split(struct options *o, char *error, size_t error_bytes)
 
 static void defaults_derive(struct options *o)
 {
+    if (o->bottleneck != NULL && !options_has(o, "rate")) {
+        o->rate = BOTTLENECK_RATE;
+    }
+    if (o->bottleneck != NULL && !options_has(o, "quiet")) {
+        o->quiet_s = o->recovery_max_ms / 1000 + BOTTLENECK_JUDGED_S;
+    }
     if (!options_has(o, "rate-min")) {
         o->rate_min = KV_MIN(o->rate_min, o->rate / 2);
     }
@@ -229,6 +263,9 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
     }
     defaults_derive(o);
     if (replicas_check(o, error, error_bytes) != 0) {
+        return KV_EINVAL;
+    }
+    if (bottleneck_check(o, error, error_bytes) != 0) {
         return KV_EINVAL;
     }
     if (o->concurrency < o->keys || o->concurrency > 1024) {

@@ -8,6 +8,7 @@
 #include "common/base/duration.h"
 #include "common/base/err.h"
 #include "jepsen/beside.h"
+#include "jepsen/bottleneck.h"
 #include "jepsen/env/auth.h"
 #include "jepsen/eviction.h"
 #include "jepsen/liveness.h"
@@ -25,6 +26,7 @@ struct local {
     struct cluster *cluster;
     struct nemesis *nemesis;
     struct beside *beside;
+    struct bottleneck *bottleneck;
     const char *endpoints[CLUSTER_NODES_MAX];
     bool has_begun; /* The first nemesis step has been chosen. */
     uv_work_t job;
@@ -300,6 +302,7 @@ static int cluster_begin(struct run_loop *l)
         .replicas = r->o->replicas,
         .write_quorum = r->o->write_quorum,
         .long_partition_ms = r->o->long_partition_ms,
+        .has_bottleneck = r->o->bottleneck != NULL,
         .late_ms = (r->o->time_s - r->o->clean_s) * (uint64_t)MS_PER_S * 2 / 3,
     };
 
@@ -344,6 +347,7 @@ static void cluster_end(struct run_loop *l)
         snprintf(r->error, sizeof r->error, "environment: %s",
                  cluster_error(t->cluster));
     }
+    bottleneck_end(t->bottleneck, r, l->begin_ns);
     if (r->error[0] == '\0') {
         status_compare(r, t->cluster, RUN_EQUAL_MS);
         liveness_check(r, t->cluster);
@@ -384,6 +388,9 @@ static void local_open(struct run_loop *l)
         l->workers_options.login_ctx = t->cluster;
         l->copies = cluster_copies(t->cluster);
         eviction_begin(l->r, t->cluster);
+        t->bottleneck = bottleneck_begin(l->r, t->cluster, t->nemesis);
+    }
+    if (t != NULL && l->r->error[0] == '\0') {
         t->beside = beside_start(l);
     }
 }
@@ -402,6 +409,8 @@ static void local_tick(struct run_loop *l)
         t->has_step = nemesis_next(t->nemesis, &t->step);
     } else if (l->phase == RUN_FAULTS) {
         faults_tick(l);
+    } else if (l->phase >= RUN_DRAIN) {
+        bottleneck_load_end(t->bottleneck);
     }
 }
 

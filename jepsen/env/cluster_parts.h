@@ -37,6 +37,7 @@ struct cluster {
     char host_seen[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     char host_own[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     struct layer_control *layers[CLUSTER_NODES_MAX + 1]; /* [node]; NULL: bare disk. */
+    struct fault_limits limits;
     struct cluster_auth auth;
     struct copies *copies; /* Shared with the keeper. */
     char error[CLUSTER_ERROR_BYTES];

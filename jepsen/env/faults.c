@@ -27,11 +27,31 @@ void fault_cut(struct cluster *c, const struct fault_grudge *g)
     (void)cluster_ask(c, &q, &r); /* A keeper that is gone has cut everything. */
 }
 
+/* Returns the shape, narrowed to the limit of the links between nodes. */
+static struct fault_link link_limited(const struct cluster *c, uint32_t from,
+                                      uint32_t to, struct fault_link link)
+{
+    const uint32_t limit = c->limits.link_bytes_per_s;
+    const uint32_t node = c->limits.link_node;
+
+    if (limit == 0 || from == FAULT_CLIENTS || to == FAULT_CLIENTS ||
+        (node != 0 && from != node && to != node)) {
+        return link;
+    }
+    if (link.rate_bytes_per_s == 0 || link.rate_bytes_per_s > limit) {
+        link.rate_bytes_per_s = limit;
+        link.queue_us = c->limits.link_queue_us;
+    }
+    return link;
+}
+
 int fault_shape(struct cluster *c, uint32_t from, uint32_t to,
                 const struct fault_link *link)
 {
-    const struct keeper_request q = {
-        .verb = KEEPER_SHAPE, .from = from, .to = to, .link = *link};
+    const struct keeper_request q = {.verb = KEEPER_SHAPE,
+                                     .from = from,
+                                     .to = to,
+                                     .link = link_limited(c, from, to, *link)};
     struct keeper_reply r;
 
     if (from > c->nodes || to > c->nodes || from == to) {
@@ -49,12 +69,33 @@ int fault_shape(struct cluster *c, uint32_t from, uint32_t to,
     return cluster_ask(c, &q, &r);
 }
 
+static int shapes_reset(struct cluster *c)
+{
+    const struct fault_link none = {0};
+    int rc = 0;
+
+    for (uint32_t from = 0; from <= c->nodes; from++) {
+        for (uint32_t to = 0; rc == 0 && to <= c->nodes; to++) {
+            if (from != to) {
+                rc = fault_shape(c, from, to, &none);
+            }
+        }
+    }
+    return rc;
+}
+
 void fault_heal_links(struct cluster *c)
 {
     const struct keeper_request q = {.verb = KEEPER_HEAL};
     struct keeper_reply r;
 
-    (void)cluster_ask(c, &q, &r);
+    if (c->limits.link_bytes_per_s == 0) {
+        (void)cluster_ask(c, &q, &r);
+        return;
+    }
+    /* Even a moment without the limit would empty the queues. */
+    fault_cut(c, &(struct fault_grudge){{0}});
+    (void)shapes_reset(c);
 }
 
 static void probe(struct cluster *c, uint32_t from, uint32_t to, uint32_t count,
@@ -313,6 +354,23 @@ int fault_clock_offset(struct cluster *c, uint32_t node, int64_t *out_offset_ms)
 }
 
 /* ---- all ---- */
+
+int fault_limit(struct cluster *c, const struct fault_limits *limits)
+{
+    const bool needs_layer = limits->disk_bytes_per_s != 0 || limits->cpu_percent != 0;
+
+    c->limits = *limits;
+    for (uint32_t i = 1; needs_layer && i <= c->nodes; i++) {
+        struct layer_control *l = layer_of(c, i);
+
+        if (l == NULL) {
+            return KV_EINVAL;
+        }
+        atomic_store(&l->write_bytes_per_s, limits->disk_bytes_per_s);
+        atomic_store(&l->cpu_percent, limits->cpu_percent);
+    }
+    return limits->link_bytes_per_s != 0 ? shapes_reset(c) : 0;
+}
 
 void fault_heal_all(struct cluster *c)
 {

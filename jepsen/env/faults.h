@@ -199,6 +199,18 @@ bool fault_row(struct cluster *c, uint32_t node, const char *value, bool overwri
 
 /* ---- all ---- */
 
+/* Limits that no verb lifts, although a fault may tighten them. 0: no limit. */
+struct fault_limits {
+    uint32_t link_bytes_per_s; /* Of each direction between two nodes. */
+    uint32_t link_queue_us;
+    uint32_t link_node;        /* If not 0, only the links of this node are limited. */
+    uint32_t disk_bytes_per_s; /* That each node writes. */
+    uint32_t cpu_percent;      /* Of one core, for each node. */
+};
+
+/* Call it before any fault. KV_EINVAL when the environment cannot do it. */
+KV_MUST_CHECK int fault_limit(struct cluster *c, const struct fault_limits *limits);
+
 /* Heals links, disks, clocks and CPU, and lets paused nodes go. Starts nothing. */
 void fault_heal_all(struct cluster *c);
 

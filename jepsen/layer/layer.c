@@ -317,10 +317,11 @@ static ssize_t write_at(int fd, const struct followed *f, const struct iovec *v,
 {
     off_t bytes = (off_t)pieces_bytes(v, count);
     off_t size = size_of(f);
-    uint64_t begin_us = now_us();
-    uint64_t first, last, before;
+    uint64_t begin_us, first, last, before;
     ssize_t wrote;
 
+    limits_write((uint64_t)bytes); /* Not timed, or it would count as a stall. */
+    begin_us = now_us();
     rest_us(atomic_load(&g.control->write_delay_us));
     if (refused(offset + bytes > size ? offset + bytes - size : 0)) {
         return -1;
@@ -750,6 +751,9 @@ LAYER_API int clock_gettime(clockid_t which, struct timespec *out)
     int rc;
 
     begun();
+    if (g.control != NULL) {
+        limits_cpu(); /* The event loop reads the clock in each iteration. */
+    }
     rc = real.clock_gettime(which, out);
     if (rc == 0 && g.control != NULL &&
         (which == CLOCK_REALTIME || which == CLOCK_REALTIME_COARSE)) {

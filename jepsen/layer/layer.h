@@ -49,6 +49,9 @@ struct layer_control {
     _Atomic uint64_t held;        /* Calls that a hung disk or a slow lookup delayed. */
     _Atomic uint32_t sync_us_max; /* The harness sets it back to 0. */
     _Atomic uint32_t broken;      /* The undo log is not whole: no power failure. */
+    /* The harness's again; see limits.c. 0: no limit. */
+    _Atomic uint32_t write_bytes_per_s;
+    _Atomic uint32_t cpu_percent; /* Of one core. */
 };
 
 enum layer_kind {

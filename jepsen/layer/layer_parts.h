@@ -49,6 +49,8 @@ struct layer {
     size_t dir_len;
     char state[PATH_MAX];
     int undo_fd;
+    /* Of limits.c. */
+    _Atomic uint64_t disk_busy_us, cpu_busy_us, cpu_checked_us, cpu_charged_us;
     pthread_mutex_t lock; /* Everything below. */
     uint64_t number;      /* Of the last record. */
     off_t undo_bytes;
@@ -80,6 +82,14 @@ struct layer_real {
 };
 
 extern struct layer_real real;
+
+/* ---- limits.c; without the lock ---- */
+
+/* Sleeps until the disk has done a write of this size. */
+void limits_write(uint64_t bytes);
+
+/* Sleeps until the process is within its share of the CPU. */
+void limits_cpu(void);
 
 /* ---- the undo log; all with the lock held ---- */
 

@@ -91,6 +91,8 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
     const uint32_t peers = is_link ? CLUSTER_BIT(peer) : others;
     const struct fault_grudge cut = links_between(node, peers, TARGETS_BOTH);
     const struct fault_grudge links = links_between(node, peers, d->way);
+    const struct bulk_options bulk = {.mask = is_link ? all : others,
+                                      .bytes_per_s = d->bulk_bytes_per_s * n->nodes};
     uint32_t from = node, to = peer;
     struct fault_probe p;
     bool is_seen;
@@ -125,7 +127,7 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
     if (d->bulk_bytes_per_s == 0) {
         return true;
     }
-    n->bulk = bulk_start(n->c, is_link ? all : others, d->bulk_bytes_per_s * n->nodes);
+    n->bulk = bulk_start(n->c, &bulk);
     if (n->bulk == NULL) {
         return nemesis_blame(out, "cannot start the bulk writes");
     }
@@ -139,7 +141,7 @@ static bool degraded_end(struct nemesis *n, struct nemesis_fault *f,
 
     /* If this fault never started, the writes belong to another one. */
     if (f->mask != 0 && n->bulk != NULL) {
-        uint64_t bytes = bulk_stop(n->bulk);
+        uint64_t bytes = bulk_stop(n->bulk, NULL);
 
         n->bulk = NULL;
         nemesis_say(out, "{:bulk-bytes %" PRIu64 "}", bytes);

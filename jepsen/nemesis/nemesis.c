@@ -16,8 +16,6 @@
 
 enum {
     METRICS_MS = 1000,
-    /* After relapses, a node stays impaired, and so not ready, for up to this time. */
-    HOLD_DOWN_MS = 320000,
 };
 
 static const struct nemesis_action *const actions[] = {
@@ -59,6 +57,7 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_lost_response,
     &nemesis_client_partition,
     &nemesis_client_pause,
+    &nemesis_burst,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -260,6 +259,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     n->c = c;
     n->copies = o->copies;
     n->has_indirect = o->has_indirect;
+    n->has_bottleneck = o->has_bottleneck;
     n->nodes = cluster_size(c);
     n->replicas = o->replicas != 0 ? o->replicas : map_copies_default(n->nodes);
     n->write_quorum = o->write_quorum;
@@ -284,7 +284,8 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
 void nemesis_close(struct nemesis *n)
 {
     if (n != NULL) {
-        (void)bulk_stop(n->bulk);
+        (void)bulk_stop(n->bulk, NULL);
+        (void)bulk_stop(n->burst, NULL);
         blocks_close(&n->corrupt.before);
         blocks_close(&n->corrupt.now);
     }
@@ -292,6 +293,11 @@ void nemesis_close(struct nemesis *n)
 }
 
 /* ---- work ---- */
+
+void nemesis_capacity_set(struct nemesis *n, uint32_t bytes_per_s)
+{
+    n->capacity_bytes_per_s = bytes_per_s;
+}
 
 bool nemesis_next(struct nemesis *n, struct nemesis_step *out)
 {
@@ -504,7 +510,7 @@ void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome
     out->value[0] = '\0';
     if (nemesis_start(n, CLUSTER_ALL(n->nodes), out) &&
         tasks_finish(n, timeout_ms, out)) {
-        uint32_t ready_ms = timeout_ms + (n->has_degraded ? HOLD_DOWN_MS : 0);
+        uint32_t ready_ms = timeout_ms + (n->has_degraded ? NEMESIS_HOLD_DOWN_MS : 0);
         int rc = cluster_wait_ready(n->c, CLUSTER_ALL(n->nodes), ready_ms);
 
         if (rc != 0 && damaged_restore(n) &&

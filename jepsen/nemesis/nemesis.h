@@ -26,6 +26,8 @@ enum {
     NEMESIS_WHY_BYTES = 256,
     NEMESIS_TEXT_BYTES = 256,
     NEMESIS_WORK_MS = 50, /* Between two turns of a task that has to wait. */
+    /* The longest time for which kvd avoids a link after its last relapse. */
+    NEMESIS_HOLD_DOWN_MS = 320000,
 };
 
 /* The kinds that affect a user's program instead of the cluster. */
@@ -52,8 +54,9 @@ struct nemesis_options {
     uint32_t replicas;          /* Of each group at first; 0: kvd's default. */
     uint32_t write_quorum;      /* Of the groups that own keys; 0: the majority. */
     uint32_t long_partition_ms; /* Of a first fault before the periods; 0: none. */
-    uint64_t late_ms;  /* An upgrade from then on raises the level; 0: at the end. */
-    bool has_indirect; /* The nodes are expected to use indirect links. */
+    uint64_t late_ms;    /* An upgrade from then on raises the level; 0: at the end. */
+    bool has_indirect;   /* The nodes are expected to use indirect links. */
+    bool has_bottleneck; /* nemesis_capacity_set() precedes the first step. */
 };
 
 struct nemesis;
@@ -130,6 +133,9 @@ KV_MUST_CHECK int nemesis_open(struct cluster *c, const struct nemesis_options *
 void nemesis_close(struct nemesis *n);
 
 /* ---- work ---- */
+
+/* Sets the rate of bulk writes that the cluster can sustain. */
+void nemesis_capacity_set(struct nemesis *n, uint32_t bytes_per_s);
 
 /* The next step; false when there will be none (nemesis "none"). */
 bool nemesis_next(struct nemesis *n, struct nemesis_step *out);

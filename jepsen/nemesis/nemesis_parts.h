@@ -81,6 +81,9 @@ struct nemesis {
     bool shaping;            /* A fault has shaped links; only one may at a time. */
     struct bulk *bulk;       /* The writes that load those links; may be NULL. */
     bool has_degraded;       /* One of lossy, narrow, mtu and far has begun. */
+    struct bulk *burst;      /* May be NULL. */
+    bool has_bottleneck;     /* See nemesis_options. */
+    uint32_t capacity_bytes_per_s;
     bool points_hit[NEMESIS_POINTS_MAX]; /* By place in kvd's list. */
     struct task task;                    /* One at a time. */
     struct task job;                     /* groups: runs alongside `task`. */
@@ -112,6 +115,7 @@ extern const struct nemesis_action nemesis_lossy;
 extern const struct nemesis_action nemesis_narrow;
 extern const struct nemesis_action nemesis_mtu;
 extern const struct nemesis_action nemesis_far;
+extern const struct nemesis_action nemesis_burst;
 extern const struct nemesis_action nemesis_kill;
 extern const struct nemesis_action nemesis_term;
 extern const struct nemesis_action nemesis_pause;

@@ -37,6 +37,26 @@ static void the_proxy_cannot_duplicate_reorder_or_drop(void **state)
     env_close(&t);
 }
 
+static void a_limit_of_the_links_outlasts_faults_and_the_healing(void **state)
+{
+    const struct fault_limits limits = {.link_bytes_per_s = 250000};
+    const uint32_t wire_us =
+        FAULT_PROBE_LARGE_BYTES * 1000000 / limits.link_bytes_per_s;
+    struct fault_probe p;
+    struct env_test t;
+
+    (void)state;
+    env_open(&t, CLUSTER_PROXY, 3);
+    assert_int_equal(fault_limit(t.c, &limits), 0);
+    assert_true(fault_once(&t, "far:node", 1));
+    fault_heal_all(t.c);
+    for (uint32_t node = 1; node <= 3; node++) {
+        fault_probe_large(t.c, node, node % 3 + 1, 20, ENV_READY_MS, &p);
+        assert_true(p.min_us >= wire_us);
+    }
+    env_close(&t);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -48,6 +68,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(links_are_degraded_in_namespaces),
         cmocka_unit_test(links_are_degraded_behind_proxies),
         cmocka_unit_test(the_proxy_cannot_duplicate_reorder_or_drop),
+        cmocka_unit_test(a_limit_of_the_links_outlasts_faults_and_the_healing),
     };
 
     if (argc > 1) {

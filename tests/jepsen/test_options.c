@@ -220,6 +220,21 @@ static void transactions_over_groups_need_two_groups(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
 }
 
+static void a_bottleneck_is_checked_and_leaves_time_to_recover(void **state)
+{
+    (void)state;
+    options_init(&o);
+    o.bottleneck = "memory";
+    assert_int_not_equal(options_finish(&o, error, sizeof error), 0);
+    assert_non_null(strstr(error, "--bottleneck"));
+    o.bottleneck = "link";
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+    assert_true(o.quiet_s * 1000 > o.recovery_max_ms);
+    o.nodes = o.replicas = 2;
+    assert_int_not_equal(options_finish(&o, error, sizeof error), 0);
+    assert_non_null(strstr(error, "at least 3 nodes"));
+}
+
 static int admit(bool is_check, char **argv)
 {
     int argc = 0;
@@ -251,6 +266,7 @@ static void options_apply_only_to_their_kind_of_run(void **state)
         {"--copies needs a program", false, {"--copies", "2"}},
         {"--rate applies only", false, {"--rate", "1", "--", "a"}},
         {"--beside applies only", false, {"--beside", "set", "--", "a"}},
+        {"--bottleneck applies only", false, {"--bottleneck", "cpu", "--", "a"}},
         {"a program runs only", false, {"--context", "c", "--", "a"}},
         {"`kvjepsen check` runs no", true, {"--", "a"}},
         {"--check is not", false, {"--check", "\xff", "--", "a"}},
@@ -353,6 +369,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_program_has_its_own_defaults_and_is_repeated_word_for_word),
         cmocka_unit_test(a_short_run_gets_a_shorter_clean_phase),
         cmocka_unit_test(transactions_over_groups_need_two_groups),
+        cmocka_unit_test(a_bottleneck_is_checked_and_leaves_time_to_recover),
         cmocka_unit_test(the_write_quorum_is_from_the_majority_to_all_replicas),
     };
 
