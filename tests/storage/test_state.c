@@ -532,6 +532,8 @@ static void the_lookups_of_a_digest_hide_no_later_change(void **state)
     value_is(f, "other", "0");
     value_is(f, "a", "2");
     assert_int_equal(digest_of(f, "other"), digest);
+    assert_int_equal(s->ops->state_get(s, 0, ROW_KV, row.key, &f->arena, &row), 0);
+    assert_true(kv_bytes_equal(row.value, kv_bytes_str("1"))); /* As of the freeze. */
 }
 
 /* What a look found is not true any more once a checkpoint has changed the store. */

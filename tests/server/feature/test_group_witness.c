@@ -226,6 +226,28 @@ static void a_stale_leader_of_two_replicas_gives_way(void **state)
     assert_retry_gets(on(RPC_KV_INCR, "A1", ""), "101");
 }
 
+static void an_overruled_replica_is_heard_again_for_later_entries(void **state)
+{
+    struct net *net = *state;
+    struct row row = {.kind = ROW_KV, .rev = 1, .value = kv_bytes_str("7")};
+    struct peer_witness ask = {
+        .group = group_named("A"), .verb = PEER_WITNESS_ASK, .first = 1000, .count = 1};
+
+    stale(2, ROW_KV, "A1", "7");
+    net_kill(net, 3);
+    net->nodes[2].state_hangs = true; /* It does not find its damage. */
+    /* An open question keeps the exchange with node 2 alive, as steady writes do. */
+    group_witness_take(replica(1, "A"), 2, &ask);
+    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "101");
+    assert_only_damaged(0);
+
+    row.key = kv_bytes_str(key("A2"));
+    row.slot = slot_of(row.key);
+    mem_store_stale_row(net->nodes[1].store, group_named("A"), &row);
+    assert_has(run(1, on(RPC_KV_INCR, "A2", "")), "UNKNOWN");
+    assert_only_damaged(1);
+}
+
 static void silence_releases_no_result(void **state)
 {
     struct net *net = *state;
@@ -324,6 +346,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
                  CROSS_TEST(a_stale_follower_delays_nothing),
                  CROSS_TEST(two_replicas_settle_it_by_their_sums),
                  CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
+                 CROSS_TEST(an_overruled_replica_is_heard_again_for_later_entries),
                  CROSS_TEST(silence_releases_no_result),
                  CROSS_TEST(a_row_that_turns_stale_during_the_wait_is_noticed),
                  CROSS_TEST(a_failed_rehearsal_releases_no_result),

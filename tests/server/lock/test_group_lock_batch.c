@@ -116,6 +116,25 @@ static void a_batch_omits_a_lease_whose_expiry_is_proposed(void **state)
            "= reads+1");
 }
 
+/* A new leader would continue from the remainder, not from the acknowledged TTL. */
+static void a_batch_omits_a_lease_whose_remainder_is_stored(void **state)
+{
+    (void)state;
+    me->group->options.limits.lease_step_ms = 1000;
+    hold(9000);
+    submit(acquire("M", "bob", 9000, 0));
+    advance(600);
+    submit(keepalive(1004));
+    advance(500);
+    trace_clear();
+    submit(also("L", 1004, also("M", 1005, keepalive(1004))));
+    submit(also("L", 1004, also("M", 1005, keepalive(1004))));
+    expect("#4 at 1006 count=2 ttl=9000\n"
+           "1007 LOCK_REMAINDER M 1005\n"
+           "#5 at 1007 count=3 ttl=9000\n"
+           "= reads+2");
+}
+
 /* The lease is in the leader's memory, but no majority confirms that leader. */
 static void a_deposed_leader_acknowledges_no_keepalive(void **state)
 {
@@ -135,4 +154,5 @@ GROUP_TESTS_MAIN("server/group_lock_batch",
                  TRACE_TEST(a_batch_renews_exactly_its_held_leases),
                  TRACE_TEST(a_batch_extends_its_leases_when_it_arrives),
                  TRACE_TEST(a_batch_omits_a_lease_whose_expiry_is_proposed),
+                 TRACE_TEST(a_batch_omits_a_lease_whose_remainder_is_stored),
                  TRACE_TEST(a_deposed_leader_acknowledges_no_keepalive))

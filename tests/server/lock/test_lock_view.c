@@ -494,6 +494,82 @@ static void a_forgotten_token_waits_for_the_locks_group(void **state)
     f->net->lose = NULL;
 }
 
+static uint32_t asking_node, answering_node;
+
+static bool hold_answers(struct net *net, const struct peer_frame *frame)
+{
+    (void)net;
+    return frame->head.kind == PEER_FORWARD_REPLY &&
+           frame->head.from == answering_node && frame->head.to == asking_node;
+}
+
+/* Begins a read with a forgotten token of "l". Only the answer to its query is held. */
+static struct net_client *read_until_asked(struct fixture *f, char *out_key,
+                                           uint64_t token)
+{
+    struct net_client *c;
+    struct rpc_request q;
+
+    answering_node = key_led_elsewhere(f, "l", out_key);
+    asking_node = net_leader(f->net, group_of(f, out_key));
+    assert_int_equal(fenced_put(f, out_key, "l", token), 0);
+    marks_displace(f, "l", out_key);
+
+    q = request_of(RPC_KV_GET, out_key);
+    fence(&q, "l", token);
+    c = net_connect(f->net, asking_node);
+    f->net->hold = hold_answers;
+    (void)net_ask(f->net, c, &q);
+    net_run_ms(f->net, 10);
+    assert_int_equal(f->net->held_count, 1);
+    f->net->hold = NULL;
+    return c;
+}
+
+/* Returns the error of that read. */
+static int read_end(struct fixture *f, struct net_client *c)
+{
+    struct kv_bytes message;
+
+    net_release(f->net);
+    assert_true(net_run_until(f->net, net_has_reply, c, 1000));
+    assert_true(net_take(c, &message));
+    assert_int_equal(rpc_reply_decode(&f->decoder, message, RPC_KV_GET, &f->reply), 0);
+    return f->reply.error;
+}
+
+static void an_answer_confirms_nothing_once_a_later_mark_is_forgotten(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t former = acquire(f, "l", "ann");
+    char key[16];
+    struct net_client *c = read_until_asked(f, key, former);
+
+    assert_true(release(f, "l", former));
+    assert_int_equal(fenced_put(f, key, "l", acquire(f, "l", "bob")), 0);
+    marks_displace(f, "l", key);
+    assert_int_equal(read_end(f, c), KV_EFENCED);
+}
+
+/* The keys that a handoff brings may have had higher marks in their former group. */
+static void an_answer_from_before_a_handoff_confirms_nothing(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    char key[16];
+    struct net_client *c = read_until_asked(f, key, token);
+    struct node *n = f->net->nodes[asking_node].node;
+
+    node_group(n, (group_id)group_of(f, key))->apply.move.rule.version++;
+    /* This leaves a recent view and no mark, so only the confirmation needs a query. */
+    assert_int_equal(fenced_put(f, key, "l", token + 1000), KV_EFENCED);
+
+    net_release(f->net);
+    f->net->hold = hold_answers;
+    assert_false(net_run_until(f->net, net_has_reply, c, 50));
+    assert_int_equal(read_end(f, c), 0);
+}
+
 /* Older nodes cannot apply an exact fence or a confirmed mark. */
 static void the_floor_refuses_until_the_feature_level_is_raised(void **state)
 {
@@ -540,6 +616,8 @@ int main(int argc, char **argv)
         CASE(forgotten_holders_of_a_semaphore_pass_in_any_order),
         CASE(forgotten_outer_fences_are_confirmed),
         CASE(a_forgotten_token_waits_for_the_locks_group),
+        SPREAD(an_answer_confirms_nothing_once_a_later_mark_is_forgotten),
+        SPREAD(an_answer_from_before_a_handoff_confirms_nothing),
         CASE(the_floor_refuses_until_the_feature_level_is_raised),
     };
 
