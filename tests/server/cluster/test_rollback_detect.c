@@ -263,6 +263,11 @@ static void the_suspicion_lasts_until_it_is_stored(void **state)
     net_run_ms(net, 5000);
     assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     assert_false(rollback_detect_is_stored(net->nodes[3].node));
+    assert_int_equal(net_lines(net, "node=3 data=whole"), 0);
+
+    net_hang_states(net, false);
+    assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
+    assert_int_equal(net_lines(net, "node=3 data=older"), 1);
     net_free(net);
 }
 
