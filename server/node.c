@@ -452,6 +452,11 @@ bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from)
     return node_event_begin(n) && conn_open(n, conn, from);
 }
 
+bool node_input_is_short(const struct node *n)
+{
+    return conns_input_bytes(n->conns) >= n->config.memory_bytes_max;
+}
+
 void node_conn_data(struct node *n, uint64_t conn, const uint8_t *data, size_t len)
 {
     if (node_event_begin(n)) {

@@ -403,6 +403,8 @@ void node_partition_set(struct node *n, const struct node_partition *partition);
  * (too many). */
 bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from);
 void node_conn_data(struct node *n, uint64_t conn, const uint8_t *data, size_t len);
+/* True while the clients' buffered input is far above its share of memory. */
+bool node_input_is_short(const struct node *n);
 void node_conn_closed(struct node *n, uint64_t conn);
 
 /* A disk job ended; job->result says how. */

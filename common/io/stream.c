@@ -107,9 +107,9 @@ static void deliver(struct stream *s, const struct batch_op *op)
 /* Reads until a read is short, which shows that the socket is drained. */
 static void read_one(struct stream *s)
 {
-    struct batch_op op = {s->fd, s->set->buffer, STREAM_READ_BYTES, STREAM_READ_BYTES};
+    struct batch_op op = {s->fd, s->set->buffer, s->read_bytes, s->read_bytes};
 
-    for (int i = 0; i < READS_MAX && op.result == STREAM_READ_BYTES && s->is_reading;
+    for (int i = 0; i < READS_MAX && op.result == (ssize_t)op.len && s->is_reading;
          i++) {
         batch_run(&s->set->batch, BATCH_RECV, &op, 1);
         deliver(s, &op);
@@ -136,15 +136,15 @@ static void read_batch(struct stream_set *set)
         return;
     }
     for (uint32_t i = 0; i < count; i++) {
-        ops[i] = (struct batch_op){.fd = streams[i]->fd,
-                                   .data = set->pieces +
-                                           i * (set->piece_bytes + PIECE_GAP_BYTES),
-                                   .len = set->piece_bytes};
+        ops[i] = (struct batch_op){
+            .fd = streams[i]->fd,
+            .data = set->pieces + i * (set->piece_bytes + PIECE_GAP_BYTES),
+            .len = KV_MIN(set->piece_bytes, (size_t)streams[i]->read_bytes)};
     }
     batch_run(&set->batch, BATCH_RECV, ops, count);
     for (uint32_t i = 0; i < count; i++) {
         deliver(streams[i], &ops[i]);
-        if (ops[i].result == (ssize_t)set->piece_bytes) {
+        if (ops[i].result == (ssize_t)ops[i].len) {
             read_one(streams[i]);
         }
     }
@@ -280,7 +280,11 @@ int stream_init(struct stream *s, struct stream_set *set, uv_loop_t *loop, void 
 {
     int rc;
 
-    *s = (struct stream){.data = data, .set = set, .ops = set->ops, .fd = -1};
+    *s = (struct stream){.data = data,
+                         .set = set,
+                         .ops = set->ops,
+                         .fd = -1,
+                         .read_bytes = STREAM_READ_BYTES};
     rc = uv_tcp_init(loop, &s->tcp);
     s->tcp.data = s;
     s->handles = rc == 0 ? 1 : 0;

@@ -57,6 +57,7 @@ struct stream {
     uint8_t handles; /* How many of `tcp` and `poll` are not yet closed. */
     bool is_reading;
     bool is_closing;
+    uint32_t read_bytes;    /* Of one read. The owner may lower it at any time. */
     uint64_t read_round;    /* set->round when it was last found readable. */
     struct kv_bytes unsent; /* The rest of the stream_write() in flight. */
     uv_poll_t poll;

@@ -123,6 +123,8 @@ void conns_free(struct conns *cs);
 /* False when there are too many, even to tell them so. */
 bool conn_open(struct node *n, uint64_t id, const struct env_from *from);
 void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len);
+/* What all connections buffer: incomplete messages, and input of paused connections. */
+size_t conns_input_bytes(const struct conns *cs);
 void conn_closed(struct node *n, uint64_t id);
 /* Turn end, first: goes on with those that have room again. */
 void conns_resume(struct node *n);

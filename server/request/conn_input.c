@@ -298,6 +298,11 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     conn_feed(n, c, data, len, false);
 }
 
+size_t conns_input_bytes(const struct conns *cs)
+{
+    return cs->stats.input_bytes;
+}
+
 static void conn_resume(struct node *n, struct conn *c)
 {
     struct conns *cs = c->conns;

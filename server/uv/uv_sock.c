@@ -315,7 +315,14 @@ void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes)
 static void on_readable(struct stream *stream)
 {
     struct uv_sock *s = stream->data;
+    const struct node *n = s->net->e->node;
 
+    /* A connection that is paused keeps the rest of its last read. With thousands of
+     * them, the input must stay in the kernel instead. */
+    stream->read_bytes = STREAM_READ_BYTES;
+    if (s->kind == UV_SOCK_CLIENT && n != NULL && node_input_is_short(n)) {
+        stream->read_bytes = UV_SOCK_SMALL_READ_BYTES;
+    }
     uv_pace_readable(&s->net->pace, s);
     tls_prefetch(s->tls);
 }

@@ -28,6 +28,7 @@ struct uv_handshake;
 enum {
     UV_SOCK_CLIENT_OUT_MAX = 33 * 1024 * 1024, /* Queued for one client. */
     UV_SOCK_LINK_OUT_MAX = 64 * 1024 * 1024,   /* Queued for one peer. */
+    UV_SOCK_SMALL_READ_BYTES = 4096,           /* While node_input_is_short(). */
     UV_SOCK_LINGER_MS =
         1000, /* After the last byte out, for the other side to close. */
     /* On the monitoring port, for a write and for the first byte with --tls. */

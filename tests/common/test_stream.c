@@ -209,6 +209,28 @@ static void a_stopped_stream_is_not_read_until_it_is_started(void **state)
     RUN_UNTIL(ends[0].received == 5);
 }
 
+static void stop_reading(struct end *e)
+{
+    stream_read_stop(&e->stream);
+}
+
+static void a_read_takes_no_more_than_the_owner_allows(void **state)
+{
+    (void)state;
+    after_read = stop_reading;
+    for (size_t i = 0; i < ENDS; i++) {
+        ends[i].stream.read_bytes = 100;
+        peer_send(&ends[i], 1000);
+    }
+    for (size_t i = 0; i < ENDS; i++) {
+        RUN_UNTIL(ends[i].received > 0);
+        assert_int_equal(ends[i].received, 100);
+    }
+    after_read = NULL;
+    assert_int_equal(stream_read_start(&ends[0].stream), 0);
+    RUN_UNTIL(ends[0].received == 1000);
+}
+
 static void close_all(struct end *e)
 {
     (void)e;
@@ -319,6 +341,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(delivers_all_bytes_in_order_and_then_the_end),
         T(a_stopped_stream_is_not_read_until_it_is_started),
+        T(a_read_takes_no_more_than_the_owner_allows),
         T(a_callback_may_close_every_stream),
         T(a_reset_is_reported_as_such_after_the_data),
         T(a_long_write_completes_while_reading_continues),

@@ -72,6 +72,12 @@ bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from)
     return stub.accepts;
 }
 
+bool node_input_is_short(const struct node *n)
+{
+    (void)n;
+    return stub.is_input_short;
+}
+
 void node_conn_data(struct node *n, uint64_t conn, const uint8_t *data, size_t len)
 {
     (void)n;

@@ -30,6 +30,7 @@ struct stub {
     struct env_from from; /* Of the last conn or link. */
     uint64_t bytes;       /* From clients. */
     uint64_t link_bytes;  /* From links. */
+    bool is_input_short;  /* The result of node_input_is_short(). */
     uint64_t data_events; /* node_conn_data() calls. */
     uint64_t jobs_done;
     struct disk_job *last_job;

@@ -306,11 +306,43 @@ static void a_mark_covers_the_backlog_but_no_later_connection(void **state)
     }
 }
 
+static void stop_reading(struct stub *s, uint64_t conn)
+{
+    s->env->ops->conn_read(s->env, conn, false);
+}
+
+static void input_stays_in_the_kernel_while_the_node_is_short_of_memory(void **state)
+{
+    static const uint8_t bytes[3 * UV_SOCK_SMALL_READ_BYTES];
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    uint64_t first_bytes;
+
+    (void)state;
+    edge_open(&edge, 100, 30000, -1);
+    at.sin_port = htons(edge.client_port);
+    stub.at_data = stop_reading;
+    stub.is_input_short = true;
+    assert_int_equal(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
+    assert_int_equal(send(fd, bytes, sizeof bytes, 0), sizeof bytes);
+    EDGE_UNTIL(&edge, stub.bytes > 0);
+    first_bytes = stub.bytes;
+
+    stub.is_input_short = false;
+    edge.e.env.ops->conn_read(&edge.e.env, stub.last_conn, true);
+    EDGE_UNTIL(&edge, stub.bytes == sizeof bytes);
+    close(fd);
+    edge_close(&edge);
+    assert_int_equal(first_bytes, UV_SOCK_SMALL_READ_BYTES);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_link_is_given_up_when_nobody_acknowledges),
         cmocka_unit_test(slow_clients_end_in_any_order),
+        cmocka_unit_test(input_stays_in_the_kernel_while_the_node_is_short_of_memory),
         cmocka_unit_test(a_mark_covers_the_backlog_but_no_later_connection),
         cmocka_unit_test(cancelling_a_dial_does_not_wait_for_dns),
         cmocka_unit_test(each_time_namespace_gives_the_steady_clock_another_name),
