@@ -188,6 +188,21 @@ void redis_buf_reset(struct buf *b)
     buf_reset(b);
 }
 
+void redis_buf_trim(struct buf *b)
+{
+    struct buf copy;
+
+    if (b->cap <= 4 * b->len + REDIS_SPARE_BYTES_MAX) {
+        return;
+    }
+    buf_init(&copy, b->max);
+    buf_append_bytes(&copy, buf_bytes(b));
+    if (copy.error == 0) {
+        buf_close(b);
+        *b = copy;
+    }
+}
+
 /* ---- input ---- */
 
 /* Pools an idle session's buffer, so that the next session finds it in the CPU
@@ -203,15 +218,21 @@ static void input_give(struct redis_session *s)
     }
 }
 
-static void record_add(struct redis_session *s, enum record kind, struct kv_bytes bytes)
+/* Drops the executed commands once they are most of the buffer. */
+static void input_compact(struct redis_session *s)
 {
-    uint8_t *p;
-
     if (s->in_at > s->in.len / 2) {
         memmove(s->in.data, s->in.data + s->in_at, waiting_bytes(s));
         buf_rewind(&s->in, waiting_bytes(s));
         s->in_at = 0;
     }
+}
+
+static void record_add(struct redis_session *s, enum record kind, struct kv_bytes bytes)
+{
+    uint8_t *p;
+
+    input_compact(s);
     if (s->in.cap == 0 && s->frontend->inputs_count > 0) {
         s->in = s->frontend->inputs[--s->frontend->inputs_count];
     }
@@ -299,7 +320,9 @@ static bool redis_command(void *session, struct kv_bytes command)
     struct redis_session *s = session;
     struct buf *text = &s->frontend->text;
 
-    if (!s->scan.is_inline) {
+    if (command.len > REDIS_INPUT_BYTES_SMALL && redis_input_is_short(s->frontend)) {
+        redis_dropped(s, ""); /* Even a session's only command may have to wait. */
+    } else if (!s->scan.is_inline) {
         record_add(s, RECORD_COMMAND, command);
     } else if (resp_line_is_foreign(command)) {
         s->is_closing = s->ignores_input = true;
@@ -328,6 +351,9 @@ static bool redis_has_room(const void *session)
 {
     const struct redis_session *s = session;
 
+    if (redis_input_is_short(s->frontend)) {
+        return waiting_bytes(s) == 0;
+    }
     return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !has_unauthenticated_input(s);
 }
 
@@ -601,6 +627,9 @@ static void session_flush(struct redis_session *s)
         s->frontend->in_bytes -= waiting_bytes(s);
         s->in_at = 0;
         input_give(s);
+    } else if (s->is_waiting || s->is_stalled || redis_parts_are_short(s->frontend)) {
+        input_compact(s);
+        redis_buf_trim(&s->in);
     }
     if (!s->is_closed) {
         conn_resp_go_on(s->frontend->node, s->conn);
@@ -659,7 +688,8 @@ uint64_t redis_deadline_ms(const struct node *n)
 
 /* ---- invariants ---- */
 
-static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
+static void parts_check(const struct redis_session *s, uint32_t *io_dedup,
+                        size_t *io_bytes)
 {
     uint32_t parts = 0, parked = 0, sent = 0;
     size_t held = 0;
@@ -669,6 +699,7 @@ static void parts_check(const struct redis_session *s, uint32_t *io_dedup)
         KV_ASSERT(p->state != PART_OPEN && (p->next != NULL || p == s->tail));
         parts++;
         held += p->replies.len;
+        *io_bytes += p->charged_bytes;
         if (p->state == PART_PARKED) {
             parked++;
         }
@@ -691,14 +722,14 @@ void redis_check(const struct node *n, bool is_quiet)
 {
     const struct redis *frontend = n->redis;
     uint32_t open = 0, dedup = 0, subscriptions = 0;
-    size_t in = 0, held = 0;
+    size_t in = 0, held = 0, parts_bytes = 0;
 
     if (frontend == NULL) {
         return;
     }
     for (const struct redis_session *s = redis_session_first(frontend); s != NULL;
          s = redis_session_next(s)) {
-        parts_check(s, &dedup);
+        parts_check(s, &dedup, &parts_bytes);
         if (!s->is_closed) {
             open++;
         }
@@ -709,6 +740,7 @@ void redis_check(const struct node *n, bool is_quiet)
     KV_ASSERT(open == frontend->sessions_count &&
               subscriptions == frontend->subscriptions);
     KV_ASSERT(in == frontend->in_bytes && held == frontend->held_bytes);
+    KV_ASSERT(parts_bytes == frontend->parts_bytes);
     KV_ASSERT(dedup <= once_in_flight(n));
     KV_ASSERT_IMPLIES(dlist_is_empty(&frontend->sessions),
                       frontend->gathered_bytes == 0);

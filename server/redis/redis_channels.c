@@ -17,7 +17,10 @@
 enum {
     BROADCAST_BYTES_ENOUGH = 1024 * 1024,
     PATTERN_WORK = 16,
-    FAN_OUT_TIMES = 4, /* Times bytes_max: the message bytes per loop iteration. */
+    FAN_OUT_TIMES = 4,  /* Times bytes_max: the message bytes per loop iteration. */
+    CHANNELS_TIMES = 4, /* Times bytes_max: the memory of all channels and patterns. */
+    /* A channel without its name: with `there`, malloc's headers and its table cell. */
+    CHANNEL_FIXED_BYTES = 400,
 };
 
 /* A channel or pattern that has a subscriber on some node. */
@@ -28,6 +31,11 @@ struct channel {
     /* Counts by node position; NULL if no peer ever had a subscriber. */
     uint32_t *there;
 };
+
+_Static_assert(sizeof(struct channel) + STORE_NODES_MAX * sizeof(uint32_t) +
+                       6 * sizeof(void *) <=
+                   CHANNEL_FIXED_BYTES,
+               "see CHANNEL_FIXED_BYTES");
 
 struct subscription {
     struct named named; /* In its session's table. */
@@ -70,6 +78,7 @@ static struct channel *channel_get(struct redis *frontend, enum channel_kind kin
     ch->named =
         (struct named){.kind = (uint8_t)kind, .name = kv_bytes(ch + 1, name.len)};
     name_table_add(table_of(frontend, kind), &ch->named);
+    frontend->channels_bytes += CHANNEL_FIXED_BYTES + name.len;
     if (kind == CHANNEL_PATTERN) {
         frontend->patterns_bytes += name.len;
     }
@@ -81,6 +90,7 @@ static void channel_release(struct redis *frontend, struct channel *ch)
     if (ch->all == 0) {
         name_table_remove(table_of(frontend, (enum channel_kind)ch->named.kind),
                           &ch->named);
+        frontend->channels_bytes -= CHANNEL_FIXED_BYTES + ch->named.name.len;
         if (ch->named.kind == CHANNEL_PATTERN) {
             frontend->patterns_bytes -= ch->named.name.len;
         }
@@ -638,6 +648,26 @@ static bool has_capacity(struct redis *frontend, enum channel_kind kind,
             frontend->key_patterns_count < REDIS_KEY_PATTERNS_MAX);
 }
 
+/* Writes an error reply unless the channel exists or fits. Every node keeps the
+ * channels of all nodes and cannot refuse those of a peer, so a new one must fit beside
+ * them. */
+static bool channel_fits(struct redis_call *c, enum channel_kind kind,
+                         struct kv_bytes name)
+{
+    struct redis *frontend = c->s->frontend;
+    size_t bytes_max = CHANNELS_TIMES * frontend->bytes_max;
+
+    if (frontend->channels_bytes < bytes_max ||
+        name_table_find(table_of(frontend, kind), (uint8_t)kind, name) != NULL) {
+        return true;
+    }
+    resp_error(c->out,
+               "TRYAGAIN the cluster has reached its limit of %zu KiB for subscribed "
+               "channels; unsubscribe, or raise --memory-bytes",
+               bytes_max / 1024);
+    return false;
+}
+
 void redis_cmd_subscribe(struct redis_call *c)
 {
     enum channel_kind kind = kind_of(c->command->name);
@@ -662,6 +692,9 @@ void redis_cmd_subscribe(struct redis_call *c)
                 "patterns per node, %d patterns with a total of %d bytes per cluster",
                 REDIS_CHANNELS_MAX, REDIS_KEY_PATTERNS_MAX, REDIS_PATTERNS_MAX,
                 REDIS_PATTERNS_BYTES_MAX);
+            return;
+        }
+        if (is_new && !channel_fits(c, kind, c->a.v[i])) {
             return;
         }
         if (is_new && !subscribe(c->s, kind, c->a.v[i])) {

@@ -133,6 +133,9 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_header head
     if (must_wait || s->parts >= 4 * step_size(REDIS_PARTS_MAX / 4)) {
         return NULL;
     }
+    if (s->head != NULL && redis_parts_are_short(s->frontend)) {
+        return NULL;
+    }
     if (p != NULL) {
         if (is_alone || !may_join(c, p, header)) {
             return NULL;

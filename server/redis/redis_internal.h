@@ -25,7 +25,8 @@
 enum {
     /* Per session. Some clients write a whole pipeline before they read. */
     REDIS_INPUT_BYTES_MAX = 16 * 1024 * 1024,
-    REDIS_INPUT_BYTES_LEAST = 64 * 1024,      /* Guaranteed to each session. */
+    REDIS_INPUT_BYTES_LEAST = 64 * 1024,      /* Unless redis_input_is_short(). */
+    REDIS_INPUT_BYTES_SMALL = 4096,           /* Always fits, to release a lock. */
     REDIS_UNREAD_BYTES_MAX = 8 * 1024 * 1024, /* Above this, no command starts. */
     REDIS_REPLY_BYTES_MAX = 16 * 1024 * 1024,
     REDIS_PARTS_MAX = 256,
@@ -96,7 +97,8 @@ struct redis_part {
     uint32_t max_age_ms;     /* For a stale read; 0 if linearizable. */
     struct once_ticket once; /* Of a write. */
     uint64_t begin_us;
-    uint64_t token; /* The token of KVD FENCE, or 0. */
+    uint64_t token;       /* The token of KVD FENCE, or 0. */
+    size_t charged_bytes; /* Its share of redis.parts_bytes. */
     struct buf lock, body, replies;
     /* Empty, unless the part is one read of several slots: then a bitmap of those. */
     struct buf slots;
@@ -196,6 +198,7 @@ struct redis {
     uint32_t sessions_count;
     size_t in_bytes, held_bytes; /* Totals over all sessions. */
     size_t bytes_max;            /* The limit for each of these totals. */
+    size_t parts_bytes;          /* The parts of all sessions, with their commands. */
     size_t gathered_bytes;       /* In replies being assembled: MGET, KEYS. */
     size_t loop_push_bytes;      /* Sent to subscribers in this loop iteration. */
     size_t loop_work;            /* In this loop iteration; roughly bytes. */
@@ -228,7 +231,8 @@ struct redis {
     uint64_t keys[EVAL_DATABASES]; /* The latest key counts, for INFO. */
 
     struct name_table channels, patterns;
-    size_t patterns_bytes;
+    size_t patterns_bytes;                     /* Of their names. */
+    size_t channels_bytes;                     /* The memory of both tables. */
     uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
     bool awaits_mirror;       /* A keyspace subscription waits for it to open. */
     uint64_t mirror_retry_ms; /* It has failed; until then subscriptions are refused. */
@@ -245,6 +249,21 @@ struct redis {
     uint64_t sentinel_next_ms;            /* UINT64_MAX while nobody is subscribed. */
     uint64_t calls[REDIS_COMMANDS_COUNT]; /* For INFO commandstats. */
 };
+
+/* True if the parts take so much memory that a session may have only one. */
+static inline bool redis_parts_are_short(const struct redis *frontend)
+{
+    return frontend->parts_bytes >= 2 * frontend->bytes_max;
+}
+
+/* True if so many sessions use their REDIS_INPUT_BYTES_LEAST, or their one part, that
+ * the total is far above its limit. A session then queues one command at a time, and a
+ * command or MULTI block must fit in REDIS_INPUT_BYTES_SMALL. */
+static inline bool redis_input_is_short(const struct redis *frontend)
+{
+    return frontend->in_bytes >= 4 * frontend->bytes_max ||
+           frontend->parts_bytes >= 8 * frontend->bytes_max;
+}
 
 /* These iterate over all sessions, and return NULL at the end. */
 static inline struct redis_session *redis_session_first(const struct redis *frontend)
@@ -283,6 +302,9 @@ void redis_wake(struct redis_session *s);
 void redis_session_fetch(const struct redis_session *s);
 /* Empties a buffer, and frees its memory if it is large. */
 void redis_buf_reset(struct buf *b);
+/* Frees a buffer's unused capacity if that is most of it. The limits count only the
+ * contents, so call it for a buffer that may stay for long. The contents may move. */
+void redis_buf_trim(struct buf *b);
 /* Stops executing commands and closes the connection: after the buffered replies, or
  * immediately if `is_slow`. */
 void redis_finish(struct redis_session *s, bool is_slow);

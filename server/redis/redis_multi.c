@@ -59,11 +59,13 @@ static bool input_charge(struct redis_call *c, struct buf *b, size_t mark)
     struct redis_session *s = c->s;
     bool is_large = (b->error != 0 && !b->is_starved) ||
                     s->multi.len + s->watched.len > KV_RESP_COMMAND_BYTES_MAX;
+    size_t least = redis_input_is_short(s->frontend) ? REDIS_INPUT_BYTES_SMALL
+                                                     : REDIS_INPUT_BYTES_LEAST;
 
     if (is_large || b->error != 0 ||
-        (b->len > REDIS_INPUT_BYTES_LEAST &&
-         s->frontend->in_bytes > 2 * s->frontend->bytes_max)) {
+        (b->len > least && s->frontend->in_bytes > 2 * s->frontend->bytes_max)) {
         buf_rewind(b, mark);
+        redis_buf_trim(b);
         resp_error(
             c->out, "%s",
             is_large ? "ERR a transaction must not exceed 1.5 MiB. For bulk loads, use "

@@ -14,6 +14,7 @@ enum {
     PART_RETRIES_MAX = 2, /* Retries with a corrected slot. */
     PART_LARGE_BYTES = 64 * 1024,
     PART_SMALL_BYTES = 1024, /* A reply up to this size is always kept. */
+    PART_FIXED_BYTES = 1024, /* A part, and the buffer of a short reply. */
 };
 
 static const char *error_word(int code)
@@ -51,6 +52,16 @@ void redis_error(struct resp_out out, const struct rpc_reply *reply)
 
 /* ---- the reply queue ---- */
 
+/* Updates the node's total after the part's commands have changed. */
+static void part_charge(struct redis_part *p)
+{
+    struct redis *frontend = p->session->frontend;
+
+    frontend->parts_bytes -= p->charged_bytes;
+    p->charged_bytes = PART_FIXED_BYTES + p->body.cap + p->slots.cap;
+    frontend->parts_bytes += p->charged_bytes;
+}
+
 struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_state state)
 {
     struct redis *frontend = s->frontend;
@@ -85,6 +96,7 @@ struct redis_part *redis_part_push(struct redis_session *s, enum redis_part_stat
     }
     s->tail = p;
     s->parts++;
+    part_charge(p);
     return p;
 }
 
@@ -104,6 +116,7 @@ static void part_pop(struct redis_session *s)
 
     s->head = p->next;
     s->parts--;
+    s->frontend->parts_bytes -= p->charged_bytes;
     if (s->frontend->spare_count >= PARTS_SPARE_MAX) {
         part_free(p);
         return;
@@ -359,6 +372,8 @@ static void part_end(struct redis_part *p)
 
             next->body = p->body;
             p->body = empty;
+            part_charge(p);
+            part_charge(next);
         }
         next->count = p->count;
         next->header = p->header;
@@ -604,6 +619,7 @@ void redis_batch_send(struct redis_part *p, size_t bytes)
 
 static void part_send(struct redis_part *p)
 {
+    part_charge(p);
     p->state = PART_SENT;
     p->begin_us = node_recent_us(p->session->frontend->node);
     if (p->is_write && redis_refuses_late(p->session)) {

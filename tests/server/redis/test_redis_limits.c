@@ -453,7 +453,7 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
                   "pipeline(transaction=False)");
     }
     redis = net->nodes[1].node->redis;
-    redis->bytes_max = 10000;
+    redis->bytes_max = 20000;
     assert_string_equal(
         hear(net, c,
              send_step(net, c,
@@ -461,6 +461,149 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
         "+OK +QUEUED -TRYAGAIN the node's memory for input is used up +QUEUED "
         "-EXECABORT Transaction discarded because of previous errors.");
     assert_int_equal(redis->in_bytes, 0);
+}
+
+static void open_transactions_of_many_sessions_have_a_bound_together(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct redis *redis;
+
+    assert_asks(c, "ping", "+PONG");
+    redis = net->nodes[1].node->redis;
+    redis->bytes_max = 20000;
+    for (int i = 0; i < 10; i++) {
+        c = net_connect(net, 1);
+        assert_has(hear(net, c, send_step(net, c, "multi ; set k <30000*x>")),
+                   i < 2 ? "+QUEUED" : "-TRYAGAIN");
+    }
+    assert_in_range(redis->in_bytes, 60000, 4 * redis->bytes_max);
+
+    redis->bytes_max = 10000;
+    c = net_connect(net, 1);
+    assert_asks(c, "multi\nset k v\nexec", "+OK +QUEUED *1 +OK");
+}
+
+static void blocked_sessions_queue_one_command_each_when_input_is_short(void **state)
+{
+    struct net *net = *state;
+    struct net_client *holder = net_connect(net, 1), *waiters[10];
+    struct redis *redis;
+
+    assert_has(ask(net, holder, "kvd lock l holder 60000"), ":");
+    redis = net->nodes[1].node->redis;
+    redis->bytes_max = 20000;
+    for (int i = 0; i < 10; i++) {
+        char step[96];
+
+        (void)snprintf(step, sizeof step,
+                       "kvd lock l o%d 60000 wait 500 ; set k <30000*x> ; strlen k", i);
+        waiters[i] = net_connect(net, 1);
+        (void)send_step(net, waiters[i], step);
+        net_run_ms(net, 10);
+    }
+    (void)send_step(net, net_connect(net, 1),
+                    "kvd lock l late 60000 wait 300 ; <400*set k# v ; >ping");
+    net_run_ms(net, 10);
+    assert_in_range(redis->in_bytes, 4 * redis->bytes_max, 95000);
+    assert_asks(holder, "set a b\nget a", "+OK b");
+    assert_string_equal(hear(net, holder, send_step(net, holder, "set a <5000*x>")),
+                        "-TRYAGAIN the node's memory for input is used up");
+    for (int i = 0; i < 10; i++) {
+        const char *replies = hear(net, waiters[i], 3);
+
+        /* Only three SETs were queued. Another is refused if it is read too early. */
+        if (i < 3 || strstr(replies, "-TRYAGAIN") == NULL) {
+            assert_string_equal(replies, "_ +OK :30000");
+        } else {
+            assert_string_equal(
+                replies, "_ -TRYAGAIN the node's memory for input is used up :30000");
+        }
+    }
+    assert_string_equal(hear(net, holder, send_step(net, holder, "set a <5000*x>")),
+                        "+OK");
+}
+
+static void a_session_starts_one_command_at_a_time_when_parts_are_short(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1), *b = net_connect(net, 1);
+    const struct node *n = net->nodes[1].node;
+
+    step_size_set(1000 * 1000);
+    assert_asks(a, "ping", "+PONG");
+    n->redis->bytes_max = 20000;
+    net_hang(net, 1, true);
+    (void)send_step(net, a, "set k <40000*x>");
+    net_run_ms(net, 20);
+    (void)send_step(net, b, "echo <9000*x> ; del <40*k# > ; set x 1 ; incr x");
+    net_run_ms(net, 20);
+    assert_int_equal(request_pool_count(n->requests), 2);
+    assert_in_range(redis_session_first(n->redis)->in.cap, 1, REDIS_SPARE_BYTES_MAX);
+    net_hang(net, 1, false);
+    assert_string_equal(hear(net, a, 1), "+OK");
+    assert_no_errors(net, b, 1);
+    assert_string_equal(hear(net, b, 3), ":0 +OK :2");
+    assert_int_equal(n->redis->parts_bytes, 0);
+}
+
+static void large_commands_in_flight_have_a_bound_together(void **state)
+{
+    struct net *net = *state;
+    struct net_client *clients[5];
+
+    assert_asks(net_connect(net, 1), "ping", "+PONG");
+    net->nodes[1].node->redis->bytes_max = 20000;
+    net_hang(net, 1, true);
+    for (int i = 0; i < 5; i++) {
+        clients[i] = net_connect(net, 1);
+        (void)send_step(net, clients[i], "set k <60000*x>");
+        net_run_ms(net, 10);
+    }
+    net_hang(net, 1, false);
+    for (int i = 0; i < 5; i++) {
+        assert_has(hear(net, clients[i], 1), i < 3 ? "+OK" : "-TRYAGAIN");
+    }
+}
+
+static void a_session_that_waits_keeps_no_memory_of_earlier_commands(void **state)
+{
+    struct net *net = *state;
+    struct net_client *holder = net_connect(net, 1), *waiter = net_connect(net, 1);
+    struct redis *redis;
+
+    assert_has(ask(net, holder, "kvd lock l holder 60000"), ":");
+    redis = net->nodes[1].node->redis;
+    (void)send_step(net, waiter,
+                    "set k <300000*x> ; kvd lock l o 60000 wait 500 ; strlen k");
+    net_run_ms(net, 100);
+    redis->bytes_max = 100000;
+    assert_has(hear(net, holder, send_step(net, holder, "multi ; set k <300000*x>")),
+               "+OK -TRYAGAIN");
+    for (const struct redis_session *s = redis_session_first(redis); s != NULL;
+         s = redis_session_next(s)) {
+        assert_in_range(s->in.cap + s->multi.cap, 0, REDIS_SPARE_BYTES_MAX);
+    }
+    assert_string_equal(hear(net, waiter, 3), "+OK _ :300000");
+}
+
+static void the_channels_of_all_nodes_have_a_bound_together(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1), *b = net_connect(net, 2);
+
+    assert_asks(b, "ping", "+PONG");
+    net->nodes[2].node->redis->bytes_max = 1024;
+    (void)send_step(net, a, "subscribe one <20*# >");
+    assert_no_errors(net, a, 21);
+    net_run_ms(net, 100);
+    assert_asks(b, "subscribe new",
+                "-TRYAGAIN the cluster has reached its limit of 4 KiB for subscribed "
+                "channels; unsubscribe, or raise --memory-bytes");
+    assert_asks(b, "subscribe one", "*3 subscribe one :1");
+    net_disconnect(net, a);
+    net_run_ms(net, 100);
+    assert_asks(b, "subscribe new", "*3 subscribe new :2");
 }
 
 static void limits_patterns_and_subscriptions(void **state)
@@ -474,6 +617,7 @@ static void limits_patterns_and_subscriptions(void **state)
 
     (void)send_step(net, a, "psubscribe <4096*# >");
     assert_no_errors(net, a, REDIS_PATTERNS_MAX);
+    net->nodes[1].node->redis->bytes_max *= 4; /* As with default settings. */
     assert_asks(b, "psubscribe more 7", full);
     assert_asks(b, "psubscribe 7", "*3 psubscribe 7 :1");
     (void)send_step(net, a, "subscribe <126974*# >");
@@ -736,26 +880,33 @@ static void without_memory_each_command_has_its_answer_or_an_error(void **state)
     }
 }
 
-REDIS_TESTS_MAIN(ALONE_TEST(info_has_the_counts_of_the_node),
-                 ALONE_TEST(info_without_a_section_has_them_all),
-                 ALONE_TEST(keys_are_counted_for_info_once_a_second),
-                 ALONE_TEST(client_list_has_a_line_for_each_that_is_there),
-                 ALONE_TEST(command_lists_the_table_and_time_reads_the_wall_clock),
-                 cmocka_unit_test(errors_get_the_words_that_clients_act_on),
-                 cmocka_unit_test(a_node_without_a_map_says_so),
-                 ALONE_TEST(commands_of_a_slot_and_a_kind_form_one_batch),
-                 ALONE_TEST(a_session_has_a_limit_of_batches_in_flight),
-                 ALONE_TEST(the_rest_of_a_batch_keeps_its_order_and_protocol),
-                 ALONE_TEST(a_fence_covers_kvd_once_but_no_adjacent_command),
-                 ALONE_TEST(pipelined_commands_complete_after_a_disconnect),
-                 ALONE_TEST(the_cache_keeps_the_newest_scripts),
-                 REDIS_TEST(a_script_that_was_fetched_is_cached),
-                 ALONE_TEST(a_transaction_has_its_bound_with_what_it_watches),
-                 ALONE_TEST(limits_patterns_and_subscriptions),
-                 REDIS_TEST(frames_have_the_bounds_of_commands),
-                 REDIS_TEST(subscription_counts_survive_a_full_link_and_a_restart),
-                 ALONE_TEST(memory_is_released_after_large_commands),
-                 ALONE_TEST(scans_keep_their_places_and_may_change_their_patterns),
-                 ALONE_TEST(randomkey_takes_any_key),
-                 cmocka_unit_test(a_flush_that_has_begun_is_not_said_to_be_undone),
-                 ALONE_TEST(without_memory_each_command_has_its_answer_or_an_error))
+REDIS_TESTS_MAIN(
+    ALONE_TEST(info_has_the_counts_of_the_node),
+    ALONE_TEST(info_without_a_section_has_them_all),
+    ALONE_TEST(keys_are_counted_for_info_once_a_second),
+    ALONE_TEST(client_list_has_a_line_for_each_that_is_there),
+    ALONE_TEST(command_lists_the_table_and_time_reads_the_wall_clock),
+    cmocka_unit_test(errors_get_the_words_that_clients_act_on),
+    cmocka_unit_test(a_node_without_a_map_says_so),
+    ALONE_TEST(commands_of_a_slot_and_a_kind_form_one_batch),
+    ALONE_TEST(a_session_has_a_limit_of_batches_in_flight),
+    ALONE_TEST(the_rest_of_a_batch_keeps_its_order_and_protocol),
+    ALONE_TEST(a_fence_covers_kvd_once_but_no_adjacent_command),
+    ALONE_TEST(pipelined_commands_complete_after_a_disconnect),
+    ALONE_TEST(the_cache_keeps_the_newest_scripts),
+    REDIS_TEST(a_script_that_was_fetched_is_cached),
+    ALONE_TEST(a_transaction_has_its_bound_with_what_it_watches),
+    ALONE_TEST(open_transactions_of_many_sessions_have_a_bound_together),
+    ALONE_TEST(blocked_sessions_queue_one_command_each_when_input_is_short),
+    ALONE_TEST(a_session_starts_one_command_at_a_time_when_parts_are_short),
+    ALONE_TEST(large_commands_in_flight_have_a_bound_together),
+    ALONE_TEST(a_session_that_waits_keeps_no_memory_of_earlier_commands),
+    REDIS_TEST(the_channels_of_all_nodes_have_a_bound_together),
+    ALONE_TEST(limits_patterns_and_subscriptions),
+    REDIS_TEST(frames_have_the_bounds_of_commands),
+    REDIS_TEST(subscription_counts_survive_a_full_link_and_a_restart),
+    ALONE_TEST(memory_is_released_after_large_commands),
+    ALONE_TEST(scans_keep_their_places_and_may_change_their_patterns),
+    ALONE_TEST(randomkey_takes_any_key),
+    cmocka_unit_test(a_flush_that_has_begun_is_not_said_to_be_undone),
+    ALONE_TEST(without_memory_each_command_has_its_answer_or_an_error))
