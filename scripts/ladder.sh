@@ -153,6 +153,9 @@ tier_long() {
   if part ageing; then
     stage ageing - e2e T=546 CYCLES=20
   fi
+  if part memory; then
+    stage memory - e2e T=482 ROWS=.
+  fi
   if part links; then
     stage links - e2e T=524 ROWS=faults
     stage links-harmless - e2e T=524 ROWS=harmless
