@@ -8,7 +8,6 @@
 #include "common/base/arena.h"
 #include "common/base/duration.h"
 #include "common/io/monotonic.h"
-#include "jepsen/env/patience.h"
 #include "jepsen/liveness.h"
 
 enum {
@@ -21,6 +20,7 @@ enum {
     CAPACITY_MS = 10000,
     /* Beyond the hold-down: for the test of a link, and for leaders to return. */
     SETTLE_SPARE_MS = 30000,
+    SETTLE_ROUNDS = (NEMESIS_HOLD_DOWN_MS + SETTLE_SPARE_MS) / IDLE_MS,
 };
 
 static const struct {
@@ -102,7 +102,6 @@ static void rest_observe(struct bottleneck *b, struct liveness_rest *out)
 
 static void settled_check(struct bottleneck *b, struct run *r)
 {
-    struct patience patience = patience_begin(NEMESIS_HOLD_DOWN_MS + SETTLE_SPARE_MS);
     const uint64_t begin_ms = monotonic_ms();
     struct verdict *v = run_verdict(r, "settled");
     struct liveness_rest after;
@@ -111,10 +110,14 @@ static void settled_check(struct bottleneck *b, struct run *r)
         verdict_doubt(v, "the run ended early");
         return;
     }
-    do {
+    /* Rounds are counted instead of time, so that a pause of kvjepsen uses up one. */
+    for (uint32_t round = 0; round < SETTLE_ROUNDS; round++) {
         rest_observe(b, &after);
-    } while (!liveness_is_settled(&b->before, &after) &&
-             liveness_is_settled(&b->before, &b->before) && patience_spend(&patience));
+        if (liveness_is_settled(&b->before, &after) ||
+            !liveness_is_settled(&b->before, &b->before)) {
+            break;
+        }
+    }
     verdict_fact(v, "waited_s", (double)(monotonic_ms() - begin_ms) / MS_PER_S);
     liveness_judge_settled(&b->before, &after, v);
 }
