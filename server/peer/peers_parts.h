@@ -333,13 +333,14 @@ struct peers {
     struct idmap links;
     uint32_t strangers;
     struct rpc_decoder decoder;
-    struct arena arena;     /* Of the frame at hand. */
-    struct arena arena_out; /* Of the frame being written. */
-    uint64_t fetch_id;      /* Of the last FETCH_ENTRY. */
-    uint64_t state_ms;      /* When the next STATE is due. */
-    uint64_t look_ms;       /* When links are looked at. */
-    uint64_t probed_ms;     /* When that was last done. */
-    bool was_stalled;       /* That look was very late. */
+    struct arena arena;       /* Of the frame at hand. */
+    struct arena arena_out;   /* Of the frame being written. */
+    uint64_t fetch_id;        /* Of the last FETCH_ENTRY. */
+    uint64_t state_ms;        /* When the next STATE is due. */
+    uint64_t look_ms;         /* When links are looked at. */
+    uint64_t probed_ms;       /* When that was last done. */
+    bool was_stalled;         /* That look was very late. */
+    uint64_t paths_looked_ms; /* When paths_look() last ended. */
     struct node_impairment own_impairment;
     bool knows_impaired_links;
     uint32_t stall_ms;       /* The longest recent iteration of the event loop, */

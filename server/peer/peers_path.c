@@ -116,9 +116,17 @@ bool peers_is_settled(const struct node *n, uint32_t node)
            (p->link->is_indirect || link_history_is_clean(&p->probes.history));
 }
 
+/* Input counts from when it is read. After a long stall of this node, a peer that has
+ * been silent toward the others for SILENT_MS can therefore seem to have no gap. */
+static bool may_hide_gaps(const struct node *n)
+{
+    return n->now_ms >= n->peers->paths_looked_ms + SILENT_MS - GAP_MS;
+}
+
 static bool is_steady(const struct node *n, const struct peer *p)
 {
-    return path_is_direct(p) && is_heard(n, p) && !is_unstable(n, p) &&
+    return path_is_direct(p) && is_heard(n, p) && !may_hide_gaps(n) &&
+           !is_unstable(n, p) &&
            n->now_ms >= p->path.gap_ms + STEADY_MS + SETUP_TRIPS * trip_ms(n, p);
 }
 
@@ -351,7 +359,7 @@ void paths_look(struct node *n)
             continue;
         }
         p->path.heard_ms = n->now_ms - path_silent_ms(n, p);
-        if (!is_heard(n, p)) {
+        if (!is_heard(n, p) || may_hide_gaps(n)) {
             p->path.gap_ms = n->now_ms;
         }
         silence_look(n, p);
@@ -367,4 +375,5 @@ void paths_look(struct node *n)
             p->path.offered_ms = p->path.offer = 0;
         }
     }
+    ps->paths_looked_ms = n->now_ms;
 }

@@ -165,6 +165,39 @@ static void a_burst_of_links_opens_no_tunnel(void **state)
     assert_int_equal(stats(1).indirect_total, 0);
 }
 
+static bool is_for_node_3(struct net *unused, const struct peer_frame *f)
+{
+    (void)unused;
+    return f->head.to == 3;
+}
+
+static bool is_from_node_1(struct net *unused, uint32_t from, uint32_t to,
+                           struct kv_bytes frames)
+{
+    (void)unused;
+    (void)to;
+    (void)frames;
+    return from == 1;
+}
+
+/* Node 3 resumes, and reads what node 1 has sent before it fell silent. */
+static void input_from_before_a_stall_leads_to_no_offer(void **state)
+{
+    (void)state;
+    cluster_new(3);
+    cluster_start();
+    net->hold = is_for_node_3;
+    node(3)->peers->look_ms += 2500;
+    net_run_ms(net, 1000);
+    net->lose = is_from_node_1;
+    net_run_ms(net, 1400);
+    net_release(net);
+    tunnel_count_begin();
+    net_run_ms(net, 700);
+    assert_true(tunnel_frames[3] > 0);
+    assert_int_equal(tunnel_frames[2], 0);
+}
+
 static void a_healed_link_is_used_at_once_if_a_tunnel_needs_it(void **state)
 {
     (void)state;
@@ -384,6 +417,7 @@ int main(int argc, char **argv)
         T(a_flapping_link_changes_twice_a_minute),
         T(a_path_whose_links_keep_ending_is_replaced),
         T(a_burst_of_links_opens_no_tunnel),
+        T(input_from_before_a_stall_leads_to_no_offer),
         T(a_healed_link_is_used_at_once_if_a_tunnel_needs_it),
         T(the_death_of_the_third_node_is_not_blamed_on_the_far_end),
         T(a_tunnel_ends_with_the_direct_link_of_its_leg),
