@@ -10,6 +10,10 @@
 #include "server/cluster/leader_cache.h"
 #include "server/watch/watch.h"
 
+enum {
+    PIECE_BYTES = 16384, /* Of a write on a narrow link. */
+};
+
 enum net_kind {
     NET_LINK_CONNECT, /* At the dialled node. */
     NET_LINK_OPEN,    /* Back at the dialler; flag: refused. */
@@ -267,6 +271,11 @@ static int env_link_send(struct env *e, uint64_t id, struct kv_bytes frames)
         KV_ASSERT(peer_frame_decode(frames.data, frames.len, &f, &need) == 0);
         travel(net, l, kv_bytes(frames.data, f.frame_bytes), net->hold(net, &f));
         frames = kv_bytes(frames.data + f.frame_bytes, frames.len - f.frame_bytes);
+    }
+    /* A narrow link is not silent while a large write crosses it. */
+    while (net->narrow_bytes_per_s[n->id][l->peer] != 0 && frames.len > PIECE_BYTES) {
+        travel(net, l, kv_bytes(frames.data, PIECE_BYTES), false);
+        frames = kv_bytes(frames.data + PIECE_BYTES, frames.len - PIECE_BYTES);
     }
     if (frames.len > 0) {
         travel(net, l, frames, false);
