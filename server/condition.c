@@ -72,15 +72,37 @@ bool condition_is_avoided(const struct node *n, uint32_t node)
     return peers_node_is_impaired(n, node) || map_node_is_drained(&n->map, node);
 }
 
-enum condition_fitness condition_fitness(const struct node *n, uint32_t node)
+bool condition_is_impaired(const struct node *n, uint32_t node)
 {
+    return peers_node_is_impaired(n, node) && peers_link_is_failing(n, node);
+}
+
+/* The link to `peer` decides whether an impairment of `node` lasts. */
+static enum condition_fitness fitness_of(const struct node *n, uint32_t node,
+                                         uint32_t peer)
+{
+    bool is_marked = peers_node_is_impaired(n, node);
+
     if (!condition_may_lead(n, node)) {
         return CONDITION_BAD_DISK;
     }
-    if (peers_node_is_impaired(n, node)) {
+    if (is_marked && peers_link_is_failing(n, peer)) {
         return CONDITION_IMPAIRED;
     }
-    return condition_is_avoided(n, node) ? CONDITION_AVOIDED : CONDITION_FIT;
+    if (map_node_is_drained(&n->map, node)) {
+        return CONDITION_DRAINED;
+    }
+    return is_marked ? CONDITION_RECOVERING : CONDITION_FIT;
+}
+
+enum condition_fitness condition_fitness(const struct node *n, uint32_t node)
+{
+    return fitness_of(n, node, node);
+}
+
+bool condition_is_fitter(const struct node *n, uint32_t peer)
+{
+    return fitness_of(n, peer, peer) > fitness_of(n, n->config.id, peer);
 }
 
 /* Returns true if some of the voters are full, and the others that run are too few. */
@@ -116,7 +138,7 @@ enum condition_space condition_space(const struct node *n, const struct group *g
     if (!disk_no_space(n->disk)) {
         return CONDITION_SPACE_HERE;
     }
-    successor = handover_successor(n, g);
+    successor = handover_successor(n, g, 0);
     if (successor != 0 && condition_may_lead(n, successor)) {
         return CONDITION_SPACE_ELSEWHERE;
     }

@@ -8,6 +8,7 @@
  *   disk hung        hand over                    not ready    disk-hung
  *   replica damaged  the replica steps down       ready        damaged
  *   links impaired   hand over, or be deposed     not ready(*) node-impaired
+ *   links recovering hand over, or be deposed     ready        nothing
  *   drained          hand over if another can     ready        drained
  *   not caught up    receives no leadership       not ready    behind
  *
@@ -44,14 +45,21 @@ bool condition_may_lead(const struct node *n, uint32_t node);
  * its disk works: it is impaired or drained. */
 bool condition_is_avoided(const struct node *n, uint32_t node);
 
+/* Returns true if this node or peer is impaired, and its links are still failing. */
+bool condition_is_impaired(const struct node *n, uint32_t node);
+
 /* How well a node or peer is suited to lead, from worst to best. */
 enum condition_fitness {
     CONDITION_BAD_DISK,
     CONDITION_IMPAIRED,
-    CONDITION_AVOIDED, /* For another reason. */
+    CONDITION_DRAINED,
+    CONDITION_RECOVERING, /* It is impaired only until its hold-down time ends. */
     CONDITION_FIT,
 };
 enum condition_fitness condition_fitness(const struct node *n, uint32_t node);
+/* Returns true if the peer is better suited to lead than this node. Both are judged by
+ * the link between them, so that they do not each find the other one better. */
+bool condition_is_fitter(const struct node *n, uint32_t peer);
 
 /* Where a write that needs space can be served. */
 enum condition_space {

@@ -60,7 +60,7 @@ bool node_stopped(const struct node *n)
     for (i = 0; i < n->groups_cap; i++) {
         const struct group *g = n->groups[i];
 
-        if (g != NULL && leads_still(g) && handover_successor(n, g) != 0) {
+        if (g != NULL && leads_still(g) && handover_successor(n, g, 0) != 0) {
             return false;
         }
     }

@@ -25,7 +25,8 @@ struct peer_ping_counters {
     uint32_t packets, retransmits; /* That it has sent. */
 };
 
-/* An impaired link of the sender, and the test that the link has failed. */
+/* An impaired link of the sender, and the demand that the link fails. The demand is
+ * empty if the link only waits for the end of its hold-down time. */
 struct peer_ping_link {
     uint32_t node;
     uint32_t bytes_per_s;

@@ -152,7 +152,7 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     check_set(&out[6], "catchup", condition.behind == 0,
               "%u replicas have not caught up with their leaders since startup",
               condition.behind);
-    check_set(&out[CHECK_NETWORK], "network", !peers_node_is_impaired(n, n->config.id),
+    check_set(&out[CHECK_NETWORK], "network", !condition_is_impaired(n, n->config.id),
               "this node is impaired: its links are slow or lossy; see: kvctl check");
     for (i = 0; i < ADMIN_CHECKS; i++) {
         all = all && (out[i].ok || is_tolerated(n, &condition, i));

@@ -180,6 +180,12 @@ static void impairment_fill(const struct node *n, uint32_t id, struct diag_peer 
     if (out->is_port_closed || out->silent_ms >= DIAG_IMPAIRED_SILENT_MS) {
         return;
     }
+    /* A mark or a tunnel that only waits for its hold-down time is no fault. */
+    if (!peers_link_is_failing(n, id)) {
+        out->is_heard = peers_is_responsive(n, id);
+        out->is_indirect = false;
+        return;
+    }
     out->is_node_impaired = is_node_impaired;
     out->is_impaired = is_node_impaired || peers_link_is_impaired(n, id) ||
                        peers_node_is_impaired(n, n->config.id);
@@ -215,7 +221,7 @@ static void peers_fill(struct builder *m, struct diag *f)
         }
     }
     f->peers = peers;
-    f->is_impaired = peers_node_is_impaired(n, n->config.id);
+    f->is_impaired = condition_is_impaired(n, n->config.id);
 }
 
 static void membership_fill(struct builder *m, struct diag *f)

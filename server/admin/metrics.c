@@ -659,17 +659,30 @@ static uint64_t free_bytes(const struct diag *f, uint64_t used, uint64_t quota)
     return f->disk_bytes != 0 ? KV_MIN(left, f->disk_free_bytes) : left;
 }
 
+/* Unlike the diagnostics, the metrics include hold-down times, so that alerts fire for
+ * a link that keeps failing. They show no mark of a peer that is down. */
+static bool shows_marks(const struct diag_peer *p)
+{
+    return !p->is_port_closed && p->silent_ms < DIAG_IMPAIRED_SILENT_MS;
+}
+
+static bool link_is_marked(const struct node *n, uint32_t peer)
+{
+    return peers_link_is_impaired(n, peer) || peers_node_is_impaired(n, peer) ||
+           peers_node_is_impaired(n, n->config.id);
+}
+
 /* X(family, type, help, format, expression over the diag_peer p and its quality q) */
 #define METRICS_LINK_MAP(X)                                                        \
     X("link_indirect", "gauge",                                                    \
       "1 if the link to the labeled node passes through a third node.", "%d",      \
-      p->is_indirect)                                                              \
+      peers_is_indirect(n, (uint32_t)p->id))                                       \
     X("link_impaired", "gauge",                                                    \
       "1 if the link to the labeled node, or either node, is impaired.", "%d",     \
-      p->is_impaired)                                                              \
+      shows_marks(p) && link_is_marked(n, (uint32_t)p->id))                        \
     X("peer_impaired", "gauge",                                                    \
       "1 if most links of the labeled node are slow or lossy.", "%d",              \
-      p->is_node_impaired)                                                         \
+      shows_marks(p) && peers_node_is_impaired(n, (uint32_t)p->id))                \
     X("link_delay_seconds", "gauge",                                               \
       "Round trip of the last probe to the labeled node, behind the queued data.", \
       "%.3f", q.delay_ms / 1e3)                                                    \

@@ -111,35 +111,38 @@ static bool lag_check(struct balance *b, group_id group,
     return false;
 }
 
-/* Node that should lead the group instead of this one; 0: leave it. */
+/* Returns true if a transfer that can wait should go to this successor now. */
+static bool is_ready(struct node *n, group_id group, uint32_t to)
+{
+    struct raft_status status;
+
+    group_raft_status(n->groups[group], &status);
+    if (!handover_is_steady(n, to) || !status.can_read || status.transferring ||
+        status.impaired) {
+        return false;
+    }
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        if (node_of_replica(n, group, status.peers[i].id) == to) {
+            return lag_check(n->balance, group, &status, status.peers[i].match);
+        }
+    }
+    return false;
+}
+
+/* Returns the group's home if that node should lead it now instead of this one, or
+ * 0. Balance alone is not worth a transfer over a doubtful link. */
 static uint32_t balance_target(struct node *n, group_id group)
 {
     const struct map_group *mg = map_group_find(&n->map, (uint16_t)group);
-    uint32_t to = mg == NULL ? 0 : balance_home(n, mg);
-    uint64_t since = to == 0 || to == n->config.id ? 0 : peers_up_since_ms(n, to);
-    struct raft_status status;
-    uint32_t i;
+    uint32_t home = mg == NULL ? 0 : balance_home(n, mg);
 
-    if (since == 0 || n->now_ms < since + BALANCE_STABLE_MS ||
-        !peers_is_responsive(n, to) || !peers_is_settled(n, to) ||
-        peers_is_slow(n, to) || condition_fitness(n, to) != CONDITION_FIT) {
+    if (home == 0 || home == n->config.id ||
+        handover_successor(n, n->groups[group], home) != home ||
+        condition_fitness(n, home) != CONDITION_FIT || peers_is_slow(n, home) ||
+        (peers_link_is_failing(n, home) && !peers_is_indirect(n, home))) {
         return 0;
     }
-    group_raft_status(n->groups[group], &status);
-    if (!status.can_read || status.transferring || status.impaired) {
-        return 0;
-    }
-    for (i = 0; i < status.peers_count; i++) {
-        const struct raft_peer_status *p = &status.peers[i];
-
-        if (node_of_replica(n, group, p->id) == to) {
-            return !p->amnesiac && !p->in_snapshot &&
-                           lag_check(n->balance, group, &status, p->match)
-                       ? to
-                       : 0;
-        }
-    }
-    return 0;
+    return is_ready(n, group, home) ? home : 0;
 }
 
 static bool balance_step(struct node *n, group_id group)
@@ -176,16 +179,20 @@ static uint64_t balance_pace_ms(const struct node *n, const struct balance *b)
     return KV_MIN(KV_MAX(pace, (uint64_t)BALANCE_EVERY_MS_MIN), every_ms);
 }
 
-static bool has_better_leader(const struct node *n, const struct group *g)
+static bool has_better_leader(struct node *n, group_id group)
 {
-    uint32_t successor;
+    const struct group *g = n->groups[group];
+    uint32_t to;
 
     if (disk_no_space(n->disk)) {
         return condition_space(n, g) == CONDITION_SPACE_ELSEWHERE;
     }
-    successor = handover_successor(n, g);
-    return successor != 0 &&
-           condition_fitness(n, successor) > condition_fitness(n, n->config.id);
+    to = handover_successor(n, g, 0);
+    if (to == 0 || !condition_is_fitter(n, to)) {
+        return false;
+    }
+    /* A node that is only drained serves well, so it can wait. */
+    return condition_is_impaired(n, n->config.id) || is_ready(n, group, to);
 }
 
 /* Gives all groups away while the disk is stuck. While it is full, or the node is
@@ -205,10 +212,19 @@ static void flee(struct node *n)
         node_log(n, LOG_WARN, "disk log=stuck leaders=%u", b->leading_count);
     }
     while (node_bits_next(b->leading, &cursor, &group)) {
-        if (is_stuck || has_better_leader(n, n->groups[group])) {
+        if (is_stuck || has_better_leader(n, group)) {
             handover_begin(n, n->groups[group]);
         }
     }
+}
+
+/* A drained node must not depose the node to which it would hand over. */
+static bool is_unfit(const struct node *n, uint32_t node)
+{
+    if (!peers_node_is_impaired(n, node)) {
+        return false;
+    }
+    return !map_node_is_drained(&n->map, n->config.id) || !condition_is_fitter(n, node);
 }
 
 /* An impaired leader may be unable to hand over, so its followers elect another one if
@@ -224,7 +240,7 @@ static struct raft_preference preference_of(const struct node *n, group_id group
     for (uint32_t i = 0; i < c->voters_count; i++) {
         uint32_t node = node_of_replica(n, group, c->voters[i]);
 
-        if (peers_node_is_impaired(n, node)) {
+        if (is_unfit(n, node)) {
             p.unfit[p.unfit_count++] = c->voters[i];
         } else if (node == n->config.id) {
             is_healthy_voter = true;

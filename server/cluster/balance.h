@@ -15,6 +15,9 @@
  * as W other voters have space (server/condition.h), and for an avoided node, as long
  * as a better voter runs. An avoided node also campaigns later than the others.
  *
+ * handover.h chooses every successor. Only a leader that cannot serve well hands over
+ * to one that is not steady or lags.
+ *
  * Threads:  loop thread.
  */
 #ifndef KV_SERVER_CLUSTER_BALANCE_H

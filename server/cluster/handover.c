@@ -7,35 +7,73 @@
 #include "server/peer/peers.h"
 #include "storage/failpoint.h"
 
-uint32_t handover_successor(const struct node *n, const struct group *g)
+bool handover_is_steady(const struct node *n, uint32_t node)
+{
+    return peers_is_settled(n, node) &&
+           n->now_ms >= peers_up_since_ms(n, node) + HANDOVER_STABLE_MS;
+}
+
+/* The members after `node` are in the order of their weight. */
+struct candidate {
+    uint32_t node;
+    enum condition_fitness fitness;
+    bool is_steady, is_preferred;
+    raft_index match;
+};
+
+static bool is_better(const struct candidate *a, const struct candidate *b)
+{
+    if (a->fitness != b->fitness) {
+        return a->fitness > b->fitness;
+    }
+    if (a->is_steady != b->is_steady) {
+        return a->is_steady;
+    }
+    if (a->is_preferred != b->is_preferred) {
+        return a->is_preferred;
+    }
+    return a->match > b->match;
+}
+
+static bool can_lead(const struct node *n, const struct group *g,
+                     const struct raft_peer_status *p, uint32_t node)
 {
     const struct raft_config *config = group_config(g);
+    bool votes = false;
+
+    for (uint32_t i = 0; i < config->voters_count; i++) {
+        votes = votes || config->voters[i] == p->id;
+    }
+    return votes && node != 0 && node != n->config.id && peers_is_responsive(n, node) &&
+           !peers_is_stuck(n, node) && !p->amnesiac && !p->in_snapshot &&
+           (p->has_state || p->active_ms == 0);
+}
+
+uint32_t handover_successor(const struct node *n, const struct group *g,
+                            uint32_t preferred)
+{
+    struct candidate best = {0};
     struct raft_status status;
-    raft_index best_match = 0;
-    uint32_t best = 0, i, j;
-    enum condition_fitness best_fitness = CONDITION_BAD_DISK;
 
     group_raft_status(g, &status);
-    for (i = 0; i < status.peers_count; i++) {
+    for (uint32_t i = 0; i < status.peers_count; i++) {
         const struct raft_peer_status *p = &status.peers[i];
         uint32_t node = node_of_replica(n, group_id_get(g), p->id);
-        enum condition_fitness fitness = condition_fitness(n, node);
-        bool votes = false;
+        struct candidate c;
 
-        for (j = 0; j < config->voters_count; j++) {
-            votes = votes || config->voters[j] == p->id;
+        if (!can_lead(n, g, p, node)) {
+            continue;
         }
-        if (votes && node != 0 && node != n->config.id &&
-            peers_is_responsive(n, node) && !peers_is_stuck(n, node) && !p->amnesiac &&
-            !p->in_snapshot && (p->has_state || p->active_ms == 0) &&
-            (best == 0 || fitness > best_fitness ||
-             (fitness == best_fitness && p->match > best_match))) {
-            best_fitness = fitness;
-            best = node;
-            best_match = p->match;
+        c = (struct candidate){.node = node,
+                               .fitness = condition_fitness(n, node),
+                               .is_steady = handover_is_steady(n, node),
+                               .is_preferred = node == preferred,
+                               .match = p->match};
+        if (best.node == 0 || is_better(&c, &best)) {
+            best = c;
         }
     }
-    return best;
+    return best.node;
 }
 
 void handover_begin(struct node *n, struct group *g)
@@ -47,7 +85,7 @@ void handover_begin(struct node *n, struct group *g)
     if (!group_is_leader(g)) {
         return;
     }
-    to = handover_successor(n, g);
+    to = handover_successor(n, g, 0);
     if (to == 0) {
         return;
     }

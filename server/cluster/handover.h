@@ -1,5 +1,6 @@
-/* server/cluster/handover.h - leadership transfer (diss. §3.10) away from a node that
- * is stopping or avoided, or whose disk is stuck or full.
+/* server/cluster/handover.h - chooses the successor of a leader, for every leadership
+ * transfer (diss. §3.10) that a node begins by itself. The callers decide only whether
+ * and when to hand over.
  *
  * Threads:  loop thread.
  */
@@ -8,12 +9,21 @@
 
 #include "server/node.h"
 
-/* Returns the node of the reachable voter with the best condition_fitness() and then
- * the longest matching log, or 0. It never has a stuck disk. */
-uint32_t handover_successor(const struct node *n, const struct group *g);
+enum {
+    HANDOVER_STABLE_MS = 5000, /* That the link to a steady node has lasted. */
+};
 
-/* Starts a transfer to that node. Does nothing if this replica is not the leader, has
- * no successor, or is already transferring leadership. */
+/* Returns true if the peer has neither connected nor fallen silent lately. */
+bool handover_is_steady(const struct node *n, uint32_t node);
+
+/* Returns the node of the best reachable voter, or 0. It never has a stuck disk. The
+ * order is: the best condition_fitness(), a steady node, the node `preferred` (0:
+ * none), and the longest matching log. */
+uint32_t handover_successor(const struct node *n, const struct group *g,
+                            uint32_t preferred);
+
+/* Starts a transfer to the successor, steady or not. Does nothing if this replica is
+ * not the leader, has no successor, or is already transferring leadership. */
 void handover_begin(struct node *n, struct group *g);
 
 #endif

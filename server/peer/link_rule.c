@@ -154,6 +154,25 @@ struct link_demand link_demand_of(const struct link_history *h, bool is_far)
         .forbids_loss = lossy_seconds > 1};
 }
 
+uint32_t link_carried_of(struct link_demand demand, uint32_t load_bytes_per_s)
+{
+    return KV_MIN(demand.bytes_per_s / RATE_FACTOR, load_bytes_per_s);
+}
+
+/* A test competes with the tunnel if both share a bottleneck, so none is made while
+ * the load is below three quarters of what the link carried when it was full. */
+struct link_demand link_demand_to_return(uint32_t carried_bytes_per_s,
+                                         uint32_t load_bytes_per_s)
+{
+    uint64_t carried = carried_bytes_per_s, load = load_bytes_per_s;
+
+    if (4 * load <= 3 * carried) {
+        return (struct link_demand){0};
+    }
+    return (struct link_demand){
+        .bytes_per_s = (uint32_t)KV_MIN(load + load / 2, (uint64_t)UINT32_MAX)};
+}
+
 /* TCP's slow start doubles the window with each round trip. */
 static uint64_t burst_ms(uint64_t bytes, uint32_t distance_ms)
 {
@@ -194,6 +213,13 @@ bool link_burst_of(struct link_demand demand, uint32_t distance_ms,
     }
     *out = (struct link_burst){(uint32_t)bytes, (uint32_t)burst_ms(bytes, distance_ms)};
     return needed <= bytes;
+}
+
+uint32_t link_burst_ms_max(struct link_burst burst, struct link_demand demand)
+{
+    uint64_t ms = (uint64_t)burst.bytes * MS_PER_S / KV_MAX(demand.bytes_per_s, 1u);
+
+    return KV_MAX(burst.limit_ms, (uint32_t)KV_MIN(ms, (uint64_t)BURST_MS_MAX));
 }
 
 bool link_burst_is_lossy(uint32_t bytes, uint32_t lost_packets)

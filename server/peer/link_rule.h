@@ -65,10 +65,20 @@ uint32_t link_delay_ms_max(uint32_t distance_ms);
 /* Returns a demand that a link with this history fails, and that only a clearly better
  * link meets. `is_far`: its round trip alone exceeds link_delay_ms_max(). */
 struct link_demand link_demand_of(const struct link_history *h, bool is_far);
+/* Returns the rate that a link has carried in its last bad seconds, from the resulting
+ * demand and from its average load. Either one alone can be too high. */
+uint32_t link_carried_of(struct link_demand demand, uint32_t load_bytes_per_s);
+/* Returns the demand on a link before it takes back a load from its tunnel. It is empty
+ * if the link has carried clearly more than that load. */
+struct link_demand link_demand_to_return(uint32_t carried_bytes_per_s,
+                                         uint32_t load_bytes_per_s);
 /* Returns false if the rate cannot be proved at this distance with a bounded burst.
  * *out is then the largest such burst. */
 bool link_burst_of(struct link_demand demand, uint32_t distance_ms,
                    struct link_burst *out);
+/* Returns the longest time in which the burst still meets the demand. That exceeds its
+ * limit if the demand needs less than the smallest burst. */
+uint32_t link_burst_ms_max(struct link_burst burst, struct link_demand demand);
 /* Returns true if a test of so many bytes has lost too many packets. */
 bool link_burst_is_lossy(uint32_t bytes, uint32_t lost_packets);
 

@@ -174,6 +174,10 @@ bool peers_link_is_impaired(const struct node *n, uint32_t node);
 bool peers_node_is_impaired(const struct node *n, uint32_t node);
 /* Returns true if the peer is impaired, or the link that is in use. */
 bool peers_is_slow(const struct node *n, uint32_t node);
+/* The marks above are preferences, and outlast their cause by a hold-down time. This
+ * returns true only if the direct path to the peer is slow, lossy or broken now. For
+ * this node, it returns true if that holds for one of its impaired links. */
+bool peers_link_is_failing(const struct node *n, uint32_t node);
 
 /* Losses are the retransmitted share of both directions' packets, in thousandths. */
 struct peers_quality {
@@ -188,8 +192,8 @@ struct peers_quality {
 /* Returns false if the node is no peer. */
 bool peers_quality(const struct node *n, uint32_t node, struct peers_quality *out);
 
-/* Returns true if the peer's link is up, was not late or lossy lately, and the
- * hold-down time since its last silence has ended. */
+/* Returns true if the peer's link is up, and the hold-down time since its last silence
+ * has ended. */
 bool peers_is_settled(const struct node *n, uint32_t node);
 /* The node that a leader asks first, for its reads, whether it still leads. It is the
  * nearest node, and the same for all groups if it can be, so that the questions share a

@@ -1,53 +1,85 @@
 /* server/peer/peers_impaired.c - decides which links are impaired.
  *
- *   healthy ──bad seconds, or a peer's report──► tested ──only it fails──► impaired
+ *   healthy ──bad seconds, or a peer's demand──► tested ──only it fails──► impaired
  *      ▲                                                                      │
- *      └─────────────────── hold-down time, then four passed tests ───────────┘
+ *      └─────────── hold-down time in which it carries its present load ──────┘
  *
  * Each node decides for its own links, and reports the impaired ones in its PINGs
  * (peers_impaired_nodes.c). Only preferences depend on the result, so nodes need not
- * agree. README.md gives the reasons for the rules. */
+ * agree. Health checks use impaired_is_failing(), which depends on no earlier
+ * measurement. README.md gives the reasons for the rules. */
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 
 enum {
     HOLD_MS_MIN = 10000,
     HOLD_MS_MAX = 320000,
-    PASSES_MIN = 4,       /* Consecutive tests after which a link has recovered. */
-    PASS_PAUSE_MS = 500,  /* Between them, */
-    FAIL_PAUSE_MS = 5000, /* and after one that has failed. */
-    RETRY_MS_MIN = 1000,  /* Until a suspected link is tested again. */
+    RECHECK_MS = 5000,   /* Between the tests of an impaired link. */
+    RETRY_MS_MIN = 1000, /* Until a suspected link is tested again. */
     RETRY_MS_MAX = 16000,
     REPORTED_FAILURES = 2,    /* Tests that confirm a peer's report. */
     REPORTED_PASS_MS = 30000, /* For so long, a passed test refutes that report. */
+    /* Consecutive tests of the direct path beside a tunnel. A pair without a hold-down
+     * has returned after fewer, and a loss of 5 % shows only in the larger number. */
+    PATH_TESTS = 5,
+    PATH_TESTS_LOSSY = 12,
 };
 
 /* ---- one link ---- */
 
-static void impair(struct node *n, struct peer *p)
+static bool has_tunnel(const struct peer *p)
+{
+    return p->up_since_ms != 0 && p->link->is_indirect;
+}
+
+bool impaired_is_failing(const struct peer *p)
+{
+    const struct peer_impairment *m = &p->impairment;
+    bool was_lossy = m->is_impaired && m->demand.forbids_loss;
+
+    if (m->has_failed_test) {
+        return true;
+    }
+    if (has_tunnel(p)) {
+        return p->path.tests < (was_lossy ? PATH_TESTS_LOSSY : PATH_TESTS);
+    }
+    return !link_history_is_clean(&p->probes.history);
+}
+
+/* Keeps what later decisions and messages need of the link's bad seconds. */
+static void figures_keep(struct peer *p, struct link_demand demand)
 {
     struct peer_impairment *m = &p->impairment;
-    uint32_t loss = link_history_loss(&p->probes.history);
+
+    m->demand = demand;
+    m->carried_bytes_per_s = link_carried_of(demand, p->probes.load_bytes_per_s);
+    m->delay_ms = p->probes.delay_ms;
+    m->loss = link_history_loss(&p->probes.history);
+}
+
+static void impair(struct node *n, struct peer *p, struct link_demand demand)
+{
+    struct peer_impairment *m = &p->impairment;
 
     m->is_impaired = true;
+    m->has_failed_test = true;
+    m->recheck_ms = n->now_ms + RECHECK_MS;
     m->count = 0;
     m->retry = (struct holddown){0};
     m->refuted_until_ms = 0;
-    m->delay_ms = p->probes.delay_ms;
-    m->loss = loss;
+    figures_keep(p, demand);
     holddown_begin(&m->hold, n->now_ms, HOLD_MS_MIN, HOLD_MS_MAX);
-    /* Only later seconds extend the hold-down time. */
-    p->probes.history = (struct link_history){0};
     node_log(n, LOG_WARN,
              "peer=%u node=%u link=impaired delay_ms=%u loss=%u.%u%% hold_ms=%u "
              "next=\"check the network between the two peer ports; see: kvctl check\"",
-             p->node, n->config.id, m->delay_ms, loss / 10, loss % 10, m->hold.hold_ms);
+             p->node, n->config.id, m->delay_ms, m->loss / 10, m->loss % 10,
+             m->hold.hold_ms);
 }
 
 static bool is_suspected(const struct peer *p)
 {
     /* The link fell silent and got a tunnel before it had enough bad seconds. */
-    if (p->up_since_ms != 0 && p->link->is_indirect) {
+    if (has_tunnel(p)) {
         return !link_history_is_clean(&p->probes.history);
     }
     return link_history_is_bad(&p->probes.history);
@@ -59,16 +91,8 @@ static bool is_clean(const struct peer *p)
            link_history_is_clean(&p->probes.history);
 }
 
-/* Returns true if the link is impaired, but its last seconds were good. */
-static bool seems_repaired(const struct peer *p)
-{
-    return path_is_direct(p) && p->impairment.is_impaired &&
-           link_history_is_clean(&p->probes.history);
-}
-
-/* Returns the nearest eligible peer, a random one among equals, or NULL. */
-static struct peer *reference_choose(struct node *n, const struct peer *suspected,
-                                     bool (*is_eligible)(const struct peer *p))
+/* Returns the nearest peer with a clean link, a random one among equals, or NULL. */
+static struct peer *reference_choose(struct node *n, const struct peer *suspected)
 {
     struct peers *ps = n->peers;
     uint64_t best_cost = UINT64_MAX;
@@ -77,7 +101,7 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         uint64_t cost;
 
-        if (p == suspected || !is_eligible(p) || !ping_is_supported(n, p) ||
+        if (p == suspected || !is_clean(p) || !ping_is_supported(n, p) ||
             !peers_is_responsive(n, p->node)) {
             continue;
         }
@@ -90,7 +114,7 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     return best;
 }
 
-/* Lets the impaired links begin their recovery tests now. */
+/* Lets the impaired links recover as soon as they work. */
 static void holds_end(struct node *n)
 {
     struct peers *ps = n->peers;
@@ -102,23 +126,28 @@ static void holds_end(struct node *n)
     }
 }
 
+static struct link_demand demand_of(const struct node *n, const struct peer *p)
+{
+    bool is_far = ping_trip_ms(p) > link_delay_ms_max(probe_distance_ms(n, p));
+
+    return link_demand_of(&p->probes.history, is_far);
+}
+
 /* Another link is tested first, so that a full link gets no burst in vain. */
 static void comparison_begin(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
-    struct peer *reference = reference_choose(n, p, is_clean);
-    bool is_far = ping_trip_ms(p) > link_delay_ms_max(probe_distance_ms(n, p));
+    struct peer *reference = reference_choose(n, p);
     struct link_burst burst;
 
     /* Without a clean link, a hold-down time would hide this fault, and keep the
      * leaders from a repaired node that is now the better one. */
     if (reference == NULL) {
         holds_end(n);
-        reference = reference_choose(n, p, seems_repaired);
+        return;
     }
-    m->demand = link_demand_of(&p->probes.history, is_far);
-    if (reference == NULL ||
-        !link_burst_of(m->demand, probe_distance_ms(n, reference), &burst)) {
+    m->demand = demand_of(n, p);
+    if (!link_burst_of(m->demand, probe_distance_ms(n, reference), &burst)) {
         return;
     }
     m->purpose = PEER_TEST_REFERENCE;
@@ -135,7 +164,7 @@ static void comparison_end(struct node *n, struct peer *p)
                                         [PEER_TEST_UNCLEAR] = "unclear"};
 
     if (own == PEER_TEST_FAILED && other == PEER_TEST_PASSED) {
-        impair(n, p);
+        impair(n, p, m->demand);
         return;
     }
     node_log(n, LOG_INFO,
@@ -144,7 +173,7 @@ static void comparison_end(struct node *n, struct peer *p)
              p->node, n->config.id, p->probes.delay_ms, m->reference_test.burst.bytes,
              names[own], names[other]);
     /* No later second replaces the history of a link that has a tunnel. */
-    if (own == PEER_TEST_PASSED && p->up_since_ms != 0 && p->link->is_indirect) {
+    if (own == PEER_TEST_PASSED && has_tunnel(p)) {
         p->probes.history = (struct link_history){0};
     }
     if (own == PEER_TEST_PASSED || other == PEER_TEST_FAILED) {
@@ -168,6 +197,29 @@ static void reference_end(struct node *n, struct peer *p)
     m->test.failure_ms += m->test.failure_ms / 2;
 }
 
+static void recover(struct node *n, struct peer *p)
+{
+    p->impairment.is_impaired = false;
+    /* With a tunnel, the history is still that which caused the impairment. */
+    p->probes.history = (struct link_history){0};
+    node_log(n, LOG_INFO, "peer=%u node=%u link=recovered", p->node, n->config.id);
+}
+
+/* Begins to test whether the link shares the fault that another node has with this
+ * peer. Returns false if no node has one, or a test has shown that it does not. */
+static bool confirmation_begin(struct node *n, struct peer *p)
+{
+    struct peer_impairment *m = &p->impairment;
+    struct link_demand demand;
+
+    if (n->now_ms < m->refuted_until_ms || !impaired_demand_find(n, p, &demand)) {
+        return false;
+    }
+    m->purpose = PEER_TEST_CONFIRM;
+    test_begin(n, p, &m->test, demand);
+    return true;
+}
+
 /* The reporter has done the comparison, so this link is tested alone. */
 static void confirmation_end(struct node *n, struct peer *p)
 {
@@ -179,32 +231,46 @@ static void confirmation_end(struct node *n, struct peer *p)
     } else if (m->test.result == PEER_TEST_FAILED) {
         m->count++;
     }
-    if (m->count == REPORTED_FAILURES) {
-        impair(n, p);
+    if (m->count < REPORTED_FAILURES) {
+        return;
+    }
+    if (m->is_impaired) {
+        /* The fault goes on, which is no relapse. This pause outlasts holds_end(). */
+        m->count = 0;
+        m->retry.until_ms = n->now_ms + HOLD_MS_MIN;
+    } else {
+        /* A demand that is passed on would outlive the fault. */
+        impair(n, p, (struct link_demand){0});
     }
 }
 
-static void recovery_end(struct node *n, struct peer *p)
+/* Probes show whether a direct link carries its load, but not that it loses large
+ * packets. Only a link whose load has moved to a tunnel needs a test of its rate. */
+static void recheck_begin(struct node *n, struct peer *p)
+{
+    struct peer_impairment *m = &p->impairment;
+    struct link_demand demand = {0};
+
+    if (m->is_impaired && has_tunnel(p)) {
+        demand =
+            link_demand_to_return(m->carried_bytes_per_s, p->probes.load_bytes_per_s);
+    }
+    m->purpose = PEER_TEST_RECHECK;
+    m->recheck_ms = n->now_ms + RECHECK_MS;
+    test_begin(n, p, &m->test, demand);
+    m->test.burst.limit_ms = link_burst_ms_max(m->test.burst, demand);
+    m->test.failure_ms = m->test.burst.limit_ms;
+}
+
+static void recheck_end(struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
 
-    if (m->test.result == PEER_TEST_FAILED) {
-        m->count = 0;
-        m->hold.until_ms = KV_MAX(m->hold.until_ms, n->now_ms + FAIL_PAUSE_MS);
-        m->retry.until_ms = n->now_ms + FAIL_PAUSE_MS; /* Outlasts holds_end(). */
-        p->path.turn++;
-        return;
-    }
-    m->retry.until_ms = n->now_ms + PASS_PAUSE_MS;
     if (m->test.result == PEER_TEST_PASSED) {
-        m->count++;
-    }
-    if (m->count == PASSES_MIN) {
-        m->is_impaired = false;
-        m->count = 0;
-        m->refuted_until_ms = n->now_ms + REPORTED_PASS_MS;
-        p->probes.history = (struct link_history){0};
-        node_log(n, LOG_INFO, "peer=%u node=%u link=recovered", p->node, n->config.id);
+        m->has_failed_test = false;
+    } else if (m->test.result == PEER_TEST_FAILED) {
+        m->has_failed_test = true;
+        p->path.turn++;
     }
 }
 
@@ -223,8 +289,8 @@ static void tests_end(struct node *n, struct peer *p)
     case PEER_TEST_CONFIRM:
         confirmation_end(n, p);
         break;
-    case PEER_TEST_RECOVER:
-        recovery_end(n, p);
+    case PEER_TEST_RECHECK:
+        recheck_end(p);
         break;
     case PEER_TEST_IDLE:
         break;
@@ -236,22 +302,37 @@ static void recovery_look(struct node *n, struct peer *p)
     struct peer_impairment *m = &p->impairment;
 
     if (path_is_direct(p) && link_history_is_bad(&p->probes.history)) {
-        m->count = 0;
-        m->delay_ms = p->probes.delay_ms;
-        m->loss = link_history_loss(&p->probes.history);
+        figures_keep(p, demand_of(n, p));
         holddown_extend(&m->hold, n->now_ms);
     }
-    if (n->now_ms >= KV_MAX(m->hold.until_ms, m->retry.until_ms) &&
-        p->up_since_ms != 0) {
-        m->purpose = PEER_TEST_RECOVER;
-        test_begin(n, p, &m->test, m->demand);
+    if (n->now_ms < KV_MAX(m->hold.until_ms, m->retry.until_ms) ||
+        p->up_since_ms == 0 || impaired_is_failing(p)) {
+        return;
+    }
+    /* An idle link to a narrow node looks healthy while the loaded ones fail. */
+    if (!confirmation_begin(n, p)) {
+        recover(n, p);
+    }
+}
+
+static void suspicion_look(struct node *n, struct peer *p)
+{
+    /* A dead node fails every test. */
+    if (path_silent_ms(n, p) >= PEERS_SILENT_MS_MAX ||
+        peers_is_port_closed(n, p->node) || !ping_is_supported(n, p)) {
+        return;
+    }
+    if (confirmation_begin(n, p)) {
+        return;
+    }
+    if (is_suspected(p) && n->now_ms >= p->impairment.retry.until_ms) {
+        comparison_begin(n, p);
     }
 }
 
 void impaired_link_look(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
-    const struct peer_ping_link *report;
 
     test_look(n, &m->test);
     test_look(n, &m->reference_test);
@@ -264,20 +345,12 @@ void impaired_link_look(struct node *n, struct peer *p)
     }
     if (m->is_impaired) {
         recovery_look(n, p);
-        return;
+    } else {
+        suspicion_look(n, p);
     }
-    /* A dead node fails every test. */
-    if (path_silent_ms(n, p) >= PEERS_SILENT_MS_MAX ||
-        peers_is_port_closed(n, p->node) || !ping_is_supported(n, p)) {
-        return;
-    }
-    report = impaired_report_find_any(n, p);
-    if (report != NULL && n->now_ms >= m->refuted_until_ms) {
-        m->purpose = PEER_TEST_CONFIRM;
-        m->demand = (struct link_demand){report->bytes_per_s, report->forbids_loss};
-        test_begin(n, p, &m->test, m->demand);
-    } else if (is_suspected(p) && n->now_ms >= m->retry.until_ms) {
-        comparison_begin(n, p);
+    if (m->purpose == PEER_TEST_IDLE && impaired_path(p) && p->up_since_ms != 0 &&
+        n->now_ms >= m->recheck_ms) {
+        recheck_begin(n, p);
     }
 }
 
@@ -290,8 +363,10 @@ bool impaired_path(const struct peer *p)
 
 bool impaired_allows_leg(const struct node *n, const struct peer *p)
 {
-    return is_clean(p) && (impaired_report_find_any(n, p) == NULL ||
-                           n->now_ms < p->impairment.refuted_until_ms);
+    struct link_demand demand;
+
+    return is_clean(p) && (n->now_ms < p->impairment.refuted_until_ms ||
+                           !impaired_demand_find(n, p, &demand));
 }
 
 void impaired_node_gone(struct node *n, struct peer *p)

@@ -3,6 +3,7 @@
  *
  * A node is impaired if most of the other voting nodes that report have an impaired
  * link to it. peers_impaired.c judges this node's own links. */
+#include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
@@ -11,6 +12,7 @@ enum {
     REPORT_MS = 600, /* Until all nodes have a report, and offer tunnels accordingly. */
     REPORT_FRESH_MS = 5000,
     SETTLE_MS = 15000, /* The links of an impaired node recover within this time. */
+    DEMAND_MIN = 1,    /* Bytes per second; says only that the link is failing. */
 };
 
 /* ---- reports ---- */
@@ -21,11 +23,16 @@ void impaired_report_fill(const struct node *n, struct peer_ping *io_ping)
 
     for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         const struct peer_impairment *m = &p->impairment;
+        struct peer_ping_link link = {.node = p->node};
 
-        if (m->is_impaired && io_ping->links_count < PEER_PING_LINKS_MAX) {
-            io_ping->links[io_ping->links_count++] = (struct peer_ping_link){
-                p->node, m->demand.bytes_per_s, m->demand.forbids_loss};
+        if (!m->is_impaired || io_ping->links_count == PEER_PING_LINKS_MAX) {
+            continue;
         }
+        if (impaired_is_failing(p)) {
+            link.bytes_per_s = KV_MAX(m->demand.bytes_per_s, (uint32_t)DEMAND_MIN);
+            link.forbids_loss = m->demand.forbids_loss;
+        }
+        io_ping->links[io_ping->links_count++] = link;
     }
 }
 
@@ -57,19 +64,33 @@ static const struct peer_ping_link *report_find(const struct node *n,
     return NULL;
 }
 
-const struct peer_ping_link *impaired_report_find_any(const struct node *n,
-                                                      const struct peer *p)
+/* As report_find(), but only for a link that is failing now. */
+static const struct peer_ping_link *failure_find(const struct node *n,
+                                                 const struct peer *by, uint32_t node)
+{
+    const struct peer_ping_link *link = report_find(n, by, node);
+
+    /* The demands of 0.7.0 never expire. Delete this with the support for it. */
+    if (by->hello.level_max < LEVEL_RESULTS) {
+        return NULL;
+    }
+    return link != NULL && link->bytes_per_s >= DEMAND_MIN ? link : NULL;
+}
+
+bool impaired_demand_find(const struct node *n, const struct peer *p,
+                          struct link_demand *out)
 {
     const struct peers *ps = n->peers;
 
     for (const struct peer *by = ps->peers; by < ps->peers + ps->count; by++) {
-        const struct peer_ping_link *link = report_find(n, by, p->node);
+        const struct peer_ping_link *link = failure_find(n, by, p->node);
 
-        if (link != NULL) {
-            return link;
+        if (link != NULL && link->bytes_per_s > DEMAND_MIN) {
+            *out = (struct link_demand){link->bytes_per_s, link->forbids_loss};
+            return true;
         }
     }
-    return NULL;
+    return false;
 }
 
 /* ---- nodes ---- */
@@ -157,6 +178,7 @@ void impaired_look(struct node *n)
         m->is_reported = is_any && report_find(n, p, n->config.id) != NULL;
         if (!impaired_path(p)) {
             m->healthy_ms = n->now_ms;
+            m->has_failed_test = false;
         }
         node_judge(n, p->node, &m->node, is_any && is_reported_by_most(n, p->node, p));
     }
@@ -166,6 +188,30 @@ void impaired_look(struct node *n)
 }
 
 /* ---- looking in ---- */
+
+/* A node that is far from all others finds no fault in its own measurements. */
+static bool either_finds_failing(const struct node *n, const struct peer *p)
+{
+    return impaired_is_failing(p) || failure_find(n, p, n->config.id) != NULL;
+}
+
+bool peers_link_is_failing(const struct node *n, uint32_t node)
+{
+    struct peers *ps = n->peers;
+    const struct peer *p = peers_find(ps, node);
+
+    if (node != n->config.id) {
+        return p != NULL && either_finds_failing(n, p);
+    }
+    /* The figures of a link to a stopped node do not change. */
+    for (p = ps->peers; p < ps->peers + ps->count; p++) {
+        if (impaired_path(p) && either_finds_failing(n, p) &&
+            path_silent_ms(n, p) < PEERS_SILENT_MS_MAX) {
+            return true;
+        }
+    }
+    return false;
+}
 
 bool impaired_needs_tunnel(const struct node *n, const struct peer *p)
 {
@@ -179,7 +225,8 @@ bool impaired_needs_tunnel(const struct node *n, const struct peer *p)
         return false;
     }
     if (!p->link->is_indirect) {
-        return impaired_path(p) && n->now_ms >= p->impairment.healthy_ms + REPORT_MS;
+        return impaired_path(p) && either_finds_failing(n, p) &&
+               n->now_ms >= p->impairment.healthy_ms + REPORT_MS;
     }
     via = peers_find(n->peers, p->link->via);
     return via != NULL && (impaired_path(via) || report_find(n, via, p->node) != NULL);

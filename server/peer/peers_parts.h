@@ -202,6 +202,7 @@ struct peer_probes {
     uint64_t second_peak_bytes; /* Between two looks. */
     struct link_second second;
     struct link_history history; /* Of the direct path. */
+    uint32_t load_bytes_per_s;   /* A moving average, on either path. */
 };
 
 enum peer_test_result {
@@ -226,7 +227,7 @@ enum peer_test_purpose {
     PEER_TEST_REFERENCE, /* The link has had bad seconds, so another one is tested, */
     PEER_TEST_COMPARE,   /* and then this one. */
     PEER_TEST_CONFIRM,   /* Another node reports its own link to this peer. */
-    PEER_TEST_RECOVER,   /* The link is impaired. */
+    PEER_TEST_RECHECK,   /* Either end finds the link impaired. */
 };
 
 struct node_impairment {
@@ -236,16 +237,19 @@ struct node_impairment {
 
 /* The judgment of a peer and of the direct path to it (peers_impaired.c). */
 struct peer_impairment {
-    bool is_impaired;        /* This node finds the path impaired, */
-    bool is_reported;        /* or the peer does. */
-    uint32_t delay_ms, loss; /* See struct peers_quality. */
-    uint64_t healthy_ms;     /* When neither did. */
-    struct link_demand demand;
-    struct holddown hold;  /* No recovery begins before its end, */
-    struct holddown retry; /* and no comparison before the end of this one. */
+    bool is_impaired;             /* This node finds the path impaired, */
+    bool is_reported;             /* or the peer does. */
+    uint32_t delay_ms, loss;      /* See struct peers_quality. */
+    uint64_t healthy_ms;          /* When neither did. */
+    struct link_demand demand;    /* From this link's own last bad seconds. */
+    uint32_t carried_bytes_per_s; /* In those seconds. */
+    bool has_failed_test;  /* Its latest one, while either end finds it impaired. */
+    uint64_t recheck_ms;   /* When the next one is due. */
+    struct holddown hold;  /* The link does not recover before its end, */
+    struct holddown retry; /* and its rate is not tested before this one's end. */
     enum peer_test_purpose purpose;
     struct peer_test test, reference_test;
-    uint32_t count; /* Consecutive failed confirmations, or passed tests of recovery. */
+    uint32_t count;            /* Consecutive failed confirmations. */
     uint64_t refuted_until_ms; /* No confirmation is needed before then. */
 
     uint64_t reported_until_ms; /* The peer's impaired links count until then. */
@@ -489,6 +493,8 @@ bool test_take(struct node *n, struct link *l, const struct peer_frame *f);
 void impaired_link_look(struct node *n, struct peer *p);
 /* As peers_link_is_impaired(). */
 bool impaired_path(const struct peer *p);
+/* As peers_link_is_failing(), but by this node's measurements alone. */
+bool impaired_is_failing(const struct peer *p);
 /* Returns true if nothing suggests that the link is too poor for a tunnel. */
 bool impaired_allows_leg(const struct node *n, const struct peer *p);
 /* Ends the tests that involve a peer that leaves the table. */
@@ -501,9 +507,10 @@ void impaired_look(struct node *n);
 /* Add this node's impaired links to a PING, and take those of a peer. */
 void impaired_report_fill(const struct node *n, struct peer_ping *io_ping);
 void impaired_report_take(struct node *n, struct peer *p, const struct peer_ping *ping);
-/* Returns any other peer's report of an impaired link to `p`, or NULL. */
-const struct peer_ping_link *impaired_report_find_any(const struct node *n,
-                                                      const struct peer *p);
+/* Returns true if another peer's link to `p` is failing, and sets the demand that it
+ * does not meet. */
+bool impaired_demand_find(const struct node *n, const struct peer *p,
+                          struct link_demand *out);
 /* Returns true if the link in use is impaired, and a tunnel may be better. */
 bool impaired_needs_tunnel(const struct node *n, const struct peer *p);
 

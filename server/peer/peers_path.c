@@ -112,8 +112,7 @@ bool peers_is_settled(const struct node *n, uint32_t node)
     const struct peer *p = peers_find(n->peers, node);
 
     return p != NULL && p->up_since_ms != 0 && p->path.silent_nonce == 0 &&
-           n->now_ms >= p->path.silence.until_ms &&
-           (p->link->is_indirect || link_history_is_clean(&p->probes.history));
+           n->now_ms >= p->path.silence.until_ms;
 }
 
 /* Input counts from when it is read. After a long stall of this node, a peer that has

@@ -210,8 +210,8 @@ static void second_end(struct node *n, struct peer *p)
 {
     struct peer_probes *b = &p->probes;
     uint64_t bytes = KV_MAX(b->second_in_bytes, b->second_out_bytes);
-    uint32_t rate = link_rate_of(bytes * MS_PER_S / (n->now_ms - b->second_ms),
-                                 b->second_peak_bytes * MS_PER_S / PEERS_LOOK_MS);
+    uint64_t mean = bytes * MS_PER_S / (n->now_ms - b->second_ms);
+    uint32_t rate = link_rate_of(mean, b->second_peak_bytes * MS_PER_S / PEERS_LOOK_MS);
     uint32_t stalled_ms = probe_both_stalled_ms(n, p);
     /* On a wide link, even the whole window delays a probe too little. */
     bool was_full = !b->had_room && stalled_ms - b->second_stalled_ms < FULL_STALLED_MS;
@@ -221,6 +221,8 @@ static void second_end(struct node *n, struct peer *p)
     if (b->had_snapshot) {
         was_full = b->second.is_slow = false;
     }
+    b->load_bytes_per_s =
+        (uint32_t)KV_MIN((b->load_bytes_per_s + mean) / 2, (uint64_t)UINT32_MAX);
     b->had_room = b->had_snapshot = false;
     b->second_stalled_ms = stalled_ms;
     packets_count(n, b, p->link);

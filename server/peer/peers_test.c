@@ -33,24 +33,41 @@ void test_begin(struct node *n, struct peer *p, struct peer_test *t,
     }
 }
 
-void test_send(struct node *n, struct link *l)
+/* Sends at least `bytes` in PINGs with so much padding each. */
+static bool pings_send(struct node *n, const struct link *l, size_t bytes,
+                       size_t pad_bytes)
 {
-    size_t bytes = l->test != NULL ? l->test->burst.bytes : LINK_TEST_BYTES_MIN;
     struct buf b;
+    bool is_sent;
 
-    if (l->test != NULL) {
-        l->test->stalled_ms = probe_both_stalled_ms(n, l->peer);
-    }
     buf_init(&b, (size_t)2 * LINK_TEST_BYTES_MAX);
     while (b.len < bytes && b.error == 0) {
-        ping_pad(n, l->peer, &b, TEST_PAD_BYTES);
+        ping_pad(n, l->peer, &b, pad_bytes);
     }
-    /* After a failure, the test ends by its timeout. */
-    if (b.error == 0 && n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
+    is_sent = b.error == 0 && n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0;
+    if (is_sent) {
         n->peers->stats.bytes_out += b.len;
-        hello_send(n, l, 0, PEERS_FLAG_ASK);
     }
     buf_close(&b);
+    return is_sent;
+}
+
+/* After a failure to send, the test ends by its timeout. */
+void test_send(struct node *n, struct link *l)
+{
+    size_t bytes = LINK_TEST_BYTES_MIN;
+
+    if (l->test != NULL) {
+        bytes = l->test->burst.bytes;
+        l->test->stalled_ms = probe_both_stalled_ms(n, l->peer);
+        /* The first echo measures the distance, even on a narrow link. */
+        if (!pings_send(n, l, 1, 1)) {
+            return;
+        }
+    }
+    if (pings_send(n, l, bytes, TEST_PAD_BYTES)) {
+        hello_send(n, l, 0, PEERS_FLAG_ASK);
+    }
 }
 
 /* A packet that is lost on the way back makes the next one arrive out of order. */

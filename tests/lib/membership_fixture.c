@@ -138,23 +138,15 @@ struct raft_floor generation_floor(const struct node *n, group_id group)
     return (struct raft_floor){0};
 }
 
-uint32_t handover_successor(const struct node *n, const struct group *g)
+bool group_is_leader(const struct group *g)
 {
-    (void)n;
-    (void)g;
-    return 0;
+    return g->leads;
 }
 
 void group_on_preference(struct group *g, const struct raft_preference *preference)
 {
     (void)g;
     (void)preference;
-}
-
-void handover_begin(struct node *n, struct group *g)
-{
-    (void)n;
-    trace_add("hand over %u\n", g->id);
 }
 
 uint32_t leader_cache_find(const struct node *n, group_id group)
@@ -185,7 +177,17 @@ enum condition_fitness condition_fitness(const struct node *n, uint32_t node)
     if (!condition_may_lead(n, node)) {
         return CONDITION_BAD_DISK;
     }
-    return condition_is_avoided(n, node) ? CONDITION_AVOIDED : CONDITION_FIT;
+    return condition_is_avoided(n, node) ? CONDITION_DRAINED : CONDITION_FIT;
+}
+
+bool condition_is_fitter(const struct node *n, uint32_t peer)
+{
+    return condition_fitness(n, peer) > condition_fitness(n, SELF);
+}
+
+bool condition_is_impaired(const struct node *n, uint32_t node)
+{
+    return peers_node_is_impaired(n, node);
 }
 
 enum condition_space condition_space(const struct node *n, const struct group *g)
@@ -302,6 +304,17 @@ bool peers_node_is_impaired(const struct node *n, uint32_t node)
 bool peers_is_slow(const struct node *n, uint32_t node)
 {
     return peers_node_is_impaired(n, node);
+}
+
+bool peers_link_is_failing(const struct node *n, uint32_t node)
+{
+    return peers_node_is_impaired(n, node);
+}
+
+bool peers_is_indirect(const struct node *n, uint32_t node)
+{
+    (void)fake_peer(n, node);
+    return false;
 }
 
 const struct peer_hello *peers_hello_get(const struct node *n, uint32_t node)

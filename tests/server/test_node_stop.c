@@ -29,7 +29,7 @@ struct group {
 static struct node node;
 static struct group group, *groups[3] = {[2] = &group};
 static struct {
-    uint32_t down, full, stuck, requests, handed_to;
+    uint32_t down, full, stuck, unsettled, new, requests, handed_to;
     int transfer_rc, halt_code;
     bool has_times, has_audit;
     enum log_level level;
@@ -80,6 +80,17 @@ bool peers_is_stuck(const struct node *n, uint32_t id)
 {
     (void)n;
     return id == world.stuck;
+}
+
+bool peers_is_settled(const struct node *n, uint32_t id)
+{
+    (void)n;
+    return id != world.unsettled;
+}
+
+uint64_t peers_up_since_ms(const struct node *n, uint32_t id)
+{
+    return n->now_ms - HANDOVER_STABLE_MS + (id == world.new ? 1 : 0);
 }
 
 enum condition_fitness condition_fitness(const struct node *n, uint32_t id)
@@ -187,6 +198,20 @@ static void hands_over_to_the_most_up_to_date_healthy_voter(void **state)
     assert_int_equal(successor(), 0);
 }
 
+static void a_steady_voter_comes_first_and_then_the_preferred_one(void **state)
+{
+    (void)state;
+    node.now_ms += HANDOVER_STABLE_MS;
+    assert_int_equal(handover_successor(&node, &group, 3), 3);
+    world.unsettled = 3;
+    assert_int_equal(handover_successor(&node, &group, 3), 4);
+    world.new = 4;
+    assert_int_equal(handover_successor(&node, &group, 3), 1);
+    world.full = 1;
+    assert_int_equal(handover_successor(&node, &group, 3), 3);
+    assert_int_equal(successor(), 4);
+}
+
 static void a_sick_voter_takes_over_last_or_never(void **state)
 {
     (void)state;
@@ -266,6 +291,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(hands_over_to_the_most_up_to_date_healthy_voter),
+        T(a_steady_voter_comes_first_and_then_the_preferred_one),
         T(a_sick_voter_takes_over_last_or_never),
         T(handover_starts_at_once_and_is_retried_periodically),
         T(a_stop_completes_when_no_handover_or_work_is_left),

@@ -10,7 +10,6 @@
  */
 #include "common/base/arena.h"
 #include "rpc/peer/peer_tunnel.h"
-#include "server/peer/link_rule.h"
 #include "tests/sim/auth_sim.h"
 #include "tests/sim/tcp.h"
 #include "tests/sim/tunnel.h"
@@ -342,10 +341,10 @@ static bool begins_stream(struct kv_bytes frames)
 
 /* ---- sending, closing and events ---- */
 
-/* No other connection begins with so many PINGs. */
+/* No other connection begins with a PING. */
 static bool begins_test(struct kv_bytes frames)
 {
-    return frames.data[5] == PEER_PING && frames.len >= LINK_TEST_BYTES_MIN;
+    return frames.data[5] == PEER_PING;
 }
 
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames)

@@ -60,7 +60,7 @@ static struct {
     struct peer_status_point point;
     int auth[10]; /* By node: 1 + its rpc_auth_state; 0: unknown. */
     struct {
-        bool is_impaired, is_node_impaired, is_port_closed;
+        bool is_impaired, is_node_impaired, is_port_closed, is_repaired, is_indirect;
         uint64_t more_silent_ms;
     } links[10]; /* By node. */
     struct move moves[3];
@@ -130,6 +130,8 @@ RETURNS(bool, peers_is_port_closed(const struct node *n, uint32_t node),
         parts.links[node].is_port_closed)
 RETURNS(bool, peers_link_is_impaired(const struct node *n, uint32_t node),
         parts.links[node].is_impaired)
+RETURNS(bool, peers_link_is_failing(const struct node *n, uint32_t node),
+        !parts.links[node].is_repaired)
 RETURNS(bool, peers_node_is_impaired(const struct node *n, uint32_t node),
         parts.links[node].is_node_impaired)
 RETURNS(bool,
@@ -140,13 +142,15 @@ RETURNS(bool,
              .impaired_loss = parts.links[node].is_impaired ? 200 : 0,
              .packets = 3000 + node, .retransmits = 400 + node}, true))
 RETURNS(bool, peers_is_partitioned(const struct node *n, uint32_t node), false)
-RETURNS(bool, peers_is_indirect(const struct node *n, uint32_t node), false)
+RETURNS(bool, peers_is_indirect(const struct node *n, uint32_t node),
+        parts.links[node].is_indirect)
 RETURNS(uint32_t, peers_via(const struct node *n, uint32_t node), 0)
 RETURNS(const char *, peers_source(const struct node *n, uint32_t node), "")
 RETURNS(bool, bootstrap_is_blank(const struct node *n), false)
 RETURNS(bool, peers_is_stuck(const struct node *n, uint32_t node), false)
 RETURNS(bool, status_broadcast_is_full(const struct node *n, uint32_t node), false)
-RETURNS(uint32_t, handover_successor(const struct node *n, const struct group *g), 0)
+RETURNS(uint32_t, handover_successor(const struct node *n, const struct group *g,
+                                     uint32_t preferred), 0)
 void peers_tell_state(struct node *n) {}
 void replica_save_diag(const struct node *n, struct diag *out) {}
 RETURNS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)

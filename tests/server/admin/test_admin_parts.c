@@ -134,6 +134,9 @@ static void an_impaired_node_is_ready_only_if_a_quorum_needs_it(void **state)
     parts.links[7].is_node_impaired = false;
     fails_with(503, failed);
     assert_string_equal(get("/livez", NULL, 200), "ok\n");
+    parts.links[5].is_repaired = true;
+    fails_with(200, "");
+    parts.links[5].is_repaired = false;
 
     parts.links[9].is_port_closed = true;
     fails_with(200, failed);
@@ -525,6 +528,20 @@ static void each_link_has_its_marks_and_figures(void **state)
     assert_int_equal(diag_links_report(n, &arena, &r), 0);
     assert_true(diag_node_find(&r, 5)->diag.is_impaired);
     assert_true(diag_node_find(&r, 5)->diag.peers[0].is_impaired);
+
+    /* The marks and the tunnel outlast the fault. */
+    parts.links[2].is_impaired = parts.links[2].is_indirect = true;
+    parts.links[2].is_repaired = parts.links[5].is_repaired = true;
+    assert_int_equal(diag_links_report(n, &arena, &r), 0);
+    peers = diag_node_find(&r, 5)->diag.peers;
+    assert_false(diag_node_find(&r, 5)->diag.is_impaired);
+    assert_true(peers[0].is_heard);
+    assert_false(peers[0].is_impaired || peers[0].is_indirect);
+    (void)get("/metrics", NULL, 200);
+    assert_string_equal(lines("kvd_link_indirect{" OURS ",peer="),
+                        "\"2\"} 1\n\"7\"} 0\n\"9\"} 0\n");
+    assert_string_equal(lines("kvd_link_impaired{" OURS ",peer="),
+                        "\"2\"} 1\n\"7\"} 0\n\"9\"} 0\n");
 }
 
 static void cluster_metrics_come_from_the_report(void **state)

@@ -151,6 +151,25 @@ static void leads_while_it_alone_has_the_whole_log(void **state)
     net_free(net);
 }
 
+static void waits_for_the_hold_down_of_a_node_that_was_silent(void **state)
+{
+    struct net *net = balanced(3, 3);
+    uint32_t node = 3;
+
+    (void)state;
+    drain(net, 1);
+    drain(net, 2);
+    for (uint32_t hold_ms = 5000; hold_ms <= 20000; hold_ms *= 2) {
+        assert_int_equal(leads(net, node), GROUPS + 1);
+        net_isolate(net, node, true);
+        net_run_ms(net, 3000);
+        net_isolate(net, node, false);
+        assert_false(net_run_until(net, leads_some, &node, hold_ms));
+        net_run_ms(net, HANDOVER_MS);
+    }
+    net_free(net);
+}
+
 static void leaders_stay_if_all_nodes_are_drained(void **state)
 {
     struct net *net = balanced(3, 3);
@@ -285,6 +304,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(wins_no_election_after_a_failure_or_a_restart),
         cmocka_unit_test(is_drained_and_undrained_while_down),
         cmocka_unit_test(leads_while_it_alone_has_the_whole_log),
+        cmocka_unit_test(waits_for_the_hold_down_of_a_node_that_was_silent),
         cmocka_unit_test(leaders_stay_if_all_nodes_are_drained),
         cmocka_unit_test(a_single_node_can_be_undrained_after_a_restart),
         cmocka_unit_test(overrides_the_wish_to_lead),

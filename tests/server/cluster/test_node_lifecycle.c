@@ -535,8 +535,12 @@ static void a_stuck_disk_hands_over_all_leaders(void **state)
     expect("");
     after(1, balance_tick);
     expect("warn: disk log=stuck leaders=2\n"
-           "hand over 1\n"
-           "hand over 70\n");
+           "group 1 goes to 1\n"
+           "debug: group=1 node=2 transfer_to=1 result=begun\n"
+           "group 70 goes to 1\n"
+           "debug: group=70 node=2 transfer_to=1 result=begun\n"
+           "touched 1\n"
+           "touched 70\n");
     assert_int_equal(balance_deadline_ms(self), self->now_ms + BALANCE_FLEE_MS);
     balance_enable(self, false);
     after(BALANCE_FLEE_MS, balance_tick);

@@ -75,6 +75,18 @@ static void the_demand_follows_the_cause(void **state)
     assert_int_equal(link_rate_of(12500000, 15000000), 12500000);
 }
 
+static void a_link_returns_untested_to_a_load_that_it_has_carried(void **state)
+{
+    struct link_history late = history_of("LLL", 1000000);
+    struct link_demand failed = link_demand_of(&late, false);
+
+    (void)state;
+    assert_int_equal(link_carried_of(failed, 400000), 400000);
+    assert_int_equal(link_carried_of(failed, 9000000), 1000000);
+    assert_int_equal(link_demand_to_return(1000000, 750000).bytes_per_s, 0);
+    assert_int_equal(link_demand_to_return(1000000, 800000).bytes_per_s, 1200000);
+}
+
 static void a_burst_proves_its_rate_or_is_refused(void **state)
 {
     uint32_t refused = 0;
@@ -95,6 +107,16 @@ static void a_burst_proves_its_rate_or_is_refused(void **state)
         }
     }
     assert_true(refused > 0);
+}
+
+static void the_smallest_burst_may_take_as_long_as_the_demand_allows(void **state)
+{
+    struct link_burst b = {LINK_TEST_BYTES_MIN, 200};
+
+    (void)state;
+    assert_int_equal(link_burst_ms_max(b, (struct link_demand){90000, false}), 200);
+    assert_int_equal(link_burst_ms_max(b, (struct link_demand){9000, false}), 1000);
+    assert_int_equal(link_burst_ms_max(b, (struct link_demand){0}), 1800);
 }
 
 static void a_test_tolerates_one_lost_packet_in_a_hundred(void **state)
@@ -152,7 +174,9 @@ int main(void)
         cmocka_unit_test(only_a_lasting_and_current_fault_is_suspected),
         cmocka_unit_test(a_distance_is_no_delay_unless_other_peers_are_much_nearer),
         cmocka_unit_test(the_demand_follows_the_cause),
+        cmocka_unit_test(a_link_returns_untested_to_a_load_that_it_has_carried),
         cmocka_unit_test(a_burst_proves_its_rate_or_is_refused),
+        cmocka_unit_test(the_smallest_burst_may_take_as_long_as_the_demand_allows),
         cmocka_unit_test(a_test_tolerates_one_lost_packet_in_a_hundred),
         cmocka_unit_test(the_window_follows_the_throughput),
         cmocka_unit_test(a_hold_down_doubles_up_to_its_bound_and_is_forgotten),

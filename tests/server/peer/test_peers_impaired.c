@@ -6,15 +6,17 @@
 #include <cmocka.h>
 
 #include "rpc/feature_level.h"
+#include "server/admin/admin.h"
 #include "server/cluster/balance.h"
+#include "server/condition.h"
 #include "server/group/group_internal.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "tests/lib/node_net.h"
 
 enum {
-    NARROW_BYTES_PER_S = 20000,
-    VALUE_BYTES = 8000, /* Ten of them per second overfill a narrow link. */
+    NARROW_BYTES_PER_S = 60000,
+    VALUE_BYTES = 24000, /* Ten of them per second overfill a narrow link. */
     LARGE_BYTES = 256 * 1024,
 };
 
@@ -95,7 +97,18 @@ static bool node_1_leads(struct net *unused, void *ctx)
     return balance_leading(node(1)) > 0;
 }
 
-static void a_narrow_node_leads_again_only_after_a_test_and_later_each_time(
+static bool node_1_is_well(struct net *unused, void *ctx)
+{
+    struct admin_check checks[ADMIN_CHECKS];
+
+    (void)unused;
+    (void)ctx;
+    return admin_checks(node(1), checks) && !condition_is_impaired(node(2), 1) &&
+           !condition_is_impaired(node(3), 1);
+}
+
+/* The links stay narrow. */
+static void a_narrow_node_leads_again_once_it_carries_the_load_and_later_each_time(
     void **state)
 {
     (void)state;
@@ -103,19 +116,75 @@ static void a_narrow_node_leads_again_only_after_a_test_and_later_each_time(
     node_1_narrow(NARROW_BYTES_PER_S);
     load(9, 20);
     assert_only_node_1_is_impaired();
-    assert_int_equal(net_lines(net, "link=indirect"), 0);
-    /* Without load, the probes are on time. */
-    assert_false(net_run_until(net, node_1_leads, NULL, 60000));
-    node_1_narrow(0);
-    assert_true(net_run_until(net, node_1_leads, NULL, 10000));
+    assert_false(node_1_is_well(net, NULL));
+    assert_true(net_run_until(net, node_1_leads, NULL, 120000));
 
     net_run_ms(net, 3000);
-    node_1_narrow(NARROW_BYTES_PER_S);
     load(9, 20);
     assert_only_node_1_is_impaired();
-    node_1_narrow(0);
-    assert_false(net_run_until(net, node_1_leads, NULL, 18000));
+    assert_true(net_run_until(net, node_1_is_well, NULL, 60000));
+    assert_false(net_run_until(net, node_1_leads, NULL, 10000));
     assert_true(net_run_until(net, node_1_leads, NULL, 20000));
+    assert_int_equal(net_lines(net, "link=indirect"), 0);
+}
+
+static bool no_link_is_impaired(struct net *unused, void *ctx)
+{
+    (void)unused;
+    (void)ctx;
+    return !peers_knows_impaired_links(node(1));
+}
+
+/* With one key, one link of node 1 is idle, and keeps failing the other's test. */
+static void a_lasting_fault_is_no_relapse(void **state)
+{
+    (void)state;
+    cluster_start(0);
+    node_1_narrow(NARROW_BYTES_PER_S);
+    load(45, 1);
+    assert_only_node_1_is_impaired();
+    assert_int_equal(net_lines(net, "link=recovered"), 0);
+    node_1_narrow(0);
+    assert_true(net_run_until(net, no_link_is_impaired, NULL, 20000));
+}
+
+/* Gives node 1 a hold-down time of 40 s, and then repairs its links. */
+static void node_1_relapse(void)
+{
+    for (uint32_t faults = 1; faults <= 3; faults++) {
+        assert_true(net_run_until(net, node_1_leads, NULL, 60000));
+        net_run_ms(net, 3000);
+        node_1_narrow(NARROW_BYTES_PER_S);
+        load(9, 20);
+        node_1_narrow(0);
+    }
+    net_run_ms(net, 10000);
+    assert_only_node_1_is_impaired();
+}
+
+static void a_node_in_its_hold_down_is_ready_and_takes_over_from_drained_nodes(
+    void **state)
+{
+    uint32_t elections;
+
+    (void)state;
+    cluster_start(0);
+    node_1_relapse();
+    assert_true(net_run_until(net, node_1_is_well, NULL, 10000));
+    for (uint32_t id = 2; id <= 3; id++) {
+        struct net_answer answer;
+        struct rpc_request q;
+
+        rpc_request_init(&q, RPC_CLUSTER_DRAIN, 0);
+        q.node = id;
+        assert_int_equal(net_call_once(net, id, &q, &answer), 0);
+    }
+    net_run_ms(net, 2000);
+    assert_int_equal(balance_leading(node(1)), 4);
+    elections = net_lines(net, "became=leader");
+    net_run_ms(net, 10000);
+    assert_true(peers_node_is_impaired(node(2), 1));
+    assert_int_equal(net_lines(net, "became=leader"), elections);
 }
 
 static bool is_claimed(struct net *unused, void *ctx)
@@ -194,15 +263,7 @@ static void a_narrow_node_is_found_during_the_hold_down_of_another(void **state)
 {
     (void)state;
     cluster_start(0);
-    for (uint32_t faults = 1; faults <= 3; faults++) {
-        assert_true(net_run_until(net, node_1_leads, NULL, 60000));
-        net_run_ms(net, 3000);
-        node_1_narrow(NARROW_BYTES_PER_S);
-        load(9, 20);
-        node_1_narrow(0);
-    }
-    net_run_ms(net, 10000);
-    assert_only_node_1_is_impaired();
+    node_1_relapse();
     assert_true(balance_leading(node(2)) > 0);
 
     net_narrow(net, 2, 1, NARROW_BYTES_PER_S);
@@ -216,7 +277,14 @@ static void a_narrow_node_is_found_during_the_hold_down_of_another(void **state)
     assert_int_equal(balance_leading(node(2)), 0);
 }
 
-static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
+static bool link_is_direct(struct net *unused, void *ctx)
+{
+    (void)unused;
+    (void)ctx;
+    return path_is_direct(peers_find(node(1)->peers, 2));
+}
+
+static void a_narrow_link_has_a_tunnel_under_load_and_moves_no_leader(void **state)
 {
     uint32_t leaders[4];
 
@@ -225,10 +293,10 @@ static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
     for (uint32_t group = 0; group <= 3; group++) {
         leaders[group] = net_leader(net, group);
     }
-    net_narrow(net, 1, 2, NARROW_BYTES_PER_S / 2);
+    net_narrow(net, 1, 2, NARROW_BYTES_PER_S * 2 / 3);
     load(9, 20);
     assert_true(peers_is_indirect(node(1), 2));
-    net_run_ms(net, 30000);
+    load(30, 20);
     assert_true(peers_link_is_impaired(node(1), 2) &&
                 peers_link_is_impaired(node(2), 1));
     assert_int_equal(net_lines(net, "link=direct"), 0);
@@ -236,9 +304,19 @@ static void a_narrow_link_keeps_its_tunnel_and_moves_no_leader(void **state)
     for (uint32_t group = 0; group <= 3; group++) {
         assert_int_equal(net_leader(net, group), leaders[group]);
     }
+    assert_true(net_run_until(net, link_is_direct, NULL, 15000));
+}
+
+static void a_repaired_link_returns_under_load(void **state)
+{
+    (void)state;
+    cluster_start(0);
+    net_narrow(net, 1, 2, NARROW_BYTES_PER_S * 2 / 3);
+    load(20, 20);
+    assert_false(link_is_direct(net, NULL));
     net_narrow(net, 1, 2, 0);
-    net_run_ms(net, 15000);
-    assert_true(path_is_direct(peers_find(node(1)->peers, 2)));
+    load(15, 20);
+    assert_true(link_is_direct(net, NULL));
 }
 
 static void a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time(
@@ -272,6 +350,9 @@ static void a_distant_node_is_impaired_but_not_a_region_or_equal_distances(void 
     net->nodes[1].far_us = 400000;
     net_run_ms(net, 9000);
     assert_only_node_1_is_impaired();
+    net_run_ms(net, 30000);
+    assert_int_equal(net_lines(net, "link=recovered"), 0);
+    assert_false(node_1_is_well(net, NULL));
     net_free(net);
 
     cluster_start(0);
@@ -319,15 +400,21 @@ static void a_node_that_falls_silent_again_waits_longer_for_its_groups(void **st
     }
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(
-            a_narrow_node_leads_again_only_after_a_test_and_later_each_time, teardown),
+            a_narrow_node_leads_again_once_it_carries_the_load_and_later_each_time,
+            teardown),
+        cmocka_unit_test_teardown(
+            a_node_in_its_hold_down_is_ready_and_takes_over_from_drained_nodes,
+            teardown),
+        cmocka_unit_test_teardown(a_lasting_fault_is_no_relapse, teardown),
+        cmocka_unit_test_teardown(a_repaired_link_returns_under_load, teardown),
         cmocka_unit_test_teardown(
             a_narrow_node_is_found_during_the_hold_down_of_another, teardown),
-        cmocka_unit_test_teardown(a_narrow_link_keeps_its_tunnel_and_moves_no_leader,
-                                  teardown),
+        cmocka_unit_test_teardown(
+            a_narrow_link_has_a_tunnel_under_load_and_moves_no_leader, teardown),
         cmocka_unit_test_teardown(
             a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time, teardown),
         cmocka_unit_test_teardown(a_read_at_an_impaired_node_holds_no_writer_back,
@@ -343,5 +430,8 @@ int main(void)
             a_node_that_falls_silent_again_waits_longer_for_its_groups, teardown),
     };
 
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
