@@ -19,11 +19,13 @@ enum {
     DETECT_MS = 10000,    /* From a fault until the requests are judged, */
     JUDGED_MS = 25000,    /* for this long. */
     RETURN_MS = 90000,    /* From a repair until all roles are back. */
+    BACKLOG_MS = 400000,  /* The same from the end of the load on a narrow link. */
     DIRECT_MS = 500000,   /* After many changes of path, a tunnel stays 8 minutes. */
     RELAPSES = 2,
     HARMLESS_MS = 25000,
     QUORUM_MS = 30000,              /* For puts that need a degraded node. */
     WRITE_BYTES_PER_S = 250000,     /* 2 Mbit/s. */
+    IDLE_BYTES_PER_S = 32000,       /* For heartbeats and the tests of a direct path. */
     MISSED_BYTES = 5 * 1024 * 1024, /* By a node that catches up. */
     LOAD_KEYS = 60,
     TEST_PERCENT_MAX = 50, /* Of the bytes on equal links. */
@@ -219,13 +221,36 @@ static void service_check(struct sim *s)
     logs_check(s);
 }
 
+static void narrowest_widen(struct sim *s)
+{
+    for (uint32_t from = 0; from <= s->swarm.nodes; from++) {
+        for (uint32_t to = 0; to <= s->swarm.nodes; to++) {
+            struct sim_bottleneck *b = &s->bottlenecks[from][to];
+
+            if (b->bytes_per_s != 0) {
+                b->bytes_per_s = KV_MAX(b->bytes_per_s, (uint32_t)IDLE_BYTES_PER_S);
+            }
+        }
+    }
+}
+
+/* A narrow link stays narrow, unless it cannot even carry an idle cluster. */
 static void return_check(struct sim *s)
 {
     struct degraded *d = s->degraded;
 
-    repair(s);
     d->askers = d->load_bytes_per_s = 0;
-    roles_await(s);
+    if (d->is_narrow) {
+        narrowest_widen(s);
+        sim_note(s, 0, "load ended");
+        await(s, roles_are_back, BACKLOG_MS, "an idle narrow link has not its role");
+    } else {
+        repair(s);
+        await(s, roles_are_back, RETURN_MS, "a repaired node or link has not its role");
+    }
+    d->keeps_locks = false;
+    rest_await(s, &d->before, d->scenario);
+    repair(s);
 }
 
 static void fault_run(struct sim *s, enum fault fault)
@@ -555,10 +580,12 @@ void degraded_run(struct sim *s)
 
     KV_ASSERT(d != NULL);
     *d = (struct degraded){.scenario = scenario->name,
+                           .is_narrow = scenario->fault == FAULT_NARROW,
                            .healthy = all_nodes(s),
                            .load_keys = LOAD_KEYS,
                            .judged_us = UINT64_MAX};
     await(s, roles_are_back, START_MS, "a new cluster has not balanced its leaders");
+    d->before = rest_measure(s);
     if (!sim_failed(s)) {
         d->node = operator_leader(s, faults_draw_between(s, 1, s->last_group));
         d->askers = all_nodes(s);

@@ -11,6 +11,7 @@
 #define KV_TESTS_SIM_DEGRADED_H
 
 #include "tests/sim/partition.h"
+#include "tests/sim/rest.h"
 
 enum {
     DEGRADED_STEP_MS = 20,
@@ -22,6 +23,8 @@ struct degraded {
     const char *scenario; /* For messages. */
     uint32_t node, peer; /* The ends of the degraded link; peer 0: all of the node's. */
     uint64_t fault_us;
+    bool is_narrow; /* The bottlenecks limit only the bandwidth. */
+    struct rest before;
     /* The scenario sets these. */
     uint32_t askers;  /* Bits by node id: its clients send requests. */
     uint32_t healthy; /* The same: it sends large puts, and its clients are judged. */

@@ -8,6 +8,7 @@
 #include "server/admin/admin.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/peer/peers.h"
+#include "tests/sim/faults.h"
 #include "tests/sim/tunnel.h"
 
 enum {
@@ -52,7 +53,8 @@ static struct health health_get(struct sim *s, struct arena *arena)
 
 struct rest rest_measure(struct sim *s)
 {
-    struct rest r = {.bytes_per_s = traffic_measure(s)};
+    struct rest r = {.bytes_per_s = traffic_measure(s),
+                     .meta_leader = operator_leader(s, NODE_META_GROUP)};
     struct health health;
     struct arena arena;
 
@@ -96,8 +98,13 @@ static bool nodes_are_fit(const struct sim *s, char why[WHY_BYTES])
 static bool traffic_is_back(struct sim *s, const struct rest *before,
                             char why[WHY_BYTES])
 {
-    uint64_t bytes_per_s = traffic_measure(s);
+    uint64_t bytes_per_s;
 
+    /* Any node may lead `meta`, but heartbeats share frames only with their node's. */
+    if (operator_leader(s, NODE_META_GROUP) != before->meta_leader) {
+        (void)operator_transfer_to(s, NODE_META_GROUP, before->meta_leader);
+    }
+    bytes_per_s = traffic_measure(s);
     snprintf(why, WHY_BYTES,
              "the idle nodes send %" PRIu64 " bytes per second, and %" PRIu64 " before",
              bytes_per_s, before->bytes_per_s);

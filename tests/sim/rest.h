@@ -13,7 +13,8 @@
 /* An idle cluster before any fault. */
 struct rest {
     uint64_t bytes_per_s; /* Between all nodes. */
-    char findings[256];   /* Their ids, each between two spaces. */
+    uint32_t meta_leader;
+    char findings[256]; /* Their ids, each between two spaces. */
 };
 
 /* Both run the world, in which all nodes must be up and no client may send. */
