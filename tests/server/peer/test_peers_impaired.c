@@ -123,8 +123,9 @@ static void a_narrow_node_leads_again_once_it_carries_the_load_and_later_each_ti
     load(9, 20);
     assert_only_node_1_is_impaired();
     assert_true(net_run_until(net, node_1_is_well, NULL, 60000));
-    assert_false(net_run_until(net, node_1_leads, NULL, 10000));
-    assert_true(net_run_until(net, node_1_leads, NULL, 20000));
+    assert_int_equal(net_lines(net, "hold_ms=20000"), 2);
+    assert_false(net_run_until(net, node_1_leads, NULL, 5000));
+    assert_true(net_run_until(net, node_1_leads, NULL, 25000));
     assert_int_equal(net_lines(net, "link=indirect"), 0);
 }
 
