@@ -148,7 +148,10 @@ SHAPE(replica_shape, diag_replica, true,
       PLAIN(diag_replica, has_conflict, FLAG),
       PLAIN(diag_replica, is_unsaved, FLAG),
       PLAIN(diag_replica, is_stateless, FLAG),
-      PLAIN(diag_replica, base, NUMBER));
+      PLAIN(diag_replica, base, NUMBER),
+      PLAIN(diag_replica, uncommitted_ms, NUMBER),
+      PLAIN(diag_replica, is_overloaded, FLAG),
+      PLAIN(diag_replica, has_full_links, FLAG));
 
 SHAPE(ignored_shape, diag_ignored, false,
       PLAIN(diag_ignored, name, TEXT),

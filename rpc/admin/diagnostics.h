@@ -124,7 +124,10 @@ struct diag_replica {
     bool is_rollback_suspected; /* The replica does not vote until this clears. */
     uint64_t bytes;             /* Total size of keys and values. */
     uint64_t overdue_ms;        /* On the leader: the age of the oldest overdue key. */
-    uint64_t awaited_node;      /* It had the newest restored copy, which this lacks. */
+    uint64_t uncommitted_ms;    /* On the leader: an entry has waited so long. */
+    bool is_overloaded;         /* On the leader: it has lately refused late writes. */
+    bool has_full_links;   /* On the leader: writes have lately waited for links. */
+    uint64_t awaited_node; /* It had the newest restored copy, which this lacks. */
     /* The current configuration. voters_old is set only during joint consensus. */
     struct diag_ids voters, voters_old;
     uint64_t w, w_old; /* 0 means a majority. */

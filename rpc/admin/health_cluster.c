@@ -8,7 +8,8 @@
 enum {
     BEHIND_MS = 30000,
     OVERDUE_MS = 10000,
-    START_MS = 1000, /* By this uptime a node has tried to reach all peers. */
+    UNCOMMITTED_MS = 5000, /* The default deadline of a write. */
+    START_MS = 1000,       /* By this uptime a node has tried to reach all peers. */
 };
 
 /* Only a held node has the reports for a dry run, so these texts promise nothing. */
@@ -798,6 +799,35 @@ static void of_expiry(struct checker *j)
     }
 }
 
+static void of_writes(struct checker *j)
+{
+    struct health_list slow = {0};
+    uint64_t uncommitted_ms = 0;
+    bool has_full_links = false;
+
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        const struct diag_replica *r =
+            replica_on(j->r, j->leaders[i], j->r->groups[i].id);
+
+        if (r != NULL && (r->is_overloaded || r->uncommitted_ms >= UNCOMMITTED_MS)) {
+            health_list_add(&slow, r->group);
+            uncommitted_ms = KV_MAX(uncommitted_ms, r->uncommitted_ms);
+            has_full_links = has_full_links || r->has_full_links;
+        }
+    }
+    if (slow.count > 0) {
+        health_add(j, (struct topic){HEALTH_WARN, "overloaded", 0},
+                   has_full_links ? "write less, or give the links more bandwidth"
+                                  : "write less, or look for the slow node: kvctl top",
+                   "%s: writes are refused or time out, because %s; the oldest "
+                   "uncommitted entry has waited for %" PRIu64 " ms",
+                   health_groups(j, &slow),
+                   has_full_links ? "the links between nodes are full"
+                                  : "replication, disks or CPUs are too slow",
+                   uncommitted_ms);
+    }
+}
+
 void health_of_cluster(struct checker *j)
 {
     of_nodes(j);
@@ -814,7 +844,8 @@ void health_of_cluster(struct checker *j)
         health_ok(j, "behind", "no replica is behind");
     }
     of_work(j);
-    if (!j->is_strict) { /* Late expiry does not make it unsafe to stop a node. */
+    if (!j->is_strict) { /* Overload does not make it unsafe to stop a node. */
+        of_writes(j);
         of_expiry(j);
     }
 }

@@ -666,6 +666,29 @@ static void reports_overdue_key_expiry(void **state)
     FINDS("warn expiry-overdue");
 }
 
+static void reports_writes_that_cannot_commit_in_time(void **state)
+{
+    uint32_t leader = (uint32_t)world_replica(1, 2)->leader;
+    struct diag_replica *leading = world_replica(leader, 2);
+
+    (void)state;
+    world_replica(leader % 3 + 1, 2)->is_overloaded = true; /* A deposed leader. */
+    leading->has_full_links = true;
+    leading->uncommitted_ms = 4999;
+    FINDS("");
+    leading->uncommitted_ms = 5000;
+    FINDS("warn overloaded");
+    SAYS("group 2: writes are refused or time out, because the links between nodes are "
+         "full; the oldest uncommitted entry has waited for 5000 ms");
+    leading->uncommitted_ms = 700;
+    leading->is_overloaded = true;
+    leading->has_full_links = false;
+    FINDS("warn overloaded");
+    SAYS("group 2: writes are refused or time out, because replication, disks or CPUs "
+         "are too slow; the oldest uncommitted entry has waited for 700 ms");
+    assert_string_equal(found_without(leader), "");
+}
+
 static void reports_damaged_and_diverged_replicas(void **state)
 {
     (void)state;
@@ -858,6 +881,7 @@ static const struct CMUnitTest tests[] = {
     CASE(each_certificate_has_its_warning_period),
     CASE(reports_nodes_without_required_authentication),
     CASE(reports_overdue_key_expiry),
+    CASE(reports_writes_that_cannot_commit_in_time),
     CASE(reports_damaged_and_diverged_replicas),
     CASE(reports_a_scrubber_that_completes_no_pass),
     CASE(reports_moves_and_a_restore_in_progress),
