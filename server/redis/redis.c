@@ -351,7 +351,7 @@ static bool redis_has_room(const void *session)
 {
     const struct redis_session *s = session;
 
-    if (redis_input_is_short(s->frontend)) {
+    if (s->frontend->was_input_short || redis_input_is_short(s->frontend)) {
         return waiting_bytes(s) == 0;
     }
     return waiting_bytes(s) < REDIS_INPUT_BYTES_LEAST && !has_unauthenticated_input(s);
@@ -638,6 +638,20 @@ static void session_flush(struct redis_session *s)
     }
 }
 
+/* A session that was paused by a shortage may be blocked, and so never looks again. */
+static void shortage_note(struct redis *frontend)
+{
+    bool has_ended = frontend->was_input_short && !redis_input_is_short(frontend);
+
+    frontend->was_input_short = redis_input_is_short(frontend);
+    for (struct redis_session *s = has_ended ? redis_session_first(frontend) : NULL;
+         s != NULL; s = redis_session_next(s)) {
+        if (!s->is_closed) {
+            conn_resp_go_on(frontend->node, s->conn);
+        }
+    }
+}
+
 void redis_flush(struct node *n)
 {
     struct redis *frontend = n->redis;
@@ -654,6 +668,7 @@ void redis_flush(struct node *n)
         redis_sentinel_tick(frontend);
     }
     redis_keyspace_flush(frontend);
+    shortage_note(frontend);
     end = frontend->ready_end;
     /* Sessions that wake during this pass run in the next one. */
     while (!is_last && frontend->ready != NULL &&
@@ -669,6 +684,7 @@ void redis_flush(struct node *n)
         session_flush(s);
     }
     redis_sets_flush(frontend);
+    shortage_note(frontend);
 }
 
 /* Returns when redis_flush() is due: 0 if work is pending, UINT64_MAX if never. */

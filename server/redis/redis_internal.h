@@ -197,6 +197,7 @@ struct redis {
     struct redis_session *ready, **ready_end;
     uint32_t sessions_count;
     size_t in_bytes, held_bytes; /* Totals over all sessions. */
+    bool was_input_short;        /* At the latest flush. */
     size_t bytes_max;            /* The limit for each of these totals. */
     size_t parts_bytes;          /* The parts of all sessions, with their commands. */
     size_t gathered_bytes;       /* In replies being assembled: MGET, KEYS. */

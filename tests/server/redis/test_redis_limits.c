@@ -524,6 +524,26 @@ static void blocked_sessions_queue_one_command_each_when_input_is_short(void **s
                         "+OK");
 }
 
+static void a_blocked_session_is_read_again_when_the_shortage_ends(void **state)
+{
+    struct net *net = *state;
+    struct net_client *holder = net_connect(net, 1);
+    struct redis *redis;
+
+    assert_has(ask(net, holder, "kvd lock l holder 60000"), ":");
+    redis = net->nodes[1].node->redis;
+    redis->bytes_max = 5000;
+    (void)send_step(net, net_connect(net, 1),
+                    "kvd lock l first 60000 wait 300 ; set k <30000*x>");
+    net_run_ms(net, 10);
+    (void)send_step(net, net_connect(net, 1),
+                    "kvd lock l late 60000 wait 5000 ; <100*set k# v ; >ping");
+    net_run_ms(net, 10);
+    assert_true(redis_input_is_short(redis));
+    net_run_ms(net, 500);
+    assert_in_range(redis->in_bytes, 2000, 4000);
+}
+
 static void a_session_starts_one_command_at_a_time_when_parts_are_short(void **state)
 {
     struct net *net = *state;
@@ -898,6 +918,7 @@ REDIS_TESTS_MAIN(
     ALONE_TEST(a_transaction_has_its_bound_with_what_it_watches),
     ALONE_TEST(open_transactions_of_many_sessions_have_a_bound_together),
     ALONE_TEST(blocked_sessions_queue_one_command_each_when_input_is_short),
+    ALONE_TEST(a_blocked_session_is_read_again_when_the_shortage_ends),
     ALONE_TEST(a_session_starts_one_command_at_a_time_when_parts_are_short),
     ALONE_TEST(large_commands_in_flight_have_a_bound_together),
     ALONE_TEST(a_session_that_waits_keeps_no_memory_of_earlier_commands),
