@@ -1,6 +1,7 @@
 /* server/node_memory.c - lists what the parts of a node hold. */
 #include "server/node_memory.h"
 
+#include "server/feature/group_retry.h"
 #include "server/group/group_internal.h"
 #include "server/history/history_disk.h"
 #include "server/http/http_internal.h"
@@ -27,6 +28,7 @@ static void group_add(const struct group *g, struct memory_usage *u)
     log_tail_memory_add(&g->tail, u);
     history_memory_add(&g->history, u);
     lock_memory_add(g, u);
+    group_retry_memory_add(g, u);
 }
 
 static void conns_add(const struct conns *cs, struct memory_usage *u)

@@ -573,6 +573,31 @@ static int rehearse(struct apply *a, const struct raft_entry *entry, struct aren
     return rc;
 }
 
+bool apply_repeat(struct apply *a, struct kv_bytes payload, struct arena *keep,
+                  struct apply_result *out)
+{
+    uint64_t rev = apply_rev(a, state_meta_get(a->st)->applied.pos.index);
+    struct apply_result result = {
+        .entry_rev = rev, .rev = rev, .version = a->move.rule.version};
+    struct apply_receipt receipt;
+    struct command command;
+    bool waited;
+    int rc;
+
+    if (command_decode(payload, &command) != 0 || !apply_owns(a, command.slot)) {
+        return false;
+    }
+    arena_reset(&a->scratch);
+    waited = state_wait(a->st, true);
+    rc = apply_receipt_begin(a, &command, a->time_ms, keep, &receipt, &result);
+    (void)state_wait(a->st, waited);
+    if (rc != 0 || !result.is_repeated) {
+        return false;
+    }
+    *out = result;
+    return true;
+}
+
 int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena *keep)
 {
     struct apply_result result;

@@ -159,6 +159,12 @@ void apply_close(struct apply *a);
 KV_MUST_CHECK int apply_entry(struct apply *a, const struct raft_entry *entry,
                               struct arena *keep, struct apply_result *out);
 
+/* Looks for the stored result of a command with a session or an idempotency key, and
+ * changes nothing. Returns true if the command has been applied before. *out is then
+ * what a second entry would yield, with its values in `keep`. */
+KV_MUST_CHECK bool apply_repeat(struct apply *a, struct kv_bytes payload,
+                                struct arena *keep, struct apply_result *out);
+
 /* Reads the rows that apply_entry() would read, and changes nothing. The entry may be
  * any later one. Returns KV_ECOLD if the state's gate refused a read, or else 0. */
 KV_MUST_CHECK int apply_rehearse(struct apply *a, const struct raft_entry *entry,

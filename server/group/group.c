@@ -796,4 +796,5 @@ void group_stats_get(const struct group *g, struct group_stats *out)
     out->tail_bytes = g->tail.bytes;
     out->delta_bytes = state_delta_bytes(g->st);
     out->state_lost = g->lost.is_lost;
+    group_admission_stats_get(g, out);
 }

@@ -246,6 +246,10 @@ struct group_stats {
     uint64_t leader_since_ms; /* Who leads has been so, on the node's clock; 0: ever. */
     uint64_t created_ms;      /* As in struct apply. */
     uint64_t overdue_ms;      /* See group_ttl_overdue_ms(). */
+    uint64_t
+        uncommitted_ms;  /* A leader's oldest uncommitted entry is at least so old. */
+    bool is_overloaded;  /* The leader has lately refused a write as late. */
+    bool has_full_links; /* Its writes have lately waited for the links. */
     size_t tail_bytes, delta_bytes;
     bool state_lost; /* It waits for a snapshot of a leader. */
 };

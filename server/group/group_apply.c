@@ -303,6 +303,13 @@ static void reply_done(struct group *g, struct done *d)
     }
 }
 
+void group_apply_reply(struct group *g, struct request *req,
+                       const struct apply_result *result)
+{
+    stages_enter(req, TRACE_ANSWER, node_clock_us(g->node));
+    reply_done(g, &(struct done){.req = req, .result = *result});
+}
+
 /* Finds what waited at this index: own term (at most one; returned), or another. */
 static struct request *match(struct group *g, const struct raft_entry *e)
 {
@@ -431,6 +438,14 @@ static void slots_changed(struct group *g)
     g->node->hooks->handoff_applied(g->node, g);
 }
 
+static void applied_count(struct group *g, size_t bytes, const struct request *req)
+{
+    g->stats.applied++;
+    group_backlog_set(g, g->backlog_bytes - KV_MIN(g->backlog_bytes, bytes));
+    /* Queued writes count with their messages, which may exceed their entries. */
+    g->flow.bytes += KV_MAX(req != NULL ? req->message.len : 0, bytes);
+}
+
 /* Applies one entry; *out gets a request when one waits for it. *io_bytes grows by what
  * was read for it. */
 static bool apply_one(struct group *g, raft_index index, struct raft_entry entry,
@@ -466,9 +481,7 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
     if (g->node->env->ops->applied != NULL) {
         g->node->env->ops->applied(g->node->env, g, &entry, &out->result);
     }
-    g->stats.applied++;
-    group_backlog_set(g,
-                      g->backlog_bytes - KV_MIN(g->backlog_bytes, entry.payload.len));
+    applied_count(g, entry.payload.len, out->req);
     if (entry.type == RAFT_ENTRY_COMMAND) {
         if (command_kind_of(entry.payload) == COMMAND_EXPIRE) {
             group_store_expired(g);
@@ -598,6 +611,7 @@ void group_apply_flush(struct group *g)
     if (total == 0 || g->halted != 0) {
         return;
     }
+    write_flow_applied(&g->flow, g->now_ms, group_applied(g));
     g->propose_blocked = false;
     if ((group_applied(g) < g->commit && has_room(g)) || g->queued.head != NULL ||
         g->reads_queued.head != NULL || group_wants_slots(g)) {

@@ -50,6 +50,7 @@
     X(txn,          BEFORE, YES,   NO,       NO,    YES)     \
     X(move,         BEFORE, YES,   YES,      NO,    NO)      \
     X(set_w,        BEFORE, NO,    YES,      NO,    NO)      \
+    X(retry,        BEFORE, NO,    YES,      NO,    YES)     \
     X(replica_wait, BEFORE, NO,    YES,      NO,    NO)      \
     X(receipt,      BEFORE, YES,   NO,       YES,   NO)      \
     X(time,         BEFORE, YES,   NO,       NO,    NO)      \

@@ -75,6 +75,11 @@ static bool encode_entries(struct group *g, const struct raft_update *up,
 
     KV_ASSERT(up->entries_count <= FEED_ENTRIES_MAX);
     tail_make_room(g, up->entries[0].pos.index);
+    if (up->role == RAFT_LEADER) {
+        write_flow_appended(&g->flow, g->now_ms,
+                            up->entries[up->entries_count - 1].pos.index,
+                            g->node->backlog.bytes);
+    }
     for (uint32_t i = 0; i < up->entries_count; i++) {
         if (log_tail_append(&g->tail, &up->entries[i], &records[i]) != 0) {
             return false;
@@ -181,6 +186,7 @@ static void note_role(struct group *g, const struct raft_update *up)
         }
         g->handing_over = false;
         g->latency = (struct commit_latency){0};
+        g->flow = (struct write_flow){0};
     }
     g->role = up->role;
     g->leader = up->leader;

@@ -5,6 +5,7 @@
  *   group_handlers.c  the functions that handle each method
  *   group_feed.c      the one call of raft_step(), and the duties of its update
  *   group_write.c     writes in, proposals out
+ *   group_admission.c which queued writes are proposed, and which are refused
  *   group_command.c   the command that a request becomes
  *   group_apply.c     committed entries into the state, results to requests
  *   group_read.c      ReadIndex batches, gets and ranges
@@ -39,6 +40,7 @@
 #include "server/group/pending.h"
 #include "server/request/reply.h"
 #include "server/group/log_tail.h"
+#include "server/group/write_flow.h"
 #include "server/stages.h"
 
 enum {
@@ -155,6 +157,10 @@ struct group {
     raft_term jump_term;    /* A jump is being proposed in this term; 0 none. */
 
     struct commit_latency latency;
+    struct write_flow flow;
+    uint64_t shed_ms;       /* When the queue was last searched for late writes. */
+    uint64_t refused_ms;    /* When a write was last refused as late; 0: never. */
+    uint64_t links_full_ms; /* When writes last waited for the links; 0: never. */
 
     /* Reads. */
     struct request_list reads_queued;
@@ -303,6 +309,15 @@ void group_log_add(struct group *g, struct log_write *w);
 /* The core's access to the log. */
 struct raft_log_reader group_reader(struct group *g);
 
+/* ---- group_admission.c ---- */
+
+/* Returns how many of the first `max` queued writes may be appended now. */
+uint32_t group_admission_count(struct group *g, uint32_t max);
+/* Call after proposing. Refuses the queued writes that cannot commit in time. */
+void group_admission_shed(struct group *g);
+/* Fills the fields that tell an operator why writes wait. */
+void group_admission_stats_get(const struct group *g, struct group_stats *out);
+
 /* ---- group_write.c ---- */
 
 /* Validators (server/handlers.h) of kv.touch and of changes of the cluster map. */
@@ -313,6 +328,8 @@ void group_write_flush(struct group *g);
 KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
 /* Ends what waits for indexes up to `index`, whose terms are not known any more. */
 void group_write_lost(struct group *g, raft_index index);
+/* Completes a request whose entry may still be applied. */
+void group_write_end_unknown(struct group *g, struct request *req, const char *why);
 /* Queues a read that has been served, but whose answer needs an entry. */
 void group_write_queue_read(struct group *g, struct request *req);
 /* True if a request was proposed at `index`, and still waits. */
@@ -342,6 +359,9 @@ void group_write_stop(struct group *g);
 /* ---- group_apply.c ---- */
 
 void group_apply_flush(struct group *g);
+/* Completes a write with the result of an applied entry, or reroutes it. */
+void group_apply_reply(struct group *g, struct request *req,
+                       const struct apply_result *result);
 /* Returns false, and wakes the group, if costly work must wait for a later turn. The
  * caller charges the work to the node's apply_budget. */
 bool group_budget_admit(struct group *g);

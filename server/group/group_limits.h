@@ -11,7 +11,7 @@ struct group_limits {
     uint32_t batch_max;         /* Writes per PROPOSE event. */
     size_t batch_bytes_max;     /* Bytes per PROPOSE event; one write always fits. */
     uint32_t ring_max;          /* Unapplied indexes with requests; at most 4096. */
-    size_t undurable_bytes_max; /* Log bytes awaiting fsync; then writes get BUSY. */
+    size_t undurable_bytes_max; /* Log bytes awaiting fsync; then writes wait. */
     uint32_t read_batches_max;  /* ReadIndex rounds not yet served; at most 128. */
     uint32_t read_count_max;    /* Requests per ReadIndex round. */
     size_t serve_bytes_max;     /* Bytes read per event loop iteration of the node. */

@@ -3,6 +3,8 @@
  *   queued ──PROPOSE──► ring[index] ──applied, own term──► done
  *     │                    ├──applied, another term──► certainly not done: router
  *     │                    └──deadline, or the index went by in a snapshot──► UNKNOWN
+ *     ├──cannot commit in time (write_flow.h)──► BUSY
+ *     ├──an earlier attempt is in the log──► waits for it (group_retry.h)
  *     └──deadline──► TIMEOUT (nothing was appended);  not leader──► router
  */
 #include "rpc/feature_level.h"
@@ -13,6 +15,7 @@
 #include "server/feature/group_barrier.h"
 #include "server/feature/group_eval.h"
 #include "server/feature/group_replica_wait.h"
+#include "server/feature/group_retry.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_store.h"
 #include "server/lock/group_fence.h"
@@ -64,16 +67,7 @@ static bool space_turns_away(struct group *g, struct request *req,
     return true;
 }
 
-/* Records that the disk still reads. The first chunk, the last and the spare one are
- * there however little they hold: they count for nothing. */
-static bool undurable_full(const struct group *g)
-{
-    return g->tail.chunks_bytes > g->options.tail_bytes_max +
-                                      g->options.limits.undurable_bytes_max +
-                                      3 * (size_t)TAIL_CHUNK_BYTES;
-}
-
-/* Why a write cannot be taken now, or NULL. */
+/* Why a write cannot be queued, or NULL. */
 static const char *write_refusal(const struct group *g, const struct request *req)
 {
     enum priority priority = req->priority;
@@ -81,12 +75,7 @@ static const char *write_refusal(const struct group *g, const struct request *re
     if (rpc_method_tells_values(req->rpc.method) && !reply_has_room(req)) {
         return "too many replies are unread; read them and try again";
     }
-    if (priority != PRIORITY_URGENT && state_full(g->st)) {
-        return "the leader's write buffer is full until a checkpoint completes; try "
-               "again";
-    }
-    if (g->queued.count >= priority_bound(priority, g->options.limits.queued_max) ||
-        (priority != PRIORITY_URGENT && undurable_full(g))) {
+    if (g->queued.count >= priority_bound(priority, g->options.limits.queued_max)) {
         return "too many writes are in flight; try again";
     }
     return NULL;
@@ -153,6 +142,21 @@ bool group_write_touch_request(struct group *g, struct request *req)
     return true;
 }
 
+static void write_queue(struct group *g, struct request *req)
+{
+    /* A queue that is not held is proposed in this turn, which finds retries too. */
+    raft_index earlier = g->flow.is_held ? group_retry_find(g, req) : 0;
+
+    if (earlier != 0) {
+        group_retry_wait(g, req, earlier);
+        return;
+    }
+    if (request_is_redis_batch(req)) {
+        group_eval_prefetch(g, req);
+    }
+    request_list_push_write(&g->queued, req, g->flow.is_held);
+}
+
 void group_submit(struct group *g, struct request *req)
 {
     const struct group_handler *handler = &group_handlers[req->rpc.method];
@@ -212,10 +216,7 @@ void group_submit(struct group *g, struct request *req)
             write_refuse(g, req, why);
             return;
         }
-        if (request_is_redis_batch(req)) {
-            group_eval_prefetch(g, req);
-        }
-        request_list_push_write(&g->queued, req);
+        write_queue(g, req);
     }
     group_note_deadline(g, req);
     group_wake(g);
@@ -225,7 +226,7 @@ void group_write_queue_read(struct group *g, struct request *req)
 {
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    request_list_push_write(&g->queued, req);
+    request_list_push_write(&g->queued, req, g->flow.is_held);
     group_note_deadline(g, req);
     group_wake(g);
 }
@@ -371,7 +372,7 @@ void group_write_outdated(struct group *g, raft_index after, raft_term term)
     }
 }
 
-static void end_unknown(struct group *g, struct request *req, const char *why)
+void group_write_end_unknown(struct group *g, struct request *req, const char *why)
 {
     if (!req->is_write) {
         g->stats.not_done++;
@@ -392,7 +393,7 @@ static void end_chain_unknown(struct group *g, struct request *chain, const char
 
         chain = req->next;
         req->next = NULL;
-        end_unknown(g, req, why);
+        group_write_end_unknown(g, req, why);
     }
 }
 
@@ -456,12 +457,22 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
     for (struct request *req = g->queued.head; req != NULL && b->count < max;
          req = next) {
         bool is_run = request_is_redis_batch(req);
+        raft_index earlier;
         struct command c;
         size_t len;
         int rc = 0;
 
         next = req->next;
         if (batch_defers(g, req)) {
+            continue;
+        }
+        earlier = group_retry_note(g, req, g->last.index + b->count + 1);
+        if (earlier > g->last.index) {
+            return; /* It is in this batch, which may still fail. */
+        }
+        if (earlier != 0) {
+            request_list_remove(&g->queued, req);
+            group_retry_wait(g, req, earlier);
             continue;
         }
         if (is_run &&
@@ -584,7 +595,7 @@ static void propose_queued(struct group *g)
     uint32_t max = g->options.limits.batch_max;
 
     while (g->queued.head != NULL && !g->propose_blocked) {
-        uint32_t fitting = backlog_room(g, max);
+        uint32_t fitting = backlog_room(g, group_admission_count(g, max));
         int rc;
 
         max = KV_MIN(max, flight_room(g));
@@ -714,9 +725,13 @@ void group_write_flush(struct group *g)
     if (g->queued.head != NULL) {
         space_check_queued(g);
     }
-    if (!group_move_holds(g) && !group_time_holds(g)) {
-        propose_queued(g);
+    if (group_move_holds(g) || group_time_holds(g)) {
+        /* This wait says nothing about capacity. */
+        write_flow_hold(&g->flow, g->now_ms, false);
+        return;
     }
+    propose_queued(g);
+    group_admission_shed(g);
 }
 
 /* ---- deadlines and the end ---- */
@@ -753,7 +768,7 @@ static void expire_slot(struct group *g, struct request **slot, uint64_t now_ms,
         *link = req->next;
         req->next = NULL;
         g->proposed_count--;
-        end_unknown(
+        group_write_end_unknown(
             g, req,
             group_leads(g)
                 ? "timed out before enough replicas had stored the write"

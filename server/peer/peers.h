@@ -92,6 +92,11 @@ uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to);
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
                        uint64_t hash);
 
+/* Returns true if a write of so many bytes may be forwarded now. Once half of a link's
+ * window is full, forwarded writes get at most a quarter of its rate, and log entries
+ * the rest. */
+KV_MUST_CHECK bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes);
+
 /* Passes a request on. It is sent at the turn's end; router_forward_unsent() follows
  * when even that fails. 0; KV_ECLOSED (no link), KV_EBUSY (its queue is full): then
  * nothing was sent and nothing will be. */

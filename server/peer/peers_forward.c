@@ -13,7 +13,39 @@ enum {
     /* The same for large answers to reads: entries go the same way, and need room. */
     FORWARD_VALUES_BYTES_MAX = PEERS_APPEND_QUEUE_BYTES_MAX / 2,
     FORWARD_SMALL_BYTES = 1024, /* Of an answer that is sent in any case. */
+    /* Of the window, per PEERS_LOOK_MS. That is about a sixth of the link's rate. */
+    FORWARD_SHARE_PARTS = 32,
 };
+
+bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes)
+{
+    struct peer *p = peers_find(n->peers, node);
+    uint32_t share_bytes;
+
+    if (p == NULL || p->link == NULL ||
+        n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len <
+            p->window_bytes / 2) {
+        return true;
+    }
+    share_bytes = p->window_bytes / FORWARD_SHARE_PARTS;
+    /* Entries alone can keep the link full. A large write gets half of the share. */
+    if (bytes > share_bytes) {
+        if (n->now_ms < p->forward_large_ms) {
+            return false;
+        }
+        p->forward_large_ms = n->now_ms + 2 * bytes * PEERS_LOOK_MS / share_bytes;
+        return true;
+    }
+    if (n->now_ms >= p->forward_share_ms + PEERS_LOOK_MS) {
+        p->forward_share_ms = n->now_ms;
+        p->forward_share_bytes = 0;
+    }
+    if (p->forward_share_bytes + bytes > share_bytes) {
+        return false;
+    }
+    p->forward_share_bytes += (uint32_t)bytes;
+    return true;
+}
 
 int peers_forward(struct node *n, const struct peers_forward *f)
 {

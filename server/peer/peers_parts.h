@@ -299,6 +299,10 @@ struct peer {
     struct peer_probes probes;
     struct peer_impairment impairment;
     uint32_t window_bytes; /* At most PEERS_WINDOW_BYTES. */
+    /* Writes that were forwarded over a full link since forward_share_ms. */
+    uint32_t forward_share_bytes;
+    uint64_t forward_share_ms;
+    uint64_t forward_large_ms; /* When the next larger one may be forwarded over it. */
 
     /* The last process that was refused because another one runs as this node. */
     uint64_t twin_nonce;

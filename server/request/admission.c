@@ -8,11 +8,17 @@
 #include "server/node.h"
 #include "server/request/reply.h"
 
+static void refusal_format(struct node *n, enum priority priority, uint32_t wait_ms,
+                           const char *cause, struct rpc_error *out)
+{
+    request_pool_refusals(n->requests)[priority]++;
+    rpc_error_overload_format(wait_ms, cause, out);
+}
+
 void admission_error(struct node *n, enum priority priority, uint64_t length,
                      const char *cause, struct rpc_error *out)
 {
-    request_pool_refusals(n->requests)[priority]++;
-    rpc_error_overload_format(priority_wait_ms(priority, length), cause, out);
+    refusal_format(n, priority, priority_wait_ms(priority, length), cause, out);
 }
 
 void admission_pool_error(struct node *n, enum priority priority, struct rpc_error *out)
@@ -26,17 +32,38 @@ void admission_pool_error(struct node *n, enum priority priority, struct rpc_err
     admission_error(n, priority, request_pool_bytes(n->requests) / 1024, cause, out);
 }
 
-void admission_reply(struct request *req, uint64_t length, const char *format, ...)
+KV_PRINTF(3, 0)
+static void refusal_reply(struct request *req, uint32_t wait_ms, const char *format,
+                          va_list args)
 {
     char cause[KV_ERROR_TEXT_MAX + 1];
     struct rpc_error error;
+
+    (void)vsnprintf(cause, sizeof cause, format, args);
+    refusal_format(req->node, req->priority, wait_ms, cause, &error);
+    reply_error(req, KV_EBUSY, "%s", error.text);
+}
+
+void admission_reply(struct request *req, uint64_t length, const char *format, ...)
+{
     va_list args;
 
     va_start(args, format);
-    (void)vsnprintf(cause, sizeof cause, format, args);
+    refusal_reply(req, priority_wait_ms(req->priority, length), format, args);
     va_end(args);
-    admission_error(req->node, req->priority, length, cause, &error);
-    reply_error(req, KV_EBUSY, "%s", error.text);
+}
+
+void admission_reply_late(struct request *req, uint64_t waiting_ms, const char *format,
+                          ...)
+{
+    /* The client returns well before the waiting work is done. */
+    uint64_t wait_ms = KV_MAX(waiting_ms / 4, (uint64_t)PRIORITY_WAIT_MS_MIN);
+    va_list args;
+
+    va_start(args, format);
+    refusal_reply(req, (uint32_t)KV_MIN(wait_ms, (uint64_t)PRIORITY_WAIT_MS_MAX),
+                  format, args);
+    va_end(args);
 }
 
 /* The txn.end of an aborted attempt outlives its transaction, so these can pile up at a

@@ -27,5 +27,8 @@ void admission_pool_error(struct node *n, enum priority priority,
 /* Completes `req` with an admission_error(). */
 void admission_reply(struct request *req, uint64_t length, const char *format, ...)
     KV_PRINTF(3, 4);
+/* The same for a write that would miss its deadline, behind `waiting_ms` of work. */
+void admission_reply_late(struct request *req, uint64_t waiting_ms, const char *format,
+                          ...) KV_PRINTF(3, 4);
 
 #endif

@@ -13,6 +13,7 @@ enum {
     REQUEST_OWNER_BYTES = 256, /* Of whoever gets the answer: so much is fetched. */
     /* Of one write: none starves, and passing takes time in proportion to writes. */
     REQUEST_PASSED_MAX = 64,
+    REQUEST_LARGER_MIN = 8, /* A write passes those that are so many times as large. */
     REQUEST_MAGIC_FREE = 0x46524545,
     REQUEST_LATE_MS = 100, /* No request is under way so long after its deadline. */
 };
@@ -78,21 +79,54 @@ void request_list_push_read(struct request_list *l, struct request *req)
     l->ahead = req;
 }
 
-/* Its own acquire, and what was written with its token, must come before a release. */
-static bool may_pass(const struct request *release, const struct request *other)
+/* Returns how many writes of the size of `req` fit into `other`. */
+static size_t size_ratio(const struct request *req, const struct request *other)
 {
-    return other->passed < REQUEST_PASSED_MAX && other->priority != PRIORITY_URGENT &&
+    return KV_MIN(other->message.len / KV_MAX(req->message.len, (size_t)1),
+                  (size_t)UINT16_MAX - REQUEST_PASSED_MAX);
+}
+
+/* Its own acquire, and what was written with its token, must come before a release. */
+static bool release_may_pass(const struct request *release, const struct request *other)
+{
+    return other->passed < REQUEST_PASSED_MAX + size_ratio(release, other) &&
            other->slot != release->slot && other->outer_fences.len == 0 &&
            !kv_bytes_equal(other->rpc.options.fence_lock, release->rpc.key);
 }
 
-void request_list_push_write(struct request_list *l, struct request *req)
+/* Redis batches depend on their order, and so do the steps of a transaction. Writes of
+ * one key keep theirs too. */
+static bool keeps_order(const struct request *req, const struct request *other)
 {
-    bool passes =
+    enum rpc_kind kind = rpc_method_kind(req->rpc.method);
+
+    if (kind != rpc_method_kind(other->rpc.method)) {
+        return req->slot == other->slot;
+    }
+    if (kind == RPC_KIND_KEY) {
+        return kv_bytes_equal(req->rpc.key, other->rpc.key);
+    }
+    return kind == RPC_KIND_RUN || kind == RPC_KIND_PART || req->slot == other->slot;
+}
+
+/* A large write is passed by about as many bytes as it has itself. */
+static bool small_may_pass(const struct request *req, const struct request *other)
+{
+    size_t ratio = size_ratio(req, other);
+
+    return ratio >= REQUEST_LARGER_MIN && other->passed < ratio &&
+           !keeps_order(req, other);
+}
+
+void request_list_push_write(struct request_list *l, struct request *req, bool is_held)
+{
+    bool is_release =
         req->priority == PRIORITY_URGENT && priority_is_of_lease(req->rpc.method);
     struct request *before = l->tail;
 
-    while (passes && before != NULL && may_pass(req, before)) {
+    while ((is_release || is_held) && before != NULL &&
+           before->priority != PRIORITY_URGENT &&
+           (is_release ? release_may_pass(req, before) : small_may_pass(req, before))) {
         before->passed++;
         before = before->prev;
     }

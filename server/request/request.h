@@ -141,14 +141,15 @@ struct request {
     uint16_t slot;
     group_id group;
     enum priority priority;
-    uint8_t passed; /* By so many urgent writes, in its group's queue. */
+    uint16_t passed; /* By so many writes, in its group's queue. */
     bool is_write;
-    bool is_part;      /* Part of a range: `group` is asked, not the key. */
-    bool may_defer;    /* Its sender can read the rows later (group_range_read()). */
-    bool is_wide;      /* A transaction of several slots, */
-    bool is_cross;     /* and of several groups (coordinator.h). */
-    bool is_local;     /* A read that this replica answers without leading. */
-    bool wants_index;  /* Its wanted_rev is a log index instead of a revision. */
+    bool has_no_receipt; /* It has waited for an entry that was not its own. */
+    bool is_part;        /* Part of a range: `group` is asked, not the key. */
+    bool may_defer;      /* Its sender can read the rows later (group_range_read()). */
+    bool is_wide;        /* A transaction of several slots, */
+    bool is_cross;       /* and of several groups (coordinator.h). */
+    bool is_local;       /* A read that this replica answers without leading. */
+    bool wants_index;    /* Its wanted_rev is a log index instead of a revision. */
     bool may_resend;   /* A deduplicated write that the router sends to a new leader. */
     bool may_be_held;  /* A write that is sent again: another node may have done it. */
     bool is_cancelled; /* FROM_INTERNAL: its owner's client has disconnected. */
@@ -172,6 +173,7 @@ struct request {
     uint32_t sent_to;          /* FORWARDED: the node. */
     uint32_t tries;            /* Attempts that certainly did nothing. */
     uint64_t retry_ms;         /* WAITING: not before. */
+    uint64_t link_full_ms;     /* When it first waited for room on a link; 0: never. */
 
     struct request *prev, *next; /* Of the one list it is in. */
     struct arena arena;          /* Everything of this request; freed at its end. */
@@ -195,8 +197,9 @@ void request_list_insert(struct request_list *l, struct request *before,
                          struct request *req);
 /* As a push; but an urgent read goes ahead of all other priorities. */
 void request_list_push_read(struct request_list *l, struct request *req);
-/* The same; but a release passes the writes that have nothing to do with its lock. */
-void request_list_push_write(struct request_list *l, struct request *req);
+/* The same; but a release passes the writes that have nothing to do with its lock. If
+ * the queue `is_held`, other writes pass much larger ones. */
+void request_list_push_write(struct request_list *l, struct request *req, bool is_held);
 /* Moves all of `first` in front of those of `l`. */
 void request_list_join(struct request_list *first, struct request_list *l);
 void request_list_remove(struct request_list *l, struct request *req);

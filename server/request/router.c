@@ -1,6 +1,7 @@
 /* server/request/router.c - finds the leader for a request, or lets it wait for one. */
 #include "server/cluster/change.h"
 #include "server/group/group.h"
+#include "server/group/write_flow.h"
 #include "server/request/router.h"
 
 #include <stdio.h>
@@ -302,6 +303,29 @@ static struct kv_bytes forward_message(struct node *n, struct request *req,
     return b->error == 0 ? buf_bytes(b) : kv_bytes(NULL, 0);
 }
 
+/* A write waits for room on a link as long as it could wait in its leader's queue. A
+ * part of a transaction has a short deadline, and its coordinator tries again. */
+static void link_await(struct node *n, struct request *req, uint32_t leader)
+{
+    uint64_t waited_ms;
+
+    if (req->link_full_ms == 0) {
+        req->link_full_ms = n->now_ms;
+    }
+    waited_ms = n->now_ms - req->link_full_ms;
+    if (!req->is_part &&
+        FLOW_QUEUE_PARTS * waited_ms > req->deadline_ms - req->link_full_ms) {
+        admission_reply_late(req, waited_ms,
+                             "group %u: the link to its leader, node %u, is full; "
+                             "write less, or use a longer timeout",
+                             req->group, leader);
+        return;
+    }
+    req->retry_ms =
+        n->now_ms + 1 + KV_MIN(waited_ms / 8, (uint64_t)ROUTER_BACKOFF_MS_MAX);
+    wait_push(n, req, req->group);
+}
+
 static void forward(struct node *n, struct request *req, uint32_t leader)
 {
     struct router *r = n->router;
@@ -332,6 +356,7 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
         wait_push(n, req, req->group);
         return;
     }
+    req->link_full_ms = 0;
     r->forward_id++;
     r->stats.forwards++;
     req->sent_forward_id = f.id;
@@ -502,6 +527,9 @@ static void route(struct node *n, struct request *req)
         if (!cut_off_refuses(n, req, req->group)) {
             wait_push(n, req, req->group);
         }
+    } else if (req->is_write && req->priority != PRIORITY_URGENT &&
+               !peers_forward_admit(n, leader, req->message.len)) {
+        link_await(n, req, leader);
     } else if (!index_read_submit(n, req)) {
         forward(n, req, leader);
     }
@@ -715,6 +743,9 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
         return;
     }
     forward_remove(n, req);
+    if (req->message.len >= FLOW_FREE_BYTES) {
+        router_wake(n, req->group); /* Other large writes may wait for the link. */
+    }
     code = rpc_tail_error(tail, &text);
     if (code == KV_ENOTLEADER) {
         forward_again(n, req, node_of_address(n, text));

@@ -177,7 +177,7 @@ static void a_read_waits_for_its_index(void **state)
     group_raft_status(f->group, &status);
     assert_true(status.applied < status.commit);
     assert_true(state_delta_bytes(group_state(f->group)) < 2 * 16 * 1024);
-    for (uint64_t ticket = w->tickets; ticket > 0 && waiting == 0; ticket--) {
+    for (uint64_t ticket = 1; ticket <= w->tickets && waiting == 0; ticket++) {
         waiting = fake_reply_of(w, ticket)->done ? 0 : ticket;
     }
     assert_true(waiting > 0); /* Committed, not applied. */
@@ -185,12 +185,14 @@ static void a_read_waits_for_its_index(void **state)
                    (int)(waiting - 1) % 100);
     get = fake_get(f, key);
     assert_false(fake_reply_of(w, get)->done);
-    assert_int_equal(fake_reply_of(w, fake_put(f, "x", "y"))->error, KV_EBUSY);
+    waiting = fake_put(f, "x", "y");
+    assert_false(fake_reply_of(w, waiting)->done);
 
     fake_settle(w);
     assert_true(fake_reply_of(w, get)->done);
     assert_true(fake_reply_of(w, get)->found);
-    fake_put_ok(f, "x", "y");
+    assert_true(fake_reply_of(w, waiting)->done);
+    assert_int_equal(fake_reply_of(w, waiting)->error, 0);
     fake_world_free(w);
 }
 

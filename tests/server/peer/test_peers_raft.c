@@ -288,6 +288,29 @@ static int forward(uint32_t node, enum priority priority, group_id part_of)
     return peers_forward(self, &f);
 }
 
+static void forwarded_writes_get_a_small_share_of_a_full_link(void **state)
+{
+    const uint32_t share_bytes = PEERS_WINDOW_BYTES / 32;
+    struct peer *p;
+
+    (void)state;
+    start_linked();
+    p = peers_find(self->peers, 3);
+    p->window_bytes = PEERS_WINDOW_BYTES;
+    fx.queued = PEERS_WINDOW_BYTES / 2;
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes));
+    assert_false(peers_forward_admit(self, 3, share_bytes + 1));
+    assert_true(peers_forward_admit(self, 3, share_bytes));
+    assert_false(peers_forward_admit(self, 3, 1));
+    self->now_ms += PEERS_LOOK_MS;
+    assert_true(peers_forward_admit(self, 3, 1));
+    assert_false(peers_forward_admit(self, 3, share_bytes + 1));
+    self->now_ms += 19 * PEERS_LOOK_MS;
+    assert_true(peers_forward_admit(self, 3, share_bytes + 1));
+    fx.queued = 0;
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes));
+}
+
 static void each_priority_has_its_room_on_a_link(void **state)
 {
     start_linked();
@@ -430,6 +453,7 @@ int main(int argc, char **argv)
         PEER_TEST(a_link_has_room_for_its_window_less_what_is_queued),
         PEER_TEST(a_node_speaks_for_its_own_replicas_only),
         PEER_TEST(a_fetch_returns_an_entry_only_if_index_and_hash_match),
+        PEER_TEST(forwarded_writes_get_a_small_share_of_a_full_link),
         PEER_TEST(each_priority_has_its_room_on_a_link),
         PEER_TEST(large_answers_to_reads_give_way),
         PEER_TEST(detects_duplicate_forwards_of_one_process),

@@ -75,7 +75,7 @@ static void large_values_on_a_slow_link_are_sent_once_without_an_election(void *
     }
     net_run_ms(net, 20);
     peers_stats_get(net->nodes[net_leader(net, 1)].node, &stats);
-    assert_in_range(stats.queued_bytes, 2 * BYTES, 2 * (PEERS_WINDOW_BYTES + BYTES));
+    assert_in_range(stats.queued_bytes, BYTES, 2 * (PEERS_WINDOW_BYTES + BYTES));
     for (uint32_t i = 0; i < WRITERS; i++) {
         struct rpc_decoder d;
         struct rpc_reply reply;

@@ -181,12 +181,12 @@ static void at_most_64_releases_overtake_a_write(void **state)
     struct request_list list = {0};
 
     (void)state;
-    request_list_push_write(&list, &put);
+    request_list_push_write(&list, &put, false);
     for (size_t i = 0; i < KV_ARRAY_COUNT(releases); i++) {
         rpc_request_init(&releases[i].rpc, RPC_LOCK_RELEASE, 0);
         releases[i].rpc.key = kv_bytes_str("lock");
         releases[i].priority = PRIORITY_URGENT;
-        request_list_push_write(&list, &releases[i]);
+        request_list_push_write(&list, &releases[i], false);
     }
     for (size_t i = 0; i <= KV_ARRAY_COUNT(releases); i++) {
         assert_ptr_equal(request_list_pop(&list),

@@ -121,6 +121,33 @@ static void a_write_is_passed_on_once(void **state)
     net_free(net);
 }
 
+static void a_full_link_takes_small_writes_and_few_large_ones(void **state)
+{
+    static const uint8_t value[500 * 1000];
+    struct filter f;
+    struct net *net = ready(3, &f);
+    uint32_t leader = net_leader(net, 1), other = leader % 3 + 1;
+    struct rpc_request q;
+    uint64_t begin_us;
+    char text[256];
+
+    (void)state;
+    net->link_queued = PEERS_WINDOW_BYTES / 2;
+    assert_int_equal(net_put(net, other, key_of_group(net, 1), "1"), 0);
+    incr(&q, key_of_group(net, 1), 900);
+    q.method = RPC_KV_PUT;
+    q.value = kv_bytes(value, sizeof value);
+    assert_int_equal(call(net, other, &q, text), 0); /* It uses up the share. */
+    begin_us = net->now_us;
+    assert_int_equal(call(net, other, &q, text), KV_EBUSY);
+    assert_non_null(strstr(text, "the link to its leader"));
+    assert_in_range(net->now_us - begin_us, 300000, 400000);
+    assert_int_equal(f.seen[other][PEER_FORWARD], 2);
+    net->link_queued = 0;
+    assert_int_equal(call(net, other, &q, text), 0);
+    net_free(net);
+}
+
 static void a_write_without_an_answer_is_unknown_and_not_sent_again(void **state)
 {
     struct filter f;
@@ -632,6 +659,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_write_is_passed_on_once),
+        cmocka_unit_test(a_full_link_takes_small_writes_and_few_large_ones),
         cmocka_unit_test(a_write_without_an_answer_is_unknown_and_not_sent_again),
         cmocka_unit_test(a_write_on_a_lost_link_is_unknown_at_once),
         cmocka_unit_test(a_read_on_a_lost_link_is_asked_again),

@@ -1,0 +1,142 @@
+/* server/group/write_flow.c - a leader's rate and window, and late writes. */
+#include "server/group/write_flow.h"
+
+#include "common/base/check.h"
+#include "common/base/duration.h"
+
+/* ---- measurements ---- */
+
+/* The median ignores a stall, and the burst after it. */
+static uint64_t rate_of(const struct write_flow *f)
+{
+    const uint64_t *r = f->bytes_per_s;
+    uint64_t median = KV_MAX(KV_MIN(r[0], r[1]), KV_MIN(KV_MAX(r[0], r[1]), r[2]));
+
+    return f->is_saturated ? median : KV_MAX(median, r[0]);
+}
+
+static uint64_t sample_ms(const struct write_flow *f)
+{
+    return FLOW_SAMPLE_MS + 2 * KV_MAX(f->latency_ms, f->trial_ms);
+}
+
+void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_index,
+                         uint64_t ahead_bytes)
+{
+    if (f->timed_index == 0) {
+        f->timed_index = last_index;
+        f->timed_ms = now_ms;
+        f->is_timed_alone =
+            !f->is_saturated && !f->is_held &&
+            ahead_bytes <= FLOW_SMALL_BYTES + rate_of(f) * FLOW_ALONE_MS / MS_PER_S;
+    }
+}
+
+static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
+{
+    uint64_t took_ms = now_ms - f->timed_ms;
+    uint64_t ms = KV_MIN(took_ms, (uint64_t)FLOW_LATENCY_MS_MAX);
+
+    f->timed_index = 0;
+    f->took_ms[1] = f->took_ms[0];
+    f->took_ms[0] = took_ms;
+    f->latency_ms = f->is_timed_alone ? ms : KV_MIN(f->latency_ms, ms);
+    f->trial_ms = KV_MIN(f->trial_ms, ms);
+    if (!f->is_saturated) {
+        f->calm_ms = now_ms;
+    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && 4 * took_ms > 5 * sample_ms(f)) {
+        /* The latency may have risen while no entry was alone. */
+        f->trial_ms = ms;
+        f->is_saturated = f->was_always_held = false;
+    } else {
+        f->trial_ms /= 2; /* The larger window has not helped. */
+    }
+}
+
+/* A sample ends only when entries are applied, so it includes a stall with its end. */
+static void sample_end(struct write_flow *f, uint64_t now_ms)
+{
+    uint64_t before = KV_MAX(f->bytes_per_s[0], f->bytes_per_s[1]);
+
+    f->bytes_per_s[2] = f->bytes_per_s[1];
+    f->bytes_per_s[1] = f->bytes_per_s[0];
+    f->bytes_per_s[0] = f->bytes * MS_PER_S / (now_ms - f->begin_ms);
+    f->begin_ms = now_ms;
+    f->bytes = 0;
+    /* A rate that still grows by a quarter was limited by the window. */
+    if (f->was_always_held && 4 * f->bytes_per_s[0] < 5 * before) {
+        f->is_saturated = true;
+    }
+    f->was_always_held = f->is_held;
+}
+
+void write_flow_applied(struct write_flow *f, uint64_t now_ms, uint64_t applied_index)
+{
+    if (f->timed_index != 0 && f->timed_index <= applied_index) {
+        timed_entry_note(f, now_ms);
+    }
+    if (now_ms >= f->begin_ms + sample_ms(f)) {
+        sample_end(f, now_ms);
+    }
+}
+
+void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
+{
+    if (!f->is_held && now_ms >= f->held_ms + sample_ms(f)) {
+        /* Nothing has waited for a sample's time, which also confirms a trial. */
+        f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
+        f->trial_ms = 0;
+        f->is_saturated = false;
+    }
+    if (f->is_held || is_held) {
+        f->held_ms = now_ms;
+    }
+    f->is_held = is_held;
+    f->was_always_held = f->was_always_held && is_held;
+}
+
+/* ---- decisions ---- */
+
+static uint64_t room_below(uint64_t limit, uint64_t used)
+{
+    return limit - KV_MIN(used, limit);
+}
+
+uint64_t write_flow_room(const struct write_flow *f, const struct write_flow_load *load)
+{
+    uint64_t window = rate_of(f) * sample_ms(f) / MS_PER_S;
+    uint64_t node_window = FLOW_NODE_BYTES;
+    uint64_t room;
+
+    if (!f->is_saturated) {
+        window = KV_MAX(window, f->bytes); /* It grows before the sample ends. */
+        node_window += FLOW_NODE_BYTES_PER_MS * f->latency_ms;
+    }
+    room = KV_MAX(room_below(FLOW_FREE_BYTES + window, load->backlog_bytes),
+                  room_below(node_window, load->node_backlog_bytes));
+    return KV_MAX(KV_MIN(room, load->link_room_bytes),
+                  room_below(FLOW_FREE_BYTES, load->backlog_bytes));
+}
+
+bool write_flow_is_small(uint64_t bytes, uint64_t backlog_count)
+{
+    return bytes <= FLOW_SMALL_BYTES &&
+           bytes * (backlog_count + 1) <= 4 * FLOW_FREE_BYTES;
+}
+
+uint64_t write_flow_time_ms(const struct write_flow *f, uint64_t bytes)
+{
+    return bytes * MS_PER_S / KV_MAX(rate_of(f), (uint64_t)1);
+}
+
+bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,
+                        uint64_t queue_bytes, uint64_t left_ms)
+{
+    uint64_t ms = KV_MIN(f->took_ms[0], f->took_ms[1]); /* This ignores a stall. */
+
+    if (f->is_saturated || f->trial_ms > 0) {
+        ms = KV_MAX(ms, write_flow_time_ms(f, log_bytes)) +
+             FLOW_QUEUE_PARTS * write_flow_time_ms(f, queue_bytes);
+    }
+    return ms > left_ms;
+}
