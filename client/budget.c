@@ -40,3 +40,42 @@ bool kv_budget_hedge(struct kv_budget *b)
     b->reads -= BUDGET_READS_PER_HEDGE;
     return true;
 }
+
+static uint64_t credit_ms(const struct kv_throttle *t, uint64_t now_ms)
+{
+    return t->credit_ms + (now_ms - t->at_ms);
+}
+
+static bool throttle_is_on(const struct kv_throttle *t, uint64_t now_ms)
+{
+    return t->is_on &&
+           credit_ms(t, now_ms) < (uint64_t)THROTTLE_PERMITS_MAX * THROTTLE_PERMIT_MS;
+}
+
+bool kv_throttle_holds(const struct kv_throttle *t, uint64_t now_ms)
+{
+    return t->is_on && credit_ms(t, now_ms) < THROTTLE_PERMIT_MS;
+}
+
+void kv_throttle_sent(struct kv_throttle *t, uint64_t now_ms)
+{
+    t->is_on = throttle_is_on(t, now_ms);
+    if (t->is_on && !kv_throttle_holds(t, now_ms)) {
+        t->credit_ms = credit_ms(t, now_ms) - THROTTLE_PERMIT_MS;
+        t->at_ms = now_ms;
+    }
+}
+
+void kv_throttle_refused(struct kv_throttle *t, uint64_t now_ms)
+{
+    if (!throttle_is_on(t, now_ms)) {
+        /* A passing refusal costs a single writer only its usual pauses. */
+        *t = (struct kv_throttle){
+            .is_on = true, .at_ms = now_ms, .credit_ms = 2 * THROTTLE_PERMIT_MS};
+    }
+}
+
+void kv_throttle_success(struct kv_throttle *t)
+{
+    t->credit_ms += THROTTLE_PERMIT_MS * 5 / 4;
+}

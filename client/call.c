@@ -18,6 +18,7 @@ enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
     CROWDED_MS = 100, /* Until a call looks again for room on a crowded connection. */
+    THROTTLED_MS = 100,
 };
 
 /* ---- the heap ---- */
@@ -367,6 +368,15 @@ static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
         *out_wait_ms = CROWDED_MS;
         return NULL;
     }
+    if (kv_retry_is_throttled(call, conn)) {
+        if (call->last_error == 0) {
+            call->last_error = KV_EBUSY;
+            (void)snprintf(call->last_cause, sizeof call->last_cause,
+                           "the node refuses this client's large writes for overload");
+        }
+        *out_wait_ms = THROTTLED_MS;
+        return NULL;
+    }
     return conn;
 }
 
@@ -672,6 +682,9 @@ void kv_call_done(struct kv_call *call, const struct rpc_reply *reply)
         return;
     }
     kv_budget_success(&c->budget);
+    if (kv_call_is_large_write(call)) {
+        kv_throttle_success(&call->last->health.throttle);
+    }
     kv_hedge_leave(call);
     kv_hedge_answered(call);
     kv_session_saw(c, reply);
@@ -812,7 +825,8 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     call->hint = spec->conn;
     kv_session_join(call);
     conn = kv_route_pick(c, call, &wait_ms);
-    if (conn != NULL && kv_route_is_crowded(call, conn)) {
+    if (conn != NULL &&
+        (kv_route_is_crowded(call, conn) || kv_retry_is_throttled(call, conn))) {
         conn = NULL; /* The timer decides how long the call waits. */
     }
     if (conn != NULL && !kv_conn_has_room(conn, bytes)) {

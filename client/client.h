@@ -211,6 +211,7 @@ enum conn_state {
 /* What calls have shown of a node; see health.c. */
 struct kv_health {
     struct kv_breaker breaker;
+    struct kv_throttle throttle;
     bool lacks_others;            /* Calls that need other nodes fail there. */
     enum kv_endpoint_state state; /* As of changed_at. */
     uint64_t changed_at;
@@ -581,6 +582,15 @@ void kv_attempt_on_timer(struct kv_call *call, uint64_t now);
 
 /* Whether the whole call may go on after a try that was certainly not done. */
 bool kv_retry_may(const struct kv_call *call, int error);
+
+/* Returns true if the call is a write that a node's throttle (budget.h) applies to. */
+static inline bool kv_call_is_large_write(const struct kv_call *call)
+{
+    return call->is_write && call->bytes_count >= THROTTLE_BYTES_MIN;
+}
+
+/* Returns true if the call must wait for a permit of the node's throttle. */
+bool kv_retry_is_throttled(const struct kv_call *call, const struct kv_conn *conn);
 
 /* How long it waits before that; takes the retry out of the budget. */
 uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms);

@@ -775,6 +775,9 @@ void kv_conn_take(struct kv_conn *conn, struct kv_call *call)
     call->last = conn;
     conn->calls_count++;
     conn->calls_bytes += call->bytes_count;
+    if (kv_call_is_large_write(call)) {
+        kv_throttle_sent(&conn->health.throttle, kv_client_now(conn->client));
+    }
     call_link_append(&conn->queued, &call->link);
     if (conn->state == CONN_IDLE && !conn->is_failing) {
         conn_connect(conn);

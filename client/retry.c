@@ -85,6 +85,13 @@ static uint32_t own_pause_ms(struct kv_call *call, int error)
     return call->pause_ms;
 }
 
+bool kv_retry_is_throttled(const struct kv_call *call, const struct kv_conn *conn)
+{
+    /* Only another attempt can tell what became of an unanswered one. */
+    return kv_call_is_large_write(call) && !call->is_unknown &&
+           kv_throttle_holds(&conn->health.throttle, kv_client_now(call->client));
+}
+
 uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms)
 {
     struct kv_client *c = call->client;
@@ -94,6 +101,9 @@ uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms)
 
     if (error == KV_EBUSY && call->is_turned_away) {
         asked = kv_jitter_asked_ms(call->last_cause);
+    }
+    if (asked != 0 && kv_call_is_large_write(call)) {
+        kv_throttle_refused(&call->last->health.throttle, kv_client_now(c));
     }
     if (costs_a_token(call, error)) {
         kv_budget_retry(&c->budget);

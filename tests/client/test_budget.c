@@ -58,12 +58,43 @@ static void one_read_in_twenty_is_hedged(void **state)
     assert_int_equal(hedges, 50);
 }
 
+/* Sends large writes until the throttle holds one, but at most 100. */
+static uint32_t permits_spend(struct kv_throttle *t, uint64_t now_ms)
+{
+    uint32_t count = 0;
+
+    for (; count < 100 && !kv_throttle_holds(t, now_ms); count++) {
+        kv_throttle_sent(t, now_ms);
+    }
+    return count;
+}
+
+static void time_and_successes_earn_permits_until_the_throttle_ends(void **state)
+{
+    struct kv_throttle t = {0};
+
+    (void)state;
+    assert_int_equal(permits_spend(&t, 1000), 100);
+    kv_throttle_refused(&t, 1000);
+    assert_int_equal(permits_spend(&t, 1000), 2);
+    kv_throttle_refused(&t, 2000);
+    assert_int_equal(permits_spend(&t, 2999), 0);
+    assert_int_equal(permits_spend(&t, 3000), 1);
+    for (int i = 0; i < 4; i++) {
+        kv_throttle_success(&t);
+    }
+    assert_int_equal(permits_spend(&t, 3000), 5);
+    assert_int_equal(permits_spend(&t, 3000 + 14000), 7);
+    assert_int_equal(permits_spend(&t, 17000 + 16000), 100);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ten_successes_pay_for_a_retry),
         cmocka_unit_test(recovers_after_any_number_of_retries),
         cmocka_unit_test(one_read_in_twenty_is_hedged),
+        cmocka_unit_test(time_and_successes_earn_permits_until_the_throttle_ends),
     };
 
     if (argc > 1) {

@@ -104,6 +104,25 @@ static void a_low_budget_slows_retries_after_busy_only(void **state)
     assert_int_equal(p->ms[54], 1);
 }
 
+static void an_overloaded_node_gets_few_large_writes_but_all_small_ones(void **state)
+{
+    static const char value[4096];
+    struct rig *rig = *state;
+    struct kv_request large = put_request();
+    struct probe result;
+
+    (void)listen_to(rig, KV_JITTER_NONE);
+    large.value = (struct kv_view){.data = value, .len = sizeof value};
+    large.deadline_ms = 1500;
+    refuse(rig, KV_EBUSY, "1 ms: full", 10);
+    result = rig_call(rig, large);
+    assert_int_equal(result.error, KV_EBUSY);
+    assert_int_equal(result.sendings, 3);
+    assert_int_equal(rig_call(rig, put_request()).sendings, 8);
+    large.deadline_ms = 0;
+    assert_int_equal(rig_call(rig, large).error, 0);
+}
+
 static void a_leader_that_dies_costs_no_tokens(void **state)
 {
     static struct probe probes[100];
@@ -300,6 +319,7 @@ int main(int argc, char **argv)
         WITH_RIG(each_kind_of_jitter_is_used),
         WITH_RIG(honors_the_servers_retry_delay),
         WITH_RIG(a_low_budget_slows_retries_after_busy_only),
+        WITH_RIG(an_overloaded_node_gets_few_large_writes_but_all_small_ones),
         WITH_RIG(a_leader_that_dies_costs_no_tokens),
         WITH_RIG(retries_back_off_exponentially),
         WITH_RIG(the_map_is_not_asked_for_all_the_time),
