@@ -142,6 +142,15 @@ degraded-far-link register far:link 3 $one --env proxy
 degraded-far-packets scan far:node 5 $one --env netns
 degraded-relapses register narrow:node 3 $one --env proxy --time 107 --interval 25 --fault-ms 18000
 END
+  # One fault under half of the capacity, after which the cluster must be as it was.
+  one='--time 20 --interval 60 --fault-ms 5s'
+  cat << END
+recovery-link-burst register burst:10x 3 $one --bottleneck link
+recovery-link-partition register partition:one 3 $one --bottleneck link
+recovery-site-burst register burst:10x 3 $one --bottleneck site
+recovery-disk-burst register burst:10x 3 $one --bottleneck disk
+recovery-cpu-burst register burst:10x 3 $one --bottleneck cpu
+END
 }
 
 wide_matrix() {

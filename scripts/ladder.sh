@@ -124,6 +124,7 @@ tier_long() {
     stage sim - sim SIM_FIRST="$SEED" SIM_SEEDS=1000
     stage sim-contended - sim MODE=release SIM_ARGS="--partitions --strain" SIM_FIRST="$SEED" SIM_SEEDS=200 SIM_LMDB_SEEDS=1
     stage sim-degraded - sim MODE=release SIM_ARGS=--degraded SIM_FIRST="$SEED" SIM_SEEDS=160 SIM_LMDB_SEEDS=1
+    stage sim-overload - sim MODE=release SIM_ARGS=--overload SIM_FIRST="$SEED" SIM_SEEDS=128 SIM_LMDB_SEEDS=1
     stage sim-long - sim MODE=release SIM_FIRST="$SEED" SIM_SEEDS=1000 SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=300
   fi
   if part sim-reshard; then

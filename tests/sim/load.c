@@ -520,7 +520,9 @@ void load_appended(struct sim *s, const struct raft_update *u)
             continue;
         }
         c = &s->load->calls[command.session.seq - 1];
-        s->load->mishaps.appended_again += c->appended_term == e->pos.term;
+        /* A small copy that comes after its entry was applied gets an entry too. */
+        s->load->mishaps.appended_again +=
+            c->appended_term == e->pos.term && c->kind != LOAD_SMALL;
         c->appended_term = e->pos.term;
     }
 }

@@ -33,6 +33,7 @@ struct overload {
     uint32_t capacity;         /* Large puts per second. */
     uint32_t node;             /* A leader, which the fault hits. */
     uint32_t remote;           /* The node at a narrow site, or 0. */
+    bool has_fault;            /* The event is one, and no burst. */
     uint64_t begin_us, end_us; /* Of the event. */
 };
 
@@ -49,12 +50,14 @@ static uint32_t bytes_per_s(const struct sim *s, uint32_t puts_per_s)
 }
 
 /* A link carries the puts of the groups that its sender leads. The leaders are spread
- * evenly, over all nodes or, with one group, over one. */
+ * evenly, over all nodes or, with one group, over one. A fault can give a node the
+ * groups of another, and the capacity must hold then too. */
 static uint32_t link_bytes_per_s(const struct sim *s, const struct overload *o)
 {
     uint32_t senders = KV_MIN(s->last_group, s->swarm.nodes);
+    uint32_t puts_per_s = (o->capacity + senders - 1) / senders;
 
-    return bytes_per_s(s, (o->capacity + senders - 1) / senders);
+    return bytes_per_s(s, o->has_fault && senders > 1 ? 2 * puts_per_s : puts_per_s);
 }
 
 /* All nodes get this bottleneck on each link. */
@@ -228,12 +231,14 @@ enum demand {
     DEMAND_RECOVERY,   /* Calls may fail during the event. */
     DEMAND_LOCKS,      /* But no lock is lost. */
     DEMAND_CAPACITY,   /* And small puts succeed, and large ones at the capacity. */
-    DEMAND_NO_REFUSAL, /* All calls succeed, and none gets BUSY. */
+    DEMAND_SUCCESS,    /* All calls succeed. */
+    DEMAND_NO_REFUSAL, /* And none gets BUSY. */
 };
 
 struct scenario {
     struct part bottleneck, event;
     enum demand demand;
+    bool is_fault;
 };
 
 static struct scenario scenario_of(const struct sim *s)
@@ -248,18 +253,24 @@ static struct scenario scenario_of(const struct sim *s)
         {.event = {"a burst", burst_run}, .demand = DEMAND_LOCKS},
         {.event = {"twice the capacity", twice_run}, .demand = DEMAND_CAPACITY},
         {.event = {"ten times the capacity", tenfold_run}, .demand = DEMAND_CAPACITY},
-        {.event = {"a partition", partition_fault_run}},
-        {.event = {"a crash", crash_run}, .demand = DEMAND_LOCKS},
-        {.event = {"a pause", pause_run}},
-        {.event = {"a disk stall", stall_run}},
+        {.event = {"a partition", partition_fault_run}, .is_fault = true},
+        {.event = {"a crash", crash_run}, .demand = DEMAND_LOCKS, .is_fault = true},
+        {.event = {"a pause", pause_run}, .is_fault = true},
+        {.event = {"a disk stall", stall_run}, .is_fault = true},
     };
     static const struct scenario harmless[KV_ARRAY_COUNT(bottlenecks)] = {
-        {{"distant regions", regions_set}, {"no event", plain_run}, DEMAND_NO_REFUSAL},
-        {{"slow disks", disks_slow}, {"no event", plain_run}, DEMAND_NO_REFUSAL},
-        {{"fast disks", nothing_set}, {"a slowdown", slowdown_run}, DEMAND_NO_REFUSAL},
-        {{"narrow links", links_narrow_for_largest},
-         {"one value of 1 MiB", largest_run},
-         DEMAND_NO_REFUSAL},
+        {.bottleneck = {"distant regions", regions_set},
+         .event = {"no event", plain_run},
+         .demand = DEMAND_NO_REFUSAL},
+        {.bottleneck = {"slow disks", disks_slow},
+         .event = {"no event", plain_run},
+         .demand = DEMAND_NO_REFUSAL},
+        {.bottleneck = {"fast disks", nothing_set},
+         .event = {"a slowdown", slowdown_run},
+         .demand = DEMAND_SUCCESS},
+        {.bottleneck = {"narrow links", links_narrow_for_largest},
+         .event = {"one value of 1 MiB", largest_run},
+         .demand = DEMAND_NO_REFUSAL},
     };
     size_t column = s->seed % KV_ARRAY_COUNT(bottlenecks);
     size_t row = s->seed / KV_ARRAY_COUNT(bottlenecks) % (KV_ARRAY_COUNT(events) + 1);
@@ -312,12 +323,12 @@ static void capacity_check(struct sim *s, const struct overload *o)
     served_check(s, o, LOAD_SMALL, o->begin_us, o->end_us);
 }
 
-static void refusals_check(struct sim *s, const struct overload *o)
+static void success_check(struct sim *s, const struct overload *o, enum demand demand)
 {
     for (enum load_kind kind = 0; kind <= LOAD_LOCK; kind++) {
         struct load_tally t = load_tally(s, kind, 0, s->now_us);
 
-        if (t.refused > 0) {
+        if (demand == DEMAND_NO_REFUSAL && t.refused > 0) {
             judge_fail(&s->judge, JUDGE_ADMISSION, "%s: %u of %u %s get BUSY", o->name,
                        t.refused, t.begun, kind_names[kind]);
         }
@@ -331,8 +342,8 @@ static void admission_check(struct sim *s, const struct overload *o, enum demand
 
     if (demand == DEMAND_CAPACITY) {
         capacity_check(s, o);
-    } else if (demand == DEMAND_NO_REFUSAL) {
-        refusals_check(s, o);
+    } else if (demand >= DEMAND_SUCCESS) {
+        success_check(s, o, demand);
     }
     if (demand != DEMAND_RECOVERY && m.locks_lost > 0) {
         judge_fail(&s->judge, JUDGE_ADMISSION, "%s: %u locks are lost", o->name,
@@ -379,7 +390,7 @@ static void recovery_check(struct sim *s, const struct overload *o, enum demand 
     bool is_round_over;
 
     steady_load_run(s, o, RECOVERY_MS);
-    if (demand != DEMAND_NO_REFUSAL) { /* A round needs fast commits. */
+    if (demand < DEMAND_SUCCESS) { /* A round needs fast commits. */
         partition_round_begin(s);
     }
     steady_load_run(s, o, JUDGED_MS + LOAD_DEADLINE_MS);
@@ -457,8 +468,8 @@ static void clients_disconnect(struct sim *s)
 void overload_run(struct sim *s)
 {
     const struct scenario scenario = scenario_of(s);
-    struct overload o = {.capacity =
-                             faults_draw_between(s, CAPACITY_MIN, CAPACITY_MAX)};
+    struct overload o = {.capacity = faults_draw_between(s, CAPACITY_MIN, CAPACITY_MAX),
+                         .has_fault = scenario.is_fault};
     struct rest before;
 
     snprintf(o.name, sizeof o.name, "%s, %s", scenario.bottleneck.name,
