@@ -591,7 +591,8 @@ bool apply_repeat(struct apply *a, struct kv_bytes payload, struct arena *keep,
     waited = state_wait(a->st, true);
     rc = apply_receipt_begin(a, &command, a->time_ms, keep, &receipt, &result);
     (void)state_wait(a->st, waited);
-    if (rc != 0 || !result.is_repeated) {
+    /* A copy that is too old for its result stays too old. */
+    if (rc != 0 || (!result.is_repeated && result.code != KV_ESESSION)) {
         return false;
     }
     *out = result;

@@ -160,8 +160,8 @@ KV_MUST_CHECK int apply_entry(struct apply *a, const struct raft_entry *entry,
                               struct arena *keep, struct apply_result *out);
 
 /* Looks for the stored result of a command with a session or an idempotency key, and
- * changes nothing. Returns true if the command has been applied before. *out is then
- * what a second entry would yield, with its values in `keep`. */
+ * changes nothing. Returns true if the command has been applied before, or never can
+ * be. *out is then what another entry would yield, with its values in `keep`. */
 KV_MUST_CHECK bool apply_repeat(struct apply *a, struct kv_bytes payload,
                                 struct arena *keep, struct apply_result *out);
 

@@ -167,6 +167,22 @@ static void a_retry_passes_a_held_queue(void **state)
            "= proposals+2 checkpoints+1");
 }
 
+static void a_copy_of_an_acknowledged_write_gets_no_entry(void **state)
+{
+    struct request *next = once(2, put("a", "1"));
+
+    (void)state;
+    submit(once(1, large("a")));
+    OPTION(next, ack, 2);
+    submit(next);
+    trace_clear();
+    submit(once(1, large("a")));
+    expect("#3 SESSION_EXPIRED 1700000099700 is the group's time in ms: the request is "
+           "too old or duplicates a completed one, and its result is no longer stored; "
+           "this attempt changed nothing\n"
+           "= not_done+1");
+}
+
 static void another_request_with_the_same_number_is_no_retry(void **state)
 {
     (void)state;
@@ -199,5 +215,6 @@ GROUP_TESTS_MAIN("server/group_admission",
                  TRACE_TEST(a_retry_waits_for_the_entry_of_its_first_attempt),
                  TRACE_TEST(copies_in_one_iteration_share_an_entry),
                  TRACE_TEST(a_retry_passes_a_held_queue),
+                 TRACE_TEST(a_copy_of_an_acknowledged_write_gets_no_entry),
                  TRACE_TEST(another_request_with_the_same_number_is_no_retry),
                  TRACE_TEST(a_retry_goes_to_the_next_leader))
