@@ -3,6 +3,7 @@
 #include "server/apply/txn_eval.h"
 
 #include "common/base/err.h"
+#include "common/base/hash.h"
 #include "common/base/step_size.h"
 #include "server/apply/apply_binding.h"
 #include "server/apply/number.h"
@@ -33,17 +34,48 @@ static struct row row_of(const struct txn_eval *e, const struct txn_write *w)
     return (struct row){.rev = e->rev, .key = w->key, .value = w->value};
 }
 
+static uint32_t written_bit(struct kv_bytes key)
+{
+    return (uint32_t)(kv_hash64(key.data, key.len) % (64 * TXN_WRITTEN_WORDS));
+}
+
+/* Returns the latest write to `key`, or NULL. */
+static const struct txn_write *write_find(const struct txn_eval *e, struct kv_bytes key)
+{
+    uint32_t bit = written_bit(key);
+
+    if ((e->written[bit / 64] >> (bit % 64) & 1) == 0) {
+        return NULL;
+    }
+    for (uint32_t i = e->writes_count; i-- > 0;) {
+        if (kv_bytes_equal(e->writes[i].key, key)) {
+            return &e->writes[i];
+        }
+    }
+    return NULL;
+}
+
+static void write_append(struct txn_eval *e, struct txn_write w)
+{
+    uint32_t bit = written_bit(w.key);
+
+    if (write_find(e, w.key) != NULL) {
+        e->repeats_key = true;
+    }
+    e->written[bit / 64] |= (uint64_t)1 << (bit % 64);
+    e->writes[e->writes_count++] = w;
+}
+
 static int row_find(struct txn_eval *e, struct kv_bytes key, struct arena *arena,
                     struct row *out, bool *out_found)
 {
+    const struct txn_write *w = write_find(e, key);
     int rc;
 
-    for (uint32_t i = e->writes_count; i-- > 0;) {
-        if (kv_bytes_equal(e->writes[i].key, key)) {
-            *out = row_of(e, &e->writes[i]);
-            *out_found = !e->writes[i].deletes;
-            return 0;
-        }
+    if (w != NULL) {
+        *out = row_of(e, w);
+        *out_found = !w->deletes;
+        return 0;
     }
     rc = state_get(e->a->st, ROW_KV, key, arena, out);
     *out_found = rc == 0;
@@ -78,7 +110,7 @@ static int write_add(struct txn_eval *e, struct txn_write w, bool *out_existed)
     if (e->replaced_bytes > APPLY_TXN_REPLACED_BYTES_MAX) {
         e->sum.code = KV_ETOOLARGE;
     } else if (rc == 0) {
-        e->writes[e->writes_count++] = w;
+        write_append(e, w);
     }
     return rc;
 }
@@ -122,6 +154,13 @@ static int row_set(struct txn_eval *e, struct kv_bytes key, struct kv_bytes valu
     bool existed;
     int rc = 0;
 
+    /* The vote has checked the lease and the size of the replaced rows, which have been
+     * locked since. Without PART_PRESERVES they are read again nevertheless, because a
+     * witness of release 0.7.0 has them in its digest (group_witness.h). */
+    if (e->is_decided && e->preserves) {
+        write_append(e, w);
+        return 0;
+    }
     if (op->lease.token != 0 && !e->is_decided) {
         rc = lease_admit(e, &w);
     }

@@ -12,6 +12,10 @@
 
 #include "server/apply/apply.h"
 
+enum {
+    TXN_WRITTEN_WORDS = 32,
+};
+
 struct txn_write {
     struct kv_bytes key, value; /* Point into the body or into `scratch`. */
     uint32_t ttl_ms;
@@ -40,6 +44,9 @@ struct txn_eval {
     struct rpc_txn_result *results; /* NULL if results are not kept. */
     uint32_t results_count;
     bool is_lost; /* `keep` ran out of memory, so results are incomplete. */
+    /* A Bloom filter of the keys in `writes`, so that most lookups skip the search. */
+    uint64_t written[TXN_WRITTEN_WORDS];
+    bool repeats_key; /* Two of `writes` have the same key. */
     uint32_t writes_count;
     struct txn_write writes[KV_TXN_OPS_MAX]; /* In order; a key may repeat. */
 };
