@@ -11,6 +11,7 @@ struct request_parse {
     struct rpc_request *q;
     struct rpc_error *error;
     struct rpc_decoder *decoder;
+    uint32_t txn_ops_max;
 };
 
 static const char *request_name(const struct request_parse *p)
@@ -151,8 +152,8 @@ static int decode_param(const struct request_parse *p, enum method_param kind,
                    : REFUSE(p, "parameter %u (%s) must be a signed 64-bit int, got %s",
                             number, row->label, unpack_type_name(o));
     case PARAM_TXN_LIST:
-        return rpc_txn_decode(o, (enum rpc_txn_list)(kind - P_COMPARE), member,
-                              p->error);
+        return rpc_txn_decode(o, (enum rpc_txn_list)(kind - P_COMPARE), p->txn_ops_max,
+                              member, p->error);
     case PARAM_WATCHED:
         return decode_watched(p, o);
     case PARAM_ITEMS:
@@ -370,7 +371,15 @@ static int request_body(const struct request_parse *p, const msgpack_object *par
 int rpc_request_decode(struct rpc_decoder *d, struct kv_bytes message,
                        struct rpc_request *out, struct rpc_error *out_error)
 {
-    struct request_parse p = {.q = out, .error = out_error, .decoder = d};
+    return rpc_request_decode_long(d, message, KV_TXN_OPS_MAX, out, out_error);
+}
+
+int rpc_request_decode_long(struct rpc_decoder *d, struct kv_bytes message,
+                            uint32_t txn_ops_max, struct rpc_request *out,
+                            struct rpc_error *out_error)
+{
+    struct request_parse p = {
+        .q = out, .error = out_error, .decoder = d, .txn_ops_max = txn_ops_max};
     const msgpack_object *method;
     msgpack_object o;
     int rc;

@@ -69,6 +69,12 @@ void rpc_request_init(struct rpc_request *q, enum rpc_method method, uint32_t ms
 KV_MUST_CHECK int rpc_request_decode(struct rpc_decoder *d, struct kv_bytes message,
                                      struct rpc_request *out,
                                      struct rpc_error *out_error);
+/* The same with another limit than KV_TXN_OPS_MAX for the lists of a kv.txn. Only for a
+ * message that the node has made itself. */
+KV_MUST_CHECK int rpc_request_decode_long(struct rpc_decoder *d,
+                                          struct kv_bytes message, uint32_t txn_ops_max,
+                                          struct rpc_request *out,
+                                          struct rpc_error *out_error);
 
 /* Writes what was understood, or was refused for it, in the form that all versions
  * read: whole floats as ints, options that are an empty array as a map. The message

@@ -301,7 +301,7 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
 
 /* ---- lists ---- */
 
-int rpc_txn_decode(const void *object, enum rpc_txn_list list,
+int rpc_txn_decode(const void *object, enum rpc_txn_list list, uint32_t count_max,
                    struct rpc_txn_items *out, struct rpc_error *out_error)
 {
     const msgpack_object *o = object;
@@ -320,10 +320,10 @@ int rpc_txn_decode(const void *object, enum rpc_txn_list list,
                              list_names[list], unpack_type_name(o));
     }
     count = o->via.array.size;
-    if (count > KV_TXN_OPS_MAX) {
+    if (count > count_max) {
         return rpc_error_set(out_error, KV_ETOOLARGE,
-                             "kv.txn: the %s list has %u items, at most %d are allowed",
-                             list_names[list], count, KV_TXN_OPS_MAX);
+                             "kv.txn: the %s list has %u items, at most %u are allowed",
+                             list_names[list], count, count_max);
     }
     for (uint32_t i = 0; i < count; i++) {
         const msgpack_object *item = &o->via.array.ptr[i];

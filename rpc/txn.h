@@ -105,7 +105,7 @@ struct rpc_txn_op {
 /* A list of a decoded request. Valid until the decoder's next message. */
 struct rpc_txn_items {
     const void *objects; /* msgpack-c's, in the decoder's zone. */
-    uint32_t count;      /* 0..KV_TXN_OPS_MAX */
+    uint32_t count;      /* At most KV_TXN_OPS_MAX; see rpc_request_decode_long(). */
 };
 
 /* ---- numbered keys ---- */
@@ -131,7 +131,7 @@ void rpc_txn_op_get(const struct rpc_txn_items *l, uint32_t i, struct rpc_txn_op
 /* Checks the object of parameter `list` (msgpack_object, private to rpc/).
  * 0; KV_EBADREQUEST and KV_ETOOLARGE with a text that names list and item. */
 KV_MUST_CHECK int rpc_txn_decode(const void *object, enum rpc_txn_list list,
-                                 struct rpc_txn_items *out,
+                                 uint32_t count_max, struct rpc_txn_items *out,
                                  struct rpc_error *out_error);
 
 /* ---- clients ---- */

@@ -125,11 +125,13 @@ static bool may_wait(const struct request *req)
 static bool request_decode(struct node *n, struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
+    /* Only a transaction of this node's Redis front end has a count already. */
+    uint32_t ops_max = KV_MAX(req->run.count, (uint32_t)KV_TXN_OPS_MAX);
     struct rpc_error error;
     int rc;
 
     error.text[0] = '\0';
-    rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
+    rc = rpc_request_decode_long(&n->decoder, req->message, ops_max, &req->rpc, &error);
     while ((rc == KV_EBADREQUEST || rc == KV_EPROTO || req->rpc.options.is_list) &&
            request_normalize(req)) {
         rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);

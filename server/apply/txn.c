@@ -14,6 +14,10 @@ enum {
     TXN_RANGE_WIDE = 12,
 };
 
+enum {
+    TXN_COUNT_LONG = UINT8_MAX, /* In place of the number of thens. */
+};
+
 _Static_assert(RPC_TXN_RANGE + 2 == TXN_PUT_TTL && RPC_TXN_VERBS_COUNT + 1 == TXN_ADD,
                "these numbers are stored in Raft logs");
 
@@ -288,12 +292,29 @@ static uint8_t *write_list(uint8_t *p, const struct rpc_request *q, uint32_t lev
     return p;
 }
 
+static uint8_t *write_head(uint8_t *p, const struct rpc_request *q)
+{
+    uint32_t thens = list_count(q, RPC_TXN_THEN);
+
+    KV_ASSERT(list_count(q, RPC_TXN_COMPARES) <= KV_TXN_OPS_MAX);
+    KV_ASSERT(thens <= TXN_LONG_OPS_MAX);
+    KV_ASSERT(list_count(q, RPC_TXN_ELSE) <= KV_TXN_OPS_MAX);
+    p = fields_put_u8(p, list_count(q, RPC_TXN_COMPARES));
+    p = fields_put_u8(p, thens > KV_TXN_OPS_MAX ? TXN_COUNT_LONG : thens);
+    p = fields_put_u8(p, list_count(q, RPC_TXN_ELSE));
+    if (thens > KV_TXN_OPS_MAX) {
+        p = fields_put_u16(p, thens);
+    }
+    return p;
+}
+
 int txn_encode(const struct rpc_request *q, uint32_t level, struct arena *arena,
                struct kv_bytes *out_body, struct txn_shape *out_shape,
                struct rpc_error *out_error)
 {
     struct slot_check slots = {.error = out_error};
-    size_t bytes = TXN_HEAD_BYTES;
+    size_t bytes =
+        TXN_HEAD_BYTES + (list_count(q, RPC_TXN_THEN) > KV_TXN_OPS_MAX ? 2u : 0u);
     uint8_t *body;
     uint8_t *p;
     int rc = 0;
@@ -323,12 +344,8 @@ int txn_encode(const struct rpc_request *q, uint32_t level, struct arena *arena,
     if (body == NULL) {
         return rpc_error_set(out_error, KV_ENOMEM, "out of memory for the transaction");
     }
-    p = body + TXN_HEAD_BYTES;
+    p = write_head(body, q);
     for (uint32_t l = 0; l < RPC_TXN_LISTS_COUNT; l++) {
-        uint32_t count = list_count(q, (enum rpc_txn_list)l);
-
-        KV_ASSERT(count <= KV_TXN_OPS_MAX);
-        body[l] = (uint8_t)count;
         p = write_list(p, q, level, (enum rpc_txn_list)l);
     }
     KV_ASSERT(p == body + bytes);
@@ -366,8 +383,23 @@ void txn_reader_init(struct txn_reader *r, struct kv_bytes body)
     *r = (struct txn_reader){.fields = fields_of(body)};
     for (uint32_t l = 0; l < RPC_TXN_LISTS_COUNT; l++) {
         r->counts[l] = fields_u8(&r->fields);
-        r->fields.bad = r->fields.bad || r->counts[l] > KV_TXN_OPS_MAX;
     }
+    if (r->counts[RPC_TXN_THEN] == TXN_COUNT_LONG) {
+        r->counts[RPC_TXN_THEN] = fields_u16(&r->fields);
+    }
+}
+
+uint32_t txn_count(struct kv_bytes body, enum rpc_txn_list list)
+{
+    struct txn_reader r;
+
+    txn_reader_init(&r, body);
+    return r.counts[list];
+}
+
+bool txn_is_long(struct kv_bytes body)
+{
+    return body.data[RPC_TXN_THEN] == TXN_COUNT_LONG;
 }
 
 void txn_next_compare(struct txn_reader *r, struct rpc_txn_compare *out)
@@ -574,6 +606,11 @@ bool txn_is_valid(struct kv_bytes body)
     struct rpc_txn_op op;
     struct txn_reader r;
 
+    for (size_t l = 0; l < KV_MIN(body.len, (size_t)TXN_HEAD_BYTES); l++) {
+        if (body.data[l] > KV_TXN_OPS_MAX) {
+            return false;
+        }
+    }
     txn_reader_init(&r, body);
     for (uint32_t i = 0; i < r.counts[RPC_TXN_COMPARES] && !r.fields.bad; i++) {
         txn_next_compare(&r, &compare);

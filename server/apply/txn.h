@@ -13,6 +13,10 @@
  *             then as put; 12, a wide range: as range with the limit 0, and either
  *             bound may be empty. The ttl of 9 may be 0 only from LEVEL_RESULTS on
  *
+ * A long body has more than KV_TXN_OPS_MAX thens: their u8 is 255, and a u16 with their
+ * number precedes the items. It exists only in a coordinator's memory, and is not valid
+ * in a message or a log entry (server/txn/coordinator.h).
+ *
  * Little-endian. The numbers of what, test and the other verbs are those of rpc/txn.h
  * plus one: a zero is never right.
  *
@@ -28,6 +32,7 @@
 
 enum {
     TXN_HEAD_BYTES = 3,
+    TXN_LONG_OPS_MAX = 1024,
     TXN_RESULT_BYTES_MAX = 2 * 1024 * 1024, /* Keys and values that a txn reads. */
 };
 
@@ -68,10 +73,14 @@ KV_MUST_CHECK int txn_of_range(struct kv_bytes begin, struct kv_bytes end,
 KV_MUST_CHECK int txn_of_keys(const struct kv_bytes *keys, uint32_t count,
                               struct arena *arena, struct kv_bytes *out_body);
 
-/* Is this a body as txn_encode() writes it? */
+/* Is this a body as txn_encode() writes it, and not a long one? */
 bool txn_is_valid(struct kv_bytes body);
 
-/* A valid body, item by item: all compares, then `then`, then `else`. */
+/* Returns the number of items in a list. */
+uint32_t txn_count(struct kv_bytes body, enum rpc_txn_list list);
+bool txn_is_long(struct kv_bytes body);
+
+/* A valid or long body, item by item: all compares, then `then`, then `else`. */
 struct txn_reader {
     uint32_t counts[RPC_TXN_LISTS_COUNT];
     struct fields fields; /* Bad once an item did not fit. */

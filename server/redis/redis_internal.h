@@ -93,6 +93,8 @@ struct redis_part {
     uint32_t count;     /* Top-level commands in `body` that have no reply yet. */
     uint32_t own;       /* How many of the first commands reply through this part. */
     uint32_t txn_count; /* How many of the first SETs are in the transaction. */
+    /* After a long transaction was refused: the time left for a short one. Or 0. */
+    uint32_t short_ms;
     uint32_t retries;
     uint32_t max_age_ms;     /* For a stale read; 0 if linearizable. */
     struct once_ticket once; /* Of a write. */
@@ -348,6 +350,8 @@ struct kv_bytes redis_user(const struct redis_session *s);
 void redis_reply_queue(struct redis_session *s, struct kv_bytes reply);
 /* Returns the deadline of a command, from now. */
 uint32_t redis_command_ms(const struct node *n);
+/* Returns the same for a batch that is being sent, and clears p->short_ms. */
+uint32_t redis_part_ms_take(struct redis_part *p);
 /* Returns false if too many replies are unread; redis_drained() wakes the session. */
 bool redis_may_reply(struct redis_session *s);
 /* Appends to a reply that is assembled from many. Marks `b` as starved instead if all
@@ -369,7 +373,8 @@ request_done redis_part_done;
 /* Sends the commands in the first `bytes` of the body, which are of p->header.slot. */
 void redis_batch_send(struct redis_part *p, size_t bytes);
 /* Completes the first p->txn_count SETs with the outcome of their transaction. */
-void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply);
+void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply,
+                          bool is_long);
 /* Adds the options with which the router can retry a write. */
 void redis_options_number(const struct once_ticket *once, struct rpc_options *o);
 /* Writes a kvd error with the error word that Redis clients act on. */
@@ -393,6 +398,8 @@ bool redis_slot_of(const struct redis_call *c, uint16_t *out);
 
 /* Returns true if the command may share a batch with plain SETs of other slots. */
 bool redis_is_plain_set(const struct redis_call *c);
+/* Returns the most SETs that a wide batch should have. */
+uint32_t redis_sets_batch_max(const struct node *n);
 /* Sends the first SETs of a wide batch, now or in redis_sets_flush(). */
 void redis_sets_send(struct redis_part *p);
 /* Sends the collected batches. Call after each pass over the sessions. */

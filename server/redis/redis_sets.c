@@ -9,10 +9,15 @@
  * then share a transaction, whose cost depends little on its size. A transaction takes
  * a batch's SETs only up to the first key that one of the node's transactions already
  * has. It would report only one change of a repeated key, and many transactions that
- * compete for key locks would abort each other until their deadlines. */
+ * compete for key locks would abort each other until their deadlines.
+ *
+ * A transaction that this node coordinates may be long (server/txn/coordinator.h): the
+ * limit of KV_TXN_OPS_MAX then applies to each group. If it is refused, its batches are
+ * tried again in short ones. */
 #include "server/redis/redis_internal.h"
 
 #include "common/base/hash.h"
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 #include "server/apply/txn_message.h"
 #include "server/cluster/leader_cache.h"
@@ -22,7 +27,13 @@
 enum {
     /* A transaction across groups takes three rounds of consensus, and a batch one. */
     SETS_RUNS_MIN = 3,
-    SETS_KEYS_MAX = 32 * KV_TXN_OPS_MAX, /* In all transactions of the node. */
+    SETS_KEYS_MAX = 64 * KV_TXN_OPS_MAX, /* In all transactions of the node. */
+    /* Long transactions leave the other half to short ones, so that a few sessions
+     * cannot use up the keys. */
+    SETS_LONG_KEYS_MAX = SETS_KEYS_MAX / 2,
+    /* Per group. Random keys then rarely exceed a group's limit, which would leave a
+     * few SETs of a batch for another transaction. */
+    SETS_BATCH_GROUP_KEYS = KV_TXN_OPS_MAX * 3 / 4,
 };
 
 struct sets_txn {
@@ -30,7 +41,11 @@ struct sets_txn {
     struct dlist parts;     /* The batches. */
     uint32_t count;         /* Of their SETs. */
     size_t bytes;           /* Of their bodies, which exceed the encoded puts. */
+    uint32_t timeout_ms;
+    bool is_local; /* This node leads one of its groups. */
+    bool is_short; /* It must not become long. */
     struct once_ticket once;
+    uint8_t group_counts[KV_GROUPS_MAX]; /* Of the SETs, by group. */
 };
 
 /* A cursor over the SETs of a batch. */
@@ -53,6 +68,14 @@ bool redis_is_plain_set(const struct redis_call *c)
            principal_may(c->s->principal, USER_WRITE, a.v[1]);
 }
 
+uint32_t redis_sets_batch_max(const struct node *n)
+{
+    uint32_t groups = n->map.groups_count - 1; /* Without the meta group. */
+    uint32_t count = KV_MAX(groups * SETS_BATCH_GROUP_KEYS, (uint32_t)KV_TXN_OPS_MAX);
+
+    return 2 * step_size(KV_MIN(count, (uint32_t)TXN_LONG_OPS_MAX) / 2);
+}
+
 static struct sets sets_of(const struct redis_part *p)
 {
     return (struct sets){.rest = kv_bytes(p->body.data + EVAL_HEADER_BYTES,
@@ -73,7 +96,7 @@ static void sets_next(struct sets *sets)
 }
 
 /* Returns true if the batch changes its slot often enough for a transaction to pay,
- * among the SETs that a transaction would take. */
+ * among the SETs that a short transaction would take. */
 static bool has_many_runs(const struct redis_part *p)
 {
     struct sets sets = sets_of(p);
@@ -124,6 +147,11 @@ static uint64_t key_id(const struct redis *frontend, struct kv_bytes key)
     return kv_hash64_seed(key.data, key.len, frontend->seed) | 1;
 }
 
+static bool is_long(const struct sets_txn *t)
+{
+    return t->count > KV_TXN_OPS_MAX;
+}
+
 static request_done txn_done;
 
 /* Fills `puts`. The first key's group coordinates, so one that this node leads is moved
@@ -156,19 +184,26 @@ static void puts_fill(struct node *n, const struct sets_txn *t, struct rpc_txn_o
 /* Returns the transaction's request, or NULL if memory runs out. */
 static struct request *txn_request(struct node *n, struct sets_txn *t)
 {
-    struct rpc_txn_op puts[KV_TXN_OPS_MAX] = {0};
+    struct rpc_txn_op *puts = kv_mem_realloc(NULL, t->count * sizeof *puts);
     struct buf packed, message;
     struct request *req = NULL;
     struct rpc_request q;
 
+    if (puts == NULL) {
+        return NULL;
+    }
     puts_fill(n, t, puts);
     buf_init(&packed, KV_REQUEST_BYTES_MAX);
     buf_init(&message, KV_REQUEST_BYTES_MAX);
     rpc_txn_encode(&packed, &(struct rpc_txn){.ops = {puts}, .ops_count = {t->count}});
     rpc_request_init(&q, RPC_KV_TXN, 0);
     q.txn_packed = buf_bytes(&packed);
-    q.options.deadline_ms = redis_command_ms(n);
+    q.options.deadline_ms = t->timeout_ms;
     q.options.has = RPC_OPT(deadline_ms);
+    if (is_long(t)) {
+        q.options.forward = false;
+        q.options.has |= RPC_OPT(forward);
+    }
     if (once_begin(n, ONCE_ANY_SLOT, slot_of(puts[0].key), &t->once)) {
         redis_options_number(&t->once, &q.options);
     }
@@ -182,6 +217,7 @@ static struct request *txn_request(struct node *n, struct sets_txn *t)
 close:
     buf_close(&packed);
     buf_close(&message);
+    kv_mem_free(puts);
     return req;
 }
 
@@ -220,7 +256,7 @@ static void txn_done(struct node *n, void *owner, const struct rpc_reply *reply)
             sets_next(&sets);
             (void)idmap_remove(&frontend->sets.keys, key_id(frontend, sets.key));
         }
-        redis_part_sets_done(p, reply);
+        redis_part_sets_done(p, reply, is_long(t));
     }
     dlist_remove(&frontend->sets.txns, &t->link);
     kv_mem_free(t);
@@ -244,9 +280,21 @@ static bool may_share_txn(const struct redis_part *first, const struct redis_par
            (user_actions_within(permissions, all, all) & USER_AUDIT) == 0;
 }
 
-static bool txn_has_room(const struct sets_txn *t, const struct redis_part *p)
+static uint32_t txn_count_max(const struct redis *frontend, const struct sets_txn *t)
 {
-    return t->count + p->count <= KV_TXN_OPS_MAX &&
+    if (t->is_short || !t->is_local ||
+        frontend->sets.keys.count >= SETS_LONG_KEYS_MAX) {
+        return KV_TXN_OPS_MAX;
+    }
+    return KV_MAX(redis_sets_batch_max(frontend->node), (uint32_t)KV_TXN_OPS_MAX);
+}
+
+/* A batch that is tried again has less time, and therefore shares no transaction. */
+static bool txn_has_room(const struct redis *frontend, const struct sets_txn *t,
+                         const struct redis_part *p)
+{
+    return !t->is_short && p->short_ms == 0 &&
+           t->count + p->count <= txn_count_max(frontend, t) &&
            t->bytes + p->body.len <= PART_TXN_BYTES_MAX &&
            may_share_txn(batch_of(t->parts.first), p);
 }
@@ -254,16 +302,22 @@ static bool txn_has_room(const struct sets_txn *t, const struct redis_part *p)
 /* Adds the batch's first SETs to `t`, and sets p->txn_count to their number. */
 static void txn_add(struct redis *frontend, struct sets_txn *t, struct redis_part *p)
 {
-    const struct node *n = frontend->node;
+    struct node *n = frontend->node;
     struct sets sets = sets_of(p);
 
-    for (p->txn_count = 0; sets.rest.len > 0 && t->count < KV_TXN_OPS_MAX;
+    t->is_short = p->short_ms != 0;
+    for (p->txn_count = 0; sets.rest.len > 0 && t->count < txn_count_max(frontend, t);
          p->txn_count++) {
+        uint16_t group;
         uint64_t id;
 
         sets_next(&sets);
+        group = n->map.slots[slot_of(sets.key)];
         /* An unavailable group would fail the other sessions' SETs too. */
-        if (leader_cache_find(n, n->map.slots[slot_of(sets.key)]) == 0) {
+        if (leader_cache_find(n, group) == 0) {
+            break;
+        }
+        if (t->group_counts[group] == KV_TXN_OPS_MAX) {
             break;
         }
         id = key_id(frontend, sets.key);
@@ -274,10 +328,13 @@ static void txn_add(struct redis *frontend, struct sets_txn *t, struct redis_par
             break;
         }
         t->count++;
+        t->group_counts[group]++;
+        t->is_local = t->is_local || node_leads(n, group);
     }
     if (p->txn_count > 0) {
         dlist_append(&t->parts, &p->sets_link);
         t->bytes += p->body.len;
+        t->timeout_ms = redis_part_ms_take(p);
     }
 }
 
@@ -309,7 +366,7 @@ static void txn_fill(struct redis *frontend, struct sets_txn *t)
     while (!dlist_is_empty(&frontend->sets.queue)) {
         struct redis_part *p = batch_of(frontend->sets.queue.first);
 
-        if (t != NULL && t->count > 0 && !txn_has_room(t, p)) {
+        if (t != NULL && t->count > 0 && !txn_has_room(frontend, t, p)) {
             return;
         }
         dlist_remove(&frontend->sets.queue, &p->sets_link);

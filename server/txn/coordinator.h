@@ -42,6 +42,12 @@
  * cases, such as a retry or an overflow, it aborts, and the first group coordinates.
  * After an unknown outcome the first group does nothing more.
  *
+ * A transaction of this node's Redis front end (server/redis/redis_sets.c) has only
+ * puts and needs no results, so the groups store none. It may be long (txn.h in
+ * server/apply/): each part is within KV_TXN_OPS_MAX, but not the whole. No message can
+ * carry that, so it is neither forwarded nor delegated. It fails, unapplied, if this
+ * node stops leading its first group, or if a move of slots makes a part too large.
+ *
  * Threads: loop thread.
  *
  * Source: minitransactions of Sinfonia, SOSP 2007; wait-die, TODS 1978. */

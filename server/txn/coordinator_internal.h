@@ -29,6 +29,7 @@ struct share {
 
 /* Where a compare or an operation was routed when the transaction was split. */
 struct cross_route {
+    struct kv_bytes item; /* In the request's body. */
     uint16_t slot, group; /* A wide range has KV_SLOTS, and goes to every group. */
 };
 
@@ -84,7 +85,8 @@ struct cross {
     /* The outcome. */
     enum rpc_txn_list list; /* The branch to apply; RPC_TXN_COMPARES for none. */
     bool succeeded, is_repeated;
-    bool is_lost; /* Results are missing. */
+    bool is_lost;       /* Results are missing. */
+    bool drops_results; /* The reply has none, so they are neither kept nor stored. */
     uint64_t rev;
     uint32_t replicas;
     struct txn_sum sum;               /* The size of the results so far. */
@@ -149,8 +151,11 @@ struct heat_table *cross_heat(const struct node *n);
 
 /* ---- coordinator_split.c ---- */
 
-/* Splits a request's items by group. Returns NULL if memory runs out. The `place` of a
- * delegated request is 0 if this node's map does not make its group a participant. */
+/* Returns true if no group has more than KV_TXN_OPS_MAX operations of `body`. */
+bool cross_shares_fit(const struct node *n, struct kv_bytes body);
+/* Splits a request's items by group; the shares must fit. Returns NULL if memory runs
+ * out. The `place` of a delegated request is 0 if this node's map does not make its
+ * group a participant. */
 struct cross *cross_split(struct node *n, struct request *req);
 /* Sets PART_GUARD if the part needs it, and returns the options that it inherits. */
 uint64_t cross_guard_set(const struct cross *x, struct part *p);

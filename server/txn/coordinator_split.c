@@ -75,11 +75,13 @@ static uint32_t groups_of(const struct node *n, struct kv_bytes body,
     return count;
 }
 
+/* A long body fits in no entry, so it goes to the coordinator even if its slots have
+ * moved to one group. */
 static bool spans_groups(const struct node *n, struct kv_bytes body)
 {
     uint16_t groups[PART_MEMBERS_MAX];
 
-    return groups_of(n, body, groups, 2) > 1;
+    return txn_is_long(body) || groups_of(n, body, groups, 2) > 1;
 }
 
 /* Validates the use of wide ranges. Returns false if it has completed `req`. */
@@ -112,6 +114,9 @@ static bool wide_request(const struct node *n, struct request *req,
     size_t bytes_max = s->wide_count > 0 ? PART_WIDE_TXN_BYTES_MAX : PART_TXN_BYTES_MAX;
     char quoted[TEXT_QUOTE_BYTES];
 
+    if (txn_is_long(req->txn)) { /* Its DECIDE may list a member for each item. */
+        bytes_max -= (size_t)txn_count(req->txn, RPC_TXN_THEN) * PART_MEMBER_BYTES;
+    }
     if (req->rpc.options.one_slot) {
         refuse_slots(req, s, "");
     } else if (!has_level(n, LEVEL_CROSS)) {
@@ -192,6 +197,8 @@ bool coordinator_request(struct node *n, struct request *req)
         !wide_request(n, req, &shape)) {
         return false;
     }
+    KV_ASSERT_IMPLIES(txn_is_long(req->txn), req->is_cross);
+    KV_ASSERT_IMPLIES(txn_is_long(req->txn), !req->rpc.options.forward);
     req->is_write = !only_reads(n, req, &shape);
     return !refuses_cut_off(n, req);
 }
@@ -230,26 +237,49 @@ void coordinator_refuse_too_large(struct request *req)
 
 /* ---- shares ---- */
 
-/* Encodes a share's body at `p`, which must be large enough, and stores the routes of
- * its items. Returns the body's end. */
-static uint8_t *share_write(struct share *s, const struct node *n,
-                            struct kv_bytes whole, struct cross_route *route,
-                            uint8_t *p)
+bool cross_shares_fit(const struct node *n, struct kv_bytes body)
 {
-    uint8_t *counts = p;
+    uint8_t counts[KV_GROUPS_MAX] = {0};
     struct txn_reader r;
 
-    memset(counts, 0, TXN_HEAD_BYTES);
-    p += TXN_HEAD_BYTES;
+    for (uint32_t left = txn_reader_at(&r, body, RPC_TXN_THEN); left > 0; left--) {
+        uint16_t slot;
+
+        (void)txn_next_item(&r, RPC_TXN_THEN, &slot);
+        if (++counts[n->map.slots[slot]] > KV_TXN_OPS_MAX) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Stores the route of each item of `whole`, in the order of the lists. */
+static void routes_find(const struct node *n, struct kv_bytes whole,
+                        struct cross_route *route)
+{
+    struct txn_reader r;
+
     txn_reader_init(&r, whole);
     for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
         for (uint32_t i = 0; i < r.counts[list]; i++, route++) {
-            uint16_t slot;
-            struct kv_bytes item = txn_next_item(&r, list, &slot);
+            route->item = txn_next_item(&r, list, &route->slot);
+            route->group = route->slot == KV_SLOTS ? 0 : n->map.slots[route->slot];
+        }
+    }
+}
 
-            if (slot == KV_SLOTS || n->map.slots[slot] == s->member.group) {
-                *route = (struct cross_route){slot, s->member.group};
-                p = fields_put_bytes(p, item);
+/* Encodes a share's body at `p`, which must be large enough. Returns the body's end. */
+static uint8_t *share_write(struct share *s, struct kv_bytes whole,
+                            const struct cross_route *route, uint8_t *p)
+{
+    uint8_t *counts = p;
+
+    memset(counts, 0, TXN_HEAD_BYTES);
+    p += TXN_HEAD_BYTES;
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t left = txn_count(whole, list); left > 0; left--, route++) {
+            if (route->slot == KV_SLOTS || route->group == s->member.group) {
+                p = fields_put_bytes(p, route->item);
                 counts[list]++;
                 s->member.lists |= (uint8_t)(1u << list);
             }
@@ -273,7 +303,8 @@ static bool may_delegate(const struct node *n, const struct cross *x)
         }
     }
     return has_level(n, LEVEL_WAN) && req->is_write && !req->is_part &&
-           req->rpc.options.fence_lock.len == 0 && !compares_lock(req->txn);
+           !txn_is_long(req->txn) && req->rpc.options.fence_lock.len == 0 &&
+           !compares_lock(req->txn);
 }
 
 /* Moves `group` to the front, and returns its former index; 0 if it is missing. */
@@ -296,7 +327,8 @@ static int label_set(const struct node *n, struct cross *x)
     struct command c = {.slot = x->req->slot, .idem.key = o->idem};
     uint8_t room[PART_LABEL_BYTES_MAX];
 
-    if (!has_level(n, LEVEL_PROGRESS) || !x->req->is_write || x->has_wide_range) {
+    if (!has_level(n, LEVEL_PROGRESS) || !x->req->is_write || x->has_wide_range ||
+        x->drops_results) {
         return 0;
     }
     if (o->session != 0) {
@@ -336,9 +368,11 @@ struct cross *cross_split(struct node *n, struct request *req)
 {
     uint16_t groups[PART_MEMBERS_MAX];
     uint32_t count = groups_of(n, req->txn, groups, PART_MEMBERS_MAX);
-    uint32_t results = KV_MAX(req->txn.data[RPC_TXN_THEN], req->txn.data[RPC_TXN_ELSE]);
-    uint32_t items = (uint32_t)req->txn.data[RPC_TXN_COMPARES] +
-                     req->txn.data[RPC_TXN_THEN] + req->txn.data[RPC_TXN_ELSE];
+    bool drops_results = req->run.count > 0;
+    uint32_t thens = txn_count(req->txn, RPC_TXN_THEN);
+    uint32_t elses = txn_count(req->txn, RPC_TXN_ELSE);
+    uint32_t results = drops_results ? 0 : KV_MAX(thens, elses);
+    uint32_t items = txn_count(req->txn, RPC_TXN_COMPARES) + thens + elses;
     struct cross_route *routes = arena_alloc(&req->arena, items * sizeof *routes);
     size_t wide_bytes = txn_wide_bytes(req->txn);
     uint8_t *p =
@@ -356,10 +390,12 @@ struct cross *cross_split(struct node *n, struct request *req)
     }
     x->req = req;
     x->flags = has_level(n, LEVEL_RESULTS) ? PART_PRESERVES : 0;
+    x->drops_results = drops_results;
     x->results = space;
     x->routes = routes;
     x->routes_count = items;
     x->shares_count = count;
+    routes_find(n, req->txn, routes);
     /* The coordinator's own group must be shares[0]. */
     if (req->is_part) {
         x->place = group_move_first(groups, count, req->group);
@@ -373,7 +409,7 @@ struct cross *cross_split(struct node *n, struct request *req)
         if (x->has_wide_range) {
             s->version = map_group_find(&n->map, s->member.group)->version;
         }
-        p = share_write(s, n, req->txn, routes, p);
+        p = share_write(s, req->txn, routes, p);
         if (req->is_write && claims_of_txn(s->txn, &req->arena, &s->claims) != 0) {
             kv_mem_free(x);
             return NULL;
@@ -505,6 +541,9 @@ void cross_results_clear(struct cross *x)
     arena_reset(&x->kept);
     x->is_lost = false;
     x->sum = (struct txn_sum){0};
+    if (x->drops_results) {
+        return;
+    }
     memset(x->results, 0,
            KV_MAX(counts[RPC_TXN_THEN], counts[RPC_TXN_ELSE]) * sizeof *x->results);
     if (x->else_results != NULL) {
@@ -565,8 +604,10 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
     struct cross *x = s->cross;
     uint32_t taken = 0;
 
-    branch_take(s, reply, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE, &taken,
-                x->results);
+    if (!x->drops_results) {
+        branch_take(s, reply, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE, &taken,
+                    x->results);
+    }
 }
 
 void cross_branches_take(struct share *s, const struct rpc_reply *reply)
@@ -663,6 +704,10 @@ void cross_answer(struct cross *x)
         more.ats_count = x->shares_count;
     }
     x->req = NULL;
+    if (x->drops_results) {
+        reply.results_count = 0;
+        x->is_lost = false;
+    }
     /* A duplicate has no results, unless the stored ones were collected. */
     if (x->is_repeated && !x->is_collected && reply.results_count > 0) {
         if (x->label.len == 0 || x->are_records_final) {

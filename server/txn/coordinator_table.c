@@ -135,6 +135,12 @@ void coordinator_submit(struct node *n, struct request *req)
 {
     struct cross *x = NULL;
 
+    if (txn_is_long(req->txn) && !cross_shares_fit(n, req->txn)) {
+        reply_error(req, KV_ETOOLARGE,
+                    "the transaction has more than %d operations in one group",
+                    KV_TXN_OPS_MAX);
+        return;
+    }
     if (crosses_of(n) != NULL) {
         x = cross_split(n, req);
     }

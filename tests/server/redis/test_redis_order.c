@@ -112,7 +112,7 @@ static void pairs_of_writes_to_one_key_keep_their_order(void **state)
 
 /* ---- SETs that are written together ---- */
 
-static void a_load_of_sets_takes_one_transaction_per_128_keys(void **state)
+static void a_load_of_sets_takes_one_transaction_per_96_keys_of_each_group(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -122,9 +122,83 @@ static void a_load_of_sets_takes_one_transaction_per_128_keys(void **state)
     assert_string_equal(ask_tagged(net, c, "set ~k v"), "+OK");
     one_us = net->now_us - begin_us;
     begin_us = net->now_us;
-    assert_no_errors(net, c, send_step(net, c, "<512*set k# v ; >ping"));
-    assert_in_range(net->now_us - begin_us, one_us, 4 * 4 * one_us);
-    assert_asks(c, "dbsize\nget k0\nget k511", ":513 v v");
+    assert_no_errors(net, c, send_step(net, c, "<768*set k# v ; >ping"));
+    assert_in_range(net->now_us - begin_us, one_us, 3 * 3 * one_us);
+    assert_asks(c, "dbsize\nget k0\nget k767", ":769 v v");
+    step_size_set(0);
+}
+
+static void sets_of_few_groups_are_divided_at_the_limit_of_a_group(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char near[16], step[96];
+
+    (void)snprintf(near, sizeof near, "%s", tag_led_by(net, 1));
+    (void)snprintf(step, sizeof step, "<300*set %sk# v ; set %sk# v ; >ping", near,
+                   tag_led_by(net, 3));
+    assert_no_errors(net, c, send_step(net, c, step));
+    assert_asks(c, "dbsize", ":600");
+    assert_int_equal(net->nodes[1].node->redis->sets.keys.count, 0);
+}
+
+/* The loads overlap, and each of them is atomic. */
+static void long_transactions_of_several_nodes_can_set_the_same_keys(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c[NODES];
+    char step[64];
+
+    step_size_set(UINT32_MAX);
+    for (uint32_t i = 0; i < NODES; i++) {
+        c[i] = net_connect(net, 1 + i);
+    }
+    for (uint32_t i = 0; i < NODES; i++) {
+        (void)snprintf(step, sizeof step, "<300*set k# %u ; >ping", i);
+        (void)send_step(net, c[i], step);
+    }
+    for (uint32_t i = 0; i < NODES; i++) {
+        assert_no_errors(net, c[i], 301);
+    }
+    (void)snprintf(step, sizeof step, "%s", ask(net, c[0], "get k0"));
+    assert_asks(c[0], "get k150", step);
+    assert_asks(c[0], "get k299", step);
+    step_size_set(0);
+}
+
+static void leaders_move(struct net *net, uint32_t from, uint32_t to)
+{
+    for (uint32_t id = 1; id <= GROUPS; id++) {
+        if (net_leader(net, id) == from) {
+            struct node *n = net->nodes[from].node;
+
+            (void)(group_transfer(node_group(n, id), to) == 0);
+            node_group_touch(n, id);
+        }
+    }
+}
+
+/* The client's node gives up its groups at each moment of a long transaction, which
+ * cannot follow them. */
+static void sets_survive_a_change_of_their_coordinator(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    step_size_set(UINT32_MAX);
+    for (uint32_t round = 0; round < 8; round++) {
+        uint32_t count;
+        char step[64];
+
+        (void)snprintf(step, sizeof step, "<300*set k#%c v ; >ping", 'a' + round);
+        count = send_step(net, c, step);
+        net_run_us(net, round * (net->delay_us + net->disk_us / 2));
+        leaders_move(net, 1, 2);
+        assert_no_errors(net, c, count);
+        assert_formatted(ask(net, c, "dbsize"), ":%u", 300 * (round + 1));
+        leaders_move(net, 2, 1);
+        net_run_ms(net, 100);
+    }
     step_size_set(0);
 }
 
@@ -207,18 +281,20 @@ static void sets_survive_the_failure_of_any_leader(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
+    uint32_t total = 0;
 
     for (uint32_t round = 0; round < 16; round++) {
-        uint32_t victim = 2 + round % 2, count;
+        uint32_t victim = 2 + round % 2, keys = round % 3 == 0 ? 12 : 200, count;
         char step[64];
 
-        (void)snprintf(step, sizeof step, "<12*set k#%c %u ; >ping", 'a' + round,
+        (void)snprintf(step, sizeof step, "<%u*set k#%c %u ; >ping", keys, 'a' + round,
                        round);
         count = send_step(net, c, step);
         net_run_us(net, round / 2 * (net->delay_us + net->disk_us / 2));
         net_kill(net, victim);
         assert_no_errors(net, c, count);
-        assert_formatted(ask(net, c, "dbsize"), ":%u", 12 * (round + 1));
+        total += keys;
+        assert_formatted(ask(net, c, "dbsize"), ":%u", total);
         assert_int_equal(net_start(net, victim), 0);
         net_run_ms(net, 3000);
     }
@@ -235,13 +311,17 @@ static void wait_covers_all_groups_of_a_transaction(void **state)
     assert_int_equal(__builtin_popcountll(s->written[0]), GROUPS);
 }
 
-REDIS_TESTS_MAIN(REDIS_TEST(a_write_waits_for_the_earlier_commands_of_other_slots),
-                 REDIS_TEST(a_read_waits_for_an_earlier_write_of_another_slot),
-                 REDIS_TEST(pairs_of_writes_to_one_key_keep_their_order),
-                 REDIS_TEST(a_load_of_sets_takes_one_transaction_per_128_keys),
-                 REDIS_TEST(many_clients_can_set_the_same_keys),
-                 REDIS_TEST(sets_in_one_transaction_act_like_separate_ones),
-                 REDIS_TEST(a_value_that_looks_like_a_hash_stays_a_string),
-                 ALONE_TEST(sets_that_replace_too_much_are_written_one_by_one),
-                 REDIS_TEST(sets_survive_the_failure_of_any_leader),
-                 REDIS_TEST(wait_covers_all_groups_of_a_transaction))
+REDIS_TESTS_MAIN(
+    REDIS_TEST(a_write_waits_for_the_earlier_commands_of_other_slots),
+    REDIS_TEST(a_read_waits_for_an_earlier_write_of_another_slot),
+    REDIS_TEST(pairs_of_writes_to_one_key_keep_their_order),
+    REDIS_TEST(a_load_of_sets_takes_one_transaction_per_96_keys_of_each_group),
+    REDIS_TEST(sets_of_few_groups_are_divided_at_the_limit_of_a_group),
+    REDIS_TEST(long_transactions_of_several_nodes_can_set_the_same_keys),
+    REDIS_TEST(sets_survive_a_change_of_their_coordinator),
+    REDIS_TEST(many_clients_can_set_the_same_keys),
+    REDIS_TEST(sets_in_one_transaction_act_like_separate_ones),
+    REDIS_TEST(a_value_that_looks_like_a_hash_stays_a_string),
+    ALONE_TEST(sets_that_replace_too_much_are_written_one_by_one),
+    REDIS_TEST(sets_survive_the_failure_of_any_leader),
+    REDIS_TEST(wait_covers_all_groups_of_a_transaction))

@@ -157,6 +157,27 @@ static void sets_and_exists_reach_all_keys_during_a_job(void **state)
     }
 }
 
+/* The parts of a long transaction grow beyond their limit when groups merge. */
+static void long_loads_of_sets_continue_while_groups_merge(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char step[64];
+
+    step_size_set(UINT32_MAX);
+    reshard_start(net, "1");
+    for (uint32_t round = 0;
+         group_has_slots(net, 2) || group_has_slots(net, 3) || group_has_slots(net, 4);
+         round++) {
+        (void)snprintf(step, sizeof step, "<380*set k# %u ; >ping", round);
+        assert_no_errors(net, c, send_step(net, c, step));
+        assert_formatted(ask(net, c, "mget k0 k200 k379"), "*3 %u %u %u", round, round,
+                         round);
+    }
+    assert_asks(c, "dbsize", ":380");
+    step_size_set(0);
+}
+
 static void flushdb_deletes_only_its_database_during_a_job(void **state)
 {
     struct net *net = *state;
@@ -509,6 +530,7 @@ static void all_due_keys_expire_before_a_handoff(void **state)
 REDIS_TESTS_MAIN(REDIS_TEST(scan_finds_keys_that_move_to_a_group_it_has_passed),
                  REDIS_TEST(walks_are_exact_during_and_after_a_job),
                  REDIS_TEST(sets_and_exists_reach_all_keys_during_a_job),
+                 REDIS_TEST(long_loads_of_sets_continue_while_groups_merge),
                  REDIS_TEST(flushdb_deletes_only_its_database_during_a_job),
                  REDIS_TEST(pipelines_keep_their_order_and_wait_counts_all_replicas),
                  REDIS_TEST(a_retry_in_the_destination_gets_the_stored_reply),

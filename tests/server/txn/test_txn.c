@@ -83,6 +83,28 @@ static void a_body_reads_as_it_was_written(void **state)
     arena_close(&arena);
 }
 
+static void a_long_body_is_readable_but_not_valid(void **state)
+{
+    static const uint8_t get[] = {RPC_TXN_GET + 1, 1, 0, 'k'};
+    uint8_t bytes[TXN_HEAD_BYTES + 2 + 300 * sizeof get] = {0, 255, 0, 300 % 256, 1};
+    struct kv_bytes body = kv_bytes(bytes, sizeof bytes);
+    struct rpc_txn_op op;
+    struct txn_reader r;
+
+    (void)state;
+    for (size_t at = TXN_HEAD_BYTES + 2; at < sizeof bytes; at += sizeof get) {
+        memcpy(bytes + at, get, sizeof get);
+    }
+    assert_true(txn_is_long(body));
+    assert_int_equal(txn_count(body, RPC_TXN_THEN), 300);
+    for (uint32_t left = txn_reader_at(&r, body, RPC_TXN_THEN); left > 0; left--) {
+        txn_next_op(&r, &op);
+    }
+    assert_false(r.fields.bad);
+    assert_int_equal(r.fields.left, 0);
+    assert_false(txn_is_valid(body));
+}
+
 static struct txn_shape shape_of(const struct rpc_txn *txn, struct arena *arena)
 {
     struct rpc_decoder decoder;
@@ -279,6 +301,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_body_reads_as_it_was_written),
+        cmocka_unit_test(a_long_body_is_readable_but_not_valid),
         cmocka_unit_test(the_shape_names_the_first_key_and_one_of_another_slot),
         cmocka_unit_test(a_body_is_taken_apart_by_lists_and_items),
         cmocka_unit_test(a_range_beside_a_write_stays_behind_one_tag),
