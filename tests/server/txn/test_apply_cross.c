@@ -806,7 +806,8 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(
             a_part_is_one_batch_for_watches_when_it_is_written, setup, teardown),
         cmocka_unit_test_setup_teardown(
-            a_batch_of_distinct_keys_has_the_previous_values_on_demand, setup, teardown),
+            a_batch_of_distinct_keys_has_the_previous_values_on_demand, setup,
+            teardown),
         cmocka_unit_test_setup_teardown(
             an_end_reads_the_replaced_row_only_below_level_results, setup, teardown),
         cmocka_unit_test_setup_teardown(a_reads_second_round_learns_of_each_change,
