@@ -58,6 +58,10 @@ static write_id id_of_entry(const struct group *g, raft_index index)
         entry.type != RAFT_ENTRY_COMMAND) {
         return 0;
     }
+    /* No witness confirms the outcome of such an entry (group_witness.h). */
+    if (entry.pos.term != g->term && command_is_conditional(entry.payload)) {
+        return 0;
+    }
     if (command_decode(entry.payload, &c) != 0) {
         return 0;
     }

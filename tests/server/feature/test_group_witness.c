@@ -305,6 +305,34 @@ static void a_former_leader_waits_too(void **state)
     assert_has(end(c), "UNKNOWN");
 }
 
+static bool hold_input_of_node_2(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.to == 2;
+}
+
+/* The new leader applies the entry of the first attempt without a witness. */
+static void a_retry_is_not_answered_from_an_earlier_leaders_entry(void **state)
+{
+    struct rpc_request q = once("retry", on(RPC_KV_INCR, "A1", ""));
+    struct net *net = *state;
+    struct net_client *first;
+
+    stale(1, ROW_KV, "A1", "7");
+    node_group_touch(net->nodes[1].node, group_named("A"));
+    assert_int_equal(group_transfer(replica(1, "A"), 2), 0);
+    net_run_ms(net, 20);
+    assert_true(group_leads(replica(2, "A")));
+    net->hold = hold_input_of_node_2;
+    first = begin(2, q);
+    assert_waits(first, 5);
+    net_kill(net, 2);
+    assert_ends(first, "CLOSED");
+    assert_has(run(1, q), "UNKNOWN");
+    assert_only_damaged(1);
+    assert_string_equal(run(3, q), "101");
+}
+
 static void a_lone_write_needs_no_further_round_trip(void **state)
 {
     struct net *net = *state;
@@ -351,5 +379,6 @@ REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
                  CROSS_TEST(a_row_that_turns_stale_during_the_wait_is_noticed),
                  CROSS_TEST(a_failed_rehearsal_releases_no_result),
                  CROSS_TEST(a_former_leader_waits_too),
+                 CROSS_TEST(a_retry_is_not_answered_from_an_earlier_leaders_entry),
                  CROSS_TEST(a_lone_write_needs_no_further_round_trip),
                  CROSS_TEST(only_conditional_writes_of_stored_rows_ask))
