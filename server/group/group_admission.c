@@ -68,7 +68,7 @@ static uint32_t count_within(const struct group *g, uint64_t room_bytes,
     for (const struct request *req = g->queued.head; req != NULL && count < max;
          req = req->next) {
         bool may_exceed = req->priority == PRIORITY_URGENT ||
-                          (passes_small && write_flow_is_small(req->message.len,
+                          (passes_small && write_flow_is_small(&g->flow, req->message.len,
                                                                backlog_count + count));
 
         if (bytes >= room_bytes && !may_exceed) {

@@ -611,7 +611,7 @@ void group_apply_flush(struct group *g)
     if (total == 0 || g->halted != 0) {
         return;
     }
-    write_flow_applied(&g->flow, g->now_ms, group_applied(g));
+    write_flow_applied(&g->flow, g->now_ms, group_applied(g), g->commit);
     g->propose_blocked = false;
     if ((group_applied(g) < g->commit && has_room(g)) || g->queued.head != NULL ||
         g->reads_queued.head != NULL || group_wants_slots(g)) {

@@ -70,8 +70,16 @@ static void sample_end(struct write_flow *f, uint64_t now_ms)
     f->was_always_held = f->is_held;
 }
 
-void write_flow_applied(struct write_flow *f, uint64_t now_ms, uint64_t applied_index)
+void write_flow_applied(struct write_flow *f, uint64_t now_ms, uint64_t applied_index,
+                        uint64_t commit_index)
 {
+    if (applied_index >= commit_index) {
+        f->behind_ms = 0;
+    } else if (f->behind_ms == 0) {
+        f->behind_ms = now_ms;
+    } else if (now_ms >= f->behind_ms + sample_ms(f)) {
+        f->is_apply_slow = true;
+    }
     if (f->timed_index != 0 && f->timed_index <= applied_index) {
         timed_entry_note(f, now_ms);
     }
@@ -87,6 +95,7 @@ void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
         f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
         f->trial_ms = 0;
         f->is_saturated = false;
+        f->is_apply_slow = f->is_apply_slow && f->behind_ms != 0;
     }
     if (f->is_held || is_held) {
         f->held_ms = now_ms;
@@ -102,9 +111,14 @@ static uint64_t room_below(uint64_t limit, uint64_t used)
     return limit - KV_MIN(used, limit);
 }
 
+static uint64_t window_of(const struct write_flow *f)
+{
+    return rate_of(f) * sample_ms(f) / MS_PER_S;
+}
+
 uint64_t write_flow_room(const struct write_flow *f, const struct write_flow_load *load)
 {
-    uint64_t window = rate_of(f) * sample_ms(f) / MS_PER_S;
+    uint64_t window = window_of(f);
     uint64_t node_window = FLOW_NODE_BYTES;
     uint64_t room;
 
@@ -112,16 +126,25 @@ uint64_t write_flow_room(const struct write_flow *f, const struct write_flow_loa
         window = KV_MAX(window, f->bytes); /* It grows before the sample ends. */
         node_window += FLOW_NODE_BYTES_PER_MS * f->latency_ms;
     }
+    if (f->is_apply_slow) {
+        room = KV_MAX(load->link_room_bytes, (uint64_t)FLOW_FREE_BYTES);
+        return KV_MIN(room, room_below(window + 1, load->backlog_bytes));
+    }
     room = KV_MAX(room_below(FLOW_FREE_BYTES + window, load->backlog_bytes),
                   room_below(node_window, load->node_backlog_bytes));
     return KV_MAX(KV_MIN(room, load->link_room_bytes),
                   room_below(FLOW_FREE_BYTES, load->backlog_bytes));
 }
 
-bool write_flow_is_small(uint64_t bytes, uint64_t backlog_count)
+bool write_flow_is_small(const struct write_flow *f, uint64_t bytes,
+                         uint64_t backlog_count)
 {
-    return bytes <= FLOW_SMALL_BYTES &&
-           bytes * (backlog_count + 1) <= 4 * FLOW_FREE_BYTES;
+    uint64_t bytes_max = 4 * FLOW_FREE_BYTES;
+
+    if (f->is_apply_slow) {
+        bytes_max = KV_MIN(bytes_max, window_of(f));
+    }
+    return bytes <= FLOW_SMALL_BYTES && bytes * (backlog_count + 1) <= bytes_max;
 }
 
 uint64_t write_flow_time_ms(const struct write_flow *f, uint64_t bytes)

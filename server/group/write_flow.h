@@ -21,6 +21,9 @@
  * latest entries took. A saturated group cannot measure its latency. Now and then it
  * therefore tries a larger window, and keeps that only if the saturation ends.
  *
+ * A small write can take long to apply. Once committed entries have waited for a whole
+ * sample, the group therefore gets no room beyond its window, until writes stop waiting.
+ *
  * Threads:  any; the functions are pure. */
 #ifndef KV_SERVER_GROUP_WRITE_FLOW_H
 #define KV_SERVER_GROUP_WRITE_FLOW_H
@@ -62,6 +65,9 @@ struct write_flow {
     bool is_held;            /* The last attempt to propose left some there. */
     bool was_always_held;    /* Each attempt in the current sample did. */
     bool is_saturated;       /* The rate is the group's capacity. */
+
+    uint64_t behind_ms; /* Since when committed entries have been waiting; 0: none. */
+    bool is_apply_slow;
 };
 
 struct write_flow_load {
@@ -74,7 +80,8 @@ struct write_flow_load {
 void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_index,
                          uint64_t ahead_bytes);
 /* Call after committed entries have been applied and added to f->bytes. */
-void write_flow_applied(struct write_flow *f, uint64_t now_ms, uint64_t applied_index);
+void write_flow_applied(struct write_flow *f, uint64_t now_ms, uint64_t applied_index,
+                        uint64_t commit_index);
 /* Call after each attempt to propose. */
 void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held);
 
@@ -84,7 +91,8 @@ uint64_t write_flow_room(const struct write_flow *f,
 
 /* True if a write may exceed the window, because larger ones have filled it.
  * `backlog_count` is the number of the group's unapplied entries. */
-bool write_flow_is_small(uint64_t bytes, uint64_t backlog_count);
+bool write_flow_is_small(const struct write_flow *f, uint64_t bytes,
+                         uint64_t backlog_count);
 
 /* Returns the time that a saturated group needs for so many bytes. */
 uint64_t write_flow_time_ms(const struct write_flow *f, uint64_t bytes);

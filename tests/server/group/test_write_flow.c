@@ -21,7 +21,9 @@ enum {
 struct model {
     uint32_t write_ms;   /* The bottleneck takes one write in this time. */
     uint32_t latency_ms; /* Comes on top of that. */
+    uint32_t write_bytes;
     bool is_disk;
+    bool is_apply; /* Entries commit at once, and the bottleneck is applying them. */
     struct write_flow flow;
     uint64_t now_ms, free_ms;
     uint64_t deadline_ms[WRITES_MAX], commit_ms[WRITES_MAX];
@@ -33,13 +35,15 @@ static struct model m;
 
 static void model_start(uint32_t write_ms, uint32_t latency_ms)
 {
-    m = (struct model){
-        .write_ms = write_ms, .latency_ms = latency_ms, .now_ms = 100000};
+    m = (struct model){.write_ms = write_ms,
+                       .latency_ms = latency_ms,
+                       .write_bytes = WRITE_BYTES,
+                       .now_ms = 100000};
 }
 
 static uint64_t backlog_bytes(void)
 {
-    return (uint64_t)(m.appended - m.applied) * WRITE_BYTES;
+    return (uint64_t)(m.appended - m.applied) * m.write_bytes;
 }
 
 static uint64_t room_bytes(void)
@@ -57,8 +61,9 @@ static void queue_shed(void)
     for (uint32_t i = m.appended; i < m.count; i++) {
         uint64_t left_ms = m.deadline_ms[i] - KV_MIN(m.deadline_ms[i], m.now_ms);
 
-        if (write_flow_is_late(&m.flow, backlog_bytes() + WRITE_BYTES,
-                               (uint64_t)(kept - m.appended) * WRITE_BYTES, left_ms)) {
+        if (write_flow_is_late(&m.flow, backlog_bytes() + m.write_bytes,
+                               (uint64_t)(kept - m.appended) * m.write_bytes,
+                               left_ms)) {
             m.refused++;
         } else {
             m.deadline_ms[kept++] = m.deadline_ms[i];
@@ -73,7 +78,7 @@ static void step(uint32_t arrivals)
 
     for (m.now_ms++; m.applied < m.appended && m.commit_ms[m.applied] <= m.now_ms;
          m.applied++) {
-        m.flow.bytes += WRITE_BYTES;
+        m.flow.bytes += m.write_bytes;
         m.in_time += m.now_ms <= m.deadline_ms[m.applied];
         m.too_late += m.now_ms > m.deadline_ms[m.applied];
     }
@@ -81,13 +86,16 @@ static void step(uint32_t arrivals)
         return; /* Nothing wakes the group. */
     }
     if (m.applied > applied) {
-        write_flow_applied(&m.flow, m.now_ms, m.applied);
+        write_flow_applied(&m.flow, m.now_ms, m.applied,
+                           m.is_apply ? m.appended : m.applied);
     }
     for (uint32_t i = 0; i < arrivals; i++) {
         assert_true(m.count < WRITES_MAX);
         m.deadline_ms[m.count++] = m.now_ms + DEADLINE_MS;
     }
-    while (m.appended < m.count && room_bytes() > 0) {
+    while (m.appended < m.count &&
+           (room_bytes() > 0 ||
+            write_flow_is_small(&m.flow, m.write_bytes, m.appended - m.applied))) {
         write_flow_appended(&m.flow, m.now_ms, m.appended + 1, backlog_bytes());
         m.free_ms = KV_MAX(m.free_ms, m.now_ms) + m.write_ms;
         m.commit_ms[m.appended++] = m.free_ms + m.latency_ms;
@@ -122,6 +130,25 @@ static void overload_keeps_the_rate_and_appends_nothing_late(void **state)
         assert_in_range(m.in_time, 1140, 1200);
         assert_int_equal(m.too_late, 0);
         assert_true(m.refused > 0);
+    }
+}
+
+static void small_writes_that_are_slow_to_apply_keep_the_rate(void **state)
+{
+    static const uint32_t every_ms[] = {10, 2}; /* Twice and ten times the capacity. */
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(every_ms); i++) {
+        model_start(20, 1);
+        m.write_bytes = 80;
+        m.is_apply = true;
+        run(10000, every_ms[i]);
+        m.in_time = m.too_late = 0;
+        run(50000, every_ms[i]);
+        assert_in_range(m.in_time, 2400, 2500);
+        assert_int_equal(m.too_late, 0);
+        run(5000, 100);
+        assert_true(room_bytes() >= FLOW_NODE_BYTES);
     }
 }
 
@@ -213,11 +240,13 @@ static void refusals_end_when_a_bottleneck_turns_into_latency(void **state)
 
 static void small_writes_exceed_only_a_window_of_large_ones(void **state)
 {
+    const struct write_flow idle = {0};
+
     (void)state;
-    assert_true(write_flow_is_small(FLOW_SMALL_BYTES, 10));
-    assert_false(write_flow_is_small(FLOW_SMALL_BYTES + 1, 0));
-    assert_true(write_flow_is_small(100, 500));
-    assert_false(write_flow_is_small(100, 1000));
+    assert_true(write_flow_is_small(&idle, FLOW_SMALL_BYTES, 10));
+    assert_false(write_flow_is_small(&idle, FLOW_SMALL_BYTES + 1, 0));
+    assert_true(write_flow_is_small(&idle, 100, 500));
+    assert_false(write_flow_is_small(&idle, 100, 1000));
 }
 
 static void a_group_without_a_rate_gets_what_links_and_node_have_left(void **state)
@@ -243,6 +272,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(overload_keeps_the_rate_and_appends_nothing_late),
+        cmocka_unit_test(small_writes_that_are_slow_to_apply_keep_the_rate),
         cmocka_unit_test(a_burst_is_refused_or_done_within_its_deadline),
         cmocka_unit_test(refusals_end_with_the_overload),
         cmocka_unit_test(idle_time_between_bursts_is_no_overload),
