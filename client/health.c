@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "common/base/duration.h"
+#include "rpc/error_detail.h"
 #include "rpc/method.h"
 
 enum {
@@ -165,6 +166,14 @@ static void latency_note(const struct kv_call *call, const struct rpc_reply *rep
     }
 }
 
+/* A node that sheds load is serving. Writes that avoided it would only be forwarded to
+ * it, over links that may be the bottleneck. */
+static bool is_overload(const struct rpc_reply *reply)
+{
+    return rpc_error_detail_parse(reply->error, reply->error_detail).cause ==
+           RPC_CAUSE_OVERLOAD;
+}
+
 void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_health *h = &call->last->health;
@@ -190,7 +199,8 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
         return;
     }
     h->calls++;
-    if (reply->error == 0 && kv_health_may_clear(call, call->last)) {
+    if ((reply->error == 0 || is_overload(reply)) &&
+        kv_health_may_clear(call, call->last)) {
         h->lacks_others = false;
         kv_breaker_success(&h->breaker);
     }

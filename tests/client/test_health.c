@@ -127,6 +127,19 @@ static void busy_is_no_failure_of_the_node(void **state)
     assert_int_equal(node_of(c, 1).failures, 0);
 }
 
+static void a_leader_that_sheds_load_gets_its_writes_again(void **state)
+{
+    struct cluster *c = *state;
+
+    led_by_1(c);
+    refuse(c, 1, KV_ENOLEADER, FAKE_FOREVER);
+    read_until(c, get_request(), KV_ENDPOINT_AVOIDED);
+    fake_server_forget_script(c->servers[0]);
+    refuse(c, 1, KV_EBUSY, 3);
+    uv_sleep(BREAKER_REST_MS + 1);
+    assert_string_equal(rig_call(&c->rig, put_request()).endpoint, endpoint_of(c, 1));
+}
+
 static void stale_reads_do_not_close_the_breaker(void **state)
 {
     struct cluster *c = *state;
@@ -160,6 +173,7 @@ int main(int argc, char **argv)
         WITH_CLUSTER(a_write_probes_a_leader),
         WITH_CLUSTER(when_all_are_avoided_calls_go_on),
         WITH_CLUSTER(busy_is_no_failure_of_the_node),
+        WITH_CLUSTER(a_leader_that_sheds_load_gets_its_writes_again),
         WITH_CLUSTER(stale_reads_do_not_close_the_breaker),
     };
 
