@@ -67,9 +67,10 @@ static uint32_t count_within(const struct group *g, uint64_t room_bytes,
 
     for (const struct request *req = g->queued.head; req != NULL && count < max;
          req = req->next) {
-        bool may_exceed = req->priority == PRIORITY_URGENT ||
-                          (passes_small && write_flow_is_small(&g->flow, req->message.len,
-                                                               backlog_count + count));
+        bool may_exceed =
+            req->priority == PRIORITY_URGENT ||
+            (passes_small &&
+             write_flow_is_small(&g->flow, req->message.len, backlog_count + count));
 
         if (bytes >= room_bytes && !may_exceed) {
             return count;
@@ -114,13 +115,6 @@ static void late_refuse(struct group *g, struct request *req, uint64_t waiting_b
                              : "replication, disks or CPU time");
 }
 
-/* A part of a transaction has a short deadline of its own, and would always lose
- * against plain writes. It leaves the queue when that has passed. */
-static bool may_be_refused(const struct request *req)
-{
-    return req->priority != PRIORITY_URGENT && !req->is_part;
-}
-
 /* Takes the writes that would be late out of the queue, and the retries of writes that
  * have been appended meanwhile. */
 static void queue_shed(struct group *g)
@@ -138,7 +132,7 @@ static void queue_shed(struct group *g)
         if (first != 0) {
             request_list_remove(&g->queued, req);
             group_retry_wait(g, req, first);
-        } else if (may_be_refused(req) &&
+        } else if (admission_may_be_late(req) &&
                    write_flow_is_late(&g->flow, backlog + req->message.len, queued,
                                       left_ms)) {
             request_list_remove(&g->queued, req);

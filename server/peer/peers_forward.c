@@ -15,19 +15,47 @@ enum {
     FORWARD_SMALL_BYTES = 1024, /* Of an answer that is sent in any case. */
     /* Of the window, per PEERS_LOOK_MS. That is about a sixth of the link's rate. */
     FORWARD_SHARE_PARTS = 32,
+    FORWARD_RATE_PARTS = 8,
+    FORWARD_OVERLOADED_MS = 2000, /* After a refusal. */
 };
 
-bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes)
+void peers_forward_refused(struct node *n, uint32_t node)
 {
     struct peer *p = peers_find(n->peers, node);
+
+    if (p != NULL) {
+        p->overloaded_until_ms = n->now_ms + FORWARD_OVERLOADED_MS;
+    }
+}
+
+/* Returns the unsent bytes below which a write needs no share of the link. */
+static uint32_t free_bytes_of(const struct node *n, const struct peer *p, bool is_part)
+{
+    if (is_part) {
+        return p->window_bytes / 4 * 3;
+    }
+    return p->window_bytes / (n->now_ms < p->overloaded_until_ms ? 32 : 2);
+}
+
+bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes, bool is_part)
+{
+    struct peer *p = peers_find(n->peers, node);
+    uint64_t queued;
     uint32_t share_bytes;
 
-    if (p == NULL || p->link == NULL ||
-        n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len <
-            p->window_bytes / 2) {
+    if (p == NULL || p->link == NULL) {
         return true;
     }
-    share_bytes = p->window_bytes / FORWARD_SHARE_PARTS;
+    queued = n->env->ops->link_queued(n->env, p->link->id) + p->out.frames.len;
+    if (queued < free_bytes_of(n, p, false)) {
+        p->forward_large_ms = 0;
+    }
+    if (queued < free_bytes_of(n, p, is_part)) {
+        return true;
+    }
+    /* The window of a fast link is less than its rate would give it. */
+    share_bytes = (uint32_t)KV_MAX((uint64_t)p->window_bytes / FORWARD_SHARE_PARTS,
+                                   p->sent_bytes / FORWARD_RATE_PARTS);
     /* Entries alone can keep the link full. A large write gets half of the share. */
     if (bytes > share_bytes) {
         if (n->now_ms < p->forward_large_ms) {

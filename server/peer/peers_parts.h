@@ -299,9 +299,11 @@ struct peer {
     struct peer_probes probes;
     struct peer_impairment impairment;
     uint32_t window_bytes; /* At most PEERS_WINDOW_BYTES. */
+    uint64_t sent_bytes;   /* In the latest PEERS_LOOK_MS. */
     /* Writes that were forwarded over a full link since forward_share_ms. */
     uint32_t forward_share_bytes;
     uint64_t forward_share_ms;
+    uint64_t overloaded_until_ms; /* It has refused a forwarded write. */
     uint64_t forward_large_ms; /* When the next larger one may be forwarded over it. */
 
     /* The last process that was refused because another one runs as this node. */

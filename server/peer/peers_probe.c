@@ -188,6 +188,7 @@ static void bytes_count(struct node *n, struct peer *p)
 
     p->window_bytes = link_window_next(p->window_bytes, PEERS_WINDOW_BYTES, sent,
                                        queued > 0 && b->queued_bytes > 0);
+    p->sent_bytes = sent;
     b->had_room = b->had_room || queued < FULL_BYTES;
     b->second_peak_bytes =
         KV_MAX(b->second_peak_bytes, KV_MAX(sent, p->link->received_bytes));

@@ -66,6 +66,14 @@ void admission_reply_late(struct request *req, uint64_t waiting_ms, const char *
     va_end(args);
 }
 
+/* A refused PREPARE or DECIDE aborts its transaction. A refused part of a range delete
+ * would leave that half done. */
+bool admission_may_be_late(const struct request *req)
+{
+    return req->priority != PRIORITY_URGENT &&
+           (!req->is_part || rpc_method_kind(req->rpc.method) == RPC_KIND_PART);
+}
+
 /* The txn.end of an aborted attempt outlives its transaction, so these can pile up at a
  * slow group. They must leave room for keepalives. A refused end is repeated, or its
  * part asks for the outcome. */

@@ -30,5 +30,7 @@ void admission_reply(struct request *req, uint64_t length, const char *format, .
 /* The same for a write that would miss its deadline, behind `waiting_ms` of work. */
 void admission_reply_late(struct request *req, uint64_t waiting_ms, const char *format,
                           ...) KV_PRINTF(3, 4);
+/* Returns false for the writes that are never refused as late. */
+bool admission_may_be_late(const struct request *req);
 
 #endif

@@ -94,8 +94,7 @@ static bool release_may_pass(const struct request *release, const struct request
            !kv_bytes_equal(other->rpc.options.fence_lock, release->rpc.key);
 }
 
-/* Redis batches depend on their order, and so do the steps of a transaction. Writes of
- * one key keep theirs too. */
+/* Writes of one key keep their order. */
 static bool keeps_order(const struct request *req, const struct request *other)
 {
     enum rpc_kind kind = rpc_method_kind(req->rpc.method);
@@ -106,7 +105,8 @@ static bool keeps_order(const struct request *req, const struct request *other)
     if (kind == RPC_KIND_KEY) {
         return kv_bytes_equal(req->rpc.key, other->rpc.key);
     }
-    return kind == RPC_KIND_RUN || kind == RPC_KIND_PART || req->slot == other->slot;
+    /* The parts of transactions have no slot, and lock their keys instead. */
+    return kind != RPC_KIND_PART && req->slot == other->slot;
 }
 
 /* A large write is passed by about as many bytes as it has itself. */
@@ -118,12 +118,31 @@ static bool small_may_pass(const struct request *req, const struct request *othe
            !keeps_order(req, other);
 }
 
+/* A transaction waits in one queue only, and then frees its keys as soon as it can.
+ * Returns false for other writes. */
+static bool push_finishing_step(struct request_list *l, struct request *req)
+{
+    if (req->rpc.method == RPC_TXN_END) {
+        request_list_insert(l, NULL, req);
+        l->ahead = l->ahead == NULL ? req : l->ahead;
+    } else if (req->rpc.method == RPC_TXN_DECIDE) {
+        request_list_insert(l, l->ahead, req);
+        l->ahead = req;
+    } else {
+        return false;
+    }
+    return true;
+}
+
 void request_list_push_write(struct request_list *l, struct request *req, bool is_held)
 {
     bool is_release =
         req->priority == PRIORITY_URGENT && priority_is_of_lease(req->rpc.method);
     struct request *before = l->tail;
 
+    if (is_held && push_finishing_step(l, req)) {
+        return;
+    }
     while ((is_release || is_held) && before != NULL &&
            before->priority != PRIORITY_URGENT &&
            (is_release ? release_may_pass(req, before) : small_may_pass(req, before))) {

@@ -187,7 +187,7 @@ static inline bool request_is_redis_batch(const struct request *req)
 /* A list of requests; its owner knows what it means. */
 struct request_list {
     struct request *head, *tail;
-    struct request *ahead; /* The last one that request_list_push_read() put ahead. */
+    struct request *ahead; /* The last one that a push has put ahead. */
     uint32_t count;
 };
 
@@ -198,7 +198,8 @@ void request_list_insert(struct request_list *l, struct request *before,
 /* As a push; but an urgent read goes ahead of all other priorities. */
 void request_list_push_read(struct request_list *l, struct request *req);
 /* The same; but a release passes the writes that have nothing to do with its lock. If
- * the queue `is_held`, other writes pass much larger ones. */
+ * the queue `is_held`, other writes pass much larger ones, and the steps that finish a
+ * transaction go first. */
 void request_list_push_write(struct request_list *l, struct request *req, bool is_held);
 /* Moves all of `first` in front of those of `l`. */
 void request_list_join(struct request_list *first, struct request_list *l);

@@ -303,8 +303,7 @@ static struct kv_bytes forward_message(struct node *n, struct request *req,
     return b->error == 0 ? buf_bytes(b) : kv_bytes(NULL, 0);
 }
 
-/* A write waits for room on a link as long as it could wait in its leader's queue. A
- * part of a transaction has a short deadline, and its coordinator tries again. */
+/* A write waits for room on a link as long as it could wait in its leader's queue. */
 static void link_await(struct node *n, struct request *req, uint32_t leader)
 {
     uint64_t waited_ms;
@@ -313,7 +312,7 @@ static void link_await(struct node *n, struct request *req, uint32_t leader)
         req->link_full_ms = n->now_ms;
     }
     waited_ms = n->now_ms - req->link_full_ms;
-    if (!req->is_part &&
+    if (admission_may_be_late(req) &&
         FLOW_QUEUE_PARTS * waited_ms > req->deadline_ms - req->link_full_ms) {
         admission_reply_late(req, waited_ms,
                              "group %u: the link to its leader, node %u, is full; "
@@ -528,7 +527,7 @@ static void route(struct node *n, struct request *req)
             wait_push(n, req, req->group);
         }
     } else if (req->is_write && req->priority != PRIORITY_URGENT &&
-               !peers_forward_admit(n, leader, req->message.len)) {
+               !peers_forward_admit(n, leader, req->message.len, req->is_part)) {
         link_await(n, req, leader);
     } else if (!index_read_submit(n, req)) {
         forward(n, req, leader);
@@ -747,6 +746,10 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
         router_wake(n, req->group); /* Other large writes may wait for the link. */
     }
     code = rpc_tail_error(tail, &text);
+    if (code == KV_EBUSY && req->is_write &&
+        rpc_error_detail_parse(code, text).cause == RPC_CAUSE_OVERLOAD) {
+        peers_forward_refused(n, from_node);
+    }
     if (code == KV_ENOTLEADER) {
         forward_again(n, req, node_of_address(n, text));
     } else if (code == KV_ENOLEADER) {

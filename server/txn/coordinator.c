@@ -169,12 +169,25 @@ static void pending_release(struct cross *x)
     }
 }
 
+static bool is_overload(const struct cross *x, const struct rpc_reply *reply)
+{
+    return (x->phase == CROSS_PREPARE || x->phase == CROSS_DECIDE) &&
+           reply->error == KV_EBUSY &&
+           rpc_error_detail_parse(reply->error, reply->error_detail).cause ==
+               RPC_CAUSE_OVERLOAD;
+}
+
 static void share_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct share *s = owner;
 
-    (void)n;
-    if (reply->error != 0) {
+    if (is_overload(s->cross, reply)) {
+        /* A part that was refused for its short timeout is sent again with more. */
+        bool is_hurried = s->cross->phase == CROSS_PREPARE && s->cross->is_hurried;
+
+        txn_window_late(cross_window(n), n->now_ms);
+        share_error_note(s, is_hurried ? KV_ETIMEOUT : KV_EBUSY, reply->error_detail);
+    } else if (reply->error != 0) {
         share_error_note(s, reply->error, reply->error_detail);
     } else if (!vote_decode(reply->value, &s->vote)) {
         share_error_note(s, KV_EUNKNOWN,
@@ -277,8 +290,10 @@ static void refuse(struct cross *x)
 
 static void attempt_timeout_double(struct cross *x)
 {
-    x->attempt_timeout_ms =
+    uint32_t ms =
         KV_MIN(2 * x->attempt_timeout_ms, coordinator_attempt_ms_max(x->node));
+
+    x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, ms);
 }
 
 static uint64_t attempt_deadline_ms(const struct cross *x)
@@ -301,9 +316,12 @@ static void prepares_send(struct cross *x, const struct share *alone)
     uint64_t deadline_ms = x->req->deadline_ms;
     uint32_t heat = heat_limit(x);
 
-    if (alone == NULL) {
+    /* A short timeout frees the other parts' keys if a group does not reply. Under
+     * overload, it would only repeat parts that wait in a queue. */
+    if (alone == NULL && !txn_window_is_on(cross_window(x->node), x->node->now_ms)) {
         deadline_ms = attempt_deadline_ms(x);
     }
+    x->is_hurried = deadline_ms < x->req->deadline_ms;
     cross_phase_begin(x, CROSS_PREPARE);
     for (uint32_t i = 1; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];

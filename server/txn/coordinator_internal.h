@@ -8,6 +8,7 @@
 #include "server/apply/txn_record.h"
 #include "server/txn/atomic_read.h"
 #include "server/txn/coordinator.h"
+#include "server/txn/coordinator_window.h"
 
 /* One participant: a group and its share of a transaction. */
 struct share {
@@ -48,8 +49,9 @@ enum cross_phase {
 
 struct cross {
     struct node *node;
-    struct request *req;    /* NULL if no client waits; only CROSS_END remains. */
-    struct dlist_link link; /* Among the node's transactions. */
+    struct request *req;         /* NULL if no client waits; only CROSS_END remains. */
+    struct dlist_link link;      /* Among the node's transactions. */
+    struct request_list retries; /* Copies of `req`, which wait for its reply. */
     struct cross *next_ready;
     enum cross_phase phase;
     uint32_t pending;  /* Replies outstanding in this phase. */
@@ -61,6 +63,7 @@ struct cross {
     uint32_t tries, waited_ms;
     uint32_t end_rounds; /* Rounds of txn.end without a client. */
     uint32_t attempt_timeout_ms;
+    bool is_hurried;     /* The current PREPAREs have less time than the client. */
     uint8_t flags;       /* Of every PREPARE and DECIDE. */
     struct share *first; /* Where the last attempt failed, or NULL. */
 
@@ -146,8 +149,23 @@ void cross_make_pause(struct cross *x);
 void cross_free(struct cross *x);
 /* Returns x->req, which the caller must complete, and clears it. */
 struct request *cross_request_take(struct cross *x);
+/* Only clears it, and leaves x->retries to the caller. */
+void cross_request_clear(struct cross *x, bool is_done);
 uint64_t cross_number_next(struct node *n);
 struct heat_table *cross_heat(const struct node *n);
+struct txn_window *cross_window(const struct node *n);
+
+/* ---- coordinator_retry.c ---- */
+
+/* Takes `req` and returns true if it repeats a transaction in progress. `oldest` is the
+ * node's oldest one, or NULL. */
+bool cross_retry_wait(struct cross *oldest, struct request *req);
+/* These empty x->retries, after x->req has been cleared. */
+struct reply_result;
+void cross_retries_answer(struct cross *x, const struct reply_result *result);
+void cross_retries_resubmit(struct cross *x);
+/* Ends those whose deadline has passed, and lowers *io_next_ms to that of the others. */
+void cross_retries_expire(struct cross *x, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* ---- coordinator_split.c ---- */
 

@@ -703,7 +703,7 @@ void cross_answer(struct cross *x)
         more.ats = ats_of(x);
         more.ats_count = x->shares_count;
     }
-    x->req = NULL;
+    cross_request_clear(x, true);
     if (x->drops_results) {
         reply.results_count = 0;
         x->is_lost = false;
@@ -711,6 +711,7 @@ void cross_answer(struct cross *x)
     /* A duplicate has no results, unless the stored ones were collected. */
     if (x->is_repeated && !x->is_collected && reply.results_count > 0) {
         if (x->label.len == 0 || x->are_records_final) {
+            cross_retries_resubmit(x);
             reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, x->rev},
                          0);
             return;
@@ -718,6 +719,7 @@ void cross_answer(struct cross *x)
         x->is_lost = true; /* A group has not replied; a retry may reach it. */
     }
     if (more.ats == NULL || x->is_lost) {
+        cross_retries_resubmit(x);
         if (req->is_write) {
             reply_error(
                 req, KV_EUNKNOWN,
@@ -736,5 +738,6 @@ void cross_answer(struct cross *x)
     reply.at = more.ats[0];
     reply.at.repeated = x->is_repeated;
     reply.at.replicas = x->replicas;
+    cross_retries_answer(x, &reply);
     reply_result(req, &reply);
 }

@@ -2,12 +2,15 @@
  * each of them takes its next step. coordinator.c has the steps. */
 #include "common/base/err.h"
 #include "server/apply/txn_rule.h"
+#include "server/request/admission.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
 #include "server/txn/coordinator_internal.h"
 
 enum {
     CROSS_PAUSE_MS = 10, /* Before a retry after an error. */
+    CROSS_BYTES_PER_MS =
+        50, /* Of a narrow link, for the timeout of the first attempt. */
     CROSS_KEPT_BLOCK_BYTES = 1024,
     CROSS_OVERLAP_MAX = 64, /* Recent transactions that a new one is compared with. */
 };
@@ -16,7 +19,8 @@ struct crosses {
     struct dlist all; /* The newest first. */
     struct cross *ready, **ready_end;
     uint64_t number;   /* Of the latest attempt. */
-    uint64_t pause_ms; /* The earliest end of a pause. */
+    uint64_t pause_ms; /* The earliest end of a pause, or deadline of a retry. */
+    struct txn_window window;
     raft_term terms[KV_GROUPS_MAX];
     struct heat_table heat;
 };
@@ -84,7 +88,7 @@ static void cross_add(struct node *n, struct cross *x)
 
 void cross_free(struct cross *x)
 {
-    KV_ASSERT(x->req == NULL && x->pending == 0);
+    KV_ASSERT(x->req == NULL && x->retries.head == NULL && x->pending == 0);
     dlist_remove(&x->node->crosses->all, &x->link);
     arena_close(&x->kept);
     kv_mem_free(x);
@@ -95,11 +99,35 @@ uint64_t cross_number_next(struct node *n)
     return ++n->crosses->number;
 }
 
+/* A delegate's transaction counts at its first group. */
+static bool is_in_window(const struct request *req)
+{
+    return req->is_write && !req->is_part;
+}
+
+struct txn_window *cross_window(const struct node *n)
+{
+    return &n->crosses->window;
+}
+
+void cross_request_clear(struct cross *x, bool is_done)
+{
+    if (is_in_window(x->req)) {
+        txn_window_leave(cross_window(x->node), x->req->txn.len);
+    }
+    if (is_in_window(x->req) && is_done) {
+        txn_window_done(cross_window(x->node), x->node->now_ms, x->req->txn.len,
+                        x->node->now_ms - x->begin_ms);
+    }
+    x->req = NULL;
+}
+
 struct request *cross_request_take(struct cross *x)
 {
     struct request *req = x->req;
 
-    x->req = NULL;
+    cross_request_clear(x, false);
+    cross_retries_resubmit(x);
     return req;
 }
 
@@ -142,10 +170,25 @@ void coordinator_submit(struct node *n, struct request *req)
         return;
     }
     if (crosses_of(n) != NULL) {
+        struct crosses *xs = n->crosses;
+
+        if (cross_retry_wait(DLIST_ITEM(xs->all.last, struct cross, link), req)) {
+            xs->pause_ms = KV_MIN(xs->pause_ms, req->deadline_ms);
+            return;
+        }
         x = cross_split(n, req);
     }
     if (x == NULL) {
         reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
+        return;
+    }
+    if (is_in_window(req) &&
+        !txn_window_enter(cross_window(n), n->now_ms, req->txn.len, req->deadline_ms)) {
+        kv_mem_free(x);
+        admission_reply_late(req, TXN_WINDOW_SPAN_MS,
+                             "group %u: the groups of this node's transactions are "
+                             "overloaded; write less, or use a longer timeout",
+                             req->group);
         return;
     }
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
@@ -155,7 +198,8 @@ void coordinator_submit(struct node *n, struct request *req)
         x->age = part_of(req->rpc.value).age;
     }
     x->begin_ms = n->now_ms;
-    x->attempt_timeout_ms = coordinator_lock_wait_ms(n);
+    x->attempt_timeout_ms =
+        coordinator_lock_wait_ms(n) + (uint32_t)(req->txn.len / CROSS_BYTES_PER_MS);
     cross_add(n, x);
     if (req->is_write) {
         overlap_count(x);
@@ -266,6 +310,7 @@ void coordinator_tick(struct node *n)
     }
     xs->pause_ms = UINT64_MAX;
     for (struct cross *x = cross_first(n); x != NULL; x = cross_next(x)) {
+        cross_retries_expire(x, n->now_ms, &xs->pause_ms);
         if (x->pause_ms > n->now_ms) {
             xs->pause_ms = KV_MIN(xs->pause_ms, x->pause_ms);
         } else if (x->pause_ms != 0) {
@@ -293,6 +338,7 @@ void coordinator_free(struct node *n)
         next = cross_next(x);
         /* A local delegate's reply makes a transaction later in the list ready. */
         n->crosses->ready_end = &n->crosses->ready;
+        cross_retries_expire(x, UINT64_MAX, &n->crosses->pause_ms);
         if (x->req != NULL) {
             reply_error(cross_request_take(x), may_be_done ? KV_EUNKNOWN : KV_ENOLEADER,
                         "the node has stopped");

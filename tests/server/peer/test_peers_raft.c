@@ -298,17 +298,34 @@ static void forwarded_writes_get_a_small_share_of_a_full_link(void **state)
     p = peers_find(self->peers, 3);
     p->window_bytes = PEERS_WINDOW_BYTES;
     fx.queued = PEERS_WINDOW_BYTES / 2;
-    assert_true(peers_forward_admit(self, 3, 10 * share_bytes));
-    assert_false(peers_forward_admit(self, 3, share_bytes + 1));
-    assert_true(peers_forward_admit(self, 3, share_bytes));
-    assert_false(peers_forward_admit(self, 3, 1));
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, false));
+    assert_false(peers_forward_admit(self, 3, share_bytes + 1, false));
+    assert_true(peers_forward_admit(self, 3, share_bytes, false));
+    assert_false(peers_forward_admit(self, 3, 1, false));
+    assert_true(peers_forward_admit(self, 3, 1, true));
+    fx.queued = PEERS_WINDOW_BYTES / 4 * 3;
+    assert_false(peers_forward_admit(self, 3, 1, true));
     self->now_ms += PEERS_LOOK_MS;
-    assert_true(peers_forward_admit(self, 3, 1));
-    assert_false(peers_forward_admit(self, 3, share_bytes + 1));
+    assert_true(peers_forward_admit(self, 3, 1, false));
+    assert_false(peers_forward_admit(self, 3, share_bytes + 1, false));
     self->now_ms += 19 * PEERS_LOOK_MS;
-    assert_true(peers_forward_admit(self, 3, share_bytes + 1));
+    assert_true(peers_forward_admit(self, 3, share_bytes + 1, false));
     fx.queued = 0;
-    assert_true(peers_forward_admit(self, 3, 10 * share_bytes));
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, false));
+    fx.queued = PEERS_WINDOW_BYTES / 2; /* It is full again, and faster. */
+    assert_true(peers_forward_admit(self, 3, share_bytes + 1, false));
+    p->sent_bytes = 80 * share_bytes;
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, false));
+    assert_false(peers_forward_admit(self, 3, 1, false));
+    fx.queued = PEERS_WINDOW_BYTES / 4;
+    assert_true(peers_forward_admit(self, 3, 1, false));
+    peers_forward_refused(self, 3);
+    assert_false(peers_forward_admit(self, 3, 1, false));
+    assert_true(peers_forward_admit(self, 3, 1, true));
+    self->now_ms += 2000;
+    for (int i = 0; i < 2; i++) {
+        assert_true(peers_forward_admit(self, 3, PEERS_WINDOW_BYTES, false));
+    }
 }
 
 static void each_priority_has_its_room_on_a_link(void **state)

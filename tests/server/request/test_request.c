@@ -195,6 +195,33 @@ static void at_most_64_releases_overtake_a_write(void **state)
     assert_null(request_list_pop(&list));
 }
 
+static void a_held_queue_lets_small_batches_and_finishing_steps_pass(void **state)
+{
+    static const struct {
+        enum rpc_method method;
+        uint16_t slot;
+        uint32_t bytes, place;
+    } rows[] = {
+        {RPC_REDIS_WRITE, 1, 8000, 3}, {RPC_REDIS_WRITE, 1, 100, 4},
+        {RPC_REDIS_WRITE, 2, 8000, 6}, {RPC_TXN_PREPARE, 0, 8000, 7},
+        {RPC_REDIS_WRITE, 1, 100, 5},  {RPC_TXN_DECIDE, 0, 8000, 1},
+        {RPC_TXN_DECIDE, 0, 8000, 2},  {RPC_TXN_END, 0, 50, 0},
+    };
+    static struct request requests[KV_ARRAY_COUNT(rows)];
+    struct request_list list = {0};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        rpc_request_init(&requests[i].rpc, rows[i].method, 0);
+        requests[i].slot = rows[i].slot;
+        requests[i].message.len = rows[i].bytes;
+        request_list_push_write(&list, &requests[i], true);
+    }
+    for (uint32_t place = 0; place < KV_ARRAY_COUNT(rows); place++) {
+        assert_int_equal(rows[request_list_pop(&list) - requests].place, place);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -206,6 +233,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_list_gives_up_those_whose_deadline_has_come),
         cmocka_unit_test(a_request_may_go_around_and_end),
         cmocka_unit_test(at_most_64_releases_overtake_a_write),
+        cmocka_unit_test(a_held_queue_lets_small_batches_and_finishing_steps_pass),
     };
 
     if (argc > 1) {

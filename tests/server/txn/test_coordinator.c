@@ -220,6 +220,65 @@ static void a_copy_is_answered_when_all_parts_have_ended(void **state)
     assert_int_equal(adds_done(2), 1);
 }
 
+static void a_copy_of_a_slow_transaction_appends_nothing(void **state)
+{
+    struct rpc_request q = once("x", txn(ADD));
+    struct net_client *c = stop_at(hold_ends, q), *copy, *hasty;
+    uint64_t proposals;
+
+    assert_waits(c, 300);
+    proposals = stats(1, "A").proposals;
+    copy = begin(3, q);
+    hasty = begin(1, within(50, q));
+    assert_has(end(hasty), "UNKNOWN group");
+    assert_has(last.words, "an earlier attempt of the transaction has not ended");
+    assert_waits(copy, 10);
+    net_release(*state);
+    assert_ends(c, "then 101 51 1");
+    assert_ends(copy, "then repeated 101 51 1");
+    assert_int_equal(stats(1, "A").proposals, proposals);
+}
+
+static void a_copy_takes_over_when_the_first_attempt_times_out(void **state)
+{
+    struct rpc_request q = once("x", txn(ADD));
+    struct net_client *c = stop_at(hold_votes, within(400, q)), *copy;
+
+    assert_waits(c, 300);
+    copy = begin(1, q);
+    assert_has(end(c), "TIMEOUT");
+    net_release(*state);
+    assert_ends(copy, "then 101 51 1");
+}
+
+static bool hold_entries_of_node_2(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.kind == PEER_RAFT && f->head.from == 2;
+}
+
+static void an_overloaded_participant_refuses_a_transaction_at_once(void **state)
+{
+    struct net *net = *state;
+    struct write_flow *flow = &replica(2, "B")->flow;
+    struct net_client *filling;
+    uint64_t begin_ms = now_ms();
+
+    net->hold = hold_entries_of_node_2;
+    filling = begin(2, txn("put B8 *300000"));
+    net_run_ms(net, 2);
+    flow->is_saturated = true;
+    flow->held_ms = now_ms();
+    flow->bytes_per_s[0] = flow->bytes_per_s[1] = 10000;
+    assert_has(run(1, txn("put A1 1 put B1 *2000")), "BUSY");
+    assert_has(run(1, txn("put A1 1 put B1 *2000 put C1 1")),
+               "ms of writes are waiting");
+    assert_in_range(now_ms() - begin_ms, 0, 50);
+    net_release(net);
+    assert_ends(filling, "then ok");
+    assert_txn(1, ADD, "then 101 51 1");
+}
+
 static void a_copy_of_what_failed_fails_too(void **state)
 {
     static const char *const texts[] = {"if A1 = 100 if B2 = 1 then del A1",
@@ -365,6 +424,9 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_younger_transaction_releases_its_locks_and_retries
                  CROSS_TEST(w_counts_in_every_group),
                  CROSS_TEST(no_decision_waits_for_w),
                  CROSS_TEST(a_copy_is_answered_when_all_parts_have_ended),
+                 CROSS_TEST(a_copy_of_a_slow_transaction_appends_nothing),
+                 CROSS_TEST(a_copy_takes_over_when_the_first_attempt_times_out),
+                 CROSS_TEST(an_overloaded_participant_refuses_a_transaction_at_once),
                  CROSS_TEST(a_copy_of_what_failed_fails_too),
                  CROSS_TEST(a_copy_is_not_fenced),
                  CROSS_TEST(traced_transactions_succeed_at_every_node),

@@ -1,0 +1,67 @@
+/* server/txn/coordinator_window.c - the window of open transactions. */
+#include "server/txn/coordinator_window.h"
+
+#include "common/base/check.h"
+
+bool txn_window_is_on(const struct txn_window *w, uint64_t now_ms)
+{
+    return now_ms < w->end_ms;
+}
+
+static void done_decay(struct txn_window *w, uint64_t now_ms)
+{
+    uint64_t span_ms = TXN_WINDOW_SPAN_MS;
+
+    if (txn_window_is_on(w, now_ms)) {
+        span_ms += (now_ms - w->late_ms) / TXN_WINDOW_GROWTH_PARTS;
+    }
+    w->done_bytes = w->done_bytes * span_ms / (span_ms + now_ms - w->done_ms);
+    w->done_ms = now_ms;
+}
+
+void txn_window_late(struct txn_window *w, uint64_t now_ms)
+{
+    w->late_ms = now_ms;
+    w->end_ms = now_ms + TXN_WINDOW_CALM_MS;
+}
+
+static bool has_room(const struct txn_window *w, uint64_t bytes)
+{
+    return w->open_bytes <= TXN_WINDOW_FREE_BYTES + w->done_bytes ||
+           TXN_WINDOW_SMALLER_MIN * bytes * w->open_count <= w->open_bytes;
+}
+
+bool txn_window_enter(struct txn_window *w, uint64_t now_ms, uint64_t bytes,
+                      uint64_t deadline_ms)
+{
+    if (txn_window_is_on(w, now_ms)) {
+        done_decay(w, now_ms);
+        if (!has_room(w, bytes)) {
+            w->end_ms =
+                KV_MIN(now_ms + TXN_WINDOW_CALM_MS, w->late_ms + TXN_WINDOW_MS_MAX);
+            return false;
+        }
+        /* The margin is for the variation of the latency. */
+        if (w->open_count > 0 && deadline_ms < now_ms + w->latency_ms * 3 / 2) {
+            return false;
+        }
+    }
+    w->open_bytes += bytes;
+    w->open_count++;
+    return true;
+}
+
+void txn_window_leave(struct txn_window *w, uint64_t bytes)
+{
+    KV_ASSERT(w->open_count > 0 && w->open_bytes >= bytes);
+    w->open_bytes -= bytes;
+    w->open_count--;
+}
+
+void txn_window_done(struct txn_window *w, uint64_t now_ms, uint64_t bytes,
+                     uint64_t took_ms)
+{
+    done_decay(w, now_ms);
+    w->done_bytes += bytes;
+    w->latency_ms = (3 * w->latency_ms + took_ms) / 4;
+}
