@@ -191,6 +191,7 @@ struct redis_sets {
     struct dlist queue; /* Collected in this pass over the sessions. */
     struct dlist txns;  /* In flight. */
     struct idmap keys;  /* The hash of each key in `txns`, to its transaction. */
+    uint32_t doublings; /* Of the bytes that a batch or a transaction may have. */
 };
 
 struct redis {
@@ -350,8 +351,9 @@ struct kv_bytes redis_user(const struct redis_session *s);
 void redis_reply_queue(struct redis_session *s, struct kv_bytes reply);
 /* Returns the deadline of a command, from now. */
 uint32_t redis_command_ms(const struct node *n);
-/* Returns the same for a batch that is being sent, and clears p->short_ms. */
-uint32_t redis_part_ms_take(struct redis_part *p);
+/* Returns the time for a batch that is being sent, which is `usual_ms` unless it is
+ * tried again. Clears p->short_ms. */
+uint32_t redis_part_ms_take(struct redis_part *p, uint32_t usual_ms);
 /* Returns false if too many replies are unread; redis_drained() wakes the session. */
 bool redis_may_reply(struct redis_session *s);
 /* Appends to a reply that is assembled from many. Marks `b` as starved instead if all
@@ -372,9 +374,10 @@ void redis_parts_free(struct redis *frontend);
 request_done redis_part_done;
 /* Sends the commands in the first `bytes` of the body, which are of p->header.slot. */
 void redis_batch_send(struct redis_part *p, size_t bytes);
-/* Completes the first p->txn_count SETs with the outcome of their transaction. */
+/* Completes the first p->txn_count SETs with the outcome of their transaction.
+ * `long_ms` is its timeout if it was long, and otherwise 0. */
 void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply,
-                          bool is_long);
+                          uint32_t long_ms);
 /* Adds the options with which the router can retry a write. */
 void redis_options_number(const struct once_ticket *once, struct rpc_options *o);
 /* Writes a kvd error with the error word that Redis clients act on. */
@@ -400,6 +403,11 @@ bool redis_slot_of(const struct redis_call *c, uint16_t *out);
 bool redis_is_plain_set(const struct redis_call *c);
 /* Returns the most SETs that a wide batch should have. */
 uint32_t redis_sets_batch_max(const struct node *n);
+/* Returns the bytes from which it should take no more. */
+size_t redis_sets_bytes_enough(const struct redis *frontend);
+/* Adapts that to the time that SETs of so many bytes have taken, out of `timeout_ms`. */
+void redis_sets_timed(struct redis *frontend, size_t bytes, uint64_t took_ms,
+                      uint32_t timeout_ms);
 /* Sends the first SETs of a wide batch, now or in redis_sets_flush(). */
 void redis_sets_send(struct redis_part *p);
 /* Sends the collected batches. Call after each pass over the sessions. */

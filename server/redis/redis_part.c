@@ -490,6 +490,11 @@ void redis_part_done(struct node *n, void *owner, const struct rpc_reply *reply)
     if (p->is_write) {
         written_note(s, reply->error == 0 ? reply->at.group : p->once.group);
     }
+    if (p->is_sets && reply->error == 0) {
+        redis_sets_timed(s->frontend, p->body.len,
+                         (now_us - KV_MIN(now_us, p->begin_us)) / 1000,
+                         redis_command_ms(n));
+    }
     if (part_prepare_retry(n, p, reply)) {
         part_end(p);
         return;
@@ -521,7 +526,7 @@ static void txn_written_note(struct redis_session *s, const struct rpc_reply *re
 }
 
 void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply,
-                          bool is_long)
+                          uint32_t long_ms)
 {
     struct node *n = p->session->frontend->node;
     int code = reply->error;
@@ -536,10 +541,10 @@ void redis_part_sets_done(struct redis_part *p, const struct rpc_reply *reply,
                          RPC_CAUSE_NO_VALUES) {
         replies_distribute(p, kv_bytes_str("+OK\r\n"), p->txn_count, true);
         commands_drop(p, p->txn_count);
-    } else if (is_long && kv_err_outcome(code) == KV_OUTCOME_NOT_DONE &&
-               took_us / 1000 < redis_command_ms(n) && code != KV_ETIMEOUT) {
+    } else if (took_us / 1000 < long_ms &&
+               kv_err_outcome(code) == KV_OUTCOME_NOT_DONE && code != KV_ETIMEOUT) {
         /* A short transaction can follow its leader, and fits in any group. */
-        p->short_ms = redis_command_ms(n) - (uint32_t)(took_us / 1000);
+        p->short_ms = long_ms - (uint32_t)(took_us / 1000);
     } else if (code == KV_ETOOLARGE || code == KV_EDENIED || code == KV_EBUSY ||
                code == KV_ENOSPACE) {
         p->is_split = true; /* Each SET by itself may not have this error. */
@@ -558,12 +563,12 @@ uint32_t redis_command_ms(const struct node *n)
     return n->config.redis_deadline_ms + COMMAND_TRIPS * n->timing.trip_ms;
 }
 
-uint32_t redis_part_ms_take(struct redis_part *p)
+uint32_t redis_part_ms_take(struct redis_part *p, uint32_t usual_ms)
 {
     uint32_t ms = p->short_ms;
 
     p->short_ms = 0;
-    return ms != 0 ? ms : redis_command_ms(p->session->frontend->node);
+    return ms != 0 ? ms : usual_ms;
 }
 
 void redis_options_number(const struct once_ticket *once, struct rpc_options *o)
@@ -576,7 +581,7 @@ void redis_options_number(const struct once_ticket *once, struct rpc_options *o)
 
 static void options_set(struct node *n, struct redis_part *p, struct rpc_options *o)
 {
-    o->deadline_ms = redis_part_ms_take(p);
+    o->deadline_ms = redis_part_ms_take(p, redis_command_ms(n));
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
         (void)once_begin(n, ONCE_GROUP, p->header.slot, &p->once);

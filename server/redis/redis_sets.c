@@ -13,7 +13,10 @@
  *
  * A transaction that this node coordinates may be long (server/txn/coordinator.h): the
  * limit of KV_TXN_OPS_MAX then applies to each group. If it is refused, its batches are
- * tried again in short ones. */
+ * tried again in short ones.
+ *
+ * A narrow link must carry a transaction within its timeout. The size in bytes therefore
+ * starts small, and follows the time that transactions take. */
 #include "server/redis/redis_internal.h"
 
 #include "common/base/hash.h"
@@ -34,6 +37,9 @@ enum {
     /* Per group. Random keys then rarely exceed a group's limit, which would leave a
      * few SETs of a batch for another transaction. */
     SETS_BATCH_GROUP_KEYS = KV_TXN_OPS_MAX * 3 / 4,
+    SETS_BYTES_FIRST = 32 * 1024,
+    /* Each of three rounds may wait for the fsync before its own. */
+    SETS_COMMITS = 6,
 };
 
 struct sets_txn {
@@ -41,6 +47,7 @@ struct sets_txn {
     struct dlist parts;     /* The batches. */
     uint32_t count;         /* Of their SETs. */
     size_t bytes;           /* Of their bodies, which exceed the encoded puts. */
+    uint64_t begin_ms;
     uint32_t timeout_ms;
     bool is_local; /* This node leads one of its groups. */
     bool is_short; /* It must not become long. */
@@ -74,6 +81,24 @@ uint32_t redis_sets_batch_max(const struct node *n)
     uint32_t count = KV_MAX(groups * SETS_BATCH_GROUP_KEYS, (uint32_t)KV_TXN_OPS_MAX);
 
     return 2 * step_size(KV_MIN(count, (uint32_t)TXN_LONG_OPS_MAX) / 2);
+}
+
+size_t redis_sets_bytes_enough(const struct redis *frontend)
+{
+    return (size_t)SETS_BYTES_FIRST << frontend->sets.doublings;
+}
+
+void redis_sets_timed(struct redis *frontend, size_t bytes, uint64_t took_ms,
+                      uint32_t timeout_ms)
+{
+    size_t enough = redis_sets_bytes_enough(frontend);
+
+    if (2 * took_ms > timeout_ms) {
+        frontend->sets.doublings -= frontend->sets.doublings > 0;
+    } else if (5 * took_ms < timeout_ms && bytes >= enough &&
+               enough < PART_TXN_BYTES_MAX) {
+        frontend->sets.doublings++;
+    }
 }
 
 static struct sets sets_of(const struct redis_part *p)
@@ -247,6 +272,11 @@ static void txn_done(struct node *n, void *owner, const struct rpc_reply *reply)
         txn_send(n, t);
         return;
     }
+    if (reply->error == 0) {
+        redis_sets_timed(frontend, t->bytes, n->now_ms - t->begin_ms, t->timeout_ms);
+    } else if (n->now_ms - t->begin_ms > t->timeout_ms / 2) {
+        frontend->sets.doublings = 0;
+    }
     while (!dlist_is_empty(&t->parts)) {
         struct redis_part *p = batch_of(t->parts.first);
         struct sets sets = sets_of(p);
@@ -256,7 +286,7 @@ static void txn_done(struct node *n, void *owner, const struct rpc_reply *reply)
             sets_next(&sets);
             (void)idmap_remove(&frontend->sets.keys, key_id(frontend, sets.key));
         }
-        redis_part_sets_done(p, reply, is_long(t));
+        redis_part_sets_done(p, reply, is_long(t) ? t->timeout_ms : 0);
     }
     dlist_remove(&frontend->sets.txns, &t->link);
     kv_mem_free(t);
@@ -295,6 +325,7 @@ static bool txn_has_room(const struct redis *frontend, const struct sets_txn *t,
 {
     return !t->is_short && p->short_ms == 0 &&
            t->count + p->count <= txn_count_max(frontend, t) &&
+           t->bytes < redis_sets_bytes_enough(frontend) &&
            t->bytes + p->body.len <= PART_TXN_BYTES_MAX &&
            may_share_txn(batch_of(t->parts.first), p);
 }
@@ -334,7 +365,9 @@ static void txn_add(struct redis *frontend, struct sets_txn *t, struct redis_par
     if (p->txn_count > 0) {
         dlist_append(&t->parts, &p->sets_link);
         t->bytes += p->body.len;
-        t->timeout_ms = redis_part_ms_take(p);
+        t->begin_ms = n->now_ms;
+        t->timeout_ms =
+            redis_part_ms_take(p, redis_command_ms(n) + SETS_COMMITS * n->commit_ms);
     }
 }
 

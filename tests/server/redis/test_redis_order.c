@@ -128,16 +128,47 @@ static void a_load_of_sets_takes_one_transaction_per_96_keys_of_each_group(void 
     step_size_set(0);
 }
 
+static void a_load_of_sets_succeeds_on_slow_disks(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    step_size_set(UINT32_MAX);
+    net->disk_us = 600000;
+    for (int i = 0; i < 3; i++) { /* The nodes measure their commits. */
+        assert_asks(c, "set k v", "+OK");
+    }
+    assert_no_errors(net, c, send_step(net, c, "<200*set k# v ; >ping"));
+    step_size_set(0);
+}
+
+static void a_load_of_sets_succeeds_on_narrow_links(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    step_size_set(UINT32_MAX);
+    net->bytes_per_s = 100000;
+    for (int i = 0; i < 300; i++) {
+        say(net, c, "set k%d %02000d\n", i, i);
+    }
+    for (int i = 0; i < 300; i++) {
+        assert_string_equal(hear(net, c, 1), "+OK");
+    }
+    step_size_set(0);
+}
+
 static void sets_of_few_groups_are_divided_at_the_limit_of_a_group(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
-    char near[16], step[96];
 
-    (void)snprintf(near, sizeof near, "%s", tag_led_by(net, 1));
-    (void)snprintf(step, sizeof step, "<300*set %sk# v ; set %sk# v ; >ping", near,
-                   tag_led_by(net, 3));
-    assert_no_errors(net, c, send_step(net, c, step));
+    for (int i = 0; i < 600; i++) {
+        say(net, c, "set %sk%d v\n", tag_led_by(net, i % 2 == 0 ? 1 : 3), i);
+    }
+    for (int i = 0; i < 600; i++) {
+        assert_string_equal(hear(net, c, 1), "+OK");
+    }
     assert_asks(c, "dbsize", ":600");
     assert_int_equal(net->nodes[1].node->redis->sets.keys.count, 0);
 }
@@ -172,7 +203,7 @@ static void leaders_move(struct net *net, uint32_t from, uint32_t to)
         if (net_leader(net, id) == from) {
             struct node *n = net->nodes[from].node;
 
-            (void)(group_transfer(node_group(n, id), to) == 0);
+            assert_int_equal(group_transfer(node_group(n, id), to), 0);
             node_group_touch(n, id);
         }
     }
@@ -316,6 +347,8 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(a_read_waits_for_an_earlier_write_of_another_slot),
     REDIS_TEST(pairs_of_writes_to_one_key_keep_their_order),
     REDIS_TEST(a_load_of_sets_takes_one_transaction_per_96_keys_of_each_group),
+    REDIS_TEST(a_load_of_sets_succeeds_on_slow_disks),
+    REDIS_TEST(a_load_of_sets_succeeds_on_narrow_links),
     REDIS_TEST(sets_of_few_groups_are_divided_at_the_limit_of_a_group),
     REDIS_TEST(long_transactions_of_several_nodes_can_set_the_same_keys),
     REDIS_TEST(sets_survive_a_change_of_their_coordinator),
