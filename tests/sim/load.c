@@ -14,6 +14,8 @@
 enum {
     CLIENTS = 8,
     KEYS = 60, /* Of each kind. A multiple of the number of groups. */
+    TXN_KEYS =
+        64, /* In the slot of each of those, so that few transactions conflict. */
     STEP_MS = 2,
     SMALL_PER_S = 10,
     SMALL_BYTES = 8,
@@ -26,6 +28,7 @@ enum {
 struct call {
     enum load_kind kind;
     uint32_t client, key;
+    uint32_t stride; /* From the key of one put of a transaction to the next. */
     uint64_t begun_ms, ended_ms; /* The latter is 0 while the call is open. */
     uint64_t stamp_ms;
     uint64_t wake_ms;
@@ -57,6 +60,7 @@ struct holder {
 };
 
 struct load {
+    struct load_shape shape;
     struct prng prng;
     struct client clients[CLIENTS];
     struct call *calls;
@@ -103,16 +107,44 @@ static struct connection *connection_of(const struct sim *s, const struct call *
 
 /* ---- attempts ---- */
 
+static const uint8_t value[KV_VALUE_BYTES_MAX];
+
+static bool is_txn(const struct sim *s, const struct call *c)
+{
+    return c->kind == LOAD_LARGE && s->load->shape.puts_count > 1;
+}
+
+static void txn_pack(const struct sim *s, const struct call *c, struct buf *out)
+{
+    const struct load *l = s->load;
+    char keys[LOAD_PUTS_MAX][ASK_NAME_BYTES + 16];
+    struct rpc_txn_op puts[LOAD_PUTS_MAX];
+
+    for (uint32_t i = 0; i < l->shape.puts_count; i++) {
+        bool is_large = i - l->shape.first_large < l->shape.large_count;
+
+        snprintf(keys[i], sizeof keys[i], "{%s}%u",
+                 l->names[LOAD_LARGE][(c->key + i * c->stride) % KEYS],
+                 (uint32_t)(c - l->calls) % TXN_KEYS);
+        puts[i] = (struct rpc_txn_op){
+            .verb = RPC_TXN_PUT,
+            .key = kv_bytes_str(keys[i]),
+            .value = kv_bytes(value, is_large ? s->swarm.value_bytes : SMALL_BYTES)};
+    }
+    rpc_txn_encode(
+        out, &(struct rpc_txn){.ops = {puts}, .ops_count = {l->shape.puts_count}});
+    KV_ASSERT(out->error == 0);
+}
+
 static void request_fill(const struct sim *s, const struct call *c,
                          struct rpc_request *q)
 {
-    static const uint8_t value[KV_VALUE_BYTES_MAX];
     const struct load *l = s->load;
     uint32_t seq = (uint32_t)(c - l->calls) + 1;
     struct rpc_options *o = &q->options;
 
     if (c->kind != LOAD_LOCK) {
-        rpc_request_init(q, RPC_KV_PUT, seq);
+        rpc_request_init(q, is_txn(s, c) ? RPC_KV_TXN : RPC_KV_PUT, seq);
         q->value = kv_bytes(value, c->kind == LOAD_SMALL   ? SMALL_BYTES
                                    : c->kind == LOAD_LARGE ? s->swarm.value_bytes
                                                            : sizeof value);
@@ -158,7 +190,7 @@ static void attempt_send(struct sim *s, struct call *c, uint32_t node)
     struct connection *conn = connection_of(s, c, node);
     uint64_t left_ms = deadline_ms(c) - now_ms(s);
     struct rpc_request q;
-    struct buf b;
+    struct buf packed, b;
 
     if (conn->id == 0) {
         conn->id = ++s->next_id;
@@ -166,6 +198,11 @@ static void attempt_send(struct sim *s, struct call *c, uint32_t node)
         event_push(s, EV_CONN_OPEN, node, conn, kv_bytes(NULL, 0));
     }
     request_fill(s, c, &q);
+    buf_init(&packed, KV_REQUEST_BYTES_MAX);
+    if (is_txn(s, c)) {
+        txn_pack(s, c, &packed);
+        q.txn_packed = buf_bytes(&packed);
+    }
     q.options.deadline_ms =
         (uint32_t)(left_ms - kv_failover_slack_ms(LOAD_DEADLINE_MS, left_ms, 0));
     q.options.fail_fast = true;
@@ -174,6 +211,7 @@ static void attempt_send(struct sim *s, struct call *c, uint32_t node)
     rpc_request_encode(&b, &q);
     KV_ASSERT(b.error == 0);
     event_push(s, EV_CONN_DATA, node, conn, buf_bytes(&b));
+    buf_close(&packed);
     buf_close(&b);
     c->node = node;
     c->sent_ms[node] = now_ms(s);
@@ -283,7 +321,9 @@ static void attempt_failed(struct sim *s, struct call *c, uint32_t node, int err
     c->sent_ms[node] = 0;
     c->error = error;
     c->was_refused = c->was_refused || error == KV_EBUSY;
-    if (error != KV_EBUSY) {
+    if (error == KV_EBUSY) {
+        kv_breaker_success(&connection_of(s, c, node)->breaker);
+    } else {
         kv_breaker_failure(&connection_of(s, c, node)->breaker, now_ms(s));
         c->left |= 1u << node;
     }
@@ -311,13 +351,15 @@ static void call_begin(struct sim *s, enum load_kind kind, uint32_t key)
 
         l->ahead_ms[group] = (int64_t)(time_ms - now_ms(s));
     }
-    l->calls[l->calls_count++] =
+    l->calls[l->calls_count] =
         (struct call){.kind = kind,
                       .client = (uint32_t)prng_below(&l->prng, CLIENTS),
                       .key = key,
+                      .stride = 1 + l->calls_count % 2,
                       .begun_ms = now_ms(s),
                       .stamp_ms = now_ms(s) + (uint64_t)l->ahead_ms[group],
                       .error = KV_ETIMEOUT};
+    l->calls_count++;
 }
 
 static void call_end(struct sim *s, struct call *c)
@@ -520,16 +562,17 @@ void load_appended(struct sim *s, const struct raft_update *u)
             continue;
         }
         c = &s->load->calls[command.session.seq - 1];
-        /* A small copy that comes after its entry was applied gets an entry too. */
+        /* A copy of a small put or of a transaction gets an entry too, if it comes after
+         * the first attempt has ended. */
         s->load->mishaps.appended_again +=
-            c->appended_term == e->pos.term && c->kind != LOAD_SMALL;
+            c->appended_term == e->pos.term && c->kind != LOAD_SMALL && !is_txn(s, c);
         c->appended_term = e->pos.term;
     }
 }
 
 /* ---- the scenario's view ---- */
 
-void load_open(struct sim *s)
+void load_open(struct sim *s, struct load_shape shape)
 {
     static const char *const prefixes[LOAD_LOCK + 1] = {"big", "tiny", "huge", "held"};
     struct load *l = s->load = kv_mem_zalloc(sizeof *l);
@@ -538,6 +581,7 @@ void load_open(struct sim *s)
     KV_ASSERT(l != NULL && s->last_group <= KEYS);
     rc = rpc_decoder_init(&l->decoder);
     KV_ASSERT(rc == 0);
+    l->shape = shape;
     prng_init(&l->prng, s->seed ^ SESSION_FIRST);
     l->large_due_us = l->small_due_us = s->now_us;
     for (uint32_t kind = 0; kind <= LOAD_LOCK; kind++) {

@@ -5,7 +5,7 @@
  * also asks another node, with the same session and sequence number. The shares, the
  * backoff, the retry budget and the circuit breaker are libkv's own code.
  *
- * Beside the large puts, the clients send small puts and keep a lock in each group.
+ * Beside the large calls, the clients send small puts and keep a lock in each group.
  *
  * Threads:  one.
  */
@@ -16,13 +16,22 @@
 
 enum {
     LOAD_DEADLINE_MS = 5000,
+    LOAD_PUTS_MAX = 3,
 };
 
 enum load_kind {
-    LOAD_LARGE, /* A put of the seed's `value_bytes`. */
+    LOAD_LARGE, /* Has the shape given to load_open(). */
     LOAD_SMALL,
     LOAD_LARGEST, /* A put of the largest value that kvd accepts. */
     LOAD_LOCK,    /* An acquire or a keepalive. */
+};
+
+/* A large call is a put, or a transaction of puts to distinct groups. */
+struct load_shape {
+    const char *name;
+    uint32_t puts_count;  /* At most LOAD_PUTS_MAX. */
+    uint32_t first_large; /* From this put on, values have the seed's `value_bytes`. */
+    uint32_t large_count;
 };
 
 /* The calls of one kind in a span of time. */
@@ -41,9 +50,9 @@ struct load_mishaps {
 };
 
 /* Sets s->load. Each group must have a leader. */
-void load_open(struct sim *s);
+void load_open(struct sim *s, struct load_shape shape);
 void load_free(struct sim *s);
-/* Runs the world for `ms`, with `per_s` large puts per second. */
+/* Runs the world for `ms`, with `per_s` large calls per second. */
 void load_run(struct sim *s, uint32_t per_s, uint32_t ms);
 /* Begins one more call. */
 void load_call(struct sim *s, enum load_kind kind);

@@ -21,18 +21,23 @@ enum {
     JUDGED_MS = 10000,   /* for this long. */
     SERVED_PERCENT = 99,
     CAPACITY_PERCENT = 80,
-    /* Large puts per second. A low capacity with small values saves CPU time. */
+    TXN_LINK_PERCENT = 25, /* Of transactions on narrow links. */
+    /* Large calls per second. A low capacity with small values saves CPU time. */
     CAPACITY_MIN = 30,
     CAPACITY_MAX = 60,
     PUT_EXTRA_BYTES = 200,    /* Headers, the key and the acknowledgment. */
+    PART_EXTRA_BYTES = 400,   /* The same for a part of a transaction, with its end. */
     OTHER_BYTES_PER_S = 5000, /* Heartbeats and small puts, on one link or disk. */
+    SCENARIOS_COUNT = 32,
 };
 
 struct overload {
-    char name[64];             /* For messages. */
-    uint32_t capacity;         /* Large puts per second. */
+    char name[96]; /* For messages. */
+    struct load_shape shape;
+    uint32_t capacity;         /* Large calls per second. */
     uint32_t node;             /* A leader, which the fault hits. */
     uint32_t remote;           /* The node at a narrow site, or 0. */
+    uint32_t capacity_percent; /* What must succeed under overload. */
     bool has_fault;            /* The event is one, and no burst. */
     uint64_t begin_us, end_us; /* Of the event. */
 };
@@ -44,9 +49,20 @@ static void steady_load_run(struct sim *s, const struct overload *o, uint32_t ms
 
 /* ---- bottlenecks ---- */
 
-static uint32_t bytes_per_s(const struct sim *s, uint32_t puts_per_s)
+static uint32_t bytes_per_s(const struct sim *s, const struct overload *o,
+                            uint32_t calls_per_s)
 {
-    return puts_per_s * (s->swarm.value_bytes + PUT_EXTRA_BYTES) + OTHER_BYTES_PER_S;
+    uint32_t puts = o->shape.puts_count;
+    uint32_t call_bytes = o->shape.large_count * s->swarm.value_bytes +
+                          (puts > 1 ? puts * PART_EXTRA_BYTES : PUT_EXTRA_BYTES);
+
+    return calls_per_s * call_bytes + OTHER_BYTES_PER_S;
+}
+
+/* Returns the large values of a call that its coordinator sends to other leaders. */
+static uint32_t forwarded_count(const struct load_shape *shape)
+{
+    return shape->large_count - (shape->first_large == 0);
 }
 
 /* A link carries the puts of the groups that its sender leads. The leaders are spread
@@ -55,9 +71,14 @@ static uint32_t bytes_per_s(const struct sim *s, uint32_t puts_per_s)
 static uint32_t link_bytes_per_s(const struct sim *s, const struct overload *o)
 {
     uint32_t senders = KV_MIN(s->last_group, s->swarm.nodes);
-    uint32_t puts_per_s = (o->capacity + senders - 1) / senders;
+    uint32_t calls_per_s = (o->capacity + senders - 1) / senders;
 
-    return bytes_per_s(s, o->has_fault && senders > 1 ? 2 * puts_per_s : puts_per_s);
+    if (o->has_fault && senders > 1) {
+        calls_per_s *= 2;
+    }
+    /* The parts of a node's transactions go to two other nodes. */
+    return bytes_per_s(s, o, calls_per_s) +
+           calls_per_s * forwarded_count(&o->shape) * s->swarm.value_bytes / 2;
 }
 
 /* All nodes get this bottleneck on each link. */
@@ -74,6 +95,9 @@ static void links_narrow(struct sim *s, struct overload *o)
 {
     struct sim_bottleneck b = {.bytes_per_s = link_bytes_per_s(s, o)};
 
+    if (o->shape.puts_count > 1) {
+        o->capacity_percent = TXN_LINK_PERCENT;
+    }
     if (faults_coin(s)) {
         links_set(s, b);
         return;
@@ -98,13 +122,13 @@ static void site_narrow(struct sim *s, struct overload *o)
 
 static void disks_narrow(struct sim *s, struct overload *o)
 {
-    s->swarm.log_bytes_per_s = bytes_per_s(s, o->capacity);
+    s->swarm.log_bytes_per_s = bytes_per_s(s, o, o->capacity);
 }
 
 static void processors_narrow(struct sim *s, struct overload *o)
 {
-    s->swarm.f.apply_ms = 1000 / o->capacity;
-    o->capacity = 1000 / s->swarm.f.apply_ms;
+    s->swarm.f.apply_ms = 1000 / (o->capacity * o->shape.large_count);
+    o->capacity = 1000 / (s->swarm.f.apply_ms * o->shape.large_count);
 }
 
 /* ---- bursts and faults ---- */
@@ -174,17 +198,22 @@ static void stall_run(struct sim *s, struct overload *o)
 
 /* ---- slowness that is no overload ---- */
 
+/* A call needs so many, one after the other, within its deadline. */
+static uint32_t commits_count(const struct overload *o)
+{
+    return o->shape.puts_count > 1 ? 3 : 1;
+}
+
 static void regions_set(struct sim *s, struct overload *o)
 {
-    (void)o;
-    links_set(
-        s, (struct sim_bottleneck){.delay_us = faults_draw_between(s, 50000, 400000)});
+    uint32_t delay_us = faults_draw_between(s, 50000, 400000) / commits_count(o);
+
+    links_set(s, (struct sim_bottleneck){.delay_us = delay_us});
 }
 
 static void disks_slow(struct sim *s, struct overload *o)
 {
-    (void)o;
-    s->swarm.f.fsync_ms = faults_draw_between(s, 300, 900);
+    s->swarm.f.fsync_ms = faults_draw_between(s, 300, 900) / commits_count(o);
 }
 
 static void nothing_set(struct sim *s, struct overload *o)
@@ -230,7 +259,7 @@ struct part {
 enum demand {
     DEMAND_RECOVERY,   /* Calls may fail during the event. */
     DEMAND_LOCKS,      /* But no lock is lost. */
-    DEMAND_CAPACITY,   /* And small puts succeed, and large ones at the capacity. */
+    DEMAND_CAPACITY,   /* And small puts succeed, and large calls at the capacity. */
     DEMAND_SUCCESS,    /* All calls succeed. */
     DEMAND_NO_REFUSAL, /* And none gets BUSY. */
 };
@@ -284,9 +313,30 @@ static struct scenario scenario_of(const struct sim *s)
     return scenario;
 }
 
+static bool has_transactions(const struct sim *s)
+{
+    return s->seed / SCENARIOS_COUNT % 2 == 1;
+}
+
+static struct load_shape shape_draw(struct sim *s)
+{
+    static const struct load_shape shapes[] = {
+        {"a large and a small part", .puts_count = 2, .large_count = 1},
+        {"a small and a large part", .puts_count = 2, .first_large = 1,
+         .large_count = 1},
+        {"two large parts", .puts_count = 2, .large_count = 2},
+        {"three large parts", .puts_count = 3, .large_count = 3},
+    };
+
+    if (!has_transactions(s)) {
+        return (struct load_shape){"puts", .puts_count = 1, .large_count = 1};
+    }
+    return shapes[faults_draw_between(s, 0, KV_ARRAY_COUNT(shapes) - 1)];
+}
+
 /* ---- verdicts ---- */
 
-static const char *const kind_names[] = {"large puts", "small puts", "puts of 1 MiB",
+static const char *const kind_names[] = {"large calls", "small puts", "puts of 1 MiB",
                                          "lock requests"};
 
 static void served_check(struct sim *s, const struct overload *o, enum load_kind kind,
@@ -303,7 +353,7 @@ static void served_check(struct sim *s, const struct overload *o, enum load_kind
     }
 }
 
-/* Returns the successful large puts per second, once the first calls have had their
+/* Returns the successful large calls per second, once the first calls have had their
  * whole deadline. */
 static uint32_t overload_rate(const struct sim *s, const struct overload *o)
 {
@@ -315,9 +365,9 @@ static uint32_t overload_rate(const struct sim *s, const struct overload *o)
 
 static void capacity_check(struct sim *s, const struct overload *o)
 {
-    if (overload_rate(s, o) * 100 < o->capacity * CAPACITY_PERCENT) {
+    if (overload_rate(s, o) * 100 < o->capacity * o->capacity_percent) {
         judge_fail(&s->judge, JUDGE_ADMISSION,
-                   "%s: %u large puts succeed per second, with a capacity of %u",
+                   "%s: %u large calls succeed per second, with a capacity of %u",
                    o->name, overload_rate(s, o), o->capacity);
     }
     served_check(s, o, LOAD_SMALL, o->begin_us, o->end_us);
@@ -426,6 +476,7 @@ void overload_swarm(struct sim *s, const struct sim_swarm *fixed)
     w->nodes = w->replicas =
         fixed->nodes != 0 ? KV_MAX(fixed->nodes | 1, 3u) : w->nodes;
     w->groups = (uint32_t)prng_below(&own, 3) * w->nodes;
+    w->groups = has_transactions(s) ? KV_MAX(w->groups, w->nodes) : w->groups;
     w->groups = fixed->groups != 0 ? fixed->groups : KV_MAX(w->groups, 1u);
     w->clients = PARTITION_REQUESTS * w->nodes;
     w->ops_per_s = 5 * w->clients;
@@ -469,11 +520,13 @@ void overload_run(struct sim *s)
 {
     const struct scenario scenario = scenario_of(s);
     struct overload o = {.capacity = faults_draw_between(s, CAPACITY_MIN, CAPACITY_MAX),
+                         .capacity_percent = CAPACITY_PERCENT,
                          .has_fault = scenario.is_fault};
     struct rest before;
 
-    snprintf(o.name, sizeof o.name, "%s, %s", scenario.bottleneck.name,
-             scenario.event.name);
+    o.shape = shape_draw(s);
+    snprintf(o.name, sizeof o.name, "%s, %s, %s", scenario.bottleneck.name,
+             scenario.event.name, o.shape.name);
     leaders_await(s);
     if (sim_failed(s)) {
         return;
@@ -482,7 +535,7 @@ void overload_run(struct sim *s)
     scenario.bottleneck.run(s, &o);
     sim_run_for(s, START_MS); /* A new distance may cause elections. */
     before = rest_measure(s);
-    load_open(s);
+    load_open(s, o.shape);
     steady_load_run(s, &o, WARM_MS);
     sim_note(s, 0, o.name);
     o.begin_us = s->now_us;
