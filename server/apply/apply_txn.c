@@ -4,7 +4,6 @@
 #include "rpc/slot.h"
 #include "server/apply/apply_binding.h"
 #include "server/apply/apply_parts.h"
-#include "server/apply/history.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_record.h"
 
@@ -101,16 +100,6 @@ static int evaluate_and_record(struct txn_eval *e, const struct part *p)
     return rc;
 }
 
-/* The history merges the changes of a repeated key, for which it searches the entry's
- * earlier changes and needs each replaced row. Distinct keys need neither. */
-static void history_distinct_set(struct apply *a)
-{
-    if (a->history != NULL) {
-        a->history->is_distinct = true;
-        state_observe_before(a->st, history_keeps_prev(a->history));
-    }
-}
-
 int apply_txn_list(struct txn_eval *e, const struct command *c, const struct part *p,
                    struct apply_result *out)
 {
@@ -126,9 +115,6 @@ int apply_txn_list(struct txn_eval *e, const struct command *c, const struct par
     out->is_lease_over = out->code == KV_EFENCED;
     if (rc != 0 || out->code != 0) {
         return rc == 0 && c->kind == COMMAND_KV_TXN ? write_and_take_back(e, c) : rc;
-    }
-    if (!e->repeats_key) {
-        history_distinct_set(e->a);
     }
     for (uint32_t i = 0; i < e->writes_count && rc == 0; i++) {
         rc = write_one(e, c, i);

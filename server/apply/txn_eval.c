@@ -59,9 +59,6 @@ static void write_append(struct txn_eval *e, struct txn_write w)
 {
     uint32_t bit = written_bit(w.key);
 
-    if (write_find(e, w.key) != NULL) {
-        e->repeats_key = true;
-    }
     e->written[bit / 64] |= (uint64_t)1 << (bit % 64);
     e->writes[e->writes_count++] = w;
 }
@@ -154,13 +151,6 @@ static int row_set(struct txn_eval *e, struct kv_bytes key, struct kv_bytes valu
     bool existed;
     int rc = 0;
 
-    /* The vote has checked the lease and the size of the replaced rows, which have been
-     * locked since. Without PART_PRESERVES they are read again nevertheless, because a
-     * witness of release 0.7.0 has them in its digest (group_witness.h). */
-    if (e->is_decided && e->preserves) {
-        write_append(e, w);
-        return 0;
-    }
     if (op->lease.token != 0 && !e->is_decided) {
         rc = lease_admit(e, &w);
     }

@@ -46,7 +46,6 @@ struct txn_eval {
     bool is_lost; /* `keep` ran out of memory, so results are incomplete. */
     /* A Bloom filter of the keys in `writes`, so that most lookups skip the search. */
     uint64_t written[TXN_WRITTEN_WORDS];
-    bool repeats_key; /* Two of `writes` have the same key. */
     uint32_t writes_count;
     struct txn_write writes[KV_TXN_OPS_MAX]; /* In order; a key may repeat. */
 };

@@ -674,59 +674,6 @@ static void a_part_is_one_batch_for_watches_when_it_is_written(void **state)
     }
 }
 
-static void a_batch_of_distinct_keys_has_the_previous_values_on_demand(void **state)
-{
-    const struct rpc_txn_op ops[] = {op_on(RPC_TXN_PUT, "a", "new"),
-                                     op_on(RPC_TXN_DEL, "missing", ""),
-                                     op_on(RPC_TXN_DEL, "b", "")};
-    struct part p = {
-        .id = {OTHER, 9, 1}, .flags = PART_PRESERVES, .txn = body_of_ops(ops, 3, room)};
-
-    (void)state;
-    for (int keeps_prev = 0; keeps_prev < 2; keeps_prev++) {
-        struct history_change put_a, del_b;
-        struct history_batch batch;
-        struct history_place place;
-        uint64_t rev;
-
-        assert_int_equal(put("a", "old"), 0);
-        assert_int_equal(put("b", "gone"), 0);
-        machine_checkpoint(m);
-        history_keep_prev(&m->history, keeps_prev, OFFSET + m->last);
-        rev = run(COMMAND_TXN_PREPARE, &p).rev;
-        assert_true(end(1, rev, RPC_TXN_THEN).is_change);
-        place = history_find(&m->history, rev);
-        assert_true(history_next(&place, &batch));
-        assert_int_equal(batch.count, 2);
-        assert_true(history_take(&batch.changes, &put_a));
-        assert_true(history_take(&batch.changes, &del_b));
-        expect_bytes(put_a.value, "new");
-        expect_bytes(put_a.prev, keeps_prev ? "old" : "");
-        expect_bytes(del_b.key, "b");
-        expect_bytes(del_b.prev, keeps_prev ? "gone" : "");
-    }
-}
-
-/* Replicas compare digests of the rows that an entry reads, also across releases. */
-static void an_end_reads_the_replaced_row_only_below_level_results(void **state)
-{
-    struct part p = {.id = {OTHER, 9, 1}, .txn = one(RPC_TXN_PUT, "k", "new")};
-
-    (void)state;
-    for (int preserves = 0; preserves < 2; preserves++) {
-        uint64_t rev, reads;
-
-        assert_int_equal(put("k", "old"), 0);
-        machine_checkpoint(m);
-        p.flags = preserves ? PART_PRESERVES : 0;
-        rev = run(COMMAND_TXN_PREPARE, &p).rev;
-        reads = state_store_reads(m->st);
-        assert_int_equal(end(1, rev, RPC_TXN_THEN).code, 0);
-        assert_int_equal(state_store_reads(m->st) > reads, !preserves);
-        expect_bytes(row_of("k").value, "new");
-    }
-}
-
 static bool has_changed(uint64_t rev)
 {
     struct claims claims;
@@ -805,11 +752,6 @@ int main(int argc, char **argv)
                                         teardown),
         cmocka_unit_test_setup_teardown(
             a_part_is_one_batch_for_watches_when_it_is_written, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            a_batch_of_distinct_keys_has_the_previous_values_on_demand, setup,
-            teardown),
-        cmocka_unit_test_setup_teardown(
-            an_end_reads_the_replaced_row_only_below_level_results, setup, teardown),
         cmocka_unit_test_setup_teardown(a_reads_second_round_learns_of_each_change,
                                         setup, teardown),
     };
