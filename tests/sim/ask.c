@@ -176,8 +176,9 @@ void ask_finish(struct sim *s, struct sim_client *c, enum linear_outcome outcome
 static void check_revision(struct sim *s, const struct sim_client *c,
                            const struct rpc_reply *r)
 {
-    /* A quorum read sees all of its key, whatever else the replica has applied. */
-    if (r->at.group <= s->last_group && c->level != RPC_QUORUM &&
+    /* A quorum read sees all of its key, whatever else the replica has applied. A
+     * repeated write took effect with an earlier attempt. */
+    if (r->at.group <= s->last_group && c->level != RPC_QUORUM && !r->repeated &&
         (c->method == RPC_KV_GET || c->method == RPC_KV_PUT ||
          c->method == RPC_KV_INCR)) {
         judge_reply(&s->judge, r->at.group, r->at.rev, c->least[r->at.group]);
