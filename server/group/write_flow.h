@@ -22,7 +22,7 @@
  * therefore tries a larger window, and keeps that only if the saturation ends.
  *
  * A small write can take long to apply. Once committed entries have waited for a whole
- * sample, the group therefore gets no room beyond its window, until writes stop waiting.
+ * sample, the group therefore gets no room beyond its window, until no write waits.
  *
  * Threads:  any; the functions are pure. */
 #ifndef KV_SERVER_GROUP_WRITE_FLOW_H

@@ -405,7 +405,7 @@ bool redis_is_plain_set(const struct redis_call *c);
 uint32_t redis_sets_batch_max(const struct node *n);
 /* Returns the bytes from which it should take no more. */
 size_t redis_sets_bytes_enough(const struct redis *frontend);
-/* Adapts that to the time that SETs of so many bytes have taken, out of `timeout_ms`. */
+/* Adapts that to the time that SETs of so many bytes have taken. */
 void redis_sets_timed(struct redis *frontend, size_t bytes, uint64_t took_ms,
                       uint32_t timeout_ms);
 /* Sends the first SETs of a wide batch, now or in redis_sets_flush(). */

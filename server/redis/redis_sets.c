@@ -15,8 +15,8 @@
  * limit of KV_TXN_OPS_MAX then applies to each group. If it is refused, its batches are
  * tried again in short ones.
  *
- * A narrow link must carry a transaction within its timeout. The size in bytes therefore
- * starts small, and follows the time that transactions take. */
+ * A narrow link must carry a transaction within its timeout. The size in bytes
+ * therefore starts small, and follows the time that transactions take. */
 #include "server/redis/redis_internal.h"
 
 #include "common/base/hash.h"

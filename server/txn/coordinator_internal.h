@@ -164,7 +164,7 @@ bool cross_retry_wait(struct cross *oldest, struct request *req);
 struct reply_result;
 void cross_retries_answer(struct cross *x, const struct reply_result *result);
 void cross_retries_resubmit(struct cross *x);
-/* Ends those whose deadline has passed, and lowers *io_next_ms to that of the others. */
+/* Ends those whose deadline has passed, and lowers *io_next_ms to the next one. */
 void cross_retries_expire(struct cross *x, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* ---- coordinator_split.c ---- */

@@ -562,8 +562,8 @@ void load_appended(struct sim *s, const struct raft_update *u)
             continue;
         }
         c = &s->load->calls[command.session.seq - 1];
-        /* A copy of a small put or of a transaction gets an entry too, if it comes after
-         * the first attempt has ended. */
+        /* A copy of a small put or of a transaction gets an entry too, if it comes
+         * after the first attempt has ended. */
         s->load->mishaps.appended_again +=
             c->appended_term == e->pos.term && c->kind != LOAD_SMALL && !is_txn(s, c);
         c->appended_term = e->pos.term;
