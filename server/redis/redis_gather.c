@@ -92,10 +92,12 @@ static bool may_join(const struct redis_call *c, const struct redis_part *p,
     if (p->state != PART_OPEN || p->is_alone || c->raw.len == 0) {
         return false;
     }
+    if (p->is_sets && p->body.len >= redis_sets_bytes_enough(c->s->frontend)) {
+        return false;
+    }
     if (p->is_wide || p->header.slot != header.slot) {
         return p->is_sets && redis_is_plain_set(c) &&
                p->count < redis_sets_batch_max(c->n) &&
-               p->body.len < redis_sets_bytes_enough(c->s->frontend) &&
                p->body.len + c->raw.len < PART_TXN_BYTES_MAX;
     }
     return p->header.db == header.db &&

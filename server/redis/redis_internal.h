@@ -192,6 +192,7 @@ struct redis_sets {
     struct dlist txns;  /* In flight. */
     struct idmap keys;  /* The hash of each key in `txns`, to its transaction. */
     uint32_t doublings; /* Of the bytes that a batch or a transaction may have. */
+    uint64_t timed_ms;  /* When that was last adapted. */
 };
 
 struct redis {

@@ -38,6 +38,7 @@ enum {
      * few SETs of a batch for another transaction. */
     SETS_BATCH_GROUP_KEYS = KV_TXN_OPS_MAX * 3 / 4,
     SETS_BYTES_FIRST = 32 * 1024,
+    SETS_PAUSE_MS = 1000,
     /* Each of three rounds may wait for the fsync before its own. */
     SETS_COMMITS = 6,
 };
@@ -83,9 +84,17 @@ uint32_t redis_sets_batch_max(const struct node *n)
     return 2 * step_size(KV_MIN(count, (uint32_t)TXN_LONG_OPS_MAX) / 2);
 }
 
+/* The links may have changed during a pause. */
+static uint32_t doublings_of(const struct redis *frontend)
+{
+    bool is_recent = frontend->node->now_ms < frontend->sets.timed_ms + SETS_PAUSE_MS;
+
+    return is_recent ? frontend->sets.doublings : 0;
+}
+
 size_t redis_sets_bytes_enough(const struct redis *frontend)
 {
-    return (size_t)SETS_BYTES_FIRST << frontend->sets.doublings;
+    return (size_t)SETS_BYTES_FIRST << doublings_of(frontend);
 }
 
 void redis_sets_timed(struct redis *frontend, size_t bytes, uint64_t took_ms,
@@ -93,6 +102,8 @@ void redis_sets_timed(struct redis *frontend, size_t bytes, uint64_t took_ms,
 {
     size_t enough = redis_sets_bytes_enough(frontend);
 
+    frontend->sets.doublings = doublings_of(frontend);
+    frontend->sets.timed_ms = frontend->node->now_ms;
     if (2 * took_ms > timeout_ms) {
         frontend->sets.doublings -= frontend->sets.doublings > 0;
     } else if (5 * took_ms < timeout_ms && bytes >= enough &&
