@@ -124,7 +124,9 @@ static bool is_reported_by_most(const struct node *n, uint32_t node,
             }
         }
     }
-    return 2 * impaired > reporters;
+    /* The node is on the side of its healthy links. Between two equal sites, every node
+     * would otherwise be impaired. */
+    return 2 * impaired > reporters + 1 || (impaired > 0 && impaired == reporters);
 }
 
 static bool knows_impaired_links(const struct node *n)

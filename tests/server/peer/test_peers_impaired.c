@@ -341,6 +341,21 @@ static void overload_on_equal_links_impairs_nothing(void **state)
     assert_int_equal(net_lines(net, "link=impaired"), 0);
 }
 
+static void narrow_links_between_equal_sites_impair_no_node(void **state)
+{
+    (void)state;
+    net = net_new(&(struct net_options){.nodes = 4, .groups = 4, .replicas = 3});
+    net_start_ready(net);
+    net_run_ms(net, 13000);
+    for (uint32_t id = 1; id <= 2; id++) {
+        net_narrow(net, id, 3, NARROW_BYTES_PER_S / 2);
+        net_narrow(net, id, 4, NARROW_BYTES_PER_S / 2);
+    }
+    load(30, 20);
+    assert_true(net_lines(net, "link=impaired") >= 2);
+    assert_int_equal(net_lines(net, "impaired_node"), 0);
+}
+
 static void a_distant_node_is_impaired_but_not_a_region_or_equal_distances(void **state)
 {
     (void)state;
@@ -421,6 +436,8 @@ int main(int argc, char **argv)
         cmocka_unit_test_teardown(a_read_at_an_impaired_node_holds_no_writer_back,
                                   teardown),
         cmocka_unit_test_teardown(writers_starve_no_read_at_an_impaired_node, teardown),
+        cmocka_unit_test_teardown(narrow_links_between_equal_sites_impair_no_node,
+                                  teardown),
         cmocka_unit_test_teardown(overload_on_equal_links_impairs_nothing, teardown),
         cmocka_unit_test_teardown(
             a_distant_node_is_impaired_but_not_a_region_or_equal_distances, teardown),
