@@ -28,6 +28,9 @@ enum {
     PUT_EXTRA_BYTES = 200,    /* Headers, the key and the acknowledgment. */
     PART_EXTRA_BYTES = 400,   /* The same for a part of a transaction, with its end. */
     OTHER_BYTES_PER_S = 5000, /* Heartbeats and small puts, on one link or disk. */
+    SQUEEZE_PAUSES = 30,
+    SQUEEZE_PAUSE_MS = 800,
+    SQUEEZED_BYTES_PER_S = 12000,
     SCENARIOS_COUNT = 32,
 };
 
@@ -167,6 +170,27 @@ static void partition_fault_run(struct sim *s, struct overload *o)
     memset(s->cut, 0, sizeof s->cut);
 }
 
+/* All links carry next to nothing. The nodes pause in turn, which causes the elections
+ * that late heartbeats would. */
+static void squeeze_run(struct sim *s, struct overload *o)
+{
+    struct sim_bottleneck before[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
+
+    memcpy(before, s->bottlenecks, sizeof before);
+    links_set(s, (struct sim_bottleneck){.bytes_per_s = SQUEEZED_BYTES_PER_S});
+    for (uint32_t i = 0; i < SQUEEZE_PAUSES; i++) {
+        s->nodes[1 + i % s->swarm.nodes].paused_until_us =
+            s->now_us + SQUEEZE_PAUSE_MS * 1000;
+        steady_load_run(s, o, SQUEEZE_PAUSE_MS);
+    }
+    memcpy(s->bottlenecks, before, sizeof before);
+}
+
+static void network_fault_run(struct sim *s, struct overload *o)
+{
+    (s->seed / SCENARIOS_COUNT / 2 % 2 == 1 ? squeeze_run : partition_fault_run)(s, o);
+}
+
 static void crash_run(struct sim *s, struct overload *o)
 {
     world_crash_node(s, o->node);
@@ -282,7 +306,7 @@ static struct scenario scenario_of(const struct sim *s)
         {.event = {"a burst", burst_run}, .demand = DEMAND_LOCKS},
         {.event = {"twice the capacity", twice_run}, .demand = DEMAND_CAPACITY},
         {.event = {"ten times the capacity", tenfold_run}, .demand = DEMAND_CAPACITY},
-        {.event = {"a partition", partition_fault_run}, .is_fault = true},
+        {.event = {"a network fault", network_fault_run}, .is_fault = true},
         {.event = {"a crash", crash_run}, .demand = DEMAND_LOCKS, .is_fault = true},
         {.event = {"a pause", pause_run}, .is_fault = true},
         {.event = {"a disk stall", stall_run}, .is_fault = true},
