@@ -100,12 +100,10 @@ uint32_t group_admission_count(struct group *g, uint32_t max)
     return count_within(g, write_flow_room(&g->flow, &load), true, max);
 }
 
-static void late_refuse(struct group *g, struct request *req, uint64_t waiting_bytes)
+static void late_refuse(struct group *g, struct request *req, uint64_t waiting_ms)
 {
-    uint64_t waiting_ms = write_flow_time_ms(&g->flow, waiting_bytes);
-
     g->stats.busy++;
-    g->refused_ms = g->now_ms;
+    g->refused_ms = g->node->now_ms;
     admission_reply_late(req, waiting_ms,
                          "group %u: %llu ms of writes are waiting for %s; write less, "
                          "or use a longer timeout",
@@ -113,6 +111,21 @@ static void late_refuse(struct group *g, struct request *req, uint64_t waiting_b
                          is_recent(g, g->links_full_ms)
                              ? "the links between nodes"
                              : "replication, disks or CPU time");
+}
+
+bool group_admission_refuses(struct group *g, struct request *req)
+{
+    uint64_t needed_ms = write_flow_needed_ms(
+        &g->flow,
+        &(struct write_flow_load){.backlog_bytes = backlog_of(g),
+                                  .node_backlog_bytes = g->node->backlog.bytes});
+
+    if (needed_ms == 0 || g->node->now_ms + needed_ms <= req->deadline_ms ||
+        !admission_may_be_late(req) || group_retry_find(g, req) != 0) {
+        return false;
+    }
+    late_refuse(g, req, needed_ms / FLOW_WAIT_MARGIN);
+    return true;
 }
 
 /* Takes the writes that would be late out of the queue, and the retries of writes that
@@ -143,7 +156,7 @@ static void queue_shed(struct group *g)
     }
     /* A reply to an internal request may submit another, so none is sent above. */
     while ((req = request_list_pop(&late)) != NULL) {
-        late_refuse(g, req, backlog + queued);
+        late_refuse(g, req, write_flow_time_ms(&g->flow, backlog + queued));
     }
 }
 

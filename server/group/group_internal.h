@@ -313,6 +313,8 @@ struct raft_log_reader group_reader(struct group *g);
 
 /* Returns how many of the first `max` queued writes may be appended now. */
 uint32_t group_admission_count(struct group *g, uint32_t max);
+/* Refuses a new write and returns true if the log's backlog would make it late. */
+KV_MUST_CHECK bool group_admission_refuses(struct group *g, struct request *req);
 /* Call after proposing. Refuses the queued writes that cannot commit in time. */
 void group_admission_shed(struct group *g);
 /* Fills the fields that tell an operator why writes wait. */

@@ -207,7 +207,8 @@ void group_submit(struct group *g, struct request *req)
     } else if (is_from_before(g, req)) {
         refuse_from_before(g, req);
         return;
-    } else if (space_turns_away(g, req, space_of(g))) {
+    } else if (space_turns_away(g, req, space_of(g)) ||
+               group_admission_refuses(g, req)) {
         return;
     } else {
         const char *why = write_refusal(g, req);

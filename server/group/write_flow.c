@@ -26,6 +26,7 @@ void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_in
     if (f->timed_index == 0) {
         f->timed_index = last_index;
         f->timed_ms = now_ms;
+        f->timed_ahead_bytes = ahead_bytes;
         f->is_timed_alone =
             !f->is_saturated && !f->is_held &&
             ahead_bytes <= FLOW_SMALL_BYTES + rate_of(f) * FLOW_ALONE_MS / MS_PER_S;
@@ -40,6 +41,7 @@ static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
     f->timed_index = 0;
     f->took_ms[1] = f->took_ms[0];
     f->took_ms[0] = took_ms;
+    f->ahead_bytes = f->timed_ahead_bytes;
     f->latency_ms = f->is_timed_alone ? ms : KV_MIN(f->latency_ms, ms);
     f->trial_ms = KV_MIN(f->trial_ms, ms);
     if (!f->is_saturated) {
@@ -150,6 +152,23 @@ bool write_flow_is_small(const struct write_flow *f, uint64_t bytes,
 uint64_t write_flow_time_ms(const struct write_flow *f, uint64_t bytes)
 {
     return bytes * MS_PER_S / KV_MAX(rate_of(f), (uint64_t)1);
+}
+
+/* The wait of the latest entries is scaled to the present backlog. It may also have
+ * come from a slow fsync, so it is scaled up only a little. */
+uint64_t write_flow_needed_ms(const struct write_flow *f,
+                              const struct write_flow_load *load)
+{
+    uint64_t took_ms = KV_MIN(f->took_ms[0], f->took_ms[1]);
+    uint64_t percent, waited_ms;
+
+    /* A write without a backlog is appended, so that the times are measured again. */
+    if (took_ms <= f->latency_ms || load->backlog_bytes == 0) {
+        return 0;
+    }
+    percent = 100 * load->node_backlog_bytes / (f->ahead_bytes + 1);
+    waited_ms = (took_ms - f->latency_ms) * KV_MIN(percent, (uint64_t)125) / 100;
+    return f->latency_ms + FLOW_WAIT_MARGIN * waited_ms;
 }
 
 bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,

@@ -21,6 +21,9 @@
  * latest entries took. A saturated group cannot measure its latency. Now and then it
  * therefore tries a larger window, and keeps that only if the saturation ends.
  *
+ * A deadline may be shorter than the log's backlog takes. Such a write is refused when
+ * it arrives, which keeps the backlog as short as its clients need it.
+ *
  * A small write can take long to apply. Once committed entries have waited for a whole
  * sample, the group therefore gets no room beyond its window, until no write waits.
  *
@@ -46,6 +49,8 @@ enum {
     /* The queue may take one in so many parts of a write's spare time. Clients send a
      * second copy after about that share, and the rate is only an estimate. */
     FLOW_QUEUE_PARTS = 3,
+    FLOW_WAIT_MARGIN =
+        2, /* A write needs so many times its expected wait in the log. */
 };
 
 /* Of one leadership. Starts zeroed. */
@@ -53,7 +58,9 @@ struct write_flow {
     uint64_t timed_index; /* Of the entry that is being timed; 0: none. */
     uint64_t timed_ms;    /* When it was appended. */
     bool is_timed_alone;  /* It had no backlog to speak of. */
+    uint64_t timed_ahead_bytes;
     uint64_t took_ms[2];  /* The times of the latest two, from append to apply. */
+    uint64_t ahead_bytes; /* The node's backlog before the latest one. */
     uint64_t latency_ms;
     uint64_t trial_ms; /* A higher latency that is assumed for a trial. */
     uint64_t calm_ms;  /* When the group was last found not to be saturated. */
@@ -96,6 +103,10 @@ bool write_flow_is_small(const struct write_flow *f, uint64_t bytes,
 
 /* Returns the time that a saturated group needs for so many bytes. */
 uint64_t write_flow_time_ms(const struct write_flow *f, uint64_t bytes);
+/* Returns the time that a write should have left to be appended now, or 0 if any will
+ * do. */
+uint64_t write_flow_needed_ms(const struct write_flow *f,
+                              const struct write_flow_load *load);
 /* True if the group must refuse a write that has `left_ms` until its deadline.
  * `log_bytes` are the backlog and the write itself. `queue_bytes` are the queued writes
  * before it. */

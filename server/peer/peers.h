@@ -100,6 +100,8 @@ KV_MUST_CHECK bool peers_forward_admit(struct node *n, uint32_t node, size_t byt
                                        bool is_part);
 /* Records that the node has refused a forwarded write for overload. */
 void peers_forward_refused(struct node *n, uint32_t node);
+/* Returns true if it has done so lately. */
+bool peers_is_overloaded(const struct node *n, uint32_t node);
 
 /* Passes a request on. It is sent at the turn's end; router_forward_unsent() follows
  * when even that fails. 0; KV_ECLOSED (no link), KV_EBUSY (its queue is full): then

@@ -28,6 +28,13 @@ void peers_forward_refused(struct node *n, uint32_t node)
     }
 }
 
+bool peers_is_overloaded(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peers_find(n->peers, node);
+
+    return p != NULL && n->now_ms < p->overloaded_until_ms;
+}
+
 /* Returns the unsent bytes below which a write needs no share of the link. */
 static uint32_t free_bytes_of(const struct node *n, const struct peer *p, bool is_part)
 {

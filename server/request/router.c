@@ -26,6 +26,7 @@
 #include "server/txn/coordinator.h"
 
 enum {
+    ROUTER_OVERLOADED_WAIT_MS = 200,
     ROUTER_LISTS = KV_GROUPS_MAX + 1, /* The last one: no map yet. */
     ROUTER_NO_GROUP = KV_GROUPS_MAX,
     ROUTER_FORWARD_SWEEP_MS = 50,
@@ -303,17 +304,22 @@ static struct kv_bytes forward_message(struct node *n, struct request *req,
     return b->error == 0 ? buf_bytes(b) : kv_bytes(NULL, 0);
 }
 
-/* A write waits for room on a link as long as it could wait in its leader's queue. */
+/* A write waits for room on a link as long as it could wait in its leader's queue. A
+ * large one waits only briefly for a leader that is refusing writes anyway. */
 static void link_await(struct node *n, struct request *req, uint32_t leader)
 {
-    uint64_t waited_ms;
+    uint64_t waited_ms, patience_ms;
 
     if (req->link_full_ms == 0) {
         req->link_full_ms = n->now_ms;
     }
     waited_ms = n->now_ms - req->link_full_ms;
-    if (admission_may_be_late(req) &&
-        FLOW_QUEUE_PARTS * waited_ms > req->deadline_ms - req->link_full_ms) {
+    patience_ms = (req->deadline_ms - req->link_full_ms) / FLOW_QUEUE_PARTS;
+    if (!req->is_part && req->message.len > FLOW_SMALL_BYTES &&
+        peers_is_overloaded(n, leader)) {
+        patience_ms = KV_MIN(patience_ms, (uint64_t)ROUTER_OVERLOADED_WAIT_MS);
+    }
+    if (admission_may_be_late(req) && waited_ms > patience_ms) {
         admission_reply_late(req, waited_ms,
                              "group %u: the link to its leader, node %u, is full; "
                              "write less, or use a longer timeout",

@@ -21,7 +21,7 @@ enum {
 struct model {
     uint32_t write_ms;   /* The bottleneck takes one write in this time. */
     uint32_t latency_ms; /* Comes on top of that. */
-    uint32_t write_bytes;
+    uint32_t write_bytes, timeout_ms;
     bool is_disk;
     bool is_apply; /* Entries commit at once, and the bottleneck is applying them. */
     struct write_flow flow;
@@ -38,6 +38,7 @@ static void model_start(uint32_t write_ms, uint32_t latency_ms)
     m = (struct model){.write_ms = write_ms,
                        .latency_ms = latency_ms,
                        .write_bytes = WRITE_BYTES,
+                       .timeout_ms = DEADLINE_MS,
                        .now_ms = 100000};
 }
 
@@ -46,12 +47,18 @@ static uint64_t backlog_bytes(void)
     return (uint64_t)(m.appended - m.applied) * m.write_bytes;
 }
 
+static struct write_flow_load load(void)
+{
+    return (struct write_flow_load){.backlog_bytes = backlog_bytes(),
+                                    .node_backlog_bytes = backlog_bytes(),
+                                    .link_room_bytes = UINT64_MAX};
+}
+
 static uint64_t room_bytes(void)
 {
-    return write_flow_room(
-        &m.flow, &(struct write_flow_load){.backlog_bytes = backlog_bytes(),
-                                           .node_backlog_bytes = backlog_bytes(),
-                                           .link_room_bytes = UINT64_MAX});
+    struct write_flow_load l = load();
+
+    return write_flow_room(&m.flow, &l);
 }
 
 static void queue_shed(void)
@@ -90,8 +97,14 @@ static void step(uint32_t arrivals)
                            m.is_apply ? m.appended : m.applied);
     }
     for (uint32_t i = 0; i < arrivals; i++) {
+        struct write_flow_load l = load();
+
         assert_true(m.count < WRITES_MAX);
-        m.deadline_ms[m.count++] = m.now_ms + DEADLINE_MS;
+        if (write_flow_needed_ms(&m.flow, &l) > m.timeout_ms) {
+            m.refused++;
+        } else {
+            m.deadline_ms[m.count++] = m.now_ms + m.timeout_ms;
+        }
     }
     while (m.appended < m.count &&
            (room_bytes() > 0 ||
@@ -149,6 +162,27 @@ static void small_writes_that_are_slow_to_apply_keep_the_rate(void **state)
         assert_int_equal(m.too_late, 0);
         run(5000, 100);
         assert_true(room_bytes() >= FLOW_NODE_BYTES);
+    }
+}
+
+static void writes_with_short_deadlines_keep_the_rate(void **state)
+{
+    /* The timeout, and the time between writes. */
+    static const uint32_t rows[][2] = {{250, 5}, {250, 1}, {500, 5}, {1000, 1}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        model_start(10, 1);
+        m.write_bytes = 4096;
+        m.timeout_ms = rows[i][0];
+        run(5000, rows[i][1]);
+        m.in_time = m.too_late = 0;
+        run(30000, rows[i][1]);
+        assert_in_range(m.in_time, 2800, 3000);
+        run(2000, 20);
+        m.refused = m.too_late = 0;
+        run(5000, 20);
+        assert_int_equal(m.refused + m.too_late, 0);
     }
 }
 
@@ -273,6 +307,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(overload_keeps_the_rate_and_appends_nothing_late),
         cmocka_unit_test(small_writes_that_are_slow_to_apply_keep_the_rate),
+        cmocka_unit_test(writes_with_short_deadlines_keep_the_rate),
         cmocka_unit_test(a_burst_is_refused_or_done_within_its_deadline),
         cmocka_unit_test(refusals_end_with_the_overload),
         cmocka_unit_test(idle_time_between_bursts_is_no_overload),
