@@ -43,6 +43,8 @@ static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
     f->took_ms[0] = took_ms;
     f->ahead_bytes = f->timed_ahead_bytes;
     f->latency_ms = f->is_timed_alone ? ms : KV_MIN(f->latency_ms, ms);
+    f->least_ms = f->is_timed_alone || !f->has_times ? ms : KV_MIN(f->least_ms, ms);
+    f->has_times = true;
     f->trial_ms = KV_MIN(f->trial_ms, ms);
     if (!f->is_saturated) {
         f->calm_ms = now_ms;
@@ -160,15 +162,17 @@ uint64_t write_flow_needed_ms(const struct write_flow *f,
                               const struct write_flow_load *load)
 {
     uint64_t took_ms = KV_MIN(f->took_ms[0], f->took_ms[1]);
+    /* Without any overload, an entry waits for the fsync before its own. */
+    uint64_t usual_ms = 2 * f->least_ms;
     uint64_t percent, waited_ms;
 
     /* A write without a backlog is appended, so that the times are measured again. */
-    if (took_ms <= f->latency_ms || load->backlog_bytes == 0) {
+    if (took_ms <= usual_ms || load->backlog_bytes == 0) {
         return 0;
     }
     percent = 100 * load->node_backlog_bytes / (f->ahead_bytes + 1);
-    waited_ms = (took_ms - f->latency_ms) * KV_MIN(percent, (uint64_t)125) / 100;
-    return f->latency_ms + FLOW_WAIT_MARGIN * waited_ms;
+    waited_ms = (took_ms - usual_ms) * KV_MIN(percent, (uint64_t)125) / 100;
+    return usual_ms + FLOW_WAIT_MARGIN * waited_ms;
 }
 
 bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,

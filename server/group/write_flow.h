@@ -62,6 +62,8 @@ struct write_flow {
     uint64_t took_ms[2];  /* The times of the latest two, from append to apply. */
     uint64_t ahead_bytes; /* The node's backlog before the latest one. */
     uint64_t latency_ms;
+    uint64_t least_ms; /* The same, but an upper bound while no entry has been alone. */
+    bool has_times;
     uint64_t trial_ms; /* A higher latency that is assumed for a trial. */
     uint64_t calm_ms;  /* When the group was last found not to be saturated. */
 

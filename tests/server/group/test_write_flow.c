@@ -246,6 +246,22 @@ static void latency_causes_no_refusal(void **state)
     }
 }
 
+static void a_slow_fsync_refuses_no_write_that_has_time_for_two(void **state)
+{
+    const struct write_flow_load busy = {.backlog_bytes = 5000,
+                                         .node_backlog_bytes = 5000};
+    struct write_flow f = {0};
+    uint64_t now_ms = 100000;
+
+    (void)state;
+    for (uint64_t index = 1; index < 10; index++) {
+        write_flow_appended(&f, now_ms, index, 3000); /* None is alone. */
+        now_ms += index == 1 ? 550 : 1150;
+        write_flow_applied(&f, now_ms, index, index);
+        assert_in_range(write_flow_needed_ms(&f, &busy), 0, 1300);
+    }
+}
+
 static void one_stall_causes_no_refusal(void **state)
 {
     (void)state;
@@ -312,6 +328,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(refusals_end_with_the_overload),
         cmocka_unit_test(idle_time_between_bursts_is_no_overload),
         cmocka_unit_test(latency_causes_no_refusal),
+        cmocka_unit_test(a_slow_fsync_refuses_no_write_that_has_time_for_two),
         cmocka_unit_test(one_stall_causes_no_refusal),
         cmocka_unit_test(refusals_end_when_a_bottleneck_turns_into_latency),
         cmocka_unit_test(small_writes_exceed_only_a_window_of_large_ones),
