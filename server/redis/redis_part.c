@@ -490,7 +490,7 @@ void redis_part_done(struct node *n, void *owner, const struct rpc_reply *reply)
     if (p->is_write) {
         written_note(s, reply->error == 0 ? reply->at.group : p->once.group);
     }
-    if (p->is_sets && reply->error == 0) {
+    if (p->is_sets && reply->error == 0 && count == p->count) {
         redis_sets_timed(s->frontend, p->body.len,
                          (now_us - KV_MIN(now_us, p->begin_us)) / 1000,
                          redis_command_ms(n));

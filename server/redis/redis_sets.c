@@ -84,32 +84,37 @@ uint32_t redis_sets_batch_max(const struct node *n)
     return 2 * step_size(KV_MIN(count, (uint32_t)TXN_LONG_OPS_MAX) / 2);
 }
 
-/* The links may have changed during a pause. */
-static uint32_t doublings_of(const struct redis *frontend)
+/* Returns the doublings for SETs that begin at `at_ms`. The links may have changed
+ * during a pause. */
+static uint32_t doublings_at(const struct redis_sets *sets, uint64_t at_ms)
 {
-    bool is_recent = frontend->node->now_ms < frontend->sets.timed_ms + SETS_PAUSE_MS;
-
-    return is_recent ? frontend->sets.doublings : 0;
+    return at_ms < sets->timed_ms + SETS_PAUSE_MS ? sets->doublings : 0;
 }
 
 size_t redis_sets_bytes_enough(const struct redis *frontend)
 {
-    return (size_t)SETS_BYTES_FIRST << doublings_of(frontend);
+    return (size_t)SETS_BYTES_FIRST
+           << doublings_at(&frontend->sets, frontend->node->now_ms);
 }
 
 void redis_sets_timed(struct redis *frontend, size_t bytes, uint64_t took_ms,
                       uint32_t timeout_ms)
 {
-    size_t enough = redis_sets_bytes_enough(frontend);
+    struct redis_sets *sets = &frontend->sets;
+    uint64_t now_ms = frontend->node->now_ms;
+    uint32_t doublings = doublings_at(sets, now_ms - KV_MIN(took_ms, now_ms));
+    size_t enough = (size_t)SETS_BYTES_FIRST << doublings;
 
-    frontend->sets.doublings = doublings_of(frontend);
-    frontend->sets.timed_ms = frontend->node->now_ms;
     if (2 * took_ms > timeout_ms) {
-        frontend->sets.doublings -= frontend->sets.doublings > 0;
+        doublings -= doublings > 0;
+    } else if (2 * bytes < enough) {
+        return; /* They say nothing about the present size. */
     } else if (5 * took_ms < timeout_ms && bytes >= enough &&
                enough < PART_TXN_BYTES_MAX) {
-        frontend->sets.doublings++;
+        doublings++;
     }
+    sets->doublings = doublings;
+    sets->timed_ms = now_ms;
 }
 
 static struct sets sets_of(const struct redis_part *p)
