@@ -814,6 +814,9 @@ bool kv_route_is_connecting(const struct kv_client *c);
  * room is needed by other groups. A node holds such a call, unless it can refuse. */
 bool kv_route_is_crowded(const struct kv_call *call, const struct kv_conn *conn);
 
+/* Returns true if the connection is to the known leader of the call's key. */
+bool kv_route_is_leader(const struct kv_call *call, const struct kv_conn *conn);
+
 /* How many of c->conns may be asked: all, or only the user's endpoints. */
 uint32_t kv_route_candidates_count(const struct kv_client *c);
 

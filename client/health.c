@@ -166,12 +166,13 @@ static void latency_note(const struct kv_call *call, const struct rpc_reply *rep
     }
 }
 
-/* A node that sheds load is serving. Writes that avoided it would only be forwarded to
+/* A leader that sheds load is serving. Writes that avoided it would only be forwarded to
  * it, over links that may be the bottleneck. */
-static bool is_overload(const struct rpc_reply *reply)
+static bool sheds_load(const struct kv_call *call, const struct rpc_reply *reply)
 {
     return rpc_error_detail_parse(reply->error, reply->error_detail).cause ==
-           RPC_CAUSE_OVERLOAD;
+               RPC_CAUSE_OVERLOAD &&
+           kv_route_is_leader(call, call->last);
 }
 
 void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
@@ -199,7 +200,7 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
         return;
     }
     h->calls++;
-    if ((reply->error == 0 || is_overload(reply)) &&
+    if ((reply->error == 0 || sheds_load(call, reply)) &&
         kv_health_may_clear(call, call->last)) {
         h->lacks_others = false;
         kv_breaker_success(&h->breaker);

@@ -374,6 +374,19 @@ static struct kv_conn *leader_conn(struct kv_client *c, struct kv_call *call)
     return node == UINT32_MAX ? NULL : r->conns[node];
 }
 
+bool kv_route_is_leader(const struct kv_call *call, const struct kv_conn *conn)
+{
+    const struct kv_route *r = &call->client->route;
+    uint32_t group, node;
+
+    if (r->map == NULL || !has_one_key(call)) {
+        return false;
+    }
+    group = group_place(r, map_group_for_key(r->map, call->request.key));
+    node = group != UINT32_MAX ? node_place(r, r->leaders[group]) : UINT32_MAX;
+    return node != UINT32_MAX && r->conns[node] == conn;
+}
+
 bool kv_route_is_crowded(const struct kv_call *call, const struct kv_conn *conn)
 {
     const struct kv_route *r = &call->client->route;

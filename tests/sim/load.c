@@ -321,9 +321,9 @@ static void attempt_failed(struct sim *s, struct call *c, uint32_t node, int err
     c->sent_ms[node] = 0;
     c->error = error;
     c->was_refused = c->was_refused || error == KV_EBUSY;
-    if (error == KV_EBUSY) {
+    if (error == KV_EBUSY && node == operator_leader(s, group_of(s, c->key))) {
         kv_breaker_success(&connection_of(s, c, node)->breaker);
-    } else {
+    } else if (error != KV_EBUSY) {
         kv_breaker_failure(&connection_of(s, c, node)->breaker, now_ms(s));
         c->left |= 1u << node;
     }
