@@ -10,6 +10,7 @@
 
 limit_mb=${LIMIT_MB:-256} nodes=${NODES:-1}
 mapfile -t loads < <("$python" "$e2e/memory_uses.py" | grep -E "${ROWS:-^locks$}")
+must test ${#loads[@]} -gt 0
 plan ${#loads[@]}
 if ! memory_cgroups_create "$limit_mb" 2> /dev/null; then
   skip_all ${#loads[@]} "uses of memory" "needs a memory cgroup"

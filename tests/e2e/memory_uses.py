@@ -339,6 +339,8 @@ def main(name):
         client.sock.close()
     if refusal and not any(refusal in reply for reply in replies):
         sys.exit(f"no reply has '{refusal}'")
+    if any(reply.startswith("BAD_REQUEST") for reply in replies):
+        sys.exit("the load is malformed")
     if not serves_again():
         sys.exit("the node serves no write after the load")
 
