@@ -5,6 +5,7 @@
 #include "common/base/prefetch.h"
 
 enum {
+    REQUEST_DECIDES_PASS_MAX = 4, /* So that they starve no other write. */
     REQUEST_ARENA_BLOCK_BYTES =
         1024, /* A usual put fits; kept when a request is recycled. */
     REQUEST_ARENA_BYTES_MAX =
@@ -126,6 +127,13 @@ static bool push_finishing_step(struct request_list *l, struct request *req)
         request_list_insert(l, NULL, req);
         l->ahead = l->ahead == NULL ? req : l->ahead;
     } else if (req->rpc.method == RPC_TXN_DECIDE) {
+        struct request *next = l->ahead == NULL ? l->head : l->ahead->next;
+
+        if (next != NULL && next->passed >= REQUEST_DECIDES_PASS_MAX) {
+            l->ahead = next;
+        } else if (next != NULL) {
+            next->passed++;
+        }
         request_list_insert(l, l->ahead, req);
         l->ahead = req;
     } else {

@@ -177,16 +177,27 @@ static bool is_overload(const struct cross *x, const struct rpc_reply *reply)
                RPC_CAUSE_OVERLOAD;
 }
 
+/* A part that was refused for its short timeout is sent again with the client's. */
+static void overload_take(struct node *n, struct share *s,
+                          const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+
+    if (x->phase == CROSS_PREPARE && x->is_hurried) {
+        x->is_patient = true;
+        share_error_note(s, KV_ETIMEOUT, reply->error_detail);
+    } else {
+        txn_window_late(cross_window(n), n->now_ms);
+        share_error_note(s, KV_EBUSY, reply->error_detail);
+    }
+}
+
 static void share_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct share *s = owner;
 
     if (is_overload(s->cross, reply)) {
-        /* A part that was refused for its short timeout is sent again with more. */
-        bool is_hurried = s->cross->phase == CROSS_PREPARE && s->cross->is_hurried;
-
-        txn_window_late(cross_window(n), n->now_ms);
-        share_error_note(s, is_hurried ? KV_ETIMEOUT : KV_EBUSY, reply->error_detail);
+        overload_take(n, s, reply);
     } else if (reply->error != 0) {
         share_error_note(s, reply->error, reply->error_detail);
     } else if (!vote_decode(reply->value, &s->vote)) {
@@ -318,7 +329,8 @@ static void prepares_send(struct cross *x, const struct share *alone)
 
     /* A short timeout frees the other parts' keys if a group does not reply. Under
      * overload, it would only repeat parts that wait in a queue. */
-    if (alone == NULL && !txn_window_is_on(cross_window(x->node), x->node->now_ms)) {
+    if (alone == NULL && !x->is_patient &&
+        !txn_window_is_on(cross_window(x->node), x->node->now_ms)) {
         deadline_ms = attempt_deadline_ms(x);
     }
     x->is_hurried = deadline_ms < x->req->deadline_ms;

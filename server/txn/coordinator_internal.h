@@ -64,6 +64,7 @@ struct cross {
     uint32_t end_rounds; /* Rounds of txn.end without a client. */
     uint32_t attempt_timeout_ms;
     bool is_hurried;     /* The current PREPAREs have less time than the client. */
+    bool is_patient;     /* The next ones will not. */
     uint8_t flags;       /* Of every PREPARE and DECIDE. */
     struct share *first; /* Where the last attempt failed, or NULL. */
 

@@ -202,10 +202,12 @@ static void a_held_queue_lets_small_batches_and_finishing_steps_pass(void **stat
         uint16_t slot;
         uint32_t bytes, place;
     } rows[] = {
-        {RPC_REDIS_WRITE, 1, 8000, 3}, {RPC_REDIS_WRITE, 1, 100, 4},
-        {RPC_REDIS_WRITE, 2, 8000, 6}, {RPC_TXN_PREPARE, 0, 8000, 7},
-        {RPC_REDIS_WRITE, 1, 100, 5},  {RPC_TXN_DECIDE, 0, 8000, 1},
+        {RPC_REDIS_WRITE, 1, 8000, 5}, {RPC_REDIS_WRITE, 1, 100, 7},
+        {RPC_REDIS_WRITE, 2, 8000, 9}, {RPC_TXN_PREPARE, 0, 8000, 10},
+        {RPC_REDIS_WRITE, 1, 100, 8},  {RPC_TXN_DECIDE, 0, 8000, 1},
         {RPC_TXN_DECIDE, 0, 8000, 2},  {RPC_TXN_END, 0, 50, 0},
+        {RPC_TXN_DECIDE, 0, 8000, 3},  {RPC_TXN_DECIDE, 0, 8000, 4},
+        {RPC_TXN_DECIDE, 0, 8000, 6},
     };
     static struct request requests[KV_ARRAY_COUNT(rows)];
     struct request_list list = {0};
