@@ -166,8 +166,8 @@ static void latency_note(const struct kv_call *call, const struct rpc_reply *rep
     }
 }
 
-/* A leader that sheds load is serving. Writes that avoided it would only be forwarded to
- * it, over links that may be the bottleneck. */
+/* A leader that sheds load is serving. Writes that avoided it would only be forwarded
+ * to it, over links that may be the bottleneck. */
 static bool sheds_load(const struct kv_call *call, const struct rpc_reply *reply)
 {
     return rpc_error_detail_parse(reply->error, reply->error_detail).cause ==
