@@ -97,6 +97,7 @@ void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
     if (!f->is_held && now_ms >= f->held_ms + sample_ms(f)) {
         /* Nothing has waited for a sample's time, which also confirms a trial. */
         f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
+        f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
         f->trial_ms = 0;
         f->is_saturated = false;
         f->is_apply_slow = f->is_apply_slow && f->behind_ms != 0;

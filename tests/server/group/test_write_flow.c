@@ -284,6 +284,7 @@ static void refusals_end_when_a_bottleneck_turns_into_latency(void **state)
     run(FLOW_TRIAL_MS + 10000, 25);
     assert_true(m.refused > 0);
     m.refused = 0;
+    m.timeout_ms = 1500;
     run(10000, 25);
     assert_int_equal(m.refused, 0);
 }
