@@ -128,68 +128,32 @@ size_t parse_utf8_write(uint32_t code, uint8_t *out)
     return len;
 }
 
-int parse_utf16_high(struct kv_bytes file)
+bool parse_has_utf16_mark(struct kv_bytes file)
 {
-    if (file.len < 2) {
-        return -1;
-    }
-    if (begins(file, "\xff\xfe") || (file.data[0] != 0 && file.data[1] == 0)) {
-        return 1;
-    }
-    if (begins(file, "\xfe\xff") || (file.data[0] == 0 && file.data[1] != 0)) {
-        return 0;
-    }
-    return -1;
+    return begins(file, "\xff\xfe") || begins(file, "\xfe\xff");
 }
 
-size_t parse_utf16_next(struct kv_bytes rest, int high, uint32_t *out)
+const char *parse_text_fault(struct kv_bytes file)
 {
-    uint32_t low;
-
-    if (rest.len < 2) {
-        return 0;
+    if (parse_has_utf16_mark(file)) {
+        return "it is UTF-16; save it as UTF-8 text";
     }
-    *out = (uint32_t)rest.data[high] << 8 | rest.data[1 - high];
-    if (*out < 0xd800 || *out > 0xdbff) {
-        return 2;
+    if (file.len > 0 && memchr(file.data, '\0', file.len) != NULL) {
+        return "it has a NUL byte; save it as UTF-8 text";
     }
-    if (rest.len < 4) {
-        return 0;
-    }
-    low = (uint32_t)rest.data[2 + high] << 8 | rest.data[3 - high];
-    if (low < 0xdc00 || low > 0xdfff) {
-        return 2;
-    }
-    *out = 0x10000 + ((*out & 0x3ff) << 10) + (low & 0x3ff);
-    return 4;
+    return NULL;
 }
 
 bool parse_decode(struct kv_bytes file, struct buf *out)
 {
-    int high = file.len % 2 == 0 ? parse_utf16_high(file) : -1;
-    uint32_t before = 0;
-    uint32_t code;
-    uint8_t bytes[4];
-    size_t len = 1;
-
-    if (begins(file, "\xef\xbb\xbf")) {
-        file = kv_bytes(file.data + 3, file.len - 3);
+    if (parse_text_fault(file) != NULL) {
+        return false;
     }
-    for (size_t i = 0; i < file.len; i += len, before = code) {
-        code = file.data[i];
-        if (high >= 0) {
-            len = parse_utf16_next(kv_bytes(file.data + i, file.len - i), high, &code);
-        }
-        if (code == 0 || len == 0) {
-            return false;
-        }
-        if ((code == '\n' && before == '\r') || code == 0xfeff) {
-            continue;
-        }
-        if (high < 0 && code != '\r') {
+    for (size_t i = begins(file, "\xef\xbb\xbf") ? 3 : 0; i < file.len; i++) {
+        if (file.data[i] != '\r') {
             buf_append(out, &file.data[i], 1);
-        } else {
-            buf_append(out, bytes, parse_utf8_write(code == '\r' ? '\n' : code, bytes));
+        } else if (i + 1 == file.len || file.data[i + 1] != '\n') {
+            buf_append(out, "\n", 1);
         }
     }
     return true;

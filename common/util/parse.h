@@ -20,17 +20,17 @@ struct kv_bytes parse_trim(struct kv_bytes text);
 /* Like parse_trim(); also strips one pair of straight or typographic quotes. */
 struct kv_bytes parse_bare(struct kv_bytes text);
 
-/* Converts a UTF-8 or UTF-16 file to UTF-8 and appends it to `out`. Drops byte-order
- * marks, turns CR and CRLF into LF, and leaves invalid UTF-8 unchanged. Returns false
- * for a NUL or truncated character. The caller must also check out->error. */
+/* Returns true if the file begins with a byte order mark of UTF-16. */
+bool parse_has_utf16_mark(struct kv_bytes file);
+
+/* Returns NULL, or why parse_decode() refuses the file, with the remedy. */
+const char *parse_text_fault(struct kv_bytes file);
+
+/* Appends a UTF-8 file to `out`, without its byte order mark and with LF for each CR or
+ * CRLF. Invalid UTF-8 stays unchanged, because it may be in a comment. Returns false if
+ * parse_text_fault() finds a fault. The caller must also check out->error. */
 bool parse_decode(struct kv_bytes file, struct buf *out);
 
-/* Detects UTF-16 from a file's first two bytes. Returns the offset of the high byte in
- * a code unit (0: big-endian, 1: little-endian), or -1 if the file is not UTF-16. */
-int parse_utf16_high(struct kv_bytes file);
-/* Decodes one UTF-16 character and returns its length in bytes, or 0 if it is
- * truncated. An unpaired surrogate is passed through and encodes to invalid UTF-8. */
-size_t parse_utf16_next(struct kv_bytes rest, int high, uint32_t *out);
 /* Encodes a code point as UTF-8. Returns its length, at most 4 bytes. */
 size_t parse_utf8_write(uint32_t code, uint8_t *out);
 

@@ -439,9 +439,10 @@ static const char *file_load(const char *path, struct buf *out)
         buf_append(out, chunk, (size_t)got);
         if (out->error != 0) {
             why = "out of memory";
-        } else if (out->len >= 2 && parse_utf16_high(buf_bytes(out)) < 0 &&
-                   memchr(chunk, '\0', (size_t)got) != NULL) {
-            why = "not a text file; decompress it, or use the test's history.edn";
+        } else if (parse_has_utf16_mark(buf_bytes(out))) {
+            why = parse_text_fault(buf_bytes(out));
+        } else if (memchr(chunk, '\0', (size_t)got) != NULL) {
+            why = "not UTF-8 text; decompress it, or use the test's history.edn";
         }
     }
     close(fd);
@@ -465,7 +466,7 @@ int read_history_file(const char *path, enum history_workload workload,
     buf_init(&text, SIZE_MAX / 2);
     why = file_load(path, &file);
     if (why == NULL && (!parse_decode(buf_bytes(&file), &text) || text.error != 0)) {
-        why = text.error != 0 ? "out of memory" : "not valid UTF-16";
+        why = "out of memory"; /* file_load() has refused what is not text. */
     }
     buf_close(&file);
     if (why == NULL) {

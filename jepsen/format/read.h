@@ -36,7 +36,7 @@ enum {
 KV_MUST_CHECK int read_history(struct kv_bytes input, enum history_workload workload,
                                struct history *h, struct read_error *out_error);
 
-/* The same from a file or a pipe, in UTF-8 or UTF-16; "-" is stdin. Also returns KV_EIO
+/* The same from a file or a pipe, in UTF-8; "-" is stdin. Also returns KV_EIO
  * with *out_error. Initializes `source`, which the caller closes in any case. */
 KV_MUST_CHECK int read_history_file(const char *path, enum history_workload workload,
                                     struct history *h, struct read_source *source,

@@ -142,30 +142,6 @@ static void accepts_json_lines_arrays_and_any_line_ending(void **state)
                  "a/b=\xf0\x9f\x98\x80 ");
 }
 
-static void utf_16_is_decoded(void **state)
-{
-    static const uint8_t little[] = {0xff, 0xfe, 'K', 0, 0xf6, 0, 0x3d, 0xd8, 0, 0xde};
-    static const uint8_t big[] = {0, 'K', 0, 0xf6, 0xd8, 0x3d, 0xde, 0};
-    struct kv_bytes in = kv_bytes(little, sizeof little);
-    char out[16];
-    size_t len;
-
-    (void)state;
-    assert_null(detect(in));
-    assert_int_equal(utf_decode(parse_utf16_high(in), in, out, &len), in.len);
-    assert_memory_equal(out, "\xef\xbb\xbfK\xc3\xb6\xf0\x9f\x98\x80", 10);
-    /* Half of a pair waits for the other one. */
-    in = kv_bytes(big, sizeof big - 1);
-    assert_int_equal(utf_decode(parse_utf16_high(in), in, out, &len), 4);
-    assert_int_equal(len, 3);
-    in.len++;
-    assert_int_equal(utf_decode(parse_utf16_high(in), in, out, &len), in.len);
-    assert_memory_equal(out, "K\xc3\xb6\xf0\x9f\x98\x80", 7);
-    assert_int_equal(parse_utf16_high(kv_bytes_str(A)), -1);
-    assert_string_equal(detect(kv_bytes_str("\x1f\x8b\x08")),
-                        "compressed by gzip; try: zcat FILE | kvctl import -");
-}
-
 static void errors_include_the_line_number(void **state)
 {
     (void)state;
@@ -525,7 +501,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(dump_continues_after_an_oversized_record),
         cmocka_unit_test(identifies_other_formats_by_their_first_bytes),
         cmocka_unit_test(accepts_json_lines_arrays_and_any_line_ending),
-        cmocka_unit_test(utf_16_is_decoded),
         cmocka_unit_test(errors_include_the_line_number),
         cmocka_unit_test(dumps_of_consul_and_etcd_are_decoded),
         cmocka_unit_test(edited_and_ambiguous_dumps_are_rejected),

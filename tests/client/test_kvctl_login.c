@@ -481,9 +481,10 @@ static void contexts_are_below_xdg_config_home_or_home(void **state)
 
 static int length_print(struct ctl *ctl)
 {
-    const char *text = file_text(ctl, ctl->words[0]);
+    const char *cause = NULL;
+    const char *text = file_text(ctl, ctl->words[0], &cause);
 
-    printf("%s\n", text == NULL ? strerror(errno) : ctl_text(ctl, "%zu", strlen(text)));
+    printf("%s\n", text == NULL ? cause : ctl_text(ctl, "%zu", strlen(text)));
     return file_copy(ctl, ".", "copy", ctl->words[0]);
 }
 
@@ -504,6 +505,8 @@ static void a_file_has_less_than_64_kib(void **state)
     assert_int_equal(slurp("copy/big", box->in), sizeof text - 2);
     file_create("empty", "");
     part_says(box, length_print, "get empty", "| 0\n");
+    file_create("wide", "\xff\xfe");
+    part_says(box, length_print, "get wide", "| it is UTF-16; save it as UTF-8 text\n");
     part_says(box, length_print, "get missing",
               "| No such file or directory\n"
               "! kvctl: cannot read ./missing: No such file or directory\n"

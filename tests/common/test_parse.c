@@ -54,11 +54,6 @@ static void a_file_reads_the_same_from_every_editor(void **state)
                           "a=\xc3\xa4\r\nb",
          10},
         {(const uint8_t *)"a=\xc3\xa4\rb", 6},
-        {(const uint8_t *)"\xff\xfe"
-                          "a\0=\0\xe4\0\r\0\n\0b\0",
-         14},
-        {(const uint8_t *)"\xfe\xff\0a\0=\0\xe4\0\n\0b", 12},
-        {(const uint8_t *)"a\0=\0\xe4\0\n\0b\0", 10},
     };
     struct buf out;
 
@@ -66,14 +61,32 @@ static void a_file_reads_the_same_from_every_editor(void **state)
     buf_init(&out, 64);
     for (size_t i = 0; i < KV_ARRAY_COUNT(same); i++) {
         buf_reset(&out);
+        assert_null(parse_text_fault(same[i]));
         assert_true(parse_decode(same[i], &out));
         assert_bytes(kv_bytes(out.data, out.len), "a=\xc3\xa4\nb");
     }
-    buf_reset(&out);
-    assert_true(parse_decode(kv_bytes("\xff\xfe\x3d\xd8\x00\xde", 6), &out));
-    assert_bytes(kv_bytes(out.data, out.len), "\xf0\x9f\x98\x80");
-    assert_false(parse_decode(kv_bytes("ab\0c", 4), &out));
     buf_close(&out);
+}
+
+static void utf16_is_refused_with_its_cause(void **state)
+{
+    static const char *const rows[][2] = {
+        {"\xff\xfe=\0", "UTF-16"},
+        {"\xfe\xff\0=", "UTF-16"},
+        {"a\0=\0", "NUL"},
+        {"\0a\0=", "NUL"},
+    };
+    struct buf out;
+
+    (void)state;
+    buf_init(&out, 64);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct kv_bytes file = kv_bytes(rows[i][0], 4);
+
+        assert_non_null(strstr(parse_text_fault(file), rows[i][1]));
+        assert_false(parse_decode(file, &out));
+        assert_int_equal(out.len, 0);
+    }
 }
 
 /* RFC 3629, section 4: the valid second bytes for each first byte. */
@@ -129,41 +142,19 @@ static void utf8_is_what_its_specification_says(void **state)
     }
 }
 
-/* Covers every code point, in both byte orders and in UTF-8. */
-static void utf16_and_utf8_have_the_same_characters(void **state)
+static void every_code_point_but_a_surrogate_encodes_to_valid_utf8(void **state)
 {
+    uint8_t utf8[4];
+
     (void)state;
     for (uint32_t code = 0; code <= 0x10ffff; code += code < 0x11000 ? 1 : 251) {
         bool is_half = code >= 0xd800 && code <= 0xdfff;
-        uint32_t over = code - 0x10000;
-        uint16_t units[2] = {(uint16_t)code, 0xdc00};
-        size_t len = code < 0x10000 ? 2 : 4;
-        uint8_t utf8[4];
-        size_t utf8_bytes = parse_utf8_write(code, utf8);
+        size_t len = parse_utf8_write(code, utf8);
 
-        if (len == 4) {
-            units[0] = (uint16_t)(0xd800 + (over >> 10));
-            units[1] = (uint16_t)(0xdc00 + (over & 0x3ff));
-        }
-        for (int high = 0; high < 2; high++) {
-            uint8_t p[4];
-            uint32_t got = 0;
-
-            for (int i = 0; i < 4; i++) {
-                p[i] = (uint8_t)(i % 2 == high ? units[i / 2] >> 8 : units[i / 2]);
-            }
-            if (len == 2) {
-                p[2 + high] = 'x'; /* No low surrogate. */
-            }
-            assert_int_equal(parse_utf16_next(kv_bytes(p, 4), high, &got), len);
-            assert_int_equal(got, code);
-            assert_int_equal(parse_utf16_next(kv_bytes(p, 1), high, &got), 0);
-            if (len == 4) {
-                assert_int_equal(parse_utf16_next(kv_bytes(p, 3), high, &got), 0);
-            }
-        }
-        assert_int_equal(parse_char_len(utf8, utf8_bytes), is_half ? 0 : utf8_bytes);
+        assert_int_equal(parse_char_len(utf8, len), is_half ? 0 : len);
     }
+    assert_bytes(kv_bytes(utf8, parse_utf8_write(0xe4, utf8)), "\xc3\xa4");
+    assert_bytes(kv_bytes(utf8, parse_utf8_write(0x1f600, utf8)), "\xf0\x9f\x98\x80");
 }
 
 static void a_text_is_utf8_if_all_its_characters_are(void **state)
@@ -349,7 +340,8 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(strips_white_space_and_one_pair_of_quotes),
     cmocka_unit_test(a_file_reads_the_same_from_every_editor),
     cmocka_unit_test(utf8_is_what_its_specification_says),
-    cmocka_unit_test(utf16_and_utf8_have_the_same_characters),
+    cmocka_unit_test(utf16_is_refused_with_its_cause),
+    cmocka_unit_test(every_code_point_but_a_surrogate_encodes_to_valid_utf8),
     cmocka_unit_test(a_text_is_utf8_if_all_its_characters_are),
     cmocka_unit_test(line_ends_are_counted_right),
     cmocka_unit_test(control_bytes_are_shown),

@@ -11,7 +11,6 @@
 #include "client/kvctl/backup/import.h"
 #include "common/base/hash.h"
 #include "rpc/limits.h"
-#include "common/util/parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -141,22 +140,18 @@ static void time_take(struct kv_bytes in)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    static char text[INPUT_MAX * 3 / 2];
     struct kv_bytes in = kv_bytes(data, KV_MIN(len, (size_t)INPUT_MAX));
     struct ctl ctl = {.timeout_ms = 0};
-    size_t text_len;
 
     arena_init(&ctl.arena, INPUT_MAX, 0);
     time_take(in);
     if (backup_has_magic(kv_mem(in.data, in.len))) {
         backup_compare(kv_mem(in.data, in.len));
     } else if (len > 0 && utf_detect(&ctl, in, "import") == NULL) {
-        uint64_t whole;
-        uint64_t bytewise;
+        const char *text = (const char *)in.data;
+        uint64_t whole = text_read(&ctl, text, in.len, INPUT_MAX);
+        uint64_t bytewise = text_read(&ctl, text, in.len, 1);
 
-        (void)utf_decode(parse_utf16_high(in), in, text, &text_len);
-        whole = text_read(&ctl, text, text_len, sizeof text);
-        bytewise = text_read(&ctl, text, text_len, 1);
         KV_ASSERT(whole == bytewise);
     }
     arena_close(&ctl.arena);

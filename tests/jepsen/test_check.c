@@ -225,7 +225,7 @@ static void reads_files_as_tools_save_them(void **state)
     for (size_t i = 0; plain[i] != '\0'; i++) {
         wide[2 + 2 * i] = plain[i];
     }
-    bytes_check(&(struct example){"register", wide, INVALID, "read 1"}, sizeof wide);
+    bytes_check(&(struct example){"register", wide, REFUSED, "UTF-16"}, sizeof wide);
     bytes_check(&(struct example){"register", "\x1f\x8b\x08\0", REFUSED, "decompress"},
                 4);
 }

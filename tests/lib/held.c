@@ -76,7 +76,8 @@ static bool files_differ(void)
 }
 
 /* Reports remaining shared mappings: files and kernel rings. Shared libraries are
- * mapped privately, so they do not count. */
+ * mapped privately, so they do not count. Nor does the list of iconv's converters,
+ * which glibc never unmaps. */
 static bool maps_are_left(void)
 {
     FILE *maps = fopen("/proc/self/maps", "r");
@@ -86,7 +87,8 @@ static bool maps_are_left(void)
     while (maps != NULL && !found && fgets(line, sizeof line, maps) != NULL) {
         const char *permissions = strchr(line, ' '); /* "begin-end rw-s ..." */
 
-        found = permissions != NULL && strlen(permissions) > 4 && permissions[4] == 's';
+        found = permissions != NULL && strlen(permissions) > 4 &&
+                permissions[4] == 's' && strstr(line, "/gconv-modules.cache") == NULL;
     }
     if (maps != NULL) {
         (void)fclose(maps);

@@ -10,6 +10,7 @@
  * stored wrongly. */
 #include <errno.h>
 #include <fcntl.h>
+#include <iconv.h>
 #include <poll.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -28,6 +29,7 @@ enum {
     IO_OBJECT_MAX = 8 * 1024 * 1024, /* A value of 1 MiB, each byte as \u00XX. */
     IO_SHOW_LINES = 16,              /* Objects between progress updates. */
     IO_BUFFER_BYTES = 64 * 1024,
+    IO_TEXT_BYTES = IO_BUFFER_BYTES * 3 / 2, /* The buffer's UTF-16 as UTF-8. */
     IO_BUCKETS = 4096,
     IO_KEY_SHOWN = 80, /* Bytes of a key in a message. */
 };
@@ -61,8 +63,9 @@ struct import {
     uint64_t file_bytes; /* 0: unknown. */
     uint8_t *raw;        /* Input that is not decoded yet. */
     size_t raw_len;
-    int high;   /* parse_utf16_high() of the file. */
-    char *text; /* Decoded input, parsed up to text_at. */
+    bool is_utf16;
+    iconv_t to_utf8; /* Open if is_utf16. */
+    char *text;      /* Decoded input, parsed up to text_at. */
     size_t text_at;
     size_t text_end;
     uint64_t bytes_read;
@@ -371,7 +374,14 @@ static bool input_begin(struct import *im)
         return false;
     }
     what = utf_detect(im->ctl, kv_bytes(im->raw, im->raw_len), "import");
-    im->high = parse_utf16_high(kv_bytes(im->raw, im->raw_len));
+    if (what == NULL && parse_has_utf16_mark(kv_bytes(im->raw, im->raw_len))) {
+        im->to_utf8 = iconv_open("UTF-8", "UTF-16");
+        im->is_utf16 = (intptr_t)im->to_utf8 != -1;
+        if (!im->is_utf16) { /* glibc loads the converter from a file. */
+            what = "encoded as UTF-16, which this system's iconv cannot convert; save "
+                   "it as UTF-8";
+        }
+    }
     if (what != NULL && im->status == CTL_OK) {
         im->is_refused = true;
         im->is_ended = true;
@@ -380,11 +390,37 @@ static bool input_begin(struct import *im)
     return !im->is_ended;
 }
 
+/* Moves the complete characters of im->raw to im->text. Returns false after an
+ * error. */
+static bool raw_decode(struct import *im)
+{
+    size_t room = IO_TEXT_BYTES;
+    char *in = (char *)im->raw;
+    char *out = im->text;
+    size_t rc;
+
+    if (!im->is_utf16) {
+        memcpy(im->text, im->raw, im->raw_len);
+        im->text_end = im->raw_len;
+        im->raw_len = 0;
+        return true;
+    }
+    rc = iconv(im->to_utf8, &in, &im->raw_len, &out, &room);
+    if (rc == (size_t)-1 && errno == EILSEQ) {
+        im->is_ended = true;
+        im->status = ctl_fail(CTL_DATA, "%s: invalid UTF-16 at byte %llu", im->name,
+                              (unsigned long long)(im->bytes_read - im->raw_len));
+        return false;
+    }
+    memmove(im->raw, in, im->raw_len);
+    im->text_end = (size_t)(out - im->text);
+    return true;
+}
+
 /* Refills im->text once it is consumed. Returns false if there is no more input. */
 static bool input_read(struct import *im)
 {
     bool is_first = im->bytes_read == 0;
-    size_t took = 0;
     bool has_input;
 
     im->text_at = 0;
@@ -397,10 +433,9 @@ static bool input_read(struct import *im)
     if (!has_input) {
         return false;
     }
-    took =
-        utf_decode(im->high, kv_bytes(im->raw, im->raw_len), im->text, &im->text_end);
-    memmove(im->raw, im->raw + took, im->raw_len - took);
-    im->raw_len -= took;
+    if (!raw_decode(im)) {
+        return false;
+    }
     if (is_first && memchr(im->text, '\n', im->text_end) == NULL &&
         memchr(im->text, '\r', im->text_end) != NULL) {
         im->objects.newline = '\r';
@@ -666,6 +701,9 @@ static int import_all(struct import *im)
         kv_close(im->client, NULL, NULL);
     }
     ctl_loop_drain(im->loop);
+    if (im->is_utf16) {
+        (void)iconv_close(im->to_utf8);
+    }
     if (im->is_backup) {
         ctl_loop_close(ctl); /* Signals end kvctl at once during verification. */
         return import_backup(ctl, im->file, kv_mem(im->raw, im->raw_len));
@@ -697,7 +735,7 @@ int ctl_import(struct ctl *ctl)
     object = arena_alloc(&ctl->arena, IO_OBJECT_MAX);
     if (im != NULL) {
         im->raw = arena_alloc(&ctl->arena, IO_BUFFER_BYTES);
-        im->text = arena_alloc(&ctl->arena, (size_t)IO_BUFFER_BYTES * 3 / 2);
+        im->text = arena_alloc(&ctl->arena, IO_TEXT_BYTES);
         im->record.bytes = arena_alloc(&ctl->arena, RECORD_BYTES);
     }
     if (im == NULL || object == NULL || im->raw == NULL || im->text == NULL ||

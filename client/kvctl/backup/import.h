@@ -27,11 +27,6 @@ const char *import_selection(struct ctl *ctl);
  * ...". `command` is the kvctl command to suggest, such as "import". */
 const char *utf_detect(struct ctl *ctl, struct kv_bytes start, const char *command);
 
-/* Converts `in` to UTF-8, writing at most 3 bytes for every 2. Returns the number of
- * bytes consumed, which excludes an incomplete character. `high` is the file's
- * parse_utf16_high(). */
-size_t utf_decode(int high, struct kv_bytes in, char *out, size_t *out_len);
-
 /* ---- import_json.c ---- */
 
 enum objects_found {

@@ -1,6 +1,5 @@
-/* client/kvctl/backup/import_encoding.c - file type detection and UTF-16 decoding. */
+/* client/kvctl/backup/import_encoding.c - names unsupported file types. */
 #include "client/kvctl/backup/import.h"
-#include "common/util/parse.h"
 
 #define CONSUL_HOW                                                                \
     "start `consul agent -dev`, then: consul snapshot restore FILE && consul kv " \
@@ -81,25 +80,4 @@ const char *utf_detect(struct ctl *ctl, struct kv_bytes start, const char *comma
         }
     }
     return NULL;
-}
-
-size_t utf_decode(int high, struct kv_bytes in, char *out, size_t *out_len)
-{
-    size_t used = 0;
-    size_t at = 0;
-    uint32_t code;
-    size_t len;
-
-    if (high < 0) {
-        memcpy(out, in.data, in.len);
-        *out_len = in.len;
-        return in.len;
-    }
-    while ((len = parse_utf16_next(kv_bytes(in.data + at, in.len - at), high, &code)) >
-           0) {
-        at += len;
-        used += parse_utf8_write(code, (uint8_t *)out + used);
-    }
-    *out_len = used;
-    return at;
 }

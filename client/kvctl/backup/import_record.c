@@ -126,8 +126,8 @@ static const char *error_text(struct ctl *ctl, const struct objects *o,
     const char *place = "";
 
     if (memchr(text.data, '\0', text.len) != NULL) {
-        return "contains NUL bytes; this part of the file is damaged, or UTF-16 "
-               "follows UTF-8";
+        return "contains NUL bytes; this part of the file is damaged or UTF-16. Save "
+               "the whole file as UTF-8";
     }
     switch (json_error_code(error)) {
     case json_error_invalid_utf8:

@@ -192,7 +192,7 @@ static int magic_read(const struct source *s, int fd, uint8_t *start,
         return status;
     }
     what = utf_detect(s->ctl, kv_bytes(start, out->len), command);
-    if (what == NULL && parse_utf16_high(kv_bytes(start, out->len)) >= 0) {
+    if (what == NULL && parse_has_utf16_mark(kv_bytes(start, out->len))) {
         what = ctl_text(
             s->ctl,
             "encoded as UTF-16; try: iconv -f UTF-16 -t UTF-8 FILE | kvctl %s -%s",

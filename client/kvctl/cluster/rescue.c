@@ -220,8 +220,7 @@ static bool lists_read(struct ctl *ctl, const json_t *o, uint64_t version,
     return version == 1 || sharding_read(ctl, o, out);
 }
 
-/* Reads a JSON file in any encoding that parse_decode() accepts. Returns NULL and sets
- * error->text on failure. */
+/* Reads a JSON file. Returns NULL and sets error->text on failure. */
 static json_t *report_load(const char *name, json_error_t *error)
 {
     FILE *file = fopen(name, "rb");
@@ -240,8 +239,11 @@ static json_t *report_load(const char *name, json_error_t *error)
         buf_append(&bytes, block, len);
     }
     (void)fclose(file);
-    if (bytes.error == 0 && parse_decode(buf_bytes(&bytes), &text) && text.error == 0 &&
-        text.len > 0) {
+    if (parse_has_utf16_mark(buf_bytes(&bytes))) {
+        (void)snprintf(error->text, sizeof error->text, "%s",
+                       parse_text_fault(buf_bytes(&bytes)));
+    } else if (bytes.error == 0 && parse_decode(buf_bytes(&bytes), &text) &&
+               text.error == 0 && text.len > 0) {
         o = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES,
                        error);
     } else {

@@ -55,16 +55,7 @@ static ssize_t file_bytes(const char *path, uint8_t out[FILE_BYTES_MAX])
     return got == 0 ? (ssize_t)len : -1;
 }
 
-/* Returns false if the bytes are not text, or if memory runs out. */
-static bool text_decode(struct kv_bytes bytes, struct buf *out)
-{
-    if (buf_grow(out, 2 * bytes.len + 1) != 0) {
-        return false;
-    }
-    return parse_decode(bytes, out) && out->error == 0;
-}
-
-char *file_text(struct ctl *ctl, const char *path)
+char *file_text(struct ctl *ctl, const char *path, const char **out_cause)
 {
     uint8_t bytes[FILE_BYTES_MAX];
     ssize_t len = file_bytes(path, bytes);
@@ -72,22 +63,26 @@ char *file_text(struct ctl *ctl, const char *path)
     struct buf text;
 
     if (len < 0) {
+        *out_cause = strerror(errno);
         return NULL;
     }
-    buf_init(&text, 2 * sizeof bytes);
-    if (text_decode(kv_bytes(bytes, (size_t)len), &text)) {
-        while (text.len > 0 && text.data[text.len - 1] == '\n') {
-            text.len--;
-        }
+    buf_init(&text, sizeof bytes);
+    if (!parse_decode(kv_bytes(bytes, (size_t)len), &text)) {
+        *out_cause = parse_text_fault(kv_bytes(bytes, (size_t)len));
+        return NULL;
+    }
+    while (text.len > 0 && text.data[text.len - 1] == '\n') {
+        text.len--;
+    }
+    if (text.error == 0) {
         out = arena_zalloc(&ctl->arena, text.len + 1);
     }
-    if (out != NULL) {
+    if (out == NULL) {
+        *out_cause = "out of memory";
+    } else if (text.len > 0) {
         memcpy(out, text.data, text.len);
     }
-    secret_wipe(bytes, (size_t)len);
-    secret_wipe(text.data, text.cap);
     buf_close(&text);
-    errno = EILSEQ;
     return out;
 }
 
@@ -190,19 +185,12 @@ const char *file_path(struct ctl *ctl, const char *typed)
 /* Returns why the bytes are not UTF-8 text, or NULL. */
 static const char *encoding_fault(struct kv_bytes file)
 {
-    struct kv_bytes mark = kv_bytes(file.data, KV_MIN(file.len, (size_t)2));
+    const char *fault = parse_text_fault(file);
 
-    if (kv_bytes_equal(mark, kv_bytes_str("\xff\xfe")) ||
-        kv_bytes_equal(mark, kv_bytes_str("\xfe\xff"))) {
-        return "it is UTF-16; save it as UTF-8 text";
-    }
-    if (memchr(file.data, '\0', file.len) != NULL) {
-        return "it has a NUL byte; save it as UTF-8 text";
-    }
-    if (!parse_is_utf8(file)) {
+    if (fault == NULL && !parse_is_utf8(file)) {
         return "it is not valid UTF-8; save it as UTF-8 text";
     }
-    return NULL;
+    return fault;
 }
 
 char *context_file_text(struct ctl *ctl, const char *path, const char **out_cause)
@@ -326,7 +314,7 @@ const char *context_current(struct ctl *ctl)
     if (home == NULL) {
         return NULL;
     }
-    name = file_text(ctl, ctl_text(ctl, "%s/.current", home));
+    name = context_file_text(ctl, ctl_text(ctl, "%s/.current", home), NULL);
     if (name == NULL || name[0] == '\0' || strcmp(name, CONTEXT_NONE) == 0) {
         return NULL;
     }

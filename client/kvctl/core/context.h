@@ -19,8 +19,8 @@
 
 bool file_exists(struct ctl *ctl, const char *dir, const char *name);
 /* Returns a file of settings as decoded by parse_decode(), without trailing newlines.
- * Returns NULL with errno set on failure. */
-char *file_text(struct ctl *ctl, const char *path);
+ * On failure, returns NULL and sets *out_cause. */
+char *file_text(struct ctl *ctl, const char *path, const char **out_cause);
 int file_put(struct ctl *ctl, const char *dir, const char *name, const char *line);
 int file_copy(struct ctl *ctl, const char *from, const char *to, const char *name);
 /* Returns the sorted, NULL-terminated names in a directory, except dot files. */

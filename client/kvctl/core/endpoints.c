@@ -20,7 +20,6 @@
 #include "common/util/suggest.h"
 
 enum {
-    ENDPOINTS_FILE_MAX = 8192,
     URL_BYTES_MAX = 256 * 1024,
 };
 
@@ -53,33 +52,20 @@ static const char *own_dir(struct ctl *ctl)
 static const char *endpoints_read(struct ctl *ctl, const char *directory)
 {
     const char *path = ctl_text(ctl, "%s/%s", directory, endpoints_path);
-    FILE *file = fopen(path, "re");
-    char bytes[ENDPOINTS_FILE_MAX];
-    struct buf text;
-    const char *found = NULL;
-    size_t len;
+    const char *cause = NULL;
+    const char *found = context_file_text(ctl, path, &cause);
 
-    if (file == NULL) {
+    if (found == NULL) {
         if (errno != ENOENT && errno != ENOTDIR) {
-            ctl->endpoints_from = ctl_text(ctl, "%s: %s", path, strerror(errno));
+            ctl->endpoints_from = ctl_text(ctl, "%s: %s", path, cause);
         }
         return NULL;
     }
-    len = fread(bytes, 1, sizeof bytes, file);
-    (void)fclose(file);
-    buf_init(&text, sizeof bytes * 2);
-    if (parse_decode(kv_bytes(bytes, len), &text) && text.error == 0) {
-        struct kv_bytes bare = parse_trim(kv_bytes(text.data, text.len));
-
-        if (bare.len > 0) {
-            found = ctl_text(ctl, "%.*s", (int)bare.len, (const char *)bare.data);
-        }
+    if (found[0] == '\0') {
+        return NULL;
     }
-    buf_close(&text);
-    if (found != NULL) {
-        ctl->endpoints_from = path;
-        ctl->cluster_dir = directory;
-    }
+    ctl->endpoints_from = path;
+    ctl->cluster_dir = directory;
     return found;
 }
 
@@ -395,7 +381,8 @@ static const char *installed_path(void)
  * configuration file. */
 static int installed_take(struct ctl *ctl, const char *path)
 {
-    const char *text = file_text(ctl, path);
+    const char *cause = "no node address is configured";
+    const char *text = file_text(ctl, path, &cause);
     const char *slash = strrchr(path, '/');
     const char *login = "./login";
     struct installed node;
@@ -404,9 +391,7 @@ static int installed_take(struct ctl *ctl, const char *path)
         login = ctl_text(ctl, "%.*s/login", (int)(slash - path), path);
     }
     if (text == NULL || !installed_parse(kv_bytes_str(text), &node)) {
-        ctl->endpoints_from =
-            ctl_text(ctl, "%s: %s", path,
-                     text == NULL ? strerror(errno) : "no node address is configured");
+        ctl->endpoints_from = ctl_text(ctl, "%s: %s", path, cause);
         return nothing_found(ctl);
     }
     if (node.has_tls && access(ctl_text(ctl, "%s/url", login), R_OK) == 0) {

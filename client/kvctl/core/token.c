@@ -16,22 +16,6 @@ enum {
     TEXT_BYTES_MAX = 32 * 1024, /* Longer than any. */
 };
 
-/* Reads a line of hex, however the file was saved. Returns bytes, 0 when it is none. */
-static size_t hex_line_read(struct kv_bytes file, uint8_t *out)
-{
-    struct kv_bytes line = {0};
-    struct buf text;
-    size_t len = 0;
-
-    buf_init(&text, (size_t)2 * TEXT_BYTES_MAX);
-    if (parse_decode(file, &text) && text.error == 0) {
-        line = parse_bare(buf_bytes(&text));
-        len = ctl_hex_read(kv_mem(line.data, line.len), out);
-    }
-    buf_close(&text);
-    return len;
-}
-
 /* Gives the client what the open file says; an empty one says nothing. CTL_OK, or
  * CTL_DATA after a message. */
 static int token_take(struct ctl *ctl, int fd)
@@ -39,6 +23,8 @@ static int token_take(struct ctl *ctl, int fd)
     const char *path = ctl->values[CTL_OPT_TOKEN];
     char *text = arena_alloc(&ctl->arena, TEXT_BYTES_MAX);
     uint8_t *bytes = arena_alloc(&ctl->arena, TEXT_BYTES_MAX / 2 + 1);
+    struct kv_bytes line;
+    const char *fault;
     size_t len = 0;
     ssize_t count;
 
@@ -56,7 +42,13 @@ static int token_take(struct ctl *ctl, int fd)
     if (len == 0) {
         return CTL_OK;
     }
-    len = hex_line_read(kv_bytes(text, len), bytes);
+    fault = parse_text_fault(kv_bytes(text, len));
+    if (fault != NULL) {
+        return ctl_fail(CTL_DATA, "cannot read the session token from %s: %s", path,
+                        fault);
+    }
+    line = parse_bare(kv_bytes(text, len));
+    len = ctl_hex_read(kv_mem(line.data, line.len), bytes);
     if (len == 0 || kv_token_add(ctl->client, kv_mem(bytes, len)) != 0) {
         return ctl_fail(
             CTL_DATA,
