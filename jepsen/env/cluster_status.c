@@ -1,12 +1,8 @@
 /* jepsen/env/cluster_status.c - asks nodes over HTTP: ready, groups, leaders. */
-#include <arpa/inet.h>
-#include <errno.h>
-#include <inttypes.h>
-#include <poll.h>
+#include <jansson.h>
+#include <llhttp.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "jepsen/env/cluster_parts.h"
@@ -16,32 +12,58 @@
 #include "common/base/err.h"
 
 enum {
-    STATUS_BYTES = 65536,
+    STATUS_BYTES = 1 << 20,
+    CHUNK_BYTES = 16384,
     STATUS_ASK_MS = 300,
     STATUS_STEP_MS = 20,
     HTTP_OK = 200,
 };
 
-/* Reads until the other end closes; the length, or an error. */
-static int read_all(int fd, char *out, size_t room, uint64_t end_ns)
+/* The caller's buffer for a body, which is cut to fit. */
+struct body {
+    char *text;
+    size_t len, room;
+};
+
+static int on_body(llhttp_t *parser, const char *data, size_t len)
 {
-    size_t len = 0;
-    int rc;
+    struct body *body = parser->data;
 
-    while (len + 1 < room) {
-        size_t got = 0;
+    len = KV_MIN(len, body->room - 1 - body->len);
+    memcpy(body->text + body->len, data, len);
+    body->len += len;
+    body->text[body->len] = '\0';
+    return 0;
+}
 
-        rc = socket_read(fd, out + len, room - 1 - len, end_ns, &got);
+static int on_complete(llhttp_t *parser)
+{
+    (void)parser;
+    return HPE_PAUSED;
+}
+
+/* Returns the HTTP status, or an error. */
+static int response_read(int fd, struct body *body, uint64_t end_ns)
+{
+    static const llhttp_settings_t settings = {.on_body = on_body,
+                                               .on_message_complete = on_complete};
+    llhttp_errno_t state = HPE_OK;
+    char chunk[CHUNK_BYTES];
+    llhttp_t parser;
+    size_t got = 1;
+
+    llhttp_init(&parser, HTTP_RESPONSE, &settings);
+    parser.data = body;
+    body->text[0] = '\0';
+    while (state == HPE_OK && got > 0) {
+        int rc = socket_read(fd, chunk, sizeof chunk, end_ns, &got);
+
         if (rc != 0) {
             return rc;
         }
-        if (got == 0) {
-            break;
-        }
-        len += got;
+        state = llhttp_execute(&parser, chunk, got);
     }
-    out[len] = '\0';
-    return (int)len;
+    return state == HPE_PAUSED ? parser.status_code : KV_EPROTO;
 }
 
 static int http_connect(struct cluster *c, uint32_t node, uint64_t end_ns, int *out_fd)
@@ -58,7 +80,6 @@ int cluster_http(struct cluster *c, uint32_t node, const char *path, char *out,
 {
     uint64_t end_ns = net_now_ns() + timeout_ms * 1000000ull;
     char text[256];
-    char *body;
     int fd = -1;
     int len;
     int rc = http_connect(c, node, end_ns, &fd);
@@ -71,18 +92,9 @@ int cluster_http(struct cluster *c, uint32_t node, const char *path, char *out,
         "GET %.100s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", path);
     rc = socket_write(fd, text, (size_t)len, end_ns);
     if (rc == 0) {
-        rc = read_all(fd, out, room, end_ns);
+        rc = response_read(fd, &(struct body){.text = out, .room = room}, end_ns);
     }
     (void)close(fd);
-    if (rc < 0) {
-        return rc;
-    }
-    body = strstr(out, "\r\n\r\n");
-    if (body == NULL || strncmp(out, "HTTP/1.1 ", 9) != 0) {
-        return KV_EPROTO;
-    }
-    rc = (int)strtol(out + 9, NULL, 10);
-    memmove(out, body + 4, strlen(body + 4) + 1);
     return rc;
 }
 
@@ -115,60 +127,71 @@ int cluster_wait_ready(struct cluster *c, uint32_t mask, uint32_t timeout_ms)
     return 0;
 }
 
-/* The number behind "key": in [text, end); 0 when there is none. */
-static uint64_t number_of(const char *text, const char *key)
+/* Returns a node's /v1/status, which the caller frees, or NULL if the node does not
+ * answer. */
+static json_t *status_ask(struct cluster *c, uint32_t node)
 {
-    const char *at = strstr(text, key);
+    char *text = kv_mem_zalloc(STATUS_BYTES);
+    json_t *status = NULL;
+    int rc = KV_ECONNECT;
 
-    return at == NULL ? 0 : strtoull(at + strlen(key), NULL, 10);
+    if (text != NULL && !cluster_is_stopped(c, node)) {
+        rc = cluster_http(c, node, "/v1/status", text, STATUS_BYTES, STATUS_ASK_MS);
+    }
+    if (rc == HTTP_OK) {
+        status = json_loads(text, 0, NULL);
+    }
+    kv_mem_free(text);
+    return status;
 }
 
-/* The text of a node's "groups" list; NULL when it does not answer. *out_all is to be
- * freed. */
-static const char *groups_text(struct cluster *c, uint32_t node, char **out_all)
+/* Returns 0 if the member is missing. */
+static uint64_t number_of(const json_t *object, const char *name)
 {
-    const char *groups = NULL;
-    char *all = kv_mem_zalloc(STATUS_BYTES);
+    return (uint64_t)json_integer_value(json_object_get(object, name));
+}
 
-    *out_all = all;
-    if (all != NULL && !cluster_is_stopped(c, node) &&
-        cluster_http(c, node, "/v1/status", all, STATUS_BYTES, STATUS_ASK_MS) ==
-            HTTP_OK) {
-        groups = strstr(all, "\"groups\":[");
+/* Returns the group with this id, or NULL. */
+static const json_t *group_find(const json_t *status, uint32_t id)
+{
+    const json_t *groups = json_object_get(status, "groups");
+
+    if (id == 0) {
+        return json_object_get(status, "meta");
     }
-    return groups;
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        if (number_of(json_array_get(groups, i), "id") == id) {
+            return json_array_get(groups, i);
+        }
+    }
+    return NULL;
 }
 
 uint32_t cluster_leaders(struct cluster *c, uint32_t group)
 {
     uint32_t mask = 0;
-    char key[32];
 
-    snprintf(key, sizeof key, "{\"id\":%" PRIu32 ",\"leader\"", group);
     for (uint32_t i = 1; i <= c->nodes; i++) {
-        char *all;
-        const char *groups = groups_text(c, i, &all);
-        const char *one = groups == NULL ? NULL : strstr(all, key);
+        json_t *status = status_ask(c, i);
 
-        if (one != NULL && number_of(one, "\"leader\":") == i) {
+        if (number_of(group_find(status, group), "leader") == i) {
             mask |= CLUSTER_BIT(i);
         }
-        kv_mem_free(all);
+        json_decref(status);
     }
     return mask;
 }
 
 uint64_t cluster_applied(struct cluster *c, uint32_t node)
 {
-    static const char key[] = "\"state_index\":";
+    json_t *status = status_ask(c, node);
+    const json_t *groups = json_object_get(status, "groups");
     uint64_t sum = 0;
-    char *all;
 
-    for (const char *at = groups_text(c, node, &all);
-         at != NULL && (at = strstr(at, key)) != NULL; at++) {
-        sum += number_of(at, key);
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        sum += number_of(json_array_get(groups, i), "state_index");
     }
-    kv_mem_free(all);
+    json_decref(status);
     return sum;
 }
 
@@ -177,32 +200,24 @@ uint32_t cluster_groups(struct cluster *c)
     uint32_t count = 0;
 
     for (uint32_t i = 1; i <= c->nodes && count == 0; i++) {
-        char *all;
-        const char *at = groups_text(c, i, &all);
+        json_t *status = status_ask(c, i);
 
-        while (at != NULL && (at = strstr(at, "{\"id\":")) != NULL) {
-            count++;
-            at++;
-        }
-        kv_mem_free(all);
+        count = (uint32_t)json_array_size(json_object_get(status, "groups"));
+        json_decref(status);
     }
     return count;
 }
 
 uint32_t cluster_group_id(struct cluster *c, uint32_t at)
 {
-    static const char key[] = "{\"id\":";
     uint32_t id = 0;
 
     for (uint32_t i = 1; at != 0 && i <= c->nodes && id == 0; i++) {
-        char *all;
-        const char *text = groups_text(c, i, &all);
+        json_t *status = status_ask(c, i);
+        const json_t *groups = json_object_get(status, "groups");
 
-        for (uint32_t k = 0; k < at && text != NULL; k++) {
-            text = strstr(text + 1, key);
-        }
-        id = text != NULL ? (uint32_t)number_of(text, key) : 0;
-        kv_mem_free(all);
+        id = (uint32_t)number_of(json_array_get(groups, at - 1), "id");
+        json_decref(status);
     }
     return id != 0 ? id : at;
 }

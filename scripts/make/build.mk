@@ -81,7 +81,7 @@ $(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-llhttp need-jansson
 $(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
 $(O)/jepsen/redis.o: private ALL_CPPFLAGS += $(CFLAGS_hiredis)
 $(O)/jepsen/redis.o: | need-hiredis
-$(O)/jepsen/http.o: | need-llhttp
+$(O)/jepsen/http.o $(O)/jepsen/env/cluster_status.o: | need-llhttp
 
 say = $(if $(V),,@printf '  %-5s %s\n' $(1) $(2))
 
