@@ -113,18 +113,11 @@ static uint32_t node_without(const struct options *o)
 static int protocols_check(const struct options *o, const struct workload *w,
                            char *error, size_t error_bytes)
 {
-    if (o->old_version == RELEASE_FIRST && w != NULL &&
-        (w->speaks_redis || w->speaks_http)) {
+    if (w != NULL && w->spans_groups && o->groups < 2) {
         snprintf(error, error_bytes,
-                 "--kvd-old: the workload %s needs %s, which kvd 0.1.0 lacks", w->name,
-                 w->speaks_http ? "the HTTP API" : "the Redis protocol");
-        return KV_EINVAL;
-    }
-    if (w != NULL && w->spans_groups &&
-        (o->old_version == RELEASE_FIRST || o->groups < 2)) {
-        snprintf(error, error_bytes,
-                 "%s: the workload %s needs transactions across at least two groups",
-                 o->groups < 2 ? "--groups 1" : "--kvd-old", w->name);
+                 "--groups 1: the workload %s needs transactions across at least two "
+                 "groups",
+                 w->name);
         return KV_EINVAL;
     }
     if (o->kvd_old != NULL && o->old_version == 0) {
@@ -132,6 +125,12 @@ static int protocols_check(const struct options *o, const struct workload *w,
             error, error_bytes,
             "--kvd-old %.120s: prints no version of kvd; give the path of a release",
             o->kvd_old);
+        return KV_EINVAL;
+    }
+    if (o->kvd_old != NULL && o->old_version < RELEASE_OLDEST) {
+        snprintf(error, error_bytes,
+                 "--kvd-old %.120s: is a release before 0.7.0; give a later one",
+                 o->kvd_old);
         return KV_EINVAL;
     }
     if (strcmp(o->indirect_links, "on") != 0 && strcmp(o->indirect_links, "off") != 0 &&
@@ -143,11 +142,6 @@ static int protocols_check(const struct options *o, const struct workload *w,
     if (o->lead > o->nodes) {
         snprintf(error, error_bytes, "--lead %u: there are only %u nodes", o->lead,
                  o->nodes);
-        return KV_EINVAL;
-    }
-    if (o->secure && o->old_version == RELEASE_FIRST) {
-        snprintf(error, error_bytes,
-                 "--secure: kvd 0.1.0 has no TLS; remove --kvd-old");
         return KV_EINVAL;
     }
     return 0;

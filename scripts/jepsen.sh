@@ -77,7 +77,6 @@ leased leased groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 -
 snapshot bank-groups groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 300
 reshard scan groups:cancel,kill:one,partition:one 3 --beside marks --time 10 --clean 1 --interval 3 --quiet 1 --rate 300
 mixed bank-groups groups:add,kill:one,partition:one 3 --beside leased,txn-groups,watch,lock,lock-set,scan,set,queue,redis-counter,http-register --evict --interval 3 --rate 30 --keys 2 --deadline 5000
-upgrade register upgrade,pause:one 3 --kvd-old 0.1.0
 upgrade-latest register upgrade,partition 3 --kvd-old latest --rate 300
 deposed register deposed 5 --time 10 --clean 5 --interval 60 --fault-ms 5000 --quiet 1 --rate 300
 direct-register register partial 5 --indirect-links off --fault-ms 1500 --rate 300
@@ -116,7 +115,6 @@ tunnel-pause register tunnel:pause 4 $one --time 16 --env proxy
 tunnel-remove append tunnel:remove 4 $one --time 16 --replicas 3
 tunnel-flap txn-groups tunnel:flap 4 $one --time 20 --env proxy --secure --deadline 4000
 tunnel-old bank-groups tunnel:kill 4 $one --time 16 --kvd-old latest
-tunnel-0.5 bank-groups tunnel:kill 4 $one --time 16 --kvd-old 0.5.0
 END
   # One fault of 22 s, of which the last 12 are judged. It starts after the leaders have been balanced.
   one='--time 29 --clean 7 --interval 60 --fault-ms 59000 --quiet 1 --groups 8 --rate 80 --keys 8 --deadline 2000'
@@ -360,7 +358,7 @@ has_passed() {
 
 # cells MATRIX PATTERN OPTION...
 cells() {
-  local list n=0 failed=0 name workload nemesis nodes more rc release old
+  local list n=0 failed=0 name workload nemesis nodes more rc old
   list=$("$1" | awk -v pattern="$2" '$1 ~ pattern')
   [ -n "$list" ] || { echo "jepsen: no cell matches $2" >&2; exit 2; }
   shift 2
@@ -376,12 +374,10 @@ cells() {
       continue
     fi
     [[ $nemesis != *upgrade* || $more == *--kvd-old* ]] || more="$more --kvd-old latest"
-    if [[ $more =~ --kvd-old\ ([^ ]+) ]]; then
-      release=${BASH_REMATCH[1]} old=
-      [ "$release" != latest ] || { release=$(tests/e2e/released.sh list | tail -n 1) old=${KVD_OLD:-}; }
-      : "${old:=${BUILD:-build}/$release/build/kvd}"
+    if [[ $more == *'--kvd-old latest'* ]]; then
+      old=${KVD_OLD:-${BUILD:-build}/$(tests/e2e/released.sh list | tail -n 1)/build/kvd}
       if [ ! -x "$old" ]; then
-        echo "ok $n - $name # SKIP needs $old, which \`KV_TEST_RELEASES=$release make released\` builds"
+        echo "ok $n - $name # SKIP needs $old, which \`make released\` builds"
         continue
       fi
       more="$more --kvd-old $old"

@@ -142,8 +142,8 @@ tier_long() {
     stage mutants-sim - mutants-quick
   fi
   if part processes; then
-    stage build-released - released KV_TEST_RELEASES="$releases"
-    stage e2e - e2e KV_TEST_LONG=1 KV_TEST_RELEASES="$releases"
+    stage build-released - released
+    stage e2e - e2e KV_TEST_LONG=1
   fi
   if part failover; then
     stage failover - e2e T=262 ROWS=.
@@ -167,7 +167,7 @@ tier_long() {
     stage jepsen-disks - jepsen-disks
   fi
   if part jepsen; then
-    stage build-released - released KV_TEST_RELEASES="0.1.0 0.5.0 ${releases##* }"
+    stage build-released - released
     stage jepsen - jepsen
   fi
 }
@@ -259,7 +259,6 @@ if [ "$tier" = long ]; then
   [[ $SEED =~ ^[1-9][0-9]{0,9}$ ]] || { echo "SEED=$SEED is not a positive number of up to ten digits" >&2 && exit 2; }
   export KV_TEST_SEED=$SEED KV_SEED=$SEED
   echo "SEED=$SEED"
-  releases=$(tests/e2e/released.sh list | paste -sd ' ')
   scripts/deps.sh ci old tools || exit 2
 else
   unset SEED KV_SEED KV_TEST_SEED KV_TEST_LONG KV_TEST_RELEASES

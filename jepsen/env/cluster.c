@@ -365,7 +365,6 @@ static int options_check(const struct cluster_options *o, struct keeper_config *
     if (rc == 0) {
         k->preload = p->preload[0] != '\0' ? p->preload : NULL;
         k->preload_old = p->preload_old;
-        k->version = release_of(k->kvd);
         k->old_version = k->kvd_old != NULL ? release_of(k->kvd_old) : 0;
     }
     return rc;
@@ -418,7 +417,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
         }
     }
     knows_dialers = c->env != CLUSTER_PROXY || k.preload != NULL;
-    c->has_indirect = k.version >= RELEASE_INDIRECT && !o->direct_only && knows_dialers;
+    c->has_indirect = !o->direct_only && knows_dialers;
     if (rc == 0 && o->secure && !knows_dialers) {
         snprintf(error, CLUSTER_ERROR_BYTES,
                  "with --secure, the proxy needs %s; put it beside kvjepsen",

@@ -173,7 +173,7 @@ uint32_t cluster_up(struct cluster *c);
 /* Returns the version of kvd_old (release.h), or 0 without one. */
 uint32_t cluster_old_version(const struct cluster *c);
 
-/* Do the version of kvd, the network and `direct_only` allow indirect links? */
+/* Do the network and `direct_only` allow indirect links? */
 bool cluster_has_indirect(const struct cluster *c);
 
 /* Is the node's process stopped at this moment (/proc: T)? */

@@ -19,7 +19,6 @@
 
 #include "jepsen/env/power.h"
 #include "jepsen/env/preload.h"
-#include "jepsen/env/release.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
@@ -172,12 +171,11 @@ static void environment_set(const struct keeper *s, uint32_t node, struct places
     setenv("KVLAYER_STATE", p->text, 1);
 }
 
-/* Appends the options that depend on the node's role and version, and a NULL. */
+/* Appends the options that depend on the node's role, and a NULL. */
 static void args_finish(const struct keeper *s, uint32_t node, const char **argv,
                         size_t count)
 {
     const struct cluster_role *role = &s->nodes[node - 1].seen.role;
-    const uint32_t version = role->old ? s->k->old_version : s->k->version;
     const char *const *more = s->k->kvd_args;
 
     if ((node == s->k->lead && !role->old) || role->leads_long) {
@@ -192,14 +190,11 @@ static void args_finish(const struct keeper *s, uint32_t node, const char **argv
     if (role->is_eager) {
         argv[count++] = "--scrub-pause-s=1";
     }
-    if (s->k->direct_only && version >= RELEASE_INDIRECT) {
+    if (s->k->direct_only) {
         argv[count++] = "--disable-indirect-links";
     }
     for (size_t i = 0; more != NULL && more[i] != NULL; i++) {
-        if (version == RELEASE_FIRST && strcmp(more[i], "--journal-bytes") == 0 &&
-            more[i + 1] != NULL) {
-            i++;
-        } else if (count < KEEPER_ARGS_MAX - 1) {
+        if (count < KEEPER_ARGS_MAX - 1) {
             argv[count++] = more[i];
         }
     }

@@ -10,8 +10,7 @@
 
 /* A version X.Y.Z as a number, with three decimal digits for each part. */
 enum {
-    RELEASE_FIRST = 1000,    /* It has no journal and no TLS. */
-    RELEASE_INDIRECT = 6000, /* The first with indirect links. */
+    RELEASE_OLDEST = 7000, /* That this kvd runs beside. */
 };
 
 /* Returns the version that follows the first `label` in `text`, or 0. */

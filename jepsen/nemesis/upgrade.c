@@ -49,11 +49,6 @@ static bool node_swap(struct nemesis *n, struct task *t, uint32_t node)
     if (cluster_stop(n->c, CLUSTER_BIT(t->node), UPGRADE_STOP_MS) != 0) {
         return task_break(t, "%s", cluster_error(n->c));
     }
-    if (role.old && cluster_old_version(n->c) == RELEASE_FIRST) {
-        if (fault_offline(n->c, t->node, "--back-to-0.1") != 0) {
-            return task_break(t, "%s", cluster_error(n->c));
-        }
-    }
     cluster_role_set(n->c, t->node, &role);
     return task_release(n, t);
 }

@@ -72,7 +72,6 @@ int prefix_choose(struct kv_client *client, const char *base,
     return pages_run(client, kv_delrange(kv_str(out), kv_str(end)), &count, out_why);
 }
 
-/* A cluster below feature level 11 cannot list locks, which then expire unobserved. */
 static bool has_locks(struct kv_client *client, const char *prefix, const char *end)
 {
     const struct kv_result *r =

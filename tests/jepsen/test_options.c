@@ -114,20 +114,15 @@ static void a_read_level_is_checked(void **state)
     assert_int_equal(options_level(&o), KV_LEVEL_DEFAULT);
 }
 
-static void the_old_kvd_is_refused_for_a_workload_in_resp(void **state)
+static void an_old_kvd_before_0_7_is_refused(void **state)
 {
     (void)state;
-    assert_int_equal(parse("--workload", "redis-counter"), 0);
+    assert_int_equal(parse("--kvd-old", "old"), 0);
+    o.old_version = release_parse("kvd 0.7.0", "kvd ");
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
-    o.kvd_old = "old";
-    o.old_version = release_parse("kvd 0.5.0", "kvd ");
-    assert_int_equal(options_finish(&o, error, sizeof error), 0);
-    o.old_version = release_parse("kvd 0.1.0", "kvd ");
+    o.old_version = release_parse("kvd 0.6.0", "kvd ");
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
-    assert_non_null(strstr(error, "needs the Redis protocol"));
-    o.workload = "http-register";
-    assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
-    assert_non_null(strstr(error, "needs the HTTP API"));
+    assert_non_null(strstr(error, "before 0.7.0"));
 }
 
 static void an_environment_is_checked(void **state)
@@ -358,7 +353,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(numbers_have_bounds),
         cmocka_unit_test(workloads_beside_are_checked),
         cmocka_unit_test(a_read_level_is_checked),
-        cmocka_unit_test(the_old_kvd_is_refused_for_a_workload_in_resp),
+        cmocka_unit_test(an_old_kvd_before_0_7_is_refused),
         cmocka_unit_test(an_environment_is_checked),
         cmocka_unit_test(derives_what_was_not_given),
         cmocka_unit_test(splits_the_flags_for_kvd),
