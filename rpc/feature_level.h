@@ -2,9 +2,11 @@
  *
  * The cluster map holds the cluster's feature level, and no node writes anything that a
  * node at that level cannot read. Every new log entry, row, frame or map key belongs to
- * a level below. A kvd reads all levels up to LEVEL_NEWEST and announces its range in
- * HELLO. Once all nodes support a level, `kvctl cluster upgrade` raises the cluster to
- * it. The level is never lowered, and a released level never changes.
+ * a level below. A kvd reads the data of all levels, serves at those from LEVEL_MIN to
+ * LEVEL_NEWEST, and announces that range in HELLO. A cluster below LEVEL_MIN raises
+ * itself (server/legacy/README.md). Once all nodes support a higher level, `kvctl
+ * cluster upgrade` raises the cluster to it. The level is never lowered, and a released
+ * level never changes.
  *
  * Threads:  any. */
 #ifndef KV_RPC_FEATURE_LEVEL_H
@@ -38,6 +40,7 @@ enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
+    LEVEL_MIN = LEVEL_AGE, /* The highest level of kvd 0.7.0. */
     LEVEL_NEWEST = LEVEL_RESULTS,
 };
 
