@@ -43,6 +43,7 @@
     X(balance,          YES,  YES,      YES)      \
     X(reconcile,        YES,  YES,      YES)      \
     X(node_lifecycle,   YES,  YES,      YES)      \
+    X(level_raise,      YES,  YES,      YES)      \
     X(replica_gc,       YES,  YES,      YES)      \
     X(replica_save,     YES,  YES,      YES)      \
     X(reshard,          YES,  YES,      YES)      \

@@ -129,6 +129,7 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     const struct condition condition = condition_get(n);
     uint32_t first = 0;
     uint32_t leaderless = groups_leaderless(n, &first);
+    const char *outdated = peers_outdated(n);
     bool all = true;
     uint32_t i;
 
@@ -137,8 +138,8 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     check_set(&out[1], "map", n->map_known && n->waiting_for[0] == '\0', "waiting: %s",
               n->waiting_for);
     check_set(&out[2], "groups", n->phase != NODE_FORMING && leaderless == 0,
-              "%u groups have no known leader, starting with group %u", leaderless,
-              first);
+              "%u groups have no known leader, starting with group %u%s%s", leaderless,
+              first, outdated != NULL ? ": " : "", outdated != NULL ? outdated : "");
     check_set(&out[CHECK_DISK], "disk", !condition.is_full && !condition.is_hung, "%s",
               condition.is_hung
                   ? "disk hung: a write to the log has not completed; check the disk"

@@ -17,29 +17,6 @@
 
 /* ---- cluster.upgrade ---- */
 
-/* Names the release whose highest feature level is `level`. */
-static const char *release_of_level(uint32_t level)
-{
-    switch (level) {
-    case LEVEL_FIRST:
-        return "0.1.0";
-    case LEVEL_CROSS:
-        return "0.2.0";
-    case LEVEL_API:
-        return "0.3.0";
-    case LEVEL_ATTEMPTS:
-        return "0.4.0";
-    case LEVEL_PROGRESS:
-        return "0.5.0";
-    case LEVEL_COALESCE:
-        return "0.6.0";
-    case LEVEL_AGE:
-        return "0.7.0";
-    default:
-        return "an older kvd";
-    }
-}
-
 /* Returns the highest feature level that all nodes support, or 0 if the request was
  * refused. */
 static uint32_t level_supported(struct node *n, struct request *req)
@@ -65,9 +42,9 @@ static uint32_t level_supported(struct node *n, struct request *req)
         if (supported <= n->map.level && supported < level) {
             reply_error(
                 req, KV_EBADREQUEST,
-                "node %u runs %s (feature level %u); restart it with the new kvd and "
-                "try again, or if it is permanently down, add --without %u",
-                id, release_of_level(supported), supported, id);
+                "node %u runs 0.7.0 (feature level %u); restart it with the new kvd "
+                "and try again, or if it is permanently down, add --without %u",
+                id, supported, id);
             return 0;
         }
         level = KV_MIN(level, supported);
@@ -83,7 +60,7 @@ static enum answer upgrade(const struct asked *a)
     if (level == 0) {
         return REFUSED;
     }
-    change_level(a->m, KV_MAX(level, a->m->level), &a->n->identity);
+    a->m->level = KV_MAX(level, a->m->level);
     a->out->told.level = a->m->level;
     return change_describe(a, answer, "the cluster %s at feature level %u",
                            a->req->rpc.options.dry_run ? "would be" : "is",

@@ -41,8 +41,11 @@ void change_propose(struct node *n, struct map *m);
  * Call change_finish() after the last edit. Functions that return a count return the
  * number of replicas to be created. */
 
-/* Sets the feature level. `id` supplies the incarnations of all nodes. */
-void change_level(struct map *m, uint32_t level, const struct store_identity *id);
+/* For a first map: gives each replica the id of its node, and each node its incarnation
+ * from `id`. */
+void change_number_replicas(struct map *m, const struct store_identity *id);
+/* For a first map: sets the replication factor to that of the largest group. */
+void change_count_copies(struct map *m);
 /* Gives `node` a new data directory, and its replicas a new replica id. The count
  * includes the replica of `meta`. */
 uint32_t change_replace(struct map *m, uint32_t node, uint64_t incarnation);
@@ -70,7 +73,8 @@ uint32_t change_copies(struct map *m, uint32_t copies, uint32_t w, uint64_t down
 void change_cancel_move(struct map *m, uint16_t group, const raft_id *voters,
                         uint32_t count);
 
-/* Increments the epoch and records it in each group whose desired replicas changed. */
+/* Increments the epoch and records it in each group whose desired replicas changed.
+ * Raises the feature level to LEVEL_MIN. */
 void change_finish(struct map *m, const struct map *before);
 
 #endif

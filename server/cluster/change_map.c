@@ -13,8 +13,7 @@ static uint64_t incarnation_of(const struct store_identity *id, uint32_t node)
     return id->incarnation; /* The peers include every node but this one. */
 }
 
-/* Below LEVEL_MEMBERS, the id of a replica is the id of its node. */
-static void number_replicas(struct map *m, const struct store_identity *id)
+void change_number_replicas(struct map *m, const struct store_identity *id)
 {
     for (uint32_t i = 0; i < m->nodes_count; i++) {
         m->nodes[i].meta = m->nodes[i].id;
@@ -31,18 +30,12 @@ static void number_replicas(struct map *m, const struct store_identity *id)
     }
 }
 
-void change_level(struct map *m, uint32_t level, const struct store_identity *id)
+void change_count_copies(struct map *m)
 {
-    if (m->level < LEVEL_MEMBERS && level >= LEVEL_MEMBERS) {
-        number_replicas(m, id);
+    m->copies = 1;
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        m->copies = KV_MAX(m->copies, m->groups[i].replicas_count);
     }
-    if (m->level < LEVEL_NODES && level >= LEVEL_NODES) {
-        for (uint32_t i = 0; i < m->groups_count; i++) {
-            m->copies = KV_MAX(m->copies, m->groups[i].replicas_count);
-        }
-        m->copies = KV_MAX(m->copies, 1u);
-    }
-    m->level = level;
 }
 
 static struct map_node *node_in(struct map *m, uint32_t node)
@@ -199,11 +192,10 @@ static bool has_same_replicas(const struct map_group *a, const struct map_group 
 void change_finish(struct map *m, const struct map *before)
 {
     m->epoch = KV_MAX(m->epoch, before->epoch + 1);
-    if (m->level >= LEVEL_NODES) {
-        m->last_node = KV_MAX(m->last_node, before->nodes[before->nodes_count - 1].id);
-        m->last_node = KV_MAX(m->last_node, m->nodes[m->nodes_count - 1].id);
-    }
-    for (uint32_t i = 0; m->level >= LEVEL_NODES && i < m->groups_count; i++) {
+    m->level = KV_MAX(m->level, (uint32_t)LEVEL_MIN);
+    m->last_node = KV_MAX(m->last_node, before->nodes[before->nodes_count - 1].id);
+    m->last_node = KV_MAX(m->last_node, m->nodes[m->nodes_count - 1].id);
+    for (uint32_t i = 0; i < m->groups_count; i++) {
         const struct map_group *old = map_group_find(before, m->groups[i].id);
 
         if (old == NULL || !has_same_replicas(&m->groups[i], old)) {

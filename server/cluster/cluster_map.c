@@ -13,6 +13,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/group/group.h"
+#include "server/legacy/old_map.h"
 #include "server/peer/peers.h"
 #include "server/cluster/placement.h"
 #include "server/cluster/rescue.h"
@@ -214,6 +215,7 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
                              map_last_group(fresh) != map_last_group(&n->map))) {
             n->cluster_map->is_new_layout = true;
         }
+        old_map_complete(fresh, &n->identity);
         n->map = *fresh;
         n->map.cluster = n->identity.cluster; /* A clone's log has the original's. */
         nodes_adopt(n, &n->map);
@@ -279,7 +281,7 @@ bool cluster_map_is_current(const struct node *n)
 
 uint64_t cluster_map_epoch(const struct node *n)
 {
-    return n->map_known && n->map.level >= LEVEL_MEMBERS ? n->map.epoch : 0;
+    return n->map_known && old_map_is_announced(&n->map) ? n->map.epoch : 0;
 }
 
 /* Halts the node and returns true if it was removed or its data directory was
@@ -503,13 +505,26 @@ static uint32_t first_copies(const struct node *n)
                                   : n->config.replicas;
 }
 
+/* A node that has stopped since the bootstrap counts with the kvd that it ran. */
+static uint32_t first_level(const struct node *n)
+{
+    uint32_t level = n->config.level_max;
+
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
+        uint32_t id = n->config.nodes[i].id;
+        const struct peer_hello *hello = peers_hello_get(n, id);
+
+        if (id != n->config.id) {
+            level =
+                KV_MIN(level, hello != NULL ? hello->level_max : (uint32_t)LEVEL_MIN);
+        }
+    }
+    return level;
+}
+
 static int map_first(const struct node *n, struct buf *b)
 {
     struct map *m = kv_mem_zalloc(sizeof(*m));
-    /* This many nodes require LEVEL_NODES, even if some are down and their level is
-     * unknown. */
-    uint32_t least =
-        n->config.nodes_count > RAFT_REPLICAS_MAX ? LEVEL_NODES : LEVEL_FIRST;
     const char *why = "";
     int rc;
 
@@ -522,11 +537,12 @@ static int map_first(const struct node *n, struct buf *b)
     if (n->config.awaits_restore || peers_await_restore(n)) {
         m->closed = MAP_AWAITS_RESTORE;
         m->is_unrestored = true;
-        least = LEVEL_AGE; /* An older leader would refuse the restore. */
     }
     rc = placement_make(m, n->config.groups, first_copies(n));
-    change_level(m, KV_MAX(cluster_map_level_max(n), least), &n->identity);
-    if (is_factor_automatic(n) && m->level >= LEVEL_AUTO_REPLICAS) {
+    change_number_replicas(m, &n->identity);
+    change_count_copies(m);
+    m->level = first_level(n);
+    if (is_factor_automatic(n)) {
         /* Nodes can be removed down to the same number as in older releases. */
         m->copies_min = KV_MIN(n->config.replicas, m->copies);
     }

@@ -11,6 +11,7 @@
 #include "common/util/text.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/change.h"
+#include "server/legacy/old_map.h"
 
 static const char plan_header[] = "kvd-rescue 1\n";
 
@@ -311,7 +312,8 @@ int rescue_map(const struct rescue_order *plan, const struct store_identity *id,
 
     *out = plan->map;
     /* All surviving nodes run this kvd, since it applies the plan on each of them. */
-    change_level(out, KV_MAX(out->level, (uint32_t)LEVEL_INITIAL_REV), id);
+    old_map_complete(out, id);
+    out->level = KV_MAX(out->level, (uint32_t)LEVEL_MIN);
     out->epoch += RESCUE_STEP;
     out->next += RESCUE_STEP;
     for (uint32_t i = out->nodes_count; i-- > 0;) {

@@ -10,6 +10,7 @@
 #include "server/apply/command.h"
 #include "server/apply/initial_rev.h"
 #include "server/cluster/rescue.h"
+#include "server/legacy/old_map.h"
 #include "server/tojson.h"
 
 /* ---- reading ---- */
@@ -250,6 +251,7 @@ int rescue_report_map_read(struct store *s, bool with_note, struct map *out)
     }
     if (s->ops->identity_load(s, &id) == 0 && id.cluster != 0) {
         out->cluster = id.cluster; /* A clone's log has the original's. */
+        old_map_complete(out, &id);
     }
     return out->epoch == 0 ? KV_ENOTFOUND : 0;
 }
@@ -281,15 +283,13 @@ static json_t *data_group_json(const struct map *m, const struct map_group *g)
                       replica_json(g->replicas[r].replica, g->replicas[r].node));
     }
     o = group_json(g->id, replicas);
-    if (m->level >= LEVEL_RESHARD) {
-        for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
-            if (m->slots[slot] == g->id) {
-                slots++;
-            }
+    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
+        if (m->slots[slot] == g->id) {
+            slots++;
         }
-        tojson_set(&o, "slots", tojson_uint(slots));
-        tojson_set(&o, "handoff", pos_json(g->handoff));
     }
+    tojson_set(&o, "slots", tojson_uint(slots));
+    tojson_set(&o, "handoff", pos_json(g->handoff));
     return o;
 }
 
@@ -330,9 +330,7 @@ static void map_add(json_t **io_report, const struct map *m,
     tojson_set(io_report, "epoch", tojson_uint(m->epoch));
     tojson_set(io_report, "nodes", nodes);
     tojson_set(io_report, "groups", groups);
-    if (m->level >= LEVEL_RESHARD) {
-        sharding_add(io_report, m);
-    }
+    sharding_add(io_report, m);
 }
 
 static json_t *log_json(group_id id, const struct rescue_report_log *log)
@@ -374,7 +372,7 @@ static int tail_add(json_t **io_log, struct store *s, group_id id)
 }
 
 /* Returns 0 or an error of the store. */
-static int logs_add(json_t **io_report, struct store *s, uint32_t level)
+static int logs_add(json_t **io_report, struct store *s)
 {
     json_t *logs = json_array();
     int rc = 0;
@@ -386,9 +384,7 @@ static int logs_add(json_t **io_report, struct store *s, uint32_t level)
         if (rc == 0 && log.end.pos.index > 0) {
             json_t *o = log_json(id, &log);
 
-            if (level >= LEVEL_RESHARD) {
-                rc = tail_add(&o, s, id);
-            }
+            rc = tail_add(&o, s, id);
             tojson_append(&logs, o);
         }
     }
@@ -432,13 +428,12 @@ int rescue_report_print(struct store *s, struct buf *out)
         rc = rescue_report_map_read(s, true, map);
     }
     if (rc == 0) {
-        o = json_pack("{ss si}", "kvd", "report", "v",
-                      map->level >= LEVEL_RESHARD ? 2 : 1);
+        o = json_pack("{ss si}", "kvd", "report", "v", 2);
         tojson_set(&o, "cluster", tojson_hex64(id.cluster));
         tojson_set(&o, "node", tojson_uint(id.node));
         tojson_set(&o, "incarnation", tojson_hex64(id.incarnation));
         map_add(&o, map, &id);
-        rc = logs_add(&o, s, map->level);
+        rc = logs_add(&o, s);
     }
     if (rc == 0) {
         tojson_set(&o, "map", map_hex(map));

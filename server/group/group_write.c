@@ -18,6 +18,7 @@
 #include "server/feature/group_retry.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_store.h"
+#include "server/legacy/raise_rule.h"
 #include "server/lock/group_fence.h"
 #include "server/lock/group_lock.h"
 #include "server/request/admission.h"
@@ -640,6 +641,10 @@ int group_propose_now(struct group *g, const struct command *c)
     if (group_time_holds_command(g, c)) {
         return KV_EBUSY;
     }
+    if (raise_rule_is_due(g->node->map.level) &&
+        (g->id != NODE_META_GROUP || c->kind != COMMAND_MAP_SET)) {
+        return KV_EBUSY;
+    }
     arena_reset(&g->batch);
     item.payload = command_payload(g, c, command_bytes(c));
     if (item.payload.data == NULL) {
@@ -715,6 +720,10 @@ void group_write_flush(struct group *g)
         group_reroute_list(g, &g->queued, g->handing_over);
         return;
     }
+    if (raise_rule_is_due(g->node->map.level)) {
+        write_flow_hold(&g->flow, g->now_ms, false);
+        return; /* The next map wakes the group. */
+    }
     if (group_wants_slots(g)) {
         propose_slots(g);
         return; /* Requests wait until it is applied. */
@@ -741,15 +750,17 @@ void group_write_expire_list(struct group *g, struct request_list *l, uint64_t n
                              uint64_t *io_next_ms)
 {
     struct request_list late = request_list_expire(l, now_ms, io_next_ms);
+    const char *remedy = raise_rule_is_due(g->node->map.level)
+                             ? "writes need feature level 18; restart all nodes with "
+                               "this kvd"
+                             : "try again, or use a longer timeout";
     struct request *req;
 
     while ((req = request_list_pop(&late)) != NULL) {
         g->stats.not_done++;
-        reply_error(
-            req, KV_ETIMEOUT,
-            "group %u: timed out before the write was appended to the log; try again, "
-            "or use a longer timeout",
-            g->id);
+        reply_error(req, KV_ETIMEOUT,
+                    "group %u: timed out before the write was appended to the log; %s",
+                    g->id, remedy);
     }
 }
 

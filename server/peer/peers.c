@@ -568,7 +568,22 @@ const char *peers_trouble(const struct node *n, uint32_t node)
         p->up_since_ms == 0) {
         return "the TLS handshake fails; a certificate may be expired or of another CA";
     }
+    if (p != NULL && p->trouble == REFUSAL_OUTDATED) {
+        return p->outdated;
+    }
     return p == NULL ? "" : hello_refusal_text(p->trouble);
+}
+
+const char *peers_outdated(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->peers->count; i++) {
+        const struct peer *p = &n->peers->peers[i];
+
+        if (p->trouble == REFUSAL_OUTDATED && p->up_since_ms == 0) {
+            return p->outdated;
+        }
+    }
+    return NULL;
 }
 
 uint32_t peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX])

@@ -249,8 +249,11 @@ const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
 /* Its last reported authentication mode, or this node's own. False: it has not spoken
  * since our start. */
 bool peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out);
-/* Why it refuses us or we refuse it, "" when nothing is wrong. Static text. */
+/* Why it refuses us or we refuse it, "" when nothing is wrong. The text is valid until
+ * the node's next event. */
 const char *peers_trouble(const struct node *n, uint32_t node);
+/* Returns peers_trouble() of a node that runs a kvd before 0.7.0, or NULL. */
+const char *peers_outdated(const struct node *n);
 /* Writes the ids of nodes of other clusters that have connected to this node recently.
  * Returns their number. */
 uint32_t peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]);

@@ -21,6 +21,8 @@
  * those that miss it, each node says HELLO again to one other node each second, in
  * turn.
  */
+#include <stdio.h>
+
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
@@ -32,6 +34,7 @@
 #include "server/cluster/reconcile.h"
 #include "server/auth/auth.h"
 #include "server/group/group.h"
+#include "server/legacy/raise_rule.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"
@@ -73,7 +76,7 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
     hello.client_port = self->client_port;
     hello.peer_port = self->peer_port;
     hello.http_port = self->http_port;
-    hello.level_min = LEVEL_FIRST;
+    hello.level_min = (uint8_t)KV_MIN((uint32_t)LEVEL_MIN, n->config.level_max);
     hello.level_max = (uint8_t)n->config.level_max;
     hello.epoch = joins ? n->config.join : cluster_map_epoch(n);
     head.flags = (uint16_t)(flags | PEERS_FLAG_OWN_ID | (joins ? PEERS_FLAG_JOIN : 0) |
@@ -349,12 +352,16 @@ static void peer_trouble(struct node *n, struct peer *p, enum peers_refusal r,
     if (r == REFUSAL_NONE) {
         return;
     }
+    if (r == REFUSAL_OUTDATED) {
+        (void)snprintf(p->outdated, sizeof p->outdated, "node %u " PEERS_OUTDATED,
+                       p->node);
+    }
     node_log(
         n, LOG_WARN, "peer=%u node=%u %s why=\"%s\"", p->node, n->config.id,
         by_it ? "refuses_us=yes" : "refused=yes",
         by_it && r == REFUSAL_STRANGER
             ? "this node is not a member of the peer's cluster; see: kvctl node add"
-            : hello_refusal_text(r));
+            : peers_trouble(n, p->node));
 }
 
 /* It has said its secret: nothing is wrong, the next map lets it in. */
@@ -405,7 +412,9 @@ void hello_refusal_log(struct node *n, const struct link *l, struct peer *p,
 static void hello_refuse(struct node *n, struct link *l, uint32_t from,
                          enum peers_refusal r)
 {
-    hello_send(n, l, from, (uint16_t)(PEERS_FLAG_REFUSED | (unsigned)r << 8));
+    unsigned told = r == REFUSAL_OUTDATED ? REFUSAL_LEVEL : r;
+
+    hello_send(n, l, from, (uint16_t)(PEERS_FLAG_REFUSED | told << 8));
     hello_refusal_log(n, l, l->peer != NULL ? l->peer : peers_find(n->peers, from),
                       from, r);
     l->state = LINK_REFUSED;
@@ -454,13 +463,14 @@ static void dir_lost(struct node *n, uint32_t by)
 }
 
 /* The other end refuses this node. Returns false: the link is gone. */
-static bool hello_refused(struct node *n, struct link *l, const struct peer_head *h)
+static bool hello_refused(struct node *n, struct link *l, const struct peer_head *h,
+                          bool is_outdated)
 {
     struct peer *p = l->peer != NULL ? l->peer : peers_find(n->peers, h->from);
     enum peers_refusal r = (enum peers_refusal)(h->flags >> 8);
     bool is_ours = bootstrap_is_ours(n, h->cluster) || is_news(n, h);
 
-    if (p == NULL) {
+    if (p == NULL || h->to != n->config.id) {
         link_drop(n, l);
         return false;
     }
@@ -479,7 +489,9 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
         (h->flags & PEERS_FLAG_FORMED) != 0) {
         bootstrap_refused(n, p->node);
     }
-    if (r != REFUSAL_INCARNATION || !bootstrap_is_awaited(n)) {
+    if (is_outdated && r == REFUSAL_LEVEL) {
+        peer_trouble(n, p, REFUSAL_OUTDATED, false);
+    } else if (r != REFUSAL_INCARNATION || !bootstrap_is_awaited(n)) {
         peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
     }
     p->backoff_ms = PEERS_BACKOFF_MS_MAX;
@@ -535,11 +547,6 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
         (p->incarnation == h->incarnation || (h->flags & PEERS_FLAG_FORMED) == 0) &&
         n->now_ms < p->link->heard_ms + PEERS_TWIN_MS_MAX) {
         return REFUSAL_TWIN;
-    }
-    /* An older node could lead `meta`, and would bootstrap the cluster open. */
-    if (n->config.awaits_restore && n->identity.cluster == 0 &&
-        (h->flags & PEERS_FLAG_FORMED) == 0 && hello->level_max < LEVEL_AGE) {
-        return REFUSAL_LEVEL;
     }
     verdict = bootstrap_met(n, h->from, h->incarnation);
     if (verdict == BOOTSTRAP_REPLACED) {
@@ -723,20 +730,22 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
     struct peer_hello hello;
     uint16_t flags = 0;
     bool is_new = l->state != LINK_UP;
+    int rc = peer_hello_decode(&ps->decoder, f->body, &hello);
+    bool is_outdated = rc == 0 && !raise_rule_links(hello.level_max);
 
     if ((f->head.flags & PEERS_FLAG_REFUSED) != 0) {
-        if (f->head.to != n->config.id) {
-            link_drop(n, l);
-            return false;
-        }
-        return hello_refused(n, l, &f->head);
+        return hello_refused(n, l, &f->head, is_outdated);
     }
-    if (peer_hello_decode(&ps->decoder, f->body, &hello) != 0) {
+    if (rc != 0) {
         ps->stats.closed_protocol++;
         link_drop(n, l);
         return false;
     }
     source_note(n, l, &f->head);
+    if (is_new && is_outdated) {
+        hello_refuse(n, l, f->head.from, REFUSAL_OUTDATED);
+        return true;
+    }
     if (report_defers_hello(n, l, &f->head, &hello)) {
         return n->phase != NODE_HALTED;
     }

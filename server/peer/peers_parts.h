@@ -95,7 +95,11 @@ enum {
     X(REFUSAL_CUT,                                                                     \
       "the rejected node's certificate was revoked; run: kvctl cert node")             \
     X(REFUSAL_GENERATION,                                                              \
-      "a restore or rescue has left out one of the two nodes; see docs/recovery.md")
+      "a restore or rescue has left out one of the two nodes; see docs/recovery.md")   \
+    /* Never sent: the old node is told REFUSAL_LEVEL, which it knows. */              \
+    X(REFUSAL_OUTDATED, "the rejected node " PEERS_OUTDATED)
+
+#define PEERS_OUTDATED "runs a kvd before 0.7.0; restart it with this kvd"
 
 enum peers_refusal {
 #define PEERS_REFUSAL_ENUM(name, text) name,
@@ -289,6 +293,7 @@ struct peer {
     uint64_t incarnation;
     struct peer_hello hello;
     enum peers_refusal trouble;
+    char outdated[sizeof "node 4294967295 " PEERS_OUTDATED]; /* REFUSAL_OUTDATED */
     uint64_t tls_failed_until_ms; /* A rejected handshake is reported until then. */
     bool has_told_auth;           /* Since our start. */
     enum rpc_auth_state auth;

@@ -107,10 +107,15 @@ bool cut_off_is_from(const struct node *n, group_id group)
 static void view_write(const struct node *n, group_id group, const struct cut_off *c,
                        struct rpc_error *out)
 {
+    const char *outdated = peers_outdated(n);
     char name[32] = "meta";
 
     if (group != NODE_META_GROUP) {
         (void)snprintf(name, sizeof name, "group %u", group);
+    }
+    if (outdated != NULL) {
+        (void)rpc_error_set(out, KV_ENOLEADER, "%s", outdated);
+        return;
     }
     (void)rpc_error_set(out, KV_ENOLEADER,
                         "node %u reaches only %u of the %u voters of %s, so it is cut "
@@ -129,15 +134,18 @@ bool cut_off_explain(const struct node *n, group_id group, struct rpc_error *out
     return true;
 }
 
-static bool may_refuse(const struct request *req)
+static bool may_refuse(const struct node *n, const struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
     bool needs_leader = o->level == RPC_LINEARIZABLE ||
                         rpc_method_levels(req->rpc.method) == RPC_SERVES_NONE;
+    /* Clients of outdated nodes lack the option, but should go on to those nodes. */
+    bool fails_fast =
+        o->fail_fast || (req->origin == REQ_FROM_CONN && peers_outdated(n) != NULL);
 
     /* A forward that came back as not applied does not count. Otherwise a former leader
      * on this side of the partition would keep the request here until its deadline. */
-    return o->fail_fast && needs_leader && req->pos.index == 0 && !req->may_be_held;
+    return fails_fast && needs_leader && req->pos.index == 0 && !req->may_be_held;
 }
 
 bool cut_off_refuses(const struct node *n, struct request *req, group_id group)
@@ -145,7 +153,7 @@ bool cut_off_refuses(const struct node *n, struct request *req, group_id group)
     struct rpc_error view, error;
     struct cut_off c;
 
-    if (!may_refuse(req) || !cut_off_find(n, group, &c)) {
+    if (!may_refuse(n, req) || !cut_off_find(n, group, &c)) {
         return false;
     }
     /* An operator who changes the cluster needs to know which nodes are missing. */

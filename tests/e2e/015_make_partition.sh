@@ -5,7 +5,7 @@
 # 010_readme.sh covers the simplest case in CI.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
-plan 53
+plan 52
 
 cut_off() { NODE=$1 cluster partition; }
 cut_link() { LINK=$1 cluster partition; }
@@ -87,11 +87,4 @@ must cluster kill 5 1
 alone=$!
 ok "status fails if an endpoint has formed its own cluster" within 10 says 1 "belongs to another cluster" ctl status
 kill $alone && wait $alone
-must cluster wipe
-if old=$("$e2e/released.sh" build 0.5.0 2> /dev/null); then
-  BIN=$old must up 3
-  ok "a cluster of 0.5.0 needs a restart first" says 1 "make down up" cut_off 1
-else
-  skip "a cluster of 0.5.0 needs a restart first" "needs the git history"
-fi
 done_testing

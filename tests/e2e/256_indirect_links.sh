@@ -7,7 +7,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/hosts_lib.sh"
 . "$e2e/memory_lib.sh"
-count=23
+count=22
 plan $count
 if ! bridge_create; then
   skip_all $count "indirect links" "needs root, bridges and nftables"
@@ -36,11 +36,6 @@ ok "a firewall that resets connections is bypassed" serves_indirectly
 ok "check names the three nodes" within 10 check_says "nodes 1 and 2 have lost their direct link.* node 3"
 exits "and fails" 1 ctl_on 1 check
 ok "it advises against stopping the third node" check_says "Do not stop node 3" --without 3
-if old=$("$e2e/released.sh" build 0.5.0 2> /dev/null); then
-  BIN=$old ok "so does kvctl 0.5.0" check_says "Do not stop node 3" --without 3
-else
-  skip "so does kvctl 0.5.0" "needs the git history"
-fi
 for i in 1 2 3; do
   restart $i
   ok "the link returns after a restart of node $i" serves_indirectly

@@ -1,10 +1,8 @@
 #!/bin/bash
-# tests/e2e/290_old_data.sh - a data directory of kvd 0.1.0 is migrated, and converted back with --back-to-0.1.
+# tests/e2e/290_old_data.sh - a data directory of kvd 0.1.0 is migrated.
 # Tier: ci
-#
-# 295_rolling_upgrade.sh runs kvd 0.1.0 itself on converted directories.
 . "$(dirname "$0")/lib.sh"
-plan 9
+plan 7
 
 node=("--id" 1 "--data-dir" "$work/d" "--initial-cluster"
   "1=127.0.0.1:$((PORT_BASE + 10)):$((PORT_BASE + 11))" "--http" "127.0.0.1:$((PORT_BASE + 12))" "--groups" 3)
@@ -23,9 +21,7 @@ ok "a node starts on the old data directory" start
 ok "every key is there" same
 is "the old log is gone" "" segments
 ok "it stops" stop
-ok "the data directory is converted back" "$BIN/kvd" "${node[@]}" --back-to-0.1
-is "the old log is there again" x segments
-ok "the data directory is migrated again" start
+ok "it starts again" start
 ok "every key is there" same
 ok "it stops" stop
 done_testing

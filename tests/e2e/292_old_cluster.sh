@@ -3,7 +3,7 @@
 # Tier: long
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
-plan 24
+plan 20
 # The recorded writes cannot be repeated, so a busy machine must not cause a leader change.
 export KVD_ARGS="--election-timeout-ms 3000 --request-deadline-ms 60000 --redis-deadline-ms 60000"
 
@@ -32,11 +32,7 @@ for i in 1 2 3; do
 done
 ok "a key is written" root put greeting hello
 two_slots() { root txn 'then' put foo 1 'then' put bar 2; }
-exits "a cross-slot transaction is rejected at the old feature level" 4 two_slots
-cp "$work/exits.out" "$work/refusal"
-ok "the error names the remedy" grep 'CROSS_SLOT.*kvctl .*cluster upgrade' "$work/refusal"
-ok "the feature level is raised" within 30 ctl cluster upgrade
-ok "the cross-slot transaction succeeds" within 30 two_slots
+ok "a cross-slot transaction needs no upgrade" two_slots
 ok "the nodes stop" cluster down
 ok "and start again" up 3
 is "with what was written" hello root get greeting
@@ -46,7 +42,6 @@ is "also by the transaction" $'1\n2' root txn 'then' get foo 'then' get bar
 must cluster wipe
 must unpack
 ok "the nodes start on a fresh copy" up 3
-ok "the feature level is raised" within 30 ctl cluster upgrade
 ok "the write quorums are made equal" within 30 root cluster set-w majority
 ok "a group is added" within 30 root group set-count 4 --wait 5m
 ok "the old groups are to be removed" within 30 root group remove 1 2 3

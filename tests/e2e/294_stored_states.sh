@@ -30,6 +30,8 @@ start() {
   local i
   cluster wipe && rm -rf "$data" && mkdir "$data" "$CLUSTER_DIR" &&
     tar xzf "tests/data/$archive.tar.gz" -C "$data" --no-same-owner || return
+  # A cluster raises itself from level 17.
+  sed -i '/the level was not raised/d' "$data/requests.jsonl"
   echo "$nodes $groups $PORT_BASE" > "$CLUSTER_DIR/params"
   mapfile -t stored < <(find "$data" -maxdepth 1 -name 'n?' -printf '%P\n' | tr -d n)
   for i in "${stored[@]}"; do

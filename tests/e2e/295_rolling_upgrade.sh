@@ -1,25 +1,18 @@
 #!/bin/bash
-# tests/e2e/295_rolling_upgrade.sh - rolling upgrade from a release under load, rollback, and old clients.
+# tests/e2e/295_rolling_upgrade.sh - rolling upgrade from the latest release under load, rollback, and old clients.
 # Tier: ci
 #
-# Env: KV_TEST_RELEASES; see released.sh.
+# 291_raise_level.sh starts from lower feature levels.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/released.sh"
 . "$e2e/follow_lib.sh"
 set -o pipefail
 
 new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/feature_level.h | tail -n 1)
-released_or_skip
-tests=0
-for release in "${releases[@]}"; do
-  case $release in
-    0.1.0) tests=$((tests + 33)) ;;
-    0.2.0) tests=$((tests + 34)) ;;
-    0.3.0 | 0.4.0) tests=$((tests + 38)) ;;
-    *) tests=$((tests + 41)) ;;
-  esac
-done
-plan $tests
+KV_TEST_RELEASES='' released_or_skip
+plan 41
+release=${releases[0]}
+old=${release_bin[$release]} old_level=${release_level[$release]}
 
 # all_run BIN: do all nodes run this build?
 all_run() {
@@ -81,9 +74,6 @@ works() ( # KVCTL: a client of one version, with nodes of the other.
 # Restarts a node with another kvd, and waits for more writes.
 replace() { # NODE BIN
   cluster stop "$1" || return 1
-  if [ "$2" = "$old" ] && [ "$release" = 0.1.0 ]; then
-    "$BIN/kvd" --data-dir "$CLUSTER_DIR/n$1/data" --back-to-0.1 || return 1
-  fi
   BIN=$2 up 3 && load_goes_on 200
 }
 # by_manual NODE: runs step 2 of docs/upgrading.md as on that node. The first health check fails, as it may at any time.
@@ -136,79 +126,59 @@ counted() {
   [ "$other" -eq 0 ] && [ "$value" = "$acked" ]
 }
 
-for release in "${releases[@]}"; do
-  old=${release_bin[$release]} old_level=${release_level[$release]}
-  rm -f "$work"/{stop,acked,by_new,by_old}
-  ok "three nodes of kvd $release start" start_old
-  nodes=$(endpoints) # The file is rewritten whenever a node starts.
-  ok "the current kvctl works with them" works "$BIN/kvctl"
-  [ "$old_level" -lt 16 ] || BIN=$old follow_begin "by-$release" --every 300ms
-  load_begin --writers 2 --seconds 3600
-  count_up "$BIN/kvctl" by_new &
-  count_up "$old/kvctl" by_old &
-  for i in 1 2 3; do
-    if [ "$release" = 0.1.0 ]; then # It sends no diagnostics, so the health check cannot pass.
-      ok "node $i restarts with the current kvd" replace $i "$BIN"
-    else
-      ok "the manual's commands restart node $i with the current kvd" by_manual $i
-    fi
-  done
-  ok "all nodes run the current kvd" all_run "$BIN"
-  ok "kvctl $release works with them" works "$old/kvctl"
-  for i in 1 2 3; do
-    ok "node $i goes back to kvd $release" replace $i "$old"
-  done
-  ok "all nodes run kvd $release" all_run "$old"
-
-  ok "node 1 is upgraded again" replace 1 "$BIN"
-  ok "nested locks work in the mixed cluster" nested_writes "$BIN/kvctl" "127.0.0.1:$(client_port 1)"
-  [ "$old_level" -lt 12 ] || ok "so does resharding" within 30 old_ctl group set-count 4 --wait 5m
-  ok "node 3 is upgraded again" replace 3 "$BIN"
-  # kvd 0.1.0 cannot serve `cluster upgrade` as the leader of meta.
-  ok "the last old node restarts and loses its leaderships" replace 2 "$old"
-  if [ "$new_level" -gt "$old_level" ]; then
-    ok "the feature level cannot be raised while an old node runs" within 30 refuses
-  else
-    ok "the mixed cluster is at level $old_level" level "$old_level"
-  fi
-  if [ "$old_level" -lt 18 ]; then
-    exits "draining needs the new feature level" 4 ctl_at 2 node drain 3
-  else
-    ok "draining needs no upgrade" within 30 ctl_at 2 node drain 3
-  fi
-  ok "node 2 is upgraded again" replace 2 "$BIN"
-  if [ "$release" = 0.1.0 ]; then
-    exits "a cross-slot transaction needs the new feature level" 4 two_slots
-  else
-    ok "a cross-slot transaction needs no upgrade" within 30 two_slots
-  fi
-  ok "the cluster is upgraded to level $new_level" within 30 upgrade
-  ok "node 3 is drained, and stays so for the old clients" within 30 ctl node drain 3
-  ok "kvctl $release still works" works "$old/kvctl"
-  ok "its cross-slot transaction succeeds" within 30 two_slots
-  if [ "$old_level" -ge 16 ]; then
-    ok "its continuous backup has run through all of this" points_go_on "by-$release"
-    ok "the current kvctl resumes that backup" resumes "$BIN"
-    ok "and kvctl $release resumes it again" resumes "$old"
-    follow_end "by-$release"
-  fi
-  # Older versions of kvctl refuse to back up a cluster above their feature level.
-  [ "$old_level" -lt 14 ] || ok "it makes a backup" within 30 backs_up
-  [ "$old_level" -lt 14 ] || ok "its --keep leaves the files of a continuous backup alone" shares_directory
-  ok "a blocking program built for libkv $release runs with the current libkv.so" within 30 example_prints hello sync
-  ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
-  [ "$release" = 0.1.0 ] || ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
-  exits "no upgrade or downgrade looked like a rollback" 1 grep -E 'data=(copied|older)|revisions=jump' "$CLUSTER_DIR"/n*/log
-  must lose_disk
-  ok "a lost disk can be replaced" within 30 ctl node replace 2 --wait 5m
-  ok "writes continue" load_goes_on 200
-
-  touch "$work/stop"
-  ok "the writers report no error" load_end
-  ok "every acknowledged write is there" load verify
-  ok "each increment by the current kvctl was applied once" counted by_new
-  ok "so was each by kvctl $release" counted by_old
-  ok "the nodes stop" cluster wipe
-  [ "$old_level" -lt 14 ] || ok "kvctl $release restores the base of the continuous backup" restores_base
+ok "three nodes of kvd $release start" start_old
+nodes=$(endpoints) # The file is rewritten whenever a node starts.
+ok "the current kvctl works with them" works "$BIN/kvctl"
+BIN=$old follow_begin "by-$release" --every 300ms
+load_begin --writers 2 --seconds 3600
+count_up "$BIN/kvctl" by_new &
+count_up "$old/kvctl" by_old &
+for i in 1 2 3; do
+  ok "the manual's commands restart node $i with the current kvd" by_manual $i
 done
+ok "all nodes run the current kvd" all_run "$BIN"
+ok "kvctl $release works with them" works "$old/kvctl"
+for i in 1 2 3; do
+  ok "node $i goes back to kvd $release" replace $i "$old"
+done
+ok "all nodes run kvd $release" all_run "$old"
+
+ok "node 1 is upgraded again" replace 1 "$BIN"
+ok "nested locks work in the mixed cluster" nested_writes "$BIN/kvctl" "127.0.0.1:$(client_port 1)"
+ok "so does resharding" within 30 old_ctl group set-count 4 --wait 5m
+ok "node 3 is upgraded again" replace 3 "$BIN"
+ok "the last old node restarts and loses its leaderships" replace 2 "$old"
+if [ "$new_level" -gt "$old_level" ]; then
+  ok "the feature level cannot be raised while an old node runs" within 30 refuses
+else
+  ok "the mixed cluster is at level $old_level" level "$old_level"
+fi
+ok "draining needs no upgrade" within 30 ctl_at 2 node drain 3
+ok "node 2 is upgraded again" replace 2 "$BIN"
+ok "a cross-slot transaction needs no upgrade" within 30 two_slots
+ok "the cluster is upgraded to level $new_level" within 30 upgrade
+ok "node 3 is drained, and stays so for the old clients" within 30 ctl node drain 3
+ok "kvctl $release still works" works "$old/kvctl"
+ok "its cross-slot transaction succeeds" within 30 two_slots
+ok "its continuous backup has run through all of this" points_go_on "by-$release"
+ok "the current kvctl resumes that backup" resumes "$BIN"
+ok "and kvctl $release resumes it again" resumes "$old"
+follow_end "by-$release"
+ok "it makes a backup" within 30 backs_up
+ok "its --keep leaves the files of a continuous backup alone" shares_directory
+ok "a blocking program built for libkv $release runs with the current libkv.so" within 30 example_prints hello sync
+ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
+ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
+exits "no upgrade or downgrade looked like a rollback" 1 grep -E 'data=(copied|older)|revisions=jump' "$CLUSTER_DIR"/n*/log
+must lose_disk
+ok "a lost disk can be replaced" within 30 ctl node replace 2 --wait 5m
+ok "writes continue" load_goes_on 200
+
+touch "$work/stop"
+ok "the writers report no error" load_end
+ok "every acknowledged write is there" load verify
+ok "each increment by the current kvctl was applied once" counted by_new
+ok "so was each by kvctl $release" counted by_old
+ok "the nodes stop" cluster wipe
+ok "kvctl $release restores the base of the continuous backup" restores_base
 done_testing

@@ -3,7 +3,7 @@
 # Tier: long
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan $((${KV_TEST_LONG:-0} == 1 ? 47 : 43))
+plan 43
 
 # prints STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
 prints() {
@@ -116,23 +116,4 @@ unset KVD_ARGS
 # ---- a link breaks ----
 
 run_clients "$python" -B "$e2e/check.py" link "$BIN" "$work/link"
-
-# ---- nodes of kvd 0.1.0 ----
-
-. "$e2e/released.sh"
-[ "${KV_TEST_LONG:-}" = 1 ] || done_testing
-if ! why=$(released_missing 0.1.0); then
-  old=$(released_build 0.1.0) || exit 1
-  BIN=$old NGROUPS=2 must up 3
-  ok "old nodes are up but report no diagnostics" within 60 prints 0 "-  nodes 1 2 3: up, but *" ctl check
-  cluster stop 3 > /dev/null
-  must up 3
-  ok "a new node among them is found and queried" within 60 prints 0 \
-    "*nodes 1 2: up, but *mixed versions*kvctl *check --all)" ctl check
-  ok "also by top" within 60 prints 0 "*1  *says no more*3  *B" ctl top
-  ok "status then omits the fault tolerance" within 60 prints 0 False json '"spare" in j' ctl status
-  cluster wipe > /dev/null
-else
-  skip_all 4 "kvd 0.1.0 is queried" "$why"
-fi
 done_testing

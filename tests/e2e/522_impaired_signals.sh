@@ -4,7 +4,7 @@
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/hosts_lib.sh"
-count=16
+count=15
 plan $count
 if ! bridge_create; then
   skip_all $count "the signals of an impaired node" "needs root, bridges and nftables"
@@ -44,11 +44,6 @@ done
 ok "status shows it, and fails" within 10 says 1 '^1 .* up, impaired ' ctl_on 3 status
 ok "node 2 must not be stopped" says 1 "Do not stop node 2" ctl_on 3 check --without 2
 ok "the impaired node may be stopped" within 10 says 0 "without node 1, which is impaired" ctl_on 3 check --without 1
-if old=$("$e2e/released.sh" build 0.6.0 2> /dev/null); then
-  BIN=$old ok "kvctl 0.6.0 does not count on it either" says 1 "Do not stop node 2" ctl_on 3 check --without 2
-else
-  skip "kvctl 0.6.0 does not count on it either" "needs the git history"
-fi
 ok "it is not ready" within 10 http_is 1 readyz 503
 ok "but alive" http_is 1 livez 200
 ok "its peers stay ready" within 10 http_is 2 readyz 200

@@ -2,18 +2,18 @@
 # tests/e2e/536_explain_quorum.sh - --explain prints N, W, R and the replicas of a quorum read; a minority serves with W = 4 of 5.
 # Tier: ci
 #
-# KV_TEST_LONG=1 keeps the partition for a minute, and adds a node without replicas, TLS and a released node.
+# KV_TEST_LONG=1 keeps the partition for a minute, and adds a node without replicas, and TLS.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/guide_lib.sh"
 section=(docs/guarantees.md "#### Quorum reads in a minority")
 long=0
-[ "${KV_TEST_LONG:-}" != 1 ] || long=7
+[ "${KV_TEST_LONG:-}" != 1 ] || long=2
 plan $((11 + 14 + long))
 
 # explains STATUS PATTERN ARG...: a quorum read exits with STATUS, and a line matches PATTERN.
 explains() {
-  ctl_at "${node:-1}" get --level quorum --explain "${@:3}" > "$work/out" 2>&1
+  ctl_at 1 get --level quorum --explain "${@:3}" > "$work/out" 2>&1
   local status=$?
   cat "$work/out"
   [ "$status" = "$1" ] && grep -qxE "$2" "$work/out"
@@ -79,19 +79,4 @@ served_by_others() {
 }
 ok "each of six nodes explains a read, with TLS" served_by_others
 is "one of them has no replica" 1 grep -c . "$work/outside"
-
-must cluster wipe
-if old=$("$e2e/released.sh" build 0.6.0 2> /dev/null); then
-  BIN=$old must up 3
-  must ctl put color blue
-  ok "kvctl says that a node of 0.6.0 cannot tell" explains 0 'kvctl: the node at .* does not report N, W, R .*' color
-  is "and JSON has null" None json_quorums color
-  must cluster kill 1
-  must up 3
-  ok "a new node counts the replies of old ones" explains 0 'N=3 W=2 R=3 replied=1,2,3' --r 3 color
-  node=2 ok "while an old node still serves" explains 0 blue color
-  BIN=$old ok "the released kvctl ignores the new field" explains 0 blue --trace color
-else
-  skip_all 5 "a cluster with nodes of 0.6.0" "needs the git history"
-fi
 done_testing

@@ -8,19 +8,14 @@
 # RELEASE is a version or its commit. Its sources go to $BUILD/VERSION; kvd, kvctl, libkv.a
 # and libkv.so go to $BUILD/VERSION/build, compiled with -O0. A finished build is reused,
 # and concurrent callers wait for each other.
-# Exit status: 0 built, 1 failed, 2 wrong usage, 77 git history or packages are missing.
+# Exit status: 0 built, 1 failed, 2 wrong usage, 77 the git history is missing.
 #
 # Test scripts source this file after lib.sh, and call released_or_skip before `plan`.
 # KV_TEST_RELEASES names the releases that they test; the default is the latest.
 
-# Prints "VERSION COMMIT FEATURE_LEVEL" for each release, oldest first.
+# Prints "VERSION COMMIT FEATURE_LEVEL" for each release that tests run, oldest first.
 released_table() {
   cat << 'END'
-0.1.0 14880c8a9f338167dd069d316c82ccf57ac652b6 1
-0.2.0 62f777f3cf09235c7b06dbdba6c7a93e725a0d96 9
-0.3.0 52c0f7606976f00becb9c5d52d157a16dc14d730 14
-0.4.0 d2b42d4c396e48434cc0d770a78a3bc6dc8dce84 15
-0.5.0 0aab3783ab5fdb49bf07de90044bffc67565e045 16
 0.6.0 2245f06c44eddaea30959938d9480816f0317ece 17
 0.7.0 c8bee20cda94813109af926e30d031bedee1280e 18
 END
@@ -70,8 +65,6 @@ released_missing() {
     return 1
   elif ! git cat-file -e "$commit^{commit}" 2> /dev/null; then
     echo "commit ${commit:0:7} is not in the git history"
-  elif [ "$version" = 0.1.0 ] && ! pkg-config --exists inih; then
-    echo "kvd 0.1.0 needs libinih; install it with: scripts/deps.sh old"
   else
     return 1
   fi

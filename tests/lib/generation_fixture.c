@@ -160,14 +160,3 @@ uint64_t rev_of(uint32_t id)
     return group_rev(
         node_group(net->nodes[id].node, net->nodes[id].node->groups_end - 1));
 }
-
-void restart_at_level(const char *nodes, uint32_t level)
-{
-    stop(nodes);
-    EACH(id, nodes)
-    {
-        net->nodes[id].config.level_max = level;
-    }
-    start(nodes);
-    net_run_ms(net, 3000);
-}

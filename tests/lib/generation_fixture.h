@@ -38,6 +38,5 @@ void assert_waits(uint32_t id, const char *words);
 void assert_abandoned(const char *nodes, const char *remedy);
 void trust(const char *nodes);
 uint64_t rev_of(uint32_t id);
-void restart_at_level(const char *nodes, uint32_t level);
 
 #endif

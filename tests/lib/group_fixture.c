@@ -1,5 +1,6 @@
 /* tests/lib/group_fixture.c - nodes, events and requests of the group fixture. */
 #include "tests/lib/group_fixture.h"
+#include "rpc/feature_level.h"
 
 /* ---- struct env_ops ---- */
 
@@ -89,6 +90,7 @@ static void fake_node_start(struct fake_world *w, uint32_t id)
     n->groups = kv_mem_zalloc(n->groups_cap * sizeof(struct group *));
     map_init(&n->map, 7);
     n->map.epoch = 1;
+    n->map.level = LEVEL_MIN;
     n->map.vnodes = 16;
     n->map.nodes_count = 1;
     n->map.nodes[0] = (struct map_node){.id = 1, .client_port = 1, .peer_port = 1};

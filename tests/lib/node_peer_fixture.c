@@ -21,7 +21,7 @@ static void trace_hello(const struct peer_frame *f)
     assert_string_equal(h.host, "h2");
     assert_string_equal(h.zone, "west");
     assert_true(h.client_port == 200 && h.peer_port == 201 && h.http_port == 205);
-    assert_true(h.level_min == LEVEL_FIRST && h.level_max == fx.config.level_max);
+    assert_true(h.level_min == LEVEL_MIN && h.level_max == fx.config.level_max);
     assert_true((f->head.flags & FLAG(OWN_ID)) != 0);
     trace("HELLO epoch=%llu", LLU(h.epoch));
     for (uint32_t i = 0; i < 8; i++) {

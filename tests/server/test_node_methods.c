@@ -379,28 +379,8 @@ static void filters_accept_the_smallest_and_largest_items(void **state)
     net_free(net);
 }
 
-static void filters_wait_for_their_feature_level(void **state)
-{
-    struct net_options o = {.nodes = 1, .groups = 1, .replicas = 1};
-    struct net *net = net_new(&o);
-
-    (void)state;
-    net->nodes[1].config.level_max = LEVEL_REDIS - 1;
-    net_start_ready(net);
-    for (int m = RPC_BF_RESERVE; m <= RPC_BF_INFO; m++) {
-        struct net_answer a;
-        struct rpc_request q;
-
-        net_request_of(&q, (enum rpc_method)m);
-        assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBADREQUEST);
-        assert_non_null(strstr(a.text, "need feature level 5, the cluster has 4"));
-    }
-    net_free(net);
-}
-
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(filters_accept_the_smallest_and_largest_items),
-    cmocka_unit_test(filters_wait_for_their_feature_level),
     cmocka_unit_test(a_txn_that_reads_too_much_changes_nothing),
     cmocka_unit_test(without_a_map_each_method_says_what_is_missing),
     cmocka_unit_test(writes_that_cannot_be_done_say_why),

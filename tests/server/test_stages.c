@@ -214,39 +214,6 @@ static void each_method_of_keys_has_a_trace_only_when_asked(void **state)
     assert_int_equal(f->reply.trace.node, 0);
 }
 
-static uint32_t options_sent;
-
-static bool count_options(struct net *net, uint32_t from, uint32_t to,
-                          struct kv_bytes frames)
-{
-    (void)net, (void)from, (void)to;
-    options_sent += memmem(frames.data, frames.len, "\xa5trace", 6) != NULL;
-    return false;
-}
-
-static void an_old_leader_never_sees_the_option(void **state)
-{
-    struct net_options o = {.nodes = 3, .groups = 1, .replicas = 3};
-    struct fixture *f = *state;
-
-    net_free(f->net);
-    f->net = net_new(&o);
-    for (uint32_t i = 1; i <= 3; i++) {
-        f->net->nodes[i].config.level_max = LEVEL_FIRST;
-    }
-    net_start_all(f->net);
-    assert_true(net_run_until(f->net, net_is_ready, NULL, 20000));
-    net_run_ms(f->net, 500);
-    find_leader(f);
-    f->net->lose = count_options;
-    trace_all(f, f->other);
-    assert_int_equal(call(f, f->other, traced(RPC_KV_PUT)), 0);
-
-    assert_int_equal(options_sent, 0);
-    assert_int_equal(f->reply.trace.node, f->other);
-    assert_string_equal(stages_of(f), "0 0 1100 0 0");
-}
-
 /* ---- the cost ---- */
 
 static const struct env_ops *true_ops;
@@ -407,7 +374,6 @@ static const struct CMUnitTest tests[] = {
     TEST(a_read_waits_for_peers_at_any_node),
     TEST(what_is_passed_on_has_the_leaders_stages_and_counts_there),
     TEST(each_method_of_keys_has_a_trace_only_when_asked),
-    TEST(an_old_leader_never_sees_the_option),
     TEST(no_clock_is_read_for_one_requests_stages),
     TEST(a_failed_request_says_where_it_stood_and_few_are_logged),
     TEST(the_slowest_are_kept_in_order_until_they_are_old),

@@ -85,7 +85,6 @@ static const struct exception {
     {"count", "tcp_test_bytes", "rare without --degraded"},
     {"count", "tcp_too_large", "rare without --degraded"},
     {"count", "tcp_retransmits", "rare without --degraded"},
-    {"count", "tunnels_to_old", "rare without --partitions"},
     {"count", "marks_awaited", "too rare for 1,000 seeds; common with --kinds watch"},
     {"count", "refused_directory",
      "an empty data directory waits until it is admitted"},

@@ -208,14 +208,11 @@ static void logs_check(struct sim *s)
     }
 }
 
-/* A node of 0.6.0 reports no links, and returns no padding in a test. */
 static void service_check(struct sim *s)
 {
     struct degraded *d = s->degraded;
 
-    if (s->swarm.previous_nodes == 0) {
-        d->judged_us = s->now_us + (uint64_t)DETECT_MS * 1000;
-    }
+    d->judged_us = s->now_us + (uint64_t)DETECT_MS * 1000;
     degraded_traffic_run(s, DETECT_MS + JUDGED_MS);
     degraded_traffic_check(s);
     logs_check(s);
@@ -260,7 +257,7 @@ static void fault_run(struct sim *s, enum fault fault)
     if (fault == FAULT_NARROW || faults_draw_between(s, 1, 4) != 1) {
         d->load_bytes_per_s = WRITE_BYTES_PER_S;
     }
-    d->keeps_locks = s->swarm.previous_nodes == 0;
+    d->keeps_locks = true;
     degraded_traffic_run(s, WARM_MS + faults_draw_between(s, 0, 1000));
     fault_begin(s, bottleneck_draw(s, fault));
     service_check(s);
@@ -301,7 +298,7 @@ static void catch_up_run(struct sim *s, enum fault fault)
 {
     struct degraded *d = s->degraded;
 
-    d->keeps_locks = s->swarm.previous_nodes == 0;
+    d->keeps_locks = true;
     writes_miss(s, MISSED_BYTES / 2);
     fault_begin(s, bottleneck_draw(s, fault));
     world_start_node(s, d->node);
@@ -555,7 +552,7 @@ void degraded_swarm(struct sim *s, const struct sim_swarm *fixed)
     swarm_calm(w);
     w->is_steady = w->is_contended = w->is_aged = false;
     w->is_partition = w->is_degraded = true;
-    w->direct_nodes = w->old_nodes = 0;
+    w->direct_nodes = 0;
     w->nodes = sizes[prng_below(&own, KV_ARRAY_COUNT(sizes))];
     w->nodes = fixed->nodes != 0 ? KV_MAX(fixed->nodes, 3u) : w->nodes;
     w->nodes = scenario->run == quorum_run ? 3 : w->nodes;
@@ -567,10 +564,6 @@ void degraded_swarm(struct sim *s, const struct sim_swarm *fixed)
     w->log_window = prng_below(&own, 2) == 0 ? 32 : w->log_window;
     w->kinds = 1u << KINDS_cross;
     w->kinds |= prng_below(&own, 3) == 0 ? 1u << KINDS_principals : 0;
-    if (prng_below(&own, 6) == 0 && scenario->run != relapse_run &&
-        scenario->run != quorum_run) {
-        w->previous_nodes = 2u << prng_below(&own, w->nodes);
-    }
 }
 
 void degraded_run(struct sim *s)

@@ -140,16 +140,16 @@ void disks_replace(struct sim *s, uint32_t node)
     }
 }
 
-/* Returns whether a map above the first feature level may exist, possibly on the disk
+/* Returns whether a map above LEVEL_MIN may exist, possibly on the disk
  * of a node that is down. */
-static bool is_above_first(const struct sim *s)
+static bool is_above_min(const struct sim *s)
 {
     bool above = false;
 
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         const struct node *n = s->nodes[i].node;
 
-        above = above || n == NULL || (n->map_known && n->map.level > LEVEL_FIRST);
+        above = above || n == NULL || !n->map_known || n->map.level > LEVEL_MIN;
     }
     return above;
 }
@@ -163,8 +163,7 @@ void disks_upgrade(struct sim *s, uint32_t node)
         n->level_max = LEVEL_NEWEST;
         disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
     } else {
-        n->level_max =
-            faults_coin(s) && !is_above_first(s) ? LEVEL_FIRST : LEVEL_NEWEST;
+        n->level_max = faults_coin(s) && !is_above_min(s) ? LEVEL_MIN : LEVEL_NEWEST;
     }
     if (world_is_up(s, node) && n->node->config.level_max != n->level_max) {
         s->counts.versions_changed++;
@@ -380,39 +379,9 @@ void disks_check(struct sim *s, uint32_t node)
     if (n->map_known && n->map.epoch > s->epoch_seen) {
         away_count(s, &n->map);
     }
-    if (n->map_known) {
-        s->level_seen = KV_MAX(s->level_seen, (uint32_t)n->map.level);
-    }
     if (n->map_known && n->map.level > n->config.level_max) {
         judge_fail(&s->judge, JUDGE_LEVEL,
                    "node %u of feature level %u has a map of level %u", node,
                    n->config.level_max, n->map.level);
-    }
-}
-
-void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind)
-{
-    const struct node *n = s->nodes[node].node;
-    uint32_t needed = kind <= PEER_QUORUM_ANSWER ? LEVEL_FIRST
-                      : kind <= PEER_HASHES      ? LEVEL_MEMBERS
-                      : kind <= PEER_STATUS      ? LEVEL_NODES
-                                                 : LEVEL_REDIS;
-
-    if (n != NULL && kind >= PEER_PING) {
-        if (KV_MIN(n->config.level_max, s->nodes[to].node->config.level_max) <
-            (kind == PEER_PING     ? LEVEL_WAN
-             : kind == PEER_TUNNEL ? LEVEL_COALESCE
-             : kind >= PEER_TIME   ? LEVEL_AGE
-                                   : LEVEL_PROGRESS)) {
-            judge_fail(
-                &s->judge, JUDGE_LEVEL,
-                "node %u sends frame kind %u to node %u, but one of them is too old",
-                node, kind, to);
-        }
-    } else if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {
-        judge_fail(
-            &s->judge, JUDGE_LEVEL,
-            "node %u sends a frame of kind %u before the cluster has feature level %u",
-            node, kind, needed);
     }
 }

@@ -45,9 +45,7 @@ void disks_config(struct sim *s, const struct judge_view *v,
 /* Invariant 24: a node never drops a replica that votes. */
 void disks_closed(struct sim *s, uint32_t node, uint32_t group);
 
-/* Invariant 27: no node has a map that its version cannot read, or sends a frame above
- * the cluster's feature level. A PING depends only on the versions of the two nodes. */
+/* Invariant 27: no node has a map that its version cannot read. */
 void disks_check(struct sim *s, uint32_t node);
-void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind);
 
 #endif

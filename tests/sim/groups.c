@@ -179,18 +179,6 @@ static void ids_draw(struct sim *s, const struct map *m)
     s->groups.last = last;
 }
 
-/* Restarts one node that runs an old version, and asks for the newest feature level. */
-static void upgrade(struct sim *s)
-{
-    uint32_t node = 1;
-
-    while (node < s->swarm.nodes && s->nodes[node].level_max == LEVEL_NEWEST) {
-        node++;
-    }
-    s->is_upgrading = true;
-    disks_upgrade(s, node);
-}
-
 static void calm(struct sim *s)
 {
     s->groups.calm_until_us = s->now_us + 1000 * (uint64_t)draw(s, 500, GROUPS_CALM_MS);
@@ -206,12 +194,10 @@ static void act(struct sim *s)
     if (s->now_us >= s->groups.calm_until_us && one_in(s, shards_have_job(s) ? 3 : 5)) {
         calm(s);
     }
-    if (leader == 0 || m->epoch == 0) {
+    if (leader == 0 || m->level < LEVEL_MIN) {
         return;
     }
-    if (m->level < LEVEL_RESHARD) {
-        upgrade(s);
-    } else if (!shards_have_job(s)) {
+    if (!shards_have_job(s)) {
         ids_draw(s, m);
         clocks_skew(s);
         ask(s, leader, RPC_CLUSTER_SET_GROUPS);

@@ -127,10 +127,6 @@ void limits_apply(const struct sim *s, struct node_config *c)
     if (f->limit_cold != 0 && !s->swarm.lmdb) { /* The real page cache is not seeded. */
         c->cold_bytes_min = 0;
     }
-    if (f->upgrade_every_ms != 0) {
-        /* An old version measures no round trips, so its operator sets the timeout. */
-        c->election_timeout_ms = KV_MAX(c->election_timeout_ms, 3 * f->wan_ms);
-    }
     l->chunks_max = KV_MAX(l->chunks_max, RAFT_SCALE_MAX * l->raft.snapshot_flight_max);
     if (s->swarm.is_aged) { /* Heartbeats are the main cost of a quiet time. */
         c->heartbeat_ms = c->election_timeout_ms;

@@ -367,7 +367,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
     if (!other->open || (l->far != 0 && !link_at(s, l->far)->open)) {
         return 0; /* The close is on its way here. */
     }
-    watch_frames(s, from, frames);
+    watch_frames(s, frames);
     if (l->packets == 0 && begins_test(frames)) {
         l->is_test = other->is_test = true;
     }

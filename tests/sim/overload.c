@@ -495,7 +495,7 @@ void overload_swarm(struct sim *s, const struct sim_swarm *fixed)
     swarm_calm(w);
     w->is_steady = w->is_contended = w->is_aged = w->is_degraded = false;
     w->is_partition = w->is_overload = true;
-    w->direct_nodes = w->old_nodes = w->previous_nodes = 0;
+    w->direct_nodes = 0;
     w->nodes = prng_below(&own, 4) == 0 ? 5 : 3;
     w->nodes = w->replicas =
         fixed->nodes != 0 ? KV_MAX(fixed->nodes | 1, 3u) : w->nodes;

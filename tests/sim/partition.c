@@ -79,7 +79,6 @@ static void contended_swarm(struct sim *s, struct prng *own)
     struct sim_swarm *w = &s->swarm;
 
     w->is_contended = true;
-    w->old_nodes = 0;
     w->clients = KV_MIN(w->clients + PARTITION_WRITERS + PARTITION_READERS,
                         (uint32_t)SIM_CLIENTS_MAX);
     if (w->f.wan_ms == 0 || s->options->strains) {
@@ -113,9 +112,6 @@ void partition_swarm(struct sim *s, const struct sim_swarm *fixed)
     /* These enable the checks of transactions, and authentication. */
     w->kinds = 1u << KINDS_cross;
     w->kinds |= prng_below(&own, 3) == 0 ? 1u << KINDS_principals : 0;
-    if (prng_below(&own, 6) == 0) {
-        w->old_nodes = 2u << prng_below(&own, w->nodes);
-    }
     if (prng_below(&own, 6) == 0 || o->wan) {
         w->f.wan_ms = (uint32_t)prng_between(&own, 20, WAN_TRIP_MS_MAX);
     }
@@ -157,7 +153,7 @@ static bool are_connected(const struct sim *s, uint32_t a, uint32_t b)
 /* Adds the node's connected component to `core`. */
 static void component_add(const struct sim *s, uint32_t node, bool *core)
 {
-    bool is_narrow = (s->swarm.direct_nodes | s->swarm.old_nodes) != 0;
+    bool is_narrow = s->swarm.direct_nodes != 0;
 
     core[node] = true;
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {

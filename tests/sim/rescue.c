@@ -577,7 +577,7 @@ static bool can_restore(const struct sim *s)
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         const struct node *n = s->nodes[i].node;
 
-        can = can && n != NULL && n->map.level >= LEVEL_INITIAL_REV;
+        can = can && n != NULL && n->map.level >= LEVEL_MIN;
     }
     return can;
 }

@@ -59,7 +59,7 @@ static int logs_read(struct sim *s, struct store *store, struct dir_diag *f,
         struct rescue_report_log log;
         int rc = rescue_report_log_read(store, id, &log);
 
-        if (rc == 0 && f->map.level >= LEVEL_RESHARD) {
+        if (rc == 0) {
             rc = rescue_report_tail_read(store, id, &tail);
         }
         if (rc != 0) {
@@ -97,9 +97,8 @@ static void map_list(const struct store_identity *id, struct dir_diag *f,
         if (node->state != MAP_JOINING) {
             f->nodes[r->nodes_count++] =
                 (struct rescue_node){node->id, rescue_incarnation(m, id, node->id)};
-            f->replicas[r->replicas_count++] = (struct rescue_replica){
-                NODE_META_GROUP, m->level >= LEVEL_MEMBERS ? node->meta : node->id,
-                node->id};
+            f->replicas[r->replicas_count++] =
+                (struct rescue_replica){NODE_META_GROUP, node->meta, node->id};
         }
     }
     for (uint32_t i = 0; i < m->groups_count; i++) {
@@ -151,9 +150,7 @@ static bool report_read(struct sim *s, uint32_t node, struct dir_diag *f,
                                       .replicas = f->replicas,
                                       .logs = f->logs};
         map_list(&id, f, out);
-        if (f->map.level >= LEVEL_RESHARD) {
-            sharding_list(f, out);
-        }
+        sharding_list(f, out);
         rc = logs_read(s, store, f, out);
     }
     if (rc != 0 && rc != KV_ENOTFOUND) {

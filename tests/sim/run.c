@@ -5,7 +5,6 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "common/base/step_size.h"
-#include "rpc/feature_level.h"
 #include "server/cluster/revision_jump.h"
 #include "server/request/conn.h"
 #include "server/request/request.h"
@@ -27,6 +26,7 @@
 #include "tests/sim/peace.h"
 #include "tests/sim/probes.h"
 #include "tests/sim/progress.h"
+#include "tests/sim/raise.h"
 #include "tests/sim/rescue.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/strain.h"
@@ -445,6 +445,7 @@ static void world_make(struct sim *s)
 
     /* Small steps slow a node down, so KV_PORTION must not reach a timed seed. */
     step_size_set(is_timed ? UINT32_MAX : s->swarm.f.limit_portion);
+    raise_init(s);
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         struct sim_node *n = &s->nodes[i];
 
@@ -455,13 +456,6 @@ static void world_make(struct sim *s)
         n->boots = 1;
         n->replica = i;
         s->number_given[i] = true;
-        n->level_max = s->swarm.f.upgrade_every_ms == 0 ? LEVEL_NEWEST : LEVEL_FIRST;
-        if ((s->swarm.old_nodes >> i & 1) != 0) {
-            n->level_max = LEVEL_PROGRESS;
-        }
-        if ((s->swarm.previous_nodes >> i & 1) != 0) {
-            n->level_max = LEVEL_COALESCE;
-        }
         n->rate_ppm =
             s->swarm.f.rate_ppm == 0
                 ? 0

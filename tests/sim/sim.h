@@ -59,8 +59,6 @@ struct sim_swarm {
     bool is_overload;         /* Or overload.c does. */
     bool is_aged;             /* Episodes of age.c interrupt the faults. */
     uint32_t direct_nodes;    /* Bits by id: they have --disable-indirect-links. */
-    uint32_t old_nodes;       /* Bits by id: they run kvd 0.5.0. */
-    uint32_t previous_nodes;  /* Bits by id: they run kvd 0.6.0. */
     bool lmdb;                /* The real store on a simulated disk. */
     bool keep;                /* Leave its folders behind. */
 };
@@ -280,7 +278,6 @@ struct sim_swarm {
     X(age_times_judged)      \
     X(tunnels)               \
     X(tunnels_in_swarm)      \
-    X(tunnels_to_old)        \
     X(tunnels_secured)       \
     X(tunnel_copies)         \
     X(dials_cut)             \
@@ -303,6 +300,8 @@ struct sim_swarm {
     X(changes_done)          \
     X(changes_refused)       \
     X(versions_changed)      \
+    X(old_maps)              \
+    X(raise_crashes)         \
     X(heal_away)             \
     X(heal_back)             \
     X(heal_at_peace)         \
@@ -615,6 +614,13 @@ struct sim_jump {
     uint64_t rev;
 };
 
+struct sim_raise {
+    struct prng prng;
+    uint32_t first_level; /* Of the first map; 0: the nodes choose it. */
+    raft_term proposed_term;
+    uint32_t crashes_left;
+};
+
 struct sim {
     uint64_t seed;
     struct prng prng; /* The world's: networks, clients, and what happens at the end. */
@@ -653,9 +659,10 @@ struct sim {
     bool number_given[JUDGE_NODES_MAX + 1]; /* Replicas that there were (disks.h). */
     /* What was committed when a replica began to learn. */
     raft_index learns_at[SIM_GROUPS_MAX][JUDGE_NODES_MAX + 1];
-    uint64_t epoch_seen;   /* Of the newest map that was seen. */
-    bool is_upgrading;     /* The operator asked for a higher level. */
-    uint32_t level_seen;   /* The highest feature level that any node's map has had. */
+    uint64_t epoch_seen; /* Of the newest map that was seen. */
+    bool is_upgrading;   /* The operator asked for a higher level. */
+    uint32_t level_seen; /* The highest feature level that any node's map has had. */
+    struct sim_raise raise;
     struct rescue *rescue; /* NULL: that act is not on (rescue.h). */
     bool is_rescued;       /* The judge is told no more of logs and replicas. */
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
@@ -782,7 +789,7 @@ void watch_crash(struct sim *s, uint32_t id);
 void watch_closed(struct sim *s, uint32_t id, uint32_t group);
 /* A turn of the node ended. */
 void watch_turn(struct sim *s, uint32_t id);
-void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames);
+void watch_frames(struct sim *s, struct kv_bytes frames);
 
 /* ---- check.c ---- */
 void check_history(struct sim *s);

@@ -21,15 +21,13 @@ void tunnel_swarm(struct sim *s)
         w->direct_nodes = 2u << prng_below(&own, w->nodes);
         w->direct_nodes |= 2u << prng_below(&own, w->nodes);
     }
-    w->direct_nodes &= ~w->old_nodes; /* kvd 0.5.0 lacks the setting. */
 }
 
 bool tunnel_is_allowed(const struct sim *s, uint32_t from, uint32_t via, uint32_t far)
 {
     uint32_t active = 1u << from | 1u << via;
 
-    return (s->swarm.old_nodes & active) == 0 &&
-           (s->swarm.direct_nodes & (active | 1u << far)) == 0;
+    return (s->swarm.direct_nodes & (active | 1u << far)) == 0;
 }
 
 /* Frames that are repeated or out of order can make a node close a link. So does each
@@ -59,7 +57,6 @@ void tunnel_check(struct sim *s, uint32_t from, uint32_t via, uint32_t far)
     }
     s->counts.tunnels++;
     s->counts.tunnels_in_swarm += !s->swarm.is_partition;
-    s->counts.tunnels_to_old += s->swarm.old_nodes >> far & 1;
 }
 
 uint32_t tunnel_carrier(const struct sim *s)

@@ -405,7 +405,7 @@ void watch_turn(struct sim *s, uint32_t id)
     }
 }
 
-void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames)
+void watch_frames(struct sim *s, struct kv_bytes frames)
 {
     size_t at = 0;
 
@@ -414,7 +414,6 @@ void watch_frames(struct sim *s, uint32_t id, struct kv_bytes frames)
         uint8_t kind = frames.data[at + 5];
 
         s->cover.frame[kind < PEER_KINDS_END ? kind : 0]++;
-        disks_frame(s, id, kv_get_u32le(frames.data + at + 28), kind);
         at += PEER_HEAD_BYTES + kv_get_u32le(frames.data + at + 8);
     }
 }

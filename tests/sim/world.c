@@ -13,6 +13,7 @@
 #include "tests/sim/load.h"
 #include "tests/sim/probes.h"
 #include "tests/sim/progress.h"
+#include "tests/sim/raise.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/strain.h"
 #include "tests/sim/tcp.h"
@@ -573,9 +574,11 @@ void world_turn_end(struct sim *s, uint32_t id)
     }
     n->is_in_turn = s->now_us < n->busy_until_us;
     if (!n->halted && !n->is_in_turn) {
+        raise_turn(s, id);
         memory_enter(&n->memory_in);
         node_turn_end(n->node);
         memory_leave();
+        raise_check(s, id);
         s->counts.budgets_spent += !work_budget_lasts(&n->node->apply_budget);
     }
     s->counts.turns++;

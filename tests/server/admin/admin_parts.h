@@ -117,6 +117,7 @@ RETURNS(uint64_t, peers_silent_ms(const struct node *n, uint32_t node),
         1000 + node + parts.links[node].more_silent_ms)
 RETURNS(const char *, peers_trouble(const struct node *n, uint32_t node),
         node == 2 ? "" : "odd")
+RETURNS(const char *, peers_outdated(const struct node *n), NULL)
 RETURNS(bool, peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out),
         (*out = (enum rpc_auth_state)(KV_MAX(parts.auth[node], 1) - 1),
          parts.auth[node] != 0))

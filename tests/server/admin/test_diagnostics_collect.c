@@ -187,23 +187,6 @@ static void too_many_at_once_are_refused_and_the_rest_end_with_the_node(void **s
     net_kill(f->net, 1);
 }
 
-static void an_old_node_is_marked_and_not_queried(void **state)
-{
-    struct net_options o = {.nodes = 3, .groups = 2, .replicas = 3};
-    struct fixture *f = *state;
-
-    net_free(f->net);
-    f->net = net_new(&o);
-    f->net->nodes[2].config.level_max = LEVEL_FIRST;
-    net_start_all(f->net);
-    assert_true(net_run_until(f->net, net_is_ready, NULL, 20000));
-    listen_in(f->net);
-    ask(f, 1);
-
-    assert_string_equal(answers(&f->r), "GMG");
-    assert_int_equal(questions, 1);
-}
-
 static void before_bootstrap_a_node_reports_its_own_state(void **state)
 {
     struct net_options o = {.nodes = 3, .groups = 2, .replicas = 3};
@@ -276,7 +259,6 @@ static const struct CMUnitTest tests[] = {
     TEST(a_silent_node_is_waited_for_and_a_dead_one_is_not),
     TEST(a_short_deadline_gets_what_is_there_and_cuts_no_round_short),
     TEST(too_many_at_once_are_refused_and_the_rest_end_with_the_node),
-    TEST(an_old_node_is_marked_and_not_queried),
     TEST(before_bootstrap_a_node_reports_its_own_state),
     TEST(a_polling_page_gets_a_new_report_each_second),
     TEST(metrics_refresh_the_report_every_15_seconds),

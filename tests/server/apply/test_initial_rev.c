@@ -107,7 +107,7 @@ enum {
 };
 
 /* A cluster whose clocks show a time of this release. */
-static struct net *cluster(uint64_t later_ms, uint32_t level)
+static struct net *cluster(uint64_t later_ms)
 {
     struct net_options o = {.nodes = 3, .groups = 1, .replicas = 3};
     struct net *net = net_new(&o);
@@ -115,7 +115,6 @@ static struct net *cluster(uint64_t later_ms, uint32_t level)
     for (uint32_t i = 1; i <= 3; i++) {
         net->nodes[i].wall_off_ms =
             (int64_t)(initial_rev_epoch_ms + 400 * day_ms + later_ms - 1700000000000);
-        net->nodes[i].config.level_max = level;
     }
     net_start_all(net);
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
@@ -135,9 +134,8 @@ static struct rpc_request request_of(enum rpc_method method)
 static void a_new_cluster_does_not_reuse_revisions(void **state)
 {
     struct rpc_request q = request_of(RPC_KV_PUT);
-    struct net *old = cluster(0, LEVEL_NEWEST);
-    struct net *new = cluster(LATER_MS, LEVEL_NEWEST);
-    struct net *older = cluster(LATER_MS, LEVEL_INITIAL_REV - 1);
+    struct net *old = cluster(0);
+    struct net *new = cluster(LATER_MS);
     struct net_answer a, b;
 
     (void)state;
@@ -146,16 +144,13 @@ static void a_new_cluster_does_not_reuse_revisions(void **state)
     }
     assert_int_equal(net_call_once(new, 1, &q, &b), 0);
     assert_true(b.at.rev - a.at.rev > ((uint64_t)LATER_MS / 1000 - 10) << 20);
-    assert_int_equal(net_call_once(older, 1, &q, &b), 0);
-    assert_true(b.at.rev < 10); /* Nodes of 0.1.0 may be among them. */
     net_free(old);
     net_free(new);
-    net_free(older);
 }
 
 static void refuses_positions_from_before_the_bootstrap(void **state)
 {
-    struct net *net = cluster(0, LEVEL_NEWEST);
+    struct net *net = cluster(0);
     struct rpc_request get = request_of(RPC_KV_GET);
     struct rpc_request watch = request_of(RPC_KV_WATCH);
     uint8_t token[TOKEN_ONE_BYTES_MAX];
@@ -179,7 +174,7 @@ static void refuses_positions_from_before_the_bootstrap(void **state)
 /* The original request may be in data imported from the previous cluster. */
 static void a_numbered_write_from_before_is_not_done_again(void **state)
 {
-    struct net *net = cluster(0, LEVEL_NEWEST);
+    struct net *net = cluster(0);
     uint64_t founded = initial_rev_epoch_ms + 400 * day_ms;
     struct net_answer a;
 

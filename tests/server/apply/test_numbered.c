@@ -83,31 +83,6 @@ static void an_added_key_may_have_a_ttl(void **state)
     net_free(net);
 }
 
-static void add_needs_its_feature_level(void **state)
-{
-    const struct rpc_txn_op add = {.verb = RPC_TXN_ADD, .key = kv_bytes_str("{a}")};
-    struct net *net =
-        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
-    struct rpc_request q = add_of("{a}");
-    struct net_answer a;
-    struct buf packed;
-
-    (void)state;
-    net->nodes[2].config.level_max = LEVEL_PATTERNS - 1;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
-    assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBADREQUEST);
-    assert_non_null(strstr(a.text, "run: kvctl cluster upgrade"));
-    buf_init(&packed, 256);
-    rpc_txn_encode(&packed,
-                   &(struct rpc_txn){.ops = {NULL, &add}, .ops_count = {0, 1}});
-    rpc_request_init(&q, RPC_KV_TXN, 0);
-    q.txn_packed = buf_bytes(&packed);
-    assert_int_equal(net_call_once(net, 1, &q, &a), KV_EBADREQUEST);
-    buf_close(&packed);
-    net_free(net);
-}
-
 static int apply_ops(struct machine *m, const struct rpc_txn_op *ops, uint32_t count,
                      struct apply_result *out)
 {
@@ -160,7 +135,6 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_repeated_add_answers_the_same_key),
         cmocka_unit_test(an_added_key_may_have_a_ttl),
-        cmocka_unit_test(add_needs_its_feature_level),
         cmocka_unit_test(adds_up_to_the_limits_apply_entirely_or_not_at_all),
     };
 

@@ -253,25 +253,6 @@ static void a_data_dir_with_users_requires_authentication(void **state)
     assert_int_equal(net_start(net, 1), 0);
 }
 
-static void users_wait_for_their_level(void **state)
-{
-    struct net *net = net_new(&(struct net_options){NODES, GROUPS, 3, {0}});
-    struct net_client *root;
-
-    (void)state;
-    for (uint32_t id = 1; id <= NODES; id++) {
-        net->nodes[id].config.auth = RPC_AUTH_REQUIRED;
-        net->nodes[id].config.level_max = LEVEL_USERS - 1;
-    }
-    net_start_ready(net);
-    assert_true(net_run_until(net, all_have_users, NULL, PATIENCE_MS));
-    root = connect_tls(net, 2, "root");
-    assert_int_equal(call_on_key(net, root, RPC_KV_PUT, "a").error, 0);
-    assert_has(user_set_call(net, root, "ann", (struct user){0}, "").text,
-               "run: kvctl cluster upgrade");
-    net_free(net);
-}
-
 static void without_authentication_there_are_no_users(void **state)
 {
     struct net *net = *state;
@@ -294,5 +275,4 @@ REDIS_TESTS_MAIN(AUTH_TEST(a_change_that_makes_no_sense_is_refused),
                  AUTH_TEST(a_cut_off_node_serves_until_it_hears_of_newer_users),
                  cmocka_unit_test(a_node_without_a_place_in_meta_has_the_users),
                  AUTH_TEST(a_data_dir_with_users_requires_authentication),
-                 cmocka_unit_test(users_wait_for_their_level),
                  REDIS_TEST(without_authentication_there_are_no_users))

@@ -4,10 +4,10 @@
 #include "rpc/feature_level.h"
 #include "tests/lib/node_admin_fixture.h"
 #include "tests/lib/fault_sample.h"
+#include "tests/lib/old_first_map.h"
 
 enum {
     NODES = 5,
-    LEVEL_OLD = LEVEL_AUTO_REPLICAS - 1,
 };
 
 /* Configures the initial nodes as config_parse() does without --replicas. Starts no
@@ -96,11 +96,11 @@ static void new_cluster_gets_the_default_for_its_size(void **state)
     }
 }
 
-/* Each initial node is new, old, or has --replicas 3; each starts last in turn. */
+/* Each initial node has --replicas 3 or not; each starts last in turn. */
 static void every_mix_of_bootstrap_nodes_forms_one_cluster_with_one_map(void **state)
 {
     (void)state;
-    for (uint32_t mix = 0; mix < 3 * 3 * 3 * 3 * 3; mix++) {
+    for (uint32_t mix = 0; mix < 1u << NODES; mix++) {
         uint32_t kinds = mix;
         struct net *net;
 
@@ -108,9 +108,8 @@ static void every_mix_of_bootstrap_nodes_forms_one_cluster_with_one_map(void **s
             continue;
         }
         net = configure(NODES);
-        for (uint32_t id = 1; id <= NODES; id++, kinds /= 3) {
-            net->nodes[id].config.level_max = kinds % 3 == 1 ? LEVEL_OLD : LEVEL_NEWEST;
-            net->nodes[id].config.auto_replicas = kinds % 3 == 0;
+        for (uint32_t id = 1; id <= NODES; id++, kinds /= 2) {
+            net->nodes[id].config.auto_replicas = kinds % 2 == 0;
         }
         for (uint32_t i = 0; i < NODES; i++) {
             assert_int_equal(net_start(net, 1 + (mix + i) % NODES), 0);
@@ -138,17 +137,12 @@ static void old_cluster_keeps_its_factor_and_id(void **state)
 
     (void)state;
     for (uint32_t id = 1; id <= NODES; id++) {
-        net->nodes[id].config.level_max = LEVEL_OLD;
         assert_int_equal(net_start(net, id), 0);
     }
+    net_old_first_map(net, LEVEL_AUTO_REPLICAS - 1);
     put_keys(net);
     cluster = net->nodes[1].node->map.cluster;
-    for (uint32_t id = 1; id <= NODES; id++) {
-        net_kill(net, id);
-        net->nodes[id].config.level_max = LEVEL_NEWEST;
-        assert_int_equal(net_start(net, id), 0);
-        assert_factor(net, 3);
-    }
+    assert_factor(net, 3);
     assert_reply(net, admin_request(RPC_CLUSTER_UPGRADE, 0, 0), 0,
                  "is at feature level");
     assert_factor(net, 3);

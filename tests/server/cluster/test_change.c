@@ -52,7 +52,8 @@ static void level_members_records_each_disk_in_the_map(void **state)
     struct map *m = map_of_three(&id);
 
     (void)state;
-    change_level(m, LEVEL_MEMBERS, &id);
+    change_number_replicas(m, &id);
+    m->level = LEVEL_MEMBERS;
     assert_int_equal(map_validate(m, NULL), 0);
     assert_int_equal(m->next, 4);
     for (uint32_t i = 0; i < 3; i++) {
@@ -70,7 +71,8 @@ static void a_new_disk_has_a_number_that_was_never_given(void **state)
     struct map *m = map_of_three(&id);
 
     (void)state;
-    change_level(m, LEVEL_MEMBERS, &id);
+    change_number_replicas(m, &id);
+    m->level = LEVEL_MEMBERS;
     assert_int_equal(change_replace(m, 2, 99), 3); /* meta and both groups. */
     assert_int_equal(map_validate(m, NULL), 0);
     assert_int_equal(m->nodes[1].incarnation, 99);
@@ -455,13 +457,13 @@ static void what_cannot_be_replaced_is_refused(void **state)
 
 /* ---- levels ---- */
 
-/* A cluster in which node 2 is of the first version. */
+/* A cluster in which node 2 is of the previous release. */
 static struct net *old_cluster(void)
 {
     struct net_options o = {.nodes = 3, .groups = GROUPS, .replicas = 3};
     struct net *net = net_new(&o);
 
-    net->nodes[2].config.level_max = LEVEL_FIRST;
+    net->nodes[2].config.level_max = LEVEL_MIN;
     net_start_all(net);
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
     return net;
@@ -481,12 +483,11 @@ static void the_level_follows_the_oldest_node(void **state)
     struct net_answer a;
 
     (void)state;
-    assert_int_equal(net->nodes[1].node->map.level, LEVEL_FIRST);
-    assert_int_equal(cluster_map_level_max(net->nodes[1].node), LEVEL_FIRST);
+    assert_int_equal(net->nodes[1].node->map.level, LEVEL_MIN);
+    assert_int_equal(cluster_map_level_max(net->nodes[1].node), LEVEL_MIN);
     refused(net, RPC_CLUSTER_UPGRADE, 0,
-            "node 2 runs 0.1.0 (feature level 1); restart it with the new kvd and try "
+            "node 2 runs 0.7.0 (feature level 18); restart it with the new kvd and try "
             "again, or if it is permanently down, add --without 2");
-    refused(net, RPC_CLUSTER_REPLACE, 3, "kvctl cluster upgrade");
     restart(net, 2, LEVEL_NEWEST);
     assert_int_equal(change(net, 3, RPC_CLUSTER_UPGRADE, 0, &a), 0);
     net_run_ms(net, 1000);
@@ -507,7 +508,7 @@ static void an_older_node_is_refused_behind_an_upgrade(void **state)
     (void)state;
     assert_int_equal(net->nodes[1].node->map.level, LEVEL_NEWEST);
     net_kill(net, 2);
-    net->nodes[2].config.level_max = LEVEL_FIRST;
+    net->nodes[2].config.level_max = LEVEL_MIN;
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 3000);
     assert_false(peers_is_up(net->nodes[1].node, 2));
@@ -516,7 +517,6 @@ static void an_older_node_is_refused_behind_an_upgrade(void **state)
     net_free(net);
 }
 
-/* A dead disk must not forbid the level that replaces it. */
 static void a_lost_disk_does_not_forbid_the_upgrade(void **state)
 {
     struct net *net = old_cluster();

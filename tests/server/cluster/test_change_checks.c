@@ -93,67 +93,22 @@ static void nothing_changes_by_a_map_that_meta_lacks(void **state)
     assert_false(change_is_possible(self));
 }
 
-static void each_change_names_the_level_that_it_needs(void **state)
-{
-    (void)state;
-    four_groups();
-    self->map.level = LEVEL_FIRST;
-    ask(REPLACE, .node = 3);
-    self->map.level = LEVEL_MEMBERS;
-    ask(REPLACE, .node = 3, .disk_is_gone = true);
-    ask(REPLACE_WITH, .node = 3);
-    ask(ADD, .node = 5);
-    ask(REMOVE, .node = 3);
-    ask(SET_REPLICAS, .count = 1);
-    ask(SET_HEAL, .count = 5000);
-    ask(CANCEL, .node = 1);
-    self->map.level = LEVEL_NOTES - 1;
-    ask(NOTE, .value = "drill");
-    ask(CLOSE, .token = 5);
-    expect(
-        "KV_EBADREQUEST the cluster is at feature level 1, but replacing a node "
-        "requires level 2; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 2, but replacing a node "
-        "requires level 3; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 2, but replacing a node "
-        "requires level 3; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 2, but adding or removing a "
-        "node requires level 3; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 2, but adding or removing a "
-        "node requires level 3; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 2, but changing the "
-        "replication factor requires level 3; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 2, but healing requires level "
-        "3; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 2, but canceling a move "
-        "requires level 3; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 6, but recording a backup "
-        "requires level 7; run: kvctl cluster upgrade\n"
-        "KV_EBADREQUEST the cluster is at feature level 6, but restoring a backup "
-        "requires level 7; run: kvctl cluster upgrade\n");
-}
-
 static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
 {
     (void)state;
     four_groups();
-    self->config.level_max = 8;
-    self->map.level = 8;
     ask(UPGRADE, .node = 0);
-    expect("at once, epoch 20 level 8: the cluster is at feature level 8\n");
-    self->map.level = 4;
-    fixture.peers[1].hello.level_max = 6;
+    expect("at once, epoch 20 level 19: the cluster is at feature level 19\n");
+    self->map.level = LEVEL_MIN;
     ask(UPGRADE, .dry_run = true);
-    expect("at once, epoch 21 level 6: the cluster would be at feature level 6\n");
-    fixture.peers[4].hello.level_max = 5;
+    expect("at once, epoch 21 level 19: the cluster would be at feature level 19\n");
     ask(UPGRADE, .node = 0);
-    expect("epoch 21 level 5: the cluster is at feature level 5\n"
-           "map 21 level=5\n");
-    fixture.peers[3].hello.level_max = 4;
+    expect("epoch 21 level 19: the cluster is at feature level 19\n"
+           "map 21 level=19\n");
+    fixture.peers[3].hello.level_max = LEVEL_MIN;
     ask(UPGRADE, .node = 0);
-    expect(
-        "KV_EBADREQUEST node 3 runs an older kvd (feature level 4); restart it with "
-        "the new kvd and try again, or if it is permanently down, add --without 3\n");
+    expect("KV_EBADREQUEST node 3 runs 0.7.0 (feature level 18); restart it with the "
+           "new kvd and try again, or if it is permanently down, add --without 3\n");
     is_down(3, 0);
     ask(UPGRADE, .node = 0);
     expect("KV_EBADREQUEST node 3 is down or cut off, so its feature level is unknown; "
@@ -161,8 +116,8 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
            "this kvd (with an empty data directory if its disk is lost), or run: kvctl "
            "cluster upgrade --without 3\n");
     ask(UPGRADE, .node = 3);
-    expect("epoch 21 level 5: the cluster is at feature level 5\n"
-           "map 21 level=5\n");
+    expect("epoch 21 level 19: the cluster is at feature level 19\n"
+           "map 21 level=19\n");
 }
 
 static void the_number_of_replicas_is_set_with_its_w(void **state)
@@ -865,7 +820,6 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         MEMBERSHIP_TEST(nothing_changes_by_a_map_that_meta_lacks),
-        MEMBERSHIP_TEST(each_change_names_the_level_that_it_needs),
         MEMBERSHIP_TEST(an_upgrade_goes_as_far_as_all_nodes_can),
         MEMBERSHIP_TEST(the_number_of_replicas_is_set_with_its_w),
         MEMBERSHIP_TEST(groups_with_a_w_by_hand_are_named),

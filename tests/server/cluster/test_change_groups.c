@@ -151,18 +151,6 @@ static void a_job_excludes_other_jobs_and_restores(void **state)
     net_free(net);
 }
 
-static void needs_the_feature_level(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = 1, .groups = 1, .replicas = 1});
-
-    (void)state;
-    net->nodes[1].config.level_max = LEVEL_RESHARD - 1;
-    net_start_ready(net);
-    assert_refused(net, "1-2", "kvctl cluster upgrade");
-    net_free(net);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -173,7 +161,6 @@ int main(void)
         cmocka_unit_test(refuses_while_the_cluster_is_not_ready),
         cmocka_unit_test(sees_a_new_write_quorum_at_once),
         cmocka_unit_test(a_job_excludes_other_jobs_and_restores),
-        cmocka_unit_test(needs_the_feature_level),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -173,21 +173,6 @@ static void a_cluster_is_bootstrapped_closed(void **state)
     }
 }
 
-static void an_older_node_cannot_bootstrap_such_a_cluster_open(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = 2, .groups = 2, .replicas = 2});
-
-    (void)state;
-    net->nodes[1].config.awaits_restore = true;
-    net->nodes[2].config.level_max = LEVEL_AGE - 1;
-    net_start_all(net);
-    net_run_ms(net, 5000);
-    assert_int_equal(net->nodes[2].node->phase, NODE_FORMING);
-    assert_non_null(strstr(net->nodes[2].node->waiting_for, "too old"));
-    net_free(net);
-}
-
 /* A restarted node knows its map before its log has been applied. */
 static void a_closed_cluster_refuses_writes_right_after_a_restart(void **state)
 {
@@ -267,24 +252,6 @@ static void each_node_knows_the_latest_note(void **state)
         assert_int_equal(notes_ms[MAP_NOTE_DRILL], 3000);
         assert_int_equal(notes_ms[MAP_NOTE_RESTORE], 4000);
     }
-    net_free(net);
-}
-
-static void note_and_close_need_their_feature_level(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
-
-    (void)state;
-    for (uint32_t id = 1; id <= 3; id++) {
-        net->nodes[id].config.level_max = LEVEL_NOTES - 1;
-        assert_int_equal(net_start(net, id), 0);
-    }
-    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
-    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 1), KV_EBADREQUEST,
-                 "cluster upgrade");
-    assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), KV_EBADREQUEST,
-                 "cluster upgrade");
     net_free(net);
 }
 
@@ -468,33 +435,15 @@ static void a_clone_has_no_recovery_point(void **state)
     net_free(net);
 }
 
-static void points_are_neither_accepted_nor_sent_below_their_level(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
-
-    (void)state;
-    net->nodes[1].config.level_max = net->nodes[2].config.level_max =
-        net->nodes[3].config.level_max = LEVEL_PROGRESS - 1;
-    net_start_ready(net);
-    assert_int_equal(point(net, 1, 5, 10000), KV_EBADREQUEST);
-    assert_true(recovery_point_report(net->nodes[1].node, 5, 10000));
-    net_run_ms(net, 2000);
-    assert_int_equal(recovery_point_at_ms(net->nodes[2].node), 0);
-    net_free(net);
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_time_from_a_clock_that_was_ahead_is_replaced),
         cmocka_unit_test(only_the_restore_gets_at_keys_until_it_opens),
         cmocka_unit_test(a_cluster_is_bootstrapped_closed),
-        cmocka_unit_test(an_older_node_cannot_bootstrap_such_a_cluster_open),
         cmocka_unit_test(a_closed_cluster_refuses_writes_right_after_a_restart),
         cmocka_unit_test(closing_refuses_requests_that_wait_for_a_leader),
         cmocka_unit_test(each_node_knows_the_latest_note),
-        cmocka_unit_test(note_and_close_need_their_feature_level),
         cmocka_unit_test(revisions_begin_where_the_setting_says),
         cmocka_unit_test(every_node_knows_the_newest_recovery_point),
         cmocka_unit_test(only_a_later_point_resumes_the_monitoring),
@@ -502,7 +451,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_point_is_stored_every_ten_minutes_and_after_a_full_disk),
         cmocka_unit_test(a_backup_without_a_usable_point_is_monitored),
         cmocka_unit_test(a_clone_has_no_recovery_point),
-        cmocka_unit_test(points_are_neither_accepted_nor_sent_below_their_level),
     };
 
     if (argc > 1) {

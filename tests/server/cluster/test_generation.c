@@ -298,44 +298,6 @@ static void a_full_disk_only_delays_the_generation(void **state)
     cluster_free();
 }
 
-static void releases_without_generations_are_judged_by_the_map(void **state)
-{
-    (void)state;
-    net = cluster_new(4, 3, 3);
-    stop("123");
-    EACH(id, "123")
-    {
-        net_wipe(net, id);
-    }
-    net->nodes[4].config.level_max = LEVEL_PROGRESS - 1;
-    restart_at_level("123", LEVEL_PROGRESS - 1);
-    marks(true, "old");
-    snapshot("123");
-    add("4");
-    marks(true, "new");
-    restore("123", true);
-    restart_at_level("123", LEVEL_PROGRESS);
-    marks(false, "old");
-    assert_int_equal(net->nodes[1].node->map.nodes_count, 3);
-    net_run_ms(net, 5000);
-    assert_false(net->nodes[4].up);
-
-    restart_at_level("34", LEVEL_PROGRESS - 1); /* A downgrade. */
-    assert_false(net->nodes[4].up);
-    assert_int_equal(net->nodes[3].node->map.nodes_count, 3);
-    net_wipe(net, 4);
-    add("4");
-    restore("2", false); /* It rejoins without learning of the generation. */
-    restart_at_level("2", LEVEL_PROGRESS - 1);
-    restart_at_level("234", LEVEL_PROGRESS);
-    assert_true(net->nodes[2].up && generation_is_in_use(net->nodes[2].node));
-    stop("2");
-    net_run_ms(net, 3000);
-    marks(true, "again");
-    assert_true(generation_is_in_use(net->nodes[4].node));
-    cluster_free();
-}
-
 static void remove_nodes(const char *nodes)
 {
     EACH(id, nodes)
@@ -825,7 +787,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(one_restored_node_catches_up),
         cmocka_unit_test(a_crash_at_any_time_leaves_one_generation),
         cmocka_unit_test(a_full_disk_only_delays_the_generation),
-        cmocka_unit_test(releases_without_generations_are_judged_by_the_map),
         cmocka_unit_test(a_copy_catches_up_after_all_its_members_have_left),
         cmocka_unit_test(one_restored_node_does_not_wait_for_a_removed_one),
         cmocka_unit_test(a_node_with_a_damaged_map_founds_nothing),

@@ -366,40 +366,6 @@ static void a_removal_waits_if_it_needs_the_vote_of_a_copy(void **state)
     cluster_free();
 }
 
-/* Only node 1 is upgraded. It is a trusted copy, and node 3 is lost. */
-static void mixed_cluster_begin(uint32_t level)
-{
-    net = cluster_new(3, 3, 3);
-    stop("123");
-    EACH(id, "123")
-    {
-        net_wipe(net, id);
-    }
-    restart_at_level("123", level);
-    restart_at_level("1", LEVEL_AGE);
-    snapshot("1");
-    marks(true, "new");
-    stop("3");
-    trusted_copy_start("1");
-}
-
-static void nodes_of_older_releases_take_part_or_are_named(void **state)
-{
-    (void)state;
-    for (uint32_t row = 0; row < 2; row++) {
-        mixed_cluster_begin(row == 0 ? LEVEL_COALESCE : LEVEL_PROGRESS - 1);
-        if (row == 1) {
-            assert_waits(1, "upgrade node 2");
-            restart_at_level("2", LEVEL_AGE);
-        }
-        net_run_ms(net, 15000);
-        assert_true(generation_is_in_use(net->nodes[2].node));
-        marks(false, "new");
-        marks(true, "again");
-        cluster_free();
-    }
-}
-
 static void group_add(void)
 {
     char ids[16];
@@ -472,7 +438,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_replacement_finishes_and_begins_no_generation),
         cmocka_unit_test(a_lost_node_can_be_removed_while_the_copy_waits),
         cmocka_unit_test(a_removal_waits_if_it_needs_the_vote_of_a_copy),
-        cmocka_unit_test(nodes_of_older_releases_take_part_or_are_named),
         cmocka_unit_test(a_copy_with_an_empty_log_of_a_new_group_needs_no_command),
         cmocka_unit_test(copies_from_before_a_group_wait_for_trust_and_say_so),
     };

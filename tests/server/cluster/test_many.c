@@ -361,7 +361,7 @@ static void a_copy_suspects_the_replicas_that_it_predates(void **state)
 /* Node 17 needs only the leaders, and not the node that is down. */
 static void a_copy_without_replicas_ends_its_suspicion(void **state)
 {
-    static const uint32_t levels[] = {LEVEL_NODES, LEVEL_AGE, LEVEL_NEWEST};
+    static const uint32_t levels[] = {LEVEL_MIN, LEVEL_NEWEST};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(levels); i++) {
@@ -383,26 +383,6 @@ static void a_copy_without_replicas_ends_its_suspicion(void **state)
         assert_true(net_run_until(net, is_whole, &id, 10000));
         net_free(net);
     }
-}
-
-/* All sixteen start in `meta`, as in kvd 0.1.0, and stay there at that feature
- * level. */
-static void the_sixteenth_bootstrap_node_gives_its_place_up(void **state)
-{
-    struct net *net = plan(16, 16);
-
-    (void)state;
-    net->nodes[16].config.level_max = LEVEL_FIRST;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, WAIT_MS));
-    assert_meta(net, 5, 11);
-    net->nodes[16].config.level_max = LEVEL_NEWEST;
-    restart(net, 16);
-    assert_true(net_run_until(net, net_is_ready, NULL, WAIT_MS));
-    done(net, 16, RPC_CLUSTER_UPGRADE, 0);
-    settle(net);
-    assert_meta(net, 5, 10);
-    net_free(net);
 }
 
 static bool is_formed(struct net *net, void *ctx)
@@ -468,14 +448,13 @@ static void a_cluster_grows_to_twenty(void **state)
 }
 
 /* Starts a node for each letter, which is its zone. */
-static struct net *make_in_zones(const char *zones, uint32_t level_max)
+static struct net *make_in_zones(const char *zones)
 {
     uint32_t count = (uint32_t)strlen(zones);
     struct net *net = plan(count, count);
 
     for (uint32_t id = 1; id <= count; id++) {
         net->nodes[id].config.zone[0] = zones[id - 1];
-        net->nodes[id].config.level_max = level_max;
     }
     net_start_all(net);
     settle(net);
@@ -499,7 +478,7 @@ static void meta_survives_each_zone(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct net *net = make_in_zones(rows[i], LEVEL_NEWEST);
+        struct net *net = make_in_zones(rows[i]);
 
         for (const char *zone = "abc"; *zone != '\0'; zone++) {
             restart_all(net);
@@ -512,20 +491,11 @@ static void meta_survives_each_zone(void **state)
     }
 }
 
-static void after_an_upgrade_a_lost_zone_can_be_removed(void **state)
+static void a_lost_zone_can_be_removed(void **state)
 {
-    struct net *net = make_in_zones("aaabbbccc", LEVEL_PROGRESS - 1);
+    struct net *net = make_in_zones("aaabbbccc");
 
     (void)state;
-    for (uint32_t id = 1; id <= 9; id++) {
-        net->nodes[id].config.level_max = LEVEL_NEWEST;
-    }
-    restart_all(net);
-    settle(net);
-    assert_int_equal(
-        group_config(node_group(meta_leader(net), NODE_META_GROUP))->voters[4], 5);
-    done(net, 9, RPC_CLUSTER_UPGRADE, 0);
-    settle(net);
     assert_meta(net, 5, 4);
     zone_kill(net, 'a');
     settle(net);
@@ -971,12 +941,11 @@ int main(int argc, char **argv)
         cmocka_unit_test(twenty_nodes_bootstrap_a_cluster),
         cmocka_unit_test(a_copy_suspects_the_replicas_that_it_predates),
         cmocka_unit_test(a_copy_without_replicas_ends_its_suspicion),
-        cmocka_unit_test(the_sixteenth_bootstrap_node_gives_its_place_up),
         cmocka_unit_test(a_bootstrap_node_is_down_at_the_first_map),
         cmocka_unit_test(sixty_four_nodes_are_all_that_fit),
         cmocka_unit_test(a_cluster_grows_to_twenty),
         cmocka_unit_test(meta_survives_each_zone),
-        cmocka_unit_test(after_an_upgrade_a_lost_zone_can_be_removed),
+        cmocka_unit_test(a_lost_zone_can_be_removed),
         cmocka_unit_test(a_node_gains_and_loses_a_replica_of_meta),
         cmocka_unit_test(a_map_comes_without_the_leader_of_meta),
         cmocka_unit_test(a_node_without_a_place_starts_alone),

@@ -180,7 +180,7 @@ static void the_next_map_has_no_lost_disk(void **state)
     (void)state;
     assert_int_equal(rescue_order_read(kv_bytes(text, len), p), 0);
     assert_int_equal(rescue_map(p, &id, m), 0);
-    assert_int_equal(m->level, LEVEL_INITIAL_REV);
+    assert_int_equal(m->level, LEVEL_MIN);
     assert_int_equal(m->epoch, 5 + RESCUE_STEP);
     assert_int_equal(m->nodes[0].incarnation, 101);
     assert_int_equal(m->nodes[0].meta, 1);

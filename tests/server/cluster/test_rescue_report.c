@@ -278,14 +278,11 @@ static void reports_the_map_of_each_feature_level(void **state)
         map_note(level, epoch + level);
         snprintf(want, sizeof want,
                  "'epoch':%u,'nodes':[%s],'groups':[{'id':0,'replicas':[%s]},"
-                 "{'id':5,'replicas':[[22,2],[23,3]]%s",
-                 (unsigned)map.epoch, nodes, meta,
-                 level < LEVEL_RESHARD
-                     ? "}],"
-                     : ",'slots':16384,'handoff':[0,0]}],'min_client':12,"
-                       "'last_group':5,'resharded':false,");
+                 "{'id':5,'replicas':[[22,2],[23,3]],'slots':16384,'handoff':[0,0]}],"
+                 "'min_client':12,'last_group':5,'resharded':false,",
+                 (unsigned)map.epoch, nodes, meta);
         assert_int_equal(print(sizeof text - 1), 0);
-        assert_non_null(strstr(text, level < LEVEL_RESHARD ? "'v':1," : "'v':2,"));
+        assert_non_null(strstr(text, "'v':2,"));
         *strstr(text, "'logs'") = '\0';
         assert_string_equal(strstr(text, "'epoch'"), want);
     }
@@ -320,7 +317,7 @@ static void reports_the_readable_part_of_a_log(void **state)
         snprintf(
             want, sizeof want,
             "},{'group':1023,'term':9,'end':[%s,'w':3,'w_old':2,'voters':[11,12,13],"
-            "'voters_old':[14,15],'damaged':%s}],'map'",
+            "'voters_old':[14,15],'damaged':%s,'rev':",
             rows[i].end, rows[i].flags);
         assert_int_equal(print(sizeof text - 1), 0);
         assert_non_null(strstr(text, want));

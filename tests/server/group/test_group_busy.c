@@ -226,7 +226,6 @@ static void a_key_is_overdue_from_the_end_of_its_ttl_or_lease(void **state)
                         .ttl_ms = 60000};
     struct request *req;
 
-    f->node->map.level = LEVEL_PROGRESS;
     put(f, &(struct load){.ttl_ms = TTL_MS});
     fake_settle(f->world);
     assert_int_equal(overdue_after(f, TTL_MS + 70), 70);

@@ -404,20 +404,6 @@ static void no_renewal_is_acknowledged_behind_a_proposed_remainder(void **state)
            "= reads+1");
 }
 
-static void no_remainder_is_stored_below_its_feature_level(void **state)
-{
-    (void)state;
-    steps_shorten();
-    me->node->map.level = LEVEL_AGE - 1;
-    hold(2500);
-    advance(1200);
-    submit(keepalive(1004));
-    advance(3000);
-    expect("+1200 #2 at 1004 ttl=2500\n"
-           "+3700 1005 LOCK_EXPIRE L 1004\n"
-           "= reads+1");
-}
-
 /* ---- waiting ---- */
 
 static void a_wait_ends_in_time_or_keeps_its_place(void **state)
@@ -904,7 +890,6 @@ GROUP_TESTS_MAIN(
     TRACE_TEST(a_grant_begins_a_whole_lease),
     TRACE_TEST(a_renewal_is_acknowledged_after_the_remainder_is_deleted),
     TRACE_TEST(no_renewal_is_acknowledged_behind_a_proposed_remainder),
-    TRACE_TEST(no_remainder_is_stored_below_its_feature_level),
     TRACE_TEST(a_wait_ends_in_time_or_keeps_its_place),
     TRACE_TEST(a_repeated_acquire_replaces_the_waiting_request),
     TRACE_TEST(a_wait_whose_end_is_undecided_is_unknown),

@@ -193,41 +193,6 @@ static void revoking_a_permit_leaves_the_other_holders_alone(void **state)
     assert_int_equal(fenced_puts(net, root, "cpu", third), FENCED_KEYS);
 }
 
-static void requests_of_level_11_are_refused_below_it(void **state)
-{
-    static const enum rpc_method methods[] = {
-        RPC_KV_GET, RPC_KV_RANGE,  RPC_KV_WATCH,   RPC_KV_PUT,
-        RPC_KV_TXN, RPC_LOCK_LIST, RPC_LOCK_REVOKE};
-    const struct rpc_txn_compare compare = {.what = RPC_TXN_NUMBER,
-                                            .key = kv_bytes_str("n")};
-    struct net *net = *state;
-    struct net_client *root = connect_tls(net, 1, "root");
-    struct buf packed;
-
-    buf_init(&packed, 256);
-    rpc_txn_encode(&packed,
-                   &(struct rpc_txn){.compares = &compare, .compares_count = 1});
-    for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
-        struct rpc_request q;
-        struct outcome said;
-
-        net_request_of(&q, methods[i]);
-        q.txn_packed = buf_bytes(&packed);
-        q.options.long_ttl = true;
-        q.options.long_ttl_ms = UINT64_C(1) << 40;
-        q.options.has =
-            method_rows[q.method].options &
-            (RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl_ms));
-        net->nodes[1].node->map.level = LEVEL_NUMBERS - 1;
-        said = call(net, root, &q);
-        assert_int_equal(said.error, KV_EBADREQUEST);
-        assert_non_null(strstr(said.text, "run: kvctl cluster upgrade"));
-        net->nodes[1].node->map.level = LEVEL_NUMBERS;
-        assert_int_equal(call(net, root, &q).error, 0);
-    }
-    buf_close(&packed);
-}
-
 static void a_batch_of_keepalives_needs_level_18_and_every_permission(void **state)
 {
     struct net *net = *state;
@@ -311,7 +276,6 @@ REDIS_TESTS_MAIN(AUTH_TEST(lists_the_permitted_locks_in_pages_of_any_size),
                  AUTH_TEST(no_group_accepts_a_revoked_token),
                  AUTH_TEST(revoking_another_token_leaves_the_holder_alone),
                  AUTH_TEST(revoking_a_permit_leaves_the_other_holders_alone),
-                 AUTH_TEST(requests_of_level_11_are_refused_below_it),
                  AUTH_TEST(a_batch_of_keepalives_needs_level_18_and_every_permission),
                  AUTH_TEST(long_ttls_are_capped_only_for_readers_without_the_option),
                  AUTH_TEST(a_page_of_large_locks_ends_between_two_permissions))

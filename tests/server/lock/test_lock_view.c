@@ -570,25 +570,6 @@ static void an_answer_from_before_a_handoff_confirms_nothing(void **state)
     assert_int_equal(read_end(f, c), 0);
 }
 
-/* Older nodes cannot apply an exact fence or a confirmed mark. */
-static void the_floor_refuses_until_the_feature_level_is_raised(void **state)
-{
-    struct fixture *f = *state;
-    uint64_t token = acquire(f, "l", "ann");
-    char key[16];
-
-    (void)key_led_elsewhere(f, "l", key);
-    for (uint32_t i = 1; i <= 3; i++) {
-        f->net->nodes[i].node->map.level = LEVEL_AGE - 1;
-    }
-    marks_displace(f, "l", key);
-    assert_int_equal(fenced_put(f, key, "l", token), KV_EFENCED);
-    for (uint32_t i = 1; i <= 3; i++) {
-        f->net->nodes[i].node->map.level = LEVEL_NEWEST;
-    }
-    assert_int_equal(fenced_put(f, key, "l", token), 0);
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -618,7 +599,6 @@ int main(int argc, char **argv)
         CASE(a_forgotten_token_waits_for_the_locks_group),
         SPREAD(an_answer_confirms_nothing_once_a_later_mark_is_forgotten),
         SPREAD(an_answer_from_before_a_handoff_confirms_nothing),
-        CASE(the_floor_refuses_until_the_feature_level_is_raised),
     };
 
     if (argc > 1) {

@@ -27,15 +27,12 @@ static struct node *node(uint32_t id)
     return net->nodes[id].node;
 }
 
-/* Starts three nodes that lead a group each. Node `old`, if any, is of 0.6.0. */
-static void cluster_start(uint32_t old)
+/* Starts three nodes that lead a group each. */
+static void cluster_start(void)
 {
     net = net_new(&(struct net_options){.nodes = 3, .groups = 3, .replicas = 3});
     for (uint32_t id = 1; id <= 3; id++) {
         net->nodes[id].config.disable_indirect_links = false;
-    }
-    if (old != 0) {
-        net->nodes[old].config.level_max = LEVEL_COALESCE;
     }
     net_start_ready(net);
     net_run_ms(net, 13000); /* Until the leaders are balanced. */
@@ -112,7 +109,7 @@ static void a_narrow_node_leads_again_once_it_carries_the_load_and_later_each_ti
     void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     node_1_narrow(NARROW_BYTES_PER_S);
     load(9, 20);
     assert_only_node_1_is_impaired();
@@ -140,7 +137,7 @@ static bool no_link_is_impaired(struct net *unused, void *ctx)
 static void a_lasting_fault_is_no_relapse(void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     node_1_narrow(NARROW_BYTES_PER_S);
     load(45, 1);
     assert_only_node_1_is_impaired();
@@ -169,7 +166,7 @@ static void a_node_in_its_hold_down_is_ready_and_takes_over_from_drained_nodes(
     uint32_t elections;
 
     (void)state;
-    cluster_start(0);
+    cluster_start();
     node_1_relapse();
     assert_true(net_run_until(net, node_1_is_well, NULL, 10000));
     for (uint32_t id = 2; id <= 3; id++) {
@@ -205,7 +202,7 @@ static void a_read_at_an_impaired_node_holds_no_writer_back(void **state)
     struct rpc_request q;
 
     (void)state;
-    cluster_start(0);
+    cluster_start();
     node_1_narrow(NARROW_BYTES_PER_S);
     load(9, 20);
     assert_only_node_1_is_impaired();
@@ -231,7 +228,7 @@ static void writers_starve_no_read_at_an_impaired_node(void **state)
     struct buf packed;
 
     (void)state;
-    cluster_start(0);
+    cluster_start();
     net->nodes[1].far_us = 400000;
     load_with(12, 20, 1, 100);
     assert_only_node_1_is_impaired();
@@ -263,7 +260,7 @@ static void writers_starve_no_read_at_an_impaired_node(void **state)
 static void a_narrow_node_is_found_during_the_hold_down_of_another(void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     node_1_relapse();
     assert_true(balance_leading(node(2)) > 0);
 
@@ -290,7 +287,7 @@ static void a_narrow_link_has_a_tunnel_under_load_and_moves_no_leader(void **sta
     uint32_t leaders[4];
 
     (void)state;
-    cluster_start(0);
+    cluster_start();
     for (uint32_t group = 0; group <= 3; group++) {
         leaders[group] = net_leader(net, group);
     }
@@ -311,7 +308,7 @@ static void a_narrow_link_has_a_tunnel_under_load_and_moves_no_leader(void **sta
 static void a_repaired_link_returns_under_load(void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     net_narrow(net, 1, 2, NARROW_BYTES_PER_S * 2 / 3);
     load(20, 20);
     assert_false(link_is_direct(net, NULL));
@@ -324,7 +321,7 @@ static void a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time(
     void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     node_1_narrow(12500000);
     load_with(6, 1, LARGE_BYTES, 16);
     assert_true(net_lines(net, "link=impaired") > 0);
@@ -334,7 +331,7 @@ static void a_full_link_of_100_mbit_is_found_although_its_probes_are_on_time(
 static void overload_on_equal_links_impairs_nothing(void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     net->bytes_per_s = 2 * NARROW_BYTES_PER_S;
     load(20, 1);
     assert_true(net_lines(net, "link=suspected") > 0);
@@ -359,7 +356,7 @@ static void narrow_links_between_equal_sites_impair_no_node(void **state)
 static void a_distant_node_is_impaired_but_not_a_region_or_equal_distances(void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     net->nodes[1].far_us = 150000;
     net_run_ms(net, 15000);
     assert_int_equal(net_lines(net, "link=impaired"), 0);
@@ -371,20 +368,10 @@ static void a_distant_node_is_impaired_but_not_a_region_or_equal_distances(void 
     assert_false(node_1_is_well(net, NULL));
     net_free(net);
 
-    cluster_start(0);
+    cluster_start();
     net->nodes[1].far_us = net->nodes[2].far_us = 400000;
     net_run_ms(net, 20000);
     assert_int_equal(net_lines(net, "link=impaired"), 0);
-}
-
-static void an_impaired_node_of_the_previous_release_is_deposed(void **state)
-{
-    (void)state;
-    cluster_start(1);
-    node_1_narrow(NARROW_BYTES_PER_S);
-    load(9, 20);
-    assert_true(peers_node_is_impaired(node(2), 1));
-    assert_int_equal(balance_leading(node(1)), 0);
 }
 
 static void an_impaired_node_still_completes_a_quorum(void **state)
@@ -393,7 +380,7 @@ static void an_impaired_node_still_completes_a_quorum(void **state)
     struct rpc_request q;
 
     (void)state;
-    cluster_start(0);
+    cluster_start();
     net->nodes[1].far_us = 400000;
     net_run_ms(net, 9000);
     assert_only_node_1_is_impaired();
@@ -406,7 +393,7 @@ static void an_impaired_node_still_completes_a_quorum(void **state)
 static void a_node_that_falls_silent_again_waits_longer_for_its_groups(void **state)
 {
     (void)state;
-    cluster_start(0);
+    cluster_start();
     for (uint32_t hold_ms = 5000; hold_ms <= 20000; hold_ms *= 2) {
         net_isolate(net, 1, true);
         net_run_ms(net, 1000);
@@ -441,8 +428,6 @@ int main(int argc, char **argv)
         cmocka_unit_test_teardown(overload_on_equal_links_impairs_nothing, teardown),
         cmocka_unit_test_teardown(
             a_distant_node_is_impaired_but_not_a_region_or_equal_distances, teardown),
-        cmocka_unit_test_teardown(an_impaired_node_of_the_previous_release_is_deposed,
-                                  teardown),
         cmocka_unit_test_teardown(an_impaired_node_still_completes_a_quorum, teardown),
         cmocka_unit_test_teardown(
             a_node_that_falls_silent_again_waits_longer_for_its_groups, teardown),

@@ -265,7 +265,7 @@ static void a_hello_is_answered_only_when_a_reply_is_needed(void **state)
     hello(link, .from = 3, .flags = USUAL | FLAG(ASK), .epoch = EPOCH - 1);
     assert_trace("link 1 to 3: MAP 20\n"
                  "link 1 to 3: HELLO epoch=20 stored formed\n");
-    hello(link, .from = 3, .flags = USUAL, .epoch = EPOCH - 1, .level_max = 8);
+    hello(link, .from = 3, .flags = USUAL, .epoch = EPOCH - 1, .level_max = LEVEL_MIN);
     assert_trace("");
     buf_append(&fx.body, "\xc1", 1);
     receive_frame(link, PEER_HELLO, 0);
@@ -307,10 +307,12 @@ static void each_refusal_says_why(void **state)
           .level_max = LEVEL_NEWEST + 1);
     assert_trace(
         "link 4 to 3: HELLO epoch=20 refused formed why=6\n"
-        "warn: peer=3 node=2 refused=yes why=\"the rejected node's kvd is too old for "
-        "the cluster; upgrade it\"\n"
+        "warn: peer=3 node=2 refused=yes why=\"node 3 runs a kvd before 0.7.0; restart "
+        "it with this kvd\"\n"
         "refused +1\n"
         "link 5 to 3: HELLO epoch=20 refused formed why=6\n"
+        "warn: peer=3 node=2 refused=yes why=\"the rejected node's kvd is too old for "
+        "the cluster; upgrade it\"\n"
         "refused +1\n");
     trace("%s\n%s\n", peers_trouble(self, 3), peers_trouble(self, SELF));
     receive_frame(fx.links, PEER_RAFT, 0); /* A refused link's frames are ignored. */

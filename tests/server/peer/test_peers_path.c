@@ -280,25 +280,6 @@ static void any_of_the_three_nodes_can_disable_the_link(void **state)
     }
 }
 
-static void an_older_node_is_only_the_far_end(void **state)
-{
-    (void)state;
-    cluster_new(3);
-    net->nodes[3].config.level_max = LEVEL_PROGRESS;
-    tunnel_count_begin();
-    cluster_start();
-    net_cut(net, 1, 3, true);
-    net_run_ms(net, 2500);
-    assert_int_equal(peers_via(node(1), 3), 2);
-    net_cut(net, 1, 3, false);
-    net_run_ms(net, 5000);
-    assert_string_equal(path(1, 3), "direct");
-    net_cut(net, 1, 2, true);
-    net_run_ms(net, 6000);
-    assert_string_equal(path(1, 2), "none");
-    assert_int_equal(tunnel_frames[3], 0);
-}
-
 /* Nodes 1 and 2 connect, but reject each other's TLS. */
 static bool pair_deny(struct net *unused, uint32_t from, uint32_t to, struct kv_bytes b)
 {
@@ -424,7 +405,6 @@ int main(int argc, char **argv)
         T(the_nearest_node_carries_the_tunnel),
         T(a_small_node_carries_few_tunnels),
         T(any_of_the_three_nodes_can_disable_the_link),
-        T(an_older_node_is_only_the_far_end),
         T(a_peer_that_refuses_is_not_tried_indirectly),
         T(a_test_partition_cuts_direct_links_and_their_tunnels),
         T(a_node_is_no_open_proxy),

@@ -242,30 +242,6 @@ static void a_delayed_reading_does_not_set_a_clock_back(void **state)
     net_free(a.net);
 }
 
-static bool time_refuse_at_3(struct net *net, const struct peer_frame *frame)
-{
-    (void)net;
-    assert_false(frame->head.kind == PEER_TIME &&
-                 (frame->head.to == 3 || frame->head.from == 3));
-    return false;
-}
-
-static void an_older_node_gets_no_time_frames(void **state)
-{
-    struct aged a = aged_new(LEVEL_AGE - 1);
-
-    (void)state;
-    a.net->hold = time_refuse_at_3;
-    lead(a.net, 2);
-    stop(a.net, 1, true);
-    net_run_ms(a.net, 20 * 1000);
-    assert_int_equal(net_start(a.net, 1), 0);
-    lead(a.net, 1);
-    net_run_ms(a.net, 300);
-    assert_on_time(a.net, "old", a.put_us);
-    net_free(a.net);
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -275,7 +251,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_rebooted_leader_holds_writes_until_the_survivor_answers),
         cmocka_unit_test(a_restart_after_a_reboot_still_takes_the_survivors_time),
         cmocka_unit_test(a_delayed_reading_does_not_set_a_clock_back),
-        cmocka_unit_test(an_older_node_gets_no_time_frames),
     };
 
     if (argc > 1) {

@@ -504,24 +504,6 @@ static void cluster_commands_omit_silent_nodes_and_report_isolation(void **state
     assert_has(ask(net, c, "keys *"), "-CLUSTERDOWN");
 }
 
-static void below_level_redis_errors_suggest_the_upgrade(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = NODES, .groups = 1, .replicas = 3});
-    struct net_client *c;
-
-    (void)state;
-    net->nodes[3].config.level_max = LEVEL_REDIS - 1;
-    net_start_ready(net);
-    c = net_connect(net, 1);
-    assert_has(ask(net, c, "set k v"), "run: kvctl cluster upgrade");
-    assert_has(ask(net, c, "publish a b"), "run: kvctl cluster upgrade");
-    assert_asks(c, "subscribe a", "*3 subscribe a :1");
-    net_run_ms(net, 100);
-    assert_null(net->nodes[3].node->redis);
-    net_free(net);
-}
-
 static void a_full_disk_refuses_what_adds_and_takes_what_deletes(void **state)
 {
     struct net *net =
@@ -628,7 +610,6 @@ REDIS_TESTS_MAIN(REDIS_TEST(the_front_end_is_created_on_first_use),
                  REDIS_TEST(a_script_without_keys_goes_where_its_first_one_is),
                  REDIS_TEST(once_deduplicates_fence_rejects_and_stale_reads_are_local),
                  REDIS_TEST(cluster_commands_omit_silent_nodes_and_report_isolation),
-                 cmocka_unit_test(below_level_redis_errors_suggest_the_upgrade),
                  cmocka_unit_test(a_full_disk_refuses_what_adds_and_takes_what_deletes),
                  REDIS_TEST(every_command_answers_once),
                  cmocka_unit_test(the_manual_lists_the_table))

@@ -76,25 +76,6 @@ static void a_subscriber_stays_connected_while_the_groups_bootstrap(void **state
     net_free(net);
 }
 
-static void below_level_api_events_are_named_by_type(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = NODES, .groups = 1, .replicas = 3});
-    struct net_client *c, *subscriber;
-
-    (void)state;
-    net->nodes[3].config.level_max = LEVEL_API - 1;
-    net_start_ready(net);
-    net_run_ms(net, 1000);
-    c = net_connect(net, 1);
-    subscriber = net_connect(net, 3);
-    (void)ask(net, subscriber, "psubscribe __keyspace@*");
-    assert_asks(c, "sadd k 1 2", ":2");
-    assert_asks(c, "srem k 1", ":1");
-    assert_messages(net, subscriber, "sadd sadd");
-    net_free(net);
-}
-
 /* ---- expiry times ---- */
 
 static void a_unix_expiry_time_survives_a_failover_and_a_move(void **state)
@@ -356,7 +337,6 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(every_node_sends_the_events_of_all_classes),
     REDIS_TEST(events_that_exceed_their_entry_are_named_by_type),
     cmocka_unit_test(a_subscriber_stays_connected_while_the_groups_bootstrap),
-    cmocka_unit_test(below_level_api_events_are_named_by_type),
     REDIS_TEST(a_unix_expiry_time_survives_a_failover_and_a_move),
     cmocka_unit_test(the_history_on_disk_stores_a_changed_collection_once),
     cmocka_unit_test(the_history_on_disk_stores_further_splices_whole),

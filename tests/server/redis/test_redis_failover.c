@@ -64,7 +64,20 @@ static void a_scan_restarts_if_its_node_has_failed(void **state)
     assert_string_equal(scan_one(net, c[1], &repeated), "0"); /* Node 1 is silent. */
 }
 
-/* Below LEVEL_API no node may ask another for a position. */
+static bool channels_lose(struct net *net, uint32_t from, uint32_t to,
+                          struct kv_bytes frames)
+{
+    (void)net, (void)from, (void)to;
+    for (size_t at = 0; at < frames.len;
+         at += PEER_HEAD_BYTES + kv_get_u32le(frames.data + at + 8)) {
+        if (frames.data[at + 5] == PEER_CHANNELS) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Node 1 and node 2 cannot ask each other for a position. */
 static void a_scan_that_keeps_losing_its_position_ends_with_an_error(void **state)
 {
     struct net *net =
@@ -73,8 +86,8 @@ static void a_scan_that_keeps_losing_its_position_ends_with_an_error(void **stat
     uint64_t cursor = 0;
 
     (void)state;
-    net->nodes[3].config.level_max = LEVEL_API - 1;
     net_start_ready(net);
+    net->lose = channels_lose;
     connect_all(net, c);
     for (uint32_t i = 0; i < 4; i++) {
         assert_string_equal(scan_one(net, c[i % 2], &cursor), "0");

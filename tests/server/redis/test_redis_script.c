@@ -30,19 +30,6 @@ static void a_multi_carries_each_script_once(void **state)
     assert_has(multi_of_scripts(net, c, 600), "*600 :1 :2");
 }
 
-static void a_multi_repeats_scripts_for_older_nodes(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = NODES, .groups = 1, .replicas = 3});
-
-    (void)state;
-    net->nodes[3].config.level_max = LEVEL_API - 1;
-    net_start_ready(net);
-    assert_has(multi_of_scripts(net, net_connect(net, 1), 80), "*80 :1 :2");
-    assert_has(multi_of_scripts(net, net_connect(net, 1), 600), "-EXECABORT");
-    net_free(net);
-}
-
 /* A MULTI block remembers the names of 256 scripts. */
 static void a_multi_repeats_the_text_of_further_scripts(void **state)
 {
@@ -65,5 +52,4 @@ static void a_multi_repeats_the_text_of_further_scripts(void **state)
 }
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_multi_carries_each_script_once),
-                 cmocka_unit_test(a_multi_repeats_scripts_for_older_nodes),
                  ALONE_TEST(a_multi_repeats_the_text_of_further_scripts))

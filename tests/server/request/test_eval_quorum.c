@@ -165,19 +165,6 @@ static void quorum_reads_need_the_read_permission(void **state)
     assert_has(ask(net, c, "mget {t}a {t}b"), "-NOPERM");
 }
 
-static void the_level_needs_its_feature_level(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
-
-    (void)state;
-    net->nodes[3].config.level_max = LEVEL_API - 1;
-    net_start_ready(net);
-    assert_has(ask(net, net_connect(net, 1), "kvd level quorum"),
-               "-ERR KVD LEVEL quorum needs feature level 14");
-    net_free(net);
-}
-
 REDIS_TESTS_MAIN(
     REDIS_TEST(reads_give_the_same_replies_without_a_leader),
     REDIS_TEST(a_pipeline_reads_its_own_writes_and_a_minority_reads_nothing),
@@ -185,5 +172,4 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(a_read_of_more_than_100_keys_counts_all),
     REDIS_TEST(an_expired_key_is_missing_before_it_is_deleted),
     REDIS_TEST(an_undecided_entry_after_the_expiry_time_is_pending),
-    AUTH_TEST(quorum_reads_need_the_read_permission),
-    cmocka_unit_test(the_level_needs_its_feature_level))
+    AUTH_TEST(quorum_reads_need_the_read_permission))

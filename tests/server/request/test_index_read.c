@@ -258,8 +258,7 @@ static struct rpc_request lock_take(struct net *net, uint32_t node)
     return q;
 }
 
-static void assert_frames_through_follower(uint32_t voters, uint32_t level_max,
-                                           uint32_t frames)
+static void assert_frames_through_follower(uint32_t voters, uint32_t frames)
 {
     static const char redis[] = "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n";
     static const char http[] = "GET /v1/kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -268,9 +267,6 @@ static void assert_frames_through_follower(uint32_t voters, uint32_t level_max,
     struct rpc_request get, keepalive;
     uint32_t node;
 
-    for (uint32_t id = 1; id <= voters; id++) {
-        net->nodes[id].config.level_max = level_max;
-    }
     net_start_ready(net);
     net_run_ms(net, 1000);
     node = net_leader(net, 1) % voters + 1;
@@ -291,19 +287,13 @@ static void assert_frames_through_follower(uint32_t voters, uint32_t level_max,
 static void a_follower_of_three_voters_needs_two_frames(void **state)
 {
     (void)state;
-    assert_frames_through_follower(3, LEVEL_NEWEST, 2);
+    assert_frames_through_follower(3, 2);
 }
 
 static void a_follower_of_five_voters_needs_a_round(void **state)
 {
     (void)state;
-    assert_frames_through_follower(5, LEVEL_NEWEST, 2 + 2 * 4);
-}
-
-static void an_older_leader_is_sent_no_term(void **state)
-{
-    (void)state;
-    assert_frames_through_follower(3, LEVEL_ATTEMPTS, 4);
+    assert_frames_through_follower(5, 2 + 2 * 4);
 }
 
 /* ---- batches ---- */
@@ -312,14 +302,13 @@ enum {
     GROUPS = 12,
 };
 
-/* Three nodes, each of which leads some groups. Node 3 has the given level. */
-static struct net *net_of_many_groups(uint32_t level_max)
+/* Three nodes, each of which leads some groups. */
+static struct net *net_of_many_groups(void)
 {
     struct net *net =
         net_new(&(struct net_options){.nodes = 3, .groups = GROUPS, .replicas = 3});
     uint32_t leaders = 0;
 
-    net->nodes[3].config.level_max = level_max;
     net_start_ready(net);
     net_run_ms(net, 1000);
     for (group_id id = 1; id <= GROUPS; id++) {
@@ -350,34 +339,12 @@ static struct rpc_request range_of_all(void)
 
 static void a_range_needs_two_frames_for_each_other_node(void **state)
 {
-    struct net *net = net_of_many_groups(LEVEL_NEWEST);
+    struct net *net = net_of_many_groups();
     struct rpc_request q = range_of_all();
 
     (void)state;
     step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     assert_int_equal(frames_of_rpc(net, 1, &q, "stored"), 4);
-    net_free(net);
-    step_size_set(0);
-}
-
-static void an_older_node_is_sent_no_batch(void **state)
-{
-    struct net *net = net_of_many_groups(LEVEL_ATTEMPTS);
-    struct rpc_request q = range_of_all();
-    uint64_t before = forwards(net, 1);
-    uint32_t batches = 0, older = 0;
-    struct net_answer a;
-
-    (void)state;
-    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
-    for (group_id id = 1; id <= GROUPS; id++) {
-        older += net_leader(net, id) == 3;
-    }
-    net->lose_ctx = &batches;
-    net->hold = batch_count;
-    assert_int_equal(net_call_once(net, 1, &q, &a), 0);
-    assert_int_equal(batches, 1);
-    assert_int_equal(forwards(net, 1) - before, older);
     net_free(net);
     step_size_set(0);
 }
@@ -399,7 +366,7 @@ static void get_encode(struct net *net, group_id group, struct buf *b)
 
 static void a_failing_group_delays_no_other_of_its_batch(void **state)
 {
-    struct net *net = net_of_many_groups(LEVEL_NEWEST);
+    struct net *net = net_of_many_groups();
     group_id failing = group_led_by(net, 2, 0), other = group_led_by(net, 2, failing);
     struct group *g = node_group(net->nodes[2].node, failing);
     struct net_client *c = net_connect(net, 1);
@@ -447,7 +414,7 @@ static void followers_impair(struct net *net, group_id group, bool is_impaired)
 
 static void a_leader_that_no_follower_confirms_needs_a_round(void **state)
 {
-    struct net *net = net_of_many_groups(LEVEL_NEWEST);
+    struct net *net = net_of_many_groups();
     group_id group = group_led_by(net, 1, 0);
     struct net_client *c = net_connect(net, 1);
     struct rpc_request q = range_of_all();
@@ -507,9 +474,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_read_outlives_the_leader),
         cmocka_unit_test(a_follower_of_three_voters_needs_two_frames),
         cmocka_unit_test(a_follower_of_five_voters_needs_a_round),
-        cmocka_unit_test(an_older_leader_is_sent_no_term),
         cmocka_unit_test(a_range_needs_two_frames_for_each_other_node),
-        cmocka_unit_test(an_older_node_is_sent_no_batch),
         cmocka_unit_test(a_failing_group_delays_no_other_of_its_batch),
         cmocka_unit_test(a_leader_that_no_follower_confirms_needs_a_round),
         cmocka_unit_test(a_late_reply_answers_no_later_batch),

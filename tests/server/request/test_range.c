@@ -366,44 +366,6 @@ static void a_page_ends_with_the_item_that_reaches_limit_bytes(void **state)
     }
 }
 
-/* Counts the sends between nodes that contain the option, and loses none. */
-static bool limit_bytes_count(struct net *net, uint32_t from, uint32_t to,
-                              struct kv_bytes frames)
-{
-    (void)from;
-    (void)to;
-    *(uint32_t *)net->lose_ctx +=
-        memmem(frames.data, frames.len, "limit_bytes", strlen("limit_bytes")) != NULL;
-    return false;
-}
-
-/* A node without a replica of some group forwards the range, or a part of it. */
-static void limit_bytes_reaches_no_other_node_below_its_level(void **state)
-{
-    (void)state;
-    for (uint32_t groups = 1; groups <= 8; groups += 7) {
-        struct net *net = ready(4, groups);
-        struct asker a = {.net = net};
-        uint32_t sent = 0;
-
-        assert_int_equal(rpc_decoder_init(&a.d), 0);
-        net->lose = limit_bytes_count;
-        net->lose_ctx = &sent;
-        for (uint32_t level = LEVEL_WAN - 1; level <= LEVEL_WAN; level++) {
-            for (uint32_t id = 1; id <= 4; id++) {
-                net->nodes[id].node->map.level = level;
-                a.c = net_connect(net, id);
-                expect(&a, "", "", 10);
-                ask_bytes(&a, "", 100);
-                assert_int_equal(a.r.error, level < LEVEL_WAN ? KV_EBADREQUEST : 0);
-            }
-            assert_int_equal(sent > 0, level == LEVEL_WAN);
-        }
-        rpc_decoder_close(&a.d);
-        net_free(net);
-    }
-}
-
 static bool bytes_count(struct net *net, uint32_t from, uint32_t to,
                         struct kv_bytes frames)
 {
@@ -876,7 +838,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_range_within_one_tag_asks_only_its_owner),
         cmocka_unit_test(large_values_end_a_reply_early),
         cmocka_unit_test(a_page_ends_with_the_item_that_reaches_limit_bytes),
-        cmocka_unit_test(limit_bytes_reaches_no_other_node_below_its_level),
         cmocka_unit_test(the_smallest_budget_serves_full_pages),
         cmocka_unit_test(one_group_may_have_more_than_its_share_of_bytes),
         cmocka_unit_test(items_say_what_is_left_of_them),

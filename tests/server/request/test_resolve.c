@@ -318,31 +318,6 @@ static void ttl_options_are_part_of_an_idempotent_request(void **state)
                      KV_EBADREQUEST);
 }
 
-static void ttl_options_wait_for_their_level(void **state)
-{
-    struct net *net = *state;
-    struct map *leaders_map = &net->nodes[leader_of(net, "n")].node->map;
-    struct net_client *c = net_connect(net, follower_of(net, "n"));
-    struct rpc_request q = update_of(INCR, 1000, OMITTED);
-
-    /* A leader whose map lags lets the other node retry. */
-    leaders_map->level = LEVEL_API - 1;
-    (void)net_ask(net, c, &q);
-    assert_false(net_run_until(net, net_has_reply, c, 100));
-    leaders_map->level = LEVEL_API;
-    assert_true(net_run_until(net, net_has_reply, c, 2000));
-    assert_true(done(net, request_of(RPC_KV_GET, "n")).reply.ttl_ms > 0);
-
-    level_set(net, LEVEL_API - 1);
-    for (uint32_t way = 0; way < WAYS_COUNT; way++) {
-        assert_has(call_at(net, 1, update_of(way, 0, KEEP)).text,
-                   "kvctl cluster upgrade");
-        assert_int_equal(call_at(net, 1, update_of(way, 1000, OMITTED)).error,
-                         way == PUT_ACROSS_GROUPS ? 0 : KV_EBADREQUEST);
-        (void)done(net, update_of(way, 0, OMITTED));
-    }
-}
-
 REDIS_TESTS_MAIN(REDIS_TEST(a_prefix_narrows_the_bounds),
                  REDIS_TEST(delrange_refuses_an_empty_prefix),
                  AUTH_TEST(a_prefix_needs_permission_only_for_its_keys),
@@ -351,5 +326,4 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_prefix_narrows_the_bounds),
                  REDIS_TEST(the_stamp_suits_a_group_whose_time_lags),
                  REDIS_TEST(updates_set_keep_or_remove_the_ttl),
                  REDIS_TEST(a_retry_is_recognized_across_the_level_that_keeps_ttls),
-                 REDIS_TEST(ttl_options_are_part_of_an_idempotent_request),
-                 REDIS_TEST(ttl_options_wait_for_their_level))
+                 REDIS_TEST(ttl_options_are_part_of_an_idempotent_request))

@@ -278,34 +278,23 @@ static void a_read_of_any_replica_tries_them_in_turn(void **state)
                  "session}]\n");
 }
 
-static void older_nodes_are_not_asked_for_a_trace(void **state)
-{
-    (void)state;
-    fx.map.level = LEVEL_USERS;
-    start_led();
-    hello(accept_link(), .from = 3, .flags = USUAL, .level_max = LEVEL_NOTES - 1);
-    hello(accept_link(), .from = 1, .flags = USUAL, .level_max = LEVEL_NOTES);
-    trace_restart();
-    ask("kv.put [@2 v {trace true}]");
-    receive_state(2, 2, 3, 8);
-    ask("kv.put [@2 v {trace true}]");
-    assert_trace("link 3 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {trace true}]\n"
-                 "link 2 to 3: FORWARD 2 flags=0 left=4950 kv.put [k7 v {}]\n");
-}
+/* ---- the raise to LEVEL_MIN ---- */
 
-static void older_nodes_do_not_get_the_option_fail_fast(void **state)
+static void only_a_leader_of_0_7_is_asked_to_raise_the_level(void **state)
 {
     (void)state;
-    fx.map.level = LEVEL_USERS;
+    fx.map.level = LEVEL_MIN - 1;
     start_led();
-    hello(accept_link(), .from = 3, .flags = USUAL, .level_max = LEVEL_NOTES - 1);
-    hello(accept_link(), .from = 1, .flags = USUAL, .level_max = LEVEL_AGE - 1);
+    receive_state(101, NODE_META_GROUP, 1, 7);
     trace_restart();
-    ask("kv.put [@2 v {fail_fast true, trace true}]");
-    receive_state(2, 2, 3, 8);
-    ask("kv.put [@2 v {fail_fast true, trace true}]");
-    assert_trace("link 3 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {trace true}]\n"
-                 "link 2 to 3: FORWARD 2 flags=0 left=4950 kv.put [k7 v {}]\n");
+    advance_linked(200);
+    assert_trace("");
+    hello(accept_link(), .from = 3, .flags = USUAL, .level_max = LEVEL_MIN);
+    receive_state(fx.links, NODE_META_GROUP, 3, 8);
+    trace_restart();
+    advance(200); /* Node 1 is up, so the request excludes no node. */
+    assert_trace(
+        "50 ms, link 2 to 3: FORWARD 1 flags=0 left=1000 cluster.upgrade [0]\n");
 }
 
 /* ---- refusals ---- */
@@ -564,9 +553,8 @@ int main(int argc, char **argv)
         CLIENT_TEST(an_acquire_that_may_be_held_is_never_called_undone),
         CLIENT_TEST(every_refusal_of_a_repeated_acquire_is_unknown),
         CLIENT_TEST(a_read_of_any_replica_tries_them_in_turn),
-        CLIENT_TEST(older_nodes_are_not_asked_for_a_trace),
-        CLIENT_TEST(older_nodes_do_not_get_the_option_fail_fast),
         CLIENT_TEST(forward_false_returns_the_leader_instead_of_forwarding),
+        CLIENT_TEST(only_a_leader_of_0_7_is_asked_to_raise_the_level),
         CLIENT_TEST(without_a_map_errors_say_what_the_node_waits_for),
         CLIENT_TEST(a_closed_cluster_serves_its_restore_only),
         CLIENT_TEST(requests_waiting_for_a_leader_are_limited),

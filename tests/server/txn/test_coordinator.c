@@ -323,24 +323,6 @@ static void traced_transactions_succeed_at_every_node(void **state)
 
 /* ---- reads ---- */
 
-static void below_level_16_a_disturbed_read_takes_locks(void **state)
-{
-    uint32_t none = 0;
-    struct net_client *c;
-
-    the_net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
-    the_net->nodes[1].node->config.limits.unclaimed_tries = 1;
-    c = stop_at(hold_questions, txn("get A1 get B1"));
-    (void)run(2, on(RPC_KV_INCR, "B1", ""));
-    net_release(*state);
-    the_net->hold = hold_votes;
-    assert_true(net_run_until(*state, has_held, &none, 100));
-    assert_int_equal(stats(2, "B").txn_open, 1);
-    net_release(*state);
-    assert_ends(c, "then 100 51");
-    assert_int_equal(last.reply.tries, 2);
-}
-
 static void a_read_compares_and_reads_atomically(void **state)
 {
     struct net_client *c =
@@ -430,7 +412,6 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_younger_transaction_releases_its_locks_and_retries
                  CROSS_TEST(a_copy_of_what_failed_fails_too),
                  CROSS_TEST(a_copy_is_not_fenced),
                  CROSS_TEST(traced_transactions_succeed_at_every_node),
-                 CROSS_TEST(below_level_16_a_disturbed_read_takes_locks),
                  CROSS_TEST(a_read_compares_and_reads_atomically),
                  CROSS_TEST(a_node_that_stops_ends_what_it_has_begun),
                  CROSS_TEST(any_allocation_may_fail))

@@ -18,13 +18,6 @@ static void heat(uint32_t node, const char *name)
     }
 }
 
-static void level_set(uint32_t level)
-{
-    for (uint32_t node = 1; node <= NODES; node++) {
-        the_net->nodes[node].node->map.level = level;
-    }
-}
-
 static uint64_t entries(uint32_t node, const char *name)
 {
     return stats(node, name).proposals;
@@ -109,7 +102,7 @@ static void only_a_much_hotter_key_takes_the_decision_for_a_while(void **state)
     assert_false(is_delegated(txn("incr A1 1 incr B1 1")));
 }
 
-static void locks_adds_and_older_clusters_keep_the_first_group(void **state)
+static void locks_and_adds_keep_the_first_group(void **state)
 {
     uint64_t token = lock_take("Alock");
     char text[64];
@@ -122,9 +115,6 @@ static void locks_adds_and_older_clusters_keep_the_first_group(void **state)
     assert_false(is_delegated(txn(text)));
     assert_false(is_delegated(fenced("Alock", token, txn("incr A1 1 incr B1 1"))));
     assert_false(is_delegated(txn("add Aq x incr B1 1")));
-    the_net->nodes[1].node->map.level = LEVEL_WAN - 1;
-    assert_false(is_delegated(txn("incr A1 1 incr B1 1")));
-    the_net->nodes[1].node->map.level = LEVEL_WAN;
     assert_true(is_delegated(txn("incr A1 1 incr B1 1")));
 }
 
@@ -249,7 +239,6 @@ static void the_keys_in_another_order_are_not_written_again(void **state)
     enum {
         PLAIN,
         DELEGATED,
-        UPGRADED,
         WAYS_COUNT
     };
     char idem[16];
@@ -259,14 +248,12 @@ static void the_keys_in_another_order_are_not_written_again(void **state)
         const char *const *order = orders[i / WAYS_COUNT];
 
         (void)snprintf(idem, sizeof idem, "order-%u", i);
-        level_set(i % WAYS_COUNT == UPGRADED ? LEVEL_API : LEVEL_ATTEMPTS);
         assert_null(strstr(run(1, once(idem, txn(order[0]))), "BAD_REQUEST"));
-        level_set(LEVEL_ATTEMPTS);
         for (uint32_t node = 2; node <= NODES && i % WAYS_COUNT == DELEGATED; node++) {
             heat(node, "A1");
         }
         assert_has(run(2, once(idem, txn(order[1]))), "used for a different request");
-        assert_has(run(3, once(idem, txn(order[0]))), "the first attempt");
+        assert_has(run(3, once(idem, txn(order[0]))), "repeated");
         assert_formatted(run(1, on(RPC_KV_GET, "A1", "")), "%u", 101 + i);
     }
 }
@@ -311,7 +298,7 @@ static void a_reservation_survives_a_restart_of_the_first_group(void **state)
 
 REDIS_TESTS_MAIN(CROSS_TEST(a_hot_key_named_second_takes_at_most_twice_as_long),
                  CROSS_TEST(only_a_much_hotter_key_takes_the_decision_for_a_while),
-                 CROSS_TEST(locks_adds_and_older_clusters_keep_the_first_group),
+                 CROSS_TEST(locks_and_adds_keep_the_first_group),
                  CROSS_TEST(the_reply_describes_the_first_group),
                  CROSS_TEST(a_retry_finds_the_receipt_whichever_group_decides),
                  CROSS_TEST(a_failure_is_recorded_in_the_receipt),

@@ -315,7 +315,7 @@ static void missing_results_are_reported_as_lost(void **state)
         "keys\n");
 }
 
-static void a_read_validates_and_locks_below_level_16(void **state)
+static void below_level_19_a_read_validates_in_a_second_round(void **state)
 {
     (void)state;
     step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
@@ -334,38 +334,6 @@ static void a_read_validates_and_locks_below_level_16(void **state)
         "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 "
         "1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results "
         "[{found true, rev 33, value two}]}\n");
-    self->map.level = LEVEL_PROGRESS - 1;
-    ask(READ_TWO "]");
-    for (int i = 0; i < 3; i++) {
-        goes_on();
-        votes(2, VOTE_DONE, .is_false = true);
-        goes_on();
-        votes(2, VOTE_CHANGED);
-    }
-    assert_trace(
-        "link 101 to 1: FORWARD 3 flags=8002 left=4950 txn.read flags=0 list=0 "
-        "rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 4 flags=8002 left=4948 txn.read flags=0 list=2 "
-        "rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 5 flags=8002 left=4946 txn.read flags=0 list=0 "
-        "rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 6 flags=8002 left=4944 txn.read flags=0 list=2 "
-        "rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 7 flags=8002 left=4942 txn.read flags=0 list=0 "
-        "rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 8 flags=8002 left=4940 txn.read flags=0 list=2 "
-        "rev=211 items=1,1,0\n"
-        "link 101 to 1: FORWARD 9 flags=8002 left=4938 txn.prepare flags=1 list=0 "
-        "rev=0 try=70.1.1 items=1,1,0\n");
-    votes(2, VOTE_DONE);
-    goes_on();
-    votes(2, VOTE_DONE, .value = "two");
-    assert_trace(
-        "link 101 to 1: FORWARD 10 flags=8002 left=4938 txn.end flags=0 list=1 "
-        "rev=212 try=70.1.1\n"
-        "#2 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
-        "1 linearizable 0]], tries 4, waited_ms 12, succeeded true, rev 3, results "
-        "[{found true, rev 33, value two}]}\n");
     ask(READ_TWO "]");
     goes_on();
     votes(2, VOTE_DONE);
@@ -373,7 +341,7 @@ static void a_read_validates_and_locks_below_level_16(void **state)
     trace_restart();
     votes(2, VOTE_DONE, .sum = {.code = KV_ETOOLARGE});
     assert_trace(
-        "#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
+        "#2 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
         "items, replaces more than 16777216 bytes, or gives a lease more than 256 "
         "keys; nothing was changed\n");
     step_size_set(0);
@@ -608,7 +576,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(the_votes_determine_the_outcome),
         CLIENT_TEST(a_decision_is_resent_until_acknowledged),
         CLIENT_TEST(missing_results_are_reported_as_lost),
-        CLIENT_TEST(a_read_validates_and_locks_below_level_16),
+        CLIENT_TEST(below_level_19_a_read_validates_in_a_second_round),
         CLIENT_TEST(a_recovered_decision_goes_to_groups_with_work),
         CLIENT_TEST(recognizes_attempts_of_older_terms),
         CLIENT_TEST(only_a_plain_read_goes_without_an_entry),

@@ -106,23 +106,6 @@ static void the_option_one_slot_refuses_keys_of_several_slots(void **state)
     assert_get(1, "A1", "100");
 }
 
-static void several_slots_wait_for_their_level(void **state)
-{
-    struct net *net = net_new(&(struct net_options){NODES, GROUPS, 3, {0}});
-    uint64_t before;
-
-    net->nodes[3].config.level_max = LEVEL_CROSS - 1;
-    net_start_ready(net);
-    net_run_ms(net, 500);
-    tags_find(net);
-    assert_has(run(1, txn("put A1 x put B1 x")), ", or run: kvctl cluster upgrade");
-    assert_has(run(2, txn("get A1 get a1")), "CROSS_SLOT");
-    before = entries();
-    assert_txn(2, "get A1", "then -");
-    assert_int_equal(entries(), before + 1); /* An old leader supports only this. */
-    *state = net;
-}
-
 static void a_compared_lock_is_of_the_first_slot(void **state)
 {
     unsigned long long token = lock_take("Bl");
@@ -265,8 +248,6 @@ REDIS_TESTS_MAIN(CROSS_TEST(results_come_in_the_order_of_the_request),
                  CROSS_TEST(slots_of_one_group_take_one_entry),
                  CROSS_TEST(only_reads_take_no_entry),
                  CROSS_TEST(the_option_one_slot_refuses_keys_of_several_slots),
-                 cmocka_unit_test_teardown(several_slots_wait_for_their_level,
-                                           teardown),
                  CROSS_TEST(a_compared_lock_is_of_the_first_slot),
                  CROSS_TEST(a_failure_in_any_group_changes_none),
                  CROSS_TEST(sizes_add_up_over_the_groups),

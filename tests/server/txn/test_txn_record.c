@@ -125,19 +125,6 @@ static void a_retried_getset_or_cas_has_its_value_or_fails(void **state)
     }
 }
 
-static void nothing_is_stored_below_the_feature_level(void **state)
-{
-    static const char *const texts[] = {"incr A1 1", "incr A1 1 incr B1 1"};
-
-    (void)state;
-    for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
-        the_net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
-        assert_has(run(1, once(texts[i], txn(texts[i]))), "then 10");
-        the_net->nodes[1].node->map.level = LEVEL_PROGRESS;
-        assert_lacks_values(run(1, once(texts[i], txn(texts[i]))));
-    }
-}
-
 static void a_retry_waits_for_a_part_that_only_reads(void **state)
 {
     struct rpc_request q = once("", txn("incr A1 1 get B1"));
@@ -386,7 +373,6 @@ int main(int argc, char **argv)
         CROSS_TEST(every_verb_is_repeated_after_changes_and_restarts),
         CROSS_TEST(a_retry_has_all_results_up_to_the_limit_or_fails),
         CROSS_TEST(a_retried_getset_or_cas_has_its_value_or_fails),
-        CROSS_TEST(nothing_is_stored_below_the_feature_level),
         CROSS_TEST(a_retry_waits_for_a_part_that_only_reads),
         CROSS_TEST(results_survive_the_loss_of_a_participants_reply),
         MACHINE_TEST(a_result_is_returned_only_for_its_own_operation),

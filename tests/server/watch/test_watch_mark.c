@@ -537,27 +537,6 @@ static void a_revision_may_exceed_a_response(void **state)
     step_size_set(0);
 }
 
-static void below_level_17_such_a_revision_ends_a_relay(void **state)
-{
-    struct net *net = net_new(&(struct net_options){1, 2, 1, {0}});
-    struct cache cache;
-
-    *state = net;
-    step_size_set(UINT32_MAX);
-    net->nodes[1].config.level_max = LEVEL_PROGRESS;
-    net_start_ready(net);
-    net_run_ms(net, 1000);
-    large_write(net, 5);
-    (void)snprintf(
-        cache.pos, POS_BYTES, "%s",
-        web_field(web_call(net, net_connect(net, 1), "kv.range", "{'prefix':'x/'}"),
-                  "token"));
-    large_append(net, 5);
-    cache_poll(net, &cache, 1, "");
-    assert_non_null(strstr(web_hear(net, cache.client), "'error':'COMPACTED'"));
-    step_size_set(0);
-}
-
 /* With a step size of 3, the feed keeps both notifications of five deletions, and only
  * the last ones of forty. One reader stays, and one joins afterwards. */
 static void no_reader_of_a_feed_misses_a_part_of_a_revision(void **state)
@@ -763,8 +742,6 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  ALONE_TEST(no_mark_splits_a_revision_of_several_notifications),
                  ALONE_TEST(no_reader_of_a_feed_misses_a_part_of_a_revision),
                  ALONE_TEST(a_revision_may_exceed_a_response),
-                 cmocka_unit_test_teardown(below_level_17_such_a_revision_ends_a_relay,
-                                           teardown),
                  ALONE_TEST(bad_options_and_positions_are_refused),
                  MANY_TEST(further_watches_and_polls_use_the_feed),
                  MANY_TEST(many_prefixes_share_few_feeds_and_miss_nothing),
