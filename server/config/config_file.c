@@ -154,7 +154,8 @@ int config_ini_parse(const char *text, size_t len, const char *name, struct conf
 
     buf_init(&lines, 2 * len + 1);
     if (!parse_decode(kv_bytes(text, len), &lines)) {
-        rc = config_fail(cause, sizeof cause, "not a text file");
+        rc = config_fail(cause, sizeof cause, "%s",
+                         parse_text_fault(kv_bytes(text, len)));
     } else if (lines.error != 0 || room == NULL) {
         rc = config_fail(cause, sizeof cause, "cannot be read: out of memory");
     }

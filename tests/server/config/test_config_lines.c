@@ -266,7 +266,8 @@ static void each_invalid_line_of_a_file_has_its_error_message(void **state)
     }
     assert_string_equal(config.data_dir, "a");
     assert_string_equal(config.node.zone, "c");
-    assert_string_equal(ini("id = 1\0\0\0\1", 10), "f:1: not a text file");
+    assert_string_equal(ini("id = 1\0\0\0\1", 10),
+                        "f:1: it has a NUL byte; save it as UTF-8 text");
     snprintf(text, sizeof text, "1=a\n2=%0*d", CONFIG_CLUSTER_BYTES - 7, 0);
     assert_string_equal(ini(text, strlen(text)), "");
     assert_int_equal(strlen(config.cluster), CONFIG_CLUSTER_BYTES - 1);
