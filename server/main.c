@@ -287,51 +287,6 @@ static int kvd_store_open_old(struct kvd *k)
     return uv_store_open(&k->opener, &k->store);
 }
 
-/* The cluster's feature level, as far as this directory knows. A map that cannot be
- * read counts as a new one. */
-static uint32_t level_stored(struct store *s)
-{
-    struct map *map = kv_mem_zalloc(sizeof *map);
-    int rc = map == NULL ? KV_ENOMEM : rescue_report_map_read(s, true, map);
-    uint32_t level = rc == 0              ? map->level
-                     : rc == KV_ENOTFOUND ? (uint32_t)LEVEL_FIRST
-                                          : (uint32_t)LEVEL_NEWEST;
-
-    kv_mem_free(map);
-    return level;
-}
-
-/* Hands the data directory back to kvd 0.1.0. 0 or an exit status. */
-static int kvd_go_back(struct kvd *k)
-{
-    struct store *s;
-    uint32_t level;
-    int rc = kvd_store_open_old(k);
-
-    if (rc != 0) {
-        return rc;
-    }
-    level = level_stored(k->store);
-    if (level > LEVEL_FIRST) {
-        fprintf(
-            stderr,
-            "kvd: %s is unchanged: its cluster is at feature level %u, which kvd 0.1.0 "
-            "cannot read; kvctl cluster upgrade cannot be undone\n",
-            k->config.data_dir, level);
-        return UV_ENV_EXIT_DATA;
-    }
-    s = k->store;
-    k->store = NULL;
-    rc = store_close_as_v1(s);
-    if (rc != 0) {
-        fprintf(stderr, "kvd: %s is unchanged: %s%s\n", k->config.data_dir,
-                kv_err_text(rc), rc == KV_ENOSPACE ? "; free some disk space" : "");
-        return UV_ENV_EXIT_DATA;
-    }
-    fprintf(stderr, "kvd: %s is ready for kvd 0.1.0\n", k->config.data_dir);
-    return 0;
-}
-
 /* Prints what the data directory holds. 0 or an exit status. */
 static int kvd_report(struct kvd *k)
 {
@@ -459,12 +414,6 @@ static int kvd_declare(struct kvd *k, enum config_action action)
                 "kvd: %s is declared restored; do the same on all other restored nodes "
                 "before you start any\n",
                 dir);
-    }
-    if (level_stored(k->store) < LEVEL_INITIAL_REV) {
-        fprintf(stderr,
-                "kvd: revisions cannot jump below feature level %d, so fencing tokens "
-                "may be reused; see docs/recovery.md\n",
-                LEVEL_INITIAL_REV);
     }
     return 0;
 }
@@ -737,8 +686,6 @@ static int kvd_do(struct kvd *k, enum config_action action)
         return kvd_check(k);
     case CONFIG_VERIFY:
         return uv_store_verify(&k->opener);
-    case CONFIG_BACK:
-        return kvd_go_back(k);
     case CONFIG_REPORT:
         return kvd_report(k);
     case CONFIG_RESCUE:

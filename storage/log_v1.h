@@ -1,4 +1,4 @@
-/* storage/log_v1.h - log format 1 (kvd 0.1.0): read to upgrade, written to downgrade.
+/* storage/log_v1.h - log format 1 (kvd 0.1.0): migrated at the first start.
  *
  * The log is a sequence of segment files, NUMBER.log. A segment's first sector holds
  * the magic, u64 number, u64 nonce and a u32 CRC32C of those. Frames (storage/frame.h)
@@ -26,10 +26,6 @@ KV_MUST_CHECK int log_v1_migrate(int log_fd, struct log_rows *rows,
 /* Returns true if kvd 0.1.0 has run on the segments since a migration or downgrade,
  * which is possible if a crash left both formats. `ix` indexes the current format. */
 bool log_v1_is_newer(int log_fd, struct log_index *ix);
-
-/* Writes the whole log as one segment. The current files stay authoritative until they
- * are deleted. Returns 0, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */
-KV_MUST_CHECK int log_v1_write(int log_fd, struct disklog *l);
 
 /* Deletes the segments in the data directory `dir_fd`. Call it only after the migrated
  * log is known to belong to this node. Returns 0 or KV_EIO. */

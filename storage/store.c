@@ -15,7 +15,6 @@
 #include "storage/datadir.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
-#include "storage/log_v1.h"
 #include "storage/recover.h"
 #include "storage/store_memory.h"
 
@@ -472,32 +471,4 @@ int store_seal(struct store *s)
     note_place_seal(lmdb_store_of(s));
     errno = 0;
     return disklog_seal(&lmdb_store_of(s)->log);
-}
-
-/* ---- the way back ---- */
-
-/* Deletes the new log; data.mdb first, as the old one counts without it. */
-static int log_delete(int log_fd)
-{
-    int rc = unlinkat(log_fd, "data.mdb", 0) == 0 && fsync(log_fd) == 0 ? 0 : KV_EIO;
-
-    (void)unlinkat(log_fd, "lock.mdb", 0);
-    (void)unlinkat(log_fd, NOTES_COPY_NAME, 0);
-    return rc == 0 ? journal_file_clear(log_fd, 0) : rc;
-}
-
-int store_close_as_v1(struct store *s)
-{
-    struct lmdb_store *ls = lmdb_store_of(s);
-    int log_fd = openat(ls->dir_fd, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc = log_fd < 0 ? KV_EIO : log_v1_write(log_fd, &ls->log);
-
-    store_free(ls);
-    if (rc == 0) {
-        rc = log_delete(log_fd);
-    }
-    if (log_fd >= 0) {
-        (void)close(log_fd);
-    }
-    return rc;
 }

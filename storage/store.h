@@ -514,11 +514,6 @@ KV_MUST_CHECK int store_check_files(struct store *s, const char *dir, char *out_
  * next store_open() needs the journal. */
 KV_MUST_CHECK int store_seal(struct store *s);
 
-/* The way back: closes the store and leaves its directory to kvd 0.1.0, which does not
- * know the log as it is written now. After an error the directory is as it was.
- * 0, KV_ENOSPACE, KV_ENOMEM, KV_EIO. */
-KV_MUST_CHECK int store_close_as_v1(struct store *s);
-
 /* Deletes the log and the state of a closed group, but keeps its term and vote. After a
  * crash, recover_group() finds it unchanged or completes it. For the checkpoint thread.
  * Returns 0, KV_ENOSPACE (call it again), or a fatal error. */

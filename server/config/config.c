@@ -16,7 +16,6 @@ enum {
     OPTION_CONFIG = 1000,
     OPTION_HELP,
     OPTION_VERSION,
-    OPTION_BACK,
     OPTION_REPORT,
     OPTION_RESCUE,
     OPTION_RESTORED,
@@ -36,7 +35,6 @@ static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
     {"config", required_argument, NULL, OPTION_CONFIG},
     {"help", no_argument, NULL, OPTION_HELP},
     {"version", no_argument, NULL, OPTION_VERSION},
-    {"back-to-0.1", no_argument, NULL, OPTION_BACK},
     {"report", no_argument, NULL, OPTION_REPORT},
     {"rescue", required_argument, NULL, OPTION_RESCUE},
     {"restored", no_argument, NULL, OPTION_RESTORED},
@@ -66,11 +64,10 @@ static void options_fill(struct option options[OPTIONS_COUNT])
 
 /* The options that work on a stopped node's data directory, by action. */
 static const char *const offline_usages[] = {
-    [CONFIG_BACK] = "--back-to-0.1",        [CONFIG_REPORT] = "--report",
-    [CONFIG_RESCUE] = "--rescue PLAN",      [CONFIG_RESTORED] = "--restored",
-    [CONFIG_TRUSTED] = "--trusted",         [CONFIG_CLONE] = "--clone NAME",
-    [CONFIG_STANDALONE] = "--standalone",   [CONFIG_VERIFY] = "--verify",
-    [CONFIG_DUMP_LOG] = "--dump-log GROUP",
+    [CONFIG_REPORT] = "--report",     [CONFIG_RESCUE] = "--rescue PLAN",
+    [CONFIG_RESTORED] = "--restored", [CONFIG_TRUSTED] = "--trusted",
+    [CONFIG_CLONE] = "--clone NAME",  [CONFIG_STANDALONE] = "--standalone",
+    [CONFIG_VERIFY] = "--verify",     [CONFIG_DUMP_LOG] = "--dump-log GROUP",
 };
 
 static int dump_group_read(const char *value, struct config *c, char *error,
@@ -98,9 +95,9 @@ static int offline_read(int option, const char *value, struct config *c,
                         enum config_action *action, char *error, size_t error_bytes)
 {
     enum config_action wanted =
-        CONFIG_BACK + (enum config_action)(option - OPTION_BACK);
+        CONFIG_REPORT + (enum config_action)(option - OPTION_REPORT);
 
-    if (*action >= CONFIG_BACK && *action != wanted &&
+    if (*action >= CONFIG_REPORT && *action != wanted &&
         KV_MAX(*action, wanted) >= CONFIG_RESTORED) {
         return config_fail(error, error_bytes,
                            "%s cannot be combined with %s; omit one",
@@ -126,7 +123,7 @@ static int offline_read(int option, const char *value, struct config *c,
     return 0;
 }
 
-_Static_assert(OPTION_DUMP_LOG - OPTION_BACK == CONFIG_DUMP_LOG - CONFIG_BACK,
+_Static_assert(OPTION_DUMP_LOG - OPTION_REPORT == CONFIG_DUMP_LOG - CONFIG_REPORT,
                "options and actions have the same order");
 
 /* Sets a key. The last of several values wins, but for a list that would silently drop
@@ -176,7 +173,7 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
             *action = option == OPTION_MAN ? CONFIG_MAN : CONFIG_MAN_FILE;
         } else if (option == OPTION_CHECK) {
             c->is_check = true;
-        } else if (option >= OPTION_BACK && option <= OPTION_DUMP_LOG) {
+        } else if (option >= OPTION_REPORT && option <= OPTION_DUMP_LOG) {
             rc = offline_read(option, optarg == NULL ? "" : optarg, c, action, error,
                               error_bytes);
         } else if (option == OPTION_CONFIG) {

@@ -75,7 +75,6 @@ enum config_action {
     CONFIG_MAN_FILE, /* --man-conf: kvd.conf(5), exit 0. */
     CONFIG_CHECK,    /* --check: could it start? (server/admin/preflight.h) */
     /* For a stopped node; only --data-dir has to be given: */
-    CONFIG_BACK, /* --back-to-0.1: rewrite the data directory, exit 0. */
     /* --report: print what it holds (server/cluster/rescue_report.h), exit 0. */
     CONFIG_REPORT,
     CONFIG_RESCUE,     /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */

@@ -59,9 +59,6 @@ static const struct {
      "stopped node without changing it, one line per entry with keys but no values, "
      "and exit: with 0, 1 if entries are damaged or unknown, 2 if the node has no such "
      "group, or 7 if the log cannot be read"},
-    {"back-to-0.1", "",
-     "convert the data directory of a stopped node to the format of kvd 0.1.0, and "
-     "exit"},
     {"report", "",
      "print a report on the data directory of a stopped node for kvctl rescue, and "
      "exit"},

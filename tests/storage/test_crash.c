@@ -24,6 +24,7 @@
 #include "storage/lmdb_store.h"
 #include "tests/lib/fault_image.h"
 #include "tests/lib/fault_sample.h"
+#include "tests/lib/log_v1_writer.h"
 #include "tests/lib/mem_store.h"
 #include "tests/lib/store_dir.h"
 #include "tests/lib/store_model.h"

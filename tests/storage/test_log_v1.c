@@ -1,4 +1,4 @@
-/* tests/storage/test_log_v1.c - migration from and downgrade to log format 1. */
+/* tests/storage/test_log_v1.c - migration from log format 1. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,6 +13,7 @@
 #include "common/base/step_size.h"
 #include "storage/frame.h"
 #include "tests/lib/fault_script.h"
+#include "tests/lib/log_v1_writer.h"
 #include "tests/lib/store_dir.h"
 #include "tests/lib/store_model.h"
 
@@ -33,8 +34,8 @@ static uint32_t files_in(const char *dir)
     return count;
 }
 
-/* Downgrades and migrates after each step of a workload. */
-static void downgrade_and_migration_change_nothing(void **state)
+/* Writes format 1 and migrates it after each step of a workload. */
+static void a_migration_changes_nothing(void **state)
 {
     struct fault_script script;
     char dir[STORE_DIR_BYTES];
@@ -288,7 +289,7 @@ static void damage_to_an_old_log_stays_local(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(downgrade_and_migration_change_nothing),
+        cmocka_unit_test(a_migration_changes_nothing),
         cmocka_unit_test(a_newer_format_1_log_is_not_deleted),
         cmocka_unit_test(an_old_log_that_was_cut_is_refused_with_a_reason),
         cmocka_unit_test(damage_to_an_old_log_stays_local),

@@ -1,7 +1,8 @@
 /* tests/storage/test_store_open.c - the exact messages of store_open(), detection of a
- * full store, and downgrades with failing system calls. */
+ * full store, and logs of format 1. */
 #include "tests/lib/fault_interpose.h"
 
+#include "tests/lib/log_v1_writer.h"
 #include "tests/lib/store_fixture.h"
 
 #include <linux/magic.h>
@@ -618,35 +619,15 @@ static void has_entries(struct context *l, raft_index hole)
     }
 }
 
-/* Uses one frame per entry; a hole must stay a hole. */
-static void a_downgrade_may_fail_at_any_call(void **state)
+static void a_hole_in_an_old_log_stays_a_hole(void **state)
 {
     struct context *l = *state;
-    bool has_failed = true;
 
-    step_size_set(1);
-    for (uint64_t n = 1; has_failed; n++) {
-        const char *call;
-        int rc;
-
-        started(l);
-        log_damage_entry(l->s, GROUP, 2);
-        fault_io_begin(l->dir);
-        fault_io_fail(n, EIO);
-        rc = store_close_as_v1(l->s);
-        l->s = NULL;
-        call = fault_io_failed();
-        has_failed = call[0] != 0;
-        assert_true(rc == (has_failed ? KV_EIO : 0) || strcmp(call, "unlinkat") == 0);
-        assert_int_equal(size_at(l->top.fd, "d/log/new"), -1);
-        if (!has_failed) { /* Header, heads, two entries, an unwritten sector. */
-            assert_int_equal(size_at(l->top.fd, "d/log/0000000000000001.log"), 5 * 512);
-            assert_int_equal(size_at(l->top.fd, "d/log/lock.mdb"), -1);
-        }
-        fault_io_begin("");
-        has_entries(l, 2);
-    }
-    step_size_set(0);
+    started(l);
+    log_damage_entry(l->s, GROUP, 2);
+    assert_int_equal(store_close_as_v1(l->s), 0);
+    l->s = NULL;
+    has_entries(l, 2);
 }
 
 /* Splits a segment into one file per frame, and adds an incomplete file. */
@@ -742,7 +723,7 @@ int main(int argc, char **argv)
         CASE(each_loss_of_the_state_has_its_message),
         CASE(a_journal_is_a_sixteenth_of_quota_and_disk),
         CASE(full_means_over_quota_or_out_of_space),
-        CASE(a_downgrade_may_fail_at_any_call),
+        CASE(a_hole_in_an_old_log_stays_a_hole),
         CASE(old_files_count_in_the_order_of_their_numbers),
         CASE(each_defect_of_an_old_file_has_its_message),
     };

@@ -754,16 +754,6 @@ static void help_and_version_win_over_mistakes_elsewhere(void **state)
     assert_non_null(strstr(text, "--initial-cluster ID=HOST:CLIENTPORT:PEERPORT"));
 }
 
-static void going_back_needs_the_directory_only(void **state)
-{
-    (void)state;
-    assert_int_equal(PARSE("--data-dir", "/d", "--back-to-0.1"), 0);
-    assert_int_equal(action, CONFIG_BACK);
-    assert_string_equal(config.data_dir, "/d");
-    FAILS("--data-dir is missing", "--back-to-0.1");
-    FAILS("--groups", "--data-dir", "d", "--back-to-0.1", "--groups", "nonsense");
-}
-
 static void a_rescue_needs_the_directory_only(void **state)
 {
     (void)state;
@@ -827,7 +817,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(timers_and_replicas_must_fit),
         cmocka_unit_test(mistyped_flags_get_a_hint),
         cmocka_unit_test(help_and_version_win_over_mistakes_elsewhere),
-        cmocka_unit_test(going_back_needs_the_directory_only),
         cmocka_unit_test(a_check_needs_all_that_a_start_needs),
         cmocka_unit_test(a_rescue_needs_the_directory_only),
     };

@@ -13,11 +13,10 @@
 #define HEAD   " 2026-12-21 \"kvd " KV_VERSION_STRING "\"\n.nh\n.ad l\n.SH NAME\n"
 
 static const char *const flags[][2] = {
-    {"config", "FILE"},      {"check", ""},       {"verify", ""},
-    {"dump-log", "GROUP"},   {"back-to-0.1", ""}, {"report", ""},
-    {"rescue", "PLAN"},      {"restored", ""},    {"trusted", ""},
-    {"clone", "NAME"},       {"standalone", ""},  {"man, --man-conf", ""},
-    {"help, --version", ""},
+    {"config", "FILE"},    {"check", ""},           {"verify", ""},
+    {"dump-log", "GROUP"}, {"report", ""},          {"rescue", "PLAN"},
+    {"restored", ""},      {"trusted", ""},         {"clone", "NAME"},
+    {"standalone", ""},    {"man, --man-conf", ""}, {"help, --version", ""},
 };
 
 static char text[32768];
