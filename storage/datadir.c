@@ -18,7 +18,7 @@
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/listing.h"
-#include "storage/log_v1.h"
+#include "storage/legacy/log_v1.h"
 #include "storage/meta.h"
 
 enum {

@@ -106,7 +106,7 @@ struct disklog_options {
 
 /* ---- open and close ---- */
 
-/* Opens or creates log/, and migrates a log of format 1 (storage/log_v1.h). On failure,
+/* Opens or creates log/, and migrates a log of format 1 (legacy/log_v1.h). On failure,
  * *out_reason is a string, possibly empty, that lives as long as `l`. Returns 0,
  * KV_EDAMAGED (a term or vote may be lost; the reason names the file), KV_ELOST,
  * KV_EFORMAT, KV_ENOSPACE, KV_ENOMEM or KV_EIO. */

@@ -22,7 +22,7 @@
 #include "storage/disklog.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
-#include "storage/log_v1.h"
+#include "storage/legacy/log_v1.h"
 
 enum {
     LOG_PATH_BYTES = 4096,

@@ -7,7 +7,7 @@
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_store.h"
-#include "storage/log_v1.h"
+#include "storage/legacy/log_v1.h"
 #include "storage/meta.h"
 
 static const char identity_key[] = "identity";

@@ -16,7 +16,7 @@
 #include "storage/file.h"
 #include "storage/lmdb_check.h"
 #include "storage/lmdb_store.h"
-#include "storage/log_v1.h"
+#include "storage/legacy/log_v1.h"
 #include "storage/meta.h"
 
 static const char log_file[] = "log/data.mdb";

@@ -1,5 +1,5 @@
-/* storage/log_v1.c - migrates the log from format 1. */
-#include "storage/log_v1.h"
+/* storage/legacy/log_v1.c - migrates the log from format 1. */
+#include "storage/legacy/log_v1.h"
 
 #include <errno.h>
 #include <fcntl.h>

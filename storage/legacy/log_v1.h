@@ -1,4 +1,4 @@
-/* storage/log_v1.h - log format 1 (kvd 0.1.0): migrated at the first start.
+/* storage/legacy/log_v1.h - log format 1 (kvd 0.1.0): migrated at the first start.
  *
  * The log is a sequence of segment files, NUMBER.log. A segment's first sector holds
  * the magic, u64 number, u64 nonce and a u32 CRC32C of those. Frames (storage/frame.h)
@@ -7,8 +7,8 @@
  * by a crash. A segment's first frame has the heads of all groups and the identity.
  *
  * Threads: the thread that opens the store. */
-#ifndef KV_STORAGE_LOG_V1_H
-#define KV_STORAGE_LOG_V1_H
+#ifndef KV_STORAGE_LEGACY_LOG_V1_H
+#define KV_STORAGE_LEGACY_LOG_V1_H
 
 #include "storage/disklog.h"
 
