@@ -376,10 +376,3 @@ groups:
       summary: "{{ $labels.instance }} is waiting to form or join its cluster"
       action: "kvctl check on that node"
 
-  - alert: KvdTrustDataSet
-    expr: kvd_trust_data * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1
-    for: 15m
-    labels: {severity: ticket}
-    annotations:
-      summary: "{{ $labels.instance }} trusts any copy of its data directory"
-      action: "remove trust-data from the settings and restart the node"

@@ -552,7 +552,6 @@ tests:
   - {series: 'kvd_connections_limit{instance="s1"}', values: '100x40'}
   - {series: 'kvd_spare_nodes{cluster="e",instance="s1"}', values: '0x40'}
   - {series: 'kvd_waiting{instance="n1"}', values: '0 1 0x17 1x20'}
-  - {series: 'kvd_trust_data{instance="n1"}', values: '0 1 0x17 1x20'}
   alert_rule_test:
   - {eval_time: 1m, alertname: KvdConnectionsHigh, exp_alerts: []}
   - {eval_time: 19m, alertname: KvdConnectionsHigh, exp_alerts: []}
@@ -581,12 +580,3 @@ tests:
       exp_annotations:
         summary: "n1 is waiting to form or join its cluster"
         action: "kvctl check on that node"
-  - {eval_time: 1m, alertname: KvdTrustDataSet, exp_alerts: []}
-  - {eval_time: 19m, alertname: KvdTrustDataSet, exp_alerts: []}
-  - eval_time: 40m
-    alertname: KvdTrustDataSet
-    exp_alerts:
-    - exp_labels: {severity: ticket, cluster: c, instance: n1}
-      exp_annotations:
-        summary: "n1 trusts any copy of its data directory"
-        action: "remove trust-data from the settings and restart the node"

@@ -103,7 +103,6 @@ struct node_config {
     bool wants_to_lead;          /* --lead; see server/cluster/balance.h. */
     bool disable_scripts;        /* --disable-scripts: this node runs no Lua code. */
     bool disable_indirect_links; /* It neither uses nor carries tunnels. */
-    bool trust_data;             /* Each suspected start counts as after --trusted. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
                            * not as server/apply/initial_rev.h says. */

@@ -171,7 +171,6 @@ struct diag {
     uint64_t epoch;
     uint64_t uptime_ms;
     const char *waiting;   /* Why the node does not serve: "CONDITION; REMEDY". */
-    bool trusts_data;      /* --trust-data */
     bool bootstraps_alone; /* With its flags and an empty data directory. */
     bool refuses_scripts;
     bool is_stopping;

@@ -219,11 +219,6 @@ static bool sees_differences(const struct diag *f)
     return f->differing > 0;
 }
 
-static bool trusts_data(const struct diag *f)
-{
-    return f->trusts_data;
-}
-
 static bool never_scrubs(const struct diag *f)
 {
     return f->scrub_bytes_per_s == 0;
@@ -617,11 +612,6 @@ void health_of_machines(struct checker *j)
     }
     of_spare_connections(j);
     of_scripts(j);
-    add_for_nodes(
-        j, (struct topic){HEALTH_WARN, "trust-data", 0}, trusts_data,
-        "--trust-data is set, so an older copy of the data directory would give up "
-        "the writes of absent nodes",
-        "remove the setting and restart the node");
     health_ok(j, "disk-full", "disks %u %% full", full);
     for (size_t i = 0; i < KV_ARRAY_COUNT(obstacles); i++) {
         add_for_nodes(j, obstacles[i].topic, obstacles[i].matches, obstacles[i].what,

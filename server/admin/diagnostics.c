@@ -342,7 +342,6 @@ static void own_fill(struct builder *m, struct diag *f)
                        .epoch = n->map.epoch,
                        .uptime_ms = n->now_ms - n->start_ms,
                        .waiting = n->waiting_for,
-                       .trusts_data = n->config.trust_data,
                        .bootstraps_alone = standalone_would_bootstrap(&n->config),
                        .refuses_scripts = n->config.disable_scripts,
                        .is_stopping = n->phase == NODE_STOPPING,

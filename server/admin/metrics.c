@@ -319,8 +319,6 @@ static void write_disk(struct node *n, struct buf *b)
            "Duration of Raft log commits, including the wait for the disk thread.");
     line(b, "kvd_log_commit_duration_seconds_sum %.6f", seconds(d.log_us_total));
     line(b, "kvd_log_commit_duration_seconds_count %" PRIu64, d.log_jobs);
-    counter(b, "log_loop_commits_total", 0,
-            "Deprecated and always 0: the disk thread writes every commit.");
     counter(b, "log_writes_total", d.log_writes,
             "Per-group writes included in Raft log commits.");
     counter(b, "log_records_total", d.log_records, "Raft log entries written.");
@@ -389,9 +387,6 @@ static void write_condition(struct node *n, struct buf *b)
           "Replicas on this node that are damaged and not yet repaired.");
     gauge(b, "rollback_suspected", rollback_detect_is_suspected(n),
           "1 if this node does not vote, because its data may be an older copy.");
-    gauge(b, "trust_data", n->config.trust_data,
-          "1 if --trust-data is set, which trusts a copied data directory at every "
-          "start.");
     gauge(b, "waiting", n->waiting_for[0] != '\0',
           "1 if this node does not serve, because it is waiting for its cluster.");
     gauge(b, "twins", twins,

@@ -171,19 +171,7 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
         return KV_ENOMEM;
     }
     note_read(n->store, f);
-    if (n->config.trust_data) {
-        f->dirty = f->dirty || f->is_suspected;
-        f->is_trusted = f->is_suspected;
-        if (f->claim != ROLLBACK_CERTAIN) {
-            f->claim = ROLLBACK_NONE;
-        }
-        node_log(
-            n, LOG_WARN,
-            "node=%u data=trusted why=\"--trust-data\" text=\"if this data directory "
-            "is an older copy, the writes of absent nodes are given up\" "
-            "next=\"remove the setting; kvd --trusted trusts a copy once\"",
-            n->config.id);
-    } else if (f->is_suspected && !f->is_trusted) {
+    if (f->is_suspected && !f->is_trusted) {
         node_log(
             n, LOG_WARN,
             "node=%u data=copied text=\"%s; this node cannot vote until it has reached "
@@ -328,8 +316,8 @@ void rollback_detect_is_older(struct node *n)
     f->is_suspected = true;
     f->read.is_done = false;
     f->dirty = true;
-    f->is_trusted = n->config.trust_data;
-    claim_set(n, f, f->is_trusted ? f->claim : KV_MAX(f->claim, ROLLBACK_SUSPECTED));
+    f->is_trusted = false;
+    claim_set(n, f, KV_MAX(f->claim, ROLLBACK_SUSPECTED));
     rollback_detect_review(n);
     node_log(
         n, LOG_WARN,

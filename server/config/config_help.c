@@ -34,8 +34,8 @@ static const struct roff_row topics[] = {
     {"election-timeout-ms", "Raft"},
     {"max-connections", "Limits and timeouts"},
     {"quota-bytes", "Storage"},
-    {"trust-data", "Recovery"},
-    {"partition-file", "Fault testing"},
+    {"keep-damaged-state", "Recovery"},
+    {"heartbeat-ms", "Tuning and tests"},
 };
 
 /* Flags that a configuration file cannot contain. */

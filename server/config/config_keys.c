@@ -87,12 +87,6 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "a follower starts an election after one to two times this long without a "
      "message from its leader; default 200 ms, or four times the round-trip time to "
      "the farthest voting node if that is longer"},
-    {"heartbeat-ms", CONFIG_MS, AT(node.heartbeat_ms), 5, 30000, "MS",
-     "interval between a leader's heartbeats; at most half of --election-timeout-ms; "
-     "default 50 ms"},
-    {"log-window", CONFIG_U32, AT(node.log_window), 16, 100000000, "N",
-     "number of applied log entries at which a group compacts its log; a follower "
-     "that lags behind the retained entries needs a snapshot; default 32768"},
     {"log-bytes", CONFIG_U64, AT(node.log_bytes_max), 64 * 1024, 1024 * GIB, "BYTES",
      "size at which a group compacts its log, if that comes before --log-window; "
      "default 128M"},
@@ -108,15 +102,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",
      "deadline of Redis commands; keep it shorter than the Redis clients' own "
      "timeout; default 1500 ms"},
-    {"slow-ms", CONFIG_MS, AT(slow_ms), 100, 3600000, "MS",
-     "close a client or peer connection that reads none of its pending output for "
-     "this long; default 30000 ms"},
     {"quota-bytes", CONFIG_U64, AT(quota_bytes), 0, 1024 * GIB, "BYTES",
      "size of the Raft log or of the state at which writes other than deletes are "
      "rejected; default 7/8 of --map-bytes"},
-    {"map-bytes", CONFIG_U64, AT(map_bytes), 0, 1024 * GIB, "BYTES",
-     "size of the LMDB memory maps of the Raft log and of the state, each; reserves "
-     "address space, not disk space; default 48G"},
     {"journal-bytes", CONFIG_U64, AT(journal_bytes), 1024 * 1024, 64 * GIB, "BYTES",
      "size of the write-ahead journal in front of LMDB, at least 1M; 0 commits every "
      "write directly to LMDB, which is slower; default: unchanged in an existing data "
@@ -129,29 +117,12 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "disk space for recent changes, from which watches resume; includes deleted and "
      "overwritten values; 0 keeps changes in memory only; default 256M, or less on a "
      "small disk"},
-    {"delta-bytes", CONFIG_SIZE, AT(node.delta_bytes_max), 64 * 1024, 16 * GIB, "BYTES",
-     "size of the applied changes that a group holds in memory before a checkpoint; "
-     "an explicit value may exceed --memory-bytes; default 16M, or less to stay "
-     "within --memory-bytes"},
-    {"checkpoint-ms", CONFIG_MS, AT(node.checkpoint_ms_max), 10, 3600000, "MS",
-     "time after which a group's changes are due for a checkpoint, which waits at "
-     "most as long again for those of other nodes; 64K of changes are due when the "
-     "group has been idle for 1/30 of this; default 30000 ms"},
-    {"cold-bytes", CONFIG_U64, AT(node.cold_bytes_min), 0, 1024 * GIB, "BYTES",
-     "size of the state above which reads check the page cache first, and fetch "
-     "missing pages in the background; default 256M, or 1/4 of the memory limit if "
-     "that is less"},
     {"scrub-bytes-per-s", CONFIG_U64, AT(node.scrub_bytes_per_s), 0, 16 * GIB, "BYTES",
      "bytes per second at which the scrubber verifies stored data in the background; "
      "0 disables it; default 8M"},
-    {"scrub-pause-s", CONFIG_S, AT(node.scrub_pause_s), 0, 30 * 86400, "S",
-     "pause between two passes of the scrubber over all stored data; default 600 s"},
     {"network-disk", CONFIG_SWITCH, AT(network_disk), 0, 0, "",
      "allow creating the data directory on NFS, SMB or another network file system, "
      "where fsync may not be durable; default off"},
-    {"trust-data", CONFIG_SWITCH, AT(node.trust_data), 0, 0, "",
-     "apply --trusted at each start that suspects a rollback, which can give up the "
-     "writes of absent nodes; use the command --trusted instead; default off"},
     {"keep-damaged-state", CONFIG_SWITCH, AT(keep_damaged_state), 0, 0, "",
      "use a damaged state file as far as it is readable, if the other replicas are "
      "lost too; default: the state is rebuilt from the other replicas"},
@@ -162,6 +133,32 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"first-rev", CONFIG_REV, AT(node.first_rev), 0, (uint64_t)1 << 52, "N",
      "start a new cluster's revisions above N, if kvctl restore asks for it; must be "
      "the same on every node; default: derived from the clock"},
+    {"heartbeat-ms", CONFIG_MS, AT(node.heartbeat_ms), 5, 30000, "MS",
+     "interval between a leader's heartbeats; at most half of --election-timeout-ms; "
+     "default 50 ms"},
+    {"slow-ms", CONFIG_MS, AT(slow_ms), 100, 3600000, "MS",
+     "close a client or peer connection that reads none of its pending output for "
+     "this long; default 30000 ms"},
+    {"checkpoint-ms", CONFIG_MS, AT(node.checkpoint_ms_max), 10, 3600000, "MS",
+     "time after which a group's changes are due for a checkpoint, which waits at "
+     "most as long again for those of other nodes; 64K of changes are due when the "
+     "group has been idle for 1/30 of this; default 30000 ms"},
+    {"delta-bytes", CONFIG_SIZE, AT(node.delta_bytes_max), 64 * 1024, 16 * GIB, "BYTES",
+     "size of the applied changes that a group holds in memory before a checkpoint; "
+     "an explicit value may exceed --memory-bytes; default 16M, or less to stay "
+     "within --memory-bytes"},
+    {"cold-bytes", CONFIG_U64, AT(node.cold_bytes_min), 0, 1024 * GIB, "BYTES",
+     "size of the state above which reads check the page cache first, and fetch "
+     "missing pages in the background; default 256M, or 1/4 of the memory limit if "
+     "that is less"},
+    {"scrub-pause-s", CONFIG_S, AT(node.scrub_pause_s), 0, 30 * 86400, "S",
+     "pause between two passes of the scrubber over all stored data; default 600 s"},
+    {"log-window", CONFIG_U32, AT(node.log_window), 16, 100000000, "N",
+     "number of applied log entries at which a group compacts its log; a follower "
+     "that lags behind the retained entries needs a snapshot; default 32768"},
+    {"map-bytes", CONFIG_U64, AT(map_bytes), 0, 1024 * GIB, "BYTES",
+     "size of the LMDB memory maps of the Raft log and of the state, each; reserves "
+     "address space, not disk space; default 48G"},
     {"partition-file", CONFIG_PATH, AT(partition_file), 1, CONFIG_PATH_BYTES - 1,
      "FILE",
      "for tests only: poll FILE for cuts, one per line, and discard the traffic of the "

@@ -60,10 +60,11 @@ check_contents() {
 for i in 1 2 3; do
   mkdir -p "$CLUSTER_DIR/n$i"
   mv "$data/n$i" "$CLUSTER_DIR/n$i/data"
+  # Unpacked directories are copies, after which watches resume only if they are trusted.
+  [ "$release" = 0.2.0 ] || must "$BIN/kvd" --data-dir "$CLUSTER_DIR/n$i/data" --trusted
 done
 echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
-# Unpacked directories are copies, after which watches resume only with --trust-data.
-KVD_ARGS+=$([ "$release" = 0.2.0 ] || echo " --trust-data") ok "three nodes start on the data directories" up 3
+ok "three nodes start on the data directories" up 3
 ok "one prepared transaction commits and one aborts, each atomically" requests pending
 ok "keys, locks, fencing tokens and sessions are as they were" requests requests
 slot_counts() { grep -oE '"id":[0-9]+,"slots":[0-9]+'; }

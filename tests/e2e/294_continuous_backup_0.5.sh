@@ -30,7 +30,8 @@ is "it lists its points" "${points[*]}" listed
 mkdir -p "$CLUSTER_DIR/n1"
 mv "$work/n1" "$CLUSTER_DIR/n1/data"
 echo "1 3 $PORT_BASE" > "$CLUSTER_DIR/params"
-KVD_ARGS=--trust-data must up 1
+must "$BIN/kvd" --data-dir "$CLUSTER_DIR/n1/data" --trusted
+must up 1
 follow_begin resumed --every 100ms
 ok "it gets more points" points_go_on resumed
 follow_end resumed

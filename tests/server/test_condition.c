@@ -169,12 +169,6 @@ static void restart(struct net *net, uint32_t node)
     net_run_ms(net, 3000);
 }
 
-static void trusting(struct net *net)
-{
-    net->nodes[SICK].config.trust_data = true;
-    restart(net, SICK);
-}
-
 static void crowd(struct net *net, uint32_t node, uint32_t limit, uint32_t clients)
 {
     net->nodes[node].config.max_connections = limit;
@@ -267,7 +261,6 @@ static void mend_machines(struct net *net)
 
 static void restart_plain(struct net *net)
 {
-    net->nodes[SICK].config.trust_data = false;
     restart(net, SICK);
 }
 
@@ -386,7 +379,6 @@ static const struct state_row {
     {"A restore has not completed", closed, "kvctl restore FILE", NULL},
     {"New certificate files were rejected", rejected, "copy tls.crt", mend_machines},
     {"Name lookups are slow", slow_lookups, "check the name servers", mend_machines},
-    {"`trust-data` is set", trusting, "remove the setting and restart", restart_plain},
     {"17 of a node's 20 connections are in use", one_crowded, "raise --max-connections",
      raise_limits},
     {"15 of 20 connections are in use on each node", all_crowded,

@@ -186,18 +186,6 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
         "0 ms, link 102 dials h1:101\n");
     assert_true(rollback_detect_is_suspected(self) && rollback_detect_is_stored(self));
-    fx.config.trust_data = true;
-    assert_int_equal(start_node(), 0);
-    assert_trace(
-        "warn: node=2 data=trusted why=\"--trust-data\" text=\"if this data "
-        "directory is an older copy, the writes of absent nodes are given up\" "
-        "next=\"remove the setting; kvd --trusted trusts a copy "
-        "once\"\n"
-        "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-        "0 ms, link 103 dials h1:101\n"
-        "0 ms, notes folder\n");
-    assert_true(rollback_detect_is_trusted(self));
-    assert_false(rollback_detect_would_suspect(mem_store_base(fx.store)));
 }
 
 static void the_data_dir_note_is_retried_on_a_full_disk(void **state)

@@ -385,7 +385,7 @@ static void each_metric_comes_from_its_module(void **state)
             "log_commit_duration_seconds_sum 2.500001 "
             "log_commit_duration_seconds_count 302 log_writes_total 303 "
             "log_records_total 304 log_written_bytes_total 305 log_queued_writes 306 "
-            "log_loop_commits_total 0 disk_no_space 1 scrubbed_bytes_total 311 "
+            "disk_no_space 1 scrubbed_bytes_total 311 "
             "scrub_rounds_total 312 damages_found_total 313 "
             "store_defrags_total 314 watches 321 watches_behind 322 "
             "watches_bytes 323 watch_events_total 324 watch_overflows_total 325 "

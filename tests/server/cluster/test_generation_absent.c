@@ -22,7 +22,7 @@ static void trust_begins_a_generation_only_if_it_is_needed(void **state)
     };
 
     (void)state;
-    for (size_t k = 0, i = 0; i < KV_ARRAY_COUNT(rows); i = ++k / 2) {
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         uint32_t count = (uint32_t)strlen(rows[i].all);
         uint64_t rev;
 
@@ -32,11 +32,7 @@ static void trust_begins_a_generation_only_if_it_is_needed(void **state)
         rev = rev_of(1);
         stop(rows[i].all);
         restore(rows[i].copied, false);
-        trust(k % 2 == 0 ? rows[i].copied : "");
-        EACH(id, rows[i].all)
-        {
-            net->nodes[id].config.trust_data = k % 2 == 1;
-        }
+        trust(rows[i].copied);
         start(rows[i].running);
         net_run_ms(net, 4000);
         assert_serves(rows[i].running, "old");

@@ -132,22 +132,6 @@ static void the_suspicion_survives_a_restart(void **state)
     net_free(net);
 }
 
-static void an_operator_can_clear_the_suspicion(void **state)
-{
-    struct net *net = only_one_knows(false);
-
-    (void)state;
-    net->nodes[3].config.trust_data = true;
-    assert_int_equal(net_start(net, 3), 0);
-    assert_int_equal(net_start(net, 2), 0);
-    assert_true(net_run_until(net, net_is_ready, NULL, 15000));
-    expect_all(net, 2, "old"); /* Hence this is never automatic. */
-    net_kill(net, 3);
-    assert_int_equal(net_start(net, 3), 0);
-    assert_int_equal(net_lines(net, "data=trusted"), 2);
-    net_free(net);
-}
-
 static void trust_applies_to_one_state_of_the_directory(void **state)
 {
     (void)state;
@@ -463,7 +447,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_suspicion_survives_a_restart),
         cmocka_unit_test(trust_applies_to_one_state_of_the_directory),
         cmocka_unit_test(peers_accept_a_trusted_copy_from_several_starts_ago),
-        cmocka_unit_test(an_operator_can_clear_the_suspicion),
         cmocka_unit_test(a_cluster_that_was_copied_as_a_whole_goes_on),
     };
 

@@ -78,8 +78,8 @@ static void topic(size_t i, bool is_roff)
         {"election-timeout-ms", "Raft"},
         {"max-connections", "Limits and timeouts"},
         {"quota-bytes", "Storage"},
-        {"trust-data", "Recovery"},
-        {"partition-file", "Fault testing"},
+        {"keep-damaged-state", "Recovery"},
+        {"heartbeat-ms", "Tuning and tests"},
     };
 
     for (size_t k = 0; k < KV_ARRAY_COUNT(topics); k++) {
