@@ -211,7 +211,7 @@ static bool is_led(struct net *net, void *ctx)
 
 static void one_node_of_three_is_enough(void **state)
 {
-    static const uint32_t levels[] = {LEVEL_NEWEST, LEVEL_FIRST};
+    static const uint32_t levels[] = {LEVEL_NEWEST, LEVEL_MIN};
     struct box *box = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(levels); i++) {
