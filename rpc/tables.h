@@ -5,8 +5,8 @@
  * and the tables of docs/protocol.md (`make docs`). rpc/msg.h includes this header.
  *
  * The column `since` is the feature level (rpc/feature_level.h) below which a node
- * refuses a request; see rpc_request_level(). It is 0 if every level has the feature,
- * or if the handler decides what happens at a lower level.
+ * refuses a request; see rpc_request_level(). It is 0 if LEVEL_MIN has the feature, or
+ * if the handler decides what happens at a lower level.
  *
  * Threads:  any.
  */
@@ -110,19 +110,19 @@
       "Further nodes to remove at the same time, such as `3,4`.")                      \
     X(restore, U64, 0, UINT64_MAX, 0, ABSENT,                                          \
       "The id with which the cluster was [closed](#cluster-changes).")                 \
-    X(fill, U64, 0, UINT64_MAX, LEVEL_PATTERNS, READS,                                 \
+    X(fill, U64, 0, UINT64_MAX, 0, READS,                                 \
       "A [fill token](#fill-tokens) that a get renews or releases, or that a put "     \
       "requires.")                                                                     \
-    X(fill_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PATTERNS, ABSENT,                       \
+    X(fill_ms, U32, 0, KV_OPTION_MS_MAX, 0, ABSENT,                       \
       "Requests a [fill token](#fill-tokens) that is valid for this long.")            \
-    X(early_ms, U32, 0, KV_TTL_MS_MAX, LEVEL_PATTERNS, ABSENT,                         \
+    X(early_ms, U32, 0, KV_TTL_MS_MAX, 0, ABSENT,                         \
       "With `fill_ms`: a key that expires within this time counts as a cache miss.")   \
-    X(under, LOCKS, 0, RPC_UNDER_MAX, LEVEL_PATTERNS, REFUSED,                         \
+    X(under, LOCKS, 0, RPC_UNDER_MAX, 0, REFUSED,                         \
       "For an acquire, the locks that the client keeps until it has this lock, for "   \
       "[deadlock detection](locks.md#deadlock-detection). For a write with `fence`, "  \
       "additional fencing tokens. For a keepalive, [further leases](#locks) to "       \
-      "renew, from feature level 18.")                                                 \
-    X(after, U64, 0, UINT64_MAX, LEVEL_PATTERNS, ABSENT,                               \
+      "renew.")                                                 \
+    X(after, U64, 0, UINT64_MAX, 0, ABSENT,                               \
       "The `last_token` that the client knows. The request waits for it to change.")   \
     X(hashes, BOOL, 0, 0, 0, ABSENT,                                                   \
       "Includes the hashes of secrets in `user.list`, for a backup.")                  \
@@ -137,55 +137,55 @@
       "that of a quorum read.")                                                        \
     X(one_slot, BOOL, 0, 0, 0, ABSENT,                                                 \
       "Fails with `CROSS_SLOT` if the keys are in different slots.")                   \
-    X(long_ttl, BOOL, 0, 0, LEVEL_NUMBERS, ABSENT,                                     \
+    X(long_ttl, BOOL, 0, 0, 0, ABSENT,                                     \
       "Does not cap the returned `ttl_ms` at 4,294,967,295 (49 days).")                \
-    X(long_ttl_ms, U64, 1, KV_LONG_TTL_MS_MAX, LEVEL_NUMBERS, ABSENT,                  \
+    X(long_ttl_ms, U64, 1, KV_LONG_TTL_MS_MAX, 0, ABSENT,                  \
       "A TTL of any length; overrides `ttl_ms`.")                                      \
     X(layout, U64, 0, UINT64_MAX, 0, ABSENT,                                           \
       "The `layout` of the cluster map that the client used; 0 if the map has no "     \
       "`sharding`.")                                                                   \
-    X(limit_bytes, U32, 1, KV_RANGE_BYTES_MAX, LEVEL_WAN, ABSENT,                      \
+    X(limit_bytes, U32, 1, KV_RANGE_BYTES_MAX, 0, ABSENT,                      \
       "The size of keys and values at which a page ends. Default 2 MiB. The item "     \
       "that reaches the size is returned whole.")                                      \
-    X(keep_ttl, BOOL, 0, 0, LEVEL_API, ABSENT,                                         \
+    X(keep_ttl, BOOL, 0, 0, 0, ABSENT,                                         \
       "Whether the key keeps its TTL or lease, as it does by default without "         \
       "`ttl_ms`. If true, `ttl_ms` applies only to a key that has neither.")           \
-    X(attempt, U64, 0, UINT64_MAX, LEVEL_ATTEMPTS, ABSENT,                             \
+    X(attempt, U64, 0, UINT64_MAX, 0, ABSENT,                             \
       "The client's clock in microseconds, above 0. It protects a lock against "       \
       "[late requests](locks.md#late-requests).")                                      \
     X(waiter, U64, 0, UINT64_MAX, 0, ABSENT,                                           \
       "Identifies a lock wait, so that a node can cancel it when its client "          \
       "disconnects.")                                                                  \
-    X(partial, BOOL, 0, 0, LEVEL_ATTEMPTS, ABSENT,                                     \
+    X(partial, BOOL, 0, 0, 0, ABSENT,                                     \
       "Lets a count return after a part of its range; see [Ranges](#ranges).")         \
-    X(step_keys, U32, 1, KV_RANGE_ITEMS_MAX, LEVEL_ATTEMPTS, ABSENT,                   \
+    X(step_keys, U32, 1, KV_RANGE_ITEMS_MAX, 0, ABSENT,                   \
       "The maximum number of keys in one step of a group's count.")                    \
-    X(lease, LEASE, 1, KV_LOCK_NAME_BYTES_MAX, LEVEL_ATTEMPTS, REFUSED,                \
+    X(lease, LEASE, 1, KV_LOCK_NAME_BYTES_MAX, 0, REFUSED,                \
       "Binds the key to a held lock; see [leased keys](locks.md#leased-keys).")        \
-    X(leased, BOOL, 0, 0, LEVEL_ATTEMPTS, ABSENT,                                      \
+    X(leased, BOOL, 0, 0, 0, ABSENT,                                      \
       "As `ttl`, and appends `true` after the `ttl_ms` of a leased key.")             \
-    X(snapshot, BOOL, 0, 0, LEVEL_ATTEMPTS, ABSENT,                                    \
+    X(snapshot, BOOL, 0, 0, 0, ABSENT,                                    \
       "Reads the whole range [at one point in time]"                                   \
       "(transactions.md#snapshot-ranges).")                                            \
-    X(consistent, BOOL, 0, 0, LEVEL_PROGRESS, ABSENT,                                  \
+    X(consistent, BOOL, 0, 0, 0, ABSENT,                                  \
       "Makes a watch send [marks](watches.md#consistent-watches): positions at "       \
       "which its keys have a state that existed.")                                     \
-    X(mark_now, BOOL, 0, 0, LEVEL_PROGRESS, ABSENT,                                    \
+    X(mark_now, BOOL, 0, 0, 0, ABSENT,                                    \
       "With `consistent`: sends a first mark that is later than the request, even "    \
       "if nothing changes.")                                                           \
-    X(mark_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PROGRESS, ABSENT,                       \
+    X(mark_ms, U32, 0, KV_OPTION_MS_MAX, 0, ABSENT,                       \
       "With `consistent`: the minimum time between marks.")                            \
-    X(value_bytes, U32, 1, KV_VALUE_BYTES_MAX, LEVEL_PROGRESS, ABSENT,                 \
+    X(value_bytes, U32, 1, KV_VALUE_BYTES_MAX, 0, ABSENT,                 \
       "A group's page ends at a larger value, with its key and the revision 0.")      \
-    X(coalesce, BOOL, 0, 0, LEVEL_COALESCE, ABSENT,                                    \
+    X(coalesce, BOOL, 0, 0, 0, ABSENT,                                    \
       "Lets a watch [omit a change](watches.md#coalescing) if the same notification "  \
       "has a later change of that key.")                                               \
-    X(skip, U32, 0, UINT32_MAX, LEVEL_COALESCE, ABSENT,                                \
+    X(skip, U32, 0, UINT32_MAX, 0, ABSENT,                                \
       "The number of changes after `pos` that a node's poll has already fetched.")     \
     X(fail_fast, BOOL, 0, 0, 0, ABSENT,                                                \
       "A node that is [cut off](#cut-off-nodes) from the quorum fails with "           \
       "`NO_LEADER` at once, instead of waiting for a leader.")                         \
-    X(ack_all, BOOL, 0, 0, LEVEL_AGE, ABSENT,                                          \
+    X(ack_all, BOOL, 0, 0, 0, ABSENT,                                          \
       "`ack` covers the session's writes that have this option, in [all slots]"        \
       "(#exactly-once). Must be the same in every retry.")                             \
     X(since, U64, 0, UINT64_MAX, 0, ABSENT,                                            \
@@ -343,7 +343,7 @@
     X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LINEAR,                           \
       TXN, LOGIN, 0, txn, P(COMPARE, compare), P(THEN, then), P(ELSE, else))           \
     X(RPC_KV_ADD, "kv.add", KEY, ONCE, TXN, NONE,                                      \
-      APPEND, WRITE, LEVEL_PATTERNS, add, P(KEY, prefix), P(VALUE, value))             \
+      APPEND, WRITE, 0, add, P(KEY, prefix), P(VALUE, value))             \
     X(RPC_KV_WATCH, "kv.watch", WATCH, 0, NONE, NONE,                                  \
       WATCH, WATCH, 0, watch, P(WATCHED, key))                                         \
     X(RPC_KV_UNWATCH, "kv.unwatch", NODE, LOCAL, NONE, NONE,                           \
@@ -381,7 +381,7 @@
     X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, KEY, NONE,                        \
       PUT, CHANGE, 0, getset, P(KEY, key), P(VALUE, value))                            \
     X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, KEY, NONE,                                  \
-      DEL, TOUCH, LEVEL_PATTERNS, cas, P(KEY, key), P(COUNT, ttl_ms))                  \
+      DEL, TOUCH, 0, cas, P(KEY, key), P(COUNT, ttl_ms))                  \
     X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, RANGE, NONE,                \
       DELRANGE, DELETE, 0, delrange, P(BEGIN, begin), P(END, end))                     \
     X(RPC_KV_COUNT, "kv.count", RANGE, 0, RANGE, NO_QUORUM,                            \
@@ -411,61 +411,61 @@
     X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, NONE, NONE,                        \
       CHANGE, ADMIN, 0, change, P(TOKEN, id))                                          \
     X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, BATCH, NONE,                           \
-      ANY, CHANGE, LEVEL_REDIS, bf_none,                                               \
+      ANY, CHANGE, 0, bf_none,                                               \
       P(KEY, key), P(ONE_IN, one_in), P(CAPACITY, capacity))                           \
     X(RPC_BF_ADD, "bf.add", RUN, WRITE, BATCH, NONE,                                   \
-      ANY, CHANGE, LEVEL_REDIS, bf_add, P(KEY, key), P(VALUE, item))                   \
+      ANY, CHANGE, 0, bf_add, P(KEY, key), P(VALUE, item))                   \
     X(RPC_BF_MADD, "bf.madd", RUN, WRITE, BATCH, NONE,                                 \
-      ANY, CHANGE, LEVEL_REDIS, bf_each, P(KEY, key), P(ITEMS, items))                 \
+      ANY, CHANGE, 0, bf_each, P(KEY, key), P(ITEMS, items))                 \
     X(RPC_BF_EXISTS, "bf.exists", RUN, 0, BATCH, LINEAR_STALE,                         \
-      LOOK, READ, LEVEL_REDIS, bf_exists, P(KEY, key), P(VALUE, item))                 \
+      LOOK, READ, 0, bf_exists, P(KEY, key), P(VALUE, item))                 \
     X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, BATCH, LINEAR_STALE,                       \
-      LOOK, READ, LEVEL_REDIS, bf_each, P(KEY, key), P(ITEMS, items))                  \
+      LOOK, READ, 0, bf_each, P(KEY, key), P(ITEMS, items))                  \
     X(RPC_BF_INFO, "bf.info", RUN, 0, BATCH, LINEAR_STALE,                             \
-      LOOK, READ, LEVEL_REDIS, bf_info, P(KEY, key))                                   \
+      LOOK, READ, 0, bf_info, P(KEY, key))                                   \
     X(RPC_BF_DUMP, "bf.dump", RUN, 0, BATCH, LINEAR_STALE,                             \
-      LOOK, ADMIN, LEVEL_REDIS, bf_dump, P(KEY, key), P(VALUE, cursor))                \
+      LOOK, ADMIN, 0, bf_dump, P(KEY, key), P(VALUE, cursor))                \
     X(RPC_BF_LOAD, "bf.load", RUN, WRITE, BATCH, NONE,                                 \
-      LOAD, CHANGE, LEVEL_REDIS, bf_none, P(KEY, key), P(VALUE, parts))                \
+      LOAD, CHANGE, 0, bf_none, P(KEY, key), P(VALUE, parts))                \
     X(RPC_REDIS_READ, "redis.read", RUN, 0, BATCH, LINEAR_STALE,                       \
-      RUN_READ, LOGIN, LEVEL_REDIS, run, P(RUN, body))                                 \
+      RUN_READ, LOGIN, 0, run, P(RUN, body))                                 \
     X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, BATCH, NONE,                         \
-      RUN, LOGIN, LEVEL_REDIS, run, P(RUN, body))                                      \
+      RUN, LOGIN, 0, run, P(RUN, body))                                      \
     X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, NONE, NONE,                      \
-      USER, ADMIN, LEVEL_USERS, cas, P(USER, name), P(ROW, row))                       \
+      USER, ADMIN, 0, cas, P(USER, name), P(ROW, row))                       \
     X(RPC_USER_LIST, "user.list", NODE, 0, NONE, NONE,                                 \
       USERS, ADMIN, 0, get, P(USER, name))                                             \
     X(RPC_USER_FETCH, "user.fetch", GROUP, 0, NONE, LINEAR, USER, NODE, 0, get, NONE)  \
     X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NONE, NONE,                           \
       NODE, LOGIN, 0, door, NONE)                                                      \
     X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, NONE, NONE,                          \
-      ANY, NODE, LEVEL_USERS, put, P(TEXT, seal))                                      \
+      ANY, NODE, 0, put, P(TEXT, seal))                                      \
     X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, NONE, LINEAR,                          \
       ANY, ADMIN, 0, get, P(NODE, node))                                               \
     X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, NONE, LINEAR,                            \
       ANY, NODE, 0, get, P(VALUE, body))                                               \
     X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NONE, NONE,                         \
-      NODE, LOGIN, LEVEL_PATTERNS, get, NONE)                                          \
+      NODE, LOGIN, 0, get, NONE)                                          \
     X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NONE, NONE,                         \
       NODE, LOGIN, 0, get, NONE)                                                       \
     X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, NONE, NONE,                       \
-      MOMENT, ADMIN, LEVEL_CROSS, get, P(COUNT, hold_ms))                              \
+      MOMENT, ADMIN, 0, get, P(COUNT, hold_ms))                              \
     X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, NONE, LINEAR,                          \
       ANY, NODE, 0, get, P(VALUE, body))                                               \
     X(RPC_TXN_PREPARE, "txn.prepare", PART, IDEMPOTENT, TXN, NONE,                     \
-      PREPARE, NODE, LEVEL_CROSS, vote, P(RUN, body))                                  \
+      PREPARE, NODE, 0, vote, P(RUN, body))                                  \
     X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, TXN, NONE,                             \
-      WRITE, NODE, LEVEL_CROSS, vote, P(RUN, body))                                    \
+      WRITE, NODE, 0, vote, P(RUN, body))                                    \
     X(RPC_TXN_END, "txn.end", PART, IDEMPOTENT | FREES, TXN, NONE,                     \
-      END, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
+      END, NODE, 0, vote, P(RUN, body))                                      \
     X(RPC_TXN_ASK, "txn.ask", PART, 0, TXN, LINEAR,                                    \
-      ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
+      ANY, NODE, 0, vote, P(RUN, body))                                      \
     X(RPC_TXN_READ, "txn.read", PART, 0, TXN, LINEAR,                                  \
-      ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
+      ANY, NODE, 0, vote, P(RUN, body))                                      \
     X(RPC_LOCK_LIST, "lock.list", RANGE, 0, RANGE, NO_QUORUM,                          \
-      LOCKS, LOGIN, LEVEL_NUMBERS, range, P(BEGIN, begin), P(END, end))                \
+      LOCKS, LOGIN, 0, range, P(BEGIN, begin), P(END, end))                \
     X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, LOCK, NONE,                 \
-      ANY, LOCK, LEVEL_NUMBERS, release, P(NAME, name), P(TOKEN, token))               \
+      ANY, LOCK, 0, release, P(NAME, name), P(TOKEN, token))               \
     X(RPC_CLUSTER_SET_GROUPS, "cluster.set_groups", GROUP, MAP, NONE, NONE,            \
       CHANGE, ADMIN, 0, change, P(VALUE, ids), P(COUNT, last))                         \
     X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, NONE, NONE,      \
@@ -475,13 +475,13 @@
     X(RPC_MOVE_REPORT, "move.report", GROUP, MAP | IDEMPOTENT, NONE, NONE,             \
       ANY, NODE, 0, change, P(RUN, body))                                              \
     X(RPC_CLUSTER_POINT, "cluster.point", NODE, 0, NONE, NONE,                         \
-      NODE, ADMIN, LEVEL_PROGRESS, change, P(TOKEN, ms), P(COUNT, every_ms))           \
+      NODE, ADMIN, 0, change, P(TOKEN, ms), P(COUNT, every_ms))           \
     X(RPC_CLUSTER_CHECK_ROWS, "cluster.check_rows", GROUP, 0, NONE, NONE,              \
-      ANY, ADMIN, LEVEL_AGE, get, P(NODE, node), P(VALUE, groups), P(TOKEN, ticket)) \
+      ANY, ADMIN, 0, get, P(NODE, node), P(VALUE, groups), P(TOKEN, ticket)) \
     X(RPC_CLUSTER_DRAIN, "cluster.drain", GROUP, MAP, NONE, NONE,                      \
-      CHANGE, ADMIN, LEVEL_AGE, change, P(NODE, node))                                 \
+      CHANGE, ADMIN, 0, change, P(NODE, node))                                 \
     X(RPC_CLUSTER_UNDRAIN, "cluster.undrain", GROUP, MAP, NONE, NONE,                  \
-      CHANGE, ADMIN, LEVEL_AGE, change, P(NODE, node))
+      CHANGE, ADMIN, 0, change, P(NODE, node))
 
 /* clang-format on */
 

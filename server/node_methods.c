@@ -249,6 +249,11 @@ void node_cluster_point(struct node *n, struct request *req)
     struct rpc_at at = node_at(n);
     struct buf b;
 
+    if (!n->map_known) {
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
+                    node_waiting_brief(n), n->waiting_for);
+        return;
+    }
     if (q->count != 0 && q->token > wall_ms + NODE_NOTE_AHEAD_MS_MAX) {
         reply_error(req, KV_EBADREQUEST,
                     "the time of this recovery point is %llu s ahead of the clock of "

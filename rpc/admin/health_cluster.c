@@ -447,13 +447,6 @@ static void of_lost_state(struct checker *j, uint64_t group)
             "%s waits: node %" PRIu64 " has a state, but entries %" PRIu64
             " to %" PRIu64 " are missing from the logs that could update it",
             name, c.node, c.last + 1, c.gap_last);
-    } else if (j->r->level < LEVEL_AGE) {
-        health_add(
-            j, topic,
-            "start all stopped nodes; if no leader is elected: kvctl help rescue",
-            "%s waits: node %" PRIu64 " has a state, but cannot fetch entries "
-            "from replicas without one below feature level %d",
-            name, c.node, LEVEL_AGE);
     } else {
         health_add(j, topic,
                    "start all stopped nodes, and wait; if no leader is elected: kvctl "
@@ -877,10 +870,7 @@ void health_of_fault_tolerance(struct checker *j)
                    "below the replica count");
     }
     if (s->has_zones && s->zones == 0 && s->nodes > 0) {
-        bool ignores_zones = s->zones_group == 0 && j->r->level < LEVEL_PROGRESS;
-
-        health_add(j, (struct topic){HEALTH_NOTE, "no-spare-zone", 0},
-                   ignores_zones ? "kvctl cluster upgrade" : "kvctl ring",
+        health_add(j, (struct topic){HEALTH_NOTE, "no-spare-zone", 0}, "kvctl ring",
                    "no zone fault tolerance: one zone failure can stop %s",
                    health_groups(j, &(struct health_list){{s->zones_group}, 1}));
     } else if (s->has_zones && s->zones > 0) {

@@ -498,10 +498,9 @@ static bool refuses_scripts(const struct diag *f)
     return f->refuses_scripts;
 }
 
-/* Older nodes do not report it. */
 static bool runs_scripts(const struct diag *f)
 {
-    return !f->refuses_scripts && f->level_max >= LEVEL_COALESCE;
+    return !f->refuses_scripts;
 }
 
 static void of_scripts(struct checker *j)

@@ -18,8 +18,8 @@
  *                      features: u8 lowest level, u8 highest one, 48 bits epoch of the
  *                      map, from the lowest bit on; kvd 0.1.0 says 0
  *   RAFT               [message...], message: [group, type, from, to, term, fields...]
- *   FORWARD            [id, deadline_ms, request (bin)]; a read to a node that supports
- *                      LEVEL_PROGRESS may add group, replica, term (raft/read.h)
+ *   FORWARD            [id, deadline_ms, request (bin)]; a read may add group, replica,
+ *                      term (raft/read.h)
  *   FORWARD_REPLY      [id, tail (bin)]
  *   FETCH_ENTRY        [id, group, index, hash]
  *   FETCH_ENTRY_REPLY  [id, group, index, record (bin) or nil]
@@ -28,20 +28,19 @@
  *   QUORUM_ANSWER      [id, group, replica, applied, pending, term, rev, config_index,
  *                      before_index, is_committed, config (bin), before (bin),
  *                      value (bin) or nil, key_rev]; without a state to show, only
- *                      the first three; from LEVEL_API on also redis_pending, ttl_ms
- *   HASHES             [[group, index, hash]...], from LEVEL_MEMBERS on
- *   MAP                [map (bin)], rpc/map.h; to nodes that speak LEVEL_MEMBERS
+ *                      the first three; optionally also redis_pending, ttl_ms
+ *   HASHES             [[group, index, hash]...]
+ *   MAP                [map (bin)], rpc/map.h
  *   STATUS             [epoch, missed, is_full, [[group, flags, w, bytes, copied,
- *                      age_ms, still_ms, [voter...]]...]], from LEVEL_NODES on
- *   CHANNELS           not MessagePack but RESP: server/redis/redis_channels.c; from
- *                      LEVEL_REDIS on
- *   PING               peer_ping.h; to nodes that support LEVEL_WAN
- *   GENERATION         peer_generation.h; to nodes that support LEVEL_PROGRESS
+ *                      age_ms, still_ms, [voter...]]...]]
+ *   CHANNELS           not MessagePack but RESP: server/redis/redis_channels.c
+ *   PING               peer_ping.h
+ *   GENERATION         peer_generation.h
  *   READ_INDEX and READ_INDEX_REPLY
- *                      peer_read_index.h; to nodes that support LEVEL_PROGRESS
+ *                      peer_read_index.h
  *   TUNNEL             peer_tunnel.h
- *   TIME               peer_time.h; to nodes that support LEVEL_AGE
- *   WITNESS            peer_witness.h; from LEVEL_AGE on
+ *   TIME               peer_time.h
+ *   WITNESS            peer_witness.h
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -139,7 +138,7 @@ struct peer_hello {
     char zone[KV_ZONE_BYTES_MAX + 1];
     uint8_t level_min; /* Feature levels that it speaks (rpc/feature_level.h); >= 1. */
     uint8_t level_max;
-    uint64_t epoch; /* Of its map, from LEVEL_MEMBERS on; 0: it has none. */
+    uint64_t epoch; /* Of its map; 0: it has none, or one of level 1. */
 };
 void peer_hello_encode(struct buf *b, const struct peer_hello *hello);
 KV_MUST_CHECK int peer_hello_decode(struct rpc_decoder *d, struct kv_bytes body,
@@ -254,7 +253,7 @@ struct peer_hash {
     raft_index index;
     uint64_t hash; /* Not 0. */
     /* The sender disagrees with a replica, and has found its own rows sound since. Sent
-     * as a fourth item, 1, from LEVEL_AGE on. */
+     * as a fourth item, 1. */
     bool is_checked;
 };
 void peer_hashes_encode(struct buf *b, const struct peer_hash *hashes, uint32_t count);
@@ -282,7 +281,7 @@ struct peer_status_group {
     uint32_t still_ms; /* and since when it has not got on. */
     uint32_t voters_count;
     raft_id voters[RAFT_REPLICAS_MAX];
-    uint64_t version, rev; /* Of the leader's applied state; from LEVEL_RESHARD on. */
+    uint64_t version, rev; /* Of the leader's applied state. */
 };
 
 /* What the source's leader is doing in a move of slots. */
@@ -330,11 +329,11 @@ struct peer_status {
     bool is_full;    /* Its disk is. */
     uint32_t groups_count;
     struct peer_status_group *groups;
-    bool has_reshard;      /* The rest is sent, from LEVEL_RESHARD on. */
+    bool has_reshard;      /* The rest is sent; kvd 0.7.0 omits it below level 12. */
     uint64_t stored_epoch; /* As cluster_map_stored_epoch(). */
     struct peer_status_move move;
-    struct peer_status_point point; /* Sent if it has a stamp; needs LEVEL_PROGRESS. */
-    /* These two are sent unless both are 0; they need LEVEL_COALESCE. */
+    struct peer_status_point point; /* Sent if it has a stamp. */
+    /* These two are sent unless both are 0. */
     uint64_t checkpoint_ticket;
     uint32_t commit_ms;
 };

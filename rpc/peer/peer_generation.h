@@ -3,9 +3,8 @@
  *
  * The body is one array of unsigned integers: the fields of struct generation_report in
  * their order, where a list is its count followed by the fields of its items. A node
- * stores its generation in the same form. The fields from `is_extended` on are sent
- * only to nodes that support LEVEL_COALESCE, and those from `has_configs` on only to
- * nodes that support LEVEL_AGE. Neither are stored.
+ * stores its generation in the same form. The fields from `is_extended` on are not
+ * stored.
  *
  * Threads:  a decoder has one owner at a time. */
 #ifndef KV_RPC_PEER_PEER_GENERATION_H

@@ -4,7 +4,7 @@
  *   [stamp, is_reply, stalled_ms, packets, retransmits,
  *    [[node, bytes_per_s, forbids_loss]...], padding (bin)]
  *
- * The second form goes to nodes that support LEVEL_AGE.
+ * The first form only opens a control link.
  *
  * Threads:  a decoder has one owner at a time. */
 #ifndef KV_RPC_PEER_PEER_PING_H

@@ -9,9 +9,9 @@
 enum {
     STATUS_ITEMS = 4,
     GROUP_ITEMS = 8,
-    RESHARD_ITEMS = 2, /* More of each, from LEVEL_RESHARD on. */
+    RESHARD_ITEMS = 2, /* More of each, with `has_reshard`. */
     MOVE_ITEMS = 7,
-    POINT_ITEMS = 3, /* They follow the items of LEVEL_RESHARD. */
+    POINT_ITEMS = 3, /* They follow those of `has_reshard`. */
     DISK_ITEMS = 1,  /* The pair of checkpoint_ticket and commit_ms comes last. */
 };
 

@@ -1,5 +1,5 @@
 /* rpc/peer/peer_time.h - the body of TIME, with which nodes read each other's group
- * times (server/peer/peers_time.c). It goes only to nodes that support LEVEL_AGE.
+ * times (server/peer/peers_time.c).
  *
  *   [asked_ms, asked_us, is_reply, [[group, time_ms, origin, index, term, leads]...]]
  *

@@ -771,7 +771,6 @@ static const struct health_finding *finding(const char *id)
 static void says_why_a_group_with_lost_states_waits(void **state)
 {
     (void)state;
-    world.r.level = LEVEL_AGE;
     for (uint32_t id = 1; id <= 2; id++) {
         struct diag_replica *x = world_replica(id, 1);
 
@@ -791,9 +790,6 @@ static void says_why_a_group_with_lost_states_waits(void **state)
     assert_non_null(strstr(finding("no-leader")->command, "follow the advice"));
     world_replica(2, 1)->last = 90;
     assert_non_null(strstr(finding("no-state")->what, "has fetched the newest"));
-    world.r.level = LEVEL_AGE - 1;
-    assert_non_null(strstr(finding("no-state")->what, "below feature level 18"));
-    world.r.level = LEVEL_AGE;
     world_replica(3, 1)->voters = (struct diag_ids){(const uint32_t[]){1, 2}, 2};
     assert_non_null(strstr(finding("no-state")->what, "node 3, which does not vote"));
     assert_non_null(strstr(finding("no-state")->command, "voters in --lost"));

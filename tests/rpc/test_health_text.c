@@ -444,10 +444,6 @@ static void describes_the_remaining_fault_tolerance(void **state)
     world.nodes[0].zone = "e";
     FINDS("no-spare-zone", "ok 0 can lose 1 zone\n");
     world.nodes[1].zone = "e";
-    world.r.level = 15;
-    FINDS("no-spare-zone", "note 0 no zone fault tolerance: one zone failure can stop "
-                           "group meta -> kvctl cluster upgrade\n");
-    world.r.level = 16;
     FINDS("no-spare-zone", "note 0 no zone fault tolerance: one zone failure can stop "
                            "group meta -> kvctl ring\n");
 }
@@ -554,13 +550,11 @@ static void describes_damage_and_scrubber_findings(void **state)
     FINDS("differing", "bad 2 node 2: replicas of a group hold different data -> "
                        "search the logs for state=differs\n");
     f->refuses_scripts = true;
-    FINDS("scripts-differ", ""); /* The others are too old to report it. */
-    world_diag(1)->level_max = LEVEL_COALESCE;
     FINDS("scripts-differ",
           "warn 2 node 2: Redis scripts are refused, unlike on other nodes, so they "
           "fail for some keys -> set --disable-scripts on all nodes, or on none and "
           "use builds with Lua (kvd --version)\n");
-    world_diag(1)->refuses_scripts = true;
+    world_diag(1)->refuses_scripts = world_diag(3)->refuses_scripts = true;
     FINDS("scripts-differ", "");
     f->is_uring_off = true;
     FINDS("io-uring",

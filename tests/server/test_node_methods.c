@@ -207,8 +207,7 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
             } else if (net_is_for_nodes(q.method)) {
                 assert_non_null(
                     strstr(a.text, "is reserved for nodes; connect a Redis"));
-            } else if ((level == RPC_QUORUM && kind == RPC_KIND_RANGE &&
-                        q.method != RPC_LOCK_LIST) ||
+            } else if ((level == RPC_QUORUM && kind == RPC_KIND_RANGE) ||
                        (kind == RPC_KIND_RUN &&
                         (level == RPC_QUORUM || level == RPC_SESSION))) {
                 assert_int_equal(a.error, KV_EBADREQUEST);

@@ -453,9 +453,6 @@ static void refuses_invalid_barrier_requests(void **state)
     assert_int_equal(w.error, KV_EBADREQUEST);
     round_ask(f, NODE_META_GROUP, MOMENT_HOLD, 0, &w);
     assert_int_equal(w.error, KV_EBADREQUEST);
-    f->net->nodes[1].node->map.level = LEVEL_CROSS - 1;
-    assert_int_equal(answer(f, moment(f, 1, HOLD_MS), RPC_CLUSTER_MOMENT).error,
-                     KV_EBADREQUEST);
 }
 
 /* ---- resharding ---- */

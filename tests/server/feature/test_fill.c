@@ -358,20 +358,16 @@ static void tokens_and_waiters_are_bounded(void **state)
     step_size_set(0);
 }
 
-static void wrong_options_and_a_low_level_are_refused(void **state)
+static void wrong_options_are_refused(void **state)
 {
     struct net *net = *state;
     struct rpc_request q = with_token(request_of(RPC_KV_PUT, KEY), 1);
-    struct node *n = net->nodes[follower_of(net, KEY)].node;
 
     q.options.has |= BIT(if_rev);
     assert_has(call(net, q).text, "fill and if_rev cannot be combined");
     assert_has(call(net, with_token(request_of(RPC_KV_GET, KEY), 1)).text,
                "need fill_ms");
     assert_has(call(net, get_of(KEY, 0, 0)).text, "0 only with option fill");
-    n->map.level = LEVEL_PATTERNS - 1;
-    assert_has(call(net, get_of(KEY, FILL_MS, 0)).text, "kvctl cluster upgrade");
-    n->map.level = LEVEL_NEWEST;
 }
 
 REDIS_TESTS_MAIN(REDIS_TEST(one_computes_and_the_others_wait_for_it),
@@ -384,4 +380,4 @@ REDIS_TESTS_MAIN(REDIS_TEST(one_computes_and_the_others_wait_for_it),
                  REDIS_TEST(a_token_ends_with_its_term),
                  REDIS_TEST(a_retried_fill_put_is_not_reported_as_refused),
                  REDIS_TEST(tokens_and_waiters_are_bounded),
-                 REDIS_TEST(wrong_options_and_a_low_level_are_refused))
+                 REDIS_TEST(wrong_options_are_refused))

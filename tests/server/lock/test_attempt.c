@@ -133,7 +133,7 @@ static void an_attempt_older_than_a_forgotten_one_is_refused(void **state)
     assert_true(deliver(net, request_of(RPC_LOCK_ACQUIRE, "p", t + 3)).reply.acquired);
 }
 
-static void an_attempt_from_the_future_or_below_the_level_is_refused(void **state)
+static void an_attempt_from_the_future_is_refused(void **state)
 {
     struct net *net = *state;
     uint64_t t = wall_of(net) * 1000;
@@ -142,33 +142,7 @@ static void an_attempt_from_the_future_or_below_the_level_is_refused(void **stat
 
     assert_int_equal(said.error, KV_EBUSY);
     assert_has(said.text, "check the client's clock");
-    net->nodes[follower_of(net, "a")].node->map.level = LEVEL_ATTEMPTS - 1;
-    said = deliver(net, request_of(RPC_LOCK_ACQUIRE, "o", t));
-    assert_int_equal(said.error, KV_EBADREQUEST);
-    assert_has(said.text, "run: kvctl cluster upgrade");
     assert_int_equal(info_of(net).holders.count, 0);
-}
-
-/* libkv adds the option once any node has shown it the level. */
-static void ack_all_below_the_level_may_be_retried(void **state)
-{
-    struct net *net = *state;
-    struct rpc_request q;
-    struct outcome said;
-
-    net_request_of(&q, RPC_KV_PUT);
-    q.key = kv_bytes_str("a");
-    q.options.session = 1;
-    q.options.seq = 1;
-    q.options.stamp = wall_of(net);
-    q.options.ack_all = true;
-    q.options.has = RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(stamp) | RPC_OPT(ack_all);
-    net->nodes[follower_of(net, "a")].node->map.level = LEVEL_AGE - 1;
-    said = deliver(net, q);
-    assert_int_equal(said.error, KV_ENOLEADER);
-    assert_has(said.text, "option ack_all needs feature level 18");
-    net->nodes[follower_of(net, "a")].node->map.level = LEVEL_AGE;
-    assert_int_equal(deliver(net, q).error, 0);
 }
 
 static void clocks_set(struct net *net, int64_t off_ms)
@@ -204,10 +178,6 @@ static void a_lock_stays_usable_after_a_clock_was_ahead(void **state)
         deliver(net, request_of(RPC_LOCK_ACQUIRE, "p", wrong + 2)).reply.acquired);
     assert_true(
         deliver(net, request_of(RPC_LOCK_RELEASE, "p", wrong + 3)).reply.released);
-
-    net->nodes[follower_of(net, "a")].node->map.level = LEVEL_PROGRESS - 1;
-    assert_int_equal(deliver(net, request_of(RPC_LOCK_ACQUIRE, "p", wrong + 4)).error,
-                     KV_EBUSY);
 }
 
 static void a_campaign_with_another_value_is_refused(void **state)
@@ -479,8 +449,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_superseded_attempt_changes_nothing),
                  REDIS_TEST(a_copy_reports_the_grant_and_never_takes_another),
                  REDIS_TEST(a_late_release_by_token_does_not_end_the_renewed_grant),
                  REDIS_TEST(an_attempt_older_than_a_forgotten_one_is_refused),
-                 REDIS_TEST(an_attempt_from_the_future_or_below_the_level_is_refused),
-                 REDIS_TEST(ack_all_below_the_level_may_be_retried),
+                 REDIS_TEST(an_attempt_from_the_future_is_refused),
                  REDIS_TEST(a_lock_stays_usable_after_a_clock_was_ahead),
                  REDIS_TEST(a_campaign_with_another_value_is_refused),
                  REDIS_TEST(a_request_whose_client_has_given_up_is_not_executed),

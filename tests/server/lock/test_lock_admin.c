@@ -193,7 +193,7 @@ static void revoking_a_permit_leaves_the_other_holders_alone(void **state)
     assert_int_equal(fenced_puts(net, root, "cpu", third), FENCED_KEYS);
 }
 
-static void a_batch_of_keepalives_needs_level_18_and_every_permission(void **state)
+static void a_batch_of_keepalives_needs_every_permission(void **state)
 {
     struct net *net = *state;
     struct net_client *root = connect_tls(net, 1, "root");
@@ -213,9 +213,6 @@ static void a_batch_of_keepalives_needs_level_18_and_every_permission(void **sta
         assert_int_equal(call(net, connect_as(net, node, "ann"), &q).error, KV_EDENIED);
         assert_int_equal(call(net, connect_as(net, node, "bob"), &q).reply.count, 1);
     }
-    net->nodes[1].node->map.level = LEVEL_AGE - 1;
-    assert_non_null(strstr(call(net, root, &q).text, "needs feature level 18"));
-    net->nodes[1].node->map.level = LEVEL_AGE;
 }
 
 static void long_ttls_are_capped_only_for_readers_without_the_option(void **state)
@@ -276,6 +273,6 @@ REDIS_TESTS_MAIN(AUTH_TEST(lists_the_permitted_locks_in_pages_of_any_size),
                  AUTH_TEST(no_group_accepts_a_revoked_token),
                  AUTH_TEST(revoking_another_token_leaves_the_holder_alone),
                  AUTH_TEST(revoking_a_permit_leaves_the_other_holders_alone),
-                 AUTH_TEST(a_batch_of_keepalives_needs_level_18_and_every_permission),
+                 AUTH_TEST(a_batch_of_keepalives_needs_every_permission),
                  AUTH_TEST(long_ttls_are_capped_only_for_readers_without_the_option),
                  AUTH_TEST(a_page_of_large_locks_ends_between_two_permissions))

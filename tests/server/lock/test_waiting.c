@@ -90,24 +90,6 @@ static void under_needs_permission_for_its_locks(void **state)
     assert_true(call(net, connect_as(net, 2, "ann"), &q).reply.acquired);
 }
 
-static void wait_options_below_their_level_suggest_the_upgrade(void **state)
-{
-    struct net *net = *state;
-    struct rpc_request q[3] = {acquire_of("a", "ann", "b")};
-    struct net_client *c = connect_tls(net, 1, "root");
-
-    net_request_of(&q[1], RPC_CLUSTER_WAITS);
-    net_request_of(&q[2], RPC_LOCK_INFO);
-    q[2].options.has = RPC_OPT_BIT(RPC_OPT_after);
-    net->nodes[1].node->map.level = LEVEL_PATTERNS - 1;
-    for (size_t i = 0; i < KV_ARRAY_COUNT(q); i++) {
-        struct outcome said = call(net, c, &q[i]);
-
-        assert_int_equal(said.error, KV_EBADREQUEST);
-        assert_non_null(strstr(said.text, "run: kvctl cluster upgrade"));
-    }
-}
-
 /* The waiter's place is in the log, so the next leader grants it the lock. */
 static void a_waiter_that_loses_its_leader_is_told_unknown(void **state)
 {
@@ -288,5 +270,4 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_long_wait_lasts_and_leaves_the_queue),
                  REDIS_TEST(a_long_poll_outlasts_the_default_deadline),
                  AUTH_TEST(a_waiter_that_loses_its_leader_is_told_unknown),
                  AUTH_TEST(a_user_sees_only_permitted_locks),
-                 AUTH_TEST(under_needs_permission_for_its_locks),
-                 AUTH_TEST(wait_options_below_their_level_suggest_the_upgrade))
+                 AUTH_TEST(under_needs_permission_for_its_locks))

@@ -138,8 +138,6 @@ static void an_outdated_map_is_no_reason_for_a_final_refusal(void **state)
     q.group = DATA_GROUPS + 1;
     assert_refused_at_once(call(net, 1, q, true), "an unknown group");
     assert_int_equal(call(net, 2, q, true).answer.error, KV_EBADREQUEST);
-    net->nodes[1].node->map.level = LEVEL_NUMBERS - 1;
-    assert_refused_at_once(call(net, 1, request_of(RPC_LOCK_LIST), true), "a level");
     net_free(net);
 }
 

@@ -496,8 +496,7 @@ static void without_a_map_no_group_is_asked(void **state)
 {
     static const char *const requests[] = {
         "kv.range [a y]",   "kv.count [a y]",     "kv.delrange [a y]",
-        "cluster.waits []", "cluster.moment [5]", "kv.txn [nil [[get a] [get b]] nil]",
-        "kv.add [% v]"};
+        "cluster.waits []", "cluster.moment [5]", "kv.txn [nil [[get a] [get b]] nil]"};
 
     (void)state;
     start_without_map();

@@ -407,70 +407,6 @@ static void requests_waiting_for_a_leader_are_limited(void **state)
         "waiting=3 forwarded=0 forwards=0 retries=0 unknown=0 stale=0\n");
 }
 
-static void errors_name_the_missing_feature_level(void **state)
-{
-    (void)state;
-    fx.map.level = LEVEL_INITIAL_REV;
-    start_led();
-    ask("bf.info [@2]");
-    ask("kv.txn [nil [[get @1] [get @2]] nil]");
-    ask("lock.info [a {after 5}]");
-    ask("lock.acquire [a {owner me, under [[b 5]]}]");
-    ask("cluster.waits []");
-    ask("cluster.moment [5]");
-    assert_trace(
-        "#1 BAD_REQUEST Redis commands and Bloom filters need feature level 5, the "
-        "cluster has 4; run: kvctl cluster upgrade\n"
-        "#2 CROSS_SLOT kv.txn: \"k0\" (slot 8579) and \"k7\" (slot 4452) are in "
-        "different slots; give all keys the same {tag}, or run: kvctl cluster upgrade\n"
-        "#3 BAD_REQUEST option after needs feature level 8, the cluster has 4; run: "
-        "kvctl cluster upgrade\n"
-        "#4 BAD_REQUEST option under needs feature level 8, the cluster has 4; run: "
-        "kvctl cluster upgrade\n"
-        "#5 BAD_REQUEST cluster.waits needs feature level 8, the cluster has 4; run: "
-        "kvctl cluster upgrade\n"
-        "#6 BAD_REQUEST cluster.moment needs feature level 9, the cluster has 4; run: "
-        "kvctl cluster upgrade\n");
-    receive_forward(0, 100, "bf.add [@2 x]");
-    receive_forward(0, 100, "kv.txn [nil [[get @1] [get @2]] nil]");
-    receive_forward(0, 100, "lock.info [@2 {after 5}]");
-    receive_forward(1, 100, "txn.end [x]");
-    ask("kv.touch [a 5]");
-    assert_trace(
-        "link 1 to 3: REPLY 7 KV_ENOLEADER this node has not learned the cluster's "
-        "feature level yet\n"
-        "link 1 to 3: REPLY 8 KV_ENOLEADER this node has not learned the cluster's "
-        "feature level yet\n"
-        "link 1 to 3: REPLY 9 KV_ENOTLEADER h1:100\n"
-        "link 1 to 3: REPLY 10 KV_ENOLEADER this node has not learned the cluster's "
-        "feature level yet\n"
-        "#11 BAD_REQUEST kv.touch needs feature level 8, the cluster has 4; run: kvctl "
-        "cluster upgrade\n");
-}
-
-static void the_level_is_checked_again_when_the_first_map_arrives(void **state)
-{
-    (void)state;
-    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
-    fx.map.level = LEVEL_REDIS;
-    start_without_map();
-    ask("kv.get [a {long_ttl true}]");
-    assert_trace("#1 NO_LEADER the cluster has no map yet; waiting: for the first "
-                 "cluster map; a majority of the nodes must be up\n");
-    ask("kv.touch [a 5]");
-    ask("bf.info [a {deadline_ms 500}]");
-    assert_trace("");
-    receive_map(1);
-    receive_state(1, 1, 3, 7);
-    receive_state(1, 2, 3, 7);
-    assert_trace(
-        "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
-        "#2 BAD_REQUEST kv.touch needs feature level 8, the cluster has 5; run: kvctl "
-        "cluster upgrade\n"
-        "link 1 to 3: FORWARD 1 flags=0 left=450 bf.info [a {deadline_ms 500}]\n");
-    step_size_set(0);
-}
-
 static void options_that_contradict_each_other_are_refused(void **state)
 {
     (void)state;
@@ -558,8 +494,6 @@ int main(int argc, char **argv)
         CLIENT_TEST(without_a_map_errors_say_what_the_node_waits_for),
         CLIENT_TEST(a_closed_cluster_serves_its_restore_only),
         CLIENT_TEST(requests_waiting_for_a_leader_are_limited),
-        CLIENT_TEST(errors_name_the_missing_feature_level),
-        CLIENT_TEST(the_level_is_checked_again_when_the_first_map_arrives),
         CLIENT_TEST(options_that_contradict_each_other_are_refused),
         CLIENT_TEST(reads_get_the_level_of_their_connection),
     };

@@ -551,20 +551,6 @@ static void at_shutdown_only_a_decided_write_is_unknown(void **state)
                  "decided: KV_EUNKNOWN the node has stopped\n");
 }
 
-static void numbered_keys_wait_for_their_level(void **state)
-{
-    (void)state;
-    fx.map.level = LEVEL_PATTERNS - 1;
-    start_led();
-    ask("kv.add [% v]");
-    receive_forward(0, 100, "kv.add [% v]");
-    assert_trace(
-        "#1 BAD_REQUEST numbered keys need feature level 8, the cluster has 7; run: "
-        "kvctl cluster upgrade\n"
-        "link 1 to 3: REPLY 2 KV_ENOLEADER this node has not learned the cluster's "
-        "feature level yet\n");
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -584,7 +570,6 @@ int main(int argc, char **argv)
         CLIENT_TEST(a_group_that_does_not_count_its_replicas_has_one),
         CLIENT_TEST(results_of_another_group_are_whole_or_called_lost),
         CLIENT_TEST(at_shutdown_only_a_decided_write_is_unknown),
-        CLIENT_TEST(numbered_keys_wait_for_their_level),
     };
 
     if (argc > 1) {
