@@ -36,9 +36,6 @@ enum handler_flag {
     HANDLER_UNBLOCKS = 2,
     /* Of RPC_KIND_GROUP, but may be addressed to a data group instead of meta. */
     HANDLER_ANY_GROUP = 8,
-    /* It waits in the router for the first cluster map, even if it needs a feature
-     * level (server/request/level_gate.h). */
-    HANDLER_AWAITS_MAP = 16,
     /* Of RPC_KIND_GROUP, and its parameter `group` says which group executes it. */
     HANDLER_NAMES_GROUP = 32,
     /* A node that is waiting to bootstrap or join a cluster answers it too. */
@@ -61,7 +58,7 @@ enum handler_flag {
     X(RPC_KV_CAS, 0, request_key, NULL, NULL, group_command_cas)                       \
     X(RPC_KV_INCR, 0, request_key, NULL, NULL, group_command_incr)                     \
     X(RPC_KV_GETSET, 0, request_key, NULL, NULL, group_command_getset)                 \
-    X(RPC_KV_TOUCH, AWAITS_MAP, request_key,                                           \
+    X(RPC_KV_TOUCH, 0, request_key,                                                    \
       group_write_touch_request, NULL, group_command_touch)                            \
     X(RPC_KV_ADD, 0, request_txn, NULL, NULL, group_command_txn)                       \
     X(RPC_KV_TXN, 0, request_txn,                                                      \
@@ -73,11 +70,11 @@ enum handler_flag {
     X(RPC_KV_WATCH, 0, watch_submit, NULL, NULL, NULL)                                 \
     X(RPC_KV_UNWATCH, URGENT, watch_end_submit, NULL, NULL, NULL)                      \
     /* Locks, semaphores and elections */                                              \
-    X(RPC_LOCK_ACQUIRE, AWAITS_MAP, waiting_lock_submit,                               \
+    X(RPC_LOCK_ACQUIRE, 0, waiting_lock_submit,                                        \
       group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
-    X(RPC_SEM_ACQUIRE, AWAITS_MAP, waiting_lock_submit,                                \
+    X(RPC_SEM_ACQUIRE, 0, waiting_lock_submit,                                         \
       group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
-    X(RPC_ELECTION_CAMPAIGN, AWAITS_MAP, waiting_lock_submit,                          \
+    X(RPC_ELECTION_CAMPAIGN, 0, waiting_lock_submit,                                   \
       group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
     X(RPC_LOCK_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)   \
     X(RPC_SEM_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)    \
@@ -89,25 +86,25 @@ enum handler_flag {
       group_lock_request, NULL, group_lock_command)                                    \
     X(RPC_ELECTION_RESIGN, URGENT, waiting_lock_submit,                                \
       group_lock_request, NULL, group_lock_command)                                    \
-    X(RPC_LOCK_INFO, AWAITS_MAP, waiting_lock_submit, NULL, group_lock_serve, NULL)    \
-    X(RPC_SEM_INFO, AWAITS_MAP, waiting_lock_submit, NULL, group_lock_serve, NULL)     \
-    X(RPC_ELECTION_LEADER, AWAITS_MAP, waiting_lock_submit,                            \
+    X(RPC_LOCK_INFO, 0, waiting_lock_submit, NULL, group_lock_serve, NULL)             \
+    X(RPC_SEM_INFO, 0, waiting_lock_submit, NULL, group_lock_serve, NULL)              \
+    X(RPC_ELECTION_LEADER, 0, waiting_lock_submit,                                     \
       NULL, group_lock_serve, NULL)                                                    \
     X(RPC_LOCK_REVOKE, URGENT, lock_revoke_submit, NULL, NULL, NULL)                   \
     X(RPC_LOCK_LIST, 0, request_range, NULL, group_lock_list_serve, NULL)              \
     X(RPC_CLUSTER_WAITS, 0, waiting_list_submit, NULL, NULL, NULL)                     \
     X(RPC_LOCK_WAITS, ANY_GROUP, router_submit, NULL, group_waits_serve, NULL)         \
     /* Bloom filters and Redis commands */                                             \
-    X(RPC_BF_RESERVE, AWAITS_MAP, request_batch, NULL, NULL, NULL)                     \
-    X(RPC_BF_ADD, AWAITS_MAP, request_batch, NULL, NULL, NULL)                         \
-    X(RPC_BF_MADD, AWAITS_MAP, request_batch, NULL, NULL, NULL)                        \
-    X(RPC_BF_LOAD, AWAITS_MAP, request_batch, NULL, NULL, NULL)                        \
-    X(RPC_REDIS_WRITE, AWAITS_MAP | RESP, request_batch, NULL, NULL, NULL)             \
-    X(RPC_BF_EXISTS, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)          \
-    X(RPC_BF_MEXISTS, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)         \
-    X(RPC_BF_INFO, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)            \
-    X(RPC_BF_DUMP, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)            \
-    X(RPC_REDIS_READ, AWAITS_MAP | RESP, request_batch, NULL, group_eval_serve, NULL)  \
+    X(RPC_BF_RESERVE, 0, request_batch, NULL, NULL, NULL)                              \
+    X(RPC_BF_ADD, 0, request_batch, NULL, NULL, NULL)                                  \
+    X(RPC_BF_MADD, 0, request_batch, NULL, NULL, NULL)                                 \
+    X(RPC_BF_LOAD, 0, request_batch, NULL, NULL, NULL)                                 \
+    X(RPC_REDIS_WRITE, RESP, request_batch, NULL, NULL, NULL)                          \
+    X(RPC_BF_EXISTS, 0, request_batch, NULL, group_eval_serve, NULL)                   \
+    X(RPC_BF_MEXISTS, 0, request_batch, NULL, group_eval_serve, NULL)                  \
+    X(RPC_BF_INFO, 0, request_batch, NULL, group_eval_serve, NULL)                     \
+    X(RPC_BF_DUMP, 0, request_batch, NULL, group_eval_serve, NULL)                     \
+    X(RPC_REDIS_READ, RESP, request_batch, NULL, group_eval_serve, NULL)               \
     /* Answered by the node itself */                                                  \
     X(RPC_HELLO, URGENT | EARLY | SETS_DEFAULTS, node_hello, NULL, NULL, NULL)         \
     X(RPC_SESSION_OPEN, URGENT, node_session, NULL, NULL, NULL)                        \
@@ -157,7 +154,7 @@ enum handler_flag {
     X(RPC_MOVE_STEP, UNBLOCKS | ANY_GROUP, router_submit,                              \
       NULL, NULL, NULL)                                                                \
     /* Users, the audit log and backups */                                             \
-    X(RPC_USER_SET, URGENT | AWAITS_MAP | ADDS_BY, router_submit,                      \
+    X(RPC_USER_SET, URGENT | ADDS_BY, router_submit,                                   \
       group_user_request, NULL, group_user_command)                                    \
     X(RPC_USER_FETCH, URGENT, router_submit, NULL, group_users_serve, NULL)            \
     X(RPC_AUDIT_SEAL, URGENT, router_submit,                                           \

@@ -113,8 +113,7 @@ void eval_quorum_submit(struct node *n, struct request *req)
     struct eval_quorum *q = arena_zalloc(&req->arena, sizeof *q);
     struct eval_header head;
 
-    if (q == NULL || !eval_header_decode(body, &head) || !n->map_known ||
-        n->map.level < LEVEL_API) {
+    if (q == NULL || !eval_header_decode(body, &head) || !n->map_known) {
         leader_submit(n, req);
         return;
     }

@@ -205,8 +205,7 @@ static struct index_batch *batch_of_follower(struct node *n, struct index_batch 
            (b->node != node || b->count == step_size(PEER_QUESTIONS_MAX))) {
         b = b->next;
     }
-    if (b == NULL && peers_is_responsive(n, node) &&
-        KV_MIN(peers_level(n, node), n->config.level_max) >= LEVEL_PROGRESS) {
+    if (b == NULL && peers_is_responsive(n, node)) {
         b = kv_mem_zalloc(sizeof *b);
         if (b != NULL) {
             *b = (struct index_batch){

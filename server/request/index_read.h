@@ -15,10 +15,9 @@
  * leads. Their questions join a batch that the range waits for anyway, and ask for the
  * follower's term.
  *
- * A question goes alone if it needs a round, if the leader's node is older than
- * LEVEL_PROGRESS, or if its batch did not answer it. It is then the forwarded part of a
- * range in which no key lies, and the `at` of the reply names a revision. A group that
- * this node leads starts a round instead.
+ * A question goes alone if it needs a round, or if its batch did not answer it. It is
+ * then the forwarded part of a range in which no key lies, and the `at` of the reply
+ * names a revision. A group that this node leads starts a round instead.
  *
  * Threads:  loop thread.
  * Source:   diss. §6.4, "requests for read-only queries at followers".

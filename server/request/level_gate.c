@@ -1,7 +1,6 @@
 /* server/request/level_gate.c - applies the cluster's feature level to requests. */
 #include "server/request/level_gate.h"
 
-#include "server/handlers.h"
 #include "server/request/cut_off.h"
 #include "server/request/reply.h"
 
@@ -24,9 +23,6 @@ bool level_gate_check(const struct node *n, struct request *req)
     if (n->map_known && n->map.level >= req->level) {
         return false;
     }
-    if (!n->map_known && handler_is(req->rpc.method, HANDLER_AWAITS_MAP)) {
-        return false;
-    }
     if (n->map_known && req->origin == REQ_FROM_PEER && !req->is_write) {
         return false;
     }
@@ -37,9 +33,7 @@ bool level_gate_check(const struct node *n, struct request *req)
     if (cut_off_refuses(n, req, NODE_META_GROUP)) {
         return true;
     }
-    /* libkv adds ack_all to ordinary writes once any node has shown it the level, and
-     * cannot omit it in a retry. Another node, or this one later, serves the write. */
-    reply_error(req, req->rpc.options.ack_all ? KV_ENOLEADER : KV_EBADREQUEST,
+    reply_error(req, KV_EBADREQUEST,
                 "%s feature level %u, the cluster has %u; run: kvctl cluster upgrade",
                 req->level_feature, req->level, n->map.level);
     return true;

@@ -4,15 +4,13 @@
  * A request needs the level that rpc_request_level() finds in the tables of the
  * protocol. If this node's map is below that level:
  *
- *   the node has no map      NO_LEADER. With HANDLER_AWAITS_MAP the request waits in
- *                            the router instead, and is checked when the map arrives.
+ *   the node has no map      NO_LEADER
  *   a peer has forwarded it  That peer has a newer map. A read is served, and a write
  *                            gets NO_LEADER until this node has the map too.
  *   otherwise                BAD_REQUEST, with the feature's name and the remedy
  *
  * The rule applies when a request arrives, and again whenever the router passes it to a
  * group or a peer. A leader therefore proposes nothing above the level of its own map.
- * Cluster changes are checked against the map that they change (change_has_level()).
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_REQUEST_LEVEL_GATE_H

@@ -404,7 +404,7 @@ static struct part_limits limits_next(const struct range *g, const struct range_
                                     KV_MIN(value_bytes, (uint32_t)KV_VALUE_BYTES_MAX)};
 }
 
-/* Sets the limits and the end of a part's read, as far as `level` has the options. A
+/* Sets the limits and the end of a part's read, as far as `level` allows them. A
  * part is always read from the begin: items from two moments of a group would have the
  * token lie about the first moment. */
 static void limits_apply(const struct range *g, struct part_limits limits,
@@ -412,14 +412,14 @@ static void limits_apply(const struct range *g, struct part_limits limits,
 {
     q->options.limit = limits.items;
     q->options.has |= RPC_OPT(limit);
-    if (q->method == RPC_KV_RANGE && level >= LEVEL_WAN) {
+    if (q->method == RPC_KV_RANGE) {
         q->options.limit_bytes =
             level >= LEVEL_RESULTS ? limits.bytes
                                    : KV_MIN(limits.bytes, (uint32_t)KV_SCAN_BYTES_MAX);
         q->options.has |= RPC_OPT(limit_bytes);
     }
     q->options.value_bytes = 0;
-    if (limits.value_bytes < KV_VALUE_BYTES_MAX && level >= LEVEL_PROGRESS) {
+    if (limits.value_bytes < KV_VALUE_BYTES_MAX) {
         q->options.value_bytes = limits.value_bytes;
         q->options.has |= RPC_OPT(value_bytes);
     }

@@ -99,7 +99,7 @@ struct request_stages {
     uint32_t us[TRACE_STAGES];
     enum trace_stage now;
     uint32_t passed_to;   /* The node whose answer it gets, or waits for; 0: none. */
-    bool is_traced_there; /* That node was sent the option trace, if there is one. */
+    bool is_traced_there; /* That node adds the trace, if one was asked for. */
     bool counts;          /* A client's, of keys, and not meant to wait. */
 };
 

@@ -261,50 +261,17 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
 
 /* ---- forwarding ---- */
 
-static bool knows_trace(const struct node *n, uint32_t node)
-{
-    return peers_level(n, node) >= LEVEL_NOTES;
-}
-
-/* Removes the option fail_fast for good, because it has no effect once the request has
- * been forwarded. Returns false if memory runs out. */
-static bool fail_fast_strip(struct buf *scratch, struct request *req)
-{
-    buf_reset(scratch);
-    rpc_option_strip(scratch, req->message, "fail_fast");
-    if (scratch->error != 0) {
-        return false;
-    }
-    if (arena_copy(&req->arena, buf_bytes(scratch), &req->message) != 0) {
-        return false;
-    }
-    req->rpc.options.has &= ~RPC_OPT(fail_fast);
-    return true;
-}
-
-/* The message that `node` gets for a request. Empty: no memory. */
-static struct kv_bytes forward_message(struct node *n, struct request *req,
-                                       uint32_t node)
+/* The message that another node gets for a request. Empty: no memory. */
+static struct kv_bytes forward_message(struct node *n, const struct request *req)
 {
     struct buf *b = &n->router->message;
 
-    /* A node before 0.7.0 would refuse the request. */
-    if ((req->rpc.options.has & RPC_OPT(fail_fast)) != 0 &&
-        peers_level(n, node) < LEVEL_AGE) {
-        if (!fail_fast_strip(b, req)) {
-            return kv_bytes(NULL, 0);
-        }
-    }
-    buf_reset(b);
     /* The message of a template lacks the value of `since` (subrequest.h). */
-    if (req->origin == REQ_FROM_REDIS || (req->rpc.options.has & RPC_OPT(since)) != 0) {
-        rpc_request_encode(b, &req->rpc);
-    } else if ((req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_trace)) != 0 &&
-               !knows_trace(n, node)) {
-        rpc_option_strip(b, req->message, "trace");
-    } else {
+    if (req->origin != REQ_FROM_REDIS && (req->rpc.options.has & RPC_OPT(since)) == 0) {
         return req->message;
     }
+    buf_reset(b);
+    rpc_request_encode(b, &req->rpc);
     return b->error == 0 ? buf_bytes(b) : kv_bytes(NULL, 0);
 }
 
@@ -350,7 +317,7 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
         .is_part = req->is_part,
         .group = req->group,
         .priority = req->priority,
-        .request = forward_message(n, req, leader),
+        .request = forward_message(n, req),
     };
     uint32_t position = node_position(n, leader);
     const struct group *g = req->is_write ? NULL : node_group(n, req->group);
@@ -371,7 +338,7 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
     req->sent_forward_id = f.id;
     req->sent_to = leader;
     req->stages.passed_to = leader;
-    req->stages.is_traced_there = knows_trace(n, leader);
+    req->stages.is_traced_there = true;
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     request_move(req, REQ_FORWARDED);
     request_list_push(&r->forwarded[position], req);

@@ -186,13 +186,6 @@ static void trace_all(struct fixture *f, uint32_t node)
 
         q.value = kv_bytes_str("1");
         q.key = m == RPC_KV_ADD ? kv_bytes_str("{a}") : q.key;
-        if ((m == RPC_KV_ADD || m == RPC_KV_TOUCH) &&
-            f->net->nodes[node].node->map.level < LEVEL_PATTERNS) {
-            continue;
-        }
-        if (m == RPC_LOCK_LIST && f->net->nodes[node].node->map.level < LEVEL_NUMBERS) {
-            continue;
-        }
         if (is_of_keys(q.method) &&
             (call(f, node, q) != 0 || f->reply.trace.asked != node)) {
             fail_msg("%s: %s", rpc_method_name(q.method), kv_err_name(f->reply.error));

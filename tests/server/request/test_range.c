@@ -443,17 +443,12 @@ static void the_smallest_budget_serves_full_pages(void **state)
             assert_int_equal(a.r.error, 0);
         }
         assert_in_range(full_pages_read(&a, rows[r].count, rows[r].sizes), 1, 6 << 20);
-        net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
-        (void)full_pages_read(&a, rows[r].count, rows[r].sizes);
         rpc_decoder_close(&a.d);
         net_free(net);
     }
     step_size_set(0);
 }
 
-/* Below LEVEL_WAN the group replies with all its keys at once, and the node keeps only
- * the group's share of a page. It must then ask that group again. A node with a
- * replica reads that instead, so all four nodes are asked. */
 static void one_group_may_have_more_than_its_share_of_bytes(void **state)
 {
     static const uint8_t value[60 * 1000];
@@ -473,15 +468,12 @@ static void one_group_may_have_more_than_its_share_of_bytes(void **state)
         assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
         assert_int_equal(a.r.error, 0);
     }
-    for (uint32_t level = LEVEL_WAN - 1; level <= LEVEL_WAN; level++) {
-        for (uint32_t id = 1; id <= 4; id++) {
-            net->nodes[id].node->map.level = level;
-            a.c = net_connect(net, id);
-            ask(&a, "", "", 0);
-            assert_int_equal(a.r.error, 0);
-            assert_int_equal(a.r.items.count, 10);
-            assert_false(a.r.more);
-        }
+    for (uint32_t id = 1; id <= 4; id++) {
+        a.c = net_connect(net, id);
+        ask(&a, "", "", 0);
+        assert_int_equal(a.r.error, 0);
+        assert_int_equal(a.r.items.count, 10);
+        assert_false(a.r.more);
     }
     rpc_decoder_close(&a.d);
     net_free(net);

@@ -600,7 +600,6 @@ static void commands_of_another_node_stay_as_they_are(void **state)
 
     (void)state;
     self->map_known = true;
-    self->map.level = LEVEL_REDIS;
     buf_init(&b, 4096);
     eval_header_encode(&b, &(struct eval_header){.flags = EVAL_FREES, .slot = 77});
     buf_append_bytes(&b, kv_bytes_str("*2\r\n$3\r\ndel\r\n$1\r\nf\r\n"));
