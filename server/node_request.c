@@ -358,7 +358,7 @@ void node_request(struct node *n, struct request *req)
                          (!req->is_part || request_is_redis_batch(req));
     level_gate_note(n, req);
     if (!router_refuses_closed(n, req) && !level_gate_refuses(n, req) &&
-        group_fence_take_outer(n, req)) {
+        group_fence_take_outer(req)) {
         request_dispatch(n, req, method);
     }
 }

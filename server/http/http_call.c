@@ -172,11 +172,7 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
         rpc_request_encode(&frontend->spare, q);
         message_replace(frontend);
     } else if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE && o->wait_ms > 0) {
-        uint64_t waiter = lock_wait_waiter_new(frontend->node);
-
-        if (waiter != 0) {
-            option_add(frontend, "waiter", waiter);
-        }
+        option_add(frontend, "waiter", lock_wait_waiter_new(frontend->node));
         /* http_call_cancel() needs the request to leave the lock's queue. */
         buf_append_bytes(&s->held, buf_bytes(&frontend->message));
     } else if (q->method == RPC_KV_TXN &&

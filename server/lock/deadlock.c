@@ -52,11 +52,8 @@ void deadlock_notify(struct node *n, group_id group)
 {
     uint8_t body[3] = {DEADLOCK_NOTIFY};
 
-    if (n->map.level >= LEVEL_PATTERNS) {
-        (void)fields_put_u16(body + 1, group);
-        deadlock_send(n, NODE_META_GROUP, kv_bytes(body, sizeof body), notify_done,
-                      NULL);
-    }
+    (void)fields_put_u16(body + 1, group);
+    deadlock_send(n, NODE_META_GROUP, kv_bytes(body, sizeof body), notify_done, NULL);
 }
 
 void deadlock_on_notify(struct node *n, group_id group)

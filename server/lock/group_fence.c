@@ -73,7 +73,7 @@ static struct command_fence fence_of(const struct request *req)
                                                 ? COMMAND_FENCE_NOT_HELD
                                                 : req->rpc.options.fence_oldest,
                                   .outer = req->outer_fences,
-                                  .is_exact = req->fence.is_exact};
+                                  .is_exact = true};
 }
 
 /* The fence that a read records. If its token is not held, the read still raises the
@@ -316,7 +316,7 @@ static bool outer_validate(struct group *g, struct request *req)
         uint8_t *at = (uint8_t *)(uintptr_t)req->outer_fences.data +
                       req->outer_fences_valid_bytes;
 
-        outer.is_exact = req->fence.is_exact;
+        outer.is_exact = true;
         if (!validate_or_take(g, req, &outer)) {
             return false;
         }
@@ -390,9 +390,8 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
         req->outer_fences_valid_bytes = 0;
     }
     earlier = req->fence;
-    req->fence = (struct request_fence){.group = g->id,
-                                        .version = g->apply.move.rule.version,
-                                        .is_exact = n->map.level >= LEVEL_AGE};
+    req->fence =
+        (struct request_fence){.group = g->id, .version = g->apply.move.rule.version};
     if (marks_are_cold(g, req)) {
         return true;
     }
@@ -405,9 +404,6 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
         req->fence.not_held_oldest = lock_view_find(n, fence.lock).oldest;
     } else {
         req->rpc.options.fence_oldest = fence.oldest;
-    }
-    if (!req->fence.is_exact) {
-        return false;
     }
     if (req->is_write) {
         return write_confirm(g, req);
@@ -471,7 +467,7 @@ void group_fence_command(const struct request *req, struct command *out)
     out->kind = COMMAND_FENCE_MARK;
     out->key = req->rpc.options.fence_lock;
     out->slot = slot_of(out->key);
-    out->fence.is_exact = req->fence.is_exact;
+    out->fence.is_exact = true;
     if (req->fence.confirmed_oldest != 0) {
         out->token = req->fence.confirmed_oldest;
         out->fence.confirmed_rev = req->fence.asked_rev;

@@ -30,32 +30,7 @@ struct kv_bytes group_fence_unverified_lock(const struct request *req)
     return req->rpc.options.fence_lock;
 }
 
-/* Removes option `under`, which older nodes reject, so that scripts with nested locks
- * keep working during an upgrade. Returns false if it has completed the request. */
-static bool under_drop(struct request *req)
-{
-    struct buf b;
-    int rc;
-
-    req->rpc.options.under = kv_bytes(NULL, 0);
-    req->rpc.options.has &= ~RPC_OPT_BIT(RPC_OPT_under);
-    if (req->origin == REQ_FROM_REDIS) {
-        return true; /* It has no encoded message until it is forwarded. */
-    }
-    buf_init(&b, req->message.len);
-    rpc_option_strip(&b, req->message, "under");
-    rc = b.error;
-    if (rc == 0) {
-        rc = arena_copy(&req->arena, buf_bytes(&b), &req->message);
-    }
-    buf_close(&b);
-    if (rc != 0) {
-        reply_error(req, KV_EBUSY, "out of memory for the request; try again");
-    }
-    return rc == 0;
-}
-
-bool group_fence_take_outer(struct node *n, struct request *req)
+bool group_fence_take_outer(struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
     uint8_t *begin, *end;
@@ -67,13 +42,6 @@ bool group_fence_take_outer(struct node *n, struct request *req)
     if (o->fence_lock.len == 0) {
         reply_error(req, KV_EBADREQUEST, "option under on a write needs option fence");
         return false;
-    }
-    if (!n->map_known) {
-        reply_error(req, KV_EBUSY, "this node has no cluster map yet; try again");
-        return false;
-    }
-    if (n->map.level < LEVEL_NUMBERS) {
-        return under_drop(req);
     }
     begin = arena_alloc(&req->arena, o->under.len + (size_t)RPC_UNDER_MAX *
                                                         (COMMAND_OUTER_FENCE_BYTES -

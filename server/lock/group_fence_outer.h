@@ -15,6 +15,6 @@ bool group_fence_outer_unverified(const struct request *req, struct command_fenc
 struct kv_bytes group_fence_unverified_lock(const struct request *req);
 /* Sets req->outer_fences from option `under` of a write that was just decoded. Returns
  * false after it has completed the request with an error. */
-KV_MUST_CHECK bool group_fence_take_outer(struct node *n, struct request *req);
+KV_MUST_CHECK bool group_fence_take_outer(struct request *req);
 
 #endif

@@ -63,9 +63,8 @@ void group_lock_command(const struct group *g, const struct request *req,
 
 /* ---- group_lock_attempt.c ---- */
 
-/* Returns true, and completes the request, if attempt_rule_is_ahead() on this node. */
-bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound);
-/* The same rule at the leader, which knows the owner's last attempt. Returns false if
+/* Applies attempt_rule_is_ahead() at the leader, which knows the owner's last attempt.
+ * Returns false if
  * it has completed or rerouted the request. */
 bool group_lock_attempt_admit(struct group *g, struct request *req);
 

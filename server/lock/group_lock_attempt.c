@@ -4,7 +4,8 @@
 
 #include "server/times.h"
 
-bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound)
+/* Returns true, and completes the request, if attempt_rule_is_ahead() on this node. */
+static bool refuses_attempt(struct node *n, struct request *req, uint64_t bound)
 {
     uint64_t attempt = req->rpc.options.attempt;
     uint64_t now_ms = KV_MAX(n->env->ops->wall_ms(n->env), times_latest_ms(n));
@@ -41,5 +42,5 @@ bool group_lock_attempt_admit(struct group *g, struct request *req)
         group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
         return false;
     }
-    return !group_lock_refuses_attempt(g->node, req, bound);
+    return !refuses_attempt(g->node, req, bound);
 }

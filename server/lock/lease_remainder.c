@@ -64,8 +64,7 @@ void lease_remainder_step(struct group *g, struct leases *t, struct lease *l)
         } else {
             step_ms = REMAINDER_RETRY_MS; /* A renewal is waiting for it. */
         }
-    } else if (lease_rule_may_store(l->remainder) &&
-               command_may_propose(COMMAND_LOCK_REMAINDER, g->node->map.level)) {
+    } else if (lease_rule_may_store(l->remainder)) {
         /* If this fails, a new leader only gives the lease one more step. */
         int rc = remainder_propose(g, l, l->later_ms);
 

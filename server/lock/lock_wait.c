@@ -89,9 +89,7 @@ void lock_wait_begin(struct node *n, struct request *req)
     if (o->attempt != 0 && o->waiter == 0) {
         /* It identifies the series, for which the leader renews the attempt. */
         o->waiter = lock_wait_waiter_new(n);
-        if (o->waiter != 0) {
-            o->has |= RPC_OPT_BIT(RPC_OPT_waiter);
-        }
+        o->has |= RPC_OPT_BIT(RPC_OPT_waiter);
     }
     request_move(req, REQ_WAITING);
     series_send(n, s);
@@ -99,9 +97,6 @@ void lock_wait_begin(struct node *n, struct request *req)
 
 uint64_t lock_wait_waiter_new(const struct node *n)
 {
-    if (!n->map_known || n->map.level < LEVEL_ATTEMPTS) {
-        return 0;
-    }
     return n->env->ops->random(n->env) | 1;
 }
 
@@ -112,17 +107,13 @@ static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *
 
 void lock_wait_cancel(struct node *n, const struct rpc_request *acquire)
 {
-    struct rpc_request q = *acquire;
+    struct rpc_request q;
 
-    if (acquire->options.waiter != 0) {
-        rpc_request_init(&q, RPC_LOCK_RELEASE, 0);
-        q.key = acquire->key;
-        q.options.owner = acquire->options.owner;
-        q.options.waiter = acquire->options.waiter;
-        q.options.has = RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_waiter);
-    }
-    /* Below LEVEL_ATTEMPTS, an acquire replaces the wait and then leaves the queue. */
-    q.options.wait_ms = 1;
+    rpc_request_init(&q, RPC_LOCK_RELEASE, 0);
+    q.key = acquire->key;
+    q.options.owner = acquire->options.owner;
+    q.options.waiter = acquire->options.waiter;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_waiter);
     q.options.deadline_ms = n->config.request_deadline_ms;
     q.options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     subrequest_key(n, &q, n->now_ms + q.options.deadline_ms, cancel_on_done, NULL);

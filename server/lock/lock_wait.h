@@ -16,7 +16,7 @@
 /* Executes such an acquire, and completes `req` when the series ends. */
 void lock_wait_begin(struct node *n, struct request *req);
 /* Returns a value for the option waiter, with which a front end can cancel an acquire
- * whose client disconnects. It is 0 below LEVEL_ATTEMPTS. */
+ * whose client disconnects. */
 uint64_t lock_wait_waiter_new(const struct node *n);
 /* Takes the owner of this acquire out of the queue, unless another request has taken
  * over its wait. A grant stays: the client may have learned of it by asking again. */

@@ -28,19 +28,6 @@ struct waiting {
 
 /* ---- attempts ---- */
 
-/* Returns false if it has completed `req` with an error. */
-static bool attempt_admit(struct node *n, struct request *req)
-{
-    if (!n->map_known) { /* The check below needs the feature level. */
-        return !level_gate_defers(n, req);
-    }
-    /* Only the leader knows the floor, but an older one checks no forwarded stamp. */
-    if (req->origin == REQ_FROM_PEER || n->map.level >= LEVEL_PROGRESS) {
-        return true;
-    }
-    return !group_lock_refuses_attempt(n, req, 0);
-}
-
 /* True for an acquire or release that has waited in the socket of a paused node until
  * its client gave up. The client may have sent later requests through another node. A
  * release with the option attempt is safe to execute. */
@@ -63,9 +50,6 @@ void waiting_lock_submit(struct node *n, struct request *req)
         reply_error(
             req, KV_ETIMEOUT,
             "the client closed its connection before the node read this request");
-        return;
-    }
-    if (o->attempt != 0 && !attempt_admit(n, req)) {
         return;
     }
     if (o->under.len > 0 && arena_copy(&req->arena, o->under, &o->under) != 0) {

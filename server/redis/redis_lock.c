@@ -267,8 +267,6 @@ static void acquire_begin(struct redis_call *c)
             o->wait_ms = (uint32_t)wait_ms;
             o->has |= RPC_OPT_BIT(RPC_OPT_wait_ms);
             o->waiter = lock_wait_waiter_new(c->n);
-        }
-        if (o->waiter != 0) {
             o->has |= RPC_OPT_BIT(RPC_OPT_waiter);
         }
         attempt_set(o, attempt);

@@ -90,7 +90,6 @@ struct request_fence {
     /* Of a read whose mark was forgotten, or else 0: the group's revision when it asked
      * the lock's leader, and the oldest holder in the response. */
     uint64_t asked_rev, confirmed_oldest;
-    bool is_exact; /* As in struct command_fence. */
 };
 
 /* Where its time on this node went so far (server/stages.h). */

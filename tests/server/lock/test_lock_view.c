@@ -62,24 +62,6 @@ static void an_outer_fence_is_validated_checked_and_noted(void **state)
     assert_int_equal(nested_put(f, key, 0, outer), KV_EBADREQUEST);
 }
 
-static void only_the_innermost_fence_counts_below_the_feature_level(void **state)
-{
-    struct fixture *f = *state;
-    uint64_t inner = acquire(f, "inner", "ann");
-    uint64_t outer = acquire(f, "outer", "ann");
-
-    for (uint32_t i = 1; i <= 3; i++) {
-        f->net->nodes[i].node->map.level = LEVEL_NUMBERS - 1;
-    }
-    assert_int_equal(nested_put(f, "key", inner, outer + 1000), 0);
-    assert_int_equal(nested_put(f, "key", inner + 1000, outer), KV_EFENCED);
-    for (uint32_t i = 1; i <= 3; i++) {
-        f->net->nodes[i].node->map.level = LEVEL_NEWEST;
-    }
-    assert_int_equal(nested_put(f, "key", inner, outer + 1000), KV_EFENCED);
-    assert_int_equal(nested_put(f, "key", inner, outer), 0);
-}
-
 /* The leader of the key's group does not know the lock at first, and queries it
  * once. */
 static void a_new_token_is_believed_everywhere_at_once(void **state)
@@ -578,7 +560,6 @@ int main(int argc, char **argv)
         SPREAD(a_new_token_is_believed_everywhere_at_once),
         CASE(an_outer_fence_is_validated_checked_and_noted),
         SPREAD(an_outer_fence_is_validated_checked_and_noted),
-        CASE(only_the_innermost_fence_counts_below_the_feature_level),
         CASE(without_the_locks_group_nothing_is_done),
         CASE(a_revision_that_was_no_token_changes_nothing),
         SPREAD(a_revision_that_was_no_token_changes_nothing),

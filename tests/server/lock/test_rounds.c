@@ -282,7 +282,6 @@ static int setup(void **state)
     self->now_ms = 100;
     self->groups = world.open;
     self->groups_cap = 1;
-    self->map.level = LEVEL_PATTERNS;
     self->map.nodes_count = NODES;
     for (uint32_t i = 0; i < NODES; i++) {
         self->map.nodes[i].id = i + 1;
@@ -336,14 +335,12 @@ static void group_lists(group_id group, int error, const char *locks)
     buf_close(&b);
 }
 
-static void waits_are_reported_to_meta_only_at_their_feature_level(void **state)
+static void waits_are_reported_to_meta(void **state)
 {
     (void)state;
     deadlock_notify(self, 0x0203);
     assert_trace("group 0: t<3><2>\n");
     group_answers(0, KV_ENOLEADER, kv_bytes_str(""));
-    self->map.level--;
-    deadlock_notify(self, 3);
     deadlock_on_notify(self, NODE_META_GROUP);
     deadlock_on_notify(self, KV_GROUPS_MAX);
     fails_in = 1;
@@ -605,7 +602,7 @@ static void the_newest_report_is_renewed_while_somebody_looks(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(waits_are_reported_to_meta_only_at_their_feature_level),
+        T(waits_are_reported_to_meta),
         T(a_cycle_seen_in_two_rounds_loses_its_youngest_wait),
         T(a_cycle_must_appear_in_consecutive_rounds),
         T(a_list_that_does_not_fit_is_left_out_alone),
