@@ -220,8 +220,7 @@ void atomic_read_begin(struct atomic_read *r, uint32_t flags, atomic_read_ready 
                        void *owner)
 {
     KV_ASSERT(r->pending == 0);
-    r->takes_claims =
-        r->node->map.level >= LEVEL_PROGRESS && atomic_read_is_contended(r, flags);
+    r->takes_claims = atomic_read_is_contended(r, flags);
     r->tries++;
     r->ready = ready;
     r->owner = owner;

@@ -82,8 +82,7 @@ enum {
 
 void atomic_read_init(struct atomic_read *r, struct node *n, uint64_t deadline_ms);
 
-/* Returns true if the next attempt must hold writers back. Below LEVEL_PROGRESS it
- * cannot, and the owner has to take key locks. */
+/* Returns true if the next attempt must hold writers back. */
 bool atomic_read_is_contended(const struct atomic_read *r, uint32_t flags);
 
 /* Starts an attempt. Calls ready(owner) exactly once, possibly before it returns; `r`

@@ -403,7 +403,8 @@ void cross_attempt_begin(struct cross *x)
     }
     x->first = NULL;
     x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
-    if (!x->req->is_write && cross_read_begin(x, x->failed != NULL || first != NULL)) {
+    if (!x->req->is_write) {
+        cross_read_begin(x, x->failed != NULL || first != NULL);
         return;
     }
     /* Leadership has moved, or this delegate is not a participant. */

@@ -17,10 +17,9 @@
  * of the original are applied by then. A round of txn.read then collects the stored
  * results (server/apply/txn_record.h), as it does if the reply to a txn.end is lost.
  *
- * A read-only transaction is an atomic read (atomic_read.h). Below LEVEL_PROGRESS it
- * holds writers back with locks instead of read claims. Only such a transaction may
- * have a wide range (server/apply/txn.h), which goes to every group. The results must
- * then come from the groups' versions in one cluster map, as in fanout.h.
+ * A read-only transaction is an atomic read (atomic_read.h). Only such a transaction
+ * may have a wide range (server/apply/txn.h), which goes to every group. The results
+ * must then come from the groups' versions in one cluster map, as in fanout.h.
  *
  * Slots may move between groups (move_rule.h), but never out of a group with a prepared
  * part. A group that lacks a slot votes VOTE_MOVED, and the attempt is aborted. The

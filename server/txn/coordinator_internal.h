@@ -131,8 +131,8 @@ struct share *share_find_vote(struct cross *x, enum vote_word word);
 
 /* ---- coordinator_read.c ---- */
 
-/* Starts an attempt of a read-only transaction, or returns false if it needs locks. */
-bool cross_read_begin(struct cross *x, bool follows_error);
+/* Starts an attempt of a read-only transaction. */
+void cross_read_begin(struct cross *x, bool follows_error);
 /* The steps after CROSS_BASES and CROSS_READ. The second may free `x`. */
 void cross_read_on_bases(struct cross *x);
 void cross_read_on_results(struct cross *x);

@@ -8,8 +8,7 @@
 
 bool coordinator_read_submit(struct node *n, struct request *req)
 {
-    /* Without read claims it may need key locks, which only a leader can take. */
-    if (n->map.level < LEVEL_PROGRESS || !req->rpc.options.forward) {
+    if (!req->rpc.options.forward) {
         return false;
     }
     if (peers_node_is_impaired(n, n->config.id)) {
@@ -53,23 +52,17 @@ static void bases_ready(void *owner)
     cross_phase_end(x);
 }
 
-bool cross_read_begin(struct cross *x, bool follows_error)
+void cross_read_begin(struct cross *x, bool follows_error)
 {
-    uint32_t level = x->node->map.level;
     uint32_t flags = follows_error ? ATOMIC_AFTER_ERROR : 0;
 
-    /* After a lock conflict the read keeps to its locks. */
-    if (level < LEVEL_PROGRESS && atomic_read_is_contended(&x->read, 0)) {
-        return false;
-    }
-    if (level < LEVEL_RESULTS && has_compares(x)) {
+    if (x->node->map.level < LEVEL_RESULTS && has_compares(x)) {
         flags |= ATOMIC_NEEDS_HOLDS;
     }
     x->tries++;
     cross_results_clear(x);
     cross_phase_begin(x, CROSS_BASES);
     atomic_read_begin(&x->read, flags, bases_ready, x);
-    return true;
 }
 
 /* ---- the read ---- */

@@ -15,22 +15,15 @@
 
 /* ---- routing ---- */
 
-static bool has_level(const struct node *n, uint32_t level)
-{
-    return n->map_known && n->map.level >= level;
-}
-
-static void refuse_slots(struct request *req, const struct txn_shape *s,
-                         const char *why)
+static void refuse_slots(struct request *req, const struct txn_shape *s)
 {
     char one[TEXT_QUOTE_BYTES], two[TEXT_QUOTE_BYTES];
 
     reply_error(
         req, KV_ECROSSSLOT,
         "kv.txn: %s (slot %u) and %s (slot %u) are in different slots; give all keys "
-        "the same {tag}%s",
-        text_quote(s->key, one), s->slot, text_quote(s->other, two), slot_of(s->other),
-        why);
+        "the same {tag}",
+        text_quote(s->key, one), s->slot, text_quote(s->other, two), slot_of(s->other));
 }
 
 static uint32_t data_groups(const struct map *map, uint16_t out[PART_MEMBERS_MAX])
@@ -85,7 +78,7 @@ static bool spans_groups(const struct node *n, struct kv_bytes body)
 }
 
 /* Validates the use of wide ranges. Returns false if it has completed `req`. */
-static bool ranges_request(const struct node *n, struct request *req)
+static bool ranges_request(struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
 
@@ -94,17 +87,9 @@ static bool ranges_request(const struct node *n, struct request *req)
             req, KV_ECROSSSLOT,
             "kv.txn: with one_slot, idem, fence or w, both bounds of a range must "
             "begin with the same {tag}");
-    } else if (!has_level(n, LEVEL_ATTEMPTS)) {
-        if (!level_gate_defers(n, req)) {
-            reply_error(
-                req, KV_ECROSSSLOT,
-                "kv.txn: both bounds of a range must begin with the same {tag}, or "
-                "run: kvctl cluster upgrade");
-        }
-    } else {
-        return true;
+        return false;
     }
-    return false;
+    return true;
 }
 
 /* Validates a multi-slot transaction. Returns false if it has completed `req`. */
@@ -118,11 +103,9 @@ static bool wide_request(const struct node *n, struct request *req,
         bytes_max -= (size_t)txn_count(req->txn, RPC_TXN_THEN) * PART_MEMBER_BYTES;
     }
     if (req->rpc.options.one_slot) {
-        refuse_slots(req, s, "");
-    } else if (!has_level(n, LEVEL_CROSS)) {
-        if (!level_gate_defers(n, req)) {
-            refuse_slots(req, s, ", or run: kvctl cluster upgrade");
-        }
+        refuse_slots(req, s);
+    } else if (!n->map_known) {
+        (void)level_gate_defers(n, req); /* The groups of its slots are unknown. */
     } else if (s->far_lock.len > 0) {
         reply_error(
             req, KV_EBADREQUEST,
@@ -146,13 +129,12 @@ static bool wide_request(const struct node *n, struct request *req,
 /* Returns true if the transaction needs no log entry. An entry is needed to store an
  * idempotency key or a fencing token, to count w replicas, or to check a lock
  * atomically with keys of other groups. */
-static bool only_reads(const struct node *n, const struct request *req,
-                       const struct txn_shape *s)
+static bool only_reads(const struct request *req, const struct txn_shape *s)
 {
     const struct rpc_options *o = &req->rpc.options;
 
-    return !s->writes && has_level(n, LEVEL_CROSS) && o->idem.len == 0 &&
-           o->fence_lock.len == 0 && o->w == 0 && !(req->is_cross && s->has_lock);
+    return !s->writes && o->idem.len == 0 && o->fence_lock.len == 0 && o->w == 0 &&
+           !(req->is_cross && s->has_lock);
 }
 
 /* The router checks only the first group, whose leader would then wait for the others
@@ -190,7 +172,7 @@ bool coordinator_request(struct node *n, struct request *req)
         return false;
     }
     req->slot = shape.slot;
-    if (shape.wide_count > 0 && !ranges_request(n, req)) {
+    if (shape.wide_count > 0 && !ranges_request(req)) {
         return false;
     }
     if ((shape.other.len > 0 || shape.wide_count > 0) &&
@@ -199,7 +181,7 @@ bool coordinator_request(struct node *n, struct request *req)
     }
     KV_ASSERT_IMPLIES(txn_is_long(req->txn), req->is_cross);
     KV_ASSERT_IMPLIES(txn_is_long(req->txn), !req->rpc.options.forward);
-    req->is_write = !only_reads(n, req, &shape);
+    req->is_write = !only_reads(req, &shape);
     return !refuses_cut_off(n, req);
 }
 
@@ -292,7 +274,7 @@ static uint8_t *share_write(struct share *s, struct kv_bytes whole,
 /* True if the transaction has the same result with the first group as a participant. A
  * participant would check named locks and fences before the commit point, and would
  * number the key of an `add` with another revision than the reply's. */
-static bool may_delegate(const struct node *n, const struct cross *x)
+static bool may_delegate(const struct cross *x)
 {
     const struct claims *own = &x->shares[0].claims;
     const struct request *req = x->req;
@@ -302,9 +284,8 @@ static bool may_delegate(const struct node *n, const struct cross *x)
             return false;
         }
     }
-    return has_level(n, LEVEL_WAN) && req->is_write && !req->is_part &&
-           !txn_is_long(req->txn) && req->rpc.options.fence_lock.len == 0 &&
-           !compares_lock(req->txn);
+    return req->is_write && !req->is_part && !txn_is_long(req->txn) &&
+           req->rpc.options.fence_lock.len == 0 && !compares_lock(req->txn);
 }
 
 /* Moves `group` to the front, and returns its former index; 0 if it is missing. */
@@ -321,14 +302,13 @@ static uint32_t group_move_first(uint16_t *groups, uint32_t count, group_id grou
 }
 
 /* Sets x->label if the groups must store their results. Returns 0 or KV_ENOMEM. */
-static int label_set(const struct node *n, struct cross *x)
+static int label_set(struct cross *x)
 {
     const struct rpc_options *o = &x->req->rpc.options;
     struct command c = {.slot = x->req->slot, .idem.key = o->idem};
     uint8_t room[PART_LABEL_BYTES_MAX];
 
-    if (!has_level(n, LEVEL_PROGRESS) || !x->req->is_write || x->has_wide_range ||
-        x->drops_results) {
+    if (!x->req->is_write || x->has_wide_range || x->drops_results) {
         return 0;
     }
     if (o->session != 0) {
@@ -389,7 +369,7 @@ struct cross *cross_split(struct node *n, struct request *req)
         return NULL;
     }
     x->req = req;
-    x->flags = has_level(n, LEVEL_RESULTS) ? PART_PRESERVES : 0;
+    x->flags = n->map.level >= LEVEL_RESULTS ? PART_PRESERVES : 0;
     x->drops_results = drops_results;
     x->results = space;
     x->routes = routes;
@@ -418,8 +398,8 @@ struct cross *cross_split(struct node *n, struct request *req)
     if (x->place > 0) { /* In both branches, its END yields the revision and receipt. */
         x->shares[1].member.lists |= 1u << RPC_TXN_THEN | 1u << RPC_TXN_ELSE;
     }
-    x->may_delegate = may_delegate(n, x);
-    if (label_set(n, x) != 0 || (!req->is_write && read_parts_make(n, x) != 0)) {
+    x->may_delegate = may_delegate(x);
+    if (label_set(x) != 0 || (!req->is_write && read_parts_make(n, x) != 0)) {
         kv_mem_free(x);
         return NULL;
     }
@@ -428,7 +408,7 @@ struct cross *cross_split(struct node *n, struct request *req)
 
 uint64_t cross_guard_set(const struct cross *x, struct part *p)
 {
-    if (x->req->rpc.options.idem.len == 0 || !has_level(x->node, LEVEL_ATTEMPTS)) {
+    if (x->req->rpc.options.idem.len == 0) {
         return 0;
     }
     p->flags |= PART_GUARD;

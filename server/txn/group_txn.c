@@ -129,8 +129,6 @@ static void serve_ask(struct group *g, struct request *req)
         group_read_fail(g, req, RPC_CLAIMS_TXN, rc);
     } else if (!txn_rule_is_void(&asked)) {
         group_txn_reply(g, req, VOTE_DONE);
-    } else if (g->node->map.level < LEVEL_AGE) {
-        group_txn_reply(g, req, VOTE_VOID);
     } else {
         /* A stale page may lack the decision. An entry repeats the lookup, so that a
          * second replica confirms it (group_witness.h). */
@@ -630,7 +628,7 @@ void group_txn_forget_now(struct group *g)
 static bool has_recovery_work(const struct group *g)
 {
     return (g->apply.locks.count > 0 || g->apply.decisions_count > 0) &&
-           group_leads(g) && group_can_show(g) && g->node->map.level >= LEVEL_CROSS;
+           group_leads(g) && group_can_show(g);
 }
 
 /* Scans the decisions, and sets the time of the next scan. */

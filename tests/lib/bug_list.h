@@ -393,7 +393,6 @@
     X(SNAPSHOT_UNCHECKED, "", "a snapshot range ignores changes between its rounds",   \
       "")                                                                              \
     X(SNAPSHOT_VERSION, "", "a snapshot range ignores handoffs of slots", "")          \
-    X(READ_LOCKS, "", "a read-only transaction takes logged locks", "kvd 0.4.0")       \
     X(READ_CLAIM_STAYS, "", "a read claim outlives its deadline", "")                  \
     X(READ_CLAIM_TRUSTED, "", "a reader with a claim ignores changes of its keys", "") \
     X(NO_INDIRECT_LINKS, "", "a broken link is not replaced", "kvd 0.5.0")             \

@@ -41,7 +41,6 @@ struct tries {
     struct try_seen *buckets[TRIES_BUCKETS];
     raft_index applied[SIM_GROUPS_MAX]; /* By any replica. */
     struct ambush ambush;
-    bool had_read_locks; /* A node has run at a feature level without read claims. */
     /* For the fault `single`. */
     uint64_t led_us; /* Total time in which all groups had a leader. */
     uint64_t looked_us;
@@ -196,7 +195,7 @@ static void prepare_seen(const struct applied *a)
         return;
     }
     /* Only a read-only transaction has a wide range. */
-    if (!a->s->tries->had_read_locks && txn_wide_bytes(a->part.txn) > 0) {
+    if (txn_wide_bytes(a->part.txn) > 0) {
         broken(a, JUDGE_READ_CLAIMS, "only reads, and takes locks without a deadline");
     }
     p = kv_mem_zalloc(sizeof *p);
@@ -347,7 +346,6 @@ void tries_visit_decided(struct sim *s, tries_visitor *visit, const void *ctx)
 /* A paused node is excused until it has run its timers, which advances expire_ms. */
 static void read_claims_check(struct sim *s, const struct group *g)
 {
-    s->tries->had_read_locks |= g->node->map.level < LEVEL_PROGRESS;
     s->counts.read_claim_turns += g->apply.read_claims.count > 0;
     for (const struct prepared *p = g->apply.read_claims.first; p != NULL;
          p = p->next) {
