@@ -113,8 +113,8 @@ static bool validate_or_reply(const struct node *n, struct request *req)
         reply_error(
             req, KV_ECOMPACTED,
             "cluster.moment: slots have moved between groups since layout %llu; "
-            "start the backup again, with a kvctl that supports feature level %d",
-            (unsigned long long)req->rpc.options.layout, LEVEL_RESHARD);
+            "start the backup again",
+            (unsigned long long)req->rpc.options.layout);
     } else if (req->rpc.options.layout > n->map.layout) {
         reply_error(req, KV_EBUSY,
                     "cluster.moment: node %u does not know layout %llu yet; try again",

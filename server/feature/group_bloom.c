@@ -38,8 +38,7 @@ uint64_t group_bloom_deadline_ms(const struct group *g)
     const struct group_bloom *b = g->bloom_state;
 
     if (!group_is_leader(g) || !g->apply.has_blooms || b->is_asking ||
-        g->node->map.level < LEVEL_REDIS || !g->apply.has_slots ||
-        !warm_is_done(g->node, b->warm.ticket) ||
+        !g->apply.has_slots || !warm_is_done(g->node, b->warm.ticket) ||
         (b->cursor_len == 0 && b->applied == group_applied(g) && b->warm.rounds == 0)) {
         return UINT64_MAX;
     }

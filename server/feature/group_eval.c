@@ -543,9 +543,6 @@ static void reads_begin(struct view *s, uint64_t time_ms)
 {
     struct buf *reads = &s->g->eval_state->reads;
 
-    if (s->g->node->map.level < LEVEL_AGE) {
-        return;
-    }
     if (reads->data == NULL) {
         buf_init(reads, GROUP_READS_BYTES_MAX);
     }

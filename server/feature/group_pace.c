@@ -15,7 +15,7 @@
  * fill the delta, and clients' writes would be refused. Steps that only match the
  * clients' writes never wait (group_ttl.c, group_receipt.c).
  *
- * Only timing depends on the reports. They may be lost, and older nodes send none. */
+ * Only timing depends on the reports. They may be lost. */
 #include "server/feature/group_pace.h"
 
 #include "server/group/group_store.h"

@@ -247,11 +247,7 @@ static struct witness_tally tally(struct group *g, uint32_t quorum)
             continue;
         }
         if (p == NULL || !digests_have(&p->reported, w->index)) {
-            if (peers_may_witness(g->node, node)) {
-                silent[silent_count++] = voters[i];
-            } else {
-                t.abstaining++;
-            }
+            silent[silent_count++] = voters[i];
             continue;
         }
         digest = digests_get(&p->reported, w->index);
@@ -389,7 +385,7 @@ bool group_witness_delays(struct group *g, const struct raft_entry *entry)
     bool is_answered_here = answers_for(g, entry);
 
     /* Nobody asks for the digest: also not of a replica that is far behind. */
-    if (g->node->map.level < LEVEL_AGE || !witness_rule_is_needed(quorum, true) ||
+    if (!witness_rule_is_needed(quorum, true) ||
         (!is_answered_here && g->commit - entry->pos.index >= 2 * WITNESS_KEPT)) {
         return false;
     }
@@ -550,7 +546,7 @@ static void early_ask(struct group *g)
     struct raft_entry entry;
     uint32_t count;
 
-    if (w->early_index == ask.first || g->node->map.level < LEVEL_AGE ||
+    if (w->early_index == ask.first ||
         !witness_rule_is_needed(quorum_of(group_config(g)), true) ||
         !early_entry_find(g, &entry)) {
         return;

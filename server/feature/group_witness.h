@@ -14,7 +14,6 @@
  * The wait takes one round trip, which all committed entries share. It is skipped if
  * no entry has read from the store since the last confirmed one. An entry that follows
  * only applied entries is rehearsed even before its commit, and so does not wait.
- * Below LEVEL_AGE, nothing is rehearsed or asked.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_FEATURE_GROUP_WITNESS_H

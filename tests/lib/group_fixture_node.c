@@ -1,6 +1,7 @@
 /* tests/lib/group_fixture_node.c - replaces the node functions that a group calls, so
  * that the linker takes none of their files. */
 #include "server/cluster/generation.h"
+#include "server/feature/group_witness.h"
 #include "server/reshard/reshard.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/request/range.h"
@@ -592,18 +593,17 @@ bool peers_is_slow(const struct node *n, uint32_t node)
     return false;
 }
 
-bool peers_may_witness(const struct node *n, uint32_t node)
-{
-    (void)n;
-    (void)node;
-    return false;
-}
-
+/* The other replicas abstain at once, so that no entry waits for a witness. */
 void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w)
 {
-    (void)n;
-    (void)node;
-    (void)w;
+    static const uint32_t no_digests[PEER_WITNESS_ENTRIES_MAX];
+    struct peer_witness report = *w;
+
+    if (w->verb == PEER_WITNESS_ASK) {
+        report.verb = PEER_WITNESS_REPORT;
+        report.digests = kv_bytes(no_digests, w->count * sizeof no_digests[0]);
+        group_witness_take(n->groups[w->group], node, &report);
+    }
 }
 
 void peers_time_ask(struct node *n)

@@ -149,15 +149,12 @@ static void a_key_that_is_something_else_now_keeps_no_filter(void **state)
     assert_int_equal(rows_count(), 2 * 2);
 }
 
-static void only_a_leader_with_the_redis_feature_level_scans(void **state)
+static void only_a_leader_scans(void **state)
 {
     (void)state;
     filters_make(1);
     key_goes(0);
     assert_int_equal(group_bloom_deadline_ms(world->nodes[1].group), UINT64_MAX);
-    me->node->map.level = LEVEL_REDIS - 1;
-    next_scan_in(NEVER);
-    me->node->map.level = LEVEL_REDIS;
     next_scan_in(1000);
     hand_over(2);
     next_scan_in(NEVER);
@@ -190,5 +187,5 @@ GROUP_TESTS_MAIN("server/group_bloom",
                  TRACE_TEST(a_failed_sweep_is_retried_until_the_filter_is_gone),
                  TRACE_TEST(filters_are_checked_sixteen_at_a_time),
                  TRACE_TEST(a_key_that_is_something_else_now_keeps_no_filter),
-                 TRACE_TEST(only_a_leader_with_the_redis_feature_level_scans),
+                 TRACE_TEST(only_a_leader_scans),
                  TRACE_TEST(unreadable_filters_are_checked_in_the_next_scan))
