@@ -184,13 +184,12 @@ void group_cold_log_wait(struct group *g, raft_index index)
 /* Runs an entry without effect. *io_bytes grows by what it read. */
 static int rehearse(struct group *g, const struct raft_entry *entry, size_t *io_bytes)
 {
-    /* An entry reads more for its result, which a request or a witness may need. */
-    bool has_result = g->proposed_count > 0 || g->node->map.level >= LEVEL_AGE;
     struct arena keep;
     int rc;
 
     arena_init(&keep, REHEARSAL_BLOCK_BYTES, 0);
-    rc = apply_rehearse(&g->apply, entry, has_result ? &keep : NULL);
+    /* An entry reads more for its result, which a request or a witness may need. */
+    rc = apply_rehearse(&g->apply, entry, &keep);
     *io_bytes += entry->payload.len + g->apply.scratch.used_bytes + keep.used_bytes;
     arena_close(&keep);
     return rc;

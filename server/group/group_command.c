@@ -5,8 +5,7 @@
 #include "server/lock/group_fence.h"
 
 /* Sets the session or idempotency prefix. node_request() has validated the options. */
-static void prefixes_of(const struct group *g, const struct request *req,
-                        struct command *c)
+static void prefixes_of(const struct request *req, struct command *c)
 {
     const struct rpc_options *o = &req->rpc.options;
 
@@ -25,8 +24,7 @@ static void prefixes_of(const struct group *g, const struct request *req,
             .stamp_ms = o->stamp,
             .ttl_ms = o->idem_ttl_ms != 0 ? o->idem_ttl_ms : (uint32_t)KV_RETENTION_MS,
             .is_wide =
-                g->node->map.level >= LEVEL_ATTEMPTS &&
-                (req->is_wide || rpc_method_kind(req->rpc.method) == RPC_KIND_PART),
+                req->is_wide || rpc_method_kind(req->rpc.method) == RPC_KIND_PART,
         };
     }
 }
@@ -119,9 +117,9 @@ void group_command_incr(const struct group *g, const struct request *req,
 void group_command_txn(const struct group *g, const struct request *req,
                        struct command *io)
 {
+    (void)g;
     io->kind = req->is_wide ? COMMAND_TXN_WIDE : COMMAND_KV_TXN;
-    io->keeps_results = g->node->map.level >= LEVEL_PROGRESS &&
-                        req->rpc.method == RPC_KV_TXN &&
+    io->keeps_results = req->rpc.method == RPC_KV_TXN &&
                         (io->session.session != 0 || io->idem.key.len > 0);
     io->txn = req->txn;
 }
@@ -161,7 +159,7 @@ void group_command_of(const struct group *g, const struct request *req,
     }
     out->slot = req->slot;
     out->key = q->key;
-    prefixes_of(g, req, out);
+    prefixes_of(req, out);
     out->has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
     out->if_rev = q->options.if_rev;
     group_fence_command(req, out);

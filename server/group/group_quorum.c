@@ -57,7 +57,6 @@ static void fill_expiry(const struct group *g, uint64_t until_ms,
 bool group_quorum_answer(struct group *g, struct kv_bytes key, struct warm_wait *wait,
                          struct arena *arena, struct peer_quorum_answer *out)
 {
-    bool sends_ttl = g->node->map.level >= LEVEL_API;
     struct ttl ttl = {0};
     struct row row;
     int rc;
@@ -71,7 +70,7 @@ bool group_quorum_answer(struct group *g, struct kv_bytes key, struct warm_wait 
         return false;
     }
     rc = state_get(g->st, ROW_KV, key, arena, &row);
-    if (rc == 0 && sends_ttl) {
+    if (rc == 0) {
         rc = apply_ttl_find(&g->apply, key, arena, &ttl);
     }
     if (group_cold_end(g, wait, rc) == KV_ECOLD) {
@@ -96,9 +95,7 @@ bool group_quorum_answer(struct group *g, struct kv_bytes key, struct warm_wait 
         out->value = row.value;
         out->key_rev = row.rev;
     }
-    if (sends_ttl) {
-        fill_expiry(g, ttl_until_shown(&ttl), out);
-    }
+    fill_expiry(g, ttl_until_shown(&ttl), out);
     g->stats.reads++;
     return true;
 }

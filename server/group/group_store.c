@@ -200,8 +200,7 @@ static bool turn_request(struct group *g)
 {
     struct node *n = g->node;
 
-    if (is_eager(g) || delta_is_small(g) || n->map.level < LEVEL_COALESCE ||
-        n->map.nodes_count < 3) {
+    if (is_eager(g) || delta_is_small(g) || n->map.nodes_count < 3) {
         return true;
     }
     if (g->store_state->turn_ms == 0) {

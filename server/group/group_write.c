@@ -706,7 +706,7 @@ static void propose_slots(struct group *g)
             command_slot_set(slots, (uint16_t)slot);
         }
     }
-    if (n->map.level >= LEVEL_INITIAL_REV && !n->config.counts_from_one) {
+    if (!n->config.counts_from_one) {
         c.rev_offset = KV_MAX(initial_rev_at(group_time_ms(g)), n->config.first_rev);
     }
     if (group_propose(g, &c) == 0) {
