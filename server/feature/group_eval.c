@@ -288,7 +288,6 @@ static struct eval_world world_of(struct view *s)
         .ctx = s,
         .may_write = s->writes,
         .disable_scripts = n->config.disable_scripts,
-        .has_api_effects = n->map.level >= LEVEL_API,
         .has_moves = g->apply.move.has_begun,
         /* Only times in the log decide expiry: a write uses the time of its own entry,
          * and a read that of the last applied entry. */

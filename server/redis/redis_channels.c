@@ -6,7 +6,7 @@
  *
  *   :kind  $name  $message        or        :kind  $name  :subscribers
  *
- * From LEVEL_API on, records of the first form also carry SCAN cursors. */
+ * Records of the first form also carry SCAN cursors. */
 #include "server/redis/redis_internal.h"
 
 #include "common/base/step_size.h"
@@ -131,7 +131,7 @@ void redis_channels_free(struct redis *frontend)
 static bool is_recipient(const struct node *n, uint32_t position)
 {
     return n->nodes[position].id != 0 && n->nodes[position].id != n->config.id &&
-           n->map.level >= LEVEL_REDIS && n->phase != NODE_HALTED;
+           n->phase != NODE_HALTED;
 }
 
 /* Sends the records in `b` to one peer. Returns false if they were not sent. */
@@ -735,11 +735,7 @@ void redis_cmd_unsubscribe(struct redis_call *c)
 
 void redis_cmd_publish(struct redis_call *c)
 {
-    if (c->n->map_known && c->n->map.level < LEVEL_REDIS) {
-        resp_error(c->out,
-                   "ERR Pub/Sub needs feature level %d; run: kvctl cluster upgrade",
-                   LEVEL_REDIS);
-    } else if (name_fits(c, c->a.v[1]) && redis_may(c, USER_WRITE, c->a.v[1])) {
+    if (name_fits(c, c->a.v[1]) && redis_may(c, USER_WRITE, c->a.v[1])) {
         resp_int(c->out, publish(c->s->frontend, kind_of(c->command->name), c->a.v[1],
                                  c->a.v[2]));
     }

@@ -68,11 +68,6 @@ void redis_cmd_kvd(struct redis_call *c)
 
     if (method != RPC_UNKNOWN) {
         redis_lock_command(c, method);
-    } else if (is_quorum && c->n->map_known && c->n->map.level < LEVEL_API) {
-        resp_error(c->out,
-                   "ERR KVD LEVEL quorum needs feature level %d, the cluster has %u; "
-                   "run: kvctl cluster upgrade",
-                   LEVEL_API, c->n->map.level);
     } else if (is_quorum ||
                (redis_sub_is(c, "level", 3) && resp_is(c->a.v[2], "linearizable")) ||
                (redis_sub_is(c, "level", 4) && resp_is(c->a.v[2], "stale") &&

@@ -167,7 +167,7 @@ static bool cursor_ask(struct redis_walk *w)
     bool is_asked = false;
 
     kv_put_u64le(name, w->cursor);
-    for (uint32_t i = 0; n->map.level >= LEVEL_API && i < n->map.nodes_count; i++) {
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         uint32_t id = n->map.nodes[i].id;
 
         if (id % CURSOR_NODES != (w->cursor >> CURSOR_NODE_SHIFT) % CURSOR_NODES ||

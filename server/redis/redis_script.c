@@ -116,8 +116,8 @@ static bool multi_share(struct redis_call *c, struct kv_bytes text)
     struct buf *names = &c->s->multi_scripts;
 
     /* KVD ONCE compares the text, and may skip its command. */
-    if (!c->s->is_multi || c->n->map.level < LEVEL_API ||
-        text.len < EVAL_SCRIPT_SHARED_BYTES || c->a.count != c->all.count) {
+    if (!c->s->is_multi || text.len < EVAL_SCRIPT_SHARED_BYTES ||
+        c->a.count != c->all.count) {
         return false;
     }
     for (size_t at = 0; at < names->len; at += SCRIPT_NAME_BYTES) {

@@ -67,7 +67,7 @@ bool redis_is_plain_set(const struct redis_call *c)
     struct resp_args a = c->a;
 
     if (c->s->db != 0 || a.count != 3 || c->all.count != 3 || c->token != 0 ||
-        !resp_is(a.v[0], "set") || !c->n->map_known || c->n->map.level < LEVEL_CROSS) {
+        !resp_is(a.v[0], "set") || !c->n->map_known) {
         return false;
     }
     /* A SET that fails must fail alone, and only the evaluator escapes a value. */

@@ -55,8 +55,7 @@ static bool has_span(const struct redis_walk *w, uint32_t db, group_id group)
     /* A database may move to the group while a step is in flight. The reply to a read
      * is then discarded, but a delete must not include the database's keys. */
     return m->slots[w->frontend->slots[db]] == group ||
-           (w->kind == WALK_DELETE && (w->databases >> db & 1) == 0 &&
-            m->level >= LEVEL_RESHARD);
+           (w->kind == WALK_DELETE && (w->databases >> db & 1) == 0);
 }
 
 /* Sets `db` and `to` for the span that begins at `from`. */
@@ -280,8 +279,7 @@ static bool step_build(const struct redis_walk *w, const struct map_group *g,
     } else if (asks_stored(w)) {
         eval_header_encode(body, &(struct eval_header){0});
         resp_command(body, (struct resp_args){&counts, 1});
-    } else if (w->kind == WALK_COUNT &&
-               w->frontend->node->map.level >= LEVEL_ATTEMPTS) {
+    } else if (w->kind == WALK_COUNT) {
         /* Each step has its own deadline, which must suffice for reads from disk. */
         q->options.step_keys = WALK_STEP_KEYS;
         q->options.has = RPC_OPT(step_keys);
@@ -397,8 +395,8 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes reply)
     return item.text;
 }
 
-/* Processes the reply to kvd.counts. An older node replies with an error, and its group
- * is then counted like one whose counts are not known. */
+/* Processes the reply to kvd.counts. After an error, the group
+ * is counted like one whose counts are not known. */
 static void stored_take(struct redis_walk *w, struct kv_bytes reply)
 {
     int64_t most = KV_MIN(KEY_COUNT_KEYS_MAX / w->frontend->node->map.groups_count,
@@ -687,7 +685,7 @@ void redis_key_count_refresh(struct redis_call *c, bool waits)
         return;
     }
     w->needs = 0; /* All users share the counts. */
-    w->takes_stored = c->n->map.level >= LEVEL_REDIS;
+    w->takes_stored = true;
     if (!waits) {
         c->s->walk = NULL;
         c->s->is_waiting = c->is_deferred = false;

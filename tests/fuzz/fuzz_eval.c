@@ -45,7 +45,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     f.head =
         (struct eval_header){.db = (data[0] & 12) != 12, .flags = data[0] & EVAL_RESP3};
     f.world.session = data[0] & 2;
-    f.world.has_api_effects = (data[0] & 128) == 0;
     f.slow_ms = 1; /* A script ends after some thousand instructions. */
     eval_header_encode(&f.body, &f.head);
     for (size_t at = 1; at < len && work < WORK_MAX;) {

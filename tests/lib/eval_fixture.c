@@ -167,8 +167,6 @@ static void fake_eval_apply(struct fake_eval *f)
     KV_ASSERT(effects_are_valid(rest) && (f->world.may_write || rest.len == 0));
     for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         KV_ASSERT(effect_next(&rest, &e) && kv_bytes_equal(e.key, k->named.name));
-        KV_ASSERT(f->world.has_api_effects ||
-                  (e.verb != EFFECT_SPLICE && e.unix_ms == 0));
         if (e.verb >= EFFECT_PATCH) {
             const struct fake_row *old = fake_eval_find(f, e.kind, e.key);
 
@@ -180,8 +178,7 @@ static void fake_eval_apply(struct fake_eval *f)
         fake_eval_write(f, &e);
         arena_reset(&f->arena);
     }
-    KV_ASSERT(rest.len == 0 ||
-              (f->world.has_api_effects && rest.data[0] == EFFECT_EVENTS));
+    KV_ASSERT(rest.len == 0 || rest.data[0] == EFFECT_EVENTS);
     f->world.rev += f->result.effects.len > 0;
 }
 

@@ -375,11 +375,6 @@ static void events_encode(struct eval *r)
     }
 }
 
-static uint32_t rows_max(const struct eval *r)
-{
-    return r->world->has_api_effects ? EVAL_ROWS_MAX : EFFECTS_MAX - 1;
-}
-
 /* Encodes the effects. Returns true if they and a receipt fit into one entry. */
 static bool effects_fit(struct eval *r)
 {
@@ -391,7 +386,7 @@ static bool effects_fit(struct eval *r)
             puts++;
         }
     }
-    if (puts >= EFFECTS_MAX || r->rows > rows_max(r)) {
+    if (puts >= EFFECTS_MAX || r->rows > EVAL_ROWS_MAX) {
         return false;
     }
     written_bytes = effects_encode(r, r->changed);
@@ -459,7 +454,7 @@ static uint32_t evaluate(struct eval *r, struct eval_header header,
         "ERR a command, MULTI or script may change at most %u keys, write at most "
         "%d of them, and log %d bytes; nothing was changed; split the keys over "
         "several commands, and send those without MULTI",
-        rows_max(r), EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
+        EVAL_ROWS_MAX, EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
     eval_audit_outcome_set(r, 0);
     memcpy(failure, r->failure, sizeof failure);
     begin(r, &header, body);

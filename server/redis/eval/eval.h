@@ -105,9 +105,8 @@ struct eval_world {
 
     bool may_write;
     bool disable_scripts;
-    bool has_api_effects; /* The effects may use what needs LEVEL_API (effect.h). */
-    bool has_moves;       /* The group has taken part in a move of slots. */
-    bool is_fenced;       /* The fencing token is outdated; nothing is executed. */
+    bool has_moves;   /* The group has taken part in a move of slots. */
+    bool is_fenced;   /* The fencing token is outdated; nothing is executed. */
     uint64_t gone_ms; /* Keys have expired up to this time, which is from the log. */
     uint64_t now_ms;  /* The group's time; >= gone_ms. */
     uint64_t rev;     /* The revision that the batch's entry will have. */

@@ -21,7 +21,7 @@ bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
                    eval_command_find(command)->name);
         return false;
     }
-    out->unix_ms = time.is_absolute && w->has_api_effects ? ms : 0;
+    out->unix_ms = time.is_absolute ? ms : 0;
     return true;
 }
 
@@ -173,7 +173,6 @@ void eval_cmd_persist(struct eval *r, struct resp_args a)
  * limit, because EVAL_ROWS_MAX bounds the number of such keys. */
 void eval_cmd_del(struct eval *r, struct resp_args a)
 {
-    bool is_exempt = r->world->has_api_effects && !r->in_script;
     int64_t count = 0;
 
     for (uint32_t i = 1; i < a.count && r->rows <= EVAL_ROWS_MAX && eval_spend(r, 0);
@@ -182,7 +181,7 @@ void eval_cmd_del(struct eval *r, struct resp_args a)
 
         if (k != NULL && k->exists) {
             count++;
-            if (is_exempt && !k->is_changed) {
+            if (!r->in_script && !k->is_changed) {
                 r->work_max += 2 * EVAL_WORK_ROW;
             }
             eval_key_del(r, k);

@@ -227,8 +227,7 @@ void eval_key_changed(struct eval *r, struct eval_key *k)
  * or deleted key. Batches for which that is right do not log their events. */
 void eval_event(struct eval *r, const struct eval_key *k, const char *name)
 {
-    if (!r->world->has_api_effects || !k->is_changed || k->named.kind != ROW_KV ||
-        k->index > UINT16_MAX) {
+    if (!k->is_changed || k->named.kind != ROW_KV || k->index > UINT16_MAX) {
         return;
     }
     if (k->index != r->events_count ||
@@ -250,8 +249,7 @@ void eval_key_encode(struct eval *r, struct eval_key *k)
                        .value = eval_key_value(r, k)};
 
     k->row.value = e.value;
-    if (r->world->has_api_effects && k->has_before && k->exists && e.kind == ROW_KV &&
-        r->error == 0) {
+    if (k->has_before && k->exists && e.kind == ROW_KV && r->error == 0) {
         struct effect_hints hints = {0};
 
         if (k->object != NULL) {

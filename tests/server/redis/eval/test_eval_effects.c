@@ -1,5 +1,5 @@
-/* tests/server/redis/eval/test_eval_effects.c - what a batch logs at LEVEL_API and
- * below it: splices, events, Unix expiry times and bulk deletes.
+/* tests/server/redis/eval/test_eval_effects.c - what a batch logs: splices, events,
+ * Unix expiry times and bulk deletes.
  *
  * The fixture asserts after each batch that the effects produce the expected rows.
  * Tier: test, asan-long */
@@ -9,14 +9,6 @@ enum {
     MEMBERS = 1500,
     CHANGE_BYTES_MAX = 128, /* In the log, for one member. */
 };
-
-static struct fake_eval *at_level_api(void **state)
-{
-    struct fake_eval *f = *state;
-
-    f->world.has_api_effects = true;
-    return f;
-}
 
 /* ---- splices ---- */
 
@@ -63,7 +55,7 @@ static void change_add(struct fake_eval *f, struct prng *prng)
 
 static void logged_bytes_follow_the_number_of_changes(void **state)
 {
-    struct fake_eval *f = at_level_api(state);
+    struct fake_eval *f = *state;
     struct prng prng;
 
     collections_fill(f);
@@ -142,7 +134,7 @@ static void commands_log_the_events_that_redis_sends(void **state)
         {"bf.madd f a b", "f:bf.add"},
         {"bf.add f a", "unchanged"},
     };
-    struct fake_eval *f = at_level_api(state);
+    struct fake_eval *f = *state;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         assert_events(f, rows[i][0], rows[i][1]);
@@ -163,7 +155,7 @@ static void smove_leaves_a_target_that_has_the_member_unchanged(void **state)
 
 static void unix_expiry_times_are_exact_although_the_clocks_drift(void **state)
 {
-    struct fake_eval *f = at_level_api(state);
+    struct fake_eval *f = *state;
 
     f->slow_ms = 700;
     assert_eval(f, "set a 1; pexpireat a 2000000900001 -> +OK :1");
@@ -212,7 +204,7 @@ static int every_key_exists(void *ctx, uint8_t kind, struct kv_bytes key,
 
 static void one_command_deletes_25000_keys(void **state)
 {
-    struct fake_eval *f = at_level_api(state);
+    struct fake_eval *f = *state;
 
     f->world.get = every_key_exists;
     assert_string_equal(bulk_delete(f, 25000), ":25000");
@@ -222,19 +214,6 @@ static void one_command_deletes_25000_keys(void **state)
 
 /* ---- older clusters ---- */
 
-static void below_level_api_nothing_new_is_logged(void **state)
-{
-    struct fake_eval *f = *state;
-
-    collections_fill(f);
-    assert_events(f, "zadd z 7 member:000000005", "");
-    assert_int_equal(f->result.effects.data[0], EFFECT_PATCH);
-    assert_events(f, "pexpireat z 2000000900001", "");
-    assert_int_equal(f->result.effects.data[0], EFFECT_PATCH);
-    f->world.get = every_key_exists;
-    assert_non_null(strstr(bulk_delete(f, EFFECTS_MAX), "at most 9999 keys"));
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -243,7 +222,6 @@ int main(int argc, char **argv)
         EVAL_TEST(smove_leaves_a_target_that_has_the_member_unchanged),
         EVAL_TEST(unix_expiry_times_are_exact_although_the_clocks_drift),
         EVAL_TEST(one_command_deletes_25000_keys),
-        EVAL_TEST(below_level_api_nothing_new_is_logged),
     };
 
     if (argc > 1) {
