@@ -55,14 +55,6 @@ static size_t field_next(const struct generation_report *report, size_t offset)
     return offset;
 }
 
-uint32_t peer_generation_level(const struct generation_report *report)
-{
-    if (report->is_extended == 0) {
-        return LEVEL_PROGRESS;
-    }
-    return report->has_configs == 0 ? LEVEL_COALESCE : LEVEL_AGE;
-}
-
 /* Returns the offset of the first field that is not sent. */
 static size_t fields_end(const struct generation_report *report)
 {

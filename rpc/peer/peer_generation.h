@@ -103,8 +103,6 @@ enum {
     GENERATION_LOG_DIFFERS = 0x400,  /* one is another entry. */
 };
 
-/* Returns a feature level whose nodes decode the report. */
-uint32_t peer_generation_level(const struct generation_report *report);
 void peer_generation_encode(struct buf *b, const struct generation_report *report);
 /* Returns 0, KV_EPROTO, KV_ETOOLARGE or KV_ENOMEM. After an error *out is undefined. */
 KV_MUST_CHECK int peer_generation_decode(struct rpc_decoder *d, struct kv_bytes body,

@@ -569,10 +569,8 @@ void bootstrap_flush(struct node *n)
     }
     if (f->wanted.cluster == 0 && !f->joining && all_nodes_confirmed(n) &&
         !f->is_taken && !standalone_is_listening(n)) {
-        /* If any node is too old to derive a unique id, all keep the initial id. */
-        f->wanted.cluster = f->reported_id != 0     ? f->reported_id
-                            : peers_have_own_ids(n) ? cluster_id_derive(n, &f->wanted)
-                                                    : f->initial_id;
+        f->wanted.cluster =
+            f->reported_id != 0 ? f->reported_id : cluster_id_derive(n, &f->wanted);
         f->wanted_dirty = true;
     }
     if (f->wanted_dirty && !f->job_running && n->now_ms >= f->store_ms) {

@@ -72,10 +72,8 @@ int generation_new(struct node *n, struct generations **out)
     }
     own = &s->own;
     buf_init(&s->note, STORE_NOTE_BYTES_MAX);
-    if (n->config.level_max >= LEVEL_PROGRESS) {
-        rc = generation_store_load(n->store, own);
-        n->is_held = n->identity.cluster != 0 && (own->ticket != 0 || is_suspected);
-    }
+    rc = generation_store_load(n->store, own);
+    n->is_held = n->identity.cluster != 0 && (own->ticket != 0 || is_suspected);
     own->node = n->config.id;
     own->incarnation = n->identity.incarnation;
     own->nonce = n->boot_nonce;
@@ -480,7 +478,7 @@ static struct generation_view view_update(struct node *n)
     if (generation_report_is_held(own)) {
         empty_replicas_describe(n);
     }
-    own->is_extended = n->config.level_max >= LEVEL_COALESCE;
+    own->is_extended = true;
     own->is_suspected = rollback_detect_is_suspected(n);
     /* The --trusted of 0.5.0, and that after a rescue, have ended the suspicion. */
     own->is_trusted =
@@ -584,16 +582,15 @@ static bool own_refresh(struct node *n)
     return true;
 }
 
-void generation_encode(struct node *n, uint32_t to, uint32_t level, struct buf *out)
+void generation_encode(struct node *n, uint32_t to, struct buf *out)
 {
-    bool is_extended = level >= LEVEL_COALESCE;
     struct generation_report *own = &n->generations->own;
     bool is_held = generation_report_is_held(own);
     const struct map *map = is_held ? n->generations->map : &n->map;
     const struct map_node *known = map_node_find(map, to);
     bool has_logs = is_held;
 
-    if (!is_held && is_extended && n->map_known) {
+    if (!is_held && n->map_known) {
         has_logs = own_refresh(n);
     }
     if (!has_logs) {
@@ -601,8 +598,7 @@ void generation_encode(struct node *n, uint32_t to, uint32_t level, struct buf *
         own->logs_count = own->details_count = own->configs_count = 0;
     }
     (void)view_update(n);
-    own->is_extended = is_extended;
-    own->has_configs = level >= LEVEL_AGE;
+    own->has_configs = true;
     own->known_incarnation = rescue_incarnation(map, &n->identity, to);
     own->known_replica = known != NULL ? known->meta : 0;
     peer_generation_encode(out, own);

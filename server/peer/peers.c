@@ -145,7 +145,6 @@ void peers_node_gone(struct node *n, uint32_t node)
     output_close(&p->out);
     output_close(&p->control_out);
     peer_init(n, p, 0); /* Free. */
-    p->has_own_id = true;
 }
 
 struct peer_head peers_head(const struct node *n, uint32_t to, enum peer_kind kind)

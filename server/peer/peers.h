@@ -62,8 +62,6 @@ void peers_formed(struct node *n);
 void peers_rollback_stored(struct node *n);
 /* The cluster has another map: links to folders that were replaced end. */
 void peers_map_changed(struct node *n);
-/* Does every other node know how a new cluster gets an id of its own? */
-bool peers_have_own_ids(const struct node *n);
 /* True if a peer was started with --replicas, or is too old for an automatic
  * replication factor. Peers that have not connected since this node started do not
  * count. */
@@ -130,7 +128,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
 /* Is there room for such an answer? Not when the asking node is gone. */
 bool peers_forward_has_room(const struct node *n, const struct request_asker *to);
 
-/* Sends a READ_INDEX frame to a node that supports LEVEL_PROGRESS. False: there is no
+/* Sends a READ_INDEX frame. False: there is no
  * link, or too much in it. */
 struct peer_read_index;
 KV_MUST_CHECK bool peers_read_index(struct node *n, uint32_t node,
@@ -168,8 +166,6 @@ bool peers_is_port_closed(const struct node *n, uint32_t node);
 /* Sends a WITNESS frame, or drops it if the link is down or full. */
 struct peer_witness;
 void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w);
-/* False if the node is known not to support that frame. */
-bool peers_may_witness(const struct node *n, uint32_t node);
 /* A link with a valid HELLO is up. */
 bool peers_is_up(const struct node *n, uint32_t node);
 /* And something came through it lately: worth sending a request to. */

@@ -101,10 +101,8 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     if (f->is_part) {
         head.flags = (uint16_t)(PEERS_FLAG_PART | f->group);
     }
-    if (p->hello.level_max >= LEVEL_PROGRESS) {
-        body.confirmation = f->confirmation;
-        body.group = f->group;
-    }
+    body.confirmation = f->confirmation;
+    body.group = f->group;
     mark = peer_frame_begin(&p->out.frames, &head);
     (void)KV_FAILPOINT(forward);
     peer_forward_encode(&p->out.frames, &body);

@@ -8,8 +8,8 @@
  *   GENERATION ──►
  *   HELLO ──►     only if generation_may_link()
  *
- * A blank node and a release without generations send no report. They are judged by the
- * map alone, and their own maps are ignored until their link is up. */
+ * A blank node sends no report. It is judged by the map alone, and its own map is
+ * ignored until its link is up. */
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/bootstrap.h"
@@ -27,7 +27,7 @@ static void report_send(struct node *n, const struct link *l, uint32_t to,
     head.flags = flags;
     buf_init(&b, PEERS_MAP_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
-    generation_encode(n, to, KV_MIN(l->report_level, n->config.level_max), &b);
+    generation_encode(n, to, &b);
     (void)link_frame_send(n, l, &b, mark);
 }
 
@@ -40,15 +40,14 @@ static void link_refuse(struct node *n, struct link *l)
     }
 }
 
-static void report_derive(struct node *n, const struct peer_head *h,
-                          enum generation_state state)
+static void blank_report_take(struct node *n, const struct peer_head *h)
 {
     struct generation_report *report = kv_mem_zalloc(sizeof *report);
 
     if (report != NULL) {
         report->node = h->from;
         report->incarnation = h->incarnation;
-        report->state = state;
+        report->state = GENERATION_BLANK;
         (void)generation_take(n, report, false);
     }
 }
@@ -57,39 +56,33 @@ bool report_defers_hello(struct node *n, struct link *l, const struct peer_head 
                          const struct peer_hello *hello)
 {
     bool is_blank = (h->flags & PEERS_FLAG_FORMED) == 0;
-    bool is_supported = hello->level_max >= LEVEL_PROGRESS;
 
-    if (n->config.level_max < LEVEL_PROGRESS || l->is_compared ||
+    if (l->is_compared ||
         (!generation_is_in_use(n) && (h->flags & PEERS_FLAG_GENERATION) == 0)) {
         return false;
     }
     l->awaits_report = true;
-    l->report_level = hello->level_max;
     if (n->identity.cluster == 0 ||
         (!is_blank && (l->state == LINK_UP || h->cluster != n->identity.cluster))) {
         return false;
     }
-    if (is_supported && !is_blank) {
+    if (!is_blank) {
         report_send(n, l, h->from, PEERS_FLAG_ASK);
         return true;
     }
     /* A blank node that the map does not admit gets the usual refusal and advice. */
-    if (n->is_held && is_blank &&
-        bootstrap_met(n, h->from, h->incarnation) != BOOTSTRAP_KNOWN) {
-        report_derive(n, h, GENERATION_BLANK);
+    if (n->is_held && bootstrap_met(n, h->from, h->incarnation) != BOOTSTRAP_KNOWN) {
+        blank_report_take(n, h);
         return false;
     }
     if (n->is_held) {
         if (hello->level_max >= n->map.level) {
-            report_derive(n, h,
-                          is_supported ? GENERATION_BLANK : GENERATION_UNSUPPORTED);
+            blank_report_take(n, h);
         }
         link_refuse(n, l);
         return true;
     }
-    if (is_supported) { /* It stores the generation before the map admits it. */
-        report_send(n, l, h->from, 0);
-    }
+    report_send(n, l, h->from, 0); /* It stores the generation before it is admitted. */
     return false;
 }
 
@@ -121,7 +114,6 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
         return false;
     }
     l->reporter = f->head.from;
-    l->report_level = peer_generation_level(report);
     if (is_asked) {
         report_send(n, l, f->head.from, 0);
     }
@@ -149,8 +141,7 @@ void peers_report_changed(struct node *n)
     struct link *l;
 
     while ((l = idmap_next(&n->peers->links, &cursor)) != NULL) {
-        if (l->is_compared && l->report_level >= LEVEL_COALESCE && !l->is_cut &&
-            l->state != LINK_REFUSED) {
+        if (l->is_compared && !l->is_cut && l->state != LINK_REFUSED) {
             report_send(n, l, l->reporter, 0);
         }
     }

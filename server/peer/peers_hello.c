@@ -82,8 +82,7 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
     head.flags = (uint16_t)(flags | PEERS_FLAG_OWN_ID | (joins ? PEERS_FLAG_JOIN : 0) |
                             (n->identity.cluster != 0 ? PEERS_FLAG_FORMED : 0) |
                             (rollback_detect_is_stored(n) ? PEERS_FLAG_ROLLBACK : 0));
-    if (n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
-        (flags & PEERS_FLAG_REFUSED) == 0) {
+    if (n->config.auto_replicas && (flags & PEERS_FLAG_REFUSED) == 0) {
         head.flags |= PEERS_FLAG_AUTO_REPLICAS;
     }
     if ((flags & PEERS_FLAG_REFUSED) == 0) {
@@ -148,17 +147,6 @@ void peers_rollback_stored(struct node *n)
                        p->link->told_stored ? PEERS_FLAG_STORED : 0);
         }
     }
-}
-
-bool peers_have_own_ids(const struct node *n)
-{
-    const struct peers *ps = n->peers;
-    bool all = true;
-
-    for (uint32_t i = 0; i < ps->count; i++) {
-        all = all && ps->peers[i].has_own_id;
-    }
-    return all;
 }
 
 bool peers_have_fixed_replicas(const struct node *n)
@@ -262,7 +250,7 @@ void map_ask(struct node *n)
     struct peers *ps = n->peers;
 
     if (n->phase != NODE_RUNNING ||
-        (n->map.level < LEVEL_NODES && n->groups[NODE_META_GROUP] != NULL)) {
+        (!n->map_known && n->groups[NODE_META_GROUP] != NULL)) {
         return;
     }
     for (uint32_t i = 0; i < ps->count; i++) {
@@ -645,8 +633,7 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
         map_offer(n, l, f->head.from, hello);
         return true;
     }
-    if (hello->epoch > cluster_map_epoch(n) && bootstrap_is_ours(n, f->head.cluster) &&
-        n->config.level_max >= LEVEL_MEMBERS) {
+    if (hello->epoch > cluster_map_epoch(n) && bootstrap_is_ours(n, f->head.cluster)) {
         if (!l->awaits_map) {
             l->awaits_map = true;
             hello_send(n, l, f->head.from, 0);
@@ -698,10 +685,9 @@ static void start_look(struct node *n, struct link *l, const struct peer_head *h
                         : (h->flags & PEERS_FLAG_SUSPECTED) != 0 ? ROLLBACK_SUSPECTED
                                                                  : ROLLBACK_NONE);
     rollback_detect_review(n);
-    p->has_own_id = (h->flags & PEERS_FLAG_OWN_ID) != 0;
-    if (p->has_own_id && (h->flags & PEERS_FLAG_ROLLBACK) != 0) {
+    if ((h->flags & PEERS_FLAG_ROLLBACK) != 0) {
         rollback_detect_start_known(n, p->node, p->nonce);
-    } else if (p->has_own_id && !rollback_detect_start_seen(n, p->node, p->nonce)) {
+    } else if (!rollback_detect_start_seen(n, p->node, p->nonce)) {
         hello_send(
             n, l, p->node,
             (uint16_t)(PEERS_FLAG_OLDER | (l->told_stored ? PEERS_FLAG_STORED : 0)));
@@ -713,8 +699,7 @@ static void start_look(struct node *n, struct link *l, const struct peer_head *h
 
 static void source_note(struct node *n, struct link *l, const struct peer_head *h)
 {
-    if ((h->flags & PEERS_FLAG_INDIRECT) != 0 &&
-        n->config.level_max >= LEVEL_COALESCE) {
+    if ((h->flags & PEERS_FLAG_INDIRECT) != 0) {
         l->is_indirect = true;
         l->source[0] = '\0'; /* It is the address of the intermediate node. */
     }

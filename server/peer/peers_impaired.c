@@ -101,8 +101,7 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         uint64_t cost;
 
-        if (p == suspected || !is_clean(p) || !ping_is_supported(n, p) ||
-            !peers_is_responsive(n, p->node)) {
+        if (p == suspected || !is_clean(p) || !peers_is_responsive(n, p->node)) {
             continue;
         }
         cost = path_cost(n, p);
@@ -319,7 +318,7 @@ static void suspicion_look(struct node *n, struct peer *p)
 {
     /* A dead node fails every test. */
     if (path_silent_ms(n, p) >= PEERS_SILENT_MS_MAX ||
-        peers_is_port_closed(n, p->node) || !ping_is_supported(n, p)) {
+        peers_is_port_closed(n, p->node)) {
         return;
     }
     if (confirmation_begin(n, p)) {

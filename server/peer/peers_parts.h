@@ -55,7 +55,7 @@ enum {
     PEERS_FLAG_OWN_ID = 0x0020,
     PEERS_FLAG_OLDER = 0x0040,    /* The receiver's data folder was further before. */
     PEERS_FLAG_ROLLBACK = 0x0080, /* The sender knows that, and has stored it. */
-    /* The sender has no --replicas and supports LEVEL_AUTO_REPLICAS. Never set with
+    /* The sender has no --replicas. Never set with
      * PEERS_FLAG_REFUSED, whose reason uses the same bit. */
     PEERS_FLAG_AUTO_REPLICAS = 0x0100,
     /* The sender's enum rollback_claim. Never set with PEERS_FLAG_REFUSED either. */
@@ -73,7 +73,7 @@ enum {
     /* STATE: its last item is of no group; `applied` is the revision of the users. */
     PEERS_FLAG_USERS = 0x0008,
     PEERS_FLAG_LEAD = 0x0010,    /* STATE: balance_wants_to_lead(). */
-    PEERS_FLAG_STUCK = 0x0020,   /* STATE: see says_stuck(). */
+    PEERS_FLAG_STUCK = 0x0020,   /* STATE: disk_stuck_ms() has passed. */
     PEERS_FLAG_TUNNELS = 0x0040, /* STATE: paths_are_enabled(). */
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
@@ -133,10 +133,9 @@ struct link {
     bool told_stored;    /* A HELLO with STORED went out. */
     uint16_t told_claim; /* The flag of this node's claim in its last HELLO. */
     bool awaits_map; /* The other end has a newer map, and sends it before all else. */
-    bool awaits_report;    /* A GENERATION frame may come. */
-    uint32_t reporter;     /* The node that has sent it. */
-    uint32_t report_level; /* The other node decodes the reports of this level. */
-    bool is_compared;      /* That frame has allowed the link. */
+    bool awaits_report; /* A GENERATION frame may come. */
+    uint32_t reporter;  /* The node that has sent it. */
+    bool is_compared;   /* That frame has allowed the link. */
     bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
     struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */
     uint64_t begin_ms;      /* Of its state. */
@@ -285,7 +284,6 @@ struct peer {
     bool is_port_closed;     /* The last direct dial was refused. */
     bool is_gone;            /* It leaves this table. */
     bool is_confirmed;       /* It has stored our incarnation. */
-    bool has_own_id;         /* PEERS_FLAG_OWN_ID */
     bool has_fixed_replicas; /* Its last HELLO lacked PEERS_FLAG_AUTO_REPLICAS. */
     bool bootstraps_alone;   /* PEERS_FLAG_ALONE */
     bool awaits_restore;     /* PEERS_FLAG_RESTORE */
@@ -553,13 +551,11 @@ bool partition_discard(const struct node *n, struct link *l, const struct peer_h
 void pings_look(struct node *n);
 /* Handles a PING on any link. Returns 0, or an error if the link must be closed. */
 KV_MUST_CHECK int ping_take(struct node *n, struct link *l, const struct peer_frame *f);
-/* Returns true if both nodes support PING. */
-bool ping_is_supported(const struct node *n, const struct peer *p);
 /* Appends a PING that asks for a reply, with at least `pad_bytes` of padding. */
 void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t stamp,
                  size_t pad_bytes);
-/* Appends at least so many bytes of PINGs, which a peer at LEVEL_AGE returns on a link
- * without HELLO. Older peers ignore them. */
+/* Appends at least so many bytes of PINGs, which the peer returns on a link
+ * without HELLO. */
 void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes);
 /* A control link has connected. */
 void ping_control_open(struct node *n, struct link *l);

@@ -38,8 +38,7 @@ enum {
 bool paths_are_enabled(const struct node *n)
 {
     return !n->config.disable_indirect_links && n->env->ops->link_join != NULL &&
-           n->config.level_max >= LEVEL_COALESCE && n->phase == NODE_RUNNING &&
-           !n->is_held && cluster_map_epoch(n) != 0;
+           n->phase == NODE_RUNNING && !n->is_held && cluster_map_epoch(n) != 0;
 }
 
 bool path_is_direct(const struct peer *p)
@@ -203,16 +202,11 @@ void path_offered(struct node *n, const struct peer *via, struct peer *far)
 
 /* ---- changing to a tunnel ---- */
 
-static bool goes_first(const struct peer *p)
-{
-    return p->dials || (p->was_met && p->hello.level_max < LEVEL_COALESCE);
-}
-
 static void tunnel_seek(struct node *n, struct peer *p)
 {
     struct peer_path *path = &p->path;
     const struct peer *via = peers_find(n->peers, path->offer);
-    uint64_t yield_ms = goes_first(p) ? 0 : YIELD_MS + 2 * trip_ms(n, p) * SETUP_TRIPS;
+    uint64_t yield_ms = p->dials ? 0 : YIELD_MS + 2 * trip_ms(n, p) * SETUP_TRIPS;
 
     if (n->now_ms < path->ask_ms || n->now_ms < path->refused_until_ms ||
         (path->attempt != NULL && !path->attempt->is_test)) {
@@ -238,7 +232,7 @@ static void tunnel_seek(struct node *n, struct peer *p)
 static bool may_return(const struct node *n, const struct peer *p)
 {
     const struct peer_path *path = &p->path;
-    uint32_t yield = goes_first(p) ? 0 : TESTS_MIN;
+    uint32_t yield = p->dials ? 0 : TESTS_MIN;
 
     if (is_silent(n, p)) {
         return path->tests > 0;

@@ -34,21 +34,10 @@ enum {
     TRIP_STEP_MS = 5,    /* Rounding keeps noise from changing n->timing. */
 };
 
-/* Stamps that no round trip has. The first PING of a control link has the stamp 0. */
+/* A stamp that no round trip has. The first PING of a control link has the stamp 0. */
 enum {
-    STAMP_IGNORED = 1,
-    STAMP_ECHO = 2,
+    STAMP_ECHO = 2
 };
-
-static uint32_t common_level(const struct node *n, const struct peer *p)
-{
-    return KV_MIN(p->hello.level_max, n->config.level_max);
-}
-
-bool ping_is_supported(const struct node *n, const struct peer *p)
-{
-    return common_level(n, p) >= LEVEL_WAN;
-}
 
 /* An error stays in `b`. */
 static void frame_append(struct node *n, uint32_t to, struct buf *b,
@@ -77,18 +66,17 @@ static void frame_send(struct node *n, const struct link *l, uint32_t to,
     (void)link_frame_send(n, l, &b, mark);
 }
 
-/* The PING has this node's counters and impaired links if the peer reads them. */
+/* Returns a PING with this node's counters and impaired links. */
 static struct peer_ping ping_of(const struct node *n, const struct peer *p,
                                 uint64_t stamp, bool is_reply)
 {
-    struct peer_ping ping = {.stamp = stamp, .is_reply = is_reply};
+    struct peer_ping ping = {.stamp = stamp,
+                             .is_reply = is_reply,
+                             .is_extended = true,
+                             .counters = p->probes.own};
 
-    if (common_level(n, p) >= LEVEL_AGE) {
-        ping.is_extended = true;
-        ping.counters = p->probes.own;
-        ping.counters.stalled_ms = probe_stalled_ms(n, p);
-        impaired_report_fill(n, &ping);
-    }
+    ping.counters.stalled_ms = probe_stalled_ms(n, p);
+    impaired_report_fill(n, &ping);
     return ping;
 }
 
@@ -102,15 +90,10 @@ static void ping_send(struct node *n, const struct link *l, uint64_t stamp,
 
 void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes)
 {
-    struct peer_ping ping = {.stamp = STAMP_IGNORED, .is_reply = true};
+    struct peer_ping ping = {
+        .stamp = STAMP_ECHO, .is_extended = true, .pad_bytes = (uint32_t)bytes};
 
-    if (common_level(n, p) >= LEVEL_AGE) {
-        ping = (struct peer_ping){
-            .stamp = STAMP_ECHO, .is_extended = true, .pad_bytes = (uint32_t)bytes};
-    }
-    for (size_t sent = 0; sent < bytes; sent += PEER_HEAD_BYTES + ping.pad_bytes) {
-        frame_append(n, p->node, b, &ping);
-    }
+    frame_append(n, p->node, b, &ping);
 }
 
 void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t stamp,
@@ -118,11 +101,7 @@ void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t s
 {
     struct peer_ping ping = ping_of(n, p, stamp, false);
 
-    if (ping.is_extended) {
-        ping.pad_bytes = (uint32_t)pad_bytes;
-    } else {
-        ping_pad(n, p, b, pad_bytes);
-    }
+    ping.pad_bytes = (uint32_t)pad_bytes;
     frame_append(n, p->node, b, &ping);
 }
 
@@ -152,10 +131,6 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
             t->next_ms = n->now_ms;
         } else {
             t->next_ms = t->next_ms - PING_LOST_MS + PING_EVERY_MS;
-        }
-        /* An older peer reports no stalls, so its reply's delay stands for them. */
-        if (common_level(n, p) < LEVEL_AGE) {
-            p->probes.peer_stalled_ms += (uint32_t)((us - ping_trip_us(p)) / US_PER_MS);
         }
         t->has_answered = true;
         t->sent_us = 0;
@@ -249,7 +224,7 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
     }
     if (!ping.is_reply) {
         ping_send(n, l, ping.stamp, true);
-    } else if (ping.stamp != STAMP_IGNORED) {
+    } else {
         trip_end(n, l->peer, ping.stamp);
         probe_replied(n, l->peer, ping.stamp);
     }
@@ -327,8 +302,7 @@ void pings_look(struct node *n)
     struct peers *ps = n->peers;
 
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
-        if (p->up_since_ms == 0 || n->now_ms < p->trips.next_ms ||
-            !ping_is_supported(n, p)) {
+        if (p->up_since_ms == 0 || n->now_ms < p->trips.next_ms) {
             continue;
         }
         if (p->control == NULL && p->link->dialed && p->trips.has_answered) {

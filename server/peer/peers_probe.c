@@ -264,9 +264,6 @@ void probes_look(struct node *n)
             b->own.stalled_ms += PEERS_LOOK_MS;
         }
         bytes_count(n, p);
-        if (!ping_is_supported(n, p)) {
-            continue;
-        }
         if (n->now_ms >= b->second_ms + MS_PER_S) {
             second_end(n, p);
             probe_send(n, p);

@@ -173,9 +173,6 @@ void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg
         n->peers->stats.messages_dropped++;
         return;
     }
-    if (msg->type == RAFT_MSG_PULL && n->map.level < LEVEL_AGE) {
-        return; /* An older node would close the link. */
-    }
     send_reach(msg);
     if (msg->entries_count > 0) {
         append_send(n, p, g, &m);

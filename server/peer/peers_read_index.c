@@ -28,7 +28,6 @@ bool peers_read_index(struct node *n, uint32_t node, const struct peer_read_inde
     if (!has_room(n, node)) {
         return false;
     }
-    KV_ASSERT(p->hello.level_max >= LEVEL_PROGRESS);
     mark = peer_frame_begin(&p->out.frames, &head);
     (void)KV_FAILPOINT(forward);
     peer_read_index_encode(&p->out.frames, ask);

@@ -11,14 +11,7 @@
 #include "server/cluster/leader_cache.h"
 #include "server/txn/atomic_read.h"
 
-/* An older peer knows no other reason to keep leadership away from a node. */
-static bool says_stuck(const struct node *n, const struct peer *p)
-{
-    return n->now_ms >= disk_stuck_ms(n->disk) ||
-           (p->hello.level_max < LEVEL_AGE && condition_is_avoided(n, n->config.id));
-}
-
-static uint16_t flags_of(struct node *n, const struct peer *p)
+static uint16_t flags_of(struct node *n)
 {
     uint16_t flags = 0;
 
@@ -31,7 +24,7 @@ static uint16_t flags_of(struct node *n, const struct peer *p)
     if (balance_wants_to_lead(n)) {
         flags |= PEERS_FLAG_LEAD;
     }
-    if (says_stuck(n, p)) {
+    if (n->now_ms >= disk_stuck_ms(n->disk)) {
         flags |= PEERS_FLAG_STUCK;
     }
     if (n->config.auth != RPC_AUTH_OFF) {
@@ -73,7 +66,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
         }
         count++;
     }
-    head.flags = flags_of(n, p);
+    head.flags = flags_of(n);
     auth_stats_get(n, &auth);
     /* The revision of the users travels as one more state, after the groups. */
     if (auth.users_rev != 0 && !auth.is_behind && count < KV_GROUPS_MAX) {

@@ -1,9 +1,8 @@
 /* server/peer/peers_test.c - tests the direct path to a peer on a new connection.
  *
  * The node sends padded PINGs, which the peer returns, and then a HELLO to node 0.
- * Every release answers that HELLO without replacing its link, so the answer shows that
- * all bytes have crossed. A peer below LEVEL_AGE discards the padding instead of
- * returning it. */
+ * The peer answers that HELLO without replacing its link, so the answer shows that all
+ * bytes have crossed. */
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 

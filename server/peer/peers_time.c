@@ -16,11 +16,6 @@ enum {
     TIME_TRIP_MS_MAX = 1000,
 };
 
-static bool is_supported(const struct node *n, const struct peer *p)
-{
-    return KV_MIN(p->hello.level_max, n->config.level_max) >= LEVEL_AGE;
-}
-
 static void time_send(struct node *n, struct peer *p, const struct peer_time *t)
 {
     struct peer_head head = peers_head(n, p->node, PEER_TIME);
@@ -37,7 +32,7 @@ void time_look(struct node *n)
     struct peers *ps = n->peers;
 
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
-        if (p->up_since_ms != 0 && n->now_ms >= p->time_ask_ms && is_supported(n, p)) {
+        if (p->up_since_ms != 0 && n->now_ms >= p->time_ask_ms) {
             struct peer_time ask = {.asked_ms = n->now_ms};
 
             ask.asked_us = node_clock_us(n);
@@ -56,12 +51,7 @@ void peers_time_ask(struct node *n)
 
 bool peers_may_tell_time(const struct node *n, uint32_t node)
 {
-    const struct peer *p = peers_find(n->peers, node);
-
-    if (p == NULL || n->config.level_max < LEVEL_AGE) {
-        return false;
-    }
-    return p->up_since_ms == 0 || is_supported(n, p);
+    return peers_find(n->peers, node) != NULL;
 }
 
 static int request_take(struct node *n, struct peer *p, struct peer_time t)

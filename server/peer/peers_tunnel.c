@@ -111,9 +111,8 @@ bool tunnel_may_carry(const struct node *n, const struct peer *from,
 {
     size_t fit = n->config.memory_bytes_max / MEMORY_PART / ENV_JOIN_BYTES_MAX;
 
-    /* kvd 0.5.0 can be the far end, although it does not say so. */
     return paths_are_enabled(n) && from != far && from->allows_tunnels &&
-           (far->allows_tunnels || far->hello.level_max == LEVEL_PROGRESS) &&
+           far->allows_tunnels &&
            n->peers->stats.tunnels < KV_MIN(fit, (size_t)PEERS_TUNNELS_MAX);
 }
 

@@ -3,13 +3,6 @@
 #include "server/feature/group_witness.h"
 #include "server/peer/peers_parts.h"
 
-bool peers_may_witness(const struct node *n, uint32_t node)
-{
-    const struct peer *p = peers_find(n->peers, node);
-
-    return p == NULL || p->up_since_ms == 0 || p->hello.level_max >= LEVEL_AGE;
-}
-
 /* A group applies nothing while it waits, so the frame must not queue behind data. */
 void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w)
 {
@@ -20,7 +13,7 @@ void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness
     bool has_control;
     size_t mark;
 
-    if (p == NULL || p->up_since_ms == 0 || !peers_may_witness(n, node)) {
+    if (p == NULL || p->up_since_ms == 0) {
         return;
     }
     has_control = p->control != NULL && p->control->state == LINK_CONTROL;

@@ -129,7 +129,9 @@ static void a_full_disk_is_retried_and_an_io_error_halts(void **state)
     advance(1000);
     assert_trace("info: peer=3 node=2 link=up host=h3 port=301\n"
                  "stores node=2 formed=0 3:d3\n"
+                 "0 ms, notes folder\n"
                  "500 ms, stores node=2 formed=0 3:d3\n"
+                 "1000 ms, notes folder\n"
                  "1000 ms, stores node=2 formed=0 3:d3\n");
     fx.store_error = KV_EIO;
     advance(500);

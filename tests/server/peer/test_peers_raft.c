@@ -76,19 +76,6 @@ static void messages_share_frames_up_to_a_bound(void **state)
     step_size_set(0);
 }
 
-static void a_pull_waits_for_its_feature_level(void **state)
-{
-    (void)state;
-    (void)leading();
-    for (uint32_t level = LEVEL_AGE - 1; level <= LEVEL_AGE; level++) {
-        self->map.level = level;
-        send(3, (struct raft_msg){.type = RAFT_MSG_PULL});
-    }
-    sent();
-    assert_trace("link 1 to 3: RAFT 1, first of r70 with 0 entries\n"
-                 "messages_out +1\n");
-}
-
 /* Adds an entry to the log. Returns the size of its record. */
 static size_t log_gets(struct group *g, raft_index *io_last, size_t value_bytes)
 {
@@ -463,7 +450,6 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         PEER_TEST(messages_share_frames_up_to_a_bound),
-        PEER_TEST(a_pull_waits_for_its_feature_level),
         PEER_TEST(a_message_has_entries_for_half_a_frame_at_most),
         PEER_TEST(a_link_keeps_the_memory_of_a_chunk_and_no_more),
         PEER_TEST(entries_wait_when_a_link_is_full),
