@@ -279,9 +279,6 @@ struct node {
     struct generations *generations;         /* cluster/generation.c */
     bool is_held;        /* It takes no part in Raft until it has a generation. */
     bool awaits_rebuild; /* Its state is provisional, so it opens no group. */
-    /* Releases without generations adopt the map with the higher epoch, so a restored
-     * cluster that may have such nodes raises its epoch to this. Otherwise 0. */
-    uint64_t epoch_min;
     struct hash_check *hash_check; /* cluster/hash_check.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */

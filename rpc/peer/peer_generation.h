@@ -19,9 +19,7 @@ enum generation_state {
     GENERATION_COPIED,   /* It suspects a rollback, or a trusted node has called. */
     GENERATION_RESTORED, /* After --restored or --clone. */
     GENERATION_RESCUED,  /* After --rescue. */
-    /* These two are never sent, but derived from a HELLO. */
-    GENERATION_BLANK,       /* It has no data yet. */
-    GENERATION_UNSUPPORTED, /* It runs a release without generations. */
+    GENERATION_BLANK,    /* It has no data yet. Never sent, but derived from a HELLO. */
 };
 
 /* One history of a cluster. That of the bootstrap is all zeros. */

@@ -225,7 +225,7 @@ enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node,
     struct bootstrap *f = n->bootstrap;
     const struct store_peer *p = peer_in(&n->identity, node);
 
-    if (n->map_known && n->map.level >= LEVEL_MEMBERS) {
+    if (n->map_known) {
         return map_met(n, node, incarnation);
     }
     if (p != NULL) {

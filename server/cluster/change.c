@@ -122,9 +122,6 @@ static enum answer set_replicas(const struct asked *a)
     bool was_automatic = a->m->copies_min != 0;
     struct cost cost;
 
-    if (!change_has_level(a, LEVEL_NODES, "changing the replication factor")) {
-        return REFUSED;
-    }
     if (q->count < 1 || q->count > KV_REPLICAS_MAX) {
         return change_refuse(a, "a group can have 1 to %d replicas, not %u",
                              KV_REPLICAS_MAX, q->count);
@@ -166,9 +163,6 @@ static enum answer set_heal(const struct asked *a)
     const char *condition = "";
     char span[TEXT_AMOUNT_BYTES];
 
-    if (!change_has_level(a, LEVEL_NODES, "healing")) {
-        return REFUSED;
-    }
     if (ms != 0 && ms < KV_HEAL_MS_MIN) {
         return change_refuse(
             a, "%u ms is too short; use at least 1s (typically 30m), or off", ms);
@@ -222,9 +216,6 @@ static enum answer cancel(const struct asked *a)
     struct peer_status_group g;
     bool is_same;
 
-    if (!change_has_level(a, LEVEL_NODES, "canceling a move")) {
-        return REFUSED;
-    }
     if (wanted == NULL && id == NODE_META_GROUP) {
         return change_refuse(
             a,

@@ -36,18 +36,6 @@ enum answer change_describe(const struct asked *a, enum answer answer,
     return answer;
 }
 
-bool change_has_level(const struct asked *a, uint32_t level, const char *what)
-{
-    if (a->m->level < level) {
-        (void)change_refuse(
-            a,
-            "the cluster is at feature level %u, but %s requires level %u; run: kvctl "
-            "cluster upgrade",
-            a->m->level, what, level);
-    }
-    return a->m->level >= level;
-}
-
 uint32_t change_holders(const struct map *m)
 {
     uint32_t count = 0;

@@ -217,22 +217,6 @@ static void groups_describe(const struct asked *a, enum map_group_state state,
     }
 }
 
-static bool some_node_has_all_groups(const struct map *m)
-{
-    for (const struct map_node *n = m->nodes; n < m->nodes + m->nodes_count; n++) {
-        uint32_t i = 0;
-
-        while (i < m->groups_count &&
-               map_replica_wanted(m, &m->groups[i], n->id) != 0) {
-            i++;
-        }
-        if (i == m->groups_count) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static enum answer job_describe(const struct asked *a, const struct map_work *work)
 {
     char adds[PART_BYTES], removes[PART_BYTES], size[TEXT_AMOUNT_BYTES];
@@ -245,13 +229,6 @@ static enum answer job_describe(const struct asked *a, const struct map_work *wo
         out->told.replicas += a->m->groups[i].replicas_count;
     }
     out->told.bytes = reshard_bytes_left(a->n, work);
-    if (adds[0] != '\0' && !some_node_has_all_groups(a->m)) {
-        (void)snprintf(out->note, sizeof out->note,
-                       "no node has all groups, so prefix watches of libkv 0.2.0 and "
-                       "older will be refused; upgrade libkv, add a reader (kvctl node "
-                       "add --reader), or run: kvctl cluster set-replicas");
-        out->told.note = kv_bytes_str(out->note);
-    }
     return change_describe(
         a, CHANGED, "%s%smoves %u slots (%u.%u %%), about %s, in %u move%s", adds,
         removes, work->slots, per_mille / 10, per_mille % 10,
@@ -267,9 +244,6 @@ enum answer change_ask_groups(const struct asked *a)
     struct arena scratch;
     uint8_t w = 0;
 
-    if (!change_has_level(a, LEVEL_RESHARD, "resharding")) {
-        return REFUSED;
-    }
     if (a->req->rpc.value.len == 0) {
         return change_refuse(a, "no group would remain; keep at least one");
     }
@@ -310,9 +284,6 @@ enum answer change_ask_cancel_groups(const struct asked *a)
 {
     struct map *m = a->m;
 
-    if (!change_has_level(a, LEVEL_RESHARD, "resharding")) {
-        return REFUSED;
-    }
     if (m->job == MAP_JOB_NONE) {
         return change_describe(a, NOTHING, "no resharding job is in progress");
     }

@@ -72,9 +72,6 @@ enum answer change_describe(const struct asked *a, enum answer answer,
 /* Appends to a list of CHANGE_LIST_BYTES bytes. A full list ends with "...". */
 void change_list_add(char *list, const char *between, uint32_t number);
 
-/* Refuses the request and returns false if the cluster's feature level is below
- * `level`. */
-bool change_has_level(const struct asked *a, uint32_t level, const char *what);
 /* Counts the nodes that may hold voters. */
 uint32_t change_holders(const struct map *m);
 bool change_is_here(const struct node *n, uint32_t node);

@@ -336,14 +336,9 @@ enum answer change_ask_replace(const struct asked *a)
 {
     const struct rpc_request *q = &a->req->rpc;
     const struct map_node *now = map_node_find(&a->n->map, q->node);
-    bool is_plain = q->method == RPC_CLUSTER_REPLACE && !q->options.disk_is_gone;
 
     if (now == NULL) {
         return refuse_unknown_node(a, q->node);
-    }
-    if (!change_has_level(a, is_plain ? LEVEL_MEMBERS : LEVEL_NODES,
-                          "replacing a node")) {
-        return REFUSED;
     }
     if (q->method == RPC_CLUSTER_REPLACE) {
         return replace_disk(a, now);
@@ -417,9 +412,6 @@ enum answer change_ask_add(const struct asked *a)
     struct map_node node;
     uint32_t readers = 0;
 
-    if (!change_has_level(a, LEVEL_NODES, "adding or removing a node")) {
-        return REFUSED;
-    }
     if (!new_node_parse(a, &node)) {
         return REFUSED;
     }
@@ -602,9 +594,6 @@ enum answer change_ask_remove(const struct asked *a)
     bool is_repetition = true;
     char who[CHANGE_NAMES_BYTES], list[CHANGE_LIST_BYTES] = "";
 
-    if (!change_has_level(a, LEVEL_NODES, "adding or removing a node")) {
-        return REFUSED;
-    }
     count = leaving_nodes_parse(a, nodes);
     if (count == 0) {
         return REFUSED;

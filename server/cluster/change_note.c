@@ -17,9 +17,6 @@ enum answer change_ask_note(const struct asked *a)
     char quoted[TEXT_QUOTE_BYTES];
     enum map_note note = MAP_NOTE_BACKUP;
 
-    if (!change_has_level(a, LEVEL_NOTES, "recording a backup")) {
-        return REFUSED;
-    }
     while (note < MAP_NOTES_COUNT &&
            !kv_bytes_equal(q->value, kv_bytes_str(map_note_name(note)))) {
         note++;
@@ -68,9 +65,6 @@ enum answer change_ask_closed(const struct asked *a)
     uint64_t closed = q->method == RPC_CLUSTER_CLOSE ? q->token : 0;
     bool is_awaited = a->m->closed == MAP_AWAITS_RESTORE;
 
-    if (!change_has_level(a, LEVEL_NOTES, "restoring a backup")) {
-        return REFUSED;
-    }
     if (q->token == 0) {
         return change_refuse(a, "the restore id must not be 0");
     }

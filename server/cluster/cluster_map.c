@@ -281,7 +281,7 @@ bool cluster_map_is_current(const struct node *n)
 
 uint64_t cluster_map_epoch(const struct node *n)
 {
-    return n->map_known && old_map_is_announced(&n->map) ? n->map.epoch : 0;
+    return n->map_known && !old_map_is_first_format(n->map.level) ? n->map.epoch : 0;
 }
 
 /* Halts the node and returns true if it was removed or its data directory was
@@ -290,7 +290,7 @@ static bool is_replaced(struct node *n)
 {
     const struct map_node *self = map_node_find(&n->map, n->config.id);
 
-    if (n->map.level < LEVEL_MEMBERS ||
+    if (!n->map_known ||
         (self != NULL && self->incarnation == n->identity.incarnation)) {
         return false;
     }
@@ -489,14 +489,12 @@ static bool zones_known(const struct node *n)
     return true;
 }
 
-/* Without --replicas the initial id does not depend on the default replication factor,
- * so nodes of all releases recognize each other. The factor is chosen here instead, and
- * the log of `meta` accepts only one first map. If any initial node is an older release
- * or has --replicas, the factor is the one that is hashed into the initial id. */
+/* Without --replicas the initial id does not depend on the default replication factor.
+ * The factor is chosen here instead, and the log of `meta` accepts only one first map.
+ * If any initial node has --replicas, the factor is the one in the initial id. */
 static bool is_factor_automatic(const struct node *n)
 {
-    return n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
-           !peers_have_fixed_replicas(n);
+    return n->config.auto_replicas && !peers_have_fixed_replicas(n);
 }
 
 static uint32_t first_copies(const struct node *n)

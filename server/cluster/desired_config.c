@@ -37,12 +37,6 @@ static bool is_in(const struct desired_config *desired, const struct map_node *n
     return members_list_has(desired->voters, desired->voters_count, node->meta);
 }
 
-/* Older releases ignore zones in `meta`, and all nodes must derive the same voters. */
-static bool has_zone(const struct map *map, const struct map_node *node)
-{
-    return map->level >= LEVEL_PROGRESS && node->zone[0] != '\0';
-}
-
 /* Replaces *out with up to `limit` voters of `meta`. Each is the first node whose zone
  * has the fewest voters so far; a node without a zone is its own zone. Returns true if
  * a majority survives the loss of any zone. */
@@ -70,7 +64,7 @@ static bool meta_voters_pick(const struct map *map, uint32_t limit,
         members_list_add(out->voters, &out->voters_count, map->nodes[best].meta);
         zone_voters_max = zone_voters[best] + 1;
         for (uint32_t i = 0; i < map->nodes_count; i++) {
-            if (has_zone(map, &map->nodes[i]) &&
+            if (map->nodes[i].zone[0] != '\0' &&
                 strcmp(map->nodes[i].zone, map->nodes[best].zone) == 0) {
                 zone_voters[i]++;
             }
@@ -98,7 +92,7 @@ static void desired_of_meta(const struct map *map, const raft_id *voters,
     }
     for (const struct map_node *n = map->nodes; n < end; n++) {
         if (n->state == MAP_AWAY && members_list_has(voters, voters_count, n->meta) &&
-            !(survives_zone && out->voters_count == 3 && has_zone(map, n)) &&
+            !(survives_zone && out->voters_count == 3 && n->zone[0] != '\0') &&
             out->voters_count < limit) {
             members_list_add(out->voters, &out->voters_count, n->meta);
         }

@@ -13,6 +13,7 @@
 #include "server/cluster/rescue.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
+#include "server/legacy/old_map.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 
@@ -103,7 +104,6 @@ int generation_new(struct node *n, struct generations **out)
     }
     s->has_news = true;
     s->log_ms = s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
-    n->epoch_min = epoch_min_of(&own->generation);
     *out = s;
     return 0;
 }
@@ -174,7 +174,6 @@ static void next_use(struct node *n)
     bool is_founder = has_compared(n, &s->next->generation);
 
     *g = s->next->generation;
-    n->epoch_min = epoch_min_of(g);
     s->own.state = s->next->state;
     s->own.ticket = s->next->ticket;
     declared_set(s, s->next);
@@ -613,7 +612,7 @@ static bool is_admitted(const struct node *n, const struct generation_report *by
     const struct generation *g = &by->generation;
     uint64_t own_id = n->generations->own.generation.id;
     bool has_rejoined = g->starts_count > 0 && !n->is_held &&
-                        n->map.level < LEVEL_PROGRESS &&
+                        old_map_predates_generations(&n->map) &&
                         n->map.epoch >= epoch_min_of(g) && n->map.epoch <= by->epoch &&
                         n->generations->own.shape == by->shape;
 

@@ -87,9 +87,6 @@ static void condition_say(struct text t, const struct generation_view *view,
         say(t, "only other nodes reach node %u", d.node);
     } else if (d.step == GENERATION_DEFERRED) {
         say(t, "node %u has yet to start the restored cluster", d.node);
-    } else if (d.step == GENERATION_TOO_OLD) {
-        say(t, "node %u runs a release that cannot continue without an absent node",
-            d.node);
     } else if (awaits_nobody(view, d)) {
         say(t, "a copy predates a group or a change of its voters");
     } else if (d.node == 0) { /* The absent voter is no member of the newest map. */
@@ -232,8 +229,6 @@ void generation_advice(const struct generation_evidence *evidence,
             "repair the link between nodes %u and %u. Stopping node %u instead can "
             "give up the writes that only it has",
             (uint32_t)own->node, d.node, d.node);
-    } else if (d.step == GENERATION_TOO_OLD) {
-        say(t, "start all nodes, or upgrade node %u", d.node);
     } else if (d.step == GENERATION_DEFERRED) {
         say(t, "see what it waits for with: kvctl check");
     } else {

@@ -20,8 +20,8 @@ static bool is_intact(const struct generation_view *view, struct generation_memb
     const struct generation_report *r = generation_report_find(view, m);
 
     if (r != NULL) {
-        return (r->state == GENERATION_RUNNING || r->state == GENERATION_UNSUPPORTED) &&
-               r->is_suspected == 0 && r->generation.id == own->generation.id;
+        return r->state == GENERATION_RUNNING && r->is_suspected == 0 &&
+               r->generation.id == own->generation.id;
     }
     /* Only a held node gets reports, and only from its members. Any other node that is
      * a copy must call by itself. */
@@ -290,8 +290,7 @@ struct presence generation_presence_of(const struct generation_view *view)
 
         if (!generation_member_is_absent(view, m)) {
             present++;
-            p.has_unheard |=
-                has_member(own, m) && (r == NULL || r->state == GENERATION_UNSUPPORTED);
+            p.has_unheard |= has_member(own, m) && r == NULL;
         } else if (p.absent_node == 0) {
             p.absent_node = (uint32_t)m.node;
         }

@@ -97,7 +97,7 @@ bool generation_is_calling(const struct generation_view *view)
 struct founders {
     uint32_t count;
     const struct generation_report *reports[KV_NODES_MAX];
-    bool is_trusted, is_declared, is_rescued, has_short; /* True of at least one. */
+    bool is_trusted, is_declared, is_rescued; /* True of at least one. */
 };
 
 static void founders_get(const struct generation_view *view, struct founders *out)
@@ -108,7 +108,6 @@ static void founders_get(const struct generation_view *view, struct founders *ou
             generation_report_find(view, view->own->members[i]);
 
         if (r != NULL && is_founder(view->own, r)) {
-            out->has_short |= r->is_extended == 0;
             out->reports[out->count++] = r;
             out->is_trusted |= r->is_trusted != 0;
             out->is_declared |= r->state == GENERATION_RESTORED;
@@ -153,8 +152,7 @@ static const struct generation_report *outdated_find(const struct founders *f,
 /* Returns a founder that has not compared its logs with all others, or NULL. */
 static const struct generation_report *uncompared_find(const struct founders *f)
 {
-    for (uint32_t i = 0; f->is_declared && !f->has_short && i < f->count * f->count;
-         i++) {
+    for (uint32_t i = 0; f->is_declared && i < f->count * f->count; i++) {
         const struct generation_report *a = f->reports[i / f->count],
                                        *b = f->reports[i % f->count];
 
@@ -222,9 +220,7 @@ static struct generation_start start_choose(const struct founders *f, uint32_t g
         votes = (log->flags & GENERATION_LOG_VOTES) != 0;
         if (votes || raft_pos_is_newer(log->last, start.last)) {
             start = (struct generation_start){log->last, f->reports[i]->node, !votes};
-            if (!f->has_short) {
-                start.node |= log->flags & GENERATION_HASH;
-            }
+            start.node |= log->flags & GENERATION_HASH;
         }
     }
     return start;
@@ -401,12 +397,6 @@ static struct generation_decision following_decide(const struct generation_view 
             r->state == GENERATION_BLANK) {
             continue;
         }
-        if (r->state == GENERATION_UNSUPPORTED) {
-            if (generation_report_is_held(own) && !leaves_own) {
-                return decided(GENERATION_ENTER, own);
-            }
-            continue;
-        }
         if (is_same && leaves_own) {
             continue;
         }
@@ -493,8 +483,6 @@ static struct generation_decision held_decide(const struct generation_view *view
             } else {
                 d = decided(GENERATION_UNMARKED, r);
             }
-        } else if (r->state == GENERATION_UNSUPPORTED) {
-            d = decided(GENERATION_TOO_OLD, r);
         } else if (r->state == GENERATION_BLANK) {
             blank = r;
         } else if (r->generation.id != own->generation.id) {

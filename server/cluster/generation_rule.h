@@ -83,7 +83,6 @@ enum generation_step {
     GENERATION_UNMARKED, /* is running; */
     GENERATION_MISMATCH, /* has a copy that cannot be combined with this one; */
     GENERATION_DEFERRED, /* is the one to found the generation; */
-    GENERATION_TOO_OLD,  /* runs a release without generations. */
 };
 
 struct generation_decision {

@@ -110,9 +110,7 @@ static bool voters_add(const struct map *map, const struct store_identity *id,
 {
     bool votes = false;
 
-    for (uint32_t i = 0;
-         map->level >= LEVEL_MEMBERS && i < c->voters_count + c->voters_old_count;
-         i++) {
+    for (uint32_t i = 0; i < c->voters_count + c->voters_old_count; i++) {
         raft_id replica =
             i < c->voters_count ? c->voters[i] : c->voters_old[i - c->voters_count];
         uint32_t node = map_node_of_meta(map, replica);
@@ -148,10 +146,10 @@ static uint64_t members_of(const struct map *map, const raft_id *replicas,
 void generation_store_voters(const struct map *map, group_id group,
                              const struct raft_config *c, struct generation_report *io)
 {
-    io->details[group].voters = 0;
-    io->configs[group] = (struct generation_config){0};
-    if (map->level < LEVEL_MEMBERS) {
-        return; /* Such a map does not tell which node has a replica. */
+    if (map->epoch == 0) { /* Only a map tells which node has a replica. */
+        io->details[group].voters = 0;
+        io->configs[group] = (struct generation_config){0};
+        return;
     }
     io->details[group].voters = members_of(map, c->voters, c->voters_count, io);
     io->configs[group] = (struct generation_config){

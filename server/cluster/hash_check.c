@@ -223,7 +223,7 @@ static void samples_compare(struct node *n, struct group *g, raft_index index)
         if (s.hash != 0) {
             dispute_note(&a->dispute, position, s.hash != hashes[0], n->now_ms);
         }
-        if (s.hash == hashes[0] || s.is_checked || n->map.level < LEVEL_AGE) {
+        if (s.hash == hashes[0] || s.is_checked) {
             hashes[i] = s.hash;
         }
     }
@@ -263,7 +263,7 @@ static void sample_own(struct node *n, struct group *g, raft_index index)
     struct raft_floor floor = generation_floor(n, group_id_get(g));
 
     /* A restored replica may be of another history until it has the chosen log. */
-    if (n->map.level < LEVEL_MEMBERS || floor.is_contradicted ||
+    if (floor.is_contradicted ||
         raft_pos_is_newer(floor.last, group_state_meta(g)->applied.pos)) {
         return;
     }
@@ -361,20 +361,17 @@ void hash_check_frame(struct node *n, struct peer *p)
     uint32_t count = 0;
     size_t mark;
 
-    if (n->map.level >= LEVEL_MEMBERS) {
-        hashes =
-            arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *hashes);
-    }
+    hashes = arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *hashes);
     for (group_id id = 0; hashes != NULL && id < n->groups_end; id++) {
         const struct hash_group *a = n->hash_check->groups[id];
 
         if (a != NULL && a->samples[own][0].index != 0 &&
             n->now_ms < a->sampled_ms + SAMPLE_SEND_MS) {
-            hashes[count++] = (struct peer_hash){
-                .group = id,
-                .index = a->samples[own][0].index,
-                .hash = a->samples[own][0].hash,
-                .is_checked = n->map.level >= LEVEL_AGE && dispute_is_checked(n, id)};
+            hashes[count++] =
+                (struct peer_hash){.group = id,
+                                   .index = a->samples[own][0].index,
+                                   .hash = a->samples[own][0].hash,
+                                   .is_checked = dispute_is_checked(n, id)};
         }
     }
     if (count > 0) {

@@ -13,8 +13,7 @@
  *   otherwise ──► log an error and raise a gauge until they agree
  *
  * The larger set counts only after its own checks, because two replicas with the same
- * stale page would otherwise make the only healthy one give up its state. Below
- * LEVEL_AGE, samples cannot report a check, and all of them count.
+ * stale page would otherwise make the only healthy one give up its state.
  *
  * Threads:  loop thread; any thread for hash_check_compare(). */
 #ifndef KV_SERVER_CLUSTER_HASH_CHECK_H

@@ -291,7 +291,7 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
 {
     const struct map *map = &n->map;
 
-    while (n->map_known && map->level >= LEVEL_MEMBERS && map->groups_count > 0 &&
+    while (n->map_known && map->groups_count > 0 &&
            *io_group <= map->groups[map->groups_count - 1].id) {
         struct peer_status_group g;
         struct desired_config desired;
@@ -301,8 +301,7 @@ bool moves_next(const struct node *n, group_id *io_group, struct move *out)
         if (move_of(map, &g, &desired, &out->told) &&
             (node_group(n, g.group) == NULL || !reconcile_matches_map(n, g.group))) {
             out->why[0] = '\0';
-            out->state =
-                state_of(n, &g, is_led || map->level < LEVEL_NODES, &desired, out);
+            out->state = state_of(n, &g, is_led, &desired, out);
             out->told.state = kv_bytes_str(moves_state_word(out->state));
             out->told.why = kv_bytes_str(out->why);
             return true;

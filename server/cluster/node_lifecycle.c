@@ -51,8 +51,7 @@ static const char *zone_changed(const struct node *n, const struct map_node *m)
     } else if (hello != NULL) {
         zone = hello->zone;
     }
-    if (n->map.level < LEVEL_COALESCE || m->state != MAP_HERE || zone[0] == '\0' ||
-        strcmp(zone, m->zone) == 0) {
+    if (m->state != MAP_HERE || zone[0] == '\0' || strcmp(zone, m->zone) == 0) {
         return NULL;
     }
     return zone;
@@ -84,14 +83,8 @@ static bool zones_change(const struct node *n, struct map *m)
     return is_changed;
 }
 
-static bool must_raise_epoch(const struct node *n)
-{
-    return n->map.epoch < n->epoch_min && n->map.level >= LEVEL_MEMBERS &&
-           n->map.level < LEVEL_PROGRESS;
-}
-
 /* Returns true if this node leads `meta` and may have to change a node's state, store
- * an address or a zone, or raise the replication factor or the epoch. */
+ * an address or a zone, or raise the replication factor. */
 static bool is_waiting(const struct node *n)
 {
     bool waiting = n->map_known && n->map.heal_ms != 0;
@@ -108,7 +101,7 @@ static bool is_waiting(const struct node *n)
         }
     }
     waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
-    return waiting || must_raise_epoch(n) || has_address_change(n);
+    return waiting || has_address_change(n);
 }
 
 /* Returns true if all groups match the map, and so do not need the leaving nodes. */
@@ -162,10 +155,6 @@ static bool next_make(const struct node *n, struct map *m)
     bool is_healing = false;
     uint32_t missed = 0;
 
-    if (must_raise_epoch(n)) {
-        m->epoch = n->epoch_min;
-        return true;
-    }
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         const struct map_node *node = &n->map.nodes[i];
         const struct peer_hello *hello = NULL;

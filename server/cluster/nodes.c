@@ -190,9 +190,6 @@ static void stored_adopt(struct node *n, const struct map *map)
 
 void nodes_adopt(struct node *n, const struct map *map)
 {
-    if (map->level < LEVEL_NODES) {
-        return;
-    }
     for (uint32_t i = 0; n->phase != NODE_FORMING && i < n->nodes_end; i++) {
         uint32_t id = n->nodes[i].id;
 

@@ -11,6 +11,7 @@
 #include "server/cluster/rescue_report.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
+#include "server/legacy/old_map.h"
 
 enum {
     REBUILD_POLL_MS = 100,
@@ -205,7 +206,7 @@ static uint32_t missing_count(const struct node *n)
     return count;
 }
 
-/* Below LEVEL_MEMBERS no peer sends the map, and a replica id is the node's id. */
+/* No peer sends a map of level 1, and its raise may need this node's vote. */
 static bool is_map_sent(struct node *n)
 {
     const struct diag_report *report = n->hooks->rebuild_report(n);
@@ -214,7 +215,8 @@ static bool is_map_sent(struct node *n)
         const struct diag_node *node = &report->nodes[i];
 
         if (node->id != n->config.id && node->answer == DIAG_RECEIVED &&
-            node->diag.epoch != 0 && node->diag.level < LEVEL_MEMBERS) {
+            node->diag.epoch != 0 &&
+            old_map_is_first_format((uint32_t)node->diag.level)) {
             return false;
         }
     }

@@ -269,7 +269,7 @@ bool reconcile_matches_map(const struct node *n, group_id group)
     struct raft_config next;
     struct desired_config desired;
 
-    return n->map.level < LEVEL_MEMBERS || !desired_here(n, group, &desired) ||
+    return !n->map_known || !desired_here(n, group, &desired) ||
            reconcile_next(group_config(n->groups[group]), &desired, &next) ==
                RECONCILE_DONE;
 }
@@ -378,8 +378,7 @@ void reconcile_tick(struct node *n)
     uint32_t cursor = 0;
     group_id group;
 
-    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_MEMBERS ||
-        n->now_ms < m->poll_ms) {
+    if (n->phase != NODE_RUNNING || !n->map_known || n->now_ms < m->poll_ms) {
         return;
     }
     m->poll_ms = n->now_ms + RECONCILE_POLL_MS;
@@ -396,7 +395,7 @@ uint64_t reconcile_deadline_ms(const struct node *n)
     uint32_t cursor = 0;
     group_id group;
 
-    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_MEMBERS) {
+    if (n->phase != NODE_RUNNING || !n->map_known) {
         return UINT64_MAX;
     }
     if (!node_bits_next(m->pending, &cursor, &group)) {

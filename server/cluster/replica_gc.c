@@ -110,8 +110,7 @@ void replica_gc_tick(struct node *n)
 {
     struct replica_gc *u = n->replica_gc;
 
-    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_NODES ||
-        n->now_ms < u->poll_ms) {
+    if (n->phase != NODE_RUNNING || !n->map_known || n->now_ms < u->poll_ms) {
         return;
     }
     u->poll_ms = n->now_ms + REPLICA_GC_POLL_MS;
@@ -134,7 +133,7 @@ uint64_t replica_gc_deadline_ms(const struct node *n)
     uint32_t cursor = 0;
     group_id id;
 
-    if (n->phase != NODE_RUNNING || !n->map_known || n->map.level < LEVEL_NODES) {
+    if (n->phase != NODE_RUNNING || !n->map_known) {
         return UINT64_MAX;
     }
     if (u->any || (!u->is_dropping && node_bits_next(u->deleting, &cursor, &id))) {

@@ -217,7 +217,7 @@ uint64_t rescue_incarnation(const struct map *m, const struct store_identity *id
 {
     const struct map_node *mapped = map_node_find(m, node);
 
-    if (m->level >= LEVEL_MEMBERS) {
+    if (!old_map_is_first_format(m->level)) {
         return mapped == NULL ? 0 : mapped->incarnation;
     }
     for (uint32_t i = 0; i < id->peers_count; i++) {

@@ -313,7 +313,6 @@ static void map_add(json_t **io_report, const struct map *m,
 
     for (uint32_t i = 0; i < m->nodes_count; i++) {
         const struct map_node *node = &m->nodes[i];
-        raft_id replica = m->level >= LEVEL_MEMBERS ? node->meta : node->id;
 
         if (node->state == MAP_JOINING) {
             continue;
@@ -321,7 +320,7 @@ static void map_add(json_t **io_report, const struct map *m,
         tojson_append(&nodes,
                       json_pack("[oo]", tojson_uint(node->id),
                                 tojson_hex64(rescue_incarnation(m, id, node->id))));
-        tojson_append(&meta, replica_json(replica, node->id));
+        tojson_append(&meta, replica_json(node->meta, node->id));
     }
     tojson_append(&groups, group_json(0, meta));
     for (uint32_t i = 0; i < m->groups_count; i++) {

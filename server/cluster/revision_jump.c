@@ -139,8 +139,7 @@ static bool is_claimed(const struct node *n, const struct group *g)
             is_certain = is_certain || voters[i - 1] == ROLLBACK_CERTAIN;
         }
     }
-    return group_id_get(g) != NODE_META_GROUP && n->map.level >= LEVEL_INITIAL_REV &&
-           is_certain;
+    return group_id_get(g) != NODE_META_GROUP && is_certain;
 }
 
 bool revision_jump_is_due(const struct node *n, const struct group *g)

@@ -412,8 +412,7 @@ static void meta_report_get(const struct node *n, struct rollback_view *io)
         io->reported_rev = group_rev(meta);
         io->reported_epoch = group_map_epoch(meta);
     } else if (status_broadcast_of_group(n, NODE_META_GROUP, &status)) {
-        /* At older feature levels, a status has no revision. */
-        io->reported_rev = n->map.level >= LEVEL_RESHARD ? status.rev : io->read_rev;
+        io->reported_rev = status.rev;
         io->reported_epoch = status_broadcast_epoch(n, NODE_META_GROUP);
     }
 }
@@ -433,9 +432,7 @@ static bool group_is_settled(const struct node *n, group_id id)
         struct peer_status_group status;
 
         (void)status_broadcast_of_group(n, id, &status);
-        /* Below that feature level, no replica moves and no leader reports. */
-        group.is_reported =
-            n->map.level < LEVEL_NODES || status_broadcast_epoch(n, id) != 0;
+        group.is_reported = status_broadcast_epoch(n, id) != 0;
         /* A status does not name the old voters of a joint configuration. */
         group.may_vote = (status.flags & PEER_STATUS_JOINT) != 0 ||
                          members_list_has(status.voters, status.voters_count,

@@ -287,20 +287,16 @@ void status_broadcast_frame(struct node *n, struct peer *p)
                                  .is_full = disk_no_space(n->disk)};
     size_t mark;
 
-    if (n->map.level < LEVEL_NODES) {
+    if (!n->map_known) {
         return;
     }
     status.missed = heal_missed(n);
-    status.has_reshard = n->map.level >= LEVEL_RESHARD;
+    status.has_reshard = true;
     status.stored_epoch = cluster_map_stored_epoch(n);
     (void)own_move(n, &status.move);
-    if (n->map.level >= LEVEL_PROGRESS) {
-        status.point = recovery_point_record(n);
-    }
-    if (n->map.level >= LEVEL_COALESCE) {
-        status.checkpoint_ticket = checkpoint_turns_ticket(&n->checkpoint_turns);
-        status.commit_ms = n->status_broadcast->commit_ms;
-    }
+    status.point = recovery_point_record(n);
+    status.checkpoint_ticket = checkpoint_turns_ticket(&n->checkpoint_turns);
+    status.commit_ms = n->status_broadcast->commit_ms;
     status.groups =
         arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *status.groups);
     for (group_id id = 0; status.groups != NULL && id < n->groups_end; id++) {

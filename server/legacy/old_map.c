@@ -5,7 +5,7 @@
 
 void old_map_complete(struct map *m, const struct store_identity *id)
 {
-    if (m->level < LEVEL_MEMBERS) {
+    if (old_map_is_first_format(m->level)) {
         change_number_replicas(m, id);
     }
     if (m->level < LEVEL_NODES) {

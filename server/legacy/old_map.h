@@ -13,11 +13,18 @@
  * map is still encoded in its old format. */
 void old_map_complete(struct map *m, const struct store_identity *id);
 
-/* Returns false for a map of level 1. kvd 0.7.0 announces no epoch for such a map, and
- * would close its links again and again for one that it does not adopt. */
-static inline bool old_map_is_announced(const struct map *m)
+/* Returns true for level 1. Such a map has no incarnations, and no node announces its
+ * epoch or sends it: kvd 0.7.0 would then close its links again and again. */
+static inline bool old_map_is_first_format(uint32_t level)
 {
-    return m->level >= LEVEL_MEMBERS;
+    return level < LEVEL_MEMBERS;
+}
+
+/* Returns true if a release without generations may have run under this map. Such a
+ * node rejoined a restored cluster without storing its generation. */
+static inline bool old_map_predates_generations(const struct map *m)
+{
+    return m->level < LEVEL_PROGRESS;
 }
 
 #endif

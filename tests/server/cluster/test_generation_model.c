@@ -22,7 +22,7 @@ enum {
     LATEST = 2,   /* The history that has node 1. */
     WRITTEN = 3,  /* Plus a generation: the history after its write. */
     GENERATIONS = 5,
-    STOPPED = GENERATION_UNSUPPORTED + 1,
+    STOPPED = GENERATION_BLANK + 1,
     RESCUE_EPOCHS = 100,
 };
 

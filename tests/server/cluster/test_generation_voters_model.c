@@ -23,7 +23,7 @@ enum {
     GROUPS = 2,
     ALL_GROUPS = (1 << GROUPS) - 1,
     GENERATIONS = 3,
-    ABSENT = GENERATION_UNSUPPORTED + 1,
+    ABSENT = GENERATION_BLANK + 1,
     ABANDONED,
     COPIES_MAX = 2,
     PAIRS_STRIDE = 13, /* Of the starts with two copies. All of them take minutes. */

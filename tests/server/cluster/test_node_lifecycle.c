@@ -198,10 +198,6 @@ static void the_flags_say_where_bootstrap_nodes_are(void **state)
     flags_name_three();
     mapped(1)->meta = 1;
     self->phase = NODE_FORMING; /* Otherwise such flags would mean a copy. */
-    self->map.level = LEVEL_MEMBERS;
-    nodes_adopt(self, &self->map);
-    expect("");
-    self->map.level = LEVEL_NODES;
     nodes_adopt(self, &self->map);
     say_places();
     expect("new peer 4\n"
@@ -314,15 +310,14 @@ static void a_replica_is_closed_and_then_dropped(void **state)
     assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     holds(FAR, "134")->is_unwanted = true; /* It came back, and goes again. */
     replica_gc_map_changed(self);
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 2; i++) {
         self->phase = i == 0 ? NODE_STOPPING : NODE_RUNNING;
         self->map_known = i != 1;
-        self->map.level = i == 2 ? LEVEL_MEMBERS : LEVEL_NODES;
         after(0, replica_gc_tick);
         assert_int_equal(replica_gc_deadline_ms(self), UINT64_MAX);
     }
     expect("");
-    self->map.level = LEVEL_NODES;
+    self->map_known = true;
     assert_int_equal(replica_gc_deadline_ms(self), self->now_ms);
     after(0, replica_gc_tick);
     expect("group 70 shortens its log\n"
@@ -383,9 +378,6 @@ static void a_hash_is_broadcast_for_ten_seconds(void **state)
 {
     (void)state;
     (void)holds(FAR, "123");
-    self->map.level = LEVEL_FIRST;
-    holds_hash(SELF, INDEX, 0xa0);
-    self->map.level = LEVEL_MEMBERS;
     trace_hashes();
     expect("");
     holds_hash(SELF, INDEX, 0xa0);
@@ -395,9 +387,6 @@ static void a_hash_is_broadcast_for_ten_seconds(void **state)
     self->now_ms += 9999;
     trace_hashes();
     expect("r70 430080 a1\n");
-    self->map.level = LEVEL_FIRST;
-    trace_hashes();
-    self->map.level = LEVEL_MEMBERS;
     self->now_ms++;
     trace_hashes();
     expect("");

@@ -467,21 +467,20 @@ static void only_a_replica_that_has_caught_up_gets_a_vote(void **state)
            "touched 70\n");
 }
 
-static void nothing_is_done_before_there_is_a_map_of_members(void **state)
+static void nothing_is_done_before_there_is_a_map(void **state)
 {
     (void)state;
     (void)moving("");
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 2; i++) {
         self->phase = i == 0 ? NODE_STOPPING : NODE_RUNNING;
         self->map_known = i != 1;
-        self->map.level = i == 2 ? LEVEL_FIRST : LEVEL_MEMBERS;
         reconcile_once();
         assert_int_equal(reconcile_deadline_ms(self), UINT64_MAX);
         assert_int_equal(reconcile_moving(self), i == 0);
         assert_int_equal(reconcile_is_changing(self, FAR), i == 0);
     }
     expect("");
-    self->map.level = LEVEL_MEMBERS;
+    self->map_known = true;
     assert_true(reconcile_deadline_ms(self) <= self->now_ms);
     assert_int_equal(reconcile_moving(self), 1);
     reconcile_once();
@@ -653,13 +652,6 @@ static void a_stuck_move_reports_the_reason(void **state)
     expect("r70 copying 300/900 age=77777 still=9999 from=[1] to=[4]\n"
            "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] the group has no "
            "leader; start the nodes that are down\n");
-    self->map.level = LEVEL_MEMBERS; /* No status broadcasts. */
-    trace_moves();
-    self->map.level = LEVEL_FIRST;
-    trace_moves();
-    expect(
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not joined "
-        "yet; start it\n");
 }
 
 static void each_group_that_differs_from_the_map_is_a_move(void **state)
@@ -749,10 +741,10 @@ static void a_node_broadcasts_the_groups_that_it_leads(void **state)
     self->map.heal_ms = 5000;
     is_down(4, 5000);
     fixture.is_full = true;
-    self->map.level = LEVEL_MEMBERS;
+    self->map_known = false;
     status_broadcast_frame(self, &to);
     assert_int_equal(to.out.frames.len, 0);
-    self->map.level = LEVEL_NODES;
+    self->map_known = true;
     status_broadcast_frame(self, &to);
     assert_int_equal(fixture.links.stats.frames_out, 1);
     assert_int_equal(fixture.links.arena_out.used_bytes, 0);
@@ -822,27 +814,25 @@ static void zones_determine_the_voters_of_meta(void **state)
     static const struct {
         /* By node: its zone, in upper case if it is away; '-' for no zone. */
         const char *zones;
-        uint32_t level, copies;
+        uint32_t copies;
         const char *voters;
     } rows[] = {
-        {"aaabbbccc", LEVEL_PROGRESS - 1, 3, "12345"},
-        {"aabc", LEVEL_PROGRESS - 1, 3, "1234"},
-        {"aaabbbccc", LEVEL_PROGRESS, 3, "12457"},
-        {"Aaabbbccc", LEVEL_PROGRESS, 3, "23457"},
-        {"aaaaa----", LEVEL_PROGRESS, 5, "16789"},
+        {"aaabbbccc", 3, "12457"},
+        {"Aaabbbccc", 3, "23457"},
+        {"aaaaa----", 5, "16789"},
         /* No move would help. */
-        {"---------", LEVEL_PROGRESS, 3, "12345"},
-        {"----", LEVEL_PROGRESS, 3, "1234"},
-        {"aaaaaa", LEVEL_PROGRESS, 3, "12345"},
-        {"aaabbb", LEVEL_PROGRESS, 3, "12345"},
-        {"abcabcabc", LEVEL_PROGRESS, 3, "12345"},
-        {"aabbcc", LEVEL_PROGRESS, 5, "12345"},
+        {"---------", 3, "12345"},
+        {"----", 3, "1234"},
+        {"aaaaaa", 3, "12345"},
+        {"aaabbb", 3, "12345"},
+        {"abcabcabc", 3, "12345"},
+        {"aabbcc", 5, "12345"},
         /* Only three voters survive the loss of zone a. */
-        {"abca", LEVEL_PROGRESS, 3, "123"},
-        {"aaaabc", LEVEL_PROGRESS, 3, "156"},
-        {"aaBbc", LEVEL_PROGRESS, 3, "145"},
-        {"Aabc", LEVEL_PROGRESS, 3, "234"},
-        {"aaaabc", LEVEL_PROGRESS, 5, "12356"},
+        {"abca", 3, "123"},
+        {"aaaabc", 3, "156"},
+        {"aaBbc", 3, "145"},
+        {"Aabc", 3, "234"},
+        {"aaaabc", 5, "12356"},
     };
 
     (void)state;
@@ -852,7 +842,6 @@ static void zones_determine_the_voters_of_meta(void **state)
         struct desired_config desired;
 
         nodes_are(count);
-        self->map.level = rows[i].level;
         self->map.copies = rows[i].copies;
         for (uint32_t id = 1; id <= count; id++) {
             char zone = rows[i].zones[id - 1];
@@ -972,7 +961,7 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(the_map_is_proposed_again_when_it_may_be_lost),
         MEMBERSHIP_TEST(meta_changes_members_only_at_the_current_map_epoch),
         MEMBERSHIP_TEST(only_a_replica_that_has_caught_up_gets_a_vote),
-        MEMBERSHIP_TEST(nothing_is_done_before_there_is_a_map_of_members),
+        MEMBERSHIP_TEST(nothing_is_done_before_there_is_a_map),
         MEMBERSHIP_TEST(a_leader_measures_how_far_the_copy_is),
         MEMBERSHIP_TEST(two_large_groups_at_a_time_are_copied),
         MEMBERSHIP_TEST(a_stuck_move_reports_the_reason),
