@@ -53,18 +53,11 @@ static const struct map_group *node_map_group(const struct node *n, group_id id)
                                               : NULL;
 }
 
-/* Does the map say which replica of `meta` is where? Until then, and at the first
- * level, it is the node's id. */
-static bool meta_is_mapped(const struct node *n)
-{
-    return n->map_known && n->map.level >= LEVEL_MEMBERS;
-}
-
 uint32_t node_of_replica(const struct node *n, group_id group, raft_id replica)
 {
     const struct map_group *g;
 
-    if (meta_is_mapped(n)) {
+    if (n->map_known) {
         return map_node_of_meta(&n->map, replica); /* In all groups it is the same. */
     }
     if (group == NODE_META_GROUP) {
@@ -78,7 +71,7 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
 {
     const struct map_group *g;
 
-    if (group == NODE_META_GROUP && meta_is_mapped(n)) {
+    if (group == NODE_META_GROUP && n->map_known) {
         const struct map_node *m = map_node_find(&n->map, node);
 
         return m == NULL ? 0 : m->meta;
@@ -96,7 +89,7 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
 raft_id node_own_replica(const struct node *n, group_id group)
 {
     const struct map_node *self =
-        meta_is_mapped(n) ? map_node_find(&n->map, n->config.id) : NULL;
+        n->map_known ? map_node_find(&n->map, n->config.id) : NULL;
 
     return self != NULL ? self->meta : node_replica_on(n, group, n->config.id);
 }
@@ -106,7 +99,7 @@ bool node_is_in_meta(const struct node *n, uint32_t node)
     raft_id replica = node_replica_on(n, NODE_META_GROUP, node);
     struct desired_config wish;
 
-    return !meta_is_mapped(n) ||
+    return !n->map_known ||
            !desired_config_of(&n->map, NODE_META_GROUP, NULL, 0, &wish) ||
            members_list_has(wish.voters, wish.voters_count, replica) ||
            members_list_has(wish.learners, wish.learners_count, replica);
@@ -148,15 +141,11 @@ static void config_of_meta(const struct node *n, struct raft_config *out)
 }
 
 /* The voters that the group began with. */
-static void config_of_map_group(const struct node *n, const struct map_group *g,
-                                struct raft_config *out)
+static void config_of_map_group(const struct map_group *g, struct raft_config *out)
 {
-    bool mapped = n->map.level >= LEVEL_MEMBERS;
-    uint32_t count = mapped ? g->bootstrap_nodes_count : g->replicas_count;
-
     *out = (struct raft_config){.w = g->w};
-    for (uint32_t i = 0; i < count; i++) {
-        raft_id id = mapped ? g->bootstrap_nodes[i] : g->replicas[i].replica;
+    for (uint32_t i = 0; i < g->bootstrap_nodes_count; i++) {
+        raft_id id = g->bootstrap_nodes[i];
         uint32_t at = out->voters_count++;
 
         for (; at > 0 && out->voters[at - 1] > id; at--) {
@@ -176,7 +165,7 @@ static void config_initial(const struct node *n, group_id id, raft_id self,
     } else if (node_map_group(n, id) == NULL) {
         *out = (struct raft_config){0}; /* It is retired. */
     } else {
-        config_of_map_group(n, node_map_group(n, id), out);
+        config_of_map_group(node_map_group(n, id), out);
     }
     if (!members_list_has(out->voters, out->voters_count, self) &&
         !members_list_has(out->learners, out->learners_count, self)) {
@@ -283,7 +272,7 @@ static bool may_be_needed(const struct node *n, const struct map_group *g)
 {
     struct log_state log;
 
-    return n->map.level >= LEVEL_NODES && !reconcile_is_confirmed(n, g->id) &&
+    return !reconcile_is_confirmed(n, g->id) &&
            n->store->ops->log_load(n->store, g->id, &log) == 0 &&
            (log.last.pos.index > 0 ||
             members_list_has(g->bootstrap_nodes, g->bootstrap_nodes_count,

@@ -139,6 +139,7 @@ void node_cluster_status(struct node *n, struct request *req)
     struct rpc_at at = node_at(n);
     struct rpc_cluster cluster = {.level = n->map.level,
                                   .level_max = cluster_map_level_max(n),
+                                  .min_client = LEVEL_RESHARD,
                                   .differing = hash_check_disputed(n),
                                   .moving = reconcile_moving(n),
                                   .is_cut_off = cut_off_is_from(n, NODE_META_GROUP)};
@@ -154,9 +155,6 @@ void node_cluster_status(struct node *n, struct request *req)
     if (groups == NULL) {
         reply_error(req, KV_EBUSY, "out of memory for the reply");
         return;
-    }
-    if (n->map.level >= LEVEL_RESHARD) {
-        cluster.min_client = LEVEL_RESHARD;
     }
     for (i = 0; i < n->map.groups_count; i++) {
         node_group_status(n, n->map.groups[i].id, &groups[count++]);

@@ -539,7 +539,7 @@ static void notes_fill(struct builder *m, struct diag_report *out)
     uint64_t point_at_ms = recovery_point_at_ms(m->node);
 
     m->has_failed |= notes == NULL;
-    out->keeps_notes = map->level >= LEVEL_NOTES;
+    out->keeps_notes = map->epoch != 0;
     out->is_restoring = map->closed != 0;
     out->notes = notes;
     for (enum map_note i = 0; notes != NULL && i < MAP_NOTES_COUNT; i++) {

@@ -256,11 +256,7 @@ static void round_begin(struct node *n)
         if (query.node == n->config.id || !peers_is_up(n, query.node)) {
             continue;
         }
-        if (peers_level(n, query.node) >= LEVEL_USERS) {
-            query.id = router_ask(n, query.node, buf_bytes(&b), g->round_ms);
-        } else if (peers_is_responsive(n, query.node)) {
-            query.answer = DIAG_UNSUPPORTED; /* Its version would reject the request. */
-        }
+        query.id = router_ask(n, query.node, buf_bytes(&b), g->round_ms);
         if (query.id != 0) {
             g->awaited++;
         }
@@ -279,9 +275,6 @@ static void query_complete(struct node *n, struct query *query, struct kv_bytes 
 
     if (rpc_reply_decode_tail(&n->decoder, tail, RPC_CLUSTER_FACTS, &reply) != 0) {
         return;
-    }
-    if (reply.error == KV_EBADREQUEST) {
-        query->answer = DIAG_UNSUPPORTED;
     }
     if (reply.error != 0 || diag_decode(reply.value, &g->replies, &report) != 0) {
         return;

@@ -119,17 +119,6 @@ static bool check_replicas(const struct node *n, struct ignored_setting *out)
            n->config.replicas != initial;
 }
 
-static bool check_zone(const struct node *n, struct ignored_setting *out)
-{
-    const char *zone = map_node_find(&n->map, n->config.id)->zone;
-
-    SET(out->what, "--zone %s is ignored: the cluster map has %s%s", n->config.zone,
-        zone[0] != '\0' ? "zone " : "no zone", zone);
-    SET(out->command, "restore the previous --zone, or run: kvctl cluster upgrade");
-    return n->map.level < LEVEL_COALESCE && n->config.zone[0] != '\0' &&
-           strcmp(n->config.zone, zone) != 0;
-}
-
 static bool check_first_rev(const struct node *n, struct ignored_setting *out)
 {
     bool is_below = false;
@@ -179,7 +168,6 @@ uint32_t ignored_find(const struct node *n,
         {"initial-cluster", check_initial_cluster},
         {"groups", check_groups},
         {"replicas", check_replicas},
-        {"zone", check_zone},
         {"first-rev", check_first_rev},
         {"listen", check_listen},
     };

@@ -293,7 +293,7 @@ static uint64_t seal_due_ms(const struct audit *a)
     const struct node *n = a->node;
 
     if (a->is_sealing || a->stop_seals >= AUDIT_STOP_SEALS || !n->map_known ||
-        n->map.level < LEVEL_USERS || n->phase == NODE_FORMING ||
+        n->phase == NODE_FORMING ||
         (a->durable.heads[AUDIT_USE].n == a->sealed.heads[AUDIT_USE].n &&
          a->durable.heads[AUDIT_ADMIN].n == a->sealed.heads[AUDIT_ADMIN].n)) {
         return UINT64_MAX;

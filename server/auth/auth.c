@@ -101,16 +101,15 @@ int auth_start(struct node *n)
 static void fetch_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
     struct auth *d = owner;
-    bool has_none = reply->error == KV_EBADREQUEST && n->map.level < LEVEL_USERS;
     bool had_heard = d->has_heard;
     uint64_t rev = d->users.rev;
 
     d->is_fetching = false;
     d->fetch_ms = n->now_ms + AUTH_RETRY_MS;
-    if (n->phase == NODE_HALTED || (reply->error != 0 && !has_none)) {
+    if (n->phase == NODE_HALTED || reply->error != 0) {
         return;
     }
-    if (!has_none && reply->found && table_take(d, reply->value, reply->rev) != 0) {
+    if (reply->found && table_take(d, reply->value, reply->rev) != 0) {
         auth_users_rev_seen(n, KV_MAX(reply->rev, rev + 1));
         return;
     }

@@ -51,23 +51,20 @@ void http_cluster_hello(struct http_session *s)
     uint8_t token[TOKEN_ONE_BYTES_MAX];
     char token_hex[2 * sizeof token + 1];
     char body[256];
-    /* A load balancer may pass the client's next request to any other node. */
-    const char *all_take_options =
-        n->map_known && n->map.level >= LEVEL_AGE ? "true" : "false";
     size_t token_bytes;
 
     if (cluster == 0) {
         return;
     }
-    /* Nodes before 0.7.0 do not take the field `cluster`, but they check a token. */
+    /* The clients of 0.7.0 need `token`, `fail_fast` and `ack_all`. */
     token_bytes = token_make(cluster, 0, 1, token);
     *encoding_hex(kv_bytes(token, token_bytes), token_hex) = '\0';
     (void)snprintf(
         body, sizeof body,
         "{\"server\":\"kvd\",\"cluster\":\"%016llx\",\"token\":\"%s\","
-        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s,\"ack_all\":%s}\n",
+        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":true,\"ack_all\":true}\n",
         (unsigned long long)cluster, token_hex, (unsigned long long)times_latest_ms(n),
-        (unsigned long long)stamp_min_ms(n), all_take_options, all_take_options);
+        (unsigned long long)stamp_min_ms(n));
     http_respond(s, 200, HTTP_JSON_TYPE, kv_bytes_str(body));
 }
 

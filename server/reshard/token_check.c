@@ -23,10 +23,6 @@ static bool position_passes(const void *ctx, struct token_at at)
     if (map_group_find(&n->map, (uint16_t)at.group) == NULL) {
         return map_group_is_retired(&n->map, at.group);
     }
-    if (n->map.level < LEVEL_RESHARD && node_group(n, at.group) == NULL &&
-        !rollback_detect_is_suspected(n)) {
-        return true;
-    }
     return at.rev < status_broadcast_known_rev(n, at.group) + MOVE_REV_GAP;
 }
 

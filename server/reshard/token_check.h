@@ -19,9 +19,7 @@
  *
  * A late or missing status frame can only make the test fail, which costs a request to
  * the leader. The test runs even if the map shows no job: the node may have missed the
- * whole job, and after a rollback of its data directory also the upgrade to
- * LEVEL_RESHARD. Below that level, nodes do not exchange revisions. A position in a
- * group without a local replica then passes, unless a rollback is suspected.
+ * whole job.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_RESHARD_TOKEN_CHECK_H

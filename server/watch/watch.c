@@ -361,8 +361,7 @@ static bool needs_relay(const struct node *n, const struct request *req,
     if (req->rpc.options.consistent) {
         return req->origin == REQ_FROM_CONN;
     }
-    if (n->map.level < LEVEL_ATTEMPTS || req->origin != REQ_FROM_CONN ||
-        what->group != 0 || !req->rpc.options.forward) {
+    if (req->origin != REQ_FROM_CONN || what->group != 0 || !req->rpc.options.forward) {
         return false;
     }
     for (uint32_t i = 0; i < n->map.groups_count && !lacks_group; i++) {

@@ -8,8 +8,7 @@
 
 static bool is_needed(struct node *n)
 {
-    if (!n->map_known || n->map.epoch == n->watches->complete_epoch ||
-        n->map.level < LEVEL_ATTEMPTS) {
+    if (!n->map_known || n->map.epoch == n->watches->complete_epoch) {
         return false;
     }
     for (uint32_t i = 0; i < n->map.groups_count; i++) {

@@ -360,7 +360,7 @@ static void part_ask(struct watches *ws, struct relay_part *p)
     }
     poll_make(p, &q);
     q.options.skip = p->skip_count;
-    if (n->map.level >= LEVEL_COALESCE && q.options.pos.len > 0) {
+    if (q.options.pos.len > 0) {
         q.options.has |= RPC_OPT(skip);
     }
     if (p->watch->coalesces && q.options.pos.len > 0) {

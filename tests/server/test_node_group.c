@@ -356,7 +356,6 @@ static int setup(void **state)
     self->groups = world.open;
     self->groups_cap = KV_GROUPS_MAX;
     self->map_known = true;
-    self->map.level = LEVEL_NODES;
     nodes_are(3);
     return 0;
 }
@@ -370,24 +369,22 @@ static int teardown(void **state)
 
 /* ---- replica placement ---- */
 
-static void replicas_and_nodes_find_each_other_at_each_level(void **state)
+static void replicas_and_nodes_find_each_other_with_and_without_a_map(void **state)
 {
     static const struct {
-        uint32_t level; /* 0: no map. */
+        bool has_map;
         raft_id joined_as;
         const char *want;
     } rows[] = {
-        {0, 0, "on 2 3 0, 0 0 0; of 3 0, 0 0; own 2 0"},
-        {0, 44, "on 44 3 0, 0 0 0; of 3 0, 0 0; own 44 0"},
-        {LEVEL_FIRST, 0, "on 2 3 0, 0 13 0; of 3 0, 0 3; own 2 0"},
-        {LEVEL_MEMBERS, 44, "on 12 13 0, 0 13 0; of 0 3, 2 3; own 12 12"},
+        {false, 0, "on 2 3 0, 0 0 0; of 3 0, 0 0; own 2 0"},
+        {false, 44, "on 44 3 0, 0 0 0; of 3 0, 0 0; own 44 0"},
+        {true, 44, "on 12 13 0, 0 13 0; of 0 3, 2 3; own 12 12"},
     };
 
     (void)state;
     map_has(5, "13", "13");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        self->map_known = rows[i].level != 0;
-        self->map.level = self->map_known ? rows[i].level : LEVEL_NEWEST;
+        self->map_known = rows[i].has_map;
         world.joined_as = rows[i].joined_as;
         trace("on %u %u %u, %u %u %u; ", node_replica_on(self, 0, 2),
               node_replica_on(self, 0, 3), node_replica_on(self, 0, 4),
@@ -493,10 +490,8 @@ static void a_group_gets_the_settings_of_its_node(void **state)
         c->memory_bytes_max = tails[i][0];
         c->tail_bytes_max = tails[i][1];
         self->groups[FAR] = NULL;
-        self->map.level = LEVEL_FIRST + i;
         assert_int_equal(node_group_open(self, FAR), 0);
-        assert_trace(i == 0 ? "open 70 as 12 w=2 voters=[11 12 13]\n"
-                            : "open 70 as 12 w=2 voters=[12 14]\n");
+        assert_trace("open 70 as 12 w=2 voters=[12 14]\n");
         assert_int_equal(o->tail_bytes_max, tails[i][2]);
     }
     trace("%u %u %u %llu %zu %u", o->election_timeout_ms, o->heartbeat_ms,
@@ -524,12 +519,9 @@ static void replicas_are_opened_that_the_map_wants_or_a_group_may_need(void **st
     groups[6].has_followed = true;
     groups[7].log_error = groups[8].state_error = groups[9].state_error = KV_EDAMAGED;
     groups[8].is_dropped = true;
-    self->map.level = LEVEL_MEMBERS;
-    assert_int_equal(node_groups_open(self, false), 0);
-    assert_trace("open 0 as 12 w=0 voters=[]\nopen 1 as 12 w=0 voters=[]\n");
-    self->map.level = LEVEL_NODES;
     assert_int_equal(node_groups_open(self, true), 0);
-    assert_trace("announce 1\nopen 4 as 12 w=2 voters=[11 12]\nannounce 4\n"
+    assert_trace("open 0 as 12 w=0 voters=[]\nopen 1 as 12 w=0 voters=[]\nannounce 1\n"
+                 "open 4 as 12 w=2 voters=[11 12]\nannounce 4\n"
                  "open 5 as 12 w=0 voters=[]\nannounce 5\n"
                  "open 9 as 12 w=0 voters=[]\nannounce 9\n");
     holds(LAST);
@@ -678,7 +670,7 @@ static void groups_tick_when_due_and_requests_expire_every_20_ms(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(replicas_and_nodes_find_each_other_at_each_level),
+        T(replicas_and_nodes_find_each_other_with_and_without_a_map),
         T(a_replica_is_unwanted_where_the_map_has_no_place_for_it),
         T(meta_begins_with_its_bootstrap_nodes_and_others_need_a_log),
         T(a_group_gets_the_settings_of_its_node),

@@ -329,7 +329,7 @@ static inline void parts_open(void)
     n->now_ms = 22345;
     n->map_known = true;
     n->map.epoch = 811;
-    n->map.level = LEVEL_NOTES;
+    n->map.level = LEVEL_MIN;
     for (; n->map.nodes_count < 4; n->map.nodes_count++) {
         uint32_t i = n->map.nodes_count;
 

@@ -566,13 +566,11 @@ static void cluster_metrics_come_from_the_report(void **state)
     parts.disk_bytes = 9000;
     parts.disk_free_bytes = 1500;
     parts.sizes.log_bytes = 1703;
-    n->map.level = LEVEL_NOTES - 1;
     (void)get("/metrics", NULL, 200);
     assert_string_equal(lines("kvd_clock_offset_seconds{" OURS ",node="),
                         "\"2\"} -1.234\n\"5\"} 0.000\n");
     assert_string_equal(lines("kvd_store_free_bytes{" OURS ",env="),
                         "\"log\"} 0\n\"state\"} 1500\n");
-    assert_string_equal(lines("kvd_note_timestamp"), "");
     n->map_known = false;
     assert_null(strstr(get("/metrics", NULL, 200), "kvd_hears"));
 }
@@ -653,7 +651,7 @@ static void node_diagnostics_come_from_the_modules(void **state)
     ARE("701 1702 703 2705 0 802 312 313 201 601", f->log_bytes, f->log_quota_bytes,
         f->state_bytes, f->state_quota_bytes, f->is_full, f->scrub_bytes_per_s,
         f->scrub_rounds, f->damages, f->differing, f->reads);
-    assert_int_equal(f->level, LEVEL_NOTES);
+    assert_int_equal(f->level, LEVEL_MIN);
     assert_int_equal(f->auth, RPC_AUTH_REQUIRED);
     assert_null(f->tls_cluster);
     ARE("2 611 3 2 3 4 5 6 612", f->slow_count, f->slow[0].ago_ms, f->slow[0].group,

@@ -37,7 +37,7 @@ static struct world {
     request_done *done; /* Of the last subrequest. */
     void *owner;
     struct {
-        bool is_down, is_old, is_silent;
+        bool is_down, is_silent;
     } peers[NODES + 1];
     struct request requests[DIAG_COLLECT_WAITING_MAX + 1];
     uint64_t questions, more_us;
@@ -132,12 +132,6 @@ bool peers_is_responsive(const struct node *n, uint32_t node)
     return !world.peers[node].is_silent;
 }
 
-uint32_t peers_level(const struct node *n, uint32_t node)
-{
-    (void)n;
-    return LEVEL_USERS - (uint32_t)world.peers[node].is_old;
-}
-
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
                     uint32_t deadline_ms)
 {
@@ -165,7 +159,7 @@ int diag_own_report(struct node *n, bool is_whole, struct arena *arena,
 static void trace_report(const struct diag_report *r)
 {
     for (const struct diag_node *n = r->nodes; n < r->nodes + r->nodes_count; n++) {
-        trace(" %llu%s", LLU(n->id), n->answer == DIAG_UNSUPPORTED ? "(old)" : "");
+        trace(" %llu", LLU(n->id));
         if (n->answer == DIAG_RECEIVED) {
             trace("(reads=%llu trip=%llu clock=%lld)", LLU(n->diag.reads),
                   LLU(n->trip_ms), (long long)n->clock_ms);
@@ -476,8 +470,8 @@ static void a_report_has_each_answer_with_its_trip_and_clock(void **state)
     world.more_us = 1;
     assert_true(node_answers(4, 3, 4, 0));
     assert_trace(
-        "0: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n"
-        "1: 1(reads=11 trip=20 clock=-990) 2 3(old) 4(reads=44 trip=30 clock=-985)\n");
+        "0: 1(reads=11 trip=20 clock=-990) 2 3 4(reads=44 trip=30 clock=-985)\n"
+        "1: 1(reads=11 trip=20 clock=-990) 2 3 4(reads=44 trip=30 clock=-985)\n");
 }
 
 static void what_is_no_answer_to_the_question_counts_as_none(void **state)
@@ -490,11 +484,6 @@ static void what_is_no_answer_to_the_question_counts_as_none(void **state)
     self->map.nodes_count = 3; /* The fourth has left. */
     assert_true(diag_collect_on_reply(self, 4, 3, kv_bytes_str("\xc1")));
     assert_trace("0: 1 2 3\n");
-    self->map.nodes_count = 4;
-    world.peers[1].is_old = world.peers[3].is_old = world.peers[3].is_silent = true;
-    world.peers[4].is_down = true;
-    client_asks(0, 5000);
-    assert_trace("0: 1(old) 2 3 4\n");
 }
 
 static void replies_after_three_quarters_of_a_short_deadline(void **state)
@@ -508,9 +497,9 @@ static void replies_after_three_quarters_of_a_short_deadline(void **state)
     assert_trace("2: 1 2 3 4\n");
     assert_true(node_answers(3, 2, 3, KV_EBADREQUEST));
     due_in(120);
-    assert_trace("1: 1 2 3(old) 4\n");
+    assert_trace("1: 1 2 3 4\n");
     due_in(150);
-    assert_trace("0: 1 2 3(old) 4\n");
+    assert_trace("0: 1 2 3 4\n");
 }
 
 static void a_peer_hears_of_this_node_alone_and_at_once(void **state)

@@ -139,12 +139,6 @@ static void a_position_passes_only_below_the_gap(void **state)
     map_at(1)->last_group = 3; /* Group 3 is retired. */
     assert_true(passes(3, UINT64_MAX, 0));
     assert_false(passes(4, 1, 0));
-    map_at(1)->last_group = 0;
-    /* The map of a restored data directory may precede the upgrade and a whole job. */
-    map_at(1)->level = LEVEL_RESHARD - 1;
-    assert_true(passes(2, gap - 1, 0));
-    assert_false(passes(2, gap, 0));
-    assert_false(passes(3, 1, 0));
 }
 
 /* ---- reads during a job ---- */

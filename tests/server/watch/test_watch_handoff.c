@@ -20,7 +20,6 @@ static int setup_job(void **state)
 {
     int rc = setup(state);
 
-    self->map.level = LEVEL_RESHARD;
     self->map.last_group = FAR;
     return rc;
 }
