@@ -141,8 +141,7 @@ static void ask_range(struct sim *s, struct sim_client *c, struct bank *k,
     c->op.key = ASK_OTHER_KEYS + k->number;
     q.begin = bank_account(k->number, 0, first);
     q.end = bank_account(k->number, BANK_ACCOUNTS, last);
-    if (k->wish == BANK_HOW_MANY && n != NULL && n->map.level >= LEVEL_ATTEMPTS &&
-        ask_chance(c, 2)) {
+    if (k->wish == BANK_HOW_MANY && n != NULL && n->map_known && ask_chance(c, 2)) {
         q.options.partial = true;
         q.options.has |= RPC_OPT(partial);
     }

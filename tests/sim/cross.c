@@ -249,15 +249,6 @@ void cross_send(struct sim *s, struct sim_client *c, struct rpc_request *q,
     buf_close(&packed);
 }
 
-static bool is_too_early(const struct rpc_reply *r)
-{
-    char text[KV_ERROR_TEXT_MAX + 1];
-
-    snprintf(text, sizeof text, "%.*s", (int)r->error_text.len,
-             (const char *)r->error_text.data);
-    return strstr(text, "kvctl cluster upgrade") != NULL;
-}
-
 enum linear_outcome cross_outcome(struct sim *s, struct sim_client *c,
                                   const struct rpc_reply *r)
 {
@@ -270,14 +261,8 @@ enum linear_outcome cross_outcome(struct sim *s, struct sim_client *c,
         s->counts.cross_tried_again += r->tries > 1;
         return LINEAR_OK;
     }
-    if (is_too_early(r)) {
-        s->counts.cross_too_early++;
-        /* A cluster bootstrapped without one of its nodes starts at feature level 1. */
-        if (s->swarm.f.upgrade_every_ms == 0 && !s->healed && ask_chance(c, 8)) {
-            disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
-        }
-    } else if (r->error == KV_EBADREQUEST || r->error == KV_ECROSSSLOT ||
-               r->error == KV_ETOOLARGE || r->error == KV_EOVERFLOW) {
+    if (r->error == KV_EBADREQUEST || r->error == KV_ECROSSSLOT ||
+        r->error == KV_ETOOLARGE || r->error == KV_EOVERFLOW) {
         sim_fail(s, "node %u refuses client %u: %.*s", c->node, c->number,
                  (int)r->error_text.len, (const char *)r->error_text.data);
     }
@@ -295,9 +280,6 @@ static struct kv_bytes brief_draw(struct sim_client *c)
 
 static void compares_fill(struct sim *s, struct sim_client *c, struct crosser *k)
 {
-    const struct node *n = s->nodes[c->node].node;
-    bool has_numbers = n != NULL && n->map_known && n->map.level >= LEVEL_NUMBERS;
-
     k->txn.compares_count = draw(c, CROSS_COMPARES_MAX + 1);
     for (uint32_t i = 0; i < k->txn.compares_count; i++) {
         struct rpc_txn_compare *m = &k->compares[i];
@@ -309,7 +291,7 @@ static void compares_fill(struct sim *s, struct sim_client *c, struct crosser *k
             m->what = ask_chance(c, 2) ? RPC_TXN_EXISTS : RPC_TXN_LEASE;
             m->test = RPC_TXN_EQ;
             m->key = brief_draw(c);
-        } else if (has_numbers && i % 2 == 1) {
+        } else if (i % 2 == 1) {
             *m = (struct rpc_txn_compare){
                 .what = RPC_TXN_NUMBER, .test = RPC_TXN_GE, .key = m->key};
         }

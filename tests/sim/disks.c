@@ -195,7 +195,7 @@ bool disks_is_member(const struct sim *s, uint32_t node)
     const struct map_node *m = map == NULL ? NULL : map_node_find(map, node);
     const struct node *n = s->nodes[node].node;
 
-    if (map == NULL || map->level < LEVEL_NODES) {
+    if (map == NULL) {
         return !s->nodes[node].is_gone;
     }
     return m != NULL && (m->state == MAP_HERE || m->state == MAP_AWAY) &&

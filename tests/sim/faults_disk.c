@@ -342,7 +342,7 @@ static void lose_most_states(struct sim *s)
 {
     uint32_t keeper = oldest_voter(s, faults_draw_between(s, 0, s->last_group));
 
-    if (keeper == 0 || disks_newest_map(s)->level < LEVEL_AGE) {
+    if (keeper == 0) {
         return;
     }
     sim_note(s, keeper, "the other nodes lose states");

@@ -140,7 +140,7 @@ static bool fill_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct buf packed;
     uint8_t value[8];
 
-    if (n == NULL || !n->map_known || n->map.level < LEVEL_PATTERNS) {
+    if (n == NULL || !n->map_known) {
         return false;
     }
     f->key =

@@ -93,7 +93,6 @@ struct locker {
     char unrelated[ASK_NAME_BYTES];
     uint32_t unrelated_lock;  /* The lock with which it shares a slot. */
     uint64_t unrelated_token; /* 0: not acquired. */
-    bool has_level;           /* All nodes have had LEVEL_AGE. */
 };
 
 /* ---- rounds ---- */
@@ -390,26 +389,9 @@ static void ask_unrelated(struct sim *s, struct sim_client *c, struct locker *l,
     ask_send(s, c, &q, b);
 }
 
-static bool all_nodes_know_level(const struct sim *s, uint32_t level)
-{
-    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
-        const struct node *n = s->nodes[i].node;
-
-        if (n == NULL || !n->map_known || n->map.level < level) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static bool uses_unrelated(struct sim *s, struct sim_client *c, struct locker *l)
 {
     if (s->swarm.f.limit_marks == 0) {
-        return false;
-    }
-    /* Below LEVEL_AGE, unrelated locks do get a holder refused (docs/locks.md). */
-    l->has_level = l->has_level || all_nodes_know_level(s, LEVEL_AGE);
-    if (!l->has_level) {
         return false;
     }
     return l->unrelated_token != 0 ||
@@ -652,8 +634,7 @@ static void failure(struct sim *s, struct locker *l, enum linear_outcome outcome
     }
 }
 
-/* Invariant 48: whatever other clocks have shown, some attempt is valid. That needs
- * LEVEL_PROGRESS, which seeds with the fault `upgrade` may lack. */
+/* Invariant 48: whatever other clocks have shown, some attempt is valid. */
 static void attempt_refused(struct sim *s, struct sim_client *c,
                             struct rpc_error_detail detail)
 {
@@ -665,7 +646,7 @@ static void attempt_refused(struct sim *s, struct sim_client *c,
         l->attempt = KV_MAX(l->attempt, detail.number);
     } else if (detail.cause == RPC_CAUSE_ATTEMPT_AHEAD) {
         s->counts.locks_ahead++;
-        if (l->attempt == l->floors[l->lock] + 1 && s->swarm.f.upgrade_every_ms == 0) {
+        if (l->attempt == l->floors[l->lock] + 1) {
             judge_fail(&s->judge, JUDGE_ATTEMPT,
                        "lock %u accepts no attempt of client %u: %" PRIu64
                        " is too old, and the next is %" PRIu64 " s ahead at node %u",

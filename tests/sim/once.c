@@ -222,8 +222,8 @@ static bool wants_ack_all(const struct sim *s, const struct once_write *w)
 {
     const struct map *map = disks_newest_map(s);
 
-    return map != NULL && map->level >= LEVEL_AGE && w->q.options.seq % 3 != 0 &&
-           w->q.method != RPC_KV_TXN && w->q.method != RPC_KV_DELRANGE;
+    return map != NULL && w->q.options.seq % 3 != 0 && w->q.method != RPC_KV_TXN &&
+           w->q.method != RPC_KV_DELRANGE;
 }
 
 static void number_it(struct sim *s, struct sim_client *c, struct once *o,

@@ -81,11 +81,6 @@ static bool principal_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct sim_principal *g = c->own;
 
-    /* A cluster bootstrapped without one of its nodes starts at feature level 1. */
-    if (g->is_too_early && s->swarm.f.upgrade_every_ms == 0) {
-        disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
-    }
-    g->is_too_early = false;
     if (g->moves_on || ask_chance(c, g->who.way == TABLES_REFUSED ? 2
                                      : g->is_watching             ? 40
                                                                   : 10)) {
@@ -182,11 +177,8 @@ static void principal_answer(struct sim *s, struct sim_client *c,
 {
     struct sim_principal *g = c->own;
 
-    g->is_too_early =
-        r->error != KV_ENOLEADER && has_text(r->error_detail, "feature level");
     /* A change may conflict with the current table, and a watch may lack replicas. */
-    if ((r->error == KV_EBADREQUEST && !g->is_too_early && g->draft == 0 &&
-         c->method != RPC_KV_WATCH) ||
+    if ((r->error == KV_EBADREQUEST && g->draft == 0 && c->method != RPC_KV_WATCH) ||
         r->error == KV_ECROSSSLOT) {
         sim_fail(s, "node %u refuses %s of client %u: %.*s", c->node, g->what,
                  c->number, (int)r->error_text.len, (const char *)r->error_text.data);
@@ -250,17 +242,15 @@ static int redis_error_of(struct sim *s, struct sim_client *c, struct kv_bytes t
         const char *part;
         int error;
     } words[] = {
-        {"NOPERM ", KV_EDENIED},           {"NOAUTH ", KV_EDENIED},
-        {"WRONGPASS ", KV_EDENIED},        {"DENIED ", KV_EDENIED},
-        {"UNKNOWN ", KV_EUNKNOWN},         {"CLUSTERDOWN ", KV_ENOLEADER},
-        {"TRYAGAIN ", KV_EBUSY},           {"OOM ", KV_ENOSPACE},
-        {"feature level", KV_EBADREQUEST},
+        {"NOPERM ", KV_EDENIED},    {"NOAUTH ", KV_EDENIED},
+        {"WRONGPASS ", KV_EDENIED}, {"DENIED ", KV_EDENIED},
+        {"UNKNOWN ", KV_EUNKNOWN},  {"CLUSTERDOWN ", KV_ENOLEADER},
+        {"TRYAGAIN ", KV_EBUSY},    {"OOM ", KV_ENOSPACE},
     };
     struct sim_principal *g = c->own;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(words); i++) {
         if (has_text(text, words[i].part)) {
-            g->is_too_early = words[i].error == KV_EBADREQUEST;
             return words[i].error;
         }
     }

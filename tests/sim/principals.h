@@ -17,10 +17,9 @@ enum {
 
 struct sim_principal {
     struct tables_who who;
-    bool logs_in;      /* The next request is a login. */
-    bool moves_on;     /* The connection's identity is unknown; reconnect. */
-    bool is_too_early; /* The feature level was reported as too low. */
-    uint32_t guesses;  /* Passwords that may have counted as wrong. */
+    bool logs_in;     /* The next request is a login. */
+    bool moves_on;    /* The connection's identity is unknown; reconnect. */
+    uint32_t guesses; /* Passwords that may have counted as wrong. */
     struct tables_who login, good[PRINCIPALS_GOOD];
     uint64_t token; /* The last fencing token acquired. */
 

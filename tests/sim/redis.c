@@ -106,7 +106,6 @@ struct redis_client {
     bool is_watched;  /* WATCH has succeeded. */
     bool has_watched; /* The GET after it has returned `watched`. */
     uint64_t watched;
-    bool is_too_early; /* The feature level was reported as too low. */
     struct ledger ledger;
     struct scanner scanner;
     uint32_t timed_page;           /* 1 + the page that has a TTL. */
@@ -389,11 +388,6 @@ static bool redis_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct redis_client *r = c->own;
     uint64_t steps = ask_chance(c, 2) ? 1 : prng_between(&c->prng, 2, REDIS_STEPS_MAX);
 
-    /* A cluster bootstrapped without one of its nodes starts at feature level 1. */
-    if (r->is_too_early && s->swarm.f.upgrade_every_ms == 0 && ask_chance(c, 4)) {
-        disks_ask(s, RPC_CLUSTER_UPGRADE, 0);
-    }
-    r->is_too_early = false;
     if (r->conn != c->conn) {
         r->conn = c->conn;
         r->is_lost = r->is_watching = false;
@@ -450,7 +444,6 @@ static bool has_text(struct kv_bytes text, const char *part, bool is_first)
 static enum linear_outcome error_outcome(struct sim *s, const struct sim_client *c,
                                          struct kv_bytes text)
 {
-    struct redis_client *r = c->own;
     /* A buffer that fails to grow is reported as having reached its limit. */
     bool may_lack = s->swarm.f.memory_every_ms != 0 && has_text(text, "ERR ", true);
     /* A failed allocation is expected; exceeding a command's memory limit is not. */
@@ -464,9 +457,6 @@ static enum linear_outcome error_outcome(struct sim *s, const struct sim_client 
     if (has_text(text, "CLUSTERDOWN ", true) || has_text(text, "TRYAGAIN ", true) ||
         has_text(text, "OOM ", true)) {
         s->counts.redis_refused++;
-    } else if (has_text(text, "feature level", false)) {
-        s->counts.redis_too_early++;
-        r->is_too_early = true;
     } else if (!may_lack && !has_text(text, "overflow", false) && !lacks_memory) {
         sim_fail(s, "node %u rejects a valid command of client %u: %.*s", c->node,
                  c->number, (int)text.len, (const char *)text.data);

@@ -167,7 +167,6 @@ struct sim_swarm {
     X(redis_items)           \
     X(redis_refused)         \
     X(redis_unknown)         \
-    X(redis_too_early)       \
     X(users_changes)         \
     X(users_tables)          \
     X(users_nodes_cut)       \
@@ -210,7 +209,6 @@ struct sim_swarm {
     X(cross_overflows)       \
     X(cross_fenced)          \
     X(cross_with_w)          \
-    X(cross_too_early)       \
     X(cross_many_groups)     \
     X(cross_tried_again)     \
     X(cross_once)            \

@@ -56,7 +56,7 @@ static void write_lose(struct sim *s, uint32_t node, struct kv_bytes key)
                       .key = key,
                       .value = kv_bytes_str("0")};
 
-    if (g == NULL || group == 0 || n->disk == NULL || n->node->map.level < LEVEL_AGE ||
+    if (g == NULL || group == 0 || n->disk == NULL ||
         quorum_w_of(group_config(g)->voters_count, group_config(g)->w) < 2 ||
         !faults_may_harm(s, node, group)) {
         return;

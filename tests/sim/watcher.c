@@ -94,10 +94,8 @@ static void draw_marks(const struct sim *s, struct sim_client *c, struct watcher
     const struct node *n = s->nodes[c->node].node;
 
     w->reads_first = w->what != WATCHER_KEY && ask_chance(c, 4);
-    w->is_consistent =
-        n != NULL && n->map_known && n->map.level >= LEVEL_PROGRESS && ask_chance(c, 2);
-    w->coalesces =
-        n != NULL && n->map_known && n->map.level >= LEVEL_COALESCE && ask_chance(c, 2);
+    w->is_consistent = n != NULL && n->map_known && ask_chance(c, 2);
+    w->coalesces = n != NULL && n->map_known && ask_chance(c, 2);
     w->is_poller = w->is_consistent && ask_chance(c, 3);
     if (w->is_consistent && ask_chance(c, 4)) {
         w->mark_ms = (uint32_t)prng_between(&c->prng, 1, WATCHER_MARK_MS_MAX);
