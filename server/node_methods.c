@@ -10,6 +10,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/moves.h"
+#include "server/request/level_gate.h"
 #include "server/reshard/reshard_status.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/peer/peers.h"
@@ -247,9 +248,7 @@ void node_cluster_point(struct node *n, struct request *req)
     struct rpc_at at = node_at(n);
     struct buf b;
 
-    if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
-                    node_waiting_brief(n), n->waiting_for);
+    if (level_gate_lacks_map(n, req)) {
         return;
     }
     if (q->count != 0 && q->token > wall_ms + NODE_NOTE_AHEAD_MS_MAX) {

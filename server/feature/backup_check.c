@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "server/group/group.h"
+#include "server/request/level_gate.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/upkeep.h"
@@ -45,6 +46,9 @@ static void check_answer(struct node *n, struct request *req)
 
 void backup_check_submit(struct node *n, struct request *req)
 {
+    if (level_gate_lacks_map(n, req)) {
+        return;
+    }
     if (req->rpc.value.len > KV_GROUPS_MAX / 8) {
         reply_error(req, KV_EBADREQUEST,
                     "cluster.check_rows: groups has more than %d bytes",

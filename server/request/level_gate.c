@@ -4,29 +4,30 @@
 #include "server/request/cut_off.h"
 #include "server/request/reply.h"
 
-bool level_gate_defers(const struct node *n, struct request *req)
+bool level_gate_lacks_map(const struct node *n, struct request *req)
 {
-    if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
-                    node_waiting_brief(n), n->waiting_for);
-    } else if (req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER,
-                    "this node has not learned the cluster's feature level yet");
-    } else {
+    if (n->map_known) {
         return false;
     }
+    reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
+                node_waiting_brief(n), n->waiting_for);
     return true;
 }
 
 bool level_gate_check(const struct node *n, struct request *req)
 {
-    if (n->map_known && n->map.level >= req->level) {
+    if (level_gate_lacks_map(n, req)) {
+        return true;
+    }
+    if (n->map.level >= req->level) {
         return false;
     }
-    if (n->map_known && req->origin == REQ_FROM_PEER && !req->is_write) {
-        return false;
-    }
-    if (level_gate_defers(n, req)) {
+    if (req->origin == REQ_FROM_PEER) {
+        if (!req->is_write) {
+            return false;
+        }
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not learned the cluster's feature level yet");
         return true;
     }
     /* The majority may have raised the level since this node was cut off. */

@@ -30,9 +30,9 @@ static inline void level_gate_note(const struct node *n, struct request *req)
     }
 }
 
-/* For a request that needs a higher level than this node knows of. Completes it with
- * NO_LEADER, and returns true, if the cluster may have that level all the same. */
-bool level_gate_defers(const struct node *n, struct request *req);
+/* For a request that cannot wait for the first map in the router. If the node has no
+ * map, completes the request with NO_LEADER and returns true. */
+bool level_gate_lacks_map(const struct node *n, struct request *req);
 
 /* The part of level_gate_refuses() for requests that need a level. */
 bool level_gate_check(const struct node *n, struct request *req);

@@ -104,8 +104,8 @@ static bool wide_request(const struct node *n, struct request *req,
     }
     if (req->rpc.options.one_slot) {
         refuse_slots(req, s);
-    } else if (!n->map_known) {
-        (void)level_gate_defers(n, req); /* The groups of its slots are unknown. */
+    } else if (level_gate_lacks_map(n, req)) {
+        return false;
     } else if (s->far_lock.len > 0) {
         reply_error(
             req, KV_EBADREQUEST,
@@ -168,7 +168,7 @@ bool coordinator_request(struct node *n, struct request *req)
         return false;
     }
     /* This encoding depends on the feature level, which was only assumed. */
-    if (shape.drops_ttl && !n->map_known && level_gate_defers(n, req)) {
+    if (shape.drops_ttl && level_gate_lacks_map(n, req)) {
         return false;
     }
     req->slot = shape.slot;
