@@ -119,6 +119,9 @@ ok "no write is lost" none_is_lost
 # ---- 0.6.0, all nodes stopped, and one or two are dead for good ----
 
 must begin_0_6 3
+# A lone replica can serve only what it knows to be committed.
+BIN=$v6 must ctl export
+must within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)"
 must cluster down
 rm -r "$CLUSTER_DIR/n3/data"
 cp -a "$CLUSTER_DIR/n1/data" "$work/survivor"
