@@ -37,7 +37,6 @@ func answerOf(request post, received response) *answer {
 	case status == http.StatusMisdirectedRequest:
 		return otherCluster()
 	default:
-		got.detail.complete()
 		message := strings.ReplaceAll(got.detail.Message, "https://", "kvds://")
 		got.failure = &Error{Code: got.detail.Error, Message: message, unknown: got.detail.Outcome != "not_done"}
 	}
@@ -80,8 +79,8 @@ func (a *answer) decode(out any) error {
 	return nil
 }
 
-// isFinal reports whether an error is the outcome of every attempt of a write. Proxies and
-// older nodes refuse what others accept.
+// isFinal reports whether an error is the outcome of every attempt of a write. A proxy may
+// refuse what a node accepts.
 func (a *answer) isFinal() bool { return a.detail.Final || a.detail.Error == "OVERFLOW" }
 
 // lacksAGroup reports whether this step of a range delete continues where it began, as it does if one

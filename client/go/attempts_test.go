@@ -79,20 +79,6 @@ func putTo(c *Client, key, value string) func(context.Context) error {
 	}
 }
 
-func TestFailFastIsDroppedIfANodeRefusesIt(t *testing.T) {
-	var refusals atomic.Int64
-	c := fake(t, func(method string, p params) (int, string) {
-		if p["fail_fast"] != nil {
-			refusals.Add(1)
-			return refuse(400, "BAD_REQUEST", `unknown field "fail_fast"`)
-		}
-		return serving(method, p)
-	})
-	want(t, put(ctx, c), nil)
-	want(t, put(ctx, c), nil)
-	want(t, refusals.Load(), int64(1))
-}
-
 func TestACutOffNodeIsAvoidedOnceAnotherServes(t *testing.T) {
 	var first traffic
 	c := fake(t, first.of(lacking("k")), serving)
@@ -274,7 +260,8 @@ func TestANodesTimeoutHasARoundTripToArrive(t *testing.T) {
 		want(t, durationOf(p["deadline_ms"]) < 55*time.Second, true)
 		return serving(method, p)
 	})
-	c.pool.identify(c.pool.addresses[0], identity{takesFailFast: true})
+	c.pool.identify(c.pool.addresses[0], "1")
+	c.times.start(&groupTime{fakeTime, time.Now()}, 0)
 	c.roundTrip.Store(int64(5 * time.Second))
 	want(t, put(ctx, c), nil)
 }

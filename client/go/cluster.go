@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"regexp"
-	"strings"
 	"time"
 )
 
@@ -14,31 +12,10 @@ import (
 
 var greetingTime = time.Second // How long an attempt waits while another one identifies its address.
 
-const (
-	olderTime = time.Minute // How long an address that lacks cluster or fail_fast keeps its identity.
-
-	oldOtherCluster = "option token belongs to another cluster" // An error of nodes before 0.7.0.
-)
-
-var oldUnknownField = regexp.MustCompile(`unknown field "(cluster|fail_fast)"`)
-
-// identity is what a client knows about the node at an address.
-type identity struct {
-	cluster       string    // The field cluster for its requests, or "" if it takes none.
-	at            time.Time // Zero if another process may have the address now.
-	isOlder       bool      // It has refused a field of 0.7.0, and was not identified since.
-	takesFailFast bool
-}
-
-func (i identity) isKnown() bool {
-	return i.takesFailFast || !i.at.IsZero() && until(i.at.Add(olderTime)) > 0
-}
-
 type hello struct {
 	Server, Cluster, Token string
 	Time                   int64
 	StampMin               int64 `json:"stamp_min"`
-	FailFast               bool  `json:"fail_fast"`
 	AckAll                 bool  `json:"ack_all"`
 }
 
@@ -61,81 +38,48 @@ func otherCluster() *answer {
 		"that this client first reached; correct the endpoints, or create a new client if the cluster was rebuilt"}}
 }
 
-// identify returns which fields the line's address takes, or a refusal if the request must
-// not be sent there.
-func (l *line) identify(ctx context.Context, p params) (node identity, refusal *answer) {
+func lacksHello() *answer {
+	return &answer{failure: &Error{Code: "CONNECT", Message: "this address has no /v1/hello, so it is a node before 0.7.0 " +
+		"or a gateway without that path; upgrade the nodes, or let the gateway pass the path on"}}
+}
+
+// identify returns the field cluster for requests to the line's address, or a refusal if the
+// request must not be sent there.
+func (l *line) identify(ctx context.Context) (cluster string, refusal *answer) {
 	to := l.attempt.address
-	node = l.pool.identity(to)
-	if !node.isKnown() { // Callers that start together share one hello.
+	cluster = l.pool.identity(to)
+	if cluster == "" { // Callers that start together share one hello.
 		if enter(ctx, to.greeting, shorter(l.attempt.share/2, greetingTime)) {
 			defer func() { <-to.greeting }()
 		}
-		node = l.pool.identity(to)
+		cluster = l.pool.identity(to)
 	}
-	if node.isKnown() {
-		return node, nil
+	if cluster != "" {
+		return cluster, nil
 	}
-	if !node.isOlder {
-		got := l.ask(ctx, "hello", nil)
-		if !got.askedAt.IsZero() {
-			l.roundTrip.Store(int64(time.Since(got.askedAt)))
-		}
-		if got.failure == nil {
-			return l.acceptHello(got)
-		}
-		// Older nodes lack the path, and so may a gateway that was set up for them.
-		if got.status != http.StatusNotFound && (got.foreignStatus == 0 || got.foreignStatus >= 500) {
-			return identity{}, got
-		}
+	got := l.greet(ctx)
+	if !got.askedAt.IsZero() {
+		l.roundTrip.Store(int64(time.Since(got.askedAt)))
 	}
-	if token := l.token.Load(); token != nil {
-		return identity{}, l.checkOlder(ctx, *token)
+	if got.status == http.StatusNotFound || got.foreignStatus == http.StatusNotFound {
+		return "", lacksHello()
 	}
-	return identity{}, l.bindOlder(ctx, p)
+	if got.failure != nil {
+		return "", got
+	}
+	return l.acceptHello(got)
 }
 
-func (l *line) acceptHello(got *answer) (node identity, refusal *answer) {
+func (l *line) acceptHello(got *answer) (cluster string, refusal *answer) {
 	var h hello
 	_ = json.Unmarshal(got.response, &h) // isResult has decoded it before.
 	if !l.bind(h.Token) {
-		return identity{}, otherCluster()
+		return "", otherCluster()
 	}
 	l.times.start(&groupTime{h.Time, got.askedAt}, h.StampMin)
 	if h.AckAll { // A node that says otherwise may only lag behind.
 		l.writers.areSupported.Store(true)
 	}
-	node = identity{cluster: h.Cluster, at: time.Now(), takesFailFast: h.FailFast}
-	l.pool.identify(l.attempt.address, node)
-	return node, nil
-}
-
-func (l *line) checkOlder(ctx context.Context, token string) (refusal *answer) {
-	// Every node refuses an empty transaction at once, but it checks the token first.
-	got := l.ask(ctx, "kv.txn", params{"token": token})
-	if got.failure != nil && got.status != http.StatusBadRequest {
-		return got
-	}
-	if strings.Contains(got.detail.Message, oldOtherCluster) {
-		return otherCluster()
-	}
-	l.pool.identify(l.attempt.address, identity{at: time.Now()})
-	return nil
-}
-
-func (l *line) bindOlder(ctx context.Context, p params) (refusal *answer) {
-	// A key next to the request's own is probably permitted, and has no value to transfer.
-	got := l.ask(ctx, "kv.get", params{"key": data(p.firstKey() + "\x00"), "level": "stale", "token": "",
-		"deadline_ms": milliseconds(longer(l.attempt.share/2, 1))})
-	if got.status == 0 || got.status == http.StatusUnauthorized {
-		return got
-	}
-	var r struct{ Token string }
-	if json.Unmarshal(got.response, &r) == nil && r.Token != "" && !l.bind(r.Token) {
-		return otherCluster()
-	}
-	// Without the permission, asking again is useless. After other errors, the next request does.
-	if got.status == http.StatusOK || got.status == http.StatusForbidden {
-		l.pool.identify(l.attempt.address, identity{at: time.Now()})
-	}
-	return nil
+	l.pool.identify(l.attempt.address, h.Cluster)
+	return h.Cluster, nil
 }

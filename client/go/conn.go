@@ -5,12 +5,10 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"sync/atomic"
 	"time"
 )
@@ -54,7 +52,7 @@ func (a *attempt) sent() time.Time {
 }
 
 // mayApply reports whether a node can have received a request that it may accept.
-func (a *attempt) mayApply() bool { return !a.sent().IsZero() && a.stamp.Load() != noTime }
+func (a *attempt) mayApply() bool { return !a.sent().IsZero() }
 
 // overdueAt returns the end of the attempt's share. A transfer extends it, unless that
 // pauses for as long, or is too slow to end before the deadline.
@@ -99,15 +97,9 @@ type line struct {
 
 // send makes the attempt. It has no timeout, and returns promptly once it is abandoned.
 // compose completes the request once the node is known to be of the client's cluster.
-func (t *transport) send(ctx context.Context, a *attempt, q *request, compose func(identity) post) {
+func (t *transport) send(ctx context.Context, a *attempt, compose func(cluster string) post) {
 	l := &line{transport: t, attempt: a}
-	got, node := l.deliver(ctx, q, compose)
-	if node.cluster != "" && got.status == http.StatusBadRequest && oldUnknownField.MatchString(got.detail.Message) {
-		// The address now leads to an older node, as a load balancer does during an upgrade.
-		a.sentAt.Store(nil)
-		t.pool.identify(a.address, identity{isOlder: true})
-		got, _ = l.deliver(ctx, q, compose)
-	}
+	got := l.deliver(ctx, compose)
 	if got.status != 0 {
 		t.pool.noteResponse(a.address)
 	}
@@ -121,22 +113,23 @@ func (t *transport) send(ctx context.Context, a *attempt, q *request, compose fu
 	a.answer = *got
 }
 
-func (l *line) deliver(ctx context.Context, q *request, compose func(identity) post) (got *answer, node identity) {
+func (l *line) deliver(ctx context.Context, compose func(cluster string) post) (got *answer) {
 	if got = l.connect(ctx); got != nil {
-		return got, identity{}
+		return got
 	}
-	if node, got = l.identify(ctx, q.params); got != nil {
-		return got, identity{}
+	cluster, got := l.identify(ctx)
+	if got != nil {
+		return got
 	}
 	if got = l.connect(ctx); got != nil {
-		return got, identity{}
+		return got
 	}
 	if ctx.Err() != nil || until(l.attempt.end) <= 0 { // After a suspend, the caller's time is over.
-		return noAnswer(errors.New("no connection in time")), identity{}
+		return noAnswer(errors.New("no connection in time"))
 	}
-	composed, now := compose(node), time.Now()
+	composed, now := compose(cluster), time.Now()
 	l.attempt.sentAt.Store(&now)
-	return l.exchange(ctx, composed, l.attempt), node
+	return l.exchange(ctx, composed, l.attempt)
 }
 
 // connect returns nil once the line has a connection.
@@ -165,17 +158,9 @@ func (l *line) broken(err error) *answer {
 	return noAnswer(err)
 }
 
-// ask makes a request of the client's own. Without parameters it has no body, so that a node
-// that lacks the path keeps the connection open.
-func (l *line) ask(ctx context.Context, method string, p params) *answer {
-	if failed := l.connect(ctx); failed != nil {
-		return failed
-	}
-	var body []byte
-	if p != nil {
-		body, _ = json.Marshal(p) // It has only strings and numbers.
-	}
-	return l.exchange(ctx, post{method: method, body: body}, &attempt{}) // This is no progress of the caller's request.
+// greet asks for hello on the attempt's connection.
+func (l *line) greet(ctx context.Context) *answer {
+	return l.exchange(ctx, post{method: "hello"}, &attempt{}) // This is no progress of the caller's request.
 }
 
 // exchange sends a request and reads its response. It reports their progress to a.

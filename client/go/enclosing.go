@@ -113,18 +113,14 @@ func (c *Client) enclosingLocks(ctx context.Context) (locks []held, err error) {
 	return append(locks, inherited...), err
 }
 
-// sharesCluster is also true if an older node has not said which cluster it is of.
+// sharesCluster reports whether this client is of the cluster of another, which holds a lock.
 func (t *transport) sharesCluster(ctx context.Context, other *transport) (bool, error) {
-	if t != other && t.token.Load() == nil {
-		var failure *Error
-		_, err := t.call(ctx, request{method: "hello", params: params{}}, &struct{}{})
-		// A node before 0.7.0 lacks the method, but the attempt has identified it.
-		if errors.As(err, &failure) && failure.Code != "BAD_REQUEST" {
+	if t.token.Load() == nil {
+		if _, err := t.call(ctx, request{method: "hello", params: params{}}, &struct{}{}); err != nil {
 			return false, err
 		}
 	}
-	own, others := t.token.Load(), other.token.Load()
-	return own == nil || others == nil || clusterOf(*own) == clusterOf(*others), nil
+	return clusterOf(*t.token.Load()) == clusterOf(*other.token.Load()), nil
 }
 
 // callFenced is like call, with the tokens of the enclosing locks.

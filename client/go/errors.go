@@ -1,10 +1,6 @@
 package kvd
 
-import (
-	"errors"
-	"regexp"
-	"strconv"
-)
+import "errors"
 
 // Every error of a request matches exactly one of these two with errors.Is.
 var (
@@ -75,15 +71,4 @@ type errorDetail struct {
 	Final                   bool
 	RetryAfter              int64  `json:"retry_after_ms"`
 	CutOff                  *int64 `json:"cut_off_ms"`
-}
-
-var oldPhrases = regexp.MustCompile(`^(?:(\d+) ms:|(\d+) is (the node's time in micro|a later attempt|the latest forgotten attempt)|(\d+) is the group's time)`)
-
-// complete adds the fields that nodes before 0.6.0 have only at the start of the message.
-func (d *errorDetail) complete() {
-	if found := oldPhrases.FindStringSubmatch(d.Message); found != nil && d.Attempt == 0 && d.RetryAfter == 0 && d.Stamp == 0 {
-		d.RetryAfter, _ = strconv.ParseInt(found[1], 10, 64)
-		d.Attempt, _ = strconv.ParseInt(found[2], 10, 64)
-		d.Stamp, _ = strconv.ParseInt(found[4], 10, 64)
-	}
 }

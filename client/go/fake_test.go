@@ -244,51 +244,19 @@ func TestCopyWithALongIdemTTLIsAcceptedForFiveMinutes(t *testing.T) {
 	must(c.Put(ctx, "k", "v", Idem("i")))
 }
 
-// olderNode answers like a node before 0.6.0 whose cluster has this session token.
-func olderNode(token string, writes *atomic.Int64) http.HandlerFunc {
-	n := node(func(method string, p params) (int, string) {
-		switch {
-		case p["cluster"] != nil:
-			return refuse(400, "BAD_REQUEST", `unknown field "cluster"`)
-		case method == "kv.get":
-			return 200, fmt.Sprintf(`{"token":%q}`, token)
-		case method == "kv.txn" && p["token"] != token:
-			return refuse(400, "BAD_REQUEST", "option token belongs to another cluster or is corrupted")
-		case method == "kv.txn":
-			return refuse(400, "BAD_REQUEST", "the transaction has no compare and no operation")
-		case p["stamp"].(float64) < fakeTime:
-			return refuse(422, "SESSION_EXPIRED", fmt.Sprint(int64(fakeTime), " is the group's time in ms"))
-		}
-		writes.Add(1)
-		return 200, "{}"
+func TestAnAddressWithoutHelloGetsNoRequest(t *testing.T) {
+	t.Parallel()
+	bodies := []string{`{"error":"BAD_REQUEST","outcome":"not_done"}`, "not found"} // Of an old node, and of a gateway.
+	parallel(len(bodies), func(i int) {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			want(t, r.URL.Path, "/v1/hello")
+			http.Error(w, bodies[i], http.StatusNotFound)
+		}))
+		defer server.Close()
+		err := put(ctx, must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Second, Logger: make(lines)})))
+		want(t, err, ErrUnavailable)
+		want(t, strings.Contains(err.Error(), "before 0.7.0 or a gateway"), true)
 	})
-	return func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/hello" {
-			http.NotFound(w, r)
-		} else {
-			n.ServeHTTP(w, r)
-		}
-	}
-}
-
-func TestOlderNodesAreCheckedByAToken(t *testing.T) {
-	var own, other atomic.Int64
-	var current atomic.Value
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		current.Load().(http.HandlerFunc)(w, r)
-	}))
-	defer server.Close()
-	for _, first := range []http.HandlerFunc{node(serving).ServeHTTP, olderNode("t", &own)} {
-		c := must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Minute}))
-		current.Store(first)
-		want(t, put(ctx, c), nil)
-		current.Store(olderNode("t", &own))
-		want(t, put(ctx, c), nil)
-		current.Store(olderNode("other", &other))
-		c.Close()
-		want(t, put(within(t, time.Second), c), ErrOtherCluster)
-	}
-	want(t, [2]int64{own.Load(), other.Load()}, [2]int64{3, 0})
 }
 
 func TestCallersThatStartTogetherShareOneHello(t *testing.T) {
@@ -314,7 +282,7 @@ func TestLockWaitDividesItsContext(t *testing.T) {
 func TestShortWaitsOfAWatchLeaveASilentNode(t *testing.T) {
 	t.Parallel()
 	c := fake(t, silent, func(string, params) (int, string) { return 200, `{"events":[{"type":"put"}]}` })
-	w, err := &Watch{client: c, keys: params{}, answered: time.Now()}, context.DeadlineExceeded
+	w, err := &Watch{client: c, keys: params{}}, context.DeadlineExceeded
 	c.config.Timeout = 3 * time.Second
 	for i := 0; i < 100 && err != nil; i++ {
 		_, err = w.Next(within(t, 200*time.Millisecond))
@@ -325,7 +293,7 @@ func TestShortWaitsOfAWatchLeaveASilentNode(t *testing.T) {
 func TestCancelAndBusyBlameNoAddress(t *testing.T) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c := fake(t, func(string, params) (int, string) { return refuse(429, "BUSY", "5 ms: overload") },
+	c := fake(t, func(string, params) (int, string) { return refuse(429, "BUSY", "overload") },
 		func(string, params) (int, string) { cancel(); return 0, "" })
 	want(t, put(ctx, c), context.Canceled)
 	want(t, len(c.config.Logger.(lines)), 0)
@@ -494,9 +462,9 @@ func TestAttemptsAdoptTheNodesNumbers(t *testing.T) {
 		c := fake(t, func(_ string, p params) (int, string) {
 			attempt, isSet := p["attempt"].(float64)
 			if int64(attempt) > high {
-				return refuse(429, "BUSY", fmt.Sprint(high-120e6, " is the node's time in microseconds, and"))
+				return 429, fmt.Sprintf(`{"error":"BUSY","outcome":"not_done","attempt":%d}`, high-120e6)
 			} else if isSet && int64(attempt) <= low {
-				return refuse(422, "SESSION_EXPIRED", fmt.Sprint(low, " is the latest forgotten attempt"))
+				return 422, fmt.Sprintf(`{"error":"SESSION_EXPIRED","outcome":"not_done","attempt":%d}`, low)
 			}
 			want(t, isSet, low < high)
 			return 200, granted

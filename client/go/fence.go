@@ -55,15 +55,15 @@ func (f *Fence) run(ctx context.Context, compares []Compare, then []Op) (result 
 	// The comparison guards only this holder's requests. The fence shows the token to the keys' groups,
 	// which then refuse former holders that send only a fence.
 	result, err = f.send(ctx, compares, then, fences)
-	if errors.Is(err, ErrFenced) {
-		// The refusal may concern another lock, and a cluster below feature level 18 can refuse a valid token.
-		result, err = f.send(ctx, compares, then, fences[1:])
-	}
-	if err != nil || result.Succeeded {
+	isFenced := errors.Is(err, ErrFenced)
+	if !isFenced && (err != nil || result.Succeeded) {
 		return result, false, f.client.explainCancellation(ctx, err)
 	}
-	if len(compares) > 0 { // If the lock is still held, the caller's comparison was false.
-		if check, err := f.send(ctx, nil, nil, nil); err != nil || check.Succeeded {
+	// If the lock is still held, an enclosing lock has ended, or the caller's comparison was false.
+	if isFenced || len(compares) > 0 {
+		if check, checkErr := f.send(ctx, nil, nil, nil); checkErr != nil {
+			return result, false, f.client.explainCancellation(ctx, checkErr)
+		} else if check.Succeeded {
 			return result, false, f.client.explainCancellation(ctx, err)
 		}
 	}

@@ -13,19 +13,16 @@ const (
 	maxReadPause = 5 * time.Second
 	itemBytes    = 40 // Of a response, besides the key and value.
 
-	confirmTime    = 5 * time.Second        // At this age, the next poll asks for a mark.
-	confirmPerByte = 100 * time.Microsecond // Limits the snapshots that confirm a quiet prefix without marks.
-	overdueTime    = 10 * time.Second       // A longer wait for a confirmation is logged.
+	confirmTime = 5 * time.Second  // At this age, the next poll asks for a mark.
+	overdueTime = 10 * time.Second // A longer wait for a confirmation is logged.
 )
-
-var probeTime = 10 * time.Second // How often a large prefix asks an older cluster for marks again.
 
 // MinInterval makes FollowWith and FollowChanges leave at least this time between versions.
 func MinInterval(d time.Duration) Option { return func(p params) { p["min_interval"] = d } }
 
 // Follow calls each with the keys and values of a prefix now, and after changes, until ctx
 // ends or each returns an error. It may skip versions. Each map belongs to the caller, and
-// is a snapshot. Below feature level 16, that excludes a prefix that is too large for Snapshot.
+// is a snapshot.
 func (c *Client) Follow(ctx context.Context, prefix string, each func(map[string]string) error) error {
 	return c.FollowWith(ctx, prefix, each)
 }
@@ -55,9 +52,6 @@ func (c *Client) FollowChanges(ctx context.Context, prefix string, each func(map
 //
 // A snapshot, or the mark that answers mark_now, confirms the copy as of the time of its
 // request. Other marks may be old, and a node that is cut off still returns empty polls.
-//
-// A cluster below feature level 16 has no marks. The follower then takes a new snapshot after
-// each change, or publishes every batch of events if the prefix is too large for a snapshot.
 type follower struct {
 	client      *Client
 	prefix      string
@@ -70,8 +64,7 @@ type follower struct {
 
 	watch     *Watch
 	isPaged   bool
-	revs      map[string]int64 // Of the pages, until the first mark.
-	needsMark bool             // The next mark must be later than the next poll.
+	needsMark bool // The next mark must be later than the next poll.
 	readBytes int
 	readAt    time.Time
 
@@ -93,9 +86,9 @@ func (f *follower) run(ctx context.Context, options []Option) error {
 		}
 	}
 	for {
-		spread, err := spreadTime, f.read(ctx)
+		err := f.read(ctx)
 		if err == nil {
-			spread, err = f.follow(ctx)
+			err = f.follow(ctx)
 		}
 		if f.stop != nil {
 			return f.stop
@@ -106,7 +99,7 @@ func (f *follower) run(ctx context.Context, options []Option) error {
 			return err
 		}
 		pause := shorter(time.Duration(f.readBytes)*pausePerByte, maxReadPause)
-		random := (spread + pause/2) / 1000 * time.Duration(randomBelow(1000))
+		random := (spreadTime + pause/2) / 1000 * time.Duration(randomBelow(1000))
 		sleepUntil(ctx, time.Now().Add(longer(pause-time.Since(f.readAt), 0)+random))
 	}
 }
@@ -116,7 +109,7 @@ func (f *follower) read(ctx context.Context) error {
 		f.askedAt = wallClock()
 	}
 	defer f.warnIfOverdue()
-	f.changes, f.revs, f.readBytes = map[string]*string{}, map[string]int64{}, 0
+	f.changes, f.readBytes = map[string]*string{}, 0
 	for key := range f.values {
 		f.changes[key] = nil
 	}
@@ -125,7 +118,7 @@ func (f *follower) read(ctx context.Context) error {
 	if f.isPaged {
 		pos, err = f.readPages(ctx)
 	}
-	f.watch = &Watch{client: f.client, keys: params{"prefix": data(f.prefix)}, nextPos: pos}
+	f.watch = &Watch{client: f.client, keys: params{"prefix": data(f.prefix), "consistent": true}, nextPos: pos}
 	f.needsMark, f.readAt = f.isPaged, time.Now()
 	return err
 }
@@ -146,7 +139,6 @@ func (f *follower) readPages(ctx context.Context) (pos string, err error) {
 	for {
 		first, err := f.client.pages(ctx, q, func(item Item) error {
 			f.take(item)
-			f.revs[item.Key] = item.Rev
 			return nil
 		})
 		pos = firstOf(pos, first)
@@ -162,38 +154,11 @@ func (f *follower) take(item Item) {
 	f.readBytes += len(item.Key) + len(item.Value) + itemBytes
 }
 
-// follow publishes versions until the prefix must be read again. It returns the time over
-// which followers spread those reads.
-func (f *follower) follow(ctx context.Context) (spread time.Duration, err error) {
+// follow publishes versions until the watch fails or the program stops.
+func (f *follower) follow(ctx context.Context) error {
 	if !f.isPaged {
 		f.publish(ctx)
 	}
-	for f.stop == nil {
-		answered := f.watch.answered
-		var failure *Error
-		if err := f.followMarks(ctx); !errors.As(err, &failure) || failure.Code != "BAD_REQUEST" {
-			return spreadTime, err
-		} else if !f.watch.answered.Equal(answered) {
-			// A plain poll succeeds if the node has not learned of the upgrade yet. It fails
-			// if the cluster was replaced, in which case a new read would empty the copy.
-			return spreadTime, f.watch.poll(ctx, 0)
-		}
-		f.askedAt = time.Time{}
-		// If the option was not the reason, the next poll returns the error.
-		if err := f.followUnmarked(ctx); err != nil {
-			return spreadTime, err
-		} else if !f.isPaged {
-			break
-		}
-		f.needsMark = true
-	}
-	return 0, nil
-}
-
-func (f *follower) followMarks(ctx context.Context) error {
-	f.watch.keys["consistent"] = true
-	defer delete(f.watch.keys, "consistent")
-	defer delete(f.watch.keys, "mark_now")
 	for f.stop == nil {
 		if f.askedAt.IsZero() && (f.needsMark || f.freshness.Age() >= confirmTime) {
 			f.askedAt, f.needsMark = wallClock(), true
@@ -208,7 +173,6 @@ func (f *follower) followMarks(ctx context.Context) error {
 		f.warnIfOverdue()
 		for _, e := range events {
 			if e.Type == "mark" {
-				f.revs = nil
 				f.publish(ctx)
 			} else {
 				f.collect(e.Key, e.Value, e.Type == "put")
@@ -216,35 +180,6 @@ func (f *follower) followMarks(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// followUnmarked returns when a snapshot is outdated or old, or when it is time to ask for marks again.
-func (f *follower) followUnmarked(ctx context.Context) error {
-	for probe := time.Now().Add(probeTime); ; {
-		f.publish(ctx)
-		if f.stop != nil {
-			return nil
-		}
-		events, err := f.watch.batch(ctx)
-		if err != nil {
-			return err
-		}
-		if !f.isPaged {
-			if len(events) > 0 || f.freshness.Age() >= confirmTime+time.Duration(f.readBytes)*confirmPerByte {
-				return nil
-			}
-			continue
-		}
-		for _, e := range events {
-			if e.Rev >= f.revs[e.Key] { // A later page may have shown a newer value.
-				delete(f.revs, e.Key)
-				f.collect(e.Key, e.Value, e.Type == "put")
-			}
-		}
-		if time.Until(probe) <= 0 {
-			return nil
-		}
-	}
 }
 
 func (f *follower) collect(key, value string, exists bool) {

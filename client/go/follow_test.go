@@ -99,18 +99,6 @@ func TestOnlyASnapshotOrARequestedMarkConfirmsAndAsOfItsRequest(t *testing.T) {
 	awaitLog(t, c, "current again")
 }
 
-func TestWithoutMarksOnlySnapshotsConfirm(t *testing.T) {
-	ages, c := play(t, 0, step{"range snapshot", "p", "[]"}, step{"watch consistent mark_now p", "BAD_REQUEST"},
-		step{"watch p", "p"}, step{"watch p", "p +1"}, step{"range snapshot", "q"}, step{"watch consistent q", "BAD_REQUEST"})
-	want(t, ages, "-00010")
-	want(t, len(c.config.Logger.(lines)), 0)
-	defer func(d time.Duration) { probeTime = d }(probeTime)
-	probeTime = 0
-	ages, _ = play(t, 0, step{"range snapshot", "TOO_LARGE"}, step{"range", "p"}, step{"watch consistent mark_now p", "BAD_REQUEST", "[]"},
-		step{"watch p", "p"}, step{"watch consistent mark_now p", "p mark"}, step{"watch consistent p", "p"})
-	want(t, ages, "-----0")
-}
-
 func TestFollowPublishesPagesAndEventsAtMarks(t *testing.T) {
 	play(t, 0, step{"range snapshot", "TOO_LARGE"}, step{"range", "p a=1 more"}, step{"range", "later b=2"},
 		step{"watch consistent mark_now p", "q"}, step{"watch consistent q", "r a=2"},
@@ -120,19 +108,13 @@ func TestFollowPublishesPagesAndEventsAtMarks(t *testing.T) {
 }
 
 func TestFollowReportsTheDifferenceOfANewRead(t *testing.T) {
-	start := []step{{"range snapshot", "p a=1 b=1 c=1", "[a=1 b=1 c=1]"}, {"watch consistent mark_now p", "q a=2 x=1"}}
-	for _, refusal := range [][]step{
-		{{"watch consistent q", "COMPACTED"}},
-		{{"watch consistent q", "BAD_REQUEST"}, {"watch q", "q"}},
-	} {
-		play(t, 0, append(append(start[:2:2], refusal...), step{"range snapshot", "TOO_LARGE"}, step{"range", "r a=1 b=2"},
-			step{"watch consistent mark_now r", "s d=1 mark", "[b=2 c= d=1]"})...)
-	}
+	play(t, 0, step{"range snapshot", "p a=1 b=1 c=1", "[a=1 b=1 c=1]"}, step{"watch consistent mark_now p", "q a=2 x=1"},
+		step{"watch consistent q", "COMPACTED"}, step{"range snapshot", "TOO_LARGE"}, step{"range", "r a=1 b=2"},
+		step{"watch consistent mark_now r", "s d=1 mark", "[b=2 c= d=1]"})
 }
 
 func TestFollowFailsInsteadOfEmptyingTheCopyOfAReplacedCluster(t *testing.T) {
-	steps := []step{{"range snapshot", "p a=1"}, {"watch consistent mark_now p", "q mark"},
-		{"watch consistent q", "BAD_REQUEST"}, {"watch q", "BAD_REQUEST"}}
+	steps := []step{{"range snapshot", "p a=1"}, {"watch consistent mark_now p", "q mark"}, {"watch consistent q", "BAD_REQUEST"}}
 	var sent atomic.Int64
 	c := fake(t, func(method string, p params) (int, string) {
 		if n := int(sent.Add(1)); n <= len(steps) {
@@ -150,23 +132,6 @@ func TestFollowKeepsItsInterval(t *testing.T) {
 	play(t, 100*time.Millisecond, step{"range snapshot", "p", "[]"},
 		step{"watch consistent mark_now p", "q mark"}, step{"watch consistent q", "r a=1 mark", "[a=1]"})
 	want(t, time.Since(began) >= 200*time.Millisecond, true)
-}
-
-func TestFollowTakesSnapshotsUntilTheUpgrade(t *testing.T) {
-	large, began := strings.Repeat("k", 100000), time.Now()
-	play(t, 0, step{"range snapshot", "p " + large + "=1", "[" + large + "=1]"},
-		step{"watch consistent mark_now p", "BAD_REQUEST"}, step{"watch p", "q a=2"},
-		step{"range snapshot", "r a=2 b=2 " + large + "=1", "[a=2 b=2]"}, step{"watch consistent mark_now r", "s a= mark", "[a=]"})
-	want(t, time.Since(began) >= 100000*pausePerByte, true)
-}
-
-func TestFollowPublishesBatchesOfALargePrefixUntilTheUpgrade(t *testing.T) {
-	start := []step{{"range snapshot", "TOO_LARGE"}, {"range", "p a=2"}, {"watch consistent mark_now p", "BAD_REQUEST", "[a=2]"}}
-	defer func(d time.Duration) { probeTime = d }(probeTime)
-	probeTime = time.Hour
-	play(t, 0, append(start, step{"watch p", "q a=1 b=1", "[b=1]"})...)
-	probeTime = 0
-	play(t, 0, append(start, step{"watch p", "q b=1"}, step{"watch consistent mark_now q", "r c=1 mark", "[b=1 c=1]"})...)
 }
 
 func TestFollowReturnsTheCallersErrorAndRefusesOtherOptions(t *testing.T) {

@@ -58,7 +58,7 @@ func Between(begin, end string) Option {
 func Prev() Option { return func(p params) { p["prev"] = true } }
 
 // Consistent adds events of type mark to WatchWith and WatchPrefixWith. The events up to a
-// mark give a state that existed. It needs feature level 16.
+// mark give a state that existed.
 func Consistent() Option { return func(p params) { p["consistent"] = true } }
 
 // Idem names a write. Repeating it within a day has no effect, even in another process.

@@ -17,12 +17,12 @@ const (
 
 // address is one IP address of an endpoint. The pool's mutex guards all but endpoint and greeting.
 type address struct {
-	endpoint   string    // HOST:PORT as listed.
-	ip         string    // "" until the first lookup.
-	failed     time.Time // The last failure or probe; zero while it is healthy.
-	idle       []*conn   // The last one is used next.
-	isTrimming bool      // A timer will call trim.
-	node       identity
+	endpoint   string        // HOST:PORT as listed.
+	ip         string        // "" until the first lookup.
+	failed     time.Time     // The last failure or probe; zero while it is healthy.
+	idle       []*conn       // The last one is used next.
+	isTrimming bool          // A timer will call trim.
+	cluster    string        // The field for its requests; "" until it has answered hello.
 	greeting   chan struct{} // Is full while an attempt identifies the node.
 
 	responded, spareAt, logged time.Time
@@ -124,7 +124,7 @@ func (p *pool) resolved(a *address, ips []string) string {
 			continue
 		}
 		if !contains(ips, a.ip) && len(added) > 0 {
-			a.ip, a.node.at, added = added[0], time.Time{}, added[1:]
+			a.ip, added = added[0], added[1:]
 		}
 		if contains(ips, a.ip) {
 			list = append(list, a)
@@ -140,16 +140,16 @@ func (p *pool) resolved(a *address, ips []string) string {
 	return a.ip
 }
 
-func (p *pool) identity(a *address) identity {
+func (p *pool) identity(a *address) string {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	return a.node
+	return a.cluster
 }
 
-func (p *pool) identify(a *address, node identity) {
+func (p *pool) identify(a *address, cluster string) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	a.node = node
+	a.cluster = cluster
 }
 
 // blame passes over an address. It also closes the idle connections, because behind a
@@ -240,7 +240,6 @@ func (p *pool) take(a *address) *conn {
 		if until(c.idleSince.Add(idleTimeout)) > 0 && !c.isReadable() {
 			return c
 		}
-		a.node.at = time.Time{}
 		c.close()
 	}
 	return nil
@@ -291,7 +290,7 @@ func (p *pool) closeIdle(only *address) {
 			for _, c := range a.idle {
 				c.close()
 			}
-			a.idle, a.node.at = nil, time.Time{}
+			a.idle = nil
 		}
 	}
 }

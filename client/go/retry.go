@@ -166,7 +166,7 @@ func (t *transport) prompt() time.Duration {
 
 func (r *retry) hasUnanswered() bool {
 	for _, a := range r.open {
-		if a.mayApply() || a.stamp.Load() > noTime { // One that has its stamp is about to be sent.
+		if a.mayApply() || a.stamp.Load() != 0 { // One that has its stamp is about to be sent.
 			return true
 		}
 	}
@@ -414,8 +414,8 @@ func (r *retry) start(a *attempt) {
 	a.cancel = cancel
 	go func() {
 		defer cancel()
-		r.send(ctx, a, &q, func(node identity) post {
-			return post{method: q.method, body: r.text, ending: r.complete(fields, &q, a, node), takesMsgpack: q.takesMsgpack}
+		r.send(ctx, a, func(cluster string) post {
+			return post{method: q.method, body: r.text, ending: r.complete(fields, &q, a, cluster), takesMsgpack: q.takesMsgpack}
 		})
 		r.results <- a
 	}()
@@ -465,14 +465,14 @@ func (r *retry) attemptFields() []byte {
 
 // complete adds the other fields to the result of attemptFields, at the time of sending. It runs in
 // the attempt's goroutine, so it reads only q and the constant fields of r.
-func (r *retry) complete(text []byte, q *request, a *attempt, node identity) []byte {
+func (r *retry) complete(text []byte, q *request, a *attempt, cluster string) []byte {
 	if r.stamp != nil {
 		text = appendNumber(text, "stamp", r.stamp.assign(a))
 	}
-	if _, isGiven := q.params["cluster"]; node.cluster != "" && !isGiven {
-		text, _ = appendField(text, "cluster", node.cluster) // Any string can be encoded.
+	if _, isGiven := q.params["cluster"]; !isGiven {
+		text, _ = appendField(text, "cluster", cluster) // Any string can be encoded.
 	}
-	if _, isGiven := q.params["fail_fast"]; node.takesFailFast && !isGiven {
+	if _, isGiven := q.params["fail_fast"]; !isGiven {
 		text = append(text, `"fail_fast":true,`...)
 	}
 	limit := shorter(shorter(until(a.end)-r.grace(), q.nodeTime), time.Hour)
@@ -626,7 +626,7 @@ func (r *retry) judgeStamp(a *attempt) {
 	if r.corrections <= maxCorrections { // Later ones wait for the next round.
 		delete(r.tried, a.address)
 	}
-	if a.stamp.Load() != noTime && r.final == nil {
+	if r.final == nil {
 		r.final, r.stampRefusal = a.failure, a.failure
 	}
 }

@@ -14,7 +14,6 @@ import (
 const (
 	slotCount   = 16384
 	stampWindow = 5 * time.Minute // How long a stamp is accepted; the default of idem_ttl_ms.
-	noTime      = 1               // Every group refuses this stamp, and states its time.
 )
 
 // groupTime is a group's time in ms at the sending of a request. Counting from there makes
@@ -92,22 +91,20 @@ func newStamp(times *groupTimes, p params) *stamp {
 	return s
 }
 
-// assign gives every attempt the same stamp until replace, or noTime while no node has stated a time.
+// assign gives every attempt the same stamp until replace. A hello has stated the time before.
 func (s *stamp) assign(a *attempt) int64 {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if s.value == 0 {
 		s.value = s.choose()
 	}
-	a.stamp.Store(firstOf(s.value, noTime))
-	return a.stamp.Load()
+	a.stamp.Store(s.value)
+	return s.value
 }
 
 func (s *stamp) choose() int64 {
 	t, stampMin := s.times.find(s.params)
-	if t = firstOf(s.told, t); t == nil {
-		return 0
-	}
+	t = firstOf(s.told, t)
 	// A write that repeats an earlier call does not extend the time for which its result is kept.
 	// With a current stamp, a copy would still be accepted after that result has expired.
 	now := t.now()
@@ -136,7 +133,7 @@ func (s *stamp) replace(open []*attempt) bool {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	for _, a := range open {
-		if a.stamp.Load() > noTime {
+		if a.stamp.Load() != 0 {
 			return false
 		}
 	}

@@ -24,7 +24,6 @@ type Watch struct {
 	keys         params
 	events       []Event
 	pos, nextPos string
-	answered     time.Time
 	pending      *pendingPoll
 }
 
@@ -84,7 +83,7 @@ func (w *Watch) poll(ctx context.Context, wait time.Duration) error {
 		w.events = append(w.events, Event{Type: "mark"})
 	}
 	delete(w.keys, "mark_now") // The position remembers it.
-	w.pos, w.nextPos, w.answered = w.nextPos, *r.Pos, time.Now()
+	w.pos, w.nextPos = w.nextPos, *r.Pos
 	return nil
 }
 

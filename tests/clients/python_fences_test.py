@@ -60,6 +60,7 @@ def take_over(lock):
 
 def tokens():
     """The tokens that a write of the caller carries, innermost first."""
+    kv.call("hello")  # A client must know its cluster, and the mock cannot tell it.
     with mock.patch("kvd._requests.Call") as call:
         call.return_value.run = mock.AsyncMock(return_value={"rev": 1})
         kv.put("k", "v")

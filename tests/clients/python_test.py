@@ -29,7 +29,6 @@ import kvd.aio
 
 NODE = os.environ["KVCTL_ENDPOINTS"]
 HOUR = 3600  # Nothing that a test leaves behind expires.
-NO_PATH = 404, {"error": "BAD_REQUEST"}
 HELLO = {"server": "kvd", "cluster": "1", "token": "t", "time": 10**12, "stamp_min": 0, "fail_fast": True}
 CUT_OFF = 503, {"error": "NO_LEADER", "cut_off_ms": 2000}
 SERVED = 200, {"rev": 1, "acquired": True, "token": 7, "released": True}
@@ -342,11 +341,10 @@ class Attempts(unittest.TestCase):
             with scripted(lambda _: (200, {**repeated, "found": found, "value": value})) as client:
                 self.assertEqual(client.call("kv.getset")["value"], value)
 
-    def test_the_attempt_is_corrected_by_a_field_or_by_the_message_of_an_older_node(self):
+    def test_the_attempt_is_corrected_by_a_refusal(self):
         later = time.time_ns() // 1000 + 10**10
-        for fields in {"attempt": later}, {"message": f"{later} is the latest forgotten attempt, and"}:
-            with scripted(lambda p: (200, p) if p["attempt"] > later else (422, {"error": "SESSION_EXPIRED", **fields})) as client:
-                self.assertGreater(client.call("lock.acquire", {"name": "l", "owner": "me"})["attempt"], later)
+        with scripted(lambda p: (200, p) if p["attempt"] > later else (422, {"error": "SESSION_EXPIRED", "attempt": later})) as client:
+            self.assertGreater(client.call("lock.acquire", {"name": "l", "owner": "me"})["attempt"], later)
 
     def test_an_overlapping_acquire_keeps_its_number_and_its_connection(self):
         def node(params, place):
@@ -483,14 +481,6 @@ class Failover(unittest.IsolatedAsyncioTestCase):
         tasks = [asyncio.create_task(call()) for _ in range(count)]
         self.addCleanup(lambda: [task.cancel() for task in tasks])
         return tasks
-
-    async def test_fail_fast_is_sent_only_where_it_is_known(self):
-        older = Node(lambda p: (400, {"error": "BAD_REQUEST", "message": 'unknown field "fail_fast"'}) if "fail_fast" in p else SERVED)
-        for is_announced in False, True:
-            with mock.patch.dict(HELLO, fail_fast=is_announced):
-                client = await self.client(older)
-                self.assertEqual([await client.put("k", ""), await client.put("k", "")], [1, 1])
-            self.assertEqual(sum("fail_fast" in params for params in older.requests), is_announced)
 
     async def test_a_cut_off_node_is_avoided_once_another_serves(self):
         client = await self.client(first := lacking("k"), Node(lambda _: SERVED))
@@ -691,7 +681,7 @@ class Pages(unittest.TestCase):
 class Stamps(unittest.TestCase):
     """The keys a and c are in one group, and b is in another one whose time is a day earlier."""
 
-    def write(self, keys, refusal, **options):
+    def write(self, keys, refusal):
         """Returns the key of each request that was refused."""
         def node(params):
             key = kvd._data.decode(params["key"])
@@ -702,7 +692,7 @@ class Stamps(unittest.TestCase):
             return 422, {"error": "SESSION_EXPIRED", **refusal(key, time_ms)}
 
         refused = []
-        with scripted(node, **options) as client:
+        with scripted(node) as client:
             for key in keys:
                 client.put(key, "")
         return "".join(refused)
@@ -713,13 +703,6 @@ class Stamps(unittest.TestCase):
             return {"stamp": time_ms, "slots": sum(1 << slot for slot in slots).to_bytes(2048, "little").hex()}
 
         self.assertEqual(self.write("ababcbc", refusal), "ba")
-
-    def test_an_older_node_states_the_time_in_its_message(self):
-        def refusal(_, time_ms):
-            return {"message": f"{time_ms} is the group's time in ms"}
-
-        with mock.patch("kvd._cluster.Cluster._bind_older", mock.AsyncMock(return_value="")):
-            self.assertEqual(self.write("abab", refusal, hello=lambda: NO_PATH), "ab")
 
     def test_a_copy_with_a_long_idem_ttl_is_accepted_for_five_minutes(self):
         for age_ms, expected_ms in (10**9, 86_100_000), (HOUR * 1000, HOUR * 1000):  # Of the cluster and the stamp.
@@ -744,20 +727,11 @@ class Binding(unittest.TestCase):
             with mock.patch("kvd._transport.GREETING_SECONDS", 60):
                 self.assertEqual((list(pool.map(client.get, "abcd")), hellos), ([None] * 4, [1]))
 
-    def test_an_older_node_is_checked_by_a_token_and_gets_no_field_cluster(self):
-        def older(params):
-            if "cluster" in params:
-                return 400, {"error": "BAD_REQUEST", "message": 'kv.get: unknown field "cluster"; the fields are:'}
-            if params == {"token": HELLO["token"]}:
-                return 400, {"error": "BAD_REQUEST", "message": message}
-            return 200, {"found": False}
-
-        message = "kv.txn: the transaction has no compare and no operation"
-        with scripted(older) as client:  # A load balancer has passed hello to a newer node.
-            self.assertIsNone(client.get("k"))
-        message, hellos = "option token belongs to another cluster or is corrupted", iter([(200, HELLO)])
-        with scripted(older, timeout=2, hello=lambda: next(hellos, NO_PATH)) as client:
-            self.assertRaises(kvd.OtherCluster, client.get, "k")
+    def test_an_address_without_hello_gets_no_request(self):
+        for response in (404, {"error": "BAD_REQUEST"}), (404, {}):  # Of an old node, and of a gateway.
+            with scripted(node := mock.Mock(), timeout=1, hello=lambda: response) as client:
+                self.assertRaisesRegex(kvd.Unavailable, "before 0.7.0 or a gateway", client.put, "k", "")
+            node.assert_not_called()
 
 
 class Follow(unittest.TestCase):
@@ -804,16 +778,15 @@ class Follow(unittest.TestCase):
                   ("watch consistent u", "v b= mark", {"b": None}))
 
     def test_a_new_read_yields_its_difference(self):
-        for refusal in [("watch consistent q", "COMPACTED")], [("watch consistent q", "BAD_REQUEST"), ("watch q", "q")]:
-            self.play(("range snapshot", "p a=1 b=1 c=1", {"a": "1", "b": "1", "c": "1"}),
-                      ("watch consistent mark_now p", "q a=2 x=1"), *refusal,
-                      ("range snapshot", "TOO_LARGE"), ("range", "r a=1 b=2"),
-                      ("watch consistent mark_now r", "s d=1 mark", {"b": "2", "c": None, "d": "1"}))
+        self.play(("range snapshot", "p a=1 b=1 c=1", {"a": "1", "b": "1", "c": "1"}),
+                  ("watch consistent mark_now p", "q a=2 x=1"), ("watch consistent q", "COMPACTED"),
+                  ("range snapshot", "TOO_LARGE"), ("range", "r a=1 b=2"),
+                  ("watch consistent mark_now r", "s d=1 mark", {"b": "2", "c": None, "d": "1"}))
 
     def test_a_replaced_cluster_raises_instead_of_emptying_the_copy(self):
         with self.assertRaisesRegex(kvd.NotApplied, "BAD_REQUEST"):
             self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "q mark"),
-                      ("watch consistent q", "BAD_REQUEST"), ("watch q", "BAD_REQUEST"))
+                      ("watch consistent q", "BAD_REQUEST"))
 
     def test_only_a_snapshot_or_a_requested_mark_confirms_and_as_of_its_request(self):
         with self.assertLogs("kvd", "INFO") as logs:
@@ -824,15 +797,6 @@ class Follow(unittest.TestCase):
         self.assertEqual(self.ages, [None, 0, 0, 1, 3, 7, 6, 0])
         self.assertEqual([record.levelname for record in logs.records], ["WARNING", "INFO"])
         self.assertIn("120 s", logs.output[0])
-
-    def test_without_marks_only_snapshots_confirm(self):
-        with self.assertNoLogs("kvd"):
-            self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "BAD_REQUEST"), ("watch p", "p"),
-                      ("watch p", "p +1"), ("range snapshot", "q"), ("watch consistent mark_now q", "BAD_REQUEST"))
-            self.assertEqual(self.ages, [None, 0, 0, 0, 1, 0])
-            self.play(("range snapshot", "TOO_LARGE"), ("range", "p"), ("watch consistent mark_now p", "BAD_REQUEST", {}),
-                      ("watch p", "p +1"), ("watch consistent mark_now p", "p mark"), ("watch consistent p", "p"))
-            self.assertEqual(self.ages, [None] * 5 + [0])
 
     def test_a_version_counts_once_the_program_has_it(self):
         async def ages():
@@ -850,19 +814,9 @@ class Follow(unittest.TestCase):
         stream = self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "p a=1 b=1 a= c=1 b="))
         self.assertEqual(stream._source._changes, {"c": "1"})
 
-    def test_snapshots_replace_marks_until_the_upgrade(self):
-        self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "BAD_REQUEST"), ("watch p", "q a=2"),
-                  ("range snapshot", "r a=2 b=2", {"a": "2", "b": "2"}), ("watch consistent mark_now r", "s a= mark", {"a": None}))
-
-    def test_batches_replace_marks_of_a_large_prefix_until_the_upgrade(self):
-        start = ("range snapshot", "TOO_LARGE"), ("range", "p a=2"), ("watch consistent mark_now p", "BAD_REQUEST", {"a": "2"})
-        self.play(*start, ("watch p", "q a=1 b=1", {"b": "1"}))
-        self.play(*start, ("watch p", "q b=1"), ("watch consistent mark_now q", "r c=1 mark", {"b": "1", "c": "1"}),
-                  PROBE_SECONDS=0)
-
     def test_snapshots_pause_in_proportion_to_their_size(self):
-        stream = self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "BAD_REQUEST"),
-                           ("watch p", "q a=2"), READ_BYTES_PER_SECOND=42 / HOUR, READ_PAUSE_SECONDS_MAX=9 * HOUR)
+        stream = self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "COMPACTED"),
+                           READ_BYTES_PER_SECOND=42 / HOUR, READ_PAUSE_SECONDS_MAX=9 * HOUR)
         self.assertTrue(0.9 * HOUR < stream._source._due - kvd._io.now() < 1.5 * HOUR)
 
     def test_versions_keep_their_interval_and_the_order_of_keys(self):

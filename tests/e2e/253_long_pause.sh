@@ -4,26 +4,16 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/paused_lib.sh"
 . "$e2e/clients_lib.sh"
-. "$e2e/released.sh"
 
 clients_need_tools
-KV_TEST_RELEASES=0.6.0 released_or_skip # The last release whose clients send no stamp.
-plan $((paused_checks + 4))
+plan $((paused_checks + 2))
 
-# go_build NAME TREE
 go_build() (
-  cp -RL "$e2e/paused_client" "$work/$1" && cd "$work/$1" &&
-    go mod edit -replace "kvd=$2/client/go" && go build -o client .
+  cp -RL "$e2e/paused_client" "$work/go" && cd "$work/go" &&
+    go mod edit -replace "kvd=$checkout/client/go" && go build -o client .
 )
 
-clients=()
-for version in current 0.6.0; do
-  tree=$checkout
-  [ $version = current ] || tree=$(dirname "${release_bin[$version]}")
-  must go_build "go-$version" "$tree"
-  clients+=("go-$version=$work/go-$version/client")
-  clients+=("python-$version=PYTHONPATH=$tree/client/python $python -B $e2e/paused_client.py")
-done
+must go_build
 paused_nodes_up
-paused_run 360 "${clients[@]}"
+paused_run 360 "go=$work/go/client" "python=PYTHONPATH=$checkout/client/python $python -B $e2e/paused_client.py"
 done_testing

@@ -8,7 +8,6 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/clients_lib.sh"
-. "$e2e/released.sh"
 
 clients_need_tools
 scenarios=$PWD/tests/clients
@@ -109,15 +108,6 @@ ann_logs_in() {
 }
 must within 5 ann_logs_in
 
-# Without the git history, a current node takes the place of the released one.
-RELEASED=$(client_port 1)
-if [ -n "${KV_TEST_LONG:-}" ] && ! released_missing 0.6.0; then
-  must released_build 0.6.0
-  PATH=$(released_build 0.6.0):$PATH node 9
-  must within 5 is_ready 9
-  RELEASED=$(client_port 9)
-fi
-
 five_has_formed() { wait "$five_forms" || ! cat "$work/five.log"; }
 must five_has_formed
 # answers PATTERN KEY NODE...: each of these nodes gives such a response to a get with fail_fast.
@@ -173,7 +163,7 @@ else
 fi
 
 run_clients "${with_names[@]}" env TMPDIR="$work" SECRET="$SECRET" PLAIN="$(endpoints)" \
-  NODE_PORTS="$(client_ports 3)" RELEASED="$RELEASED" TWO_CUT_OFF="$(five client_ports 5)" SPLIT="$(six client_ports 6)" \
+  NODE_PORTS="$(client_ports 3)" TWO_CUT_OFF="$(five client_ports 5)" SPLIT="$(six client_ports 6)" \
   FIRST_CUT_OFF="$(five client_ports 5 | cut -d ' ' -f 2-4)" \
   CLOCK_BEHIND="$(client_port 4)" CLOCK_AHEAD="$(client_port 5)" OLD="$(client_port 6)" NEW="$(client_port 7)" \
   HASH="$(openssl pkey -in "$PKI/old/ca.key" -pubout -outform DER | sha256sum | cut -c -64)" \

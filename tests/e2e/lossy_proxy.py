@@ -53,7 +53,6 @@ FAULTS = {"none", "down", "silent", "mute", "distant", "lossy", "truncating", "c
 CUT_OFF = " ms without a quorum:"
 LARGE_BYTES = 65536
 UPLINK_BYTES_PER_SECOND = 125_000
-OLDER_LEVEL = 17  # Of release 0.6.0.
 HOUR_MS = 3_600_000
 VARYING = {"attempt", "deadline_ms", "wait_ms", "ack", "fail_fast"}  # Between the attempts of one request.
 
@@ -124,12 +123,12 @@ def with_options(data, **changes):
 
 
 def as_older(data):
-    """Returns a response without the signs that the cluster takes fail_fast."""
+    """Returns the response to hello as a node of 0.6.0 gives it, and other responses unchanged."""
     if data.startswith(b"HTTP"):
-        return data.replace(b'"fail_fast":', b'"something":')  # The length stays.
+        return page(404) if b'"stamp_min":' in data else data
     message = msgpack.unpackb(data, strict_map_key=False)
-    if isinstance(message[-1], dict) and "level" in message[-1]:
-        message[-1]["level"] = OLDER_LEVEL
+    if isinstance(message[-1], dict) and "version" in message[-1]:
+        message[-1]["version"] = "0.6.0"
     return msgpack.packb(message)
 
 
@@ -187,7 +186,8 @@ class Link:
 
     def forward_requests(self, messages, client, node, pending):
         for data, msgid, method, params, options in messages:
-            self.proxy.fail_fast_count += "fail_fast" in options
+            if self.proxy.is_patient and options.get("fail_fast"):
+                data = with_options(data, fail_fast=lambda _: False)
             if method.startswith(("kv.", "lock.", "sem.", "election.")):
                 self.requests += 1
                 self.proxy.large_count += len(data) > LARGE_BYTES
@@ -266,7 +266,7 @@ class Proxy:
         self.links, self.unanswered, self.mutex = [], set(), threading.Lock()
         self.planned = {"connection": [], "request": []}
         self.withheld, self.first_stamp = [], None
-        self.is_older, self.uplink_free_at = False, 0
+        self.is_older, self.is_patient, self.uplink_free_at = False, False, 0
         self.recount()
 
     def open(self, node_ports):
@@ -334,8 +334,12 @@ class Proxy:
         """Makes the nodes introduce themselves like those of 0.6.0."""
         self.is_older = True
 
+    def patient(self):
+        """Makes a cut-off node hold a request until its deadline."""
+        self.is_patient = True
+
     def recount(self):
-        self.fail_fast_count = self.large_count = 0
+        self.large_count = 0
         for link in self.links:
             link.requests, link.has_said_cut_off = 0, False
 
@@ -346,9 +350,6 @@ class Proxy:
 
     def large_requests(self):
         return str(self.large_count)
-
-    def fail_fast_requests(self):
-        return str(self.fail_fast_count)
 
     def said_cut_off(self):
         return " ".join(str(n) for n, link in enumerate(self.links, 1) if link.has_said_cut_off) or "none"

@@ -17,7 +17,6 @@ from ._io import IO, Flag, Gate, chance, log, now
 
 HANDSHAKES = 64  # Of long polls, at a time. Thousands at once would delay the client's other requests.
 IDLE_SECONDS = 60.0  # Firewalls and load balancers drop idle connections without notice.
-OLDER_SECONDS = 60.0  # How long an address that lacks `cluster` or `fail_fast` keeps its identity.
 QUIET_SECONDS = 2.0  # An address that has not responded for this long may be down.
 SPARE_BURST, SPARE_SECONDS = 8, 1.0  # The rate of new connections for requests that a node has declined.
 LOG_SECONDS = 30.0
@@ -30,28 +29,13 @@ class Address:
         self.target = target  # None stands for the addresses of a name that is not resolved yet.
         self.openings = Gate(HANDSHAKES)
         self.greetings = Gate(1)
-        self.is_older = False  # It has refused a field of 0.7.0, and was not identified since.
-        self.takes_fail_fast = False
-        self._cluster, self._identified_at = "", -math.inf
+        self.cluster: str | None = None  # The field for its requests, once it has answered hello.
         self.failed_at = -math.inf  # The last failure or probe, until the address is healthy again.
         self.responded_at = self._spare_at = self._logged_at = -math.inf
         self._is_logged = False  # The log says that it is avoided.
         self._idle: deque[Connection] = deque()  # The last one is used next.
         self._closed_at = -math.inf
         self._is_trimming = False
-
-    def cluster(self) -> str | None:
-        """The field `cluster` for its requests, "" if it takes none, or None if the node must be identified first."""
-        return self._cluster if self.takes_fail_fast or now() - self._identified_at < OLDER_SECONDS else None
-
-    def identify(self, cluster: str, takes_fail_fast: bool = False) -> str:
-        self._cluster, self._identified_at, self.is_older = cluster, now(), False
-        self.takes_fail_fast = takes_fail_fast
-        return cluster
-
-    def expect_older(self) -> None:
-        self.takes_fail_fast = False
-        self._identified_at, self.is_older, self._cluster = -math.inf, True, ""
 
     def succeed(self, sent: float) -> None:
         if -math.inf < self.failed_at <= sent:
@@ -63,7 +47,7 @@ class Address:
     def fail(self, why: str) -> None:
         """Also drops the connections, so that a load balancer can choose another node."""
         self._log_avoidance(why)
-        self.failed_at, self._identified_at = now(), -math.inf
+        self.failed_at = now()
         self.close_idle()
 
     def demote(self, why: str) -> None:
@@ -99,7 +83,6 @@ class Address:
             if now() - self._idle[0].used_at > IDLE_SECONDS:
                 self.close_idle(IDLE_SECONDS)
             while not (connection := self._idle.pop()).is_alive() or now() - connection.used_at > IDLE_SECONDS:
-                self._identified_at = -math.inf  # Another process may have the address now.
                 connection.close()
             return connection
         return None
@@ -135,7 +118,7 @@ class Address:
 
     def close(self) -> None:
         """Closes the idle connections now, and the others after their response."""
-        self._closed_at, self._identified_at = now(), -math.inf
+        self._closed_at = now()
         self.close_idle()
 
 

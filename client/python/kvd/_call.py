@@ -11,7 +11,7 @@ from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, U
 from ._http import STEP_BYTES
 from ._io import IO, Gate, Nested, Stopped, Task, Turn, chance, now
 from ._reply import Reply
-from ._stamp import NO_TIME, Stamp
+from ._stamp import Stamp
 from ._transport import Attempt, Transport
 from .compare import rev
 
@@ -29,7 +29,7 @@ ENCODER = json.JSONEncoder(default=encode)
 
 
 def _is_final(reply: Reply) -> bool:
-    """Whether an error is the outcome of every attempt of a write. Proxies and older nodes refuse what others accept."""
+    """Whether an error is the outcome of every attempt of a write. A proxy may refuse what a node accepts."""
     return reply.get("final") is True or reply["error"] == "OVERFLOW"
 
 
@@ -196,7 +196,7 @@ class Call:
         return PROBE_SECONDS + 3 * max(self._transport.latency, self._transport.round_trip)
 
     def _has_unanswered(self) -> bool:
-        return bool(self._open) and any(attempt.may_apply for attempt in self._open)
+        return bool(self._open) and any(attempt.is_sent for attempt in self._open)
 
     def _has_other_copy(self) -> bool:
         return self._may_be_applied or self._has_unanswered()
@@ -364,7 +364,7 @@ class Call:
         wait = min(max(self._wait_until - now(), 0), self._node_seconds)
         if not self._rounds:
             self._hold = min(self._hold + wait, self._wait)
-        self._open.append(Attempt(self._transport, address, self._method, self._params, self._body, wait=wait,
+        self._open.append(Attempt(self._transport, address, self._method, self._body, wait=wait,
                                   share=share, is_poll=self._is_poll, is_probe=is_probe, reconnects=reconnects))
         self._round.append(self._open[-1])
 
@@ -428,9 +428,9 @@ class Call:
         if self._stamp:
             attempt.stamp = self._stamp.take()
             parts.append(b'"stamp": %d, ' % attempt.stamp)
-        if attempt.cluster and "cluster" not in self._params:
+        if "cluster" not in self._params:
             parts.append(b'"cluster": %s, ' % ENCODER.encode(attempt.cluster).encode())
-        if attempt.cluster and attempt.address.takes_fail_fast and "fail_fast" not in self._params:
+        if "fail_fast" not in self._params:
             parts.append(b'"fail_fast": true, ')
         seconds = min(left - self._grace(), self._node_seconds, self._hold_max())
         attempt.hold = math.inf if self._wait else seconds
@@ -473,7 +473,7 @@ class Call:
         return None if reply.get("place") and self._open[index:] else reply
 
     def _record(self, attempt: Attempt, reply: Reply) -> None:
-        self._may_be_applied |= attempt.may_apply and reply["outcome"] != "not_done"
+        self._may_be_applied |= attempt.is_sent and reply["outcome"] != "not_done"
         if reply.status or not self._is_admitted:  # A node's error says more than a missing response.
             self._failure = Unavailable(reply["error"], self._describe(attempt, reply))
 
@@ -529,7 +529,7 @@ class Call:
         self._is_admitted, self._corrections = True, self._corrections + 1
         if self._corrections <= CORRECTIONS_MAX:  # Later ones wait for the next round.
             self._round = [a for a in self._round if a is not attempt]
-        if attempt.stamp != NO_TIME and self._result is None:
+        if self._result is None:
             self._result = self._stamp_refusal = error
 
     def _replace_refused_stamp(self) -> None:

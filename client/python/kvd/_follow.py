@@ -5,26 +5,21 @@ each mark. A new read is collected in the same way, as its difference from the l
 
 A snapshot, or the mark that answers `mark_now`, confirms the copy as of the time of its request.
 Other marks may be old, and a node that is cut off still returns empty polls.
-
-A cluster below feature level 16 has no marks. The follower then takes a new snapshot after each
-change, or publishes every batch of events if the prefix is too large for a snapshot.
 """
 
 import abc
 import math
 from collections.abc import Iterable
 
-from ._data import Data, Event, Item
-from ._errors import Compacted, NotApplied, TooLarge
+from ._data import Data, Item
+from ._errors import Compacted, TooLarge
 from ._io import T, chance, log, now
 from ._pages import Pages
 from ._requests import Requests, pages_of
 from ._watch import Events, Source
 
 CONFIRM_SECONDS = 5.0  # At this age, the next poll asks for a mark.
-CONFIRM_BYTES_PER_SECOND = 10_000  # Limits the snapshots that confirm a quiet prefix without marks.
 OVERDUE_SECONDS = 10.0  # A longer wait for a confirmation is logged.
-PROBE_SECONDS = 10.0  # How often a large prefix asks an older cluster for marks again.
 SPREAD_SECONDS = 1.0  # Followers that lose their positions together read again within this time.
 READ_BYTES_PER_SECOND = 500_000  # Determines the pause between two reads.
 READ_PAUSE_SECONDS_MAX = 5.0
@@ -40,7 +35,7 @@ class Follower(Source[T]):
         self._values: dict[str, str] = {}  # The last version.
         self._has_version = False
         self._due = 0.0  # No request is sent earlier.
-        self._read_at = self._probe_at = 0.0
+        self._read_at = 0.0
         self._needs_mark = False  # The next mark must be later than the next poll.
         self._asked_at: float | None = None  # When the outstanding confirmation was first requested.
         self._confirmed_at = -math.inf  # Of the last version.
@@ -67,9 +62,7 @@ class Follower(Source[T]):
         self._changes: dict[str, str | None] = dict.fromkeys(self._values)
         self._pages: Pages | None = None
         self._events: Events | None = None
-        self._revs: dict[str, int] = {}  # Of the pages, until the cluster has accepted a consistent poll.
         self._read_bytes = 0
-        self._wants_marks, self._has_marks = True, False
 
     async def _poll(self, client: Requests, wait: float) -> None:
         self._warn_if_overdue()
@@ -78,13 +71,11 @@ class Follower(Source[T]):
                 await client._io.sleep(min(self._due, now() + wait))
             elif self._events is None:
                 await self._read(client)
-            elif self._wants_marks:
-                await self._watch_marks(self._events, client, wait)
             else:
-                self._take_unmarked(await self._events.read(client, wait))
+                await self._watch(self._events, client, wait)
         except Compacted as error:
             log.info("reading %r again: %s", self._prefix, error)
-            self._read_later(SPREAD_SECONDS)
+            self._read_later()
 
     async def _read(self, client: Requests) -> None:
         self._asked_at = self._asked_at or now()
@@ -98,34 +89,20 @@ class Follower(Source[T]):
                 self._events = Events(self._client, self._prefix, True, pos)
                 self._publish()
                 return
-        items = list(await self._pages.read(client))
-        self._take_items(items)
-        self._revs.update((item.key, item.rev) for item in items)
+        self._take_items(list(await self._pages.read(client)))
         if not self._pages.has_more:
             self._events, self._needs_mark = Events(self._client, self._prefix, True, self._pages.pos), True
 
-    def _read_later(self, spread: float) -> None:
+    def _read_later(self) -> None:
         pause = min(self._read_bytes / READ_BYTES_PER_SECOND, READ_PAUSE_SECONDS_MAX)
-        self._due = max(self._due, max(self._read_at + pause, now()) + chance.uniform(0, spread + pause / 2))
+        self._due = max(self._due, max(self._read_at + pause, now()) + chance.uniform(0, SPREAD_SECONDS + pause / 2))
         self._reset()
 
-    async def _watch_marks(self, watch: Events, client: Requests, wait: float) -> None:
+    async def _watch(self, watch: Events, client: Requests, wait: float) -> None:
         if self._asked_at is None and (self._needs_mark or self.age >= CONFIRM_SECONDS):
             self._asked_at, self._needs_mark = now(), True
-        try:
-            events = await watch.read(client, wait, consistent=True, mark_now=self._needs_mark or None)
-        except NotApplied as error:
-            if error.code != "BAD_REQUEST":
-                raise
-            if self._has_marks:
-                # This raises the error if the cluster was replaced, because a new read would empty the copy.
-                await watch.read(client, 0)
-                self._read_later(SPREAD_SECONDS)  # The node has not learned of the upgrade yet.
-            else:  # If the option was not the reason, the next poll raises the error.
-                self._wants_marks, self._probe_at, self._asked_at = False, now() + PROBE_SECONDS, None
-                self._publish()
-            return
-        self._has_marks, self._needs_mark, self._revs = True, False, {}
+        events = await watch.read(client, wait, consistent=True, mark_now=self._needs_mark or None)
+        self._needs_mark = False
         self._collect((event.key, event.value) for event in events if event.type != "mark")
         if events and events[-1].type == "mark":
             self._publish()
@@ -145,23 +122,6 @@ class Follower(Source[T]):
             self._is_overdue = True
             log.warning("the copy of %r may be stale: no confirmation for %.0f s; check the network and run: kvctl check",
                         self._prefix, waited)
-
-    def _take_unmarked(self, events: list[Event]) -> None:
-        if self._pages is None:
-            if events or self.age >= CONFIRM_SECONDS + self._read_bytes / CONFIRM_BYTES_PER_SECOND:
-                self._read_later(0)
-            return
-        self._collect((event.key, event.value) for event in events if self._is_after_pages(event))
-        if now() >= self._probe_at:
-            self._wants_marks = self._needs_mark = True
-        else:
-            self._publish()
-
-    def _is_after_pages(self, event: Event) -> bool:
-        if event.rev < self._revs.get(event.key, 0):
-            return False
-        self._revs.pop(event.key, None)
-        return True
 
     def _take_items(self, items: list[Item]) -> None:
         self._collect((item.key, item.value) for item in items)

@@ -286,11 +286,12 @@ class Fence:
             # which then refuse former holders that send only a fence.
             result = await self._send(compare, then, [own, *others])
         except Fenced:
-            # The refusal may concern another lock, and a cluster below feature level 18 can refuse a valid token.
-            result = await self._send(compare, then, others)
-        # If the lock is still held afterwards, the caller's comparison was false.
-        if result or (compare and await self._send((), (), ())):
-            return result
+            if await self._send((), (), ()):  # The refusal concerns an enclosing lock.
+                raise
+        else:
+            # If the lock is still held afterwards, the caller's comparison was false.
+            if result or (compare and await self._send((), (), ())):
+                return result
         if self._lost:
             self._lost.end("fenced", "the cluster has refused a write with its token")
         raise Fenced("FENCED", f"{self.name!r} is no longer held with token {self.token}")

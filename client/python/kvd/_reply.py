@@ -1,13 +1,8 @@
 """A node's response, and how it is told from those of proxies and other servers."""
 
 import json
-import re
 from typing import Any
 
-# Nodes before 0.6.0 have these fields only as a number at the start of the message.
-OLD_PHRASES = {"retry_after_ms": " ms:",
-               "attempt": " is (the node's time in micro|a later attempt|the latest forgotten attempt)",
-               "stamp": " is the group's time"}
 DECODER = json.JSONDecoder()
 
 
@@ -47,8 +42,5 @@ def reply_of(method: str, status: int, text: bytearray) -> Reply:
         return other_cluster()
     if status != 200:
         reply["message"] = reply["message"].replace("https://", "kvds://")
-        for field, phrase in OLD_PHRASES.items():
-            if found := re.match(r"(\d{1,20})" + phrase, reply["message"]):
-                reply.setdefault(field, int(found[1]))
     reply.status = status
     return reply

@@ -98,19 +98,11 @@ class Requests:
         cluster, locks = self._transport.cluster, []
         for block in entered_blocks():
             if cluster.id is None and block.cluster is not cluster:
-                await self._identify_cluster()
-            # A token means nothing to another cluster. An older node may not say which cluster it is of.
-            if cluster.id == block.cluster.id or None in (cluster.id, block.cluster.id):
+                await self._run("hello", {}, self._timeout)
+            if cluster.id == block.cluster.id:  # A token means nothing to another cluster.
                 block.check()
                 locks.append(block.held)
         return locks + [held_of(name, token) for name, token in inherited_locks()]
-
-    async def _identify_cluster(self) -> None:
-        try:
-            await self._run("hello", {}, self._timeout)
-        except NotApplied as error:
-            if error.code != "BAD_REQUEST":  # A node before 0.7.0 lacks the method, but the attempt has identified it.
-                raise
 
     def _stops(self) -> list[Flag]:
         """The flags that the next close() of this client, or of one that it derives from, will set."""

@@ -7,7 +7,6 @@ from ._io import now
 
 SLOTS = 16384
 WINDOW_MS = 300_000  # How long a stamp is accepted; the default of idem_ttl_ms.
-NO_TIME = 1  # Every group refuses this stamp, and states its time.
 
 
 def _slot_of(key: bytes) -> int:
@@ -25,18 +24,20 @@ class GroupTimes:
 
     def __init__(self) -> None:
         self.stamp_min = 0  # A group refuses a stamp from before its bootstrap.
-        self._offset: int | None = None  # The latest one, for the slots without their own.
+        self._is_started = False
+        self._offset = 0  # The latest one, for the slots without their own.
         self._by_slot: dict[int, int] = {}
 
     def start(self, time_ms: int, stamp_min: int, sent: float) -> None:
-        if self._offset is None:
+        if not self._is_started:
             self.stamp_min, self._offset = stamp_min, _offset_of(time_ms, sent)
+            self._is_started = True
 
-    def offset(self, params: Json) -> int | None:
+    def offset(self, params: Json) -> int:
         return self._by_slot.get(_slot_of(first_key(params)), self._offset) if self._by_slot else self._offset
 
     def correct(self, offset: int, params: Json, slots: bytes) -> None:
-        """`slots` has a bit for each slot of the group. It is empty if the node has not named them."""
+        """`slots` has a bit for each slot of the group."""
         named = (slot for slot in range(min(8 * len(slots), SLOTS)) if slots[slot // 8] >> slot % 8 & 1)
         self._by_slot.update(dict.fromkeys((_slot_of(first_key(params)), *named), offset))
         self._offset = offset
@@ -53,11 +54,9 @@ class Stamp:
         self._offset: int | None = None  # From a refusal of this write.
 
     def take(self) -> int:
-        """Returns the same stamp until replace(), or NO_TIME while no node has stated a time."""
+        """Returns the same stamp until replace(). A hello has stated the time before."""
         if not self._value:
             offset = self._times.offset(self._params) if self._offset is None else self._offset
-            if offset is None:
-                return NO_TIME
             time_ms = int(now() * 1000) + offset
             # A write that repeats an earlier call does not extend the time for which its result is kept.
             # With a current stamp, a copy would still be accepted after that result has expired.

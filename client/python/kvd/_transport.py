@@ -1,6 +1,5 @@
 """What the requests of a client share, and one attempt of a request."""
 
-import json
 import math
 import os
 import weakref
@@ -8,14 +7,12 @@ from collections.abc import Callable
 
 from ._addresses import Address, Endpoint
 from ._admission import Admissions
-from ._cluster import OLD_UNKNOWN_FIELD, Cluster
+from ._cluster import Cluster
 from ._config import Config
-from ._data import Json
 from ._errors import Error
 from ._http import Connection
 from ._io import Gate, Nested, Task, chance, log, now
 from ._reply import Reply, reply_of
-from ._stamp import NO_TIME
 from ._tls import is_refusal
 
 LOOKUP_SECONDS = 0.1  # How long an attempt waits for the name server if it has an earlier answer.
@@ -68,7 +65,7 @@ class Attempt:
     A node may hold it for `wait`. `body` is called once the node is known to be of the client's cluster.
     """
 
-    def __init__(self, transport: Transport, address: Address, method: str, params: Json,
+    def __init__(self, transport: Transport, address: Address, method: str,
                  body: Callable[["Attempt"], list[bytes]], *, wait: float, share: float, is_poll: bool, is_probe: bool,
                  reconnects: bool) -> None:
         self.address, self.began, self.wait, self.is_probe = address, now(), wait, is_probe
@@ -80,11 +77,7 @@ class Attempt:
         self.hold = math.inf  # Its `deadline_ms` in seconds, unless it is a long poll.
         self.is_declined = False  # The node works, but cannot serve this request now.
         self._is_spent = False  # The connection takes no further request.
-        self.task = Task(self._run(method, params, body))
-
-    @property
-    def may_apply(self) -> bool:
-        return self.is_sent and self.stamp != NO_TIME
+        self.task = Task(self._run(method, body))
 
     def overdue_at(self, deadline: float) -> float:
         transfer = self._connection.transfer if self._connection else None
@@ -101,14 +94,9 @@ class Attempt:
         why = "no connection in time" if self.address.target else f"cannot resolve {endpoint.host}: {endpoint.lookup_error}"
         return Reply(error="CONNECT", message=why, outcome="not_done")
 
-    async def _run(self, method: str, params: Json, body: Callable[["Attempt"], list[bytes]]) -> Reply:
+    async def _run(self, method: str, body: Callable[["Attempt"], list[bytes]]) -> Reply:
         try:
-            reply = await self._send(method, params, body)
-            if self.cluster and reply.status == 400 and OLD_UNKNOWN_FIELD.search(reply["message"]):
-                # The address now leads to an older node, as a load balancer does during an upgrade.
-                self.is_sent = False
-                self.address.expect_older()
-                reply = await self._send(method, params, body)
+            reply = await self._send(method, body)
             if reply.status:
                 self.address.responded_at = now()
             has_expired = reply.status >= 500 and now() - reply.sent > self.hold / 2
@@ -121,11 +109,11 @@ class Attempt:
             if self._connection is not None:
                 self.address.give(self._connection, self.is_declined)
 
-    async def _send(self, method: str, params: Json, body: Callable[["Attempt"], list[bytes]]) -> Reply:
-        connection, cluster = self._connection, self.address.cluster()
+    async def _send(self, method: str, body: Callable[["Attempt"], list[bytes]]) -> Reply:
+        connection, cluster = self._connection, self.address.cluster
         if connection is None or self._is_spent or cluster is None:
             await self._connect()
-            identity = await self._identify(params)
+            identity = await self._identify()
             if isinstance(identity, Reply):
                 return identity
             cluster, connection = identity, await self._connect()
@@ -134,22 +122,23 @@ class Attempt:
         self.is_sent = True
         return await self._exchange(connection, method, request)
 
-    async def _identify(self, params: Json) -> str | Reply:
-        if (cluster := self.address.cluster()) is not None:
+    async def _identify(self) -> str | Reply:
+        if (cluster := self.address.cluster) is not None:
             return cluster
         with self.address.greetings.place() as turn:  # Callers that start together share one hello.
             await NESTED.sleep(now() + min(self._share / 2, GREETING_SECONDS), turn)
-            if (cluster := self.address.cluster()) is not None:
+            if (cluster := self.address.cluster) is not None:
                 return cluster
-            return await self._cluster.identify(self.address, self._ask, params, self._share / 2)
+            identity = self._cluster.identify(await self._greet())
+            if isinstance(identity, str):
+                self.address.cluster = identity
+            return identity
 
-    async def _ask(self, method: str, params: Json) -> Reply:
+    async def _greet(self) -> Reply:
         connection = await self._connect()
-        # Without a body, a node that lacks the path keeps the connection open.
-        reply = await self._exchange(connection, method, self._request(method, [json.dumps(params).encode()] if params else []))
+        reply = await self._exchange(connection, "hello", self._request("hello", []))
         connection.transfer = None  # This was no progress of the request itself.
-        if method == "hello":
-            self._transport.round_trip = now() - reply.sent
+        self._transport.round_trip = now() - reply.sent
         return reply
 
     async def _exchange(self, connection: Connection, method: str, request: bytes) -> Reply:

@@ -312,7 +312,7 @@ class Client(Requests):
     def follow(self, prefix: Data, *, min_interval: float = 0) -> Cache[dict[str, str]]:
         """Yields the keys and values of a prefix now, and after changes. It may skip versions.
 
-        Each dict is a snapshot. Below feature level 16, that excludes a prefix that is too large for snapshot().
+        Each dict is a snapshot.
         """
         return Cache(Versions(self, prefix, min_interval))
 
