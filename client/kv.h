@@ -215,7 +215,7 @@ enum {
     KV_CHANGE_ONE_SLOT = 8,
     /* On a put, kv_with_ttl() sets this flag. On a get or range, it requests 64-bit
      * TTLs; read them with kv_result_ttl_ms() and kv_item_ttl_ms(). Without it, TTLs
-     * are capped at UINT32_MAX ms, about 49 days. Needs feature level 11. */
+     * are capped at UINT32_MAX ms, about 49 days. */
     KV_CHANGE_LONG_TTL = 16,
     KV_CHANGE_OUTER_FENCES = 32, /* Set by kv_outer_fences(). */
     KV_CHANGE_KEEP_TTL = 64,     /* Set by kv_keep_ttl(). */
@@ -272,8 +272,8 @@ struct kv_compare {
 };
 
 /* Compares the key's value as a decimal int64, the format of kv_incr(). A missing key
- * counts as 0. If the value is not such a number, every test is false, KV_TEST_NE too.
- * Needs feature level 11. */
+ * counts as 0. If the value is not such a number, every test is false,
+ * KV_TEST_NE too. */
 KV_INLINE struct kv_compare kv_compare_number(struct kv_view key, enum kv_test test,
                                               int64_t number)
 {
@@ -290,7 +290,7 @@ KV_INLINE struct kv_compare kv_compare_number(struct kv_view key, enum kv_test t
 /* One operation of a transaction: KV_OP_GET, PUT, DEL, INCR, RANGE or ADD. The fields
  * mean the same as in struct kv_request. Both bounds of a range must begin with the
  * same {tag}, except in a transaction that counts as a read (see kv_transact()). Such a
- * range takes no limit, may have empty bounds, and needs feature level 15. */
+ * range takes no limit, and may have empty bounds. */
 struct kv_txn_op {
     enum kv_op op;
     struct kv_view key;
@@ -300,7 +300,7 @@ struct kv_txn_op {
     uint32_t ttl_ms;
 };
 
-/* Values for `limit` in a PUT or INCR of a transaction. They need feature level 14. */
+/* Values for `limit` in a PUT or INCR of a transaction. */
 enum {
     KV_TXN_SET_TTL = 0x40000001,  /* An INCR sets the TTL even if ttl_ms is 0. */
     KV_TXN_KEEP_TTL = 0x40000002, /* As kv_keep_ttl(). */
@@ -358,8 +358,8 @@ struct kv_request {
 
     struct kv_view owner; /* For a lock, identifies the holder; must be unique. */
     uint32_t permits;     /* Permits of a semaphore; 0 or 1 means a plain lock. */
-    /* For a lock: the lease duration; 0 means 10 seconds. For put, getset and add, and
-     * from feature level 14 for incr and cas: the key's TTL, up to 30 days. With 0,
+    /* For a lock: the lease duration; 0 means 10 seconds. For put, getset, add,
+     * incr and cas: the key's TTL, up to 30 days. With 0,
      * incr and cas keep the key's TTL or lease, and the others leave it without. */
     uint32_t ttl_ms;
     /* For a lock: the time to wait in the queue, within deadline_ms; 0 is none. */
@@ -388,31 +388,31 @@ struct kv_extension {
     const struct kv_txn *txn; /* Set by kv_extend(). */
     /* For kv_lock() and kv_lock_release(): the option `attempt` (docs/locks.md), for
      * processes that share an owner and order its requests themselves. It is never
-     * replaced after a refusal. 0 lets the library choose. Needs feature level 15. */
+     * replaced after a refusal. 0 lets the library choose. */
     uint64_t attempt;
     /* For kv_count(): 1 lets the call return before its deadline with `more` set. Its
-     * number then covers the keys below `next`; count from there, and add the numbers.
-     * Below feature level 15, one call counts the whole range. */
+     * number then covers the keys below `next`; count from there, and add the
+     * numbers. */
     uint64_t partial;
     /* For kv_put(), and for the puts of a transaction that have KV_TXN_LEASE: binds the
      * key to this held lock, so that it expires when the lease ends (docs/locks.md).
      * The key needs the lock's {tag} or name, and takes no TTL. KV_ERR_FENCED means
-     * that the token does not hold the lock. Needs feature level 15. */
+     * that the token does not hold the lock. */
     struct kv_view lease_lock;
     uint64_t lease_token;
     /* For kv_range(): 1 implies with_ttl, and sets KV_TTL_LEASED in the TTL of each
-     * leased key. Needs feature level 15. */
+     * leased key. */
     uint64_t leased;
     /* For kv_range(): 1 reads the whole range at one point in time, in the same order
      * as transactions. It takes no limit, level, TTLs or fence. KV_ERR_TOO_LARGE means
-     * more than 10,000 keys or 2 MiB. Needs feature level 15. Result: items, value (the
+     * more than 10,000 keys or 2 MiB. Result: items, value (the
      * position from which a watch reports exactly the later changes). */
     uint64_t snapshot;
     /* For kv_incr() and kv_cas() without ttl_ms: 1 removes the key's TTL or lease. */
     uint64_t drop_ttl;
     /* For kv_range(): the page ends with the item at which its keys and values reach
-     * this size. At most 2 MiB, which is also the default; nodes of 0.7.0 accept 1 MiB.
-     * Ignored below feature level 13. */
+     * this size. At most 2 MiB, which is also the default; nodes of 0.7.0 accept
+     * 1 MiB. */
     uint64_t limit_bytes;
 };
 
@@ -450,8 +450,7 @@ KV_INLINE struct kv_request kv_put(struct kv_view key, struct kv_view value)
     return request;
 }
 
-/* Gives a kv_put() a TTL of up to INT64_MAX ms; 0 means none. A TTL above 30 days needs
- * feature level 11. */
+/* Gives a kv_put() a TTL of up to INT64_MAX ms; 0 means none. */
 KV_INLINE struct kv_request kv_with_ttl(struct kv_request put, uint64_t ttl_ms)
 {
     if (ttl_ms <= UINT64_C(30) * 24 * 3600 * 1000) {
@@ -551,7 +550,7 @@ KV_INLINE struct kv_request kv_incr(struct kv_view key, int64_t delta)
 }
 
 /* Makes the request.ttl_ms of a kv_incr() or kv_cas() apply only if the key is missing
- * or has no TTL, as a rate limiter needs. Needs feature level 14. */
+ * or has no TTL, as a rate limiter needs. */
 KV_INLINE struct kv_request kv_keep_ttl(struct kv_request request)
 {
     request.change |= KV_CHANGE_KEEP_TTL;
@@ -616,8 +615,7 @@ KV_INLINE struct kv_request kv_delrange(struct kv_view begin, struct kv_view end
  * results, ats, tries, waited_ms; rev and at refer to the first key's group.
  *
  * These additional errors leave all keys unchanged:
- *   KV_ERR_CROSS_SLOT   an add, or a range in a write, has no {tag}, or the keys are
- *                       in several slots below feature level 9
+ *   KV_ERR_CROSS_SLOT   an add, or a range in a write, has no {tag}
  *   KV_ERR_BAD_REQUEST  an incr found a value that is not a number
  *   KV_ERR_OVERFLOW     the result of an incr does not fit in an int64
  *   KV_ERR_TOO_LARGE    the transaction reads more than 2 MiB */
@@ -678,8 +676,7 @@ KV_INLINE struct kv_request kv_under(struct kv_request lock, const struct kv_hel
 
 /* Adds up to 16 more fences to a write that has `fence_lock`, for nested locks. The
  * write fails with KV_ERR_FENCED if a newer holder of any of the locks was seen. The
- * request borrows `held`. Below feature level 11 these fences are ignored, and only
- * `fence_lock` is checked. */
+ * request borrows `held`. */
 KV_INLINE struct kv_request kv_outer_fences(struct kv_request request,
                                             const struct kv_held *held, size_t count)
 {
@@ -709,7 +706,7 @@ KV_INLINE struct kv_request kv_lock_release(struct kv_view name, uint64_t token)
 /* Releases the lock for the holder with this token, then raises the lock's fence in
  * every group, so that no group accepts the token any more. Other holders are not
  * affected. For a semaphore, only its own group is certain to refuse the token. Safe to
- * repeat. Needs feature level 11. Result: released (false if the token was not held, or
+ * repeat. Result: released (false if the token was not held, or
  * an earlier attempt released it). */
 KV_INLINE struct kv_request kv_lock_revoke(struct kv_view name, uint64_t token)
 {
@@ -721,7 +718,7 @@ KV_INLINE struct kv_request kv_lock_revoke(struct kv_view name, uint64_t token)
 
 /* Lists the held locks, semaphores and elections whose names are in [begin, end), with
  * bounds and `limit` as in kv_range(). Names for which the user lacks the lock
- * permission are omitted. kv_lock_info() gives the holders. Needs feature level 11.
+ * permission are omitted. kv_lock_info() gives the holders.
  * Result: items (key is the name), more, next. */
 KV_INLINE struct kv_request kv_lock_list(struct kv_view begin, struct kv_view end)
 {
@@ -808,7 +805,7 @@ KV_INLINE struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
  * "host:port" at which clients will reach the node. Then start kvd there with `--join
  * NODE.SECRET@...`, with the secret in hex (kvctl node add prints the command). Safe to
  * repeat with the same secret. Result: level, epoch, value (a sentence about the
- * replication factor; nil from older servers). */
+ * replication factor). */
 KV_INLINE struct kv_request kv_node_add(uint32_t node, uint64_t secret,
                                         struct kv_view address)
 {
@@ -834,7 +831,7 @@ KV_INLINE struct kv_request kv_node_remove(uint32_t node)
 
 /* Keeps leaders off a node until kv_node_undrain(). The node still votes and
  * replicates, and leads a group if no other voter can. Its groups change their leaders
- * after the call completes; see kv_status(). Safe to repeat. Needs feature level 18.
+ * after the call completes; see kv_status(). Safe to repeat.
  * Result: level, epoch, told, value (a warning, or nil). */
 KV_INLINE struct kv_request kv_node_drain(uint32_t node)
 {
@@ -878,7 +875,7 @@ KV_INLINE struct kv_request kv_set_heal(uint32_t ms)
  * exactly the groups `ids`, written as in "1-8,10". `last` is the highest id that any
  * group has had, according to the map from which `ids` was computed (see struct
  * kv_sharding); new groups take the ids after it. Slots move in the background. Safe to
- * repeat with the same arguments. Needs feature level 12. Result: level, epoch, bytes
+ * repeat with the same arguments. Result: level, epoch, bytes
  * (an estimate), told, value (a warning, or nil). */
 KV_INLINE struct kv_request kv_set_groups(struct kv_view ids, uint32_t last)
 {
@@ -1073,8 +1070,7 @@ struct kv_cluster {
     const uint32_t *silent_s; /* status: for how many seconds each has been silent. */
     size_t silent_count;
     uint32_t heal_ms; /* status: the setting of kv_set_heal(). */
-    /* The answering node reaches no quorum of `meta`, so its map may be outdated. Nodes
-     * before 0.7.0 do not report this. */
+    /* The answering node reaches no quorum of `meta`, so its map may be outdated. */
     bool is_cut_off;
 };
 
@@ -1120,7 +1116,7 @@ struct kv_door_info {
      * clients. Otherwise "". */
     const char *strangers;
     /* How long before its certificate, and its CA's certificate, expires the node
-     * starts to warn. Older nodes report 0. */
+     * starts to warn. */
     uint64_t warn_ms, authority_warn_ms;
     bool is_intermediate_first; /* until_ms is the expiry of an intermediate CA. */
 };
@@ -1143,8 +1139,8 @@ struct kv_trace {
     uint32_t apply_us;  /* Waiting until the log was applied. */
     uint32_t answer_us; /* Building the response. */
     /* For a get at KV_LEVEL_QUORUM: the group's voters, and during a change of the
-     * voters or of W also the former ones. Nodes before 0.7.0 report none, and
-     * libraries before 0.7.0 lack these members. */
+     * voters or of W also the former ones. Libraries before 0.7.0 lack these
+     * members. */
     const struct kv_quorum *quorums;
     size_t quorums_count;
 };
@@ -1607,9 +1603,9 @@ struct kv_watch_options {
     struct kv_view key, end;
     struct kv_view pos; /* The position to resume from; nil or empty means now. */
     bool prev;          /* Events include the previous value. */
-    bool ttl;      /* Batches include ttl_ms. Older nodes answer KV_ERR_BAD_REQUEST. */
-    bool long_ttl; /* ttl_ms is not capped at UINT32_MAX. Needs feature level 11. */
-    bool leased;   /* Implies ttl, with KV_TTL_LEASED. Needs feature level 15. */
+    bool ttl;      /* Batches include ttl_ms. */
+    bool long_ttl; /* ttl_ms is not capped at UINT32_MAX. */
+    bool leased;   /* Implies ttl, with KV_TTL_LEASED. */
     enum kv_watch_only only;
     kv_watch_callback callback;
     void *ctx;
@@ -1651,7 +1647,7 @@ KV_API int kv_watch_start(struct kv_client *client,
  * the events from that position up to the first mark.
  *
  * `mark_ms` is the minimum time between marks, or 0. A mark can come earlier after a
- * reconnection. Below feature level 16, the callback receives KV_ERR_BAD_REQUEST. */
+ * reconnection. */
 KV_API int kv_watch_start_consistent(struct kv_client *client,
                                      const struct kv_watch_options *options,
                                      bool mark_now, uint32_t mark_ms,
@@ -1660,8 +1656,7 @@ KV_API int kv_watch_start_consistent(struct kv_client *client,
 /* Lets the node omit a change if the same batch has a later change of that key, so that
  * a watch on a narrow link keeps up with frequently written keys. The state after each
  * batch and at each mark stays the same. It has no effect with options.prev. Call it
- * right after starting the watch. Below feature level 17, the callback receives
- * KV_ERR_BAD_REQUEST. */
+ * right after starting the watch. */
 KV_API void kv_watch_coalesce(struct kv_watch *watch);
 
 /* Stops and frees a watch without another callback. Do not call it for a watch that has
@@ -1685,7 +1680,7 @@ typedef void (*kv_renewed)(struct kv_client *client, struct kv_lease *leases,
 
 /* Renews 1 to KV_RENEW_MAX leases on your loop, with the guarantees of one
  * kv_lock_keepalive() each, but with one request for up to 17 leases of a group. That
- * needs KV_ROUTE_LEADER and feature level 18; otherwise each lease takes a request.
+ * needs KV_ROUTE_LEADER; otherwise each lease takes a request.
  * Count each lease from before the call.
  *
  * The callback runs once, when every lease has its result, and within the client's
@@ -1812,7 +1807,7 @@ KV_API const char *kv_authority_pem(struct kv_client *client);
 /* Returns the slot of a key, from 0 to KV_SLOTS_COUNT - 1. */
 KV_API uint32_t kv_slot(struct kv_view key);
 
-/* Returns the version of the library that is linked at run time, such as "0.3.0". */
+/* Returns the version of the library that is linked at run time, such as "0.8.0". */
 KV_API const char *kv_version(void);
 
 #ifdef __cplusplus
