@@ -19,8 +19,7 @@
 # bootstrapped with, and its ports), `endpoints` (for kvctl),
 # and nI/{data,log,pid} per node, with nI/join where it was added later. A process
 # is ended only by its pid, and only when that pid runs our kvd with that node's data.
-# `replicas` says "default" or, once REPLICAS was given, "set", followed by the --replicas
-# that the first nodes formed the cluster with, if any. Clusters of older releases lack it.
+# `replicas` has "set" and the --replicas that the first nodes formed the cluster with, if any.
 # `growing` exists until added nodes have their replicas.
 # A secured one also has tls/ (of kvctl cert create; tls/root is kvctl's context), and
 # `door`, which says "moving" or "locked".
@@ -80,16 +79,16 @@ replicas_check() {
     die "REPLICAS=$asked_replicas: with NODES=$1 a group can have 1 to $most replicas" 2
 }
 
-# Reads the cluster's parameters into nodes, groups, base, replicas_state and
-# replicas_flag; fails when there is none.
+# Reads the cluster's parameters into nodes, groups, base and replicas_flag;
+# fails when there is none.
 load() {
   [ -f "$CLUSTER_DIR/params" ] || return 1
   [ -r "$CLUSTER_DIR/params" ] || die "$CLUSTER_DIR/ belongs to $(stat -c %U "$CLUSTER_DIR"); it was probably created with sudo. Continue as that user, or run: sudo chown -R $(id -un) $CLUSTER_DIR"
   read -r nodes groups base < "$CLUSTER_DIR/params" || return 1
   number nodes "$nodes" && number groups "$groups" && number base "$base"
   dir=$(cd "$CLUSTER_DIR" && pwd)
-  replicas_state='' replicas_flag=''
-  [ ! -f "$dir/replicas" ] || read -r replicas_state replicas_flag < "$dir/replicas"
+  replicas_flag=''
+  [ ! -f "$dir/replicas" ] || read -r _ replicas_flag < "$dir/replicas"
   number replicas "${replicas_flag:-0}"
 }
 
@@ -236,9 +235,7 @@ auth_mode() {
 }
 
 start() {
-  local i=$1 home=$dir/n$1 secure=() lead=() faults=()
-  # Releases up to 0.5.0 lack this flag.
-  ! grep -qaF partition-file "$kvd" || faults=(--partition-file "$dir/partition")
+  local i=$1 home=$dir/n$1 secure=() lead=()
   [ "$i" != "$LEAD" ] || lead=(--lead)
   [ "$(auth_mode)" = open ] || secure=(--tls "$dir/tls/node$i")
   [ "$(auth_mode)" != moving ] || secure+=(--insecure)
@@ -246,7 +243,7 @@ start() {
   # shellcheck disable=SC2046,SC2086 # Both are words without spaces of their own.
   setsid nohup "$kvd" $(membership "$i") --data-dir "$home/data" \
     --listen "127.0.0.1:$(client_port "$i")" --peer "127.0.0.1:$(peer_port "$i")" \
-    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" "${secure[@]}" "${lead[@]}" "${faults[@]}" $KVD_ARGS \
+    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" "${secure[@]}" "${lead[@]}" --partition-file "$dir/partition" $KVD_ARGS \
     < /dev/null >> "$home/log" 2>&1 &
   echo $! > "$home/pid"
   # Until the new process has become kvd, pid_of may know it at one moment and not at the next.
@@ -459,48 +456,18 @@ replicas_now() {
     awk -F , 'NF > most { most = NF } END { print most + 0 }'
 }
 
-# replicas_set N: returns once every group has N voters.
-replicas_set() {
-  ctl --timeout 30s cluster set-replicas "$1" --wait 30m > /dev/null
-}
-
-# replicas_ask: applies REPLICAS to a running cluster.
+# Applies REPLICAS to a running cluster, and returns once every group has so many voters.
 replicas_ask() {
-  replicas_set "$asked_replicas" || exit 1
-  replicas_state="set"
-  echo "set $replicas_flag" > "$dir/replicas"
+  ctl --timeout 30s cluster set-replicas "$asked_replicas" --wait 30m > /dev/null || exit 1
 }
 
-# A cluster that an older kvd formed has a fixed replication factor, and does not record
-# whether anybody chose it. Succeeds for such a cluster if it still has that kvd's default.
-has_old_default() {
-  local i now founders=0
-  case $replicas_state in
-    set) return 1 ;;
-    default) ctl --timeout 30s status -o json | grep -qE '"level":[1-9][,}]' || return 1 ;;
-  esac
-  [[ $KVD_ARGS != *-replicas* ]] || return 1
-  for ((i = 1; i <= nodes; i++)); do
-    [ -f "$dir/n$i/join" ] || founders=$((founders + 1))
-  done
-  now=$(replicas_now)
-  ((now == (founders < 3 ? founders : 3) || now == (nodes < 3 ? nodes : 3)))
-}
-
-# Waits until the added nodes have their replicas. `growing` holds the factor to set, if
-# the cluster does not raise it by itself.
+# Waits until the added nodes have their replicas.
 grow_finish() {
-  local factor
-  read -r factor < "$dir/growing"
   echo "waiting until all replicas are in place ..."
   # Adding a node that has joined changes nothing; --wait then waits for its replicas.
   if [ -f "$dir/n$nodes/join" ] && ! removed "$nodes"; then
     ctl --timeout 30s node add "$nodes" --listen "127.0.0.1:$(client_port "$nodes")" \
       --wait 30m > /dev/null || exit 1
-  fi
-  if [ -n "$factor" ] && [ -z "$asked_replicas" ] && [ "$factor" -le "$nodes" ]; then
-    # A refusal (status 4) says what the operator has to decide; it is not repeated.
-    replicas_set "$factor" || { [ $? -ne 4 ] || rm "$dir/growing"; exit 1; }
   fi
   rm "$dir/growing"
 }
@@ -508,11 +475,8 @@ grow_finish() {
 # Adds nodes until there are so many. An `up` that ends in between goes on at the next one:
 # a node that was added and has no nI/join is told its line again.
 grow() {
-  local i line factor=
-  if [ -s "$dir/growing" ] || has_old_default; then
-    factor=$(($1 < 3 ? $1 : $1 < 5 ? 3 : 5))
-  fi
-  printf %s "$factor" > "$dir/growing"
+  local i line
+  : > "$dir/growing"
   for ((i = nodes + 1; i <= $1; i++)); do
     ports_free $i
     mkdir -p "$dir/n$i/data" || exit 1
@@ -628,11 +592,7 @@ up() {
     mkdir -p "$CLUSTER_DIR" || exit 1
     is_new=1
     echo "$nodes $groups $base" > "$CLUSTER_DIR/params"
-    if [ -n "$asked_replicas" ]; then
-      echo "set $asked_replicas"
-    else
-      echo default
-    fi > "$CLUSTER_DIR/replicas"
+    echo "set $asked_replicas" > "$CLUSTER_DIR/replicas"
     load || die "$CLUSTER_DIR/params cannot be read back"
   fi
 
