@@ -3,7 +3,7 @@
  *
  * Two small requests tell more than silence does. A ping is a `hello` beside a sent
  * request, which shows whether the node is alive and has read that request. A check
- * takes the place of a request that cannot be repeated, until a node has passed it. */
+ * is a `hello` before a request that cannot be repeated, on a quiet connection. */
 #include "client/client.h"
 
 #include "client/failover.h"
@@ -46,7 +46,7 @@ static bool may_move(const struct kv_call *call)
     if (call->is_copy || (retries >= 0 && call->failures >= (uint32_t)retries)) {
         return false;
     }
-    if (call->phase == CALL_QUEUED || call->check != RPC_UNKNOWN) {
+    if (call->phase == CALL_QUEUED || call->is_checking) {
         return true;
     }
     return call->is_repeatable && call->moves + 1 < attempts_count(call);
@@ -54,7 +54,7 @@ static bool may_move(const struct kv_call *call)
 
 /* ---- checks ---- */
 
-enum rpc_method kv_attempt_check(const struct kv_call *call)
+bool kv_attempt_needs_check(const struct kv_call *call)
 {
     const struct kv_client *c = call->client;
     const struct kv_conn *conn = call->conn;
@@ -64,36 +64,9 @@ enum rpc_method kv_attempt_check(const struct kv_call *call)
     if (!call->is_write || call->checked == conn || !may_move(call) ||
         !kv_route_has_choice(c) ||
         now + conn->round_trip_ms + call->deadline_ms / 2 > call->deadline_at) {
-        return RPC_UNKNOWN;
+        return false;
     }
-    /* An older node cannot refuse, but its map shows whether it knows a leader. */
-    if (!call->request.options.fail_fast &&
-        rpc_method_kind(call->request.method) == RPC_KIND_GROUP) {
-        return RPC_CLUSTER_MAP;
-    }
-    return now - conn->heard_at >= UNHEARD_MS ? RPC_HELLO : RPC_UNKNOWN;
-}
-
-bool kv_attempt_has_passed(const struct kv_call *call, const struct rpc_reply *reply)
-{
-    const struct map_group *group;
-    struct kv_held_map *held;
-    uint32_t place;
-    int rc;
-
-    /* If a check has no result, the request itself will get the node's error. */
-    if (call->check == RPC_HELLO || reply->error != 0) {
-        return true;
-    }
-    rc = kv_route_hold(call->client->io, reply->result, &held);
-    if (rc != 0) {
-        return true;
-    }
-    group = map_group_find(&held->map, (uint16_t)call->request.group);
-    place = group != NULL ? (uint32_t)(group - held->map.groups) : UINT32_MAX;
-    kv_route_unhold(held);
-    return place >= reply->leaders.count ||
-           rpc_reply_node_get(&reply->leaders, place) != 0;
+    return now - conn->heard_at >= UNHEARD_MS;
 }
 
 /* ---- pings ---- */
@@ -129,8 +102,7 @@ static void ping_begin(struct kv_conn *conn, uint64_t deadline_ms)
 
 static bool is_upload(const struct kv_call *call, uint32_t share_ms)
 {
-    return call->check == RPC_UNKNOWN &&
-           kv_failover_upload_ms(call->bytes_count) > share_ms;
+    return !call->is_checking && kv_failover_upload_ms(call->bytes_count) > share_ms;
 }
 
 /* A wait that is repeated with fail_fast can keep the connection to a live node. */
@@ -205,7 +177,7 @@ void kv_attempt_sent(struct kv_call *call)
     call->is_outdated = false;
     call->sent_us = kv_client_now_us();
     call->sent_at = call->sent_us / US_PER_MS;
-    if (call->check == RPC_UNKNOWN) {
+    if (!call->is_checking) {
         call->sendings++;
     }
     call->move_at = call->deadline_at;

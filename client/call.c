@@ -174,7 +174,7 @@ static bool is_decisive(int error)
 
 enum kv_outcome kv_call_silence_outcome(const struct kv_call *call)
 {
-    if (call->check != RPC_UNKNOWN) {
+    if (call->is_checking) {
         return KV_OUTCOME_NOT_DONE;
     }
     /* A lock is asked for again as a read is, but in the end it may be held. */
@@ -508,7 +508,7 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
     }
     call->is_unknown = call->is_unknown || (outcome == KV_OUTCOME_UNKNOWN &&
                                             kv_call_silence_outcome(call) == outcome);
-    if (!call->is_write || call->check != RPC_UNKNOWN) {
+    if (!call->is_write || call->is_checking) {
         outcome = KV_OUTCOME_NOT_DONE;
     }
     call->failures++;
@@ -570,12 +570,8 @@ static void call_lacks_values(struct kv_call *call, const char *cause)
     call_give_up(call, KV_EUNKNOWN, KV_OUTCOME_UNKNOWN);
 }
 
-static void call_checked(struct kv_call *call, const struct rpc_reply *reply)
+static void call_checked(struct kv_call *call)
 {
-    if (!kv_attempt_has_passed(call, reply)) {
-        call_refused(call, "this node knows no leader");
-        return;
-    }
     call->checked = call->last;
     kv_call_wake(call, kv_client_now(call->client) + kv_attempt_share_ms(call));
     kv_conn_take(call->last, call);
@@ -604,16 +600,6 @@ static void call_error_take(struct kv_call *call, const struct rpc_reply *reply)
         /* The map or a hint may name this node, and would lead back to it. */
         kv_call_leave(call, call->last);
         call->hint = NULL;
-    }
-    /* The text is that of released nodes. With one of them in the cluster, its
-     * level is below 11, where outer fences do not count. */
-    if (reply->error == KV_EBADREQUEST && call->op != KV_OP_LOCK &&
-        call->op != KV_OP_LOCK_KEEPALIVE &&
-        (strstr(cause, "takes no option under") != NULL ||
-         strstr(cause, "unknown option \"under\"") != NULL)) {
-        call->last->lacks_under = true;
-        kv_call_failed(call, KV_ENOTLEADER, KV_OUTCOME_NOT_DONE, cause);
-        return;
     }
     if (kv_session_restamp(call, reply)) {
         kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE, cause);
@@ -647,8 +633,8 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     if (call == NULL) {
         return;
     }
-    if (call->check != RPC_UNKNOWN) {
-        call_checked(call, reply);
+    if (call->is_checking) {
+        call_checked(call);
         return;
     }
     kv_route_learn(c, call, reply);

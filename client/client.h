@@ -134,10 +134,10 @@ struct kv_call {
     uint64_t sent_us;              /* The same, for latencies. */
     uint64_t move_at;              /* When this sending has waited long enough. */
     uint64_t hedge_at;             /* When it is hedged, before that; 0: not. */
-    uint64_t ping_at;      /* When its node is pinged, before move_at; 0: not. */
-    uint64_t pinged_at;    /* When that last happened for this sending, or 0. */
-    uint64_t delivered_at; /* When a ping showed that the node has read it, or 0. */
-    enum rpc_method check; /* Was sent last in place of the request, or RPC_UNKNOWN. */
+    uint64_t ping_at;        /* When its node is pinged, before move_at; 0: not. */
+    uint64_t pinged_at;      /* When that last happened for this sending, or 0. */
+    uint64_t delivered_at;   /* When a ping showed that the node has read it, or 0. */
+    bool is_checking;        /* A hello was sent last in place of the request. */
     struct kv_conn *checked; /* Has passed the check of this attempt, or NULL. */
     uint64_t return_at; /* After a cut-off node's refusal: its backoff ends; else 0. */
     uint32_t returns;   /* How often a node that it had left has refused it again. */
@@ -240,7 +240,6 @@ struct kv_conn {
     bool is_retired;     /* Not in the map any more. */
     bool is_suspect;     /* A call timed out in silence: no new calls. */
     bool is_left;        /* Watches went elsewhere: it may still tell of them. */
-    bool lacks_under;    /* A node before 0.3.0: it refuses outer fences. */
     bool is_handshaking; /* Its TLS handshake is not done. */
     bool is_writing;     /* stream_write is under way over `out`. */
     bool is_failing;     /* The timer will break it with `error`. */
@@ -422,11 +421,13 @@ struct kv_client {
     pid_t pid;           /* The process that owns the loop; see fork.c. */
     struct kv_options options;
     struct prng prng;
-    uint32_t handles;       /* uv handles and lookups that must still call back. */
-    uint32_t calls_count;   /* Of the user. */
-    uint64_t cluster;       /* The first one that a node named; 0: none yet. */
-    uint32_t cluster_level; /* The highest feature level that a hello has shown. */
-    uint64_t restore;       /* The id that it has closed the cluster with; 0: none. */
+    uint32_t handles;     /* uv handles and lookups that must still call back. */
+    uint32_t calls_count; /* Of the user. */
+    uint64_t cluster;     /* The first one that a node named; 0: none yet. */
+    /* A hello has shown feature level 18. Nodes of 0.7.0 can stay below it, and then
+     * refuse options that libkv adds by itself. Delete this with their support. */
+    bool may_add_options;
+    uint64_t restore; /* The id that it has closed the cluster with; 0: none. */
 
     struct kv_io *io;
     bool is_writer; /* In io->writers: calls wait to be written. */
@@ -561,12 +562,9 @@ void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome
 /* How long a call waits for one node, before and again after it is sent. */
 uint32_t kv_attempt_share_ms(const struct kv_call *call);
 
-/* For a queued call that is not repeatable: returns the method with which to check its
- * node first, or RPC_UNKNOWN to send the request. */
-enum rpc_method kv_attempt_check(const struct kv_call *call);
-
-/* Returns true if the request may follow this response to its check. */
-bool kv_attempt_has_passed(const struct kv_call *call, const struct rpc_reply *reply);
+/* For a queued call that is not repeatable: returns true if its node must answer a
+ * hello first. */
+bool kv_attempt_needs_check(const struct kv_call *call);
 
 /* Its bytes are going to the system: from now on the outcome may become unknown. */
 void kv_attempt_sent(struct kv_call *call);
@@ -597,7 +595,7 @@ uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms);
 
 /* ---- cut_off.c ---- */
 
-/* Sets the option fail_fast if all nodes know it, and the call could go elsewhere. */
+/* Sets the option fail_fast if the call could go elsewhere. */
 void kv_cut_off_ask(struct kv_call *call);
 
 bool kv_cut_off_is_refusal(const struct rpc_reply *reply);
@@ -893,9 +891,6 @@ KV_MUST_CHECK int kv_txn_pack(const struct kv_txn *txn,
 /* Does a request that kv_txn_pack() took leave nothing behind, however often it is
  * carried out? Then it needs no number, and any replica may answer it. */
 bool kv_txn_only_reads(const struct kv_request *request);
-
-/* Have all its keys this slot? */
-bool kv_txn_is_of_slot(const struct kv_txn *txn, uint32_t slot);
 
 /* The results of a reply, in c->results. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int kv_txn_results(struct kv_client *c, const struct rpc_reply *reply,

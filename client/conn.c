@@ -123,7 +123,6 @@ static void tcp_close(struct kv_conn *conn)
 {
     conn->is_left = false;
     conn->is_slow = false;
-    conn->lacks_under = false;
     conn->health.failing_at = 0;
     if (conn->via != NULL) {
         kv_share_leave(conn);
@@ -580,21 +579,14 @@ const struct stream_ops kv_conn_stream_ops = {
 
 static void request_encode(struct kv_call *call, struct buf *out)
 {
-    struct rpc_request *q = &call->request;
-    uint64_t has = q->options.has;
+    struct rpc_request check;
 
-    if (call->check != RPC_UNKNOWN) {
-        struct rpc_request check;
-
-        rpc_request_init(&check, call->check, q->msgid);
-        rpc_request_encode(out, &check);
+    if (!call->is_checking) {
+        rpc_request_encode(out, &call->request);
         return;
     }
-    if (call->conn->lacks_under && call->op != KV_OP_LOCK) {
-        q->options.has &= ~RPC_OPT(under);
-    }
-    rpc_request_encode(out, q);
-    q->options.has = has;
+    rpc_request_init(&check, RPC_HELLO, call->request.msgid);
+    rpc_request_encode(out, &check);
 }
 
 /* Gives the call a slot and appends its request. Returns 0 or the buffer's error. */
@@ -612,7 +604,7 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
     kv_session_stamp(call);
     kv_session_token(call);
     kv_cut_off_ask(call);
-    call->check = call->is_repeatable ? RPC_UNKNOWN : kv_attempt_check(call);
+    call->is_checking = !call->is_repeatable && kv_attempt_needs_check(call);
     request_encode(call, out);
     if (out->error != 0) {
         int error = out->error;

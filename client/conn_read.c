@@ -9,8 +9,12 @@
 
 #include "client/auth.h"
 #include "client/share.h"
+#include "rpc/feature_level.h"
 
 #include <stdio.h>
+#include <string.h>
+
+#define RELEASE_OLDEST "0.7.0"
 
 enum {
     /* An empty conn->in above this size is freed. */
@@ -47,7 +51,9 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
         return false;
     }
     kv_session_time(c, reply->time_ms);
-    c->cluster_level = KV_MAX(c->cluster_level, reply->cluster_level);
+    if (reply->cluster_level >= LEVEL_MIN) {
+        c->may_add_options = true;
+    }
     if (!conn->is_failing) {
         (void)uv_timer_stop(&conn->timer);
     }
@@ -63,6 +69,27 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
     return true;
 }
 
+/* Returns KV_ECONNECT and fills `why` if the node's release is too old. A node states
+ * none in an error, or to a client that must log in. */
+static int release_check(const struct rpc_reply *hello, char *why)
+{
+    char version[32];
+
+    if (hello->error != 0 || hello->version.len == 0) {
+        return 0;
+    }
+    (void)snprintf(version, sizeof version, "%.*s", (int)hello->version.len,
+                   (const char *)hello->version.data);
+    if (strverscmp(version, RELEASE_OLDEST) >= 0) {
+        return 0;
+    }
+    (void)snprintf(why, CLIENT_CAUSE_MAX,
+                   "the node runs a kvd before " RELEASE_OLDEST
+                   "; stop all nodes and start them with kvd " KV_VERSION_STRING
+                   ", or use a client of the node's release");
+    return KV_ECONNECT;
+}
+
 /* Handles the response to hello. Even an error response proves that the peer is a
  * running kvd. Returns false if the connection was closed. */
 static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
@@ -70,6 +97,9 @@ static bool conn_greeted(struct kv_conn *conn, const struct rpc_reply *reply)
     char why[CLIENT_CAUSE_MAX];
     int rc = kv_auth_greeted(conn, reply, why);
 
+    if (rc == 0) {
+        rc = release_check(reply, why);
+    }
     if (rc != 0) {
         kv_conn_break(conn, rc, why);
         return false;
@@ -98,7 +128,7 @@ void kv_conn_open_member(struct kv_conn *conn)
     conn->is_suspect = false;
     conn->is_local = socket->is_local;
     conn->round_trip_ms = socket->round_trip_ms;
-    hello.cluster_level = owner->cluster_level;
+    conn->client->may_add_options |= owner->may_add_options;
     if (owner->session.has_time) {
         hello.time_ms = conn->heard_at + owner->session.ahead_ms;
     }
@@ -130,9 +160,8 @@ static bool conn_respond(struct kv_conn *conn, uint32_t msgid, struct kv_bytes m
     if (call == NULL) {
         return true; /* A late, duplicate or unsolicited response. */
     }
-    rc = rpc_reply_decode(
-        &conn->client->io->decoder, message,
-        call->check != RPC_UNKNOWN ? call->check : call->request.method, &reply);
+    rc = rpc_reply_decode(&conn->client->io->decoder, message,
+                          call->is_checking ? RPC_HELLO : call->request.method, &reply);
     if (rc != 0) {
         kv_conn_break(conn, KV_EPROTO,
                       rc == KV_ENOMEM ? "out of memory for a response"

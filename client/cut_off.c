@@ -10,7 +10,6 @@
 
 #include "client/jitter.h"
 #include "rpc/error_detail.h"
-#include "rpc/feature_level.h"
 
 enum {
     LONG_OUTAGE_MS = 10000,
@@ -22,9 +21,8 @@ void kv_cut_off_ask(struct kv_call *call)
     const struct kv_client *c = call->client;
     struct rpc_options *o = &call->request.options;
 
-    if (c->cluster_level >= LEVEL_AGE && c->options.retries != 0 &&
-        (kv_route_has_choice(c) || call->conn->is_spare ||
-         kv_route_is_balanced(call->conn))) {
+    if (c->options.retries != 0 && (kv_route_has_choice(c) || call->conn->is_spare ||
+                                    kv_route_is_balanced(call->conn))) {
         o->fail_fast = true;
         o->has |= RPC_OPT(fail_fast);
     }

@@ -129,39 +129,6 @@ static const char *next_step(enum kv_op op, int error, enum kv_outcome outcome)
     }
 }
 
-/* An older kvd refuses the requests of feature levels 11 and 12 without a remedy.
- * Returns the remedy if `cause` is such a refusal, and "" otherwise. The texts are
- * those of released versions, so they cannot change. */
-static const char *upgrade_step(int error, const char *cause)
-{
-    static const char *const refusals[] = {
-        "unknown method \"lock.list\"",
-        "unknown method \"lock.revoke\"",
-        "unknown option \"long_ttl",
-        "what must be value, rev, exists, lock or lease",
-    };
-
-    for (size_t i = 0; error == KV_EBADREQUEST && i < KV_ARRAY_COUNT(refusals); i++) {
-        if (strstr(cause, refusals[i]) != NULL) {
-            return "; this needs feature level 11: install a newer kvd on all nodes, "
-                   "then run: kvctl cluster upgrade";
-        }
-    }
-    if (error == KV_EBADREQUEST &&
-        (strstr(cause, "unknown method \"cluster.set_groups\"") != NULL ||
-         strstr(cause, "unknown method \"cluster.cancel_groups\"") != NULL)) {
-        return "; this needs feature level 12: install a newer kvd on all nodes, "
-               "then run: kvctl cluster upgrade";
-    }
-    if (error == KV_EBADREQUEST &&
-        (strstr(cause, "unknown option \"lease") != NULL ||
-         strstr(cause, "unknown option \"snapshot") != NULL)) {
-        return "; this needs feature level 15: install a newer kvd on all nodes, "
-               "then run: kvctl cluster upgrade";
-    }
-    return "";
-}
-
 void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome,
                   char *text)
 {
@@ -179,11 +146,11 @@ void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome
     if (cause[0] == '\0') {
         cause = kv_strerror(error);
     }
-    (void)snprintf(
-        text, CLIENT_TEXT_MAX, "%s%s: %s: %s%s%s%s%s%s", method, key, kv_errname(error),
-        cause, upgrade_step(error, cause), call->last != NULL ? " (" : "",
-        call->last != NULL ? call->last->name : "", call->last != NULL ? ")" : "",
-        needs_no_step ? "" : next_step(call->op, error, outcome));
+    (void)snprintf(text, CLIENT_TEXT_MAX, "%s%s: %s: %s%s%s%s%s", method, key,
+                   kv_errname(error), cause, call->last != NULL ? " (" : "",
+                   call->last != NULL ? call->last->name : "",
+                   call->last != NULL ? ")" : "",
+                   needs_no_step ? "" : next_step(call->op, error, outcome));
 }
 
 const char *kv_version(void)

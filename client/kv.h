@@ -1603,9 +1603,9 @@ struct kv_watch_options {
     struct kv_view key, end;
     struct kv_view pos; /* The position to resume from; nil or empty means now. */
     bool prev;          /* Events include the previous value. */
-    bool ttl;      /* Batches include ttl_ms. */
-    bool long_ttl; /* ttl_ms is not capped at UINT32_MAX. */
-    bool leased;   /* Implies ttl, with KV_TTL_LEASED. */
+    bool ttl;           /* Batches include ttl_ms. */
+    bool long_ttl;      /* ttl_ms is not capped at UINT32_MAX. */
+    bool leased;        /* Implies ttl, with KV_TTL_LEASED. */
     enum kv_watch_only only;
     kv_watch_callback callback;
     void *ctx;

@@ -16,8 +16,8 @@ bool kv_overlap_keep(struct kv_call *call)
 
     KV_ASSERT(call->phase == CALL_SENT);
     /* A node is expected to be silent during a wait, which the next sending ends. */
-    if (call->hook != NULL || call->request.options.wait_ms != 0 ||
-        call->check != RPC_UNKNOWN || call->conn->is_spare) {
+    if (call->hook != NULL || call->request.options.wait_ms != 0 || call->is_checking ||
+        call->conn->is_spare) {
         return false;
     }
     earlier = kv_mem_zalloc(sizeof *earlier);

@@ -3,12 +3,11 @@
  * The leases are divided by group. The first of each batch is the keepalive's own lock,
  * and the others travel in its option `under`. A lease that a batch does not confirm
  * gets a keepalive of its own, so its result never depends on another lease. Without a
- * cluster map, or below feature level 18, every batch has one lease. */
+ * cluster map, every batch has one lease. */
 #include "client/client.h"
 
 #include <stdio.h>
 
-#include "rpc/feature_level.h"
 #include "rpc/waits.h"
 
 enum {
@@ -91,7 +90,7 @@ static void batch_send(struct renew_item *first)
 }
 
 /* Returns true for an error that one lease can cause for its whole batch. BAD_REQUEST
- * comes from a node that has not learned of feature level 18. */
+ * comes from a node of 0.7.0 that has not learned of its cluster's upgrade. */
 static bool may_concern_one(int error)
 {
     return error == KV_EFENCED || error == KV_EDENIED || error == KV_EBADREQUEST ||
@@ -160,7 +159,7 @@ static void batch_collect(struct renew_item *first)
 static void batches_send(struct renewal *r)
 {
     const struct map *map = r->client->route.map;
-    bool may_batch = map != NULL && r->client->cluster_level >= LEVEL_AGE;
+    bool may_batch = map != NULL && r->client->may_add_options;
 
     for (size_t i = 0; i < r->count; i++) {
         struct kv_view name = r->leases[i].name;

@@ -52,7 +52,7 @@ bool kv_retry_may(const struct kv_call *call, int error)
         return call->deadline_ms > CALL_SERVER_MS_MAX;
     case KV_EPROTO:
     case KV_EUNKNOWN:
-        return call->is_repeatable || call->check != RPC_UNKNOWN;
+        return call->is_repeatable || call->is_checking;
     default:
         return false;
     }

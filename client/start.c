@@ -399,11 +399,6 @@ static int start(struct kv_client *c, const struct kv_request *request,
         }
         spec.request.value = kv_mem(packed.data, packed.len);
         spec.only_reads = kv_txn_only_reads(&spec.request);
-        if ((request->change & KV_CHANGE_ONE_SLOT) != 0 &&
-            kv_txn_is_of_slot(spec.request.txn, kv_slot(spec.request.key))) {
-            /* Older nodes would refuse the option. */
-            spec.request.change &= (uint8_t)~KV_CHANGE_ONE_SLOT;
-        }
     }
     spec.method = start_rows[request->op].method;
     rc = kv_call_begin(c, &spec, &call);

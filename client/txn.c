@@ -258,30 +258,6 @@ bool kv_txn_only_reads(const struct kv_request *request)
            list_only_reads(txn->otherwise, txn->otherwise_count);
 }
 
-static bool op_is_of_slot(const struct kv_txn_op *op, uint32_t slot)
-{
-    return kv_slot(op->key) == slot &&
-           (op->op != KV_OP_RANGE ||
-            slot_holds_range(kv_bytes(op->key.data, op->key.len),
-                             kv_bytes(op->value.data, op->value.len)));
-}
-
-bool kv_txn_is_of_slot(const struct kv_txn *txn, uint32_t slot)
-{
-    bool is = true;
-
-    for (size_t i = 0; i < txn->compares_count; i++) {
-        is = is && kv_slot(txn->compares[i].key) == slot;
-    }
-    for (size_t i = 0; i < txn->then_count; i++) {
-        is = is && op_is_of_slot(&txn->then[i], slot);
-    }
-    for (size_t i = 0; i < txn->otherwise_count; i++) {
-        is = is && op_is_of_slot(&txn->otherwise[i], slot);
-    }
-    return is;
-}
-
 int kv_txn_results(struct kv_client *c, const struct rpc_reply *reply,
                    struct kv_result *out)
 {

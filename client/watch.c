@@ -17,7 +17,6 @@
 #include <stdio.h>
 
 #include "rpc/event.h"
-#include "rpc/feature_level.h"
 
 enum {
     WATCH_RETRY_FIRST_MS = 20, /* Doubles with each failure in a row, */
@@ -285,16 +284,6 @@ static void watch_undecided(struct kv_watch *w)
     watch_stuck(w, text);
 }
 
-/* Did the node refuse an option of the watch because of its release or the cluster's
- * feature level? Released nodes have no error code for either. */
-static bool lacks_option(const struct kv_watch *w, const struct kv_call *call)
-{
-    return (w->marks.is_consistent || w->coalesces) &&
-           call->last_error == KV_EBADREQUEST &&
-           (strstr(call->last_cause, "unknown option") != NULL ||
-            strstr(call->last_cause, "feature level") != NULL);
-}
-
 /* kv.watch failed: whether another try can help. */
 static void watch_refused(struct kv_watch *w, const struct kv_call *call)
 {
@@ -304,15 +293,6 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
     uint32_t at = conn_place(c, call->last);
     bool is_final = error == KV_EDENIED || error == KV_ERR_OTHER_CLUSTER;
 
-    if (lacks_option(w, call)) {
-        (void)snprintf(text, sizeof text,
-                       "BAD_REQUEST: a %s watch needs feature level %d; upgrade "
-                       "every node, then run: kvctl cluster upgrade",
-                       w->coalesces ? "coalescing" : "consistent",
-                       w->coalesces ? LEVEL_COALESCE : LEVEL_PROGRESS);
-        kv_watch_fail(w, error, text);
-        return;
-    }
     if (w->joint != NULL &&
         (error == KV_ENOLEADER || error == KV_ECOMPACTED || error == KV_EBADREQUEST)) {
         w->map_from = call->last; /* Resharding may be the reason. */

@@ -44,25 +44,14 @@ static void a_broken_check_leaves_no_unknown_outcome(void **state)
 {
     (void)state;
     client_make(KV_SESSIONS_ON);
+    fx.nodes[1].has_manual_hello = true;
+    fx_advance(1000);
     fx_start("change", kv_set_heal(5));
-    EXPECT("1< cluster.map\n");
+    EXPECT("1< hello\n");
     fx_disconnect(1);
-    fx_reply_map(2, 3, "123");
     fx_reply_error(2, KV_EFENCED, "no");
-    EXPECT("2< cluster.map\n2< cluster.set_heal\nchange: FENCED "
+    EXPECT("2< cluster.set_heal\nchange: FENCED "
            "\"cluster.set_heal: FENCED: no (" NODE2 ")\"\n");
-}
-
-static void a_change_passes_over_an_older_node_without_a_leader(void **state)
-{
-    (void)state;
-    client_make(KV_SESSIONS_ON);
-    fx_start("change", kv_set_heal(5));
-    fx.is_leaderless = true;
-    fx_reply_map(1, 3, "123");
-    fx.is_leaderless = false;
-    fx_reply_map(2, 3, "123");
-    EXPECT("1< cluster.map\n2< cluster.map\n2< cluster.set_heal\n");
 }
 
 static void a_dry_run_moves_like_a_read(void **state)
@@ -171,7 +160,8 @@ static void a_long_wait_is_repeated_and_keeps_a_live_connection(void **state)
     struct kv_request lock = kv_lock(kv_str("l"), kv_str("me"));
 
     (void)state;
-    fx.level = LEVEL_AGE;
+    fx.level = LEVEL_MIN;
+    fx.traces_fail_fast = true;
     client_make(KV_SESSIONS_ON);
     fx.traces_sockets = true;
     lock.wait_ms = 50000;
@@ -249,7 +239,6 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(a_write_without_a_session_is_not_sent_to_a_paused_node),
         WITH_FAKE_UV(a_broken_check_leaves_no_unknown_outcome),
-        WITH_FAKE_UV(a_change_passes_over_an_older_node_without_a_leader),
         WITH_FAKE_UV(a_dry_run_moves_like_a_read),
         WITH_FAKE_UV(a_call_stays_with_a_node_that_works_through_its_queue),
         WITH_FAKE_UV(only_a_response_that_ends_in_time_holds_a_call),

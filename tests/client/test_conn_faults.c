@@ -126,6 +126,34 @@ static void slow_nodes_get(void)
     AFTER(700, "2< hello\n");
 }
 
+/* Answers the first get's hello with this version. */
+static void greet_as(const char *version)
+{
+    struct rpc_hello hello = fx_hello(1);
+    const struct rpc_at at = fx_at(1);
+
+    client_make(NODE1, 0);
+    node->has_manual_hello = true;
+    get();
+    hello.version = kv_bytes_str(version);
+    rpc_reply_hello(&fx.out, fx_pop_request(1), &at, &hello);
+    fx_clear_trace();
+    fx_send(1);
+    fx_advance(1);
+}
+
+static void sends_nothing_to_a_node_before_0_7(void **state)
+{
+    (void)state;
+    greet_as("0.6.0");
+    assert_non_null(strstr(fx.trace.text, "get: CONNECT"));
+    assert_non_null(strstr(fx.trace.text, "before 0.7.0; stop all nodes"));
+    assert_int_equal(node->pending_count, 0);
+    greet_as("0.10.0");
+    assert_int_equal(node->pending_count, 1);
+    fx_clear_trace();
+}
+
 static void uses_the_first_slow_connection_that_opens(void **state)
 {
     (void)state;
@@ -652,6 +680,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(each_step_of_connecting_may_fail_again_and_again),
         WITH_FAKE_UV(connect_and_hello_each_have_the_timeout),
+        WITH_FAKE_UV(sends_nothing_to_a_node_before_0_7),
         WITH_FAKE_UV(uses_the_first_slow_connection_that_opens),
         WITH_FAKE_UV(keeps_slow_connections_until_the_deadline),
         WITH_FAKE_UV(closes_slow_connections_after_a_quick_one),

@@ -1,8 +1,6 @@
 /* tests/client/test_cut_off.c - calls that cut-off nodes refuse, on a fake clock. */
 #include "tests/lib/client_fixture.h"
 
-#include "rpc/feature_level.h"
-
 #define ALL       NODE1 "," NODE2 "," NODE3
 #define GET(node) #node "< kv.get k fail_fast=1\n"
 #define PUT(node) #node "< kv.put k v fail_fast=1\n"
@@ -12,7 +10,7 @@ static void client_make(const char *endpoints, int32_t retries)
 {
     struct kv_options options = fx_options(endpoints);
 
-    fx.level = LEVEL_AGE;
+    fx.traces_fail_fast = true;
     options.deadline_ms = 3000;
     options.retries = retries;
     options.connect_rounds = 1;
@@ -34,7 +32,7 @@ static void refuse(uint32_t node)
     fx_reply_error(node, KV_ENOLEADER, WHY);
 }
 
-static void asks_only_nodes_that_know_the_option_and_only_with_a_choice(void **state)
+static void asks_only_with_a_choice(void **state)
 {
     (void)state;
     client_make(ALL, 0);
@@ -44,9 +42,8 @@ static void asks_only_nodes_that_know_the_option_and_only_with_a_choice(void **s
     get();
     EXPECT("1< kv.get k\n");
     client_make(ALL, KV_RETRIES_UNLIMITED);
-    fx.level = LEVEL_AGE - 1;
     get();
-    EXPECT("1< kv.get k\n");
+    EXPECT(GET(1));
 }
 
 /* The put has no session, and the client may retry only once. */
@@ -184,7 +181,7 @@ static void tries_a_new_connection_to_a_balancer(void **state)
     struct kv_options options = fx_options(NODE3);
 
     (void)state;
-    fx.level = LEVEL_AGE;
+    fx.traces_fail_fast = true;
     options.routing = KV_ROUTE_LEADER;
     fx_new_client(&options);
     fx.nodes[1].connect_result = FX_HANGS;
@@ -201,7 +198,7 @@ static void tries_a_new_connection_to_a_balancer(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WITH_FAKE_UV(asks_only_nodes_that_know_the_option_and_only_with_a_choice),
+        WITH_FAKE_UV(asks_only_with_a_choice),
         WITH_FAKE_UV(any_request_passes_two_cut_off_nodes_and_later_calls_skip_them),
         WITH_FAKE_UV(a_hanging_connection_does_not_delay_a_refused_call),
         WITH_FAKE_UV(a_prompt_cut_off_node_does_not_end_a_slow_connection),

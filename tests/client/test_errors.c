@@ -69,35 +69,6 @@ static void quotes_any_key_on_one_line(void **state)
     assert_string_equal(kv_last_error(rig->client), p.text);
 }
 
-static void advises_an_upgrade_when_a_released_kvd_lacks_a_feature(void **state)
-{
-    static const struct {
-        const char *text;
-        bool advises;
-    } rows[] = {
-        {"unknown method \"lock.list\"", true},
-        {"unknown method \"lock.revoke\"", true},
-        {"kv.put: unknown option \"long_ttl_ms\"", true},
-        {"kv.range: unknown option \"long_ttl\"", true},
-        {"kv.txn: compare 1: what must be value, rev, exists, lock or lease", true},
-        {"kv.incr: the value is no number", false},
-    };
-    struct rig *rig = *state;
-
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct probe p;
-
-        fake_server_script(rig->server, (struct fake_step){.method = RPC_KV_GET,
-                                                           .action = FAKE_ERROR,
-                                                           .code = KV_EBADREQUEST,
-                                                           .text = rows[i].text});
-        p = rig_call(rig, kv_get(kv_str("k")));
-        assert_non_null(strstr(p.text, rows[i].text));
-        assert_int_equal(strstr(p.text, "kvctl cluster upgrade") != NULL,
-                         rows[i].advises);
-    }
-}
-
 static void knows_its_version(void **state)
 {
     char want[32];
@@ -114,9 +85,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(every_public_error_has_a_word_and_a_text),
         cmocka_unit_test_setup_teardown(quotes_any_key_on_one_line, rig_setup,
                                         rig_teardown),
-        cmocka_unit_test_setup_teardown(
-            advises_an_upgrade_when_a_released_kvd_lacks_a_feature, rig_setup,
-            rig_teardown),
         cmocka_unit_test(knows_its_version),
     };
 

@@ -86,7 +86,7 @@ static void exports_go_on_where_they_ended(void **state)
     struct box *box = *state;
 
     fill(box);
-    assert_int_equal(run_on(box, "export p", RPC_KV_RANGE), KEYS);
+    assert_int_equal(run_on(box, "export p --level session", RPC_KV_RANGE), KEYS);
 }
 
 static void deletions_go_on_where_they_ended(void **state)
@@ -107,7 +107,7 @@ static void the_timeout_applies_to_each_page(void **state)
         enum rpc_method method;
     } rows[] = {{"range", RPC_KV_RANGE},
                 {"range -o json", RPC_KV_RANGE},
-                {"export", RPC_KV_RANGE},
+                {"export --level session", RPC_KV_RANGE},
                 {"del --prefix p", RPC_KV_DELRANGE}};
     struct box *box = *state;
 
@@ -197,7 +197,8 @@ static void page_answer(struct buf *b, const struct rpc_request *q)
 static void memory_does_not_grow_with_a_listing(void **state)
 {
     static const char *const commands[] = {"range", "range -o json", "range -o table",
-                                           "export", "service list web -o json"};
+                                           "export --level session",
+                                           "service list web -o json"};
     struct box *box = *state;
 
     box->runs_here = true;

@@ -110,6 +110,10 @@ static const char *joined(struct box *box, struct join_script with, const char *
                                                            .says = key_answer,
                                                            .times = FAKE_FOREVER});
     }
+    /* Without the lock permission, the key has a TTL instead of a lease. */
+    fake_server_script(box->server, (struct fake_step){.method = RPC_LOCK_ACQUIRE,
+                                                       .action = FAKE_ERROR,
+                                                       .code = KV_EDENIED});
     fake_clock.elapsed_ms = 0;
     loop_hooks.on_wait = join_wait;
     all = transcript(box,

@@ -83,7 +83,14 @@ static void shows_disabled_authentication_if_any_node_has_tls(void **state)
         "| {\"door\":\"open\"}\n");
 }
 
-static void warns_of_expiry_60_days_ahead(void **state)
+static void periods_set(uint64_t ms)
+{
+    for (size_t i = 0; i < 4; i++) {
+        views[i].auth.warn_ms = views[i].auth.authority_warn_ms = ms;
+    }
+}
+
+static void warns_of_expiry_within_each_nodes_period(void **state)
 {
     struct box *box = *state;
     static const struct kv_authority first[] = {{{1}, DAYS(4), 0, false},
@@ -94,6 +101,7 @@ static void warns_of_expiry_60_days_ahead(void **state)
     views_reset();
     views[0].auth = (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(60) + 1,
                                           first,          2, .strangers = ""};
+    periods_set(DAYS(60) - DAYS(0));
     part_says(box, lines, "status",
               "|\n"
               "| the CA certificate expires 2030-05-06: kvctl cert rotate DIR\n");
@@ -102,6 +110,7 @@ static void warns_of_expiry_60_days_ahead(void **state)
     views[2].auth =
         (struct kv_door_info){KV_DOOR_LOCKED, 5, DAYS(0), third, 1, .strangers = ""};
     views[3].auth.until_ms = DAYS(0) - 1;
+    periods_set(DAYS(60) - DAYS(0));
     run_ok(box, "cert create prod a --context none");
     part_says(
         box, lines, "status --context prod/root",
@@ -113,9 +122,7 @@ static void warns_of_expiry_60_days_ahead(void **state)
         "prod\n"
         "| the CA certificate expires 2030-04-16: kvctl cert rotate prod\n");
 
-    for (size_t i = 0; i < 4; i++) { /* Nodes that report their warning periods. */
-        views[i].auth.warn_ms = views[i].auth.authority_warn_ms = 1000;
-    }
+    periods_set(1000);
     views[2].auth.until_ms = DAYS(1);
     views[3].auth.is_intermediate_first = true;
     part_says(
@@ -270,7 +277,7 @@ static void without_memory_a_list_of_nodes_is_whole_or_empty(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_TRANSCRIPT(shows_disabled_authentication_if_any_node_has_tls),
-    WITH_TRANSCRIPT(warns_of_expiry_60_days_ahead),
+    WITH_TRANSCRIPT(warns_of_expiry_within_each_nodes_period),
     WITH_TRANSCRIPT(the_head_names_the_context_and_the_user),
     WITH_TRANSCRIPT(without_memory_a_list_of_nodes_is_whole_or_empty),
 };

@@ -115,7 +115,7 @@ static void a_batch_has_one_group_17_leases_and_less_than_a_kib(void **state)
     struct renewing r;
     struct buf heard;
 
-    cluster_prepare(c, LEVEL_AGE);
+    cluster_prepare(c, LEVEL_MIN);
     leases_init(&r, "{t}", 2);
     assert_int_equal(renew(c, &r), 3);
     leases_init(&r, "lease/", 2);
@@ -136,7 +136,7 @@ static void no_lease_affects_the_result_of_another(void **state)
     struct cluster *c = *state;
     struct renewing r;
 
-    cluster_prepare(c, LEVEL_AGE);
+    cluster_prepare(c, LEVEL_MIN);
     for (uint64_t token = LOST; token <= ELSEWHERE; token++) {
         for (int i = 0; i < LEASES; i++) {
             leases_init(&r, "{t}", 2);
@@ -151,7 +151,7 @@ static void an_older_cluster_gets_one_keepalive_per_lease(void **state)
     struct cluster *c = *state;
     struct renewing r;
 
-    cluster_prepare(c, LEVEL_AGE - 1);
+    cluster_prepare(c, LEVEL_MIN - 1);
     leases_init(&r, "{t}", 2);
     r.leases[3].token = LOST;
     assert_int_equal(renew(c, &r), LEASES);
@@ -162,7 +162,7 @@ static void freeing_the_client_fails_every_lease(void **state)
     struct cluster *c = *state;
     struct renewing r = {0};
 
-    cluster_prepare(c, LEVEL_AGE);
+    cluster_prepare(c, LEVEL_MIN);
     leases_init(&r, "{t}", 2);
     assert_int_equal(kv_lock_renew(c->rig.client, r.leases, LEASES, on_renewed, &r), 0);
     kv_free(c->rig.client);

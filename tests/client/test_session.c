@@ -308,7 +308,7 @@ static void attempts_rise_and_a_lost_release_is_sent_again(void **state)
     struct kv_request acquire = kv_lock(kv_str("l"), kv_str("o"));
     struct kv_request release = kv_lock_release(kv_str("l"), 0);
 
-    fake_server_level(rig->server, LEVEL_ATTEMPTS);
+    fake_server_level(rig->server, LEVEL_MIN);
     release.owner = acquire.owner;
     (void)rig_call(rig, acquire);
     error_script(rig, KV_EUNKNOWN, NULL);
@@ -335,7 +335,7 @@ static void a_floor_in_the_future_raises_only_the_attempts_of_its_slot(void **st
     struct rig *rig = *state;
     struct kv_request raised = kv_lock(kv_str("l"), kv_str("o"));
 
-    fake_server_level(rig->server, LEVEL_ATTEMPTS);
+    fake_server_level(rig->server, LEVEL_MIN);
     (void)rig_call(rig, raised);
     error_script(rig, KV_ESESSION, "9000000000000000 is the latest forgotten attempt");
     (void)rig_call(rig, raised);
@@ -363,7 +363,7 @@ static void an_extension_carries_the_callers_attempt(void **state)
     struct kv_request acquire =
         kv_extend(kv_lock(kv_str("l"), kv_str("o")), &e.known, sizeof e);
 
-    fake_server_level(rig->server, LEVEL_ATTEMPTS);
+    fake_server_level(rig->server, LEVEL_MIN);
     error_script(rig, KV_ESESSION, "9 is the latest forgotten attempt");
     assert_int_equal(rig_call(rig, acquire).error, KV_ESESSION);
     assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 7);
@@ -381,12 +381,12 @@ static void an_older_cluster_gets_no_attempt(void **state)
 {
     struct rig *rig = *state;
 
-    fake_server_level(rig->server, LEVEL_API);
+    fake_server_level(rig->server, LEVEL_MIN - 1);
     (void)rig_call(rig, kv_lock(kv_str("l"), kv_str("o")));
     assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 0);
 }
 
-static void a_count_is_partial_only_on_request_and_from_level_15(void **state)
+static void a_count_is_partial_only_on_request_and_from_level_18(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
@@ -395,7 +395,7 @@ static void a_count_is_partial_only_on_request_and_from_level_15(void **state)
         struct kv_extension e = {.partial = i != 1};
         struct rpc_options sent;
 
-        fake_server_level(rig->server, i == 0 ? LEVEL_API : LEVEL_ATTEMPTS);
+        fake_server_level(rig->server, i == 0 ? LEVEL_MIN - 1 : LEVEL_MIN);
         rig_client(rig, &options);
         (void)rig_call(rig, kv_extend(kv_count(kv_nil(), kv_nil()), &e, sizeof e));
         assert_true(fake_server_options_at(rig->server, RPC_KV_COUNT, i, &sent));
@@ -598,7 +598,7 @@ static void ack_all_covers_32_writes_and_further_ones_use_their_slot(void **stat
     struct probe probes[32 + 2] = {{0}};
     const char *keys[] = {"a", "b"};
 
-    fake_server_level(rig->server, LEVEL_AGE);
+    fake_server_level(rig->server, LEVEL_MIN);
     brief_session_end(rig);
     fake_server_script(
         rig->server,
@@ -621,7 +621,7 @@ static void a_retry_keeps_ack_all(void **state)
 {
     struct rig *rig = *state;
 
-    fake_server_level(rig->server, LEVEL_AGE);
+    fake_server_level(rig->server, LEVEL_MIN);
     brief_session_end(rig);
     error_script(rig, KV_EUNKNOWN, NULL);
     assert_int_equal(rig_call(rig, incr_request()).sendings, 2);
@@ -633,7 +633,7 @@ static void an_older_cluster_gets_no_ack_all(void **state)
 {
     struct rig *rig = *state;
 
-    fake_server_level(rig->server, LEVEL_AGE - 1);
+    fake_server_level(rig->server, LEVEL_MIN - 1);
     brief_session_end(rig);
     assert_int_equal(rig_call(rig, incr_request()).error, 0);
     assert_false(options_at(rig->server, BRIEF_WRITES).ack_all);
@@ -809,7 +809,7 @@ int main(int argc, char **argv)
         WITH_RIG(ack_all_covers_32_writes_and_further_ones_use_their_slot),
         WITH_RIG(a_retry_keeps_ack_all),
         WITH_RIG(an_older_cluster_gets_no_ack_all),
-        WITH_RIG(a_count_is_partial_only_on_request_and_from_level_15),
+        WITH_RIG(a_count_is_partial_only_on_request_and_from_level_18),
         WITH_RIG(leases_and_snapshots_are_refused_where_they_do_not_apply),
         WITH_RIG(a_token_says_what_was_seen_and_is_passed_on),
     };

@@ -195,27 +195,19 @@ static void lists_have_a_greatest_size(void **state)
     assert_string_equal(kv_last_error(rig->client), "INVALID: the transaction is NULL");
 }
 
-/* Older nodes do not know the option, so it goes only where it refuses something. */
-static void one_slot_is_sent_with_keys_of_several(void **state)
+static void one_slot_is_sent_only_on_request(void **state)
 {
-    const struct kv_compare c[] = {{.what = KV_WHAT_REV, .key = kv_str("{a}1")},
-                                   {.what = KV_WHAT_REV, .key = kv_str("b")}};
-    const struct kv_txn_op o[] = {{.op = KV_OP_DEL, .key = kv_str("{a}2")},
-                                  {.op = KV_OP_DEL, .key = kv_str("b")}};
-    const struct kv_txn txns[] = {
-        {c, o, o, 1, 1, 1}, {c, o, o, 2, 1, 1}, {c, o, o, 1, 2, 1}, {c, o, o, 1, 1, 2}};
+    const struct kv_txn_op del = {.op = KV_OP_DEL, .key = kv_str("a")};
+    const struct kv_txn txn = {.then = &del, .then_count = 1};
     struct rig *rig = *state;
     struct rpc_options seen;
 
-    for (size_t i = 0; i < KV_ARRAY_COUNT(txns); i++) {
-        (void)rig_call(rig, kv_transact_one_slot(&txns[i]));
-        assert_true(fake_server_options(rig->server, RPC_KV_TXN, &seen));
-        assert_int_equal((seen.has & RPC_OPT_BIT(RPC_OPT_one_slot)) != 0, i > 0);
-        assert_int_equal(seen.one_slot, i > 0);
-        (void)rig_call(rig, kv_transact(&txns[i]));
-        assert_true(fake_server_options(rig->server, RPC_KV_TXN, &seen));
-        assert_int_equal(seen.has & RPC_OPT_BIT(RPC_OPT_one_slot), 0);
-    }
+    (void)rig_call(rig, kv_transact_one_slot(&txn));
+    assert_true(fake_server_options(rig->server, RPC_KV_TXN, &seen));
+    assert_true(seen.one_slot);
+    (void)rig_call(rig, kv_transact(&txn));
+    assert_true(fake_server_options(rig->server, RPC_KV_TXN, &seen));
+    assert_int_equal(seen.has & RPC_OPT_BIT(RPC_OPT_one_slot), 0);
 }
 
 static void one_that_only_reads_is_never_unknown(void **state)
@@ -328,7 +320,7 @@ int main(int argc, char **argv)
         WITH_RIG(operations_are_checked),
         cmocka_unit_test(limit_selects_the_ttl_options),
         WITH_RIG(lists_have_a_greatest_size),
-        WITH_RIG(one_slot_is_sent_with_keys_of_several),
+        WITH_RIG(one_slot_is_sent_only_on_request),
         WITH_RIG(one_that_only_reads_is_never_unknown),
         WITH_RIG(result_and_token_cover_all_groups),
     };

@@ -112,7 +112,7 @@ static void trace_request(uint32_t node, const struct rpc_request *q)
     trace_number("wait_ms", o->wait_ms);
     trace_number("ttl_ms", o->ttl_ms);
     trace_number("leaders", o->leaders);
-    trace_number("fail_fast", o->fail_fast);
+    trace_number("fail_fast", fx.traces_fail_fast && o->fail_fast);
     trace_bytes("user=", o->user);
     trace_bytes("secret=", o->secret);
     trace_number("deadline_ms", fx.traces_deadlines ? o->deadline_ms : 0);
@@ -216,7 +216,7 @@ struct rpc_at fx_at(uint32_t node)
 struct rpc_hello fx_hello(uint32_t node)
 {
     return (struct rpc_hello){.server = kv_bytes_str("kvd"),
-                              .version = kv_bytes_str("0.1.0"),
+                              .version = kv_bytes_str("0.7.0"),
                               .proto = RPC_PROTO,
                               .node = node,
                               .cluster = FX_CLUSTER,

@@ -89,7 +89,7 @@ struct client_fixture {
         size_t len;
         char text[4096];
     } trace;
-    bool traces_sockets, traces_deadlines, traces_nothing;
+    bool traces_sockets, traces_deadlines, traces_fail_fast, traces_nothing;
     struct buf out; /* What fx_send() sends next. */
     struct rpc_decoder decoder;
     void (*on_block)(void); /* Answers for node 1 during a blocking call. */

@@ -215,7 +215,7 @@ static void answer(struct fake_conn *conn, const struct rpc_request *q, struct b
     } else if (q->method == RPC_HELLO && conn->auth.tls != NULL) {
         fake_auth_hello(&conn->auth, q,
                         (struct rpc_hello){.server = kv_bytes_str("kvd"),
-                                           .version = kv_bytes_str("0.1.0"),
+                                           .version = kv_bytes_str("0.7.0"),
                                            .proto = RPC_PROTO,
                                            .node = s->node,
                                            .cluster = s->store.cluster,

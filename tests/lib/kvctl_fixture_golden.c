@@ -127,8 +127,6 @@ void diag_change(char *rest)
             world_impair_node(node);
         } else if (strcmp(name, "unheard") == 0) {
             world_mute(node, DIAG_NONE);
-        } else if (strcmp(name, "old") == 0) {
-            world_mute(node, DIAG_UNSUPPORTED);
         } else if (strcmp(name, "zone") == 0) {
             world.nodes[node - 1].zone = zones[number_next(&rest) % 3];
         } else if (strcmp(name, "clock") == 0) {

@@ -65,13 +65,6 @@ int backup_errors_check(struct backup *b)
             "out of memory for the changes made during the backup; the backup is "
             "incomplete");
     }
-    if (b->watch_error == KV_ERR_BAD_REQUEST) {
-        return ctl_fail(
-            CTL_REFUSED,
-            "a node rejected the watch that a backup needs (%s); it may run an older "
-            "kvd. See: kvctl status",
-            b->watch_why);
-    }
     if (b->watch_error == KV_ERR_OTHER_CLUSTER && b->stall != NULL) {
         return backup_other_cluster(b);
     }

@@ -1,76 +1,21 @@
 /* client/kvctl/backup/backup_barrier.c - obtains the backup barrier, the revision of
  * each group up to which a backup includes changes.
  *
- * Below LEVEL_CROSS no transaction spans groups, so any revisions that are read close
- * together are consistent. From that feature level on, a node determines them while the
- * groups briefly hold their writes (server/feature/backup_barrier.h). */
+ * A node determines the revisions while the groups briefly hold their writes
+ * (server/feature/backup_barrier.h). */
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"
 #include "common/base/duration.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 
 enum {
     BARRIER_RETRY =
         -2, /* Instead of a status; unlike BACKUP_RESTART, keeps the scan. */
-    BARRIER_READS = 20,
-    BARRIER_READ_GOOD_US = 2000,
-    BARRIER_READS_US = 1000 * 1000,
     BARRIER_HOLDS = 12,
     BARRIER_HOLD_MS_MIN = 100, /* Doubles with each attempt. */
     BARRIER_PAUSE_US_MIN = 20 * 1000,
 };
-
-/* ---- below LEVEL_CROSS ---- */
-
-/* Reads the revisions several times and keeps those of the fastest read. */
-static int revs_read(struct backup *b, uint64_t *revs)
-{
-    /* This range covers all groups but cannot contain a key. */
-    struct kv_request request = kv_range(kv_str(""), kv_mem("\0", 1));
-    uint64_t until_us = monotonic_us() + BARRIER_READS_US;
-
-    request.limit = 1;
-    request.level = KV_LEVEL_LINEARIZABLE;
-    b->end.took_us = UINT64_MAX;
-    for (int i = 0; i < BARRIER_READS && b->end.took_us > BARRIER_READ_GOOD_US &&
-                    (i == 0 || monotonic_us() < until_us);
-         i++) {
-        uint64_t moment_ms = backup_clock_ms(&b->out.clock);
-        uint64_t began_us = monotonic_us();
-        const struct kv_result *r;
-        int status = backup_ask(b, request, 0, &r);
-        uint64_t took_us = monotonic_us() - began_us;
-
-        if (status != CTL_OK) {
-            return status;
-        }
-        if (took_us < b->end.took_us) {
-            b->end.took_us = took_us;
-            b->end.moment_ms = moment_ms;
-            for (size_t at = 0; at < r->ats_count; at++) {
-                revs[r->ats[at].group % KV_GROUPS_MAX] = r->ats[at].rev;
-            }
-        }
-        kv_result_free(r);
-    }
-    return CTL_OK;
-}
-
-static int level_ask(struct backup *b, uint32_t *out)
-{
-    const struct kv_result *r;
-    int status = backup_ask(b, kv_status(), 0, &r);
-
-    if (status == CTL_OK) {
-        *out = r->cluster->level;
-        kv_result_free(r);
-    }
-    return status;
-}
-
-/* ---- from LEVEL_CROSS on ---- */
 
 /* Returns BARRIER_RETRY if *out_group did not hold its writes in time. */
 static int hold_attempt(struct backup *b, uint32_t hold_ms, uint64_t *revs,
@@ -136,24 +81,13 @@ static int revs_hold(struct backup *b, uint64_t *revs)
     return status;
 }
 
-/* ---- any feature level ---- */
-
 int backup_barrier_take(struct backup *b)
 {
     uint64_t revs[KV_GROUPS_MAX] = {0};
     struct token_at ats[KV_GROUPS_MAX];
-    uint32_t level = b->header.level, count = 0;
-    int status = CTL_OK;
+    uint32_t count = 0;
+    int status = revs_hold(b, revs);
 
-    if (level < LEVEL_CROSS) { /* The feature level may have been raised since. */
-        status = revs_read(b, revs);
-        if (status == CTL_OK) {
-            status = level_ask(b, &level);
-        }
-    }
-    if (status == CTL_OK && level >= LEVEL_CROSS) {
-        status = revs_hold(b, revs);
-    }
     if (status != CTL_OK) {
         return status;
     }

@@ -21,7 +21,7 @@
  *   {"filter":"seen","part":0,"bits_b64":".."}    bits to set in that row; u16be each
  *   {"point":"..Z","took_ms":2,"rev":14,"w":"2 of 3","pos_b64":"..","check":"16 hex"}
  *
- * Only a change file with "v":2 has "bits_b64". kvctl 0.5.0 refuses that version.
+ * Only a change file with "v":2 has "bits_b64".
  *
  * A recovery point lies in the "took_ms" that end at "point". It omits "rev", "w" and
  * the watch position if it keeps those of the previous point. Its checksum is its link,

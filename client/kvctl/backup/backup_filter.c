@@ -15,7 +15,6 @@
 #include "common/base/hash.h"
 #include "common/base/step_size.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 
 /* The first bytes of a Bloom filter's value (server/redis/eval/object.h). */
 #define FILTER_HEAD           \
@@ -268,12 +267,6 @@ int backup_filters_take(struct backup *b)
     void *at = json_object_iter(b->filters);
     int status = CTL_OK;
 
-    if (at != NULL && b->header.level < LEVEL_NOTES) {
-        return ctl_fail(
-            CTL_REFUSED,
-            "the cluster has Bloom filters, which cannot be backed up at its feature "
-            "level; raise it with: kvctl cluster upgrade");
-    }
     while (at != NULL && status == CTL_OK) {
         struct kv_view key =
             kv_mem(json_object_iter_key(at), json_object_iter_key_len(at));

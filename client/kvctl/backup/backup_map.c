@@ -7,7 +7,6 @@
 #include "client/kvctl/backup/backup_take.h"
 #include "common/base/duration.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 
 enum {
     JOB_POLL_US = 250 * 1000,
@@ -92,13 +91,8 @@ int backup_map_take(struct backup *b)
 int backup_map_has_changed(struct backup *b, bool *out)
 {
     const struct kv_result *r;
-    int status;
+    int status = backup_ask(b, kv_map(), 0, &r);
 
-    if (b->header.level < LEVEL_RESHARD) {
-        *out = false;
-        return CTL_OK;
-    }
-    status = backup_ask(b, kv_map(), 0, &r);
     if (status == CTL_OK) {
         *out = r->rev > b->layout;
         kv_result_free(r);

@@ -6,7 +6,6 @@
 #include "client/kvctl/core/loop.h"
 #include "common/base/duration.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 
 enum {
     SILENCE_MS = 3000,
@@ -32,7 +31,7 @@ static struct backup_source *source_get(struct backup *b, uint32_t node,
 
 void backup_sources_note(struct backup *b, const struct kv_result *r, uint64_t began_us)
 {
-    for (size_t i = 0; i < r->ats_count && b->header.level >= LEVEL_AGE; i++) {
+    for (size_t i = 0; i < r->ats_count; i++) {
         struct backup_source *s = source_get(b, r->ats[i].node, began_us);
         uint32_t group = r->ats[i].group % KV_GROUPS_MAX;
 

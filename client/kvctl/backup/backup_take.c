@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <uv.h>
 
-#include "client/kvctl/core/ttl.h"
 #include "common/io/monotonic.h"
 #include "rpc/feature_level.h"
 
@@ -26,9 +25,6 @@ static void key_write(struct backup *b, const struct backup_line *line)
 {
     backup_write_line(&b->writer, line);
     backup_filter_note(b, line);
-    if (backup_ttl_is_capped(&b->header, line)) {
-        b->has_capped_ttl = true;
-    }
 }
 
 void backup_change_write(void *ctx, const struct backup_change *c)
@@ -86,21 +82,21 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     }
 }
 
-void backup_watch_options(uint32_t level, struct kv_watch_options *out)
+void backup_watch_options(struct kv_watch_options *out)
 {
     kv_watch_options_init(out);
     out->what = KV_WATCH_PREFIX;
     out->key = kv_str("");
     out->ttl = true;
-    out->long_ttl = level >= LEVEL_NUMBERS;
-    out->leased = level >= LEVEL_ATTEMPTS;
+    out->long_ttl = true;
+    out->leased = true;
 }
 
 static int watch_begin(struct backup *b)
 {
     struct kv_watch_options options;
 
-    backup_watch_options(b->header.level, &options);
+    backup_watch_options(&options);
     options.callback = on_batch;
     options.ctx = b;
     if (kv_watch_start(b->ctl->client, &options, &b->watch) != 0) {
@@ -114,14 +110,14 @@ int backup_page_take(struct backup *b)
     struct kv_bytes token;
     struct kv_bytes from = backup_merge_page_begin(&b->merge, &token);
     struct kv_request request = kv_range(kv_mem(from.data, from.len), kv_str(""));
-    struct kv_extension extension = {.leased = b->header.level >= LEVEL_ATTEMPTS};
+    struct kv_extension extension = {.leased = true};
     uint64_t began_us = monotonic_us();
     const struct kv_result *r;
     uint64_t now_ms;
     int status;
 
     request.with_ttl = true;
-    request.change = b->header.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
+    request.change = KV_CHANGE_LONG_TTL;
     /* A continuous backup outlives rollbacks, after which nodes refuse its token. */
     request.level = b->stall != NULL ? KV_LEVEL_LINEARIZABLE : KV_LEVEL_SESSION;
     if (kv_token_add(b->ctl->client, kv_mem(token.data, token.len)) != 0) {
@@ -208,7 +204,7 @@ int backup_cluster_read(struct backup *b)
     }
     if (r->cluster->id != 0) { /* A node that waits to join knows nothing. */
         b->header.cluster = r->cluster->id;
-        b->header.level = KV_MAX(r->cluster->level, (uint32_t)LEVEL_FIRST);
+        b->header.level = r->cluster->level;
         b->header.min_client = (uint32_t)r->number;
         w_describe(r->cluster, b->end.w);
     }
@@ -223,6 +219,12 @@ int backup_cluster_read(struct backup *b)
     if (b->header.cluster == 0) {
         return ctl_fail(CTL_REFUSED,
                         "the cluster is not bootstrapped yet. See: kvctl status");
+    }
+    if (b->header.level < LEVEL_MIN) { /* Only nodes of 0.7.0 stay there. */
+        return ctl_fail(CTL_REFUSED,
+                        "a backup needs feature level %d, but the cluster has %u; use "
+                        "kvctl 0.7.0, or first run: kvctl cluster upgrade",
+                        LEVEL_MIN, b->header.level);
     }
     return CTL_OK;
 }
@@ -394,9 +396,6 @@ int backup_take(struct backup *b)
             "discarded changes before kvctl received them. Run it closer to a node, "
             "or with --fast",
             TAKE_ATTEMPTS);
-    }
-    if (status == CTL_OK && b->has_capped_ttl) {
-        ctl_say_ttls_capped();
     }
     if (status == CTL_OK) {
         backup_write_end(&b->writer, &b->end);

@@ -51,7 +51,6 @@ struct backup {
     uint32_t sources_count;
     bool is_unverified; /* That is the reason for BACKUP_RESTART. */
     bool is_starved;
-    bool has_capped_ttl; /* See backup_ttl_is_capped(). */
     /* Only in a continuous backup: BACKUP_WHY_BYTES for the reason of BACKUP_RETRY. */
     char *stall;
     /* Only for change files, which get the rows that differ from those written: */
@@ -85,7 +84,7 @@ void backup_forget(struct backup *b);
 int backup_take(struct backup *b);
 
 /* Sets the options of a watch on all keys, except for the callback. */
-void backup_watch_options(uint32_t level, struct kv_watch_options *out);
+void backup_watch_options(struct kv_watch_options *out);
 /* Converts event `i` of that watch, except for the change's group. */
 struct backup_change backup_change_of(const struct kv_watch_batch *batch, size_t i,
                                       uint64_t now_ms);

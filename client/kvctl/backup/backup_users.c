@@ -79,13 +79,13 @@ int backup_users_take(struct backup *b, bool writes)
 {
     struct kv_request request = kv_user_list(kv_str(""));
     const struct kv_result *r;
-    int status = backup_ask(b, kv_auth_status(), KV_ERR_BAD_REQUEST, &r);
+    int status = backup_ask(b, kv_auth_status(), 0, &r);
     bool has_news;
 
     if (status != CTL_OK) {
         return status;
     }
-    has_news = r->error == 0 && r->door->users_rev > b->users_rev;
+    has_news = r->door->users_rev > b->users_rev;
     kv_result_free(r);
     if (!has_news) {
         return CTL_OK;

@@ -28,7 +28,6 @@ struct export_point {
     struct ctl *ctl;
     const char *prefix;
     struct kv_bytes from; /* Earlier keys are not exported. */
-    uint32_t level;       /* The cluster's feature level. */
     uint64_t began_ms;
     struct backup_merge merge;
     struct backup_latest changes;
@@ -38,8 +37,8 @@ struct export_point {
     char why[EXPORT_WHY_BYTES]; /* The error, or what the watch waits for. */
 };
 
-/* Starts the watch. Set the first four members, and call it right after the first page,
- * which must be linearizable like all others. */
+/* Starts the watch. Set the first three members, and call it right after the first
+ * page, which must be linearizable like all others. */
 void export_point_begin(struct export_point *p);
 /* Call after each page, including the first. */
 void export_point_page(struct export_point *p, const struct kv_result *page);

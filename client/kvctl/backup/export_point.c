@@ -6,7 +6,6 @@
 #include "client/kvctl/backup/export.h"
 #include "client/kvctl/core/loop.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 
 enum {
     POINT_WATCH_MS = 20000, /* A watch leaves a partitioned node within this time. */
@@ -74,7 +73,7 @@ static void watch_restart(struct export_point *p, bool mark_now)
 
     kv_watch_stop(p->watch);
     p->watch = NULL;
-    backup_watch_options(p->level, &options);
+    backup_watch_options(&options);
     options.key = kv_str(p->prefix);
     options.pos = kv_mem(p->pos.data, p->pos.len);
     options.callback = on_batch;
@@ -83,7 +82,7 @@ static void watch_restart(struct export_point *p, bool mark_now)
                                    &p->watch);
     if (rc != 0) {
         point_lose(p, rc, kv_last_error(p->ctl->client));
-    } else if (p->level >= LEVEL_COALESCE) {
+    } else {
         kv_watch_coalesce(p->watch);
     }
 }

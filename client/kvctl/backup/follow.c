@@ -15,7 +15,6 @@
 #include "common/base/duration.h"
 #include "common/io/monotonic.h"
 #include "common/util/text.h"
-#include "rpc/feature_level.h"
 
 enum {
     EVERY_MS = 10 * 1000,
@@ -443,13 +442,6 @@ static int follow_prepare(struct follow *f)
     status = backup_prepare(b);
     if (status != CTL_OK) {
         return status;
-    }
-    if (b->header.level < LEVEL_PROGRESS) {
-        return ctl_fail(
-            CTL_REFUSED,
-            "a continuous backup needs feature level %d, but the cluster has %u; "
-            "upgrade every node, then run: kvctl cluster upgrade",
-            LEVEL_PROGRESS, b->header.level);
     }
     return follow_resume(f, f->ctl->words[0]);
 }

@@ -13,7 +13,6 @@
 #include "client/kvctl/backup/follow.h"
 #include "common/base/step_size.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 
 enum {
     /* At this size the watch stops until the queue is written. */
@@ -34,7 +33,7 @@ static void watch_pace(struct follow *f, bool is_marked)
 {
     struct backup *b = &f->changes.backup;
     uint64_t now_us = monotonic_us();
-    bool begins = b->header.level >= LEVEL_COALESCE && now_us >= b->polls_until_us &&
+    bool begins = now_us >= b->polls_until_us &&
                   now_us >= b->queued_us + CONGESTED_US &&
                   b->latest.replaced_bytes > b->latest.bytes + CONGESTED_BYTES;
 
@@ -102,7 +101,7 @@ int follow_watch_start(struct follow *f)
 
     follow_watch_stop(f);
     b->watch_at_us = 0;
-    backup_watch_options(b->header.level, &options);
+    backup_watch_options(&options);
     options.pos = kv_mem(f->pos.data, f->pos.len);
     options.callback = on_batch;
     options.ctx = f;
@@ -110,9 +109,7 @@ int follow_watch_start(struct follow *f)
                                   &b->watch) != 0) {
         return ctl_fail(CTL_DATA, "%s", kv_last_error(f->ctl->client));
     }
-    if (b->header.level >= LEVEL_COALESCE) {
-        kv_watch_coalesce(b->watch);
-    }
+    kv_watch_coalesce(b->watch);
     return CTL_OK;
 }
 

@@ -23,9 +23,7 @@
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
-#include "client/kvctl/core/ttl.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 
 enum {
     IO_KEY_MAX = 480,
@@ -111,6 +109,8 @@ static int export_begin(const struct ctl *ctl, struct export *e)
         kv_extend(kv_range(kv_mem(e->begin, e->begin_len), kv_mem(e->end, e->end_len)),
                   &e->extension, sizeof e->extension);
     e->scan.request.with_ttl = true;
+    e->scan.request.change |= KV_CHANGE_LONG_TTL;
+    e->extension.leased = true;
     status = ctl_level_take(ctl, &e->scan.request);
     if (status == CTL_OK && e->scan.request.level == KV_LEVEL_DEFAULT) {
         /* An export is kept: of an old state only where there is no newer one. */
@@ -240,12 +240,6 @@ static int point_abandon(struct export *e)
 static void point_begin(struct export *e)
 {
     if (e->scan.request.level != KV_LEVEL_LINEARIZABLE) {
-        return;
-    }
-    if (e->point.level < LEVEL_PROGRESS) {
-        (void)snprintf(e->why_paged, sizeof e->why_paged,
-                       "that needs feature level %d; run: kvctl cluster upgrade",
-                       LEVEL_PROGRESS);
         return;
     }
     e->is_spooling = true;
@@ -397,13 +391,10 @@ int ctl_export(struct ctl *ctl)
                        .spooled = {.what = "keys read"},
                        .scan = {.take = export_take, .ctx = &e}};
     int status = export_begin(ctl, &e);
-    uint32_t level = 0;
 
-    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
-    status = status == CTL_OK ? ctl_feature_level(ctl, &level) : status;
-    e.scan.request.change |= level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
-    e.extension.leased = level >= LEVEL_ATTEMPTS;
-    e.point.level = level;
+    if (status == CTL_OK) {
+        status = ctl_loop_open(ctl);
+    }
     if (status == CTL_OK) {
         buf_init(&e.page, EXPORT_BYTES_MAX);
         status = export_pages(ctl, &e);
@@ -411,9 +402,6 @@ int ctl_export(struct ctl *ctl)
     }
     ctl_progress_end(&e.progress);
     export_tell_age(&e);
-    if (e.scan.has_capped_ttl) {
-        ctl_say_ttls_capped();
-    }
     if (status != CTL_OK && e.progress.count > 0) {
         ctl_resume_print(ctl, &e.progress, "exported", kv_mem(e.resume, e.resume_len));
     }

@@ -19,7 +19,6 @@
 #include "client/kvctl/core/loop.h"
 #include "common/base/duration.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 #include "rpc/map.h"
 
 enum {
@@ -166,14 +165,6 @@ static int cluster_check(struct restore *re)
             "the backup needs feature level %u, but this cluster is at %u. First run: "
             "kvctl cluster upgrade",
             re->source.header.level, r->cluster->level));
-    } else if (r->cluster->level < LEVEL_NUMBERS &&
-               re->source.until_ms_max > re->source.end.moment_ms + KV_TTL_MS_MAX) {
-        status = refuse(
-            ctl_text(re->ctl,
-                     "the backup has TTLs above 30 days, which need feature "
-                     "level %d; this cluster has %u. Run kvd 0.3.0 or later on all "
-                     "nodes, then: kvctl cluster upgrade",
-                     LEVEL_NUMBERS, r->cluster->level));
     }
     kv_result_free(r);
     if (status != CTL_OK) {

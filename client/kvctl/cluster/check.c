@@ -16,7 +16,6 @@ enum {
 
 /* ---- findings that only kvctl can make ---- */
 
-/* Uses the status responses, which nodes too old for diagnostics also provide. */
 static uint32_t leaderless_of(const struct status *s)
 {
     uint32_t count = 0;
@@ -211,7 +210,7 @@ static int report_get(struct ctl *ctl, const struct status *s, struct diag_repor
     const struct kv_result *failure = check_ask(ctl, s, out);
     int status = CTL_OK;
 
-    if (out->asked != 0 || (failure != NULL && check_is_too_old(failure))) {
+    if (out->asked != 0) {
         status = CTL_OK;
     } else if (failure != NULL && failure->error != 0) {
         status = ctl_result_fail(ctl, failure);

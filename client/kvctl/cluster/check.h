@@ -21,12 +21,6 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
  * no further attempt is allowed. */
 bool check_pause(const struct ctl *ctl, uint32_t attempts);
 
-/* True if the error means that the node does not know the diagnostics method. */
-static inline bool check_is_too_old(const struct kv_result *r)
-{
-    return r->error == KV_ERR_BAD_REQUEST;
-}
-
 /* Returns true if libkv's message, which may be NULL, reports a refused connection. */
 bool check_is_port_closed(const char *error);
 

@@ -112,8 +112,6 @@ static bool node_ask(const struct node_view *v, struct diag_report *report,
         n->diag = own->diag;
         n->clock_ms = (int64_t)(one.wall_at_ms - report->wall_at_ms - between);
         n->trip_ms = now.ended - now.began + first.ended - first.began + 2;
-    } else if (r != NULL && check_is_too_old(r)) {
-        n->answer = DIAG_UNSUPPORTED;
     }
     kv_result_free(r);
     return own != NULL || !has_report;

@@ -9,7 +9,6 @@
 #include "client/kvctl/core/cluster_find.h"
 #include "common/base/err.h"
 #include "common/io/monotonic.h"
-#include "rpc/feature_level.h"
 #include "rpc/map.h"
 
 enum {
@@ -269,30 +268,11 @@ static int drain_wait(struct ctl *ctl, uint32_t node, uint64_t epoch, uint32_t w
     return CTL_OK;
 }
 
-/* A node of an older release would only reply that it does not know the method. */
-static int level_check(struct ctl *ctl)
-{
-    uint32_t level;
-    int status = ctl_feature_level(ctl, &level);
-
-    if (status == CTL_OK && level < LEVEL_AGE) {
-        return ctl_fail(CTL_REFUSED,
-                        "the cluster is at feature level %u, but draining requires "
-                        "level %d; update all nodes, and run: kvctl cluster upgrade",
-                        level, LEVEL_AGE);
-    }
-    return status;
-}
-
 static int drain_ask(struct ctl *ctl, struct kv_request request,
                      const struct kv_result **out)
 {
     int status = cluster_find(ctl, FIND_MEMBERSHIP, NULL);
 
-    if (status != CTL_OK) {
-        return status;
-    }
-    status = level_check(ctl);
     if (status != CTL_OK) {
         return status;
     }

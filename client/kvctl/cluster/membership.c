@@ -16,7 +16,6 @@
 #include "common/tls/make.h"
 #include "common/util/address.h"
 #include "rpc/admin/health.h"
-#include "rpc/feature_level.h"
 #include "rpc/limits.h"
 
 enum {
@@ -218,25 +217,6 @@ int ctl_move_cancel(struct ctl *ctl)
 
 /* ---- cluster upgrade, set-replicas, set-heal ---- */
 
-/* Warns if the upgrade would reach the level that an older kvctl cannot back up. An
- * error is ignored here, because the upgrade request then reports it. */
-static void upgrade_warn(struct ctl *ctl)
-{
-    struct kv_request request = kv_status();
-    const struct kv_result *r;
-
-    request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 4 * 3 + 1, ctl_node_ms(ctl));
-    r = kv_wait(ctl->client, request);
-    if (r->error == 0 && r->cluster->level < LEVEL_RESHARD &&
-        (r->cluster->level_max >= LEVEL_RESHARD ||
-         (r->cluster->level_max == 0 && ctl_has(ctl, CTL_OPT_WITHOUT)))) {
-        ctl_say("warning: from feature level %d on, backup and rescue need this kvctl "
-                "or a newer one; update kvctl wherever they run",
-                LEVEL_RESHARD);
-    }
-    kv_result_free(r);
-}
-
 static int upgrade(struct ctl *ctl)
 {
     struct kv_request request = kv_upgrade(0);
@@ -257,7 +237,6 @@ static int upgrade(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    upgrade_warn(ctl);
     return change(ctl, request);
 }
 
@@ -340,7 +319,7 @@ static int members_list(struct ctl *ctl, uint32_t but, const char **out,
     *out = "";
     for (size_t i = 0; i < r->cluster->nodes_count; i++) {
         const struct kv_node *n = &r->cluster->nodes[i];
-        const char *host = address_without_wildcard(n->host); /* From an older kvd. */
+        const char *host = address_without_wildcard(n->host); /* In an old map. */
         char address[ADDRESS_TEXT_BYTES];
 
         if (n->id != but) {

@@ -8,10 +8,6 @@
 #include "client/kvctl/core/out.h"
 #include "common/tls/make.h"
 
-enum {
-    WARNING_DAYS = 60, /* For older nodes, which report no period. */
-};
-
 /* The context's certificate, with the earliest expiry of its intermediate CAs; all
  * zeroes if it has none. */
 static struct tls_name own_certificate(const struct ctl *ctl)
@@ -56,9 +52,6 @@ static const char *expiry_line(struct ctl *ctl, const char *what, uint64_t until
     const char *remedy = "put the renewed CA certificate into tls.crt";
     struct tls_name own;
 
-    if (warn_ms == 0) {
-        warn_ms = WARNING_DAYS * TLS_DAY_MS;
-    }
     if (until_ms == 0 || until_ms > now_ms + warn_ms) {
         return "";
     }

@@ -248,11 +248,6 @@ static int sample_fail(struct top *t)
     if (t->met_other_cluster) {
         return ctl_other_cluster_fail();
     }
-    if (t->result != NULL && check_is_too_old(t->result)) {
-        return ctl_fail(CTL_REFUSED,
-                        "kvd at %s is too old to report diagnostics. Try: kvctl status",
-                        t->result->endpoint);
-    }
     if (t->result != NULL && t->result->error != 0) {
         return ctl_result_fail(t->ctl, t->result);
     }

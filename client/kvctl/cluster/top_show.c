@@ -79,9 +79,7 @@ struct top_row top_row_of(const struct diag_report *now,
 
 static const char *state_of(const struct diag_node *n)
 {
-    return n->answer == DIAG_RECEIVED      ? "up"
-           : n->answer == DIAG_UNSUPPORTED ? "says no more"
-                                           : "no answer";
+    return n->answer == DIAG_RECEIVED ? "up" : "no answer";
 }
 
 /* ---- JSON ---- */

@@ -235,7 +235,7 @@ static int lock_unanswered(struct ctl_lock *l, const struct kv_result *r)
     bool is_final = ctl_error_is_final(r->error);
 
     if (l->ask.expected.len > 0 && is_final && r->error != KV_ERR_OTHER_CLUSTER) {
-        /* An older cluster, or another user than around it: the lock works without. */
+        /* The enclosing lock may be another user's. The lock works without it. */
         l->ask = kv_under(l->ask, NULL, 0);
         l->must_ask = true;
         return CTL_NO;

@@ -16,7 +16,6 @@
 #include "client/kvctl/core/scan.h"
 #include "common/util/buf.h"
 #include "common/util/text.h"
-#include "rpc/feature_level.h"
 #include "rpc/limits.h"
 
 enum {
@@ -54,14 +53,19 @@ int service_words(struct ctl *ctl, int words, const char **out_prefix,
     return CTL_OK;
 }
 
-int service_open(struct ctl *ctl, uint32_t *out_level)
+int service_open(struct ctl *ctl)
 {
+    const struct kv_result *r;
     int status = ctl_loop_open(ctl);
 
     if (status != CTL_OK) {
         return status;
     }
-    return ctl_feature_level(ctl, out_level);
+    status = ctl_call(ctl, kv_status(), &r);
+    if (status == CTL_OK) {
+        kv_result_free(r);
+    }
+    return status;
 }
 
 /* ---- one list ---- */
@@ -79,7 +83,6 @@ struct list {
     const char *prefix;
     uint8_t end[KV_KEY_BYTES_MAX];
     size_t end_len;
-    uint32_t level;   /* The cluster's feature level. */
     bool is_followed; /* Otherwise each page is printed and removed from `items`. */
     bool has_printed;
     struct ctl_json_list json;
@@ -183,7 +186,7 @@ static void page_take(struct list *l, const struct kv_result *r)
 static int page_read(struct list *l, struct kv_view from, const struct kv_result **out)
 {
     struct kv_request request = kv_range(from, kv_mem(l->end, l->end_len));
-    struct kv_extension extension = {.leased = l->level >= LEVEL_ATTEMPTS};
+    struct kv_extension extension = {.leased = true};
 
     request.limit = l->limit;
     request.deadline_ms = l->ctl->timeout_ms;
@@ -691,7 +694,7 @@ static int list_open(struct ctl *ctl, struct list *l, const char *const **out_co
         return status;
     }
     l->end_len = ctl_prefix_end(l->prefix, l->end);
-    return service_open(ctl, &l->level);
+    return service_open(ctl);
 }
 
 /* Frees the client first, because the callbacks of requests in flight write to `l`. */

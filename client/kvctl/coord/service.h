@@ -15,9 +15,10 @@
 int service_words(struct ctl *ctl, int words, const char **out_prefix,
                   const char *const **out_command);
 
-/* Opens the event loop and the client, and asks a node for the feature level. Returns
- * CTL_OK, or an exit status after a message. */
-int service_open(struct ctl *ctl, uint32_t *out_level);
+/* Opens the event loop and the client, and checks that a node answers, because later
+ * failures are retried without end. Returns CTL_OK, or an exit status after a
+ * message. */
+int service_open(struct ctl *ctl);
 
 /* service_join.c */
 int service_join(struct ctl *ctl);

@@ -25,7 +25,6 @@
 #include "client/kvctl/core/out.h"
 #include "common/io/monotonic.h"
 #include "common/util/text.h"
-#include "rpc/feature_level.h"
 #include "rpc/limits.h"
 
 enum {
@@ -413,12 +412,12 @@ static int words_read(struct join *j, const char *const **out_command)
 }
 
 /* Names the lock {svc/NAME}/RANDOM, unless the instance must use a TTL. */
-static void lock_choose(struct join *j, uint32_t level)
+static void lock_choose(struct join *j)
 {
     int prefix_len = (int)(strlen(j->key) - strlen(j->ctl->words[2]));
     uint8_t id[16];
 
-    if (level >= LEVEL_ATTEMPTS && j->ttl_ms <= KV_OPTION_MS_MAX &&
+    if (j->ttl_ms <= KV_OPTION_MS_MAX &&
         uv_random(NULL, NULL, id, sizeof id, 0, NULL) == 0) {
         j->lock = ctl_text(j->ctl, "%.*s%s", prefix_len, j->key,
                            ctl_hex(j->ctl, id, sizeof id));
@@ -431,7 +430,6 @@ int service_join(struct ctl *ctl)
     struct join j = {.ctl = ctl, .child = {.variables = variables, .input = -1}};
     struct kv_request put = kv_put(kv_nil(), kv_nil());
     int status = words_read(&j, &j.child.words);
-    uint32_t level = 0;
 
     ctl->is_long_running = true;
     if (status != CTL_OK) {
@@ -441,7 +439,7 @@ int service_join(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    status = service_open(ctl, &level);
+    status = service_open(ctl);
     if (status == CTL_OK && j.child.words != NULL) {
         ctl_variables(ctl, variables);
         status = ctl_child_start(&j.child, &ctl->arena);
@@ -449,7 +447,7 @@ int service_join(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    lock_choose(&j, level);
+    lock_choose(&j);
     leave(&j, stay_registered(&j));
     return j.status;
 }

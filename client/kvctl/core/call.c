@@ -251,6 +251,10 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
     if (result->error == KV_ERR_OTHER_CLUSTER) {
         return ctl_other_cluster_fail();
     }
+    /* libkv's text has the remedy, and the node is running. */
+    if (status == CTL_CONNECT && strstr(ctl->failures, "runs a kvd before") != NULL) {
+        return ctl_fail(status, "cannot use any endpoint: %s", ctl->failures);
+    }
     if (status == CTL_CONNECT) {
         return ctl_fail(status, "cannot reach any endpoint%s%s: %s. %s",
                         ctl->context != NULL ? " of context " : "",
@@ -386,13 +390,6 @@ static int call_done(struct ctl *ctl, struct kv_request request,
 {
     int status = call_wait(ctl, request, out_result);
 
-    /* kvd 0.1.0 rejects the option trace, which --explain can do without. */
-    if (status == CTL_OK && request.trace && !ctl_has(ctl, CTL_OPT_TRACE) &&
-        (*out_result)->error == KV_ERR_BAD_REQUEST) {
-        kv_result_free(*out_result);
-        request.trace = false;
-        status = call_wait(ctl, request, out_result);
-    }
     while (status == CTL_OK && may_retry(ctl, *out_result)) {
         kv_result_free(*out_result);
         uv_sleep(RETRY_PAUSE_MS);
@@ -474,19 +471,6 @@ static int snapshot_fences_read(struct ctl *ctl, const struct kv_request *snapsh
     status = outer_fences_read(ctl, request);
     status = status == CTL_OK ? call_done(ctl, request, &result) : status;
     if (status == CTL_OK) {
-        kv_result_free(result);
-    }
-    return status;
-}
-
-int ctl_feature_level(struct ctl *ctl, uint32_t *out_level)
-{
-    const struct kv_result *result = NULL;
-    int status = ctl->client == NULL ? ctl_open(ctl) : CTL_OK;
-
-    status = status == CTL_OK ? call_done(ctl, kv_status(), &result) : status;
-    if (status == CTL_OK) {
-        *out_level = result->cluster->level;
         kv_result_free(result);
     }
     return status;

@@ -45,8 +45,4 @@ int ctl_other_cluster_fail(void);
 /* Prints the message for a failed result and returns its exit status. */
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result);
 
-/* Asks a node for the cluster's feature level. Returns CTL_OK, or a status after a
- * message. */
-int ctl_feature_level(struct ctl *ctl, uint32_t *out_level);
-
 #endif

@@ -208,7 +208,7 @@ const struct kv_result *view_diagnostics(const struct node_view *v, bool is_alon
     return view_call(v, request);
 }
 
-/* Asks a node without a cluster map for its reason. Nodes before 0.5.0 send none. */
+/* Asks a node without a cluster map for its reason. */
 static void waiting_ask(struct node_view *v)
 {
     static const struct diag_report none;
@@ -408,7 +408,7 @@ int view_race(struct node_view *views, size_t count, view_test *wins, const void
 
 bool view_is_minority(const struct kv_cluster *c)
 {
-    /* The leaders are all that a node before 0.7.0 reveals. */
+    /* A node reports being cut off only after a delay. */
     return c->is_cut_off || view_leaders_count(c->groups, c->groups_count) == 0;
 }
 

@@ -50,7 +50,7 @@ struct node_view {
     struct kv_client *client;
     int code; /* The error of the failed request, or 0. */
     bool wants_auth;
-    bool has_auth; /* Older kvd versions do not report their authentication status. */
+    bool has_auth; /* The node has reported its authentication status. */
     struct kv_door_info auth;
     const char *waiting; /* Why the node has no cluster map; NULL if it has one. */
     const struct diag_report *report; /* With `waiting`: its report; may be empty. */

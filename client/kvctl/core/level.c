@@ -157,13 +157,7 @@ json_t *ctl_json_quorums(const struct kv_result *r)
 
 static void quorums_print(const struct kv_result *r)
 {
-    if (!has_quorums(r)) {
-        ctl_say("the node at %s does not report N, W, R and the replicas that replied; "
-                "ask a node of version 0.7.0 or later",
-                r->endpoint);
-        return;
-    }
-    for (size_t i = 0; i < r->trace->quorums_count; i++) {
+    for (size_t i = 0; has_quorums(r) && i < r->trace->quorums_count; i++) {
         const struct kv_quorum *q = &r->trace->quorums[i];
 
         fprintf(stderr, "N=%u W=%u R=%u replied=", q->n, q->w, q->r);

@@ -8,7 +8,6 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/terminal.h"
-#include "client/kvctl/core/ttl.h"
 #include "common/io/monotonic.h"
 
 enum {
@@ -24,9 +23,6 @@ static int page_read(struct ctl *ctl, struct ctl_scan *scan,
      * bound. */
     ctl_deadline_renew(ctl);
     scan->sent_ms = monotonic_ms();
-    if (scan->request.with_ttl) {
-        return ctl_call_with_ttls(ctl, &scan->request, out_page, &scan->has_capped_ttl);
-    }
     return ctl_call(ctl, scan->request, out_page);
 }
 

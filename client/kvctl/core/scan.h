@@ -26,7 +26,6 @@ struct ctl_scan {
     uint64_t pages_count; /* Including the page that `take` is called with. */
     uint64_t sent_ms;     /* When that page was requested, in monotonic_ms(). */
     bool is_done;
-    bool has_capped_ttl; /* See ctl_call_with_ttls(). */
     uint8_t next[KV_BOUND_BYTES_MAX];
 };
 

@@ -9,7 +9,6 @@
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
-#include "client/kvctl/core/ttl.h"
 #include "client/kvctl/kv/commands.h"
 
 enum {
@@ -202,19 +201,16 @@ int ctl_get(struct ctl *ctl)
 {
     struct kv_request request = kv_get(kv_str(ctl->words[0]));
     const struct kv_result *r;
-    bool is_capped = false;
     int status = ctl_level_take(ctl, &request);
 
+    if (ctl->format == CTL_JSON) { /* Redis clients can set TTLs of years. */
+        request.change |= KV_CHANGE_LONG_TTL;
+    }
     if (status == CTL_OK) {
-        status = ctl->format == CTL_JSON
-                     ? ctl_call_with_ttls(ctl, &request, &r, &is_capped)
-                     : ctl_call(ctl, request, &r);
+        status = ctl_call(ctl, request, &r);
     }
     if (status != CTL_OK) {
         return status;
-    }
-    if (is_capped) {
-        ctl_say_ttls_capped();
     }
     if (ctl->format == CTL_JSON) {
         json_t *out = json_result(r);
