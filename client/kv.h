@@ -934,24 +934,12 @@ KV_INLINE struct kv_request kv_auth_status(void)
     return kv_request_make(KV_OP_DOOR, kv_nil());
 }
 
-/* An alias for kv_auth_status(). */
-KV_INLINE struct kv_request kv_door(void)
-{
-    return kv_auth_status();
-}
-
 /* Collects the diagnostics of all nodes. The answering node waits up to 300 ms for the
  * others; with no_forward it reports only its own. Result: value (the report, as
  * MessagePack; see docs/protocol.md). */
 KV_INLINE struct kv_request kv_diagnostics(void)
 {
     return kv_request_make(KV_OP_FACTS, kv_nil());
-}
-
-/* An alias for kv_diagnostics(). */
-KV_INLINE struct kv_request kv_facts(void)
-{
-    return kv_diagnostics();
 }
 
 /* Reads the cluster's status as the answering node sees it. Result: cluster, with each

@@ -24,7 +24,7 @@ BRIEF_WRAP := -Wl,--wrap=group_limits_init
 $(O)/kvd-brief: $(call obj,server/main.c tests/bench/brief_retention.c) $(PRODUCT)
 	$(call link,$(BRIEF_WRAP) $(PRODUCT_LIBS))
 
-.PHONY: bench bench-tls bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-door bench-storm bench-backup
+.PHONY: bench bench-tls bench-limits bench-versus bench-redis bench-profile bench-failover bench-hour bench-stalls bench-growth bench-replace bench-storm bench-backup
 bench-limits: $(O)/tests/bench/bench_limits ## measure the machine's fsync, LMDB commit and loopback rates (SECONDS=1 ROUNDS=5)
 	@$< '$(or $(SECONDS),1)' '$(or $(TMPDIR),/tmp)' '$(or $(ROUNDS),5)'
 
@@ -62,8 +62,7 @@ bench-redis: deps-bench all $(O)/kvrival ## compare kvd's Redis protocol with it
 $(O)/kvstorm: $(call obj,tests/bench/storm.c client/kvctl/bench/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
 
-bench-door: bench-tls
-bench-tls: all $(O)/kvstorm ## measure the cost of TLS and authentication (ROUNDS=15 SECONDS_EACH=1); also: bench-door
+bench-tls: all $(O)/kvstorm ## measure the cost of TLS and authentication (ROUNDS=15 SECONDS_EACH=1)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/tls.sh
 
 bench-storm: all $(O)/kvstorm ## measure a reconnect storm while 64 clients write (ROUNDS=5 CLIENTS=4096)

@@ -372,7 +372,7 @@ static void the_auth_status_result_outlives_the_client(void **state)
                                                          .says = says_auth});
     options.loop = NULL;
     assert_int_equal(kv_new(&options, &c), 0);
-    r = kv_wait(c, kv_door());
+    r = kv_wait(c, kv_auth_status());
     kv_free(c);
 
     assert_int_equal(r->error, 0);

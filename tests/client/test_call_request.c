@@ -98,7 +98,7 @@ static void each_request_has_its_method_and_parameters(void **state)
         {kv_set_w(5, 3), WIRE(RPC_CLUSTER_SET_W, .group = 5, .w = 3)},
         {kv_status(), WIRE(RPC_CLUSTER_STATUS)},
         {kv_map(), WIRE(RPC_CLUSTER_MAP)},
-        {kv_facts(), WIRE(RPC_CLUSTER_FACTS)},
+        {kv_diagnostics(), WIRE(RPC_CLUSTER_FACTS)},
     };
 
     expect_all(*state, rows, KV_ARRAY_COUNT(rows));

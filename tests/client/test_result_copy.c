@@ -175,7 +175,7 @@ static void each_answer_outlives_its_client_whole(void **state)
         void (*check)(const struct kv_result *r);
     } rows[] = {{kv_moves(), send_moves, check_moves},
                 {kv_moves(), send_job, check_job},
-                {kv_door(), send_auth, check_auth},
+                {kv_auth_status(), send_auth, check_auth},
                 {kv_status(), send_status, check_status},
                 {kv_replace(2), send_change, check_change}};
     struct kv_options options = fx_options(NODE1);
