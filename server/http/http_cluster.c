@@ -8,10 +8,10 @@
 #include <stdio.h>
 
 #include "common/util/encoding.h"
-#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/cluster/bootstrap.h"
 #include "server/group/group.h"
+#include "server/legacy/raise_rule.h"
 #include "server/times.h"
 
 /* Returns the cluster id, or 0 after it has completed the request. */
@@ -51,6 +51,9 @@ void http_cluster_hello(struct http_session *s)
     uint8_t token[TOKEN_ONE_BYTES_MAX];
     char token_hex[2 * sizeof token + 1];
     char body[256];
+    /* A client keeps these for all nodes, of which some may be older. */
+    const char *all_take_options =
+        n->map_known && !raise_rule_is_due(n->map.level) ? "true" : "false";
     size_t token_bytes;
 
     if (cluster == 0) {
@@ -62,9 +65,9 @@ void http_cluster_hello(struct http_session *s)
     (void)snprintf(
         body, sizeof body,
         "{\"server\":\"kvd\",\"cluster\":\"%016llx\",\"token\":\"%s\","
-        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":true,\"ack_all\":true}\n",
+        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s,\"ack_all\":%s}\n",
         (unsigned long long)cluster, token_hex, (unsigned long long)times_latest_ms(n),
-        (unsigned long long)stamp_min_ms(n));
+        (unsigned long long)stamp_min_ms(n), all_take_options, all_take_options);
     http_respond(s, 200, HTTP_JSON_TYPE, kv_bytes_str(body));
 }
 
