@@ -319,6 +319,7 @@ static bool plan_read(const char *path, struct rescue_order *out)
     uint8_t block[4096];
     struct buf b;
     size_t len;
+    const char *fault;
     int rc;
 
     if (file == NULL) {
@@ -331,8 +332,11 @@ static bool plan_read(const char *path, struct rescue_order *out)
     }
     (void)fclose(file);
     rc = b.error != 0 ? b.error : rescue_order_read(buf_bytes(&b), out);
+    fault = rc == 0 ? NULL : parse_text_fault(buf_bytes(&b));
     buf_close(&b);
-    if (rc != 0) {
+    if (fault != NULL) {
+        fprintf(stderr, "kvd: --rescue %s: %s\n", path, fault);
+    } else if (rc != 0) {
         fprintf(
             stderr,
             "kvd: --rescue %s: %s; create the plan with this version's kvctl rescue "

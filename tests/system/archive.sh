@@ -2,7 +2,7 @@
 # tests/system/archive.sh - the programs of `make static` serve with TLS, restore a backup and inject faults, in a root that has only glibc.
 . "$(dirname "$0")/../e2e/lib.sh" || exit 1
 . "$checkout/tests/system/kvjepsen.sh" || exit 1
-tests=$((9 + kvjepsen_tests))
+tests=$((10 + kvjepsen_tests))
 plan $tests
 if ! unshare -m true 2> /dev/null; then
   skip_all $tests archive "needs root"
@@ -40,6 +40,9 @@ must nodes_stop
 must nodes_start second
 ok "a new cluster restores it" kvctl restore /backup.jsonl
 is "and has the key" hello kvctl get greeting
+echo '{"key":"k","value":"v"}' | iconv -t UTF-16 > "$root/wide.jsonl"
+names_the_converter() { kvctl import /wide.jsonl 2>&1 | grep "iconv cannot convert; save it as UTF-8"; }
+ok "an import of UTF-16 names the missing converter" names_the_converter
 must nodes_stop
 
 # The manual's commands install into $work/system.

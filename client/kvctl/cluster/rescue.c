@@ -239,7 +239,7 @@ static json_t *report_load(const char *name, json_error_t *error)
         buf_append(&bytes, block, len);
     }
     (void)fclose(file);
-    if (parse_has_utf16_mark(buf_bytes(&bytes))) {
+    if (parse_text_fault(buf_bytes(&bytes)) != NULL) {
         (void)snprintf(error->text, sizeof error->text, "%s",
                        parse_text_fault(buf_bytes(&bytes)));
     } else if (bytes.error == 0 && parse_decode(buf_bytes(&bytes), &text) &&
