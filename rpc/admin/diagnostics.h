@@ -249,7 +249,7 @@ const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes);
 
 enum diag_answer {
     DIAG_NONE,        /* The node did not answer in time, or was not queried. */
-    DIAG_UNSUPPORTED, /* The node answered, but is too old to support diagnostics. */
+    DIAG_UNSUPPORTED, /* The node is up, but has given no diagnostics. */
     DIAG_RECEIVED,
 };
 

@@ -106,7 +106,6 @@ static uint64_t uptime_of(const struct diag_node *n)
 static void of_versions(struct checker *j)
 {
     const struct diag_node *a = NULL, *b = NULL, *any = NULL;
-    struct health_list old = {0};
     uint64_t longest = 0;
 
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
@@ -114,9 +113,6 @@ static void of_versions(struct checker *j)
 
         if (x->answer == DIAG_RECEIVED) {
             any = x;
-        }
-        if (x->answer == DIAG_UNSUPPORTED) {
-            health_list_add(&old, x->id);
         }
         /* Finds the two nodes whose versions have differed for the longest time. */
         for (uint32_t k = 0; k < i && x->answer != DIAG_NONE; k++) {
@@ -130,13 +126,6 @@ static void of_versions(struct checker *j)
                 longest = ms;
             }
         }
-    }
-    if (old.count > 0) {
-        health_add(j,
-                   (struct topic){HEALTH_NOTE, "says-no-more", health_list_one(&old)},
-                   "kvctl status",
-                   "%s: up, but this kvd version is too old to report diagnostics",
-                   health_nodes(j, &old));
     }
     if (a != NULL && b != NULL) {
         health_add(

@@ -30,7 +30,7 @@ bool generation_admit(struct node *n, group_id group, const struct raft_msg *msg
  * local replica still lacks a part of that copy. Otherwise returns 0. */
 uint32_t generation_awaited_node(const struct node *n, group_id group);
 
-/* Encodes this node's report for the node `to`, with the fields of a feature level. */
+/* Encodes this node's report for the node `to`. */
 void generation_encode(struct node *n, uint32_t to, struct buf *out);
 /* Takes ownership of another node's report. Returns true if the two may have a link.
  * A running node acts only on the reports of links that it has dialed, so that a copy

@@ -62,9 +62,8 @@ void peers_formed(struct node *n);
 void peers_rollback_stored(struct node *n);
 /* The cluster has another map: links to folders that were replaced end. */
 void peers_map_changed(struct node *n);
-/* True if a peer was started with --replicas, or is too old for an automatic
- * replication factor. Peers that have not connected since this node started do not
- * count. */
+/* True if a peer was started with --replicas. Peers that have not connected since this
+ * node started do not count. */
 bool peers_have_fixed_replicas(const struct node *n);
 /* Returns true if any peer has --initial-cluster-state restore. */
 bool peers_await_restore(const struct node *n);
@@ -112,7 +111,7 @@ struct peers_forward {
     group_id group;
     enum priority priority;
     struct kv_bytes request; /* Copied. */
-    /* Of a read in `group`. It is left out if the node is too old for it. */
+    /* Of a read in `group`. */
     struct raft_confirmation confirmation;
 };
 KV_MUST_CHECK int peers_forward(struct node *n, const struct peers_forward *f);

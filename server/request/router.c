@@ -224,11 +224,11 @@ static const char *late_remedy(const struct node *n, group_id id)
     const struct group *g = node_group(n, id);
     const char *outdated = peers_outdated(n);
 
-    if (outdated != NULL) {
-        return outdated;
-    }
     if (g != NULL && group_halted(g) != 0) {
         return "this node's replica is halted; for the reason, run: kvctl check";
+    }
+    if (outdated != NULL) {
+        return outdated;
     }
     return "check that a majority of its nodes is up and reachable: kvctl status";
 }

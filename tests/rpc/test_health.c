@@ -391,7 +391,7 @@ static void reports_mixed_versions(void **state)
     FINDS("warn versions");
     SAYS("mixed versions for 24 h: node 1 runs 0.2.0, node 2 0.3.0");
     world_mute(2, DIAG_UNSUPPORTED);
-    FINDS("warn versions, note says-no-more");
+    FINDS("warn versions");
     assert_string_equal(health.verdict, "");
 }
 

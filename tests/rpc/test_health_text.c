@@ -134,9 +134,7 @@ static void omits_checks_that_lack_data(void **state)
     world_mute(1, DIAG_UNSUPPORTED);
     world.r.keeps_notes = false;
     world.r.level = 0;
-    FINDS(NULL, "says-no-more: note 0 nodes 1 2: up, but this kvd version is "
-                "too old to report diagnostics -> kvctl status\n"
-                "node-down: ok 0 2 nodes up\n"
+    FINDS(NULL, "node-down: ok 0 2 nodes up\n"
                 "behind: ok 0 no replica is behind\n"
                 "leaders-uneven: ok 0 leaders are balanced\n");
     world.r = (struct diag_report){.level = 7};
@@ -809,8 +807,6 @@ static void the_pair_that_has_differed_longest_is_named(void **state)
     world_mute(3, DIAG_UNSUPPORTED);
     FINDS("versions", "note 0 mixed versions for 7 s: node 2 runs 0.3.0, node 3 an "
                       "older kvd" RESTART);
-    FINDS("says-no-more", "note 3 node 3: up, but this kvd version is too old to "
-                          "report diagnostics -> kvctl status\n");
     world_make(1, 1, 1);
     world_diag(1)->level_max = 9;
     world_diag(1)->uptime_ms = WORLD_DAY_MS + 1;
