@@ -64,7 +64,7 @@ for kind in "${@:-build}"; do
       # npm conflicts with a Node.js that came from elsewhere.
       command -v npm > /dev/null || want="$want nodejs npm"
       ;;
-    old) want="$want $build_packages libinih-dev libmd-dev" ;;
+    old) want="$want $build_packages libmd-dev" ;;
     deb) want="$want $build_packages $jepsen_packages build-essential debhelper dh-python python3" ;;
     static)
       want="$want $build_packages $jepsen_packages zlib1g-dev libzstd-dev" # For the static OpenSSL of Debian 13.

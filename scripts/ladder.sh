@@ -142,7 +142,7 @@ tier_long() {
     stage mutants-sim - mutants-quick
   fi
   if part processes; then
-    stage build-released - released
+    stage build-released - released KV_TEST_RELEASES="0.6.0 0.7.0"
     stage e2e - e2e KV_TEST_LONG=1
   fi
   if part failover; then

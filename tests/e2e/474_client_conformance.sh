@@ -2,7 +2,7 @@
 # tests/e2e/474_client_conformance.sh - the clients behave as the table in docs/protocol.md requires.
 # Tier: ci
 #
-# Each row runs with one client. KV_TEST_LONG selects all clients, the slow rows and a node of release 0.6.0.
+# Each row runs with one client. KV_TEST_LONG selects all clients and the slow rows.
 # ROWS is a pattern that selects rows, and CLIENTS selects from "libkv py aio go". Arguments, NAME=DRIVER,
 # add other clients.
 . "$(dirname "$0")/lib.sh"

@@ -24,6 +24,7 @@
 #include "tests/lib/node_net.h"
 #include "tests/lib/node_reshard_fixture.h"
 #include "tests/lib/fault_sample.h"
+#include "tests/lib/old_first_map.h"
 
 enum {
     GROUPS = 8,
@@ -383,6 +384,19 @@ static void a_copy_without_replicas_ends_its_suspicion(void **state)
         assert_true(net_run_until(net, is_whole, &id, 10000));
         net_free(net);
     }
+}
+
+/* All sixteen start in `meta`, as in kvd 0.1.0. */
+static void the_sixteenth_bootstrap_node_gives_its_place_up(void **state)
+{
+    struct net *net = plan(16, 16);
+
+    (void)state;
+    net_start_all(net);
+    (void)net_old_first_map(net, LEVEL_FIRST);
+    settle(net);
+    assert_meta(net, 5, 10);
+    net_free(net);
 }
 
 static bool is_formed(struct net *net, void *ctx)
@@ -941,6 +955,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(twenty_nodes_bootstrap_a_cluster),
         cmocka_unit_test(a_copy_suspects_the_replicas_that_it_predates),
         cmocka_unit_test(a_copy_without_replicas_ends_its_suspicion),
+        cmocka_unit_test(the_sixteenth_bootstrap_node_gives_its_place_up),
         cmocka_unit_test(a_bootstrap_node_is_down_at_the_first_map),
         cmocka_unit_test(sixty_four_nodes_are_all_that_fit),
         cmocka_unit_test(a_cluster_grows_to_twenty),
