@@ -14,7 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define RELEASE_OLDEST "0.7.0"
+#define RELEASE_OLDEST  "0.7.0"
 #define RELEASE_RAISING "0.8.0"
 
 enum {
