@@ -97,7 +97,7 @@ enum {
     X(REFUSAL_GENERATION,                                                              \
       "a restore or rescue has left out one of the two nodes; see docs/recovery.md")   \
     /* Never sent: the old node is told REFUSAL_LEVEL, which it knows. */              \
-    X(REFUSAL_OUTDATED, "the rejected node " PEERS_OUTDATED)
+    X(REFUSAL_OUTDATED, ("the rejected node " PEERS_OUTDATED))
 
 #define PEERS_OUTDATED "runs a kvd before 0.7.0; restart it with this kvd"
 

@@ -140,7 +140,8 @@ ok "one survivor exports its keys" within 30 fits 0 '*"greeting"*"hello"*' ctl_a
 must cluster stop 1
 rescues() (
   cd "$work" && kvd --data-dir "$CLUSTER_DIR/n1/data" --report > n1.json &&
-    kvctl rescue plan --lost 2,3 n1.json > plan && kvd --data-dir "$CLUSTER_DIR/n1/data" --rescue plan
+    kvctl rescue plan --lost 2,3 n1.json > rescue.plan &&
+    kvd --data-dir "$CLUSTER_DIR/n1/data" --rescue rescue.plan
 )
 ok "it is rescued" rescues
 must cluster start 1
@@ -164,8 +165,8 @@ begin_at_1() {
 order() {
   local leader
   for leader in 1 2 3 none; do
-    [ $leader != none ] || return
-    ! metrics $leader | grep -x 'kvd_group_is_leader{group="0"} 1' || break
+    [ "$leader" != none ] || return
+    ! metrics "$leader" | grep -x 'kvd_group_is_leader{group="0"} 1' || break
   done
   nodes=($((leader % 3 + 1)) $(((leader + 1) % 3 + 1)) "$leader")
 }
