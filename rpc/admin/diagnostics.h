@@ -367,4 +367,7 @@ uint64_t diag_note_at_ms(const struct diag_report *r, const char *name);
 uint64_t diag_quantile_us(const struct diag_times *now, const struct diag_times *before,
                           uint32_t permille);
 
+/* Part of diag_peer.trouble for a node that is too old to link with. */
+#define DIAG_OUTDATED "runs a kvd before 0.7.0; restart it with this kvd"
+
 #endif

@@ -257,6 +257,9 @@ static const char *verdict_without(struct checker *j, uint32_t node)
     if (n.state == REACH_DOWN) {
         return health_text(j, "Node %u is already down.", node);
     }
+    if (health_is_outdated(j, node)) {
+        return health_text(j, "Restart node %u with the new kvd now.", node);
+    }
     if (j->out->worst >= HEALTH_WARN) {
         return health_text(j, "Do not stop node %u now.", node);
     }

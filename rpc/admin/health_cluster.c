@@ -113,6 +113,11 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
     return h;
 }
 
+bool health_is_outdated(const struct checker *j, uint64_t id)
+{
+    return strstr(peer_reports_of(j->r, id).trouble, DIAG_OUTDATED) != NULL;
+}
+
 /* Membership changes need a quorum. */
 static const char *down_advice(struct checker *j, const struct diag_node *n,
                                bool is_down, bool is_rejected)
@@ -122,6 +127,9 @@ static const char *down_advice(struct checker *j, const struct diag_node *n,
                                        : "check the network, or start";
     const char *first = health_text(j, "%s kvd on %s", action, text_or_empty(n->host));
 
+    if (health_is_outdated(j, n->id)) {
+        return "restart all nodes that run the old kvd, without waiting in between";
+    }
     if (j->has_waiting || !all_have_majorities(j)) {
         return first;
     }
@@ -165,7 +173,7 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
             "node %" PRIu64 " is connected to peers but did not answer in time", n->id);
         return;
     }
-    if (n->state == MAP_JOINING) {
+    if (n->state == MAP_JOINING && !health_is_outdated(j, n->id)) {
         health_add(
             j, (struct topic){HEALTH_NOTE, "node-awaited", n->id},
             health_text(j, "start the node, or run: kvctl node remove %" PRIu64, n->id),

@@ -116,6 +116,8 @@ void health_of_links(struct checker *j);
 /* ---- health_cluster.c: nodes, leaders, replicas ---- */
 
 void health_of_cluster(struct checker *j);
+/* True if the other nodes refuse this one for its old release. */
+bool health_is_outdated(const struct checker *j, uint64_t id);
 void health_of_fault_tolerance(struct checker *j);
 
 /* ---- health_node.c: disks, clocks, limits, certificates, authentication ---- */

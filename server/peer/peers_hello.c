@@ -341,7 +341,7 @@ static void peer_trouble(struct node *n, struct peer *p, enum peers_refusal r,
         return;
     }
     if (r == REFUSAL_OUTDATED) {
-        (void)snprintf(p->outdated, sizeof p->outdated, "node %u " PEERS_OUTDATED,
+        (void)snprintf(p->outdated, sizeof p->outdated, "node %u " DIAG_OUTDATED,
                        p->node);
     }
     node_log(

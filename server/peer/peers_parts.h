@@ -6,6 +6,7 @@
 #define KV_SERVER_PEER_PEERS_PARTS_H
 
 #include "common/util/idmap.h"
+#include "rpc/admin/diagnostics.h"
 #include "rpc/peer/peer_ping.h"
 #include "rpc/peer/peer_tunnel.h"
 #include "server/peer/holddown.h"
@@ -97,9 +98,7 @@ enum {
     X(REFUSAL_GENERATION,                                                              \
       "a restore or rescue has left out one of the two nodes; see docs/recovery.md")   \
     /* Never sent: the old node is told REFUSAL_LEVEL, which it knows. */              \
-    X(REFUSAL_OUTDATED, ("the rejected node " PEERS_OUTDATED))
-
-#define PEERS_OUTDATED "runs a kvd before 0.7.0; restart it with this kvd"
+    X(REFUSAL_OUTDATED, ("the rejected node " DIAG_OUTDATED))
 
 enum peers_refusal {
 #define PEERS_REFUSAL_ENUM(name, text) name,
@@ -291,7 +290,7 @@ struct peer {
     uint64_t incarnation;
     struct peer_hello hello;
     enum peers_refusal trouble;
-    char outdated[sizeof "node 4294967295 " PEERS_OUTDATED]; /* REFUSAL_OUTDATED */
+    char outdated[sizeof "node 4294967295 " DIAG_OUTDATED]; /* REFUSAL_OUTDATED */
     uint64_t tls_failed_until_ms; /* A rejected handshake is reported until then. */
     bool has_told_auth;           /* Since our start. */
     enum rpc_auth_state auth;

@@ -9,7 +9,7 @@
 . "$e2e/patient.sh"
 set -o pipefail
 KV_TEST_RELEASES="0.6.0 0.7.0" released_or_skip
-plan 47
+plan 48
 v6=${release_bin[0.6.0]} v7=${release_bin[0.7.0]} new=$BIN
 KVD_ARGS="--journal-bytes 8M --reserve-bytes 1M"
 export NGROUPS=3
@@ -78,6 +78,7 @@ ok "the first new node logs why it is alone" within 30 grep "why=\"node 2 $refus
 says "so does /readyz" 0 "*groups failed*node [23] $refusal*" curl -sS "http://127.0.0.1:$(http_port 1)/readyz"
 says "so does NO_LEADER" '[1-9]' "*NO_LEADER*node [23] $refusal*" ctl_at 1 --timeout 5s put k v
 ok "so does kvctl check" within 30 fits '[1-9]' "*node [23] $refusal*" ctl_at 1 check
+ok "which does not forbid that restart" fits '[1-9]' "*Restart node 2 with the new kvd now*" ctl_at 1 check --without 2
 ok "the old nodes serve without it" writes_go_on
 ok "it can go back to 0.6.0" rolls "$v6" 1
 ok "at level 17" has_level 17 1 2 3
