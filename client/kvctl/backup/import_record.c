@@ -258,8 +258,8 @@ static const char *field_unknown(struct ctl *ctl, const json_t *object,
         strcmp(name, "gone") == 0) {
         return ctl_text(
             ctl,
-            "\"%s\" is a field of backups, which must be imported complete and "
-            "unedited; to select keys: kvctl import BACKUP PREFIX",
+            "\"%s\" is a field of backups, which must be imported complete, "
+            "unedited and as UTF-8; to select keys: kvctl import BACKUP PREFIX",
             name);
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(own); i++) {
