@@ -210,13 +210,29 @@ static uint32_t voters_in(const struct sim *s, const struct peace *p, uint32_t g
     return n;
 }
 
+/* The others cannot be repaired while the last voter with a state is left out. */
+static bool has_a_state(const struct sim *s, const struct peace *p, uint32_t group,
+                        const struct raft_config *c)
+{
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        uint32_t node = disks_node(s, c->voters[i]);
+
+        if (can_vote(s, p, node, group) &&
+            (s->nodes[node].disk == NULL ||
+             !mem_store_lacks_state(s->nodes[node].disk, group))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool has_quorums(const struct sim *s, const struct peace *p, uint32_t group,
                         const struct raft_config *c)
 {
     uint32_t now = voters_in(s, p, group, c->voters, c->voters_count);
     uint32_t old = voters_in(s, p, group, c->voters_old, c->voters_old_count);
 
-    return c->voters_count > 0 && now >= raft_quorum_w(c) &&
+    return has_a_state(s, p, group, c) && now >= raft_quorum_w(c) &&
            (c->voters_old_count == 0 || old >= raft_quorum_w_old(c));
 }
 
