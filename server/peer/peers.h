@@ -89,12 +89,18 @@ uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to);
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
                        uint64_t hash);
 
+enum peers_forward_rank {
+    PEERS_FORWARD_NEW,
+    PEERS_FORWARD_OVERDUE, /* It has waited for the link, and new ones have passed it. */
+    PEERS_FORWARD_PART,
+};
+
 /* Returns true if a write of so many bytes may be forwarded now. Once half of a link's
  * window is full, forwarded writes get at most a quarter of its rate, and log entries
  * the rest. That limit begins later for a part of a request, and earlier for other
  * writes to an overloaded node, which would refuse most of them. */
 KV_MUST_CHECK bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes,
-                                       bool is_part);
+                                       enum peers_forward_rank rank);
 /* Records that the node has refused a forwarded write for overload. */
 void peers_forward_refused(struct node *n, uint32_t node);
 /* Returns true if it has done so lately. */

@@ -44,7 +44,8 @@ static uint32_t free_bytes_of(const struct node *n, const struct peer *p, bool i
     return p->window_bytes / (n->now_ms < p->overloaded_until_ms ? 32 : 2);
 }
 
-bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes, bool is_part)
+bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes,
+                         enum peers_forward_rank rank)
 {
     struct peer *p = peers_find(n->peers, node);
     uint64_t queued;
@@ -57,15 +58,16 @@ bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes, bool is_pa
     if (queued < free_bytes_of(n, p, false)) {
         p->forward_large_ms = 0;
     }
-    if (queued < free_bytes_of(n, p, is_part)) {
+    if (queued < free_bytes_of(n, p, rank == PEERS_FORWARD_PART)) {
         return true;
     }
     /* The window of a fast link is less than its rate would give it. */
     share_bytes = (uint32_t)KV_MAX((uint64_t)p->window_bytes / FORWARD_SHARE_PARTS,
                                    p->sent_bytes / FORWARD_RATE_PARTS);
-    /* Entries alone can keep the link full. A large write gets half of the share. */
+    /* Entries alone can keep the link full. Large writes get half of the share,
+     * which is kept for those that would starve otherwise. */
     if (bytes > share_bytes) {
-        if (n->now_ms < p->forward_large_ms) {
+        if (n->now_ms < p->forward_large_ms || rank == PEERS_FORWARD_NEW) {
             return false;
         }
         p->forward_large_ms = n->now_ms + 2 * bytes * PEERS_LOOK_MS / share_bytes;

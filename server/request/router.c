@@ -27,6 +27,7 @@
 
 enum {
     ROUTER_OVERLOADED_WAIT_MS = 200,
+    ROUTER_OVERDUE_MS = 300,
     ROUTER_LISTS = KV_GROUPS_MAX + 1, /* The last one: no map yet. */
     ROUTER_NO_GROUP = KV_GROUPS_MAX,
     ROUTER_FORWARD_SWEEP_MS = 50,
@@ -302,6 +303,19 @@ static void link_await(struct node *n, struct request *req, uint32_t leader)
     wait_push(n, req, req->group);
 }
 
+static bool link_admits(struct node *n, const struct request *req, uint32_t leader)
+{
+    enum peers_forward_rank rank = PEERS_FORWARD_NEW;
+
+    if (req->is_part) {
+        rank = PEERS_FORWARD_PART;
+    } else if (req->link_full_ms != 0 &&
+               n->now_ms >= req->link_full_ms + ROUTER_OVERDUE_MS) {
+        rank = PEERS_FORWARD_OVERDUE;
+    }
+    return peers_forward_admit(n, leader, req->message.len, rank);
+}
+
 static void forward(struct node *n, struct request *req, uint32_t leader)
 {
     struct router *r = n->router;
@@ -504,7 +518,7 @@ static void route(struct node *n, struct request *req)
             wait_push(n, req, req->group);
         }
     } else if (req->is_write && req->priority != PRIORITY_URGENT &&
-               !peers_forward_admit(n, leader, req->message.len, req->is_part)) {
+               !link_admits(n, req, leader)) {
         link_await(n, req, leader);
     } else if (!index_read_submit(n, req)) {
         forward(n, req, leader);

@@ -285,33 +285,35 @@ static void forwarded_writes_get_a_small_share_of_a_full_link(void **state)
     p = peers_find(self->peers, 3);
     p->window_bytes = PEERS_WINDOW_BYTES;
     fx.queued = PEERS_WINDOW_BYTES / 2;
-    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, false));
-    assert_false(peers_forward_admit(self, 3, share_bytes + 1, false));
-    assert_true(peers_forward_admit(self, 3, share_bytes, false));
-    assert_false(peers_forward_admit(self, 3, 1, false));
-    assert_true(peers_forward_admit(self, 3, 1, true));
+    assert_false(peers_forward_admit(self, 3, 10 * share_bytes, PEERS_FORWARD_NEW));
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, PEERS_FORWARD_OVERDUE));
+    assert_false(peers_forward_admit(self, 3, share_bytes + 1, PEERS_FORWARD_OVERDUE));
+    assert_true(peers_forward_admit(self, 3, share_bytes, PEERS_FORWARD_OVERDUE));
+    assert_false(peers_forward_admit(self, 3, 1, PEERS_FORWARD_OVERDUE));
+    assert_true(peers_forward_admit(self, 3, 1, PEERS_FORWARD_PART));
     fx.queued = PEERS_WINDOW_BYTES / 4 * 3;
-    assert_false(peers_forward_admit(self, 3, 1, true));
+    assert_false(peers_forward_admit(self, 3, 1, PEERS_FORWARD_PART));
     self->now_ms += PEERS_LOOK_MS;
-    assert_true(peers_forward_admit(self, 3, 1, false));
-    assert_false(peers_forward_admit(self, 3, share_bytes + 1, false));
+    assert_true(peers_forward_admit(self, 3, 1, PEERS_FORWARD_OVERDUE));
+    assert_false(peers_forward_admit(self, 3, share_bytes + 1, PEERS_FORWARD_OVERDUE));
     self->now_ms += 19 * PEERS_LOOK_MS;
-    assert_true(peers_forward_admit(self, 3, share_bytes + 1, false));
+    assert_true(peers_forward_admit(self, 3, share_bytes + 1, PEERS_FORWARD_OVERDUE));
     fx.queued = 0;
-    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, false));
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, PEERS_FORWARD_OVERDUE));
     fx.queued = PEERS_WINDOW_BYTES / 2; /* It is full again, and faster. */
-    assert_true(peers_forward_admit(self, 3, share_bytes + 1, false));
+    assert_true(peers_forward_admit(self, 3, share_bytes + 1, PEERS_FORWARD_OVERDUE));
     p->sent_bytes = 80 * share_bytes;
-    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, false));
-    assert_false(peers_forward_admit(self, 3, 1, false));
+    assert_true(peers_forward_admit(self, 3, 10 * share_bytes, PEERS_FORWARD_OVERDUE));
+    assert_false(peers_forward_admit(self, 3, 1, PEERS_FORWARD_OVERDUE));
     fx.queued = PEERS_WINDOW_BYTES / 4;
-    assert_true(peers_forward_admit(self, 3, 1, false));
+    assert_true(peers_forward_admit(self, 3, 1, PEERS_FORWARD_OVERDUE));
     peers_forward_refused(self, 3);
-    assert_false(peers_forward_admit(self, 3, 1, false));
-    assert_true(peers_forward_admit(self, 3, 1, true));
+    assert_false(peers_forward_admit(self, 3, 1, PEERS_FORWARD_OVERDUE));
+    assert_true(peers_forward_admit(self, 3, 1, PEERS_FORWARD_PART));
     self->now_ms += 2000;
     for (int i = 0; i < 2; i++) {
-        assert_true(peers_forward_admit(self, 3, PEERS_WINDOW_BYTES, false));
+        assert_true(
+            peers_forward_admit(self, 3, PEERS_WINDOW_BYTES, PEERS_FORWARD_OVERDUE));
     }
 }
 
