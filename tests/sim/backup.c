@@ -31,10 +31,9 @@ enum {
     SAVER_ARENA_BYTES = 64 * 1024,
     SAVER_ACCOUNTS = 8,
     SAVER_MOVED = 4, /* Accounts per transfer. */
-    SAVER_ALL = 0,   /* Group number of a watch on all groups. */
 };
 
-/* A watch on one group or on all. */
+/* A watch on all groups. */
 struct saver_watch {
     uint64_t conn; /* Connection of the last request. */
     uint64_t id;   /* Watch id there; 0 if that node does not serve it. */
@@ -44,11 +43,9 @@ struct saver {
     struct backup_merge merge;
     struct truth_key *keys; /* The last record of each key. */
     struct arena arena;     /* Holds their bytes. */
-    bool by_group;          /* Some node lacks a replica of some group. */
     uint32_t limit;         /* Keys per page. */
     uint32_t moves_of;      /* Changes node once in this many requests. */
-    uint32_t asked;         /* Index of the last requested watch. */
-    struct saver_watch watches[SIM_GROUPS_MAX];
+    struct saver_watch watch;
     uint32_t cluster;
     uint64_t told[SIM_GROUPS_MAX]; /* Watch position; may lack groups. */
     /* Commit indexes when the revisions were requested. */
@@ -106,7 +103,7 @@ static void saver_begin(struct sim *s, struct sim_client *c)
     backup_merge_init(&v->merge, SAVER_HELD_BYTES, on_keep, v);
     arena_reset(&v->arena);
     memset(v->keys, 0, TRUTH_KEYS * sizeof *v->keys);
-    memset(v->watches, 0, sizeof v->watches);
+    v->watch = (struct saver_watch){0};
     memset(v->told, 0, sizeof v->told);
     memset(v->sources, 0, sizeof v->sources);
     memset(v->tickets, 0, sizeof v->tickets);
@@ -242,7 +239,6 @@ static void backup_check(struct sim *s, struct sim_client *c)
     }
     s->counts.backups++;
     v->is_done = true;
-    s->counts.backups_by_group += v->by_group;
     v->must_restart = true;
 }
 
@@ -253,8 +249,7 @@ static struct kv_bytes pos_of(const struct saver *v, uint8_t *room)
     return kv_bytes(room, token_pack(v->cluster, v->told, SIM_GROUPS_MAX, room));
 }
 
-static bool ask_watch(struct sim *s, struct sim_client *c, uint32_t group,
-                      struct buf *b)
+static bool ask_watch(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct saver *v = c->own;
     uint8_t room[KV_TOKEN_BYTES_MAX];
@@ -264,21 +259,14 @@ static bool ask_watch(struct sim *s, struct sim_client *c, uint32_t group,
     c->op.key = ASK_OTHER_KEYS;
     q.key = kv_bytes_str("");
     q.options.prefix = true;
-    q.options.group = group;
-    /* A position that omits a group means that the group is newer than the position. */
-    if (group == SAVER_ALL || v->told[group] != 0 ||
-        v->merge.phase != BACKUP_UNPLACED) {
-        q.options.pos = pos_of(v, room);
-    }
+    q.options.pos = pos_of(v, room);
     q.options.has |= RPC_OPT_BIT(RPC_OPT_prefix) |
-                     (group != SAVER_ALL ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
                      (q.options.pos.len > 0 ? RPC_OPT_BIT(RPC_OPT_pos) : 0);
     if (s->shards != NULL && s->shards->map.last_group != 0) {
         q.options.layout = s->shards->map.layout;
         q.options.has |= RPC_OPT_BIT(RPC_OPT_layout);
     }
-    v->asked = group;
-    v->watches[group] = (struct saver_watch){.conn = c->conn};
+    v->watch = (struct saver_watch){.conn = c->conn};
     ask_send(s, c, &q, b);
     return true;
 }
@@ -451,16 +439,10 @@ static bool saver_choose(struct sim *s, struct sim_client *c, struct buf *b)
     if (phase == BACKUP_DONE && source_next(s, v) != 0) {
         return ask_source(s, c, b);
     }
-    for (uint32_t g = v->by_group; g <= (v->by_group ? s->last_group : 0); g++) {
-        if (shards_is_retired(s, g)) {
-            continue;
-        }
-        if (v->watches[g].conn != c->conn && (waits || ask_chance(c, 2))) {
-            return ask_watch(s, c, g, b);
-        }
-        is_in_vain |= waits && v->watches[g].id == 0 &&
-                      (g == SAVER_ALL || v->told[g] < KV_MAX(v->merge.goal[g], 1u));
+    if (v->watch.conn != c->conn && (waits || ask_chance(c, 2))) {
+        return ask_watch(s, c, b);
     }
+    is_in_vain |= waits && v->watch.id == 0;
     if (is_in_vain || (!waits && ask_chance(c, v->moves_of))) {
         client_hang_up(s, c);
         return false;
@@ -504,10 +486,8 @@ static void saver_notice(struct sim *s, struct sim_client *c, struct kv_bytes me
         sim_fail(s, "node %u sent an invalid notification", c->node);
         return;
     }
-    for (uint32_t g = 0; g <= s->last_group; g++) {
-        if (v->watches[g].conn == c->conn && v->watches[g].id == events.watch) {
-            w = &v->watches[g];
-        }
+    if (v->watch.conn == c->conn && v->watch.id == events.watch) {
+        w = &v->watch;
     }
     for (uint32_t i = 0; w != NULL && i < events.events.count; i++) {
         struct rpc_event e;
@@ -536,10 +516,8 @@ static void watch_answer(struct sim *s, struct sim_client *c, const struct rpc_r
     struct saver *v = c->own;
 
     if (r->error == 0) {
-        v->watches[v->asked].id = r->watch;
+        v->watch.id = r->watch;
         pos_take(s, c, r->pos);
-    } else if (r->error == KV_EBADREQUEST) {
-        v->by_group = true;
     } else if (r->error == KV_ECOMPACTED &&
                ask_chance(c, 3)) { /* Otherwise tries another node. */
         s->counts.backup_restart++;

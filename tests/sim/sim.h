@@ -178,7 +178,6 @@ struct sim_swarm {
     X(principals_events)     \
     X(principals_watch_ends) \
     X(backups)               \
-    X(backups_by_group)      \
     X(backup_keys)           \
     X(backup_changes)        \
     X(backup_held)           \
