@@ -65,8 +65,16 @@ writes_end() {
 none_is_lost() { ctl range --prefix w/ --keys-only | sort | comm -13 - <(sort "$work/acked") | diff - /dev/null; }
 none_has_failed() { ! grep 'has failed$' "$work/failed" || ! cat "$work/failed"; }
 
+is_checkpointed() { # NODES
+  local i
+  for i in $(seq "$1"); do
+    metrics "$i" | awk '/^kvd_group_delta_bytes/ { n++; bytes += $2 } END { exit !n || bytes }' || return
+  done
+}
+# A node that is alone knows only the map and the keys of its last checkpoint.
 begin_0_6() { # NODES
-  cluster wipe && BIN=$v6 up "$1" && BIN=$v6 ctl put greeting hello
+  cluster wipe && BIN=$v6 up "$1" && BIN=$v6 ctl put greeting hello &&
+    within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)" && within 60 is_checkpointed "$1"
 }
 
 # ---- 0.6.0, node by node ----
@@ -120,9 +128,6 @@ ok "no write is lost" none_is_lost
 # ---- 0.6.0, all nodes stopped, and one or two are dead for good ----
 
 must begin_0_6 3
-# A lone replica can serve only what it knows to be committed.
-BIN=$v6 must ctl export
-must within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)"
 must cluster down
 rm -r "$CLUSTER_DIR/n3/data"
 cp -a "$CLUSTER_DIR/n1/data" "$work/survivor"
