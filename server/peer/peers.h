@@ -96,7 +96,7 @@ enum peers_forward_rank {
 };
 
 /* Returns true if a write of so many bytes may be forwarded now. Once half of a link's
- * window is full, forwarded writes get at most a quarter of its rate, and log entries
+ * window is full, forwarded writes get at most half of its rate, and log entries
  * the rest. That limit begins later for a part of a request, and earlier for other
  * writes to an overloaded node, which would refuse most of them. */
 KV_MUST_CHECK bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes,

@@ -44,6 +44,15 @@ static uint32_t free_bytes_of(const struct node *n, const struct peer *p, bool i
     return p->window_bytes / (n->now_ms < p->overloaded_until_ms ? 32 : 2);
 }
 
+/* Large writes get twice the share, or half of it if their leader refuses writes. */
+static uint64_t large_pause_ms(const struct node *n, const struct peer *p, size_t bytes,
+                               uint32_t share_bytes)
+{
+    uint64_t ms = bytes * PEERS_LOOK_MS / share_bytes;
+
+    return n->now_ms < p->overloaded_until_ms ? 2 * ms : ms / 2;
+}
+
 bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes,
                          enum peers_forward_rank rank)
 {
@@ -64,13 +73,13 @@ bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes,
     /* The window of a fast link is less than its rate would give it. */
     share_bytes = (uint32_t)KV_MAX((uint64_t)p->window_bytes / FORWARD_SHARE_PARTS,
                                    p->sent_bytes / FORWARD_RATE_PARTS);
-    /* Entries alone can keep the link full. Large writes get half of the share,
-     * which is kept for those that would starve otherwise. */
+    /* Entries and replies alone can keep the link full. The share of large writes is
+     * kept for those that would starve otherwise. */
     if (bytes > share_bytes) {
         if (n->now_ms < p->forward_large_ms || rank == PEERS_FORWARD_NEW) {
             return false;
         }
-        p->forward_large_ms = n->now_ms + 2 * bytes * PEERS_LOOK_MS / share_bytes;
+        p->forward_large_ms = n->now_ms + large_pause_ms(n, p, bytes, share_bytes);
         return true;
     }
     if (n->now_ms >= p->forward_share_ms + PEERS_LOOK_MS) {

@@ -296,7 +296,7 @@ static void forwarded_writes_get_a_small_share_of_a_full_link(void **state)
     self->now_ms += PEERS_LOOK_MS;
     assert_true(peers_forward_admit(self, 3, 1, PEERS_FORWARD_OVERDUE));
     assert_false(peers_forward_admit(self, 3, share_bytes + 1, PEERS_FORWARD_OVERDUE));
-    self->now_ms += 19 * PEERS_LOOK_MS;
+    self->now_ms += 4 * PEERS_LOOK_MS;
     assert_true(peers_forward_admit(self, 3, share_bytes + 1, PEERS_FORWARD_OVERDUE));
     fx.queued = 0;
     assert_true(peers_forward_admit(self, 3, 10 * share_bytes, PEERS_FORWARD_OVERDUE));
