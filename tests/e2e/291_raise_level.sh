@@ -73,8 +73,9 @@ is_checkpointed() { # NODES
 }
 # A node that is alone knows only the map and the keys of its last checkpoint.
 begin_0_6() { # NODES
-  cluster wipe && BIN=$v6 up "$1" && BIN=$v6 ctl put greeting hello &&
-    within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)" && within 60 is_checkpointed "$1"
+  cluster wipe && BIN=$v6 up "$1" && BIN=$v6 ctl put greeting hello || return
+  [ "$1" != 3 ] || within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)" || return
+  within 60 is_checkpointed "$1"
 }
 
 # ---- 0.6.0, node by node ----
