@@ -73,9 +73,7 @@ is_checkpointed() { # NODES
 }
 # A node that is alone knows only the map and the keys of its last checkpoint.
 begin_0_6() { # NODES
-  cluster wipe && BIN=$v6 up "$1" && BIN=$v6 ctl put greeting hello || return
-  [ "$1" != 3 ] || within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)" || return
-  within 60 is_checkpointed "$1"
+  cluster wipe && BIN=$v6 up "$1" && BIN=$v6 ctl put greeting hello && within 60 is_checkpointed "$1"
 }
 
 # ---- 0.6.0, node by node ----
@@ -129,6 +127,8 @@ ok "no write is lost" none_is_lost
 # ---- 0.6.0, all nodes stopped, and one or two are dead for good ----
 
 must begin_0_6 3
+must within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)"
+must within 60 is_checkpointed 3
 must cluster down
 rm -r "$CLUSTER_DIR/n3/data"
 cp -a "$CLUSTER_DIR/n1/data" "$work/survivor"
