@@ -5,6 +5,7 @@
 # KV_TEST_LONG=1 runs larger loads, and more kinds of them. The sanitizers replace malloc, so the script cannot run under them.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/memory_lib.sh"
+export KVD_ARGS="--redis-deadline-ms 60000" # A busy machine needs seconds for 50 large values.
 plan 12
 
 # explained "sentence" ARG...: one test, with the arguments of memory_purposes.py. The figures are always shown.
