@@ -91,7 +91,7 @@ void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
 
 enum peers_forward_rank {
     PEERS_FORWARD_NEW,
-    PEERS_FORWARD_OVERDUE, /* It has waited for the link, and new ones have passed it. */
+    PEERS_FORWARD_OVERDUE, /* New writes have passed it while it waited. */
     PEERS_FORWARD_PART,
 };
 

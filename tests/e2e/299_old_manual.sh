@@ -12,6 +12,7 @@
 differences() {
   cat << 'END'
 010	build/kvjepsen $pauses -- python3 docs/examples/counter.py (exit status 0)	A lock protects its block
+193	a larger one is refused with the alternatives	suggests an export instead of a backup
 476	the tests in python_test.py pass	block of a lost lock raises
 END
 }
