@@ -173,7 +173,8 @@ uint64_t write_flow_needed_ms(const struct write_flow *f,
     }
     percent = 100 * load->node_backlog_bytes / (f->ahead_bytes + 1);
     waited_ms = (took_ms - usual_ms) * KV_MIN(percent, (uint64_t)125) / 100;
-    return usual_ms + FLOW_WAIT_MARGIN * waited_ms;
+    /* The margin is for the variation of the backlog, which the window bounds. */
+    return usual_ms + waited_ms + KV_MIN(waited_ms, (uint64_t)FLOW_SAMPLE_MS);
 }
 
 bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,

@@ -49,8 +49,6 @@ enum {
     /* The queue may take one in so many parts of a write's spare time. Clients send a
      * second copy after about that share, and the rate is only an estimate. */
     FLOW_QUEUE_PARTS = 3,
-    FLOW_WAIT_MARGIN =
-        2, /* A write needs so many times its expected wait in the log. */
 };
 
 /* Of one leadership. Starts zeroed. */
