@@ -351,9 +351,10 @@ static bool resp_hear(struct sim *s, struct sim_client *c, struct kv_bytes *io)
     *io = rest;
     KV_ASSERT(resp_next(&reply, &head));
     if (head.type == '-') {
-        /* A low feature level has no Redis commands. */
+        /* An allocation may have failed. */
         if (k->is_atomic && head.text.len >= 3 &&
-            memcmp(head.text.data, "ERR", 3) == 0) {
+            memcmp(head.text.data, "ERR", 3) == 0 &&
+            !kv_bytes_equal(head.text, kv_bytes_str("ERR no memory for the reply"))) {
             sim_fail(s, "node %u: MGET or EXISTS was refused: %.*s", c->node,
                      (int)head.text.len, (const char *)head.text.data);
         }

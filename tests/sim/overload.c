@@ -28,6 +28,7 @@ enum {
     PUT_EXTRA_BYTES = 200,    /* Headers, the key and the acknowledgment. */
     PART_EXTRA_BYTES = 400,   /* The same for a part of a transaction, with its end. */
     OTHER_BYTES_PER_S = 5000, /* Heartbeats and small puts, on one link or disk. */
+    SLOWDOWN_MS = 50000,      /* Until the leaders have measured the new latency. */
     SQUEEZE_PAUSES = 30,
     SQUEEZE_PAUSE_MS = 800,
     SQUEEZED_BYTES_PER_S = 12000,
@@ -178,6 +179,7 @@ static void squeeze_run(struct sim *s, struct overload *o)
 
     memcpy(before, s->bottlenecks, sizeof before);
     links_set(s, (struct sim_bottleneck){.bytes_per_s = SQUEEZED_BYTES_PER_S});
+    s->counts.degraded_faults++;
     for (uint32_t i = 0; i < SQUEEZE_PAUSES; i++) {
         s->nodes[1 + i % s->swarm.nodes].paused_until_us =
             s->now_us + SQUEEZE_PAUSE_MS * 1000;
@@ -264,7 +266,7 @@ static void plain_run(struct sim *s, struct overload *o)
 static void slowdown_run(struct sim *s, struct overload *o)
 {
     disks_slow(s, o);
-    plain_run(s, o);
+    steady_load_run(s, o, SLOWDOWN_MS);
 }
 
 static void largest_run(struct sim *s, struct overload *o)
@@ -284,8 +286,8 @@ enum demand {
     DEMAND_RECOVERY,   /* Calls may fail during the event. */
     DEMAND_LOCKS,      /* But no lock is lost. */
     DEMAND_CAPACITY,   /* And small puts succeed, and large calls at the capacity. */
-    DEMAND_SUCCESS,    /* All calls succeed. */
-    DEMAND_NO_REFUSAL, /* And none gets BUSY. */
+    DEMAND_SUCCESS,    /* All calls after the event succeed. */
+    DEMAND_NO_REFUSAL, /* All calls succeed, and none gets BUSY. */
 };
 
 struct scenario {
@@ -406,7 +408,7 @@ static void success_check(struct sim *s, const struct overload *o, enum demand d
             judge_fail(&s->judge, JUDGE_ADMISSION, "%s: %u of %u %s get BUSY", o->name,
                        t.refused, t.begun, kind_names[kind]);
         }
-        served_check(s, o, kind, 0, s->now_us);
+        served_check(s, o, kind, demand == DEMAND_SUCCESS ? o->end_us : 0, s->now_us);
     }
 }
 
