@@ -126,7 +126,9 @@ static bool findings_are_back(struct sim *s, const struct rest *before,
 
         snprintf(id, sizeof id, " %s ", f->id);
         snprintf(why, WHY_BYTES, "kvctl check finds %s: %s", f->id, f->what);
-        are_back = f->severity == HEALTH_OK || strstr(before->findings, id) != NULL;
+        /* A node draws whether it is insecure at each start. */
+        are_back = f->severity == HEALTH_OK || strstr(before->findings, id) != NULL ||
+                   strcmp(f->id, "door-open") == 0;
     }
     arena_close(&arena);
     return are_back;
