@@ -26,7 +26,7 @@ It understands HTTP and MessagePack-RPC. With TLS, only the first four faults wo
     buffering    accepts a large request at once, and passes it on over an uplink of 1 Mbit/s
     stalled      holds requests for keys until the fault ends
     withheld     keeps requests for Proxy.deliver_late()
-    aged         makes the first stamp that the proxy sees an hour older, in all requests that have it
+    aged         makes the first stamp that the proxy sees an hour older, until a refusal names it as the time
     refusing     answers BAD_REQUEST, like a node before 0.7.0 that has not received the whole body
     gateway      forwards requests, and replaces each response by a page with status 403
     maintenance  answers with status 200 and JSON of its own
@@ -235,6 +235,8 @@ class Link:
             for data, msgid, *_ in messages:
                 request = pending.pop(msgid, None)
                 self.has_said_cut_off |= CUT_OFF.encode() in data
+                if request and self.fault == "aged":
+                    self.proxy.note_group_time(data)
                 if self.proxy.is_older:
                     data = as_older(data)
                 if request and self.fault in ("lossy", "truncating") and not self.proxy.is_retry(request):
@@ -265,7 +267,7 @@ class Proxy:
     def __init__(self):
         self.links, self.unanswered, self.mutex = [], set(), threading.Lock()
         self.planned = {"connection": [], "request": []}
-        self.withheld, self.first_stamp = [], None
+        self.withheld, self.first_stamp, self.is_stamp_renewed = [], None, False
         self.is_older, self.is_patient, self.uplink_free_at = False, False, 0
         self.recount()
 
@@ -289,7 +291,12 @@ class Proxy:
 
     def age(self, stamp):
         self.first_stamp = self.first_stamp or stamp
-        return stamp - HOUR_MS if stamp == self.first_stamp else stamp
+        return stamp - HOUR_MS if stamp == self.first_stamp and not self.is_stamp_renewed else stamp
+
+    def note_group_time(self, response):
+        """A refusal within the same millisecond tells the client to use its first stamp again."""
+        if self.first_stamp and b"%d is the group's time" % self.first_stamp in response:
+            self.is_stamp_renewed = True
 
     def upload(self, data, node):
         """All links share the uplink, so a second copy slows down the first."""
