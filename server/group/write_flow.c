@@ -12,7 +12,13 @@ static uint64_t rate_of(const struct write_flow *f)
     const uint64_t *r = f->bytes_per_s;
     uint64_t median = KV_MAX(KV_MIN(r[0], r[1]), KV_MIN(KV_MAX(r[0], r[1]), r[2]));
 
-    return f->is_saturated ? median : KV_MAX(median, r[0]);
+    if (f->is_saturated) {
+        return median;
+    }
+    if (f->is_early_trial) {
+        return f->peak_bytes_per_s; /* The old window has lowered the samples. */
+    }
+    return KV_MAX(median, r[0]);
 }
 
 static uint64_t sample_ms(const struct write_flow *f)
@@ -33,6 +39,20 @@ void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_in
     }
 }
 
+/* Returns true if the latest timed entry took longer than the window explains. The
+ * latency may then have risen while no entry was alone. */
+static bool is_slow(const struct write_flow *f)
+{
+    return 4 * f->took_ms[0] > 5 * sample_ms(f);
+}
+
+static void trial_begin(struct write_flow *f)
+{
+    f->trial_ms = KV_MIN(f->took_ms[0], (uint64_t)FLOW_LATENCY_MS_MAX);
+    f->is_early_trial = !f->is_saturated;
+    f->is_saturated = f->was_always_held = false;
+}
+
 static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
 {
     uint64_t took_ms = now_ms - f->timed_ms;
@@ -48,10 +68,8 @@ static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
     f->trial_ms = KV_MIN(f->trial_ms, ms);
     if (!f->is_saturated) {
         f->calm_ms = now_ms;
-    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && 4 * took_ms > 5 * sample_ms(f)) {
-        /* The latency may have risen while no entry was alone. */
-        f->trial_ms = ms;
-        f->is_saturated = f->was_always_held = false;
+    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && is_slow(f)) {
+        trial_begin(f);
     } else {
         f->trial_ms /= 2; /* The larger window has not helped. */
     }
@@ -65,11 +83,17 @@ static void sample_end(struct write_flow *f, uint64_t now_ms)
     f->bytes_per_s[2] = f->bytes_per_s[1];
     f->bytes_per_s[1] = f->bytes_per_s[0];
     f->bytes_per_s[0] = f->bytes * MS_PER_S / (now_ms - f->begin_ms);
+    f->peak_bytes_per_s = KV_MAX(f->bytes_per_s[0], f->peak_bytes_per_s * 7 / 8);
     f->begin_ms = now_ms;
     f->bytes = 0;
-    /* A rate that still grows by a quarter was limited by the window. */
-    if (f->was_always_held && 4 * f->bytes_per_s[0] < 5 * before) {
+    if (f->is_held && !f->is_saturated && f->trial_ms == 0 && is_slow(f) &&
+        f->bytes_per_s[0] < f->peak_bytes_per_s) {
+        /* More load would have raised the rate, so something has become slower. */
+        trial_begin(f);
+    } else if (f->was_always_held && 4 * f->bytes_per_s[0] < 5 * before) {
+        /* A rate that still grew by a quarter would be limited by the window. */
         f->is_saturated = true;
+        f->is_early_trial = false;
     }
     f->was_always_held = f->is_held;
 }
@@ -99,7 +123,7 @@ void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
         f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
         f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
         f->trial_ms = 0;
-        f->is_saturated = false;
+        f->is_saturated = f->is_early_trial = false;
         f->is_apply_slow = f->is_apply_slow && f->behind_ms != 0;
     }
     if (f->is_held || is_held) {
@@ -182,7 +206,7 @@ bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,
 {
     uint64_t ms = KV_MIN(f->took_ms[0], f->took_ms[1]); /* This ignores a stall. */
 
-    if (f->is_saturated || f->trial_ms > 0) {
+    if (f->is_saturated || (f->trial_ms > 0 && !f->is_early_trial)) {
         ms = KV_MAX(ms, write_flow_time_ms(f, log_bytes)) +
              FLOW_QUEUE_PARTS * write_flow_time_ms(f, queue_bytes);
     }

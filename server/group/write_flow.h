@@ -18,8 +18,12 @@
  * The group is saturated once writes have waited for a whole sample and the rate has
  * stopped growing, and until no write has waited for a whole sample. Only then is the
  * rate its capacity. Otherwise a write is late only if it has less time left than the
- * latest entries took. A saturated group cannot measure its latency. Now and then it
- * therefore tries a larger window, and keeps that only if the saturation ends.
+ * latest entries took.
+ *
+ * A group cannot measure its latency while writes wait. If an entry takes longer than
+ * the window explains, the group therefore tries a larger window, and keeps that only
+ * if the wait ends. It does so at once if the rate has fallen, and now and then while
+ * it is saturated.
  *
  * A deadline may be shorter than the log's backlog takes. Such a write is refused when
  * it arrives, which keeps the backlog as short as its clients need it.
@@ -62,16 +66,18 @@ struct write_flow {
     uint64_t latency_ms;
     uint64_t least_ms; /* The same, but an upper bound while no entry has been alone. */
     bool has_times;
-    uint64_t trial_ms; /* A higher latency that is assumed for a trial. */
-    uint64_t calm_ms;  /* When the group was last found not to be saturated. */
+    uint64_t trial_ms;   /* A higher latency that is assumed for a trial. */
+    bool is_early_trial; /* It began before the group was saturated. */
+    uint64_t calm_ms;    /* When the group was last found not to be saturated. */
 
-    uint64_t begin_ms;       /* Of the current sample. */
-    uint64_t bytes;          /* Applied in the current sample. */
-    uint64_t bytes_per_s[3]; /* The latest samples. */
-    uint64_t held_ms;        /* When writes last waited in the queue. */
-    bool is_held;            /* The last attempt to propose left some there. */
-    bool was_always_held;    /* Each attempt in the current sample did. */
-    bool is_saturated;       /* The rate is the group's capacity. */
+    uint64_t begin_ms;         /* Of the current sample. */
+    uint64_t bytes;            /* Applied in the current sample. */
+    uint64_t bytes_per_s[3];   /* The latest samples. */
+    uint64_t peak_bytes_per_s; /* Their maximum, less an eighth per later sample. */
+    uint64_t held_ms;          /* When writes last waited in the queue. */
+    bool is_held;              /* The last attempt to propose left some there. */
+    bool was_always_held;      /* Each attempt in the current sample did. */
+    bool is_saturated;         /* The rate is the group's capacity. */
 
     uint64_t behind_ms; /* Since when committed entries have been waiting; 0: none. */
     bool is_apply_slow;

@@ -28,7 +28,6 @@ enum {
     PUT_EXTRA_BYTES = 200,    /* Headers, the key and the acknowledgment. */
     PART_EXTRA_BYTES = 400,   /* The same for a part of a transaction, with its end. */
     OTHER_BYTES_PER_S = 5000, /* Heartbeats and small puts, on one link or disk. */
-    SLOWDOWN_MS = 50000,      /* Until the leaders have measured the new latency. */
     SQUEEZE_PAUSES = 30,
     SQUEEZE_PAUSE_MS = 800,
     SQUEEZED_BYTES_PER_S = 12000,
@@ -266,7 +265,7 @@ static void plain_run(struct sim *s, struct overload *o)
 static void slowdown_run(struct sim *s, struct overload *o)
 {
     disks_slow(s, o);
-    steady_load_run(s, o, SLOWDOWN_MS);
+    plain_run(s, o);
 }
 
 static void largest_run(struct sim *s, struct overload *o)
@@ -286,7 +285,6 @@ enum demand {
     DEMAND_RECOVERY,   /* Calls may fail during the event. */
     DEMAND_LOCKS,      /* But no lock is lost. */
     DEMAND_CAPACITY,   /* And small puts succeed, and large calls at the capacity. */
-    DEMAND_SUCCESS,    /* All calls after the event succeed. */
     DEMAND_NO_REFUSAL, /* All calls succeed, and none gets BUSY. */
 };
 
@@ -322,7 +320,7 @@ static struct scenario scenario_of(const struct sim *s)
          .demand = DEMAND_NO_REFUSAL},
         {.bottleneck = {"fast disks", nothing_set},
          .event = {"a slowdown", slowdown_run},
-         .demand = DEMAND_SUCCESS},
+         .demand = DEMAND_NO_REFUSAL},
         {.bottleneck = {"narrow links", links_narrow_for_largest},
          .event = {"one value of 1 MiB", largest_run},
          .demand = DEMAND_NO_REFUSAL},
@@ -399,16 +397,16 @@ static void capacity_check(struct sim *s, const struct overload *o)
     served_check(s, o, LOAD_SMALL, o->begin_us, o->end_us);
 }
 
-static void success_check(struct sim *s, const struct overload *o, enum demand demand)
+static void success_check(struct sim *s, const struct overload *o)
 {
     for (enum load_kind kind = 0; kind <= LOAD_LOCK; kind++) {
         struct load_tally t = load_tally(s, kind, 0, s->now_us);
 
-        if (demand == DEMAND_NO_REFUSAL && t.refused > 0) {
+        if (t.refused > 0) {
             judge_fail(&s->judge, JUDGE_ADMISSION, "%s: %u of %u %s get BUSY", o->name,
                        t.refused, t.begun, kind_names[kind]);
         }
-        served_check(s, o, kind, demand == DEMAND_SUCCESS ? o->end_us : 0, s->now_us);
+        served_check(s, o, kind, 0, s->now_us);
     }
 }
 
@@ -418,8 +416,8 @@ static void admission_check(struct sim *s, const struct overload *o, enum demand
 
     if (demand == DEMAND_CAPACITY) {
         capacity_check(s, o);
-    } else if (demand >= DEMAND_SUCCESS) {
-        success_check(s, o, demand);
+    } else if (demand == DEMAND_NO_REFUSAL) {
+        success_check(s, o);
     }
     if (demand != DEMAND_RECOVERY && m.locks_lost > 0) {
         judge_fail(&s->judge, JUDGE_ADMISSION, "%s: %u locks are lost", o->name,
@@ -466,7 +464,7 @@ static void recovery_check(struct sim *s, const struct overload *o, enum demand 
     bool is_round_over;
 
     steady_load_run(s, o, RECOVERY_MS);
-    if (demand < DEMAND_SUCCESS) { /* A round needs fast commits. */
+    if (demand != DEMAND_NO_REFUSAL) { /* A round needs fast commits. */
         partition_round_begin(s);
     }
     steady_load_run(s, o, JUDGED_MS + LOAD_DEADLINE_MS);

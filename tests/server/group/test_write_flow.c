@@ -22,6 +22,7 @@ struct model {
     uint32_t write_ms;   /* The bottleneck takes one write in this time. */
     uint32_t latency_ms; /* Comes on top of that. */
     uint32_t write_bytes, timeout_ms;
+    uint32_t other_bytes; /* The backlog of the node's other groups. */
     bool is_disk;
     bool is_apply; /* Entries commit at once, and the bottleneck is applying them. */
     struct write_flow flow;
@@ -50,7 +51,8 @@ static uint64_t backlog_bytes(void)
 static struct write_flow_load load(void)
 {
     return (struct write_flow_load){.backlog_bytes = backlog_bytes(),
-                                    .node_backlog_bytes = backlog_bytes(),
+                                    .node_backlog_bytes =
+                                        backlog_bytes() + m.other_bytes,
                                     .link_room_bytes = UINT64_MAX};
 }
 
@@ -109,7 +111,8 @@ static void step(uint32_t arrivals)
     while (m.appended < m.count &&
            (room_bytes() > 0 ||
             write_flow_is_small(&m.flow, m.write_bytes, m.appended - m.applied))) {
-        write_flow_appended(&m.flow, m.now_ms, m.appended + 1, backlog_bytes());
+        write_flow_appended(&m.flow, m.now_ms, m.appended + 1,
+                            load().node_backlog_bytes);
         m.free_ms = KV_MAX(m.free_ms, m.now_ms) + m.write_ms;
         m.commit_ms[m.appended++] = m.free_ms + m.latency_ms;
     }
@@ -246,6 +249,24 @@ static void latency_causes_no_refusal(void **state)
     }
 }
 
+/* The other groups notice it first, so that no entry of this one is alone. */
+static void a_sudden_latency_causes_no_refusal(void **state)
+{
+    /* Latency, and the time between writes. */
+    static const uint32_t rows[][2] = {{700, 25}, {1200, 100}, {1600, 300}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        model_start(1, 1);
+        run(6000, rows[i][1]);
+        m.latency_ms = rows[i][0];
+        m.other_bytes = FLOW_NODE_BYTES;
+        run(30000, rows[i][1]);
+        assert_int_equal(m.refused, 0);
+        assert_int_equal(m.too_late, 0);
+    }
+}
+
 static void a_slow_fsync_refuses_no_write_that_has_time_for_two(void **state)
 {
     const struct write_flow_load busy = {.backlog_bytes = 5000,
@@ -329,6 +350,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(refusals_end_with_the_overload),
         cmocka_unit_test(idle_time_between_bursts_is_no_overload),
         cmocka_unit_test(latency_causes_no_refusal),
+        cmocka_unit_test(a_sudden_latency_causes_no_refusal),
         cmocka_unit_test(a_slow_fsync_refuses_no_write_that_has_time_for_two),
         cmocka_unit_test(one_stall_causes_no_refusal),
         cmocka_unit_test(refusals_end_when_a_bottleneck_turns_into_latency),
