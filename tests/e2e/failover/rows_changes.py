@@ -47,7 +47,9 @@ def change(t: Trial, words: list[object], request: list[object], refused_in: tup
         result = t.libkv(error="BAD_REQUEST" if refusal else "", **fields)
         output = f"{result['text']} {result['told']} (level {result['level']})"
     if refusal:
-        matches(output, re.escape(refusal))
+        # kvctl adds the user's cluster to the command that the refusal suggests.
+        own_cluster = r"kvctl\ --context\ \S+\ " if t.row.kind == "kvctl" else r"kvctl\ "
+        matches(output, re.escape(refusal).replace(r"kvctl\ ", own_cluster))
         equal(t.cluster.status()["epoch"], epoch)
         raise RightlyRefused
     return output
