@@ -154,6 +154,7 @@ static void queue_shed(struct group *g)
             queued += req->message.len;
         }
     }
+    g->flow.queue_bytes = queued;
     /* A reply to an internal request may submit another, so none is sent above. */
     while ((req = request_list_pop(&late)) != NULL) {
         late_refuse(g, req, write_flow_time_ms(&g->flow, backlog + queued));

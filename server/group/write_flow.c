@@ -46,6 +46,16 @@ static bool is_slow(const struct write_flow *f)
     return 4 * f->took_ms[0] > 5 * sample_ms(f);
 }
 
+/* Returns true if the recent load queues so much while an entry is in the log. More
+ * than that is an overload, which a larger window would not end. */
+static bool is_usual_load(const struct write_flow *f, uint64_t queue_bytes)
+{
+    /* An entry waits for the fsync before its own. */
+    uint64_t ms = KV_MIN(f->took_ms[0], 2 * (uint64_t)FLOW_LATENCY_MS_MAX);
+
+    return queue_bytes <= f->peak_bytes_per_s * ms / MS_PER_S;
+}
+
 static void trial_begin(struct write_flow *f)
 {
     f->trial_ms = KV_MIN(f->took_ms[0], (uint64_t)FLOW_LATENCY_MS_MAX);
@@ -87,8 +97,7 @@ static void sample_end(struct write_flow *f, uint64_t now_ms)
     f->begin_ms = now_ms;
     f->bytes = 0;
     if (f->is_held && !f->is_saturated && f->trial_ms == 0 && is_slow(f) &&
-        f->bytes_per_s[0] < f->peak_bytes_per_s) {
-        /* More load would have raised the rate, so something has become slower. */
+        is_usual_load(f, f->queue_bytes)) {
         trial_begin(f);
     } else if (f->was_always_held && 4 * f->bytes_per_s[0] < 5 * before) {
         /* A rate that still grew by a quarter would be limited by the window. */
@@ -206,7 +215,10 @@ bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,
 {
     uint64_t ms = KV_MIN(f->took_ms[0], f->took_ms[1]); /* This ignores a stall. */
 
-    if (f->is_saturated || (f->trial_ms > 0 && !f->is_early_trial)) {
+    if (f->is_early_trial && is_usual_load(f, queue_bytes)) {
+        return ms > left_ms;
+    }
+    if (f->is_saturated || f->trial_ms > 0) {
         ms = KV_MAX(ms, write_flow_time_ms(f, log_bytes)) +
              FLOW_QUEUE_PARTS * write_flow_time_ms(f, queue_bytes);
     }

@@ -22,7 +22,7 @@
  *
  * A group cannot measure its latency while writes wait. If an entry takes longer than
  * the window explains, the group therefore tries a larger window, and keeps that only
- * if the wait ends. It does so at once if the rate has fallen, and now and then while
+ * if the wait ends. It does so at once if the load has not grown, and now and then while
  * it is saturated.
  *
  * A deadline may be shorter than the log's backlog takes. Such a write is refused when
@@ -74,6 +74,7 @@ struct write_flow {
     uint64_t bytes;            /* Applied in the current sample. */
     uint64_t bytes_per_s[3];   /* The latest samples. */
     uint64_t peak_bytes_per_s; /* Their maximum, less an eighth per later sample. */
+    uint64_t queue_bytes;      /* Of the writes that wait, as of the latest count. */
     uint64_t held_ms;          /* When writes last waited in the queue. */
     bool is_held;              /* The last attempt to propose left some there. */
     bool was_always_held;      /* Each attempt in the current sample did. */

@@ -79,6 +79,7 @@ static void queue_shed(void)
         }
     }
     m.count = kept;
+    m.flow.queue_bytes = (uint64_t)(kept - m.appended) * m.write_bytes;
 }
 
 static void step(uint32_t arrivals)
