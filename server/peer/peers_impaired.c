@@ -185,12 +185,20 @@ static void comparison_end(struct node *n, struct peer *p)
 static void reference_end(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
+    struct peer *reference;
 
     if (m->reference_test.result != PEER_TEST_PASSED) {
         comparison_end(n, p);
         return;
     }
+    reference = reference_choose(n, p);
+    if (reference == NULL) {
+        return;
+    }
+    /* Only simultaneous tests compare the links. If they share a bottleneck, such as
+     * this node's interface, the first test may have passed in a gap of the load. */
     m->purpose = PEER_TEST_COMPARE;
+    test_begin(n, reference, &m->reference_test, m->demand);
     test_begin(n, p, &m->test, m->demand);
     /* Of two equal links, one may just pass and the other just fail. */
     m->test.failure_ms += m->test.failure_ms / 2;

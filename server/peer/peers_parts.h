@@ -227,7 +227,7 @@ struct peer_test {
 enum peer_test_purpose {
     PEER_TEST_IDLE,
     PEER_TEST_REFERENCE, /* The link has had bad seconds, so another one is tested, */
-    PEER_TEST_COMPARE,   /* and then this one. */
+    PEER_TEST_COMPARE,   /* and then both at the same time. */
     PEER_TEST_CONFIRM,   /* Another node reports its own link to this peer. */
     PEER_TEST_RECHECK,   /* Either end finds the link impaired. */
 };

@@ -178,7 +178,6 @@ static void squeeze_run(struct sim *s, struct overload *o)
 
     memcpy(before, s->bottlenecks, sizeof before);
     links_set(s, (struct sim_bottleneck){.bytes_per_s = SQUEEZED_BYTES_PER_S});
-    s->counts.degraded_faults++;
     for (uint32_t i = 0; i < SQUEEZE_PAUSES; i++) {
         s->nodes[1 + i % s->swarm.nodes].paused_until_us =
             s->now_us + SQUEEZE_PAUSE_MS * 1000;

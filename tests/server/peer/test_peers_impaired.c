@@ -338,6 +338,36 @@ static void overload_on_equal_links_impairs_nothing(void **state)
     assert_int_equal(net_lines(net, "link=impaired"), 0);
 }
 
+static bool is_suspected_link_tested(struct net *unused, void *ctx)
+{
+    (void)unused;
+    (void)ctx;
+    for (uint32_t id = 1; id <= 3; id++) {
+        const struct peers *ps = node(id)->peers;
+
+        for (uint32_t i = 0; i < ps->count; i++) {
+            if (ps->peers[i].impairment.purpose == PEER_TEST_COMPARE) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* As when all links share a bottleneck, and its load comes in waves. */
+static void equal_links_that_narrow_between_two_tests_impair_nothing(void **state)
+{
+    (void)state;
+    cluster_start();
+    net->bytes_per_s = NARROW_BYTES_PER_S;
+    load(6, 1);
+    net->bytes_per_s = 0;
+    assert_true(net_run_until(net, is_suspected_link_tested, NULL, 5000));
+    net->bytes_per_s = NARROW_BYTES_PER_S;
+    load(3, 1);
+    assert_int_equal(net_lines(net, "link=impaired"), 0);
+}
+
 static void narrow_links_between_equal_sites_impair_no_node(void **state)
 {
     (void)state;
@@ -426,6 +456,8 @@ int main(int argc, char **argv)
         cmocka_unit_test_teardown(narrow_links_between_equal_sites_impair_no_node,
                                   teardown),
         cmocka_unit_test_teardown(overload_on_equal_links_impairs_nothing, teardown),
+        cmocka_unit_test_teardown(
+            equal_links_that_narrow_between_two_tests_impair_nothing, teardown),
         cmocka_unit_test_teardown(
             a_distant_node_is_impaired_but_not_a_region_or_equal_distances, teardown),
         cmocka_unit_test_teardown(an_impaired_node_still_completes_a_quorum, teardown),
