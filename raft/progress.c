@@ -59,6 +59,7 @@ void raft_progress_replicate(struct raft_progress *p)
 void raft_progress_snapshot(struct raft_progress *p, uint64_t now_ms)
 {
     progress_move(p, RAFT_PROGRESS_SNAPSHOT);
+    p->catch_up_lag = UINT64_MAX;
     p->snapshot_id = 0;
     p->moved_ms = now_ms;
 }

@@ -67,6 +67,7 @@ struct raft_progress {
     bool is_gone;      /* No write waits for it. */
     struct raft_echo echo;     /* Its stamps: how old its state can be. */
     struct raft_flight flight; /* REPLICATE. */
+    raft_index catch_up_lag;   /* See struct raft_peer_status. */
     /* SNAPSHOT */
     bool state_lost;           /* It needs one whatever its log holds. */
     raft_index snapshot_least; /* state_lost: one that does not end before this. */

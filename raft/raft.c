@@ -295,6 +295,7 @@ void raft_status_get(const struct raft *r, struct raft_status *out)
             .is_silent = p->is_silent,
             .amnesiac = p->amnesiac,
             .is_gone = p->is_gone,
+            .catch_up_lag = p->catch_up_lag,
         };
         if (out->peers[i].in_snapshot && p->snapshot_id != 0) {
             out->peers[i].snapshot_stored = p->offset_acked;

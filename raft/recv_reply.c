@@ -93,6 +93,11 @@ int raft_recv_append_reply(struct raft *r, const struct raft_msg *m)
                p->match >= r->log.base.pos.index) {
         raft_progress_probe(p, p->match + 1);
     }
+    if (p->catch_up_lag != 0 && p->state != RAFT_PROGRESS_SNAPSHOT) {
+        raft_index lag = r->commit - KV_MIN(p->match, r->commit);
+
+        p->catch_up_lag = KV_MIN(p->catch_up_lag, lag);
+    }
     return 0;
 }
 

@@ -528,3 +528,8 @@ raft_index group_snapshot_index(const struct group *g)
     }
     return snapshot->is_made ? snapshot->made.last.pos.index : UINT64_MAX;
 }
+
+uint64_t group_snapshot_bytes(const struct group *g)
+{
+    return g->snapshot_state->made.bytes;
+}

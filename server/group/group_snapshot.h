@@ -19,5 +19,7 @@ bool group_snapshot_is_missing(const struct group *g);
 /* Returns the index at which, or after which, the snapshot for followers ends;
  * UINT64_MAX if there is none. */
 raft_index group_snapshot_index(const struct group *g);
+/* Returns the size of the latest snapshot that was made for followers, or 0. */
+uint64_t group_snapshot_bytes(const struct group *g);
 
 #endif

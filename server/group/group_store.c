@@ -446,6 +446,24 @@ uint32_t group_store_admit(struct group *g, uint32_t max)
 
 /* ---- compaction ---- */
 
+static void marks_remove(struct group_store *store, uint32_t at, uint32_t count)
+{
+    store->marks_count -= count;
+    memmove(&store->marks[at], &store->marks[at + count],
+            (store->marks_count - at) * sizeof store->marks[0]);
+}
+
+/* Removes the marks of compacted entries. The newest mark stays for log_growth(). */
+static void marks_compact(struct group_store *store, raft_index base)
+{
+    uint32_t count = 0;
+
+    while (count + 1 < store->marks_count && store->marks[count].index < base) {
+        count++;
+    }
+    marks_remove(store, 0, count);
+}
+
 void group_compact(struct group *g, const struct raft_base *base)
 {
     struct raft_event ev = {.kind = RAFT_EV_COMPACTED};
@@ -458,21 +476,31 @@ void group_compact(struct group *g, const struct raft_base *base)
         return;
     }
     log_tail_drop(&g->tail, KV_MIN(base->pos.index + 1, g->tail.end));
+    marks_compact(g->store_state, base->pos.index);
     group_log_add(g, &w);
     g->stats.compactions++;
 }
 
+/* Removes the mark whose neighbors are closest, so that the marks stay evenly spread
+ * over a log of any length. */
 void group_store_marks_thin(struct group_store *store)
 {
-    uint32_t keep = 0;
+    struct group_log_mark *marks = store->marks;
+    uint64_t least_bytes = UINT64_MAX;
+    uint32_t at = 1;
 
-    /* Every other mark is as good. */
-    if (store->marks_count >= 4 * step_size(GROUP_LOG_MARKS / 4)) {
-        for (uint32_t i = 1; i < store->marks_count; i += 2) {
-            store->marks[keep++] = store->marks[i];
-        }
-        store->marks_count = keep;
+    if (store->marks_count < 4 * step_size(GROUP_LOG_MARKS / 4)) {
+        return;
     }
+    for (uint32_t i = 1; i + 1 < store->marks_count; i++) {
+        uint64_t bytes = marks[i + 1].bytes - marks[i - 1].bytes;
+
+        if (bytes < least_bytes) {
+            least_bytes = bytes;
+            at = i;
+        }
+    }
+    marks_remove(store, at, 1);
 }
 
 /* Remembers how long the log is at this checkpoint. */
@@ -520,6 +548,12 @@ static raft_index bytes_target(const struct group *g, raft_index base)
     return target;
 }
 
+static bool has_answered(const struct group *g, const struct raft_peer_status *p,
+                         uint64_t within_ms)
+{
+    return p->active_ms != 0 && g->now_ms - p->active_ms < within_ms;
+}
+
 /* Up to here no peer that is up needs the entries. All others can wait for a snapshot
  * until there is space. */
 static raft_index pressed_target(const struct group *g,
@@ -530,26 +564,40 @@ static raft_index pressed_target(const struct group *g,
     for (uint32_t i = 0; i < status->peers_count; i++) {
         const struct raft_peer_status *p = &status->peers[i];
 
-        if (!p->amnesiac && !p->in_snapshot && p->active_ms != 0 &&
-            g->now_ms - p->active_ms < GROUP_LIVE_MS) {
+        if (!p->amnesiac && !p->in_snapshot && has_answered(g, p, GROUP_LIVE_MS)) {
             target = KV_MIN(target, p->match);
         }
     }
     return target;
 }
 
-/* The entry behind which the peer needs the log. While it gets a snapshot, or one is
- * made for it, that is the end of the snapshot; while it is up, the last entry that it
- * holds. UINT64_MAX: it needs nothing. */
-static raft_index needed_behind(const struct group *g, const struct raft_peer_status *p)
+/* Returns the index after which the log is kept for the peer, or UINT64_MAX.
+ *
+ * A peer that is up may lag by GROUP_LAG_FACTOR times the log's usual length. A peer
+ * that catches up also needs all that is written during its snapshot, or each snapshot
+ * would be followed by another. Its lag therefore counts from the smallest one since
+ * the snapshot. Only the bound in bytes, which grows with the state, limits that. */
+static raft_index peer_target(const struct group *g, const struct raft_peer_status *p)
 {
-    if (p->in_snapshot) {
-        return group_snapshot_index(g);
+    raft_index checkpoint = state_checkpoint_base(g->st)->pos.index;
+    raft_index needed = p->in_snapshot ? group_snapshot_index(g) : p->match;
+    raft_index lag = checkpoint - KV_MIN(needed, checkpoint);
+    uint64_t bytes_max = GROUP_LAG_FACTOR * g->options.log_bytes_max;
+
+    if (needed == 0) {
+        return UINT64_MAX;
     }
-    return !p->amnesiac && p->match != 0 && p->active_ms != 0 &&
-                   g->now_ms - p->active_ms < GROUP_LIVE_MS
-               ? p->match
-               : UINT64_MAX;
+    if (p->catch_up_lag != 0 && has_answered(g, p, GROUP_CATCH_UP_SILENT_MS)) {
+        lag -= KV_MIN(lag, p->catch_up_lag);
+        bytes_max += GROUP_CATCH_UP_SNAPSHOTS * group_snapshot_bytes(g);
+    } else if (!p->in_snapshot && (p->amnesiac || !has_answered(g, p, GROUP_LIVE_MS))) {
+        return UINT64_MAX;
+    }
+    if (lag >= (uint64_t)GROUP_LAG_FACTOR * g->options.log_window ||
+        (g->options.log_bytes_max != 0 && bytes_behind(g, needed) > bytes_max)) {
+        return UINT64_MAX;
+    }
+    return needed;
 }
 
 /* Up to where would the store copy entries soon that nobody needs? A leader keeps those
@@ -599,12 +647,11 @@ static raft_index compact_target(const struct group *g,
         return KV_MAX(target, pressed_target(g, status));
     }
     for (uint32_t i = 0; i < status->peers_count; i++) {
-        raft_index needed = needed_behind(g, &status->peers[i]);
+        raft_index needed = peer_target(g, &status->peers[i]);
 
-        if (needed < target && checkpoint - needed < 8ull * g->options.log_window &&
-            (g->options.log_bytes_max == 0 ||
-             bytes_behind(g, needed) <= 8 * g->options.log_bytes_max)) {
-            target = needed;
+        /* The rest of the log is useless to a peer that needs a compacted entry. */
+        if (needed >= base) {
+            target = KV_MIN(target, needed);
         }
     }
     return target;

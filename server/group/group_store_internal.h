@@ -13,6 +13,9 @@ enum {
     GROUP_ANNOUNCE_MS = 5, /* With a round trip: until peers have a new ticket. */
     GROUP_ROW_BYTES = 128, /* Of a delta, about, for a row beyond its request. */
     GROUP_LIVE_MS = 1000,  /* A peer that answered since then is there. */
+    GROUP_CATCH_UP_SILENT_MS = 10000, /* The same for a peer that catches up. */
+    GROUP_LAG_FACTOR = 8, /* Times its usual length, the log is kept for a peer, */
+    GROUP_CATCH_UP_SNAPSHOTS = 2, /* plus so many snapshots' bytes if it catches up. */
     GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
     GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
     GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is quiet. */

@@ -6,6 +6,7 @@
 #include "common/base/arena.h"
 #include "server/cluster/placement.h"
 #include "server/group/group.h"
+#include "server/group/group_snapshot.h"
 #include "server/peer/peers.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/options.h"
@@ -30,6 +31,7 @@ enum {
     LOAD_KEYS = 60,
     TEST_PERCENT_MAX = 50, /* Of the bytes on equal links. */
     LOG_WINDOWS_MAX = 10,  /* Eight for a slow replica, and two until a checkpoint. */
+    LOG_SNAPSHOTS_MAX = 3, /* Two for a replica that catches up, and one to spare. */
     FAR_TRIP_US = 800000,
 };
 
@@ -187,6 +189,24 @@ static void node_degrade(struct sim *s)
     d->askers = faults_coin(s) ? d->askers : d->healthy;
 }
 
+/* Returns true if the applied entries are within the bound for a replica that catches
+ * up after a snapshot. */
+static bool log_fits_catch_up(struct node *n, group_id group,
+                              const struct raft_status *status)
+{
+    uint64_t snapshot_bytes = group_snapshot_bytes(node_group(n, group));
+    uint64_t bytes = 0;
+
+    for (raft_index i = status->base.pos.index + 1; i <= status->applied; i++) {
+        uint32_t size;
+
+        n->store->ops->log_sizes(n->store, group, i, 1, &size);
+        bytes += size;
+    }
+    return snapshot_bytes > 0 && bytes <= LOG_WINDOWS_MAX * n->config.log_bytes_max +
+                                              LOG_SNAPSHOTS_MAX * snapshot_bytes;
+}
+
 /* A replica that never catches up must not make the others keep their logs. */
 static void logs_check(struct sim *s)
 {
@@ -200,7 +220,8 @@ static void logs_check(struct sim *s)
         }
         group_raft_status(node_group(s->nodes[leader].node, group), &status);
         entries = status.applied - status.base.pos.index;
-        if (entries > (uint64_t)LOG_WINDOWS_MAX * s->swarm.log_window) {
+        if (entries > (uint64_t)LOG_WINDOWS_MAX * s->swarm.log_window &&
+            !log_fits_catch_up(s->nodes[leader].node, group, &status)) {
             judge_fail(&s->judge, JUDGE_BOUNDS,
                        "%s: the leader of group %u keeps %" PRIu64 " applied entries",
                        s->degraded->scenario, group, entries);

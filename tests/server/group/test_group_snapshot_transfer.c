@@ -1,5 +1,7 @@
 /* tests/server/group/test_group_snapshot_transfer.c - each step of a snapshot transfer
  * at the sender and the receiver, and the failure of each step. */
+#include "server/group/group_snapshot.h"
+#include "server/group/group_store_internal.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
@@ -540,24 +542,163 @@ static void a_write_that_a_snapshot_covers_is_unknown(void **state)
         "= unknown+2 snapshots_installed+1");
 }
 
-GROUP_TESTS_MAIN("server/group_snapshot_transfer",
-                 TRACE_TEST(a_file_serves_as_long_as_it_is_new_enough),
-                 TRACE_TEST(a_leader_without_a_checkpoint_makes_one_first),
-                 TRACE_TEST(a_file_that_cannot_be_made_or_read_is_made_again),
-                 TRACE_TEST(a_damaged_row_makes_the_sender_step_down),
-                 TRACE_TEST(a_file_that_a_peer_refuses_is_made_again),
-                 TRACE_TEST(a_snapshot_is_installed_step_by_step),
-                 TRACE_TEST(each_failed_step_is_retried),
-                 TRACE_TEST(a_chunk_too_many_is_refused_at_once),
-                 TRACE_TEST(a_mark_that_cannot_be_cleared_halts_the_node),
-                 TRACE_TEST(a_state_that_cannot_be_read_halts_the_node),
-                 TRACE_TEST(a_map_that_cannot_be_read_is_not_announced),
-                 TRACE_TEST(an_install_waits_for_a_checkpoint),
-                 TRACE_TEST(a_snapshot_that_comes_late_is_not_installed),
-                 TRACE_TEST(no_entry_overtakes_a_snapshot_that_waits_for_its_install),
-                 TRACE_TEST(a_snapshot_with_another_hash_than_the_log_halts_the_group),
-                 TRACE_TEST(a_snapshot_with_another_term_than_the_log_halts_the_group),
-                 TRACE_TEST(damage_in_what_was_installed_asks_for_another_snapshot),
-                 TRACE_TEST(entries_after_a_snapshot_stay_if_its_last_one_is_damaged),
-                 TRACE_TEST(a_snapshot_replaces_a_checkpoint_that_met_damage),
-                 TRACE_TEST(a_write_that_a_snapshot_covers_is_unknown))
+/* ---- the log that a receiver needs afterwards ---- */
+
+enum {
+    WINDOW = 4,
+    VALUE_BYTES = 1000,
+    USUAL_ENTRIES = 8 * WINDOW, /* That the leader keeps for any follower. */
+};
+
+static struct raft_status leader_status(void)
+{
+    return status_of(&world->nodes[3]);
+}
+
+/* Commits so many puts, each to one of so many keys. */
+static void values_put(uint32_t count, uint32_t keys)
+{
+    static const uint8_t zeros[VALUE_BYTES];
+    uint32_t observed = id_of(me);
+
+    for (uint32_t i = 0; i < count; i++) {
+        struct request *req;
+        char key[16];
+
+        (void)snprintf(key, sizeof key, "k%u", i % keys);
+        observe(3);
+        req = put(key, NULL);
+        req->rpc.value = kv_bytes(zeros, sizeof zeros);
+        queue(req);
+        observe(observed);
+        settle();
+    }
+}
+
+/* Sends node 2 a snapshot that its disk does not store yet. Returns its index. */
+static raft_index slow_snapshot_begin(void)
+{
+    struct group *leader = world->nodes[3].group;
+
+    leave_behind(2);
+    stubs.state_paused = true;
+    found_out();
+    assert_int_equal(leader->stats.snapshots_made, 1);
+    leader->options.log_window = WINDOW;
+    return group_snapshot_index(leader);
+}
+
+static void one_snapshot_suffices_however_many_entries_follow_it(void **state)
+{
+    (void)state;
+    (void)slow_snapshot_begin();
+    values_put(10 * USUAL_ENTRIES, 1);
+    stubs.state_paused = false;
+    all_are_equal();
+    assert_int_equal(me->group->stats.snapshots_installed, 1);
+
+    values_put(WINDOW, 1);
+    assert_true(leader_status().last.index - leader_status().base.pos.index <=
+                2 * WINDOW);
+}
+
+/* The log has far more checkpoints than marks by then. */
+static void the_log_after_a_snapshot_is_bounded_by_the_size_of_the_state(void **state)
+{
+    enum {
+        KEYS = 500,
+        LOG_BYTES = 4 * VALUE_BYTES
+    };
+    struct group *leader = world->nodes[3].group;
+    uint64_t bytes_max = 8 * LOG_BYTES, begin_bytes;
+    raft_index index;
+
+    (void)state;
+    use_full_steps();
+    stubs.hides_entries = true;
+    values_put(KEYS, KEYS);
+    index = slow_snapshot_begin();
+    for (uint32_t i = 0; i < leader_status().peers_count; i++) {
+        bytes_max += 2 * leader_status().peers[i].snapshot_bytes;
+    }
+    assert_true(bytes_max > 2 * KEYS * VALUE_BYTES);
+    leader->options.log_bytes_max = LOG_BYTES;
+    begin_bytes = leader->log_bytes;
+    while (leader_status().base.pos.index <= index) {
+        assert_true(leader->log_bytes - begin_bytes < bytes_max + bytes_max / 10);
+        values_put(1, 1);
+    }
+    assert_true(leader->log_bytes - begin_bytes > bytes_max);
+}
+
+static void a_receiver_keeps_the_log_only_through_a_short_silence(void **state)
+{
+    raft_index index = slow_snapshot_begin();
+
+    (void)state;
+    world->dropped_from = 2;
+    advance(GROUP_CATCH_UP_SILENT_MS - 2 * HEARTBEAT_MS);
+    values_put(2 * USUAL_ENTRIES, 1);
+    assert_true(leader_status().base.pos.index <= index);
+    advance(2 * HEARTBEAT_MS);
+    values_put(WINDOW, 1);
+    assert_true(leader_status().base.pos.index > index);
+}
+
+/* Returns the last entry that the leader knows node 2 to have. */
+static raft_index receiver_match(void)
+{
+    struct raft_status status = leader_status();
+
+    return KV_MIN(status.peers[0].match, status.peers[1].match);
+}
+
+static void a_receiver_keeps_the_log_until_it_falls_further_behind(void **state)
+{
+    raft_index index = slow_snapshot_begin(), match;
+
+    (void)state;
+    values_put(10 * USUAL_ENTRIES, 1);
+    stubs.state_paused = false;
+    stubs.net_paused = true;
+    while (receiver_match() <= index) {
+        settle();
+        assert_true(fake_deliver(world));
+    }
+    match = receiver_match();
+    assert_true(leader_status().last.index - match > USUAL_ENTRIES);
+    world->dropped_from = 2;
+    resume_network();
+    advance(2 * HEARTBEAT_MS);
+    values_put(USUAL_ENTRIES - 1, 1);
+    assert_true(leader_status().base.pos.index <= match);
+    values_put(WINDOW, 1);
+    assert_true(leader_status().base.pos.index > match);
+}
+
+GROUP_TESTS_MAIN(
+    "server/group_snapshot_transfer",
+    TRACE_TEST(a_file_serves_as_long_as_it_is_new_enough),
+    TRACE_TEST(a_leader_without_a_checkpoint_makes_one_first),
+    TRACE_TEST(a_file_that_cannot_be_made_or_read_is_made_again),
+    TRACE_TEST(a_damaged_row_makes_the_sender_step_down),
+    TRACE_TEST(a_file_that_a_peer_refuses_is_made_again),
+    TRACE_TEST(a_snapshot_is_installed_step_by_step),
+    TRACE_TEST(each_failed_step_is_retried),
+    TRACE_TEST(a_chunk_too_many_is_refused_at_once),
+    TRACE_TEST(a_mark_that_cannot_be_cleared_halts_the_node),
+    TRACE_TEST(a_state_that_cannot_be_read_halts_the_node),
+    TRACE_TEST(a_map_that_cannot_be_read_is_not_announced),
+    TRACE_TEST(an_install_waits_for_a_checkpoint),
+    TRACE_TEST(a_snapshot_that_comes_late_is_not_installed),
+    TRACE_TEST(no_entry_overtakes_a_snapshot_that_waits_for_its_install),
+    TRACE_TEST(a_snapshot_with_another_hash_than_the_log_halts_the_group),
+    TRACE_TEST(a_snapshot_with_another_term_than_the_log_halts_the_group),
+    TRACE_TEST(damage_in_what_was_installed_asks_for_another_snapshot),
+    TRACE_TEST(entries_after_a_snapshot_stay_if_its_last_one_is_damaged),
+    TRACE_TEST(a_snapshot_replaces_a_checkpoint_that_met_damage),
+    TRACE_TEST(a_write_that_a_snapshot_covers_is_unknown),
+    TRACE_TEST(one_snapshot_suffices_however_many_entries_follow_it),
+    TRACE_TEST(the_log_after_a_snapshot_is_bounded_by_the_size_of_the_state),
+    TRACE_TEST(a_receiver_keeps_the_log_only_through_a_short_silence),
+    TRACE_TEST(a_receiver_keeps_the_log_until_it_falls_further_behind))
