@@ -129,6 +129,28 @@ static bool is_ready(struct node *n, group_id group, uint32_t to)
     return false;
 }
 
+static bool path_is_failing(const struct node *n, uint32_t node)
+{
+    return peers_link_is_failing(n, node) && !peers_is_indirect(n, node);
+}
+
+/* Returns true if the paths to all followers are failing. That says nothing against
+ * one of them: this node may have filled the links by leading too many groups. */
+static bool all_paths_are_failing(const struct node *n, group_id group)
+{
+    struct raft_status status;
+
+    group_raft_status(n->groups[group], &status);
+    for (uint32_t i = 0; i < status.peers_count; i++) {
+        uint32_t node = node_of_replica(n, group, status.peers[i].id);
+
+        if (peers_is_responsive(n, node) && !path_is_failing(n, node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Returns the group's home if that node should lead it now instead of this one, or
  * 0. Balance alone is not worth a transfer over a doubtful link. */
 static uint32_t balance_target(struct node *n, group_id group)
@@ -139,7 +161,7 @@ static uint32_t balance_target(struct node *n, group_id group)
     if (home == 0 || home == n->config.id ||
         handover_successor(n, n->groups[group], home) != home ||
         condition_fitness(n, home) != CONDITION_FIT || peers_is_slow(n, home) ||
-        (peers_link_is_failing(n, home) && !peers_is_indirect(n, home))) {
+        (path_is_failing(n, home) && !all_paths_are_failing(n, group))) {
         return 0;
     }
     return is_ready(n, group, home) ? home : 0;
@@ -310,8 +332,13 @@ void balance_tick(struct node *n)
         }
     }
     b->has_goals = b->has_goals && !is_second;
-    b->next_ms =
-        b->has_goals ? n->now_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2) : b->next_ms;
+    if (b->has_goals) {
+        b->next_ms = n->now_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2);
+    } else {
+        /* Only a transfer needs the longer pause of slow commits, which uneven leaders
+         * may be causing. */
+        b->next_ms = KV_MIN(b->next_ms, n->now_ms + BALANCE_EVERY_MS);
+    }
 }
 
 uint64_t balance_deadline_ms(const struct node *n)

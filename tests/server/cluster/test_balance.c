@@ -10,7 +10,7 @@
 #include "common/base/err.h"
 #include "server/cluster/balance.h"
 #include "server/node_parts.h"
-#include "server/peer/peers.h"
+#include "server/peer/peers_parts.h"
 #include "server/cluster/placement.h"
 #include "tests/lib/node_net.h"
 
@@ -320,6 +320,49 @@ static void writes_go_on_meanwhile(void **state)
     net_free(net);
 }
 
+/* Runs while the links from node 1 to the nodes 2 to `last` have late probes. */
+static void run_with_full_links(struct net *net, uint32_t last)
+{
+    for (uint32_t ms = 0; ms < 20000; ms += 10) {
+        for (uint32_t id = 2; id <= last; id++) {
+            peers_find(net->nodes[1].node->peers, id)->probes.history =
+                (struct link_history){{{.is_late = true}, {.is_late = true}}};
+        }
+        net_run_ms(net, 10);
+    }
+}
+
+static void uses_a_full_link_only_if_all_links_are_full(void **state)
+{
+    struct net *net = ready(true);
+
+    (void)state;
+    wish(net, 1, true);
+    net_run_ms(net, 40000);
+    assert_int_equal(led_by(net, 1), GROUPS);
+    net->nodes[1].node->config.wants_to_lead = false;
+    run_with_full_links(net, 2);
+    assert_int_equal(led_by(net, 2), 0);
+    assert_int_equal(led_by(net, 3), GROUPS / 3);
+    run_with_full_links(net, 3);
+    assert_int_equal(misplaced(net), 0);
+    net_free(net);
+}
+
+static void slow_commits_cause_no_pause_without_a_transfer(void **state)
+{
+    struct net *net = ready(true);
+    struct node *n = net->nodes[1].node;
+
+    (void)state;
+    net_run_ms(net, 40000);
+    n->now_ms = balance_deadline_ms(n);
+    n->commit_ms = 2000;
+    balance_tick(n);
+    assert_int_equal(balance_deadline_ms(n), n->now_ms + BALANCE_EVERY_MS);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -334,6 +377,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(begins_one_transfer_a_second_at_most),
         cmocka_unit_test(leaves_a_node_alone_that_is_down),
         cmocka_unit_test(writes_go_on_meanwhile),
+        cmocka_unit_test(uses_a_full_link_only_if_all_links_are_full),
+        cmocka_unit_test(slow_commits_cause_no_pause_without_a_transfer),
     };
 
     if (argc > 1) {
