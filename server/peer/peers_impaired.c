@@ -91,8 +91,15 @@ static bool is_clean(const struct peer *p)
            link_history_is_clean(&p->probes.history);
 }
 
-/* Returns the nearest peer with a clean link, a random one among equals, or NULL. */
-static struct peer *reference_choose(struct node *n, const struct peer *suspected)
+static bool is_working(const struct peer *p)
+{
+    return path_is_direct(p) && !impaired_is_failing(p);
+}
+
+/* Returns the nearest other peer whose link qualifies, a random one among equals, or
+ * NULL. */
+static struct peer *nearest_choose(struct node *n, const struct peer *suspected,
+                                   bool (*qualifies)(const struct peer *p))
 {
     struct peers *ps = n->peers;
     uint64_t best_cost = UINT64_MAX;
@@ -101,7 +108,7 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         uint64_t cost;
 
-        if (p == suspected || !is_clean(p) || !peers_is_responsive(n, p->node)) {
+        if (p == suspected || !qualifies(p) || !peers_is_responsive(n, p->node)) {
             continue;
         }
         cost = path_cost(n, p);
@@ -113,11 +120,28 @@ static struct peer *reference_choose(struct node *n, const struct peer *suspecte
     return best;
 }
 
-/* Lets the impaired links recover as soon as they work. */
-static void holds_end(struct node *n)
+/* Returns the peer to compare with, or NULL. All links of a node in its hold-down time
+ * are marked, and the others may need its report to find the next impaired node. */
+static struct peer *reference_choose(struct node *n, const struct peer *suspected)
+{
+    struct peer *clean = nearest_choose(n, suspected, is_clean);
+
+    if (clean != NULL) {
+        return clean;
+    }
+    return nearest_choose(n, suspected, is_working);
+}
+
+/* Lets the impaired links recover as soon as they work, unless a clean link is left.
+ * A hold-down time would keep the leaders from a repaired node that is now the better
+ * one. */
+static void holds_end(struct node *n, const struct peer *suspected)
 {
     struct peers *ps = n->peers;
 
+    if (nearest_choose(n, suspected, is_clean) != NULL) {
+        return;
+    }
     for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         struct holddown *hold = &p->impairment.hold;
 
@@ -139,10 +163,8 @@ static void comparison_begin(struct node *n, struct peer *p)
     struct peer *reference = reference_choose(n, p);
     struct link_burst burst;
 
-    /* Without a clean link, a hold-down time would hide this fault, and keep the
-     * leaders from a repaired node that is now the better one. */
+    holds_end(n, p);
     if (reference == NULL) {
-        holds_end(n);
         return;
     }
     m->demand = demand_of(n, p);
@@ -246,6 +268,7 @@ static void confirmation_end(struct node *n, struct peer *p)
         m->count = 0;
         m->retry.until_ms = n->now_ms + HOLD_MS_MIN;
     } else {
+        holds_end(n, p);
         /* A demand that is passed on would outlive the fault. */
         impair(n, p, (struct link_demand){0});
     }

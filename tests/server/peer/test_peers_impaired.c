@@ -275,6 +275,27 @@ static void a_narrow_node_is_found_during_the_hold_down_of_another(void **state)
     assert_int_equal(balance_leading(node(2)), 0);
 }
 
+/* Of four nodes, two reports are too few, and the third node has only marked links. */
+static void a_node_in_its_hold_down_reports_a_distant_node(void **state)
+{
+    (void)state;
+    net = net_new(&(struct net_options){.nodes = 4, .groups = 4, .replicas = 3});
+    net_start_ready(net);
+    net_run_ms(net, 13000);
+    net->nodes[1].far_us = 400000;
+    net_run_ms(net, 9000);
+    net->nodes[1].far_us = 0;
+    for (uint32_t id = 2; id <= 4; id++) {
+        peers_find(node(id)->peers, 1)->impairment.hold.until_ms += 80000;
+        peers_find(node(id)->peers, 1)->impairment.hold.hold_ms = 80000;
+    }
+    net_run_ms(net, 10000);
+    assert_true(peers_node_is_impaired(node(3), 1));
+    net->nodes[2].far_us = 400000;
+    net_run_ms(net, 9000);
+    assert_true(peers_node_is_impaired(node(3), 2));
+}
+
 static bool link_is_direct(struct net *unused, void *ctx)
 {
     (void)unused;
@@ -444,6 +465,8 @@ int main(int argc, char **argv)
             teardown),
         cmocka_unit_test_teardown(a_lasting_fault_is_no_relapse, teardown),
         cmocka_unit_test_teardown(a_repaired_link_returns_under_load, teardown),
+        cmocka_unit_test_teardown(a_node_in_its_hold_down_reports_a_distant_node,
+                                  teardown),
         cmocka_unit_test_teardown(
             a_narrow_node_is_found_during_the_hold_down_of_another, teardown),
         cmocka_unit_test_teardown(
