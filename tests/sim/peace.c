@@ -185,6 +185,12 @@ static bool is_harmed(const struct sim *s, uint32_t node, uint32_t group)
     return stats.state_lost || status.impaired;
 }
 
+static bool lacks_state(const struct sim *s, uint32_t node, uint32_t group)
+{
+    return s->nodes[node].disk != NULL &&
+           mem_store_lacks_state(s->nodes[node].disk, group);
+}
+
 static bool can_vote(const struct sim *s, const struct peace *p, uint32_t node,
                      uint32_t group)
 {
@@ -192,47 +198,64 @@ static bool can_vote(const struct sim *s, const struct peace *p, uint32_t node,
         return false;
     }
     /* The fault lose_state leaves a state from which the others must be repaired. */
-    if (s->nodes[node].disk != NULL &&
-        mem_store_lacks_state(s->nodes[node].disk, group)) {
+    if (lacks_state(s, node, group)) {
         return true;
     }
     return s->nodes[node].node->map_known && !is_harmed(s, node, group);
 }
 
-static uint32_t voters_in(const struct sim *s, const struct peace *p, uint32_t group,
-                          const raft_id *ids, uint32_t count)
+/* All zero if the node has not opened the group. */
+static struct raft_status log_status(const struct sim *s, uint32_t node, uint32_t group)
 {
-    uint32_t n = 0;
+    struct group *g = wanted_group(s->nodes[node].node, group);
+    struct raft_status status = {0};
 
-    for (uint32_t i = 0; i < count; i++) {
-        n += can_vote(s, p, disks_node(s, ids[i]), group);
+    if (g != NULL) {
+        group_raft_status(g, &status);
     }
-    return n;
+    return status;
 }
 
-/* The others cannot be repaired while the last voter with a state is left out. */
+/* Returns true if a voter has a state, and a log that reaches this index. */
 static bool has_a_state(const struct sim *s, const struct peace *p, uint32_t group,
-                        const struct raft_config *c)
+                        const struct raft_config *c, raft_index index)
 {
     for (uint32_t i = 0; i < c->voters_count; i++) {
         uint32_t node = disks_node(s, c->voters[i]);
 
-        if (can_vote(s, p, node, group) &&
-            (s->nodes[node].disk == NULL ||
-             !mem_store_lacks_state(s->nodes[node].disk, group))) {
+        if (can_vote(s, p, node, group) && !lacks_state(s, node, group) &&
+            log_status(s, node, group).last.index >= index) {
             return true;
         }
     }
     return false;
 }
 
+/* A voter without a state can pass on only its log. It elects no one while the last
+ * state that reaches that log is left out. */
+static uint32_t voters_in(const struct sim *s, const struct peace *p, uint32_t group,
+                          const struct raft_config *c, const raft_id *ids,
+                          uint32_t count)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t node = disks_node(s, ids[i]);
+
+        n += can_vote(s, p, node, group) &&
+             (!lacks_state(s, node, group) ||
+              has_a_state(s, p, group, c, log_status(s, node, group).base.pos.index));
+    }
+    return n;
+}
+
 static bool has_quorums(const struct sim *s, const struct peace *p, uint32_t group,
                         const struct raft_config *c)
 {
-    uint32_t now = voters_in(s, p, group, c->voters, c->voters_count);
-    uint32_t old = voters_in(s, p, group, c->voters_old, c->voters_old_count);
+    uint32_t now = voters_in(s, p, group, c, c->voters, c->voters_count);
+    uint32_t old = voters_in(s, p, group, c, c->voters_old, c->voters_old_count);
 
-    return has_a_state(s, p, group, c) && now >= raft_quorum_w(c) &&
+    return c->voters_count > 0 && now >= raft_quorum_w(c) &&
            (c->voters_old_count == 0 || old >= raft_quorum_w_old(c));
 }
 
