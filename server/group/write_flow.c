@@ -16,7 +16,8 @@ static uint64_t rate_of(const struct write_flow *f)
         return median;
     }
     if (f->is_early_trial) {
-        return f->peak_bytes_per_s; /* The old window has lowered the samples. */
+        /* The old window may have lowered the samples, but so may a bottleneck. */
+        return KV_MIN(f->peak_bytes_per_s, 2 * KV_MAX(median, r[0]));
     }
     return KV_MAX(median, r[0]);
 }
@@ -50,10 +51,16 @@ static bool is_slow(const struct write_flow *f)
  * than that is an overload, which a larger window would not end. */
 static bool is_usual_load(const struct write_flow *f, uint64_t queue_bytes)
 {
-    /* An entry waits for the fsync before its own. */
-    uint64_t ms = KV_MIN(f->took_ms[0], 2 * (uint64_t)FLOW_LATENCY_MS_MAX);
+    uint64_t usual_bytes = f->peak_bytes_per_s * f->took_ms[0] / MS_PER_S;
 
-    return queue_bytes <= f->peak_bytes_per_s * ms / MS_PER_S;
+    /* The margin is for the variation of the arrivals. */
+    return queue_bytes <= usual_bytes * 3 / 2 + FLOW_NODE_BYTES / 2;
+}
+
+static bool may_try_early(const struct write_flow *f)
+{
+    return f->is_held && !f->is_saturated && f->trial_ms == 0 && is_slow(f) &&
+           f->took_ms[0] <= FLOW_EARLY_TOOK_MS_MAX && is_usual_load(f, f->queue_bytes);
 }
 
 static void trial_begin(struct write_flow *f)
@@ -93,11 +100,16 @@ static void sample_end(struct write_flow *f, uint64_t now_ms)
     f->bytes_per_s[2] = f->bytes_per_s[1];
     f->bytes_per_s[1] = f->bytes_per_s[0];
     f->bytes_per_s[0] = f->bytes * MS_PER_S / (now_ms - f->begin_ms);
-    f->peak_bytes_per_s = KV_MAX(f->bytes_per_s[0], f->peak_bytes_per_s * 7 / 8);
+    /* Only a wait hides the load, so older samples count only then. */
+    if (f->held_ms < f->begin_ms) {
+        f->peak_bytes_per_s = before;
+    } else {
+        f->peak_bytes_per_s = f->peak_bytes_per_s * 7 / 8;
+    }
+    f->peak_bytes_per_s = KV_MAX(f->peak_bytes_per_s, f->bytes_per_s[0]);
     f->begin_ms = now_ms;
     f->bytes = 0;
-    if (f->is_held && !f->is_saturated && f->trial_ms == 0 && is_slow(f) &&
-        is_usual_load(f, f->queue_bytes)) {
+    if (may_try_early(f)) {
         trial_begin(f);
     } else if (f->was_always_held && 4 * f->bytes_per_s[0] < 5 * before) {
         /* A rate that still grew by a quarter would be limited by the window. */
@@ -127,8 +139,19 @@ void write_flow_applied(struct write_flow *f, uint64_t now_ms, uint64_t applied_
 
 void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
 {
-    if (!f->is_held && now_ms >= f->held_ms + sample_ms(f)) {
-        /* Nothing has waited for a sample's time, which also confirms a trial. */
+    /* A bottleneck needs more than one sample to fill the window of an early trial. */
+    uint64_t calm_ms = f->is_early_trial ? 2 * sample_ms(f) : sample_ms(f);
+
+    if (f->is_early_trial && f->timed_index != 0 &&
+        now_ms > f->timed_ms + FLOW_EARLY_TOOK_MS_MAX) {
+        /* Latency does not grow with the backlog, so the capacity has fallen. */
+        f->trial_ms = 0;
+        f->is_early_trial = false;
+        f->is_saturated = true;
+        f->held_ms = now_ms;
+    }
+    if (!f->is_held && now_ms >= f->held_ms + calm_ms) {
+        /* Nothing has waited for that time, which also confirms a trial. */
         f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
         f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
         f->trial_ms = 0;

@@ -22,7 +22,7 @@
  *
  * A group cannot measure its latency while writes wait. If an entry takes longer than
  * the window explains, the group therefore tries a larger window, and keeps that only
- * if the wait ends. It does so at once if the load has not grown, and now and then while
+ * if the wait ends. It does so early if the load has not grown, and now and then while
  * it is saturated.
  *
  * A deadline may be shorter than the log's backlog takes. Such a write is refused when
@@ -43,6 +43,8 @@ enum {
     FLOW_LATENCY_MS_MAX = 1000, /* A sample is within half of the default deadline. */
     FLOW_ALONE_MS = 100,        /* A backlog of so much work counts as none. */
     FLOW_TRIAL_MS = 20000,      /* Of saturation, before a larger window is tried. */
+    /* The most that latency explains. An entry waits for the fsync before its own. */
+    FLOW_EARLY_TOOK_MS_MAX = 2 * FLOW_LATENCY_MS_MAX,
     /* A group with a smaller backlog always appends, whatever the other groups do. */
     FLOW_FREE_BYTES = 16 * 1024,
     FLOW_SMALL_BYTES = 1024,
@@ -73,7 +75,7 @@ struct write_flow {
     uint64_t begin_ms;         /* Of the current sample. */
     uint64_t bytes;            /* Applied in the current sample. */
     uint64_t bytes_per_s[3];   /* The latest samples. */
-    uint64_t peak_bytes_per_s; /* Their maximum, less an eighth per later sample. */
+    uint64_t peak_bytes_per_s; /* The load, which writes that wait hide from them. */
     uint64_t queue_bytes;      /* Of the writes that wait, as of the latest count. */
     uint64_t held_ms;          /* When writes last waited in the queue. */
     bool is_held;              /* The last attempt to propose left some there. */

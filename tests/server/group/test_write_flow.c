@@ -268,6 +268,31 @@ static void a_sudden_latency_causes_no_refusal(void **state)
     }
 }
 
+static void a_capacity_that_falls_is_not_taken_for_latency(void **state)
+{
+    static const struct {
+        uint32_t calm_ms, calm_every_ms; /* After a burst on a fast disk. */
+        uint32_t write_ms, every_ms;     /* From then on. */
+    } rows[] = {
+        {2000, 250, 100, 10},   {5000, 250, 100, 50}, {5000, 250, 100, 10},
+        {30000, 5000, 100, 10}, {6000, 40, 120, 40},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t capacity = 30000 / rows[i].write_ms;
+
+        model_start(1, 1);
+        m.is_disk = true;
+        run(3000, 2);
+        run(rows[i].calm_ms, rows[i].calm_every_ms);
+        m.write_ms = rows[i].write_ms;
+        m.in_time = 0;
+        run(30000, rows[i].every_ms);
+        assert_in_range(m.in_time, capacity * 8 / 10, capacity);
+    }
+}
+
 static void a_slow_fsync_refuses_no_write_that_has_time_for_two(void **state)
 {
     const struct write_flow_load busy = {.backlog_bytes = 5000,
@@ -352,6 +377,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(idle_time_between_bursts_is_no_overload),
         cmocka_unit_test(latency_causes_no_refusal),
         cmocka_unit_test(a_sudden_latency_causes_no_refusal),
+        cmocka_unit_test(a_capacity_that_falls_is_not_taken_for_latency),
         cmocka_unit_test(a_slow_fsync_refuses_no_write_that_has_time_for_two),
         cmocka_unit_test(one_stall_causes_no_refusal),
         cmocka_unit_test(refusals_end_when_a_bottleneck_turns_into_latency),
