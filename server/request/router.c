@@ -278,20 +278,35 @@ static struct kv_bytes forward_message(struct node *n, const struct request *req
 
 /* A write waits for room on a link as long as it could wait in its leader's queue. A
  * large one waits only briefly for a leader that is refusing writes anyway. */
+static uint64_t link_patience_ms(const struct node *n, const struct request *req,
+                                 uint32_t leader)
+{
+    uint64_t ms = (req->deadline_ms - req->link_full_ms) / FLOW_QUEUE_PARTS;
+
+    if (!req->is_part && req->message.len > FLOW_SMALL_BYTES &&
+        peers_is_overloaded(n, leader)) {
+        return KV_MIN(ms, (uint64_t)ROUTER_OVERLOADED_WAIT_MS);
+    }
+    return ms;
+}
+
+/* A write must be overdue before it is refused, or it could never pass a full link. */
+static bool is_overdue(const struct node *n, const struct request *req, uint32_t leader)
+{
+    return req->link_full_ms != 0 &&
+           n->now_ms - req->link_full_ms >= KV_MIN(link_patience_ms(n, req, leader) / 2,
+                                                   (uint64_t)ROUTER_OVERDUE_MS);
+}
+
 static void link_await(struct node *n, struct request *req, uint32_t leader)
 {
-    uint64_t waited_ms, patience_ms;
+    uint64_t waited_ms;
 
     if (req->link_full_ms == 0) {
         req->link_full_ms = n->now_ms;
     }
     waited_ms = n->now_ms - req->link_full_ms;
-    patience_ms = (req->deadline_ms - req->link_full_ms) / FLOW_QUEUE_PARTS;
-    if (!req->is_part && req->message.len > FLOW_SMALL_BYTES &&
-        peers_is_overloaded(n, leader)) {
-        patience_ms = KV_MIN(patience_ms, (uint64_t)ROUTER_OVERLOADED_WAIT_MS);
-    }
-    if (admission_may_be_late(req) && waited_ms > patience_ms) {
+    if (admission_may_be_late(req) && waited_ms > link_patience_ms(n, req, leader)) {
         admission_reply_late(req, waited_ms,
                              "group %u: the link to its leader, node %u, is full; "
                              "write less, or use a longer timeout",
@@ -309,8 +324,7 @@ static bool link_admits(struct node *n, const struct request *req, uint32_t lead
 
     if (req->is_part) {
         rank = PEERS_FORWARD_PART;
-    } else if (req->link_full_ms != 0 &&
-               n->now_ms >= req->link_full_ms + ROUTER_OVERDUE_MS) {
+    } else if (is_overdue(n, req, leader)) {
         rank = PEERS_FORWARD_OVERDUE;
     }
     return peers_forward_admit(n, leader, req->message.len, rank);

@@ -134,14 +134,14 @@ static void a_full_link_takes_small_writes_and_few_large_ones(void **state)
     (void)state;
     net->link_queued = PEERS_WINDOW_BYTES / 2;
     assert_int_equal(net_put(net, other, key_of_group(net, 1), "1"), 0);
-    incr(&q, key_of_group(net, 1), 900);
+    incr(&q, key_of_group(net, 1), 600); /* Too short for the usual wait. */
     q.method = RPC_KV_PUT;
     q.value = kv_bytes(value, sizeof value);
     assert_int_equal(call(net, other, &q, text), 0); /* It uses up the share. */
     begin_us = net->now_us;
     assert_int_equal(call(net, other, &q, text), KV_EBUSY);
     assert_non_null(strstr(text, "the link to its leader"));
-    assert_in_range(net->now_us - begin_us, 300000, 400000);
+    assert_in_range(net->now_us - begin_us, 200000, 300000);
     assert_int_equal(f.seen[other][PEER_FORWARD], 2);
     net->link_queued = 0;
     assert_int_equal(call(net, other, &q, text), 0);
