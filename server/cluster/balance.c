@@ -134,21 +134,27 @@ static bool path_is_failing(const struct node *n, uint32_t node)
     return peers_link_is_failing(n, node) && !peers_is_indirect(n, node);
 }
 
-/* Returns true if the paths to all followers are failing. That says nothing against
- * one of them: this node may have filled the links by leading too many groups. */
+/* Returns true if several followers respond, and the paths to all of them are failing.
+ * That says nothing against one of them: this node may have filled the links by leading
+ * too many groups. */
 static bool all_paths_are_failing(const struct node *n, group_id group)
 {
     struct raft_status status;
+    uint32_t failing_count = 0;
 
     group_raft_status(n->groups[group], &status);
     for (uint32_t i = 0; i < status.peers_count; i++) {
         uint32_t node = node_of_replica(n, group, status.peers[i].id);
 
-        if (peers_is_responsive(n, node) && !path_is_failing(n, node)) {
+        if (!peers_is_responsive(n, node)) {
+            continue;
+        }
+        if (!path_is_failing(n, node)) {
             return false;
         }
+        failing_count++;
     }
-    return true;
+    return failing_count >= 2;
 }
 
 /* Returns the group's home if that node should lead it now instead of this one, or

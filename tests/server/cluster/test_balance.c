@@ -349,6 +349,21 @@ static void uses_a_full_link_only_if_all_links_are_full(void **state)
     net_free(net);
 }
 
+static void uses_no_full_link_to_the_only_follower_that_is_up(void **state)
+{
+    struct net *net = ready(true);
+
+    (void)state;
+    wish(net, 1, true);
+    net_run_ms(net, 40000);
+    net_kill(net, 3);
+    net_run_ms(net, 10000);
+    net->nodes[1].node->config.wants_to_lead = false;
+    run_with_full_links(net, 2);
+    assert_int_equal(led_by(net, 1), GROUPS);
+    net_free(net);
+}
+
 static void slow_commits_cause_no_pause_without_a_transfer(void **state)
 {
     struct net *net = ready(true);
@@ -378,6 +393,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(leaves_a_node_alone_that_is_down),
         cmocka_unit_test(writes_go_on_meanwhile),
         cmocka_unit_test(uses_a_full_link_only_if_all_links_are_full),
+        cmocka_unit_test(uses_no_full_link_to_the_only_follower_that_is_up),
         cmocka_unit_test(slow_commits_cause_no_pause_without_a_transfer),
     };
 
