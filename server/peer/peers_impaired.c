@@ -208,13 +208,15 @@ static void reference_end(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
     struct peer *reference;
+    struct link_burst burst;
 
     if (m->reference_test.result != PEER_TEST_PASSED) {
         comparison_end(n, p);
         return;
     }
     reference = reference_choose(n, p);
-    if (reference == NULL) {
+    if (reference == NULL ||
+        !link_burst_of(m->demand, probe_distance_ms(n, reference), &burst)) {
         return;
     }
     /* Only simultaneous tests compare the links. If they share a bottleneck, such as
