@@ -189,22 +189,26 @@ static void node_degrade(struct sim *s)
     d->askers = faults_coin(s) ? d->askers : d->healthy;
 }
 
-/* Returns true if the applied entries are within the bound for a replica that catches
- * up after a snapshot. */
+/* Returns true if a replica catches up after a snapshot, and the applied entries are
+ * within the bound for that. */
 static bool log_fits_catch_up(struct node *n, group_id group,
                               const struct raft_status *status)
 {
     uint64_t snapshot_bytes = group_snapshot_bytes(node_group(n, group));
     uint64_t bytes = 0;
+    bool is_catching_up = false;
 
+    for (uint32_t i = 0; i < status->peers_count; i++) {
+        is_catching_up = is_catching_up || status->peers[i].catch_up_lag != 0;
+    }
     for (raft_index i = status->base.pos.index + 1; i <= status->applied; i++) {
         uint32_t size;
 
         n->store->ops->log_sizes(n->store, group, i, 1, &size);
         bytes += size;
     }
-    return snapshot_bytes > 0 && bytes <= LOG_WINDOWS_MAX * n->config.log_bytes_max +
-                                              LOG_SNAPSHOTS_MAX * snapshot_bytes;
+    return is_catching_up && bytes <= LOG_WINDOWS_MAX * n->config.log_bytes_max +
+                                          LOG_SNAPSHOTS_MAX * snapshot_bytes;
 }
 
 /* A replica that never catches up must not make the others keep their logs. */
