@@ -342,7 +342,7 @@ struct raft_peer_status {
     uint64_t snapshot_stored; /* in_snapshot: bytes that it has, */
     uint64_t snapshot_bytes;  /* of so many; 0: none is made yet. */
     /* The fewest committed entries that the peer has lacked since it needed a snapshot.
-     * UINT64_MAX until it accepts entries again; 0 if it is not catching up. */
+     * UINT64_MAX until it accepts entries again; 0 once it has lacked none. */
     raft_index catch_up_lag;
 };
 
