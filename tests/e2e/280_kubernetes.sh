@@ -2,9 +2,8 @@
 # tests/e2e/280_kubernetes.sh - the pod commands of ops/kubernetes/ bootstrap, scale, back up and recover a cluster.
 # Tier: ci
 #
-# Each pod is a network namespace on one bridge, all inside the namespace of this script.
-# A hosts file has the names that the headless service would provide, and pod.py mounts
-# the volumes. ../system/kubernetes.sh tests the manifests against an API server.
+# pods.sh runs the pods inside the namespaces of this script. ../system/kubernetes.sh tests the
+# manifests against an API server.
 . "$(dirname "$0")/lib.sh"
 
 tests=$((${KV_TEST_LONG:-0} ? 35 : 19))
@@ -19,69 +18,7 @@ if [ "${KV_TEST_MOUNTNS:-}" != entered ]; then
 fi
 
 must install -D -t "$work/image" "$BIN/kvd" "$BIN/kvctl" ops/kvd.conf
-install -m 644 /dev/null "$work/hosts"
-must mount --bind "$work/hosts" /etc/hosts
-ip link add br0 type bridge
-ip addr add 10.77.0.1/16 dev br0
-ip link set br0 up
-ip link set lo up
-pods=() networks=() addresses=() subnet=0
-has_ipv6=true
-ip addr add fd77::1/64 dev br0 nodad 2> /dev/null || has_ipv6=false
-
-# use_namespace NAME VARIANT ipv4|ipv6|dual: creates the networks of four pods.
-use_namespace() {
-  local i family=$3 setup
-  $has_ipv6 || family=ipv4
-  home=$work/$1 variant=$2 domain=kvd.$1.svc.cluster.local subnet=$((subnet + 1))
-  mkdir -p "$home"/kvd-{join,offline,tls,login}
-  is_unshared() { ! [ "/proc/$1/ns/net" -ef /proc/self/ns/net ]; }
-  for i in 0 1 2 3; do
-    addresses[i]='' setup='ip link set lo up; ip link set eth0 up'
-    if [ "$family" != ipv6 ]; then
-      addresses[i]=10.77.$subnet.1$i setup+="; ip addr add 10.77.$subnet.1$i/16 dev eth0"
-    fi
-    if [ "$family" != ipv4 ]; then
-      addresses[i]+=${addresses[i]:+,}fd77::$subnet:1$i setup+="; ip addr add fd77::$subnet:1$i/64 dev eth0 nodad"
-    fi
-    echo "${addresses[i]%,*} kvd-$i.$domain" >> "$work/hosts"
-    unshare -n sleep 3600 &
-    networks[i]=$!
-    must within 10 is_unshared $!
-    must ip link add "pod$subnet$i" up master br0 type veth peer name eth0 netns $!
-    must nsenter -n -t $! sh -ec "$setup"
-  done
-}
-container() {
-  POD_IPS=${addresses[$1]} exec nsenter -n -t "${networks[$1]}" unshare -m "$python" "$e2e/pod.py" "$variant" "$home" "kvd-$1" "${@:2}"
-}
-in_pod() { (container "$@"); }
-start() {
-  local i
-  for i; do
-    container "$i" > "$home/log$i" 2>&1 &
-    pods[i]=$!
-  done
-}
-stop() {
-  local i
-  for i; do kill "${pods[i]}"; done
-  for i; do wait "${pods[i]}" || return; done
-}
-# each COMMAND POD...
-each() {
-  local i
-  for i in "${@:2}"; do "$1" "$i" || return; done
-}
-# probe POD PATH: like the kubelet, it uses no name. Each address of the pod must answer.
-probe() {
-  local address
-  for address in ${addresses[$1]/,/ }; do
-    [[ $address != *:* ]] || address=[$address]
-    curl -fsSg --noproxy '*' --max-time 60 "http://$address:7412/$2" || return
-  done
-}
-ready() { probe "$1" readyz; }
+. "$e2e/pods.sh"
 lives() { probe "$1" livez; }
 is_offline() { grep 'kept stopped' "$home/log$1" && ! lives "$1"; }
 kvctl() { in_pod 0 kvctl --timeout 1m "$@"; }
@@ -137,7 +74,7 @@ is "the manual's policy admits clients and monitoring from other namespaces" \
 
 # ---- the variants ----
 
-use_namespace shop base ipv4
+use_networks shop base ipv4
 for i in 0 1 2; do echo "10.77.1.1$i kvd-$i.kvd"; done >> "$work/hosts" # The resolver's search path.
 start 0
 ok "the first pod is live" within 20 lives 0
@@ -202,7 +139,7 @@ if [ "${KV_TEST_LONG:-0}" = 1 ]; then
   ok "three of four copied volumes serve after --trusted" recover trusted 0 1 2
   must stop 0 1 2
 
-  use_namespace staging base dual
+  use_networks staging base dual
   ok "copies in another namespace serve after --clone" recover cloned 0 1 2 3
   names_only_staging() { kvctl status > "$work/status" && grep kvd-3.kvd.staging "$work/status" && ! grep kvd.shop "$work/status"; }
   is "dual-stack pods serve clients at their second address" hello \
@@ -220,7 +157,7 @@ else
   must stop 0 1 2 3
 fi
 
-use_namespace vault tls ipv6
+use_networks vault tls ipv6
 # add_certificate POD NODE
 add_certificate() {
   cp "$work/prod/node$2/ca.crt" "$home/kvd-tls/" &&
