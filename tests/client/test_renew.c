@@ -157,6 +157,33 @@ static void an_older_cluster_gets_one_keepalive_per_lease(void **state)
     assert_int_equal(renew(c, &r), LEASES);
 }
 
+static void says_new_release_at_old_level(struct buf *b, const struct rpc_request *q)
+{
+    rpc_reply_hello(b, q->msgid, &(struct rpc_at){.node = 1},
+                    &(struct rpc_hello){.server = kv_bytes_str("kvd"),
+                                        .version = kv_bytes_str(KV_VERSION_STRING),
+                                        .proto = RPC_PROTO,
+                                        .level = LEVEL_MIN - 1});
+}
+
+/* Such a node may be unable to raise the level, while those of 0.7.0 serve. */
+static void a_new_node_below_level_18_enables_no_batches(void **state)
+{
+    struct cluster *c = *state;
+    struct renewing r;
+
+    for (uint32_t i = 0; i < NODES; i++) {
+        fake_server_script(c->servers[i],
+                           (struct fake_step){.method = RPC_HELLO,
+                                              .action = FAKE_SAYS,
+                                              .says = says_new_release_at_old_level,
+                                              .times = FAKE_FOREVER});
+    }
+    cluster_prepare(c, LEVEL_MIN - 1);
+    leases_init(&r, "{t}", 2);
+    assert_int_equal(renew(c, &r), LEASES);
+}
+
 static void freeing_the_client_fails_every_lease(void **state)
 {
     struct cluster *c = *state;
@@ -200,6 +227,7 @@ int main(int argc, char **argv)
         WITH_CLUSTER(a_batch_has_one_group_17_leases_and_less_than_a_kib),
         WITH_CLUSTER(no_lease_affects_the_result_of_another),
         WITH_CLUSTER(an_older_cluster_gets_one_keepalive_per_lease),
+        WITH_CLUSTER(a_new_node_below_level_18_enables_no_batches),
         WITH_CLUSTER(freeing_the_client_fails_every_lease),
         WITH_CLUSTER(invalid_leases_are_refused),
     };

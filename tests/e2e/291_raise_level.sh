@@ -9,7 +9,7 @@
 . "$e2e/patient.sh"
 set -o pipefail
 KV_TEST_RELEASES="0.6.0 0.7.0" released_or_skip
-plan 48
+plan 51
 v6=${release_bin[0.6.0]} v7=${release_bin[0.7.0]} new=$BIN
 KVD_ARGS="--journal-bytes 8M --reserve-bytes 1M"
 export NGROUPS=3
@@ -190,6 +190,21 @@ for start in at_1 at_17 at_17_with_tls; do
   ok "none has failed" none_has_failed
   ok "the level stays 18" has_level 18 1 2 3
 done
+
+# A new node that is cut off cannot raise the level, but clients still connect to it.
+must begin_at_17
+NODE=1 must cluster partition
+must restart "$new" 1
+must within 30 has_level 17 1
+: > "$work/acked"
+load_begin --writers 2
+ok "a current client writes while the raise is blocked" load_goes_on
+must has_level 17 1 2 3
+must cluster heal
+ok "the level rises when the node is connected again" within 30 has_level 18 1 2 3
+must load_goes_on
+must load_end
+ok "no write is lost" load verify
 
 must begin_at_17
 must within 30 order
