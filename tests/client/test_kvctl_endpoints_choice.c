@@ -131,6 +131,37 @@ static void sources_apply_in_order_of_precedence(void **state)
     part_says(box, first, "status", "");
 }
 
+static void an_unreadable_current_context_selects_no_other_cluster(void **state)
+{
+    struct box *box = *state;
+
+    contexts_make();
+    file_create("kvd.conf", "id = 3\n");
+    variable_set("KVD_CONF", "kvd.conf");
+    file_create("config/kvctl/.current", "\xff\xfes");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: cannot read the current context from BOX/config/kvctl/.current: "
+        "it is UTF-16; save it as UTF-8 text. To choose one: kvctl context NAME\n"
+        "= 7\n");
+    part_says(box, chosen, "status --context plain",
+              "| p:3 from BOX/config/kvctl/plain/url\n"
+              "| context plain, directory -, secret ''\n"
+              "| KVCTL_CONTEXT=plain KVCTL_ENDPOINTS\n");
+
+    assert_int_equal(unlink("config/kvctl/.current"), 0);
+    file_create("config/kvctl/.current/file", "");
+    file_create("cluster/endpoints", "l:4\n");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: cannot read the current context from BOX/config/kvctl/.current: "
+        "Is a directory. To choose one: kvctl context NAME\n"
+        "= 7\n");
+    part_says(box, chosen, "status --context none",
+              "| l:4 from ./cluster/endpoints\n"
+              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=l:4\n");
+}
+
 static void a_context_gives_its_login_to_its_own_nodes_only(void **state)
 {
     struct box *box = *state;
@@ -399,6 +430,7 @@ static void reports_invalid_endpoints(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_TRANSCRIPT(sources_apply_in_order_of_precedence),
+    WITH_TRANSCRIPT(an_unreadable_current_context_selects_no_other_cluster),
     WITH_TRANSCRIPT(a_context_gives_its_login_to_its_own_nodes_only),
     WITH_TRANSCRIPT(a_secret_comes_from_the_option_the_url_or_the_context),
     WITH_TRANSCRIPT(reaches_the_local_node_through_its_settings),

@@ -306,6 +306,28 @@ int context_dir(struct ctl *ctl, const char *name, const char **out)
     return CTL_OK;
 }
 
+int context_current_check(struct ctl *ctl)
+{
+    const char *home = context_home(ctl);
+    const char *path, *cause = NULL;
+
+    if (home == NULL) {
+        return CTL_OK;
+    }
+    path = ctl_text(ctl, "%s/.current", home);
+    /* A service may inherit a HOME that it cannot search. It has no contexts then. */
+    if (!file_exists(ctl, home, ".current")) {
+        return CTL_OK;
+    }
+    if (context_file_text(ctl, path, &cause) != NULL) {
+        return CTL_OK;
+    }
+    return ctl_fail(CTL_DATA,
+                    "cannot read the current context from %s: %s. To choose one: kvctl "
+                    "context NAME",
+                    path, cause);
+}
+
 const char *context_current(struct ctl *ctl)
 {
     const char *home = context_home(ctl);

@@ -41,6 +41,9 @@ int context_certificates_check(struct ctl *ctl);
 const char *context_home(struct ctl *ctl);
 /* Sets *out to the context's directory, which need not exist. */
 int context_dir(struct ctl *ctl, const char *name, const char **out);
+/* Fails with a message if the file that names the current context exists, but cannot be
+ * read. context_current() then returns NULL. */
+int context_current_check(struct ctl *ctl);
 /* Returns the name of the current context, or NULL. */
 const char *context_current(struct ctl *ctl);
 /* Creates context_home() and its parents. */

@@ -458,6 +458,14 @@ static int default_take(struct ctl *ctl, bool takes_current)
             CTL_USAGE, "unknown environment variable %s; did you mean KVCTL_ENDPOINTS?",
             mistyped);
     }
+    if (takes_current && current == NULL) {
+        /* The other sources may name another cluster than the user has chosen. */
+        int status = context_current_check(ctl);
+
+        if (status != CTL_OK) {
+            return status;
+        }
+    }
     local_hosts = local_read(ctl);
     if (local_hosts != NULL && current != NULL) {
         return current_beside_local_take(ctl, current, local_hosts);
