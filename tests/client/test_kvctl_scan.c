@@ -5,6 +5,7 @@
 
 #include "client/kvctl/core/memory.h"
 #include "client/kvctl/core/scan.h"
+#include "rpc/event.h"
 #include "rpc/reply.h"
 
 enum {
@@ -81,11 +82,42 @@ static void ranges_continue_after_the_longest_keys(void **state)
     }
 }
 
+/* Without --level, an export of several pages ends with a mark from its watch. */
+static void watch_answer(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_at at = {.group = 1, .node = 1, .term = 3, .rev = 1};
+    uint64_t watch = (uint64_t)q->msgid + 1;
+    struct rpc_event_writer w;
+
+    rpc_reply_watch(b, q->msgid, &at, watch, q->options.pos);
+    if (q->options.mark_now) {
+        rpc_event_begin(&w, b, watch);
+        rpc_event_add(&w, &(struct rpc_event){.type = RPC_EVENT_MARK});
+        rpc_event_end(&w, q->options.pos);
+    }
+}
+
+/* The watch begins at the client's session token, which needs a cluster id. */
+static void marks_script(struct box *box)
+{
+    struct map *map = fake_server_map(&box->server, 1, 1, 1);
+
+    fake_server_set_map(box->server, map, (const uint32_t[]){1});
+    kv_mem_free(map);
+    fake_server_script(box->server, (struct fake_step){.method = RPC_KV_WATCH,
+                                                       .action = FAKE_SAYS,
+                                                       .says = watch_answer,
+                                                       .times = FAKE_FOREVER});
+}
+
 static void exports_go_on_where_they_ended(void **state)
 {
     struct box *box = *state;
 
     fill(box);
+    marks_script(box);
+    assert_int_equal(run_on(box, "export p", RPC_KV_RANGE), KEYS);
+    assert_null(strstr(box->err, "not one point in time"));
     assert_int_equal(run_on(box, "export p --level session", RPC_KV_RANGE), KEYS);
 }
 
@@ -107,12 +139,14 @@ static void the_timeout_applies_to_each_page(void **state)
         enum rpc_method method;
     } rows[] = {{"range", RPC_KV_RANGE},
                 {"range -o json", RPC_KV_RANGE},
+                {"export", RPC_KV_RANGE},
                 {"export --level session", RPC_KV_RANGE},
                 {"del --prefix p", RPC_KV_DELRANGE}};
     struct box *box = *state;
 
     fill(box);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        marks_script(box);
         fake_server_script(box->server, (struct fake_step){.method = rows[i].method,
                                                            .action = FAKE_OK_LATE,
                                                            .ms = 2000,
@@ -196,13 +230,14 @@ static void page_answer(struct buf *b, const struct rpc_request *q)
 
 static void memory_does_not_grow_with_a_listing(void **state)
 {
-    static const char *const commands[] = {"range", "range -o json", "range -o table",
-                                           "export --level session",
-                                           "service list web -o json"};
+    static const char *const commands[] = {
+        "range",  "range -o json",          "range -o table",
+        "export", "export --level session", "service list web -o json"};
     struct box *box = *state;
 
     box->runs_here = true;
     ctl_memory_require_for_json(); /* So that kv_mem_held() counts JSON. */
+    marks_script(box);
     fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE,
                                                        .action = FAKE_SAYS,
                                                        .says = page_answer,
