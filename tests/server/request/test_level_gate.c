@@ -45,12 +45,35 @@ static void a_node_without_a_map_cannot_tell(void **state)
                  "cluster map; a majority of the nodes must be up\n");
 }
 
+/* A request that needs no level waits for the map instead. */
+static void the_first_map_decides_what_a_retry_gets(void **state)
+{
+    (void)state;
+    fx.map.level = LEVEL_MIN;
+    start_without_map();
+    ask("kv.touch [a 5]");
+    assert_trace("#1 NO_LEADER the cluster has no map yet; waiting: for the first "
+                 "cluster map; a majority of the nodes must be up\n");
+    ask("kv.get [a {deadline_ms 500}]");
+    assert_trace("");
+    receive_map(1);
+    receive_state(1, 1, 3, 7);
+    receive_state(1, 2, 3, 7);
+    ask("kv.touch [a 5]");
+    assert_trace(
+        "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
+        "link 1 to 3: FORWARD 1 flags=0 left=450 kv.get [a {deadline_ms 500}]\n"
+        "#3 BAD_REQUEST this needs feature level 19, the cluster has 18; run: kvctl "
+        "cluster upgrade\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         CLIENT_TEST(a_client_is_told_the_remedy),
         CLIENT_TEST(a_forwarded_write_is_retried_and_a_read_is_routed),
         CLIENT_TEST(a_node_without_a_map_cannot_tell),
+        CLIENT_TEST(the_first_map_decides_what_a_retry_gets),
     };
 
     return cmocka_run_group_tests_name("server/level_gate", tests, NULL, NULL);
