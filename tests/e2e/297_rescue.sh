@@ -4,7 +4,7 @@
 #
 # Runs the commands of docs/recovery.md verbatim, with DIR substituted.
 . "$(dirname "$0")/lib.sh"
-plan 24
+plan 26
 
 DIR=$CLUSTER_DIR/n1/data
 nodes=3
@@ -43,6 +43,10 @@ ok "the error shows how to make the report" grep -q 'kvd --data-dir DIR --report
 ok "a plan is made" told "kvctl rescue plan"
 cp "$work/ok.out" "$work/said"
 ok "kvctl warns about lost writes" grep -q 'Acknowledged writes that only the lost nodes stored are lost' "$work/said"
+must here iconv -t UTF-16 -o wide plan
+exits "a plan in UTF-16 is refused" 2 here kvd --data-dir "$DIR" --rescue wide
+cp "$work/exits.out" "$work/said"
+ok "the error names the encoding" grep -x 'kvd: --rescue wide: it is UTF-16; save it as UTF-8 text' "$work/said"
 ok "the plan is applied" told "kvd --data-dir DIR --rescue"
 ok "applying it again succeeds" told "kvd --data-dir DIR --rescue"
 
