@@ -802,7 +802,6 @@ bool range_resubmit(struct node *n, struct request *req)
     }
     req->is_part = false;
     req->stages.passed_to = 0;
-    req->stages.is_traced_there = false;
     range_start(req, NULL, kv_bytes(NULL, 0));
     return true;
 }

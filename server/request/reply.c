@@ -473,7 +473,7 @@ bool reply_tail(struct request *req, struct kv_bytes tail)
         if (b != NULL && req->rpc.type == RPC_REQUEST) {
             mark = buf_mark(b);
             rpc_response_join(b, req->rpc.msgid, tail);
-            if (!req->stages.is_traced_there) {
+            if (req->stages.passed_to == 0) { /* Otherwise that node has added it. */
                 encode_trace(b, mark, req);
             }
             if (b->error != 0) {

@@ -97,9 +97,8 @@ struct request_stages {
     uint64_t since_us; /* It has been in `now`. */
     uint32_t us[TRACE_STAGES];
     enum trace_stage now;
-    uint32_t passed_to;   /* The node whose answer it gets, or waits for; 0: none. */
-    bool is_traced_there; /* That node adds the trace, if one was asked for. */
-    bool counts;          /* A client's, of keys, and not meant to wait. */
+    uint32_t passed_to; /* The node whose answer it gets, or waits for; 0: none. */
+    bool counts;        /* A client's, of keys, and not meant to wait. */
 };
 
 /* Hears the end of a request FROM_INTERNAL or FROM_REDIS. */

@@ -127,7 +127,6 @@ static void wait_push(struct node *n, struct request *req, uint32_t list)
     }
     stages_enter(req, TRACE_QUEUE, node_recent_us(n));
     req->stages.passed_to = 0;
-    req->stages.is_traced_there = false;
     request_move(req, REQ_WAITING);
     request_list_push(&r->waiting[list], req);
     r->lists_waiting[list / 64] |= (uint64_t)1 << (list % 64);
@@ -366,7 +365,6 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
     req->sent_forward_id = f.id;
     req->sent_to = leader;
     req->stages.passed_to = leader;
-    req->stages.is_traced_there = true;
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     request_move(req, REQ_FORWARDED);
     request_list_push(&r->forwarded[position], req);
