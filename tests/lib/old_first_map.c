@@ -50,7 +50,7 @@ bool old_first_map_propose(struct node *n, uint32_t level)
     return rc == 0;
 }
 
-static bool has_meta_leader(struct net *net, void *out_leader)
+bool net_has_meta_leader(struct net *net, void *out_leader)
 {
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
         if (net->nodes[id].up && node_leads(net->nodes[id].node, NODE_META_GROUP)) {
@@ -65,7 +65,7 @@ uint32_t net_old_first_map(struct net *net, uint32_t level)
 {
     uint32_t leader = 0;
 
-    KV_ASSERT(net_run_until(net, has_meta_leader, &leader, 20000));
+    KV_ASSERT(net_run_until(net, net_has_meta_leader, &leader, 20000));
     KV_ASSERT(old_first_map_propose(net->nodes[leader].node, level));
     node_turn_end(net->nodes[leader].node);
     return leader;

@@ -10,6 +10,8 @@
  * The node proposes its own only after a commit, so this one comes first. Returns true
  * if it was proposed; the caller then ends the node's event loop iteration. */
 bool old_first_map_propose(struct node *n, uint32_t level);
+/* A condition for net_run_until(). Writes the node's id to a uint32_t. */
+bool net_has_meta_leader(struct net *net, void *out_leader);
 /* Runs a new cluster until `meta` has a leader, which then proposes such a map. Returns
  * that node. */
 uint32_t net_old_first_map(struct net *net, uint32_t level);

@@ -226,6 +226,7 @@ static json_t *report_load(const char *name, json_error_t *error)
     FILE *file = fopen(name, "rb");
     struct buf bytes, text;
     uint8_t block[4096];
+    const char *fault;
     json_t *o = NULL;
     size_t len;
 
@@ -239,9 +240,9 @@ static json_t *report_load(const char *name, json_error_t *error)
         buf_append(&bytes, block, len);
     }
     (void)fclose(file);
-    if (parse_text_fault(buf_bytes(&bytes)) != NULL) {
-        (void)snprintf(error->text, sizeof error->text, "%s",
-                       parse_text_fault(buf_bytes(&bytes)));
+    fault = parse_text_fault(buf_bytes(&bytes));
+    if (fault != NULL) {
+        (void)snprintf(error->text, sizeof error->text, "%s", fault);
     } else if (bytes.error == 0 && parse_decode(buf_bytes(&bytes), &text) &&
                text.error == 0 && text.len > 0) {
         o = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES,

@@ -20,17 +20,6 @@ enum {
     WAIT_MS = 20000
 };
 
-static bool has_meta_leader(struct net *net, void *out_leader)
-{
-    for (uint32_t id = 1; id <= NODES; id++) {
-        if (node_leads(net->nodes[id].node, NODE_META_GROUP)) {
-            *(uint32_t *)out_leader = id;
-            return true;
-        }
-    }
-    return false;
-}
-
 static struct net *cluster_start(void)
 {
     struct net_options o = {.nodes = NODES, .groups = 2, .replicas = NODES};
@@ -72,7 +61,7 @@ static void a_node_that_stops_at_the_bootstrap_does_not_lower_the_level(void **s
     uint32_t leader;
 
     (void)state;
-    assert_true(net_run_until(net, has_meta_leader, &leader, WAIT_MS));
+    assert_true(net_run_until(net, net_has_meta_leader, &leader, WAIT_MS));
     net_kill(net, leader % NODES + 1);
     assert_true(net_run_until(net, net_is_ready, NULL, WAIT_MS));
     assert_int_equal(net->nodes[leader].node->map.level, LEVEL_NEWEST);
