@@ -64,8 +64,7 @@ void group_lock_command(const struct group *g, const struct request *req,
 /* ---- group_lock_attempt.c ---- */
 
 /* Applies attempt_rule_is_ahead() at the leader, which knows the owner's last attempt.
- * Returns false if
- * it has completed or rerouted the request. */
+ * Returns false if it has completed or rerouted the request. */
 bool group_lock_attempt_admit(struct group *g, struct request *req);
 
 /* ---- group_lock_batch.c ---- */

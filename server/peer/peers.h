@@ -116,9 +116,8 @@ struct peers_forward {
     bool is_part;         /* Part of a range: serve only `group`. */
     group_id group;
     enum priority priority;
-    struct kv_bytes request; /* Copied. */
-    /* Of a read in `group`. */
-    struct raft_confirmation confirmation;
+    struct kv_bytes request;               /* Copied. */
+    struct raft_confirmation confirmation; /* Of a read in `group`. */
 };
 KV_MUST_CHECK int peers_forward(struct node *n, const struct peers_forward *f);
 
@@ -133,8 +132,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
 /* Is there room for such an answer? Not when the asking node is gone. */
 bool peers_forward_has_room(const struct node *n, const struct request_asker *to);
 
-/* Sends a READ_INDEX frame. False: there is no
- * link, or too much in it. */
+/* Sends a READ_INDEX frame. Returns false if the link is down or full. */
 struct peer_read_index;
 KV_MUST_CHECK bool peers_read_index(struct node *n, uint32_t node,
                                     const struct peer_read_index *ask);

@@ -56,8 +56,8 @@ enum {
     PEERS_FLAG_OWN_ID = 0x0020,
     PEERS_FLAG_OLDER = 0x0040,    /* The receiver's data folder was further before. */
     PEERS_FLAG_ROLLBACK = 0x0080, /* The sender knows that, and has stored it. */
-    /* The sender has no --replicas. Never set with
-     * PEERS_FLAG_REFUSED, whose reason uses the same bit. */
+    /* The sender has no --replicas. Never set with PEERS_FLAG_REFUSED, whose reason
+     * uses the same bit. */
     PEERS_FLAG_AUTO_REPLICAS = 0x0100,
     /* The sender's enum rollback_claim. Never set with PEERS_FLAG_REFUSED either. */
     PEERS_FLAG_SUSPECTED = 0x0200,
@@ -553,8 +553,8 @@ KV_MUST_CHECK int ping_take(struct node *n, struct link *l, const struct peer_fr
 /* Appends a PING that asks for a reply, with at least `pad_bytes` of padding. */
 void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t stamp,
                  size_t pad_bytes);
-/* Appends at least so many bytes of PINGs, which the peer returns on a link
- * without HELLO. */
+/* Appends at least so many bytes of PINGs, which the peer returns on a link without
+ * HELLO. */
 void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes);
 /* A control link has connected. */
 void ping_control_open(struct node *n, struct link *l);

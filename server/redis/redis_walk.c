@@ -395,8 +395,8 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes reply)
     return item.text;
 }
 
-/* Processes the reply to kvd.counts. After an error, the group
- * is counted like one whose counts are not known. */
+/* Processes the reply to kvd.counts. After an error, the group is counted like one
+ * whose counts are not known. */
 static void stored_take(struct redis_walk *w, struct kv_bytes reply)
 {
     int64_t most = KV_MIN(KEY_COUNT_KEYS_MAX / w->frontend->node->map.groups_count,
