@@ -6,7 +6,8 @@
 VARIANT is base or tls, and gets the components in $COMPONENTS, by default follow. POD is
 kvd-N, kvd-backup or kvd-backup-follow-0. DIR is named after the Kubernetes namespace, and has a directory for
 each claim, Secret and ConfigMap. DIR/../image has the programs. The caller provides private
-mount and network namespaces, and the pod's addresses in $POD_IPS.
+mount and network namespaces, and the pod's addresses in $POD_IPS. If $POD_FILE names a pod
+that an API server has stored, in JSON, that pod runs instead of the variant's.
 """
 import json
 import os
@@ -75,7 +76,9 @@ def mount_volume(volume, directory, pod, group, target):
 
 def run(objects, directory, pod, command):
     specs = {(item["kind"], item["metadata"]["name"]): item["spec"] for item in objects}
-    if pod == "kvd-backup":
+    if "POD_FILE" in os.environ:
+        owner = {"template": json.loads(Path(os.environ["POD_FILE"]).read_text())}
+    elif pod == "kvd-backup":
         owner = specs["CronJob", pod]["jobTemplate"]["spec"]
     else:
         owner = specs["StatefulSet", pod.rpartition("-")[0]]

@@ -1,11 +1,16 @@
 #!/bin/bash
 # tests/system/kubernetes.sh - applies ops/kubernetes/ to a real API server and controller manager.
 #
-# There is no kubelet, so no container runs: this script sets the pods' readiness, and
-# answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
-# on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
+# There is no kubelet: this script sets the pods' readiness, and answers `kubectl exec`. Only
+# for the upgrade from the latest release, which needs root, does it run the pods' commands;
+# 280_kubernetes.sh covers the rest of them. The servers listen on loopback, and come from
+# `scripts/deps.sh kubernetes` or from PATH.
+if [ "${KV_TEST_MOUNTNS:-}" != entered ] && unshare -mn ip link set lo up 2> /dev/null; then
+  KV_TEST_MOUNTNS=entered exec unshare -mn bash -c 'ip link set lo up && exec "$0"' "$0"
+fi
 . "$(dirname "$0")/../e2e/lib.sh" || exit 1
-tests=48
+upgrade_tests=10
+tests=$((48 + upgrade_tests))
 plan $tests
 
 PATH=$tools/kubernetes/bin:$PATH
@@ -58,7 +63,7 @@ serve kube-controller-manager --kubeconfig "$KUBECONFIG" --secure-port 0 --leade
 mkdir "$work/bin"
 cat > "$work/bin/kubectl" << END
 #!/bin/bash
-[[ " \$* " != *" exec "* ]] || exec bash -e "$work/check"
+[[ " \$* " != *" exec "* ]] || exec bash -e "$work/check" "\$@"
 exec "$(command -v kubectl)" "\$@"
 END
 chmod +x "$work/bin/kubectl"
@@ -211,6 +216,14 @@ ok "the kustomization can be applied over that of the latest release" k apply -k
 ok "that stops no pod" settle 3
 is "and keeps other namespaces out" web/cart: reached web/cart
 ok "rollout.sh then replaces all pods" complete_rollout
+
+# ---- the upgrade from the latest release and its rollback, with running nodes ----
+
+if [ "${KV_TEST_MOUNTNS:-}" = entered ]; then
+  . "$checkout/tests/system/kubernetes_upgrade.sh"
+else
+  skip_all $upgrade_tests upgrade "needs root"
+fi
 
 # ---- the manual ----
 
