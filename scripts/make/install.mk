@@ -87,13 +87,13 @@ deb: ## build the Debian packages kvd, kvctl, kvjepsen, libkv0, libkv-dev and py
 	@env -i PATH="$$PATH" HOME="$$HOME" TMPDIR="$${TMPDIR:-/tmp}" BUILD='$(BUILD)' JOBS='$(JOBS)' \
 	  scripts/package.sh deb '$(VERSION)'
 
-deb-test: ## install, upgrade, remove and purge the Debian packages in an empty root
+deb-test: ## install, upgrade, remove and purge the Debian packages in an empty root; upgrade a cluster and roll it back
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
-	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/system/deb.sh
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/system/deb.sh tests/system/deb_upgrade.sh
 
-kubernetes-test: ## apply ops/kubernetes to a real API server and controller manager; needs micromamba
+kubernetes-test: server client ## apply ops/kubernetes to a real API server and controller manager, upgrade and roll back; needs micromamba
 	@BUILD='$(BUILD)' scripts/deps.sh kubernetes
-	@BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n kubernetes -j 1 tests/system/kubernetes.sh
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n kubernetes -j 1 tests/system/kubernetes.sh
 
 conda-test: all ## build as an ordinary user with only conda-forge's packages, and test a mixed cluster; needs micromamba
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n conda -t 3600 -j 1 tests/system/conda.sh

@@ -56,6 +56,16 @@ released_build() (
   echo "$dir/build"
 )
 
+# released_debs VERSION: builds the release's Debian packages in $BUILD/VERSION/deb, with -O0.
+released_debs() (
+  read -r _ commit _ < <(released_find "$1") || exit
+  dir=$(realpath -m "${BUILD:-build}/$1/deb")
+  [ ! -e "$dir/built" ] || exit 0
+  rm -rf "$dir" && mkdir -p "$dir/source" && git archive "$commit" | tar xf - -C "$dir/source" && cd "$dir/source" || exit
+  env -i PATH="$PATH" HOME="$HOME" DEB_BUILD_OPTIONS=noopt dpkg-buildpackage -b -us -uc -J"${JOBS:-$(nproc)}" &&
+    rm -rf "$dir/source" && touch "$dir/built"
+)
+
 # released_missing RELEASE: succeeds and prints the reason if the release is not built
 # yet and cannot be built here.
 released_missing() {
