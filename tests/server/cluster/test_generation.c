@@ -6,6 +6,8 @@
 #include "server/apply/apply.h"
 #include "server/cluster/generation.h"
 #include "server/cluster/generation_rule.h"
+#include "server/cluster/generation_store.h"
+#include "server/cluster/rescue.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "tests/lib/fault_sample.h"
@@ -296,6 +298,53 @@ static void a_full_disk_only_delays_the_generation(void **state)
     net->notes_fail = false;
     assert_serves("123", "old");
     cluster_free();
+}
+
+static void generation_note_clear(uint32_t id)
+{
+    struct generation_report *empty = kv_mem_zalloc(sizeof *empty);
+    struct store *s = offline(id);
+    struct buf note;
+
+    buf_init(&note, STORE_NOTE_BYTES_MAX);
+    peer_generation_encode(&note, empty);
+    assert_int_equal(s->ops->note_save(s, GENERATION_NOTE, buf_bytes(&note)), 0);
+    buf_close(&note);
+    kv_mem_free(empty);
+}
+
+/* A node that has rejoined while it ran a release without generations has no note. Only
+ * old releases raised the epoch after a restore, so the test edits the maps. */
+static void an_old_map_with_the_raised_epoch_proves_a_rejoin(void **state)
+{
+    static const struct {
+        uint32_t level;
+        bool is_raised, enters;
+    } rows[] = {{LEVEL_PROGRESS - 1, true, true},
+                {LEVEL_PROGRESS - 1, false, false},
+                {LEVEL_PROGRESS, true, false}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        cluster_begin(3, 3);
+        snapshot("123");
+        restore("123", true);
+        start("123");
+        assert_serves("123", "old");
+        stop("2");
+        generation_note_clear(2);
+        start("2");
+        net->nodes[2].node->map.level = rows[i].level;
+        EACH(id, rows[i].is_raised ? "123" : "")
+        {
+            net->nodes[id].node->map.epoch += RESCUE_STEP;
+        }
+        net_run_ms(net, 3000);
+        assert_int_equal(net->nodes[2].up && !net->nodes[2].node->is_held &&
+                             generation_is_in_use(net->nodes[2].node),
+                         rows[i].enters);
+        cluster_free();
+    }
 }
 
 static void remove_nodes(const char *nodes)
@@ -787,6 +836,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(one_restored_node_catches_up),
         cmocka_unit_test(a_crash_at_any_time_leaves_one_generation),
         cmocka_unit_test(a_full_disk_only_delays_the_generation),
+        cmocka_unit_test(an_old_map_with_the_raised_epoch_proves_a_rejoin),
         cmocka_unit_test(a_copy_catches_up_after_all_its_members_have_left),
         cmocka_unit_test(one_restored_node_does_not_wait_for_a_removed_one),
         cmocka_unit_test(a_node_with_a_damaged_map_founds_nothing),
