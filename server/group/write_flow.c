@@ -63,9 +63,9 @@ static bool may_try_early(const struct write_flow *f)
            f->took_ms[0] <= FLOW_EARLY_TOOK_MS_MAX && is_usual_load(f, f->queue_bytes);
 }
 
-static void trial_begin(struct write_flow *f)
+static void trial_begin(struct write_flow *f, uint64_t latency_ms)
 {
-    f->trial_ms = KV_MIN(f->took_ms[0], (uint64_t)FLOW_LATENCY_MS_MAX);
+    f->trial_ms = latency_ms;
     f->is_early_trial = !f->is_saturated;
     f->is_saturated = f->was_always_held = false;
 }
@@ -86,7 +86,7 @@ static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
     if (!f->is_saturated) {
         f->calm_ms = now_ms;
     } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && is_slow(f)) {
-        trial_begin(f);
+        trial_begin(f, ms);
     } else {
         f->trial_ms /= 2; /* The larger window has not helped. */
     }
@@ -110,7 +110,9 @@ static void sample_end(struct write_flow *f, uint64_t now_ms)
     f->begin_ms = now_ms;
     f->bytes = 0;
     if (may_try_early(f)) {
-        trial_begin(f);
+        /* The window need only cover the entry's time. More would cost transactions
+         * their deadlines if this is an overload after all. */
+        trial_begin(f, f->took_ms[0] / 2);
     } else if (f->was_always_held && 4 * f->bytes_per_s[0] < 5 * before) {
         /* A rate that still grew by a quarter would be limited by the window. */
         f->is_saturated = true;
@@ -143,7 +145,8 @@ void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
     uint64_t calm_ms = f->is_early_trial ? 2 * sample_ms(f) : sample_ms(f);
 
     if (f->is_early_trial && f->timed_index != 0 &&
-        now_ms > f->timed_ms + FLOW_EARLY_TOOK_MS_MAX) {
+        now_ms >
+            f->timed_ms + KV_MIN(4 * f->trial_ms, (uint64_t)FLOW_EARLY_TOOK_MS_MAX)) {
         /* Latency does not grow with the backlog, so the capacity has fallen. */
         f->trial_ms = 0;
         f->is_early_trial = false;
@@ -153,7 +156,10 @@ void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
     if (!f->is_held && now_ms >= f->held_ms + calm_ms) {
         /* Nothing has waited for that time, which also confirms a trial. */
         f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
-        f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
+        /* At the start of an overload, refusals on arrival may have ended the wait. */
+        if (!f->is_early_trial) {
+            f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
+        }
         f->trial_ms = 0;
         f->is_saturated = f->is_early_trial = false;
         f->is_apply_slow = f->is_apply_slow && f->behind_ms != 0;
