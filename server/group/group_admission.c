@@ -115,10 +115,12 @@ static void late_refuse(struct group *g, struct request *req, uint64_t waiting_m
 
 bool group_admission_refuses(struct group *g, struct request *req)
 {
-    uint64_t needed_ms = write_flow_needed_ms(
-        &g->flow,
-        &(struct write_flow_load){.backlog_bytes = backlog_of(g),
-                                  .node_backlog_bytes = g->node->backlog.bytes});
+    struct write_flow_load load = {.backlog_bytes = backlog_of(g),
+                                   .node_backlog_bytes = g->node->backlog.bytes,
+                                   .is_refusing = g->refused_ms != 0 &&
+                                                  g->node->now_ms <
+                                                      g->refused_ms + FLOW_REFUSING_MS};
+    uint64_t needed_ms = write_flow_needed_ms(&g->flow, &load);
 
     if (needed_ms == 0 || g->node->now_ms + needed_ms <= req->deadline_ms ||
         !admission_may_be_late(req) || group_retry_find(g, req) != 0) {

@@ -221,8 +221,8 @@ uint64_t write_flow_time_ms(const struct write_flow *f, uint64_t bytes)
 
 /* The wait of the latest entries is scaled to the present backlog. It may also have
  * come from a slow fsync, so it is scaled up only a little. */
-uint64_t write_flow_needed_ms(const struct write_flow *f,
-                              const struct write_flow_load *load)
+static uint64_t needed_by_times_ms(const struct write_flow *f,
+                                   const struct write_flow_load *load)
 {
     uint64_t took_ms = KV_MIN(f->took_ms[0], f->took_ms[1]);
     /* Without any overload, an entry waits for the fsync before its own. */
@@ -237,6 +237,30 @@ uint64_t write_flow_needed_ms(const struct write_flow *f,
     waited_ms = (took_ms - usual_ms) * KV_MIN(percent, (uint64_t)125) / 100;
     /* The margin is for the variation of the backlog, which the window bounds. */
     return usual_ms + waited_ms + KV_MIN(waited_ms, (uint64_t)FLOW_SAMPLE_MS);
+}
+
+/* The times show a growing backlog only after it has been applied. During refusals, the
+ * rate is the capacity and shows it at once. */
+static uint64_t needed_by_rate_ms(const struct write_flow *f,
+                                  const struct write_flow_load *load)
+{
+    uint64_t ms = write_flow_time_ms(f, load->backlog_bytes);
+
+    /* A backlog below the latency would lower the rate, and so prolong the refusals. */
+    if (!load->is_refusing || 4 * ms <= 5 * f->least_ms) {
+        return 0;
+    }
+    /* Longer deadlines are left to the queue, so that a low rate refuses no burst. */
+    return KV_MIN(ms * 3 / 2, 2 * sample_ms(f));
+}
+
+uint64_t write_flow_needed_ms(const struct write_flow *f,
+                              const struct write_flow_load *load)
+{
+    uint64_t by_times_ms = needed_by_times_ms(f, load);
+    uint64_t by_rate_ms = needed_by_rate_ms(f, load);
+
+    return KV_MAX(by_times_ms, by_rate_ms);
 }
 
 bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,

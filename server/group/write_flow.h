@@ -43,6 +43,7 @@ enum {
     FLOW_LATENCY_MS_MAX = 1000, /* A sample is within half of the default deadline. */
     FLOW_ALONE_MS = 100,        /* A backlog of so much work counts as none. */
     FLOW_TRIAL_MS = 20000,      /* Of saturation, before a larger window is tried. */
+    FLOW_REFUSING_MS = 2 * FLOW_SAMPLE_MS,
     /* The most that latency explains. An entry waits for the fsync before its own. */
     FLOW_EARLY_TOOK_MS_MAX = 2 * FLOW_LATENCY_MS_MAX,
     /* A group with a smaller backlog always appends, whatever the other groups do. */
@@ -90,6 +91,7 @@ struct write_flow_load {
     uint64_t backlog_bytes;      /* Of the group's unapplied entries. */
     uint64_t node_backlog_bytes; /* The same for all replicas of the node. */
     uint64_t link_room_bytes;    /* On the links to a majority. */
+    bool is_refusing; /* The group has refused a write within FLOW_REFUSING_MS. */
 };
 
 /* Call after an append. `ahead_bytes` are the node's backlog before it. */

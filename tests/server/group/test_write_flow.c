@@ -26,7 +26,7 @@ struct model {
     bool is_disk;
     bool is_apply; /* Entries commit at once, and the bottleneck is applying them. */
     struct write_flow flow;
-    uint64_t now_ms, free_ms;
+    uint64_t now_ms, free_ms, refused_ms;
     uint64_t deadline_ms[WRITES_MAX], commit_ms[WRITES_MAX];
     uint32_t applied, appended, count;
     uint32_t in_time, too_late, refused;
@@ -50,10 +50,11 @@ static uint64_t backlog_bytes(void)
 
 static struct write_flow_load load(void)
 {
-    return (struct write_flow_load){.backlog_bytes = backlog_bytes(),
-                                    .node_backlog_bytes =
-                                        backlog_bytes() + m.other_bytes,
-                                    .link_room_bytes = UINT64_MAX};
+    return (struct write_flow_load){
+        .backlog_bytes = backlog_bytes(),
+        .node_backlog_bytes = backlog_bytes() + m.other_bytes,
+        .link_room_bytes = UINT64_MAX,
+        .is_refusing = m.now_ms < m.refused_ms + FLOW_REFUSING_MS};
 }
 
 static uint64_t room_bytes(void)
@@ -74,6 +75,7 @@ static void queue_shed(void)
                                (uint64_t)(kept - m.appended) * m.write_bytes,
                                left_ms)) {
             m.refused++;
+            m.refused_ms = m.now_ms;
         } else {
             m.deadline_ms[kept++] = m.deadline_ms[i];
         }
@@ -105,6 +107,7 @@ static void step(uint32_t arrivals)
         assert_true(m.count < WRITES_MAX);
         if (write_flow_needed_ms(&m.flow, &l) > m.timeout_ms) {
             m.refused++;
+            m.refused_ms = m.now_ms;
         } else {
             m.deadline_ms[m.count++] = m.now_ms + m.timeout_ms;
         }
@@ -172,13 +175,15 @@ static void small_writes_that_are_slow_to_apply_keep_the_rate(void **state)
 static void writes_with_short_deadlines_keep_the_rate(void **state)
 {
     /* The timeout, and the time between writes. */
-    static const uint32_t rows[][2] = {{250, 5}, {250, 1}, {500, 5}, {1000, 1}};
+    static const uint32_t rows[][2] = {{150, 1}, {150, 7}, {250, 5}, {250, 2},
+                                       {250, 1}, {500, 5}, {500, 2}, {1000, 1}};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         model_start(10, 1);
         m.write_bytes = 4096;
         m.timeout_ms = rows[i][0];
+        run(3000, 20);
         run(5000, rows[i][1]);
         m.in_time = m.too_late = 0;
         run(30000, rows[i][1]);
@@ -188,6 +193,21 @@ static void writes_with_short_deadlines_keep_the_rate(void **state)
         run(5000, 20);
         assert_int_equal(m.refused + m.too_late, 0);
     }
+}
+
+static void refusals_end_for_a_deadline_just_above_the_latency(void **state)
+{
+    (void)state;
+    model_start(10, 400);
+    m.write_bytes = 4096;
+    m.timeout_ms = 500;
+    run(5000, 20);
+    run(10000, 2);
+    assert_true(m.refused > 0);
+    run(10000, 12);
+    m.refused = m.too_late = 0;
+    run(10000, 12);
+    assert_int_equal(m.refused + m.too_late, 0);
 }
 
 static void a_burst_is_refused_or_done_within_its_deadline(void **state)
@@ -360,7 +380,7 @@ static void a_group_without_a_rate_gets_what_links_and_node_have_left(void **sta
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct write_flow_load load = {rows[i][0], rows[i][1], rows[i][2]};
+        struct write_flow_load load = {rows[i][0], rows[i][1], rows[i][2], false};
 
         assert_int_equal(write_flow_room(&(struct write_flow){0}, &load), rows[i][3]);
     }
@@ -372,6 +392,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(overload_keeps_the_rate_and_appends_nothing_late),
         cmocka_unit_test(small_writes_that_are_slow_to_apply_keep_the_rate),
         cmocka_unit_test(writes_with_short_deadlines_keep_the_rate),
+        cmocka_unit_test(refusals_end_for_a_deadline_just_above_the_latency),
         cmocka_unit_test(a_burst_is_refused_or_done_within_its_deadline),
         cmocka_unit_test(refusals_end_with_the_overload),
         cmocka_unit_test(idle_time_between_bursts_is_no_overload),
