@@ -127,7 +127,7 @@ static const char *down_advice(struct checker *j, const struct diag_node *n,
                                        : "check the network, or start";
     const char *first = health_text(j, "%s kvd on %s", action, text_or_empty(n->host));
 
-    if (health_is_outdated(j, n->id)) {
+    if (!is_down && health_is_outdated(j, n->id)) {
         return "restart all nodes that run the old kvd, without waiting in between";
     }
     if (j->has_waiting || !all_have_majorities(j)) {

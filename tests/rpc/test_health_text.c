@@ -160,6 +160,9 @@ static void describes_a_silent_node_from_peer_reports(void **state)
     FINDS("node-down",
           "warn 2 node 2 is down for 5 s: the first?trouble ~?" LOST("remove"));
     world.nodes[1].is_reader = false;
+    /* An old kvd that has stopped cannot be restarted if its machine is lost. */
+    world_deafen(3, 2, 5000)->trouble = DIAG_OUTDATED;
+    FINDS("node-down", "warn 2 node 2 is down for 5 s: " DIAG_OUTDATED LOST("replace"));
     world_kill(2, 50000);
     world.nodes[1].state = MAP_AWAY;
     FINDS("node-down", "warn 2 node 2 is down for 50 s; its replicas were moved to "
