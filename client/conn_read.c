@@ -14,7 +14,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#define RELEASE_OLDEST "0.7.0"
+#define RELEASE_OLDEST  "0.7.0"
+#define RELEASE_RAISING "0.8.0"
 
 enum {
     /* An empty conn->in above this size is freed. */
@@ -39,6 +40,18 @@ static bool is_loopback(const struct sockaddr_storage *addr)
     return IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr) != 0;
 }
 
+static bool release_is_from(const struct rpc_reply *hello, const char *release)
+{
+    char version[32];
+
+    if (hello->version.len == 0) {
+        return false;
+    }
+    (void)snprintf(version, sizeof version, "%.*s", (int)hello->version.len,
+                   (const char *)hello->version.data);
+    return strverscmp(version, release) >= 0;
+}
+
 /* Opens a connection whose login has succeeded. Returns false if it was closed
  * instead. */
 static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
@@ -51,8 +64,10 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
         return false;
     }
     kv_session_time(c, reply->time_ms);
-    /* The node's release proves nothing: it may be unable to raise the level. */
-    if (reply->cluster_level >= LEVEL_MIN) {
+    /* A node without a map reports no level, and a later release forms no cluster at a
+     * lower one. A node that does report a lower level may be unable to raise it. */
+    if (reply->cluster_level >= LEVEL_MIN ||
+        (reply->cluster_level == 0 && release_is_from(reply, RELEASE_RAISING))) {
         c->may_add_options = true;
     }
     if (!conn->is_failing) {
@@ -74,14 +89,8 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
  * none in an error, or to a client that must log in. */
 static int release_check(const struct rpc_reply *hello, char *why)
 {
-    char version[32];
-
-    if (hello->error != 0 || hello->version.len == 0) {
-        return 0;
-    }
-    (void)snprintf(version, sizeof version, "%.*s", (int)hello->version.len,
-                   (const char *)hello->version.data);
-    if (strverscmp(version, RELEASE_OLDEST) >= 0) {
+    if (hello->error != 0 || hello->version.len == 0 ||
+        release_is_from(hello, RELEASE_OLDEST)) {
         return 0;
     }
     (void)snprintf(why, CLIENT_CAUSE_MAX,

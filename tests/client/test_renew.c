@@ -157,31 +157,52 @@ static void an_older_cluster_gets_one_keepalive_per_lease(void **state)
     assert_int_equal(renew(c, &r), LEASES);
 }
 
-static void says_new_release_at_old_level(struct buf *b, const struct rpc_request *q)
+static void hello_encode(struct buf *b, const struct rpc_request *q, uint32_t level)
 {
     rpc_reply_hello(b, q->msgid, &(struct rpc_at){.node = 1},
                     &(struct rpc_hello){.server = kv_bytes_str("kvd"),
                                         .version = kv_bytes_str(KV_VERSION_STRING),
                                         .proto = RPC_PROTO,
-                                        .level = LEVEL_MIN - 1});
+                                        .level = level});
+}
+
+static void says_old_level(struct buf *b, const struct rpc_request *q)
+{
+    hello_encode(b, q, LEVEL_MIN - 1);
+}
+
+static void says_no_level(struct buf *b, const struct rpc_request *q)
+{
+    hello_encode(b, q, 0);
+}
+
+/* Returns the keepalives that a client sends to nodes with such a hello. */
+static uint32_t renew_after_hello(struct cluster *c,
+                                  void (*says)(struct buf *,
+                                               const struct rpc_request *))
+{
+    struct renewing r;
+
+    for (uint32_t i = 0; i < NODES; i++) {
+        fake_server_script(c->servers[i], (struct fake_step){.method = RPC_HELLO,
+                                                             .action = FAKE_SAYS,
+                                                             .says = says,
+                                                             .times = FAKE_FOREVER});
+    }
+    cluster_prepare(c, LEVEL_MIN);
+    leases_init(&r, "{t}", 2);
+    return renew(c, &r);
 }
 
 /* Such a node may be unable to raise the level, while those of 0.7.0 serve. */
 static void a_new_node_below_level_18_enables_no_batches(void **state)
 {
-    struct cluster *c = *state;
-    struct renewing r;
+    assert_int_equal(renew_after_hello(*state, says_old_level), LEASES);
+}
 
-    for (uint32_t i = 0; i < NODES; i++) {
-        fake_server_script(c->servers[i],
-                           (struct fake_step){.method = RPC_HELLO,
-                                              .action = FAKE_SAYS,
-                                              .says = says_new_release_at_old_level,
-                                              .times = FAKE_FOREVER});
-    }
-    cluster_prepare(c, LEVEL_MIN - 1);
-    leases_init(&r, "{t}", 2);
-    assert_int_equal(renew(c, &r), LEASES);
+static void a_new_node_before_its_first_map_enables_batches(void **state)
+{
+    assert_int_equal(renew_after_hello(*state, says_no_level), 3);
 }
 
 static void freeing_the_client_fails_every_lease(void **state)
@@ -228,6 +249,7 @@ int main(int argc, char **argv)
         WITH_CLUSTER(no_lease_affects_the_result_of_another),
         WITH_CLUSTER(an_older_cluster_gets_one_keepalive_per_lease),
         WITH_CLUSTER(a_new_node_below_level_18_enables_no_batches),
+        WITH_CLUSTER(a_new_node_before_its_first_map_enables_batches),
         WITH_CLUSTER(freeing_the_client_fails_every_lease),
         WITH_CLUSTER(invalid_leases_are_refused),
     };
