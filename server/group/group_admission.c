@@ -126,7 +126,8 @@ bool group_admission_refuses(struct group *g, struct request *req)
         !admission_may_be_late(req) || group_retry_find(g, req) != 0) {
         return false;
     }
-    late_refuse(g, req, g->flow.took_ms[0]);
+    /* A third of that time is a margin. */
+    late_refuse(g, req, needed_ms * 2 / 3);
     return true;
 }
 

@@ -40,13 +40,6 @@ void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_in
     }
 }
 
-/* Returns true if the latest timed entry took longer than the window explains. The
- * latency may then have risen while no entry was alone. */
-static bool is_slow(const struct write_flow *f)
-{
-    return 4 * f->took_ms[0] > 5 * sample_ms(f);
-}
-
 /* Returns true if the recent load queues so much while an entry is in the log. More
  * than that is an overload, which a larger window would not end. */
 static bool is_usual_load(const struct write_flow *f, uint64_t queue_bytes)
@@ -59,8 +52,9 @@ static bool is_usual_load(const struct write_flow *f, uint64_t queue_bytes)
 
 static bool may_try_early(const struct write_flow *f)
 {
-    return f->is_held && !f->is_saturated && f->trial_ms == 0 && is_slow(f) &&
-           f->took_ms[0] <= FLOW_EARLY_TOOK_MS_MAX && is_usual_load(f, f->queue_bytes);
+    return f->is_held && !f->is_saturated && f->trial_ms == 0 &&
+           f->took_ms[0] > sample_ms(f) && f->took_ms[0] <= FLOW_EARLY_TOOK_MS_MAX &&
+           is_usual_load(f, f->queue_bytes);
 }
 
 static void trial_begin(struct write_flow *f, uint64_t latency_ms)
@@ -81,11 +75,16 @@ static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
     f->ahead_bytes = f->timed_ahead_bytes;
     f->latency_ms = f->is_timed_alone ? ms : KV_MIN(f->latency_ms, ms);
     f->least_ms = f->is_timed_alone || !f->has_times ? ms : KV_MIN(f->least_ms, ms);
+    if (!f->has_times || f->timed_ahead_bytes <= FLOW_SMALL_BYTES) {
+        f->empty_log_ms = ms;
+    }
+    f->empty_log_ms = KV_MIN(f->empty_log_ms, ms);
     f->has_times = true;
     f->trial_ms = KV_MIN(f->trial_ms, ms);
     if (!f->is_saturated) {
         f->calm_ms = now_ms;
-    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && is_slow(f)) {
+    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && 4 * took_ms > 5 * sample_ms(f)) {
+        /* The latency may have risen while no entry was alone. */
         trial_begin(f, ms);
     } else {
         f->trial_ms /= 2; /* The larger window has not helped. */
@@ -156,10 +155,7 @@ void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
     if (!f->is_held && now_ms >= f->held_ms + calm_ms) {
         /* Nothing has waited for that time, which also confirms a trial. */
         f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
-        /* At the start of an overload, refusals on arrival may have ended the wait. */
-        if (!f->is_early_trial) {
-            f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
-        }
+        f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
         f->trial_ms = 0;
         f->is_saturated = f->is_early_trial = false;
         f->is_apply_slow = f->is_apply_slow && f->behind_ms != 0;
@@ -246,8 +242,9 @@ static uint64_t needed_by_rate_ms(const struct write_flow *f,
 {
     uint64_t ms = write_flow_time_ms(f, load->backlog_bytes);
 
-    /* A backlog below the latency would lower the rate, and so prolong the refusals. */
-    if (!load->is_refusing || 4 * ms <= 5 * f->least_ms) {
+    /* A healthy backlog lasts for up to two fsyncs. Cutting it would lower the rate, and
+     * so prolong the refusals. */
+    if (!load->is_refusing || ms <= 2 * f->empty_log_ms) {
         return 0;
     }
     /* Longer deadlines are left to the queue, so that a low rate refuses no burst. */

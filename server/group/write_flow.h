@@ -68,6 +68,7 @@ struct write_flow {
     uint64_t ahead_bytes; /* The node's backlog before the latest one. */
     uint64_t latency_ms;
     uint64_t least_ms; /* The same, but an upper bound while no entry has been alone. */
+    uint64_t empty_log_ms; /* The same, but raised only without any backlog. */
     bool has_times;
     uint64_t trial_ms;   /* A higher latency that is assumed for a trial. */
     bool is_early_trial; /* It began before the group was saturated. */

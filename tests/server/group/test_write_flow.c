@@ -21,12 +21,14 @@ enum {
 struct model {
     uint32_t write_ms;   /* The bottleneck takes one write in this time. */
     uint32_t latency_ms; /* Comes on top of that. */
+    uint32_t fsync_ms;   /* So does this, and one fsync runs at a time. */
     uint32_t write_bytes, timeout_ms;
     uint32_t other_bytes; /* The backlog of the node's other groups. */
     bool is_disk;
     bool is_apply; /* Entries commit at once, and the bottleneck is applying them. */
     struct write_flow flow;
     uint64_t now_ms, free_ms, refused_ms;
+    uint64_t fsync_begin_ms; /* Of the latest one. */
     uint64_t deadline_ms[WRITES_MAX], commit_ms[WRITES_MAX];
     uint32_t applied, appended, count;
     uint32_t in_time, too_late, refused;
@@ -118,7 +120,10 @@ static void step(uint32_t arrivals)
         write_flow_appended(&m.flow, m.now_ms, m.appended + 1,
                             load().node_backlog_bytes);
         m.free_ms = KV_MAX(m.free_ms, m.now_ms) + m.write_ms;
-        m.commit_ms[m.appended++] = m.free_ms + m.latency_ms;
+        if (m.free_ms > m.fsync_begin_ms) {
+            m.fsync_begin_ms = KV_MAX(m.free_ms, m.fsync_begin_ms + m.fsync_ms);
+        }
+        m.commit_ms[m.appended++] = m.fsync_begin_ms + m.fsync_ms + m.latency_ms;
     }
     /* Group commit: all that was appended together ends together. */
     for (uint32_t i = appended; m.is_disk && i < m.appended; i++) {
@@ -197,17 +202,28 @@ static void writes_with_short_deadlines_keep_the_rate(void **state)
 
 static void refusals_end_for_a_deadline_just_above_the_latency(void **state)
 {
+    static const struct {
+        uint32_t latency_ms, fsync_ms, timeout_ms, write_bytes, every_ms;
+    } rows[] = {
+        {400, 0, 500, 4096, 12},
+        {0, 650, 1500, WRITE_BYTES, 20},
+        {0, 400, 1040, WRITE_BYTES, 20},
+    };
+
     (void)state;
-    model_start(10, 400);
-    m.write_bytes = 4096;
-    m.timeout_ms = 500;
-    run(5000, 20);
-    run(10000, 2);
-    assert_true(m.refused > 0);
-    run(10000, 12);
-    m.refused = m.too_late = 0;
-    run(10000, 12);
-    assert_int_equal(m.refused + m.too_late, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        model_start(10, rows[i].latency_ms);
+        m.fsync_ms = rows[i].fsync_ms;
+        m.write_bytes = rows[i].write_bytes;
+        m.timeout_ms = rows[i].timeout_ms;
+        run(15000, 20);
+        run(10000, 2);
+        assert_true(m.refused > 0);
+        run(10000, rows[i].every_ms);
+        m.refused = m.too_late = 0;
+        run(10000, rows[i].every_ms);
+        assert_int_equal(m.refused + m.too_late, 0);
+    }
 }
 
 static void a_burst_is_refused_or_done_within_its_deadline(void **state)
@@ -274,7 +290,7 @@ static void latency_causes_no_refusal(void **state)
 static void a_sudden_latency_causes_no_refusal(void **state)
 {
     /* Latency, and the time between writes. */
-    static const uint32_t rows[][2] = {{700, 25}, {1200, 100}, {1600, 300}};
+    static const uint32_t rows[][2] = {{600, 25}, {700, 25}, {1200, 100}, {1600, 300}};
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
