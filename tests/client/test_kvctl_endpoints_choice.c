@@ -160,6 +160,15 @@ static void an_unreadable_current_context_selects_no_other_cluster(void **state)
     part_says(box, chosen, "status --context none",
               "| l:4 from ./cluster/endpoints\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=l:4\n");
+
+    assert_int_equal(unlink("config/kvctl/.current/file"), 0);
+    assert_int_equal(rmdir("config/kvctl/.current"), 0);
+    assert_int_equal(symlink("gone", "config/kvctl/.current"), 0);
+    part_says(
+        box, chosen, "status",
+        "! kvctl: cannot read the current context from BOX/config/kvctl/.current: "
+        "No such file or directory. To choose one: kvctl context NAME\n"
+        "= 7\n");
 }
 
 static void a_context_gives_its_login_to_its_own_nodes_only(void **state)

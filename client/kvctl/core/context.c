@@ -310,13 +310,17 @@ int context_current_check(struct ctl *ctl)
 {
     const char *home = context_home(ctl);
     const char *path, *cause = NULL;
+    struct stat file;
 
     if (home == NULL) {
         return CTL_OK;
     }
     path = ctl_text(ctl, "%s/.current", home);
     /* A service may inherit a HOME that it cannot search. It has no contexts then. */
-    if (!file_exists(ctl, home, ".current")) {
+    if (access(home, F_OK) != 0) {
+        return CTL_OK;
+    }
+    if (lstat(path, &file) != 0 && errno == ENOENT) {
         return CTL_OK;
     }
     if (context_file_text(ctl, path, &cause) != NULL) {
