@@ -128,7 +128,7 @@ static const char *down_advice(struct checker *j, const struct diag_node *n,
     const char *first = health_text(j, "%s kvd on %s", action, text_or_empty(n->host));
 
     if (!is_down && health_is_outdated(j, n->id)) {
-        return "restart all nodes that run the old kvd, without waiting in between";
+        first = "restart all nodes that run the old kvd, without waiting in between";
     }
     if (j->has_waiting || !all_have_majorities(j)) {
         return first;
