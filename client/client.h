@@ -424,8 +424,9 @@ struct kv_client {
     uint32_t handles;     /* uv handles and lookups that must still call back. */
     uint32_t calls_count; /* Of the user. */
     uint64_t cluster;     /* The first one that a node named; 0: none yet. */
-    /* A hello has shown feature level 18. Nodes of 0.7.0 can stay below it, and then
-     * refuse options that libkv adds by itself. Delete this with their support. */
+    /* A hello has shown feature level 18, or a later node without a map. Nodes of 0.7.0
+     * can stay below that level, and then refuse options that libkv adds by itself.
+     * Delete this with their support. */
     bool may_add_options;
     uint64_t restore; /* The id that it has closed the cluster with; 0: none. */
 
