@@ -188,7 +188,7 @@ uint64_t write_flow_room(const struct write_flow *f, const struct write_flow_loa
     if (!f->is_saturated) {
         window = KV_MAX(window, f->bytes); /* It grows before the sample ends. */
         /* A latency that includes some backlog would enlarge that backlog. */
-        node_window += FLOW_NODE_BYTES_PER_MS * f->empty_log_ms;
+        node_window += FLOW_NODE_BYTES_PER_MS * KV_MIN(f->latency_ms, f->empty_log_ms);
     }
     if (f->is_apply_slow) {
         room = KV_MAX(load->link_room_bytes, (uint64_t)FLOW_FREE_BYTES);
