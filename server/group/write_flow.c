@@ -243,8 +243,8 @@ static uint64_t needed_by_rate_ms(const struct write_flow *f,
 {
     uint64_t ms = write_flow_time_ms(f, load->backlog_bytes);
 
-    /* A healthy backlog lasts for up to two fsyncs. Cutting it would lower the rate, and
-     * so prolong the refusals. */
+    /* A healthy backlog lasts for up to two fsyncs. Cutting it would lower the rate,
+     * and so prolong the refusals. */
     if (!load->is_refusing || ms <= 2 * f->empty_log_ms) {
         return 0;
     }
