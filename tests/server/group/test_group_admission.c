@@ -1,5 +1,6 @@
 /* tests/server/group/test_group_admission.c - a leader whose commits are slow: which
  * writes it appends, holds and refuses, and how retries wait for their entry. */
+#include "common/base/step_size.h"
 #include "server/feature/group_time.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
@@ -61,6 +62,7 @@ static void writes_beyond_the_window_are_not_appended(void **state)
 static void a_small_write_passes_large_ones_of_other_keys(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The trace shows the usual batches. */
     stubs.net_paused = true;
     submit(large("a"));
     submit(large("b"));
@@ -80,6 +82,7 @@ static void a_small_write_passes_large_ones_of_other_keys(void **state)
            "#3 at 1008\n"
            "job checkpoint\n"
            "= proposals+5 checkpoints+1");
+    step_size_set(0);
 }
 
 static void a_saturated_leader_refuses_what_would_be_late(void **state)
@@ -134,6 +137,7 @@ static void a_retry_waits_for_the_entry_of_its_first_attempt(void **state)
 static void copies_in_one_iteration_share_an_entry(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The trace shows the usual batches. */
     queue(idem(put("a", "1")));
     queue(once(1, put("b", "1")));
     queue(idem(put("a", "1")));
@@ -147,6 +151,7 @@ static void copies_in_one_iteration_share_an_entry(void **state)
            "1006 KV_PUT b\n"
            "#4 at 1006\n"
            "= proposals+3");
+    step_size_set(0);
 }
 
 static void a_retry_passes_a_held_queue(void **state)

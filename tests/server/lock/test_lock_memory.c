@@ -1,6 +1,7 @@
 /* tests/server/lock/test_lock_memory.c - the limit of a group's leases, on whole
  * nodes.
  * Tier: ci */
+#include "common/base/step_size.h"
 #include "rpc/waits.h"
 #include "server/admin/resources.h"
 #include "server/lock/group_lock.h"
@@ -198,6 +199,7 @@ static void locks_above_the_limit_survive_a_restart_a_failover_and_a_move(void *
     uint32_t count = 2 * LOCKS_MAX, group = group_of(f, "a"), leader;
     char others[16] = "";
 
+    step_size_set(UINT32_MAX); /* A new leader loads its leases in time. */
     hold(f, count);
     memory_set(f, MEMORY_BYTES);
     for (uint32_t id = 1; id <= 3; id++) {
@@ -225,6 +227,7 @@ static void locks_above_the_limit_survive_a_restart_a_failover_and_a_move(void *
     reshard_to(f->net, others);
     assert_int_not_equal(group_of(f, "a"), group);
     assert_serves_above_the_limit(f, count);
+    step_size_set(0);
 }
 
 static bool is_scanning(struct net *net, void *ctx)

@@ -72,6 +72,9 @@ static void a_write_waits_for_the_earlier_commands_of_other_slots(void **state)
 
     assert_asks(reader, "kvd level stale 10000", "+OK");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        if (i + 1 == KV_ARRAY_COUNT(rows)) {
+            step_size_set(UINT32_MAX); /* Only one transaction holds back the first. */
+        }
         net->hold = holds_frames_to_node_3;
         say_tagged(net, writer, rows[i].commands);
         net_run_ms(net, 50);
@@ -80,6 +83,7 @@ static void a_write_waits_for_the_earlier_commands_of_other_slots(void **state)
         assert_string_equal(hear(net, writer, rows[i].count), rows[i].replies);
         assert_string_equal(ask_tagged(net, writer, "getdel ^ready"), "1");
     }
+    step_size_set(0);
 }
 
 /* Another client writes the second key while the first write is delayed. */

@@ -1,6 +1,7 @@
 /* tests/server/request/test_level_gate.c - requests that need a higher feature level.
  *
  * No method needs more than LEVEL_MIN at present, so this test makes two of them. */
+#include "common/base/step_size.h"
 #include "tests/lib/node_peer_fixture.h"
 #include "tests/lib/node_peer_fixture_client.h"
 
@@ -49,6 +50,7 @@ static void a_node_without_a_map_cannot_tell(void **state)
 static void the_first_map_decides_what_a_retry_gets(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The get leaves in the same turn. */
     fx.map.level = LEVEL_MIN;
     start_without_map();
     ask("kv.touch [a 5]");
@@ -65,6 +67,7 @@ static void the_first_map_decides_what_a_retry_gets(void **state)
         "link 1 to 3: FORWARD 1 flags=0 left=450 kv.get [a {deadline_ms 500}]\n"
         "#3 BAD_REQUEST this needs feature level 19, the cluster has 18; run: kvctl "
         "cluster upgrade\n");
+    step_size_set(0);
 }
 
 int main(void)

@@ -403,6 +403,7 @@ static void only_a_plain_read_goes_without_an_entry(void **state)
     char text[160];
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The parts leave in the same turn. */
     begin();
     for (size_t i = 0; i < KV_ARRAY_COUNT(options); i++) {
         (void)snprintf(text, sizeof text, READ_TWO " %s]", options[i]);
@@ -410,6 +411,7 @@ static void only_a_plain_read_goes_without_an_entry(void **state)
         assert_non_null(strstr(trace_buf, i == 0 ? " txn.read " : " txn.prepare "));
         trace_clear();
     }
+    step_size_set(0);
 }
 
 static void a_repeated_transaction_drops_its_parts(void **state)
