@@ -248,6 +248,10 @@ static uint64_t needed_by_rate_ms(const struct write_flow *f,
     if (!load->is_refusing || ms <= 2 * f->empty_log_ms) {
         return 0;
     }
+    /* The log may not have been empty since the latency rose. */
+    if (4 * ms <= 5 * f->least_ms) {
+        return 0;
+    }
     /* Longer deadlines are left to the queue, so that a low rate refuses no burst. */
     return KV_MIN(ms * 3 / 2, 2 * sample_ms(f));
 }

@@ -226,6 +226,21 @@ static void refusals_end_for_a_deadline_just_above_the_latency(void **state)
     }
 }
 
+static void one_refusal_after_a_rise_of_the_latency_causes_no_more(void **state)
+{
+    (void)state;
+    model_start(1, 30);
+    m.write_bytes = 4096;
+    m.timeout_ms = 500;
+    run(5000, 12);
+    m.latency_ms = 400;
+    run(15000, 12);
+    m.refused = 0;
+    m.refused_ms = m.now_ms;
+    run(30000, 12);
+    assert_int_equal(m.refused, 0);
+}
+
 static void a_burst_is_refused_or_done_within_its_deadline(void **state)
 {
     (void)state;
@@ -409,6 +424,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(small_writes_that_are_slow_to_apply_keep_the_rate),
         cmocka_unit_test(writes_with_short_deadlines_keep_the_rate),
         cmocka_unit_test(refusals_end_for_a_deadline_just_above_the_latency),
+        cmocka_unit_test(one_refusal_after_a_rise_of_the_latency_causes_no_more),
         cmocka_unit_test(a_burst_is_refused_or_done_within_its_deadline),
         cmocka_unit_test(refusals_end_with_the_overload),
         cmocka_unit_test(idle_time_between_bursts_is_no_overload),
