@@ -56,7 +56,7 @@ static void reply_send(struct raft *r)
     r->pull.puller = 0;
     rc = raft_log_meta(&r->log, at, &prev);
     if (rc == 0) {
-        rc = raft_replication_batch(r, at + 1, &count, &bytes);
+        rc = raft_replication_batch(r, puller, at + 1, &count, &bytes);
     }
     if (rc != 0) {
         raft_update_defer(r, rc);

@@ -232,9 +232,14 @@ struct raft_log_reader {
 
 /* ---- life ---- */
 
+enum {
+    RAFT_NO_ROOM_BYTES = 16 * 1024, /* Of entries in a message for a full link. */
+};
+
 /* Flow control for links that many groups share. A leader may always have one message
  * with data in flight to a peer, so no group starves and each is woken by its own
- * acknowledgement. It sends further data only while the link has room. */
+ * acknowledgement. It sends further data only while the link has room, and a message
+ * has no more entries than fit into that room or into RAFT_NO_ROOM_BYTES. */
 struct raft_links {
     void *ctx;
     /* Bytes that may still be queued for replica `to`. NULL: there is always room. */

@@ -228,9 +228,20 @@ void raft_replication_commit(struct raft *r)
 
 /* ---- sending ---- */
 
-int raft_replication_batch(const struct raft *r, raft_index next, uint32_t *out_count,
-                           uint32_t *out_bytes)
+/* A message without room on the link may be sent all the same (struct raft_links). It
+ * is kept short, because everything else for that peer waits behind it. */
+static uint64_t batch_bytes_max(const struct raft *r, raft_id to)
 {
+    const struct raft_links *links = &r->o.links;
+    uint64_t room = links->room == NULL ? UINT64_MAX : links->room(links->ctx, to);
+
+    return KV_MIN(KV_MAX(room, (uint64_t)RAFT_NO_ROOM_BYTES), r->o.append_bytes_max);
+}
+
+int raft_replication_batch(const struct raft *r, raft_id to, raft_index next,
+                           uint32_t *out_count, uint32_t *out_bytes)
+{
+    uint64_t bytes_max = KV_MIN((uint32_t)RAFT_NO_ROOM_BYTES, r->o.append_bytes_max);
     uint64_t bytes = 0;
     uint32_t count = 0;
 
@@ -241,7 +252,10 @@ int raft_replication_batch(const struct raft *r, raft_index next, uint32_t *out_
         if (rc != 0) {
             return rc;
         }
-        if (count > 0 && bytes + meta.payload_bytes > r->o.append_bytes_max) {
+        if (bytes <= bytes_max && bytes + meta.payload_bytes > bytes_max) {
+            bytes_max = batch_bytes_max(r, to); /* Most batches need not ask. */
+        }
+        if (count > 0 && bytes + meta.payload_bytes > bytes_max) {
             break;
         }
         bytes += meta.payload_bytes;
@@ -269,7 +283,7 @@ static bool send_append(struct raft *r, struct raft_progress *p)
     }
     rc = raft_log_meta(&r->log, p->next - 1, &prev);
     if (rc == 0 && !p->check_due) {
-        rc = raft_replication_batch(r, p->next, &count, &bytes);
+        rc = raft_replication_batch(r, p->id, p->next, &count, &bytes);
     }
     if (rc == KV_ECOMPACTED) {
         raft_progress_snapshot(p, r->now_ms);

@@ -59,10 +59,11 @@ void raft_replication_round(struct raft *r, bool voters_only, raft_id only);
 /* The next moment at which time alone changes something for a leader. */
 uint64_t raft_replication_deadline(const struct raft *r);
 
-/* Counts the entries from `next` on that go into one message, and their payload bytes.
- * Returns 0 or the reader's error. */
-KV_MUST_CHECK int raft_replication_batch(const struct raft *r, raft_index next,
-                                         uint32_t *out_count, uint32_t *out_bytes);
+/* Counts the entries from `next` on that go into one message to `to`, and their payload
+ * bytes. Returns 0 or the reader's error. */
+KV_MUST_CHECK int raft_replication_batch(const struct raft *r, raft_id to,
+                                         raft_index next, uint32_t *out_count,
+                                         uint32_t *out_bytes);
 
 /* How many bytes may be in flight to `to`, given that `in_flight` are: at most `limit`,
  * and at least 1, which allows one message (struct raft_links). */

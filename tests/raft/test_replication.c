@@ -219,6 +219,35 @@ static void a_full_link_allows_one_message_in_flight(void **state)
     raft_cluster_free(c);
 }
 
+static void a_message_takes_no_more_than_the_room_of_its_link(void **state)
+{
+    enum {
+        ENTRY_BYTES = RAFT_NO_ROOM_BYTES / 4
+    };
+    /* The room, and the entries in the first message. */
+    static const uint32_t rows[][2] = {{0, 4}, {6 * ENTRY_BYTES, 6}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct raft_cluster *c = stopped_cluster_of(2);
+        uint64_t room = 0;
+
+        c->nodes[1].options.links = (struct raft_links){&room, room_get};
+        raft_cluster_start(c, 1);
+        raft_cluster_start(c, 2);
+        elect(c, 1);
+        for (int k = 0; k <= 10; k++) {
+            assert_int_equal(raft_cluster_propose_bytes(c, 1, ENTRY_BYTES), 0);
+        }
+        room = rows[i][0];
+        raft_cluster_deliver(c, 0, false); /* The first entry, */
+        (void)raft_cluster_persist(c, 2, 1, false);
+        raft_cluster_deliver(c, 0, false); /* and its acknowledgment. */
+        assert_int_equal(queued(c, 1, RAFT_MSG_APPEND)->entries_count, rows[i][1]);
+        raft_cluster_free(c);
+    }
+}
+
 static void a_silent_peer_gets_no_second_probe_on_a_full_link(void **state)
 {
     struct raft_cluster *c = stopped_cluster_of(3);
@@ -354,6 +383,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(alone_commits_what_is_durable),
         cmocka_unit_test(status_tells_about_peers),
         cmocka_unit_test(status_tells_which_peer_has_its_state),
+        cmocka_unit_test(a_message_takes_no_more_than_the_room_of_its_link),
     };
 
     if (argc > 1) {
