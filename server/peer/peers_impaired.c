@@ -156,6 +156,22 @@ static struct link_demand demand_of(const struct node *n, const struct peer *p)
     return link_demand_of(&p->probes.history, is_far);
 }
 
+/* This node is then overloaded, or its own connection is at fault, which the others
+ * judge. Its tests would only add to the load. */
+static bool most_links_are_bad(const struct node *n)
+{
+    const struct peers *ps = n->peers;
+    uint32_t direct = 0, bad = 0;
+
+    for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
+        if (path_is_direct(p) && !impaired_path(p)) {
+            direct++;
+            bad += !link_history_is_clean(&p->probes.history);
+        }
+    }
+    return bad > 1 && 2 * bad > direct;
+}
+
 /* Another link is tested first, so that a full link gets no burst in vain. */
 static void comparison_begin(struct node *n, struct peer *p)
 {
@@ -164,7 +180,7 @@ static void comparison_begin(struct node *n, struct peer *p)
     struct link_burst burst;
 
     holds_end(n, p);
-    if (reference == NULL) {
+    if (reference == NULL || most_links_are_bad(n)) {
         return;
     }
     m->demand = demand_of(n, p);

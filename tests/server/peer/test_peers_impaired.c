@@ -4,6 +4,7 @@
 #include <stddef.h>
 
 #include <cmocka.h>
+#include <stdio.h>
 
 #include "rpc/feature_level.h"
 #include "server/admin/admin.h"
@@ -359,6 +360,24 @@ static void overload_on_equal_links_impairs_nothing(void **state)
     assert_int_equal(net_lines(net, "link=impaired"), 0);
 }
 
+static void a_node_with_mostly_full_links_sends_no_tests(void **state)
+{
+    char tested[40];
+    uint32_t leader;
+
+    (void)state;
+    net = net_new(&(struct net_options){.nodes = 4, .groups = 1, .replicas = 3});
+    net_start_ready(net);
+    net_run_ms(net, 13000);
+    leader = net_leader(net, 1);
+    net->bytes_per_s = 2 * NARROW_BYTES_PER_S;
+    load(20, 1);
+    assert_int_equal(net_leader(net, 1), leader);
+    assert_true(net_lines(net, "link=suspected") > 0);
+    snprintf(tested, sizeof tested, "node=%u link=suspected", leader);
+    assert_int_equal(net_lines(net, tested), 0);
+}
+
 static bool is_suspected_link_tested(struct net *unused, void *ctx)
 {
     (void)unused;
@@ -486,6 +505,8 @@ int main(int argc, char **argv)
         cmocka_unit_test_teardown(an_impaired_node_still_completes_a_quorum, teardown),
         cmocka_unit_test_teardown(
             a_node_that_falls_silent_again_waits_longer_for_its_groups, teardown),
+        cmocka_unit_test_teardown(a_node_with_mostly_full_links_sends_no_tests,
+                                  teardown),
     };
 
     if (argc > 1) {
