@@ -83,7 +83,7 @@ bench-links: server client $(if $(filter etcd,$(SYSTEM)),deps-bench) ## measure 
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/links.sh
 
 .PHONY: bench-overload
-bench-overload: deps-bench server client $(O)/kvrival $(O)/kvvolume ## measure successful writes against the offered load, for kvd and etcd; needs root (ROWS="link disk cpu" SYSTEMS="kvd etcd" LOADS="0.5 1 2 10")
+bench-overload: deps-bench server client $(O)/kvrival $(O)/kvvolume ## measure successful writes against the offered load, for kvd and etcd; needs root (ROWS="link uplink disk cpu" SYSTEMS="kvd etcd" LOADS="0.5 1 2 10")
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/overload.sh
 
 bench-hour: all ## run three nodes at full load for SECONDS=3600; fails on a spurious election

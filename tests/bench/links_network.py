@@ -18,6 +18,7 @@ Path = tuple[int, int]  # One direction of a link: the sending and the receiving
 
 PACKET_BYTES = 1514
 QUEUE_MS = 50  # Of a narrow link.
+UPLINK_QUEUE_MS = 200
 QUEUE_PACKETS_MIN = 8
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 
@@ -67,6 +68,17 @@ def limit(paths: Sequence[Path], mbit_per_s: int) -> None:
                   f"qdisc add {port} parent 1:{source} bfifo limit {queue_bytes}",
                   f"filter add {port} parent 1: protocol ip u32 match ip src {address(source)} flowid 1:{source}"]
     feed("tc -batch -", lines)
+
+
+def uplinks_limit(nodes: Sequence[int], mbit_per_s: int) -> None:
+    """Gives each host one deep queue for all that it sends to the other hosts."""
+    for node in nodes:
+        feed(f"tc -netns host{node} -batch -", [
+            "qdisc add dev eth0 root handle 1: htb",
+            f"class add dev eth0 parent 1: classid 1:1 htb rate {mbit_per_s}mbit quantum {PACKET_BYTES}",
+            f"qdisc add dev eth0 parent 1:1 bfifo limit {mbit_per_s * 125 * UPLINK_QUEUE_MS}",
+            *(f"filter add dev eth0 parent 1: protocol ip u32 match ip dst {address(other)} flowid 1:1"
+              for other in nodes)])
 
 
 def delay(paths: Sequence[Path], delay_ms: float) -> None:

@@ -23,7 +23,7 @@ import overload_limits as limits
 from fleet_cluster import Unmeasured
 from links_stores import Etcd, Kvd, Store, endpoints
 
-NODES = (1, 2, 3)
+NODES = tuple(range(1, int(os.environ.get("NODES", 3)) + 1))
 SECONDS = float(os.environ.get("SECONDS_EACH", 30))
 VALUE_BYTES = int(os.environ.get("VALUE_BYTES", 16384))
 KEYS = 200
@@ -138,7 +138,7 @@ async def load_measure(store: Store, nodes: str, load: float, capacity: float) -
 
 
 async def run(logs: str, bottleneck: str, system: str, load: str, capacity: str = "") -> int:
-    network.create(NODES, has_offload=bottleneck != "link")
+    network.create(NODES, has_offload=bottleneck in ("disk", "cpu"))
     store = (Etcd if system == "etcd" else Kvd)(NODES, False, logs)
     nodes = await cluster_start(store, bottleneck)
     if load == "capacity":

@@ -5,17 +5,17 @@
 # and the cgroup controller cpu. Exits with status 1 if kvd misses a target, and with 2 if a
 # line could not be measured.
 #
-# Env: ROWS ("link disk cpu", the bottlenecks), SYSTEMS ("kvd etcd"),
+# Env: ROWS ("link uplink disk cpu", the bottlenecks), SYSTEMS ("kvd etcd"),
 #      LOADS ("0.5 1 2 10", multiples of the capacity), SECONDS_EACH (30, of each load),
 #      CAPACITY (writes per second; default: measured for each row and system),
-#      VALUE_BYTES (16384), LINK_MBIT (2), DISK_MB (2 per second), CPU_PERCENT (4),
+#      NODES (3), VALUE_BYTES (16384), LINK_MBIT (2), DISK_MB (2 per second), CPU_PERCENT (4),
 #      KVD (the absolute path of the program), KVD_ARGS (more flags for kvd),
 #      ETCD (the program; default: the etcd 3.5 of `make deps-bench`),
 #      LOGS (build/log/overload; a directory per line, with the nodes' logs and all writes).
 . "$(dirname "$0")/lib.sh"
 
 PATH=$PATH:/usr/sbin
-rows=${ROWS:-link disk cpu}
+rows=${ROWS:-link uplink disk cpu}
 systems=${SYSTEMS:-kvd etcd}
 loads=${LOADS:-0.5 1 2 10}
 logs=${LOGS:-$BUILD/log/overload}
@@ -24,7 +24,7 @@ cgroups=/sys/fs/cgroup
 cgroups=$cgroups/kvd-overload-$$
 
 for row in $rows; do
-  [[ $row =~ ^(link|disk|cpu)$ ]] || die "ROWS: $row is unknown; use link, disk or cpu"
+  [[ $row =~ ^(link|uplink|disk|cpu)$ ]] || die "ROWS: $row is unknown; use link, uplink, disk or cpu"
 done
 for load in $loads; do
   [[ $load =~ ^(0\.5|[1-9][0-9]*(\.[0-9]+)?)$ ]] || die "LOADS: $load is invalid; use 0.5, or a number of at least 1"

@@ -23,6 +23,8 @@ def prepare(bottleneck: str, store: Store) -> Callable[[], None]:
     """Must precede the start of the nodes. Returns the function that applies the limit to the running nodes."""
     if bottleneck == "link":
         return lambda: network.limit(list(itertools.permutations(store.nodes, 2)), LINK_MBIT)
+    if bottleneck == "uplink":
+        return lambda: network.uplinks_limit(store.nodes, 2 * LINK_MBIT)
     if bottleneck == "cpu":
         return lambda: cpu_limit(store)
     volumes = [volume_mount(f"{DATA}/node{node}") for node in store.nodes]
@@ -38,7 +40,7 @@ def volume_mount(directory: str) -> "subprocess.Popen[bytes]":
                                *map(str, [DISK_GIB, DISK_LATENCY_US, DISK_IOPS, DISK_MB])])
     while image.stat().st_size == 0:
         if volume.poll() is not None:
-            raise Unmeasured('cannot set up a volume; use ROWS="link cpu"')
+            raise Unmeasured('cannot set up a volume; use ROWS="link uplink cpu"')
         time.sleep(0.05)
     subprocess.run(["mkfs.ext4", "-q", "-b", "4096", "-N", "4096", "-J", "size=16",
                     "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=1", image], check=True)
