@@ -6,7 +6,8 @@
 
 enum {
     SHED_WRITES_PER_MS = 256, /* Spaces the passes over a long queue. */
-    RECENT_MS = 5000,         /* For how long a refusal or a full link is reported. */
+    LATENCY_EVERY_MS = 50,
+    RECENT_MS = 5000, /* For how long a refusal or a full link is reported. */
 };
 
 static bool is_recent(const struct group *g, uint64_t at_ms)
@@ -20,29 +21,55 @@ static uint64_t backlog_of(const struct group *g)
     return group_applied(g) >= g->last.index ? 0 : g->backlog_bytes;
 }
 
-/* Returns the bytes that the links to some majority can all take. */
-static uint64_t majority_link_room(const struct group *g)
+/* Returns the highest value that some majority of the voters reaches. */
+static uint64_t majority_value(const uint64_t *values, uint32_t voters_count)
 {
-    const struct raft_config *c = group_config(g);
-    uint64_t rooms[RAFT_REPLICAS_MAX];
     uint64_t most = 0;
 
-    for (uint32_t i = 0; i < c->voters_count; i++) {
-        rooms[i] = c->voters[i] == g->self
-                       ? UINT64_MAX
-                       : peers_raft_room(g->node, g->id, c->voters[i]);
-    }
-    for (uint32_t i = 0; i < c->voters_count; i++) {
+    for (uint32_t i = 0; i < voters_count; i++) {
         uint32_t count = 0;
 
-        for (uint32_t k = 0; k < c->voters_count; k++) {
-            count += rooms[k] >= rooms[i];
+        for (uint32_t k = 0; k < voters_count; k++) {
+            count += values[k] >= values[i];
         }
-        if (count > c->voters_count / 2) {
-            most = KV_MAX(most, rooms[i]);
+        if (count > voters_count / 2) {
+            most = KV_MAX(most, values[i]);
         }
     }
     return most;
+}
+
+/* Adds the room and the width that the links to some majority all have. */
+static void majority_links_get(const struct group *g, struct write_flow_load *io_load)
+{
+    const struct raft_config *c = group_config(g);
+    uint64_t rooms[RAFT_REPLICAS_MAX];
+    uint32_t wide_count = 0;
+
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        raft_id id = c->voters[i];
+
+        rooms[i] = id == g->self ? UINT64_MAX : peers_raft_room(g->node, g->id, id);
+        wide_count += id == g->self || peers_raft_is_wide(g->node, g->id, id);
+    }
+    io_load->link_room_bytes = majority_value(rooms, c->voters_count);
+    io_load->has_wide_links = wide_count > c->voters_count / 2;
+}
+
+/* Returns the time in which the fastest majority stores a small entry. */
+static uint64_t majority_latency_ms(const struct group *g)
+{
+    const struct raft_config *c = group_config(g);
+    uint64_t speeds[RAFT_REPLICAS_MAX]; /* The faster voter has the higher value. */
+
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        uint32_t ms = c->voters[i] == g->self
+                          ? disk_latency_ms(g->node->disk)
+                          : peers_raft_latency_ms(g->node, g->id, c->voters[i]);
+
+        speeds[i] = UINT64_MAX - ms;
+    }
+    return UINT64_MAX - majority_value(speeds, c->voters_count);
 }
 
 /* Followers can commit entries that the leader's disk has yet to store, so the backlog
@@ -93,7 +120,7 @@ uint32_t group_admission_count(struct group *g, uint32_t max)
     if (count_within(g, write_flow_room(&g->flow, &load), true, max) == max) {
         return max;
     }
-    load.link_room_bytes = majority_link_room(g);
+    majority_links_get(g, &load);
     if (load.link_room_bytes < FLOW_FREE_BYTES) {
         g->links_full_ms = g->now_ms;
     }
@@ -157,7 +184,6 @@ static void queue_shed(struct group *g)
             queued += req->message.len;
         }
     }
-    g->flow.queue_bytes = queued;
     /* A reply to an internal request may submit another, so none is sent above. */
     while ((req = request_list_pop(&late)) != NULL) {
         late_refuse(g, req, write_flow_time_ms(&g->flow, backlog + queued));
@@ -166,6 +192,10 @@ static void queue_shed(struct group *g)
 
 void group_admission_shed(struct group *g)
 {
+    if (g->now_ms >= g->flow_latency_ms) {
+        g->flow_latency_ms = g->now_ms + LATENCY_EVERY_MS;
+        write_flow_latency(&g->flow, majority_latency_ms(g));
+    }
     write_flow_hold(&g->flow, g->now_ms, g->queued.head != NULL);
     if (g->flow.is_held &&
         g->now_ms >= g->shed_ms + g->queued.count / SHED_WRITES_PER_MS) {

@@ -158,9 +158,10 @@ struct group {
 
     struct commit_latency latency;
     struct write_flow flow;
-    uint64_t shed_ms;       /* When the queue was last searched for late writes. */
-    uint64_t refused_ms;    /* When a write was last refused as late; 0: never. */
-    uint64_t links_full_ms; /* When writes last waited for the links; 0: never. */
+    uint64_t flow_latency_ms; /* When its latency is updated next. */
+    uint64_t shed_ms;         /* When the queue was last searched for late writes. */
+    uint64_t refused_ms;      /* When a write was last refused as late; 0: never. */
+    uint64_t links_full_ms;   /* When writes last waited for the links; 0: never. */
 
     /* Reads. */
     struct request_list reads_queued;

@@ -12,19 +12,29 @@ static uint64_t rate_of(const struct write_flow *f)
     const uint64_t *r = f->bytes_per_s;
     uint64_t median = KV_MAX(KV_MIN(r[0], r[1]), KV_MIN(KV_MAX(r[0], r[1]), r[2]));
 
-    if (f->is_saturated) {
-        return median;
-    }
-    if (f->is_early_trial) {
-        /* The old window may have lowered the samples, but so may a bottleneck. */
-        return KV_MIN(f->peak_bytes_per_s, 2 * KV_MAX(median, r[0]));
-    }
-    return KV_MAX(median, r[0]);
+    return f->is_saturated ? median : KV_MAX(median, r[0]);
 }
 
 static uint64_t sample_ms(const struct write_flow *f)
 {
     return FLOW_SAMPLE_MS + 2 * KV_MAX(f->latency_ms, f->trial_ms);
+}
+
+/* A difference of less than a quarter is noise. */
+static bool is_clearly_above(uint64_t a, uint64_t b)
+{
+    return 4 * a > 5 * b;
+}
+
+void write_flow_latency(struct write_flow *f, uint64_t latency_ms)
+{
+    uint64_t before_ms = sample_ms(f);
+
+    f->latency_ms = KV_MIN(latency_ms, (uint64_t)FLOW_LATENCY_MS_MAX);
+    if (sample_ms(f) >= 2 * before_ms) {
+        /* The old window has limited the rate, which is therefore no capacity. */
+        f->is_saturated = f->was_always_held = false;
+    }
 }
 
 void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_index,
@@ -34,58 +44,25 @@ void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_in
         f->timed_index = last_index;
         f->timed_ms = now_ms;
         f->timed_ahead_bytes = ahead_bytes;
-        f->is_timed_alone =
-            !f->is_saturated && !f->is_held &&
-            ahead_bytes <= FLOW_SMALL_BYTES + rate_of(f) * FLOW_ALONE_MS / MS_PER_S;
     }
-}
-
-/* Returns true if the recent load queues so much while an entry is in the log. More
- * than that is an overload, which a larger window would not end. */
-static bool is_usual_load(const struct write_flow *f, uint64_t queue_bytes)
-{
-    uint64_t usual_bytes = f->peak_bytes_per_s * f->took_ms[0] / MS_PER_S;
-
-    /* The margin is for the variation of the arrivals. */
-    return queue_bytes <= usual_bytes * 3 / 2 + FLOW_NODE_BYTES / 2;
-}
-
-static bool may_try_early(const struct write_flow *f)
-{
-    return f->is_held && !f->is_saturated && f->trial_ms == 0 &&
-           f->took_ms[0] > sample_ms(f) && f->took_ms[0] <= FLOW_EARLY_TOOK_MS_MAX &&
-           is_usual_load(f, f->queue_bytes);
-}
-
-static void trial_begin(struct write_flow *f, uint64_t latency_ms)
-{
-    f->trial_ms = latency_ms;
-    f->is_early_trial = !f->is_saturated;
-    f->is_saturated = f->was_always_held = false;
 }
 
 static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
 {
     uint64_t took_ms = now_ms - f->timed_ms;
-    uint64_t ms = KV_MIN(took_ms, (uint64_t)FLOW_LATENCY_MS_MAX);
 
     f->timed_index = 0;
     f->took_ms[1] = f->took_ms[0];
     f->took_ms[0] = took_ms;
     f->ahead_bytes = f->timed_ahead_bytes;
-    f->latency_ms = f->is_timed_alone ? ms : KV_MIN(f->latency_ms, ms);
-    f->least_ms = f->is_timed_alone || !f->has_times ? ms : KV_MIN(f->least_ms, ms);
-    if (!f->has_times || f->timed_ahead_bytes <= FLOW_SMALL_BYTES) {
-        f->empty_log_ms = ms;
-    }
-    f->empty_log_ms = KV_MIN(f->empty_log_ms, ms);
-    f->has_times = true;
-    f->trial_ms = KV_MIN(f->trial_ms, ms);
+    f->trial_ms = KV_MIN(f->trial_ms, took_ms);
     if (!f->is_saturated) {
         f->calm_ms = now_ms;
-    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && 4 * took_ms > 5 * sample_ms(f)) {
-        /* The latency may have risen while no entry was alone. */
-        trial_begin(f, ms);
+    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS &&
+               is_clearly_above(took_ms, sample_ms(f))) {
+        f->trial_ms = KV_MIN(took_ms, (uint64_t)FLOW_LATENCY_MS_MAX);
+        f->is_on_trial = true;
+        f->is_saturated = f->was_always_held = false;
     } else {
         f->trial_ms /= 2; /* The larger window has not helped. */
     }
@@ -99,23 +76,11 @@ static void sample_end(struct write_flow *f, uint64_t now_ms)
     f->bytes_per_s[2] = f->bytes_per_s[1];
     f->bytes_per_s[1] = f->bytes_per_s[0];
     f->bytes_per_s[0] = f->bytes * MS_PER_S / (now_ms - f->begin_ms);
-    /* Only a wait hides the load, so older samples count only then. */
-    if (f->held_ms < f->begin_ms) {
-        f->peak_bytes_per_s = before;
-    } else {
-        f->peak_bytes_per_s = f->peak_bytes_per_s * 7 / 8;
-    }
-    f->peak_bytes_per_s = KV_MAX(f->peak_bytes_per_s, f->bytes_per_s[0]);
     f->begin_ms = now_ms;
     f->bytes = 0;
-    if (may_try_early(f)) {
-        /* The window need only cover the entry's time. More would cost transactions
-         * their deadlines if this is an overload after all. */
-        trial_begin(f, f->took_ms[0] / 2);
-    } else if (f->was_always_held && 4 * f->bytes_per_s[0] < 5 * before) {
-        /* A rate that still grew by a quarter would be limited by the window. */
+    /* A rate that still grows is limited by the window. */
+    if (f->was_always_held && !is_clearly_above(f->bytes_per_s[0], before)) {
         f->is_saturated = true;
-        f->is_early_trial = false;
     }
     f->was_always_held = f->is_held;
 }
@@ -140,24 +105,8 @@ void write_flow_applied(struct write_flow *f, uint64_t now_ms, uint64_t applied_
 
 void write_flow_hold(struct write_flow *f, uint64_t now_ms, bool is_held)
 {
-    /* A bottleneck needs more than one sample to fill the window of an early trial. */
-    uint64_t calm_ms = f->is_early_trial ? 2 * sample_ms(f) : sample_ms(f);
-
-    if (f->is_early_trial && f->timed_index != 0 &&
-        now_ms >
-            f->timed_ms + KV_MIN(4 * f->trial_ms, (uint64_t)FLOW_EARLY_TOOK_MS_MAX)) {
-        /* Latency does not grow with the backlog, so the capacity has fallen. */
-        f->trial_ms = 0;
-        f->is_early_trial = false;
-        f->is_saturated = true;
-        f->held_ms = now_ms;
-    }
-    if (!f->is_held && now_ms >= f->held_ms + calm_ms) {
-        /* Nothing has waited for that time, which also confirms a trial. */
-        f->latency_ms = KV_MAX(f->latency_ms, f->trial_ms);
-        f->least_ms = KV_MAX(f->least_ms, f->trial_ms);
-        f->trial_ms = 0;
-        f->is_saturated = f->is_early_trial = false;
+    if (!f->is_held && now_ms >= f->held_ms + sample_ms(f)) {
+        f->is_saturated = f->is_on_trial = false;
         f->is_apply_slow = f->is_apply_slow && f->behind_ms != 0;
     }
     if (f->is_held || is_held) {
@@ -182,13 +131,14 @@ static uint64_t window_of(const struct write_flow *f)
 uint64_t write_flow_room(const struct write_flow *f, const struct write_flow_load *load)
 {
     uint64_t window = window_of(f);
-    uint64_t node_window = FLOW_NODE_BYTES;
+    uint64_t node_window = 0;
     uint64_t room;
 
     if (!f->is_saturated) {
         window = KV_MAX(window, f->bytes); /* It grows before the sample ends. */
-        /* A latency that includes some backlog would enlarge that backlog. */
-        node_window += FLOW_NODE_BYTES_PER_MS * KV_MIN(f->latency_ms, f->empty_log_ms);
+    }
+    if (!f->is_saturated && load->has_wide_links) {
+        node_window = FLOW_NODE_BYTES + FLOW_NODE_BYTES_PER_MS * f->latency_ms;
     }
     if (f->is_apply_slow) {
         room = KV_MAX(load->link_room_bytes, (uint64_t)FLOW_FREE_BYTES);
@@ -223,7 +173,7 @@ static uint64_t needed_by_times_ms(const struct write_flow *f,
 {
     uint64_t took_ms = KV_MIN(f->took_ms[0], f->took_ms[1]);
     /* Without any overload, an entry waits for the fsync before its own. */
-    uint64_t usual_ms = 2 * f->least_ms;
+    uint64_t usual_ms = 2 * KV_MAX(f->latency_ms, f->trial_ms);
     uint64_t percent, waited_ms;
 
     /* A write without a backlog is appended, so that the times are measured again. */
@@ -245,11 +195,7 @@ static uint64_t needed_by_rate_ms(const struct write_flow *f,
 
     /* A healthy backlog lasts for up to two fsyncs. Cutting it would lower the rate,
      * and so prolong the refusals. */
-    if (!load->is_refusing || ms <= 2 * f->empty_log_ms) {
-        return 0;
-    }
-    /* The log may not have been empty since the latency rose. */
-    if (4 * ms <= 5 * f->least_ms) {
+    if (!load->is_refusing || ms <= 2 * f->latency_ms) {
         return 0;
     }
     /* Longer deadlines are left to the queue, so that a low rate refuses no burst. */
@@ -270,10 +216,7 @@ bool write_flow_is_late(const struct write_flow *f, uint64_t log_bytes,
 {
     uint64_t ms = KV_MIN(f->took_ms[0], f->took_ms[1]); /* This ignores a stall. */
 
-    if (f->is_early_trial && is_usual_load(f, queue_bytes)) {
-        return ms > left_ms;
-    }
-    if (f->is_saturated || f->trial_ms > 0) {
+    if (f->is_saturated || f->is_on_trial) {
         ms = KV_MAX(ms, write_flow_time_ms(f, log_bytes)) +
              FLOW_QUEUE_PARTS * write_flow_time_ms(f, queue_bytes);
     }

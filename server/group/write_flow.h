@@ -13,17 +13,17 @@
  * nothing while its links are full, which it notices sooner.
  *
  * The latency is the time of distance and fsync, without the wait for other entries.
- * The leader times one entry after the other, and one without a backlog shows it.
+ * The times of entries cannot tell the two apart, so the caller supplies it from PINGs
+ * and from small commits of the disks.
  *
  * The group is saturated once writes have waited for a whole sample and the rate has
  * stopped growing, and until no write has waited for a whole sample. Only then is the
  * rate its capacity. Otherwise a write is late only if it has less time left than the
  * latest entries took.
  *
- * A group cannot measure its latency while writes wait. If an entry takes longer than
- * the window explains, the group therefore tries a larger window, and keeps that only
- * if the wait ends. It does so early if the load has not grown, and now and then while
- * it is saturated.
+ * A saturated disk makes no small commits, so its latency can rise unnoticed. If
+ * entries take longer than the window explains, the group therefore tries a larger
+ * window now and then, and keeps that only if the wait ends.
  *
  * A deadline may be shorter than the log's backlog takes. Such a write is refused when
  * it arrives, which keeps the backlog as short as its clients need it.
@@ -41,15 +41,12 @@
 enum {
     FLOW_SAMPLE_MS = 500,
     FLOW_LATENCY_MS_MAX = 1000, /* A sample is within half of the default deadline. */
-    FLOW_ALONE_MS = 100,        /* A backlog of so much work counts as none. */
     FLOW_TRIAL_MS = 20000,      /* Of saturation, before a larger window is tried. */
     FLOW_REFUSING_MS = 2 * FLOW_SAMPLE_MS,
-    /* The most that latency explains. An entry waits for the fsync before its own. */
-    FLOW_EARLY_TOOK_MS_MAX = 2 * FLOW_LATENCY_MS_MAX,
     /* A group with a smaller backlog always appends, whatever the other groups do. */
     FLOW_FREE_BYTES = 16 * 1024,
     FLOW_SMALL_BYTES = 1024,
-    /* The groups of a node share so much room, which needs no measured rate. */
+    /* The groups of a node share so much room, as long as they know no bottleneck. */
     FLOW_NODE_BYTES = 256 * 1024,
     /* More of it per millisecond of latency, where the window takes long to grow. */
     FLOW_NODE_BYTES_PER_MS = 4096,
@@ -62,27 +59,22 @@ enum {
 struct write_flow {
     uint64_t timed_index; /* Of the entry that is being timed; 0: none. */
     uint64_t timed_ms;    /* When it was appended. */
-    bool is_timed_alone;  /* It had no backlog to speak of. */
     uint64_t timed_ahead_bytes;
     uint64_t took_ms[2];  /* The times of the latest two, from append to apply. */
     uint64_t ahead_bytes; /* The node's backlog before the latest one. */
-    uint64_t latency_ms;
-    uint64_t least_ms; /* The same, but an upper bound while no entry has been alone. */
-    uint64_t empty_log_ms; /* The same, but raised only without any backlog. */
-    bool has_times;
-    uint64_t trial_ms;   /* A higher latency that is assumed for a trial. */
-    bool is_early_trial; /* It began before the group was saturated. */
+
+    uint64_t latency_ms; /* See write_flow_latency(). */
+    uint64_t trial_ms;   /* A higher latency that a trial has assumed. */
+    bool is_on_trial;    /* The wait has not ended since then. */
     uint64_t calm_ms;    /* When the group was last found not to be saturated. */
 
-    uint64_t begin_ms;         /* Of the current sample. */
-    uint64_t bytes;            /* Applied in the current sample. */
-    uint64_t bytes_per_s[3];   /* The latest samples. */
-    uint64_t peak_bytes_per_s; /* The load, which writes that wait hide from them. */
-    uint64_t queue_bytes;      /* Of the writes that wait, as of the latest count. */
-    uint64_t held_ms;          /* When writes last waited in the queue. */
-    bool is_held;              /* The last attempt to propose left some there. */
-    bool was_always_held;      /* Each attempt in the current sample did. */
-    bool is_saturated;         /* The rate is the group's capacity. */
+    uint64_t begin_ms;       /* Of the current sample. */
+    uint64_t bytes;          /* Applied in the current sample. */
+    uint64_t bytes_per_s[3]; /* The latest samples. */
+    uint64_t held_ms;        /* When writes last waited in the queue. */
+    bool is_held;            /* The last attempt to propose left some there. */
+    bool was_always_held;    /* Each attempt in the current sample did. */
+    bool is_saturated;       /* The rate is the group's capacity. */
 
     uint64_t behind_ms; /* Since when committed entries have been waiting; 0: none. */
     bool is_apply_slow;
@@ -92,9 +84,12 @@ struct write_flow_load {
     uint64_t backlog_bytes;      /* Of the group's unapplied entries. */
     uint64_t node_backlog_bytes; /* The same for all replicas of the node. */
     uint64_t link_room_bytes;    /* On the links to a majority. */
+    bool has_wide_links;         /* Those links have not been full lately. */
     bool is_refusing; /* The group has refused a write within FLOW_REFUSING_MS. */
 };
 
+/* Sets the time in which a majority stores a small entry, if nothing else waits. */
+void write_flow_latency(struct write_flow *f, uint64_t latency_ms);
 /* Call after an append. `ahead_bytes` are the node's backlog before it. */
 void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_index,
                          uint64_t ahead_bytes);

@@ -2,6 +2,7 @@
  * turn. */
 #include "server/peer/peers.h"
 
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
@@ -307,7 +308,7 @@ static void peer_flush(struct node *n, struct peer *p)
         peer_reset_out(p);
         return;
     }
-    if (p->control != NULL && p->control->state == LINK_CONTROL) {
+    if (ping_has_control(p)) {
         raft_frame_close(n, p, &p->control_out);
         (void)output_send(n, p->control, &p->control_out);
     }
@@ -363,8 +364,10 @@ void peers_flush(struct node *n)
 void peers_flush_late(struct node *n)
 {
     for (uint32_t i = 0; i < n->peers->count; i++) {
-        if (n->peers->peers[i].out.frames.len > 0) {
-            peer_flush(n, &n->peers->peers[i]);
+        struct peer *p = &n->peers->peers[i];
+
+        if (p->out.frames.len > 0 || p->control_out.frames.len > 0) {
+            peer_flush(n, p);
         }
     }
 }
@@ -423,6 +426,23 @@ raft_id peers_first_replica(const struct node *n, group_id group)
         }
     }
     return nearest;
+}
+
+uint64_t peers_narrow_bytes_per_s(const struct node *n)
+{
+    uint32_t up = 0, narrow = 0;
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < n->peers->count; i++) {
+        const struct peer *p = &n->peers->peers[i];
+
+        up += p->up_since_ms != 0;
+        if (p->up_since_ms != 0 && probe_is_narrow(p) && p->probes.queued_bytes > 0) {
+            narrow++;
+            bytes = KV_MAX(bytes, p->sent_bytes);
+        }
+    }
+    return 2 * narrow > up ? bytes * MS_PER_S / PEERS_LOOK_MS : 0;
 }
 
 bool peers_any_is_near(const struct node *n)

@@ -84,6 +84,11 @@ void peers_identity_stored(struct node *n);
 void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg);
 /* Bytes that the link to a group's replica can still queue (struct raft_links). */
 uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to);
+/* Returns true if that link is up, and has not lately been full at a low rate. */
+bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to);
+/* Returns the round trip to that replica plus the latency of its disk, or UINT32_MAX if
+ * it is silent. */
+uint32_t peers_raft_latency_ms(const struct node *n, group_id group, raft_id to);
 /* Asks the nodes of a group's other replicas for a damaged entry; hash 0: not known,
  * any entry at that index will be looked at. */
 void peers_fetch_entry(struct node *n, struct group *g, raft_index index,
@@ -211,6 +216,8 @@ bool peers_is_settled(const struct node *n, uint32_t node);
 raft_id peers_first_replica(const struct node *n, group_id group);
 /* Is the round trip to some connected node shorter than a millisecond? */
 bool peers_any_is_near(const struct node *n);
+/* If most links are full at a low rate, returns the highest of those rates; else 0. */
+uint64_t peers_narrow_bytes_per_s(const struct node *n);
 /* For how long nothing has come from it, since this process knows it; 0 for this
  * node. */
 uint64_t peers_silent_ms(const struct node *n, uint32_t node);

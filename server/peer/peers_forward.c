@@ -228,12 +228,23 @@ bool peers_forward_has_room(const struct node *n, const struct request_asker *to
                answer_bound(to);
 }
 
+/* A node of 0.7.0 accepts no such frame on a control link. */
+static struct buf *reply_frames(struct peer *p, struct kv_bytes tail, bool is_write)
+{
+    if (is_write && tail.len <= FORWARD_SMALL_BYTES && ping_control_takes_replies(p) &&
+        p->hello.level_max >= LEVEL_RESULTS) {
+        return &p->control_out.frames;
+    }
+    return &p->out.frames;
+}
+
 void peers_forward_reply(struct node *n, const struct request_asker *to,
                          struct kv_bytes tail, bool is_write)
 {
     struct peer *p = peers_find(n->peers, to->node);
     struct peer_head head = peers_head(n, to->node, PEER_FORWARD_REPLY);
     struct peer_forward_reply body = {.id = to->id, .tail = tail};
+    struct buf *frames;
     size_t mark;
 
     if (p == NULL || p->link == NULL || p->link->state != LINK_UP ||
@@ -252,10 +263,11 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
         forward_refuse(n, p, to->id, KV_EBUSY, error.text);
         return;
     }
-    mark = peer_frame_begin(&p->out.frames, &head);
+    frames = reply_frames(p, tail, is_write);
+    mark = peer_frame_begin(frames, &head);
     (void)KV_FAILPOINT(forward_reply);
-    peer_forward_reply_encode(&p->out.frames, &body);
-    if (peer_frame_end(&p->out.frames, mark) == 0) {
+    peer_forward_reply_encode(frames, &body);
+    if (peer_frame_end(frames, mark) == 0) {
         n->peers->stats.frames_out++;
     } else if (tail.len > FORWARD_SMALL_BYTES) {
         forward_refuse(

@@ -405,9 +405,11 @@ static bool control_frame(struct node *n, struct link *l, const struct peer_fram
         rc = tunnel_take(n, l, f);
     } else if (f->head.kind == PEER_RAFT && hello_matches(n, l, &f->head)) {
         l->state = LINK_CONTROL;
+        l->peer->overtaken = (struct peer_overtaken){.raft_ms = n->now_ms};
         rc = raft_take(n, l->peer, f->body);
         arena_reset(&n->peers->arena);
-    } else if (f->head.kind == PEER_WITNESS && hello_matches(n, l, &f->head)) {
+    } else if ((f->head.kind == PEER_WITNESS || f->head.kind == PEER_FORWARD_REPLY) &&
+               hello_matches(n, l, &f->head)) {
         l->state = LINK_CONTROL;
         rc = frame_take(n, l->peer, f);
         arena_reset(&n->peers->arena);
@@ -534,6 +536,9 @@ void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t 
     l->heard_ms = n->now_ms;
     l->received_bytes += len;
     n->peers->stats.bytes_in += len;
+    if (l->state == LINK_UP) {
+        ping_data_note(n, l->peer, len);
+    }
     if (l->in.len == 0) {
         taken = link_frames(n, l, data, len);
         if (taken != SIZE_MAX && taken < len) {

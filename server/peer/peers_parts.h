@@ -76,6 +76,11 @@ enum {
     PEERS_FLAG_LEAD = 0x0010,    /* STATE: balance_wants_to_lead(). */
     PEERS_FLAG_STUCK = 0x0020,   /* STATE: disk_stuck_ms() has passed. */
     PEERS_FLAG_TUNNELS = 0x0040, /* STATE: paths_are_enabled(). */
+    /* PING: the receiver's heartbeats wait behind its data in the network. */
+    PEERS_FLAG_QUEUED = 0x0001,
+    /* Bits 8 to 15 hold the sender's disk_latency_ms(), in steps of 10 ms. */
+    PEERS_PING_DISK_SHIFT = 8,
+    PEERS_PING_DISK_STEP_MS = 10,
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
 };
@@ -198,6 +203,7 @@ struct peer_probes {
     uint64_t flushed_bytes;     /* and added since. */
     uint64_t second_ms;         /* When the current second began. */
     uint32_t second_stalled_ms; /* Of both ends until then. */
+    bool was_full;              /* Ever; a new link's window is small without that. */
     bool had_room;              /* At some look since then, the queue was short. */
     bool had_snapshot;          /* A chunk was sent or received since then. */
     uint64_t second_in_bytes, second_out_bytes;
@@ -327,7 +333,12 @@ struct peer {
         uint32_t us[PEERS_TRIPS], count;
         bool has_answered; /* Since the main link came up. */
     } trips;
-    uint64_t time_ask_ms; /* When the next TIME request is due. */
+    struct peer_overtaken {
+        uint64_t raft_ms; /* When the control link last delivered a Raft message. */
+        uint64_t bytes;   /* That the main link has delivered since. */
+    } overtaken;
+    uint32_t disk_latency_ms; /* As its PINGs report it. */
+    uint64_t time_ask_ms;     /* When the next TIME request is due. */
 
     /* Out, this turn. */
     struct peer_output out, control_out;
@@ -478,6 +489,9 @@ void probe_replied(struct node *n, struct peer *p, uint64_t stamp);
 uint32_t probe_stalled_ms(const struct node *n, const struct peer *p);
 /* Returns the sum of that and of the peer's reported stalls. It wraps around. */
 uint32_t probe_both_stalled_ms(const struct node *n, const struct peer *p);
+/* Returns true if the main link has been full lately, at a rate too low for the largest
+ * window. */
+bool probe_is_narrow(const struct peer *p);
 /* Returns link_distance_ms() for this peer. */
 uint32_t probe_distance_ms(const struct node *n, const struct peer *p);
 /* As env_ops.link_stats, which may be NULL. */
@@ -556,6 +570,13 @@ void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t s
 /* Appends at least so many bytes of PINGs, which the peer returns on a link without
  * HELLO. */
 void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes);
+/* Returns true if the peer's control link is in use. */
+bool ping_has_control(const struct peer *p);
+/* Returns true if it also carries the replies to entries and to forwarded writes,
+ * because the main link has been full lately. */
+bool ping_control_takes_replies(const struct peer *p);
+/* Call when so many bytes have arrived on the main link. */
+void ping_data_note(struct node *n, struct peer *p, size_t bytes);
 /* A control link has connected. */
 void ping_control_open(struct node *n, struct link *l);
 /* The shortest recent round trip; UINT32_MAX if none was measured. */

@@ -8,8 +8,13 @@
  * same of its peers. It lengthens its election timeout for a while, because a new
  * leader would be no faster.
  *
+ * So does a node that receives a peer's data but not its heartbeats, which then wait in
+ * a queue of the network. That is known before any round trip has shown the delay. The
+ * peer only notices silence, and is therefore told, so that it does not step down.
+ *
  * The control link is a second connection for heartbeats, votes and PINGs, which thus
- * never wait behind entries. Without it they use the main link. The node that dialed
+ * never wait behind entries. Without it they use the main link. While the main link is
+ * narrow, it also carries the small replies that writes wait for. The node that dialed
  * the main link dials it, and its first frame is a PING instead of a HELLO. That PING
  * must come from the process at the other end of the main link. It is sent only after a
  * round trip on the main link, so no vote can overtake a HELLO that reports a
@@ -30,6 +35,9 @@ enum {
     ELECTION_STALLS = 6, /* Stalls of two nodes add up, and come in bursts. */
     ELECTION_STALL_SCALE_MAX = 3,
     STALL_KEEP_MS = 2000,
+    QUEUED_HEARTBEATS = 2,   /* Are missing, */
+    QUEUED_BYTES_MIN = 2000, /* while more than a packet of data has arrived. */
+    QUEUED_GAP_MS_MAX = 1000,
     WINDOW_TRIP_MS = 20, /* The unscaled windows are meant for this round trip. */
     TRIP_STEP_MS = 5,    /* Rounding keeps noise from changing n->timing. */
 };
@@ -54,12 +62,13 @@ static void frame_append(struct node *n, uint32_t to, struct buf *b,
 
 /* A PING does not wait for the end of the turn, which would add to the round trip. */
 static void frame_send(struct node *n, const struct link *l, uint32_t to,
-                       const struct peer_ping *ping)
+                       const struct peer_ping *ping, uint16_t flags)
 {
     struct peer_head head = peers_head(n, to, PEER_PING);
     struct buf b;
     size_t mark;
 
+    head.flags = flags;
     buf_init(&b, (size_t)2 * PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
     peer_ping_encode(&b, ping);
@@ -80,12 +89,19 @@ static struct peer_ping ping_of(const struct node *n, const struct peer *p,
     return ping;
 }
 
+static uint16_t disk_flags(const struct node *n)
+{
+    uint32_t steps = disk_latency_ms(n->disk) / PEERS_PING_DISK_STEP_MS;
+
+    return (uint16_t)(KV_MIN(steps, (uint32_t)UINT8_MAX) << PEERS_PING_DISK_SHIFT);
+}
+
 static void ping_send(struct node *n, const struct link *l, uint64_t stamp,
-                      bool is_reply)
+                      bool is_reply, uint16_t flags)
 {
     struct peer_ping ping = ping_of(n, l->peer, stamp, is_reply);
 
-    frame_send(n, l, l->peer->node, &ping);
+    frame_send(n, l, l->peer->node, &ping, flags | disk_flags(n));
 }
 
 void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes)
@@ -105,17 +121,29 @@ void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t s
     frame_append(n, p->node, b, &ping);
 }
 
+bool ping_has_control(const struct peer *p)
+{
+    return p->control != NULL && p->control->state == LINK_CONTROL;
+}
+
+/* On a wide link, replies share a system call with the data instead. */
+bool ping_control_takes_replies(const struct peer *p)
+{
+    return probe_is_narrow(p) && ping_has_control(p);
+}
+
 static const struct link *ping_link(const struct peer *p)
 {
-    return p->control != NULL && p->control->state == LINK_CONTROL ? p->control
-                                                                   : p->link;
+    return ping_has_control(p) ? p->control : p->link;
 }
+
+static void timeout_lengthen(struct node *n, uint32_t ms);
 
 static void trip_begin(struct node *n, struct peer *p, const struct link *l)
 {
     p->trips.sent_us = KV_MAX(node_clock_us(n), (uint64_t)1);
     p->trips.next_ms = n->now_ms + PING_LOST_MS;
-    ping_send(n, l, p->trips.sent_us, false);
+    ping_send(n, l, p->trips.sent_us, false, 0);
 }
 
 static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
@@ -156,7 +184,7 @@ uint32_t ping_trip_ms(const struct peer *p)
 
 void ping_control_open(struct node *n, struct link *l)
 {
-    frame_send(n, l, l->peer->node, &(struct peer_ping){0});
+    frame_send(n, l, l->peer->node, &(struct peer_ping){0}, 0);
 }
 
 /* Makes an accepted link the sender's control link. */
@@ -187,7 +215,7 @@ static void echo_send(struct node *n, const struct link *l, const struct peer_he
         ping.is_reply = true;
         ping.counters = p->probes.own;
         ping.counters.stalled_ms = probe_stalled_ms(n, p);
-        frame_send(n, l, p->node, &ping);
+        frame_send(n, l, p->node, &ping, 0);
     }
 }
 
@@ -215,6 +243,9 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
     if (l->peer->control == l) {
         l->state = LINK_CONTROL;
     }
+    if ((f->head.flags & PEERS_FLAG_QUEUED) != 0) {
+        timeout_lengthen(n, UINT32_MAX);
+    }
     if (ping.is_extended) {
         probe_reported(l->peer, &ping.counters);
     }
@@ -223,8 +254,10 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
         impaired_report_take(n, l->peer, &ping);
     }
     if (!ping.is_reply) {
-        ping_send(n, l, ping.stamp, true);
+        ping_send(n, l, ping.stamp, true, 0);
     } else {
+        l->peer->disk_latency_ms = (uint32_t)(f->head.flags >> PEERS_PING_DISK_SHIFT) *
+                                   PEERS_PING_DISK_STEP_MS;
         trip_end(n, l->peer, ping.stamp);
         probe_replied(n, l->peer, ping.stamp);
     }
@@ -286,7 +319,8 @@ static void timing_update(struct node *n)
     }
 }
 
-void peers_loop_stalled(struct node *n, uint32_t ms)
+/* Allows for heartbeats that are `ms` late, within a bound. */
+static void timeout_lengthen(struct node *n, uint32_t ms)
 {
     struct peers *ps = n->peers;
 
@@ -295,6 +329,28 @@ void peers_loop_stalled(struct node *n, uint32_t ms)
     ps->stall_ms = n->now_ms < ps->stall_until_ms ? KV_MAX(ps->stall_ms, ms) : ms;
     ps->stall_until_ms = n->now_ms + STALL_KEEP_MS;
     timing_update(n);
+}
+
+void peers_loop_stalled(struct node *n, uint32_t ms)
+{
+    timeout_lengthen(n, ms);
+}
+
+void ping_data_note(struct node *n, struct peer *p, size_t bytes)
+{
+    uint64_t gap_ms = n->now_ms - p->overtaken.raft_ms;
+
+    p->overtaken.bytes += bytes;
+    if (gap_ms < QUEUED_HEARTBEATS * (uint64_t)n->config.heartbeat_ms ||
+        p->overtaken.bytes < QUEUED_BYTES_MIN) {
+        return;
+    }
+    /* After a longer gap, the two nodes have no heartbeats to exchange. */
+    if (gap_ms <= QUEUED_GAP_MS_MAX && ping_has_control(p)) {
+        timeout_lengthen(n, UINT32_MAX);
+        ping_send(n, p->control, 0, true, PEERS_FLAG_QUEUED);
+    }
+    p->overtaken = (struct peer_overtaken){0};
 }
 
 void pings_look(struct node *n)

@@ -185,9 +185,11 @@ static void bytes_count(struct node *n, struct peer *p)
     uint64_t queued = n->env->ops->link_queued(n->env, p->link->id);
     uint64_t offered = b->queued_bytes + b->flushed_bytes;
     uint64_t sent = offered - KV_MIN(offered, queued);
+    bool is_full = queued > 0 && b->queued_bytes > 0;
 
-    p->window_bytes = link_window_next(p->window_bytes, PEERS_WINDOW_BYTES, sent,
-                                       queued > 0 && b->queued_bytes > 0);
+    p->window_bytes =
+        link_window_next(p->window_bytes, PEERS_WINDOW_BYTES, sent, is_full);
+    b->was_full = b->was_full || is_full;
     p->sent_bytes = sent;
     b->had_room = b->had_room || queued < FULL_BYTES;
     b->second_peak_bytes =
@@ -197,6 +199,11 @@ static void bytes_count(struct node *n, struct peer *p)
     b->queued_bytes = queued;
     b->flushed_bytes = 0;
     p->link->received_bytes = 0;
+}
+
+bool probe_is_narrow(const struct peer *p)
+{
+    return p->probes.was_full && p->window_bytes < PEERS_WINDOW_BYTES;
 }
 
 static bool has_unread_input(const struct node *n, const struct peer *p)
@@ -278,7 +285,7 @@ void probe_link_up(struct node *n, struct peer *p, bool has_restarted)
 {
     struct peer_probes *b = &p->probes;
 
-    b->is_out = false;
+    b->is_out = b->was_full = false;
     b->queued_bytes = b->flushed_bytes = 0;
     p->window_bytes = LINK_WINDOW_BYTES_FIRST;
     if (has_restarted || b->second_ms == 0) {

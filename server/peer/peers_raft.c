@@ -56,6 +56,23 @@ uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to)
     return p->window_bytes - KV_MIN(queued_bytes(n, p), (uint64_t)p->window_bytes);
 }
 
+bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to)
+{
+    const struct peer *p = peers_find(n->peers, node_of_replica(n, group, to));
+
+    return p != NULL && p->up_since_ms != 0 && !probe_is_narrow(p);
+}
+
+uint32_t peers_raft_latency_ms(const struct node *n, group_id group, raft_id to)
+{
+    const struct peer *p = peers_find(n->peers, node_of_replica(n, group, to));
+
+    if (p == NULL || !peers_is_responsive(n, p->node)) {
+        return UINT32_MAX;
+    }
+    return ping_trip_ms(p) + p->disk_latency_ms;
+}
+
 /* The limit of a link's queue, which only the first messages of many groups can reach.
  * Entries and snapshot chunks are then dropped, and the core sends them again. */
 static bool is_too_much(const struct node *n, const struct peer *p,
@@ -65,11 +82,14 @@ static bool is_too_much(const struct node *n, const struct peer *p,
            queued_bytes(n, p) > PEERS_APPEND_QUEUE_BYTES_MAX;
 }
 
-/* Heartbeats, votes and TIMEOUT_NOW must not wait behind entries, and Raft allows them
- * to overtake. */
+/* Heartbeats, votes and TIMEOUT_NOW must not wait behind entries, and Raft allows any
+ * message to overtake. */
 static bool is_control(const struct peer *p, const struct raft_msg *msg)
 {
-    return p->control != NULL && p->control->state == LINK_CONTROL &&
+    if (msg->type == RAFT_MSG_APPEND_REPLY) {
+        return ping_control_takes_replies(p);
+    }
+    return ping_has_control(p) &&
            (msg->type == RAFT_MSG_HEARTBEAT || msg->type == RAFT_MSG_HEARTBEAT_REPLY ||
             msg->type == RAFT_MSG_PRE_VOTE || msg->type == RAFT_MSG_PRE_VOTE_REPLY ||
             msg->type == RAFT_MSG_VOTE || msg->type == RAFT_MSG_VOTE_REPLY ||

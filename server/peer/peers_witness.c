@@ -16,7 +16,7 @@ void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness
     if (p == NULL || p->up_since_ms == 0) {
         return;
     }
-    has_control = p->control != NULL && p->control->state == LINK_CONTROL;
+    has_control = ping_has_control(p);
     link = has_control ? p->control : p->link;
     frames = has_control ? &p->control_out.frames : &p->out.frames;
     if (n->env->ops->link_queued(n->env, link->id) + frames->len >

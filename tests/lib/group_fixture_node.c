@@ -395,6 +395,22 @@ uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to)
     return UINT64_MAX;
 }
 
+bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to)
+{
+    (void)n;
+    (void)group;
+    (void)to;
+    return true;
+}
+
+uint32_t peers_raft_latency_ms(const struct node *n, group_id group, raft_id to)
+{
+    (void)n;
+    (void)group;
+    (void)to;
+    return 0;
+}
+
 void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg)
 {
     struct fake_world *w = fake_of(n)->world;

@@ -3,6 +3,7 @@
 #include "tests/sim/overload.h"
 
 #include "server/cluster/placement.h"
+#include "server/group/group.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/load.h"
 #include "tests/sim/options.h"
@@ -28,6 +29,7 @@ enum {
     PUT_EXTRA_BYTES = 200,    /* Headers, the key and the acknowledgment. */
     PART_EXTRA_BYTES = 400,   /* The same for a part of a transaction, with its end. */
     OTHER_BYTES_PER_S = 5000, /* Heartbeats and small puts, on one link or disk. */
+    UPLINK_QUEUE_US_MAX = 300000, /* Heartbeats wait in it too. */
     SQUEEZE_PAUSES = 30,
     SQUEEZE_PAUSE_MS = 800,
     SQUEEZED_BYTES_PER_S = 12000,
@@ -42,6 +44,8 @@ struct overload {
     uint32_t remote;           /* The node at a narrow site, or 0. */
     uint32_t capacity_percent; /* What must succeed under overload. */
     bool has_fault;            /* The event is one, and no burst. */
+    bool keeps_leaders;        /* Overload must cause no election. */
+    uint64_t elections;        /* During the event. */
     uint64_t begin_us, end_us; /* Of the event. */
 };
 
@@ -98,6 +102,7 @@ static void links_narrow(struct sim *s, struct overload *o)
 {
     struct sim_bottleneck b = {.bytes_per_s = link_bytes_per_s(s, o)};
 
+    o->keeps_leaders = !o->has_fault;
     if (o->shape.puts_count > 1) {
         o->capacity_percent = TXN_LINK_PERCENT;
     }
@@ -106,6 +111,7 @@ static void links_narrow(struct sim *s, struct overload *o)
         return;
     }
     b.bytes_per_s *= s->swarm.nodes - 1; /* One for all that a node sends. */
+    b.queue_us = faults_draw_between(s, 0, UPLINK_QUEUE_US_MAX);
     for (uint32_t from = 1; from <= s->swarm.nodes; from++) {
         s->bottlenecks[from][0] = b;
     }
@@ -362,6 +368,25 @@ static struct load_shape shape_draw(struct sim *s)
 static const char *const kind_names[] = {"large calls", "small puts", "puts of 1 MiB",
                                          "lock requests"};
 
+/* Counts the elections that no leader has asked for. */
+static uint64_t elections_count(const struct sim *s)
+{
+    uint64_t count = 0;
+
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        for (uint32_t group = 0; group <= s->last_group; group++) {
+            const struct node *n = s->nodes[id].node;
+            struct group_stats stats;
+
+            if (n != NULL && node_group(n, group) != NULL) {
+                group_stats_get(node_group(n, group), &stats);
+                count += stats.elections_won - stats.elections_asked;
+            }
+        }
+    }
+    return count;
+}
+
 static void served_check(struct sim *s, const struct overload *o, enum load_kind kind,
                          uint64_t from_us, uint64_t to_us)
 {
@@ -421,6 +446,10 @@ static void admission_check(struct sim *s, const struct overload *o, enum demand
     if (demand != DEMAND_RECOVERY && m.locks_lost > 0) {
         judge_fail(&s->judge, JUDGE_ADMISSION, "%s: %u locks are lost", o->name,
                    m.locks_lost);
+    }
+    if (o->keeps_leaders && o->elections > 0) {
+        judge_fail(&s->judge, JUDGE_ADMISSION, "%s: %llu leaders are replaced", o->name,
+                   (unsigned long long)o->elections);
     }
     if (m.appended_again > 0) {
         judge_fail(&s->judge, JUDGE_ADMISSION,
@@ -545,6 +574,7 @@ void overload_run(struct sim *s)
     struct overload o = {.capacity = faults_draw_between(s, CAPACITY_MIN, CAPACITY_MAX),
                          .capacity_percent = CAPACITY_PERCENT,
                          .has_fault = scenario.is_fault};
+    uint64_t elections_before;
     struct rest before;
 
     o.shape = shape_draw(s);
@@ -562,7 +592,9 @@ void overload_run(struct sim *s)
     steady_load_run(s, &o, WARM_MS);
     sim_note(s, 0, o.name);
     o.begin_us = s->now_us;
+    elections_before = elections_count(s);
     scenario.event.run(s, &o);
+    o.elections = elections_count(s) - elections_before;
     o.end_us = s->now_us;
     sim_note(s, 0, "the event ends");
     recovery_check(s, &o, scenario.demand);

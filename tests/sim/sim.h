@@ -435,7 +435,8 @@ struct sim_bottleneck {
     uint32_t loss_ppm;
     uint32_t packet_bytes_max;
     uint32_t delay_us;
-    uint64_t free_us; /* When its queued packets will have left. */
+    uint32_t queue_us; /* Of packets that a sender may put before those of others. */
+    uint64_t free_us;  /* When its queued packets will have left. */
 };
 
 enum sim_event_kind {

@@ -82,9 +82,11 @@ uint64_t tcp_queued(const struct sim_link *l)
 
 static void schedule(struct sim *s, uint64_t link)
 {
-    struct tcp_sender *t = s->links[link - 1].sender;
+    const struct sim_link *l = &s->links[link - 1];
+    struct tcp_sender *t = l->sender;
+    uint32_t queue_us = bottleneck_of(s, l->owner, l->peer_node)->queue_us;
     bool may_send = unsent_bytes(t) > 0 && t->ahead_packets < AHEAD_PACKETS_MAX;
-    uint64_t at_us = KV_MAX(t->busy_us, s->now_us);
+    uint64_t at_us = KV_MAX(t->busy_us, s->now_us + queue_us) - queue_us;
 
     if (!may_send && t->lost_bytes == 0) {
         return;
@@ -140,8 +142,8 @@ bool tcp_send(struct sim *s, uint64_t link, struct kv_bytes bytes)
     return true;
 }
 
-/* Returns true if the packet arrives. A connection queues one packet at a time at the
- * bottleneck, so the connections take turns. */
+/* Returns true if the packet arrives. Once the bottleneck's queue is full, a connection
+ * adds one packet at a time, so the connections take turns. */
 static bool transmit(struct sim *s, struct sim_link *l, size_t bytes)
 {
     struct sim_bottleneck *b = bottleneck_of(s, l->owner, l->peer_node);

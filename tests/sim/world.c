@@ -118,6 +118,9 @@ static void disk_start(struct sim_node *n, enum disk_lane lane)
         job->kind == DISK_INSTALL) {
         us += (uint64_t)strain_fsync_ms(s) * 1000;
     }
+    if (job->kind == DISK_LOG) {
+        job->done_us = node_time_us(n, s->now_us + us);
+    }
     heap_push(s, (struct sim_event){.at_us = s->now_us + us,
                                     .kind = EV_DISK,
                                     .node = n->id,

@@ -25,6 +25,7 @@ struct model {
     uint32_t write_bytes, timeout_ms;
     uint32_t other_bytes; /* The backlog of the node's other groups. */
     bool is_disk;
+    bool is_latency_hidden; /* No small commit measures it. */
     bool is_apply; /* Entries commit at once, and the bottleneck is applying them. */
     struct write_flow flow;
     uint64_t now_ms, free_ms, refused_ms;
@@ -56,6 +57,7 @@ static struct write_flow_load load(void)
         .backlog_bytes = backlog_bytes(),
         .node_backlog_bytes = backlog_bytes() + m.other_bytes,
         .link_room_bytes = UINT64_MAX,
+        .has_wide_links = true,
         .is_refusing = m.now_ms < m.refused_ms + FLOW_REFUSING_MS};
 }
 
@@ -83,7 +85,6 @@ static void queue_shed(void)
         }
     }
     m.count = kept;
-    m.flow.queue_bytes = (uint64_t)(kept - m.appended) * m.write_bytes;
 }
 
 static void step(uint32_t arrivals)
@@ -98,6 +99,10 @@ static void step(uint32_t arrivals)
     }
     if (m.applied == applied && arrivals == 0) {
         return; /* Nothing wakes the group. */
+    }
+    if (m.applied > applied && !m.is_latency_hidden) {
+        write_flow_latency(&m.flow,
+                           m.latency_ms + m.fsync_ms + (m.is_disk ? m.write_ms : 0));
     }
     if (m.applied > applied) {
         write_flow_applied(&m.flow, m.now_ms, m.applied,
@@ -301,7 +306,7 @@ static void latency_causes_no_refusal(void **state)
     }
 }
 
-/* The other groups notice it first, so that no entry of this one is alone. */
+/* The other groups have filled the node's window. */
 static void a_sudden_latency_causes_no_refusal(void **state)
 {
     /* Latency, and the time between writes. */
@@ -352,8 +357,9 @@ static void a_slow_fsync_refuses_no_write_that_has_time_for_two(void **state)
     uint64_t now_ms = 100000;
 
     (void)state;
+    write_flow_latency(&f, 550);
     for (uint64_t index = 1; index < 10; index++) {
-        write_flow_appended(&f, now_ms, index, 3000); /* None is alone. */
+        write_flow_appended(&f, now_ms, index, 3000);
         now_ms += index == 1 ? 550 : 1150;
         write_flow_applied(&f, now_ms, index, index);
         assert_in_range(write_flow_needed_ms(&f, &busy), 0, 1300);
@@ -371,7 +377,7 @@ static void one_stall_causes_no_refusal(void **state)
     assert_int_equal(m.too_late, 0);
 }
 
-/* No entry is alone while the group is saturated, so only a trial finds the change. */
+/* A saturated disk makes no small commits, so only a trial finds the change. */
 static void refusals_end_when_a_bottleneck_turns_into_latency(void **state)
 {
     (void)state;
@@ -379,6 +385,7 @@ static void refusals_end_when_a_bottleneck_turns_into_latency(void **state)
     run(10000, 25);
     m.write_ms = 1;
     m.latency_ms = 900;
+    m.is_latency_hidden = true;
     run(FLOW_TRIAL_MS + 10000, 25);
     assert_true(m.refused > 0);
     m.refused = 0;
@@ -411,9 +418,13 @@ static void a_group_without_a_rate_gets_what_links_and_node_have_left(void **sta
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct write_flow_load load = {rows[i][0], rows[i][1], rows[i][2], false};
+        struct write_flow_load load = {rows[i][0], rows[i][1], rows[i][2],
+                                       .has_wide_links = true};
 
         assert_int_equal(write_flow_room(&(struct write_flow){0}, &load), rows[i][3]);
+        load.has_wide_links = false;
+        assert_int_equal(write_flow_room(&(struct write_flow){0}, &load),
+                         FLOW_FREE_BYTES - rows[i][0]);
     }
 }
 

@@ -280,6 +280,108 @@ static void a_stalled_loop_lengthens_the_timeout_for_a_while(void **state)
     net_free(net);
 }
 
+static void large_put_ask(struct net *net, uint32_t node, const char *key, size_t bytes)
+{
+    static const uint8_t value[512 * 1024];
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = kv_bytes_str(key);
+    q.value = kv_bytes(value, bytes);
+    (void)net_ask(net, net_connect(net, node), &q);
+}
+
+/* Delays the heartbeats from one node to another, and sends a put meanwhile. */
+static void heartbeats_delay(struct net *net, uint32_t from, uint32_t to, size_t bytes)
+{
+    const struct peer *p = peers_find(net->nodes[from].node->peers, to);
+
+    net->links[p->control->id - 1].sent_us = net->now_us + 150000;
+    net_run_ms(net, 110);
+    large_put_ask(net, from, "key", bytes);
+    net_run_ms(net, 500);
+}
+
+static void data_without_heartbeats_lengthens_the_timeout_at_both_ends(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t usual_ms = net->nodes[1].config.election_timeout_ms;
+    uint32_t leader, follower;
+
+    (void)state;
+    net_run_ms(net, 8000); /* Until the leaders are balanced. */
+    leader = net_leader(net, 1);
+    follower = leader % 3 + 1;
+    heartbeats_delay(net, leader, follower, 10);
+    assert_int_equal(net->nodes[follower].node->timing.election_timeout_ms, usual_ms);
+    heartbeats_delay(net, leader, follower, 20000);
+    for (uint32_t id = 1; id <= 3; id++) {
+        assert_int_equal(net->nodes[id].node->timing.election_timeout_ms,
+                         id == leader || id == follower ? 3 * usual_ms : usual_ms);
+    }
+    net_run_ms(net, 2000);
+    for (uint32_t id = 1; id <= 3; id++) {
+        assert_int_equal(net->nodes[id].node->timing.election_timeout_ms, usual_ms);
+    }
+    net_free(net);
+}
+
+static void replies_overtake_the_data_on_a_narrow_link(void **state)
+{
+    struct net *net = net_ready(3, 3);
+    char keys[4][2] = {"", "a", "a", "a"}; /* By the node that leads their group. */
+    struct net_answer answer;
+    struct rpc_request q;
+    uint64_t begin_us;
+
+    (void)state;
+    net_run_ms(net, 13000); /* Until the leaders are balanced. */
+    for (uint32_t id = 1; id <= 3; id++) {
+        while (net_leader(net, net_group_of(net, keys[id])) != id) {
+            assert_true(++keys[id][0] <= 'z');
+        }
+    }
+    net->bytes_per_s = 200000;
+    large_put_ask(net, 1, keys[1], 512 * 1024);
+    large_put_ask(net, 2, keys[2], 512 * 1024);
+    net_run_ms(net, 400);
+
+    begin_us = net->now_us;
+    assert_int_equal(net_put(net, 3, keys[3], "value"), 0);
+    /* Only the leader refuses this write, and it needs no entry for that. */
+    rpc_request_init(&q, RPC_KV_TOUCH, 0);
+    q.key = kv_bytes_str(keys[1]);
+    q.count = (uint64_t)KV_TTL_MS_MAX + 1;
+    assert_int_equal(net_call_once(net, 3, &q, &answer), KV_EBADREQUEST);
+    assert_in_range(net->now_us - begin_us, 0, 100000);
+    net_free(net);
+}
+
+static void a_leader_knows_the_distance_and_disk_of_a_follower(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t leader, follower;
+    const struct node *n;
+    raft_id replica;
+
+    (void)state;
+    net_run_ms(net, 8000); /* Until the leaders are balanced. */
+    leader = net_leader(net, 1);
+    follower = leader % 3 + 1;
+    n = net->nodes[leader].node;
+    replica = node_replica_on(n, 1, follower);
+    assert_in_range(peers_raft_latency_ms(n, 1, replica), 0, 5);
+    net->nodes[follower].far_us = 20000;
+    net->disk_us = 300000;
+    assert_int_equal(net_put(net, leader, "key", "value"), 0);
+    net_run_ms(net, 2000);
+    assert_in_range(peers_raft_latency_ms(n, 1, replica), 340, 345);
+    net_kill(net, follower);
+    net_run_ms(net, 2000);
+    assert_int_equal(peers_raft_latency_ms(n, 1, replica), UINT32_MAX);
+    net_free(net);
+}
+
 /* A firewall may drop the state of one connection and keep that of the other. */
 static void a_silent_control_link_is_replaced_while_the_main_link_stays(void **state)
 {
@@ -319,6 +421,9 @@ int main(void)
         cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),
         cmocka_unit_test(a_stalled_loop_lengthens_the_timeout_for_a_while),
         cmocka_unit_test(a_silent_control_link_is_replaced_while_the_main_link_stays),
+        cmocka_unit_test(data_without_heartbeats_lengthens_the_timeout_at_both_ends),
+        cmocka_unit_test(replies_overtake_the_data_on_a_narrow_link),
+        cmocka_unit_test(a_leader_knows_the_distance_and_disk_of_a_follower),
     };
 
     return cmocka_run_group_tests_name("server/peers_wan", tests, NULL, NULL);
