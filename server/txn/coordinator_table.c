@@ -2,6 +2,7 @@
  * each of them takes its next step. coordinator.c has the steps. */
 #include "common/base/err.h"
 #include "server/apply/txn_rule.h"
+#include "server/peer/peers.h"
 #include "server/request/admission.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
@@ -110,6 +111,16 @@ struct txn_window *cross_window(const struct node *n)
     return &n->crosses->window;
 }
 
+static bool window_enter(struct node *n, const struct request *req)
+{
+    struct txn_window *w = cross_window(n);
+
+    if (w->open_bytes > TXN_WINDOW_LINK_BYTES_MIN) {
+        txn_window_links(w, n->now_ms, peers_narrow_bytes_per_s(n), n->timing.trip_ms);
+    }
+    return txn_window_enter(w, n->now_ms, req->txn.len, req->deadline_ms);
+}
+
 void cross_request_clear(struct cross *x, bool is_done)
 {
     if (is_in_window(x->req)) {
@@ -182,8 +193,7 @@ void coordinator_submit(struct node *n, struct request *req)
         reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
         return;
     }
-    if (is_in_window(req) &&
-        !txn_window_enter(cross_window(n), n->now_ms, req->txn.len, req->deadline_ms)) {
+    if (is_in_window(req) && !window_enter(n, req)) {
         kv_mem_free(x);
         admission_reply_late(req, TXN_WINDOW_SPAN_MS,
                              "group %u: the groups of this node's transactions are "

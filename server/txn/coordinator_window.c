@@ -2,6 +2,8 @@
 #include "server/txn/coordinator_window.h"
 
 #include "common/base/check.h"
+#include "common/base/duration.h"
+#include "server/group/write_flow.h"
 
 bool txn_window_is_on(const struct txn_window *w, uint64_t now_ms)
 {
@@ -23,6 +25,20 @@ void txn_window_late(struct txn_window *w, uint64_t now_ms)
 {
     w->late_ms = now_ms;
     w->end_ms = now_ms + TXN_WINDOW_CALM_MS;
+}
+
+void txn_window_links(struct txn_window *w, uint64_t now_ms, uint64_t bytes_per_s,
+                      uint32_t trip_ms)
+{
+    /* Over a distance, TCP's slow start fills a link at a rate that soon rises. */
+    uint64_t bytes_max = TXN_WINDOW_LINK_BYTES_MIN +
+                         (uint64_t)FLOW_NODE_BYTES_PER_MS * trip_ms +
+                         bytes_per_s * TXN_WINDOW_LINK_MS / MS_PER_S;
+
+    if (bytes_per_s != 0 && w->open_bytes > bytes_max && w->open_count > 1 &&
+        !txn_window_is_on(w, now_ms)) {
+        txn_window_late(w, now_ms);
+    }
 }
 
 static bool has_room(const struct txn_window *w, uint64_t bytes)

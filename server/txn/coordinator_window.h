@@ -5,6 +5,7 @@
  * a refusal, a node therefore refuses new transactions before they cost anything. It
  * keeps only as many bytes open as have succeeded within a span of time, which by
  * Little's law is then their latency. It also refuses those that have too little time.
+ * Full links start the window too, because they show an overload seconds earlier.
  *
  * The span grows until a group refuses a part again, because distance alone may need
  * more time. The window ends when it has refused nothing for a while, or no group has
@@ -23,6 +24,8 @@ enum {
     TXN_WINDOW_CALM_MS = 3000,
     TXN_WINDOW_MS_MAX = 30000,
     TXN_WINDOW_FREE_BYTES = 16 * 1024,
+    TXN_WINDOW_LINK_MS = 2000, /* Of open work, before full links start the window, */
+    TXN_WINDOW_LINK_BYTES_MIN = 256 * 1024, /* plus so many bytes. */
     TXN_WINDOW_SMALLER_MIN = 8, /* A transaction that is so much smaller passes. */
 };
 
@@ -40,6 +43,10 @@ struct txn_window {
 bool txn_window_is_on(const struct txn_window *w, uint64_t now_ms);
 /* Records that a group has refused a part for overload. */
 void txn_window_late(struct txn_window *w, uint64_t now_ms);
+/* Starts the window if links that are full at this rate need too long for the open
+ * transactions. A rate of 0 means that they are not full. */
+void txn_window_links(struct txn_window *w, uint64_t now_ms, uint64_t bytes_per_s,
+                      uint32_t trip_ms);
 /* Returns false if the transaction must be refused. Otherwise it is open. */
 bool txn_window_enter(struct txn_window *w, uint64_t now_ms, uint64_t bytes,
                       uint64_t deadline_ms);

@@ -31,7 +31,7 @@ static void succeed(struct txn_window *w, uint64_t now_ms, uint64_t took_ms)
     txn_window_done(w, now_ms, BYTES, took_ms);
 }
 
-static void only_a_refused_part_starts_the_window(void **state)
+static void a_refused_part_starts_the_window(void **state)
 {
     struct txn_window w = {0};
 
@@ -40,6 +40,24 @@ static void only_a_refused_part_starts_the_window(void **state)
     txn_window_late(&w, START_MS);
     assert_int_equal(fill(&w, START_MS), 0);
     assert_true(txn_window_enter(&w, START_MS, BYTES / 8, START_MS + DEADLINE_MS));
+}
+
+static void full_links_start_the_window_if_they_need_seconds(void **state)
+{
+    static const struct {
+        uint32_t bytes_per_s, trip_ms;
+        bool is_on;
+    } rows[] = {
+        {0, 0, false}, {100000, 0, true}, {400000, 0, false}, {100000, 200, false}};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct txn_window w = {0};
+
+        assert_int_equal(fill(&w, START_MS), 100);
+        txn_window_links(&w, START_MS, rows[i].bytes_per_s, rows[i].trip_ms);
+        assert_int_equal(txn_window_is_on(&w, START_MS), rows[i].is_on);
+    }
 }
 
 static void each_success_makes_room_for_two_for_a_while(void **state)
@@ -90,7 +108,8 @@ static void the_window_ends_when_refusals_do(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_a_refused_part_starts_the_window),
+        cmocka_unit_test(a_refused_part_starts_the_window),
+        cmocka_unit_test(full_links_start_the_window_if_they_need_seconds),
         cmocka_unit_test(each_success_makes_room_for_two_for_a_while),
         cmocka_unit_test(a_transaction_needs_time_for_the_recent_latency),
         cmocka_unit_test(the_window_ends_when_refusals_do),
