@@ -805,6 +805,7 @@ static void of_writes(struct checker *j)
     struct health_list slow = {0};
     uint64_t uncommitted_ms = 0;
     bool has_full_links = false;
+    char oldest[80] = "";
 
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         const struct diag_replica *r =
@@ -816,16 +817,20 @@ static void of_writes(struct checker *j)
             has_full_links = has_full_links || r->has_full_links;
         }
     }
+    if (uncommitted_ms > 0) {
+        (void)snprintf(oldest, sizeof oldest,
+                       "; the oldest uncommitted entry has waited for %" PRIu64 " ms",
+                       uncommitted_ms);
+    }
     if (slow.count > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "overloaded", 0},
                    has_full_links ? "write less, or give the links more bandwidth"
                                   : "write less, or look for the slow node: kvctl top",
-                   "%s: writes are refused or time out, because %s; the oldest "
-                   "uncommitted entry has waited for %" PRIu64 " ms",
+                   "%s: writes are refused or time out, because %s%s",
                    health_groups(j, &slow),
                    has_full_links ? "the links between nodes are full"
                                   : "replication, disks or CPUs are too slow",
-                   uncommitted_ms);
+                   oldest);
     }
 }
 

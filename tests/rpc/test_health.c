@@ -686,6 +686,10 @@ static void reports_writes_that_cannot_commit_in_time(void **state)
     FINDS("warn overloaded");
     SAYS("group 2: writes are refused or time out, because replication, disks or CPUs "
          "are too slow; the oldest uncommitted entry has waited for 700 ms");
+    leading->uncommitted_ms = 0;
+    FINDS("warn overloaded");
+    SAYS("group 2: writes are refused or time out, because replication, disks or CPUs "
+         "are too slow");
     assert_string_equal(found_without(leader), "");
 }
 
