@@ -97,10 +97,15 @@ static uint32_t balance_home(const struct node *n, const struct map_group *mg)
     return placement_preferred(mg);
 }
 
-static bool lag_check(struct balance *b, group_id group,
-                      const struct raft_status *status, raft_index match)
+static bool lag_check(struct node *n, group_id group, const struct raft_status *status,
+                      const struct raft_peer_status *target)
 {
-    if (match + BALANCE_LAG_MAX >= status->last.index) {
+    struct balance *b = n->balance;
+    raft_index match = target->match;
+    /* On a narrow link, a few entries can take longer than a transfer may. */
+    raft_index lag_max = peers_raft_is_wide(n, group, target->id) ? BALANCE_LAG_MAX : 0;
+
+    if (match + lag_max >= status->last.index) {
         return true;
     }
     if (b->goals[group] != 0) {
@@ -123,7 +128,7 @@ static bool is_ready(struct node *n, group_id group, uint32_t to)
     }
     for (uint32_t i = 0; i < status.peers_count; i++) {
         if (node_of_replica(n, group, status.peers[i].id) == to) {
-            return lag_check(n->balance, group, &status, status.peers[i].match);
+            return lag_check(n, group, &status, &status.peers[i]);
         }
     }
     return false;
