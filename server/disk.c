@@ -15,6 +15,7 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "rpc/limits.h"
+#include "server/disk_latency.h"
 #include "server/env.h"
 #include "server/group/group.h"
 #include "server/node.h"
@@ -22,7 +23,6 @@
 #include "storage/failpoint.h"
 
 enum {
-    DISK_SMALL_COMMIT_BYTES = 32 * 1024,
     DISK_RETRY_MS = 250, /* Between tries on a full disk. */
     DISK_JOB_BYTES_MAX =
         32 * 1024 * 1024,     /* Record bytes of one commit, or one write. */
@@ -58,7 +58,7 @@ struct disk {
     uint64_t flight_ms; /* Since when. */
     uint64_t slow_ms;   /* Added to DISK_STUCK_MS after a slow commit. */
     size_t flight_bytes;
-    uint32_t latency_ms;
+    struct disk_latency latency;
     bool flight_is_all; /* It took all that was queued: its success means space. */
     struct log_write *writes; /* Of the job. */
     size_t writes_cap;
@@ -642,19 +642,9 @@ static bool is_weather(int rc)
            rc == KV_EDAMAGED;
 }
 
-/* The time of a large commit includes its transfer, so it is only an upper bound. */
-static void latency_note(struct disk *d, const struct disk_job *job, uint64_t us)
-{
-    uint32_t ms = (uint32_t)KV_MIN(us / US_PER_MS, (uint64_t)DISK_HUNG_MS);
-    bool is_small = job->u.log.bytes <= DISK_SMALL_COMMIT_BYTES ||
-                    (job->u.log.count == 1 && job->u.log.writes[0].records_count == 1);
-
-    d->latency_ms = is_small ? ms : KV_MIN(d->latency_ms, ms);
-}
-
 uint32_t disk_latency_ms(const struct disk *d)
 {
-    return d->latency_ms;
+    return (uint32_t)KV_MIN(d->latency.ms, (uint64_t)DISK_HUNG_MS);
 }
 
 void disk_done(struct disk *d, struct disk_job *job)
@@ -664,7 +654,7 @@ void disk_done(struct disk *d, struct disk_job *job)
 
     if (job->kind == DISK_LOG) {
         d->stats.log_us_total += us;
-        latency_note(d, job, us);
+        disk_latency_note(&d->latency, job->u.log.bytes, us / US_PER_MS);
         log_job_done(d, job);
     } else if (!is_stepped(job->kind) || !step_done(d, job)) {
         d->stats.state_jobs[job->kind]++;

@@ -183,7 +183,7 @@ void disk_flush(struct disk *d);
  * which the node cannot go on halts it. */
 void disk_done(struct disk *d, struct disk_job *job);
 
-/* Returns how long a small commit of the log has lately taken. */
+/* Returns how long a small commit of the log would take (disk_latency.h). */
 uint32_t disk_latency_ms(const struct disk *d);
 /* True while ordinary writes must be refused with NO_SPACE. */
 bool disk_no_space(const struct disk *d);

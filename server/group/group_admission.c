@@ -3,6 +3,7 @@
 #include "server/group/group_internal.h"
 #include "server/peer/peers.h"
 #include "server/request/admission.h"
+#include "server/request/quorum_rule.h"
 
 enum {
     SHED_WRITES_PER_MS = 256, /* Spaces the passes over a long queue. */
@@ -21,18 +22,18 @@ static uint64_t backlog_of(const struct group *g)
     return group_applied(g) >= g->last.index ? 0 : g->backlog_bytes;
 }
 
-/* Returns the highest value that some majority of the voters reaches. */
-static uint64_t majority_value(const uint64_t *values, uint32_t voters_count)
+/* Returns the highest value that at least `needed` of the values reach, or 0. */
+static uint64_t quorum_value(const uint64_t *values, uint32_t count, uint32_t needed)
 {
     uint64_t most = 0;
 
-    for (uint32_t i = 0; i < voters_count; i++) {
-        uint32_t count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t reaching = 0;
 
-        for (uint32_t k = 0; k < voters_count; k++) {
-            count += values[k] >= values[i];
+        for (uint32_t k = 0; k < count; k++) {
+            reaching += values[k] >= values[i];
         }
-        if (count > voters_count / 2) {
+        if (reaching >= needed) {
             most = KV_MAX(most, values[i]);
         }
     }
@@ -44,6 +45,7 @@ static void majority_links_get(const struct group *g, struct write_flow_load *io
 {
     const struct raft_config *c = group_config(g);
     uint64_t rooms[RAFT_REPLICAS_MAX];
+    uint32_t majority = c->voters_count / 2 + 1;
     uint32_t wide_count = 0;
 
     for (uint32_t i = 0; i < c->voters_count; i++) {
@@ -52,24 +54,29 @@ static void majority_links_get(const struct group *g, struct write_flow_load *io
         rooms[i] = id == g->self ? UINT64_MAX : peers_raft_room(g->node, g->id, id);
         wide_count += id == g->self || peers_raft_is_wide(g->node, g->id, id);
     }
-    io_load->link_room_bytes = majority_value(rooms, c->voters_count);
-    io_load->has_wide_links = wide_count > c->voters_count / 2;
+    io_load->link_room_bytes = quorum_value(rooms, c->voters_count, majority);
+    io_load->has_wide_links = wide_count >= majority;
 }
 
-/* Returns the time in which the fastest majority stores a small entry. */
-static uint64_t majority_latency_ms(const struct group *g)
+/* Returns the time in which the fastest W voters store a small entry. A silent voter is
+ * an outage or is gone, and neither is latency. */
+static uint64_t quorum_latency_ms(const struct group *g)
 {
     const struct raft_config *c = group_config(g);
+    uint32_t w = quorum_w_of(c->voters_count, c->w);
     uint64_t speeds[RAFT_REPLICAS_MAX]; /* The faster voter has the higher value. */
+    uint32_t count = 0;
 
     for (uint32_t i = 0; i < c->voters_count; i++) {
         uint32_t ms = c->voters[i] == g->self
                           ? disk_latency_ms(g->node->disk)
                           : peers_raft_latency_ms(g->node, g->id, c->voters[i]);
 
-        speeds[i] = UINT64_MAX - ms;
+        if (ms != UINT32_MAX) {
+            speeds[count++] = UINT64_MAX - ms;
+        }
     }
-    return UINT64_MAX - majority_value(speeds, c->voters_count);
+    return count == 0 ? 0 : UINT64_MAX - quorum_value(speeds, count, KV_MIN(w, count));
 }
 
 /* Followers can commit entries that the leader's disk has yet to store, so the backlog
@@ -194,7 +201,7 @@ void group_admission_shed(struct group *g)
 {
     if (g->now_ms >= g->flow_latency_ms) {
         g->flow_latency_ms = g->now_ms + LATENCY_EVERY_MS;
-        write_flow_latency(&g->flow, majority_latency_ms(g));
+        write_flow_latency(&g->flow, quorum_latency_ms(g));
     }
     write_flow_hold(&g->flow, g->now_ms, g->queued.head != NULL);
     if (g->flow.is_held &&

@@ -20,21 +20,13 @@ static uint64_t sample_ms(const struct write_flow *f)
     return FLOW_SAMPLE_MS + 2 * KV_MAX(f->latency_ms, f->trial_ms);
 }
 
-/* A difference of less than a quarter is noise. */
-static bool is_clearly_above(uint64_t a, uint64_t b)
-{
-    return 4 * a > 5 * b;
-}
-
 void write_flow_latency(struct write_flow *f, uint64_t latency_ms)
 {
-    uint64_t before_ms = sample_ms(f);
+    /* A bottleneck's own queue can lengthen a round trip. Only a trial tells that from
+     * distance. */
+    bool may_rise = !f->is_saturated && !f->is_on_trial;
 
-    f->latency_ms = KV_MIN(latency_ms, (uint64_t)FLOW_LATENCY_MS_MAX);
-    if (sample_ms(f) >= 2 * before_ms) {
-        /* The old window has limited the rate, which is therefore no capacity. */
-        f->is_saturated = f->was_always_held = false;
-    }
+    f->latency_ms = KV_MIN(latency_ms, may_rise ? FLOW_LATENCY_MS_MAX : f->latency_ms);
 }
 
 void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_index,
@@ -58,8 +50,7 @@ static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
     f->trial_ms = KV_MIN(f->trial_ms, took_ms);
     if (!f->is_saturated) {
         f->calm_ms = now_ms;
-    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS &&
-               is_clearly_above(took_ms, sample_ms(f))) {
+    } else if (now_ms >= f->calm_ms + FLOW_TRIAL_MS && took_ms > sample_ms(f)) {
         f->trial_ms = KV_MIN(took_ms, (uint64_t)FLOW_LATENCY_MS_MAX);
         f->is_on_trial = true;
         f->is_saturated = f->was_always_held = false;
@@ -72,16 +63,20 @@ static void timed_entry_note(struct write_flow *f, uint64_t now_ms)
 static void sample_end(struct write_flow *f, uint64_t now_ms)
 {
     uint64_t before = KV_MAX(f->bytes_per_s[0], f->bytes_per_s[1]);
+    bool is_flat;
 
     f->bytes_per_s[2] = f->bytes_per_s[1];
     f->bytes_per_s[1] = f->bytes_per_s[0];
     f->bytes_per_s[0] = f->bytes * MS_PER_S / (now_ms - f->begin_ms);
     f->begin_ms = now_ms;
     f->bytes = 0;
-    /* A rate that still grows is limited by the window. */
-    if (f->was_always_held && !is_clearly_above(f->bytes_per_s[0], before)) {
+    /* A rate that still grew by a quarter would be limited by the window. */
+    is_flat = f->was_always_held && 4 * f->bytes_per_s[0] <= 5 * before;
+    /* A disk needs two commits to notice a rise of its latency, and a PING to tell. */
+    if (is_flat && (f->was_flat || f->took_ms[0] <= sample_ms(f))) {
         f->is_saturated = true;
     }
+    f->was_flat = is_flat;
     f->was_always_held = f->is_held;
 }
 
@@ -193,9 +188,9 @@ static uint64_t needed_by_rate_ms(const struct write_flow *f,
 {
     uint64_t ms = write_flow_time_ms(f, load->backlog_bytes);
 
-    /* A healthy backlog lasts for up to two fsyncs. Cutting it would lower the rate,
-     * and so prolong the refusals. */
-    if (!load->is_refusing || ms <= 2 * f->latency_ms) {
+    /* A healthy backlog lasts for two fsyncs, and varies. Cutting it would lower the
+     * rate, and so prolong the refusals. */
+    if (!load->is_refusing || ms <= 3 * f->latency_ms) {
         return 0;
     }
     /* Longer deadlines are left to the queue, so that a low rate refuses no burst. */

@@ -14,16 +14,16 @@
  *
  * The latency is the time of distance and fsync, without the wait for other entries.
  * The times of entries cannot tell the two apart, so the caller supplies it from PINGs
- * and from small commits of the disks.
+ * and from the disks (server/disk_latency.h).
  *
  * The group is saturated once writes have waited for a whole sample and the rate has
  * stopped growing, and until no write has waited for a whole sample. Only then is the
  * rate its capacity. Otherwise a write is late only if it has less time left than the
  * latest entries took.
  *
- * A saturated disk makes no small commits, so its latency can rise unnoticed. If
- * entries take longer than the window explains, the group therefore tries a larger
- * window now and then, and keeps that only if the wait ends.
+ * A saturated group cannot measure a rise of its latency. If entries take longer than
+ * the window explains, it therefore tries a larger window now and then, and keeps that
+ * only if the wait ends.
  *
  * A deadline may be shorter than the log's backlog takes. Such a write is refused when
  * it arrives, which keeps the backlog as short as its clients need it.
@@ -74,6 +74,7 @@ struct write_flow {
     uint64_t held_ms;        /* When writes last waited in the queue. */
     bool is_held;            /* The last attempt to propose left some there. */
     bool was_always_held;    /* Each attempt in the current sample did. */
+    bool was_flat;           /* So it was in the last one, and the rate did not grow. */
     bool is_saturated;       /* The rate is the group's capacity. */
 
     uint64_t behind_ms; /* Since when committed entries have been waiting; 0: none. */
@@ -88,7 +89,7 @@ struct write_flow_load {
     bool is_refusing; /* The group has refused a write within FLOW_REFUSING_MS. */
 };
 
-/* Sets the time in which a majority stores a small entry, if nothing else waits. */
+/* Sets the time in which W replicas store a small entry, if nothing else waits. */
 void write_flow_latency(struct write_flow *f, uint64_t latency_ms);
 /* Call after an append. `ahead_bytes` are the node's backlog before it. */
 void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_index,

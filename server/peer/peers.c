@@ -437,7 +437,8 @@ uint64_t peers_narrow_bytes_per_s(const struct node *n)
         const struct peer *p = &n->peers->peers[i];
 
         up += p->up_since_ms != 0;
-        if (p->up_since_ms != 0 && probe_is_narrow(p) && p->probes.queued_bytes > 0) {
+        if (p->up_since_ms != 0 && probe_is_narrow(n, p) &&
+            p->probes.queued_bytes > 0) {
             narrow++;
             bytes = KV_MAX(bytes, p->sent_bytes);
         }

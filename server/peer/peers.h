@@ -123,6 +123,7 @@ struct peers_forward {
     enum priority priority;
     struct kv_bytes request;               /* Copied. */
     struct raft_confirmation confirmation; /* Of a read in `group`. */
+    bool is_write;
 };
 KV_MUST_CHECK int peers_forward(struct node *n, const struct peers_forward *f);
 

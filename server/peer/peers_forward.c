@@ -93,12 +93,25 @@ bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes,
     return true;
 }
 
+/* Returns the output for a forward or a reply of so many bytes. A node of 0.7.0 accepts
+ * neither on a control link. */
+static struct buf *frames_of(const struct node *n, struct peer *p, bool may_overtake,
+                             size_t bytes)
+{
+    if (may_overtake && bytes <= FORWARD_SMALL_BYTES &&
+        ping_control_takes_small(n, p) && p->hello.level_max >= LEVEL_RESULTS) {
+        return &p->control_out.frames;
+    }
+    return &p->out.frames;
+}
+
 int peers_forward(struct node *n, const struct peers_forward *f)
 {
     struct peer *p = peers_find(n->peers, f->node);
     struct peer_head head = peers_head(n, f->node, PEER_FORWARD);
     struct peer_forward body = {
         .id = f->id, .deadline_ms = f->deadline_ms, .request = f->request};
+    struct buf *frames;
     size_t mark;
 
     KV_ASSERT(f->id != 0 && f->deadline_ms >= 1);
@@ -114,14 +127,17 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     }
     body.confirmation = f->confirmation;
     body.group = f->group;
-    mark = peer_frame_begin(&p->out.frames, &head);
+    /* If the main link refuses this turn's output, all forwards from out_forward_first
+     * on count as unsent. None of those may therefore take the other link. */
+    frames = frames_of(n, p, f->is_write && p->out_forward_first == 0, f->request.len);
+    mark = peer_frame_begin(frames, &head);
     (void)KV_FAILPOINT(forward);
-    peer_forward_encode(&p->out.frames, &body);
-    if (peer_frame_end(&p->out.frames, mark) != 0) {
+    peer_forward_encode(frames, &body);
+    if (peer_frame_end(frames, mark) != 0) {
         return KV_EBUSY;
     }
     n->peers->stats.frames_out++;
-    if (p->out_forward_first == 0) {
+    if (p->out_forward_first == 0 && frames == &p->out.frames) {
         p->out_forward_first = f->id;
     }
     return 0;
@@ -132,22 +148,22 @@ _Static_assert((int)KV_GROUPS_MAX <= (int)PEERS_FLAG_PART,
 
 /* Has this forward been seen before? Notes it. One that comes more than 64 ids late
  * counts as seen: its sender hears nothing, so the outcome of a write is unknown. */
-static bool forward_is_old(struct peer *p, uint64_t id)
+static bool forward_is_old(struct peer_forwards_seen *seen, uint64_t id)
 {
     uint64_t back;
 
-    if (id > p->forward_top) {
-        uint64_t step = id - p->forward_top;
+    if (id > seen->top) {
+        uint64_t step = id - seen->top;
 
-        p->forward_seen = step >= 64 ? 1 : p->forward_seen << step | 1;
-        p->forward_top = id;
+        seen->bits = step >= 64 ? 1 : seen->bits << step | 1;
+        seen->top = id;
         return false;
     }
-    back = p->forward_top - id;
-    if (back >= 64 || (p->forward_seen >> back & 1) != 0) {
+    back = seen->top - id;
+    if (back >= 64 || (seen->bits >> back & 1) != 0) {
         return true;
     }
-    p->forward_seen |= (uint64_t)1 << back;
+    seen->bits |= (uint64_t)1 << back;
     return false;
 }
 
@@ -170,7 +186,8 @@ static void forward_refuse(struct node *n, struct peer *p, uint64_t id, int code
     buf_close(&b);
 }
 
-int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
+int forward_take(struct node *n, struct peer *p, struct peer_forwards_seen *seen,
+                 const struct peer_frame *f)
 {
     struct peer_forward body;
     struct rpc_error error;
@@ -180,7 +197,7 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
     if (rc != 0) {
         return rc;
     }
-    if (forward_is_old(p, body.id)) {
+    if (forward_is_old(seen, body.id)) {
         return 0;
     }
     if (n->phase != NODE_RUNNING) {
@@ -228,16 +245,6 @@ bool peers_forward_has_room(const struct node *n, const struct request_asker *to
                answer_bound(to);
 }
 
-/* A node of 0.7.0 accepts no such frame on a control link. */
-static struct buf *reply_frames(struct peer *p, struct kv_bytes tail, bool is_write)
-{
-    if (is_write && tail.len <= FORWARD_SMALL_BYTES && ping_control_takes_replies(p) &&
-        p->hello.level_max >= LEVEL_RESULTS) {
-        return &p->control_out.frames;
-    }
-    return &p->out.frames;
-}
-
 void peers_forward_reply(struct node *n, const struct request_asker *to,
                          struct kv_bytes tail, bool is_write)
 {
@@ -263,7 +270,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
         forward_refuse(n, p, to->id, KV_EBUSY, error.text);
         return;
     }
-    frames = reply_frames(p, tail, is_write);
+    frames = frames_of(n, p, is_write, tail.len);
     mark = peer_frame_begin(frames, &head);
     (void)KV_FAILPOINT(forward_reply);
     peer_forward_reply_encode(frames, &body);

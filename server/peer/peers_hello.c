@@ -589,8 +589,7 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
         }
     }
     if (restarted) {
-        p->forward_top = 0;
-        p->forward_seen = 0;
+        p->forwards_seen = p->control_forwards_seen = (struct peer_forwards_seen){0};
         p->is_confirmed = false;
         peers_tell_down(n, p);
     }

@@ -149,11 +149,39 @@ static void holds_end(struct node *n, const struct peer *suspected)
     }
 }
 
+uint64_t impaired_shared_bytes_per_s(const struct node *n)
+{
+    const struct peers *ps = n->peers;
+    uint32_t count = 0;
+    uint64_t sum = 0;
+
+    for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
+        if (path_is_direct(p) && probe_is_narrow(n, p)) {
+            count++;
+            sum += p->probes.load_bytes_per_s;
+        }
+    }
+    return count > 1 ? sum : 0;
+}
+
 static struct link_demand demand_of(const struct node *n, const struct peer *p)
 {
     bool is_far = ping_trip_ms(p) > link_delay_ms_max(probe_distance_ms(n, p));
 
     return link_demand_of(&p->probes.history, is_far);
+}
+
+/* The link may have only a small share of a full uplink. An equal but idle uplink must
+ * not pass for a better one, so it has to carry more than all the shares together. */
+static struct link_demand comparison_demand_of(const struct node *n,
+                                               const struct peer *p)
+{
+    struct link_demand demand = demand_of(n, p);
+    uint64_t uplink = KV_MAX(p->shared_bytes_per_s, impaired_shared_bytes_per_s(n));
+
+    demand.bytes_per_s = (uint32_t)KV_MIN(
+        KV_MAX(uplink * 3 / 2, (uint64_t)demand.bytes_per_s), (uint64_t)UINT32_MAX);
+    return demand;
 }
 
 /* This node is then overloaded, or its own connection is at fault, which the others
@@ -183,7 +211,7 @@ static void comparison_begin(struct node *n, struct peer *p)
     if (reference == NULL || most_links_are_bad(n)) {
         return;
     }
-    m->demand = demand_of(n, p);
+    m->demand = comparison_demand_of(n, p);
     if (!link_burst_of(m->demand, probe_distance_ms(n, reference), &burst)) {
         return;
     }

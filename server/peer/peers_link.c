@@ -345,7 +345,7 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
     case PEER_RAFT:
         return raft_take(n, p, f->body);
     case PEER_FORWARD:
-        return forward_take(n, p, f);
+        return forward_take(n, p, &p->forwards_seen, f);
     case PEER_FORWARD_REPLY:
         return forward_reply_take(n, p, f->body);
     case PEER_READ_INDEX:
@@ -412,6 +412,11 @@ static bool control_frame(struct node *n, struct link *l, const struct peer_fram
                hello_matches(n, l, &f->head)) {
         l->state = LINK_CONTROL;
         rc = frame_take(n, l->peer, f);
+        arena_reset(&n->peers->arena);
+    } else if (f->head.kind == PEER_FORWARD && hello_matches(n, l, &f->head)) {
+        /* It may have overtaken any number of forwards on the main link. */
+        l->state = LINK_CONTROL;
+        rc = forward_take(n, l->peer, &l->peer->control_forwards_seen, f);
         arena_reset(&n->peers->arena);
     }
     if (rc == 0 || rc == KV_ENOMEM) {

@@ -76,8 +76,11 @@ enum {
     PEERS_FLAG_LEAD = 0x0010,    /* STATE: balance_wants_to_lead(). */
     PEERS_FLAG_STUCK = 0x0020,   /* STATE: disk_stuck_ms() has passed. */
     PEERS_FLAG_TUNNELS = 0x0040, /* STATE: paths_are_enabled(). */
-    /* PING: the receiver's heartbeats wait behind its data in the network. */
+    /* PING: some node's heartbeats wait behind its data in the network. */
     PEERS_FLAG_QUEUED = 0x0001,
+    /* Bits 1 to 5 hold the width in bits of its impaired_shared_bytes_per_s(). */
+    PEERS_PING_SHARED_SHIFT = 1,
+    PEERS_PING_SHARED_MASK = 31,
     /* Bits 8 to 15 hold the sender's disk_latency_ms(), in steps of 10 ms. */
     PEERS_PING_DISK_SHIFT = 8,
     PEERS_PING_DISK_STEP_MS = 10,
@@ -203,7 +206,7 @@ struct peer_probes {
     uint64_t flushed_bytes;     /* and added since. */
     uint64_t second_ms;         /* When the current second began. */
     uint32_t second_stalled_ms; /* Of both ends until then. */
-    bool was_full;              /* Ever; a new link's window is small without that. */
+    uint64_t narrow_until_ms;   /* See probe_is_narrow(). */
     bool had_room;              /* At some look since then, the queue was short. */
     bool had_snapshot;          /* A chunk was sent or received since then. */
     uint64_t second_in_bytes, second_out_bytes;
@@ -273,6 +276,12 @@ struct peer_output {
     struct buf frames;
 };
 
+/* The forwards of the peer's process that one of its links has delivered. */
+struct peer_forwards_seen {
+    uint64_t top;  /* The highest id. */
+    uint64_t bits; /* Bit i: id top - i was seen. */
+};
+
 struct peer {
     uint32_t node;
     bool dials;        /* Its id is lower, so this node dials first. */
@@ -331,14 +340,18 @@ struct peer {
         uint64_t sent_us; /* Of the unanswered PING; 0: none. */
         uint64_t next_ms; /* When the next one is due. */
         uint32_t us[PEERS_TRIPS], count;
-        bool has_answered; /* Since the main link came up. */
+        uint32_t distance_ms; /* The round trip; a narrow link cannot raise it. */
+        bool has_answered;    /* Since the main link came up. */
     } trips;
     struct peer_overtaken {
-        uint64_t raft_ms; /* When the control link last delivered a Raft message. */
-        uint64_t bytes;   /* That the main link has delivered since. */
+        uint64_t raft_ms;   /* When the control link last delivered a Raft message. */
+        uint64_t bytes;     /* That the main link has delivered since. */
+        uint64_t repeat_ms; /* The peer is not told again before. */
     } overtaken;
-    uint32_t disk_latency_ms; /* As its PINGs report it. */
-    uint64_t time_ask_ms;     /* When the next TIME request is due. */
+    /* As its PINGs report them. The rate is rounded up to a power of two. */
+    uint32_t disk_latency_ms;
+    uint64_t shared_bytes_per_s;
+    uint64_t time_ask_ms; /* When the next TIME request is due. */
 
     /* Out, this turn. */
     struct peer_output out, control_out;
@@ -346,8 +359,7 @@ struct peer {
     bool state_due;             /* It needs a whole STATE. */
 
     /* Forwards in: none is carried out twice, whatever the network does. */
-    uint64_t forward_top;  /* Highest id seen of this process of the peer. */
-    uint64_t forward_seen; /* Bit i: id forward_top - i was seen. */
+    struct peer_forwards_seen forwards_seen, control_forwards_seen;
 };
 
 struct peers {
@@ -366,8 +378,8 @@ struct peers {
     uint64_t paths_looked_ms; /* When paths_look() last ended. */
     struct node_impairment own_impairment;
     bool knows_impaired_links;
-    uint32_t stall_ms;       /* The longest recent iteration of the event loop, */
-    uint64_t stall_until_ms; /* and until when it counts. */
+    uint32_t long_timeout_ms; /* The least election timeout after late heartbeats, */
+    uint64_t long_until_ms;   /* and until when it counts. */
     uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
     uint32_t contacted; /* The same through the addresses of --join. */
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */
@@ -491,7 +503,7 @@ uint32_t probe_stalled_ms(const struct node *n, const struct peer *p);
 uint32_t probe_both_stalled_ms(const struct node *n, const struct peer *p);
 /* Returns true if the main link has been full lately, at a rate too low for the largest
  * window. */
-bool probe_is_narrow(const struct peer *p);
+bool probe_is_narrow(const struct node *n, const struct peer *p);
 /* Returns link_distance_ms() for this peer. */
 uint32_t probe_distance_ms(const struct node *n, const struct peer *p);
 /* As env_ops.link_stats, which may be NULL. */
@@ -513,6 +525,8 @@ bool test_take(struct node *n, struct link *l, const struct peer_frame *f);
 
 /* Starts and evaluates the tests of the link to one peer. */
 void impaired_link_look(struct node *n, struct peer *p);
+/* Returns the rate that this node's narrow links carry together, if it has several. */
+uint64_t impaired_shared_bytes_per_s(const struct node *n);
 /* As peers_link_is_impaired(). */
 bool impaired_path(const struct peer *p);
 /* As peers_link_is_failing(), but by this node's measurements alone. */
@@ -572,9 +586,9 @@ void ping_append(struct node *n, const struct peer *p, struct buf *b, uint64_t s
 void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes);
 /* Returns true if the peer's control link is in use. */
 bool ping_has_control(const struct peer *p);
-/* Returns true if it also carries the replies to entries and to forwarded writes,
- * because the main link has been full lately. */
-bool ping_control_takes_replies(const struct peer *p);
+/* Returns true if it also carries small forwarded writes, their replies and those to
+ * entries, because the main link is narrow. */
+bool ping_control_takes_small(const struct node *n, const struct peer *p);
 /* Call when so many bytes have arrived on the main link. */
 void ping_data_note(struct node *n, struct peer *p, size_t bytes);
 /* A control link has connected. */
@@ -597,6 +611,7 @@ void state_frame(struct node *n, struct peer *p, bool whole);
 /* 0; KV_EPROTO and others: close the link. */
 KV_MUST_CHECK int raft_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int forward_take(struct node *n, struct peer *p,
+                               struct peer_forwards_seen *seen,
                                const struct peer_frame *f);
 KV_MUST_CHECK int forward_reply_take(struct node *n, struct peer *p,
                                      struct kv_bytes body);

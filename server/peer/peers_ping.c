@@ -9,14 +9,14 @@
  * leader would be no faster.
  *
  * So does a node that receives a peer's data but not its heartbeats, which then wait in
- * a queue of the network. That is known before any round trip has shown the delay. The
- * peer only notices silence, and is therefore told, so that it does not step down.
+ * a queue of the network. That is known before any round trip has shown the delay. It
+ * tells all nodes, because the peer and its other followers may notice only silence.
  *
  * The control link is a second connection for heartbeats, votes and PINGs, which thus
  * never wait behind entries. Without it they use the main link. While the main link is
- * narrow, it also carries the small replies that writes wait for. The node that dialed
- * the main link dials it, and its first frame is a PING instead of a HELLO. That PING
- * must come from the process at the other end of the main link. It is sent only after a
+ * narrow, it also carries small forwarded writes and replies. The node that dialed the
+ * main link dials it, and its first frame is a PING instead of a HELLO. That PING must
+ * come from the process at the other end of the main link. It is sent only after a
  * round trip on the main link, so no vote can overtake a HELLO that reports a
  * rollback. */
 #include "common/base/duration.h"
@@ -35,9 +35,14 @@ enum {
     ELECTION_STALLS = 6, /* Stalls of two nodes add up, and come in bursts. */
     ELECTION_STALL_SCALE_MAX = 3,
     STALL_KEEP_MS = 2000,
-    QUEUED_HEARTBEATS = 2,   /* Are missing, */
-    QUEUED_BYTES_MIN = 2000, /* while more than a packet of data has arrived. */
-    QUEUED_GAP_MS_MAX = 1000,
+    QUEUED_HEARTBEATS = 2,    /* Are missing, */
+    QUEUED_BYTES_PER_MS = 20, /* while more data arrives than idle nodes send. */
+    QUEUED_BYTES_MIN = 2000,
+    QUEUED_GAP_MS_MAX = 3000,
+    QUEUED_REPEAT_MS = 500,
+    /* A full queue also drops packets, and TCP may need several tries. */
+    QUEUED_TIMEOUT_MS = 2000,
+    CONTROL_SMALL_BYTES_MAX = 4096, /* Unsent; further frames use the main link. */
     WINDOW_TRIP_MS = 20, /* The unscaled windows are meant for this round trip. */
     TRIP_STEP_MS = 5,    /* Rounding keeps noise from changing n->timing. */
 };
@@ -47,13 +52,37 @@ enum {
     STAMP_ECHO = 2
 };
 
+/* These figures travel in the flags, because a node of 0.7.0 refuses a longer PING. */
+static uint16_t figures_encode(const struct node *n)
+{
+    uint32_t steps = disk_latency_ms(n->disk) / PEERS_PING_DISK_STEP_MS;
+    uint64_t rate = impaired_shared_bytes_per_s(n);
+    uint32_t width = 0;
+
+    while (width < PEERS_PING_SHARED_MASK && rate >> width != 0) {
+        width++;
+    }
+    return (uint16_t)(KV_MIN(steps, (uint32_t)UINT8_MAX) << PEERS_PING_DISK_SHIFT |
+                      width << PEERS_PING_SHARED_SHIFT);
+}
+
+static void figures_take(struct peer *p, uint32_t flags)
+{
+    uint32_t width = flags >> PEERS_PING_SHARED_SHIFT & PEERS_PING_SHARED_MASK;
+
+    p->disk_latency_ms = (flags >> PEERS_PING_DISK_SHIFT) * PEERS_PING_DISK_STEP_MS;
+    p->shared_bytes_per_s = ((uint64_t)1 << width) - 1;
+}
+
 /* An error stays in `b`. */
 static void frame_append(struct node *n, uint32_t to, struct buf *b,
                          const struct peer_ping *ping)
 {
     struct peer_head head = peers_head(n, to, PEER_PING);
-    size_t mark = peer_frame_begin(b, &head);
+    size_t mark;
 
+    head.flags = figures_encode(n);
+    mark = peer_frame_begin(b, &head);
     peer_ping_encode(b, ping);
     if (peer_frame_end(b, mark) == 0) {
         n->peers->stats.frames_out++;
@@ -68,7 +97,7 @@ static void frame_send(struct node *n, const struct link *l, uint32_t to,
     struct buf b;
     size_t mark;
 
-    head.flags = flags;
+    head.flags = flags | figures_encode(n);
     buf_init(&b, (size_t)2 * PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
     peer_ping_encode(&b, ping);
@@ -89,19 +118,12 @@ static struct peer_ping ping_of(const struct node *n, const struct peer *p,
     return ping;
 }
 
-static uint16_t disk_flags(const struct node *n)
-{
-    uint32_t steps = disk_latency_ms(n->disk) / PEERS_PING_DISK_STEP_MS;
-
-    return (uint16_t)(KV_MIN(steps, (uint32_t)UINT8_MAX) << PEERS_PING_DISK_SHIFT);
-}
-
 static void ping_send(struct node *n, const struct link *l, uint64_t stamp,
                       bool is_reply, uint16_t flags)
 {
     struct peer_ping ping = ping_of(n, l->peer, stamp, is_reply);
 
-    frame_send(n, l, l->peer->node, &ping, flags | disk_flags(n));
+    frame_send(n, l, l->peer->node, &ping, flags);
 }
 
 void ping_pad(struct node *n, const struct peer *p, struct buf *b, size_t bytes)
@@ -126,10 +148,16 @@ bool ping_has_control(const struct peer *p)
     return p->control != NULL && p->control->state == LINK_CONTROL;
 }
 
-/* On a wide link, replies share a system call with the data instead. */
-bool ping_control_takes_replies(const struct peer *p)
+/* On a wide link, such frames share a system call with the data instead. And they must
+ * not become a queue in front of the heartbeats themselves. */
+bool ping_control_takes_small(const struct node *n, const struct peer *p)
 {
-    return probe_is_narrow(p) && ping_has_control(p);
+    const struct peer_output *out = &p->control_out;
+
+    return probe_is_narrow(n, p) && ping_has_control(p) &&
+           n->env->ops->link_queued(n->env, p->control->id) + out->frames.len +
+                   out->msgs.len <
+               CONTROL_SMALL_BYTES_MAX;
 }
 
 static const struct link *ping_link(const struct peer *p)
@@ -159,6 +187,10 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
             t->next_ms = n->now_ms;
         } else {
             t->next_ms = t->next_ms - PING_LOST_MS + PING_EVERY_MS;
+        }
+        /* The queue of a full uplink lengthens the round trip too. */
+        if (!probe_is_narrow(n, p) || ping_trip_ms(p) < t->distance_ms) {
+            t->distance_ms = ping_trip_ms(p);
         }
         t->has_answered = true;
         t->sent_us = 0;
@@ -244,7 +276,7 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
         l->state = LINK_CONTROL;
     }
     if ((f->head.flags & PEERS_FLAG_QUEUED) != 0) {
-        timeout_lengthen(n, UINT32_MAX);
+        timeout_lengthen(n, QUEUED_TIMEOUT_MS);
     }
     if (ping.is_extended) {
         probe_reported(l->peer, &ping.counters);
@@ -252,12 +284,11 @@ int ping_take(struct node *n, struct link *l, const struct peer_frame *f)
     /* A report on the main link may have waited behind data, and be out of date. */
     if (ping.is_extended && l == ping_link(l->peer)) {
         impaired_report_take(n, l->peer, &ping);
+        figures_take(l->peer, f->head.flags);
     }
     if (!ping.is_reply) {
         ping_send(n, l, ping.stamp, true, 0);
     } else {
-        l->peer->disk_latency_ms = (uint32_t)(f->head.flags >> PEERS_PING_DISK_SHIFT) *
-                                   PEERS_PING_DISK_STEP_MS;
         trip_end(n, l->peer, ping.stamp);
         probe_replied(n, l->peer, ping.stamp);
     }
@@ -272,8 +303,8 @@ static struct raft_timing timing_of(const struct node *n)
     uint32_t voter_ms = 0, any_ms = 0, stalls_ms = 0;
     uint32_t election_ms = n->config.election_timeout_ms;
 
-    if (n->now_ms < ps->stall_until_ms) {
-        stalls_ms = ELECTION_STALLS * ps->stall_ms;
+    if (n->now_ms < ps->long_until_ms) {
+        stalls_ms = ps->long_timeout_ms;
     }
     for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         const struct map_node *m =
@@ -319,38 +350,48 @@ static void timing_update(struct node *n)
     }
 }
 
-/* Allows for heartbeats that are `ms` late, within a bound. */
+/* Makes the election timeout at least `ms`, for a while. */
 static void timeout_lengthen(struct node *n, uint32_t ms)
 {
     struct peers *ps = n->peers;
 
-    ms = KV_MIN(ms, ELECTION_STALL_SCALE_MAX * n->config.election_timeout_ms /
-                        ELECTION_STALLS);
-    ps->stall_ms = n->now_ms < ps->stall_until_ms ? KV_MAX(ps->stall_ms, ms) : ms;
-    ps->stall_until_ms = n->now_ms + STALL_KEEP_MS;
+    ps->long_timeout_ms =
+        n->now_ms < ps->long_until_ms ? KV_MAX(ps->long_timeout_ms, ms) : ms;
+    ps->long_until_ms = n->now_ms + STALL_KEEP_MS;
     timing_update(n);
 }
 
 void peers_loop_stalled(struct node *n, uint32_t ms)
 {
-    timeout_lengthen(n, ms);
+    uint32_t ms_max = ELECTION_STALL_SCALE_MAX * n->config.election_timeout_ms;
+
+    timeout_lengthen(n, ELECTION_STALLS * KV_MIN(ms, ms_max / ELECTION_STALLS));
 }
 
 void ping_data_note(struct node *n, struct peer *p, size_t bytes)
 {
-    uint64_t gap_ms = n->now_ms - p->overtaken.raft_ms;
+    struct peer_overtaken *o = &p->overtaken;
+    uint64_t gap_ms = n->now_ms - o->raft_ms;
 
-    p->overtaken.bytes += bytes;
+    o->bytes += bytes;
+    /* After a longer gap, the two nodes have no heartbeats to exchange. */
     if (gap_ms < QUEUED_HEARTBEATS * (uint64_t)n->config.heartbeat_ms ||
-        p->overtaken.bytes < QUEUED_BYTES_MIN) {
+        gap_ms > QUEUED_GAP_MS_MAX || n->now_ms < o->repeat_ms ||
+        o->bytes < QUEUED_BYTES_MIN + QUEUED_BYTES_PER_MS * gap_ms ||
+        !ping_has_control(p)) {
         return;
     }
-    /* After a longer gap, the two nodes have no heartbeats to exchange. */
-    if (gap_ms <= QUEUED_GAP_MS_MAX && ping_has_control(p)) {
-        timeout_lengthen(n, UINT32_MAX);
-        ping_send(n, p->control, 0, true, PEERS_FLAG_QUEUED);
+    o->repeat_ms = n->now_ms + QUEUED_REPEAT_MS;
+    timeout_lengthen(n, QUEUED_TIMEOUT_MS);
+    for (uint32_t i = 0; i < n->peers->count; i++) {
+        const struct peer *other = &n->peers->peers[i];
+
+        if (ping_has_control(other)) {
+            ping_send(n, other->control, 0, true, PEERS_FLAG_QUEUED);
+        }
     }
-    p->overtaken = (struct peer_overtaken){0};
+    /* The peer's control link may be waiting for an acknowledgment from that queue. */
+    ping_send(n, p->link, 0, true, PEERS_FLAG_QUEUED);
 }
 
 void pings_look(struct node *n)

@@ -9,6 +9,7 @@
 #include "server/peer/peers_parts.h"
 
 enum {
+    NARROW_MS = 10000, /* Admission can keep an overloaded link just short of full. */
     OVERDUE_MS = 1500,
     WARY_MS = 300, /* Between probes while a link has had a bad second. */
     PROBE_PAD_BYTES = 1500,
@@ -189,7 +190,9 @@ static void bytes_count(struct node *n, struct peer *p)
 
     p->window_bytes =
         link_window_next(p->window_bytes, PEERS_WINDOW_BYTES, sent, is_full);
-    b->was_full = b->was_full || is_full;
+    if (is_full && p->window_bytes < PEERS_WINDOW_BYTES) {
+        b->narrow_until_ms = n->now_ms + NARROW_MS;
+    }
     p->sent_bytes = sent;
     b->had_room = b->had_room || queued < FULL_BYTES;
     b->second_peak_bytes =
@@ -201,9 +204,9 @@ static void bytes_count(struct node *n, struct peer *p)
     p->link->received_bytes = 0;
 }
 
-bool probe_is_narrow(const struct peer *p)
+bool probe_is_narrow(const struct node *n, const struct peer *p)
 {
-    return p->probes.was_full && p->window_bytes < PEERS_WINDOW_BYTES;
+    return n->now_ms < p->probes.narrow_until_ms;
 }
 
 static bool has_unread_input(const struct node *n, const struct peer *p)
@@ -285,7 +288,7 @@ void probe_link_up(struct node *n, struct peer *p, bool has_restarted)
 {
     struct peer_probes *b = &p->probes;
 
-    b->is_out = b->was_full = false;
+    b->is_out = false;
     b->queued_bytes = b->flushed_bytes = 0;
     p->window_bytes = LINK_WINDOW_BYTES_FIRST;
     if (has_restarted || b->second_ms == 0) {

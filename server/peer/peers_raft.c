@@ -60,7 +60,7 @@ bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to)
 {
     const struct peer *p = peers_find(n->peers, node_of_replica(n, group, to));
 
-    return p != NULL && p->up_since_ms != 0 && !probe_is_narrow(p);
+    return p != NULL && p->up_since_ms != 0 && !probe_is_narrow(n, p);
 }
 
 uint32_t peers_raft_latency_ms(const struct node *n, group_id group, raft_id to)
@@ -70,7 +70,7 @@ uint32_t peers_raft_latency_ms(const struct node *n, group_id group, raft_id to)
     if (p == NULL || !peers_is_responsive(n, p->node)) {
         return UINT32_MAX;
     }
-    return ping_trip_ms(p) + p->disk_latency_ms;
+    return p->trips.distance_ms + p->disk_latency_ms;
 }
 
 /* The limit of a link's queue, which only the first messages of many groups can reach.
@@ -84,10 +84,11 @@ static bool is_too_much(const struct node *n, const struct peer *p,
 
 /* Heartbeats, votes and TIMEOUT_NOW must not wait behind entries, and Raft allows any
  * message to overtake. */
-static bool is_control(const struct peer *p, const struct raft_msg *msg)
+static bool is_control(const struct node *n, const struct peer *p,
+                       const struct raft_msg *msg)
 {
     if (msg->type == RAFT_MSG_APPEND_REPLY) {
-        return ping_control_takes_replies(p);
+        return ping_control_takes_small(n, p);
     }
     return ping_has_control(p) &&
            (msg->type == RAFT_MSG_HEARTBEAT || msg->type == RAFT_MSG_HEARTBEAT_REPLY ||
@@ -100,7 +101,7 @@ static bool is_control(const struct peer *p, const struct raft_msg *msg)
 static void msg_append(struct node *n, struct peer *p, const struct peer_raft *m,
                        size_t bytes)
 {
-    struct peer_output *out = is_control(p, &m->msg) ? &p->control_out : &p->out;
+    struct peer_output *out = is_control(n, p, &m->msg) ? &p->control_out : &p->out;
     size_t need = RAFT_HEAD_BYTES + RAFT_MSG_BYTES + bytes;
 
     if (out->msgs_count >= step_size(KV_PEER_MSGS_MAX) ||

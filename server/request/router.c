@@ -341,6 +341,7 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
         .node = leader,
         .id = r->forward_id + 1,
         .deadline_ms = (uint32_t)KV_MAX(theirs, (uint64_t)1),
+        .is_write = req->is_write,
         .is_part = req->is_part,
         .group = req->group,
         .priority = req->priority,

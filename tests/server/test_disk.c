@@ -659,12 +659,12 @@ static void commits_are_counted_and_timed(void **state)
     }
 }
 
-static void only_a_small_commit_raises_the_latency(void **state)
+static void the_latency_leaves_out_the_transfer_of_a_commit(void **state)
 {
-    /* The records and bytes of a commit, its time, and the latency after it. */
-    static const uint32_t rows[][4] = {
-        {2, 1000, 300, 300},    {2, 1000000, 900, 300}, {2, 1000000, 200, 200},
-        {1, 1000000, 800, 800}, {2, 1000, 1, 1},
+    /* The bytes of a commit, its time, and the latency after it. */
+    static const uint32_t rows[][3] = {
+        {1000, 300, 300},   {1000, 1, 1},       {50000, 1, 1},     {50000, 600, 1},
+        {250000, 600, 600}, {250000, 900, 600}, {50000, 400, 400}, {250000, 2000, 0},
     };
     struct world *w = *state;
 
@@ -672,13 +672,13 @@ static void only_a_small_commit_raises_the_latency(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         struct disk_job *job;
 
-        add(w, 1, 1, rows[i][0], false);
+        add(w, 1, 1, 1, false);
         assert_int_equal(jobs_after(w, 5), 1);
         job = w->jobs[--w->jobs_count];
-        job->u.log.bytes = rows[i][1];
-        job->done_us = job->submit_us + (uint64_t)rows[i][2] * 1000;
+        job->u.log.bytes = rows[i][0];
+        job->done_us = job->submit_us + (uint64_t)rows[i][1] * 1000;
         disk_done(w->disk, job);
-        assert_int_equal(disk_latency_ms(w->disk), rows[i][3]);
+        assert_int_equal(disk_latency_ms(w->disk), rows[i][2]);
     }
 }
 
@@ -912,7 +912,7 @@ int main(int argc, char **argv)
         CASE(a_job_goes_to_its_group_unless_it_ends_the_node),
         CASE(a_failed_job_halts_the_node_with_its_errno),
         CASE(a_commit_may_carry_each_group_there_can_be),
-        CASE(only_a_small_commit_raises_the_latency),
+        CASE(the_latency_leaves_out_the_transfer_of_a_commit),
     };
 
     step_size_set(UINT32_MAX); /* They look at what the usual job carries. */

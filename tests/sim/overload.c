@@ -29,7 +29,7 @@ enum {
     PUT_EXTRA_BYTES = 200,    /* Headers, the key and the acknowledgment. */
     PART_EXTRA_BYTES = 400,   /* The same for a part of a transaction, with its end. */
     OTHER_BYTES_PER_S = 5000, /* Heartbeats and small puts, on one link or disk. */
-    UPLINK_QUEUE_US_MAX = 300000, /* Heartbeats wait in it too. */
+    UPLINK_QUEUE_US_MAX = 200000, /* Heartbeats wait in it too. */
     SQUEEZE_PAUSES = 30,
     SQUEEZE_PAUSE_MS = 800,
     SQUEEZED_BYTES_PER_S = 12000,

@@ -737,7 +737,8 @@ static void a_forward_that_arrives_twice_is_carried_out_once(void **state)
     struct net *net = ready();
     uint32_t group = map_group_for_key(&net->nodes[1].node->map, kv_bytes_str("n"));
     uint32_t leader = net_leader(net, group), other = leader % 3 + 1;
-    uint64_t first = peers_find(net->nodes[leader].node->peers, other)->forward_top + 1;
+    uint64_t first =
+        peers_find(net->nodes[leader].node->peers, other)->forwards_seen.top + 1;
     bool seen[IDS] = {false};
     uint32_t top = 0, done = 0;
     char value[64], want[16];

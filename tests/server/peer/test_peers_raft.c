@@ -269,8 +269,8 @@ static void a_fetch_returns_an_entry_only_if_index_and_hash_match(void **state)
 static int forward(uint32_t node, enum priority priority, group_id part_of)
 {
     static const uint8_t nil = 0xc0;
-    struct peers_forward f = {node,    44,       250,       part_of != 0,
-                              part_of, priority, {&nil, 1}, {0}};
+    struct peers_forward f = {node,     44,        250, part_of != 0, part_of,
+                              priority, {&nil, 1}, {0}, false};
 
     return peers_forward(self, &f);
 }

@@ -302,7 +302,7 @@ static void heartbeats_delay(struct net *net, uint32_t from, uint32_t to, size_t
     net_run_ms(net, 500);
 }
 
-static void data_without_heartbeats_lengthens_the_timeout_at_both_ends(void **state)
+static void data_without_heartbeats_lengthens_the_timeout_of_all_nodes(void **state)
 {
     struct net *net = net_ready(3, 1);
     uint32_t usual_ms = net->nodes[1].config.election_timeout_ms;
@@ -316,8 +316,7 @@ static void data_without_heartbeats_lengthens_the_timeout_at_both_ends(void **st
     assert_int_equal(net->nodes[follower].node->timing.election_timeout_ms, usual_ms);
     heartbeats_delay(net, leader, follower, 20000);
     for (uint32_t id = 1; id <= 3; id++) {
-        assert_int_equal(net->nodes[id].node->timing.election_timeout_ms,
-                         id == leader || id == follower ? 3 * usual_ms : usual_ms);
+        assert_int_equal(net->nodes[id].node->timing.election_timeout_ms, 2000);
     }
     net_run_ms(net, 2000);
     for (uint32_t id = 1; id <= 3; id++) {
@@ -326,7 +325,7 @@ static void data_without_heartbeats_lengthens_the_timeout_at_both_ends(void **st
     net_free(net);
 }
 
-static void replies_overtake_the_data_on_a_narrow_link(void **state)
+static void small_frames_overtake_the_data_on_a_narrow_link(void **state)
 {
     struct net *net = net_ready(3, 3);
     char keys[4][2] = {"", "a", "a", "a"}; /* By the node that leads their group. */
@@ -353,6 +352,8 @@ static void replies_overtake_the_data_on_a_narrow_link(void **state)
     q.key = kv_bytes_str(keys[1]);
     q.count = (uint64_t)KV_TTL_MS_MAX + 1;
     assert_int_equal(net_call_once(net, 3, &q, &answer), KV_EBADREQUEST);
+    /* A small write overtakes on its way to the leader too. */
+    assert_int_equal(net_put(net, 1, keys[3], "value"), 0);
     assert_in_range(net->now_us - begin_us, 0, 100000);
     net_free(net);
 }
@@ -421,8 +422,8 @@ int main(void)
         cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),
         cmocka_unit_test(a_stalled_loop_lengthens_the_timeout_for_a_while),
         cmocka_unit_test(a_silent_control_link_is_replaced_while_the_main_link_stays),
-        cmocka_unit_test(data_without_heartbeats_lengthens_the_timeout_at_both_ends),
-        cmocka_unit_test(replies_overtake_the_data_on_a_narrow_link),
+        cmocka_unit_test(data_without_heartbeats_lengthens_the_timeout_of_all_nodes),
+        cmocka_unit_test(small_frames_overtake_the_data_on_a_narrow_link),
         cmocka_unit_test(a_leader_knows_the_distance_and_disk_of_a_follower),
     };
 
