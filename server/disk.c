@@ -654,7 +654,8 @@ void disk_done(struct disk *d, struct disk_job *job)
 
     if (job->kind == DISK_LOG) {
         d->stats.log_us_total += us;
-        disk_latency_note(&d->latency, job->u.log.bytes, us / US_PER_MS);
+        disk_latency_note(&d->latency,
+                          (struct disk_commit){job->u.log.bytes, us / US_PER_MS});
         log_job_done(d, job);
     } else if (!is_stepped(job->kind) || !step_done(d, job)) {
         d->stats.state_jobs[job->kind]++;

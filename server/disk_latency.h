@@ -1,10 +1,10 @@
 /* server/disk_latency.h - estimates the part of a log commit's time that does not
  * depend on its size.
  *
- * A commit takes the latency plus the time of its transfer. A small commit shows the
- * latency, and any commit is an upper bound. So do two commits of different sizes,
- * which a disk makes when it becomes slow under load: what arrives during one commit
- * goes into the next.
+ * A commit takes the latency plus the time of its transfer, so any commit is an upper
+ * bound. A small commit shows the latency, and so do two commits of different sizes. A
+ * disk makes those when it becomes slow under load, because what arrives during one
+ * commit goes into the next.
  *
  * Threads:  any; the function is pure. */
 #ifndef KV_SERVER_DISK_LATENCY_H
@@ -16,27 +16,41 @@ enum {
     DISK_LATENCY_SMALL_BYTES = 4096,
 };
 
+struct disk_commit {
+    uint64_t bytes, ms;
+};
+
 /* Starts zeroed. */
 struct disk_latency {
     uint64_t ms;
-    uint64_t last_bytes, last_ms; /* Of the previous commit. */
+    struct disk_commit earlier; /* The next commit is compared with this one. */
 };
 
-static inline void disk_latency_note(struct disk_latency *l, uint64_t bytes,
-                                     uint64_t took_ms)
+/* The additional time of the larger commit is the transfer of its additional bytes. */
+static inline uint64_t disk_latency_of(struct disk_commit small,
+                                       struct disk_commit large)
 {
-    if (bytes <= DISK_LATENCY_SMALL_BYTES) {
-        l->ms = took_ms;
-    } else if (l->last_bytes != 0 && bytes >= 2 * l->last_bytes) {
-        /* The additional time is the transfer of the additional bytes. */
-        uint64_t more_ms = took_ms - KV_MIN(took_ms, l->last_ms);
-        uint64_t transfer_ms = more_ms * l->last_bytes / (bytes - l->last_bytes);
+    uint64_t more_ms = large.ms - KV_MIN(large.ms, small.ms);
+    uint64_t transfer_ms = more_ms * small.bytes / (large.bytes - small.bytes);
 
-        l->ms = l->last_ms - KV_MIN(l->last_ms, transfer_ms);
+    return KV_MIN(small.ms - KV_MIN(small.ms, transfer_ms), large.ms);
+}
+
+static inline void disk_latency_note(struct disk_latency *l, struct disk_commit commit)
+{
+    struct disk_commit earlier = l->earlier;
+
+    l->earlier = commit;
+    if (commit.bytes <= DISK_LATENCY_SMALL_BYTES) {
+        l->ms = commit.ms;
+    } else if (earlier.bytes != 0 && commit.bytes >= 2 * earlier.bytes) {
+        l->ms = disk_latency_of(earlier, commit);
+    } else if (earlier.bytes >= 2 * commit.bytes) {
+        l->ms = disk_latency_of(commit, earlier);
+    } else if (4 * KV_MAX(commit.ms, earlier.ms) < 5 * KV_MIN(commit.ms, earlier.ms)) {
+        l->earlier = earlier; /* The size may change slowly at an equal time. */
     }
-    l->ms = KV_MIN(l->ms, took_ms);
-    l->last_bytes = bytes;
-    l->last_ms = took_ms;
+    l->ms = KV_MIN(l->ms, commit.ms);
 }
 
 #endif

@@ -202,6 +202,9 @@ void group_admission_shed(struct group *g)
     if (g->now_ms >= g->flow_latency_ms) {
         g->flow_latency_ms = g->now_ms + LATENCY_EVERY_MS;
         write_flow_latency(&g->flow, quorum_latency_ms(g));
+        if (g->flow.is_saturated) {
+            peers_saturated(g->node);
+        }
     }
     write_flow_hold(&g->flow, g->now_ms, g->queued.head != NULL);
     if (g->flow.is_held &&

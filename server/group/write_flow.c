@@ -22,11 +22,11 @@ static uint64_t sample_ms(const struct write_flow *f)
 
 void write_flow_latency(struct write_flow *f, uint64_t latency_ms)
 {
-    /* A bottleneck's own queue can lengthen a round trip. Only a trial tells that from
-     * distance. */
-    bool may_rise = !f->is_saturated && !f->is_on_trial;
-
-    f->latency_ms = KV_MIN(latency_ms, may_rise ? FLOW_LATENCY_MS_MAX : f->latency_ms);
+    f->latency_ms = KV_MIN(latency_ms, (uint64_t)FLOW_LATENCY_MS_MAX);
+    /* The old window has limited the rate, which is therefore no capacity. */
+    if (f->is_saturated && sample_ms(f) >= f->saturated_sample_ms * 3 / 2) {
+        f->is_saturated = f->was_always_held = f->was_flat = false;
+    }
 }
 
 void write_flow_appended(struct write_flow *f, uint64_t now_ms, uint64_t last_index,
@@ -73,7 +73,8 @@ static void sample_end(struct write_flow *f, uint64_t now_ms)
     /* A rate that still grew by a quarter would be limited by the window. */
     is_flat = f->was_always_held && 4 * f->bytes_per_s[0] <= 5 * before;
     /* A disk needs two commits to notice a rise of its latency, and a PING to tell. */
-    if (is_flat && (f->was_flat || f->took_ms[0] <= sample_ms(f))) {
+    if (!f->is_saturated && is_flat && (f->was_flat || f->took_ms[0] <= sample_ms(f))) {
+        f->saturated_sample_ms = sample_ms(f);
         f->is_saturated = true;
     }
     f->was_flat = is_flat;
@@ -167,8 +168,7 @@ static uint64_t needed_by_times_ms(const struct write_flow *f,
                                    const struct write_flow_load *load)
 {
     uint64_t took_ms = KV_MIN(f->took_ms[0], f->took_ms[1]);
-    /* Without any overload, an entry waits for the fsync before its own. */
-    uint64_t usual_ms = 2 * KV_MAX(f->latency_ms, f->trial_ms);
+    uint64_t usual_ms = FLOW_USUAL_LATENCIES * KV_MAX(f->latency_ms, f->trial_ms);
     uint64_t percent, waited_ms;
 
     /* A write without a backlog is appended, so that the times are measured again. */
@@ -188,9 +188,8 @@ static uint64_t needed_by_rate_ms(const struct write_flow *f,
 {
     uint64_t ms = write_flow_time_ms(f, load->backlog_bytes);
 
-    /* A healthy backlog lasts for two fsyncs, and varies. Cutting it would lower the
-     * rate, and so prolong the refusals. */
-    if (!load->is_refusing || ms <= 3 * f->latency_ms) {
+    /* Cutting a healthy backlog would lower the rate, and so prolong the refusals. */
+    if (!load->is_refusing || ms <= FLOW_USUAL_LATENCIES * f->latency_ms) {
         return 0;
     }
     /* Longer deadlines are left to the queue, so that a low rate refuses no burst. */

@@ -21,9 +21,9 @@
  * rate its capacity. Otherwise a write is late only if it has less time left than the
  * latest entries took.
  *
- * A saturated group cannot measure a rise of its latency. If entries take longer than
- * the window explains, it therefore tries a larger window now and then, and keeps that
- * only if the wait ends.
+ * A rise of the latency can go unnoticed during saturation. If entries take longer than
+ * the window explains, the group therefore tries a larger window now and then, and
+ * keeps that only if the wait ends.
  *
  * A deadline may be shorter than the log's backlog takes. Such a write is refused when
  * it arrives, which keeps the backlog as short as its clients need it.
@@ -43,6 +43,9 @@ enum {
     FLOW_LATENCY_MS_MAX = 1000, /* A sample is within half of the default deadline. */
     FLOW_TRIAL_MS = 20000,      /* Of saturation, before a larger window is tried. */
     FLOW_REFUSING_MS = 2 * FLOW_SAMPLE_MS,
+    /* Without any overload, an entry waits for the fsync before its own or for a
+     * witness. A third latency is the margin. */
+    FLOW_USUAL_LATENCIES = 3,
     /* A group with a smaller backlog always appends, whatever the other groups do. */
     FLOW_FREE_BYTES = 16 * 1024,
     FLOW_SMALL_BYTES = 1024,
@@ -76,6 +79,7 @@ struct write_flow {
     bool was_always_held;    /* Each attempt in the current sample did. */
     bool was_flat;           /* So it was in the last one, and the rate did not grow. */
     bool is_saturated;       /* The rate is the group's capacity. */
+    uint64_t saturated_sample_ms; /* A sample's length when that began. */
 
     uint64_t behind_ms; /* Since when committed entries have been waiting; 0: none. */
     bool is_apply_slow;

@@ -1,6 +1,7 @@
 /* server/peer/peers_link.c - links: dialling, losing, and the frames that come
  * in. */
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/status_broadcast.h"
@@ -8,6 +9,7 @@
 #include "server/node_parts.h"
 #include "server/cluster/bootstrap.h"
 #include "server/peer/peers_parts.h"
+#include "server/request/router.h"
 
 /* ---- links ---- */
 
@@ -186,6 +188,7 @@ static void link_gone(struct node *n, struct link *l, bool refused)
     bool was_up = l->state == LINK_UP;
     bool is_current = p != NULL && p->link == l;
     bool is_probe = l->state == LINK_PROBE;
+    bool was_control = l->state == LINK_CONTROL;
 
     if (p != NULL && p->control == l) {
         p->control = NULL;
@@ -210,6 +213,9 @@ static void link_gone(struct node *n, struct link *l, bool refused)
     }
     if (p == NULL || p->is_gone || n->phase == NODE_HALTED) {
         return;
+    }
+    if (was_control && p->up_since_ms != 0 && p->hello.level_max >= LEVEL_RESULTS) {
+        router_link_lost(n, p->node); /* It may have carried forwards or replies. */
     }
     if (refused && (is_current || is_probe) && p->lost_ms != 0 &&
         n->now_ms <= p->lost_ms + PEERS_RECONNECT_MS) {

@@ -340,13 +340,13 @@ struct peer {
         uint64_t sent_us; /* Of the unanswered PING; 0: none. */
         uint64_t next_ms; /* When the next one is due. */
         uint32_t us[PEERS_TRIPS], count;
-        uint32_t distance_ms; /* The round trip; a narrow link cannot raise it. */
+        uint32_t distance_ms; /* The round trip; an overload cannot raise it. */
         bool has_answered;    /* Since the main link came up. */
     } trips;
     struct peer_overtaken {
         uint64_t raft_ms;   /* When the control link last delivered a Raft message. */
         uint64_t bytes;     /* That the main link has delivered since. */
-        uint64_t repeat_ms; /* The peer is not told again before. */
+        uint64_t repeat_ms; /* The nodes are told no earlier; 0: no suspicion. */
     } overtaken;
     /* As its PINGs report them. The rate is rounded up to a power of two. */
     uint32_t disk_latency_ms;
@@ -378,8 +378,9 @@ struct peers {
     uint64_t paths_looked_ms; /* When paths_look() last ended. */
     struct node_impairment own_impairment;
     bool knows_impaired_links;
-    uint32_t long_timeout_ms; /* The least election timeout after late heartbeats, */
-    uint64_t long_until_ms;   /* and until when it counts. */
+    uint64_t saturated_until_ms; /* See peers_saturated(). */
+    uint32_t long_timeout_ms;    /* The least election timeout after late heartbeats, */
+    uint64_t long_until_ms;      /* and until when it counts. */
     uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
     uint32_t contacted; /* The same through the addresses of --join. */
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */

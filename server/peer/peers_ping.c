@@ -35,10 +35,12 @@ enum {
     ELECTION_STALLS = 6, /* Stalls of two nodes add up, and come in bursts. */
     ELECTION_STALL_SCALE_MAX = 3,
     STALL_KEEP_MS = 2000,
+    SATURATED_KEEP_MS = 5000, /* Outlasts a trial (write_flow.h). */
     QUEUED_HEARTBEATS = 2,    /* Are missing, */
     QUEUED_BYTES_PER_MS = 20, /* while more data arrives than idle nodes send. */
     QUEUED_BYTES_MIN = 2000,
     QUEUED_GAP_MS_MAX = 3000,
+    QUEUED_CONFIRM_MS = 20,
     QUEUED_REPEAT_MS = 500,
     /* A full queue also drops packets, and TCP may need several tries. */
     QUEUED_TIMEOUT_MS = 2000,
@@ -177,6 +179,9 @@ static void trip_begin(struct node *n, struct peer *p, const struct link *l)
 static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
 {
     struct peer_trips *t = &p->trips;
+    /* The queue of a full uplink lengthens the round trip too. */
+    bool may_be_queued =
+        probe_is_narrow(n, p) || n->now_ms < n->peers->saturated_until_ms;
 
     if (stamp != 0 && stamp == t->sent_us) {
         uint64_t us = KV_MAX(node_clock_us(n), stamp) - stamp;
@@ -188,13 +193,17 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
         } else {
             t->next_ms = t->next_ms - PING_LOST_MS + PING_EVERY_MS;
         }
-        /* The queue of a full uplink lengthens the round trip too. */
-        if (!probe_is_narrow(n, p) || ping_trip_ms(p) < t->distance_ms) {
+        if (!may_be_queued || ping_trip_ms(p) < t->distance_ms) {
             t->distance_ms = ping_trip_ms(p);
         }
         t->has_answered = true;
         t->sent_us = 0;
     }
+}
+
+void peers_saturated(struct node *n)
+{
+    n->peers->saturated_until_ms = n->now_ms + SATURATED_KEEP_MS;
 }
 
 uint32_t ping_trip_us(const struct peer *p)
@@ -379,6 +388,11 @@ void ping_data_note(struct node *n, struct peer *p, size_t bytes)
         gap_ms > QUEUED_GAP_MS_MAX || n->now_ms < o->repeat_ms ||
         o->bytes < QUEUED_BYTES_MIN + QUEUED_BYTES_PER_MS * gap_ms ||
         !ping_has_control(p)) {
+        return;
+    }
+    /* After a stall of either end, the heartbeats arrive together with the data. */
+    if (o->repeat_ms == 0) {
+        o->repeat_ms = n->now_ms + QUEUED_CONFIRM_MS;
         return;
     }
     o->repeat_ms = n->now_ms + QUEUED_REPEAT_MS;

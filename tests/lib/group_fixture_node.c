@@ -411,6 +411,11 @@ uint32_t peers_raft_latency_ms(const struct node *n, group_id group, raft_id to)
     return 0;
 }
 
+void peers_saturated(struct node *n)
+{
+    (void)n;
+}
+
 void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg)
 {
     struct fake_world *w = fake_of(n)->world;

@@ -664,7 +664,7 @@ static void the_latency_leaves_out_the_transfer_of_a_commit(void **state)
     /* The bytes of a commit, its time, and the latency after it. */
     static const uint32_t rows[][3] = {
         {1000, 300, 300},   {1000, 1, 1},       {50000, 1, 1},     {50000, 600, 1},
-        {250000, 600, 600}, {250000, 900, 600}, {50000, 400, 400}, {250000, 2000, 0},
+        {250000, 600, 600}, {250000, 900, 600}, {50000, 400, 275}, {250000, 2000, 0},
     };
     struct world *w = *state;
 

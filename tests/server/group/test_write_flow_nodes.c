@@ -124,6 +124,21 @@ static void refusals_of_short_deadlines_end_once_the_latency_is_known(void **sta
     assert_int_equal(load(8, VALUE_BYTES_MAX, 1500), 0);
 }
 
+static void refusals_end_after_a_gradual_rise_of_the_latency(void **state)
+{
+    static const size_t sizes[] = {4096, VALUE_BYTES_MAX};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(sizes); i++) {
+        for (uint32_t ms = 30; ms <= 900; ms = ms * 5 / 3) {
+            net->disk_us = ms * 1000;
+            (void)load(1, sizes[i], DEFAULT_DEADLINE_MS);
+        }
+        (void)load(10, sizes[i], DEFAULT_DEADLINE_MS);
+        assert_int_equal(load(8, sizes[i], DEFAULT_DEADLINE_MS), 0);
+    }
+}
+
 /* Each failed cas returns the value, which is more than the link carries. */
 static void forwarded_replies_form_no_queue_before_the_heartbeats(void **state)
 {
@@ -156,6 +171,7 @@ int main(void)
         TEST(disks_that_become_slow_under_large_commits_cause_no_refusal),
         TEST(refusals_of_short_deadlines_end_once_the_latency_is_known),
         TEST(forwarded_replies_form_no_queue_before_the_heartbeats),
+        TEST(refusals_end_after_a_gradual_rise_of_the_latency),
     };
 
     return cmocka_run_group_tests_name("server/write_flow_nodes", tests, NULL, NULL);

@@ -291,13 +291,16 @@ static void large_put_ask(struct net *net, uint32_t node, const char *key, size_
     (void)net_ask(net, net_connect(net, node), &q);
 }
 
-/* Delays the heartbeats from one node to another, and sends a put meanwhile. */
-static void heartbeats_delay(struct net *net, uint32_t from, uint32_t to, size_t bytes)
+/* Delays the heartbeats from one node to another, and sends two puts meanwhile. */
+static void heartbeats_delay(struct net *net, uint32_t from, uint32_t to, size_t bytes,
+                             uint32_t apart_ms)
 {
     const struct peer *p = peers_find(net->nodes[from].node->peers, to);
 
     net->links[p->control->id - 1].sent_us = net->now_us + 150000;
     net_run_ms(net, 110);
+    large_put_ask(net, from, "key", bytes);
+    net_run_ms(net, apart_ms);
     large_put_ask(net, from, "key", bytes);
     net_run_ms(net, 500);
 }
@@ -312,9 +315,10 @@ static void data_without_heartbeats_lengthens_the_timeout_of_all_nodes(void **st
     net_run_ms(net, 8000); /* Until the leaders are balanced. */
     leader = net_leader(net, 1);
     follower = leader % 3 + 1;
-    heartbeats_delay(net, leader, follower, 10);
+    heartbeats_delay(net, leader, follower, 10, 25);
+    heartbeats_delay(net, leader, follower, 20000, 1); /* As after a stall. */
     assert_int_equal(net->nodes[follower].node->timing.election_timeout_ms, usual_ms);
-    heartbeats_delay(net, leader, follower, 20000);
+    heartbeats_delay(net, leader, follower, 20000, 25);
     for (uint32_t id = 1; id <= 3; id++) {
         assert_int_equal(net->nodes[id].node->timing.election_timeout_ms, 2000);
     }
@@ -383,6 +387,60 @@ static void a_leader_knows_the_distance_and_disk_of_a_follower(void **state)
     net_free(net);
 }
 
+static void forwards_survive_the_use_of_both_links(void **state)
+{
+    static const uint8_t value[256 * 1024];
+    struct net *net = net_ready(3, 1);
+    struct peers_forward small = {
+        .deadline_ms = 1, .request = {value, 1}, .is_write = true};
+    struct peers_forward large = small;
+    struct net_client *client;
+    struct rpc_request q;
+    struct peer *p;
+    uint32_t from;
+
+    (void)state;
+    net_run_ms(net, 8000); /* Until the leaders are balanced. */
+    small.node = large.node = net_leader(net, 1);
+    from = small.node % 3 + 1;
+    p = peers_find(net->nodes[from].node->peers, small.node);
+    client = net_connect(net, from);
+
+    /* More small writes overtake a large one than one link's window remembers. */
+    net_narrow(net, from, small.node, 100000);
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = kv_bytes_str("large");
+    q.value = kv_bytes(value, sizeof value);
+    (void)net_ask(net, client, &q);
+    net_run_ms(net, 300);
+    for (uint32_t i = 0; i < 70; i++) {
+        assert_int_equal(net_put(net, from, "key", "value"), 0);
+    }
+    assert_false(net_has_reply(net, client));
+    assert_true(net_run_until(net, net_has_reply, client, 3000));
+
+    /* The loss of the control link is noticed before the deadline. */
+    client = net_connect(net, from);
+    q.value = kv_bytes(value, 1);
+    (void)net_ask(net, client, &q);
+    net_run_us(net, 1);
+    link_drop(net->nodes[small.node].node,
+              peers_find(net->nodes[small.node].node->peers, from)->control);
+    assert_true(net_run_until(net, net_has_reply, client, 500));
+    net_run_ms(net, 1000);
+
+    /* A failure of the main link would report the second one as unsent. */
+    assert_true(ping_control_takes_small(net->nodes[from].node, p));
+    large.request.len = 2000;
+    large.id = UINT64_MAX - 1;
+    small.id = UINT64_MAX;
+    assert_int_equal(peers_forward(net->nodes[from].node, &large), 0);
+    assert_int_equal(peers_forward(net->nodes[from].node, &small), 0);
+    assert_int_equal(p->control_out.frames.len, 0);
+    net_run_ms(net, 100);
+    net_free(net);
+}
+
 /* A firewall may drop the state of one connection and keep that of the other. */
 static void a_silent_control_link_is_replaced_while_the_main_link_stays(void **state)
 {
@@ -425,6 +483,7 @@ int main(void)
         cmocka_unit_test(data_without_heartbeats_lengthens_the_timeout_of_all_nodes),
         cmocka_unit_test(small_frames_overtake_the_data_on_a_narrow_link),
         cmocka_unit_test(a_leader_knows_the_distance_and_disk_of_a_follower),
+        cmocka_unit_test(forwards_survive_the_use_of_both_links),
     };
 
     return cmocka_run_group_tests_name("server/peers_wan", tests, NULL, NULL);
