@@ -90,6 +90,16 @@ bool link_history_is_spotless(const struct link_history *h)
     return points_sum(h) == 0;
 }
 
+uint32_t link_history_rate(const struct link_history *h)
+{
+    uint32_t most = 0;
+
+    for (uint32_t i = 0; i < LINK_SECONDS; i++) {
+        most = KV_MAX(most, h->seconds[i].bytes);
+    }
+    return most;
+}
+
 uint32_t link_history_loss(const struct link_history *h)
 {
     uint64_t retransmits = 0, packets = 0;

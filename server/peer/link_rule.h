@@ -51,6 +51,8 @@ bool link_history_is_bad(const struct link_history *h);
 bool link_history_is_clean(const struct link_history *h);
 /* Returns true if no second was bad. */
 bool link_history_is_spotless(const struct link_history *h);
+/* Returns the bytes of the busiest second. */
+uint32_t link_history_rate(const struct link_history *h);
 /* Returns the retransmitted share of the packets since the oldest bad second, or else
  * of all, in thousandths. */
 uint32_t link_history_loss(const struct link_history *h);

@@ -111,6 +111,7 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     struct peer_head head = peers_head(n, f->node, PEER_FORWARD);
     struct peer_forward body = {
         .id = f->id, .deadline_ms = f->deadline_ms, .request = f->request};
+    bool is_pressing = f->is_write || f->priority == PRIORITY_URGENT;
     struct buf *frames;
     size_t mark;
 
@@ -129,7 +130,7 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     body.group = f->group;
     /* If the main link refuses this turn's output, all forwards from out_forward_first
      * on count as unsent. None of those may therefore take the other link. */
-    frames = frames_of(n, p, f->is_write && p->out_forward_first == 0, f->request.len);
+    frames = frames_of(n, p, is_pressing && p->out_forward_first == 0, f->request.len);
     mark = peer_frame_begin(frames, &head);
     (void)KV_FAILPOINT(forward);
     peer_forward_encode(frames, &body);
@@ -270,7 +271,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
         forward_refuse(n, p, to->id, KV_EBUSY, error.text);
         return;
     }
-    frames = frames_of(n, p, is_write, tail.len);
+    frames = frames_of(n, p, is_write || to->is_urgent, tail.len);
     mark = peer_frame_begin(frames, &head);
     (void)KV_FAILPOINT(forward_reply);
     peer_forward_reply_encode(frames, &body);

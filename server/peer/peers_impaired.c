@@ -158,7 +158,7 @@ uint64_t impaired_shared_bytes_per_s(const struct node *n)
     for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         if (path_is_direct(p) && probe_is_narrow(n, p)) {
             count++;
-            sum += p->probes.load_bytes_per_s;
+            sum += link_history_rate(&p->probes.history);
         }
     }
     return count > 1 ? sum : 0;

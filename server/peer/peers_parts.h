@@ -526,7 +526,8 @@ bool test_take(struct node *n, struct link *l, const struct peer_frame *f);
 
 /* Starts and evaluates the tests of the link to one peer. */
 void impaired_link_look(struct node *n, struct peer *p);
-/* Returns the rate that this node's narrow links carry together, if it has several. */
+/* Returns the rate that this node's narrow links have lately carried together, if it
+ * has several. */
 uint64_t impaired_shared_bytes_per_s(const struct node *n);
 /* As peers_link_is_impaired(). */
 bool impaired_path(const struct peer *p);

@@ -40,6 +40,7 @@ enum {
     QUEUED_BYTES_PER_MS = 20, /* while more data arrives than idle nodes send. */
     QUEUED_BYTES_MIN = 2000,
     QUEUED_GAP_MS_MAX = 3000,
+    QUEUED_LOSS_MAX = 40, /* In thousandths. */
     QUEUED_CONFIRM_MS = 20,
     QUEUED_REPEAT_MS = 500,
     /* A full queue also drops packets, and TCP may need several tries. */
@@ -388,6 +389,10 @@ void ping_data_note(struct node *n, struct peer *p, size_t bytes)
         gap_ms > QUEUED_GAP_MS_MAX || n->now_ms < o->repeat_ms ||
         o->bytes < QUEUED_BYTES_MIN + QUEUED_BYTES_PER_MS * gap_ms ||
         !ping_has_control(p)) {
+        return;
+    }
+    /* Loss holds up one connection too. A node that has it should not stay leader. */
+    if (link_history_loss(&p->probes.history) >= QUEUED_LOSS_MAX) {
         return;
     }
     /* After a stall of either end, the heartbeats arrive together with the data. */
