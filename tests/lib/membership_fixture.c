@@ -306,6 +306,14 @@ bool peers_is_slow(const struct node *n, uint32_t node)
     return peers_node_is_impaired(n, node);
 }
 
+bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to)
+{
+    (void)n;
+    (void)group;
+    (void)to;
+    return !fixture.has_narrow_links;
+}
+
 bool peers_link_is_failing(const struct node *n, uint32_t node)
 {
     return peers_node_is_impaired(n, node);

@@ -77,6 +77,7 @@ struct membership_fixture {
     struct fake_peer peers[FIXTURE_NODES];
     int result; /* Returned by every stub that can fail. */
     bool is_full;
+    bool has_narrow_links;
     uint64_t stuck_ms;
     struct disk_job *job;
     struct map proposed;

@@ -477,7 +477,7 @@ static void leaders_return_to_their_preferred_nodes_one_at_a_time(void **state)
 
 static void no_leader_goes_to_a_node_that_is_not_ready(void **state)
 {
-    for (int i = 0; i <= 10; i++) {
+    for (int i = 0; i <= 11; i++) {
         struct group *g = leads_for(FAR, "312");
         struct raft_peer_status *p = &g->status.peers[1];
 
@@ -492,9 +492,10 @@ static void no_leader_goes_to_a_node_that_is_not_ready(void **state)
         self->phase = i == 7 ? NODE_STOPPING : NODE_RUNNING;
         self->map_known = i != 8;
         balance_enable(self, i != 9);
+        fixture.has_narrow_links = i == 10;
         assert_int_equal(balance_deadline_ms(self) == UINT64_MAX, i >= 7 && i <= 9);
         after(BALANCE_AGAIN_MS, balance_tick);
-        assert_int_equal(balance_transfers(self), i == 10);
+        assert_int_equal(balance_transfers(self), i == 11);
     }
     expect("group 70 goes to 3\n"
            "info: group=70 node=2 transfer_to=3 reason=balance result=begun\n"
