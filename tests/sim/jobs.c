@@ -68,6 +68,9 @@ static void run_seed(struct slot *w, const struct sim_command *c)
     if (ok && (c->twice || w->seed % 100 == 0)) {
         ok = compare(w, &c->run, w->result.digest);
     }
+    if (c->prints_digests) {
+        printf("digest %" PRIu64 " %016" PRIx64 "\n", w->seed, w->result.digest);
+    }
     w->total.seeds++;
     w->total.failed += !ok;
     w->total.sim_us += w->result.sim_us;

@@ -268,6 +268,7 @@ static void usage(FILE *out)
         "  --coverage FILE     write the event counts to FILE, tab-separated\n"
         "  --heartbeats        include heartbeats in the trace\n"
         "  --twice             run each seed twice and compare; default: one in 100\n"
+        "  --digests           print a hash of each seed's run, to compare two builds\n"
         "  --quiet             do not print the event counts\n"
         "  --store lmdb        run the real storage code on a simulated disk\n"
         "  --keep              keep the data directories of --store lmdb\n"
@@ -326,6 +327,7 @@ enum option_code {
     OPT_JOBS,
     OPT_COVERAGE,
     OPT_TWICE,
+    OPT_DIGESTS,
     OPT_SHRINK,
     OPT_QUIET,
     OPT_STORE,
@@ -355,6 +357,8 @@ static bool option_switch(int code, struct sim_command *c)
         return c->run.heartbeats = true;
     case OPT_TWICE:
         return c->twice = true;
+    case OPT_DIGESTS:
+        return c->prints_digests = true;
     case OPT_SHRINK:
         return c->shrink = true;
     case OPT_QUIET:
@@ -461,6 +465,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"jobs", required_argument, NULL, OPT_JOBS},
         {"coverage", required_argument, NULL, OPT_COVERAGE},
         {"twice", no_argument, NULL, OPT_TWICE},
+        {"digests", no_argument, NULL, OPT_DIGESTS},
         {"shrink", no_argument, NULL, OPT_SHRINK},
         {"store", required_argument, NULL, OPT_STORE},
         {"keep", no_argument, NULL, OPT_KEEP},

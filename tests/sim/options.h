@@ -46,7 +46,7 @@ struct sim_command {
     struct sim_options run;
     uint64_t first, last; /* Seeds. */
     uint32_t jobs;        /* Processes; 0: in this one. */
-    bool quiet, shrink, twice;
+    bool quiet, shrink, twice, prints_digests;
     const char *coverage; /* File, or NULL. */
 };
 
