@@ -111,7 +111,7 @@ bench-reshard: all ## measure adding and removing groups (MB=1000 PARTS="idle lo
 bench-cold: all ## measure three nodes with data larger than their memory (LIMIT_MB=256 KEYS=600000 PARTS="waits scan add")
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/cold.sh $(PARTS)
 
-$(O)/kvbackupwrite: $(call obj,tests/bench/backup_write.c $(addprefix client/kvctl/backup/,backup_file.c backup_time.c)) $(LIBCLIENT)
+$(O)/kvbackupwrite: $(call obj,tests/bench/backup_write.c $(addprefix client/kvctl/backup/,backup_file.c backup_file_write.c backup_time.c)) $(LIBCLIENT)
 	$(call link,$(LIBS_jansson) $(LIBS_tls))
 
 bench-backup: all $(O)/kvbackupwrite ## measure the cost of single and continuous backups (ROWS="single writers idle memory restore hot bound undo")
