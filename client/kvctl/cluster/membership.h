@@ -4,7 +4,7 @@
 #ifndef KV_CLIENT_KVCTL_CLUSTER_MEMBERSHIP_H
 #define KV_CLIENT_KVCTL_CLUSTER_MEMBERSHIP_H
 
-#include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/cluster/view_pending.h"
 #include "client/kvctl/core/out.h"
 
 /* Parses a node ID. */

@@ -102,6 +102,9 @@ bool view_is_minority(const struct kv_cluster *c);
 /* Returns the number of groups whose leader is known. */
 size_t view_leaders_count(const struct kv_group *groups, size_t count);
 
+/* Returns true if the node has responded, and not as one of a minority. */
+bool view_is_in_majority(const struct node_view *v);
+
 /* Returns true if the majority of `meta` does not hear the node. */
 bool view_is_cut_off(const struct status *s, const struct node_view *v);
 
@@ -135,27 +138,5 @@ static inline bool view_has_job(const struct kv_sharding *sharding)
 
 /* Returns "6 moves (1270 slots) to go" for a resharding job. */
 const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding);
-
-/* Returns why not all running nodes are known to have the map of `epoch`, or "". */
-const char *view_pending_epoch(struct ctl *ctl, const struct status *s, uint64_t epoch);
-
-#define VIEW_AWAIT_ALL UINT32_MAX
-#define VIEW_AWAIT_JOB (UINT32_MAX - 1)
-
-/* The state that a command waits for. */
-struct view_goal {
-    uint64_t epoch; /* The cluster matches the map of this epoch, or a later one. */
-    /* A node that must have joined, 0 for none, VIEW_AWAIT_JOB for the end of the
-     * resharding job, or VIEW_AWAIT_ALL for that and all added nodes. */
-    uint32_t awaited;
-    const uint32_t *removed; /* Nodes that must have left the map. */
-    uint32_t removed_count;
-};
-
-/* Sets *out to the first thing that keeps the cluster from the goal, such as "group 3
- * is being copied to node 4", or to "" if it has reached it. *out_is_job tells whether
- * *out describes the job. Fails with CTL_NO if a removal was canceled. */
-int view_pending(struct ctl *ctl, const struct view_goal *goal, const char **out,
-                 bool *out_is_job);
 
 #endif
