@@ -17,7 +17,7 @@ find server client/kvctl -name '*.c' 2> /dev/null | sort | while read -r source;
 done | awk '
   # A server file may call its own layer and the layers with higher numbers.
   function layer(file) {
-    if (file ~ /^server\/(main\.c|uv\/|config\/)/) return 1
+    if (file ~ /^server\/(main\.c|offline\.c|uv\/|config\/)/) return 1
     if (file ~ /^server\/node(_stop|_check|_request|_methods|_memory)?\.c/) return 2
     if (file ~ /^server\/admin\//) return 3
     if (file ~ /^server\/redis\/eval\//) return 7
