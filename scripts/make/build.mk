@@ -207,7 +207,7 @@ LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,co
   $(addprefix server/feature/,fill group_barrier group_pace group_replica_wait group_retry group_time) \
   $(addprefix server/group/,group group_[acfhw]* group_read group_store log_tail pending write_flow) \
   $(addprefix server/lock/,group_fence*) \
-  $(addprefix server/request/,admission conn* level_gate priority range reply request* resolve router)))))
+  $(addprefix server/request/,admission conn* level_gate priority range reply request* resolve router*)))))
 LTO_OBJ := $(LTO_SRC:%.c=$(O)/lto/%.o)
 $(O)/lto/flags: FORCE | need-lmdb need-llhttp need-jansson
 	$(call keep_text,$(LTO))
