@@ -10,7 +10,6 @@
 #include "common/base/err.h"
 #include "server/cluster/leader_cache.h"
 #include "server/request/request_stats.h"
-#include "server/request/admission.h"
 
 /* ---- life ---- */
 
@@ -151,7 +150,7 @@ static void conn_forget(struct conns *cs, struct conn *c)
 
 /* What does not fit beside the unread output gets BUSY, which is small; a client that
  * reads, but not as fast as we serve, is not cut off. */
-static struct buf *conn_out(struct conns *cs, struct conn *c)
+struct buf *conn_out(struct conns *cs, struct conn *c)
 {
     size_t unread =
         KV_MIN(c->queued, (size_t)(CONN_OUTPUT_BYTES_MAX - CONN_OUTPUT_LEAST));
@@ -347,117 +346,6 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
     }
 }
 
-/* ---- MessagePack-RPC ---- */
-
-static int submit(struct conn *c, struct kv_bytes message, bool may_resend,
-                  struct rpc_error *out_error)
-{
-    struct node *n = c->node;
-    struct request *req = admission_admit(n, message, out_error);
-
-    if (req == NULL) {
-        n->conns->stats.busy++;
-        return KV_EBUSY;
-    }
-    req->origin = REQ_FROM_CONN;
-    req->conn = c->id;
-    req->defaults = &c->reads;
-    req->principal = c->principal;
-    req->may_resend = may_resend;
-    c->inflight++;
-    n->hooks->dispatch(n, req);
-    return 0;
-}
-
-int conn_submit(struct node *n, uint64_t conn, struct kv_bytes message, bool may_resend,
-                struct rpc_error *out_error)
-{
-    return submit(idmap_find(&n->conns->table, conn), message, may_resend, out_error);
-}
-
-static int rpc_feed(void *session, const uint8_t *data, size_t len, size_t *out_part,
-                    bool *io_drops)
-{
-    struct conn *c = session;
-
-    (void)io_drops; /* A message that is too large is an error here. */
-    return conn_rpc_feed(&c->rpc, data, len, out_part);
-}
-
-static const char *rpc_reject(void *session, int code)
-{
-    struct conn *c = session;
-
-    conn_rpc_refuse(&c->rpc, code == KV_ETOOLARGE ? KV_ETOOLARGE : KV_EBADREQUEST,
-                    conn_rpc_why(&c->rpc), conn_out(c->node->conns, c));
-    c->is_closing = true;
-    return conn_rpc_why(&c->rpc);
-}
-
-static void rpc_refuse(void *session, int code, const char *why)
-{
-    struct conn *c = session;
-
-    conn_rpc_refuse(&c->rpc, code, why, conn_out(c->node->conns, c));
-}
-
-static void rpc_dropped(void *session, const char *busy)
-{
-    rpc_refuse(session, KV_EBUSY, busy);
-}
-
-static bool rpc_execute(void *session, struct kv_bytes message)
-{
-    struct conn *c = session;
-    struct node *n = c->node;
-    struct rpc_error error;
-    bool is_request;
-
-    if (conn_rpc_check(message, &is_request) != 0) {
-        return false;
-    }
-    if (!is_request) {
-        return true;
-    }
-    if (submit(c, message, false, &error) != 0) {
-        rpc_dropped(c, error.text);
-        return true;
-    }
-    if (c->principal != NULL && principal_is_plain(c->principal)) {
-        conn_finish(n, c->id, false);
-    }
-    return true;
-}
-
-static bool rpc_is_full(const void *session)
-{
-    const struct conn *c = session;
-
-    return c->inflight >= priority_bound(PRIORITY_URGENT, KV_INFLIGHT_PER_CONN_MAX) ||
-           c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES ||
-           principal_waits(c->principal);
-}
-
-/* Requests that wait for long, as for a lock, must not keep those behind them from
- * being read. */
-static bool rpc_has_room(const void *session)
-{
-    const struct conn *c = session;
-
-    return c->inflight < KV_INFLIGHT_PER_CONN_MAX &&
-           c->queued <= CONN_OUTPUT_PAUSE_BYTES / 2 && !principal_waits(c->principal);
-}
-
-static const struct conn_protocol rpc_protocol = {
-    .feed = rpc_feed,
-    .reject = rpc_reject,
-    .execute = rpc_execute,
-    .dropped = rpc_dropped,
-    .refuse = rpc_refuse,
-    .is_full = rpc_is_full,
-    .has_room = rpc_has_room,
-};
-
 /* ---- events ---- */
 
 static void conn_init(struct node *n, struct conns *cs, struct conn *c, uint64_t id)
@@ -552,7 +440,7 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
         return false;
     }
     conn_init(n, cs, c, id);
-    c->protocol = &rpc_protocol;
+    c->protocol = &conn_rpc_protocol;
     c->session = c;
     conn_late_open(n, c);
     if (is_excess) {

@@ -43,7 +43,7 @@ enum {
     CONN_MONITORING_MAX = 64,
 };
 
-/* A wire protocol: MessagePack-RPC (conn.c), RESP (server/redis/) or
+/* A wire protocol: MessagePack-RPC (conn_rpc.c), RESP (server/redis/) or
  * HTTP (server/http/). conn.c owns the buffers and their limits; the protocol finds
  * messages and executes them. `session` is the protocol's state for one connection. */
 struct conn_protocol {

@@ -1,5 +1,5 @@
 /* server/request/conn_internal.h - the state of client connections. Private to conn.c,
- * conn_input.c and conn_late.c.
+ * conn_input.c, conn_late.c and conn_rpc.c.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_REQUEST_CONN_INTERNAL_H
@@ -102,6 +102,18 @@ static inline struct conn *conn_find(const struct node *n, uint64_t id)
     }
     return c;
 }
+
+/* ---- conn.c ---- */
+
+/* Returns the buffer for the replies of `c`, which is sent at the end of this event
+ * loop iteration. */
+struct buf *conn_out(struct conns *cs, struct conn *c);
+
+/* ---- conn_rpc.c ---- */
+
+/* MessagePack-RPC, with which a connection of the client port begins. Its session is
+ * the struct conn. */
+extern const struct conn_protocol conn_rpc_protocol;
 
 /* ---- conn_late.c ---- */
 
