@@ -70,8 +70,8 @@
     X(rebuild_finish, PLAIN, "state_rebuild.c: before deleting damaged files",         \
       "the next start deletes them")                                                   \
     /* Either environment. */                                                          \
-    X(env_grow, ERROR, "lmdb_env.c: before extending the file", "the old size")        \
-    X(env_grown, PLAIN, "lmdb_env.c: after extending the file", "unused space")        \
+    X(env_grow, ERROR, "lmdb_space.c: before extending the file", "the old size")      \
+    X(env_grown, PLAIN, "lmdb_space.c: after extending the file", "unused space")      \
     X(env_commit, ERROR, "lmdb_env.c: before a commit", "the previous commit")         \
     X(env_committed, PLAIN, "lmdb_env.c: after a commit", "the whole commit")          \
     X(defrag_step, PLAIN, "lmdb_defrag.c: before a step", "a copy to delete")          \

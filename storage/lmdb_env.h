@@ -2,7 +2,8 @@
  *
  * Flags are MDB_NOTLS and what the options add, nothing that weakens a commit. Space
  * for a commit is allocated before its transaction begins: in the middle of a flush,
- * LMDB says EIO of a full disk, as of one that fails. Quota and reserve are kept here.
+ * LMDB says EIO of a full disk, as of one that fails. lmdb_space.c keeps quota and
+ * reserve.
  *
  * Every commit writes a mark (the transaction's number) into each of the environment's
  * marked databases. At open it must be the number in LMDB's meta page: LMDB 0.9 has no
@@ -133,6 +134,9 @@ void lmdb_env_close(struct lmdb_env *e);
 /* Checks what LMDB does not: marks, page counts. Call it before anything else of an
  * environment that holds something is believed. Errors as lmdb_env_open(). */
 KV_MUST_CHECK int lmdb_env_verify(struct lmdb_env *e, const char **out_reason);
+
+/* Returns the id of the newest commit in the data file. Any thread. */
+uint64_t lmdb_env_last_txn_id(const struct lmdb_env *e);
 
 /* Returns true if the data file lacks the last commit, because an older copy was
  * written over it. Any thread. */
