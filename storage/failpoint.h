@@ -118,15 +118,15 @@
     /* The state. */                                                                   \
     X(checkpoint_freeze, PLAIN, "group_store.c: the delta is frozen",                  \
       "the log has its entries")                                                       \
-    X(checkpoint, ERROR, "lmdb_state.c: before the transaction",                       \
+    X(checkpoint, ERROR, "lmdb_state_write.c: before the transaction",                 \
       "the last checkpoint")                                                           \
-    X(checkpoint_rows, ERROR, "lmdb_state.c: rows written, before the commit",         \
+    X(checkpoint_rows, ERROR, "lmdb_state_write.c: rows written, before the commit",   \
       "the last checkpoint")                                                           \
-    X(checkpoint_written, PLAIN, "lmdb_state.c: durable, not reported",                \
+    X(checkpoint_written, PLAIN, "lmdb_state_write.c: durable, not reported",          \
       "covered entries are not applied twice")                                         \
-    X(mark_clear, ERROR, "lmdb_state.c: before clearing the install mark",             \
+    X(mark_clear, ERROR, "lmdb_state_write.c: before clearing the install mark",       \
       "the log reset is repeated")                                                     \
-    X(mark_cleared, PLAIN, "lmdb_state.c: install mark cleared",                       \
+    X(mark_cleared, PLAIN, "lmdb_state_write.c: install mark cleared",                 \
       "state and log agree")                                                           \
     X(state_sweep, PLAIN, "lmdb_state.c: before deleting old rows", "they remain")     \
     X(state_swept, PLAIN, "lmdb_state.c: after deleting old rows", "they are gone")    \

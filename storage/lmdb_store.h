@@ -152,25 +152,12 @@ int lmdb_state_get(struct store *s, group_id group, uint8_t kind, struct kv_byte
                    struct arena *arena, struct row *out);
 int lmdb_state_range(struct store *s, const struct store_span *span,
                      struct arena *arena, struct row **out_rows, uint32_t *out_count);
-int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io_meta,
-                          const struct row *rows, size_t count);
-int lmdb_state_mark_clear(struct store *s, group_id group);
-int lmdb_state_clear(struct store *s, group_id group);
-int lmdb_state_drop(struct store *s, group_id group);
 
 /* What the transaction sees of the group's state; all zero when there is nothing. */
 int lmdb_state_meta(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                     struct state_meta *out, uint32_t *out_generation);
 int lmdb_state_meta_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                         const struct state_meta *meta, uint32_t generation);
-
-/* A generation of `group` under which there is no row yet. */
-int lmdb_state_generation_new(struct lmdb_store *ls, MDB_txn *txn, group_id group,
-                              uint32_t *out);
-
-/* Writes one row. 0 or an LMDB code. */
-int lmdb_state_row_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
-                       uint32_t generation, const struct row *r);
 
 /* Returns the LMDB key of a row, in `room`. A `key` that is longer than a key can be is
  * cut where no key differs. */
@@ -181,6 +168,31 @@ struct kv_bytes lmdb_state_key(group_id group, uint32_t generation, uint8_t kind
 bool lmdb_state_key_split(const MDB_val *key, group_id *out_group,
                           uint32_t *out_generation, uint8_t *out_kind,
                           struct kv_bytes *out_key);
+
+/* The generation to read: 0, KV_ENOTFOUND (nothing stored yet), KV_EDAMAGED. */
+int lmdb_state_generation_of(struct lmdb_store *ls, group_id group, uint32_t *out);
+
+/* Finds a row in a read transaction; *out is a view into it. found: where rows were
+ * found before, or NULL. 0, KV_ENOTFOUND, KV_EDAMAGED, an LMDB code. */
+int lmdb_state_row_find(struct lmdb_store *ls, MDB_txn *txn, struct hash_index *found,
+                        group_id group, uint32_t generation, uint8_t kind,
+                        struct kv_bytes key, struct row *out);
+
+/* ---- storage/lmdb_state_write.c: verbs ---- */
+
+int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io_meta,
+                          const struct row *rows, size_t count);
+int lmdb_state_mark_clear(struct store *s, group_id group);
+int lmdb_state_clear(struct store *s, group_id group);
+int lmdb_state_drop(struct store *s, group_id group);
+
+/* A generation of `group` under which there is no row yet. */
+int lmdb_state_generation_new(struct lmdb_store *ls, MDB_txn *txn, group_id group,
+                              uint32_t *out);
+
+/* Writes one row. 0 or an LMDB code. */
+int lmdb_state_row_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
+                       uint32_t generation, const struct row *r);
 
 /* Pages that a commit of this row may dirty. */
 uint64_t lmdb_state_row_pages(const struct row *r, size_t page_bytes);
