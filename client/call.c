@@ -11,88 +11,17 @@
 #include <stdio.h>
 
 #include "client/auth.h"
+#include "client/call_heap.h"
 #include "client/failover.h"
 #include "client/share.h"
 
 enum {
     CALL_MAGIC = 0x6b766361,
-    HEAP_CAP_FIRST = 64,
     CROWDED_MS = 100, /* Until a call looks again for room on a crowded connection. */
     THROTTLED_MS = 100,
 };
 
-/* ---- the heap ---- */
-
-static void heap_set(struct kv_client *c, uint32_t at, struct kv_call *call)
-{
-    c->heap[at] = call;
-    call->heap_at = at;
-}
-
-static void heap_up(struct kv_client *c, uint32_t at)
-{
-    struct kv_call *call = c->heap[at];
-
-    while (at > 0 && c->heap[(at - 1) / 2]->wake_at > call->wake_at) {
-        heap_set(c, at, c->heap[(at - 1) / 2]);
-        at = (at - 1) / 2;
-    }
-    heap_set(c, at, call);
-}
-
-static void heap_down(struct kv_client *c, uint32_t at)
-{
-    struct kv_call *call = c->heap[at];
-
-    for (;;) {
-        uint32_t child = 2 * at + 1;
-
-        if (child >= c->heap_count) {
-            break;
-        }
-        if (child + 1 < c->heap_count &&
-            c->heap[child + 1]->wake_at < c->heap[child]->wake_at) {
-            child++;
-        }
-        if (c->heap[child]->wake_at >= call->wake_at) {
-            break;
-        }
-        heap_set(c, at, c->heap[child]);
-        at = child;
-    }
-    heap_set(c, at, call);
-}
-
-static int heap_add(struct kv_client *c, struct kv_call *call)
-{
-    if (c->heap_count == c->heap_cap) {
-        uint32_t cap = c->heap_cap == 0 ? HEAP_CAP_FIRST : 2 * c->heap_cap;
-        struct kv_call **heap = kv_mem_realloc(c->heap, cap * sizeof *heap);
-
-        if (heap == NULL) {
-            return KV_ENOMEM;
-        }
-        c->heap = heap;
-        c->heap_cap = cap;
-    }
-    heap_set(c, c->heap_count++, call);
-    heap_up(c, call->heap_at);
-    return 0;
-}
-
-static void heap_remove(struct kv_client *c, struct kv_call *call)
-{
-    uint32_t at = call->heap_at;
-    struct kv_call *last = c->heap[--c->heap_count];
-
-    KV_ASSERT(c->heap[at] == call || last == call);
-    if (last == call) {
-        return;
-    }
-    heap_set(c, at, last);
-    heap_up(c, at);
-    heap_down(c, last->heap_at);
-}
+/* ---- the timer ---- */
 
 /* Sees to it that the client's timer fires no later than the earliest call wants. Most
  * calls end long before that, so a timer that fires too early costs less than one that
@@ -123,8 +52,8 @@ static void timer_arm(struct kv_client *c)
 void kv_call_wake(struct kv_call *call, uint64_t wake_at)
 {
     call->wake_at = KV_MIN(wake_at, call->deadline_at);
-    heap_up(call->client, call->heap_at);
-    heap_down(call->client, call->heap_at);
+    call_heap_up(call->client, call->heap_at);
+    call_heap_down(call->client, call->heap_at);
     timer_arm(call->client);
 }
 
@@ -149,7 +78,7 @@ static void call_finish(struct kv_call *call, const struct kv_result *result,
     KV_ASSERT(call->magic == CALL_MAGIC);
     KV_ASSERT(call->conn == NULL);
     call->magic = 0;
-    heap_remove(c, call);
+    call_heap_remove(c, call);
     kv_session_leave(call);
     wake_next(call);
     if (call->hook != NULL) {
@@ -819,7 +748,7 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
         kv_mem_free(call);
         return KV_EBUSY;
     }
-    if (heap_add(c, call) != 0) {
+    if (call_heap_add(c, call) != 0) {
         kv_mem_free(call);
         return KV_ENOMEM;
     }
