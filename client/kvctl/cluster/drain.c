@@ -5,6 +5,7 @@
 
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/cluster/membership.h"
+#include "client/kvctl/cluster/view_pending.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "common/base/err.h"

@@ -1,8 +1,9 @@
-/* client/kvctl/cluster/cluster.c - the commands on the cluster: status and ring. */
+/* client/kvctl/cluster/status.c - `kvctl status`: shows the nodes and the groups. */
 #include <stdio.h>
 
 #include "client/kvctl/cluster/check.h"
 #include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/cluster/map_show.h"
 #include "client/kvctl/cluster/moves.h"
 #include "client/kvctl/cluster/status_auth.h"
 #include "client/kvctl/core/call.h"
@@ -39,11 +40,6 @@ static const char *group_name(struct ctl *ctl, uint32_t id)
     return id == 0 ? "meta" : ctl_text(ctl, "%u", id);
 }
 
-static const char *node_name(struct ctl *ctl, uint32_t node)
-{
-    return node == 0 ? "none" : ctl_text(ctl, "%u", node);
-}
-
 static uint32_t level_of(const struct status *s)
 {
     uint32_t level = 0;
@@ -65,45 +61,6 @@ static uint32_t level_max_of(const struct status *s)
     return level;
 }
 
-/* "(98 %)" of a group that is being copied, else "". */
-static const char *percent_text(struct ctl *ctl, const struct status *s, uint32_t group)
-{
-    for (size_t i = 0; i < s->moves_count; i++) {
-        const struct kv_move *m = &s->moves[i];
-
-        if (m->group == group && m->copied > 0 && m->copied <= m->bytes) {
-            return ctl_text(ctl, "(%u %%)",
-                            (unsigned)(100 * (double)m->copied / (double)m->bytes));
-        }
-    }
-    return "";
-}
-
-/* "1 2 3"; with "+3" that one is copied to, and votes soon. */
-static const char *nodes_text(struct ctl *ctl, const struct status *s,
-                              const struct kv_group *g)
-{
-    const struct kv_group *wanted =
-        view_group(s->map->groups, s->map->groups_count, g->id);
-    const char *text = "";
-
-    for (size_t i = 0; i < g->nodes_count; i++) {
-        text = ctl_text(ctl, "%s%s%u", text, i > 0 ? " " : "", g->nodes[i]);
-    }
-    for (size_t i = 0; wanted != NULL && i < wanted->nodes_count; i++) {
-        if (!view_has(g, wanted->nodes[i])) {
-            text = ctl_text(ctl, "%s +%u%s", text, wanted->nodes[i],
-                            percent_text(ctl, s, g->id));
-        }
-    }
-    return text;
-}
-
-static const char *number(struct ctl *ctl, uint64_t n)
-{
-    return ctl_text(ctl, "%llu", (unsigned long long)n);
-}
-
 static bool is_in(const uint32_t *nodes, size_t count, uint32_t node)
 {
     size_t i = 0;
@@ -113,82 +70,6 @@ static bool is_in(const uint32_t *nodes, size_t count, uint32_t node)
     }
     return i < count;
 }
-
-/* ---- the resharding job ---- */
-
-static const char *group_state_name(const struct kv_sharding *sharding, uint32_t id)
-{
-    return sharding->states[id] == KV_GROUP_JOINING   ? "joining"
-           : sharding->states[id] == KV_GROUP_LEAVING ? "leaving"
-                                                      : "active";
-}
-
-/* Returns "; groups joining: 9 10", or "" if no group is in this state. */
-static const char *state_groups_text(struct ctl *ctl, const struct status *s,
-                                     enum kv_group_state state)
-{
-    const char *text = "";
-
-    for (size_t i = 0; i < s->map->groups_count; i++) {
-        uint32_t id = s->map->groups[i].id;
-
-        if (s->sharding->states[id] == state) {
-            text = text[0] == '\0' ? ctl_text(ctl, "; groups %s: %u",
-                                              group_state_name(s->sharding, id), id)
-                                   : ctl_text(ctl, "%s %u", text, id);
-        }
-    }
-    return text;
-}
-
-static void job_print(struct ctl *ctl, const struct status *s)
-{
-    if (view_has_job(s->sharding)) {
-        printf("\nresharding%s: %s%s%s. See: %s\n",
-               s->sharding->is_canceled ? " (canceled)" : "",
-               view_job_left(ctl, s->sharding),
-               state_groups_text(ctl, s, KV_GROUP_JOINING),
-               state_groups_text(ctl, s, KV_GROUP_LEAVING),
-               ctl_text(ctl, "kvctl moves"));
-    }
-}
-
-static json_t *state_groups_json(const struct status *s, enum kv_group_state state)
-{
-    json_t *list = json_array();
-
-    for (size_t i = 0; i < s->map->groups_count; i++) {
-        if (s->sharding->states[s->map->groups[i].id] == state) {
-            (void)json_array_append_new(list, json_integer(s->map->groups[i].id));
-        }
-    }
-    return list;
-}
-
-/* Adds "layout" and "last_group" once the cluster has resharded, and "job" during a
- * job. */
-static void sharding_json_add(const struct status *s, json_t *out)
-{
-    json_t *job;
-
-    if (s->sharding == NULL) {
-        return;
-    }
-    ctl_json_set(out, "layout", json_integer((json_int_t)s->sharding->layout));
-    ctl_json_set(out, "last_group", json_integer(s->sharding->last_group));
-    if (!s->sharding->has_job) {
-        return;
-    }
-    job = json_object();
-    ctl_json_set(job, "moves_left", json_integer(s->sharding->moves_left));
-    ctl_json_set(job, "slots_left", json_integer(s->sharding->slots_left));
-    ctl_json_set(job, "canceled", json_boolean(s->sharding->is_canceled));
-    ctl_json_set(job, "joining", state_groups_json(s, KV_GROUP_JOINING));
-    ctl_json_set(job, "leaving", state_groups_json(s, KV_GROUP_LEAVING));
-    ctl_json_set(out, "job", job);
-}
-
-/* ---- status ---- */
 
 /* Replicas that the map wants on the node, that of `meta` too, and how many of them it
  * has. */
@@ -315,16 +196,17 @@ static void status_tables(struct ctl *ctl, const struct status *s,
             state =
                 ctl_text(ctl, "drained, %s", state); /* It may end with a command. */
         }
-        ctl_table_row(&t, (const char *[]){number(ctl, v->node->id), v->address, state,
-                                           ctl_text(ctl, "%u of %u", leads, votes),
-                                           v->is_up ? number(ctl, v->epoch) : "-"});
+        ctl_table_row(
+            &t, (const char *[]){map_show_number(ctl, v->node->id), v->address, state,
+                                 ctl_text(ctl, "%u of %u", leads, votes),
+                                 v->is_up ? map_show_number(ctl, v->epoch) : "-"});
     }
     for (size_t i = 0; i < newest->joining_count; i++) {
         if (view_node(s, newest->joining[i]) != NULL) {
             continue; /* It comes from another machine, and has its row. */
         }
-        ctl_table_row(&t, (const char *[]){number(ctl, newest->joining[i]), "-",
-                                           "added, not joined yet", "-", "-"});
+        ctl_table_row(&t, (const char *[]){map_show_number(ctl, newest->joining[i]),
+                                           "-", "added, not joined yet", "-", "-"});
     }
     ctl_table_print(&t);
     if (s->is_unformed) {
@@ -336,11 +218,12 @@ static void status_tables(struct ctl *ctl, const struct status *s,
         const struct kv_group *g = &s->groups[i];
 
         ctl_table_row(&t, (const char *[]){
-                              group_name(ctl, g->id), node_name(ctl, g->leader),
-                              number(ctl, g->term), number(ctl, g->commit),
-                              number(ctl, g->applied),
+                              group_name(ctl, g->id), map_show_node(ctl, g->leader),
+                              map_show_number(ctl, g->term),
+                              map_show_number(ctl, g->commit),
+                              map_show_number(ctl, g->applied),
                               ctl_text(ctl, "%u of %zu", quorum_of(g), g->nodes_count),
-                              nodes_text(ctl, s, g)});
+                              map_show_voters(ctl, s, g)});
     }
     ctl_table_print(&t);
     if (level_of(s) != 0 && level_max_of(s) > level_of(s)) {
@@ -438,7 +321,7 @@ static void status_json(struct ctl *ctl, const struct status *s,
     ctl_json_set(out, "readers", ctl_json_ids(newest->readers, newest->readers_count));
     ctl_json_set(out, "heal_ms", json_integer(newest->heal_ms));
     ctl_json_set(out, "groups", groups);
-    sharding_json_add(s, out);
+    map_show_json_add(s, out);
     auth_json_add(ctl, out);
     if (tolerance->is_known) {
         ctl_json_set(out, "spare", check_json_tolerance(tolerance));
@@ -595,7 +478,7 @@ static int status_print(struct ctl *ctl, const struct status *s,
     } else {
         auth_head_print(ctl);
         status_tables(ctl, s, report, &health->reach);
-        job_print(ctl, s);
+        map_show_job_print(ctl, s);
         auth_lines_print(ctl, s);
         if (health->spare.is_known) {
             printf("\n%s\n", ctl_advice(ctl, health->verdict));
@@ -644,188 +527,6 @@ int ctl_status(struct ctl *ctl)
                  ? status_print(ctl, &s, &report, &health)
                  : ctl_fail(CTL_DATA, "out of memory");
     kv_result_free(moves);
-    kv_result_free(r);
-    return status;
-}
-
-/* ---- ring ---- */
-
-static const char *address_of_id(struct ctl *ctl, const struct kv_cluster *map,
-                                 uint32_t node)
-{
-    for (size_t i = 0; i < map->nodes_count; i++) {
-        if (map->nodes[i].id == node) {
-            return view_address(ctl, &map->nodes[i]);
-        }
-    }
-    return "?";
-}
-
-static const char *role_of(const struct kv_group *g, uint32_t node)
-{
-    return g->leader == 0 ? "replica" : g->leader == node ? "leader" : "follower";
-}
-
-static void ring_key_json(struct ctl *ctl, const struct status *s,
-                          const struct kv_group *g, uint32_t slot)
-{
-    const struct kv_cluster *map = s->map;
-    json_t *out = json_object();
-    json_t *replicas = json_array();
-
-    for (size_t i = 0; i < g->nodes_count; i++) {
-        json_t *one = json_object();
-
-        ctl_json_set(one, "node", json_integer(g->nodes[i]));
-        ctl_json_set(one, "address", json_string(address_of_id(ctl, map, g->nodes[i])));
-        ctl_json_set(one, "leader", json_boolean(g->leader == g->nodes[i]));
-        (void)json_array_append_new(replicas, one);
-    }
-    ctl_json_bytes(out, "key", kv_str(ctl->words[0]));
-    ctl_json_set(out, "slot", json_integer(slot));
-    ctl_json_set(out, "group", json_integer(g->id));
-    if (view_has_job(s->sharding)) {
-        ctl_json_set(out, "target", json_integer(s->sharding->targets[slot]));
-    }
-    ctl_json_set(out, "leader", json_integer(g->leader));
-    ctl_json_set(out, "replicas", replicas);
-    ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
-    cluster_find_json_print(ctl, out);
-}
-
-static int ring_key(struct ctl *ctl, const struct status *s)
-{
-    static const char *const heads[] = {"NODE", "ADDRESS", "ROLE"};
-    const struct kv_cluster *map = s->map;
-    uint32_t slot = kv_slot(kv_str(ctl->words[0]));
-    const struct kv_group *g = NULL;
-    struct ctl_table t;
-
-    for (size_t i = 0; i < map->groups_count; i++) {
-        if (map->groups[i].id == map->slots[slot]) {
-            g = &map->groups[i];
-        }
-    }
-    if (g == NULL) {
-        return ctl_fail(
-            CTL_NO, "slot %u is not assigned to a group yet. Try: kvctl status", slot);
-    }
-    if (ctl->format == CTL_JSON) {
-        ring_key_json(ctl, s, g, slot);
-        return CTL_OK;
-    }
-    printf("key %s: slot %u, group %u%s\n", ctl_escape(ctl, kv_str(ctl->words[0])),
-           slot, g->id,
-           view_has_job(s->sharding) && s->sharding->targets[slot] != g->id
-               ? ctl_text(ctl, ", moving to group %u", s->sharding->targets[slot])
-               : "");
-    ctl_table_begin(&t, ctl, (uint32_t)g->nodes_count, heads, 3);
-    for (size_t i = 0; i < g->nodes_count; i++) {
-        ctl_table_row(&t, (const char *[]){number(ctl, g->nodes[i]),
-                                           address_of_id(ctl, map, g->nodes[i]),
-                                           role_of(g, g->nodes[i])});
-    }
-    ctl_table_print(&t);
-    return CTL_OK;
-}
-
-static double share_of(const struct kv_group *g)
-{
-    return (double)g->slots_count / (double)KV_SLOTS_COUNT;
-}
-
-/* Returns the number of slots that the group owns at the end of the job. */
-static uint32_t target_of(const struct kv_sharding *sharding, uint32_t id)
-{
-    uint32_t count = 0;
-
-    for (uint32_t slot = 0; slot < KV_SLOTS_COUNT; slot++) {
-        count += sharding->targets[slot] == id;
-    }
-    return count;
-}
-
-static void ring_all_json(const struct ctl *ctl, const struct status *s)
-{
-    const struct kv_cluster *map = s->map;
-    json_t *out = json_object();
-    json_t *groups = json_array();
-
-    for (size_t i = 0; i < map->groups_count; i++) {
-        const struct kv_group *g = &map->groups[i];
-        json_t *one = json_object();
-
-        if (g->id == 0) {
-            json_decref(one);
-            continue;
-        }
-        ctl_json_set(one, "id", json_integer(g->id));
-        ctl_json_set(one, "slots", json_integer(g->slots_count));
-        ctl_json_set(one, "share", json_real(share_of(g)));
-        ctl_json_set(one, "leader", json_integer(g->leader));
-        ctl_json_set(one, "replicas", ctl_json_ids(g->nodes, g->nodes_count));
-        if (view_has_job(s->sharding)) {
-            ctl_json_set(one, "target", json_integer(target_of(s->sharding, g->id)));
-            ctl_json_set(one, "state",
-                         json_string(group_state_name(s->sharding, g->id)));
-        }
-        (void)json_array_append_new(groups, one);
-    }
-    ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
-    ctl_json_set(out, "slots", json_integer(KV_SLOTS_COUNT));
-    ctl_json_set(out, "groups", groups);
-    sharding_json_add(s, out);
-    cluster_find_json_print(ctl, out);
-}
-
-/* The last two columns appear only during a resharding job. */
-static void ring_all(struct ctl *ctl, const struct status *s)
-{
-    static const char *const heads[] = {"GROUP",    "SLOTS",  "SHARE", "LEADER",
-                                        "REPLICAS", "TARGET", "STATE"};
-    bool has_job = view_has_job(s->sharding);
-    struct ctl_table t;
-
-    if (ctl->format == CTL_JSON) {
-        ring_all_json(ctl, s);
-        return;
-    }
-    ctl_table_begin(&t, ctl, (uint32_t)s->map->groups_count, heads, has_job ? 7 : 5);
-    for (size_t i = 0; i < s->map->groups_count; i++) {
-        const struct kv_group *g = &s->map->groups[i];
-
-        if (g->id != 0) { /* `meta` owns no slots. */
-            ctl_table_row(&t,
-                          (const char *[]){
-                              number(ctl, g->id), number(ctl, g->slots_count),
-                              ctl_text(ctl, "%.1f %%", 100 * share_of(g)),
-                              node_name(ctl, g->leader), nodes_text(ctl, s, g),
-                              has_job ? number(ctl, target_of(s->sharding, g->id)) : "",
-                              has_job ? group_state_name(s->sharding, g->id) : ""});
-        }
-    }
-    ctl_table_print(&t);
-    job_print(ctl, s);
-}
-
-int ctl_ring(struct ctl *ctl)
-{
-    const struct kv_result *r;
-    struct status s;
-    int status;
-
-    if (ctl->words_count == 1 && ctl->words[0][0] == '\0') {
-        return ctl_fail(CTL_USAGE, "the key is empty");
-    }
-    status = cluster_find_leaders(ctl, ctl->words[0], &s, &r);
-    if (status != CTL_OK) {
-        return status;
-    }
-    if (ctl->words_count == 1) {
-        status = ring_key(ctl, &s);
-    } else {
-        ring_all(ctl, &s);
-    }
     kv_result_free(r);
     return status;
 }
