@@ -3,8 +3,10 @@
 #include "client/kvctl/cluster/check.h"
 
 #include <stdio.h>
+#include <uv.h>
 
 #include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/cluster/report.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "common/util/text.h"
@@ -12,6 +14,8 @@
 enum {
     LINE_COLUMNS = 128, /* A longer finding has its remedy on the next line. */
     OK_SHOWN = 3,
+    PAUSE_MS_FIRST = 50,
+    PAUSES_MAX = 5,
 };
 
 /* ---- findings that only kvctl can make ---- */
@@ -57,6 +61,38 @@ static int health_refine(struct ctl *ctl, const struct status *s, struct health 
 }
 
 /* ---- output ---- */
+
+void check_json_reach_add(const struct diag_report *r, struct reach_node n, json_t *out)
+{
+    uint32_t ids[KV_NODES_MAX];
+
+    ctl_json_set(out, "reach", json_string(reach_word(n.state)));
+    ctl_json_set(out, "direct", ctl_json_ids(ids, reach_ids(r, n.direct, ids)));
+    ctl_json_set(out, "indirect", ctl_json_ids(ids, reach_ids(r, n.indirect, ids)));
+    ctl_json_set(out, "broken", ctl_json_ids(ids, reach_ids(r, n.broken, ids)));
+    if (n.impaired != 0 || n.is_impaired) {
+        ctl_json_set(out, "impaired", json_boolean(n.is_impaired));
+        ctl_json_set(out, "impaired_links",
+                     ctl_json_ids(ids, reach_ids(r, n.impaired, ids)));
+    }
+}
+
+json_t *check_json_tolerance(const struct fault_tolerance *s)
+{
+    json_t *out;
+
+    if (!s->is_known) {
+        return json_null();
+    }
+    out = json_object();
+    ctl_json_set(out, "nodes", json_integer(s->nodes));
+    ctl_json_set(out, "nodes_whole", json_integer(s->nodes_whole));
+    ctl_json_set(out, "group", json_integer(s->group));
+    if (s->has_zones) {
+        ctl_json_set(out, "zones", json_integer(s->zones));
+    }
+    return out;
+}
 
 static void json_print(const struct ctl *ctl, const struct diag_report *r,
                        const struct health *a, bool all)
@@ -205,9 +241,21 @@ static void health_print(struct ctl *ctl, const struct diag_report *r,
 
 /* ---- the command ---- */
 
+bool check_pause(const struct ctl *ctl, uint32_t attempts)
+{
+    uint32_t pause_ms = (uint32_t)PAUSE_MS_FIRST << (attempts - 1);
+
+    /* Most of the timeout is left for the next attempt. */
+    if (attempts > PAUSES_MAX || ctl_left_ms(ctl) < pause_ms + ctl->timeout_ms / 2) {
+        return false;
+    }
+    uv_sleep(pause_ms);
+    return true;
+}
+
 static int report_get(struct ctl *ctl, const struct status *s, struct diag_report *out)
 {
-    const struct kv_result *failure = check_ask(ctl, s, out);
+    const struct kv_result *failure = report_collect(ctl, s, out);
     int status = CTL_OK;
 
     if (out->asked != 0) {
@@ -247,7 +295,7 @@ static int health_settle(struct ctl *ctl, const struct status *s, uint32_t witho
         if (!check_pause(ctl, attempts)) {
             return CTL_OK;
         }
-        kv_result_free(check_ask(ctl, s, &next));
+        kv_result_free(report_collect(ctl, s, &next));
         if (next.asked == 0) {
             return CTL_OK;
         }

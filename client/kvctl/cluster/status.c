@@ -5,6 +5,7 @@
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/cluster/map_show.h"
 #include "client/kvctl/cluster/moves.h"
+#include "client/kvctl/cluster/report.h"
 #include "client/kvctl/cluster/status_auth.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
@@ -508,7 +509,7 @@ int ctl_status(struct ctl *ctl)
             return status;
         }
         moves = view_moves(&s);
-        kv_result_free(check_ask(ctl, &s, &report));
+        kv_result_free(report_collect(ctl, &s, &report));
         if (!may_settle(&s, &report) || !check_pause(ctl, looks)) {
             break;
         }

@@ -3,7 +3,7 @@
 
 #include <uv.h>
 
-#include "client/kvctl/cluster/check.h"
+#include "client/kvctl/cluster/report.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
@@ -30,7 +30,7 @@ static void on_reply(struct kv_client *client, const struct kv_result *r, void *
     uv_stop(ctl_loop_uv(all->ctl));
     n = &all->report->nodes[p - all->probes];
     if (r->error != 0) {
-        n->is_port_closed = check_is_port_closed(r->text);
+        n->is_port_closed = report_is_port_closed(r->text);
         return;
     }
     if (diag_decode(kv_bytes(r->value.data, r->value.len), all->arena, &one) != 0) {

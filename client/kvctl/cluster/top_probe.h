@@ -1,7 +1,7 @@
 /* client/kvctl/cluster/top_probe.h - queries the nodes that are missing from a report.
  *
  * A cut-off node can only be told from a stopped one by asking it directly. Unlike
- * check_ask(), this does not block, and keeps its connections for the next report.
+ * report_collect(), this does not block, and keeps its connections for the next report.
  *
  * Threads:  the event loop's. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_TOP_PROBE_H

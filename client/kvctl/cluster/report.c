@@ -1,20 +1,19 @@
-/* client/kvctl/cluster/check_ask.c - merges the diagnostics of several nodes into one
+/* client/kvctl/cluster/report.c - merges the diagnostics of several nodes into one
  * report.
  *
  * The first node may be partitioned from a peer, or the peer may be slow. kvctl queries
  * such peers directly, because a broken link would otherwise look like a node that is
  * down. */
+#include "client/kvctl/cluster/report.h"
+
 #include <uv.h>
 
-#include "client/kvctl/cluster/check.h"
 #include "client/kvctl/core/call.h"
 #include "common/io/monotonic.h"
 #include "rpc/map.h"
 
 enum {
     ASK_ALL_NODES = 3, /* No further node is queried after so many ctl_node_ms(). */
-    PAUSE_MS_FIRST = 50,
-    PAUSES_MAX = 5,
 };
 
 /* Accepts a report from any node of the cluster, since the address may be that of a
@@ -172,7 +171,7 @@ static void report_of_unformed(struct ctl *ctl, const struct status *s,
             out->wall_at_ms = v->report->wall_at_ms;
         }
         out->nodes[i].diag.waiting = v->waiting;
-        out->nodes[i].is_port_closed = !v->is_up && check_is_port_closed(v->error);
+        out->nodes[i].is_port_closed = !v->is_up && report_is_port_closed(v->error);
         if (v->is_up) {
             out->asked = v->id;
         }
@@ -200,8 +199,8 @@ static void waiting_add(struct ctl *ctl, struct waiting_node w, struct diag_repo
     }
 }
 
-const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
-                                  struct diag_report *out)
+const struct kv_result *report_collect(struct ctl *ctl, const struct status *s,
+                                       struct diag_report *out)
 {
     const struct kv_result *failure;
 
@@ -216,7 +215,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
 
         /* Behind a load balancer, the advertised addresses mean nothing here. */
         if (n != NULL && !v->is_up && !s->is_indirect) {
-            n->is_port_closed = check_is_port_closed(v->error);
+            n->is_port_closed = report_is_port_closed(v->error);
         }
         if (s->views[i].is_empty) {
             waiting_add(ctl, (struct waiting_node){s->views[i].id, s->views[i].waiting},
@@ -229,51 +228,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     return failure;
 }
 
-bool check_pause(const struct ctl *ctl, uint32_t attempts)
-{
-    uint32_t pause_ms = (uint32_t)PAUSE_MS_FIRST << (attempts - 1);
-
-    /* Most of the timeout is left for the next attempt. */
-    if (attempts > PAUSES_MAX || ctl_left_ms(ctl) < pause_ms + ctl->timeout_ms / 2) {
-        return false;
-    }
-    uv_sleep(pause_ms);
-    return true;
-}
-
-bool check_is_port_closed(const char *error)
+bool report_is_port_closed(const char *error)
 {
     return error != NULL && strstr(error, uv_strerror(UV_ECONNREFUSED)) != NULL;
-}
-
-void check_json_reach_add(const struct diag_report *r, struct reach_node n, json_t *out)
-{
-    uint32_t ids[KV_NODES_MAX];
-
-    ctl_json_set(out, "reach", json_string(reach_word(n.state)));
-    ctl_json_set(out, "direct", ctl_json_ids(ids, reach_ids(r, n.direct, ids)));
-    ctl_json_set(out, "indirect", ctl_json_ids(ids, reach_ids(r, n.indirect, ids)));
-    ctl_json_set(out, "broken", ctl_json_ids(ids, reach_ids(r, n.broken, ids)));
-    if (n.impaired != 0 || n.is_impaired) {
-        ctl_json_set(out, "impaired", json_boolean(n.is_impaired));
-        ctl_json_set(out, "impaired_links",
-                     ctl_json_ids(ids, reach_ids(r, n.impaired, ids)));
-    }
-}
-
-json_t *check_json_tolerance(const struct fault_tolerance *s)
-{
-    json_t *out;
-
-    if (!s->is_known) {
-        return json_null();
-    }
-    out = json_object();
-    ctl_json_set(out, "nodes", json_integer(s->nodes));
-    ctl_json_set(out, "nodes_whole", json_integer(s->nodes_whole));
-    ctl_json_set(out, "group", json_integer(s->group));
-    if (s->has_zones) {
-        ctl_json_set(out, "zones", json_integer(s->zones));
-    }
-    return out;
 }
