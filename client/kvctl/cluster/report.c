@@ -18,16 +18,16 @@ enum {
 
 /* Accepts a report from any node of the cluster, since the address may be that of a
  * load balancer. */
-static bool report_take(const struct node_view *v, const struct kv_result *r,
-                        struct diag_report *out)
+static bool report_decode(const struct kv_result *r, uint64_t cluster,
+                          struct arena *arena, struct diag_report *out)
 {
     if (r == NULL || r->error != 0) {
         return false;
     }
-    if (diag_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, out) != 0) {
+    if (diag_decode(kv_bytes(r->value.data, r->value.len), arena, out) != 0) {
         return false;
     }
-    return out->asked != 0 && out->cluster == v->cluster;
+    return out->asked != 0 && out->cluster == cluster;
 }
 
 /* A node that the user named is certainly of the intended cluster. One at an advertised
@@ -83,74 +83,96 @@ static void report_of_map(struct ctl *ctl, const struct status *s,
     }
 }
 
-/* The local times, in ms, between which a queried node read its clock. */
-struct interval {
-    uint64_t began, ended;
-};
-
-/* Queries one node for its own diagnostics. Returns false if a different node
- * responded. */
-static bool node_ask(const struct node_view *v, struct diag_report *report,
-                     struct interval first, struct diag_node *n)
+bool report_node_add(struct diag_report *report, struct report_span collected,
+                     const struct report_reply *reply, struct arena *arena,
+                     struct diag_node *n)
 {
-    struct interval now = {.began = monotonic_ms()};
-    const struct kv_result *r = view_diagnostics(v, true);
-    const struct diag_node *own = NULL;
+    const struct report_span asked = reply->span;
+    const struct diag_node *own;
     struct diag_report one;
-    bool has_report;
+    uint64_t elapsed_ms;
 
-    now.ended = monotonic_ms();
-    has_report = report_take(v, r, &one);
-    if (has_report && one.asked == n->id) {
-        own = diag_node_find(&one, n->id);
+    if (!report_decode(reply->result, report->cluster, arena, &one)) {
+        return true;
     }
-    if (own != NULL) {
-        uint64_t between = (now.began + now.ended - first.began - first.ended) / 2;
-
-        n->answer = own->answer;
-        n->diag = own->diag;
-        n->clock_ms = (int64_t)(one.wall_at_ms - report->wall_at_ms - between);
-        n->trip_ms = now.ended - now.began + first.ended - first.began + 2;
+    own = diag_node_find(&one, n->id);
+    if (one.asked != n->id || own == NULL) {
+        return false;
     }
-    kv_result_free(r);
-    return own != NULL || !has_report;
+    n->answer = own->answer;
+    n->diag = own->diag;
+    /* Each of the two clocks was read at an unknown moment of its request. Assuming the
+     * middle is wrong by at most half of the request's duration, and each duration may
+     * have been rounded down by 1 ms. */
+    elapsed_ms =
+        (asked.began_ms - collected.began_ms + asked.ended_ms - collected.ended_ms) / 2;
+    n->clock_ms = (int64_t)(one.wall_at_ms - report->wall_at_ms - elapsed_ms);
+    n->trip_ms = (asked.ended_ms - asked.began_ms + 1) +
+                 (collected.ended_ms - collected.began_ms + 1);
+    return true;
 }
 
+/* Requests the cluster's report from a node, or only its own diagnostics if `is_alone`.
+ * The caller frees the result. */
+static struct report_reply node_ask(const struct node_view *v, bool is_alone)
+{
+    struct report_reply reply = {.span.began_ms = monotonic_ms()};
+
+    reply.result = view_diagnostics(v, is_alone);
+    reply.span.ended_ms = monotonic_ms();
+    return reply;
+}
+
+/* Queries directly a running node that has not answered the node that built the
+ * report. */
+static void missing_ask(const struct node_view *v, struct diag_report *report,
+                        struct report_span collected, uint64_t until_ms,
+                        struct diag_node *n)
+{
+    bool is_done = false;
+
+    /* Behind a load balancer another node may respond, so the request is repeated. */
+    for (uint32_t attempts = 0;
+         !is_done && attempts < report->nodes_count && monotonic_ms() < until_ms;
+         attempts++) {
+        struct report_reply reply = node_ask(v, true);
+
+        is_done = report_node_add(report, collected, &reply, &v->ctl->arena, n);
+        kv_result_free(reply.result);
+    }
+}
+
+/* Returns as report_collect(). */
 static const struct kv_result *members_ask(struct ctl *ctl, const struct status *s,
                                            struct diag_report *out)
 {
-    const uint64_t until = monotonic_ms() + (uint64_t)ASK_ALL_NODES * ctl_node_ms(ctl);
-    const struct kv_result *failure = NULL;
-    struct interval first = {0};
+    uint64_t until_ms = monotonic_ms() + (uint64_t)ASK_ALL_NODES * ctl_node_ms(ctl);
+    struct report_reply reply = {0};
     bool has_report = false;
     uint64_t tried = 0;
 
-    while (!has_report && monotonic_ms() < until) {
+    while (!has_report && monotonic_ms() < until_ms) {
         const struct node_view *v = next_to_ask(s, &tried);
 
         if (v == NULL) {
             break;
         }
-        kv_result_free(failure);
-        first.began = monotonic_ms();
-        failure = view_diagnostics(v, false);
-        first.ended = monotonic_ms();
-        has_report = report_take(v, failure, out);
+        kv_result_free(reply.result);
+        reply = node_ask(v, false);
+        has_report = report_decode(reply.result, v->cluster, &ctl->arena, out);
     }
     if (!has_report) {
         report_of_map(ctl, s, out);
-        return failure;
+        return reply.result;
     }
-    kv_result_free(failure);
-    /* kvctl asks each running node that did not answer the first one. Behind a load
-     * balancer another node may respond, so the request is repeated. */
-    for (uint32_t i = 0; i < out->nodes_count && monotonic_ms() < until; i++) {
-        const struct node_view *v = view_node(s, (uint32_t)out->nodes[i].id);
-        bool is_done = out->nodes[i].answer != DIAG_NONE || v == NULL || !v->is_up;
+    kv_result_free(reply.result);
+    for (uint32_t i = 0; i < out->nodes_count; i++) {
+        struct diag_node *n = &out->nodes[i];
+        const struct node_view *v = view_node(s, (uint32_t)n->id);
 
-        for (uint32_t k = 0; !is_done && k < out->nodes_count && monotonic_ms() < until;
-             k++) {
-            is_done = node_ask(v, out, first, &out->nodes[i]);
+        /* A node that has not returned its status would only cost another timeout. */
+        if (n->answer == DIAG_NONE && v != NULL && v->is_up) {
+            missing_ask(v, out, reply.span, until_ms, n);
         }
     }
     return NULL;

@@ -205,9 +205,11 @@ static bool sample_take(struct top *t, uint64_t cluster)
     arena_init(&next.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     t->met_other_cluster = false;
     for (uint32_t i = 0; i < t->urls_count && !t->quits; i++) {
+        struct report_span span = {.began_ms = monotonic_ms()};
         bool has_report = false;
 
         ask(t);
+        span.ended_ms = monotonic_ms();
         if (t->result != NULL && t->result->error == 0) {
             struct kv_bytes bytes =
                 kv_bytes(t->result->value.data, t->result->value.len);
@@ -226,7 +228,7 @@ static bool sample_take(struct top *t, uint64_t cluster)
             if (top_is_minority(&next.report)) {
                 url_next(t);
             }
-            top_probes_start(&t->probes, t->ctl, &t->samples[0].report,
+            top_probes_start(&t->probes, t->ctl, &t->samples[0].report, span,
                              &t->samples[0].arena);
             while (t->probes.pending > 0 && !t->quits) {
                 loop_step(t, KEYS_MS);

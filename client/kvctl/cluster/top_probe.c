@@ -3,10 +3,10 @@
 
 #include <uv.h>
 
-#include "client/kvctl/cluster/report.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
+#include "common/io/monotonic.h"
 
 /* A paused node delays each screen by this time, so it is short on a fast network: by
  * default half of the interval between two screens. */
@@ -19,12 +19,12 @@ static void on_reply(struct kv_client *client, const struct kv_result *r, void *
 {
     struct top_probe *p = ctx;
     struct top_probes *all = p->all;
+    const struct report_reply reply = {r, {all->began_ms, monotonic_ms()}};
     struct diag_node *n;
-    struct diag_report one;
 
     (void)client;
     if (all->pending == 0) {
-        return; /* Closed. */
+        return; /* top_probes_close() is freeing the client. */
     }
     all->pending--;
     uv_stop(ctl_loop_uv(all->ctl));
@@ -33,17 +33,8 @@ static void on_reply(struct kv_client *client, const struct kv_result *r, void *
         n->is_port_closed = report_is_port_closed(r->text);
         return;
     }
-    if (diag_decode(kv_bytes(r->value.data, r->value.len), all->arena, &one) != 0) {
-        return;
-    }
-    if (one.cluster == all->report->cluster && one.asked == n->id &&
-        diag_node_find(&one, n->id) != NULL) {
-        n->answer = DIAG_RECEIVED;
-        n->diag = diag_node_find(&one, n->id)->diag;
-        n->clock_ms = (int64_t)(one.wall_at_ms - all->report->wall_at_ms);
-        /* The report and this reply may each have taken ctl_node_ms(). */
-        n->trip_ms = (uint64_t)2 * ctl_node_ms(all->ctl);
-    }
+    /* If another node has responded, the next sample repeats the request. */
+    (void)report_node_add(all->report, all->collected, &reply, all->arena, n);
 }
 
 static struct kv_client *client_new(struct ctl *ctl, const struct diag_node *n)
@@ -65,7 +56,8 @@ static struct kv_client *client_new(struct ctl *ctl, const struct diag_node *n)
 }
 
 void top_probes_start(struct top_probes *all, struct ctl *ctl,
-                      struct diag_report *report, struct arena *arena)
+                      struct diag_report *report, struct report_span collected,
+                      struct arena *arena)
 {
     struct kv_request request = kv_diagnostics();
 
@@ -75,6 +67,8 @@ void top_probes_start(struct top_probes *all, struct ctl *ctl,
     all->ctl = ctl;
     all->epoch = report->epoch;
     all->report = report;
+    all->collected = collected;
+    all->began_ms = monotonic_ms();
     all->arena = arena;
     request.no_forward = true;
     for (uint32_t i = 0; i < report->nodes_count && i < KV_NODES_MAX; i++) {

@@ -7,8 +7,7 @@
 #ifndef KV_CLIENT_KVCTL_CLUSTER_TOP_PROBE_H
 #define KV_CLIENT_KVCTL_CLUSTER_TOP_PROBE_H
 
-#include "client/kvctl/core/ctl.h"
-#include "rpc/admin/diagnostics.h"
+#include "client/kvctl/cluster/report.h"
 
 /* Starts zeroed, and must not move. */
 struct top_probes {
@@ -19,6 +18,8 @@ struct top_probes {
     struct ctl *ctl;
     uint64_t epoch; /* Of the map that those indexes refer to. */
     struct diag_report *report;
+    struct report_span collected; /* The request that returned `report`. */
+    uint64_t began_ms;            /* When the queries started. */
     struct arena *arena;
     uint32_t pending;
 };
@@ -26,7 +27,8 @@ struct top_probes {
 /* Starts the queries, whose replies complete `report` from `arena`. Run ctl's loop
  * until all->pending is 0, or call top_probes_close(). */
 void top_probes_start(struct top_probes *all, struct ctl *ctl,
-                      struct diag_report *report, struct arena *arena);
+                      struct diag_report *report, struct report_span collected,
+                      struct arena *arena);
 void top_probes_close(struct top_probes *all);
 
 #endif
