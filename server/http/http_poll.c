@@ -73,7 +73,7 @@ static struct kv_bytes notification_take(struct http *frontend,
 
 /* Decides whether the changes in s->held need base64 to fit into a response. Returns 0,
  * KV_ENOMEM, or KV_ETOOLARGE if they fit in neither form. */
-static int notifications_measure(struct http_session *s, bool *out_needs_base64)
+static int notifications_measure(struct http_session *s, enum http_json_form *out_form)
 {
     struct kv_bytes rest = buf_bytes(&s->held);
     struct http_poll_sizes sizes = {0};
@@ -89,7 +89,8 @@ static int notifications_measure(struct http_session *s, bool *out_needs_base64)
     if (KV_MIN(sizes.usual_bytes, sizes.base64_bytes) > CONN_REPLY_BYTES_MAX) {
         return KV_ETOOLARGE;
     }
-    *out_needs_base64 = sizes.usual_bytes > CONN_REPLY_BYTES_MAX;
+    *out_form =
+        sizes.usual_bytes > CONN_REPLY_BYTES_MAX ? HTTP_JSON_BASE64 : HTTP_JSON_ESCAPED;
     return 0;
 }
 
@@ -99,8 +100,8 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
 {
     struct http *frontend = s->frontend;
     struct kv_bytes rest = buf_bytes(&s->held);
-    bool needs_base64 = false;
-    int rc = notifications_measure(s, &needs_base64);
+    enum http_json_form form = HTTP_JSON_ESCAPED;
+    int rc = notifications_measure(s, &form);
 
     while (rc == 0 && rest.len > 0 && !out->has_mark) {
         struct rpc_events events;
@@ -117,10 +118,8 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
         } else if (first.type == RPC_EVENT_MARK) {
             out->has_mark = true;
             out->pos = events.pos;
-        } else if (first.type != RPC_EVENT_PROGRESS && needs_base64) {
-            http_poll_large_add(&events, &out->events_count, &frontend->body);
         } else if (first.type != RPC_EVENT_PROGRESS) {
-            rc = http_json_events_add(one, &out->events_count, &frontend->body);
+            rc = http_json_events_add(one, form, &out->events_count, &frontend->body);
         }
     }
     return rc;

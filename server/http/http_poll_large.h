@@ -17,16 +17,12 @@ enum {
 
 /* Upper bounds of the JSON of some events. */
 struct http_poll_sizes {
-    size_t usual_bytes;  /* From http_json_events_add(). */
-    size_t base64_bytes; /* From http_poll_large_add(). */
+    size_t usual_bytes;  /* With HTTP_JSON_ESCAPED. */
+    size_t base64_bytes; /* With HTTP_JSON_BASE64. */
 };
 
 /* Adds the sizes of the events to *io. */
 void http_poll_large_measure(const struct rpc_events *events,
                              struct http_poll_sizes *io);
-/* As http_json_events_add(), but each key and value that would need an escape sequence
- * is in base64. The caller checks out->error. */
-void http_poll_large_add(const struct rpc_events *events, uint32_t *io_count,
-                         struct buf *out);
 
 #endif

@@ -64,13 +64,23 @@ int http_json_error(int code, struct kv_bytes message, struct buf *out);
 void http_json_error_add_true(const char *name, struct buf *out);
 void http_json_error_add_hex(const char *name, struct kv_bytes bytes, struct buf *out);
 
+/* How a key or value is written that is valid UTF-8, but needs escape sequences. */
+enum http_json_form {
+    HTTP_JSON_ESCAPED, /* As a string. */
+    HTTP_JSON_BASE64,  /* As {"b64": "..."}, like bytes that are not UTF-8. */
+};
+
+/* Returns how many bytes escape sequences add to `text`, which must be valid UTF-8. */
+size_t http_json_escapes_bytes(struct kv_bytes text);
+
 /* The body of a watch's long poll, {"events": [...], "pos": "..."}, is written in
  * three steps. `count` holds the number of events so far and starts at 0. */
 void http_json_events_begin(struct buf *out);
 /* Appends the changes in one whole watch notification; other events are
  * left out. Returns 0, KV_ENOTFOUND (not a watch notification), KV_EPROTO or
  * KV_ENOMEM. */
-KV_MUST_CHECK int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
+KV_MUST_CHECK int http_json_events_add(struct kv_bytes notification,
+                                       enum http_json_form form, uint32_t *io_count,
                                        struct buf *out);
 void http_json_events_end(struct kv_bytes pos, bool is_mark, struct buf *out);
 

@@ -12,6 +12,10 @@
 #include "server/http/json.h"
 #include "server/http/json_internal.h"
 
+enum {
+    ESCAPE_BYTES = 6, /* \u00XX */
+};
+
 /* An event is an array on the wire (rpc/event.h) and an object in JSON. */
 static const struct result_field event_fields[] = {
     {.name = "type"}, {.name = "key"},    {.name = "value"},  {.name = "rev"},
@@ -83,11 +87,37 @@ static void put_string(struct buf *out, struct kv_bytes text)
     put(out, "\"");
 }
 
-static void put_bytes(struct buf *out, struct kv_bytes bytes)
+size_t http_json_escapes_bytes(struct kv_bytes text)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+
+        if (c == '"' || c == '\\' || c == '\n' || c == '\t') {
+            bytes += 1;
+        } else if (c < ' ' || c == 0x7f) {
+            bytes += ESCAPE_BYTES - 1;
+        } else if (c == 0xc2 && text.data[i + 1] < 0xa0) { /* A C1 control character. */
+            bytes += ESCAPE_BYTES - 2;
+        }
+    }
+    return bytes;
+}
+
+static bool is_string(struct kv_bytes bytes, enum http_json_form form)
+{
+    if (!parse_is_utf8(bytes)) {
+        return false;
+    }
+    return form == HTTP_JSON_ESCAPED || http_json_escapes_bytes(bytes) == 0;
+}
+
+static void put_bytes(struct buf *out, struct kv_bytes bytes, enum http_json_form form)
 {
     uint8_t *space;
 
-    if (parse_is_utf8(bytes)) {
+    if (is_string(bytes, form)) {
         put_string(out, bytes);
         return;
     }
@@ -117,10 +147,10 @@ static void put_hex(struct buf *out, struct kv_bytes bytes)
 /* `shape` describes a map, or a record that is an array on the wire, or the elements of
  * a list of either. It is NULL for other values. */
 static void put_value(struct buf *out, const msgpack_object *o,
-                      const struct result_shape *shape);
+                      const struct result_shape *shape, enum http_json_form form);
 
 static void put_array(struct buf *out, const msgpack_object_array *array,
-                      const struct result_shape *shape)
+                      const struct result_shape *shape, enum http_json_form form)
 {
     bool is_record = shape != NULL && array->size > 0 &&
                      array->ptr[0].type != MSGPACK_OBJECT_ARRAY &&
@@ -136,13 +166,13 @@ static void put_array(struct buf *out, const msgpack_object_array *array,
             put(out, shape->fields[i].name);
             put(out, "\":");
         }
-        put_value(out, &array->ptr[i], is_record ? NULL : shape);
+        put_value(out, &array->ptr[i], is_record ? NULL : shape, form);
     }
     put(out, is_record ? "}" : "]");
 }
 
 static void put_map(struct buf *out, const msgpack_object_map *map,
-                    const struct result_shape *shape)
+                    const struct result_shape *shape, enum http_json_form form)
 {
     struct kv_bytes name = {0};
     uint32_t first = 0;
@@ -173,19 +203,19 @@ static void put_map(struct buf *out, const msgpack_object_map *map,
             unpack_bytes(&pair->val, &bytes)) {
             put_hex(out, bytes);
         } else {
-            put_value(out, &pair->val, field != NULL ? field->record : NULL);
+            put_value(out, &pair->val, field != NULL ? field->record : NULL, form);
         }
     }
     put(out, "}");
 }
 
 static void put_value(struct buf *out, const msgpack_object *o,
-                      const struct result_shape *shape)
+                      const struct result_shape *shape, enum http_json_form form)
 {
     struct kv_bytes bytes;
 
     if (unpack_bytes(o, &bytes)) {
-        put_bytes(out, bytes);
+        put_bytes(out, bytes, form);
     } else if (o->type == MSGPACK_OBJECT_POSITIVE_INTEGER) {
         put_uint(out, o->via.u64);
     } else if (o->type == MSGPACK_OBJECT_NEGATIVE_INTEGER) {
@@ -194,9 +224,9 @@ static void put_value(struct buf *out, const msgpack_object *o,
     } else if (o->type == MSGPACK_OBJECT_BOOLEAN) {
         put(out, o->via.boolean ? "true" : "false");
     } else if (o->type == MSGPACK_OBJECT_ARRAY) {
-        put_array(out, &o->via.array, shape);
+        put_array(out, &o->via.array, shape, form);
     } else if (o->type == MSGPACK_OBJECT_MAP) {
-        put_map(out, &o->via.map, shape);
+        put_map(out, &o->via.map, shape, form);
     } else {
         put(out, "null"); /* Nodes send no floats and no ext types. */
     }
@@ -314,7 +344,7 @@ int http_json_reply(enum rpc_method method, struct kv_bytes tail, struct buf *ou
         rc = unpack_pair(&decoder, tail, &error, &result, &result_offset);
     }
     if (rc == 0) {
-        put_value(out, &result, method_rows[method].result);
+        put_value(out, &result, method_rows[method].result, HTTP_JSON_ESCAPED);
         put(out, "\n");
         rc = out->error;
     }
@@ -336,8 +366,8 @@ void http_json_events_begin(struct buf *out)
     put(out, "{\"events\":[");
 }
 
-int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
-                         struct buf *out)
+int http_json_events_add(struct kv_bytes notification, enum http_json_form form,
+                         uint32_t *io_count, struct buf *out)
 {
     struct rpc_decoder decoder;
     struct rpc_events events;
@@ -356,7 +386,7 @@ int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
             }
             (*io_count)++;
             put_value(out, (const msgpack_object *)events.events.objects + i,
-                      &event_shape);
+                      &event_shape, form);
         }
     }
     rpc_decoder_close(&decoder);

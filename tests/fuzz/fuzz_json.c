@@ -86,7 +86,7 @@ static void fuzz_replies(struct kv_bytes message)
         json_decref(check_output());
     }
     http_json_events_begin(&out);
-    rc = http_json_events_add(message, &count, &out);
+    rc = http_json_events_add(message, HTTP_JSON_ESCAPED, &count, &out);
     KV_ASSERT(rc == 0 || count == 0);
     http_json_events_end(message, false, &out);
     json_decref(check_output());

@@ -31,8 +31,12 @@ static void convert(const struct rpc_event *event, struct buf *out_usual,
     buf_reset(out_usual);
     buf_reset(out_base64);
     http_poll_large_measure(&events, &sizes);
-    assert_int_equal(http_json_events_add(buf_bytes(&note), &counts[0], out_usual), 0);
-    http_poll_large_add(&events, &counts[1], out_base64);
+    assert_int_equal(http_json_events_add(buf_bytes(&note), HTTP_JSON_ESCAPED,
+                                          &counts[0], out_usual),
+                     0);
+    assert_int_equal(http_json_events_add(buf_bytes(&note), HTTP_JSON_BASE64,
+                                          &counts[1], out_base64),
+                     0);
     assert_int_equal(counts[1], counts[0]);
     assert_in_range(sizes.usual_bytes, out_usual->len, out_usual->len + 128);
     assert_in_range(sizes.base64_bytes, out_base64->len, out_base64->len + 128);

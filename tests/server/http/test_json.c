@@ -518,8 +518,10 @@ static void events_of_several_notifications_form_one_list(void **state)
     rpc_event_end(&writer, B("x"));
     buf_reset(&out);
     http_json_events_begin(&out);
-    assert_int_equal(http_json_events_add(buf_bytes(&wire), &count, &out), 0);
-    assert_int_equal(http_json_events_add(buf_bytes(&wire), &count, &out), 0);
+    assert_int_equal(
+        http_json_events_add(buf_bytes(&wire), HTTP_JSON_ESCAPED, &count, &out), 0);
+    assert_int_equal(
+        http_json_events_add(buf_bytes(&wire), HTTP_JSON_ESCAPED, &count, &out), 0);
     http_json_events_end(B("\x01z"), false, &out);
     assert_int_equal(count, 2);
     assert_out("{'events':[{'type':'put','key':'k','value':'v','rev':1,'prev':null},"
