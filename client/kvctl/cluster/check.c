@@ -3,62 +3,16 @@
 #include "client/kvctl/cluster/check.h"
 
 #include <stdio.h>
-#include <uv.h>
 
 #include "client/kvctl/cluster/commands.h"
-#include "client/kvctl/cluster/report.h"
-#include "client/kvctl/core/call.h"
+#include "client/kvctl/cluster/model.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "common/util/text.h"
 
 enum {
     LINE_COLUMNS = 128, /* A longer finding has its remedy on the next line. */
     OK_SHOWN = 3,
-    PAUSE_MS_FIRST = 50,
-    PAUSES_MAX = 5,
 };
-
-/* ---- findings that only kvctl can make ---- */
-
-static uint32_t leaderless_of(const struct status *s)
-{
-    uint32_t count = 0;
-
-    for (size_t i = 0; i < s->groups_count; i++) {
-        if (s->groups[i].leader == 0) {
-            count++;
-        }
-    }
-    return count;
-}
-
-static int health_refine(struct ctl *ctl, const struct status *s, struct health *a)
-{
-    struct health_finding *all = arena_alloc(&ctl->arena, (a->count + 1) * sizeof *all);
-    uint32_t count = 0;
-
-    if (all == NULL) {
-        return ctl_fail(CTL_DATA, "out of memory");
-    }
-    if (!a->spare.is_known && a->leaderless == 0 && leaderless_of(s) > 0) {
-        all[count++] = (struct health_finding){
-            HEALTH_BAD, "no-leader", 0,
-            ctl_text(ctl, "%u of %zu groups have no leader and cannot accept writes",
-                     leaderless_of(s), s->groups_count),
-            ctl_text(ctl, "kvctl status")};
-        a->worst = HEALTH_BAD;
-    }
-    for (uint32_t i = 0; i < a->count; i++) {
-        all[count] = a->findings[i];
-        all[count].what = ctl_advice(ctl, a->findings[i].what);
-        all[count].command = ctl_advice(ctl, a->findings[i].command);
-        count++;
-    }
-    a->verdict = ctl_advice(ctl, a->verdict);
-    a->findings = all;
-    a->count = count;
-    return CTL_OK;
-}
 
 /* ---- output ---- */
 
@@ -241,100 +195,30 @@ static void health_print(struct ctl *ctl, const struct diag_report *r,
 
 /* ---- the command ---- */
 
-bool check_pause(const struct ctl *ctl, uint32_t attempts)
+/* Adds the user's cluster to the commands that the findings suggest. */
+static int advice_add(struct ctl *ctl, struct health *health)
 {
-    uint32_t pause_ms = (uint32_t)PAUSE_MS_FIRST << (attempts - 1);
+    struct health_finding *all =
+        arena_alloc(&ctl->arena, (health->count + 1) * sizeof *all);
 
-    /* Most of the timeout is left for the next attempt. */
-    if (attempts > PAUSES_MAX || ctl_left_ms(ctl) < pause_ms + ctl->timeout_ms / 2) {
-        return false;
+    if (all == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
     }
-    uv_sleep(pause_ms);
-    return true;
-}
-
-static int report_get(struct ctl *ctl, const struct status *s, struct diag_report *out)
-{
-    const struct kv_result *failure = report_collect(ctl, s, out);
-    int status = CTL_OK;
-
-    if (out->asked != 0) {
-        status = CTL_OK;
-    } else if (failure != NULL && failure->error != 0) {
-        status = ctl_result_fail(ctl, failure);
-    } else if (failure != NULL) {
-        status = ctl_fail(CTL_DATA,
-                          "cannot decode the diagnostics from %s. Try: kvctl status",
-                          failure->endpoint);
-    } else {
-        status = ctl_fail(CTL_NO, "no node of the cluster responds. Try: kvctl status");
+    for (uint32_t i = 0; i < health->count; i++) {
+        all[i] = health->findings[i];
+        all[i].what = ctl_advice(ctl, all[i].what);
+        all[i].command = ctl_advice(ctl, all[i].command);
     }
-    kv_result_free(failure);
-    return status;
-}
-
-/* Checks the report, and later ones while a change of leader may explain findings. */
-static int health_settle(struct ctl *ctl, const struct status *s, uint32_t without,
-                         struct diag_report *io_report, struct health *out)
-{
-    for (uint32_t attempts = 1;; attempts++) {
-        struct diag_report next;
-        int rc;
-
-        if (without != 0) {
-            rc = health_without(io_report, without, &ctl->arena, out);
-        } else {
-            rc = health_check(io_report, &ctl->arena, out);
-        }
-        if (rc != 0) {
-            return ctl_fail(CTL_DATA, "out of memory");
-        }
-        if (!out->may_settle) {
-            return CTL_OK;
-        }
-        if (!check_pause(ctl, attempts)) {
-            return CTL_OK;
-        }
-        kv_result_free(report_collect(ctl, s, &next));
-        if (next.asked == 0) {
-            return CTL_OK;
-        }
-        *io_report = next;
-    }
-}
-
-static int check_run(struct ctl *ctl, const struct status *s, uint32_t without)
-{
-    struct diag_report report;
-    struct health health;
-    int status = report_get(ctl, s, &report);
-
-    if (status != CTL_OK) {
-        return status;
-    }
-    if (without != 0 && diag_node_find(&report, without) == NULL) {
-        return ctl_fail(CTL_USAGE, "this cluster has no node %u. See: kvctl status",
-                        without);
-    }
-    status = health_settle(ctl, s, without, &report, &health);
-    if (status != CTL_OK) {
-        return status;
-    }
-    status = health_refine(ctl, s, &health);
-    if (status != CTL_OK) {
-        return status;
-    }
-    cluster_find_doubt(ctl, s);
-    health_print(ctl, &report, &health);
-    return health.worst >= HEALTH_WARN ? CTL_NO : CTL_OK;
+    health->findings = all;
+    health->verdict = ctl_advice(ctl, health->verdict);
+    return CTL_OK;
 }
 
 int ctl_check(struct ctl *ctl)
 {
     const char *node = ctl->values[CTL_OPT_WITHOUT];
-    const struct kv_result *map;
     uint64_t without = 0;
-    struct status s;
+    struct model m;
     int status;
 
     if (ctl_has(ctl, CTL_OPT_WITHOUT) &&
@@ -342,11 +226,15 @@ int ctl_check(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "--without %s is not a node ID. See: kvctl status",
                         ctl_escape(ctl, kv_str(node)));
     }
-    status = cluster_find_view(ctl, false, &s, &map);
+    status = model_open_checked(ctl, (uint32_t)without, &m);
     if (status != CTL_OK) {
         return status;
     }
-    status = check_run(ctl, &s, (uint32_t)without);
-    kv_result_free(map);
+    status = advice_add(ctl, &m.health);
+    if (status == CTL_OK) {
+        health_print(ctl, &m.report, &m.health);
+        status = m.health.worst >= HEALTH_WARN ? CTL_NO : CTL_OK;
+    }
+    model_close(&m);
     return status;
 }

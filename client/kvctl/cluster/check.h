@@ -1,15 +1,9 @@
-/* client/kvctl/cluster/check.h - what `check` shares with `status` and `top`. */
+/* client/kvctl/cluster/check.h - JSON that `check`, `status` and `top` share. */
 #ifndef KV_CLIENT_KVCTL_CLUSTER_CHECK_H
 #define KV_CLIENT_KVCTL_CLUSTER_CHECK_H
 
-#include "client/kvctl/core/cluster_view.h"
 #include "client/kvctl/core/out.h"
 #include "rpc/admin/health.h"
-
-/* During a leadership transfer, replicas briefly know no leader, so callers try again.
- * Sleeps after so many `attempts`, for about 1.5 s in total. Returns false instead if
- * no further attempt is allowed. */
-bool check_pause(const struct ctl *ctl, uint32_t attempts);
 
 /* Adds "reach" to a node's JSON, and the peers "direct", "indirect" and "broken". A
  * node with impaired links also gets "impaired" and "impaired_links". */

@@ -4,31 +4,13 @@
 #include "client/kvctl/cluster/check.h"
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/cluster/map_show.h"
+#include "client/kvctl/cluster/model.h"
 #include "client/kvctl/cluster/moves.h"
-#include "client/kvctl/cluster/report.h"
 #include "client/kvctl/cluster/status_auth.h"
-#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/endpoints.h"
 #include "common/util/suggest.h"
 #include "common/util/text.h"
-
-/* Groups that the node leads, and groups of which it is a voter. */
-static void count_groups(const struct status *s, uint32_t node, uint32_t *out_leads,
-                         uint32_t *out_votes)
-{
-    *out_leads = 0;
-    *out_votes = 0;
-    for (size_t i = 0; i < s->groups_count; i++) {
-        *out_leads += s->groups[i].leader == node;
-        for (size_t k = 0; k < s->groups[i].nodes_count; k++) {
-            if (s->groups[i].nodes[k] == node) {
-                (*out_votes)++;
-                break;
-            }
-        }
-    }
-}
 
 /* The write quorum as a number: 0 stands for the majority. */
 static uint32_t quorum_of(const struct kv_group *g)
@@ -41,180 +23,102 @@ static const char *group_name(struct ctl *ctl, uint32_t id)
     return id == 0 ? "meta" : ctl_text(ctl, "%u", id);
 }
 
-static uint32_t level_of(const struct status *s)
+/* ---- tables ---- */
+
+static const char *state_text(struct ctl *ctl, const struct model *m,
+                              const struct model_node *n)
 {
-    uint32_t level = 0;
+    const char *absent = reach_word(KV_MAX(n->reach.state, REACH_UNREACHABLE));
+    uint32_t heal_ms = view_newest(&m->status)->heal_ms;
+    char silent[TEXT_AMOUNT_BYTES], left[TEXT_AMOUNT_BYTES], heal[TEXT_AMOUNT_BYTES];
+    char links[REACH_TEXT_BYTES];
 
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        level = KV_MAX(level, s->views[i].level);
-    }
-    return level;
-}
-
-/* The highest that all nodes speak; 0: one is down. */
-static uint32_t level_max_of(const struct status *s)
-{
-    uint32_t level = s->map->nodes_count == 0 ? 0 : UINT32_MAX;
-
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        level = KV_MIN(level, s->views[i].level_max);
-    }
-    return level;
-}
-
-static bool is_in(const uint32_t *nodes, size_t count, uint32_t node)
-{
-    size_t i = 0;
-
-    while (i < count && nodes[i] != node) {
-        i++;
-    }
-    return i < count;
-}
-
-/* Replicas that the map wants on the node, that of `meta` too, and how many of them it
- * has. */
-static void count_wanted(const struct status *s, uint32_t node, uint32_t *out_has,
-                         uint32_t *out_wanted)
-{
-    uint32_t coming = 0;
-
-    *out_wanted = 1;
-    for (size_t i = 0; i < s->map->groups_count; i++) {
-        *out_wanted += s->map->groups[i].id != 0 && view_has(&s->map->groups[i], node);
-    }
-    for (size_t i = 0; i < s->moves_count; i++) {
-        coming += is_in(s->moves[i].to, s->moves[i].to_count, node);
-    }
-    *out_has = *out_wanted - KV_MIN(coming, *out_wanted);
-}
-
-/* A node that leads groups, as others say, is not down: only not reached from here. */
-static const char *down_text(struct ctl *ctl, const struct node_view *newest,
-                             const struct node_view *v, uint32_t leads,
-                             enum reach_state state)
-{
-    bool runs = leads > 0 || state < REACH_UNREACHABLE;
-    const char *word = reach_word(KV_MAX(state, REACH_UNREACHABLE));
-    char span[TEXT_AMOUNT_BYTES], left[TEXT_AMOUNT_BYTES], heal[TEXT_AMOUNT_BYTES];
-    uint32_t id = v->node->id;
-    uint64_t silent_ms = 0;
-
-    for (size_t i = 0; i < newest->silent_count; i++) {
-        silent_ms =
-            newest->silent[i] == id ? 1000 * (uint64_t)newest->silent_s[i] : silent_ms;
-    }
-    if (is_in(newest->joining, newest->joining_count, id)) {
+    switch (n->state) {
+    case MODEL_BAD_LINKS:
+        (void)reach_text(&m->report, n->reach, links);
+        if (n->fault != NULL) {
+            return ctl_text(ctl, "%s, %s", links, n->fault);
+        }
+        return ctl_text(ctl, "%s", links);
+    case MODEL_RELAYED:
+        return "up, seen through another node";
+    case MODEL_NOT_JOINED:
         return "not joined yet";
-    }
-    if (v->is_empty) {
-        return v->error;
-    }
-    if (is_in(newest->away, newest->away_count, id)) {
+    case MODEL_EMPTY:
+        return n->view->error;
+    case MODEL_AWAY:
         return ctl_text(
             ctl,
             "%s, replicas moved to other nodes; if it is lost: kvctl node remove %u",
-            word, id);
+            absent, n->view->node->id);
+    case MODEL_HEAL_PENDING:
+        return ctl_text(ctl, "%s for %s, healing starts in %s (set-heal %s)", absent,
+                        text_span(n->silent_ms, silent),
+                        text_span(heal_ms - n->silent_ms, left),
+                        text_span(heal_ms, heal));
+    case MODEL_HEAL_DUE:
+        return ctl_text(ctl, "%s for %s, not healed yet; see: kvctl help cluster",
+                        absent, text_span(n->silent_ms, silent));
+    case MODEL_NOT_REACHED:
+        return ctl_text(ctl, "unreachable from here (%s)", n->view->error);
+    case MODEL_SILENT:
+        return ctl_text(ctl, "%s (%s)", absent, n->view->error);
+    case MODEL_FAULTY:
+        return ctl_text(ctl, "up, %s", n->fault);
+    case MODEL_LEAVING:
+        return "up, leaving";
+    case MODEL_READER:
+        return "up, reader";
+    case MODEL_COPYING:
+        return ctl_text(ctl, "joining, %u of %u replicas", n->replicas,
+                        n->replicas_wanted);
+    case MODEL_UP:
+        break;
     }
-    if (silent_ms == 0 || newest->heal_ms == 0 ||
-        is_in(newest->readers, newest->readers_count, id)) {
-        return ctl_text(ctl, "%s (%s)", runs ? "unreachable from here" : word,
-                        v->error);
-    }
-    (void)text_span(silent_ms, span);
-    (void)text_span(newest->heal_ms, heal);
-    return silent_ms < newest->heal_ms
-               ? ctl_text(ctl, "%s for %s, healing starts in %s (set-heal %s)", word,
-                          span, text_span(newest->heal_ms - silent_ms, left), heal)
-               : ctl_text(ctl, "%s for %s, not healed yet; see: kvctl help cluster",
-                          word, span);
+    return "up";
 }
 
-/* Returns what keeps a running node from counting toward a quorum, or NULL. */
-static const char *fault_of(const struct diag_node *n)
+static void nodes_print(struct ctl *ctl, const struct model *m)
 {
-    const char *fault = NULL;
-
-    for (uint32_t i = 0; n != NULL && i < n->diag.replicas_count; i++) {
-        const struct diag_replica *x = &n->diag.replicas[i];
-
-        fault = x->is_rollback_suspected ? "suspected rollback" : fault;
-    }
-    return n == NULL                   ? NULL
-           : diag_is_waiting(&n->diag) ? "waiting"
-           : n->diag.is_hung           ? "disk hung"
-           : n->diag.is_full           ? "full"
-                                       : fault;
-}
-
-static const char *state_text(struct ctl *ctl, const struct status *s,
-                              const struct node_view *v, uint32_t leads,
-                              const struct diag_report *report, const struct reach *all)
-{
-    const struct diag_node *n = diag_node_find(report, v->node->id);
-    struct reach_node reach = reach_of(all, report, n);
-    const char *fault = fault_of(n);
-    char text[REACH_TEXT_BYTES];
-    const struct node_view *newest = view_newest(s);
-    uint32_t has, wanted;
-
-    count_wanted(s, v->node->id, &has, &wanted);
-    if (reach.is_impaired || ((v->is_up || v->is_relayed) &&
-                              (reach.broken | reach.indirect | reach.impaired) != 0)) {
-        return ctl_text(ctl, "%s%s%s", reach_text(report, reach, text),
-                        fault != NULL ? ", " : "", fault != NULL ? fault : "");
-    }
-    return v->is_relayed   ? "up, seen through another node"
-           : !v->is_up     ? down_text(ctl, newest, v, leads, reach.state)
-           : fault != NULL ? ctl_text(ctl, "up, %s", fault)
-           : is_in(newest->leaving, newest->leaving_count, v->node->id) ? "up, leaving"
-           : is_in(newest->readers, newest->readers_count, v->node->id) ? "up, reader"
-           : has < wanted ? ctl_text(ctl, "joining, %u of %u replicas", has, wanted)
-                          : "up";
-}
-
-static void status_tables(struct ctl *ctl, const struct status *s,
-                          const struct diag_report *report, const struct reach *reach)
-{
-    static const char *const node_heads[] = {"NODE", "ADDRESS", "STATE", "LEADS",
-                                             "EPOCH"};
-    static const char *const group_heads[] = {"GROUP",   "LEADER", "TERM",  "COMMIT",
-                                              "APPLIED", "W",      "VOTERS"};
-    const struct node_view *newest = view_newest(s);
+    static const char *const heads[] = {"NODE", "ADDRESS", "STATE", "LEADS", "EPOCH"};
+    const struct node_view *newest = view_newest(&m->status);
     struct ctl_table t;
-    uint32_t leads;
-    uint32_t votes;
 
-    ctl_table_begin(&t, ctl, (uint32_t)(s->map->nodes_count + newest->joining_count),
-                    node_heads, 5);
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        const struct node_view *v = &s->views[i];
-        const char *state;
+    ctl_table_begin(&t, ctl, m->nodes_count + (uint32_t)newest->joining_count, heads,
+                    KV_ARRAY_COUNT(heads));
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        const struct model_node *n = &m->nodes[i];
+        const struct node_view *v = n->view;
+        const char *state = state_text(ctl, m, n);
 
-        count_groups(s, v->node->id, &leads, &votes);
-        state = state_text(ctl, s, v, leads, report, reach);
+        /* The mark comes first, because the state may end with a command. */
         if (v->node->is_drained) {
-            state =
-                ctl_text(ctl, "drained, %s", state); /* It may end with a command. */
+            state = ctl_text(ctl, "drained, %s", state);
         }
         ctl_table_row(
             &t, (const char *[]){map_show_number(ctl, v->node->id), v->address, state,
-                                 ctl_text(ctl, "%u of %u", leads, votes),
+                                 ctl_text(ctl, "%u of %u", n->leads, n->votes),
                                  v->is_up ? map_show_number(ctl, v->epoch) : "-"});
     }
     for (size_t i = 0; i < newest->joining_count; i++) {
-        if (view_node(s, newest->joining[i]) != NULL) {
-            continue; /* It comes from another machine, and has its row. */
+        /* The replacement of a lost node keeps its ID, and has a row already. */
+        if (view_node(&m->status, newest->joining[i]) == NULL) {
+            ctl_table_row(&t, (const char *[]){map_show_number(ctl, newest->joining[i]),
+                                               "-", "added, not joined yet", "-", "-"});
         }
-        ctl_table_row(&t, (const char *[]){map_show_number(ctl, newest->joining[i]),
-                                           "-", "added, not joined yet", "-", "-"});
     }
     ctl_table_print(&t);
-    if (s->is_unformed) {
-        return;
-    }
+}
+
+static void groups_print(struct ctl *ctl, const struct model *m)
+{
+    static const char *const heads[] = {"GROUP",   "LEADER", "TERM",  "COMMIT",
+                                        "APPLIED", "W",      "VOTERS"};
+    const struct status *s = &m->status;
+    struct ctl_table t;
+
     printf("\n");
-    ctl_table_begin(&t, ctl, (uint32_t)s->groups_count, group_heads, 7);
+    ctl_table_begin(&t, ctl, (uint32_t)s->groups_count, heads, KV_ARRAY_COUNT(heads));
     for (size_t i = 0; i < s->groups_count; i++) {
         const struct kv_group *g = &s->groups[i];
 
@@ -227,12 +131,27 @@ static void status_tables(struct ctl *ctl, const struct status *s,
                               map_show_voters(ctl, s, g)});
     }
     ctl_table_print(&t);
-    if (level_of(s) != 0 && level_max_of(s) > level_of(s)) {
-        printf("\n"
-               "feature level %u; %u is available: %s\n",
-               level_of(s), level_max_of(s), ctl_text(ctl, "kvctl cluster upgrade"));
+    if (m->level != 0 && m->level_max > m->level) {
+        printf("\nfeature level %u; %u is available: %s\n", m->level, m->level_max,
+               ctl_text(ctl, "kvctl cluster upgrade"));
     }
 }
+
+static void text_print(struct ctl *ctl, const struct model *m)
+{
+    auth_head_print(ctl);
+    nodes_print(ctl, m);
+    if (!m->status.is_unformed) {
+        groups_print(ctl, m);
+    }
+    map_show_job_print(ctl, &m->status);
+    auth_lines_print(ctl, &m->status);
+    if (m->health.spare.is_known) {
+        printf("\n%s\n", ctl_advice(ctl, m->health.verdict));
+    }
+}
+
+/* ---- JSON ---- */
 
 /* Nodes that do not vote yet. */
 static json_t *json_joining(const struct kv_cluster *map, const struct kv_group *g)
@@ -248,13 +167,11 @@ static json_t *json_joining(const struct kv_cluster *map, const struct kv_group 
     return out;
 }
 
-static json_t *json_node_view(const struct status *s, const struct node_view *v)
+static json_t *json_node_view(const struct model *m, const struct model_node *n)
 {
+    const struct node_view *v = n->view;
     json_t *out = json_object();
-    uint32_t leads;
-    uint32_t votes;
 
-    count_groups(s, v->node->id, &leads, &votes);
     ctl_json_set(out, "id", json_integer(v->node->id));
     ctl_json_set(out, "address", json_string(v->address));
     ctl_json_set(out, "reachable", json_boolean(v->is_up));
@@ -264,14 +181,15 @@ static json_t *json_node_view(const struct status *s, const struct node_view *v)
     if (v->waiting != NULL) {
         ctl_json_set(out, "waiting", json_string(v->waiting));
     }
-    ctl_json_set(out, "leads", json_integer(leads));
-    ctl_json_set(out, "votes", json_integer(votes));
+    ctl_json_set(out, "leads", json_integer(n->leads));
+    ctl_json_set(out, "votes", json_integer(n->votes));
     ctl_json_set(out, "epoch", json_integer((json_int_t)v->epoch));
     ctl_json_set(out, "zone", json_string(v->node->zone));
     if (v->node->is_drained) {
         ctl_json_set(out, "drained", json_true());
     }
     auth_json_node_add(v, out);
+    check_json_reach_add(&m->report, n->reach, out);
     return out;
 }
 
@@ -290,22 +208,18 @@ static json_t *json_group_view(const struct kv_cluster *map, const struct kv_gro
     return out;
 }
 
-static void status_json(struct ctl *ctl, const struct status *s,
-                        const struct diag_report *report, const struct health *health)
+static void status_json(struct ctl *ctl, const struct model *m)
 {
-    const struct fault_tolerance *tolerance = &health->spare;
+    const struct fault_tolerance *tolerance = &m->health.spare;
+    const struct status *s = &m->status;
     json_t *out = json_object();
     json_t *nodes = json_array();
     json_t *groups = json_array();
     const struct node_view *newest = view_newest(s);
     char id[20];
 
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        const struct diag_node *n = diag_node_find(report, s->views[i].node->id);
-        json_t *node = json_node_view(s, &s->views[i]);
-
-        check_json_reach_add(report, reach_of(&health->reach, report, n), node);
-        (void)json_array_append_new(nodes, node);
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        (void)json_array_append_new(nodes, json_node_view(m, &m->nodes[i]));
     }
     for (size_t i = 0; i < s->groups_count; i++) {
         (void)json_array_append_new(groups, json_group_view(s->map, &s->groups[i]));
@@ -313,8 +227,8 @@ static void status_json(struct ctl *ctl, const struct status *s,
     (void)snprintf(id, sizeof id, "%016llx", (unsigned long long)s->map->id);
     ctl_json_set(out, "cluster", json_string(id));
     ctl_json_set(out, "epoch", json_integer((json_int_t)s->map->epoch));
-    ctl_json_set(out, "level", json_integer(level_of(s)));
-    ctl_json_set(out, "level_max", json_integer(level_max_of(s)));
+    ctl_json_set(out, "level", json_integer(m->level));
+    ctl_json_set(out, "level_max", json_integer(m->level_max));
     ctl_json_set(out, "nodes", nodes);
     ctl_json_set(out, "joining", ctl_json_ids(newest->joining, newest->joining_count));
     ctl_json_set(out, "leaving", ctl_json_ids(newest->leaving, newest->leaving_count));
@@ -330,21 +244,13 @@ static void status_json(struct ctl *ctl, const struct status *s,
     cluster_find_json_print(ctl, out);
 }
 
-/* One line on stderr about what is wrong, if anything is. */
-static int status_verdict(struct ctl *ctl, const struct status *s,
-                          const struct reach *reach)
-{
-    uint32_t down = 0;
-    uint32_t leaderless = 0;
-    uint32_t differing = 0;
+/* ---- messages and the exit status ---- */
 
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        down += !s->views[i].is_up && !s->views[i].is_relayed && !s->views[i].is_empty;
-        differing = KV_MAX(differing, s->views[i].differing);
-    }
-    for (size_t i = 0; i < s->groups_count; i++) {
-        leaderless += s->groups[i].leader == 0;
-    }
+/* Each of the following three functions reports at most one fault, and then returns
+ * CTL_NO. */
+
+static int moves_verdict(struct ctl *ctl, const struct status *s)
+{
     for (size_t i = 0; i < s->moves_count; i++) {
         if (view_is_stuck(&s->moves[i])) {
             return ctl_fail(CTL_NO, "move r%u is %s", s->moves[i].group,
@@ -354,54 +260,63 @@ static int status_verdict(struct ctl *ctl, const struct status *s,
     if (view_job_is_stuck(s->job)) {
         return ctl_fail(CTL_NO, "resharding is %s", view_job_stuck_text(ctl, s->job));
     }
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        if (!s->views[i].is_up && !s->views[i].is_relayed &&
-            s->views[i].code == KV_ERR_DENIED) {
+    return CTL_OK;
+}
+
+static int nodes_verdict(struct ctl *ctl, const struct model *m)
+{
+    const char *remedy;
+
+    /* These nodes count as down, but the advice to start them would be wrong. */
+    for (const struct model_node *n = m->nodes; n < m->nodes + m->nodes_count; n++) {
+        if (!n->responds && n->view->code == KV_ERR_DENIED) {
             return ctl_fail(CTL_NO, "node %u is running but rejects kvctl: %s",
-                            s->views[i].node->id, s->views[i].error);
+                            n->view->node->id, n->view->error);
         }
     }
-    if (down > 0) {
-        return ctl_fail(
-            CTL_NO, "%u of %zu nodes do not respond. %s", down, s->map->nodes_count,
-            reach_has(reach, REACH_UNREACHABLE)
-                ? ctl_text(ctl,
-                           "They are stopped, or the network is cut. See: kvctl check")
-                : ctl_hint_up(ctl));
+    if (m->down == 0) {
+        return CTL_OK;
     }
-    if (leaderless > 0) {
+    if (reach_has(&m->health.reach, REACH_UNREACHABLE)) {
+        remedy =
+            ctl_text(ctl, "They are stopped, or the network is cut. See: kvctl check");
+    } else {
+        remedy = ctl_hint_up(ctl);
+    }
+    return ctl_fail(CTL_NO, "%u of %u nodes do not respond. %s", m->down,
+                    m->nodes_count, remedy);
+}
+
+static int groups_verdict(struct ctl *ctl, const struct model *m)
+{
+    const struct fault_tolerance *tolerance = &m->health.spare;
+    const char *faults = "";
+
+    if (m->leaderless > 0) {
         return ctl_fail(CTL_NO,
                         "%u of %zu groups have no leader. Try again: kvctl status",
-                        leaderless, s->groups_count);
+                        m->leaderless, m->status.groups_count);
     }
-    if (differing > 0) {
+    if (m->differing > 0) {
         return ctl_fail(
             CTL_NO,
             "%u groups have replicas that hold different data; search the nodes' logs "
             "for state=differs",
-            differing);
+            m->differing);
     }
-    return CTL_OK;
-}
-
-/* The same for a cluster whose nodes respond and have leaders, but which cannot
- * serve. */
-static int service_verdict(struct ctl *ctl, const struct diag_report *r,
-                           const struct fault_tolerance *tolerance)
-{
-    const char *faults = "";
-
-    if (r->is_restoring) {
+    if (m->report.is_restoring) {
         return ctl_fail(CTL_NO, "the cluster is closed until its restore completes. "
                                 "See: kvctl check");
     }
     if (!tolerance->is_known || tolerance->nodes >= 0) {
         return CTL_OK;
     }
-    for (uint32_t i = 0; i < r->nodes_count; i++) {
-        if (fault_of(&r->nodes[i]) != NULL) {
-            faults = ctl_text(ctl, "%s; node %u: %s", faults, (uint32_t)r->nodes[i].id,
-                              fault_of(&r->nodes[i]));
+    for (uint32_t i = 0; i < m->report.nodes_count; i++) {
+        const struct diag_node *n = &m->report.nodes[i];
+        const char *fault = model_fault(n);
+
+        if (fault != NULL) {
+            faults = ctl_text(ctl, "%s; node %u: %s", faults, (uint32_t)n->id, fault);
         }
     }
     return ctl_fail(CTL_NO, "group %s has too few healthy voters%s. See: kvctl check",
@@ -453,81 +368,42 @@ static int ignored_print(struct ctl *ctl, const struct diag_report *r, int statu
     return status;
 }
 
-/* Returns true if a change of leader may be the only reason for a failing status. */
-static bool may_settle(const struct status *s, const struct diag_report *r)
+/* Prints what is wrong to stderr, and returns the exit status. */
+static int faults_print(struct ctl *ctl, const struct model *m)
 {
-    bool is_failing = fault_tolerance_find(r, 0).nodes < 0;
+    /* Only the first verdict is shown, because the later ones often follow from it. */
+    int status = moves_verdict(ctl, &m->status);
 
-    for (uint32_t i = 0; i < r->nodes_count; i++) {
-        if (r->nodes[i].answer != DIAG_RECEIVED || fault_of(&r->nodes[i]) != NULL) {
-            return false;
-        }
+    if (status == CTL_OK) {
+        status = nodes_verdict(ctl, m);
     }
-    for (size_t i = 0; i < s->groups_count; i++) {
-        is_failing = is_failing || s->groups[i].leader == 0;
+    if (status == CTL_OK) {
+        status = groups_verdict(ctl, m);
     }
-    return is_failing;
-}
-
-static int status_print(struct ctl *ctl, const struct status *s,
-                        const struct diag_report *report, const struct health *health)
-{
-    int status;
-
-    if (ctl->format == CTL_JSON) {
-        status_json(ctl, s, report, health);
-    } else {
-        auth_head_print(ctl);
-        status_tables(ctl, s, report, &health->reach);
-        map_show_job_print(ctl, s);
-        auth_lines_print(ctl, s);
-        if (health->spare.is_known) {
-            printf("\n%s\n", ctl_advice(ctl, health->verdict));
-        }
-    }
-    status = status_verdict(ctl, s, &health->reach);
-    status = status == CTL_OK ? service_verdict(ctl, report, &health->spare) : status;
-    if (s->foreign != NULL) {
+    if (m->status.foreign != NULL) {
         status = ctl_fail(CTL_NO,
                           "endpoint %s belongs to another cluster than the one "
                           "shown, and writes may go to either. See: kvctl check",
-                          s->foreign);
+                          m->status.foreign);
     }
-    return ignored_print(ctl, report, findings_print(ctl, report, health, status));
+    status = findings_print(ctl, &m->report, &m->health, status);
+    return ignored_print(ctl, &m->report, status);
 }
 
 int ctl_status(struct ctl *ctl)
 {
-    const struct kv_result *r, *moves;
-    struct diag_report report;
-    struct health health;
-    struct status s;
-    int status = cluster_find_view(ctl, true, &s, &r);
+    struct model m;
+    int status = model_open(ctl, &m);
 
-    for (uint32_t looks = 1;; looks++) {
-        if (status != CTL_OK) {
-            return status;
-        }
-        moves = view_moves(&s);
-        kv_result_free(report_collect(ctl, &s, &report));
-        if (!may_settle(&s, &report) || !check_pause(ctl, looks)) {
-            break;
-        }
-        kv_result_free(moves);
-        kv_result_free(r);
-        status = view_auth(ctl, &s, &r);
+    if (status != CTL_OK) {
+        return status;
     }
-    for (size_t i = 0; s.is_indirect && i < s.map->nodes_count; i++) {
-        const struct diag_node *n = diag_node_find(&report, s.views[i].node->id);
-
-        s.views[i].is_relayed =
-            !s.views[i].is_up && n != NULL && n->answer == DIAG_RECEIVED;
+    if (ctl->format == CTL_JSON) {
+        status_json(ctl, &m);
+    } else {
+        text_print(ctl, &m);
     }
-    cluster_find_doubt(ctl, &s);
-    status = health_check(&report, &ctl->arena, &health) == 0
-                 ? status_print(ctl, &s, &report, &health)
-                 : ctl_fail(CTL_DATA, "out of memory");
-    kv_result_free(moves);
-    kv_result_free(r);
+    status = faults_print(ctl, &m);
+    model_close(&m);
     return status;
 }

@@ -23,7 +23,6 @@ struct node_view {
     bool is_up;
     bool is_minority;  /* See view_is_minority(). */
     bool is_endpoint;  /* It has responded at one of the endpoints. */
-    bool is_relayed;   /* Unreachable, but another node relayed its diagnostics. */
     bool is_empty;     /* It runs, but with an empty data directory. */
     const char *error; /* Why the node is not up. */
     uint32_t id;       /* The ID that the node reported. */
