@@ -153,7 +153,8 @@ bool condition_tick(struct node *n)
         n->was_sick = is_sick;
         peers_tell_state(n);
     }
-    if (n->has_caught_up || !n->map_known || n->awaits_rebuild || behind_count(n) > 0) {
+    if (n->has_caught_up || !n->map_known || serving_forbids(n, SERVING_GROUPS) ||
+        behind_count(n) > 0) {
         return false;
     }
     n->has_caught_up = true;

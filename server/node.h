@@ -20,6 +20,7 @@
 #include "server/env.h"
 #include "server/node_services.h"
 #include "server/pause.h"
+#include "server/serving.h"
 #include "server/work_budget.h"
 #include "server/group/group_limits.h"
 #include "storage/store.h"
@@ -252,7 +253,6 @@ struct node {
     uint32_t nodes_end;                         /* Places below it; id 0: free. */
     bool advertises_listen; /* A node with --join; see cluster/nodes.h. */
     bool is_detached;       /* It does not dial stored addresses; the same. */
-    bool is_displaced;      /* It refuses clients; see cluster/standalone.h. */
     bool has_caught_up;     /* See condition.h. */
     bool was_sick;          /* Its disk was full or stuck at the last tick. */
     bool may_owe_jump;      /* See cluster/revision_jump.h. */
@@ -277,9 +277,7 @@ struct node {
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
     struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
     struct generations *generations;         /* cluster/generation.c */
-    bool is_held;        /* It takes no part in Raft until it has a generation. */
-    bool awaits_rebuild; /* Its state is provisional, so it opens no group. */
-    struct hash_check *hash_check; /* cluster/hash_check.c */
+    struct hash_check *hash_check;           /* cluster/hash_check.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
     struct deadlock
@@ -336,20 +334,9 @@ struct node {
     bool decoder_open;
     bool in_turn_end; /* node_turn_end() is on the stack. */
 
-    /* Why this node does not serve, as "CONDITION; REMEDY", or "". /readyz, the
-     * metrics, `kvctl status` and `kvctl check` all report it. */
-    char waiting_for[768];
-
+    struct serving serving;
     struct checkpoint_turns checkpoint_turns;
 };
-
-/* The length of the first sentence of `waiting_for`; an error has no room for more. */
-static inline int node_waiting_brief(const struct node *n)
-{
-    const char *end = strstr(n->waiting_for, ". ");
-
-    return (int)(end != NULL ? (size_t)(end - n->waiting_for) : strlen(n->waiting_for));
-}
 
 /* ---- life ---- */
 

@@ -244,7 +244,7 @@ int node_meta_open(struct node *n)
     struct raft_config initial;
     struct log_state log;
 
-    if (n->awaits_rebuild) {
+    if (serving_forbids(n, SERVING_GROUPS)) {
         return 0;
     }
     config_initial(n, NODE_META_GROUP, node_own_replica(n, NODE_META_GROUP), &initial);
@@ -300,7 +300,7 @@ int node_groups_open(struct node *n, bool is_start)
 {
     int rc = 0;
 
-    if (n->awaits_rebuild) {
+    if (serving_forbids(n, SERVING_GROUPS)) {
         return 0;
     }
     if (n->map_known && n->groups[NODE_META_GROUP] == NULL &&

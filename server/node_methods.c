@@ -78,11 +78,12 @@ void node_hello(struct node *n, struct request *req)
         hello.cluster = bootstrap_cluster_for_clients(n);
         hello.time_ms = times_latest_ms(n);
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
-        if (n->map_known && !n->is_displaced) {
+        if (n->map_known && !serving_forbids(n, SERVING_CLIENTS)) {
             hello.level = n->map.level;
         }
         hello.user = principal_name(req->principal);
-        if (o->leaders && req->origin == REQ_FROM_CONN && !n->is_displaced) {
+        if (o->leaders && req->origin == REQ_FROM_CONN &&
+            !serving_forbids(n, SERVING_CLIENTS)) {
             leader_cache_subscribe(n, req->conn);
         }
     }
@@ -148,7 +149,7 @@ void node_cluster_status(struct node *n, struct request *req)
     uint32_t count = 0, i;
     struct buf b;
 
-    if (n->is_displaced) {
+    if (serving_forbids(n, SERVING_CLIENTS)) {
         status_of_displaced(n, req);
         return;
     }

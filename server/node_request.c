@@ -105,7 +105,7 @@ static int request_tokens(const struct node *n, const struct request *req,
     if (n->identity.cluster == 0) { /* It cannot tell yet. */
         return rpc_error_set(error, KV_ENOLEADER,
                              "the cluster has no map yet; waiting: %.*s",
-                             node_waiting_brief(n), n->waiting_for);
+                             serving_brief_bytes(n), serving_text(n));
     }
     return rpc_error_set(error, KV_EBADREQUEST,
                          "option %s belongs to another cluster or is corrupted",
@@ -349,9 +349,9 @@ void node_request(struct node *n, struct request *req)
                     n->config.id);
         return;
     }
-    if ((bootstrap_is_blank(n) || n->is_displaced) &&
+    if ((bootstrap_is_blank(n) || serving_forbids(n, SERVING_CLIENTS)) &&
         !handler_is(method, HANDLER_EARLY)) {
-        reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
+        reply_error(req, KV_ENOLEADER, "%s", serving_text(n)); /* Others may answer. */
         return;
     }
     req->stages.counts = is_of_keys(method) && req->rpc.options.wait_ms == 0 &&

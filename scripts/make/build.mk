@@ -202,7 +202,7 @@ LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,co
   $(addprefix rpc/peer/,peer peer_raft) \
   $(addprefix server/peer/,peers peers_raft) \
   $(addprefix storage/,delta disklog_[mprw]* frame hash_index journal journal_file lmdb_state* log_rows row state state_range) \
-  $(addprefix server/,handlers node node_group node_request stages warm history/*) \
+  $(addprefix server/,handlers node node_group node_request serving stages warm history/*) \
   $(addprefix server/apply/,apply apply_receipt apply_ttl command history) \
   $(addprefix server/feature/,fill group_barrier group_pace group_replica_wait group_retry group_time) \
   $(addprefix server/group/,group group_[acfhw]* group_read group_store log_tail pending write_flow) \

@@ -134,9 +134,9 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     uint32_t i;
 
     check_set(&out[0], "formed", n->phase != NODE_FORMING, "waiting: %s",
-              n->waiting_for);
-    check_set(&out[1], "map", n->map_known && n->waiting_for[0] == '\0', "waiting: %s",
-              n->waiting_for);
+              serving_text(n));
+    check_set(&out[1], "map", n->map_known && serving_text(n)[0] == '\0', "waiting: %s",
+              serving_text(n));
     check_set(&out[2], "groups", n->phase != NODE_FORMING && leaderless == 0,
               "%u groups have no known leader, starting with group %u%s%s", leaderless,
               first, outdated != NULL ? ": " : "", outdated != NULL ? outdated : "");
@@ -316,7 +316,7 @@ static int get_status(struct node *n, struct buf *b)
     tojson_set(&o, "version", tojson_text(KV_VERSION_STRING));
     tojson_set(&o, "phase", tojson_text(phase_text(n->phase)));
     tojson_set(&o, "uptime_ms", tojson_uint(n->now_ms - n->start_ms));
-    tojson_set(&o, "waiting_for", tojson_text(n->waiting_for));
+    tojson_set(&o, "waiting_for", tojson_text(serving_text(n)));
     tojson_set(&o, "epoch", tojson_uint(n->map.epoch));
     tojson_set(&o, "nodes", nodes);
     tojson_set(&o, "meta", status_group(n, NODE_META_GROUP));
@@ -337,7 +337,7 @@ static bool is_in_cluster(const struct node *n, struct buf *b)
         return false;
     }
     if (!n->map_known) {
-        buf_printf(b, "node %u is waiting: %s\n", n->config.id, n->waiting_for);
+        buf_printf(b, "node %u is waiting: %s\n", n->config.id, serving_text(n));
     }
     return n->map_known;
 }

@@ -26,8 +26,9 @@ void banner_state_get(const struct node *n, struct banner_state *out)
     }
     s.nodes = n->map_known ? n->map.nodes_count : 0;
     s.behind = condition_get(n).behind;
-    s.ready = n->phase == NODE_RUNNING && n->map_known && !n->is_displaced &&
-              !n->awaits_rebuild && s.leaderless == 0 && s.behind == 0;
+    s.ready = n->phase == NODE_RUNNING && n->map_known &&
+              !serving_forbids(n, SERVING_CLIENTS) &&
+              !serving_forbids(n, SERVING_GROUPS) && s.leaderless == 0 && s.behind == 0;
     *out = s;
 }
 
@@ -39,8 +40,8 @@ void banner_status(const struct node *n, const struct banner_state *s, char *out
                  "node=%u ready: leads %u of %u groups, hosts %u; cluster=%016llx",
                  n->config.id, s->led, s->groups, s->hosted,
                  (unsigned long long)n->identity.cluster);
-    } else if (n->waiting_for[0] != '\0') {
-        snprintf(out, size, "node=%u waiting: %s", n->config.id, n->waiting_for);
+    } else if (serving_text(n)[0] != '\0') {
+        snprintf(out, size, "node=%u waiting: %s", n->config.id, serving_text(n));
     } else if (s->leaderless > 0) {
         snprintf(
             out, size,

@@ -341,7 +341,7 @@ static void own_fill(struct builder *m, struct diag *f)
                        .level_max = n->config.level_max,
                        .epoch = n->map.epoch,
                        .uptime_ms = n->now_ms - n->start_ms,
-                       .waiting = n->waiting_for,
+                       .waiting = serving_text(n),
                        .bootstraps_alone = standalone_would_bootstrap(&n->config),
                        .refuses_scripts = n->config.disable_scripts,
                        .is_stopping = n->phase == NODE_STOPPING,
@@ -565,14 +565,15 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
     bool with_contacts = with_map && !n->map_known;
     struct diag_node *own;
 
-    with_map = with_map && n->map_known && !n->is_displaced;
-    *out = (struct diag_report){.cluster = bootstrap_cluster_for_clients(n),
-                                .epoch = n->is_displaced ? 0 : n->map.epoch,
-                                .level = n->map.level,
-                                .asked = n->config.id,
-                                .awaits_admission = bootstrap_is_blank(n),
-                                .wall_at_ms = n->env->ops->wall_ms(n->env),
-                                .created_at_ms = created_at_ms(n)};
+    with_map = with_map && n->map_known && !serving_forbids(n, SERVING_CLIENTS);
+    *out = (struct diag_report){
+        .cluster = bootstrap_cluster_for_clients(n),
+        .epoch = serving_forbids(n, SERVING_CLIENTS) ? 0 : n->map.epoch,
+        .level = n->map.level,
+        .asked = n->config.id,
+        .awaits_admission = bootstrap_is_blank(n),
+        .wall_at_ms = n->env->ops->wall_ms(n->env),
+        .created_at_ms = created_at_ms(n)};
     nodes_fill(&m, with_map ? n->map.nodes_count : 0, out);
     if (with_contacts) {
         contacts_fill(&m, out);

@@ -387,7 +387,7 @@ static void write_condition(struct node *n, struct buf *b)
           "Replicas on this node that are damaged and not yet repaired.");
     gauge(b, "rollback_suspected", rollback_detect_is_suspected(n),
           "1 if this node does not vote, because its data may be an older copy.");
-    gauge(b, "waiting", n->waiting_for[0] != '\0',
+    gauge(b, "waiting", serving_text(n)[0] != '\0',
           "1 if this node does not serve, because it is waiting for its cluster.");
     gauge(b, "twins", twins,
           "Nodes for which this node is refusing a second process with the same id.");

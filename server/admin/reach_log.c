@@ -68,7 +68,7 @@ void reach_log_update(struct reach_log *log, struct node *n)
     struct diag_report report;
     struct arena arena;
 
-    if (!n->map_known || n->phase != NODE_RUNNING || n->is_held) {
+    if (!n->map_known || n->phase != NODE_RUNNING || serving_forbids(n, SERVING_RAFT)) {
         return;
     }
     arena_init(&arena, ARENA_BLOCK_BYTES, 0);

@@ -18,7 +18,7 @@ enum {
     BOOTSTRAP_LOG_MS = 10 * 1000, /* Between "waiting" log lines. */
     BOOTSTRAP_NOTE_BYTES = 13,    /* u8 version, u32 replica, u64 epoch. */
     BOOTSTRAP_NOTE_VERSION = 1,
-    BOOTSTRAP_MISSING_BYTES = 150, /* Leaves room for the remedy in waiting_for. */
+    BOOTSTRAP_MISSING_BYTES = 150, /* Leaves room for the remedy. */
 };
 
 static const char note_name[] = "replica";
@@ -165,7 +165,7 @@ int bootstrap_clone(struct store *s, const char *name, uint64_t ticket,
 
 uint64_t bootstrap_cluster_for_clients(const struct node *n)
 {
-    return n->is_displaced ? 0 : n->identity.cluster;
+    return serving_forbids(n, SERVING_CLIENTS) ? 0 : n->identity.cluster;
 }
 
 bool bootstrap_is_ours(const struct node *n, uint64_t cluster)
@@ -427,38 +427,37 @@ bool bootstrap_join(struct node *n, const struct map *map)
 static bool joining_describe(struct node *n)
 {
     const struct bootstrap *f = n->bootstrap;
-    char *text = n->waiting_for;
-    size_t size = sizeof(n->waiting_for);
 
     if (f->replaces && (n->config.join == 0 || f->is_taken)) {
-        snprintf(
-            text, size,
+        serving_reason_describe(
+            n, SERVING_BOOTSTRAP,
             "this data directory is empty, but the cluster knows node %u with a "
             "different one; mount its disk or, if it is lost, run: kvctl node replace "
             "%u%s",
             n->config.id, n->config.id,
             standalone_would_bootstrap(&n->config) ? standalone_remedy : "");
     } else if (f->replaces) {
-        snprintf(
-            text, size,
+        serving_reason_describe(
+            n, SERVING_BOOTSTRAP,
             "the cluster has not admitted node %u yet; if this persists, --join "
             "names a node that was removed or has already joined; on a member, run: "
             "kvctl node add %u",
             n->config.id, n->config.id);
     } else if (n->config.join != 0) {
-        snprintf(
-            text, size,
+        serving_reason_describe(
+            n, SERVING_BOOTSTRAP,
             "to join the cluster: no node in --join has responded; check that they are "
             "running and that --join lists their peer ports");
     } else if (f->refused_by != 0) {
-        snprintf(text, size,
-                 "node %u belongs to a cluster without this node; check "
-                 "--initial-cluster, --groups and --replicas, or join that cluster: on "
-                 "node %u, run: kvctl node add %u",
-                 f->refused_by, f->refused_by, n->config.id);
+        serving_reason_describe(
+            n, SERVING_BOOTSTRAP,
+            "node %u belongs to a cluster without this node; check "
+            "--initial-cluster, --groups and --replicas, or join that cluster: on "
+            "node %u, run: kvctl node add %u",
+            f->refused_by, f->refused_by, n->config.id);
     } else if (f->is_taken) {
-        snprintf(
-            text, size,
+        serving_reason_describe(
+            n, SERVING_BOOTSTRAP,
             "this data directory is empty, but --initial-cluster-state is existing; "
             "mount the disk or start the other nodes; to bootstrap, set it to new");
     } else {
@@ -467,7 +466,7 @@ static bool joining_describe(struct node *n)
     return true;
 }
 
-/* Sets n->waiting_for to the missing nodes and the first known cause. */
+/* Describes the wait by the missing nodes and the first known cause. */
 static void waiting_describe(struct node *n)
 {
     char missing[BOOTSTRAP_MISSING_BYTES] = "";
@@ -500,8 +499,8 @@ static void waiting_describe(struct node *n)
             "If one will never start, list only the others; to rebuild lost data, "
             "see: kvctl help restore";
     }
-    snprintf(n->waiting_for, sizeof n->waiting_for, "to bootstrap the cluster:%s%s %s",
-             missing, missing[0] == '\0' ? "" : ";", trouble);
+    serving_reason_describe(n, SERVING_BOOTSTRAP, "to bootstrap the cluster:%s%s %s",
+                            missing, missing[0] == '\0' ? "" : ";", trouble);
 }
 
 static bool all_nodes_confirmed(const struct node *n)
@@ -587,7 +586,7 @@ void bootstrap_flush(struct node *n)
         f->log_ms = n->now_ms + BOOTSTRAP_LOG_MS;
         if (f->replaces || f->is_taken || (!first && !all_nodes_confirmed(n))) {
             node_log(n, LOG_INFO, "node=%u waiting=\"%s\"", n->config.id,
-                     n->waiting_for);
+                     serving_reason_text(n, SERVING_BOOTSTRAP));
         }
     }
 }
@@ -607,6 +606,7 @@ static void run(struct node *n)
     int rc;
 
     n->phase = NODE_RUNNING;
+    serving_reason_clear(n, SERVING_BOOTSTRAP);
     n->bootstrap->cluster = n->identity.cluster;
     node_log(n, LOG_INFO, "node=%u cluster=%016llx formed=yes nodes=%u", n->config.id,
              (unsigned long long)n->identity.cluster, n->config.nodes_count);
@@ -648,6 +648,7 @@ int bootstrap_start(struct node *n)
     int rc;
 
     if (n->identity.cluster == 0) {
+        serving_reason_set(n, SERVING_BOOTSTRAP);
         waiting_describe(n);
         return 0;
     }

@@ -359,8 +359,8 @@ bool cluster_map_flush(struct node *n)
         peers_map_changed(n);
         groups_notify(n);
     }
-    if (!n->is_displaced && !n->awaits_rebuild) {
-        n->waiting_for[0] = '\0';
+    if (n->map_known) {
+        serving_reason_clear(n, SERVING_MAP);
     }
     router_wake_all(n);
     return true;
@@ -425,7 +425,10 @@ int cluster_map_start(struct node *n)
 
     n->cluster_map->begin_ms = n->now_ms;
     n->map.cluster = n->identity.cluster;
-    snprintf(n->waiting_for, sizeof(n->waiting_for), CLUSTER_MAP_WAITING);
+    serving_reason_set(n, SERVING_MAP);
+    serving_reason_describe(
+        n, SERVING_MAP,
+        "for the first cluster map; a majority of the nodes must be up");
     rc = node_meta_open(n);
     if (rc != 0) {
         return rc;
@@ -446,9 +449,7 @@ int cluster_map_start(struct node *n)
     if (is_replaced(n)) {
         return 0;
     }
-    if (!n->awaits_rebuild) {
-        n->waiting_for[0] = '\0';
-    }
+    serving_reason_clear(n, SERVING_MAP);
     reconcile_map_changed(n);
     replica_gc_map_changed(n);
     return node_groups_open(n, true);

@@ -15,9 +15,6 @@
 
 /* Name of the note that holds a map. A rescue also writes it. */
 #define CLUSTER_MAP_NOTE "map"
-/* node.waiting_for until the node has a map. */
-#define CLUSTER_MAP_WAITING \
-    "for the first cluster map; a majority of the nodes must be up"
 
 /* Also initializes node.map, without groups, from the configuration. Returns 0 or
  * KV_ENOMEM. */

@@ -66,6 +66,7 @@ int generation_new(struct node *n, struct generations **out)
     struct generations *s = kv_mem_zalloc(sizeof *s);
     bool is_suspected = rollback_detect_is_suspected(n);
     struct generation_report *own;
+    bool is_held;
     int rc = 0;
 
     if (s == NULL) {
@@ -74,32 +75,35 @@ int generation_new(struct node *n, struct generations **out)
     own = &s->own;
     buf_init(&s->note, STORE_NOTE_BYTES_MAX);
     rc = generation_store_load(n->store, own);
-    n->is_held = n->identity.cluster != 0 && (own->ticket != 0 || is_suspected);
+    is_held = n->identity.cluster != 0 && (own->ticket != 0 || is_suspected);
     own->node = n->config.id;
     own->incarnation = n->identity.incarnation;
     own->nonce = n->boot_nonce;
     if (rc == 0) {
         declared_set(s, own);
     }
-    if (rc == 0 && n->is_held) {
+    if (rc == 0 && is_held) {
         rc = own_read(n, s);
     }
     if (rc != 0) {
         generation_free(s);
         return rc;
     }
-    if (n->is_held) {
+    if (is_held) {
         /* One undeclared copy must not end the cluster that has grown from it. */
-        n->is_held = own->ticket != 0 || has_other_voters(own);
+        is_held = own->ticket != 0 || has_other_voters(own);
     }
-    if (!n->is_held) {
+    if (is_held) {
+        serving_reason_set(n, SERVING_GENERATION);
+    }
+    if (!is_held) {
         own->state = GENERATION_RUNNING;
     } else if (own->ticket == 0) { /* With a ticket, the note has the state. */
         own->state = GENERATION_COPIED;
     }
     /* A single node has no absent voter, and a rescue has removed them. */
     if (rollback_detect_is_trusted(n) &&
-        (!n->is_held || own->state == GENERATION_RESCUED)) {
+        (!is_held || own->state == GENERATION_RESCUED)) {
         rollback_detect_end(n);
     }
     s->has_news = true;
@@ -131,7 +135,7 @@ void generation_free(struct generations *s)
 
 bool generation_is_in_use(const struct node *n)
 {
-    return n->is_held || n->generations->own.generation.id != 0;
+    return generation_is_held(n) || n->generations->own.generation.id != 0;
 }
 
 /* ---- entering a generation ---- */
@@ -180,14 +184,18 @@ static void next_use(struct node *n)
     kv_mem_free(s->next);
     s->next = NULL;
     buf_close(&s->note);
-    n->is_held = generation_report_is_held(&s->own);
+    if (generation_report_is_held(&s->own)) {
+        serving_reason_set(n, SERVING_GENERATION);
+    } else {
+        serving_reason_clear(n, SERVING_GENERATION);
+    }
     s->log_ms = s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
     /* No link may outlive the comparison that allowed it. */
     peers_cut_all(n);
     if (is_new) {
         rollback_detect_generation_entered(n);
     }
-    if (n->is_held) {
+    if (generation_is_held(n)) {
         return; /* After GENERATION_ADVANCE it waits for a further decision. */
     }
     if (is_founder) { /* A founder has promised nothing in it. */
@@ -198,10 +206,6 @@ static void next_use(struct node *n)
     }
     kv_mem_free(s->map);
     s->map = NULL;
-    if (n->phase != NODE_FORMING && !n->awaits_rebuild) {
-        (void)snprintf(n->waiting_for, sizeof n->waiting_for, "%s",
-                       n->map_known ? "" : CLUSTER_MAP_WAITING);
-    }
     node_log(n, LOG_INFO, "node=%u generation=%016" PRIx64 " text=\"%s\"", n->config.id,
              g->id,
              is_founder ? "the cluster continues from the newest copy of each group"
@@ -211,9 +215,10 @@ static void next_use(struct node *n)
 
 static void full_describe(struct node *n)
 {
-    (void)snprintf(n->waiting_for, sizeof n->waiting_for,
-                   "the disk is too full to store the cluster's generation; free or "
-                   "add space");
+    serving_reason_describe(
+        n, SERVING_GENERATION,
+        "the disk is too full to store the cluster's generation; free or "
+        "add space");
 }
 
 static void note_done(struct node *n, struct disk_job *job)
@@ -304,7 +309,7 @@ static void next_begin(struct node *n, struct generation_decision d,
         next_use(n); /* The note would not change. */
         return;
     }
-    n->is_held = true;
+    serving_reason_set(n, SERVING_GENERATION);
     peers_cut_all(n);
     note_write(n);
 }
@@ -352,6 +357,7 @@ static void waiting_describe(struct node *n, struct generation_decision d,
     struct generation_evidence evidence = {
         {.own = &s->own, .has_waited = has_waited}, generation_store_match, n->store};
     struct generation_view *view = &evidence.view;
+    char advice[SERVING_TEXT_BYTES];
 
     if (n->now_ms < s->advised.until_ms && d.step == s->advised.step &&
         d.node == s->advised.node && has_waited == s->advised.has_waited) {
@@ -364,18 +370,19 @@ static void waiting_describe(struct node *n, struct generation_decision d,
     for (; view->count < s->heard_count; view->count++) {
         view->others[view->count] = s->heard[view->count].report;
     }
-    generation_advice(&evidence, d, peers_blank(n, d.node) != 0, n->waiting_for,
-                      sizeof n->waiting_for);
+    generation_advice(&evidence, d, peers_blank(n, d.node) != 0, advice, sizeof advice);
+    serving_reason_describe(n, SERVING_GENERATION, "%s", advice);
     if (n->now_ms >= s->log_ms) {
         s->log_ms = n->now_ms + GENERATION_LOG_MS;
-        node_log(n, LOG_WARN, "node=%u waiting=\"%s\"", n->config.id, n->waiting_for);
+        node_log(n, LOG_WARN, "node=%u waiting=\"%s\"", n->config.id, advice);
     }
 }
 
 /* Takes a running node out of Raft. It has no links until hold_finish(). */
 static void hold_begin(struct node *n)
 {
-    n->is_held = n->generations->is_stopping = true;
+    serving_reason_set(n, SERVING_GENERATION);
+    n->generations->is_stopping = true;
     peers_cut_all(n);
     floors_notify(n, false);
     node_log(
@@ -407,7 +414,7 @@ static void hold_finish(struct node *n)
 /* Returns true if a trusted node runs, and a suspected replica has no leader. */
 static bool lacks_leader(const struct node *n)
 {
-    if (n->is_held || !rollback_detect_is_trusted(n)) {
+    if (generation_is_held(n) || !rollback_detect_is_trusted(n)) {
         return false;
     }
     for (group_id id = 0; id < n->groups_end; id++) {
@@ -485,7 +492,8 @@ static struct generation_view view_update(struct node *n)
     own->reached = 0;
     for (uint32_t i = 0; i < own->members_count; i++) {
         if (generation_report_find(&view, own->members[i]) != NULL ||
-            (!n->is_held && peers_is_up(n, (uint32_t)own->members[i].node))) {
+            (!generation_is_held(n) &&
+             peers_is_up(n, (uint32_t)own->members[i].node))) {
             own->reached |= (uint64_t)1 << i;
         }
     }
@@ -556,7 +564,8 @@ static bool own_refresh(struct node *n)
     struct generation_report *own = &n->generations->own;
 
     n->generations->has_news = true;
-    if (!n->map_known || n->awaits_rebuild) { /* Its groups are not open. */
+    if (!n->map_known ||
+        serving_forbids(n, SERVING_GROUPS)) { /* Its groups are not open. */
         struct map *map = kv_mem_zalloc(sizeof *map);
         int rc;
 
@@ -611,7 +620,7 @@ static bool is_admitted(const struct node *n, const struct generation_report *by
 {
     const struct generation *g = &by->generation;
     uint64_t own_id = n->generations->own.generation.id;
-    bool has_rejoined = g->starts_count > 0 && !n->is_held &&
+    bool has_rejoined = g->starts_count > 0 && !generation_is_held(n) &&
                         old_map_predates_generations(&n->map) &&
                         n->map.epoch >= epoch_min_of(g) && n->map.epoch <= by->epoch &&
                         n->generations->own.shape == by->shape;
@@ -637,7 +646,7 @@ static void report_hear(struct node *n, struct generation_report *report, bool i
         }
     }
     if (s->heard_count == KV_NODES_MAX ||
-        !(has_say || (n->is_held && report->logs_count > 0))) {
+        !(has_say || (generation_is_held(n) && report->logs_count > 0))) {
         kv_mem_free(report);
         return;
     }
@@ -668,7 +677,7 @@ bool generation_take(struct node *n, struct generation_report *report, bool is_d
     for (uint32_t i = s->heard_count; i-- > 0;) {
         if (s->heard[i].report->node == report->node &&
             s->heard[i].report->incarnation == report->incarnation &&
-            (n->is_held || is_dialed || may_link)) {
+            (generation_is_held(n) || is_dialed || may_link)) {
             is_known = s->heard[i].report->nonce == report->nonce;
             heard_remove(s, i);
         }
@@ -679,9 +688,9 @@ bool generation_take(struct node *n, struct generation_report *report, bool is_d
             (struct generation_decision){.step = GENERATION_ADVANCE, .report = report},
             NULL);
     } else if (s->next == NULL) {
-        bool must_hear = n->is_held;
+        bool must_hear = generation_is_held(n);
 
-        if (!n->is_held && is_dialed && !may_link) {
+        if (!generation_is_held(n) && is_dialed && !may_link) {
             must_hear = own_refresh(n);
         }
         if (must_hear) {
@@ -698,7 +707,8 @@ void generation_tick(struct node *n)
     struct generations *s = n->generations;
 
     /* This needs no deadline, because a group without a leader has its own timer. */
-    if (!n->is_held && s->own.generation.starts_count > 0 && n->now_ms >= s->log_ms) {
+    if (!generation_is_held(n) && s->own.generation.starts_count > 0 &&
+        n->now_ms >= s->log_ms) {
         s->log_ms = n->now_ms + GENERATION_LOG_MS;
         generation_awaited_log(n);
     }
@@ -707,7 +717,8 @@ void generation_tick(struct node *n)
     }
     s->poll_ms = n->now_ms + GENERATION_POLL_MS;
     for (uint32_t i = s->heard_count; i-- > 0;) {
-        if (n->is_held && peers_is_up(n, (uint32_t)s->heard[i].report->node)) {
+        if (generation_is_held(n) &&
+            peers_is_up(n, (uint32_t)s->heard[i].report->node)) {
             s->heard[i].until_ms = n->now_ms + GENERATION_REPORT_MS;
         } else if (n->now_ms >= s->heard[i].until_ms) {
             heard_remove(s, i);
@@ -719,17 +730,17 @@ void generation_tick(struct node *n)
     } else if (s->is_stopping) {
         hold_finish(n);
     } else if (s->next == NULL && n->phase == NODE_RUNNING) {
-        bool must_decide = n->is_held;
+        bool must_decide = generation_is_held(n);
 
         /* A running node decides without a new report only if it is trusted. */
-        if (!n->is_held && rollback_detect_is_trusted(n) && n->map_known) {
+        if (!generation_is_held(n) && rollback_detect_is_trusted(n) && n->map_known) {
             must_decide = own_refresh(n);
         }
         if (must_decide) {
             decide(n);
         }
     }
-    if (!n->is_held) {
+    if (!generation_is_held(n)) {
         generation_conflicts_discard(n);
     } else if (s->must_report && s->next == NULL && !s->is_stopping) {
         s->must_report = false;
@@ -741,5 +752,5 @@ uint64_t generation_deadline_ms(const struct node *n)
 {
     const struct generations *s = n->generations;
 
-    return n->is_held || s->heard_count > 0 ? s->poll_ms : UINT64_MAX;
+    return generation_is_held(n) || s->heard_count > 0 ? s->poll_ms : UINT64_MAX;
 }

@@ -11,10 +11,17 @@
 #include "rpc/peer/peer_generation.h"
 #include "server/node.h"
 
-/* Loads the generation and sets node.is_held. Call it after rollback_detect_new(), and
- * before opening any group. Returns 0 or an error of generation_store_load(). */
+/* Loads the generation, and sets SERVING_GENERATION if the node is held. Call it after
+ * rollback_detect_new(), and before opening any group. Returns 0 or an error of
+ * generation_store_load(). */
 KV_MUST_CHECK int generation_new(struct node *n, struct generations **out);
 void generation_free(struct generations *s);
+
+/* Returns true while the node takes no part in Raft because it awaits a generation. */
+static inline bool generation_is_held(const struct node *n)
+{
+    return serving_waits_for(n, SERVING_GENERATION);
+}
 
 /* Returns true unless this node runs the generation of the bootstrap. */
 bool generation_is_in_use(const struct node *n);

@@ -19,7 +19,7 @@ struct generations {
     } heard[KV_NODES_MAX];
     uint32_t heard_count;
     uint64_t poll_ms, log_ms;
-    struct generation_advised { /* The wait that node.waiting_for describes. */
+    struct generation_advised { /* The wait that was last described. */
         uint64_t until_ms;
         enum generation_step step;
         uint32_t node;

@@ -186,7 +186,7 @@ struct raft_floor generation_floor(const struct node *n, group_id group)
     enum declared_state state = declared_state(n, group);
     const struct generation *g = &n->generations->own.generation;
 
-    if (n->is_held) {
+    if (generation_is_held(n)) {
         return (struct raft_floor){.last = {UINT64_MAX, UINT64_MAX}};
     }
     if (group >= g->starts_count) {
@@ -208,7 +208,8 @@ uint32_t generation_awaited_node(const struct node *n, group_id group)
     const struct generation *g = &n->generations->own.generation;
     struct raft_status status;
 
-    if (n->is_held || group >= g->starts_count || node_group(n, group) == NULL) {
+    if (generation_is_held(n) || group >= g->starts_count ||
+        node_group(n, group) == NULL) {
         return 0;
     }
     group_raft_status(node_group(n, group), &status);

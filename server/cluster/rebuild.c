@@ -226,7 +226,7 @@ static bool is_map_sent(struct node *n)
 /* Also begins to store what is missing. */
 static bool orientation_ensure(struct node *n, const struct store_rebuild *store)
 {
-    if (n->is_held) {
+    if (serving_waits_for(n, SERVING_GENERATION)) {
         return false;
     }
     if (!store->is_provisional) {
@@ -249,13 +249,17 @@ static bool orientation_ensure(struct node *n, const struct store_rebuild *store
 
 /* ---- steps ---- */
 
+static const char asking_text[] =
+    "its state is damaged, and it is asking the other nodes for their copies";
+
 void rebuild_init(struct node *n)
 {
     const struct store_rebuild store = store_rebuild_get(n->store);
 
-    n->awaits_rebuild = store.is_provisional;
     n->rebuild->is_active = store.is_provisional || store.damaged_files > 0;
     if (store.is_provisional) {
+        serving_reason_set(n, SERVING_REBUILD);
+        serving_reason_describe(n, SERVING_REBUILD, "%s", asking_text);
         node_log(n, LOG_WARN,
                  "node=%u state=damaged notes=%s text=\"this node keeps its log and "
                  "votes, and rebuilds its state once the other replicas are reached\"",
@@ -268,24 +272,24 @@ static void waiting_describe(struct node *n, uint32_t missing, group_id first)
     struct rebuild *r = n->rebuild;
     char name[16];
 
-    if (n->is_held) {
+    if (serving_waits_for(n, SERVING_GENERATION)) {
         return; /* generation.c says why. */
     }
     if (rebuild_lacks_space(n)) {
-        (void)snprintf(n->waiting_for, sizeof n->waiting_for,
-                       "its state is damaged, and the disk is too full to rebuild it; "
-                       "free or add space");
+        serving_reason_describe(
+            n, SERVING_REBUILD,
+            "its state is damaged, and the disk is too full to rebuild it; "
+            "free or add space");
     } else if (n->hooks->rebuild_report(n) == NULL) {
-        (void)snprintf(n->waiting_for, sizeof n->waiting_for,
-                       "its state is damaged, and it is asking the other nodes for "
-                       "their copies");
+        serving_reason_describe(n, SERVING_REBUILD, "%s", asking_text);
     } else if (missing == 0) {
-        (void)snprintf(n->waiting_for, sizeof n->waiting_for,
-                       "its state is damaged, and it needs the cluster map to rebuild "
-                       "it; start the other nodes");
+        serving_reason_describe(
+            n, SERVING_REBUILD,
+            "its state is damaged, and it needs the cluster map to rebuild "
+            "it; start the other nodes");
     } else {
-        (void)snprintf(
-            n->waiting_for, sizeof n->waiting_for,
+        serving_reason_describe(
+            n, SERVING_REBUILD,
             "its state is damaged, and no reachable node has a usable copy of group "
             "%s%s; start the other nodes, and check the network. If it reaches all of "
             "them, their copies are damaged too, or older than this node's log: try "
@@ -296,7 +300,8 @@ static void waiting_describe(struct node *n, uint32_t missing, group_id first)
     /* The first reports take a moment, which is not worth a warning. */
     if (n->now_ms >= KV_MAX(r->log_ms, n->start_ms + REBUILD_LOG_MS)) {
         r->log_ms = n->now_ms + REBUILD_LOG_MS;
-        node_log(n, LOG_WARN, "node=%u waiting=\"%s\"", n->config.id, n->waiting_for);
+        node_log(n, LOG_WARN, "node=%u waiting=\"%s\"", n->config.id,
+                 serving_reason_text(n, SERVING_REBUILD));
     }
 }
 
@@ -363,7 +368,7 @@ static void groups_start(struct node *n)
 {
     int rc = 0;
 
-    n->awaits_rebuild = false;
+    serving_reason_clear(n, SERVING_REBUILD);
     node_log(
         n, LOG_WARN,
         "node=%u state=set_aside text=\"the damaged file is kept until every group "

@@ -22,7 +22,7 @@ enum rebuild_start rebuild_start_check(struct store *s, uint64_t wall_ms,
  * another replica could repair, and there is none. */
 bool rebuild_lacks_replica(const char *dir, const struct verify_report *report);
 
-/* Sets node.awaits_rebuild. Call it before opening any group. */
+/* Sets SERVING_REBUILD if the state is provisional. Call it before opening a group. */
 void rebuild_init(struct node *n);
 /* Completes DISK_SET_ASIDE and DISK_REBUILT, and observes the jobs of snapshots. */
 void rebuild_on_job(struct node *n, const struct disk_job *job);

@@ -515,7 +515,8 @@ void rollback_detect_tick(struct node *n)
 {
     struct rollback_detect *f = n->rollback_detect;
     /* Only open replicas can tell that they have caught up. */
-    bool has_groups = n->map_known && !n->is_held && !n->awaits_rebuild;
+    bool has_groups = n->map_known && !serving_waits_for(n, SERVING_GENERATION) &&
+                      !serving_forbids(n, SERVING_GROUPS);
 
     rollback_detect_review(n);
     if (f->is_suspected && has_groups) {

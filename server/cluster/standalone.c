@@ -131,18 +131,19 @@ void standalone_dialed(struct node *n, const struct peer_head *hello)
 /* The advice includes the setting, because the members may again dial too late. */
 static void displace(struct node *n)
 {
-    (void)snprintf(n->waiting_for, sizeof n->waiting_for,
-                   "node %u of another cluster expects its node %u here; to rejoin, "
-                   "start with an empty --data-dir and --initial-cluster-state "
-                   "existing, then: kvctl node replace %u. To stay separate, stop kvd "
-                   "and run: kvd --data-dir DIR --standalone",
-                   n->standalone->claimant, n->config.id, n->config.id);
-    if (n->is_displaced) {
+    serving_reason_describe(
+        n, SERVING_DISPLACED,
+        "node %u of another cluster expects its node %u here; to rejoin, "
+        "start with an empty --data-dir and --initial-cluster-state "
+        "existing, then: kvctl node replace %u. To stay separate, stop kvd "
+        "and run: kvd --data-dir DIR --standalone",
+        n->standalone->claimant, n->config.id, n->config.id);
+    if (serving_waits_for(n, SERVING_DISPLACED)) {
         return;
     }
-    n->is_displaced = true;
+    serving_reason_set(n, SERVING_DISPLACED);
     node_log(n, LOG_ERROR, "node=%u serving=no data=kept why=\"%s\"", n->config.id,
-             n->waiting_for);
+             serving_reason_text(n, SERVING_DISPLACED));
     /* Watches and requests that wait for a lock would otherwise stay here. */
     conns_finish_all(n);
 }
@@ -166,10 +167,7 @@ bool standalone_flush(struct node *n)
     }
     if (verdict == STANDALONE_IGNORE) {
         /* A restore or an added node may have been in the log before the claim. */
-        if (n->is_displaced) {
-            n->is_displaced = false;
-            n->waiting_for[0] = '\0';
-        }
+        serving_reason_clear(n, SERVING_DISPLACED);
         s->claimant = 0;
         s->is_note_due = false;
         return false;

@@ -71,11 +71,12 @@ bool report_defers_hello(struct node *n, struct link *l, const struct peer_head 
         return true;
     }
     /* A blank node that the map does not admit gets the usual refusal and advice. */
-    if (n->is_held && bootstrap_met(n, h->from, h->incarnation) != BOOTSTRAP_KNOWN) {
+    if (generation_is_held(n) &&
+        bootstrap_met(n, h->from, h->incarnation) != BOOTSTRAP_KNOWN) {
         blank_report_take(n, h);
         return false;
     }
-    if (n->is_held) {
+    if (generation_is_held(n)) {
         if (hello->level_max >= n->map.level) {
             blank_report_take(n, h);
         }
@@ -88,8 +89,9 @@ bool report_defers_hello(struct node *n, struct link *l, const struct peer_head 
 
 bool report_distrusts(const struct node *n, const struct link *l)
 {
-    return n->is_held || (generation_is_in_use(n) && n->identity.cluster != 0 &&
-                          !l->is_compared && l->state != LINK_UP);
+    return generation_is_held(n) ||
+           (generation_is_in_use(n) && n->identity.cluster != 0 && !l->is_compared &&
+            l->state != LINK_UP);
 }
 
 bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
@@ -117,7 +119,7 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
     if (is_asked) {
         report_send(n, l, f->head.from, 0);
     }
-    are_running = !n->is_held && report->state == GENERATION_RUNNING;
+    are_running = !generation_is_held(n) && report->state == GENERATION_RUNNING;
     l->is_compared = generation_take(n, report, l->dialed);
     /* The decision that the report has caused may have halted the node, or cut all of
      * its links. */

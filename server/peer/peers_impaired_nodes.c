@@ -165,7 +165,7 @@ void impaired_look(struct node *n)
     bool is_any;
 
     /* A test needs a map at both ends, because the answer to its HELLO is one. */
-    if (n->phase != NODE_RUNNING || n->is_held || !n->map_known) {
+    if (n->phase != NODE_RUNNING || serving_forbids(n, SERVING_RAFT) || !n->map_known) {
         return;
     }
     is_any = knows_impaired_links(n);

@@ -343,7 +343,7 @@ void peers_link_closed(struct node *n, uint64_t link, bool refused)
 
 static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f)
 {
-    if (n->is_held && f->head.kind != PEER_FORWARD &&
+    if (serving_waits_for(n, SERVING_GENERATION) && f->head.kind != PEER_FORWARD &&
         f->head.kind != PEER_FORWARD_REPLY && f->head.kind != PEER_READ_INDEX) {
         return 0;
     }

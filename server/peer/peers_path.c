@@ -38,7 +38,8 @@ enum {
 bool paths_are_enabled(const struct node *n)
 {
     return !n->config.disable_indirect_links && n->env->ops->link_join != NULL &&
-           n->phase == NODE_RUNNING && !n->is_held && cluster_map_epoch(n) != 0;
+           n->phase == NODE_RUNNING && !serving_forbids(n, SERVING_RAFT) &&
+           cluster_map_epoch(n) != 0;
 }
 
 bool path_is_direct(const struct peer *p)

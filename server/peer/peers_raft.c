@@ -213,7 +213,7 @@ int raft_take(struct node *n, struct peer *p, struct kv_bytes body)
     uint32_t count, i;
     int rc;
 
-    if (n->phase == NODE_FORMING || n->is_held) {
+    if (serving_forbids(n, SERVING_RAFT)) {
         return 0; /* Nothing is voted for or acked before the cluster is formed. */
     }
     rc = peer_raft_decode(&ps->decoder, body, &ps->arena, &msgs, &count);

@@ -39,7 +39,7 @@ bool fanout_refuses(const struct node *n, struct request *req)
 
     if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
-                    node_waiting_brief(n), n->waiting_for);
+                    serving_brief_bytes(n), serving_text(n));
         return true;
     }
     if (!req->rpc.options.fail_fast) {

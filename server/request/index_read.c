@@ -357,7 +357,8 @@ void index_reads_on_link_lost(struct node *n, uint32_t node)
 void index_reads_answer(struct node *n, const struct peer_read_index *ask,
                         struct peer_read_index_reply *out)
 {
-    bool is_serving = n->phase == NODE_RUNNING && !n->is_held && n->map_known;
+    bool is_serving =
+        n->phase == NODE_RUNNING && !serving_forbids(n, SERVING_RAFT) && n->map_known;
 
     out->id = ask->id;
     out->count = ask->count;

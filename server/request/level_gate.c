@@ -10,7 +10,7 @@ bool level_gate_lacks_map(const struct node *n, struct request *req)
         return false;
     }
     reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
-                node_waiting_brief(n), n->waiting_for);
+                serving_brief_bytes(n), serving_text(n));
     return true;
 }
 

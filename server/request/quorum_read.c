@@ -543,7 +543,7 @@ void quorum_submit(struct node *n, struct request *req)
     mg = n->map_known ? map_group_find(&n->map, (uint16_t)req->group) : NULL;
     if (mg == NULL) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
-                    node_waiting_brief(n), n->waiting_for);
+                    serving_brief_bytes(n), serving_text(n));
         return;
     }
     if (qs->held_bytes < QUORUM_HELD_BYTES_MAX && reply_has_room(req) &&

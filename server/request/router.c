@@ -209,7 +209,7 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
         answer_may_be_held(req);
     } else if (list == ROUTER_NO_GROUP) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
-                    node_waiting_brief(n), n->waiting_for);
+                    serving_brief_bytes(n), serving_text(n));
     } else if (rpc_method_changes_map(req->rpc.method) &&
                change_lacks_quorum(n, &view)) {
         reply_error(req, view.code, "%s", view.text);

@@ -53,7 +53,7 @@ static void message_read(const struct disaster *d, const char *text,
         const struct node *n = d->net->nodes[i].node;
 
         running |= (uint32_t)(n != NULL && n->identity.cluster != 0) << i;
-        held |= (uint32_t)(n != NULL && n->is_held) << i;
+        held |= (uint32_t)(n != NULL && serving_waits_for(n, SERVING_GENERATION)) << i;
         suspected |= (uint32_t)(n != NULL && rollback_detect_is_suspected(n)) << i;
     }
     io->names_rescue |= strstr(text, "help rescue") != NULL ||
@@ -128,8 +128,9 @@ void disaster_advice_read(struct disaster *d, struct disaster_advice *out)
 
     *out = (struct disaster_advice){0};
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
-        if (net->nodes[id].up && net->nodes[id].node->is_held) {
-            message_read(d, net->nodes[id].node->waiting_for, out);
+        if (net->nodes[id].up &&
+            serving_waits_for(net->nodes[id].node, SERVING_GENERATION)) {
+            message_read(d, serving_text(net->nodes[id].node), out);
         }
     }
     for (uint32_t pass = 0; pass < 2 && out->commands == 0; pass++) {

@@ -120,7 +120,7 @@ void assert_serves(const char *nodes, const char *value)
 
         assert_int_equal(net->nodes[id].up, strchr(nodes, (int)('0' + id)) != NULL);
         if (net->nodes[id].up) {
-            assert_string_equal(n->waiting_for, "");
+            assert_string_equal(serving_text(n), "");
             assert_false(rollback_detect_is_suspected(n));
         }
     }
@@ -131,8 +131,8 @@ void assert_serves(const char *nodes, const char *value)
 void assert_waits(uint32_t id, const char *words)
 {
     net_run_ms(net, 10000);
-    if (strstr(net->nodes[id].node->waiting_for, words) == NULL) {
-        fail_msg("node %u: \"%s\"", id, net->nodes[id].node->waiting_for);
+    if (strstr(serving_text(net->nodes[id].node), words) == NULL) {
+        fail_msg("node %u: \"%s\"", id, serving_text(net->nodes[id].node));
     }
     assert_int_equal(net_put(net, id, "key", "value"), KV_ENOLEADER);
 }

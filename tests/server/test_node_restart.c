@@ -15,7 +15,7 @@ static void a_member_starts_with_its_stored_map(void **state)
     fx.map.nodes[1].http_port = 906;
     store_identity(true);
     assert_int_equal(start_node(), 0);
-    trace("waits: %s\n", self->waiting_for);
+    trace("waits: %s\n", serving_text(self));
     for (const struct map_node *m = self->map.nodes; m < self->map.nodes + 3; m++) {
         trace("%s:%u,%u,%u\n", m->host, m->client_port, m->peer_port, m->http_port);
     }

@@ -129,7 +129,8 @@ void faults_copy(struct sim *s, uint32_t node)
 
 static bool is_held(const struct sim *s, uint32_t id)
 {
-    return s->nodes[id].node != NULL && s->nodes[id].node->is_held;
+    return s->nodes[id].node != NULL &&
+           serving_waits_for(s->nodes[id].node, SERVING_GENERATION);
 }
 
 /* Returns true if a copy is from before a group or a change of its voters, or waits for
@@ -155,7 +156,8 @@ static bool trust_is_advised(const struct sim *s)
         if (n == NULL) {
             return false;
         }
-        is_reported |= n->is_held && is_harmless_advice(n->waiting_for);
+        is_reported |= serving_waits_for(n, SERVING_GENERATION) &&
+                       is_harmless_advice(serving_text(n));
     }
     return is_reported;
 }
@@ -206,7 +208,8 @@ static bool all_have_entered(const struct sim *s)
     for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
         const struct sim_node *n = &s->nodes[id];
 
-        if (!n->is_lost && (n->node == NULL || n->node->is_held)) {
+        if (!n->is_lost &&
+            (n->node == NULL || serving_waits_for(n->node, SERVING_GENERATION))) {
             return false;
         }
     }

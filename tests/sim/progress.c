@@ -121,7 +121,7 @@ static void core_find(const struct sim *s, bool *out_core)
     for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
         out_core[id] = delivers && is_healthy(s, id) && disks_is_member(s, id) &&
                        s->now_us >= s->nodes[id].renews_us &&
-                       !s->nodes[id].node->is_held &&
+                       !serving_waits_for(s->nodes[id].node, SERVING_GENERATION) &&
                        !rollback_detect_is_suspected(s->nodes[id].node);
     }
     for (uint32_t id; (id = least_connected(s, out_core)) != 0;) {

@@ -544,7 +544,8 @@ bool rescue_excuse_halt(struct sim *s, uint32_t node)
 static bool none_is_held(struct sim *s)
 {
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
-        if (s->nodes[i].node != NULL && s->nodes[i].node->is_held) {
+        if (s->nodes[i].node != NULL &&
+            serving_waits_for(s->nodes[i].node, SERVING_GENERATION)) {
             snprintf(s->rescue->why, sizeof s->rescue->why, "node %u is held", i);
             return false;
         }

@@ -111,7 +111,8 @@ static bool groups_serve(struct sim *s)
         uint32_t leader = operator_leader(s, group);
 
         if (!shards_is_retired(s, group) &&
-            (leader == 0 || s->nodes[leader].node->is_held)) {
+            (leader == 0 ||
+             serving_waits_for(s->nodes[leader].node, SERVING_GENERATION))) {
             return false;
         }
     }

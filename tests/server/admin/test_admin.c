@@ -63,7 +63,7 @@ static void a_forming_node_lives_but_is_not_ready(void **state)
              "[+]catchup ok\n"
              "[+]network ok\n"
              "readyz check failed\n",
-             net->nodes[1].node->waiting_for, net->nodes[1].node->waiting_for);
+             serving_text(net->nodes[1].node), serving_text(net->nodes[1].node));
     assert_string_equal(body, want);
     assert_non_null(strstr(body, "waiting: to bootstrap the cluster: node 2"));
     assert_int_equal(get(net, "/readyz", NULL), 503);

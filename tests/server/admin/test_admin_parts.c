@@ -115,7 +115,8 @@ static void each_readiness_check_fails_independently(void **state)
     fails_with(503, "running failed: the node is stopping\n");
     n->phase = NODE_RUNNING;
     n->map_known = false;
-    snprintf(n->waiting_for, sizeof n->waiting_for, "for a map");
+    serving_reason_set(n, SERVING_MAP);
+    serving_reason_describe(n, SERVING_MAP, "for a map");
     fails_with(503, "map failed: waiting: for a map\n");
 }
 
@@ -252,7 +253,8 @@ static void the_status_has_each_field(void **state)
 {
     (void)state;
     n->phase = NODE_STOPPING;
-    snprintf(n->waiting_for, sizeof n->waiting_for, "\x1f ~\x7f");
+    serving_reason_set(n, SERVING_MAP);
+    serving_reason_describe(n, SERVING_MAP, "\x1f ~\x7f");
     (void)get("/v1/status", NULL, 200);
     assert_string_equal(
         unquoted(),
@@ -293,7 +295,8 @@ static void slots_and_the_cluster_are_shown_by_a_node_that_is_in_it(void **state
     parts.gathered_age_ms++;
     assert_string_equal(get("/v1/cluster", NULL, ADMIN_LATER), "");
     n->map_known = false;
-    snprintf(n->waiting_for, sizeof n->waiting_for, "for a map");
+    serving_reason_set(n, SERVING_MAP);
+    serving_reason_describe(n, SERVING_MAP, "for a map");
     assert_string_equal(get("/v1/slot", "n=0", 503), "node 5 is waiting: for a map\n");
     n->map_known = true;
     for (n->phase = NODE_STOPPING; n->phase <= NODE_HALTED; n->phase++) {

@@ -76,7 +76,8 @@ static int setup(void **state)
 static void a_forming_node_says_what_it_waits_for(void **state)
 {
     (void)state;
-    snprintf(node.waiting_for, sizeof node.waiting_for, "node 2; start kvd --id 2");
+    serving_reason_set(&node, SERVING_BOOTSTRAP);
+    serving_reason_describe(&node, SERVING_BOOTSTRAP, "node 2; start kvd --id 2");
     banner_start(&config, &node, text, sizeof text);
     assert_string_equal(text, "kvd " KV_VERSION_STRING "\n"
                               "  node      1 of 3\n"

@@ -34,12 +34,12 @@ static void waits_for_every_initial_node(void **state)
     assert_int_equal(net->nodes[1].node->phase, NODE_FORMING);
     assert_int_equal(net->nodes[3].node->phase, NODE_FORMING);
     assert_null(node_group(net->nodes[1].node, NODE_META_GROUP));
-    assert_non_null(strstr(net->nodes[1].node->waiting_for, "node 2 (node2:2002)"));
-    assert_null(strstr(net->nodes[1].node->waiting_for, "node 3"));
+    assert_non_null(strstr(serving_text(net->nodes[1].node), "node 2 (node2:2002)"));
+    assert_null(strstr(serving_text(net->nodes[1].node), "node 3"));
 
     assert_int_equal(net_start(net, 2), 0);
     assert_true(net_run_until(net, net_is_ready, NULL, 5000));
-    assert_string_equal(net->nodes[1].node->waiting_for, "");
+    assert_string_equal(serving_text(net->nodes[1].node), "");
     net_free(net);
 }
 
@@ -81,7 +81,7 @@ static void a_node_that_lost_its_directory_waits(void **state)
     net_run_ms(net, 3000);
 
     assert_int_equal(net->nodes[2].node->phase, NODE_FORMING);
-    assert_non_null(strstr(net->nodes[2].node->waiting_for, "kvctl node replace 2"));
+    assert_non_null(strstr(serving_text(net->nodes[2].node), "kvctl node replace 2"));
     assert_int_equal(net_get(net, 3, "a", &found, value), 0);
     assert_string_equal(value, "1");
     net_free(net);
@@ -131,7 +131,7 @@ static void nodes_of_another_configuration_never_join(void **state)
 
     assert_int_equal(net->nodes[1].node->phase, NODE_FORMING);
     assert_int_equal(net->nodes[3].node->phase, NODE_FORMING);
-    assert_non_null(strstr(net->nodes[3].node->waiting_for, "the clusters differ"));
+    assert_non_null(strstr(serving_text(net->nodes[3].node), "the clusters differ"));
     assert_string_not_equal(peers_trouble(net->nodes[1].node, 3), "");
     /* Said once by each side of each pair, not at each try. */
     warned = net_lines(net, "why=\"the clusters differ");

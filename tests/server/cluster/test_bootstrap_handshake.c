@@ -4,7 +4,7 @@
 
 static void trace_waiting(void)
 {
-    trace("waits: %s\n", self->waiting_for);
+    trace("waits: %s\n", serving_text(self));
 }
 
 /* Starts with an empty data directory and a long dial timeout. */

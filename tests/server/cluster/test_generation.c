@@ -199,9 +199,9 @@ static void a_crash_during_a_call_loses_neither_a_write_nor_the_jump(void **stat
         restore("1", false);
         trust("1");
         start("1");
-        while (!net->nodes[2].node->is_held) {
+        while (!serving_waits_for(net->nodes[2].node, SERVING_GENERATION)) {
             net_run_ms(net, 10);
-            assert_null(strstr(net->nodes[1].node->waiting_for, "--restored"));
+            assert_null(strstr(serving_text(net->nodes[1].node), "--restored"));
             assert_true(net->nodes[1].node->now_ms <
                         net->nodes[1].node->start_ms + 20000);
         }
@@ -340,9 +340,11 @@ static void an_old_map_with_the_raised_epoch_proves_a_rejoin(void **state)
             net->nodes[id].node->map.epoch += RESCUE_STEP;
         }
         net_run_ms(net, 3000);
-        assert_int_equal(net->nodes[2].up && !net->nodes[2].node->is_held &&
-                             generation_is_in_use(net->nodes[2].node),
-                         rows[i].enters);
+        assert_int_equal(
+            net->nodes[2].up &&
+                !serving_waits_for(net->nodes[2].node, SERVING_GENERATION) &&
+                generation_is_in_use(net->nodes[2].node),
+            rows[i].enters);
         cluster_free();
     }
 }
@@ -429,7 +431,7 @@ static void a_restored_reader_needs_only_one_voter(void **state)
     net_cut(net, 4, 3, true);
     start("4");
     net_run_ms(net, 3000);
-    assert_false(net->nodes[4].node->is_held);
+    assert_false(serving_waits_for(net->nodes[4].node, SERVING_GENERATION));
     net_isolate(net, 4, false);
     assert_serves("1234", "again");
     cluster_free();
@@ -438,7 +440,7 @@ static void a_restored_reader_needs_only_one_voter(void **state)
 static bool first_has_founded(struct net *at, void *ctx)
 {
     (void)ctx;
-    return !at->nodes[1].node->is_held;
+    return !serving_waits_for(at->nodes[1].node, SERVING_GENERATION);
 }
 
 static void a_learner_with_the_newest_copy_may_restart(void **state)

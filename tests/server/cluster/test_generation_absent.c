@@ -161,7 +161,7 @@ static bool a_held_node_leads(struct net *of, void *ctx)
     for (uint32_t id = 1; id <= of->nodes_count; id++) {
         const struct node *n = of->nodes[id].node;
 
-        if (!of->nodes[id].up || !n->is_held) {
+        if (!of->nodes[id].up || !serving_waits_for(n, SERVING_GENERATION)) {
             continue;
         }
         for (group_id group = 0; group < n->groups_end; group++) {
@@ -208,7 +208,7 @@ static void one_group_without_an_intact_majority_begins_a_generation(void **stat
 static bool node_2_is_held(struct net *of, void *ctx)
 {
     (void)ctx;
-    return of->nodes[2].node->is_held;
+    return serving_waits_for(of->nodes[2].node, SERVING_GENERATION);
 }
 
 static struct raft_pos log_end(uint32_t id, group_id group)
@@ -412,7 +412,7 @@ static void copies_from_before_a_group_wait_for_trust_and_say_so(void **state)
     start("12");
     assert_waits(1, "a copy predates a group or a change of its voters");
     assert_waits(2, "stop each waiting node, run kvd --trusted");
-    assert_null(strstr(net->nodes[1].node->waiting_for, "start all nodes"));
+    assert_null(strstr(serving_text(net->nodes[1].node), "start all nodes"));
     trust("12");
     start("12");
     net_run_ms(net, 20000);

@@ -96,7 +96,8 @@ static bool groups_serve(struct net *net, const struct recovery *r)
     for (uint32_t group = 0; group <= r->d.plan->shape->groups; group++) {
         uint32_t leader = net_leader(net, group);
 
-        if (leader == 0 || net->nodes[leader].node->is_held) {
+        if (leader == 0 ||
+            serving_waits_for(net->nodes[leader].node, SERVING_GENERATION)) {
             return false;
         }
     }
@@ -108,7 +109,8 @@ static bool none_waits(struct net *net, void *ctx)
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
         const struct node *n = net->nodes[id].node;
 
-        if (n != NULL && (n->is_held || rollback_detect_is_suspected(n))) {
+        if (n != NULL && (serving_waits_for(n, SERVING_GENERATION) ||
+                          rollback_detect_is_suspected(n))) {
             return false;
         }
         for (group_id group = 0; n != NULL && group < n->groups_end; group++) {

@@ -901,7 +901,7 @@ static void a_stale_map_does_not_override_a_peers_new_address(void **state)
 
 static bool is_told_no(struct net *net, void *ctx)
 {
-    return strstr(node_of(net, *(uint32_t *)ctx)->waiting_for, "has not admitted") !=
+    return strstr(serving_text(node_of(net, *(uint32_t *)ctx)), "has not admitted") !=
            NULL;
 }
 
@@ -912,7 +912,7 @@ static void a_node_that_was_not_added_is_refused(void **state)
 
     (void)state;
     join(net, id, 0, 2);
-    assert_non_null(strstr(node_of(net, id)->waiting_for, "no node in --join"));
+    assert_non_null(strstr(serving_text(node_of(net, id)), "no node in --join"));
     assert_true(net_run_until(net, is_told_no, &id, WAIT_MS));
     assert_int_equal(node_of(net, id)->phase, NODE_FORMING);
     net_free(net);

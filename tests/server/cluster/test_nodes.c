@@ -761,7 +761,7 @@ static void ignored_settings_are_reported(void **state)
     net->nodes[2].config.nodes_count = 3;
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 1000);
-    assert_non_null(strstr(net->nodes[2].node->waiting_for, "kvctl node add"));
+    assert_non_null(strstr(serving_text(net->nodes[2].node), "kvctl node add"));
     net_kill(net, 2);
     add_node(net, 2); /* The directory of the refused start will do. */
     c->nodes_count = 3;
@@ -822,7 +822,7 @@ static void an_added_node_with_an_empty_disk_asks_to_be_replaced(void **state)
     net_wipe(net, 4);
     assert_int_equal(net_start(net, 4), 0);
     net_run_ms(net, 2000);
-    assert_non_null(strstr(net->nodes[4].node->waiting_for, "kvctl node replace 4"));
+    assert_non_null(strstr(serving_text(net->nodes[4].node), "kvctl node replace 4"));
     net_free(net);
 }
 
@@ -867,7 +867,8 @@ static void cluster_state_existing_prevents_a_bootstrap(void **state)
     for (uint32_t id = 1; id <= 3; id++) {
         assert_int_equal(net->nodes[id].node->phase, NODE_FORMING);
     }
-    assert_non_null(strstr(net->nodes[2].node->waiting_for, "--initial-cluster-state"));
+    assert_non_null(
+        strstr(serving_text(net->nodes[2].node), "--initial-cluster-state"));
     net_free(net);
 
     /* It prevents neither a restart nor a replacement. */

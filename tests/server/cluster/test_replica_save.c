@@ -251,7 +251,7 @@ static void the_files_are_named_until_they_are_deleted(void **state)
 static bool has_entered(struct net *of, void *ctx)
 {
     (void)ctx;
-    return !of->nodes[3].node->is_held;
+    return !serving_waits_for(of->nodes[3].node, SERVING_GENERATION);
 }
 
 static void a_crash_at_any_time_loses_no_key(void **state)

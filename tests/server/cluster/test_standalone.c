@@ -147,7 +147,7 @@ static void assert_refuses(struct net *net)
             assert_reply(net, q, KV_ENOLEADER, "kvctl node replace 1");
         }
     }
-    assert_non_null(strstr(n->waiting_for, "--standalone"));
+    assert_non_null(strstr(serving_text(n), "--standalone"));
     assert_int_equal(bootstrap_cluster_for_clients(n), 0);
     assert_false(admin_checks(n, checks));
 }
@@ -261,7 +261,7 @@ static void it_stops_when_the_members_reach_it_later(void **state)
     assert_refuses(net);
 
     net_isolate(net, 1, false);
-    assert_non_null(strstr(net->nodes[1].node->waiting_for, "cluster-state existing"));
+    assert_non_null(strstr(serving_text(net->nodes[1].node), "cluster-state existing"));
     first_disk_lose(net);
     net->nodes[1].config.never_bootstraps = true;
     start(net, 1);
