@@ -2,7 +2,6 @@
 #include "server/admin/admin.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -10,18 +9,15 @@
 #include "common/util/buf.h"
 #include "rpc/admin/credentials.h"
 #include "rpc/msg.h"
-#include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
 #include "server/reshard/reshard_status.h"
-#include "server/admin/expiry.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/metrics.h"
 #include "server/admin/overview.h"
 #include "server/admin/page.h"
 #include "server/admin/readiness.h"
 #include "server/auth/auth.h"
-#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
@@ -35,150 +31,11 @@ enum {
     HTTP_NOT_FOUND = 404,
     HTTP_ERROR = 500,
     HTTP_UNAVAILABLE = 503,
-    CHECK_DISK = 3,
-    CHECK_NETWORK = 7,
     REPORT_FRESH_MS = 2000, /* An older one is not shown: the next is waited for. */
     HEALTH_BLOCK_BYTES = 16 * 1024,
 };
 
 /* ---- readiness ---- */
-
-static void check_set(struct admin_check *c, const char *name, bool ok,
-                      const char *format, ...) KV_PRINTF(4, 5);
-static void check_set(struct admin_check *c, const char *name, bool ok,
-                      const char *format, ...)
-{
-    va_list args;
-
-    c->name = name;
-    c->ok = ok;
-    c->reason[0] = '\0';
-    if (!ok) {
-        va_start(args, format);
-        vsnprintf(c->reason, sizeof(c->reason), format, args);
-        va_end(args);
-    }
-}
-
-/* Groups on this node, and the first of them without a leader. */
-static uint32_t groups_leaderless(const struct node *n, uint32_t *out_first)
-{
-    uint32_t count = 0, i;
-
-    for (i = 0; i < n->groups_cap; i++) {
-        if (readiness_lacks_leader(n, i)) {
-            *out_first = count == 0 ? i : *out_first;
-            count++;
-        }
-    }
-    return count;
-}
-
-/* An impaired node's links are often silent, so peers_is_responsive() would flap. */
-static bool is_fit(const struct node *n, uint32_t node)
-{
-    return node != 0 && !peers_is_port_closed(n, node) &&
-           peers_silent_ms(n, node) < DIAG_IMPAIRED_SILENT_MS &&
-           condition_fitness(n, node) > CONDITION_IMPAIRED;
-}
-
-static bool is_fit_quorum(const struct node *n, group_id group, const raft_id *voters,
-                          uint32_t count, uint32_t w)
-{
-    uint32_t fit = 0;
-
-    for (uint32_t i = 0; i < count; i++) {
-        fit += is_fit(n, node_of_replica(n, group, voters[i]));
-    }
-    return count == 0 || fit >= KV_MAX(KV_MIN(w, count), count / 2 + 1);
-}
-
-/* Returns true if each of this node's groups has a write quorum of nodes that run and
- * have neither a bad disk nor an impaired network. */
-static bool has_fit_quorums(const struct node *n)
-{
-    for (group_id id = 0; id < n->groups_end; id++) {
-        const struct raft_config *c;
-
-        if (n->groups[id] == NULL || node_group_is_unwanted(n, id)) {
-            continue;
-        }
-        c = group_config(n->groups[id]);
-        if (!is_fit_quorum(n, id, c->voters, c->voters_count, c->w) ||
-            !is_fit_quorum(n, id, c->voters_old, c->voters_old_count, c->w_old)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Returns true if clients must keep coming although this check fails. */
-static bool is_tolerated(const struct node *n, const struct condition *c,
-                         uint32_t check)
-{
-    /* Disks fill up everywhere at once, and the deletes that help need a way in. */
-    if (check == CHECK_DISK) {
-        return !c->is_hung;
-    }
-    /* If a quorum depends on impaired nodes, no other node serves any better. */
-    return check == CHECK_NETWORK && !has_fit_quorums(n);
-}
-
-bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
-{
-    const struct condition condition = condition_get(n);
-    uint32_t first = 0;
-    uint32_t leaderless = groups_leaderless(n, &first);
-    const char *outdated = peers_outdated(n);
-    bool all = true;
-    uint32_t i;
-
-    check_set(&out[0], "formed", n->phase != NODE_FORMING, "waiting: %s",
-              serving_text(n));
-    check_set(&out[1], "map", n->map_known && serving_text(n)[0] == '\0', "waiting: %s",
-              serving_text(n));
-    check_set(&out[2], "groups", n->phase != NODE_FORMING && leaderless == 0,
-              "%u groups have no known leader, starting with group %u%s%s", leaderless,
-              first, outdated != NULL ? ": " : "", outdated != NULL ? outdated : "");
-    check_set(&out[CHECK_DISK], "disk", !condition.is_full && !condition.is_hung, "%s",
-              condition.is_hung
-                  ? "disk hung: a write to the log has not completed; check the disk"
-                  : "disk full: puts depend on the other nodes; free or add space");
-    check_set(&out[4], "running", n->phase == NODE_RUNNING || n->phase == NODE_FORMING,
-              "the node is stopping");
-    check_set(
-        &out[5], "data", !rollback_detect_is_suspected(n),
-        "suspected rollback: the data directory was copied or restored; this node "
-        "votes again after contact with all other nodes");
-    check_set(&out[6], "catchup", condition.behind == 0,
-              "%u replicas have not caught up with their leaders since startup",
-              condition.behind);
-    check_set(&out[CHECK_NETWORK], "network", !condition_is_impaired(n, n->config.id),
-              "this node is impaired: its links are slow or lossy; see: kvctl check");
-    for (i = 0; i < ADMIN_CHECKS; i++) {
-        all = all && (out[i].ok || is_tolerated(n, &condition, i));
-    }
-    return all;
-}
-
-/* False: without --tls. */
-static bool expiry_get(const struct node *n, struct expiry *out)
-{
-    struct env_tls tls;
-
-    if (n->env->ops->tls == NULL || !n->env->ops->tls(n->env, &tls)) {
-        return false;
-    }
-    expiry_check(&tls, n->env->ops->wall_ms(n->env), out);
-    if (tls.is_stale) {
-        size_t len = strlen(out->words);
-
-        (void)snprintf(out->words + len, sizeof out->words - len,
-                       "%sthe new certificate files were rejected, see the log",
-                       len > 0 ? "; " : "");
-    }
-    return true;
-}
 
 /* Nodes trust each other, so one node that accepts unauthenticated clients exposes the
  * whole cluster. Prints nothing if no node has --tls. */
@@ -203,49 +60,62 @@ static void auth_warnings_print(const struct node *n, struct buf *out)
     }
 }
 
-static int get_readyz(struct node *n, const char *query, struct buf *out)
+static void check_print(const struct readiness_check *c, struct buf *out)
 {
-    struct admin_check checks[ADMIN_CHECKS];
-    struct expiry expiry = {0};
-    bool has_tls = expiry_get(n, &expiry);
-    bool ready = admin_checks(n, checks) && !expiry.is_rejected_by_clients;
-    bool verbose = query != NULL && strstr(query, "verbose") != NULL;
-    bool tells = verbose || (!ready && (query == NULL || strcmp(query, "brief") != 0));
-    group_id group = 0;
+    switch (c->result) {
+    case READINESS_PASSED:
+        buf_printf(out, "[+]%s ok%s%s\n", c->name, c->detail[0] != '\0' ? ", " : "",
+                   c->detail);
+        break;
+    case READINESS_TOLERATED:
+    case READINESS_FAILED:
+        buf_printf(out, "[-]%s failed: %s\n", c->name, c->detail);
+        break;
+    case READINESS_SKIPPED:
+        break;
+    }
+}
+
+/* These faults are the cluster's, so they are no reason to send clients elsewhere. */
+static void cluster_warnings_print(struct node *n, struct buf *out)
+{
     struct reshard_status reshard;
     struct move move;
-    uint32_t i;
+    group_id group = 0;
 
-    for (i = 0; i < ADMIN_CHECKS && tells; i++) {
-        if (checks[i].ok) {
-            buf_printf(out, "[+]%s ok\n", checks[i].name);
-        } else {
-            buf_printf(out, "[-]%s failed: %s\n", checks[i].name, checks[i].reason);
-        }
-    }
-    if (tells && expiry.has_ended) {
-        buf_printf(out, "[-]certificates failed: %s\n", expiry.words);
-    } else if (tells && has_tls) {
-        buf_printf(out, "[+]certificates ok%s%s\n", expiry.words[0] != '\0' ? ", " : "",
-                   expiry.words);
-    }
-    /* They are the cluster's trouble, and no reason to send clients elsewhere. */
-    if (verbose) {
-        auth_warnings_print(n, out);
-    }
-    while (verbose && moves_next(n, &group, &move)) {
+    auth_warnings_print(n, out);
+    while (moves_next(n, &group, &move)) {
         if (move.state == MOVE_STUCK) {
             buf_printf(out, "[-]move of group %u is stuck: %s\n", move.told.group,
                        move.why);
         }
     }
-    if (verbose && reshard_status_get(n, &reshard) == 0 && reshard.is_stuck) {
+    if (reshard_status_get(n, &reshard) == 0 && reshard.is_stuck) {
         buf_printf(out, "[-]resharding is stuck: %s\n", reshard.why);
     }
-    buf_printf(out, "%s\n",
-               ready ? (verbose ? "readyz check passed" : "ok")
-                     : "readyz check failed");
-    return ready ? HTTP_OK : HTTP_UNAVAILABLE;
+}
+
+static int get_readyz(struct node *n, const char *query, struct buf *out)
+{
+    struct readiness readiness;
+    bool is_ready = readiness_get(n, &readiness);
+    bool is_verbose = query != NULL && strstr(query, "verbose") != NULL;
+    bool is_brief = query != NULL && strcmp(query, "brief") == 0;
+
+    if (is_verbose || (!is_ready && !is_brief)) {
+        for (size_t i = 0; i < READINESS_CHECKS_COUNT; i++) {
+            check_print(&readiness.checks[i], out);
+        }
+    }
+    if (is_verbose) {
+        cluster_warnings_print(n, out);
+    }
+    if (!is_ready) {
+        buf_printf(out, "readyz check failed\n");
+        return HTTP_UNAVAILABLE;
+    }
+    buf_printf(out, "%s\n", is_verbose ? "readyz check passed" : "ok");
+    return HTTP_OK;
 }
 
 /* ---- status as JSON ---- */

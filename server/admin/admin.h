@@ -20,22 +20,11 @@
 
 #include "server/node.h"
 
-/* One question of /readyz. */
-struct admin_check {
-    const char *name; /* [a-z]+ */
-    bool ok;
-    char reason[784]; /* "" when ok. */
-};
-
 enum {
-    ADMIN_CHECKS = 8,
     /* Of admin_get(), in place of a status: other nodes are being asked. Call again in
      * a later turn; the answer is there within a second. */
     ADMIN_LATER = 0,
 };
-
-/* Asks all of them; true when clients can be sent here. */
-bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS]);
 
 /* Answers GET `path` of the HTTP port into `out`.
  * Returns the HTTP status; *out_type the content type (static). */

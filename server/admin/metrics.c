@@ -15,10 +15,10 @@
 #include "rpc/admin/fault_tolerance.h"
 #include "server/admin/diagnostics.h"
 #include "server/admin/diagnostics_collect.h"
+#include "server/admin/readiness.h"
 #include "server/auth/auth.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
-#include "server/cluster/rollback_detect.h"
 #include "server/condition.h"
 #include "server/group/group.h"
 #include "server/lock/lock_memory.h"
@@ -368,15 +368,17 @@ static void write_disk(struct node *n, struct buf *b)
 static void write_condition(struct node *n, struct buf *b)
 {
     const struct condition c = condition_get(n);
+    struct readiness r;
     uint32_t twins = 0;
 
+    (void)readiness_get(n, &r);
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         twins += peers_twin(n, n->map.nodes[i].id) != NULL;
     }
     gauge(
         b, "disk_no_space", c.is_full,
         "1 if the disk or the quota is full, so that puts depend on the other nodes.");
-    gauge(b, "disk_hung", c.is_hung,
+    gauge(b, "disk_hung", r.checks[READINESS_DISK].result == READINESS_FAILED,
           "1 if a Raft log commit has not completed within 5 seconds.");
     counter(b, "damages_found_total", n->damages_found,
             "Damaged log entries and states that this node found.");
@@ -385,9 +387,9 @@ static void write_condition(struct node *n, struct buf *b)
           "data directory resets it.");
     gauge(b, "replicas_damaged", c.damaged,
           "Replicas on this node that are damaged and not yet repaired.");
-    gauge(b, "rollback_suspected", rollback_detect_is_suspected(n),
+    gauge(b, "rollback_suspected", r.checks[READINESS_DATA].result == READINESS_FAILED,
           "1 if this node does not vote, because its data may be an older copy.");
-    gauge(b, "waiting", serving_text(n)[0] != '\0',
+    gauge(b, "waiting", r.checks[READINESS_MAP].result == READINESS_FAILED,
           "1 if this node does not serve, because it is waiting for its cluster.");
     gauge(b, "twins", twins,
           "Nodes for which this node is refusing a second process with the same id.");

@@ -1,10 +1,52 @@
-/* server/admin/readiness.h - whether a replica's missing leader makes the node unready.
+/* server/admin/readiness.h - decides whether clients should be sent to this node.
+ *
+ * /readyz and the metrics only render the result. The checks include the reasons of
+ * server/serving.h, on which the node itself acts.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_READINESS_H
 #define KV_SERVER_ADMIN_READINESS_H
 
 #include "server/node.h"
+
+/* In the order of /readyz. */
+enum readiness_check_id {
+    READINESS_FORMED,
+    READINESS_MAP, /* Also fails for each other reason that the node describes. */
+    READINESS_GROUPS,
+    READINESS_DISK,
+    READINESS_RUNNING,
+    READINESS_DATA,
+    READINESS_CATCHUP,
+    READINESS_NETWORK,
+    READINESS_CERTIFICATES,
+    READINESS_CHECKS_COUNT,
+};
+
+enum readiness_result {
+    READINESS_PASSED,
+    READINESS_SKIPPED,   /* It does not apply to this node's configuration. */
+    READINESS_TOLERATED, /* It has failed, but clients must keep coming. */
+    READINESS_FAILED,
+};
+
+enum {
+    READINESS_TEXT_BYTES = SERVING_TEXT_BYTES + 16,
+};
+
+struct readiness_check {
+    const char *name; /* Static; [a-z]+. */
+    enum readiness_result result;
+    char detail[READINESS_TEXT_BYTES]; /* Why it has failed; else a warning, or "". */
+};
+
+struct readiness {
+    struct readiness_check checks[READINESS_CHECKS_COUNT];
+};
+
+/* Runs all checks, in time proportional to the number of groups. Returns true if the
+ * node is ready, which means that none is READINESS_FAILED. */
+bool readiness_get(const struct node *n, struct readiness *out);
 
 /* Returns true if this node needs its replica of the group, and that replica knows no
  * leader. A group that resharding has just added is not needed until it owns slots. */

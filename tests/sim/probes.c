@@ -1,7 +1,7 @@
 /* tests/sim/probes.c - probes nodes, also while a crowd exhausts their client port. */
 #include "tests/sim/probes.h"
 
-#include "server/admin/admin.h"
+#include "server/admin/readiness.h"
 
 enum {
     PROBES_EVERY_US = 200 * 1000,
@@ -45,7 +45,7 @@ static void probe(struct sim *s, uint32_t id, bool has_crowd)
     const struct env_from from = {
         .address = "127.0.0.1", .is_loopback = true, .is_monitoring = true};
     struct sim_node *n = &s->nodes[id];
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
     uint64_t life = n->life, first = s->next_id + 1;
     const char *want;
 
@@ -58,7 +58,7 @@ static void probe(struct sim *s, uint32_t id, bool has_crowd)
         node_conn_data(n->node, s->probes.conn, (const uint8_t *)requests,
                        strlen(requests));
     }
-    want = admin_checks(n->node, checks) ? "200 200 200 " : "200 503 200 ";
+    want = readiness_get(n->node, &readiness) ? "200 200 200 " : "200 503 200 ";
     world_turn_end(s, id);
     if (n->life != life) {
         return; /* It crashed in this turn. */

@@ -5,7 +5,7 @@
 
 #include "common/base/arena.h"
 #include "rpc/admin/health.h"
-#include "server/admin/admin.h"
+#include "server/admin/readiness.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/peer/peers.h"
 #include "tests/sim/faults.h"
@@ -77,9 +77,9 @@ struct rest rest_measure(struct sim *s)
 static bool nodes_are_fit(const struct sim *s, char why[WHY_BYTES])
 {
     for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
-        struct admin_check checks[ADMIN_CHECKS];
+        struct readiness readiness;
 
-        if (!admin_checks(s->nodes[id].node, checks)) {
+        if (!readiness_get(s->nodes[id].node, &readiness)) {
             snprintf(why, WHY_BYTES, "node %u is not ready", id);
             return false;
         }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "server/admin/banner.h"
+#include "server/admin/readiness.h"
 #include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -38,9 +39,9 @@ uint32_t group_leader_node(const struct group *g)
     return g->leader;
 }
 
-bool node_group_is_unwanted(const struct node *n, group_id id)
+bool readiness_lacks_leader(const struct node *n, group_id id)
 {
-    return n->groups[id]->is_unwanted;
+    return group_leader_node(n->groups[id]) == 0 && !n->groups[id]->is_unwanted;
 }
 
 static struct node node;

@@ -12,7 +12,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/pack.h"
-#include "server/admin/admin.h"
+#include "server/admin/readiness.h"
 #include "server/cluster/rescue_report.h"
 #include "server/apply/command.h"
 #include "server/cluster/change.h"
@@ -54,7 +54,7 @@ static bool has_meta(const struct net *net, uint32_t id)
 
 static bool node_is_settled(struct net *net, const struct node *n, uint64_t epoch)
 {
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
     bool is = n->map_known && n->map.epoch == epoch;
 
     for (group_id g = 0; is && g <= GROUPS; g++) {
@@ -71,7 +71,7 @@ static bool node_is_settled(struct net *net, const struct node *n, uint64_t epoc
         is = n->map.nodes[i].state == MAP_HERE &&
              (id == n->config.id || !net->nodes[id].up || peers_is_up(n, id));
     }
-    return is && admin_checks(n, checks);
+    return is && readiness_get(n, &readiness);
 }
 
 /* All running nodes are connected and ready, and host the replicas that the newest map
@@ -145,9 +145,9 @@ static bool has_epoch(struct net *net, void *ctx)
 
 static bool is_ready(struct net *net, void *ctx)
 {
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
 
-    return admin_checks(node_of(net, *(uint32_t *)ctx), checks);
+    return readiness_get(node_of(net, *(uint32_t *)ctx), &readiness);
 }
 
 static bool has_ended(struct net *net, void *ctx)

@@ -3,7 +3,7 @@
  * Tier: ci */
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
-#include "server/admin/admin.h"
+#include "server/admin/readiness.h"
 #include "server/admin/ignored.h"
 #include "server/cluster/standalone.h"
 #include "server/cluster/bootstrap.h"
@@ -653,9 +653,9 @@ static void a_node_advertises_a_host_that_others_can_use(void **state)
 /* ctx: the node's id. */
 static bool is_ready(struct net *net, void *ctx)
 {
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
 
-    return admin_checks(net->nodes[*(uint32_t *)ctx].node, checks);
+    return readiness_get(net->nodes[*(uint32_t *)ctx].node, &readiness);
 }
 
 static void changed_zones_spread_the_replicas(void **state)
@@ -682,7 +682,7 @@ static void changed_zones_spread_the_replicas(void **state)
 static void a_node_is_ready_once_it_has_caught_up(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
     uint32_t id = 3;
 
     (void)state;
@@ -692,9 +692,10 @@ static void a_node_is_ready_once_it_has_caught_up(void **state)
     net->link_queued = PEERS_APPEND_QUEUE_BYTES_MAX + 1; /* Only heartbeats are sent. */
     assert_int_equal(net_start(net, id), 0);
     assert_false(net_run_until(net, is_ready, &id, 3000));
-    (void)admin_checks(net->nodes[id].node, checks);
-    for (size_t i = 0; i < ADMIN_CHECKS; i++) {
-        assert_int_equal(checks[i].ok, strcmp(checks[i].name, "catchup") != 0);
+    (void)readiness_get(net->nodes[id].node, &readiness);
+    for (size_t i = 0; i < READINESS_CHECKS_COUNT; i++) {
+        assert_int_equal(readiness.checks[i].result >= READINESS_TOLERATED,
+                         i == READINESS_CATCHUP);
     }
     net->link_queued = 0;
     assert_true(net_run_until(net, is_ready, &id, 3000));

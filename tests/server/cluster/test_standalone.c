@@ -1,7 +1,7 @@
 /* tests/server/cluster/test_standalone.c - a node that bootstraps alone, and the
  * members of another cluster that dial it. */
 #include "rpc/feature_level.h"
-#include "server/admin/admin.h"
+#include "server/admin/readiness.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/standalone.h"
 #include "server/peer/peers_parts.h"
@@ -127,15 +127,15 @@ static void claim(struct net *net)
 
 static void assert_serves(struct net *net)
 {
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
 
     assert_int_equal(net_put(net, 1, "a", "1"), 0);
-    assert_true(admin_checks(net->nodes[1].node, checks));
+    assert_true(readiness_get(net->nodes[1].node, &readiness));
 }
 
 static void assert_refuses(struct net *net)
 {
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
     const struct node *n = net->nodes[1].node;
 
     for (enum rpc_method m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
@@ -149,7 +149,7 @@ static void assert_refuses(struct net *net)
     }
     assert_non_null(strstr(serving_text(n), "--standalone"));
     assert_int_equal(bootstrap_cluster_for_clients(n), 0);
-    assert_false(admin_checks(n, checks));
+    assert_false(readiness_get(n, &readiness));
 }
 
 static void confirm(struct net *net)

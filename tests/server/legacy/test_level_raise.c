@@ -9,7 +9,7 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
-#include "server/admin/admin.h"
+#include "server/admin/readiness.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "tests/lib/node_net.h"
@@ -75,7 +75,7 @@ static void nodes_before_0_7_are_named_to_the_operator(void **state)
         "node 1 runs a kvd before 0.7.0; restart it with this kvd";
     struct net *net = net_ready(NODES, 2);
     const struct node *self = net->nodes[2].node;
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
     struct net_answer answer;
     struct rpc_request q;
     uint64_t asked_us;
@@ -91,8 +91,8 @@ static void nodes_before_0_7_are_named_to_the_operator(void **state)
     assert_string_equal(peers_trouble(self, 1), line);
     assert_non_null(strstr(peers_trouble(self, 3), "node 3 runs a kvd before 0.7.0"));
     assert_int_equal(net_lines(net, "node=2 refused=yes why=\"node 1 runs a kvd"), 1);
-    assert_false(admin_checks(self, checks));
-    assert_non_null(strstr(checks[2].reason, line));
+    assert_false(readiness_get(self, &readiness));
+    assert_non_null(strstr(readiness.checks[READINESS_GROUPS].detail, line));
     net_request_of(&q, RPC_KV_PUT);
     asked_us = net->now_us;
     assert_int_equal(net_call_once(net, 2, &q, &answer), KV_ENOLEADER);

@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #include "rpc/feature_level.h"
-#include "server/admin/admin.h"
+#include "server/admin/readiness.h"
 #include "server/cluster/balance.h"
 #include "server/condition.h"
 #include "server/group/group_internal.h"
@@ -97,11 +97,11 @@ static bool node_1_leads(struct net *unused, void *ctx)
 
 static bool node_1_is_well(struct net *unused, void *ctx)
 {
-    struct admin_check checks[ADMIN_CHECKS];
+    struct readiness readiness;
 
     (void)unused;
     (void)ctx;
-    return admin_checks(node(1), checks) && !condition_is_impaired(node(2), 1) &&
+    return readiness_get(node(1), &readiness) && !condition_is_impaired(node(2), 1) &&
            !condition_is_impaired(node(3), 1);
 }
 
