@@ -6,30 +6,24 @@
 #include <time.h>
 
 #include "server/admin/readiness.h"
-#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 
 void banner_state_get(const struct node *n, struct banner_state *out)
 {
-    struct banner_state s = {.groups = node_data_groups_count(n)};
+    struct readiness readiness;
 
+    *out = (struct banner_state){.nodes = n->map_known ? n->map.nodes_count : 0,
+                                 .groups = node_data_groups_count(n)};
     for (group_id id = 0; id < n->groups_cap; id++) {
-        const struct group *g = n->groups[id];
-
-        if (g == NULL) {
-            continue;
+        if (id != NODE_META_GROUP && n->groups[id] != NULL) {
+            out->hosted++;
+            out->led += group_is_leader(n->groups[id]);
         }
-        s.hosted += id != NODE_META_GROUP;
-        s.led += id != NODE_META_GROUP && group_is_leader(g);
-        s.leaderless += readiness_lacks_leader(n, id);
     }
-    s.nodes = n->map_known ? n->map.nodes_count : 0;
-    s.behind = condition_get(n).behind;
-    s.ready = n->phase == NODE_RUNNING && n->map_known &&
-              !serving_forbids(n, SERVING_CLIENTS) &&
-              !serving_forbids(n, SERVING_GROUPS) && s.leaderless == 0 && s.behind == 0;
-    *out = s;
+    out->ready = readiness_get(n, &readiness);
+    (void)snprintf(out->awaited, sizeof out->awaited, "%s",
+                   readiness_awaited(&readiness));
 }
 
 void banner_status(const struct node *n, const struct banner_state *s, char *out,
@@ -40,19 +34,8 @@ void banner_status(const struct node *n, const struct banner_state *s, char *out
                  "node=%u ready: leads %u of %u groups, hosts %u; cluster=%016llx",
                  n->config.id, s->led, s->groups, s->hosted,
                  (unsigned long long)n->identity.cluster);
-    } else if (serving_text(n)[0] != '\0') {
-        snprintf(out, size, "node=%u waiting: %s", n->config.id, serving_text(n));
-    } else if (s->leaderless > 0) {
-        snprintf(
-            out, size,
-            "node=%u waiting: for leaders in %u groups; a majority of each group's "
-            "nodes must be up and reachable",
-            n->config.id, s->leaderless);
-    } else if (s->behind > 0) {
-        snprintf(out, size, "node=%u waiting: for %u replicas to catch up",
-                 n->config.id, s->behind);
     } else {
-        snprintf(out, size, "node=%u waiting: for the cluster map", n->config.id);
+        snprintf(out, size, "node=%u waiting: %s", n->config.id, s->awaited);
     }
 }
 

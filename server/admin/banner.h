@@ -9,18 +9,18 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "server/admin/readiness.h"
 #include "server/config/config.h"
 #include "server/node.h"
 
 /* What a node has to show for itself. */
 struct banner_state {
-    bool ready;          /* It runs, its groups have leaders, and it has caught up. */
-    uint32_t nodes;      /* Of the cluster; 0 while the map is not known. */
-    uint32_t groups;     /* Data groups of the cluster, by the map or the settings. */
-    uint32_t hosted;     /* Of them with a replica here. */
-    uint32_t led;        /* Of them led here. */
-    uint32_t leaderless; /* Of the hosted ones, meta included: no known leader. */
-    uint32_t behind;     /* Replicas that have not caught up since the start. */
+    bool ready;      /* As in /readyz. */
+    uint32_t nodes;  /* Of the cluster; 0 while the map is not known. */
+    uint32_t groups; /* Data groups of the cluster, by the map or the settings. */
+    uint32_t hosted; /* Of them with a replica here. */
+    uint32_t led;    /* Of them led here. */
+    char awaited[READINESS_TEXT_BYTES]; /* What it waits for, unless it is ready. */
 };
 
 void banner_state_get(const struct node *n, struct banner_state *out);

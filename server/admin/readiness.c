@@ -13,7 +13,9 @@
 #include "server/peer/peers.h"
 #include "server/serving.h"
 
-bool readiness_lacks_leader(const struct node *n, group_id id)
+/* Returns true if this node needs its replica of the group, and that replica knows no
+ * leader. A group that resharding has just added is not needed until it owns slots. */
+static bool lacks_leader(const struct node *n, group_id id)
 {
     const struct map_group *g;
 
@@ -84,19 +86,26 @@ static void result_set(struct readiness_check *c, enum readiness_result result,
     va_end(args);
 }
 
+static void waiting_set(const struct node *n, struct readiness_check *c)
+{
+    const char *text = serving_text(n);
+
+    result_set(c, READINESS_FAILED, "waiting: %s", text);
+    (void)snprintf(c->awaited, sizeof c->awaited, "%s",
+                   text[0] != '\0' ? text : "for the cluster map");
+}
+
 static void check_formed(const struct facts *f, struct readiness_check *c)
 {
     if (f->node->phase == NODE_FORMING) {
-        result_set(c, READINESS_FAILED, "waiting: %s", serving_text(f->node));
+        waiting_set(f->node, c);
     }
 }
 
 static void check_map(const struct facts *f, struct readiness_check *c)
 {
-    const char *text = serving_text(f->node);
-
-    if (!f->node->map_known || text[0] != '\0') {
-        result_set(c, READINESS_FAILED, "waiting: %s", text);
+    if (!f->node->map_known || serving_text(f->node)[0] != '\0') {
+        waiting_set(f->node, c);
     }
 }
 
@@ -107,7 +116,7 @@ static void check_groups(const struct facts *f, struct readiness_check *c)
     uint32_t count = 0, first = 0;
 
     for (group_id id = 0; id < n->groups_cap; id++) {
-        if (readiness_lacks_leader(n, id)) {
+        if (lacks_leader(n, id)) {
             if (count == 0) {
                 first = id;
             }
@@ -121,6 +130,10 @@ static void check_groups(const struct facts *f, struct readiness_check *c)
     result_set(c, READINESS_FAILED,
                "%u groups have no known leader, starting with group %u%s%s", count,
                first, outdated != NULL ? ": " : "", outdated != NULL ? outdated : "");
+    (void)snprintf(c->awaited, sizeof c->awaited,
+                   "for leaders in %u groups; a majority of each group's nodes must "
+                   "be up and reachable",
+                   count);
 }
 
 static void check_disk(const struct facts *f, struct readiness_check *c)
@@ -157,6 +170,8 @@ static void check_catchup(const struct facts *f, struct readiness_check *c)
         result_set(c, READINESS_FAILED,
                    "%u replicas have not caught up with their leaders since startup",
                    f->condition.behind);
+        (void)snprintf(c->awaited, sizeof c->awaited, "for %u replicas to catch up",
+                       f->condition.behind);
     }
 }
 
@@ -229,4 +244,16 @@ bool readiness_get(const struct node *n, struct readiness *out)
         }
     }
     return is_ready;
+}
+
+const char *readiness_awaited(const struct readiness *r)
+{
+    for (size_t i = 0; i < READINESS_CHECKS_COUNT; i++) {
+        const struct readiness_check *c = &r->checks[i];
+
+        if (c->result == READINESS_FAILED) {
+            return c->awaited[0] != '\0' ? c->awaited : c->detail;
+        }
+    }
+    return "";
 }

@@ -1,7 +1,7 @@
 /* server/admin/readiness.h - decides whether clients should be sent to this node.
  *
- * /readyz and the metrics only render the result. The checks include the reasons of
- * server/serving.h, on which the node itself acts.
+ * /readyz, the status line and the metrics only render the result. The checks include
+ * the reasons of server/serving.h, on which the node itself acts.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_ADMIN_READINESS_H
@@ -37,7 +37,8 @@ enum {
 struct readiness_check {
     const char *name; /* Static; [a-z]+. */
     enum readiness_result result;
-    char detail[READINESS_TEXT_BYTES]; /* Why it has failed; else a warning, or "". */
+    char detail[READINESS_TEXT_BYTES];  /* Why it has failed; else a warning, or "". */
+    char awaited[READINESS_TEXT_BYTES]; /* For the status line; "" means `detail`. */
 };
 
 struct readiness {
@@ -48,8 +49,8 @@ struct readiness {
  * node is ready, which means that none is READINESS_FAILED. */
 bool readiness_get(const struct node *n, struct readiness *out);
 
-/* Returns true if this node needs its replica of the group, and that replica knows no
- * leader. A group that resharding has just added is not needed until it owns slots. */
-bool readiness_lacks_leader(const struct node *n, group_id id);
+/* Returns what the node waits for, by the first check that is READINESS_FAILED, or ""
+ * if it is ready. The text is borrowed from `r`. */
+const char *readiness_awaited(const struct readiness *r);
 
 #endif

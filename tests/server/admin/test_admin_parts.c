@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "server/admin/admin.h"
+#include "server/admin/banner.h"
 #include "server/admin/diagnostics.h"
 #include "server/admin/page.h"
 #include "storage/failpoint.h"
@@ -76,8 +77,28 @@ static const char *lines(const char *begin)
 
 /* ---- /readyz ---- */
 
+static const char *status_line(void)
+{
+    static char line[512];
+    struct banner_state s;
+
+    banner_state_get(n, &s);
+    banner_status(n, &s, line, sizeof line);
+    return line;
+}
+
+static void status_line_agrees(int status)
+{
+    const char *start = status == 200 ? "node=5 ready: " : "node=5 waiting: ";
+
+    if (strncmp(status_line(), start, strlen(start)) != 0) {
+        fail_msg("/readyz returns %d, but the line is: %s", status, status_line());
+    }
+}
+
 static void fails_with(int status, const char *failed)
 {
+    status_line_agrees(status);
     (void)get("/readyz", "verbose", status);
     assert_string_equal(lines("[-]"), failed);
     assert_string_equal(lines("readyz check "),
@@ -118,6 +139,31 @@ static void each_readiness_check_fails_independently(void **state)
     serving_reason_set(n, SERVING_MAP);
     serving_reason_describe(n, SERVING_MAP, "for a map");
     fails_with(503, "map failed: waiting: for a map\n");
+}
+
+static void the_status_line_names_the_first_failed_check(void **state)
+{
+    (void)state;
+    parts.has_no_space = true; /* It is tolerated, so it is never named. */
+    parts.is_rollback_suspected = true;
+    assert_non_null(strstr(status_line(), "node=5 waiting: suspected rollback: "));
+    parts.groups[3].leader = 0;
+    assert_string_equal(status_line(),
+                        "node=5 waiting: for leaders in 1 groups; a majority of each "
+                        "group's nodes must be up and reachable");
+    n->map_known = false;
+    assert_string_equal(status_line(), "node=5 waiting: for the cluster map");
+    serving_reason_set(n, SERVING_GENERATION);
+    serving_reason_describe(n, SERVING_GENERATION, "for node 2");
+    assert_string_equal(status_line(), "node=5 waiting: for node 2");
+}
+
+static void the_status_line_counts_replicas_that_are_behind(void **state)
+{
+    (void)state;
+    n->has_caught_up = false;
+    parts.groups[3].age_ms = RPC_AGE_UNKNOWN;
+    assert_string_equal(status_line(), "node=5 waiting: for 1 replicas to catch up");
 }
 
 static void an_impaired_node_is_ready_only_if_a_quorum_needs_it(void **state)
@@ -196,6 +242,7 @@ static void certificate_expiry_is_checked_to_the_day(void **state)
         parts.tls.is_stale = rows[i].is_stale;
         snprintf(want, sizeof want, ALL_OK "%s\nreadyz check %s\n", rows[i].line,
                  is_ready ? "passed" : "failed");
+        status_line_agrees(rows[i].status);
         assert_string_equal(get("/readyz", "a&verbose", rows[i].status), want);
         assert_string_equal(get("/readyz", "", rows[i].status),
                             is_ready ? "ok\n" : want);
@@ -820,6 +867,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(each_readiness_check_fails_independently),
+        T(the_status_line_names_the_first_failed_check),
+        T(the_status_line_counts_replicas_that_are_behind),
         T(an_impaired_node_is_ready_only_if_a_quorum_needs_it),
         T(each_link_has_its_marks_and_figures),
         T(certificate_expiry_is_checked_to_the_day),

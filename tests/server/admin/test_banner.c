@@ -10,38 +10,32 @@
 
 #include "server/admin/banner.h"
 #include "server/admin/readiness.h"
-#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 
-/* Stubs instead of server/group/group.c: a group is its leader's node. */
+/* Stubs instead of server/group/group.c and server/admin/readiness.c. */
 struct group {
-    uint32_t leader;
     bool led_here;
-    bool is_unwanted;
 };
 
-static struct condition condition;
-
-struct condition condition_get(const struct node *n)
-{
-    (void)n;
-    return condition;
-}
+static const char *awaited;
 
 bool group_is_leader(const struct group *g)
 {
     return g->led_here;
 }
 
-uint32_t group_leader_node(const struct group *g)
+bool readiness_get(const struct node *n, struct readiness *out)
 {
-    return g->leader;
+    (void)n;
+    (void)out;
+    return awaited[0] == '\0';
 }
 
-bool readiness_lacks_leader(const struct node *n, group_id id)
+const char *readiness_awaited(const struct readiness *r)
 {
-    return group_leader_node(n->groups[id]) == 0 && !n->groups[id]->is_unwanted;
+    (void)r;
+    return awaited;
 }
 
 static struct node node;
@@ -54,7 +48,7 @@ static int setup(void **state)
 {
     (void)state;
     memset(&node, 0, sizeof node);
-    condition = (struct condition){0};
+    awaited = "for the cluster map";
     memset(&config, 0, sizeof config);
     memset(groups, 0, sizeof groups);
     memset(table, 0, sizeof table);
@@ -77,8 +71,7 @@ static int setup(void **state)
 static void a_forming_node_says_what_it_waits_for(void **state)
 {
     (void)state;
-    serving_reason_set(&node, SERVING_BOOTSTRAP);
-    serving_reason_describe(&node, SERVING_BOOTSTRAP, "node 2; start kvd --id 2");
+    awaited = "node 2; start kvd --id 2";
     banner_start(&config, &node, text, sizeof text);
     assert_string_equal(text, "kvd " KV_VERSION_STRING "\n"
                               "  node      1 of 3\n"
@@ -136,51 +129,21 @@ static void a_formed_one_names_its_cluster_and_zone_and_danger(void **state)
                               "node=1 waiting: for the cluster map\n");
 }
 
-static void readiness_needs_map_and_leaders(void **state)
+static void a_ready_node_counts_its_data_groups(void **state)
 {
     struct banner_state s;
 
     (void)state;
-    node.phase = NODE_RUNNING;
     for (int i = 0; i < 4; i++) {
-        groups[i].leader = 1 + (uint32_t)i % 2;
         groups[i].led_here = i % 2 == 0;
         table[i] = &groups[i];
     }
-    banner_state_get(&node, &s);
-    assert_false(s.ready);
-
-    node.map_known = true;
+    awaited = "";
     banner_state_get(&node, &s);
     assert_true(s.ready);
     banner_status(&node, &s, text, sizeof text);
     assert_string_equal(
         text, "node=1 ready: leads 1 of 8 groups, hosts 3; cluster=0000000000000000");
-
-    condition.behind = 1;
-    banner_state_get(&node, &s);
-    assert_false(s.ready);
-    banner_status(&node, &s, text, sizeof text);
-    assert_string_equal(text, "node=1 waiting: for 1 replicas to catch up");
-
-    groups[3].leader = 0;
-    banner_state_get(&node, &s);
-    assert_false(s.ready);
-    banner_status(&node, &s, text, sizeof text);
-    assert_string_equal(
-        text,
-        "node=1 waiting: for leaders in 1 groups; a majority of each group's nodes "
-        "must be up and reachable");
-
-    groups[3].is_unwanted = true;
-    condition.behind = 0;
-    banner_state_get(&node, &s);
-    assert_true(s.ready);
-
-    groups[3].leader = 2;
-    node.phase = NODE_STOPPING;
-    banner_state_get(&node, &s);
-    assert_false(s.ready);
 }
 
 static void a_small_buffer_is_not_overrun(void **state)
@@ -231,7 +194,7 @@ static void the_map_says_how_many_groups_and_nodes_there_are(void **state)
     table[0] = &groups[0];
     table[7] = &groups[1];
     banner_state_get(&node, &s);
-    assert_true(s.groups == 1 && s.nodes == 0 && s.hosted == 1 && s.leaderless == 2);
+    assert_true(s.groups == 1 && s.nodes == 0 && s.hosted == 1);
     node.map_known = true;
     banner_state_get(&node, &s);
     assert_int_equal(s.nodes, 5);
@@ -245,7 +208,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(one_that_joins_does_not_count_the_nodes, setup),
         cmocka_unit_test_setup(a_formed_one_names_its_cluster_and_zone_and_danger,
                                setup),
-        cmocka_unit_test_setup(readiness_needs_map_and_leaders, setup),
+        cmocka_unit_test_setup(a_ready_node_counts_its_data_groups, setup),
         cmocka_unit_test_setup(a_small_buffer_is_not_overrun, setup),
         cmocka_unit_test_setup(one_with_tls_names_its_certificate, setup),
         cmocka_unit_test_setup(the_map_says_how_many_groups_and_nodes_there_are, setup),
