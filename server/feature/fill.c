@@ -62,7 +62,7 @@ static struct fill *find_valid(const struct group *g, const struct request *req)
 static void scan_schedule(struct group *g, uint64_t ms)
 {
     g->fill_state->look_ms = KV_MIN(g->fill_state->look_ms, ms);
-    g->expire_ms = KV_MIN(g->expire_ms, ms);
+    group_expire_by(g, ms);
 }
 
 static void changed(struct group *g, struct fill *f)
@@ -407,7 +407,7 @@ static bool serve_waiting(struct group *g, struct fill *f)
             return false;
         }
         g->fill_state->waiting_count--;
-        group_note_deadline(g, f->waiting.head);
+        group_expire_by(g, f->waiting.head->deadline_ms);
         group_read_answer(g, request_list_pop(&f->waiting));
     }
     return true;
@@ -505,7 +505,7 @@ void group_fill_slots_changed(struct group *g)
     group_fill_stop(g);
 }
 
-uint32_t group_fill_requests_count(const struct group *g)
+uint32_t fill_waiting_count(const struct group *g)
 {
     return g->fill_state->waiting_count;
 }

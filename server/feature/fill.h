@@ -89,4 +89,12 @@ void fill_end_key(struct group *g, struct kv_bytes key, raft_index index);
 void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
                     raft_index index);
 
+/* ---- waiting reads ---- */
+
+uint32_t fill_waiting_count(const struct group *g);
+/* Ends the tokens and the waits whose time is over. */
+void group_fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+/* Drops all tokens, and reroutes the waiting reads. */
+void group_fill_stop(struct group *g);
+
 #endif

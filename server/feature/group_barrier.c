@@ -33,14 +33,14 @@ static bool hold_is_valid(const struct group *g)
 void group_barrier_stop(struct group *g)
 {
     struct group_barrier *m = g->barrier_state;
-    struct request *asker = request_list_pop(&m->asker);
+    struct request *asker = request_list_pop(&g->waiting.barrier_hold);
 
     if (m->ticket == 0) {
         return;
     }
     m->ticket = 0;
     m->rest_ms = g->now_ms + (KV_MIN(g->now_ms, m->until_ms) - m->since_ms);
-    request_list_join(&m->writes, &g->queued);
+    request_list_join(&g->waiting.barrier_writes, &g->queued);
     group_wake(g);
     if (asker != NULL) {
         reply_round(g, asker, false, 0);
@@ -64,8 +64,8 @@ static void hold_begin(struct group *g, struct request *req)
     m->upto = g->last.index;
     m->since_ms = g->now_ms;
     m->until_ms = KV_MIN(req->deadline_ms, g->now_ms + KV_MOMENT_HOLD_MS_MAX);
-    request_list_push(&m->asker, req);
-    g->expire_ms = KV_MIN(g->expire_ms, m->until_ms);
+    group_wait(g, &g->waiting.barrier_hold, req);
+    group_expire_by(g, m->until_ms);
     group_wake(g);
 }
 
@@ -102,7 +102,7 @@ int group_barrier_serve(struct group *g, struct request *req,
 
 bool group_barrier_defer(struct group *g, struct request *req)
 {
-    struct request_list *writes = &g->barrier_state->writes;
+    struct request_list *writes = &g->waiting.barrier_writes;
     enum rpc_method method = req->rpc.method;
 
     if (!req->is_write || method == RPC_TXN_END ||
@@ -111,7 +111,7 @@ bool group_barrier_defer(struct group *g, struct request *req)
     }
     request_list_remove(&g->queued, req);
     if (writes->count < g->options.limits.queued_max) {
-        request_list_push(writes, req);
+        group_wait(g, writes, req);
         return true;
     }
     g->stats.busy++;
@@ -131,12 +131,12 @@ void group_barrier_flush(struct group *g)
         group_barrier_stop(g);
         return;
     }
-    if (m->asker.head == NULL) {
+    if (g->waiting.barrier_hold.head == NULL) {
         return;
     }
     group_txn_forget_now(g);
     if (group_applied(g) >= m->upto && g->apply.decisions_count == 0) {
-        reply_round(g, request_list_pop(&m->asker), true, m->ticket);
+        reply_round(g, request_list_pop(&g->waiting.barrier_hold), true, m->ticket);
     }
 }
 
@@ -144,21 +144,9 @@ void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms
 {
     struct group_barrier *m = g->barrier_state;
 
-    group_write_expire_list(g, &m->writes, now_ms, io_next_ms);
     if (m->ticket == 0 || now_ms >= m->until_ms) {
         group_barrier_stop(g);
     } else {
         *io_next_ms = KV_MIN(*io_next_ms, m->until_ms);
     }
-}
-
-uint32_t group_barrier_requests_count(const struct group *g)
-{
-    return g->barrier_state->asker.count + g->barrier_state->writes.count;
-}
-
-void group_barrier_check(const struct group *g, bool is_quiet)
-{
-    group_list_check(g, &g->barrier_state->asker, is_quiet);
-    group_list_check(g, &g->barrier_state->writes, is_quiet);
 }

@@ -11,9 +11,7 @@ struct group_barrier {
     raft_term term;
     raft_index upto; /* The end of the log when it began. */
     uint64_t since_ms, until_ms;
-    uint64_t rest_ms;           /* No new hold begins before this time. */
-    struct request_list asker;  /* The HOLD request, until writes have drained. */
-    struct request_list writes; /* In the order in which they came. */
+    uint64_t rest_ms; /* No new hold begins before this time. */
 };
 
 /* True while writes are paused, or are draining for a pause. */
@@ -27,5 +25,9 @@ group_read_fn group_barrier_serve;
 /* Call for each queued write during a hold. Returns true if the write was deferred or
  * rejected, and has left the queue. */
 bool group_barrier_defer(struct group *g, struct request *req);
+/* Ends the hold when its time is over. */
+void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+/* Ends the hold, if there is one, and returns its writes to the queue. */
+void group_barrier_stop(struct group *g);
 
 #endif

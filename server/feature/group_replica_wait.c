@@ -18,8 +18,7 @@ enum {
 };
 
 struct group_replica_wait {
-    struct request_list writes; /* Applied, but not answered yet. */
-    size_t bytes;               /* Of their results. */
+    size_t bytes; /* Of the results of the waiting writes. */
 };
 
 GROUP_FEATURE_STATE(replica_wait);
@@ -69,12 +68,11 @@ bool group_replica_wait_refuses(const struct group *g, const struct request *req
 static void wait_begin(struct group *g, struct request *req)
 {
     stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
-    request_list_push(&g->replica_wait_state->writes, req);
+    group_wait(g, &g->waiting.replicas, req);
     g->replica_wait_state->bytes += req->arena.used_bytes;
 }
 
-/* Sends the reply. The request must not be in a list. */
-static void wait_end(struct group *g, struct request *req)
+void group_replica_wait_end(struct group *g, struct request *req)
 {
     g->replica_wait_state->bytes -= req->arena.used_bytes;
     reply_result(req, req->held);
@@ -100,7 +98,7 @@ void group_replica_wait_reply(struct group *g, struct request *req,
     } else if (req->deadline_ms > g->now_ms) {
         /* Leaves time for the reply to reach the client. */
         req->deadline_ms -= (req->deadline_ms - g->now_ms) / 2;
-        group_note_deadline(g, req);
+        group_expire_by(g, req->deadline_ms);
     }
     req->held = NULL;
     if (g->replica_wait_state->bytes + req->arena.used_bytes <=
@@ -117,7 +115,7 @@ void group_replica_wait_reply(struct group *g, struct request *req,
 
 void group_replica_wait_flush(struct group *g)
 {
-    struct request *req = g->replica_wait_state->writes.head;
+    struct request *req = g->waiting.replicas.head;
     struct raft_status s;
 
     if (req != NULL) {
@@ -133,36 +131,11 @@ void group_replica_wait_flush(struct group *g)
         }
         if (!leads ||
             (req->held->at.replicas >= req->rpc.options.w && !is_paced(g, req->held))) {
-            request_list_remove(&g->replica_wait_state->writes, req);
-            wait_end(g, req);
+            request_list_remove(&g->waiting.replicas, req);
+            group_replica_wait_end(g, req);
         }
         req = next;
     }
-}
-
-void group_replica_wait_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
-{
-    struct request_list late =
-        request_list_expire(&g->replica_wait_state->writes, now_ms, io_next_ms);
-    struct request *req;
-
-    while ((req = request_list_pop(&late)) != NULL) {
-        wait_end(g, req);
-    }
-}
-
-void group_replica_wait_stop(struct group *g)
-{
-    struct request *req;
-
-    while ((req = request_list_pop(&g->replica_wait_state->writes)) != NULL) {
-        wait_end(g, req);
-    }
-}
-
-uint32_t group_replica_wait_requests_count(const struct group *g)
-{
-    return g->replica_wait_state->writes.count;
 }
 
 void group_replica_wait_check(const struct group *g, bool is_quiet)
@@ -170,8 +143,9 @@ void group_replica_wait_check(const struct group *g, bool is_quiet)
     const struct group_replica_wait *s = g->replica_wait_state;
     size_t bytes = 0;
 
-    group_list_check(g, &s->writes, is_quiet);
-    for (const struct request *req = s->writes.head; req != NULL; req = req->next) {
+    (void)is_quiet;
+    for (const struct request *req = g->waiting.replicas.head; req != NULL;
+         req = req->next) {
         bytes += req->arena.used_bytes;
     }
     KV_ASSERT(bytes == s->bytes);

@@ -11,5 +11,7 @@ bool group_replica_wait_refuses(const struct group *g, const struct request *req
 /* Completes an applied write, at once or when enough replicas have stored its entry. */
 void group_replica_wait_reply(struct group *g, struct request *req,
                               const struct reply_result *r);
+/* Sends the reply of a waiting write, which has left its list. */
+void group_replica_wait_end(struct group *g, struct request *req);
 
 #endif

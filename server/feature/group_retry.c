@@ -19,7 +19,6 @@ struct group_retry {
     raft_term term;   /* In which the ids were noted; 0: there are none yet. */
     raft_index begin; /* The index of the first id. */
     struct buf ids;   /* One for each entry from `begin` on. */
-    struct request_list waiting;
 };
 
 GROUP_FEATURE_STATE(retry);
@@ -147,7 +146,7 @@ void group_retry_wait(struct group *g, struct request *req, raft_index index)
 {
     req->pos = (struct raft_pos){.index = index, .term = g->term};
     stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
-    request_list_push(&g->retry_state->waiting, req);
+    group_wait(g, &g->waiting.retries, req);
     group_wake(g); /* The entry may be applied already. */
 }
 
@@ -171,7 +170,7 @@ static bool result_find(struct group *g, struct request *req, struct apply_resul
 
 void group_retry_flush(struct group *g)
 {
-    struct request_list *waiting = &g->retry_state->waiting;
+    struct request_list *waiting = &g->waiting.retries;
     struct request *next;
 
     for (struct request *req = waiting->head; req != NULL; req = next) {
@@ -194,31 +193,10 @@ void group_retry_flush(struct group *g)
     }
 }
 
-void group_retry_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_retry_late(struct group *g, struct request *req)
 {
-    struct request_list late =
-        request_list_expire(&g->retry_state->waiting, now_ms, io_next_ms);
-    struct request *req;
-
-    while ((req = request_list_pop(&late)) != NULL) {
-        group_write_end_unknown(
-            g, req, "timed out before enough replicas had stored an earlier attempt");
-    }
-}
-
-void group_retry_stop(struct group *g)
-{
-    group_reroute_list(g, &g->retry_state->waiting, false);
-}
-
-uint32_t group_retry_requests_count(const struct group *g)
-{
-    return g->retry_state->waiting.count;
-}
-
-void group_retry_check(const struct group *g, bool is_quiet)
-{
-    group_list_check(g, &g->retry_state->waiting, is_quiet);
+    group_write_end_unknown(
+        g, req, "timed out before enough replicas had stored an earlier attempt");
 }
 
 void group_retry_memory_add(const struct group *g, struct memory_usage *u)

@@ -13,21 +13,19 @@
 #include "server/cluster/status_broadcast.h"
 
 struct group_set_w {
-    struct request_list requests; /* The first one is being carried out. */
-    struct raft_pos proposed;     /* Its last entry; index 0 until it is proposed. */
+    struct raft_pos proposed; /* The first change's last entry; index 0: none yet. */
 };
 
 GROUP_FEATURE_STATE(set_w);
 
 bool group_set_w_request(struct group *g, struct request *req)
 {
-    if (g->set_w_state->requests.count >= SET_W_REQUESTS_MAX) {
+    if (g->waiting.set_w.count >= SET_W_REQUESTS_MAX) {
         reply_error(req, KV_EBUSY, "group %u: too many changes of W are in progress",
                     g->id);
         return false;
     }
-    request_list_push(&g->set_w_state->requests, req);
-    group_note_deadline(g, req);
+    group_wait(g, &g->waiting.set_w, req);
     group_wake(g);
     return false;
 }
@@ -49,7 +47,7 @@ static bool w_is_possible(struct request *req, const struct raft_config *c)
 /* Proposes the first change. False: it was refused, and the next one is first. */
 static bool set_w_propose(struct group *g)
 {
-    struct request *req = g->set_w_state->requests.head;
+    struct request *req = g->waiting.set_w.head;
     struct raft_config c = *group_config(g);
     int rc;
 
@@ -59,7 +57,7 @@ static bool set_w_propose(struct group *g)
     c.w = req->rpc.w;
     rc = group_propose_config(g, &c);
     if (rc == KV_EINVAL || rc == KV_EBADQUORUM) {
-        request_list_remove(&g->set_w_state->requests, req);
+        request_list_remove(&g->waiting.set_w, req);
         if (w_is_possible(req, &c)) {
             reply_error(req, KV_EBADQUORUM,
                         "group %u: this W is not valid for the group", g->id);
@@ -75,7 +73,7 @@ static bool set_w_propose(struct group *g)
 
 static void set_w_done(struct group *g)
 {
-    struct request *req = g->set_w_state->requests.head;
+    struct request *req = g->waiting.set_w.head;
     struct reply_result r = {
         .at = group_at(g, apply_rev(&g->apply, g->set_w_state->proposed.index)),
         .w = group_config(g)->w};
@@ -85,7 +83,7 @@ static void set_w_done(struct group *g)
     }
     group_log(g, LOG_INFO, "w=%u voters=%u", r.w, group_config(g)->voters_count);
     g->set_w_state->proposed = (struct raft_pos){0};
-    request_list_remove(&g->set_w_state->requests, req);
+    request_list_remove(&g->waiting.set_w, req);
     status_broadcast_now(g->node); /* The caller may start a resharding job next. */
     reply_result(req, &r);
 }
@@ -105,15 +103,15 @@ void group_set_w_flush(struct group *g)
 
     if (g->set_w_state->proposed.index != 0 &&
         (!group_leads(g) || g->term != g->set_w_state->proposed.term)) {
-        struct request *req = g->set_w_state->requests.head;
+        struct request *req = g->waiting.set_w.head;
 
-        request_list_remove(&g->set_w_state->requests, req);
+        request_list_remove(&g->waiting.set_w, req);
         set_w_unknown(g, req, "leadership changed while W was being changed");
     }
     if (g->set_w_state->proposed.index == 0 && !group_is_leader(g)) {
-        group_reroute_list(g, &g->set_w_state->requests, g->handing_over);
+        group_reroute_list(g, &g->waiting.set_w, g->handing_over);
     }
-    while (g->set_w_state->requests.head != NULL) {
+    while (g->waiting.set_w.head != NULL) {
         raft_config_view_get(g->raft, &view);
         if (g->set_w_state->proposed.index == 0) {
             if (set_w_propose(g)) {
@@ -128,47 +126,24 @@ void group_set_w_flush(struct group *g)
     }
 }
 
-void group_set_w_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_set_w_late(struct group *g, struct request *req)
 {
-    struct request_list late =
-        request_list_expire(&g->set_w_state->requests, now_ms, io_next_ms);
-    struct request *req;
-
-    while ((req = request_list_pop(&late)) != NULL) {
-        if (req->phase == REQ_PROPOSED) {
-            set_w_unknown(
-                g, req,
-                "timed out before the old and the new write quorum had stored the "
-                "change of W");
-        } else {
-            reply_error(req, KV_ETIMEOUT,
-                        "group %u: timed out waiting for another configuration change",
-                        g->id);
-        }
+    if (req->phase == REQ_PROPOSED) {
+        set_w_unknown(g, req,
+                      "timed out before the old and the new write quorum had stored "
+                      "the change of W");
+    } else {
+        reply_error(req, KV_ETIMEOUT,
+                    "group %u: timed out waiting for another configuration change",
+                    g->id);
     }
 }
 
-void group_set_w_stop(struct group *g)
+void group_set_w_stopped(struct group *g, struct request *req)
 {
-    const char *why = g->stop_reason;
-    struct request *req;
-
-    while ((req = request_list_pop(&g->set_w_state->requests)) != NULL) {
-        if (req->phase == REQ_PROPOSED) {
-            set_w_unknown(g, req, why);
-        } else {
-            reply_error(req, KV_ENOLEADER, "group %u: %s; try another node", g->id,
-                        why);
-        }
+    if (req->phase == REQ_PROPOSED) {
+        set_w_unknown(g, req, g->stop_reason);
+    } else {
+        group_write_stopped(g, req);
     }
-}
-
-uint32_t group_set_w_requests_count(const struct group *g)
-{
-    return g->set_w_state->requests.count;
-}
-
-void group_set_w_check(const struct group *g, bool is_quiet)
-{
-    group_list_check(g, &g->set_w_state->requests, is_quiet);
 }

@@ -5,11 +5,13 @@
 #include "server/cluster/generation.h"
 #include "server/cluster/rollback_detect.h"
 #include "common/base/step_size.h"
+#include "server/feature/fill.h"
 #include "server/feature/group_time.h"
 #include "server/feature/group_ttl.h"
 #include "server/group/group_internal.h"
 #include "server/group/group_snapshot.h"
 #include "server/group/group_store.h"
+#include "server/group/write_path.h"
 #include "server/peer/peers.h"
 #include "server/reshard/group_move.h"
 
@@ -291,7 +293,7 @@ static int open_parts(struct group *g)
 /* Frees the parts; anything may be missing. */
 static void group_free(struct group *g)
 {
-#define CLOSE(name, flush, timer, requests, slots, close) \
+#define CLOSE(name, flush, timer, check, slots, close) \
     WHEN(close, group_##name##_close(g);)
     GROUP_FEATURES(CLOSE)
     group_backlog_set(g, 0);
@@ -353,10 +355,7 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
 static void drop_requests(struct group *g, const char *why)
 {
     g->stop_reason = why;
-#define STOP(name, flush, timer, requests, ...) WHEN(requests, group_##name##_stop(g);)
-    GROUP_FEATURES(STOP)
-    group_write_stop(g);
-    group_read_reroute_all(g);
+    write_path_stop(g);
     group_read_serve(g);
 }
 
@@ -393,8 +392,8 @@ void group_leave(struct group *g)
 /* Requests wait for what the core does next. */
 static bool has_waiting(const struct group *g)
 {
-    return g->queued.head != NULL || group_set_w_requests_count(g) > 0 ||
-           group_replica_wait_requests_count(g) > 0 || group_move_is_active(g);
+    return g->queued.head != NULL || g->waiting.set_w.head != NULL ||
+           g->waiting.replicas.head != NULL || group_move_is_active(g);
 }
 
 void group_on_message(struct group *g, const struct raft_msg *msg)
@@ -528,11 +527,6 @@ int group_transfer(struct group *g, uint32_t node)
     return rc;
 }
 
-void group_note_deadline(struct group *g, const struct request *req)
-{
-    g->expire_ms = KV_MIN(g->expire_ms, req->deadline_ms);
-}
-
 void group_expire(struct group *g, uint64_t now_ms)
 {
     uint64_t next_ms = UINT64_MAX;
@@ -542,13 +536,7 @@ void group_expire(struct group *g, uint64_t now_ms)
     }
     g->now_ms = KV_MAX(g->now_ms, now_ms);
     g->expire_ms = UINT64_MAX; /* A reply to an internal request may submit another. */
-    group_write_expire(g, now_ms, &next_ms);
-    group_read_expire(g, now_ms, &next_ms);
-    group_local_expire(g, now_ms, &next_ms);
-    group_cold_expire(g, now_ms, &next_ms);
-#define EXPIRE(name, flush, timer, requests, ...) \
-    WHEN(requests, group_##name##_expire(g, now_ms, &next_ms);)
-    GROUP_FEATURES(EXPIRE)
+    write_path_expire(g, now_ms, &next_ms);
     next_ms = KV_MIN(next_ms, g->expire_ms);
     /* Not sooner than in a while, so that a scan is shared by many deadlines. */
     g->expire_ms =
@@ -765,13 +753,8 @@ size_t group_history_bytes(const struct node *n, bool is_watched)
 
 uint32_t group_requests_count(const struct group *g)
 {
-    uint32_t count = g->queued.count + g->proposed_count + g->reads_queued.count +
-                     g->reads_waiting + g->reads_local.count + group_cold_count(g);
-
-#define COUNT(name, flush, timer, requests, ...) \
-    WHEN(requests, count += group_##name##_requests_count(g);)
-    GROUP_FEATURES(COUNT)
-    return count;
+    return write_path_waiting_count(g) + g->proposed_count + g->reads_waiting +
+           fill_waiting_count(g);
 }
 
 int group_halted(const struct group *g)

@@ -431,7 +431,7 @@ bool group_budget_admit(struct group *g)
 
 static void slots_changed(struct group *g)
 {
-#define SLOTS_CHANGED(name, flush, timer, requests, slots, ...) \
+#define SLOTS_CHANGED(name, flush, timer, check, slots, ...) \
     WHEN(slots, group_##name##_slots_changed(g);)
     GROUP_FEATURES(SLOTS_CHANGED)
     router_wake(g->node, g->id);

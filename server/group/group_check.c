@@ -1,6 +1,7 @@
 /* server/group/group_check.c - consistency checks of a replica: of its stored rows on
  * demand, and of its counters and invariants for tests. */
 #include "server/group/group_internal.h"
+#include "server/group/write_path.h"
 #include "server/upkeep.h"
 
 void group_check_suspect(struct group *g)
@@ -77,13 +78,9 @@ static void core_check(const struct group *g)
 
 void group_check(const struct group *g, bool is_quiet)
 {
-    group_list_check(g, &g->queued, is_quiet);
-    group_list_check(g, &g->reads_queued, is_quiet);
-    group_list_check(g, &g->cold.reads[WARM_POINTS], is_quiet);
-    group_list_check(g, &g->cold.reads[WARM_SCANS], is_quiet);
+    write_path_check(g, is_quiet);
     KV_ASSERT(!g->cold.has_missed);
     KV_ASSERT(!g->cold.has_unhandled);
-    group_list_check(g, &g->reads_local, is_quiet);
     request_list_check(&g->rerouted); /* The router tracks their deadlines. */
     KV_ASSERT_IMPLIES(is_quiet, g->rerouted.count == 0);
     if (g->halted == 0 && g->install_phase == GROUP_INSTALL_NONE) {
@@ -97,8 +94,8 @@ void group_check(const struct group *g, bool is_quiet)
     /* Records read ahead from disk must precede the tail, because the tail may hold
      * newer entries than the disk for the same indexes. */
     KV_ASSERT(g->ahead_count == 0 || g->ahead_begin + g->ahead_count <= g->tail.begin);
-#define CHECK(name, flush, timer, requests, ...) \
-    WHEN(requests, group_##name##_check(g, is_quiet);)
+#define CHECK(name, flush, timer, check, ...) \
+    WHEN(check, group_##name##_check(g, is_quiet);)
     GROUP_FEATURES(CHECK)
     history_check(&g->history);
     state_check(g->st);

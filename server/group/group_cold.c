@@ -258,8 +258,7 @@ void group_cold_park(struct group *g, struct request *req)
     g->stats.reads_cold += req->warm.rounds == 0;
     wait_begin(g, &req->warm);
     stages_enter(req, TRACE_DISK, node_recent_us(g->node));
-    request_list_push(&g->cold.reads[warm_queue_of(req->warm.ticket)], req);
-    group_note_deadline(g, req);
+    group_wait(g, &g->cold.reads[warm_queue_of(req->warm.ticket)], req);
 }
 
 /* What failed attempts have allocated stays in the request's arena. */
@@ -314,19 +313,11 @@ void group_cold_serve(struct group *g)
     }
 }
 
-void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_cold_late(struct group *g, struct request *req)
 {
-    for (int i = 0; i < WARM_QUEUES_COUNT; i++) {
-        struct request_list late =
-            request_list_expire(&g->cold.reads[i], now_ms, io_next_ms);
-        struct request *req;
-
-        while ((req = request_list_pop(&late)) != NULL) {
-            g->stats.not_done++;
-            reply_error(req, KV_ETIMEOUT,
-                        "group %u: timed out while node %u was reading from its disk; "
-                        "try again",
-                        g->id, g->node->config.id);
-        }
-    }
+    g->stats.not_done++;
+    reply_error(
+        req, KV_ETIMEOUT,
+        "group %u: timed out while node %u was reading from its disk; try again", g->id,
+        g->node->config.id);
 }

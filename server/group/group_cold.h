@@ -63,7 +63,8 @@ void group_cold_park(struct group *g, struct request *req);
 bool group_cold_gives_up(const struct request *req);
 uint32_t group_cold_count(const struct group *g);
 void group_cold_serve(struct group *g);
-void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+/* Completes a read whose deadline has passed while it waited for the disk. */
+void group_cold_late(struct group *g, struct request *req);
 
 /* ---- other work ---- */
 

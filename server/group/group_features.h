@@ -13,19 +13,14 @@
  *             BEFORE or AFTER the reads are served.
  *   timer     uint64_t group_NAME_deadline_ms(g)
  *             Returns when the next flush is due, or UINT64_MAX.
- *   requests  For a feature that keeps requests waiting:
- *             uint32_t group_NAME_requests_count(g)
- *             void group_NAME_expire(g, now_ms, io_next_ms)
- *               Handles the requests that are due, and lowers *io_next_ms to the next
- *               deadline.
- *             void group_NAME_stop(g)
- *               Completes or gives back all requests, as the replica stops.
- *             void group_NAME_check(g, is_quiet)
- *               Its part of group_check().
+ *   check     void group_NAME_check(g, is_quiet)
+ *             Its part of group_check().
  *   slots     void group_NAME_slots_changed(g)
  *             A handoff has been applied: the group has gained or lost slots.
  *   close     void group_NAME_close(g)
  *             Frees what the state points to. The group may be partly opened.
+ *
+ * write_path.c has the tables through which a feature takes part in requests.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_GROUP_GROUP_FEATURES_H
@@ -43,14 +38,14 @@
  * store precedes snapshot, which waits for a checkpoint. */
 /* clang-format off */
 #define GROUP_FEATURES(X)                                    \
-    /* name         flush   timer  requests  slots  close */ \
+    /* name         flush   timer  check     slots  close */ \
     X(pace,         BEFORE, YES,   NO,       NO,    NO)      \
     X(txn_wait,     BEFORE, NO,    YES,      YES,   YES)     \
-    X(barrier,      BEFORE, NO,    YES,      NO,    NO)      \
+    X(barrier,      BEFORE, NO,    NO,       NO,    NO)      \
     X(txn,          BEFORE, YES,   NO,       NO,    YES)     \
-    X(move,         BEFORE, YES,   YES,      NO,    NO)      \
-    X(set_w,        BEFORE, NO,    YES,      NO,    NO)      \
-    X(retry,        BEFORE, NO,    YES,      NO,    YES)     \
+    X(move,         BEFORE, YES,   NO,       NO,    NO)      \
+    X(set_w,        BEFORE, NO,    NO,       NO,    NO)      \
+    X(retry,        BEFORE, NO,    NO,       NO,    YES)     \
     X(replica_wait, BEFORE, NO,    YES,      NO,    NO)      \
     X(receipt,      BEFORE, YES,   NO,       YES,   NO)      \
     X(time,         BEFORE, YES,   NO,       NO,    NO)      \
@@ -59,7 +54,7 @@
     X(eval,         BEFORE, NO,    NO,       YES,   YES)     \
     X(fill,         BEFORE, NO,    YES,      YES,   NO)      \
     X(bloom,        BEFORE, YES,   NO,       YES,   NO)      \
-    X(binding,      AFTER,  NO,    YES,      NO,    NO)      \
+    X(binding,      AFTER,  NO,    NO,       NO,    NO)      \
     X(lock,         AFTER,  YES,   YES,      YES,   YES)     \
     X(witness,      AFTER,  YES,   NO,       NO,    YES)     \
     X(store,        AFTER,  YES,   NO,       NO,    YES)     \
@@ -79,16 +74,11 @@ enum group_flush_phase {
 struct group;
 
 /* clang-format off */
-#define GROUP_FEATURE_DECLARE(name, flush, timer, requests, slots, close)              \
+#define GROUP_FEATURE_DECLARE(name, flush, timer, check, slots, close)                 \
     extern const size_t group_##name##_state_bytes;                                    \
     void group_##name##_flush(struct group *g);                                        \
     WHEN(timer, uint64_t group_##name##_deadline_ms(const struct group *g);)           \
-    WHEN(requests,                                                                     \
-         uint32_t group_##name##_requests_count(const struct group *g);                \
-         void group_##name##_expire(struct group *g, uint64_t now_ms,                  \
-                                    uint64_t *io_next_ms);                             \
-         void group_##name##_stop(struct group *g);                                    \
-         void group_##name##_check(const struct group *g, bool is_quiet);)             \
+    WHEN(check, void group_##name##_check(const struct group *g, bool is_quiet);)      \
     WHEN(slots, void group_##name##_slots_changed(struct group *g);)                   \
     WHEN(close, void group_##name##_close(struct group *g);)
 /* clang-format on */

@@ -4,6 +4,8 @@
  *   group.c           life, events, questions
  *   group_handlers.c  the functions that handle each method
  *   group_feed.c      the one call of raft_step(), and the duties of its update
+ *   write_path.c      the tables through which features take part in requests
+ *   group_wait.c      waiting lists, and the way back to the router
  *   group_write.c     writes in, proposals out
  *   group_admission.c which queued writes are proposed, and which are refused
  *   group_command.c   the command that a request becomes
@@ -106,6 +108,23 @@ struct range_bounds {
     uint8_t end_room[KV_KEY_BYTES_MAX];
 };
 
+/* The requests that features keep waiting. Each list has a row in write_path.c. */
+struct group_waiting {
+    struct request_list txn_keys;       /* For keys that a transaction has locked. */
+    struct request_list barrier_writes; /* For the end of a backup barrier. */
+    struct request_list barrier_hold;   /* Its HOLD, until writes have drained. */
+    struct request_list move_prepares;  /* Held back while transactions drain. */
+    struct request_list move_steps;     /* move.step, until it is answered. */
+    struct request_list set_w;          /* The first one is being carried out. */
+    struct request_list retries;        /* For the entry of an earlier attempt. */
+    struct request_list replicas;       /* Applied writes that ask for more than W. */
+    /* First rounds of atomic reads. Once one has its claim, its `pos` is the end of the
+     * log at that time. */
+    struct request_list read_claims;
+    struct request_list bound_keys; /* For the deletion of a former lease's keys. */
+    struct request_list keepalives; /* Of leases whose end is proposed. */
+};
+
 /* state's checkpoint <= applied <= commit; checkpoint <= durable <= last.
  *
  * What a heartbeat looks at comes first and what is large last: with a thousand idle
@@ -193,6 +212,7 @@ struct group {
     uint32_t ahead_count;
 
     /* Parts. */
+    struct group_waiting waiting;
     struct group_cold cold;
     struct apply apply;
     struct history history;
@@ -214,8 +234,11 @@ struct group {
 void group_halt(struct group *g, int code, const char *why);
 void group_log(struct group *g, enum log_level level, const char *format, ...)
     KV_PRINTF(3, 4);
-/* A request waits in this group: group_expire() looks at its deadline. */
-void group_note_deadline(struct group *g, const struct request *req);
+/* Makes group_expire() run by that time. */
+static inline void group_expire_by(struct group *g, uint64_t at_ms)
+{
+    g->expire_ms = KV_MIN(g->expire_ms, at_ms);
+}
 /* group_flush() has something to do. */
 static inline void group_wake(struct group *g)
 {
@@ -321,6 +344,33 @@ void group_admission_shed(struct group *g);
 /* Fills the fields that tell an operator why writes wait. */
 void group_admission_stats_get(const struct group *g, struct group_stats *out);
 
+/* ---- group_wait.c ---- */
+
+/* Adds a request to the end of one of the group's lists. The list's row in write_path.c
+ * says what happens at the request's deadline, and if the replica stops. */
+void group_wait(struct group *g, struct request_list *list, struct request *req);
+/* The same, but behind `before`, or first if that is NULL. */
+void group_wait_behind(struct group *g, struct request_list *list,
+                       struct request *before, struct request *req);
+/* The same for g->queued, in which priority and size decide the place. */
+void group_wait_write(struct group *g, struct request *req);
+
+struct group_wait_row;
+/* Carry out one row of that table. */
+void group_wait_expire(struct group *g, const struct group_wait_row *row,
+                       uint64_t now_ms, uint64_t *io_next_ms);
+void group_wait_stop(struct group *g, const struct group_wait_row *row);
+const struct request_list *group_wait_list(const struct group *g,
+                                           const struct group_wait_row *row);
+
+/* Returns a request that has had no effect to the router, at the end of group_flush().
+ * With `later`, the router first waits for GROUP_REROUTE_MS. */
+void group_reroute(struct group *g, struct request *req, bool later);
+void group_reroute_now(struct group *g, struct request *req);
+void group_reroute_later(struct group *g, struct request *req);
+void group_reroute_list(struct group *g, struct request_list *l, bool later);
+void group_reroute_flush(struct group *g);
+
 /* ---- group_write.c ---- */
 
 /* Validators (server/handlers.h) of kv.touch and of changes of the cluster map. */
@@ -346,18 +396,13 @@ void group_write_stage(struct group *g, raft_index after, raft_index upto,
 /* An entry of `term` is committed at `after`: what was proposed behind it in older
  * terms never will be, and goes to the leader. */
 void group_write_outdated(struct group *g, raft_index after, raft_term term);
-/* Back to the router at the end of group_flush(). */
-void group_reroute(struct group *g, struct request *req, bool later);
-void group_reroute_list(struct group *g, struct request_list *l, bool later);
-void group_reroute_flush(struct group *g);
-void group_write_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-/* Fails the writes of `l`, which are not proposed yet, whose deadline has passed. */
-void group_write_expire_list(struct group *g, struct request_list *l, uint64_t now_ms,
-                             uint64_t *io_next_ms);
+/* For the table of waiting lists (write_path.h). */
+void group_write_late(struct group *g, struct request *req);
+void group_write_stopped(struct group *g, struct request *req);
+void group_proposals_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_proposals_stop(struct group *g);
 /* The group was founded: refuses what was first sent before that. */
 void group_write_bootstrapped(struct group *g);
-/* Ends all writes with g->stop_reason. */
-void group_write_stop(struct group *g);
 
 /* ---- group_apply.c ---- */
 
@@ -383,6 +428,9 @@ void group_read_flush(struct group *g);
 /* The core answered a read. */
 void group_read_confirmed(struct group *g, const struct raft_read *read);
 void group_read_serve(struct group *g);
+/* Completes a read whose deadline has passed; the second one finds such reads in the
+ * batches. */
+void group_read_late(struct group *g, struct request *req);
 void group_read_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 void group_read_reroute_all(struct group *g);
 /* Readers of large values must not keep the node from sending its heartbeats: has

@@ -115,9 +115,8 @@ static void local_add(struct group *g, struct request *req)
     req->is_local = true;
     req->local_ms = g->node->now_ms;
     req->look_ms = req->local_ms + GROUP_BEHIND_MS;
-    request_list_push(&g->reads_local, req);
-    group_note_deadline(g, req);
-    g->expire_ms = KV_MIN(g->expire_ms, req->look_ms);
+    group_wait(g, &g->reads_local, req);
+    group_expire_by(g, req->look_ms);
     group_wake(g);
 }
 

@@ -279,6 +279,8 @@ static bool confirmation_use(struct group *g, struct request *req)
 
 void group_read_submit(struct group *g, struct request *req)
 {
+    group_expire_by(g, req->deadline_ms);
+    group_wake(g);
     if (req->confirmation.term == 0 || !confirmation_use(g, req)) {
         request_list_push_read(&g->reads_queued, req);
     }
@@ -756,30 +758,26 @@ void group_read_serve(struct group *g)
 
 /* ---- deadlines and the end ---- */
 
-/* Returns how many there were. */
-static uint32_t expire_list(struct group *g, struct request_list *l, uint64_t now_ms,
-                            uint64_t *io_next_ms)
+void group_read_late(struct group *g, struct request *req)
 {
-    struct request_list late = request_list_expire(l, now_ms, io_next_ms);
-    uint32_t count = late.count;
-    struct request *req;
-
-    while ((req = request_list_pop(&late)) != NULL) {
-        g->stats.not_done++;
-        reply_error(
-            req, KV_ETIMEOUT,
-            "group %u: timed out before a majority confirmed the leader; try again",
-            g->id);
-    }
-    return count;
+    g->stats.not_done++;
+    reply_error(req, KV_ETIMEOUT,
+                "group %u: timed out before a majority confirmed the leader; try again",
+                g->id);
 }
 
 void group_read_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    (void)expire_list(g, &g->reads_queued, now_ms, io_next_ms);
     for (uint64_t tag = g->tag_begin; tag < g->tag_end; tag++) {
-        g->reads_waiting -=
-            expire_list(g, &batch_of(g, tag)->requests, now_ms, io_next_ms);
+        struct request_list late =
+            request_list_expire(&batch_of(g, tag)->requests, now_ms, io_next_ms);
+        uint32_t count = late.count;
+        struct request *req;
+
+        while ((req = request_list_pop(&late)) != NULL) {
+            group_read_late(g, req);
+        }
+        g->reads_waiting -= count;
     }
 }
 
@@ -789,7 +787,7 @@ void group_read_reroute_all(struct group *g)
     group_reroute_list(g, &g->reads_local, true);
     group_reroute_list(g, &g->cold.reads[WARM_POINTS], false);
     group_reroute_list(g, &g->cold.reads[WARM_SCANS], false);
-    group_txn_wait_stop(g);
+    group_reroute_list(g, &g->waiting.txn_keys, true);
     for (uint64_t tag = g->tag_begin; tag < g->tag_end; tag++) {
         struct group_read_batch *b = batch_of(g, tag);
 

@@ -155,7 +155,7 @@ static void write_queue(struct group *g, struct request *req)
     if (request_is_redis_batch(req)) {
         group_eval_prefetch(g, req);
     }
-    request_list_push_write(&g->queued, req, g->flow.is_held);
+    group_wait_write(g, req);
 }
 
 void group_submit(struct group *g, struct request *req)
@@ -220,52 +220,13 @@ void group_submit(struct group *g, struct request *req)
         }
         write_queue(g, req);
     }
-    group_note_deadline(g, req);
-    group_wake(g);
 }
 
 void group_write_queue_read(struct group *g, struct request *req)
 {
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    request_list_push_write(&g->queued, req, g->flow.is_held);
-    group_note_deadline(g, req);
-    group_wake(g);
-}
-
-/* ---- back to the router ---- */
-
-void group_reroute(struct group *g, struct request *req, bool later)
-{
-    request_move(req, REQ_WAITING);
-    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    req->tries++;
-    req->parked = NULL;
-    if (later) {
-        req->retry_ms = g->now_ms + GROUP_REROUTE_MS;
-    }
-    request_list_push(&g->rerouted, req);
-    group_wake(g);
-}
-
-void group_reroute_list(struct group *g, struct request_list *l, bool later)
-{
-    struct request *req;
-
-    while ((req = request_list_pop(l)) != NULL) {
-        group_reroute(g, req, later);
-    }
-}
-
-void group_reroute_flush(struct group *g)
-{
-    struct request_list l = g->rerouted;
-    struct request *req;
-
-    g->rerouted = (struct request_list){0};
-    while ((req = request_list_pop(&l)) != NULL) {
-        router_submit(g->node, req);
-    }
+    group_wait_write(g, req);
 }
 
 /* ---- the ring of proposed writes ---- */
@@ -746,24 +707,6 @@ void group_write_flush(struct group *g)
 
 /* ---- deadlines and the end ---- */
 
-void group_write_expire_list(struct group *g, struct request_list *l, uint64_t now_ms,
-                             uint64_t *io_next_ms)
-{
-    struct request_list late = request_list_expire(l, now_ms, io_next_ms);
-    const char *remedy = raise_rule_is_due(g->node->map.level)
-                             ? "writes need feature level 18; restart all nodes with "
-                               "this kvd"
-                             : "try again, or use a longer timeout";
-    struct request *req;
-
-    while ((req = request_list_pop(&late)) != NULL) {
-        g->stats.not_done++;
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: timed out before the write was appended to the log; %s",
-                    g->id, remedy);
-    }
-}
-
 static void expire_slot(struct group *g, struct request **slot, uint64_t now_ms,
                         uint64_t *io_next_ms)
 {
@@ -789,23 +732,35 @@ static void expire_slot(struct group *g, struct request **slot, uint64_t now_ms,
     }
 }
 
-void group_write_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_write_late(struct group *g, struct request *req)
 {
-    group_write_expire_list(g, &g->queued, now_ms, io_next_ms);
+    const char *remedy = raise_rule_is_due(g->node->map.level)
+                             ? "writes need feature level 18; restart all nodes with "
+                               "this kvd"
+                             : "try again, or use a longer timeout";
+
+    g->stats.not_done++;
+    reply_error(req, KV_ETIMEOUT,
+                "group %u: timed out before the write was appended to the log; %s",
+                g->id, remedy);
+}
+
+void group_write_stopped(struct group *g, struct request *req)
+{
+    reply_error(req, KV_ENOLEADER, "group %u: %s; try another node", g->id,
+                g->stop_reason);
+}
+
+void group_proposals_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
     for (raft_index i = g->ring_begin; g->proposed_count > 0 && i < g->ring_end; i++) {
         expire_slot(g, ring_slot(g, i), now_ms, io_next_ms);
     }
 }
 
-void group_write_stop(struct group *g)
+void group_proposals_stop(struct group *g)
 {
-    const char *why = g->stop_reason;
-    struct request *req;
-
-    while ((req = request_list_pop(&g->queued)) != NULL) {
-        reply_error(req, KV_ENOLEADER, "group %u: %s; try another node", g->id, why);
-    }
     for (raft_index i = g->ring_begin; g->proposed_count > 0 && i < g->ring_end; i++) {
-        end_chain_unknown(g, group_write_take(g, i), why);
+        end_chain_unknown(g, group_write_take(g, i), g->stop_reason);
     }
 }

@@ -10,13 +10,12 @@
 #include "server/lock/group_lock.h"
 
 struct group_binding {
-    struct request_list replies; /* Each has its result in `held`. */
-    uint64_t cleared;            /* apply.bindings_cleared at the last check. */
+    uint64_t cleared; /* apply.bindings_cleared at the last check. */
 };
 
 GROUP_FEATURE_STATE(binding);
 
-static void reply_unknown(struct group *g, struct request *req)
+void group_binding_late(struct group *g, struct request *req)
 {
     if (req->held->lock.acquired) {
         reply_error(req, KV_EUNKNOWN,
@@ -33,14 +32,14 @@ static void reply_unknown(struct group *g, struct request *req)
 
 /* An acquire finds its token again at the next leader. A repeated release would report
  * that the lock was not held. */
-static void give_up(struct group *g, struct request *req)
+void group_binding_give_up(struct group *g, struct request *req)
 {
     if (req->held->lock.acquired) {
         req->held = NULL;
         req->may_be_held = true;
         group_reroute(g, req, true);
     } else {
-        reply_unknown(g, req);
+        group_binding_late(g, req);
     }
 }
 
@@ -58,8 +57,7 @@ void group_binding_reply(struct group *g, struct request *req,
     }
     *req->held = *reply;
     request_move(req, REQ_WAITING);
-    request_list_push(&g->binding_state->replies, req);
-    group_note_deadline(g, req);
+    group_wait(g, &g->waiting.bound_keys, req);
     group_wake(g);
 }
 
@@ -82,21 +80,21 @@ static bool lingers(struct group *g, struct request *req)
 void group_binding_flush(struct group *g)
 {
     struct group_binding *s = g->binding_state;
-    struct request_list replies = s->replies;
+    struct request_list replies = g->waiting.bound_keys;
     bool has_changed = s->cleared != g->apply.bindings_cleared;
     struct request *req;
 
     if (replies.head == NULL) {
         return;
     }
-    s->replies = (struct request_list){0};
+    g->waiting.bound_keys = (struct request_list){0};
     s->cleared = g->apply.bindings_cleared;
     while ((req = request_list_pop(&replies)) != NULL) {
         struct rpc_lock_result *lock = &req->held->lock;
 
         if (!group_leads(g) || !group_can_show(g) ||
             !apply_owns(&g->apply, req->slot)) {
-            give_up(g, req);
+            group_binding_give_up(g, req);
         } else if (lock->acquired && !group_lock_renew(g, req->rpc.key, lock->token)) {
             *lock = (struct rpc_lock_result){.ttl_ms = lock->ttl_ms}; /* Released. */
             reply_result(req, req->held);
@@ -104,37 +102,7 @@ void group_binding_flush(struct group *g)
             req->held->at = group_at(g, group_rev(g));
             reply_result(req, req->held);
         } else {
-            request_list_push(&s->replies, req);
+            request_list_push(&g->waiting.bound_keys, req);
         }
     }
-}
-
-void group_binding_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
-{
-    struct request_list late =
-        request_list_expire(&g->binding_state->replies, now_ms, io_next_ms);
-    struct request *req;
-
-    while ((req = request_list_pop(&late)) != NULL) {
-        reply_unknown(g, req);
-    }
-}
-
-void group_binding_stop(struct group *g)
-{
-    struct request *req;
-
-    while ((req = request_list_pop(&g->binding_state->replies)) != NULL) {
-        give_up(g, req);
-    }
-}
-
-uint32_t group_binding_requests_count(const struct group *g)
-{
-    return g->binding_state->replies.count;
-}
-
-void group_binding_check(const struct group *g, bool is_quiet)
-{
-    group_list_check(g, &g->binding_state->replies, is_quiet);
 }

@@ -11,5 +11,9 @@
  * apply_result.has_former_keys, that happens once the keys are gone. */
 void group_binding_reply(struct group *g, struct request *req,
                          const struct reply_result *reply, bool lingers);
+/* Complete or reroute a waiting request, which has its result in `held`: at its
+ * deadline, and if this replica can no longer answer it. */
+void group_binding_late(struct group *g, struct request *req);
+void group_binding_give_up(struct group *g, struct request *req);
 
 #endif

@@ -255,8 +255,7 @@ static void follower_end(struct group *g, struct lease *l)
     req->rpc.options.wait_ms =
         (uint32_t)(l->deadline_ms - KV_MIN(l->deadline_ms, g->now_ms));
     leases_remove(&g->lock_state->leases, l);
-    request_list_push(&g->reads_queued, req);
-    group_note_deadline(g, req);
+    group_wait(g, &g->reads_queued, req);
     group_wake(g);
 }
 
@@ -276,7 +275,7 @@ static void keepalives_resume(struct group *g)
 {
     struct request *req;
 
-    while ((req = request_list_pop(&g->lock_state->held)) != NULL) {
+    while ((req = request_list_pop(&g->waiting.keepalives)) != NULL) {
         request_list_push(&g->reads_queued, req);
     }
 }
@@ -547,7 +546,7 @@ void group_lock_stop(struct group *g)
     for (uint32_t i = 0; i < g->lock_state->leases.count; i++) {
         lease_reroute(g, g->lock_state->leases.heap[i]);
     }
-    group_reroute_list(g, &g->lock_state->held, false);
+    group_reroute_list(g, &g->waiting.keepalives, false);
     leases_clear(&g->lock_state->leases);
     g->lock_state->term = 0;
     g->lock_state->is_scanning = false;
@@ -851,7 +850,7 @@ static void serve_keepalive(struct group *g, struct request *req,
     }
     if (l != NULL && l->deciding) {
         request_move(req, REQ_WAITING);
-        request_list_push(&g->lock_state->held, req);
+        group_wait(g, &g->waiting.keepalives, req);
         return;
     }
     if (l != NULL) {
@@ -941,18 +940,11 @@ bool group_lock_request(struct group *g, struct request *req)
     return lock_memory_admit(g, req);
 }
 
-void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_lock_keepalive_late(struct group *g, struct request *req)
 {
-    struct request_list late =
-        request_list_expire(&g->lock_state->held, now_ms, io_next_ms);
-    struct request *req;
-
-    while ((req = request_list_pop(&late)) != NULL) {
-        reply_error(
-            req, KV_ETIMEOUT,
-            "group %u: the lease has run out, but its expiry is not committed yet",
-            g->id);
-    }
+    reply_error(req, KV_ETIMEOUT,
+                "group %u: the lease has run out, but its expiry is not committed yet",
+                g->id);
 }
 
 void group_lock_close(struct group *g)
@@ -960,13 +952,8 @@ void group_lock_close(struct group *g)
     leases_clear(&g->lock_state->leases);
 }
 
-uint32_t group_lock_requests_count(const struct group *g)
-{
-    return g->lock_state->held.count;
-}
-
 void group_lock_check(const struct group *g, bool is_quiet)
 {
-    group_list_check(g, &g->lock_state->held, is_quiet);
+    (void)is_quiet;
     leases_check(&g->lock_state->leases);
 }

@@ -12,11 +12,10 @@ enum {
 };
 
 struct group_lock {
-    raft_term term;           /* Whose no-op began it; 0: not a leader. */
-    struct leases leases;     /* With requests that wait for a lock. */
-    struct request_list held; /* Keepalives of claims whose end is proposed. */
-    bool is_scanning;         /* Rows of locks are still to be read, */
-    size_t scan_len;          /* from here on. */
+    raft_term term;       /* Whose no-op began it; 0: not a leader. */
+    struct leases leases; /* With requests that wait for a lock. */
+    bool is_scanning;     /* Rows of locks are still to be read, */
+    size_t scan_len;      /* from here on. */
     uint8_t scan_from[KV_LOCK_NAME_BYTES_MAX + 1];
     struct warm_wait warm; /* For that scan. */
     uint64_t seen_ms;      /* When the loop came by last. */
@@ -60,6 +59,10 @@ bool group_lock_request(struct group *g, struct request *req);
 /* Fills in the command of an acquire or a release. */
 void group_lock_command(const struct group *g, const struct request *req,
                         struct command *out);
+/* Completes a keepalive whose deadline has passed while it waited. */
+void group_lock_keepalive_late(struct group *g, struct request *req);
+/* Drops all leases, and reroutes the requests that wait for locks. */
+void group_lock_stop(struct group *g);
 
 /* ---- group_lock_attempt.c ---- */
 

@@ -154,12 +154,11 @@ static void step_take(struct group *g, struct request *req)
         !move_step_decode(step_body(req), &step) || !is_for_destination(&step)) {
         reply_error(req, KV_EBADREQUEST, "move.step: group %u expects no such step",
                     g->id);
-    } else if (g->move_state->steps.count >= STEPS_MAX) {
+    } else if (g->waiting.move_steps.count >= STEPS_MAX) {
         reply_error(req, KV_EBUSY, "group %u: too many steps are waiting", g->id);
     } else {
         req->pos = (struct raft_pos){0};
-        request_list_push(&g->move_state->steps, req);
-        group_note_deadline(g, req);
+        group_wait(g, &g->waiting.move_steps, req);
         group_wake(g);
     }
 }
@@ -172,7 +171,7 @@ static void step_reply(struct group *g, struct request *req, bool is_accepted,
 
     p = fields_put_u64(fields_put_u32(p, culprit), g->apply.move.last.pos.index);
     (void)fields_put_u64(p, g->apply.move.last.pos.term);
-    request_list_remove(&g->move_state->steps, req);
+    request_list_remove(&g->waiting.move_steps, req);
     reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
                                              .found = true,
                                              .value = kv_bytes(value, sizeof value)});
@@ -271,7 +270,7 @@ bool group_move_defers(struct group *g, struct request *req)
 {
     if (g->move_state->is_draining && req->rpc.method == RPC_TXN_PREPARE) {
         request_list_remove(&g->queued, req);
-        request_list_push(&g->move_state->prepares, req);
+        group_wait(g, &g->waiting.move_prepares, req);
         return true;
     }
     if (is_elsewhere(g, req) || group_fence_is_outdated(g, req)) {
@@ -332,7 +331,7 @@ void group_on_reshard(struct group *g)
 void group_move_stop(struct group *g)
 {
     move_driver_stop(g);
-    group_reroute_list(g, &g->move_state->steps, true);
+    group_reroute_list(g, &g->waiting.move_steps, true);
     g->move_state->poll_ms = 0;
 }
 
@@ -351,7 +350,7 @@ void group_move_flush(struct group *g)
     if (!g->apply.has_slots || state_meta_get(g->st)->applied.pos.term < g->term) {
         return;
     }
-    for (struct request *req = g->move_state->steps.head; req != NULL; req = next) {
+    for (struct request *req = g->waiting.move_steps.head; req != NULL; req = next) {
         next = req->next;
         step_serve(g, req, false);
     }
@@ -363,11 +362,10 @@ void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
     struct request *next;
 
-    group_write_expire_list(g, &g->move_state->prepares, now_ms, io_next_ms);
     if (!group_is_leader(g)) {
-        group_reroute_list(g, &g->move_state->steps, true);
+        group_reroute_list(g, &g->waiting.move_steps, true);
     }
-    for (struct request *req = g->move_state->steps.head; req != NULL; req = next) {
+    for (struct request *req = g->waiting.move_steps.head; req != NULL; req = next) {
         next = req->next;
         if (req->deadline_ms <= now_ms) {
             step_serve(g, req, true);
@@ -380,15 +378,4 @@ void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 uint64_t group_move_deadline_ms(const struct group *g)
 {
     return g->move_state->poll_ms != 0 ? g->move_state->poll_ms : UINT64_MAX;
-}
-
-uint32_t group_move_requests_count(const struct group *g)
-{
-    return g->move_state->steps.count + g->move_state->prepares.count;
-}
-
-void group_move_check(const struct group *g, bool is_quiet)
-{
-    group_list_check(g, &g->move_state->prepares, is_quiet);
-    group_list_check(g, &g->move_state->steps, false); /* A job needs no clients. */
 }

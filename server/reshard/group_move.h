@@ -9,8 +9,6 @@
 struct group_move {
     struct move_driver *driver; /* NULL unless it leads the source of the move. */
     struct move_sums *sums; /* From its first move as a source to the end of the job. */
-    struct request_list steps;    /* move.step requests, until they are answered. */
-    struct request_list prepares; /* Held back while transactions drain. */
     raft_index handoff_index; /* Of the last RELEASE or ACQUIRE that was appended. */
     raft_index import_index;  /* Of the last IMPORT that was appended. */
     struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
@@ -39,7 +37,7 @@ static inline bool group_move_is_pausing(const struct group *g)
 /* True if a step or the driver waits for the progress of replicas. */
 static inline bool group_move_is_active(const struct group *g)
 {
-    return g->move_state->steps.head != NULL || g->move_state->driver != NULL;
+    return g->waiting.move_steps.head != NULL || g->move_state->driver != NULL;
 }
 
 /* Returns the index of the last IMPORT in the log, or 0. */
@@ -55,5 +53,9 @@ bool group_move_take(struct group *g, struct request *req);
 bool group_move_defers(struct group *g, struct request *req);
 /* An entry was appended to the log; `c` is NULL unless it is a command. */
 void group_move_appended(struct group *g, const struct command *c, raft_index index);
+/* Answers the steps whose deadline has passed. */
+void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+/* Ends this leader's part in the move, and reroutes the waiting steps. */
+void group_move_stop(struct group *g);
 
 #endif

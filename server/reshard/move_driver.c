@@ -338,7 +338,7 @@ static void pause_end(struct move_driver *d)
         g->node->move_stats.pause_us += d->pause_us;
     }
     g->move_state->is_draining = g->move_state->is_paused = false;
-    request_list_join(&g->move_state->prepares, &g->queued);
+    request_list_join(&g->waiting.move_prepares, &g->queued);
     d->rest_end_ms = g->now_ms + PAUSE_REST_MS;
     d->pause_ms = KV_MIN(2 * d->pause_ms, pause_ms_max(d));
     group_wake(g);

@@ -6,9 +6,6 @@
 #include "server/txn/group_txn_wait.h"
 
 struct group_read_claim {
-    /* First rounds. Once a request has its claim, its `pos` is the end of the log at
-     * that time. The node's request pool bounds the list. */
-    struct request_list waiting;
     uint64_t expiry_awaited_age; /* As in read_claim_rule_yields(). */
 };
 
@@ -35,7 +32,7 @@ static void claim_renew(struct group *g, const struct request *req,
 {
     claim->until_ms =
         KV_MIN(req->deadline_ms, g->now_ms + coordinator_attempt_ms_max(g->node));
-    g->expire_ms = KV_MIN(g->expire_ms, claim->until_ms);
+    group_expire_by(g, claim->until_ms);
 }
 
 /* Without capacity for its claim a reader continues, and relies on the other claims. */
@@ -92,8 +89,7 @@ bool group_read_claim_take(struct group *g, struct request *req)
     }
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    request_list_push(&g->read_claim_state->waiting, req);
-    group_note_deadline(g, req);
+    group_wait(g, &g->waiting.read_claims, req);
     return true;
 }
 
@@ -131,24 +127,22 @@ void group_read_claim_flush(struct group *g)
         (void)group_read_claim_defer_expiry(g);
     }
     /* Answering a request may fail the replica, which empties the list. */
-    for (uint32_t left = c->waiting.count;
-         left > 0 && (req = request_list_pop(&c->waiting)) != NULL; left--) {
+    for (uint32_t left = g->waiting.read_claims.count;
+         left > 0 && (req = request_list_pop(&g->waiting.read_claims)) != NULL;
+         left--) {
         if (!group_leads(g) || !group_can_show(g)) {
             group_reroute(g, req, false);
         } else if (request_advance(g, req) && !group_share_is_used(g)) {
             group_read_answer(g, req);
         } else {
-            request_list_push(&c->waiting, req);
+            request_list_push(&g->waiting.read_claims, req);
         }
     }
 }
 
 void group_read_claim_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct request_list late =
-        request_list_expire(&g->read_claim_state->waiting, now_ms, io_next_ms);
     struct prepared *next;
-    struct request *req;
 
     for (struct prepared *p = g->apply.read_claims.first; p != NULL; p = next) {
         next = p->next;
@@ -158,27 +152,23 @@ void group_read_claim_expire(struct group *g, uint64_t now_ms, uint64_t *io_next
             claim_remove(g, p);
         }
     }
-    while ((req = request_list_pop(&late)) != NULL) {
-        g->stats.not_done++;
-        reply_error(req, KV_ETIMEOUT,
-                    "group %u: timed out while waiting for earlier writes; try again",
-                    g->id);
-    }
+}
+
+void group_read_claim_late(struct group *g, struct request *req)
+{
+    g->stats.not_done++;
+    reply_error(req, KV_ETIMEOUT,
+                "group %u: timed out while waiting for earlier writes; try again",
+                g->id);
 }
 
 void group_read_claim_stop(struct group *g)
 {
     txn_locks_clear(&g->apply.read_claims);
-    group_reroute_list(g, &g->read_claim_state->waiting, true);
-}
-
-uint32_t group_read_claim_requests_count(const struct group *g)
-{
-    return g->read_claim_state->waiting.count;
 }
 
 void group_read_claim_check(const struct group *g, bool is_quiet)
 {
-    group_list_check(g, &g->read_claim_state->waiting, is_quiet);
+    (void)is_quiet;
     txn_locks_check(&g->apply.read_claims);
 }

@@ -34,4 +34,10 @@ bool group_read_claim_defer_expiry(struct group *g);
 /* True while that wait lasts. The group is flushed when it ends. */
 bool group_read_claim_holds_expiry(const struct group *g);
 
+/* Release the claims that have expired, and all claims. */
+void group_read_claim_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+void group_read_claim_stop(struct group *g);
+/* Completes a request whose deadline has passed while it waited for its claim. */
+void group_read_claim_late(struct group *g, struct request *req);
+
 #endif

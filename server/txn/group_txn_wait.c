@@ -141,7 +141,7 @@ bool group_txn_wait_precedes_reader(const struct group *g, const struct request 
                                     uint64_t age)
 {
     return read->parked != NULL &&
-           (list_precedes_reader(&g->txn_wait_state->parked, read->parked, age) ||
+           (list_precedes_reader(&g->waiting.txn_keys, read->parked, age) ||
             list_precedes_reader(&g->queued, read->parked, age));
 }
 
@@ -180,8 +180,7 @@ static bool may_overtake(const struct group *g, const struct parked *p,
 
 static bool is_reserved(const struct group *g, const struct parked *p)
 {
-    for (const struct request *w = g->txn_wait_state->parked.head; w != NULL;
-         w = w->next) {
+    for (const struct request *w = g->waiting.txn_keys.head; w != NULL; w = w->next) {
         if (w->parked->order >= order_of_prepare(p)) {
             break;
         }
@@ -219,14 +218,13 @@ static void no_memory(struct request *req)
 
 static void park(struct group *g, struct request *req)
 {
-    struct request *before = g->txn_wait_state->parked.tail;
+    struct request *before = g->waiting.txn_keys.tail;
     struct parked *p = req->parked;
 
-    if (p->order == 0 &&
-        g->txn_wait_state->parked.count >= g->options.limits.queued_max) {
+    if (p->order == 0 && g->waiting.txn_keys.count >= g->options.limits.queued_max) {
         g->stats.busy++;
         admission_reply(
-            req, g->txn_wait_state->parked.count,
+            req, g->waiting.txn_keys.count,
             "group %u: too many requests are waiting for keys locked by transactions; "
             "try again",
             g->id);
@@ -245,9 +243,8 @@ static void park(struct group *g, struct request *req)
     }
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    request_list_insert(&g->txn_wait_state->parked, before, req);
-    group_note_deadline(g, req);
-    g->expire_ms = KV_MIN(g->expire_ms, g->now_ms + PARK_POLL_MS);
+    group_wait_behind(g, &g->waiting.txn_keys, before, req);
+    group_expire_by(g, g->now_ms + PARK_POLL_MS);
 }
 
 /* ---- writes ---- */
@@ -493,20 +490,19 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
     const struct claims *taken = &(struct claims){0};
     struct request *next;
 
-    for (struct request *req = g->txn_wait_state->parked.head; req != NULL;
-         req = next) {
+    for (struct request *req = g->waiting.txn_keys.head; req != NULL; req = next) {
         const struct prepared *holder = holder_of(g, req);
         bool had_readers = req->parked->awaited_age != 0;
         enum read_claim_verdict verdict = readers_check(g, req, holder);
 
         next = req->next;
         if (holder != NULL ? must_abort(req, holder) : verdict == READ_CLAIM_ABORT) {
-            request_list_remove(&g->txn_wait_state->parked, req);
+            request_list_remove(&g->waiting.txn_keys, req);
             reply_locked(g, req);
         } else if (holder == NULL && verdict == READ_CLAIM_PASS &&
                    (!req->is_write ||
                     claims_meet(&req->parked->claims, taken) == NULL)) {
-            request_list_remove(&g->txn_wait_state->parked, req);
+            request_list_remove(&g->waiting.txn_keys, req);
             req->parked->awaited_age = had_readers;
             request_list_push(req->is_write ? writes : reads, req);
             if (is_prepare(req)) {
@@ -577,33 +573,27 @@ void group_txn_wait_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_m
 {
     struct request *next;
 
-    for (struct request *req = g->txn_wait_state->parked.head; req != NULL;
-         req = next) {
+    for (struct request *req = g->waiting.txn_keys.head; req != NULL; req = next) {
         uint64_t waited_ms = now_ms - KV_MIN(now_ms, req->parked->since_ms);
 
         next = req->next;
         g->txn_wait_state->may_go_on = true;
         group_wake(g);
         if (req->deadline_ms <= now_ms) {
-            request_list_remove(&g->txn_wait_state->parked, req);
+            request_list_remove(&g->waiting.txn_keys, req);
             reply_timeout(g, req);
         } else if (holds_locks(req) && waited_ms >= coordinator_lock_wait_ms(g->node)) {
-            request_list_remove(&g->txn_wait_state->parked, req);
+            request_list_remove(&g->waiting.txn_keys, req);
             reply_locked(g, req);
         } else if (!group_is_leader(g) &&
                    (!req->is_local || waited_ms >= PARK_FOLLOWER_MS)) {
-            request_list_remove(&g->txn_wait_state->parked, req);
+            request_list_remove(&g->waiting.txn_keys, req);
             group_reroute(g, req, false);
         } else {
             *io_next_ms =
                 KV_MIN(*io_next_ms, KV_MIN(req->deadline_ms, now_ms + PARK_POLL_MS));
         }
     }
-}
-
-void group_txn_wait_stop(struct group *g)
-{
-    group_reroute_list(g, &g->txn_wait_state->parked, true);
 }
 
 void group_txn_wait_slots_changed(struct group *g)
@@ -616,15 +606,10 @@ void group_txn_wait_close(struct group *g)
     txn_locks_clear(&g->txn_wait_state->proposed);
 }
 
-uint32_t group_txn_wait_requests_count(const struct group *g)
-{
-    return g->txn_wait_state->parked.count;
-}
-
 void group_txn_wait_check(const struct group *g, bool is_quiet)
 {
-    group_list_check(g, &g->txn_wait_state->parked, is_quiet);
-    for (const struct request *req = g->txn_wait_state->parked.head; req != NULL;
+    (void)is_quiet;
+    for (const struct request *req = g->waiting.txn_keys.head; req != NULL;
          req = req->next) {
         KV_ASSERT(req->next == NULL || req->parked->order <= req->next->parked->order);
     }

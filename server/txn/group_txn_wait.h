@@ -9,7 +9,6 @@
 struct group_txn_wait {
     /* PREPAREs of this leader that are not applied; each has its index as `rev`. */
     struct txn_locks proposed;
-    struct request_list parked;
     bool may_go_on; /* The next flush checks the parked requests. */
 };
 
@@ -50,5 +49,7 @@ KV_MUST_CHECK int group_txn_wait_check_claim(struct group *g, struct request *re
 void group_txn_wait_eval(struct group *g, struct request *req);
 /* Returns when the request began to wait, or the present if it never did. */
 uint64_t group_txn_wait_since_ms(const struct group *g, const struct request *req);
+/* Completes or reroutes the parked requests that may wait no longer. */
+void group_txn_wait_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
 #endif

@@ -357,7 +357,7 @@ bool all_are_free(struct net *net, void *ctx)
             const struct group *g = node_group(net->nodes[id].node, i);
 
             if (g != NULL &&
-                (group_txn_wait_has_holders(g) || g->txn_wait_state->parked.count > 0 ||
+                (group_txn_wait_has_holders(g) || g->waiting.txn_keys.count > 0 ||
                  (ctx != NULL && g->apply.decisions_count > 0))) {
                 return false;
             }

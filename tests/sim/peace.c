@@ -356,7 +356,7 @@ static bool waits_for_writes(const struct sim *s, const struct group *g)
 static uint32_t requests_count(const struct sim *s, const struct group *g)
 {
     return group_requests_count(g) -
-           (shards_have_job(s) ? g->move_state->steps.count : 0);
+           (shards_have_job(s) ? g->waiting.move_steps.count : 0);
 }
 
 static bool replicas_agree(const struct sim *s, struct peace *p, uint32_t group)

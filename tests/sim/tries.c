@@ -392,8 +392,7 @@ void tries_turn(struct sim *s, uint32_t node)
         if (g != NULL) {
             read_claims_check(s, g);
         }
-        for (const struct request *req = g == NULL ? NULL
-                                                   : g->txn_wait_state->parked.head;
+        for (const struct request *req = g == NULL ? NULL : g->waiting.txn_keys.head;
              req != NULL; req = req->next) {
             s->cover.method[RPC_TXN_READ] += req->rpc.method == RPC_TXN_READ;
             if (req->rpc.method == RPC_TXN_PREPARE ||

@@ -368,7 +368,7 @@ static void many_votes_wait_behind_a_leader_that_dies(void **state)
     net_run_ms(net, 20);
     other = begin(3, txn("incr C1 1 incr B1 1"));
     net_run_ms(net, 150);
-    assert_int_equal(replica(2, "B")->txn_wait_state->parked.count, 51);
+    assert_int_equal(replica(2, "B")->waiting.txn_keys.count, 51);
     kill_and_wait(1);
     assert_ends(other, "then 1 81");
 }

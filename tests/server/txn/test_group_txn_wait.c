@@ -38,9 +38,9 @@ static void reads_wait_at_leaders_and_followers(void **state)
         readers[i][4] = begin(i + 1, txn("get B1"));
     }
     assert_waits(readers[0][0], 20);
-    assert_true(replica(3, "B")->txn_wait_state->parked.count > 0);
+    assert_true(replica(3, "B")->waiting.txn_keys.count > 0);
     assert_waits(readers[0][0], 100);
-    assert_int_equal(replica(2, "B")->txn_wait_state->parked.count, NODES * 5);
+    assert_int_equal(replica(2, "B")->waiting.txn_keys.count, NODES * 5);
     finish(c);
     for (uint32_t i = 0; i < NODES * 5; i++) {
         assert_ends(readers[i / 5][i % 5], want[i % 5]);

@@ -1,0 +1,115 @@
+/* server/group/write_path.c - the tables through which features take part in a leader's
+ * writes. */
+#include "server/group/write_path.h"
+
+#include "server/feature/fill.h"
+#include "server/feature/group_barrier.h"
+#include "server/feature/group_replica_wait.h"
+#include "server/feature/group_retry.h"
+#include "server/feature/group_set_w.h"
+#include "server/lock/group_binding.h"
+#include "server/lock/group_lock.h"
+#include "server/reshard/group_move.h"
+#include "server/txn/group_read_claim.h"
+#include "server/txn/group_txn_wait.h"
+
+/* clang-format off */
+
+/* ---- 4. waiting lists: what a late request gets, and what a stop does ---- */
+
+#define LIST(member) .list_offset = offsetof(struct group, member)
+
+/* The order within each of the two parts only decides the order of the replies. */
+static const struct group_wait_row own_lists[] = {
+    /* Writes that are not in the log have certainly not been applied. */
+    {LIST(queued), .late = group_write_late, .stop = group_write_stopped},
+    /* The outcome of those in the log is unknown. */
+    {.timer = group_proposals_expire, .end = group_proposals_stop},
+    /* Any replica can repeat a read, so this row reroutes those of the next three. */
+    {LIST(reads_queued), .late = group_read_late, .timer = group_read_expire,
+     .end = group_read_reroute_all},
+    {LIST(reads_local), .timer = group_local_expire},
+    {LIST(cold.reads[WARM_POINTS]), .late = group_cold_late},
+    {LIST(cold.reads[WARM_SCANS]), .late = group_cold_late},
+};
+
+/* These stop first, because some of them return their writes to the queue. */
+static const struct group_wait_row feature_lists[] = {
+    /* A part of a transaction may have to give up long before its deadline. */
+    {LIST(waiting.txn_keys), .timer = group_txn_wait_expire,
+     .stop = group_reroute_later},
+    /* A barrier has a time limit. Its end requeues the writes and answers the HOLD. */
+    {LIST(waiting.barrier_writes), .late = group_write_late},
+    {LIST(waiting.barrier_hold), .timer = group_barrier_expire,
+     .end = group_barrier_stop},
+    /* A late step reports what it waits for. The end of a move requeues PREPAREs. */
+    {LIST(waiting.move_prepares), .late = group_write_late},
+    {LIST(waiting.move_steps), .timer = group_move_expire, .end = group_move_stop,
+     .is_background = true},
+    /* Only the first change of W can be in the log. */
+    {LIST(waiting.set_w), .late = group_set_w_late, .stop = group_set_w_stopped},
+    /* A retry is not in the log itself, but its first attempt is. */
+    {LIST(waiting.retries), .late = group_retry_late, .stop = group_reroute_now},
+    /* These writes are applied, so they succeed in any case. */
+    {LIST(waiting.replicas), .late = group_replica_wait_end,
+     .stop = group_replica_wait_end},
+    /* Read claims expire, whether or not a request waits. */
+    {.timer = group_read_claim_expire, .end = group_read_claim_stop},
+    {LIST(waiting.read_claims), .late = group_read_claim_late,
+     .stop = group_reroute_later},
+    /* Each fill token has a list and a timer of its own. */
+    {.timer = group_fill_expire, .end = group_fill_stop},
+    /* The lock has been granted or released already. */
+    {LIST(waiting.bound_keys), .late = group_binding_late,
+     .stop = group_binding_give_up},
+    /* The end also reroutes the acquires, which wait in their leases. */
+    {LIST(waiting.keepalives), .late = group_lock_keepalive_late,
+     .end = group_lock_stop},
+};
+
+/* clang-format on */
+
+/* ---- running the tables ---- */
+
+enum {
+    OWN_LISTS = KV_ARRAY_COUNT(own_lists),
+    LISTS = OWN_LISTS + KV_ARRAY_COUNT(feature_lists),
+};
+
+static const struct group_wait_row *row_at(uint32_t i)
+{
+    return i < OWN_LISTS ? &own_lists[i] : &feature_lists[i - OWN_LISTS];
+}
+
+void write_path_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    for (uint32_t i = 0; i < LISTS; i++) {
+        group_wait_expire(g, row_at(i), now_ms, io_next_ms);
+    }
+}
+
+void write_path_stop(struct group *g)
+{
+    for (uint32_t i = 0; i < LISTS; i++) {
+        group_wait_stop(g, row_at((OWN_LISTS + i) % LISTS));
+    }
+}
+
+uint32_t write_path_waiting_count(const struct group *g)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < LISTS; i++) {
+        count += group_wait_list(g, row_at(i))->count;
+    }
+    return count;
+}
+
+void write_path_check(const struct group *g, bool is_quiet)
+{
+    for (uint32_t i = 0; i < LISTS; i++) {
+        const struct group_wait_row *row = row_at(i);
+
+        group_list_check(g, group_wait_list(g, row), is_quiet && !row->is_background);
+    }
+}
