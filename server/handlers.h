@@ -6,9 +6,8 @@
  *             Runs on the node that received the request, once that is decoded and
  *             authorized. It completes the request or passes it on, usually to
  *             router_submit(), which brings it to the leader of its group.
- *   validate  bool f(group, req), or NULL
- *             Runs at the leader before the request is queued. Returns false if it has
- *             completed, rerouted or kept the request.
+ *   validate  enum request_verdict f(group, req), or NULL
+ *             Runs at the leader before the request is queued.
  *   read      int f(group, req, reply), or NULL if no group serves it as a read
  *             Fills in `reply`, which is empty apart from its `at`, and returns 0 or
  *             the error of reading the state. group_read_answer() surrounds it with
@@ -59,7 +58,7 @@ enum handler_flag {
     X(RPC_KV_INCR, 0, request_key, NULL, NULL, group_command_incr)                     \
     X(RPC_KV_GETSET, 0, request_key, NULL, NULL, group_command_getset)                 \
     X(RPC_KV_TOUCH, 0, request_key,                                                    \
-      group_write_touch_request, NULL, group_command_touch)                            \
+      group_ttl_touch_request, NULL, group_command_touch)                              \
     X(RPC_KV_ADD, 0, request_txn, NULL, NULL, group_command_txn)                       \
     X(RPC_KV_TXN, 0, request_txn,                                                      \
       group_txn_request, group_txn_serve, group_command_txn)                           \
@@ -120,37 +119,37 @@ enum handler_flag {
     X(RPC_CLUSTER_SET_W, URGENT | NAMES_GROUP, router_submit,                          \
       group_set_w_request, NULL, NULL)                                                 \
     X(RPC_CLUSTER_UPGRADE, URGENT, router_submit,                                      \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_REPLACE, URGENT, router_submit,                                      \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_REPLACE_WITH, URGENT, router_submit,                                 \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_ADD, URGENT, router_submit,                                          \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_REMOVE, URGENT, router_submit,                                       \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_DRAIN, URGENT, router_submit,                                        \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_UNDRAIN, URGENT, router_submit,                                      \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_SET_REPLICAS, URGENT, router_submit,                                 \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_SET_HEAL, URGENT, router_submit,                                     \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_CANCEL, URGENT, router_submit,                                       \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_NOTE, URGENT, router_submit,                                         \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_CLOSE, URGENT, router_submit,                                        \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_OPEN, URGENT, router_submit,                                         \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_SET_GROUPS, URGENT, router_submit,                                   \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_CLUSTER_CANCEL_GROUPS, URGENT, router_submit,                                \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_MOVE_REPORT, URGENT, router_submit,                                          \
-      group_write_map_request, NULL, group_command_map)                                \
+      group_meta_request, NULL, group_command_map)                                     \
     X(RPC_MOVE_STEP, UNBLOCKS | ANY_GROUP, router_submit,                              \
       NULL, NULL, NULL)                                                                \
     /* Users, the audit log and backups */                                             \

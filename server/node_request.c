@@ -199,7 +199,7 @@ static void request_txn(struct node *n, struct request *req)
 static void request_key(struct node *n, struct request *req)
 {
     req->slot = slot_of(req->rpc.key);
-    if (!fill_is_asked(req) || !fill_refuses(req)) {
+    if (!fill_is_asked(req) || fill_validate(req) == REQUEST_PASSED) {
         router_submit(n, req);
     }
 }
@@ -358,7 +358,7 @@ void node_request(struct node *n, struct request *req)
                          (!req->is_part || request_is_redis_batch(req));
     level_gate_note(n, req);
     if (!router_refuses_closed(n, req) && !level_gate_refuses(n, req) &&
-        group_fence_take_outer(req)) {
+        group_fence_outer_decode(req) == REQUEST_PASSED) {
         request_dispatch(n, req, method);
     }
 }

@@ -371,7 +371,7 @@ void change_propose(struct node *n, struct map *m)
     buf_close(&map);
 }
 
-bool change_request(struct node *n, struct request *req)
+enum request_verdict change_request(struct node *n, struct request *req)
 {
     struct change *c = arena_alloc(&req->arena, sizeof *c);
     struct map *m = kv_mem_zalloc(sizeof *m);
@@ -380,7 +380,7 @@ bool change_request(struct node *n, struct request *req)
     if (c == NULL || m == NULL || !change_is_possible(n)) {
         reply_error(req, KV_EBUSY, "the leader of meta is not ready yet; try again");
         kv_mem_free(m);
-        return false;
+        return REQUEST_TAKEN;
     }
     *c = (struct change){0};
     if (change_make(n, req, m, c)) {
@@ -398,5 +398,5 @@ bool change_request(struct node *n, struct request *req)
         }
     }
     kv_mem_free(m);
-    return must_propose;
+    return must_propose ? REQUEST_PASSED : REQUEST_TAKEN;
 }

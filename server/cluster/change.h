@@ -10,6 +10,7 @@
 #define KV_SERVER_CLUSTER_CHANGE_H
 
 #include "server/node.h"
+#include "server/request/request.h"
 
 /* The effect of a request on the map. */
 struct change {
@@ -20,9 +21,9 @@ struct change {
     char note[KV_ERROR_TEXT_MAX + 1]; /* Buffer of told.note. */
 };
 
-/* Validates a request that changes the map. Returns true if req->change is set and must
- * be proposed, or false if the request has been completed, with or without an error. */
-KV_MUST_CHECK bool change_request(struct node *n, struct request *req);
+/* Validates a request that changes the map. It passes with req->change set, or is
+ * completed, with or without an error. */
+KV_MUST_CHECK enum request_verdict change_request(struct node *n, struct request *req);
 
 /* For any node that finds no leader. If `meta` appears to have lost its quorum, writes
  * this node's view as a KV_ENOLEADER error and returns true. */

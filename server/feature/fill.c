@@ -160,7 +160,7 @@ static const char *options_error(const struct request *req)
     return NULL;
 }
 
-bool fill_refuses(struct request *req)
+enum request_verdict fill_validate(struct request *req)
 {
     const char *why = options_error(req);
 
@@ -168,7 +168,7 @@ bool fill_refuses(struct request *req)
         reply_error(req, KV_EBADREQUEST, "%s: %s", rpc_method_name(req->rpc.method),
                     why);
     }
-    return why != NULL;
+    return why == NULL ? REQUEST_PASSED : REQUEST_TAKEN;
 }
 
 /* ---- gets ---- */
@@ -216,9 +216,9 @@ static uint64_t due_ms(const struct fill *f, const struct request *req)
     return f->token != 0 ? KV_MIN(req->look_ms, req->deadline_ms) : req->deadline_ms;
 }
 
-/* Rejects the get with BUSY, unless the key has a value that can be returned instead.
- * The result is that of fill_get(). */
-static bool refuse_busy(struct group *g, struct request *req, bool found)
+/* Rejects the get with BUSY, unless the key has a value to return instead. */
+static enum request_verdict refuse_busy(struct group *g, struct request *req,
+                                        bool found)
 {
     if (!found) {
         g->stats.busy++;
@@ -226,10 +226,11 @@ static bool refuse_busy(struct group *g, struct request *req, bool found)
                     "group %u: too many fill tokens or waiting reads; try again",
                     g->id);
     }
-    return found;
+    return found ? REQUEST_PASSED : REQUEST_TAKEN;
 }
 
-bool fill_get(struct group *g, struct request *req, struct reply_result *io)
+enum request_verdict fill_get(struct group *g, struct request *req,
+                              struct reply_result *io)
 {
     const struct rpc_options *o = &req->rpc.options;
     struct env *env = g->node->env;
@@ -238,16 +239,16 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     /* A value needs no token unless it expires within early_ms. */
     if (io->found && !has_option(req, RPC_OPT_fill) &&
         (io->at.ttl_ms == 0 || io->at.leased || io->at.ttl_ms > o->early_ms)) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (req->is_local || !group_leads(g) ||
         (g->fill_state->keys.count > 0 && is_outdated(g))) {
         ask_leader(g, req);
-        return false;
+        return REQUEST_TAKEN;
     }
     if (has_option(req, RPC_OPT_fill)) {
         renew(g, req, io);
-        return true;
+        return REQUEST_PASSED;
     }
     f = find(g, req->rpc.key);
     if (f == NULL) {
@@ -259,14 +260,14 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     if (f->token == 0 && is_settled(g, f)) {
         f->token = 1 + env->ops->random(env) % (FILL_TOKEN_MAX - 1);
         token_extend(g, f, req, io);
-        return true;
+        return REQUEST_PASSED;
     }
     if (req->look_ms == 0) { /* A get that is served again keeps its first timeout. */
         req->look_ms = g->now_ms + o->wait_ms;
     }
     /* While another client refreshes the key, the old value is returned at once. */
     if ((f->token != 0 && io->found) || due_ms(f, req) <= g->now_ms) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (g->fill_state->waiting_count >= step_size(FILL_WAITERS_MAX)) {
         return refuse_busy(g, req, io->found);
@@ -278,7 +279,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     request_list_push(&f->waiting, req);
     g->fill_state->waiting_count++;
     scan_schedule(g, due_ms(f, req));
-    return false;
+    return REQUEST_TAKEN;
 }
 
 /* ---- writes ---- */

@@ -63,13 +63,12 @@ static inline bool fill_is_asked(const struct request *req)
 
 /* ---- requests for which fill_is_asked() is true ---- */
 
-/* Validates a new request's options. Returns true if it has completed the request with
- * an error. */
-bool fill_refuses(struct request *req);
-/* Adds a token to `io`, the pending reply of a get, if one is issued or renewed.
- * Returns true if the caller must send the reply, and false if the request now waits,
- * was rerouted to the leader or was rejected. */
-bool fill_get(struct group *g, struct request *req, struct reply_result *io);
+/* Completes a new request with an error if its options are invalid. */
+enum request_verdict fill_validate(struct request *req);
+/* Adds a token to `io`, the pending reply of a get, if one is issued or renewed. The
+ * caller sends the reply if the request passes. */
+enum request_verdict fill_get(struct group *g, struct request *req,
+                              struct reply_result *io);
 /* Call when a put is encoded. Makes the command a no-op unless its token is valid. */
 void fill_put(struct group *g, const struct request *req, struct command *io);
 /* Call when the put has been appended at req->pos. Invalidates its token. */

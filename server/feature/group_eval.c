@@ -721,3 +721,11 @@ void group_eval_close(struct group *g)
         buf_close(&g->eval_state->reads);
     }
 }
+
+enum request_verdict group_eval_admit(struct group *g, struct request *req)
+{
+    if (request_is_redis_batch(req)) {
+        group_eval_prefetch(g, req);
+    }
+    return REQUEST_PASSED;
+}

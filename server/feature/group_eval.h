@@ -29,6 +29,8 @@ void group_eval_since_encode(struct buf *body, const struct part *since);
 
 /* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
 void group_eval_prefetch(struct group *g, struct request *req);
+/* Does that for a batch that is about to be queued, and passes every request. */
+group_admit_fn group_eval_admit;
 /* Serves a read-only batch from the current state. */
 group_read_fn group_eval_serve;
 /* Evaluates a queued batch as the entry after `before`. All entries between g->last and

@@ -58,11 +58,22 @@ static uint32_t holders_min(const struct raft_config *c)
     return KV_MIN(w, quorum_w_of(c->voters_old_count, c->w_old));
 }
 
-bool group_replica_wait_refuses(const struct group *g, const struct request *req)
+bool group_replica_wait_is_impossible(const struct group *g, const struct request *req)
 {
     return req->rpc.options.w > group_config(g)->voters_count &&
            /* A decided transaction cannot be rejected. */
            req->rpc.method != RPC_TXN_END;
+}
+
+enum request_verdict group_replica_wait_admit(struct group *g, struct request *req)
+{
+    if (!group_replica_wait_is_impossible(g, req)) {
+        return REQUEST_PASSED;
+    }
+    reply_error(req, KV_EBADQUORUM,
+                "group %u: w is %u, but the group has %u voters; nothing was changed",
+                g->id, req->rpc.options.w, group_config(g)->voters_count);
+    return REQUEST_TAKEN;
 }
 
 static void wait_begin(struct group *g, struct request *req)

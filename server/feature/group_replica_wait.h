@@ -7,7 +7,9 @@
 #include "server/group/group_internal.h"
 
 /* True if the write wants more replicas than the group has voters. */
-bool group_replica_wait_refuses(const struct group *g, const struct request *req);
+bool group_replica_wait_is_impossible(const struct group *g, const struct request *req);
+/* Refuses such a write. */
+group_admit_fn group_replica_wait_admit;
 /* Completes an applied write, at once or when enough replicas have stored its entry. */
 void group_replica_wait_reply(struct group *g, struct request *req,
                               const struct reply_result *r);

@@ -150,6 +150,18 @@ void group_retry_wait(struct group *g, struct request *req, raft_index index)
     group_wake(g); /* The entry may be applied already. */
 }
 
+enum request_verdict group_retry_admit(struct group *g, struct request *req)
+{
+    /* A queue that is not held is proposed in this turn, which finds retries too. */
+    raft_index earlier = g->flow.is_held ? group_retry_find(g, req) : 0;
+
+    if (earlier == 0) {
+        return REQUEST_PASSED;
+    }
+    group_retry_wait(g, req, earlier);
+    return REQUEST_TAKEN;
+}
+
 /* Returns false if the state has no result for the request. */
 static bool result_find(struct group *g, struct request *req, struct apply_result *out)
 {

@@ -22,6 +22,8 @@ raft_index group_retry_note(struct group *g, const struct request *req,
                             raft_index index);
 /* Takes a request that is in no list, until the entry at `index` is applied. */
 void group_retry_wait(struct group *g, struct request *req, raft_index index);
+/* Takes a new write in this way, if an earlier attempt is in the log. */
+group_admit_fn group_retry_admit;
 /* Completes such a request at its deadline. */
 void group_retry_late(struct group *g, struct request *req);
 

@@ -18,16 +18,16 @@ struct group_set_w {
 
 GROUP_FEATURE_STATE(set_w);
 
-bool group_set_w_request(struct group *g, struct request *req)
+enum request_verdict group_set_w_request(struct group *g, struct request *req)
 {
     if (g->waiting.set_w.count >= SET_W_REQUESTS_MAX) {
         reply_error(req, KV_EBUSY, "group %u: too many changes of W are in progress",
                     g->id);
-        return false;
+        return REQUEST_TAKEN;
     }
     group_wait(g, &g->waiting.set_w, req);
     group_wake(g);
-    return false;
+    return REQUEST_TAKEN;
 }
 
 /* False: it was refused. */

@@ -10,8 +10,8 @@ enum {
     SET_W_REQUESTS_MAX = 16,
 };
 
-/* Takes ownership of a cluster.set_w at the leader, and therefore returns false. */
-bool group_set_w_request(struct group *g, struct request *req);
+/* Takes a cluster.set_w at the leader. */
+enum request_verdict group_set_w_request(struct group *g, struct request *req);
 /* Complete a change at its deadline, and as the replica stops. */
 void group_set_w_late(struct group *g, struct request *req);
 void group_set_w_stopped(struct group *g, struct request *req);

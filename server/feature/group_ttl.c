@@ -261,3 +261,13 @@ void group_ttl_flush(struct group *g)
         sleep_on(g, time_ms, TTL_STEP_MS);
     }
 }
+
+enum request_verdict group_ttl_touch_request(struct group *g, struct request *req)
+{
+    (void)g;
+    if (req->rpc.count > KV_TTL_MS_MAX) {
+        reply_error(req, KV_EBADREQUEST, "kv.touch: the TTL must be at most 30 days");
+        return REQUEST_TAKEN;
+    }
+    return REQUEST_PASSED;
+}

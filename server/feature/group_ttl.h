@@ -26,5 +26,7 @@ static inline uint32_t group_ttl_round_steps(uint32_t steps, uint64_t wait_ms,
     }
     return work_ms <= 3 * wait_ms ? steps : (steps + 1) / 2;
 }
+/* Validates a kv.touch (server/handlers.h). */
+enum request_verdict group_ttl_touch_request(struct group *g, struct request *req);
 
 #endif

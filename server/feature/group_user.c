@@ -98,7 +98,7 @@ int group_users_serve(struct group *g, struct request *req, struct reply_result 
 
 /* ---- seals of audit logs ---- */
 
-bool group_seal_request(struct group *g, struct request *req)
+enum request_verdict group_seal_request(struct group *g, struct request *req)
 {
     uint32_t asker =
         req->origin == REQ_FROM_PEER ? req->asker.node : g->node->config.id;
@@ -108,9 +108,9 @@ bool group_seal_request(struct group *g, struct request *req)
     if (!audit_seal_next(&rest, &seal) || rest.len > 0 || seal.node != asker) {
         reply_error(req, KV_EBADREQUEST,
                     "audit.seal needs one seal of the sending node");
-        return false;
+        return REQUEST_TAKEN;
     }
-    return true;
+    return REQUEST_PASSED;
 }
 
 void group_seal_command(const struct group *g, const struct request *req,
@@ -340,7 +340,7 @@ static int row_check(struct user_change *s)
     return row_complete(s);
 }
 
-bool group_user_request(struct group *g, struct request *req)
+enum request_verdict group_user_request(struct group *g, struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
     struct user_change s = {.g = g, .req = req};
@@ -353,7 +353,7 @@ bool group_user_request(struct group *g, struct request *req)
         o->if_rev != s.old_rev) {
         reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
                                                  .rev = s.old_rev});
-        return false;
+        return REQUEST_TAKEN;
     }
     o->if_rev = s.old_rev;
     if (rc == 0) {
@@ -364,7 +364,7 @@ bool group_user_request(struct group *g, struct request *req)
     } else if (rc != 0) {
         reply_unreadable(g, req, rc);
     }
-    return rc == 0;
+    return rc == 0 ? REQUEST_PASSED : REQUEST_TAKEN;
 }
 
 void group_user_command(const struct group *g, const struct request *req,

@@ -7,14 +7,14 @@
 #include "server/group/group_internal.h"
 
 /* Validates a user.set. Its whole row becomes rpc.value, and the revision that it
- * replaces becomes option if_rev. Returns false if it has completed the request. */
-bool group_user_request(struct group *g, struct request *req);
+ * replaces becomes option if_rev. */
+enum request_verdict group_user_request(struct group *g, struct request *req);
 group_command_fn group_user_command;
 /* Serves user.fetch. */
 group_read_fn group_users_serve;
 
-/* Validates an audit.seal. Returns false if it has completed the request. */
-bool group_seal_request(struct group *g, struct request *req);
+/* Validates an audit.seal. */
+enum request_verdict group_seal_request(struct group *g, struct request *req);
 group_command_fn group_seal_command;
 /* Serves audit.seals. */
 group_read_fn group_seals_serve;

@@ -147,7 +147,7 @@ static void late_refuse(struct group *g, struct request *req, uint64_t waiting_m
                              : "replication, disks or CPU time");
 }
 
-bool group_admission_refuses(struct group *g, struct request *req)
+enum request_verdict group_admission_admit_in_time(struct group *g, struct request *req)
 {
     struct write_flow_load load = {.backlog_bytes = backlog_of(g),
                                    .node_backlog_bytes = g->node->backlog.bytes,
@@ -158,11 +158,11 @@ bool group_admission_refuses(struct group *g, struct request *req)
 
     if (needed_ms == 0 || g->node->now_ms + needed_ms <= req->deadline_ms ||
         !admission_may_be_late(req) || group_retry_find(g, req) != 0) {
-        return false;
+        return REQUEST_PASSED;
     }
     /* A third of that time is a margin. */
     late_refuse(g, req, needed_ms * 2 / 3);
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* Takes the writes that would be late out of the queue, and the retries of writes that

@@ -290,7 +290,7 @@ static void reads_serve(struct group *g, struct request_list *l)
             continue;
         }
         waited = state_wait(g->st, group_cold_gives_up(req));
-        passes = group_fence_pass(g, req);
+        passes = group_fence_admit_answer(g, req) == REQUEST_PASSED;
         (void)state_wait(g->st, waited);
         if (passes) {
             group_read_answer(g, req);

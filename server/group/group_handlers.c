@@ -2,6 +2,7 @@
 #include "server/feature/group_barrier.h"
 #include "server/feature/group_eval.h"
 #include "server/feature/group_set_w.h"
+#include "server/feature/group_ttl.h"
 #include "server/feature/group_user.h"
 #include "server/group/group_internal.h"
 #include "server/handlers.h"

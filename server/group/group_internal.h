@@ -308,7 +308,7 @@ typedef int group_read_fn(struct group *g, struct request *req,
 
 /* server/handlers.h describes the members. */
 struct group_handler {
-    bool (*validate)(struct group *g, struct request *req);
+    enum request_verdict (*validate)(struct group *g, struct request *req);
     group_read_fn *read;
     group_command_fn *command;
 };
@@ -337,12 +337,55 @@ struct raft_log_reader group_reader(struct group *g);
 
 /* Returns how many of the first `max` queued writes may be appended now. */
 uint32_t group_admission_count(struct group *g, uint32_t max);
-/* Refuses a new write and returns true if the log's backlog would make it late. */
-KV_MUST_CHECK bool group_admission_refuses(struct group *g, struct request *req);
+/* Refuses a new write if the log's backlog would make it late. */
+KV_MUST_CHECK enum request_verdict group_admission_admit_in_time(struct group *g,
+                                                                 struct request *req);
 /* Call after proposing. Refuses the queued writes that cannot commit in time. */
 void group_admission_shed(struct group *g);
 /* Fills the fields that tell an operator why writes wait. */
 void group_admission_stats_get(const struct group *g, struct group_stats *out);
+
+/* ---- group_submit.c ---- */
+
+#define GROUP_REPLIES_UNREAD "too many replies are unread; read them and try again"
+
+/* A row of the admission table in write_path.c. */
+typedef enum request_verdict group_admit_fn(struct group *g, struct request *req);
+
+/* These return a request to the router unless this replica leads, run its method's
+ * `validate` handler, and refuse a write that exceeds the limit of a queue. */
+group_admit_fn group_leader_admit, group_method_admit, group_limits_admit;
+/* Completes a request with BUSY, and with a retry delay that follows the queue. */
+void group_refuse_busy(struct group *g, struct request *req, const char *why);
+/* Queues a read that has been served, but whose answer needs an entry. */
+void group_submit_served_read(struct group *g, struct request *req);
+
+/* ---- group_space.c ---- */
+
+/* Refuses or reroutes a write that a full disk cannot store. */
+group_admit_fn group_space_admit;
+/* The same for the writes that were queued before a disk was found full. */
+void group_space_check_queued(struct group *g);
+/* Returns how many of the first `max` queued writes a nearly full disk has room for. */
+uint32_t group_space_count(const struct group *g, uint32_t max);
+
+/* ---- group_bootstrap.c ---- */
+
+/* The first reroutes all requests while group_owes_jump(). The second refuses a write
+ * that was first sent before the group's history began. */
+group_admit_fn group_bootstrap_admit_jump, group_bootstrap_admit_stamp;
+/* Call while group_wants_slots(), and while group_owes_jump(). */
+void group_bootstrap_propose_slots(struct group *g);
+void group_bootstrap_propose_jump(struct group *g);
+/* The group's history has begun: refuses the queued writes from before that. */
+void group_write_bootstrapped(struct group *g);
+
+/* ---- group_meta.c ---- */
+
+/* Refuses a request for keys that has reached `meta`. */
+group_admit_fn group_meta_admit;
+/* Validates a change of the cluster map (server/handlers.h). */
+group_admit_fn group_meta_request;
 
 /* ---- group_wait.c ---- */
 
@@ -373,9 +416,6 @@ void group_reroute_flush(struct group *g);
 
 /* ---- group_write.c ---- */
 
-/* Validators (server/handlers.h) of kv.touch and of changes of the cluster map. */
-bool group_write_touch_request(struct group *g, struct request *req);
-bool group_write_map_request(struct group *g, struct request *req);
 void group_write_flush(struct group *g);
 /* As group_propose(), but also while group_move_holds(). */
 KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
@@ -383,8 +423,6 @@ KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
 void group_write_lost(struct group *g, raft_index index);
 /* Completes a request whose entry may still be applied. */
 void group_write_end_unknown(struct group *g, struct request *req, const char *why);
-/* Queues a read that has been served, but whose answer needs an entry. */
-void group_write_queue_read(struct group *g, struct request *req);
 /* True if a request was proposed at `index`, and still waits. */
 bool group_write_is_waiting(const struct group *g, raft_index index);
 /* Requests proposed at `index`, chained by `next`, taken out; NULL when none. */
@@ -401,8 +439,6 @@ void group_write_late(struct group *g, struct request *req);
 void group_write_stopped(struct group *g, struct request *req);
 void group_proposals_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 void group_proposals_stop(struct group *g);
-/* The group was founded: refuses what was first sent before that. */
-void group_write_bootstrapped(struct group *g);
 
 /* ---- group_apply.c ---- */
 
@@ -422,6 +458,8 @@ void group_apply_forget(struct group *g);
 
 /* ---- group_read.c ---- */
 
+/* Takes a request that needs no log entry, as a linearizable read. */
+group_admit_fn group_read_admit;
 /* Takes a read at the leader. It waits for a round unless a follower confirmed it. */
 void group_read_submit(struct group *g, struct request *req);
 void group_read_flush(struct group *g);

@@ -21,6 +21,7 @@
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence.h"
+#include "server/lock/group_lock.h"
 #include "server/peer/peers.h"
 #include "server/request/range.h"
 #include "server/request/admission.h"
@@ -277,6 +278,21 @@ static bool confirmation_use(struct group *g, struct request *req)
     return true;
 }
 
+enum request_verdict group_read_admit(struct group *g, struct request *req)
+{
+    /* A waiter that repeats its acquire changes nothing, and so needs no entry. A read
+     * with a new fencing token needs one, which records the token. */
+    bool needs_entry =
+        req->is_write ? !group_lock_is_repeat(g, req) : group_fence_wants_mark(g, req);
+
+    if (needs_entry) {
+        return REQUEST_PASSED;
+    }
+    group_lock_arrived(g, req);
+    group_read_submit(g, req);
+    return REQUEST_TAKEN;
+}
+
 void group_read_submit(struct group *g, struct request *req)
 {
     group_expire_by(g, req->deadline_ms);
@@ -367,7 +383,7 @@ int group_read_get(struct group *g, struct request *req, struct reply_result *re
         served(g, row.value.len);
     }
     if ((rc == 0 || rc == KV_ENOTFOUND) && fill_is_asked(req) &&
-        !fill_get(g, req, reply)) {
+        fill_get(g, req, reply) == REQUEST_TAKEN) {
         return GROUP_READ_TAKEN;
     }
     return rc;
@@ -667,7 +683,8 @@ void group_read_answer(struct group *g, struct request *req)
         return;
     }
     /* The only write here is a repeated acquire, which no transaction affects. */
-    if (g->apply.locks.count > 0 && !req->is_write && group_txn_wait_read(g, req)) {
+    if (g->apply.locks.count > 0 && !req->is_write &&
+        group_txn_wait_read(g, req) == REQUEST_TAKEN) {
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
@@ -712,7 +729,7 @@ static void serve_batch(struct group *g, struct group_read_batch *b)
         (void)KV_FAILPOINT(read_serve);
         if (b->failed || g->halted != 0) {
             group_reroute(g, req, false);
-        } else if (group_fence_pass(g, req)) {
+        } else if (group_fence_admit_answer(g, req) == REQUEST_PASSED) {
             group_read_answer(g, req);
         }
     }

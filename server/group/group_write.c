@@ -33,202 +33,6 @@ enum {
     RESERVE_MIN = 6,   /* More than the core keeps for itself. */
 };
 
-/* ---- admission ---- */
-
-/* Is it taken while the disk is full? Reads come here for a mark of their fence. */
-static bool goes_on_full(const struct request *req)
-{
-    return !req->is_write || rpc_method_frees_space(req->rpc.method) || req->run.frees;
-}
-
-static enum condition_space space_of(const struct group *g)
-{
-    const struct node *n = g->node;
-
-    return disk_no_space(n->disk) || n->now_ms < n->peer_full_ms ? condition_space(n, g)
-                                                                 : CONDITION_SPACE_HERE;
-}
-
-/* Returns true if the write cannot be stored under this leader. It then waits for the
- * next leader, or is refused. The request must be in no list. */
-static bool space_turns_away(struct group *g, struct request *req,
-                             enum condition_space space)
-{
-    if (space == CONDITION_SPACE_HERE || goes_on_full(req)) {
-        return false;
-    }
-    if (space == CONDITION_SPACE_ELSEWHERE) {
-        group_reroute(g, req, true);
-        return true;
-    }
-    g->stats.busy++;
-    reply_error(req, KV_ENOSPACE,
-                "group %u: %s disk or quota is full; delete keys or free space", g->id,
-                disk_no_space(g->node->disk) ? "the leader's" : "a needed follower's");
-    return true;
-}
-
-/* Why a write cannot be queued, or NULL. */
-static const char *write_refusal(const struct group *g, const struct request *req)
-{
-    enum priority priority = req->priority;
-
-    if (rpc_method_tells_values(req->rpc.method) && !reply_has_room(req)) {
-        return "too many replies are unread; read them and try again";
-    }
-    if (g->queued.count >= priority_bound(priority, g->options.limits.queued_max)) {
-        return "too many writes are in flight; try again";
-    }
-    return NULL;
-}
-
-static void write_refuse(struct group *g, struct request *req, const char *why)
-{
-    g->stats.busy++;
-    admission_reply(req, g->queued.count + g->proposed_count, "group %u: %s", g->id,
-                    why);
-}
-
-/* Was the write first sent before the group was founded? Then it may be in data that
- * was brought here, without its result: it must not be done a second time. */
-static bool is_from_before(const struct group *g, const struct request *req)
-{
-    const struct rpc_options *o = &req->rpc.options;
-    struct part p;
-
-    if (rpc_method_kind(req->rpc.method) == RPC_KIND_PART &&
-        part_decode(req->rpc.value, &p) && (p.flags & PART_GUARD) != 0) {
-        return false; /* The group with the receipt judges the stamp. */
-    }
-    return (o->session != 0 || o->idem.len > 0) && o->stamp < g->apply.created_ms &&
-           group_time_ms(g) >= g->apply.created_ms;
-}
-
-static void refuse_from_before(struct group *g, struct request *req)
-{
-    g->stats.not_done++;
-    reply_detail(
-        req,
-        (struct rpc_error_detail){RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP, group_time_ms(g)},
-        0);
-}
-
-void group_write_bootstrapped(struct group *g)
-{
-    struct request *req = g->queued.head;
-
-    while (req != NULL) {
-        struct request *next = req->next;
-
-        if (is_from_before(g, req)) {
-            request_list_remove(&g->queued, req);
-            refuse_from_before(g, req);
-        }
-        req = next;
-    }
-}
-
-bool group_write_map_request(struct group *g, struct request *req)
-{
-    return change_request(g->node, req);
-}
-
-bool group_write_touch_request(struct group *g, struct request *req)
-{
-    (void)g;
-    if (req->rpc.count > KV_TTL_MS_MAX) {
-        reply_error(req, KV_EBADREQUEST, "kv.touch: the TTL must be at most 30 days");
-        return false;
-    }
-    return true;
-}
-
-static void write_queue(struct group *g, struct request *req)
-{
-    /* A queue that is not held is proposed in this turn, which finds retries too. */
-    raft_index earlier = g->flow.is_held ? group_retry_find(g, req) : 0;
-
-    if (earlier != 0) {
-        group_retry_wait(g, req, earlier);
-        return;
-    }
-    if (request_is_redis_batch(req)) {
-        group_eval_prefetch(g, req);
-    }
-    group_wait_write(g, req);
-}
-
-void group_submit(struct group *g, struct request *req)
-{
-    const struct group_handler *handler = &group_handlers[req->rpc.method];
-
-    KV_ASSERT(g->magic == GROUP_MAGIC);
-    if (g->id == NODE_META_GROUP &&
-        rpc_method_kind(req->rpc.method) != RPC_KIND_GROUP) {
-        reply_error(req, KV_EBADREQUEST, "the meta group stores no keys");
-        return;
-    }
-    request_move(req, REQ_WAITING);
-    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    req->is_local = false;
-    if (!group_is_leader(g)) {
-        router_submit(g->node, req);
-        return;
-    }
-    if (group_owes_jump(g)) {
-        group_reroute(g, req, true);
-        return;
-    }
-    if (group_move_take(g, req) ||
-        (handler->validate != NULL && !handler->validate(g, req))) {
-        return;
-    }
-    if (req->is_cross && !group_replica_wait_refuses(g, req)) {
-        if (reply_has_room(req)) {
-            coordinator_submit(g->node, req);
-        } else {
-            write_refuse(g, req,
-                         "too many replies are unread; read them and try again");
-        }
-        return;
-    }
-    if (group_fence_is_unverified(g, req)) {
-        return;
-    }
-    if (req->is_write ? group_lock_is_repeat(g, req)
-                      : !group_fence_wants_mark(g, req)) {
-        group_lock_arrived(g, req);
-        group_read_submit(g, req);
-    } else if (group_replica_wait_refuses(g, req)) {
-        reply_error(
-            req, KV_EBADQUORUM,
-            "group %u: w is %u, but the group has %u voters; nothing was changed",
-            g->id, req->rpc.options.w, group_config(g)->voters_count);
-        return;
-    } else if (is_from_before(g, req)) {
-        refuse_from_before(g, req);
-        return;
-    } else if (space_turns_away(g, req, space_of(g)) ||
-               group_admission_refuses(g, req)) {
-        return;
-    } else {
-        const char *why = write_refusal(g, req);
-
-        if (why != NULL) {
-            write_refuse(g, req, why);
-            return;
-        }
-        write_queue(g, req);
-    }
-}
-
-void group_write_queue_read(struct group *g, struct request *req)
-{
-    request_move(req, REQ_WAITING);
-    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    group_wait_write(g, req);
-}
-
 /* ---- the ring of proposed writes ---- */
 
 static struct request **ring_slot(struct group *g, raft_index index)
@@ -523,25 +327,6 @@ static int propose_some(struct group *g, uint32_t max)
     return 0;
 }
 
-/* Returns how many of the first `max` queued writes the disk has room for. */
-static uint32_t backlog_room(const struct group *g, uint32_t max)
-{
-    uint64_t bytes = 0;
-    uint32_t count = 0;
-
-    if (group_backlog_has_room(g, g->node->config.memory_bytes_max)) {
-        return max; /* More than all requests together. */
-    }
-    for (const struct request *req = g->queued.head;
-         req != NULL && count < max &&
-         (goes_on_full(req) || group_backlog_has_room(g, bytes));
-         req = req->next) {
-        bytes += req->message.len + 1;
-        count++;
-    }
-    return count;
-}
-
 /* Returns how many more writes may be in flight. Clients leave a part of the core's
  * window to group_propose(), which they would otherwise starve. */
 static uint32_t flight_room(const struct group *g)
@@ -558,7 +343,7 @@ static void propose_queued(struct group *g)
     uint32_t max = g->options.limits.batch_max;
 
     while (g->queued.head != NULL && !g->propose_blocked) {
-        uint32_t fitting = backlog_room(g, group_admission_count(g, max));
+        uint32_t fitting = group_space_count(g, group_admission_count(g, max));
         int rc;
 
         max = KV_MIN(max, flight_room(g));
@@ -616,65 +401,6 @@ int group_propose_now(struct group *g, const struct command *c)
     return group_feed(g, &ev);
 }
 
-/* Writes that queued before a disk was found full. */
-static void space_check_queued(struct group *g)
-{
-    enum condition_space space = space_of(g);
-    struct request *next;
-
-    for (struct request *req = g->queued.head;
-         space != CONDITION_SPACE_HERE && req != NULL; req = next) {
-        next = req->next;
-        if (!goes_on_full(req)) {
-            request_list_remove(&g->queued, req);
-            (void)space_turns_away(g, req, space);
-        }
-    }
-}
-
-/* ---- after a rollback: the first command of a leader that owes a jump ---- */
-
-static void propose_jump(struct group *g)
-{
-    struct env *env = g->node->env;
-    struct command c = {.kind = COMMAND_RESCUE,
-                        .rev_least = initial_rev_at(env->ops->wall_ms(env))};
-
-    if (g->jump_term != g->term && group_propose(g, &c) == 0) {
-        g->jump_term = g->term;
-        group_log(g, LOG_WARN,
-                  "revisions=jump why=\"the data directories were restored or copied; "
-                  "earlier watch positions and session tokens become invalid\"");
-    }
-}
-
-/* ---- which slots the group owns: a new group's first command ---- */
-
-static void propose_slots(struct group *g)
-{
-    const struct node *n = g->node;
-    uint8_t slots[COMMAND_SLOTS_BYTES] = {0};
-    struct command c = {.kind = COMMAND_OWN_SLOTS,
-                        .slots = kv_bytes(slots, sizeof slots)};
-
-    if (g->slots_term == g->term || !n->map_known ||
-        map_group_find(&n->map, (uint16_t)g->id) == NULL ||
-        group_applied(g) < g->commit) {
-        return;
-    }
-    for (uint32_t slot = 0; slot < KV_SLOTS; slot++) {
-        if (n->map.slots[slot] == g->id) {
-            command_slot_set(slots, (uint16_t)slot);
-        }
-    }
-    if (!n->config.counts_from_one) {
-        c.rev_offset = KV_MAX(initial_rev_at(group_time_ms(g)), n->config.first_rev);
-    }
-    if (group_propose(g, &c) == 0) {
-        g->slots_term = g->term;
-    }
-}
-
 void group_write_flush(struct group *g)
 {
     if (!group_is_leader(g)) {
@@ -686,15 +412,15 @@ void group_write_flush(struct group *g)
         return; /* The next map wakes the group. */
     }
     if (group_wants_slots(g)) {
-        propose_slots(g);
+        group_bootstrap_propose_slots(g);
         return; /* Requests wait until it is applied. */
     }
     if (group_owes_jump(g)) {
-        propose_jump(g);
+        group_bootstrap_propose_jump(g);
         return;
     }
     if (g->queued.head != NULL) {
-        space_check_queued(g);
+        group_space_check_queued(g);
     }
     if (group_move_holds(g) || group_time_holds(g)) {
         /* This wait says nothing about capacity. */

@@ -4,16 +4,53 @@
 
 #include "server/feature/fill.h"
 #include "server/feature/group_barrier.h"
+#include "server/feature/group_eval.h"
 #include "server/feature/group_replica_wait.h"
 #include "server/feature/group_retry.h"
 #include "server/feature/group_set_w.h"
 #include "server/lock/group_binding.h"
+#include "server/lock/group_fence.h"
 #include "server/lock/group_lock.h"
 #include "server/reshard/group_move.h"
 #include "server/txn/group_read_claim.h"
+#include "server/txn/group_txn.h"
 #include "server/txn/group_txn_wait.h"
 
 /* clang-format off */
+
+/* ---- 1. admission: each request that reaches a leader, until a gate takes it ---- */
+
+#define ADMISSION_GATES(X)                                                             \
+    /* No leader of `meta` could serve a key, so that is not worth a reroute. */       \
+    X(group_meta_admit)                                                                \
+    /* All later gates rely on the leader's state. */                                  \
+    X(group_leader_admit)                                                              \
+    /* After a restore, even a refusal could show a revision that will be reused. */   \
+    X(group_bootstrap_admit_jump)                                                      \
+    /* Later gates read the key's slot, which must belong to this group. */            \
+    X(group_move_admit)                                                                \
+    /* Validates the parameters, and finds out whether a transaction spans groups. */  \
+    X(group_method_admit)                                                              \
+    /* Such a transaction returns in parts, which pass the other gates. */             \
+    X(group_txn_admit_cross)                                                           \
+    /* Reads have fences too. */                                                       \
+    X(group_fence_admit)                                                               \
+    /* Takes the reads. Only requests that need an entry go further. */                \
+    X(group_read_admit)                                                                \
+    /* Errors that a retry cannot change precede those that it can. */                 \
+    X(group_replica_wait_admit)                                                        \
+    /* This is one too: the write is older than the group. */                          \
+    X(group_bootstrap_admit_stamp)                                                     \
+    /* A full disk needs an operator, so BUSY must not hide it. */                     \
+    X(group_space_admit)                                                               \
+    /* Overload shows in time before it fills a queue. */                              \
+    X(group_admission_admit_in_time)                                                   \
+    /* Bounds the queue, and so also the retries that would otherwise be in it. */     \
+    X(group_limits_admit)                                                              \
+    /* Takes a retry whose first attempt is in the log, in place of the queue. */      \
+    X(group_retry_admit)                                                               \
+    /* Fetches rows from the disk, which pays only for a write that is queued. */      \
+    X(group_eval_admit)
 
 /* ---- 4. waiting lists: what a late request gets, and what a stop does ---- */
 
@@ -70,6 +107,18 @@ static const struct group_wait_row feature_lists[] = {
 /* clang-format on */
 
 /* ---- running the tables ---- */
+
+enum request_verdict write_path_admit(struct group *g, struct request *req)
+{
+    enum request_verdict verdict = REQUEST_PASSED;
+
+#define ADMIT(gate)                  \
+    if (verdict == REQUEST_PASSED) { \
+        verdict = gate(g, req);      \
+    }
+    ADMISSION_GATES(ADMIT)
+    return verdict;
+}
 
 enum {
     OWN_LISTS = KV_ARRAY_COUNT(own_lists),

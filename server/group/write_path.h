@@ -7,6 +7,11 @@
 
 #include "server/group/group_internal.h"
 
+/* ---- admission ---- */
+
+/* Runs the admission gates. A request that passes is to be queued as a write. */
+enum request_verdict write_path_admit(struct group *g, struct request *req);
+
 /* ---- waiting lists ---- */
 
 /* A row of the table of waiting lists. Each function may be NULL. */

@@ -164,7 +164,7 @@ static bool view_lets_in(const struct node *n, struct command_fence *io)
     return true;
 }
 
-/* As apply_fence_look(), after marks_are_cold() has returned false. */
+/* As apply_fence_look(), after marks_fetch() has passed the request. */
 static int mark_look(struct group *g, const struct command_fence *fence,
                      enum fence_verdict *out)
 {
@@ -175,26 +175,26 @@ static int mark_look(struct group *g, const struct command_fence *fence,
     return rc;
 }
 
-/* Returns true if it has taken the request until the rows of its fences are fetched.
- * How a request is admitted must not depend on the page cache. */
-static bool marks_are_cold(struct group *g, struct request *req)
+/* Takes the request until the rows of its fences are fetched. How a request is admitted
+ * must not depend on the page cache. */
+static enum request_verdict marks_fetch(struct group *g, struct request *req)
 {
     struct command_fence fence = fence_of(req);
     enum fence_verdict verdict;
     int rc;
 
     if (!warm_is_needed(g->node)) {
-        return false;
+        return REQUEST_PASSED;
     }
     if (group_cold_begin(g, &req->warm, GROUP_COLD_REQUEST)) {
         state_gather_begin(g->st);
         rc = state_gather_end(g->st, apply_fence_look(&g->apply, &fence, &verdict));
         if (group_cold_end(g, &req->warm, rc) != KV_ECOLD) {
-            return false;
+            return REQUEST_PASSED;
         }
     }
     group_reroute(g, req, true);
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* Is the token the group's mark, or below it? Then it cannot raise the mark later. */
@@ -280,35 +280,34 @@ static void mark_raised(struct node *n, void *owner, const struct rpc_reply *rep
 }
 
 /* Rule 3 for a write whose fence was just validated: an empty read with the same token
- * raises the mark. Returns true if it has taken the request, which is submitted again
- * after that read. */
-static bool mark_raise_first(struct group *g, struct request *req,
-                             const struct command_fence *fence)
+ * raises the mark. The request is submitted again after that read. */
+static enum request_verdict mark_raise_first(struct group *g, struct request *req,
+                                             const struct command_fence *fence)
 {
     if (!req->is_write || fence->oldest != COMMAND_FENCE_NOT_HELD ||
         fence->token >= lock_view_find(g->node, fence->lock).oldest ||
         mark_decides(g, fence)) {
-        return false;
+        return REQUEST_PASSED;
     }
     lock_revoke_send_fence(g->node, g->id, fence->lock, fence->token, req->deadline_ms,
                            mark_raised, req);
-    return true;
+    return REQUEST_TAKEN;
 }
 
-/* Returns true if `io` is validated. Otherwise it has taken the request. */
-static bool validate_or_take(struct group *g, struct request *req,
-                             struct command_fence *io)
+/* Passes the request if `io` is validated. */
+static enum request_verdict validate_or_take(struct group *g, struct request *req,
+                                             struct command_fence *io)
 {
     if (!fence_validate(g, io)) {
         lock_view_query(g->node, req);
-        return false;
+        return REQUEST_TAKEN;
     }
-    return !mark_raise_first(g, req, io);
+    return mark_raise_first(g, req, io);
 }
 
 /* Validates outer fences in place. The request remembers how far it got, since two
- * locks may evict each other's views. Returns false if it has taken the request. */
-static bool outer_validate(struct group *g, struct request *req)
+ * locks may evict each other's views. */
+static enum request_verdict outer_validate(struct group *g, struct request *req)
 {
     struct command_fence outer;
 
@@ -317,13 +316,13 @@ static bool outer_validate(struct group *g, struct request *req)
                       req->outer_fences_valid_bytes;
 
         outer.is_exact = true;
-        if (!validate_or_take(g, req, &outer)) {
-            return false;
+        if (validate_or_take(g, req, &outer) == REQUEST_TAKEN) {
+            return REQUEST_TAKEN;
         }
         kv_put_u64le(at, outer.oldest);
         req->outer_fences_valid_bytes += COMMAND_OUTER_FENCE_BYTES + outer.lock.len;
     }
-    return true;
+    return REQUEST_PASSED;
 }
 
 /* ---- forgotten marks ---- */
@@ -336,35 +335,35 @@ static bool mark_is_forgotten(struct group *g, struct command_fence fence)
     return mark_look(g, &fence, &verdict) == 0 && verdict == FENCE_FORGOTTEN;
 }
 
-/* Rule 5. `earlier` is the read's previous validation. Returns true if it has taken the
- * read; otherwise the read needs no confirmation, or has one to propose. */
-static bool read_confirm(struct group *g, struct request *req,
-                         const struct request_fence *earlier)
+/* Rule 5. `earlier` is the read's previous validation. A read passes if it needs no
+ * confirmation, or has one to propose. */
+static enum request_verdict read_confirm(struct group *g, struct request *req,
+                                         const struct request_fence *earlier)
 {
     if (!mark_is_forgotten(g, mark_of(req))) {
-        return false;
+        return REQUEST_PASSED;
     }
     /* A response from before a handoff says nothing about the keys that came since. */
     if (earlier->confirmed_oldest != 0 && earlier->group == req->fence.group &&
         earlier->version == req->fence.version) {
         req->fence.asked_rev = earlier->asked_rev;
         req->fence.confirmed_oldest = earlier->confirmed_oldest;
-        return false;
+        return REQUEST_PASSED;
     }
     req->fence.asked_rev = group_rev(g);
     lock_view_query(g->node, req);
-    return true;
+    return REQUEST_TAKEN;
 }
 
-/* Rule 6. Returns true if it has taken the write. */
-static bool write_confirm(struct group *g, struct request *req)
+/* Rule 6. */
+static enum request_verdict write_confirm(struct group *g, struct request *req)
 {
     struct command_fence fence = fence_of(req);
     struct kv_bytes rest = fence.outer;
 
     while (!mark_is_forgotten(g, fence)) {
         if (!command_outer_fence_next(&rest, &fence)) {
-            return false;
+            return REQUEST_PASSED;
         }
         fence.is_exact = true;
     }
@@ -372,19 +371,19 @@ static bool write_confirm(struct group *g, struct request *req)
     req->outer_fences_valid_bytes = 0;
     lock_revoke_send_fence(g->node, g->id, fence.lock, fence.token, req->deadline_ms,
                            mark_raised, req);
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* ---- validating a request ---- */
 
-bool group_fence_is_unverified(struct group *g, struct request *req)
+enum request_verdict group_fence_admit(struct group *g, struct request *req)
 {
     struct request_fence earlier;
     struct command_fence fence;
     struct node *n = g->node;
 
     if (req->rpc.options.fence_lock.len == 0) {
-        return false;
+        return REQUEST_PASSED;
     }
     if (group_fence_is_outdated(g, req)) {
         req->outer_fences_valid_bytes = 0;
@@ -392,13 +391,14 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
     earlier = req->fence;
     req->fence =
         (struct request_fence){.group = g->id, .version = g->apply.move.rule.version};
-    if (marks_are_cold(g, req)) {
-        return true;
+    if (marks_fetch(g, req) == REQUEST_TAKEN) {
+        return REQUEST_TAKEN;
     }
     fence = fence_of(req);
     KV_ASSERT(req->rpc.options.under.len == 0 || req->outer_fences.len > 0);
-    if (!outer_validate(g, req) || !validate_or_take(g, req, &fence)) {
-        return true;
+    if (outer_validate(g, req) == REQUEST_TAKEN ||
+        validate_or_take(g, req, &fence) == REQUEST_TAKEN) {
+        return REQUEST_TAKEN;
     }
     if (fence.oldest == COMMAND_FENCE_NOT_HELD) { /* Not valid in a forwarded option. */
         req->fence.not_held_oldest = lock_view_find(n, fence.lock).oldest;
@@ -486,30 +486,30 @@ bool group_fence_wants_mark(struct group *g, const struct request *req)
            (verdict == FENCE_MARK || verdict == FENCE_FORGOTTEN);
 }
 
-bool group_fence_pass(struct group *g, struct request *req)
+enum request_verdict group_fence_admit_answer(struct group *g, struct request *req)
 {
     struct command_fence fence = fence_of(req);
     enum fence_verdict verdict;
     int rc;
 
     if (fence.lock.len == 0) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (group_fence_is_outdated(g, req)) {
         group_reroute(g, req, false);
-        return false;
+        return REQUEST_TAKEN;
     }
     rc = apply_fence_look(&g->apply, &fence, &verdict);
     if (rc != 0) {
         group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
     } else if (verdict == FENCE_PASSES) {
-        return true;
+        return REQUEST_PASSED;
     } else if (verdict == FENCE_STALE) {
         group_fence_refused(g, req);
     } else {
         group_reroute(g, req, false); /* It comes back as one that wants a mark. */
     }
-    return false;
+    return REQUEST_TAKEN;
 }
 
 void group_fence_marked(struct group *g, struct request *req, int code)

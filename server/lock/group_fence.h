@@ -11,16 +11,16 @@ struct lock_view;
 /* Puts the fence of a request into its command: a write's prefix, or a read's mark. */
 void group_fence_command(const struct request *req, struct command *out);
 /* Takes a request whose token may be made up: neither this group's mark nor what this
- * node knows of the lock covers it. It comes back to group_submit(), or is refused.
- * False: it may go on, and its fence shuts no holder out. */
-bool group_fence_is_unverified(struct group *g, struct request *req);
+ * node knows of the lock covers it. It comes back to group_submit(), or is refused. The
+ * fence of a request that passes shuts no holder out. */
+enum request_verdict group_fence_admit(struct group *g, struct request *req);
 /* True if the request has a fence that was validated before the latest handoff.
  * It must not be proposed or answered until it has passed group_submit() again. */
 bool group_fence_is_outdated(const struct group *g, const struct request *req);
 /* A read whose token is higher than all that was seen: to be proposed. */
 bool group_fence_wants_mark(struct group *g, const struct request *req);
-/* May it be answered? False: it was, or goes another way. */
-bool group_fence_pass(struct group *g, struct request *req);
+/* Passes a read that may be answered under its fence. */
+enum request_verdict group_fence_admit_answer(struct group *g, struct request *req);
 /* Ends a request whose token is too old. */
 void group_fence_refused(struct group *g, struct request *req);
 /* The mark of a read was applied with this code. Completes the read or reroutes it. */

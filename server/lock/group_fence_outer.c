@@ -30,25 +30,25 @@ struct kv_bytes group_fence_unverified_lock(const struct request *req)
     return req->rpc.options.fence_lock;
 }
 
-bool group_fence_take_outer(struct request *req)
+enum request_verdict group_fence_outer_decode(struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
     uint8_t *begin, *end;
     struct rpc_under one;
 
     if (o->under.len == 0 || rpc_method_kind(req->rpc.method) == RPC_KIND_LOCK) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (o->fence_lock.len == 0) {
         reply_error(req, KV_EBADREQUEST, "option under on a write needs option fence");
-        return false;
+        return REQUEST_TAKEN;
     }
     begin = arena_alloc(&req->arena, o->under.len + (size_t)RPC_UNDER_MAX *
                                                         (COMMAND_OUTER_FENCE_BYTES -
                                                          RPC_UNDER_HEAD_BYTES));
     if (begin == NULL || arena_copy(&req->arena, o->under, &o->under) != 0) {
         reply_error(req, KV_EBUSY, "out of memory for the request; try again");
-        return false;
+        return REQUEST_TAKEN;
     }
     end = begin;
     for (struct kv_bytes rest = o->under; rpc_under_next(&rest, &one);) {
@@ -57,5 +57,5 @@ bool group_fence_take_outer(struct request *req)
     }
     req->outer_fences = kv_bytes(begin, (size_t)(end - begin));
     req->outer_fences_valid_bytes = 0;
-    return true;
+    return REQUEST_PASSED;
 }

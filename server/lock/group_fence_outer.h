@@ -13,8 +13,8 @@ bool group_fence_outer_unverified(const struct request *req, struct command_fenc
 
 /* Returns the lock whose token is to be validated next. */
 struct kv_bytes group_fence_unverified_lock(const struct request *req);
-/* Sets req->outer_fences from option `under` of a write that was just decoded. Returns
- * false after it has completed the request with an error. */
-KV_MUST_CHECK bool group_fence_take_outer(struct request *req);
+/* Sets req->outer_fences from option `under` of a write that was just decoded, or
+ * completes the request with an error. */
+KV_MUST_CHECK enum request_verdict group_fence_outer_decode(struct request *req);
 
 #endif

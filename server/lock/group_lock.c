@@ -921,21 +921,21 @@ void group_lock_command(const struct group *g, const struct request *req,
     }
 }
 
-bool group_lock_request(struct group *g, struct request *req)
+enum request_verdict group_lock_request(struct group *g, struct request *req)
 {
     struct lease *l = waiter_of(g, req);
 
     if (l != NULL && g->now_ms < l->reading_ms) {
         /* Its entry would overtake the repeated acquire that the owner sent before. */
         group_reroute(g, req, true);
-        return false;
+        return REQUEST_TAKEN;
     }
     if (l != NULL && !l->acquire.is_known &&
         rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
         acquire_load(g, req, l);
     }
-    if (!group_lock_attempt_admit(g, req)) {
-        return false;
+    if (group_lock_attempt_admit(g, req) == REQUEST_TAKEN) {
+        return REQUEST_TAKEN;
     }
     return lock_memory_admit(g, req);
 }

@@ -55,7 +55,7 @@ bool group_lock_is_repeat(const struct group *g, const struct request *req);
 group_read_fn group_lock_repeat_serve;
 /* Validates an acquire or a release (server/handlers.h): its option attempt, and the
  * memory for its lease. Keeps the request behind a repeated acquire of its owner. */
-bool group_lock_request(struct group *g, struct request *req);
+enum request_verdict group_lock_request(struct group *g, struct request *req);
 /* Fills in the command of an acquire or a release. */
 void group_lock_command(const struct group *g, const struct request *req,
                         struct command *out);
@@ -66,9 +66,9 @@ void group_lock_stop(struct group *g);
 
 /* ---- group_lock_attempt.c ---- */
 
-/* Applies attempt_rule_is_ahead() at the leader, which knows the owner's last attempt.
- * Returns false if it has completed or rerouted the request. */
-bool group_lock_attempt_admit(struct group *g, struct request *req);
+/* Applies attempt_rule_is_ahead() at the leader, which knows the owner's last
+ * attempt. */
+enum request_verdict group_lock_attempt_admit(struct group *g, struct request *req);
 
 /* ---- group_lock_batch.c ---- */
 

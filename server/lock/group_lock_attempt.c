@@ -18,7 +18,7 @@ static bool refuses_attempt(struct node *n, struct request *req, uint64_t bound)
     return true;
 }
 
-bool group_lock_attempt_admit(struct group *g, struct request *req)
+enum request_verdict group_lock_attempt_admit(struct group *g, struct request *req)
 {
     struct env *env = g->node->env;
     uint64_t bound = 0;
@@ -27,12 +27,12 @@ bool group_lock_attempt_admit(struct group *g, struct request *req)
     int rc;
 
     if (!attempt_rule_is_ahead(req->rpc.options.attempt, env->ops->wall_ms(env), 0)) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (!group_has_applied_term(g) || !group_can_show(g) ||
         !apply_owns(&g->apply, req->slot)) {
         group_reroute(g, req, true);
-        return false;
+        return REQUEST_TAKEN;
     }
     group_command_of(g, req, &c);
     waited = state_wait(g->st, true); /* Three rows, and only after a wrong clock. */
@@ -40,7 +40,10 @@ bool group_lock_attempt_admit(struct group *g, struct request *req)
     (void)state_wait(g->st, waited);
     if (rc != 0) {
         group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
-        return false;
+        return REQUEST_TAKEN;
     }
-    return !refuses_attempt(g->node, req, bound);
+    if (refuses_attempt(g->node, req, bound)) {
+        return REQUEST_TAKEN;
+    }
+    return REQUEST_PASSED;
 }

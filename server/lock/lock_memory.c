@@ -72,9 +72,8 @@ static int acquire_rehearse(struct group *g, const struct request *req,
     return rc;
 }
 
-/* Returns true if the acquire needs no further lease. Otherwise it takes the
- * request. */
-static bool admit_at_limit(struct group *g, struct request *req)
+/* Passes an acquire that needs no further lease. */
+static enum request_verdict admit_at_limit(struct group *g, struct request *req)
 {
     bool adds_claim = false;
     int rc = KV_ECOLD;
@@ -85,42 +84,42 @@ static bool admit_at_limit(struct group *g, struct request *req)
     }
     if (rc == KV_ECOLD) {
         group_reroute(g, req, true);
-        return false;
+        return REQUEST_TAKEN;
     }
     if (rc != 0) {
         group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
-        return false;
+        return REQUEST_TAKEN;
     }
     if (!adds_claim) {
-        return true;
+        return REQUEST_PASSED;
     }
     g->stats.busy++;
     reply_error(req, KV_EBUSY,
                 "group %u has reached its limit of %zu KiB for the leases of locks; "
                 "release locks, or raise --memory-bytes",
                 g->id, lock_memory_share_bytes(g->node) / 1024);
-    return false;
+    return REQUEST_TAKEN;
 }
 
-bool lock_memory_admit(struct group *g, struct request *req)
+enum request_verdict lock_memory_admit(struct group *g, struct request *req)
 {
     const struct group_lock *s = g->lock_state;
 
     if (rpc_method_lock(req->rpc.method) != RPC_LOCK_ACQUIRE) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (!lock_memory_is_full(g)) {
         if (s->is_scanning && s->scan_len > 0) {
             /* The leases are not all counted yet. Acquires during such a long scan
              * would raise the total with each change of leader. */
             group_reroute(g, req, true);
-            return false;
+            return REQUEST_TAKEN;
         }
-        return true;
+        return REQUEST_PASSED;
     }
     if (!group_can_show(g) || !apply_owns(&g->apply, req->slot)) {
         group_reroute(g, req, true); /* The lock's row is elsewhere. */
-        return false;
+        return REQUEST_TAKEN;
     }
     return admit_at_limit(g, req);
 }

@@ -16,6 +16,7 @@
 #include <stddef.h>
 
 #include "common/util/memory_usage.h"
+#include "server/request/request.h"
 
 enum {
     /* With many groups, a share is too small for the longest queue of one lock. Groups
@@ -33,9 +34,9 @@ size_t lock_memory_share_bytes(const struct node *n);
 size_t lock_memory_bytes(const struct group *g);
 /* Returns true if the group has no room for a further holder or waiter. */
 bool lock_memory_is_full(const struct group *g);
-/* Call before a leader queues a lock request. Returns false if it has refused the
- * request with BUSY, or rerouted it because the answer is not known yet. */
-bool lock_memory_admit(struct group *g, struct request *req);
+/* Call before a leader queues a lock request. Refuses or reroutes an acquire that has
+ * no room for its lease. */
+enum request_verdict lock_memory_admit(struct group *g, struct request *req);
 
 /* Adds the leases of holders and waiters. Waiting requests belong to their pool. */
 void lock_memory_add(const struct group *g, struct memory_usage *u);

@@ -182,6 +182,12 @@ static inline bool request_is_redis_batch(const struct request *req)
     return rpc_method_kind(req->rpc.method) == RPC_KIND_RUN;
 }
 
+/* The result of each function that may complete, reroute or keep a request. */
+enum request_verdict {
+    REQUEST_PASSED, /* The caller still owns the request, and goes on with it. */
+    REQUEST_TAKEN,  /* The caller must not touch it again. */
+};
+
 /* A list of requests; its owner knows what it means. */
 struct request_list {
     struct request *head, *tail;

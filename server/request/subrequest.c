@@ -109,7 +109,7 @@ static void subrequest_send(struct node *n, const group_id *group,
     }
     if (request_is_redis_batch(req)) {
         eval_request_submit(n, req);
-    } else if (group_fence_take_outer(req)) {
+    } else if (group_fence_outer_decode(req) == REQUEST_PASSED) {
         router_submit(n, req);
     }
 }

@@ -250,20 +250,20 @@ static bool is_elsewhere(const struct group *g, const struct request *req)
            g->apply.has_slots && !apply_owns(&g->apply, req->slot);
 }
 
-bool group_move_take(struct group *g, struct request *req)
+enum request_verdict group_move_admit(struct group *g, struct request *req)
 {
     const struct map *map = &g->node->map;
 
     if (req->rpc.method == RPC_MOVE_STEP) {
         step_take(g, req);
-        return true;
+        return REQUEST_TAKEN;
     }
     if (map->last_group != 0 &&
         (is_elsewhere(g, req) || map_group_is_unsettled(map, g->id))) {
         group_reroute(g, req, true);
-        return true;
+        return REQUEST_TAKEN;
     }
-    return false;
+    return REQUEST_PASSED;
 }
 
 bool group_move_defers(struct group *g, struct request *req)

@@ -46,9 +46,8 @@ static inline raft_index group_move_import_index(const struct group *g)
     return g->move_state->import_index;
 }
 
-/* At the leader, before any request is queued. Returns true if it has taken the
- * request: a move.step, or one that this group cannot serve now and reroutes. */
-bool group_move_take(struct group *g, struct request *req);
+/* Takes a move.step, and reroutes a request that this group cannot serve now. */
+enum request_verdict group_move_admit(struct group *g, struct request *req);
 /* For a queued write. Returns true if it has left the queue. */
 bool group_move_defers(struct group *g, struct request *req);
 /* An entry was appended to the log; `c` is NULL unless it is a command. */

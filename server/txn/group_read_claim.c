@@ -82,15 +82,15 @@ static bool request_advance(struct group *g, struct request *req)
     return group_applied(g) >= req->pos.index;
 }
 
-bool group_read_claim_take(struct group *g, struct request *req)
+enum request_verdict group_read_claim_admit(struct group *g, struct request *req)
 {
     if (request_advance(g, req)) {
-        return false;
+        return REQUEST_PASSED;
     }
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     group_wait(g, &g->waiting.read_claims, req);
-    return true;
+    return REQUEST_TAKEN;
 }
 
 void group_read_claim_release(struct group *g, const struct attempt_id *id)

@@ -22,9 +22,9 @@
 /* Returns the ages of the readers that conflict with `claims`; of all for NULL. */
 struct read_claim_ages group_read_claim_ages(const struct group *g,
                                              const struct claims *claims);
-/* Claims the keys of a first round that has passed group_txn_wait_read(). Returns false
- * if `req` can be answered now. Otherwise group_read_answer() gets it again later. */
-bool group_read_claim_take(struct group *g, struct request *req);
+/* Claims the keys of a first round that has passed group_txn_wait_read(). If the
+ * request must wait for that, group_read_answer() gets it again later. */
+enum request_verdict group_read_claim_admit(struct group *g, struct request *req);
 /* Releases the attempt's claim, if it has one. */
 void group_read_claim_release(struct group *g, const struct attempt_id *id);
 

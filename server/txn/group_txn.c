@@ -17,6 +17,7 @@
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_record.h"
 #include "server/apply/txn_rule.h"
+#include "server/feature/group_replica_wait.h"
 #include "server/feature/group_time.h"
 #include "server/peer/peers.h"
 #include "server/request/subrequest.h"
@@ -85,17 +86,17 @@ static void moved_slot_reject(struct group *g, struct request *req)
 }
 
 /* Validates a kv.txn, whose slots may have moved since it arrived. */
-static bool whole_request(struct group *g, struct request *req)
+static enum request_verdict whole_request(struct group *g, struct request *req)
 {
     if (g->node->map.last_group == 0 || !req->is_wide) {
-        return true;
+        return REQUEST_PASSED;
     }
     coordinator_classify(g->node, req);
     if (!req->is_cross && lacks_slot(g, req)) {
         group_reroute(g, req, true);
-        return false;
+        return REQUEST_TAKEN;
     }
-    return true;
+    return REQUEST_PASSED;
 }
 
 /* ---- txn.ask ---- */
@@ -132,7 +133,7 @@ static void serve_ask(struct group *g, struct request *req)
     } else {
         /* A stale page may lack the decision. An entry repeats the lookup, so that a
          * second replica confirms it (group_witness.h). */
-        group_write_queue_read(g, req);
+        group_submit_served_read(g, req);
     }
 }
 
@@ -259,13 +260,13 @@ static bool first_round_waits(struct group *g, struct request *req,
     bool takes_claim = p->id.term != 0 && !is_slow;
 
     if ((takes_claim || g->apply.read_claims.count > 0) &&
-        group_txn_wait_read(g, req)) {
+        group_txn_wait_read(g, req) == REQUEST_TAKEN) {
         return true;
     }
     if (!takes_claim) {
         return false;
     }
-    return group_read_claim_take(g, req);
+    return group_read_claim_admit(g, req);
 }
 
 static void serve_read(struct group *g, struct request *req, struct reply_result *reply)
@@ -375,7 +376,7 @@ void group_txn_command(const struct group *g, const struct request *req,
     io->txn = req->txn;
 }
 
-bool group_txn_request(struct group *g, struct request *req)
+enum request_verdict group_txn_request(struct group *g, struct request *req)
 {
     struct part p;
 
@@ -385,21 +386,21 @@ bool group_txn_request(struct group *g, struct request *req)
     if (!part_decode(req->rpc.value, &p) || !part_fits(req, &p)) {
         reply_error(req, KV_EBADREQUEST, "%s: invalid transaction message",
                     rpc_method_name(req->rpc.method));
-        return false;
+        return REQUEST_TAKEN;
     }
     if (is_claim_release(req, &p)) {
         group_read_claim_release(g, &p.id);
         group_txn_reply(g, req, VOTE_DONE);
-        return false;
+        return REQUEST_TAKEN;
     }
     req->txn = p.txn;
     req->slot = p.txn.len > 0 ? txn_first_slot(p.txn) : 0;
     req->is_cross = req->rpc.method == RPC_TXN_DECIDE && (p.flags & PART_WHOLE) != 0;
     if (!req->is_cross && lacks_slot(g, req)) {
         group_txn_reply(g, req, VOTE_MOVED);
-        return false;
+        return REQUEST_TAKEN;
     }
-    return true;
+    return REQUEST_PASSED;
 }
 
 bool group_txn_applied(struct group *g, struct request *req, int code)
@@ -703,4 +704,18 @@ uint64_t group_txn_deadline_ms(const struct group *g)
 void group_txn_close(struct group *g)
 {
     kv_mem_free(g->txn_state->forget);
+}
+
+enum request_verdict group_txn_admit_cross(struct group *g, struct request *req)
+{
+    /* A later gate refuses an impossible option w, before any part is prepared. */
+    if (!req->is_cross || group_replica_wait_is_impossible(g, req)) {
+        return REQUEST_PASSED;
+    }
+    if (reply_has_room(req)) {
+        coordinator_submit(g->node, req);
+    } else {
+        group_refuse_busy(g, req, GROUP_REPLIES_UNREAD);
+    }
+    return REQUEST_TAKEN;
 }

@@ -18,9 +18,8 @@ struct group_txn {
     uint8_t *forget; /* Ids of decisions that all participants have applied. */
 };
 
-/* Validates a kv.txn or a txn.* method at the leader. Returns false if it has completed
- * or rerouted the request. */
-bool group_txn_request(struct group *g, struct request *req);
+/* Validates a kv.txn or a txn.* method at the leader. */
+enum request_verdict group_txn_request(struct group *g, struct request *req);
 /* Fills in the command of txn.prepare, txn.decide or txn.end. */
 group_command_fn group_txn_command;
 /* Call when the entry of a txn.* method was applied with `code`. Returns true if it has
@@ -36,5 +35,7 @@ void group_txn_in_doubt(struct group *g);
 void group_txn_decision_applied(struct group *g, const struct attempt_id *id);
 /* Makes the next flush delete such decisions, instead of waiting for more. */
 void group_txn_forget_now(struct group *g);
+/* Hands a transaction across groups to the coordinator. */
+group_admit_fn group_txn_admit_cross;
 
 #endif

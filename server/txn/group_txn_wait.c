@@ -405,23 +405,23 @@ static bool reports_locks(const struct request *req)
            (req->rpc.options.has & RPC_OPT(since)) != 0;
 }
 
-bool group_txn_wait_read(struct group *g, struct request *req)
+enum request_verdict group_txn_wait_read(struct group *g, struct request *req)
 {
     bool is_new = req->parked == NULL;
     const struct prepared *holder;
     struct parked *p;
 
     if (!respects_locks(req) || request_is_redis_batch(req) || reports_locks(req)) {
-        return false;
+        return REQUEST_PASSED;
     }
     p = parked_of(req);
     if (p == NULL || (is_new && claims_of_read(req, p) != 0)) {
         no_memory(req);
-        return true;
+        return REQUEST_TAKEN;
     }
     holder = holder_of(g, req);
     if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL) {
-        return false;
+        return REQUEST_PASSED;
     }
     if (holder != NULL && is_recheck(req)) {
         struct part read = part_of(req->rpc.value);
@@ -431,7 +431,7 @@ bool group_txn_wait_read(struct group *g, struct request *req)
     } else {
         park(g, req);
     }
-    return true;
+    return REQUEST_TAKEN;
 }
 
 static struct kv_bytes bound_keep(struct kv_bytes bound, uint8_t *room)
@@ -476,7 +476,7 @@ static void read_again(struct group *g, struct request *req)
 {
     if (req->is_local) {
         request_list_push(&g->reads_local, req); /* Served in this flush. */
-    } else if (group_fence_pass(g, req)) {
+    } else if (group_fence_admit_answer(g, req) == REQUEST_PASSED) {
         group_read_answer(g, req);
     }
 }

@@ -36,8 +36,8 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
                           raft_index index);
 /* Call after a proposal. Forgets the PREPAREs that are applied or not in the log. */
 void group_txn_wait_proposed(struct group *g);
-/* Checks a read that is ready. Returns true if the read was parked or completed. */
-bool group_txn_wait_read(struct group *g, struct request *req);
+/* Checks a read that is ready, and parks or completes it if its keys are locked. */
+enum request_verdict group_txn_wait_read(struct group *g, struct request *req);
 /* True if a waiting write must be proposed before the reader of this age claims its
  * keys. `read` has passed group_txn_wait_read(). */
 bool group_txn_wait_precedes_reader(const struct group *g, const struct request *read,

@@ -218,11 +218,11 @@ void auth_users_rev_seen(struct node *n, uint64_t users_rev)
 }
 
 /* No test changes the cluster map. */
-bool change_request(struct node *n, struct request *req)
+enum request_verdict change_request(struct node *n, struct request *req)
 {
     (void)n;
     assert_null(req);
-    return false;
+    return REQUEST_TAKEN;
 }
 
 struct raft_floor generation_floor(const struct node *n, group_id group)

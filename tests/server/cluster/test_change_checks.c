@@ -36,7 +36,7 @@ static void ask_with(enum rpc_method method, struct words w)
     req.rpc.options.dry_run = w.dry_run;
     req.rpc.options.reader = w.reader;
     req.rpc.options.disk_is_gone = w.disk_is_gone;
-    goes_on = change_request(self, &req);
+    goes_on = change_request(self, &req) == REQUEST_PASSED;
     if (req.change != NULL) {
         const struct rpc_change *t = &req.change->told;
 
