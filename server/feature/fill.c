@@ -284,7 +284,8 @@ enum request_verdict fill_get(struct group *g, struct request *req,
 
 /* ---- writes ---- */
 
-void fill_put(struct group *g, const struct request *req, struct command *io)
+/* Makes the command of a put a no-op unless its token is valid. */
+static void put_check(struct group *g, const struct request *req, struct command *io)
 {
     if (find_valid(g, req) == NULL) {
         /* No key has this revision, so the put changes nothing. A receipt's hash adds 1
@@ -295,9 +296,9 @@ void fill_put(struct group *g, const struct request *req, struct command *io)
     }
 }
 
-void fill_put_appended(struct group *g, const struct request *req)
+void fill_proposed(struct group *g, const struct request *req)
 {
-    struct fill *f = find_valid(g, req);
+    struct fill *f = fill_is_asked(req) ? find_valid(g, req) : NULL;
 
     if (f != NULL) {
         token_invalidate(g, f, req->pos.index);
@@ -395,6 +396,17 @@ void fill_end_command(struct group *g, const struct command *c, raft_index index
         fill_end_range(g, c->begin, c->end, index);
         return;
     }
+}
+
+enum request_verdict fill_propose(struct group *g, struct request *req,
+                                  struct write_batch *b)
+{
+    if (fill_is_asked(req)) {
+        put_check(g, req, &b->command);
+    } else if (fill_has_keys(g)) {
+        fill_end_command(g, &b->command, write_batch_index(b));
+    }
+    return REQUEST_PASSED;
 }
 
 /* ---- flush and timeouts ---- */

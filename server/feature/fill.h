@@ -69,10 +69,14 @@ enum request_verdict fill_validate(struct request *req);
  * caller sends the reply if the request passes. */
 enum request_verdict fill_get(struct group *g, struct request *req,
                               struct reply_result *io);
-/* Call when a put is encoded. Makes the command a no-op unless its token is valid. */
-void fill_put(struct group *g, const struct request *req, struct command *io);
-/* Call when the put has been appended at req->pos. Invalidates its token. */
-void fill_put_appended(struct group *g, const struct request *req);
+
+/* ---- all writes ---- */
+
+/* Makes a put with an invalid token a no-op. Any other write invalidates the tokens of
+ * its keys. */
+group_propose_fn fill_propose;
+/* Invalidates the token of a put that has been appended at req->pos. */
+void fill_proposed(struct group *g, const struct request *req);
 
 /* ---- other writes; needed only while fill_has_keys() ---- */
 

@@ -100,25 +100,28 @@ int group_barrier_serve(struct group *g, struct request *req,
 
 /* ---- writes ---- */
 
-bool group_barrier_defer(struct group *g, struct request *req)
+enum request_verdict group_barrier_propose(struct group *g, struct request *req,
+                                           struct write_batch *b)
 {
     struct request_list *writes = &g->waiting.barrier_writes;
     enum rpc_method method = req->rpc.method;
 
-    if (!req->is_write || method == RPC_TXN_END ||
+    (void)b;
+    /* The barrier waits for transactions to end, and backups contain no locks. */
+    if (!group_barrier_holds(g) || !req->is_write || method == RPC_TXN_END ||
         rpc_method_kind(method) == RPC_KIND_LOCK) {
-        return false;
+        return REQUEST_PASSED;
     }
     request_list_remove(&g->queued, req);
     if (writes->count < g->options.limits.queued_max) {
         group_wait(g, writes, req);
-        return true;
+        return REQUEST_TAKEN;
     }
     g->stats.busy++;
     admission_reply(
         req, writes->count,
         "group %u: too many writes are waiting for a backup barrier; try again", g->id);
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* ---- flush and timeouts ---- */

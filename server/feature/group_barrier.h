@@ -22,9 +22,8 @@ static inline bool group_barrier_holds(const struct group *g)
 
 /* Serves moment.hold. */
 group_read_fn group_barrier_serve;
-/* Call for each queued write during a hold. Returns true if the write was deferred or
- * rejected, and has left the queue. */
-bool group_barrier_defer(struct group *g, struct request *req);
+/* During a hold, keeps a queued write until its end, or refuses it. */
+group_propose_fn group_barrier_propose;
 /* Ends the hold when its time is over. */
 void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 /* Ends the hold, if there is one, and returns its writes to the queue. */

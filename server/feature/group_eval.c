@@ -485,7 +485,7 @@ int group_eval_serve(struct group *g, struct request *req, struct reply_result *
 
 /* ---- writes ---- */
 
-void group_eval_forget(struct group *g)
+static void overlay_forget(struct group *g)
 {
     write_overlay_close(&g->eval_state->ahead);
     g->eval_state->ahead.rows.seed = g->node->boot_nonce;
@@ -498,7 +498,7 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
     struct group_eval *runs = g->eval_state;
 
     if (runs->term != g->term) {
-        group_eval_forget(g);
+        overlay_forget(g);
     }
     write_overlay_drop(&runs->ahead, group_applied(g));
     return group_applied(g) < runs->wait_for ||
@@ -590,7 +590,7 @@ static int keep(struct group *g, struct request *req, const struct eval_result *
     }
     if (write_overlay_put(&g->eval_state->ahead, result->changed, index) != 0) {
         /* The overlay may have some of the rows, which will not be in the log. */
-        group_eval_forget(g);
+        overlay_forget(g);
         g->eval_state->wait_for = index - 1;
         return KV_ENOMEM;
     }
@@ -632,8 +632,12 @@ static void batch_reject(struct group *g, struct request *req, int rc)
     }
 }
 
-int group_eval_command(struct group *g, struct request *req, raft_index before,
-                       struct command *out)
+/* Evaluates a queued batch as the entry after `before`. All entries between g->last and
+ * `before` must be batches too. Returns 0: propose *out now, or call
+ * overlay_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has
+ * left the queue. */
+static int batch_evaluate(struct group *g, struct request *req, raft_index before,
+                          struct command *out)
 {
     const struct rpc_options *o = &req->rpc.options;
     struct node *n = g->node;
@@ -701,7 +705,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
 void group_eval_flush(struct group *g)
 {
     if (!dlist_is_empty(&g->eval_state->ahead.by_index) && !group_leads(g)) {
-        group_eval_forget(g);
+        overlay_forget(g);
     }
     write_overlay_drop(&g->eval_state->ahead, group_applied(g));
     if (g->eval_state->reads.cap > GROUP_READS_BYTES_KEPT) {
@@ -711,7 +715,7 @@ void group_eval_flush(struct group *g)
 
 void group_eval_slots_changed(struct group *g)
 {
-    group_eval_forget(g);
+    overlay_forget(g);
 }
 
 void group_eval_close(struct group *g)
@@ -728,4 +732,35 @@ enum request_verdict group_eval_admit(struct group *g, struct request *req)
         group_eval_prefetch(g, req);
     }
     return REQUEST_PASSED;
+}
+
+enum request_verdict group_eval_propose(struct group *g, struct request *req,
+                                        struct write_batch *b)
+{
+    int rc;
+
+    if (!request_is_redis_batch(req)) {
+        return REQUEST_PASSED;
+    }
+    /* An evaluation must see all earlier writes, but sees other kinds only once they
+     * are in the log. And its result cannot be held back if it is too large. */
+    if (b->evaluated_count < b->count || b->bytes > g->options.limits.batch_bytes_max) {
+        b->is_closed = true;
+        return REQUEST_PASSED;
+    }
+    rc = batch_evaluate(g, req, write_batch_index(b) - 1, &b->command);
+    if (rc != 0) {
+        b->is_closed = b->is_blocked = true;
+        return rc == KV_EAGAIN ? REQUEST_PASSED : REQUEST_TAKEN;
+    }
+    b->is_evaluated = true;
+    b->evaluated_count++;
+    return REQUEST_PASSED;
+}
+
+void group_eval_batch_ended(struct group *g, const struct write_batch *b)
+{
+    if (g->last.index + 1 < b->first_index + b->evaluated_count) {
+        overlay_forget(g);
+    }
 }

@@ -33,13 +33,9 @@ void group_eval_prefetch(struct group *g, struct request *req);
 group_admit_fn group_eval_admit;
 /* Serves a read-only batch from the current state. */
 group_read_fn group_eval_serve;
-/* Evaluates a queued batch as the entry after `before`. All entries between g->last and
- * `before` must be batches too. Returns 0: propose *out now, or call
- * group_eval_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has
- * left the queue. */
-KV_MUST_CHECK int group_eval_command(struct group *g, struct request *req,
-                                     raft_index before, struct command *out);
-/* Discards the overlay, because evaluated batches were not appended. */
-void group_eval_forget(struct group *g);
+/* Evaluates a queued Redis batch, whose effects become the command. */
+group_propose_fn group_eval_propose;
+/* Discards the overlay if evaluated batches were not appended. */
+void group_eval_batch_ended(struct group *g, const struct write_batch *b);
 
 #endif

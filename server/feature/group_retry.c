@@ -126,8 +126,10 @@ raft_index group_retry_find(struct group *g, const struct request *req)
     return id_find(g, req, id_of_request(req));
 }
 
-raft_index group_retry_note(struct group *g, const struct request *req,
-                            raft_index index)
+/* Returns the index of an earlier attempt, which may be in the same batch. Otherwise
+ * notes that the write will be at `index`, and returns 0. */
+static raft_index attempt_note(struct group *g, const struct request *req,
+                               raft_index index)
 {
     write_id id = id_of_request(req);
     raft_index earlier;
@@ -160,6 +162,21 @@ enum request_verdict group_retry_admit(struct group *g, struct request *req)
     }
     group_retry_wait(g, req, earlier);
     return REQUEST_TAKEN;
+}
+
+enum request_verdict group_retry_propose(struct group *g, struct request *req,
+                                         struct write_batch *b)
+{
+    raft_index earlier = attempt_note(g, req, write_batch_index(b));
+
+    if (earlier >= b->first_index) {
+        b->is_closed = true; /* It is in this batch, which may still fail. */
+    } else if (earlier != 0) {
+        request_list_remove(&g->queued, req);
+        group_retry_wait(g, req, earlier);
+        return REQUEST_TAKEN;
+    }
+    return REQUEST_PASSED;
 }
 
 /* Returns false if the state has no result for the request. */

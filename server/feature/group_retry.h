@@ -16,14 +16,12 @@
 
 /* Returns the index of an entry with an earlier attempt of `req`, or 0. */
 raft_index group_retry_find(struct group *g, const struct request *req);
-/* Call for a write that is about to be proposed at `index`. Returns the index of an
- * earlier attempt, which may be in the same batch. Otherwise notes it and returns 0. */
-raft_index group_retry_note(struct group *g, const struct request *req,
-                            raft_index index);
 /* Takes a request that is in no list, until the entry at `index` is applied. */
 void group_retry_wait(struct group *g, struct request *req, raft_index index);
 /* Takes a new write in this way, if an earlier attempt is in the log. */
 group_admit_fn group_retry_admit;
+/* The same for a queued write. Notes each other write as a first attempt. */
+group_propose_fn group_retry_propose;
 /* Completes such a request at its deadline. */
 void group_retry_late(struct group *g, struct request *req);
 

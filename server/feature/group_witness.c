@@ -341,7 +341,7 @@ static void wait_for_reports(struct group *g, bool is_disputed)
 static bool answers_for(const struct group *g, const struct raft_entry *entry)
 {
     return (group_leads(g) && entry->pos.term == g->term) ||
-           group_write_is_waiting(g, entry->pos.index);
+           group_proposals_has(g, entry->pos.index);
 }
 
 static bool must_wait(struct group *g, uint32_t quorum)

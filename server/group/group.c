@@ -420,7 +420,7 @@ void group_on_log_done(struct group *g, const struct raft_persisted *persisted,
     KV_ASSERT(g->writes_done <= g->writes_added);
     log_tail_written(&g->tail, g->writes_done);
     if (persisted->last.index > 0) {
-        group_write_stage(g, g->durable, persisted->last.index, TRACE_PEERS);
+        group_proposals_stage(g, g->durable, persisted->last.index, TRACE_PEERS);
         g->durable = persisted->last.index;
     }
     g->propose_blocked = false;
@@ -614,7 +614,7 @@ void group_flush(struct group *g)
     g->dirty = false;
     if (g->halted == 0) {
         group_repair_flush(g);
-        group_write_flush(g);
+        group_propose_flush(g);
         group_read_flush(g);
         group_apply_flush(g);
         features_flush(g, GROUP_FLUSH_BEFORE);

@@ -313,7 +313,7 @@ void group_apply_reply(struct group *g, struct request *req,
 /* Finds what waited at this index: own term (at most one; returned), or another. */
 static struct request *match(struct group *g, const struct raft_entry *e)
 {
-    struct request *chain = group_write_take(g, e->pos.index);
+    struct request *chain = group_proposals_take(g, e->pos.index);
     struct request *found = NULL;
 
     while (chain != NULL) {
@@ -332,7 +332,7 @@ static struct request *match(struct group *g, const struct raft_entry *e)
     }
     if (e->pos.term > g->matched_term) {
         g->matched_term = e->pos.term;
-        group_write_outdated(g, e->pos.index, e->pos.term);
+        group_proposals_outdated(g, e->pos.index, e->pos.term);
     }
     return found;
 }

@@ -7,7 +7,7 @@
 
 /* ---- the first command ---- */
 
-void group_bootstrap_propose_jump(struct group *g)
+static void jump_propose(struct group *g)
 {
     struct env *env = g->node->env;
     struct command c = {.kind = COMMAND_RESCUE,
@@ -21,7 +21,7 @@ void group_bootstrap_propose_jump(struct group *g)
     }
 }
 
-void group_bootstrap_propose_slots(struct group *g)
+static void slots_propose(struct group *g)
 {
     const struct node *n = g->node;
     uint8_t slots[COMMAND_SLOTS_BYTES] = {0};
@@ -44,6 +44,19 @@ void group_bootstrap_propose_slots(struct group *g)
     if (group_propose(g, &c) == 0) {
         g->slots_term = g->term;
     }
+}
+
+bool group_bootstrap_holds(struct group *g)
+{
+    if (group_wants_slots(g)) {
+        slots_propose(g);
+        return true;
+    }
+    if (group_owes_jump(g)) {
+        jump_propose(g);
+        return true;
+    }
+    return false;
 }
 
 enum request_verdict group_bootstrap_admit_jump(struct group *g, struct request *req)

@@ -170,3 +170,12 @@ void group_command_of(const struct group *g, const struct request *req,
     out->preserves =
         g->node->map.level >= LEVEL_RESULTS && command_is(out->kind, COMMAND_PRESERVES);
 }
+
+enum request_verdict group_command_propose(struct group *g, struct request *req,
+                                           struct write_batch *b)
+{
+    if (!b->is_evaluated) {
+        group_command_of(g, req, &b->command);
+    }
+    return REQUEST_PASSED;
+}

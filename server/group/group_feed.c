@@ -199,7 +199,7 @@ static void note_commit(struct group *g, const struct raft_update *up)
 {
     KV_ASSERT(up->commit >= g->commit);
     if (up->commit > g->commit) {
-        group_write_stage(g, g->commit, up->commit, TRACE_APPLY);
+        group_proposals_stage(g, g->commit, up->commit, TRACE_APPLY);
         g->commit = up->commit;
         group_wake(g);
     }

@@ -6,7 +6,9 @@
  *   group_feed.c      the one call of raft_step(), and the duties of its update
  *   write_path.c      the tables through which features take part in requests
  *   group_wait.c      waiting lists, and the way back to the router
- *   group_write.c     writes in, proposals out
+ *   group_submit.c    a leader takes a request, and queues it
+ *   group_propose.c   queued writes into log entries
+ *   group_proposals.c writes that wait for their entries
  *   group_admission.c which queued writes are proposed, and which are refused
  *   group_command.c   the command that a request becomes
  *   group_apply.c     committed entries into the state, results to requests
@@ -364,8 +366,9 @@ void group_submit_served_read(struct group *g, struct request *req);
 
 /* Refuses or reroutes a write that a full disk cannot store. */
 group_admit_fn group_space_admit;
-/* The same for the writes that were queued before a disk was found full. */
-void group_space_check_queued(struct group *g);
+/* The same for the writes that were queued before a disk was found full. Returns false,
+ * since the others need not wait. */
+bool group_space_check_queued(struct group *g);
 /* Returns how many of the first `max` queued writes a nearly full disk has room for. */
 uint32_t group_space_count(const struct group *g, uint32_t max);
 
@@ -374,9 +377,8 @@ uint32_t group_space_count(const struct group *g, uint32_t max);
 /* The first reroutes all requests while group_owes_jump(). The second refuses a write
  * that was first sent before the group's history began. */
 group_admit_fn group_bootstrap_admit_jump, group_bootstrap_admit_stamp;
-/* Call while group_wants_slots(), and while group_owes_jump(). */
-void group_bootstrap_propose_slots(struct group *g);
-void group_bootstrap_propose_jump(struct group *g);
+/* Returns true until the group's first command is applied, and proposes it. */
+bool group_bootstrap_holds(struct group *g);
 /* The group's history has begun: refuses the queued writes from before that. */
 void group_write_bootstrapped(struct group *g);
 
@@ -414,31 +416,77 @@ void group_reroute_later(struct group *g, struct request *req);
 void group_reroute_list(struct group *g, struct request_list *l, bool later);
 void group_reroute_flush(struct group *g);
 
-/* ---- group_write.c ---- */
+/* ---- group_propose.c ---- */
 
-void group_write_flush(struct group *g);
-/* As group_propose(), but also while group_move_holds(). */
-KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
-/* Ends what waits for indexes up to `index`, whose terms are not known any more. */
-void group_write_lost(struct group *g, raft_index index);
-/* Completes a request whose entry may still be applied. */
-void group_write_end_unknown(struct group *g, struct request *req, const char *why);
-/* True if a request was proposed at `index`, and still waits. */
-bool group_write_is_waiting(const struct group *g, raft_index index);
-/* Requests proposed at `index`, chained by `next`, taken out; NULL when none. */
-struct request *group_write_take(struct group *g, raft_index index);
-/* The writes at (after, upto] wait no more for the disk, or for anybody: they are in
- * the stage `next`, which is TRACE_PEERS or TRACE_APPLY. */
-void group_write_stage(struct group *g, raft_index after, raft_index upto,
-                       enum trace_stage next);
-/* An entry of `term` is committed at `after`: what was proposed behind it in older
- * terms never will be, and goes to the leader. */
-void group_write_outdated(struct group *g, raft_index after, raft_term term);
-/* For the table of waiting lists (write_path.h). */
+/* The queued writes on their way into one proposal. */
+struct write_batch {
+    raft_index first_index; /* Of the entries that they would become. */
+    uint32_t count;
+    size_t bytes;
+    /* The first ones may be Redis commands, which are evaluated before they are
+     * appended. */
+    uint32_t evaluated_count;
+    bool is_closed;  /* The write at hand stays queued, and so do all later ones. */
+    bool is_blocked; /* It would not pass in a new batch either. */
+
+    /* Of the write at hand, once a gate has made it. */
+    struct command command;
+    bool is_evaluated;
+
+    struct raft_proposal items[RAFT_PROPOSALS_MAX];
+};
+
+/* Returns the index that the write at hand would get. */
+static inline raft_index write_batch_index(const struct write_batch *b)
+{
+    return b->first_index + b->count;
+}
+
+/* A row of the proposal table in write_path.c. `req` is in g->queued, and a gate that
+ * takes it removes it from there. */
+typedef enum request_verdict group_propose_fn(struct group *g, struct request *req,
+                                              struct write_batch *b);
+
+/* Proposes the queued writes, or reroutes them if this replica does not lead. */
+void group_propose_flush(struct group *g);
+/* Returns the payload of a command of `bytes`, in g->batch. It is NULL without
+ * memory. */
+struct kv_bytes group_propose_encode(struct group *g, const struct command *c,
+                                     size_t bytes);
+/* Complete a write that is not in the log: at its deadline, and as the replica stops. */
 void group_write_late(struct group *g, struct request *req);
 void group_write_stopped(struct group *g, struct request *req);
+
+/* ---- group_own_command.c ---- */
+
+/* As group_propose(), but also while group_move_holds(). */
+KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
+
+/* ---- group_proposals.c ---- */
+
+/* Returns how many more writes can wait for their entries. */
+uint32_t group_proposals_room(const struct group *g);
+/* Keeps a write until the entry at `pos` is applied. */
+void group_proposals_add(struct group *g, struct request *req, struct raft_pos pos);
+/* True if a request was proposed at `index`, and still waits. */
+bool group_proposals_has(const struct group *g, raft_index index);
+/* Removes and returns the requests of all terms at `index`, chained by `next`. */
+struct request *group_proposals_take(struct group *g, raft_index index);
+/* Moves the writes in (after, upto] to the stage `next` of their latency statistics,
+ * which is TRACE_PEERS or TRACE_APPLY. */
+void group_proposals_stage(struct group *g, raft_index after, raft_index upto,
+                           enum trace_stage next);
+/* An entry of `term` is committed at `after`. Reroutes the later proposals of older
+ * terms, which can never be committed. */
+void group_proposals_outdated(struct group *g, raft_index after, raft_term term);
+/* Completes the writes up to `index` with UNKNOWN: a snapshot does not say which terms
+ * its entries had. */
+void group_proposals_lost(struct group *g, raft_index index);
+/* The same for those whose deadline has passed, and for all as the replica stops. */
 void group_proposals_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 void group_proposals_stop(struct group *g);
+/* Completes a request whose entry may still be applied. */
+void group_write_end_unknown(struct group *g, struct request *req, const char *why);
 
 /* ---- group_apply.c ---- */
 
@@ -510,6 +558,8 @@ void group_local_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 /* The command of a write or txn.ask, or a read's fence mark; views into the message. */
 void group_command_of(const struct group *g, const struct request *req,
                       struct command *out);
+/* Makes the command of the write at hand, unless an earlier gate has evaluated it. */
+group_propose_fn group_command_propose;
 /* Command handlers (server/handlers.h). */
 group_command_fn group_command_put, group_command_del, group_command_touch,
     group_command_cas, group_command_getset, group_command_incr, group_command_txn,

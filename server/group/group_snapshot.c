@@ -345,7 +345,7 @@ static void install_done(struct group *g, const struct disk_job *job)
         group_jumped(g, snapshot->install.last.pos.term);
     }
     group_state_replaced(g);
-    group_write_lost(g, snapshot->install.last.pos.index);
+    group_proposals_lost(g, snapshot->install.last.pos.index);
     log_reset(g);
     if (damaged) {
         group_state_damaged(g);

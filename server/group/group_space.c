@@ -45,21 +45,21 @@ enum request_verdict group_space_admit(struct group *g, struct request *req)
     return REQUEST_TAKEN;
 }
 
-void group_space_check_queued(struct group *g)
+bool group_space_check_queued(struct group *g)
 {
-    enum condition_space space = space_of(g);
+    enum condition_space space =
+        g->queued.head == NULL ? CONDITION_SPACE_HERE : space_of(g);
     struct request *next;
 
-    if (space == CONDITION_SPACE_HERE) {
-        return;
-    }
-    for (struct request *req = g->queued.head; req != NULL; req = next) {
+    for (struct request *req = g->queued.head;
+         space != CONDITION_SPACE_HERE && req != NULL; req = next) {
         next = req->next;
         if (!is_allowed_when_full(req)) {
             request_list_remove(&g->queued, req);
             write_turn_away(g, req, space);
         }
     }
+    return false;
 }
 
 uint32_t group_space_count(const struct group *g, uint32_t max)

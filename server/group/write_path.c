@@ -8,6 +8,8 @@
 #include "server/feature/group_replica_wait.h"
 #include "server/feature/group_retry.h"
 #include "server/feature/group_set_w.h"
+#include "server/feature/group_time.h"
+#include "server/legacy/group_raise.h"
 #include "server/lock/group_binding.h"
 #include "server/lock/group_fence.h"
 #include "server/lock/group_lock.h"
@@ -51,6 +53,52 @@
     X(group_retry_admit)                                                               \
     /* Fetches rows from the disk, which pays only for a write that is queued. */      \
     X(group_eval_admit)
+
+/* ---- 2. proposal ---- */
+
+/* The leader proposes no queued write while one of these returns true. */
+#define PROPOSAL_HOLDS(X)                                                              \
+    /* Below a feature level, not even the next row may propose its commands. */       \
+    X(group_raise_holds)                                                               \
+    /* The group's first command precedes every write. */                              \
+    X(group_bootstrap_holds)                                                           \
+    /* Never holds. It refuses writes, which need not wait for the next two for        \
+     * that. */                                                                        \
+    X(group_space_check_queued)                                                        \
+    /* A write is checked against the slots that the group has when it is applied. */  \
+    X(group_move_holds)                                                                \
+    /* Last, as it is brief: a new leader first asks the replicas for the time. */     \
+    X(group_time_holds)
+
+/* Each queued write, until a gate takes it or closes the batch. */
+#define PROPOSAL_GATES(X)                                                              \
+    /* The slot may have moved since admission. Then no other gate applies. */         \
+    X(group_move_propose_write)                                                        \
+    /* Precedes the gates that note the write as one that is being appended. */        \
+    X(group_barrier_propose)                                                           \
+    /* A retry must not be evaluated, or take locks, a second time. */                 \
+    X(group_retry_propose)                                                             \
+    /* Makes the command of Redis commands, by evaluating them. */                     \
+    X(group_eval_propose)                                                              \
+    /* Makes any other command. The remaining gates read its keys. */                  \
+    X(group_command_propose)                                                           \
+    /* The last gate that can take a write, because a PREPARE that passes has          \
+     * locks. */                                                                       \
+    X(group_txn_wait_propose)                                                          \
+    /* Invalidates fill tokens, which a write that waits should not do. */             \
+    X(fill_propose)
+
+/* After each batch. These undo what their gates did for writes that are not appended. */
+#define BATCH_OBSERVERS(X)                                                             \
+    /* Wakes the writes that waited for such a PREPARE. */                             \
+    X(group_txn_wait_batch_ended)                                                      \
+    /* Independent of the other row. */                                                \
+    X(group_eval_batch_ended)
+
+/* Each write that has been appended. */
+#define PROPOSED_OBSERVERS(X)                                                          \
+    /* A fill token is valid for one put. */                                           \
+    X(fill_proposed)
 
 /* ---- 4. waiting lists: what a late request gets, and what a stop does ---- */
 
@@ -118,6 +166,49 @@ enum request_verdict write_path_admit(struct group *g, struct request *req)
     }
     ADMISSION_GATES(ADMIT)
     return verdict;
+}
+
+bool write_path_holds(struct group *g)
+{
+    bool holds = false;
+
+#define HOLD(hold)       \
+    if (!holds) {        \
+        holds = hold(g); \
+    }
+    PROPOSAL_HOLDS(HOLD)
+    return holds;
+}
+
+const char *write_path_late_remedy(const struct group *g)
+{
+    return group_raise_holds(g) ? GROUP_RAISE_REMEDY
+                                : "try again, or use a longer timeout";
+}
+
+enum request_verdict write_path_propose(struct group *g, struct request *req,
+                                        struct write_batch *b)
+{
+    enum request_verdict verdict = REQUEST_PASSED;
+
+#define PROPOSE(gate)                                 \
+    if (verdict == REQUEST_PASSED && !b->is_closed) { \
+        verdict = gate(g, req, b);                    \
+    }
+    PROPOSAL_GATES(PROPOSE)
+    return verdict;
+}
+
+void write_path_batch_ended(struct group *g, const struct write_batch *b)
+{
+#define BATCH_ENDED(observer) observer(g, b);
+    BATCH_OBSERVERS(BATCH_ENDED)
+}
+
+void write_path_proposed(struct group *g, const struct request *req)
+{
+#define PROPOSED(observer) observer(g, req);
+    PROPOSED_OBSERVERS(PROPOSED)
 }
 
 enum {

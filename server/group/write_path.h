@@ -12,6 +12,21 @@
 /* Runs the admission gates. A request that passes is to be queued as a write. */
 enum request_verdict write_path_admit(struct group *g, struct request *req);
 
+/* ---- proposal ---- */
+
+/* Returns true if the leader must propose none of its queued writes now. */
+bool write_path_holds(struct group *g);
+/* Returns what a client can do about a write that has timed out in the queue. */
+const char *write_path_late_remedy(const struct group *g);
+/* Runs the proposal gates. If the request passes and the batch is still open,
+ * b->command is its command. */
+enum request_verdict write_path_propose(struct group *g, struct request *req,
+                                        struct write_batch *b);
+/* Call after each batch, whether or not it was appended, */
+void write_path_batch_ended(struct group *g, const struct write_batch *b);
+/* and then for each of its writes that was. */
+void write_path_proposed(struct group *g, const struct request *req);
+
 /* ---- waiting lists ---- */
 
 /* A row of the table of waiting lists. Each function may be NULL. */

@@ -266,19 +266,26 @@ enum request_verdict group_move_admit(struct group *g, struct request *req)
     return REQUEST_PASSED;
 }
 
-bool group_move_defers(struct group *g, struct request *req)
+enum request_verdict group_move_propose_write(struct group *g, struct request *req,
+                                              struct write_batch *b)
 {
+    (void)b;
+    if (g->node->map.last_group == 0) {
+        return REQUEST_PASSED; /* The cluster has never moved a slot. */
+    }
+    /* A handoff waits until no part is prepared, which new ones would prevent. */
     if (g->move_state->is_draining && req->rpc.method == RPC_TXN_PREPARE) {
         request_list_remove(&g->queued, req);
         group_wait(g, &g->waiting.move_prepares, req);
-        return true;
+        return REQUEST_TAKEN;
     }
+    /* A handoff may have been applied since the write was admitted. */
     if (is_elsewhere(g, req) || group_fence_is_outdated(g, req)) {
         request_list_remove(&g->queued, req);
         group_reroute(g, req, is_elsewhere(g, req));
-        return true;
+        return REQUEST_TAKEN;
     }
-    return false;
+    return REQUEST_PASSED;
 }
 
 /* ---- cleaning up ---- */

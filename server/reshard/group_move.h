@@ -48,8 +48,8 @@ static inline raft_index group_move_import_index(const struct group *g)
 
 /* Takes a move.step, and reroutes a request that this group cannot serve now. */
 enum request_verdict group_move_admit(struct group *g, struct request *req);
-/* For a queued write. Returns true if it has left the queue. */
-bool group_move_defers(struct group *g, struct request *req);
+/* Takes a queued write that a move has made outdated, or that would delay one. */
+group_propose_fn group_move_propose_write;
 /* An entry was appended to the log; `c` is NULL unless it is a command. */
 void group_move_appended(struct group *g, const struct command *c, raft_index index);
 /* Answers the steps whose deadline has passed. */

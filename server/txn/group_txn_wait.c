@@ -282,8 +282,9 @@ static bool refuse_if_hot(struct group *g, struct request *req)
     return true;
 }
 
-bool group_txn_wait_write(struct group *g, struct request *req, const struct command *c,
-                          raft_index index)
+/* Checks a queued write that would be the entry `c` at `index`. */
+static enum request_verdict write_check(struct group *g, struct request *req,
+                                        const struct command *c, raft_index index)
 {
     bool is_new = req->parked == NULL;
     const struct prepared *holder;
@@ -291,13 +292,13 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
 
     if (!req->is_write) {
         /* A FENCE_MARK touches no key; its read checks the locks itself. */
-        return false;
+        return REQUEST_PASSED;
     }
     p = parked_of(req);
     if (p == NULL || (is_new && claims_of_command(c, &req->arena, &p->claims) != 0)) {
         request_list_remove(&g->queued, req);
         no_memory(req);
-        return true;
+        return REQUEST_TAKEN;
     }
     if (is_new && is_of_attempt(req)) {
         p->part = part_of(c->part);
@@ -309,21 +310,21 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
         group_txn_reply(g, req, VOTE_VOID);
         g->txn_wait_state->may_go_on = true;
         group_wake(g);
-        return true;
+        return REQUEST_TAKEN;
     }
     if (is_new && holder != NULL) {
         coordinator_conflict_count(g->node, claims_meet(&p->claims, &holder->claims));
     }
     if (refuse_if_hot(g, req)) {
-        return true;
+        return REQUEST_TAKEN;
     }
     if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL) {
         if (!is_prepare(req)) {
-            return false;
+            return REQUEST_PASSED;
         }
         /* Later writes must see the claims of a PREPARE before it is applied. */
         if (!is_reserved(g, p) && proposed_add(g, p, index)) {
-            return false;
+            return REQUEST_PASSED;
         }
     }
     request_list_remove(&g->queued, req);
@@ -333,10 +334,23 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
     } else {
         park(g, req);
     }
-    return true;
+    return REQUEST_TAKEN;
 }
 
-void group_txn_wait_proposed(struct group *g)
+enum request_verdict group_txn_wait_propose(struct group *g, struct request *req,
+                                            struct write_batch *b)
+{
+    /* An evaluation has checked its keys itself. A PREPARE takes locks even if there
+     * are none yet. */
+    if (b->is_evaluated ||
+        (!group_txn_wait_has_holders(g) && b->command.kind != COMMAND_TXN_PREPARE)) {
+        return REQUEST_PASSED;
+    }
+    return write_check(g, req, &b->command, write_batch_index(b));
+}
+
+/* Forgets the PREPAREs that are applied or not in the log. */
+static void proposed_prune(struct group *g)
 {
     struct prepared *p = g->txn_wait_state->proposed.first;
 
@@ -351,6 +365,12 @@ void group_txn_wait_proposed(struct group *g)
         }
         p = next;
     }
+}
+
+void group_txn_wait_batch_ended(struct group *g, const struct write_batch *b)
+{
+    (void)b;
+    proposed_prune(g);
 }
 
 uint64_t group_txn_wait_since_ms(const struct group *g, const struct request *req)
@@ -517,7 +537,7 @@ void group_txn_wait_flush(struct group *g)
     struct request_list writes = {0}, reads = {0};
     struct request *req;
 
-    group_txn_wait_proposed(g);
+    proposed_prune(g);
     if (!g->txn_wait_state->may_go_on || g->install_phase != GROUP_INSTALL_NONE ||
         g->lost.is_lost) {
         return;

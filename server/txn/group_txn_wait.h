@@ -30,12 +30,10 @@ static inline void group_txn_wait_unlocked(struct group *g)
     g->txn_wait_state->may_go_on = true;
 }
 
-/* Checks a queued write that would be the entry `c` at `index`. Returns true if the
- * write was parked or completed, and has left the queue. */
-bool group_txn_wait_write(struct group *g, struct request *req, const struct command *c,
-                          raft_index index);
-/* Call after a proposal. Forgets the PREPAREs that are applied or not in the log. */
-void group_txn_wait_proposed(struct group *g);
+/* Parks or completes a queued write whose keys are locked. */
+group_propose_fn group_txn_wait_propose;
+/* Releases the keys of the PREPAREs that were not appended. */
+void group_txn_wait_batch_ended(struct group *g, const struct write_batch *b);
 /* Checks a read that is ready, and parks or completes it if its keys are locked. */
 enum request_verdict group_txn_wait_read(struct group *g, struct request *req);
 /* True if a waiting write must be proposed before the reader of this age claims its
