@@ -409,6 +409,24 @@ enum request_verdict fill_propose(struct group *g, struct request *req,
     return REQUEST_PASSED;
 }
 
+enum request_verdict fill_reply(struct group *g, struct request *req,
+                                const struct apply_result *r,
+                                struct reply_result *io_reply)
+{
+    (void)g;
+    if (!fill_is_asked(req)) {
+        return REQUEST_PASSED;
+    }
+    /* A receipt does not tell a put with a valid token from a refused one. */
+    if (r->is_repeated) {
+        reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, r->rev}, 0);
+        return REQUEST_TAKEN;
+    }
+    io_reply->at.has_swapped = true;
+    io_reply->at.swapped = r->rev == r->entry_rev;
+    return REQUEST_PASSED;
+}
+
 /* ---- flush and timeouts ---- */
 
 /* Repeats the waiting reads, oldest first. Returns false if the read budget of this

@@ -77,6 +77,8 @@ enum request_verdict fill_get(struct group *g, struct request *req,
 group_propose_fn fill_propose;
 /* Invalidates the token of a put that has been appended at req->pos. */
 void fill_proposed(struct group *g, const struct request *req);
+/* Adds to its reply whether it has stored the value. */
+group_reply_fn fill_reply;
 
 /* ---- other writes; needed only while fill_has_keys() ---- */
 

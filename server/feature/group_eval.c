@@ -764,3 +764,13 @@ void group_eval_batch_ended(struct group *g, const struct write_batch *b)
         overlay_forget(g);
     }
 }
+
+enum request_verdict group_eval_reply(struct group *g, struct request *req,
+                                      const struct apply_result *r,
+                                      struct reply_result *io_reply)
+{
+    (void)r;
+    (void)io_reply;
+    g->node->hooks->publish(g->node, req->run.published);
+    return REQUEST_PASSED;
+}

@@ -37,5 +37,7 @@ group_read_fn group_eval_serve;
 group_propose_fn group_eval_propose;
 /* Discards the overlay if evaluated batches were not appended. */
 void group_eval_batch_ended(struct group *g, const struct write_batch *b);
+/* Delivers the messages that an applied batch has published. */
+group_reply_fn group_eval_reply;
 
 #endif

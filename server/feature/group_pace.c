@@ -142,8 +142,8 @@ static bool must_wait(struct group *g)
     return voters_check(g) || group_pace_awaits_checkpoint(g);
 }
 
-void group_pace_applied(struct group *g, const struct raft_entry *entry,
-                        const struct apply_result *result)
+static void command_applied(struct group *g, const struct raft_entry *entry,
+                            const struct apply_result *result)
 {
     struct group_pace *p = g->pace_state;
     enum command_kind kind = command_kind_of(entry->payload);
@@ -165,6 +165,13 @@ void group_pace_applied(struct group *g, const struct raft_entry *entry,
         if (p->until_ms == 0 && must_wait(g)) {
             p->until_ms = g->now_ms + PACE_DELAY_MS;
         }
+    }
+}
+
+void group_pace_applied(struct group *g, struct applied_entry *a)
+{
+    if (a->entry->type == RAFT_ENTRY_COMMAND) {
+        command_applied(g, a->entry, a->result);
     }
 }
 

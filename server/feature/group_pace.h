@@ -11,9 +11,8 @@
 bool group_pace_waits(const struct group *g);
 /* True if the last EXPIRE left keys that are due. */
 bool group_pace_is_expiring(const struct group *g);
-/* Call after each command entry has been applied. */
-void group_pace_applied(struct group *g, const struct raft_entry *entry,
-                        const struct apply_result *result);
+/* Notes the bulk steps among the applied entries. */
+group_applied_fn group_pace_applied;
 
 /* True if the next checkpoint is due before the last one has ended. The rest of the
  * delta is then left to clients. */

@@ -94,18 +94,16 @@ static bool is_paced(const struct group *g, const struct reply_result *r)
     return r->more && group_pace_waits(g);
 }
 
-void group_replica_wait_reply(struct group *g, struct request *req,
-                              const struct reply_result *r)
+enum request_verdict group_replica_wait_reply(struct group *g, struct request *req,
+                                              const struct apply_result *r,
+                                              struct reply_result *io_reply)
 {
-    struct reply_result least;
-
-    if (req->rpc.options.w == 0 && !is_paced(g, r)) {
-        reply_result(req, r);
-        return;
+    (void)r;
+    if (req->rpc.options.w == 0 && !is_paced(g, io_reply)) {
+        return REQUEST_PASSED;
     }
-    least = *r;
     if (req->rpc.options.w != 0) {
-        least.at.replicas = holders_min(group_config(g));
+        io_reply->at.replicas = holders_min(group_config(g));
     } else if (req->deadline_ms > g->now_ms) {
         /* Leaves time for the reply to reach the client. */
         req->deadline_ms -= (req->deadline_ms - g->now_ms) / 2;
@@ -117,11 +115,11 @@ void group_replica_wait_reply(struct group *g, struct request *req,
         req->held = arena_alloc(&req->arena, sizeof *req->held);
     }
     if (req->held == NULL) {
-        reply_result(req, &least);
-        return;
+        return REQUEST_PASSED; /* The reply then reports what is certain now. */
     }
-    *req->held = least;
+    *req->held = *io_reply;
     wait_begin(g, req);
+    return REQUEST_TAKEN;
 }
 
 void group_replica_wait_flush(struct group *g)

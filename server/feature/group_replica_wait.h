@@ -10,9 +10,8 @@
 bool group_replica_wait_is_impossible(const struct group *g, const struct request *req);
 /* Refuses such a write. */
 group_admit_fn group_replica_wait_admit;
-/* Completes an applied write, at once or when enough replicas have stored its entry. */
-void group_replica_wait_reply(struct group *g, struct request *req,
-                              const struct reply_result *r);
+/* Keeps an applied write until enough replicas have stored its entry. */
+group_reply_fn group_replica_wait_reply;
 /* Sends the reply of a waiting write, which has left its list. */
 void group_replica_wait_end(struct group *g, struct request *req);
 

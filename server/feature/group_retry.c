@@ -214,7 +214,8 @@ void group_retry_flush(struct group *g)
         if (leads && group_state_is_whole(g) && result_find(g, req, &result)) {
             /* The receipt may be of a later entry. Option w counts its replicas. */
             req->pos.index = group_applied(g);
-            group_apply_reply(g, req, &result);
+            stages_enter(req, TRACE_ANSWER, node_clock_us(g->node));
+            group_reply(g, req, &result);
         } else {
             req->has_no_receipt = true;
             group_reroute(g, req, false); /* This attempt was never appended. */

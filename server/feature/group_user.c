@@ -12,6 +12,8 @@
 #include "common/base/step_size.h"
 #include "common/util/text.h"
 #include "server/apply/fields.h"
+#include "server/audit/audit.h"
+#include "server/auth/auth.h"
 
 enum {
     USER_PAGE_ROWS = 1000,
@@ -376,4 +378,12 @@ void group_user_command(const struct group *g, const struct request *req,
                            .owner = user_by_name(req->rpc.options.by, NULL),
                            .key = req->rpc.key,
                            .value = req->rpc.value};
+}
+
+void group_user_applied(struct group *g, struct applied_entry *a)
+{
+    if (a->result->is_users) {
+        auth_users_rev_seen(g->node, a->result->rev);
+        audit_user_changed(g->node, a->entry->pos.index, a->result);
+    }
 }

@@ -18,5 +18,7 @@ enum request_verdict group_seal_request(struct group *g, struct request *req);
 group_command_fn group_seal_command;
 /* Serves audit.seals. */
 group_read_fn group_seals_serve;
+/* Tells the node's logins and its audit log of a changed user. */
+group_applied_fn group_user_applied;
 
 #endif

@@ -378,7 +378,12 @@ static bool must_wait(struct group *g, uint32_t quorum)
     KV_UNREACHABLE();
 }
 
-bool group_witness_delays(struct group *g, const struct raft_entry *entry)
+static bool is_conditional(const struct raft_entry *entry)
+{
+    return entry->type == RAFT_ENTRY_COMMAND && command_is_conditional(entry->payload);
+}
+
+static bool conditional_entry_waits(struct group *g, const struct raft_entry *entry)
 {
     struct group_witness *w = g->witness_state;
     uint32_t quorum = quorum_of(group_config(g));
@@ -408,10 +413,18 @@ bool group_witness_delays(struct group *g, const struct raft_entry *entry)
     return must_wait(g, quorum);
 }
 
-void group_witness_applied(struct group *g)
+bool group_witness_delays(struct group *g, const struct raft_entry *entry)
+{
+    return is_conditional(entry) && conditional_entry_waits(g, entry);
+}
+
+void group_witness_applied(struct group *g, struct applied_entry *a)
 {
     struct group_witness *w = g->witness_state;
 
+    if (!is_conditional(a->entry)) {
+        return;
+    }
     if (w->is_confirmed) {
         w->confirmed_reads = state_store_reads(g->st);
     }

@@ -20,13 +20,13 @@
 #define KV_SERVER_FEATURE_GROUP_WITNESS_H
 
 #include "rpc/peer/peer_witness.h"
-#include "server/group/group.h"
+#include "server/group/group_internal.h"
 
-/* Returns true if the next entry, a conditional one, must not be applied yet. The group
+/* Returns true if the next entry is conditional and must not be applied yet. The group
  * is woken when that may have changed. */
 bool group_witness_delays(struct group *g, const struct raft_entry *entry);
-/* Reports that the entry that group_witness_delays() let pass has been applied. */
-void group_witness_applied(struct group *g);
+/* Ends the confirmation of the entry that group_witness_delays() let pass. */
+group_applied_fn group_witness_applied;
 
 /* Takes a WITNESS frame from the replica on `node`. */
 void group_witness_take(struct group *g, uint32_t node, const struct peer_witness *w);

@@ -1,26 +1,10 @@
-/* server/group/group_apply.c - committed entries into the state, results to
- * requests. */
-#include "raft/record.h"
-#include "common/base/step_size.h"
-#include "rpc/result.h"
-#include "server/cluster/hash_check.h"
-#include "server/cluster/cluster_map.h"
-#include "server/audit/audit.h"
-#include "server/auth/auth.h"
-#include "server/feature/fill.h"
-#include "server/feature/group_pace.h"
-#include "server/feature/group_replica_wait.h"
-#include "server/feature/group_witness.h"
-#include "server/group/group_internal.h"
-#include "server/group/group_store.h"
-#include "server/lock/group_fence.h"
-#include "server/lock/group_lock.h"
-#include "server/request/router.h"
-#include "server/txn/coordinator.h"
-#include "server/txn/group_txn.h"
-#include "server/txn/group_txn_wait.h"
-#include "storage/failpoint.h"
+/* server/group/group_apply.c - applies committed entries to the state, and tells the
+ * observers of write_path.c. group_reply.c then completes their requests. */
 #include "common/base/prefetch.h"
+#include "common/base/step_size.h"
+#include "raft/record.h"
+#include "server/group/write_path.h"
+#include "storage/failpoint.h"
 
 /* ---- reading records: the tail, or a stretch of the log read ahead ---- */
 
@@ -95,222 +79,16 @@ static int entry_of(struct group *g, raft_index index, struct raft_entry *out)
     return rc;
 }
 
-/* ---- results ---- */
+/* ---- the request of an entry ---- */
 
-/* A write whose entry was applied, until its batch is through. */
+/* A write whose entry was applied, until the replies of its batch are sent. */
 struct done {
     struct request *req;
     struct apply_result result;
 };
 
-/* Refused for what came before it: by its session or idempotency key
- * (apply_receipt_begin()), or another map of the cluster. */
-static void reply_record(struct group *g, struct request *req,
-                         const struct apply_result *r)
-{
-    switch (r->code) {
-    case KV_EEXIST:
-        if (req->change != NULL) {
-            reply_error(
-                req, KV_EBUSY,
-                "a concurrent cluster change was applied first; nothing was changed, "
-                "try again");
-            return;
-        }
-        reply_error(req, KV_EBADREQUEST,
-                    "%s was used for a different request; nothing was changed",
-                    req->rpc.options.session != 0
-                        ? "this sequence number of the session"
-                        : "this idempotency key");
-        return;
-    case KV_ESESSION:
-        g->stats.not_done++;
-        reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_STAMP_OLD, r->time_ms},
-                     0);
-        return;
-    case KV_EAGAIN:
-        reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_STAMP_AHEAD, r->time_ms},
-                     (req->rpc.options.stamp - r->time_ms) / 1000);
-        return;
-    default:
-        KV_ASSERT(r->code == KV_EBUSY);
-        reply_error(
-            req, r->code,
-            "the session has %u unacknowledged results in this slot; acknowledge some "
-            "with option ack",
-            g->apply.results_max);
-        return;
-    }
-}
-
-static void reply_too_large(struct request *req)
-{
-    /* Of the meta group's commands, only that of a user has a size limit. */
-    if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP) {
-        reply_error(
-            req, KV_ETOOLARGE,
-            "a cluster is limited to %d users and %d bytes of user data; nothing was "
-            "changed. Share permissions through a role: kvctl user allow NAME "
-            "like:ROLE",
-            USERS_MAX, USERS_BYTES_MAX);
-        return;
-    }
-    if (rpc_method_takes(req->rpc.method, RPC_OPT(lease))) {
-        reply_error(
-            req, KV_ETOOLARGE,
-            "the lease has reached its limit of %d keys; nothing was changed; use "
-            "another lock for more keys",
-            KV_LEASE_KEYS_MAX);
-        return;
-    }
-    coordinator_refuse_too_large(req);
-}
-
-/* What stands beside `at`. */
-static void at_fill(struct rpc_at *at, const struct request *req,
-                    const struct apply_result *r)
-{
-    at->repeated = r->is_repeated;
-    at->version = req->is_part ? r->version : 0;
-    /* The result of a cas has a field `swapped` of its own. */
-    at->has_swapped = (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
-                      result_shape_of(req->rpc.method) != &result_cas;
-    at->swapped = r->swapped;
-    if (fill_is_asked(req)) {
-        at->has_swapped = true;
-        at->swapped = r->rev == r->entry_rev;
-    }
-}
-
-static struct reply_result reply_of(const struct group *g, const struct apply_result *r)
-{
-    return (struct reply_result){
-        .at = group_at(g, r->entry_rev),
-        .deleted = r->deleted,
-        .swapped = r->swapped,
-        .number = r->number,
-        .more = r->more,
-        .next = r->next,
-        .value = r->value,
-        .has_value = r->has_value,
-        .rev = r->rev,
-        .succeeded = r->succeeded,
-        .results = r->results,
-        .results_count = r->results_count,
-        .vote = r->vote,
-    };
-}
-
-/* Clients name a transaction by its first key, which need not be the one. */
-static void reply_not_a_number(struct request *req)
-{
-    reply_error(req, KV_EBADREQUEST,
-                "%s is not a decimal 64-bit integer; nothing was changed",
-                req->txn.len > 0 ? "a value that the transaction increments"
-                                 : "the key's value");
-}
-
-/* A receipt does not say which token was refused. */
-static void reply_fenced(struct group *g, struct done *d)
-{
-    if (d->result.is_lease_over || d->req->rpc.options.fence_lock.len == 0) {
-        reply_error(d->req, KV_EFENCED,
-                    "the token of the put's lease does not hold its lock; nothing was "
-                    "changed; acquire the lock again");
-    } else {
-        group_fence_refused(g, d->req);
-    }
-}
-
-/* True for a duplicate that cannot return what the first attempt has read. */
-static bool lacks_values(const struct request *req, const struct apply_result *r)
-{
-    if (r->is_repeated && req->rpc.method == RPC_KV_TXN) {
-        return r->results_count <
-               req->txn.data[r->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE];
-    }
-    /* A receipt does not tell a put with a fill token from a refused one. */
-    return r->lacks_values || (r->is_repeated && fill_is_asked(req));
-}
-
-static void reply_done(struct group *g, struct done *d)
-{
-    const struct apply_result *r = &d->result;
-    struct reply_result reply = reply_of(g, r);
-
-    at_fill(&reply.at, d->req, r);
-    if (d->req->rpc.method == RPC_TXN_ASK) {
-        group_txn_reply(g, d->req, r->vote.word);
-        return;
-    }
-    if (!d->req->is_write) {
-        group_fence_marked(g, d->req, r->code);
-        return;
-    }
-    if (r->is_lock) {
-        group_lock_refused(d->req, r);
-        return;
-    }
-    if (d->req->is_part && rpc_method_kind(d->req->rpc.method) == RPC_KIND_PART &&
-        group_txn_applied(g, d->req, r->code)) {
-        return;
-    }
-    switch (r->code) {
-    case 0:
-        if (r->results_lost) {
-            reply_error(
-                d->req, KV_EUNKNOWN,
-                "the write was applied, but there is no memory for its results; read "
-                "the keys");
-            return;
-        }
-        if (lacks_values(d->req, r)) {
-            reply_detail(d->req, (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, r->rev},
-                         0);
-            return;
-        }
-        g->node->hooks->publish(g->node, d->req->run.published);
-        group_replica_wait_reply(g, d->req, &reply);
-        return;
-    case KV_ETOOLARGE:
-        reply_too_large(d->req);
-        return;
-    case KV_EBADREQUEST:
-        reply_not_a_number(d->req);
-        return;
-    case KV_EEXIST:
-    case KV_ESESSION:
-    case KV_EAGAIN:
-    case KV_EBUSY:
-        reply_record(g, d->req, r);
-        return;
-    case KV_EFENCED:
-        reply_fenced(g, d);
-        return;
-    case KV_EOVERFLOW:
-        reply_error(d->req, r->code,
-                    "the result would overflow a 64-bit integer; nothing was changed");
-        return;
-    case KV_ENOTFOUND: /* A slot has moved, or a key was locked or has changed. */
-        g->stats.not_done++;
-        group_reroute(g, d->req, true);
-        return;
-    default:
-        reply_error(
-            d->req, KV_EBUSY,
-            "out of memory for the current value; nothing was changed, try again");
-        return;
-    }
-}
-
-void group_apply_reply(struct group *g, struct request *req,
-                       const struct apply_result *result)
-{
-    stages_enter(req, TRACE_ANSWER, node_clock_us(g->node));
-    reply_done(g, &(struct done){.req = req, .result = *result});
-}
-
-/* Finds what waited at this index: own term (at most one; returned), or another. */
+/* Returns the request whose entry this is, or NULL. Reroutes those that were proposed at
+ * its index in other terms. */
 static struct request *match(struct group *g, const struct raft_entry *e)
 {
     struct request *chain = group_proposals_take(g, e->pos.index);
@@ -429,13 +207,13 @@ bool group_budget_admit(struct group *g)
     return false;
 }
 
-static void slots_changed(struct group *g)
+void group_history_applied(struct group *g, struct applied_entry *a)
 {
-#define SLOTS_CHANGED(name, flush, timer, check, slots, ...) \
-    WHEN(slots, group_##name##_slots_changed(g);)
-    GROUP_FEATURES(SLOTS_CHANGED)
-    router_wake(g->node, g->id);
-    g->node->hooks->handoff_applied(g->node, g);
+    if (a->result->is_change) {
+        g->node->hooks->batch_applied(g->node, g);
+    } else if (a->result->is_change_lost) {
+        g->node->hooks->history_reset(g->node, g, true);
+    }
 }
 
 static void applied_count(struct group *g, size_t bytes, const struct request *req)
@@ -446,18 +224,20 @@ static void applied_count(struct group *g, size_t bytes, const struct request *r
     g->flow.bytes += KV_MAX(req != NULL ? req->message.len : 0, bytes);
 }
 
-/* Applies one entry; *out gets a request when one waits for it. *io_bytes grows by what
- * was read for it. */
+/* Applies one entry, and sets out->req to the request that awaits a reply, or NULL.
+ * Adds the bytes that it has read to *io_bytes. Returns false if the replica failed. */
 static bool apply_one(struct group *g, raft_index index, struct raft_entry entry,
                       struct done *out, size_t *io_bytes)
 {
+    struct applied_entry applied = {.entry = &entry, .result = &out->result};
     struct arena *keep;
     size_t kept;
     int rc;
 
-    out->req = match(g, &entry);
+    applied.req = match(g, &entry);
     (void)KV_FAILPOINT(apply);
-    keep = out->req != NULL ? &out->req->arena : NULL;
+    /* Values in the result must outlive the later entries of this batch. */
+    keep = applied.req != NULL ? &applied.req->arena : NULL;
     kept = keep != NULL ? keep->used_bytes : 0;
     rc = apply_entry(&g->apply, &entry, keep, &out->result);
     *io_bytes += g->apply.scratch.used_bytes + g->apply.looked_bytes;
@@ -466,75 +246,24 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
     }
     *io_bytes += keep != NULL ? keep->used_bytes - kept : 0;
     if (rc != 0) {
-        if (out->req != NULL) {
+        /* The entry is committed, so the other replicas may well apply it. */
+        if (applied.req != NULL) {
             g->stats.unknown++;
-            reply_error(
-                out->req, KV_EUNKNOWN,
-                "group %u: the leader stopped while applying the write; read the key "
-                "to see whether it was applied",
-                g->id);
+            reply_error(applied.req, KV_EUNKNOWN,
+                        "group %u: the leader stopped while applying the write; read "
+                        "the key to see whether it was applied",
+                        g->id);
         }
         group_apply_failed(g, rc, index);
         return false;
     }
     (void)KV_FAILPOINT(applied);
-    if (g->node->env->ops->applied != NULL) {
+    if (g->node->env->ops->applied != NULL) { /* The simulator checks each result. */
         g->node->env->ops->applied(g->node->env, g, &entry, &out->result);
     }
-    applied_count(g, entry.payload.len, out->req);
-    if (entry.type == RAFT_ENTRY_COMMAND) {
-        if (command_kind_of(entry.payload) == COMMAND_EXPIRE) {
-            group_store_expired(g);
-        } else {
-            group_store_touched(g);
-        }
-        group_pace_applied(g, &entry, &out->result);
-    }
-    if (out->result.is_change) {
-        g->node->hooks->batch_applied(g->node, g);
-    } else if (out->result.is_change_lost) {
-        g->node->hooks->history_reset(g->node, g, true);
-    }
-    if (out->result.is_founded) { /* No position from before leads on from here. */
-        history_reset(&g->history, group_rev(g));
-        g->node->hooks->history_reset(g->node, g, !out->result.is_slots);
-        group_write_bootstrapped(g);
-        group_jumped(g, entry.pos.term);
-    }
-    if (out->result.is_handoff) {
-        slots_changed(g);
-    }
-    if (out->result.is_unlocked) {
-        group_txn_wait_unlocked(g);
-    }
-    group_lock_applied(g, &entry, &out->result, &out->req);
-    if (out->result.is_users) {
-        auth_users_rev_seen(g->node, out->result.rev);
-        audit_user_changed(g->node, index, &out->result);
-    }
-    if (out->result.is_map) {
-        cluster_map_applied(g->node, out->result.map, g->apply.map_epoch);
-    }
-    hash_check_applied(g->node, g, index);
-    return true;
-}
-
-/* As apply_one(), but a conditional entry may first have to wait for a witness. */
-static bool apply_confirmed(struct group *g, const struct raft_entry *entry,
-                            struct done *out, size_t *io_bytes)
-{
-    bool is_conditional =
-        entry->type == RAFT_ENTRY_COMMAND && command_is_conditional(entry->payload);
-
-    if (is_conditional && group_witness_delays(g, entry)) {
-        return false;
-    }
-    if (!apply_one(g, entry->pos.index, *entry, out, io_bytes)) {
-        return false;
-    }
-    if (is_conditional) {
-        group_witness_applied(g);
-    }
+    applied_count(g, entry.payload.len, applied.req);
+    write_path_applied(g, &applied);
+    out->req = applied.req;
     return true;
 }
 
@@ -544,7 +273,7 @@ static bool apply_next(struct group *g, raft_index index, struct done *out,
 {
     struct raft_entry entry;
     uint64_t begin_us = 0;
-    bool is_charged, is_applied;
+    bool is_charged, is_applied = false;
 
     if (!warm_is_done(g->node, g->cold.apply.ticket) || !next_entry(g, index, &entry)) {
         return false;
@@ -556,8 +285,9 @@ static bool apply_next(struct group *g, raft_index index, struct done *out,
         }
         begin_us = node_clock_us(g->node);
     }
-    is_applied =
-        !group_cold_delays(g, &entry) && apply_confirmed(g, &entry, out, io_bytes);
+    if (!write_path_holds_entry(g, &entry)) {
+        is_applied = apply_one(g, index, entry, out, io_bytes);
+    }
     if (is_charged) {
         work_budget_charge(&g->node->apply_budget, begin_us, node_clock_us(g->node));
     }
@@ -588,7 +318,7 @@ static uint32_t apply_batch(struct group *g, uint32_t max, size_t *io_bytes)
     now_us = done_count > 0 ? node_clock_us(g->node) : 0;
     for (uint32_t i = 0; i < done_count; i++) {
         stages_enter(done[i].req, TRACE_ANSWER, now_us);
-        reply_done(g, &done[i]);
+        group_reply(g, done[i].req, &done[i].result);
     }
     return count;
 }

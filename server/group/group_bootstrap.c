@@ -103,7 +103,7 @@ enum request_verdict group_bootstrap_admit_stamp(struct group *g, struct request
     return REQUEST_TAKEN;
 }
 
-void group_write_bootstrapped(struct group *g)
+void group_bootstrap_refuse_queued(struct group *g)
 {
     struct request *next;
 
@@ -114,4 +114,16 @@ void group_write_bootstrapped(struct group *g)
             refuse_from_before(g, req);
         }
     }
+}
+
+void group_bootstrap_applied(struct group *g, struct applied_entry *a)
+{
+    if (!a->result->is_founded) {
+        return;
+    }
+    /* A watch cannot continue from a position before this entry. */
+    history_reset(&g->history, group_rev(g));
+    g->node->hooks->history_reset(g->node, g, !a->result->is_slots);
+    group_bootstrap_refuse_queued(g);
+    group_jumped(g, a->entry->pos.term);
 }

@@ -1,5 +1,6 @@
 /* server/group/group_check.c - consistency checks of a replica: of its stored rows on
  * demand, and of its counters and invariants for tests. */
+#include "server/cluster/hash_check.h"
 #include "server/group/group_internal.h"
 #include "server/group/write_path.h"
 #include "server/upkeep.h"
@@ -12,6 +13,11 @@ void group_check_suspect(struct group *g)
 uint64_t group_check_passed_ms(const struct group *g)
 {
     return upkeep_check_passed_ms(g->node, g->id);
+}
+
+void group_check_applied(struct group *g, struct applied_entry *a)
+{
+    hash_check_applied(g->node, g, a->entry->pos.index);
 }
 
 /* Asserts that group_expire() will run in time for the request's deadline. */

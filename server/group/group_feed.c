@@ -3,11 +3,10 @@
 #include "server/cluster/desired_config.h"
 #include "server/disk.h"
 #include "server/feature/group_time.h"
-#include "server/group/group_internal.h"
+#include "server/group/write_path.h"
 #include "server/group/group_snapshot.h"
 #include "server/group/group_store.h"
 #include "server/peer/peers.h"
-#include "server/reshard/group_move.h"
 #include "storage/failpoint.h"
 
 enum {
@@ -51,19 +50,23 @@ static void tail_make_room(struct group *g, raft_index first)
     }
 }
 
-/* Tells of a new entry what it says. True: it is urgent. */
+void group_pending_appended(struct group *g, const struct raft_entry *e,
+                            const struct command *c)
+{
+    pending_put(&g->pending, e, c, group_applied(g));
+}
+
+/* Shows a new entry to its observers. Returns true if it is urgent, which lets it into
+ * the log of a full disk. */
 static bool note_entry(struct group *g, const struct raft_entry *e)
 {
     struct command c;
-    bool is_known =
-        e->type == RAFT_ENTRY_COMMAND && command_decode(e->payload, &c) == 0;
 
-    pending_put(&g->pending, e, is_known ? &c : NULL, group_applied(g));
-    group_move_appended(g, is_known ? &c : NULL, e->pos.index);
-    group_time_appended(g, e, is_known ? &c : NULL);
-    if (!is_known) {
+    if (e->type != RAFT_ENTRY_COMMAND || command_decode(e->payload, &c) != 0) {
+        write_path_appended(g, e, NULL);
         return e->type != RAFT_ENTRY_COMMAND;
     }
+    write_path_appended(g, e, &c);
     return command_is(c.kind, COMMAND_URGENT);
 }
 

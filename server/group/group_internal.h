@@ -11,7 +11,8 @@
  *   group_proposals.c writes that wait for their entries
  *   group_admission.c which queued writes are proposed, and which are refused
  *   group_command.c   the command that a request becomes
- *   group_apply.c     committed entries into the state, results to requests
+ *   group_apply.c     committed entries into the state
+ *   group_reply.c     their results to the requests
  *   group_read.c      ReadIndex batches, gets and ranges
  *   group_local.c     reads of what this replica has (levels session, stale)
  *   group_quorum.c    what this replica says to a quorum read
@@ -230,6 +231,31 @@ struct group {
     struct disk_job repair_job;
 };
 
+/* ---- the types of the rows in write_path.c ---- */
+
+struct write_batch;
+
+/* An entry that has just been applied. */
+struct applied_entry {
+    const struct raft_entry *entry;
+    struct apply_result *result;
+    /* Its request, if that waits here. An observer that takes it sets this to NULL. */
+    struct request *req;
+};
+
+typedef enum request_verdict group_admit_fn(struct group *g, struct request *req);
+/* `req` is in g->queued, and a gate that takes it removes it from there. */
+typedef enum request_verdict group_propose_fn(struct group *g, struct request *req,
+                                              struct write_batch *b);
+/* `c` is the entry's command, or NULL if it has no readable one. */
+typedef void group_appended_fn(struct group *g, const struct raft_entry *e,
+                               const struct command *c);
+typedef void group_applied_fn(struct group *g, struct applied_entry *a);
+/* *io_reply is sent if all gates pass the request. */
+typedef enum request_verdict group_reply_fn(struct group *g, struct request *req,
+                                            const struct apply_result *r,
+                                            struct reply_result *io_reply);
+
 /* ---- group.c ---- */
 
 /* This replica cannot go on: unknown format, broken log or state. The node goes on. */
@@ -319,12 +345,18 @@ extern const struct group_handler group_handlers[RPC_METHODS_COUNT];
 
 /* ---- group_check.c ---- */
 
+/* Hashes the state at the indexes at which replicas compare it. */
+group_applied_fn group_check_applied;
+
 /* Asserts that the list is intact, that group_expire() will run in time for each of its
  * requests, and, if `is_quiet`, that it is empty. */
 void group_list_check(const struct group *g, const struct request_list *l,
                       bool is_quiet);
 
 /* ---- group_feed.c ---- */
+
+/* Notes the keys that an unapplied entry will change (pending.h). */
+group_appended_fn group_pending_appended;
 
 /* Gives the core one event and carries out its update. Returns what raft_step()
  * returned, or g->halted. */
@@ -351,9 +383,6 @@ void group_admission_stats_get(const struct group *g, struct group_stats *out);
 
 #define GROUP_REPLIES_UNREAD "too many replies are unread; read them and try again"
 
-/* A row of the admission table in write_path.c. */
-typedef enum request_verdict group_admit_fn(struct group *g, struct request *req);
-
 /* These return a request to the router unless this replica leads, run its method's
  * `validate` handler, and refuse a write that exceeds the limit of a queue. */
 group_admit_fn group_leader_admit, group_method_admit, group_limits_admit;
@@ -379,8 +408,10 @@ uint32_t group_space_count(const struct group *g, uint32_t max);
 group_admit_fn group_bootstrap_admit_jump, group_bootstrap_admit_stamp;
 /* Returns true until the group's first command is applied, and proposes it. */
 bool group_bootstrap_holds(struct group *g);
-/* The group's history has begun: refuses the queued writes from before that. */
-void group_write_bootstrapped(struct group *g);
+/* Refuses the queued writes that were first sent before the history began. */
+void group_bootstrap_refuse_queued(struct group *g);
+/* Starts the history anew when such a command is applied. */
+group_applied_fn group_bootstrap_applied;
 
 /* ---- group_meta.c ---- */
 
@@ -388,6 +419,9 @@ void group_write_bootstrapped(struct group *g);
 group_admit_fn group_meta_admit;
 /* Validates a change of the cluster map (server/handlers.h). */
 group_admit_fn group_meta_request;
+/* Adopts a new map, and tells a change that another one was applied first. */
+group_applied_fn group_meta_applied;
+group_reply_fn group_meta_reply;
 
 /* ---- group_wait.c ---- */
 
@@ -442,11 +476,6 @@ static inline raft_index write_batch_index(const struct write_batch *b)
     return b->first_index + b->count;
 }
 
-/* A row of the proposal table in write_path.c. `req` is in g->queued, and a gate that
- * takes it removes it from there. */
-typedef enum request_verdict group_propose_fn(struct group *g, struct request *req,
-                                              struct write_batch *b);
-
 /* Proposes the queued writes, or reroutes them if this replica does not lead. */
 void group_propose_flush(struct group *g);
 /* Returns the payload of a command of `bytes`, in g->batch. It is NULL without
@@ -488,12 +517,19 @@ void group_proposals_stop(struct group *g);
 /* Completes a request whose entry may still be applied. */
 void group_write_end_unknown(struct group *g, struct request *req, const char *why);
 
+/* ---- group_reply.c ---- */
+
+/* Completes a write with the result of an applied entry, or reroutes it. */
+void group_reply(struct group *g, struct request *req, const struct apply_result *r);
+/* Takes a write that has failed, or whose result is incomplete. */
+group_reply_fn group_reply_error;
+
 /* ---- group_apply.c ---- */
 
+/* Tells the node's watches of a change, or that the history has lost one. */
+group_applied_fn group_history_applied;
+
 void group_apply_flush(struct group *g);
-/* Completes a write with the result of an applied entry, or reroutes it. */
-void group_apply_reply(struct group *g, struct request *req,
-                       const struct apply_result *result);
 /* Returns false, and wakes the group, if costly work must wait for a later turn. The
  * caller charges the work to the node's apply_budget. */
 bool group_budget_admit(struct group *g);

@@ -768,3 +768,15 @@ void group_store_close(struct group *g)
     (void)turn_leave(g);
     group_store_split_end(g);
 }
+
+void group_store_applied(struct group *g, struct applied_entry *a)
+{
+    if (a->entry->type != RAFT_ENTRY_COMMAND) {
+        return;
+    }
+    if (command_kind_of(a->entry->payload) == COMMAND_EXPIRE) {
+        group_store_expired(g);
+    } else {
+        group_store_touched(g);
+    }
+}

@@ -5,10 +5,14 @@
 #include "server/feature/fill.h"
 #include "server/feature/group_barrier.h"
 #include "server/feature/group_eval.h"
+#include "server/feature/group_pace.h"
 #include "server/feature/group_replica_wait.h"
 #include "server/feature/group_retry.h"
 #include "server/feature/group_set_w.h"
 #include "server/feature/group_time.h"
+#include "server/feature/group_user.h"
+#include "server/feature/group_witness.h"
+#include "server/group/group_store.h"
 #include "server/legacy/group_raise.h"
 #include "server/lock/group_binding.h"
 #include "server/lock/group_fence.h"
@@ -99,6 +103,69 @@
 #define PROPOSED_OBSERVERS(X)                                                          \
     /* A fill token is valid for one put. */                                           \
     X(fill_proposed)
+
+/* ---- 3. observers of entries, on every replica ---- */
+
+/* Each entry that is appended. No row depends on another. */
+#define APPENDED_OBSERVERS(X)                                                          \
+    /* Quorum reads must know the keys that unapplied entries change. */               \
+    X(group_pending_appended)                                                          \
+    /* A new leader must know of a handoff in its log. */                              \
+    X(group_move_appended)                                                             \
+    /* The group's time must never be behind that of an entry. */                      \
+    X(group_time_appended)
+
+/* The next committed entry is not applied while one of these returns true. */
+#define APPLY_HOLDS(X)                                                                 \
+    /* Fetches its rows from the disk, which the next row reads too. */                \
+    X(group_cold_delays)                                                               \
+    /* A second replica confirms the rows that decide a conditional entry. */          \
+    X(group_witness_delays)
+
+/* Each entry that has been applied. */
+#define APPLIED_OBSERVERS(X)                                                           \
+    /* Schedules a checkpoint. It needs nothing from other rows, like the next one. */ \
+    X(group_store_applied)                                                             \
+    /* Makes bulk work wait for the followers. */                                      \
+    X(group_pace_applied)                                                              \
+    /* Watches get the entry's changes before the next two rows reset or move them. */ \
+    X(group_history_applied)                                                           \
+    /* Starts the history anew, which later rows may add to. */                        \
+    X(group_bootstrap_applied)                                                         \
+    /* Changes the slots, and so which keys and locks the next two rows have. */       \
+    X(group_move_applied)                                                              \
+    /* Only marks the parked requests, which resume after the batch. */                \
+    X(group_txn_wait_applied)                                                          \
+    /* May take the request, which no later row needs. */                              \
+    X(group_lock_applied)                                                              \
+    /* Only in `meta`, as is the next row. Both act on the whole node, so they         \
+     * follow the group's own rows. */                                                 \
+    X(group_user_applied)                                                              \
+    /* A new map may change which replicas this node has. */                           \
+    X(group_meta_applied)                                                              \
+    /* Hashes the state, which is final only here. */                                  \
+    X(group_check_applied)                                                             \
+    /* Counts the reads of the store so far, so it follows all rows that read. */      \
+    X(group_witness_applied)
+
+/* Each request whose entry has been applied, until a gate takes it. */
+#define REPLY_GATES(X)                                                                 \
+    /* For a part, a refused fence is a vote, so this precedes the fence. */           \
+    X(group_txn_reply_applied)                                                         \
+    /* Takes the reads, so that only writes go further. */                             \
+    X(group_fence_reply)                                                               \
+    /* The next two give their own meaning to error codes of other writes. */          \
+    X(group_lock_reply)                                                                \
+    /* For a change of the map, KV_EEXIST means that another was applied first. */     \
+    X(group_meta_reply)                                                                \
+    /* Takes all other failures. Only successes go further. */                         \
+    X(group_reply_error)                                                               \
+    /* Completes the reply, before a later row may keep it. */                         \
+    X(fill_reply)                                                                      \
+    /* Subscribers need not wait for further replicas. */                              \
+    X(group_eval_reply)                                                                \
+    /* Keeps the finished reply, and so is last. */                                    \
+    X(group_replica_wait_reply)
 
 /* ---- 4. waiting lists: what a late request gets, and what a stop does ---- */
 
@@ -209,6 +276,45 @@ void write_path_proposed(struct group *g, const struct request *req)
 {
 #define PROPOSED(observer) observer(g, req);
     PROPOSED_OBSERVERS(PROPOSED)
+}
+
+void write_path_appended(struct group *g, const struct raft_entry *e,
+                         const struct command *c)
+{
+#define APPENDED(observer) observer(g, e, c);
+    APPENDED_OBSERVERS(APPENDED)
+}
+
+bool write_path_holds_entry(struct group *g, const struct raft_entry *entry)
+{
+    bool holds = false;
+
+#define HOLD_ENTRY(hold)        \
+    if (!holds) {               \
+        holds = hold(g, entry); \
+    }
+    APPLY_HOLDS(HOLD_ENTRY)
+    return holds;
+}
+
+void write_path_applied(struct group *g, struct applied_entry *a)
+{
+#define APPLIED(observer) observer(g, a);
+    APPLIED_OBSERVERS(APPLIED)
+}
+
+enum request_verdict write_path_reply(struct group *g, struct request *req,
+                                      const struct apply_result *r,
+                                      struct reply_result *io_reply)
+{
+    enum request_verdict verdict = REQUEST_PASSED;
+
+#define REPLY(gate)                          \
+    if (verdict == REQUEST_PASSED) {         \
+        verdict = gate(g, req, r, io_reply); \
+    }
+    REPLY_GATES(REPLY)
+    return verdict;
 }
 
 enum {

@@ -27,6 +27,17 @@ void write_path_batch_ended(struct group *g, const struct write_batch *b);
 /* and then for each of its writes that was. */
 void write_path_proposed(struct group *g, const struct request *req);
 
+/* ---- observers of entries ---- */
+
+/* Call for each entry that is appended to the log, as leader or follower. */
+group_appended_fn write_path_appended;
+/* Returns true if the next committed entry must not be applied yet. */
+bool write_path_holds_entry(struct group *g, const struct raft_entry *entry);
+/* Call for each entry that has been applied. */
+group_applied_fn write_path_applied;
+/* Runs the reply gates. The caller sends the reply if the request passes. */
+group_reply_fn write_path_reply;
+
 /* ---- waiting lists ---- */
 
 /* A row of the table of waiting lists. Each function may be NULL. */

@@ -512,7 +512,8 @@ enum request_verdict group_fence_admit_answer(struct group *g, struct request *r
     return REQUEST_TAKEN;
 }
 
-void group_fence_marked(struct group *g, struct request *req, int code)
+/* The mark of a read was applied with this code. Completes the read or reroutes it. */
+static void mark_applied(struct group *g, struct request *req, int code)
 {
     struct command_fence fence = fence_of(req);
     enum fence_verdict verdict = FENCE_STALE;
@@ -542,4 +543,27 @@ void group_fence_marked(struct group *g, struct request *req, int code)
     } else {
         group_read_answer(g, req);
     }
+}
+
+enum request_verdict group_fence_reply(struct group *g, struct request *req,
+                                       const struct apply_result *r,
+                                       struct reply_result *io_reply)
+{
+    (void)io_reply;
+    if (!req->is_write) {
+        mark_applied(g, req, r->code);
+        return REQUEST_TAKEN;
+    }
+    if (r->code != KV_EFENCED) {
+        return REQUEST_PASSED;
+    }
+    /* A receipt does not say which token was refused. */
+    if (r->is_lease_over || req->rpc.options.fence_lock.len == 0) {
+        reply_error(req, KV_EFENCED,
+                    "the token of the put's lease does not hold its lock; nothing was "
+                    "changed; acquire the lock again");
+    } else {
+        group_fence_refused(g, req);
+    }
+    return REQUEST_TAKEN;
 }

@@ -4,7 +4,7 @@
 #ifndef KV_SERVER_LOCK_GROUP_FENCE_H
 #define KV_SERVER_LOCK_GROUP_FENCE_H
 
-#include "server/group/group.h"
+#include "server/group/group_internal.h"
 
 struct lock_view;
 
@@ -23,8 +23,8 @@ bool group_fence_wants_mark(struct group *g, const struct request *req);
 enum request_verdict group_fence_admit_answer(struct group *g, struct request *req);
 /* Ends a request whose token is too old. */
 void group_fence_refused(struct group *g, struct request *req);
-/* The mark of a read was applied with this code. Completes the read or reroutes it. */
-void group_fence_marked(struct group *g, struct request *req, int code);
+/* Takes a read whose token has been recorded, and a write that was fenced. */
+group_reply_fn group_fence_reply;
 
 /* The lock in a request's fence was like `view` after the request came; NULL: its group
  * did not say. The request, in no list, goes to its own group, or is refused. */

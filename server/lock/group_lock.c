@@ -371,7 +371,7 @@ static void cancel_applied(struct group *g, struct request *req)
     reply_result(req, &(struct reply_result){.at = at_applied(g)});
 }
 
-void group_lock_refused(struct request *req, const struct apply_result *r)
+static void refusal_reply(struct request *req, const struct apply_result *r)
 {
     int code = r->code;
 
@@ -395,6 +395,19 @@ void group_lock_refused(struct request *req, const struct apply_result *r)
         reply_error(req, code, "%s of %d holders and waiters; try again later",
                     error.text, KV_LOCK_CLAIMS_MAX);
     }
+}
+
+enum request_verdict group_lock_reply(struct group *g, struct request *req,
+                                      const struct apply_result *r,
+                                      struct reply_result *io_reply)
+{
+    (void)g;
+    (void)io_reply;
+    if (!r->is_lock) {
+        return REQUEST_PASSED;
+    }
+    refusal_reply(req, r); /* group_lock_applied() has taken the others. */
+    return REQUEST_TAKEN;
 }
 
 /* Drops the leases of locks that have left, and scans for those that have arrived. */
@@ -438,10 +451,11 @@ static void queue_applied(struct group *g, const struct apply_result *r, uint16_
     }
 }
 
-void group_lock_applied(struct group *g, const struct raft_entry *entry,
-                        struct apply_result *r, struct request **io_req)
+void group_lock_applied(struct group *g, struct applied_entry *a)
 {
-    struct request *req = *io_req;
+    const struct raft_entry *entry = a->entry;
+    const struct apply_result *r = a->result;
+    struct request *req = a->req;
     const struct lock_change *c = &r->lock;
 
     if (group_leads(g) && entry->pos.term == g->term &&
@@ -481,7 +495,7 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
     if (req == NULL) {
         return;
     }
-    *io_req = NULL;
+    a->req = NULL;
     if (rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
         acquire_applied(g, r, req);
     } else if (req->rpc.options.waiter != 0) {

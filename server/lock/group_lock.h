@@ -28,12 +28,11 @@ struct group_lock {
     uint64_t views_version;
 };
 
-/* Call after each entry has been applied. Takes *io_req, and sets it to NULL, if it is
- * a lock request that succeeded; the request is completed now or later. */
-void group_lock_applied(struct group *g, const struct raft_entry *entry,
-                        struct apply_result *r, struct request **io_req);
+/* Updates the leases. Takes a lock request that has succeeded, and completes it now or
+ * later. */
+group_applied_fn group_lock_applied;
 /* Completes a lock request whose command was applied with an error. */
-void group_lock_refused(struct request *req, const struct apply_result *r);
+group_reply_fn group_lock_reply;
 /* Restarts a holder's lease. Returns false if it is known to have ended, or its end is
  * proposed. */
 bool group_lock_renew(struct group *g, struct kv_bytes name, uint64_t token);

@@ -11,6 +11,7 @@
 #include "server/apply/fields.h"
 #include "server/feature/group_pace.h"
 #include "server/lock/group_fence.h"
+#include "server/request/router.h"
 #include "server/reshard/move_copy.h"
 #include "server/reshard/move_driver.h"
 
@@ -112,8 +113,10 @@ void group_move_poll(struct group *g, uint64_t at_ms)
     }
 }
 
-void group_move_appended(struct group *g, const struct command *c, raft_index index)
+void group_move_appended(struct group *g, const struct raft_entry *e,
+                         const struct command *c)
 {
+    raft_index index = e->pos.index;
     struct group_move *m = g->move_state;
     int kind = c == NULL ? 0 : (int)c->kind;
 
@@ -128,6 +131,18 @@ void group_move_appended(struct group *g, const struct command *c, raft_index in
     } else if (m->import_index >= index) {
         m->import_index = 0;
     }
+}
+
+void group_move_applied(struct group *g, struct applied_entry *a)
+{
+    if (!a->result->is_handoff) {
+        return;
+    }
+#define SLOTS_CHANGED(name, flush, timer, check, slots, ...) \
+    WHEN(slots, group_##name##_slots_changed(g);)
+    GROUP_FEATURES(SLOTS_CHANGED)
+    router_wake(g->node, g->id);
+    g->node->hooks->handoff_applied(g->node, g);
 }
 
 /* ---- the source's steps ---- */

@@ -50,8 +50,10 @@ static inline raft_index group_move_import_index(const struct group *g)
 enum request_verdict group_move_admit(struct group *g, struct request *req);
 /* Takes a queued write that a move has made outdated, or that would delay one. */
 group_propose_fn group_move_propose_write;
-/* An entry was appended to the log; `c` is NULL unless it is a command. */
-void group_move_appended(struct group *g, const struct command *c, raft_index index);
+/* Notes the steps of moves that are in the log. */
+group_appended_fn group_move_appended;
+/* After a handoff, tells the features and the router that the slots have changed. */
+group_applied_fn group_move_applied;
 /* Answers the steps whose deadline has passed. */
 void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 /* Ends this leader's part in the move, and reroutes the waiting steps. */

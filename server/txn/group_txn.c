@@ -403,7 +403,8 @@ enum request_verdict group_txn_request(struct group *g, struct request *req)
     return REQUEST_PASSED;
 }
 
-bool group_txn_applied(struct group *g, struct request *req, int code)
+/* Some outcomes of a part are votes, and no errors. */
+static enum request_verdict part_applied(struct group *g, struct request *req, int code)
 {
     struct part p = part_of(req->rpc.value);
     struct prepared *held = txn_locks_find(&g->apply.locks, &p.id);
@@ -411,7 +412,7 @@ bool group_txn_applied(struct group *g, struct request *req, int code)
     /* Apply reports a locked key with the same code. That request is rerouted. */
     if (code == KV_ENOTFOUND && lacks_slot(g, req)) {
         group_txn_reply(g, req, VOTE_MOVED);
-        return true;
+        return REQUEST_TAKEN;
     }
     if (req->rpc.method == RPC_TXN_END) {
         (void)KV_FAILPOINT(txn_ended);
@@ -419,7 +420,7 @@ bool group_txn_applied(struct group *g, struct request *req, int code)
         (void)KV_FAILPOINT(txn_decided);
     } else if (code == KV_EFENCED) {
         group_txn_reply(g, req, VOTE_FENCED);
-        return true;
+        return REQUEST_TAKEN;
     } else if (code == KV_ENOSPACE) {
         g->stats.busy++;
         reply_error(
@@ -427,14 +428,14 @@ bool group_txn_applied(struct group *g, struct request *req, int code)
             "group %u: too many cross-group transactions are in progress; nothing was "
             "changed, try again",
             g->id);
-        return true;
+        return REQUEST_TAKEN;
     } else if (held != NULL) {
         /* Time spent waiting for locks counts, since the attempt may have been aborted
          * meanwhile. */
         held->ask_ms = group_txn_wait_since_ms(g, req) + ask_pause_ms(g->node);
         (void)KV_FAILPOINT(txn_voted);
     }
-    return false;
+    return REQUEST_PASSED;
 }
 
 /* ---- recovery of prepared parts ---- */
@@ -718,4 +719,28 @@ enum request_verdict group_txn_admit_cross(struct group *g, struct request *req)
         group_refuse_busy(g, req, GROUP_REPLIES_UNREAD);
     }
     return REQUEST_TAKEN;
+}
+
+enum request_verdict group_txn_reply_applied(struct group *g, struct request *req,
+                                             const struct apply_result *r,
+                                             struct reply_result *io_reply)
+{
+    enum rpc_kind kind = rpc_method_kind(req->rpc.method);
+
+    (void)io_reply;
+    if (req->rpc.method == RPC_TXN_ASK) {
+        group_txn_reply(g, req, r->vote.word);
+        return REQUEST_TAKEN;
+    }
+    if (req->is_write && req->is_part && kind == RPC_KIND_PART &&
+        part_applied(g, req, r->code) == REQUEST_TAKEN) {
+        return REQUEST_TAKEN;
+    }
+    /* Users and leases have limits too, which are not those of a transaction. */
+    if (r->code == KV_ETOOLARGE && kind != RPC_KIND_GROUP &&
+        !rpc_method_takes(req->rpc.method, RPC_OPT(lease))) {
+        coordinator_refuse_too_large(req);
+        return REQUEST_TAKEN;
+    }
+    return REQUEST_PASSED;
 }

@@ -22,9 +22,9 @@ struct group_txn {
 enum request_verdict group_txn_request(struct group *g, struct request *req);
 /* Fills in the command of txn.prepare, txn.decide or txn.end. */
 group_command_fn group_txn_command;
-/* Call when the entry of a txn.* method was applied with `code`. Returns true if it has
- * completed the request. */
-bool group_txn_applied(struct group *g, struct request *req, int code);
+/* Completes a txn.* method whose result is a vote, and a transaction whose results are
+ * too large. */
+group_reply_fn group_txn_reply_applied;
 /* Completes a request with a vote that has no results. */
 void group_txn_reply(struct group *g, struct request *req, enum vote_word word);
 /* Serves txn.ask, txn.read, and a kv.txn that only reads. */

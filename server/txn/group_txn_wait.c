@@ -373,6 +373,13 @@ void group_txn_wait_batch_ended(struct group *g, const struct write_batch *b)
     proposed_prune(g);
 }
 
+void group_txn_wait_applied(struct group *g, struct applied_entry *a)
+{
+    if (a->result->is_unlocked) {
+        group_txn_wait_unlocked(g);
+    }
+}
+
 uint64_t group_txn_wait_since_ms(const struct group *g, const struct request *req)
 {
     return req->parked != NULL && req->parked->order != 0 ? req->parked->since_ms

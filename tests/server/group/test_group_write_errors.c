@@ -150,7 +150,7 @@ static void a_write_from_before_bootstrap_is_refused(void **state)
     queue(put("c", "1"));
     queue(stamped(-1, once(2, put("b", "1"))));
     me->group->apply.created_ms = group_time_ms(me->group);
-    group_write_bootstrapped(me->group);
+    group_bootstrap_refuse_queued(me->group);
     settle();
     expect("#4 SESSION_EXPIRED 1700000099700 is the group's time in ms: the request "
            "predates the cluster's bootstrap; this attempt changed nothing\n"
