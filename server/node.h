@@ -20,6 +20,7 @@
 #include "server/env.h"
 #include "server/node_services.h"
 #include "server/pause.h"
+#include "server/request/verdict.h"
 #include "server/serving.h"
 #include "server/work_budget.h"
 #include "server/group/group_limits.h"
@@ -184,8 +185,9 @@ struct move_stats {
 struct node_hooks {
     /* Decodes, authorizes and routes a new request; takes ownership of it. */
     void (*dispatch)(struct node *n, struct request *req);
-    /* Returns true if it has taken a refused request back; see once_resubmit(). */
-    bool (*resubmit)(struct request *req, int code, struct kv_bytes text);
+    /* May take a refused request back; see once_resubmit(). */
+    enum request_verdict (*resubmit)(struct request *req, int code,
+                                     struct kv_bytes text);
     /* Continues a `hello` that has waited for a password hash; takes ownership. */
     void (*hello_resume)(struct node *n, struct request *hello);
 

@@ -249,7 +249,7 @@ void node_cluster_point(struct node *n, struct request *req)
     struct rpc_at at = node_at(n);
     struct buf b;
 
-    if (level_gate_lacks_map(n, req)) {
+    if (level_gate_admit_map(n, req) == REQUEST_TAKEN) {
         return;
     }
     if (q->count != 0 && q->token > wall_ms + NODE_NOTE_AHEAD_MS_MAX) {

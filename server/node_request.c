@@ -191,7 +191,7 @@ static void request_deadline(struct node *n, struct request *req)
 /* A txn's lists live in the decoder: its command is made here. */
 static void request_txn(struct node *n, struct request *req)
 {
-    if (coordinator_request(n, req)) {
+    if (coordinator_request(n, req) == REQUEST_PASSED) {
         router_submit(n, req);
     }
 }
@@ -321,11 +321,11 @@ void node_request(struct node *n, struct request *req)
     method = req->rpc.method;
     req->is_write = rpc_method_is_write(method);
     request_deadline(n, req);
-    if (!permissions_check(n, req)) {
+    if (permissions_check(n, req) == REQUEST_TAKEN) {
         return;
     }
     if ((n->pause.late_conns > 0 || pause_is_unnoticed(&n->pause, req->begin_us)) &&
-        pause_refuses(n, req)) {
+        pause_admit(n, req) == REQUEST_TAKEN) {
         return;
     }
     if (handler_is(method, HANDLER_ADDS_BY) && request_rewrite(req) != 0) {
@@ -357,7 +357,8 @@ void node_request(struct node *n, struct request *req)
     req->stages.counts = is_of_keys(method) && req->rpc.options.wait_ms == 0 &&
                          (!req->is_part || request_is_redis_batch(req));
     level_gate_note(n, req);
-    if (!router_refuses_closed(n, req) && !level_gate_refuses(n, req) &&
+    if (router_admit_closed(n, req) == REQUEST_PASSED &&
+        level_gate_admit(n, req) == REQUEST_PASSED &&
         group_fence_outer_decode(req) == REQUEST_PASSED) {
         request_dispatch(n, req, method);
     }

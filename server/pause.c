@@ -99,13 +99,13 @@ static bool may_have_waited(const struct node *n, const struct request *req)
            (req->origin == REQ_FROM_CONN && conn_is_late(n, req->conn));
 }
 
-bool pause_refuses(struct node *n, struct request *req)
+enum request_verdict pause_admit(struct node *n, struct request *req)
 {
     if (!req->is_write || !may_have_waited(n, req) || shows_its_age(n, req) ||
         (req->rpc.method == RPC_KV_TXN && !txn_changes_keys(&req->rpc))) {
-        return false;
+        return REQUEST_PASSED;
     }
     n->pause.refusals++;
     reply_error(req, KV_EBUSY, PAUSE_REFUSAL_TEXT);
-    return true;
+    return REQUEST_TAKEN;
 }

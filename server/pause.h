@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #include "common/base/duration.h"
+#include "server/request/verdict.h"
 
 struct node;
 struct request;
@@ -55,9 +56,9 @@ static inline bool pause_is_unnoticed(const struct pause *p, uint64_t now_us)
     return now_us > p->limit_us;
 }
 
-/* Completes a decoded request of a connection or a peer with KV_EBUSY, and returns
- * true, if it is a write that may have waited during a pause. Callers can skip it while
- * late_conns is 0 and pause_is_unnoticed() is false. */
-bool pause_refuses(struct node *n, struct request *req);
+/* Completes a decoded request of a connection or a peer with KV_EBUSY, if it is a write
+ * that may have waited during a pause. Callers can skip it while late_conns is 0 and
+ * pause_is_unnoticed() is false. */
+enum request_verdict pause_admit(struct node *n, struct request *req);
 
 #endif

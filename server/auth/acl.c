@@ -463,7 +463,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
     return 0;
 }
 
-bool permissions_check(struct node *n, struct request *req)
+enum request_verdict permissions_check(struct node *n, struct request *req)
 {
     enum rpc_method method = req->rpc.method;
     struct kv_bytes denied = {0};
@@ -472,7 +472,7 @@ bool permissions_check(struct node *n, struct request *req)
     int rc = 0;
 
     if (req->origin == REQ_FROM_PEER) {
-        return true; /* The forwarding node has checked it. */
+        return REQUEST_PASSED; /* The forwarding node has checked it. */
     }
     if (req->rpc.options.by.len > 0) {
         rc = rpc_error_set(&error, KV_EDENIED, "option by is reserved for nodes");
@@ -494,16 +494,16 @@ bool permissions_check(struct node *n, struct request *req)
         req->principal = NULL;
     }
     if (rc == 0) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (n->auth != NULL && rc == KV_EDENIED) {
         n->auth->stats.denied++;
     }
     req->defaults = NULL;
     /* The majority may have granted the permission since this node was cut off. */
-    if (is_by_table && cut_off_refuses(n, req, NODE_META_GROUP)) {
-        return false;
+    if (is_by_table && cut_off_admit(n, req, NODE_META_GROUP) == REQUEST_TAKEN) {
+        return REQUEST_TAKEN;
     }
     reply_error(req, rc, "%s", error.text);
-    return false;
+    return REQUEST_TAKEN;
 }

@@ -11,6 +11,7 @@
 #define KV_SERVER_AUTH_AUTH_H
 
 #include "server/node.h"
+#include "server/request/verdict.h"
 
 /* ---- lifecycle ---- */
 
@@ -32,9 +33,9 @@ void auth_on_job(struct node *n, struct disk_job *job);
 
 /* ---- requests ---- */
 
-/* Authorizes a request; no other function does. If it is denied, completes the request
- * with an error and returns false. */
-bool permissions_check(struct node *n, struct request *req);
+/* Authorizes a request; no other function does. One that is denied is completed with an
+ * error. */
+enum request_verdict permissions_check(struct node *n, struct request *req);
 /* Completes a user.list or cluster.door request. */
 void auth_answer(struct node *n, struct request *req);
 

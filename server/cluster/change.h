@@ -10,7 +10,7 @@
 #define KV_SERVER_CLUSTER_CHANGE_H
 
 #include "server/node.h"
-#include "server/request/request.h"
+#include "server/request/verdict.h"
 
 /* The effect of a request on the map. */
 struct change {

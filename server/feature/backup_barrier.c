@@ -129,7 +129,7 @@ void backup_barrier_submit(struct node *n, struct request *req)
 {
     struct barrier *m;
 
-    if (fanout_refuses(n, req)) {
+    if (fanout_admit(n, req) == REQUEST_TAKEN) {
         return;
     }
     if (!validate_or_reply(n, req)) {

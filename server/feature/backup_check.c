@@ -46,7 +46,7 @@ static void check_answer(struct node *n, struct request *req)
 
 void backup_check_submit(struct node *n, struct request *req)
 {
-    if (level_gate_lacks_map(n, req)) {
+    if (level_gate_admit_map(n, req) == REQUEST_TAKEN) {
         return;
     }
     if (req->rpc.value.len > KV_GROUPS_MAX / 8) {

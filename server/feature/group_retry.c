@@ -154,9 +154,13 @@ void group_retry_wait(struct group *g, struct request *req, raft_index index)
 
 enum request_verdict group_retry_admit(struct group *g, struct request *req)
 {
-    /* A queue that is not held is proposed in this turn, which finds retries too. */
-    raft_index earlier = g->flow.is_held ? group_retry_find(g, req) : 0;
+    raft_index earlier;
 
+    /* A queue that is not held is proposed in this turn, which finds retries too. */
+    if (!g->flow.is_held) {
+        return REQUEST_PASSED;
+    }
+    earlier = group_retry_find(g, req);
     if (earlier == 0) {
         return REQUEST_PASSED;
     }

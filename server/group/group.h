@@ -58,13 +58,15 @@ void group_leave(struct group *g);
  * router_submit(). */
 void group_submit(struct group *g, struct request *req);
 /* Takes a read of level session or stale, if this replica may answer it: at once, or
- * when it has applied what the token names. False: not taken; nothing was done. */
-KV_MUST_CHECK bool group_submit_local(struct group *g, struct request *req);
-/* Takes a linearizable read: answered once this replica has applied `rev`, which a
- * leader named behind a round that began later than the read; or given back to the
- * router when that takes too long. With req->wants_index, `rev` is a log index.
- * False: not taken; nothing was done. */
-KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_t rev);
+ * when it has applied what the token names. */
+KV_MUST_CHECK enum request_verdict group_submit_local(struct group *g,
+                                                      struct request *req);
+/* Takes a linearizable read if it can. It is answered once this replica has applied
+ * `rev`, which a leader named after a round that began later than the read, or returns
+ * to the router when that takes too long. With req->wants_index, `rev` is a log
+ * index. */
+KV_MUST_CHECK enum request_verdict group_submit_at(struct group *g, struct request *req,
+                                                   uint64_t rev);
 /* Returns what a read that is forwarded now can show the leader in place of a ReadIndex
  * round, or zeros (raft/read.h). */
 struct raft_confirmation group_read_confirmation(const struct group *g,

@@ -87,8 +87,8 @@ struct done {
     struct apply_result result;
 };
 
-/* Returns the request whose entry this is, or NULL. Reroutes those that were proposed at
- * its index in other terms. */
+/* Returns the request whose entry this is, or NULL. Reroutes those that were proposed
+ * at its index in other terms. */
 static struct request *match(struct group *g, const struct raft_entry *e)
 {
     struct request *chain = group_proposals_take(g, e->pos.index);

@@ -482,7 +482,7 @@ void group_propose_flush(struct group *g);
  * memory. */
 struct kv_bytes group_propose_encode(struct group *g, const struct command *c,
                                      size_t bytes);
-/* Complete a write that is not in the log: at its deadline, and as the replica stops. */
+/* Complete a write that is not in the log: at its deadline, and at a stop. */
 void group_write_late(struct group *g, struct request *req);
 void group_write_stopped(struct group *g, struct request *req);
 

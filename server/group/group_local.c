@@ -120,26 +120,26 @@ static void local_add(struct group *g, struct request *req)
     group_wake(g);
 }
 
-bool group_submit_local(struct group *g, struct request *req)
+enum request_verdict group_submit_local(struct group *g, struct request *req)
 {
     KV_ASSERT(g->magic == GROUP_MAGIC && !req->is_write);
     if (!group_can_show(g) || is_too_old(g, req) || !layout_allows(g, req) ||
         !token_allows(g, req)) {
-        return false;
+        return REQUEST_PASSED;
     }
     local_add(g, req);
-    return true;
+    return REQUEST_TAKEN;
 }
 
-bool group_submit_at(struct group *g, struct request *req, uint64_t rev)
+enum request_verdict group_submit_at(struct group *g, struct request *req, uint64_t rev)
 {
     KV_ASSERT(g->magic == GROUP_MAGIC && !req->is_write && rev > 0);
     if (!group_can_show(g) || !layout_allows(g, req)) {
-        return false;
+        return REQUEST_PASSED;
     }
     req->wanted_rev = rev;
     local_add(g, req);
-    return true;
+    return REQUEST_TAKEN;
 }
 
 void group_local_serve(struct group *g)

@@ -1,4 +1,4 @@
-/* server/group/group_own_command.c - proposes the commands of the server itself, such as
+/* server/group/group_own_command.c - proposes the server's own commands, such as
  * expiries. No request waits for them, so they bypass the queue and its gates. */
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"

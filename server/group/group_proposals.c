@@ -1,5 +1,5 @@
-/* server/group/group_proposals.c - the writes that wait for their log entries, in a ring
- * that is indexed by the entry's index.
+/* server/group/group_proposals.c - the writes that wait for their log entries, in a
+ * ring that is indexed by the entry's index.
  *
  *   added ──its index is applied, with its term──► its result (group_reply.c)
  *     ├──its index is applied with another term──► certainly not applied: router

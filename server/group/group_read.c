@@ -602,7 +602,7 @@ static int range_read(struct group *g, struct request *req, group_read_fn *read,
 {
     int rc;
 
-    if (range_resubmit(g->node, req)) {
+    if (range_resubmit(g->node, req) == REQUEST_TAKEN) {
         return GROUP_READ_TAKEN;
     }
     if (req->is_local && since_needs_leader(g, &req->rpc.options)) {

@@ -1,5 +1,5 @@
-/* server/group/group_submit.c - a leader takes a request, and queues it if it passes the
- * admission gates of write_path.c. The gates here are those of no feature. */
+/* server/group/group_submit.c - a leader takes a request, and queues it if it passes
+ * the admission gates of write_path.c. The gates here are those of no feature. */
 #include "server/group/write_path.h"
 #include "server/request/admission.h"
 #include "server/request/router.h"

@@ -92,7 +92,7 @@
     /* Invalidates fill tokens, which a write that waits should not do. */             \
     X(fill_propose)
 
-/* After each batch. These undo what their gates did for writes that are not appended. */
+/* After each batch. These undo what their gates did for writes not appended. */
 #define BATCH_OBSERVERS(X)                                                             \
     /* Wakes the writes that waited for such a PREPARE. */                             \
     X(group_txn_wait_batch_ended)                                                      \

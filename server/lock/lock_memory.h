@@ -16,7 +16,7 @@
 #include <stddef.h>
 
 #include "common/util/memory_usage.h"
-#include "server/request/request.h"
+#include "server/request/verdict.h"
 
 enum {
     /* With many groups, a share is too small for the longest queue of one lock. Groups

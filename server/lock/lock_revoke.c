@@ -105,7 +105,7 @@ void lock_revoke_submit(struct node *n, struct request *req)
     struct rpc_request release;
     struct revocation *r;
 
-    if (cut_off_refuses_key(n, req, req->rpc.key)) {
+    if (cut_off_admit_key(n, req, req->rpc.key) == REQUEST_TAKEN) {
         return;
     }
     r = arena_zalloc(&req->arena, sizeof *r);

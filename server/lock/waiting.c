@@ -59,7 +59,7 @@ void waiting_lock_submit(struct node *n, struct request *req)
     req->slot = slot_of(req->rpc.key);
     if (o->wait_ms > 0 && o->deadline_ms == 0 && req->is_write &&
         req->origin != REQ_FROM_PEER) {
-        if (!cut_off_refuses_key(n, req, req->rpc.key)) {
+        if (cut_off_admit_key(n, req, req->rpc.key) == REQUEST_PASSED) {
             lock_wait_begin(n, req);
         }
     } else {
@@ -170,7 +170,7 @@ void waiting_list_submit(struct node *n, struct request *req)
 {
     struct waiting *w;
 
-    if (fanout_refuses(n, req)) {
+    if (fanout_admit(n, req) == REQUEST_TAKEN) {
         return;
     }
     w = fanout_new(&waiting_ops, req, &req->arena);

@@ -104,18 +104,18 @@ struct request *admission_admit(struct node *n, struct kv_bytes message,
     return req;
 }
 
-bool admission_refuses_bulk(struct node *n, struct request *req)
+enum request_verdict admission_admit_bulk(struct node *n, struct request *req)
 {
     struct rpc_error error;
 
     if (req->priority == PRIORITY_BULK || !priority_is_bulk(&req->rpc, req->is_part)) {
-        return false;
+        return REQUEST_PASSED;
     }
     req->priority = PRIORITY_BULK;
     if (request_fits_priority(req)) {
-        return false;
+        return REQUEST_PASSED;
     }
     admission_pool_error(n, PRIORITY_BULK, &error);
     reply_error(req, KV_EBUSY, "%s", error.text);
-    return true;
+    return REQUEST_TAKEN;
 }

@@ -14,8 +14,9 @@
 struct request *admission_admit(struct node *n, struct kv_bytes message,
                                 struct rpc_error *out_error);
 /* Moves a newly decoded request to the bulk class if it belongs there. If the pool is
- * full for that class, completes the request with BUSY and returns true. */
-KV_MUST_CHECK bool admission_refuses_bulk(struct node *n, struct request *req);
+ * full for that class, completes the request with BUSY. */
+KV_MUST_CHECK enum request_verdict admission_admit_bulk(struct node *n,
+                                                        struct request *req);
 
 /* Counts a rejection and formats its error. `length` is the size of the full queue, in
  * requests or KiB. */

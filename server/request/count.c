@@ -208,7 +208,7 @@ static void round_finish(void *state)
         return;
     }
     if (f->error.code == 0 && needs_repeat(c) && fanout_reset(f, &f->req->arena)) {
-        if (!fanout_hands_over(f->req, &f->retry)) {
+        if (fanout_hand_over(f->req, &f->retry) == REQUEST_PASSED) {
             attempt_begin(c);
         }
     } else if (f->error.code != 0) {
@@ -233,10 +233,10 @@ void count_submit(struct node *n, struct request *req)
 {
     struct count *c;
 
-    if (admission_refuses_bulk(n, req)) {
+    if (admission_admit_bulk(n, req) == REQUEST_TAKEN) {
         return;
     }
-    if (fanout_refuses(n, req)) {
+    if (fanout_admit(n, req) == REQUEST_TAKEN) {
         return;
     }
     c = fanout_new(&count_ops, req, &req->arena);

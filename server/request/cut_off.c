@@ -148,13 +148,14 @@ static bool may_refuse(const struct node *n, const struct request *req)
     return fails_fast && needs_leader && req->pos.index == 0 && !req->may_be_held;
 }
 
-bool cut_off_refuses(const struct node *n, struct request *req, group_id group)
+enum request_verdict cut_off_admit(const struct node *n, struct request *req,
+                                   group_id group)
 {
     struct rpc_error view, error;
     struct cut_off c;
 
     if (!may_refuse(n, req) || !cut_off_find(n, group, &c)) {
-        return false;
+        return REQUEST_PASSED;
     }
     /* An operator who changes the cluster needs to know which nodes are missing. */
     if (!rpc_method_changes_map(req->rpc.method) || !change_lacks_quorum(n, &view)) {
@@ -162,10 +163,14 @@ bool cut_off_refuses(const struct node *n, struct request *req, group_id group)
     }
     rpc_error_cut_off_format(c.duration_ms, view.text, &error);
     reply_error(req, error.code, "%s", error.text);
-    return true;
+    return REQUEST_TAKEN;
 }
 
-bool cut_off_refuses_key(const struct node *n, struct request *req, struct kv_bytes key)
+enum request_verdict cut_off_admit_key(const struct node *n, struct request *req,
+                                       struct kv_bytes key)
 {
-    return n->map_known && cut_off_refuses(n, req, n->map.slots[slot_of(key)]);
+    if (!n->map_known) {
+        return REQUEST_PASSED;
+    }
+    return cut_off_admit(n, req, n->map.slots[slot_of(key)]);
 }

@@ -10,6 +10,7 @@
 #define KV_SERVER_REQUEST_CUT_OFF_H
 
 #include "server/node.h"
+#include "server/request/verdict.h"
 
 /* Returns for how long no majority of `count` voters has been heard, given the time for
  * which each one has been silent. `count` is at least 1. */
@@ -24,15 +25,16 @@ bool cut_off_is_from(const struct node *n, group_id group);
 KV_MUST_CHECK bool cut_off_explain(const struct node *n, group_id group,
                                    struct rpc_error *out);
 
-/* Completes the request as not applied, and returns true, if it has the option
- * fail_fast, needs the leader of `group`, and this node is cut off from that group. It
- * must not be in flight to another node. One that was appended, or that another node
- * may have executed, is not refused. */
-KV_MUST_CHECK bool cut_off_refuses(const struct node *n, struct request *req,
-                                   group_id group);
+/* Completes the request as not applied, if it has the option fail_fast, needs the
+ * leader of `group`, and this node is cut off from that group. It must not be in flight
+ * to another node. One that was appended, or that another node may have executed,
+ * passes. */
+KV_MUST_CHECK enum request_verdict cut_off_admit(const struct node *n,
+                                                 struct request *req, group_id group);
 
-/* As cut_off_refuses(), for the group that owns `key`. */
-KV_MUST_CHECK bool cut_off_refuses_key(const struct node *n, struct request *req,
-                                       struct kv_bytes key);
+/* As cut_off_admit(), for the group that owns `key`. */
+KV_MUST_CHECK enum request_verdict cut_off_admit_key(const struct node *n,
+                                                     struct request *req,
+                                                     struct kv_bytes key);
 
 #endif

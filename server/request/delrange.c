@@ -189,7 +189,8 @@ void delrange_submit(struct node *n, struct request *req)
 {
     struct fanout *f;
 
-    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
+    if (admission_admit_bulk(n, req) == REQUEST_TAKEN ||
+        fanout_admit(n, req) == REQUEST_TAKEN) {
         return;
     }
     f = fanout_new(&delrange_ops, req, &req->arena);

@@ -33,27 +33,27 @@ static bool is_queried(group_id group, group_id owner)
     return group != MAP_GROUP_META && (owner == 0 || group == owner);
 }
 
-bool fanout_refuses(const struct node *n, struct request *req)
+enum request_verdict fanout_admit(const struct node *n, struct request *req)
 {
     group_id owner;
 
     if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
                     serving_brief_bytes(n), serving_text(n));
-        return true;
+        return REQUEST_TAKEN;
     }
     if (!req->rpc.options.fail_fast) {
-        return false;
+        return REQUEST_PASSED;
     }
     owner = owner_find(&n->map, &req->rpc);
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
         group_id group = n->map.groups[i].id;
 
-        if (is_queried(group, owner) && cut_off_refuses(n, req, group)) {
-            return true;
+        if (is_queried(group, owner) && cut_off_admit(n, req, group) == REQUEST_TAKEN) {
+            return REQUEST_TAKEN;
         }
     }
-    return false;
+    return REQUEST_PASSED;
 }
 
 /* Makes a zeroed part for each data group that can have keys of the request. Returns
@@ -246,12 +246,16 @@ bool fanout_has_changed(const struct fanout *f, struct kv_bytes until)
 }
 
 /* Only a contended read moves, because its result then crosses the slow link. */
-bool fanout_hands_over(struct request *req, const struct fanout_retry *retry)
+enum request_verdict fanout_hand_over(struct request *req,
+                                      const struct fanout_retry *retry)
 {
     struct node *n = req->node;
 
-    return retry->read.tries > 0 && atomic_read_is_contended(&retry->read, 0) &&
-           peers_node_is_impaired(n, n->config.id) && router_hand_over(n, req);
+    if (retry->read.tries == 0 || !atomic_read_is_contended(&retry->read, 0) ||
+        !peers_node_is_impaired(n, n->config.id)) {
+        return REQUEST_PASSED;
+    }
+    return router_hand_over(n, req);
 }
 
 /* A result that has outgrown its claims could do so again, as when a queue's first keys

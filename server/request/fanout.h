@@ -32,6 +32,7 @@
 #define KV_SERVER_REQUEST_FANOUT_H
 
 #include "server/node.h"
+#include "server/request/verdict.h"
 #include "server/request/subrequest.h"
 #include "server/txn/atomic_read.h"
 
@@ -86,9 +87,10 @@ struct fanout_ops {
     void (*finish)(void *state);
 };
 
-/* Completes `req` with an error and returns true if the groups are not known yet, or if
- * cut_off_refuses() does so for a group that `req` needs. */
-KV_MUST_CHECK bool fanout_refuses(const struct node *n, struct request *req);
+/* Completes `req` with an error if the groups are not known yet, or if cut_off_admit()
+ * does so for a group that `req` needs. */
+KV_MUST_CHECK enum request_verdict fanout_admit(const struct node *n,
+                                                struct request *req);
 
 /* Allocates zeroed state with a part for each data group in `arena`, and moves `req` to
  * REQ_WAITING. Returns the state, or NULL if memory runs out. */
@@ -128,9 +130,9 @@ void fanout_changed_add(struct fanout *f, struct kv_bytes key);
 bool fanout_has_changed(const struct fanout *f, struct kv_bytes until);
 
 /* Call before another attempt. The leaders grant no read claims to an impaired node, so
- * it passes a read that needs them to another node. Returns true if it has. */
-KV_MUST_CHECK bool fanout_hands_over(struct request *req,
-                                     const struct fanout_retry *retry);
+ * it forwards a read that needs them to another node. */
+KV_MUST_CHECK enum request_verdict fanout_hand_over(struct request *req,
+                                                    const struct fanout_retry *retry);
 
 /* Returns the `until` of the next attempt, given where the result of this one ends. */
 struct kv_bytes fanout_until_next(const struct fanout *f, struct kv_bytes result_end);

@@ -92,7 +92,7 @@ static void ask_end(struct node *n, struct index_ask *ask, uint64_t at, bool is_
 
     while ((req = request_list_pop(&ask->waiting)) != NULL) {
         req->wants_index = is_index;
-        if (at == 0 || g == NULL || !group_submit_at(g, req, at)) {
+        if (at == 0 || g == NULL || group_submit_at(g, req, at) == REQUEST_PASSED) {
             req->tries++; /* Not here again. */
             router_submit(n, req);
         }
@@ -425,21 +425,21 @@ static bool is_worth_asking(const struct group *g, const struct request *req)
             group_read_has_pairs(g));
 }
 
-bool index_read_submit(struct node *n, struct request *req)
+enum request_verdict index_read_submit(struct node *n, struct request *req)
 {
     const struct group *g = node_group(n, req->group);
     struct index_ask *ask;
 
     if (g == NULL || !is_worth_asking(g, req) || !is_for_followers(n, req) ||
         !group_can_show(g)) {
-        return false;
+        return REQUEST_PASSED;
     }
     ask = ask_open(n, req->group);
     if (ask == NULL) {
-        return false;
+        return REQUEST_PASSED;
     }
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     request_list_push(&ask->waiting, req);
-    return true;
+    return REQUEST_TAKEN;
 }

@@ -36,9 +36,9 @@ KV_MUST_CHECK int index_reads_new(struct index_reads **out);
 void index_reads_free(struct node *n);
 
 /* Takes a read of a group that this node follows in, or the subrequest of a range or
- * read-only transaction to a group that it leads. False: it is not one that can be
- * answered this way, or not now; nothing was done with it. */
-bool index_read_submit(struct node *n, struct request *req);
+ * read-only transaction to a group that it leads, if it can be answered this way
+ * now. */
+enum request_verdict index_read_submit(struct node *n, struct request *req);
 
 /* Turn end: sends the questions of this turn, and gives up overdue batches. */
 void index_reads_flush(struct node *n);

@@ -31,16 +31,20 @@ static inline void level_gate_note(const struct node *n, struct request *req)
 }
 
 /* For a request that cannot wait for the first map in the router. If the node has no
- * map, completes the request with NO_LEADER and returns true. */
-bool level_gate_lacks_map(const struct node *n, struct request *req);
+ * map, completes the request with NO_LEADER. */
+enum request_verdict level_gate_admit_map(const struct node *n, struct request *req);
 
-/* The part of level_gate_refuses() for requests that need a level. */
-bool level_gate_check(const struct node *n, struct request *req);
+/* The part of level_gate_admit() for requests that need a level. */
+enum request_verdict level_gate_check(const struct node *n, struct request *req);
 
-/* Applies the rule above. Returns true if it has completed the request. */
-static inline bool level_gate_refuses(const struct node *n, struct request *req)
+/* Applies the rule above. */
+static inline enum request_verdict level_gate_admit(const struct node *n,
+                                                    struct request *req)
 {
-    return req->level != 0 && level_gate_check(n, req);
+    if (req->level == 0) {
+        return REQUEST_PASSED;
+    }
+    return level_gate_check(n, req);
 }
 
 #endif

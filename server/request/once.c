@@ -132,10 +132,10 @@ bool once_restamp(struct node *n, struct request *req, int code, struct kv_bytes
     return stamp_replace(req, time_ms);
 }
 
-bool once_resubmit(struct request *req, int code, struct kv_bytes text)
+enum request_verdict once_resubmit(struct request *req, int code, struct kv_bytes text)
 {
     if (!once_restamp(req->node, req, code, text)) {
-        return false;
+        return REQUEST_PASSED;
     }
     request_move(req, REQ_WAITING);
     req->parked = NULL;
@@ -144,7 +144,7 @@ bool once_resubmit(struct request *req, int code, struct kv_bytes text)
     } else {
         router_submit(req->node, req);
     }
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* ---- sessions ---- */

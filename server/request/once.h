@@ -62,6 +62,6 @@ uint64_t once_stamp(const struct node *n, uint16_t slot);
  * resolve.h, which has now been replaced, and must be sent again. */
 bool once_restamp(struct node *n, struct request *req, int code, struct kv_bytes text);
 /* As once_restamp() for an error of this node, but also submits the request again. */
-bool once_resubmit(struct request *req, int code, struct kv_bytes text);
+enum request_verdict once_resubmit(struct request *req, int code, struct kv_bytes text);
 
 #endif

@@ -647,7 +647,7 @@ static void range_restart(struct range *g, struct kv_bytes until)
     fanout_release(&g->fanout);
     retry = g->fanout.retry;
     range_free(g);
-    if (!fanout_hands_over(req, &retry)) {
+    if (fanout_hand_over(req, &retry) == REQUEST_PASSED) {
         range_start(req, &retry, kv_bytes(room, until.len));
     }
 }
@@ -781,7 +781,8 @@ static void range_start(struct request *req, const struct fanout_retry *retry,
 
 void range_submit(struct node *n, struct request *req)
 {
-    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
+    if (admission_admit_bulk(n, req) == REQUEST_TAKEN ||
+        fanout_admit(n, req) == REQUEST_TAKEN) {
         return;
     }
     if (n->map.groups_count == 1 && n->map.groups[0].id != MAP_GROUP_META &&
@@ -794,16 +795,16 @@ void range_submit(struct node *n, struct request *req)
     range_start(req, NULL, kv_bytes(NULL, 0));
 }
 
-bool range_resubmit(struct node *n, struct request *req)
+enum request_verdict range_resubmit(struct node *n, struct request *req)
 {
     if (n->map.last_group == 0 || !req->is_part || req->origin != REQ_FROM_CONN ||
         rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE) {
-        return false;
+        return REQUEST_PASSED;
     }
     req->is_part = false;
     req->stages.passed_to = 0;
     range_start(req, NULL, kv_bytes(NULL, 0));
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* ---- accounts ---- */

@@ -27,6 +27,7 @@
 #define KV_SERVER_REQUEST_RANGE_H
 
 #include "server/node.h"
+#include "server/request/verdict.h"
 
 /* memory_bytes_max  over the items that all ranges hold while they are merged; a new
  *                   range gets BUSY above it. 0 or KV_ENOMEM. */
@@ -40,10 +41,10 @@ void range_submit(struct node *n, struct request *req);
 
 /* In a cluster with one group that has never resharded, the client's request itself
  * goes to that group. Call this before such a request gets the group's reply. If a
- * resharding job has started since, it submits the request again and returns true. No
- * move begins until every node knows of the job, so the reply is complete otherwise.
- * Returns false for any other request. `req` must be in no list. */
-KV_MUST_CHECK bool range_resubmit(struct node *n, struct request *req);
+ * resharding job has started since, it submits the request again. No move begins until
+ * every node knows of the job, so the reply is complete otherwise. Any other request
+ * passes. `req` must be in no list. */
+KV_MUST_CHECK enum request_verdict range_resubmit(struct node *n, struct request *req);
 
 /* Ranges under way. */
 uint32_t ranges_count(const struct ranges *rs);

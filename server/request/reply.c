@@ -335,8 +335,8 @@ static void send_error(struct request *req, const struct rpc_error *error)
     struct rpc_error unknown;
 
     if (req->restamps_left > 0 &&
-        req->node->hooks->resubmit(req, error->code,
-                                   kv_bytes(error->text, error->len))) {
+        req->node->hooks->resubmit(
+            req, error->code, kv_bytes(error->text, error->len)) == REQUEST_TAKEN) {
         return;
     }
     if (hides_earlier_attempt(req, error->code)) {

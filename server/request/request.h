@@ -19,6 +19,7 @@
 #include "raft/types.h"
 #include "rpc/msg.h"
 #include "server/request/priority.h"
+#include "server/request/verdict.h"
 #include "server/warm.h"
 #include "storage/store.h"
 
@@ -181,12 +182,6 @@ static inline bool request_is_redis_batch(const struct request *req)
 {
     return rpc_method_kind(req->rpc.method) == RPC_KIND_RUN;
 }
-
-/* The result of each function that may complete, reroute or keep a request. */
-enum request_verdict {
-    REQUEST_PASSED, /* The caller still owns the request, and goes on with it. */
-    REQUEST_TAKEN,  /* The caller must not touch it again. */
-};
 
 /* A list of requests; its owner knows what it means. */
 struct request_list {

@@ -154,16 +154,16 @@ void router_send_to(struct node *n, struct request *req, uint32_t leader)
     }
 }
 
-bool router_refuses_closed(struct node *n, struct request *req)
+enum request_verdict router_admit_closed(struct node *n, struct request *req)
 {
     enum rpc_kind kind;
 
     if (req->rpc.options.restore == n->map.closed) {
-        return false;
+        return REQUEST_PASSED;
     }
     kind = rpc_method_kind(req->rpc.method);
     if (kind == RPC_KIND_NODE || kind == RPC_KIND_GROUP || req->is_part) {
-        return false;
+        return REQUEST_PASSED;
     }
     if (req->may_be_held) {
         answer_may_be_held(req);
@@ -182,7 +182,7 @@ bool router_refuses_closed(struct node *n, struct request *req)
                     "node %u has no record that the cluster is closed for this restore",
                     n->config.id);
     }
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* Even a stale read needs the leader if the local replica is halted. */
@@ -249,22 +249,23 @@ static uint32_t replica_node(const struct node *n, const struct request *req)
     return 0;
 }
 
-/* A read of level session or stale: any replica will do. False: it goes to the leader,
- * which knows more than the replica that was asked. */
-static bool route_local(struct node *n, struct request *req, struct group *g)
+/* A read of level session or stale: any replica will do. One that passes goes to the
+ * leader, which knows more than the replica that was asked. */
+static enum request_verdict route_local(struct node *n, struct request *req,
+                                        struct group *g)
 {
     enum rpc_level level = req->rpc.options.level;
     uint32_t other;
 
     if (req->is_write || (level != RPC_SESSION && level != RPC_STALE)) {
-        return false;
+        return REQUEST_PASSED;
     }
     if (g != NULL) {
         node_group_touch(n, req->group);
         return group_submit_local(g, req);
     }
     if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
-        return false;
+        return REQUEST_PASSED;
     }
     other = req->retry_ms > n->now_ms ? 0 : replica_node(n, req);
     if (other == 0) {
@@ -272,7 +273,7 @@ static bool route_local(struct node *n, struct request *req, struct group *g)
     } else {
         router_forward(n, req, other);
     }
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* A request for the replicas of the node that it names, which is not this one. */
@@ -281,7 +282,7 @@ static void route_to_node(struct node *n, struct request *req)
     if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
         router_send_to(n, req, req->rpc.node);
     } else if (req->retry_ms > n->now_ms || !peers_is_responsive(n, req->rpc.node)) {
-        if (!cut_off_refuses(n, req, req->group)) {
+        if (cut_off_admit(n, req, req->group) == REQUEST_PASSED) {
             router_wait_push(n, req, req->group);
         }
     } else {
@@ -289,11 +290,11 @@ static void route_to_node(struct node *n, struct request *req)
     }
 }
 
-bool router_hand_over(struct node *n, struct request *req)
+enum request_verdict router_hand_over(struct node *n, struct request *req)
 {
     if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward || req->tries > 0 ||
         n->now_ms >= req->deadline_ms) {
-        return false;
+        return REQUEST_PASSED;
     }
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
         group_id group = n->map.groups[i].id;
@@ -302,19 +303,19 @@ bool router_hand_over(struct node *n, struct request *req)
         if (leader != 0 && leader != n->config.id && peers_is_responsive(n, leader)) {
             req->group = group;
             router_forward(n, req, leader);
-            return true;
+            return REQUEST_TAKEN;
         }
     }
-    return false;
+    return REQUEST_PASSED;
 }
 
-/* Returns true if it has taken a request whose router_hand_over() has failed. No single
- * group may answer it, so it starts again at this node. */
-static bool route_back(struct node *n, struct request *req)
+/* Takes a request whose router_hand_over() has failed. No single group may answer it,
+ * so it starts again at this node. */
+static enum request_verdict route_back(struct node *n, struct request *req)
 {
     if (req->is_part ||
         (req->rpc.method != RPC_KV_RANGE && req->rpc.method != RPC_KV_COUNT)) {
-        return false;
+        return REQUEST_PASSED;
     }
     req->retry_ms = 0;
     if (req->rpc.method == RPC_KV_RANGE) {
@@ -322,7 +323,7 @@ static bool route_back(struct node *n, struct request *req)
     } else {
         count_submit(n, req);
     }
-    return true;
+    return REQUEST_TAKEN;
 }
 
 /* Where a request goes now. It is in no list. */
@@ -335,19 +336,21 @@ static void route(struct node *n, struct request *req)
         route_to_node(n, req);
         return;
     }
-    if (route_back(n, req)) {
+    if (route_back(n, req) == REQUEST_TAKEN) {
         return;
     }
-    if (router_refuses_closed(n, req) || route_local(n, req, g)) {
+    if (router_admit_closed(n, req) == REQUEST_TAKEN ||
+        route_local(n, req, g) == REQUEST_TAKEN) {
         return;
     }
-    if (req->is_cross && !req->is_write && coordinator_read_submit(n, req)) {
+    if (req->is_cross && !req->is_write &&
+        coordinator_read_submit(n, req) == REQUEST_TAKEN) {
         return;
     }
     if (g != NULL && group_is_leader(g)) {
         if (req->retry_ms > n->now_ms) {
             router_wait_push(n, req, req->group);
-        } else if (!req->is_part || !index_read_submit(n, req)) {
+        } else if (!req->is_part || index_read_submit(n, req) == REQUEST_PASSED) {
             node_group_touch(n, req->group);
             group_submit(g, req);
         }
@@ -359,13 +362,13 @@ static void route(struct node *n, struct request *req)
     } else if (leader == 0 || leader == n->config.id || req->retry_ms > n->now_ms ||
                !peers_is_responsive(n, leader)) {
         /* Each sweep of the waiting requests comes here again. */
-        if (!cut_off_refuses(n, req, req->group)) {
+        if (cut_off_admit(n, req, req->group) == REQUEST_PASSED) {
             router_wait_push(n, req, req->group);
         }
     } else if (req->is_write && req->priority != PRIORITY_URGENT &&
                !router_link_admits(n, req, leader)) {
         router_link_await(n, req, leader);
-    } else if (!index_read_submit(n, req)) {
+    } else if (index_read_submit(n, req) == REQUEST_PASSED) {
         router_forward(n, req, leader);
     }
 }
@@ -400,7 +403,7 @@ static bool group_find(struct node *n, struct request *req)
         map_group_find(&n->map, (uint16_t)req->group) != NULL) {
         return true;
     }
-    if (range_resubmit(n, req)) {
+    if (range_resubmit(n, req) == REQUEST_TAKEN) {
         return false;
     }
     if (req->is_part) {
@@ -409,7 +412,7 @@ static bool group_find(struct node *n, struct request *req)
         return false;
     }
     /* The majority may have added the group since this node was cut off. */
-    if (!cut_off_refuses(n, req, NODE_META_GROUP)) {
+    if (cut_off_admit(n, req, NODE_META_GROUP) == REQUEST_PASSED) {
         reply_error(req, KV_EBADREQUEST, "there is no group %u", req->group);
     }
     return false;
@@ -423,7 +426,8 @@ void router_submit(struct node *n, struct request *req)
         reply_error(req, KV_ENOLEADER, "the node has stopped");
         return;
     }
-    if (level_gate_refuses(n, req) || (is_new && admission_refuses_bulk(n, req)) ||
+    if (level_gate_admit(n, req) == REQUEST_TAKEN ||
+        (is_new && admission_admit_bulk(n, req) == REQUEST_TAKEN) ||
         !group_find(n, req)) {
         return;
     }

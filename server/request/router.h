@@ -16,6 +16,7 @@
 
 #include "common/util/memory_usage.h"
 #include "server/node.h"
+#include "server/request/verdict.h"
 
 enum {
     ROUTER_BACKOFF_MS_MIN = 5, /* After an answer that certainly did nothing. */
@@ -55,9 +56,9 @@ bool router_flush(struct node *n);
 
 /* Where to: local leader, another node, or waiting for a leader. */
 void router_submit(struct node *n, struct request *req);
-/* Passes a client's whole kv.range or kv.count to a node that leads a group. Returns
- * false, and does nothing, if no other node can take it. */
-bool router_hand_over(struct node *n, struct request *req);
+/* Forwards a client's whole kv.range or kv.count to a node that leads a group, if there
+ * is one. */
+enum request_verdict router_hand_over(struct node *n, struct request *req);
 /* Sends one node a request of this node's own, once. Returns the number that its answer
  * will carry (server/admin/diagnostics_collect.h hears it); 0: it cannot be sent. */
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
@@ -73,9 +74,10 @@ struct router_stats {
 void router_check(const struct router *r, bool is_quiet);
 void router_stats_get(const struct router *r, struct router_stats *out);
 
-/* While a restore runs only it gets at keys, and only where that is known: asked when a
- * request comes, and again when it has waited. True: it was refused. */
-KV_MUST_CHECK bool router_refuses_closed(struct node *n, struct request *req);
+/* During a restore, refuses the requests for keys of all other clients. It runs when a
+ * request arrives, and again when the request has waited. */
+KV_MUST_CHECK enum request_verdict router_admit_closed(struct node *n,
+                                                       struct request *req);
 
 void router_memory_add(const struct router *r, struct memory_usage *u);
 

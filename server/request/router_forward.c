@@ -261,7 +261,7 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
         forward_later(n, req);
     } else if (once_restamp(n, req, code, text)) {
         forward_later(n, req);
-    } else if (!range_resubmit(n, req)) {
+    } else if (range_resubmit(n, req) == REQUEST_PASSED) {
         reply_tail(req, tail);
     }
 }

@@ -86,17 +86,16 @@ static inline uint32_t coordinator_recovery_ms(uint32_t failures)
 
 /* ---- requests ---- */
 
-/* Validates and encodes a new kv.txn or kv.add, and sets its routing fields. Returns
- * false if it has completed `req` with an error. */
-bool coordinator_request(struct node *n, struct request *req);
+/* Validates and encodes a new kv.txn or kv.add, and sets its routing fields. */
+enum request_verdict coordinator_request(struct node *n, struct request *req);
 /* Sets is_cross of a request with is_wide from the current map. A transaction that
  * compares a lock also gets is_write if it spans groups. */
 void coordinator_classify(const struct node *n, struct request *req);
 /* Executes and completes a request with is_cross, at the leader of its group. */
 void coordinator_submit(struct node *n, struct request *req);
-/* The same for a transaction that only reads, at any node. Returns false, and does
- * nothing, if the request must go to the leader. */
-bool coordinator_read_submit(struct node *n, struct request *req);
+/* The same for a transaction that only reads, at any node. It passes if it must go to
+ * the leader. */
+enum request_verdict coordinator_read_submit(struct node *n, struct request *req);
 /* Completes a transaction that reads or replaces too much data with KV_ETOOLARGE. */
 void coordinator_refuse_too_large(struct request *req);
 

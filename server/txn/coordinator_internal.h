@@ -6,6 +6,7 @@
 
 #include "common/util/dlist.h"
 #include "server/apply/txn_record.h"
+#include "server/request/verdict.h"
 #include "server/txn/atomic_read.h"
 #include "server/txn/coordinator.h"
 #include "server/txn/coordinator_window.h"
@@ -158,9 +159,9 @@ struct txn_window *cross_window(const struct node *n);
 
 /* ---- coordinator_retry.c ---- */
 
-/* Takes `req` and returns true if it repeats a transaction in progress. `oldest` is the
- * node's oldest one, or NULL. */
-bool cross_retry_wait(struct cross *oldest, struct request *req);
+/* Takes `req` if it repeats a transaction in progress. `oldest` is the node's oldest
+ * one, or NULL. */
+enum request_verdict cross_retry_wait(struct cross *oldest, struct request *req);
 /* These empty x->retries, after x->req has been cleared. */
 struct reply_result;
 void cross_retries_answer(struct cross *x, const struct reply_result *result);

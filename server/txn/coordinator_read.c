@@ -6,21 +6,21 @@
 #include "server/request/reply.h"
 #include "server/txn/coordinator_internal.h"
 
-bool coordinator_read_submit(struct node *n, struct request *req)
+enum request_verdict coordinator_read_submit(struct node *n, struct request *req)
 {
     if (!req->rpc.options.forward) {
-        return false;
+        return REQUEST_PASSED;
     }
     if (peers_node_is_impaired(n, n->config.id)) {
-        return false; /* The leaders would grant it no claims. */
+        return REQUEST_PASSED; /* The leaders would grant it no claims. */
     }
     if (!reply_has_room(req)) {
         admission_reply(req, 0, "too many replies are unread; read them and try again");
-        return true;
+        return REQUEST_TAKEN;
     }
     request_move(req, REQ_WAITING);
     coordinator_submit(n, req);
-    return true;
+    return REQUEST_TAKEN;
 }
 
 static bool has_compares(const struct cross *x)

@@ -29,23 +29,23 @@ static bool repeats(const struct request *req, const struct request *first)
            is_clients_write(first) && kv_bytes_equal(req->txn, first->txn);
 }
 
-bool cross_retry_wait(struct cross *oldest, struct request *req)
+enum request_verdict cross_retry_wait(struct cross *oldest, struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
     uint32_t left = RETRY_SEARCHED_MAX;
 
     if (!is_clients_write(req) || (o->session == 0 && o->idem.len == 0)) {
-        return false;
+        return REQUEST_PASSED;
     }
     for (struct cross *x = oldest;
          x != NULL && left-- > 0 && x->begin_ms + RETRY_AGE_MS_MIN <= x->node->now_ms;
          x = DLIST_ITEM(x->link.prev, struct cross, link)) {
         if (x->req != NULL && repeats(req, x->req)) {
             request_list_push(&x->retries, req);
-            return true;
+            return REQUEST_TAKEN;
         }
     }
-    return false;
+    return REQUEST_PASSED;
 }
 
 void cross_retries_answer(struct cross *x, const struct reply_result *result)

@@ -104,7 +104,7 @@ static bool wide_request(const struct node *n, struct request *req,
     }
     if (req->rpc.options.one_slot) {
         refuse_slots(req, s);
-    } else if (level_gate_lacks_map(n, req)) {
+    } else if (level_gate_admit_map(n, req) == REQUEST_TAKEN) {
         return false;
     } else if (s->far_lock.len > 0) {
         reply_error(
@@ -138,25 +138,25 @@ static bool only_reads(const struct request *req, const struct txn_shape *s)
 }
 
 /* The router checks only the first group, whose leader would then wait for the others
- * until the deadline. Returns true if it has completed `req`. */
-static bool refuses_cut_off(const struct node *n, struct request *req)
+ * until the deadline. */
+static enum request_verdict groups_admit(const struct node *n, struct request *req)
 {
     uint16_t groups[PART_MEMBERS_MAX];
     uint32_t count;
 
     if (!req->is_cross || !req->rpc.options.fail_fast || req->origin == REQ_FROM_PEER) {
-        return false;
+        return REQUEST_PASSED;
     }
     count = groups_of(n, req->txn, groups, PART_MEMBERS_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        if (cut_off_refuses(n, req, groups[i])) {
-            return true;
+        if (cut_off_admit(n, req, groups[i]) == REQUEST_TAKEN) {
+            return REQUEST_TAKEN;
         }
     }
-    return false;
+    return REQUEST_PASSED;
 }
 
-bool coordinator_request(struct node *n, struct request *req)
+enum request_verdict coordinator_request(struct node *n, struct request *req)
 {
     struct rpc_error error = {0};
     struct txn_shape shape;
@@ -165,24 +165,24 @@ bool coordinator_request(struct node *n, struct request *req)
 
     if (rc != 0) {
         reply_error(req, rc == KV_ENOMEM ? KV_EBUSY : rc, "%s", error.text);
-        return false;
+        return REQUEST_TAKEN;
     }
     /* This encoding depends on the feature level, which was only assumed. */
-    if (shape.drops_ttl && level_gate_lacks_map(n, req)) {
-        return false;
+    if (shape.drops_ttl && level_gate_admit_map(n, req) == REQUEST_TAKEN) {
+        return REQUEST_TAKEN;
     }
     req->slot = shape.slot;
     if (shape.wide_count > 0 && !ranges_request(req)) {
-        return false;
+        return REQUEST_TAKEN;
     }
     if ((shape.other.len > 0 || shape.wide_count > 0) &&
         !wide_request(n, req, &shape)) {
-        return false;
+        return REQUEST_TAKEN;
     }
     KV_ASSERT_IMPLIES(txn_is_long(req->txn), req->is_cross);
     KV_ASSERT_IMPLIES(txn_is_long(req->txn), !req->rpc.options.forward);
     req->is_write = !only_reads(req, &shape);
-    return !refuses_cut_off(n, req);
+    return groups_admit(n, req);
 }
 
 static bool compares_lock(struct kv_bytes body)

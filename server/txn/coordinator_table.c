@@ -183,7 +183,8 @@ void coordinator_submit(struct node *n, struct request *req)
     if (crosses_of(n) != NULL) {
         struct crosses *xs = n->crosses;
 
-        if (cross_retry_wait(DLIST_ITEM(xs->all.last, struct cross, link), req)) {
+        if (cross_retry_wait(DLIST_ITEM(xs->all.last, struct cross, link), req) ==
+            REQUEST_TAKEN) {
             xs->pause_ms = KV_MIN(xs->pause_ms, req->deadline_ms);
             return;
         }

@@ -108,7 +108,7 @@ static void txn_submit(struct node *n, const struct rpc_txn *lists,
         txn = subrequest_create(n, &q, deadline_ms, done, owner);
     }
     buf_close(&packed);
-    if (txn != NULL && coordinator_request(n, txn)) {
+    if (txn != NULL && coordinator_request(n, txn) == REQUEST_PASSED) {
         router_submit(n, txn);
     }
 }
@@ -118,10 +118,10 @@ void snapshot_range_submit(struct node *n, struct request *req)
     struct range_bounds bounds;
     struct rpc_txn_op op;
 
-    if (admission_refuses_bulk(n, req)) {
+    if (admission_admit_bulk(n, req) == REQUEST_TAKEN) {
         return;
     }
-    if (fanout_refuses(n, req)) {
+    if (fanout_admit(n, req) == REQUEST_TAKEN) {
         return;
     }
     op = op_of(&(struct snapshot_keys){req->rpc.begin, req->rpc.end, false}, &bounds);

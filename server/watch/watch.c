@@ -393,7 +393,7 @@ static bool group_serves(struct node *n, struct request *req, group_id id, bool 
             leader = mg->replicas[0].node;
         }
         router_send_to(n, req, leader);
-    } else if (!watch_handoff_redirect(n, req)) {
+    } else if (watch_handoff_redirect(n, req) == REQUEST_PASSED) {
         reply_error(
             req, KV_EBADREQUEST,
             "node %u has no replica of group %u, and a watch over several groups needs "
@@ -514,7 +514,7 @@ static bool watch_fails_fast(const struct node *n, struct request *req,
 {
     group_id group = watch_fail_fast_group(n, w);
 
-    return group != 0 && cut_off_refuses(n, req, group);
+    return group != 0 && cut_off_admit(n, req, group) == REQUEST_TAKEN;
 }
 
 /* A client that polls would otherwise never learn that its node has no news. Returns
@@ -556,12 +556,14 @@ static bool watch_begin_parts(struct node *n, struct request *req,
         struct watch_part *part = &w->parts[i];
 
         part->after = token_rev(req->rpc.options.pos, part->group);
-        if ((n->map.last_group != 0 && !watch_handoff_begin(n, req, w, part)) ||
+        if ((n->map.last_group != 0 &&
+             watch_handoff_begin(n, req, w, part) == REQUEST_TAKEN) ||
             !part_has_start(n, req, part) || !part_begin(n, req, part)) {
             return false;
         }
     }
-    return n->map.last_group == 0 || watch_handoff_check_order(n, req, w);
+    return n->map.last_group == 0 ||
+           watch_handoff_check_order(n, req, w) == REQUEST_PASSED;
 }
 
 /* Puts it into everything. 0 or KV_EBUSY. */
@@ -683,7 +685,7 @@ void watch_submit(struct node *n, struct request *req)
     }
     watched_of(&req->rpc, &what);
     pos_resolve(&req->rpc.options, &what);
-    if (!watch_handoff_admit(n, req, what.scope)) {
+    if (watch_handoff_admit(n, req, what.scope) == REQUEST_TAKEN) {
         return;
     }
     if (needs_relay(n, req, &what)) {

@@ -158,7 +158,7 @@ static uint32_t node_with_all_groups(struct node *n)
     return 0;
 }
 
-bool watch_handoff_redirect(struct node *n, struct request *req)
+enum request_verdict watch_handoff_redirect(struct node *n, struct request *req)
 {
     uint32_t node = 0;
 
@@ -168,7 +168,7 @@ bool watch_handoff_redirect(struct node *n, struct request *req)
     if (node != 0) {
         router_send_to(n, req, node);
     }
-    return node != 0;
+    return node != 0 ? REQUEST_TAKEN : REQUEST_PASSED;
 }
 
 /* A client that sends no layout may have taken its groups from a map that lacks one. */
@@ -177,7 +177,8 @@ static bool may_omit_group(const struct node *n, enum watch_scope scope)
     return scope == WATCH_GROUP && n->map.has_added;
 }
 
-bool watch_handoff_admit(struct node *n, struct request *req, enum watch_scope scope)
+enum request_verdict watch_handoff_admit(struct node *n, struct request *req,
+                                         enum watch_scope scope)
 {
     const struct rpc_options *o = &req->rpc.options;
 
@@ -199,37 +200,37 @@ bool watch_handoff_admit(struct node *n, struct request *req, enum watch_scope s
                     "the watch position is far ahead of node %u; try again",
                     n->config.id);
     } else {
-        return true;
+        return REQUEST_PASSED;
     }
-    return false;
+    return REQUEST_TAKEN;
 }
 
-static bool refuse_busy(struct request *req, group_id id)
+static enum request_verdict refuse_busy(struct request *req, group_id id)
 {
     reply_error(req, KV_ENOLEADER, "group %u is handing over slots; try again", id);
-    return false;
+    return REQUEST_TAKEN;
 }
 
-static bool refuse_moved(struct request *req, group_id id)
+static enum request_verdict refuse_moved(struct request *req, group_id id)
 {
     reply_error(req, KV_ECOMPACTED,
                 "keys have moved to or from group %u since the watch position; try "
                 "another node, or read the keys and start a new watch",
                 id);
-    return false;
+    return REQUEST_TAKEN;
 }
 
-static bool refuse_unread(struct request *req, group_id id, int rc)
+static enum request_verdict refuse_unread(struct request *req, group_id id, int rc)
 {
     reply_error(req, KV_ENOLEADER,
                 "cannot read the handoff records of group %u: %s; try another node", id,
                 kv_err_text(rc));
-    return false;
+    return REQUEST_TAKEN;
 }
 
 /* Follows the slot back from its owner to the group in which the position continues. */
-static bool begin_in_slot(struct node *n, struct request *req, struct watch *w,
-                          struct watch_part *part)
+static enum request_verdict begin_in_slot(struct node *n, struct request *req,
+                                          struct watch *w, struct watch_part *part)
 {
     struct kv_bytes pos = req->rpc.options.pos;
     struct move_handoff h = {.move = UINT64_MAX};
@@ -246,14 +247,14 @@ static bool begin_in_slot(struct node *n, struct request *req, struct watch *w,
             if (part->after == 0 && part->limit != 0) {
                 return refuse_moved(req, part->group);
             }
-            return true;
+            return REQUEST_PASSED;
         }
         if (rc != 0) {
             return refuse_unread(req, part->group, rc);
         }
         if (token_rev(pos, h.peer) >= h.released_rev) {
             part->after = h.acquired_rev;
-            return true;
+            return REQUEST_PASSED;
         }
         /* The position is before the RELEASE, so it continues in the source. */
         g = node_group(n, h.peer);
@@ -271,8 +272,8 @@ static bool begin_in_slot(struct node *n, struct request *req, struct watch *w,
 
 /* Checks every ACQUIRE after the position. A group that the position does not name
  * starts just before its first ACQUIRE. */
-static bool begin_in_group(struct node *n, struct request *req, struct watch *w,
-                           struct watch_part *part)
+static enum request_verdict begin_in_group(struct node *n, struct request *req,
+                                           struct watch *w, struct watch_part *part)
 {
     struct kv_bytes pos = req->rpc.options.pos;
     struct group *g = node_group(n, part->group);
@@ -301,11 +302,11 @@ static bool begin_in_group(struct node *n, struct request *req, struct watch *w,
         }
         w->owes_progress = w->scope == WATCH_PART;
     }
-    return true;
+    return REQUEST_PASSED;
 }
 
-bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
-                         struct watch_part *part)
+enum request_verdict watch_handoff_begin(struct node *n, struct request *req,
+                                         struct watch *w, struct watch_part *part)
 {
     const struct map_group *mg = map_group_find(&n->map, (uint16_t)part->group);
 
@@ -314,7 +315,7 @@ bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
         return refuse_busy(req, part->group);
     }
     if (req->rpc.options.pos.len == 0) {
-        return true;
+        return REQUEST_PASSED;
     }
     if (w->scope == WATCH_SLOT) {
         return begin_in_slot(n, req, w, part);
@@ -322,12 +323,13 @@ bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
     return begin_in_group(n, req, w, part);
 }
 
-bool watch_handoff_check_order(struct node *n, struct request *req, struct watch *w)
+enum request_verdict watch_handoff_check_order(struct node *n, struct request *req,
+                                               struct watch *w)
 {
     struct kv_bytes pos = req->rpc.options.pos;
 
     if (pos.len == 0 || w->scope == WATCH_SLOT || w->scope == WATCH_GROUP) {
-        return true;
+        return REQUEST_PASSED;
     }
     for (uint32_t i = 0; i < w->parts_count; i++) {
         const struct watch_part *part = &w->parts[i];
@@ -347,7 +349,7 @@ bool watch_handoff_check_order(struct node *n, struct request *req, struct watch
             return refuse_unread(req, part->group, rc);
         }
     }
-    return true;
+    return REQUEST_PASSED;
 }
 
 /* ---- events ---- */

@@ -257,20 +257,21 @@ bool watches_fail_fast_update(struct watches *ws);
 
 /* ---- watch_handoff.c ---- */
 
-/* Checks a request against the map. Returns false after completing it with an error. */
-bool watch_handoff_admit(struct node *n, struct request *req, enum watch_scope scope);
-/* For a watch over all groups on a node that lacks one. Returns true after redirecting
- * a client that cannot watch the groups separately. */
-bool watch_handoff_redirect(struct node *n, struct request *req);
+/* Checks a request against the map. */
+enum request_verdict watch_handoff_admit(struct node *n, struct request *req,
+                                         enum watch_scope scope);
+/* For a watch over all groups on a node that lacks one. Redirects a client that cannot
+ * watch the groups separately. */
+enum request_verdict watch_handoff_redirect(struct node *n, struct request *req);
 /* Adjusts the group, `after` (0: now) and the limit of a new part to the handoffs since
- * the request's position. All parts must have their groups. Returns false after
- * completing the request with an error. */
-bool watch_handoff_begin(struct node *n, struct request *req, struct watch *w,
-                         struct watch_part *part);
+ * the request's position, or fails the request. All parts must have their groups. */
+enum request_verdict watch_handoff_begin(struct node *n, struct request *req,
+                                         struct watch *w, struct watch_part *part);
 /* Refuses a position that is past an ACQUIRE but before its RELEASE, as a session token
  * can be: the source's older changes would be the last ones sent. All parts must have
- * their positions. Returns false after completing the request with an error. */
-bool watch_handoff_check_order(struct node *n, struct request *req, struct watch *w);
+ * their positions. */
+enum request_verdict watch_handoff_check_order(struct node *n, struct request *req,
+                                               struct watch *w);
 /* Called when all events up to the limits are sent: ends the watch, or lifts the limits
  * that it may pass. Returns true if there may be more events to send. */
 bool watch_handoff_advance(struct watches *ws, struct watch *w);

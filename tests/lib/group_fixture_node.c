@@ -328,11 +328,11 @@ void coordinator_classify(const struct node *n, struct request *req)
     (void)req;
 }
 
-bool range_resubmit(struct node *n, struct request *req)
+enum request_verdict range_resubmit(struct node *n, struct request *req)
 {
     (void)n;
     (void)req;
-    return false;
+    return REQUEST_PASSED;
 }
 
 uint64_t status_broadcast_known_rev(const struct node *n, group_id group)
@@ -361,18 +361,20 @@ void reshard_report_encode(struct buf *b, const struct reshard_report *report)
 
 /* ---- routing and peers ---- */
 
-bool cut_off_refuses(const struct node *n, struct request *req, group_id group)
+enum request_verdict cut_off_admit(const struct node *n, struct request *req,
+                                   group_id group)
 {
     (void)n;
     (void)group;
     assert_false(req->rpc.options.fail_fast);
-    return false;
+    return REQUEST_PASSED;
 }
 
-bool cut_off_refuses_key(const struct node *n, struct request *req, struct kv_bytes key)
+enum request_verdict cut_off_admit_key(const struct node *n, struct request *req,
+                                       struct kv_bytes key)
 {
     (void)key;
-    return cut_off_refuses(n, req, 0);
+    return cut_off_admit(n, req, 0);
 }
 
 void router_submit(struct node *n, struct request *req)

@@ -395,7 +395,7 @@ static void a_snapshot_may_be_installed_meanwhile(void **state)
     req->rpc.options.level = RPC_STALE;
     get = req->conn;
     fake_turn_begin(away);
-    assert_true(group_submit_local(away->group, req));
+    assert_true(group_submit_local(away->group, req) == REQUEST_TAKEN);
     fake_turn_end(away);
     assert_int_equal(away->jobs_count[DISK_LANE_READ], 1);
     fake_pass_ms(w, 2000);

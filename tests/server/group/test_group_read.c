@@ -237,8 +237,8 @@ static struct request *younger(uint32_t ms, struct request *req)
 static void submit_local(uint64_t rev, struct request *req)
 {
     fake_turn_begin(me);
-    if (rev != 0 ? !group_submit_at(me->group, req, rev)
-                 : !group_submit_local(me->group, req)) {
+    if (rev != 0 ? group_submit_at(me->group, req, rev) == REQUEST_PASSED
+                 : group_submit_local(me->group, req) == REQUEST_PASSED) {
         reply_error(req, KV_ENOLEADER, "not taken");
     }
     settle();
@@ -436,7 +436,8 @@ static void deleted_rows_use_up_the_budget_of_an_iteration(void **state)
         me->node->served_bytes = 0;
         for (int i = 0; i < 2; i++) {
             assert_true(
-                group_submit_local(me->group, stale(range(methods[m], "", ""))));
+                group_submit_local(me->group, stale(range(methods[m], "", ""))) ==
+                REQUEST_TAKEN);
         }
         group_flush(me->group);
         assert_true(me->node->served_bytes >= budget);
@@ -457,7 +458,7 @@ static void an_iteration_serves_its_budget_and_urgent_reads(void **state)
     fill();
     me->group->options.limits.serve_bytes_max = 3;
     for (int i = 0; i < 3; i++) {
-        assert_true(group_submit_local(me->group, stale(get("c"))));
+        assert_true(group_submit_local(me->group, stale(get("c"))) == REQUEST_TAKEN);
     }
     group_flush(me->group);
     assert_true(group_is_dirty(me->group));
@@ -575,7 +576,8 @@ static void a_read_that_waits_here_ends_at_its_very_deadline(void **state)
         trace_clear();
         me->node->served_bytes = me->group->options.limits.serve_bytes_max;
         assert_true(group_submit_local(
-            me->group, within(ms, with_session(1003 + i % 2, get("a")))));
+                        me->group, within(ms, with_session(1003 + i % 2, get("a")))) ==
+                    REQUEST_TAKEN);
         for (; ms > 0; ms--) {
             assert_int_equal(group_requests_count(me->group), 1);
             world->now_ms++;
@@ -592,7 +594,8 @@ static void a_read_may_time_out_while_others_are_served(void **state)
 {
     (void)state;
     me->node->served_bytes = me->group->options.limits.serve_bytes_max;
-    assert_true(group_submit_at(me->group, within(70, get("a")), 1003));
+    assert_true(group_submit_at(me->group, within(70, get("a")), 1003) ==
+                REQUEST_TAKEN);
     for (int i = 0; i < 8; i++) {
         world->now_ms += 10;
         fake_turn_begin(me);

@@ -161,7 +161,7 @@ static void a_snapshot_is_installed_step_by_step(void **state)
     expect("+997 job chunk_store\n"
            "+997 log (0, 3], applied 3 busy");
     read = get("k");
-    assert_true(group_submit_at(me->group, read, 1005));
+    assert_true(group_submit_at(me->group, read, 1005) == REQUEST_TAKEN);
     step(DISK_LANE_STATE);
     assert_false(group_can_show(me->group));
     step(DISK_LANE_STATE);

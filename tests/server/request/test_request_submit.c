@@ -92,13 +92,13 @@ bool group_can_show(const struct group *g)
     return !g->is_hidden;
 }
 
-bool group_submit_at(struct group *g, struct request *req, uint64_t rev)
+enum request_verdict group_submit_at(struct group *g, struct request *req, uint64_t rev)
 {
     assert_ptr_equal(g, &w.groups[req->group]);
     if (!g->is_hidden) {
         trace("#%u read here at %llu\n", req->rpc.msgid, LLU(rev));
     }
-    return !g->is_hidden;
+    return g->is_hidden ? REQUEST_PASSED : REQUEST_TAKEN;
 }
 
 /* Every group is followed and needs a round. test_index_read.c tests the batches. */
@@ -267,7 +267,7 @@ static void reads(group_id group)
 {
     struct request *req = request(RPC_KV_GET, group);
 
-    assert_true(index_read_submit(self, req));
+    assert_true(index_read_submit(self, req) == REQUEST_TAKEN);
     assert_int_equal(req->phase, REQ_WAITING);
 }
 
@@ -343,7 +343,7 @@ static void only_plain_reads_with_enough_time_are_served_locally(void **state)
         bool stays;
 
         w.fails_in = i == 10;
-        stays = index_read_submit(self, r[i]);
+        stays = index_read_submit(self, r[i]) == REQUEST_TAKEN;
         assert_int_equal(stays, i > 10);
         assert_int_equal(r[i]->phase, i > 10 ? REQ_WAITING : REQ_READING);
     }

@@ -336,10 +336,10 @@ static void a_follower_lets_a_read_wait_briefly(void **state)
     hold();
     submit(put("z", "1"));
     observe(2);
-    assert_true(group_submit_at(me->group, get("a"), 1004));
+    assert_true(group_submit_at(me->group, get("a"), 1004) == REQUEST_TAKEN);
     req = get("a");
     req->rpc.options.level = RPC_STALE;
-    assert_true(group_submit_local(me->group, req));
+    assert_true(group_submit_local(me->group, req) == REQUEST_TAKEN);
     advance(90);
     expect("#4 at 1005 stale age=1994\n"
            "+50 #3 back\n"

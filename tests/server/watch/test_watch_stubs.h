@@ -213,8 +213,8 @@ bool cut_off_is_from(const struct node *n, group_id group)
 NOT_CALLED(void conn_output_hold(struct node *n, int64_t bytes), (void)n, (void)bytes)
 NOT_CALLED(void request_move(struct request *req, enum request_phase to), (void)req,
            (void)to)
-NOT_CALLED(bool cut_off_refuses(const struct node *n, struct request *req,
-                                group_id group),
+NOT_CALLED(enum request_verdict cut_off_admit(const struct node *n, struct request *req,
+                                              group_id group),
            (void)n, (void)req, (void)group)
 NOT_CALLED(bool peers_is_stuck(const struct node *n, uint32_t node), (void)n,
            (void)node)
