@@ -7,7 +7,7 @@ tidy: $(PRODUCT) $(LIBJEPSEN) ## check includes, layers, the purity of raft/, ba
 	@JOBS=1 BIN='$(O)' $(RUNG) -n $(or $(STAGE),tidy) -t 3600 tests/tidy/tidy.sh
 
 tidy-source: ## run the checks of tidy that need no release build
-	@$(RUNG) -n tidy 'tests/tidy/tidy.sh includes features text size head readmes paths' \
+	@$(RUNG) -n tidy 'tests/tidy/tidy.sh includes features path text size head readmes paths' \
 	  'tests/tidy/tidy.sh memory banned mirror scripts guards tiers waits plain steps mutants'
 
 selftest: $(LIBBASE) $(LIBRAFT) ## plant one violation of each rule and check that tidy finds it

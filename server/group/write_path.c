@@ -1,5 +1,17 @@
-/* server/group/write_path.c - the tables through which features take part in a leader's
- * writes. */
+/* server/group/write_path.c - the tables through which features take part in writes.
+ *
+ *   group_submit.c     1. admission      a leader takes a request, and queues a write
+ *   group_propose.c    2. proposal       queued writes become log entries
+ *   group_feed.c       3. observers      entries are appended,
+ *   group_apply.c                        applied,
+ *   group_reply.c                        and their requests completed
+ *   group_wait.c       4. waiting lists  for requests that cannot go on yet
+ *
+ * Rows run from top to bottom, and each comment gives the reason for its row's
+ * position. A gate either passes a request or takes it (enum request_verdict), after
+ * which no later row sees it. A plain put on a healthy cluster passes every gate, and
+ * only group_command_propose() does any work for it. A new mechanism is a row here,
+ * with its function in the feature's own file. */
 #include "server/group/write_path.h"
 
 #include "server/feature/fill.h"

@@ -123,6 +123,8 @@ plant bugs raft/zz.c 'bool f(void)\n{\n    return KV_BUG(VOTE_TWICE);\n}\n' 'wit
 plant features server/txn/zz.c 'void zz(struct group *g) { g->lock_state->term = 0; }\n' 'feature lock' "a transaction writes the state of locks"
 plant features server/feature/zz.c 'struct group_barrier *zz;\n' 'feature barrier' "a small feature uses the state of another"
 plant features server/group/zz.c 'bool zz(struct group *g) { return g->move_state->is_paused; }\n' 'feature move' "the replica reads a feature's state"
+plant path server/group/group_submit_zz.c '#include "server/lock/group_lock.h"\n' 'names a feature' "the write path includes a feature"
+plant path server/group/group_apply_zz.c 'void zz(struct group *g) { group_ttl_flush(g); }\n' 'names a feature' "the write path calls a feature"
 spare features server/lock/zz.c 'void zz(struct group *g) { g->lock_state->term = 0; }\n' "a feature uses its own state"
 plant memory server/zz.c 'void f(void)\n{\n    p = malloc(10);\n}\n' 'malloc\(\)' 'malloc in the server'
 plant memory client/zz.c 'void f(void)\n{\n    free (p);\n}\n' 'free\(\)' 'free in the client'

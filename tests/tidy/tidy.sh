@@ -57,6 +57,16 @@ check_features() { # only a feature's own files touch its state
   done
 }
 
+check_path() { # the files of a leader's write path name no feature
+  local files='^server/group/group_(submit|propose|proposals|apply|reply|wait)[a-z_]*\.c:' names
+  # The checkpoint and the snapshot belong to every replica.
+  names=$(sed -n 's/^    X(\([a-z_]*\),.*/\1/p' server/group/group_features.h | grep -vxE 'store|snapshot' | paste -sd '|')
+  {
+    with product grep -HnE '^#include "server/[a-z]+/' | grep -E "$files" | grep -vE '"server/(group|request|apply)/'
+    code | grep -E "$files" | grep -E "\b(group_($names|fence)|fill|coordinator|revision_jump)_[a-z_]*\(|waiting\."
+  } | awk -F: '{ print $1 ":" $2 ": names a feature; add a row to server/group/write_path.c instead" }'
+}
+
 check_purity() { # libraft.a needs nothing but libbase.a and mem*
   if [ ! -f "$bin/libraft.a" ] || [ ! -f "$bin/libbase.a" ]; then
     echo "$bin/libraft.a: is not built"
@@ -312,7 +322,7 @@ check_mutants() { # each edit of tests/bugs/ and tests/mutants.tsv still applies
   done
 }
 
-all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts guards tiers waits steps mutants"
+all="includes layers features path purity base memory banned text size head globals release bugs readmes paths mirror scripts guards tiers waits steps mutants"
 if [ "${1:-}" = -l ]; then
   echo "$all"
   exit 0
