@@ -22,7 +22,7 @@
 #include "server/admin/reach_log.h"
 #include "server/admin/service.h"
 #include "server/admin/verdict.h"
-#include "server/cluster/rebuild.h"
+#include "server/recovery/rebuild.h"
 #include "server/main_internal.h"
 #include "server/node.h"
 #include "server/offline.h"

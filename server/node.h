@@ -64,7 +64,7 @@ struct node_config {
     char local_names[2][KV_HOST_BYTES_MAX + 1];
     bool never_bootstraps;       /* --initial-cluster-state existing */
     bool awaits_restore;         /* --initial-cluster-state restore */
-    uint32_t alone_wait_ms;      /* See cluster/standalone.h. */
+    uint32_t alone_wait_ms;      /* See recovery/standalone.h. */
     bool election_timeout_given; /* Otherwise it grows with the round-trip time. */
     bool groups_given;           /* --groups */
     uint32_t groups;             /* Data groups to form the cluster with; default 8. */
@@ -257,7 +257,7 @@ struct node {
     bool is_detached;       /* It does not dial stored addresses; the same. */
     bool has_caught_up;     /* See condition.h. */
     bool was_sick;          /* Its disk was full or stuck at the last tick. */
-    bool may_owe_jump;      /* See cluster/revision_jump.h. */
+    bool may_owe_jump;      /* See recovery/revision_jump.h. */
     uint64_t peer_full_ms;  /* Until then, a peer's disk may be full. */
     uint64_t damages_found; /* Since the start, by whatever means. */
     uint64_t throttles;     /* Delays by a throttle (throttle.h) since the start. */
@@ -277,8 +277,8 @@ struct node {
     struct conns *conns;         /* server/request/conn.c */
     struct bootstrap *bootstrap; /* cluster/bootstrap.c */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
-    struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
-    struct generations *generations;         /* cluster/generation.c */
+    struct rollback_detect *rollback_detect; /* recovery/rollback_detect.c */
+    struct generations *generations;         /* recovery/generation.c */
     struct hash_check *hash_check;           /* cluster/hash_check.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
@@ -322,7 +322,7 @@ struct node {
     uint64_t expire_next_ms; /* When their deadlines are looked at. */
     uint64_t start_ms;       /* Of this process, for its age. */
     uint64_t stop_next_ms;   /* STOPPING: when to hand over again. */
-    uint64_t rescue_ms; /* When to propose a rescue's map again (cluster/rescue.c). */
+    uint64_t rescue_ms; /* When to propose a rescue's map again (recovery/rescue.c). */
     struct raft_timing timing; /* From the measured round trips (peers_ping.c). */
     uint32_t commit_ms;        /* Of the slowest group in the cluster (latency.h). */
     size_t served_bytes;       /* Values given to readers in this turn. */

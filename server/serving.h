@@ -19,9 +19,9 @@ struct node;
 enum serving_reason {
     SERVING_BOOTSTRAP,  /* It has no cluster id (cluster/bootstrap.c). */
     SERVING_MAP,        /* It has no cluster map (cluster/cluster_map.c). */
-    SERVING_GENERATION, /* It is held until it has one (cluster/generation.c). */
-    SERVING_REBUILD,    /* Its state is provisional (cluster/rebuild.c). */
-    SERVING_DISPLACED,  /* Another cluster claims it (cluster/standalone.c). */
+    SERVING_GENERATION, /* It is held until it has one (recovery/generation.c). */
+    SERVING_REBUILD,    /* Its state is provisional (recovery/rebuild.c). */
+    SERVING_DISPLACED,  /* Another cluster claims it (recovery/standalone.c). */
     SERVING_REASONS_COUNT,
 };
 

@@ -1,5 +1,5 @@
 /* rpc/peer/peer_generation.h - the PEER_GENERATION body: which history a data directory
- * belongs to. server/cluster/generation_rule.h explains its use.
+ * belongs to. server/recovery/generation_rule.h explains its use.
  *
  * The body is one array of unsigned integers: the fields of struct generation_report in
  * their order, where a list is its count followed by the fields of its items. A node

@@ -8,7 +8,7 @@
 #include "common/util/address.h"
 #include "common/util/shell.h"
 #include "server/cluster/bootstrap.h"
-#include "server/cluster/standalone.h"
+#include "server/recovery/standalone.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 

@@ -6,7 +6,7 @@
 
 #include "rpc/admin/diagnostics.h"
 #include "server/admin/expiry.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"

@@ -2,8 +2,8 @@
 #include "server/admin/resources.h"
 
 #include "server/auth/auth.h"
-#include "server/cluster/rescue.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rescue.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/config/config_keys.h"
 #include "server/lock/lock_memory.h"
 

@@ -8,8 +8,8 @@
 #include "common/base/hash.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
-#include "server/cluster/rollback_detect.h"
-#include "server/cluster/standalone.h"
+#include "server/recovery/rollback_detect.h"
+#include "server/recovery/standalone.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 

@@ -11,7 +11,7 @@
 #include "server/cluster/nodes.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/peer/peers.h"
-#include "server/cluster/rescue.h"
+#include "server/recovery/rescue.h"
 #include "server/cluster/desired_config.h"
 #include "server/node_parts.h"
 #include "server/request/request.h"

@@ -16,7 +16,7 @@
 #include "server/legacy/old_map.h"
 #include "server/peer/peers.h"
 #include "server/cluster/placement.h"
-#include "server/cluster/rescue.h"
+#include "server/recovery/rescue.h"
 #include "server/cluster/replica_gc.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/node_parts.h"

@@ -2,7 +2,7 @@
 #include "server/cluster/desired_config.h"
 
 #include "rpc/feature_level.h"
-#include "server/cluster/rescue.h"
+#include "server/recovery/rescue.h"
 
 bool members_list_has(const raft_id *ids, uint32_t count, raft_id id)
 {

@@ -4,7 +4,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
-#include "server/cluster/generation.h"
+#include "server/recovery/generation.h"
 #include "server/cluster/reconcile.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"

@@ -75,13 +75,13 @@ enum config_action {
     CONFIG_MAN_FILE, /* --man-conf: kvd.conf(5), exit 0. */
     CONFIG_CHECK,    /* --check: could it start? (server/admin/preflight.h) */
     /* For a stopped node; only --data-dir has to be given: */
-    /* --report: print what it holds (server/cluster/rescue_report.h), exit 0. */
+    /* --report: print what it holds (server/recovery/rescue_report.h), exit 0. */
     CONFIG_REPORT,
-    CONFIG_RESCUE,     /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */
+    CONFIG_RESCUE,     /* --rescue FILE: carry out a plan (server/recovery/rescue.h). */
     CONFIG_RESTORED,   /* --restored: declare a rollback. */
     CONFIG_TRUSTED,    /* --trusted: do not wait for absent nodes. */
     CONFIG_CLONE,      /* --clone NAME: as --restored, with a new cluster id. */
-    CONFIG_STANDALONE, /* --standalone: see server/cluster/standalone.h. */
+    CONFIG_STANDALONE, /* --standalone: see server/recovery/standalone.h. */
     CONFIG_VERIFY,     /* --verify: see storage/store_verify.h. */
     CONFIG_DUMP_LOG,   /* --dump-log GROUP: see server/admin/log_dump.h. */
 };

@@ -2,8 +2,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "server/cluster/generation.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/generation.h"
+#include "server/recovery/rollback_detect.h"
 #include "common/base/step_size.h"
 #include "server/feature/fill.h"
 #include "server/feature/group_time.h"

@@ -33,7 +33,7 @@
 #include "common/base/err.h"
 #include "server/apply/apply.h"
 #include "server/apply/apply_receipt.h"
-#include "server/cluster/revision_jump.h"
+#include "server/recovery/revision_jump.h"
 #include "server/apply/command.h"
 #include "server/env.h"
 #include "server/group/group.h"

@@ -183,7 +183,7 @@ static uint64_t heard_ms(const struct peer *p)
 
 /* Returns when to dial the peer, or UINT64_MAX. A member also dials a higher id, which
  * may be unable to dial: it lacks this node's new address, has removed this node, or
- * has lost its disk and waits only briefly for a dial (cluster/standalone.h). */
+ * has lost its disk and waits only briefly for a dial (recovery/standalone.h). */
 static uint64_t dial_due_ms(const struct node *n, const struct peer *p)
 {
     if (p->node == 0 || p->is_gone || p->link != NULL) {

@@ -13,7 +13,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/bootstrap.h"
-#include "server/cluster/generation.h"
+#include "server/recovery/generation.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
 

@@ -3,7 +3,7 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
-#include "server/cluster/generation.h"
+#include "server/recovery/generation.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"

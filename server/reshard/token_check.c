@@ -4,7 +4,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/apply/move_rule.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/cluster/status_broadcast.h"
 
 struct token_check {

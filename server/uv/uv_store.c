@@ -6,7 +6,7 @@
 
 #include "common/base/err.h"
 #include "server/admin/verdict.h"
-#include "server/cluster/rebuild.h"
+#include "server/recovery/rebuild.h"
 #include "server/config/config.h"
 #include "server/uv/uv_env.h"
 #include "storage/store.h"

@@ -7,10 +7,10 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
-#include "server/cluster/rollback_detect.h"
-#include "server/cluster/rescue_report.h"
+#include "server/recovery/rollback_detect.h"
+#include "server/recovery/rescue_report.h"
 #include "server/peer/peers.h"
-#include "server/cluster/rescue.h"
+#include "server/recovery/rescue.h"
 #include "tests/lib/node_net.h"
 
 enum {

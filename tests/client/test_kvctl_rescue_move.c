@@ -7,8 +7,8 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "server/cluster/rescue.h"
-#include "server/cluster/rescue_report.h"
+#include "server/recovery/rescue.h"
+#include "server/recovery/rescue_report.h"
 #include "server/peer/peers.h"
 #include "tests/lib/node_reshard_fixture.h"
 

@@ -8,7 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "raft/record.h"
-#include "server/cluster/rescue.h"
+#include "server/recovery/rescue.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

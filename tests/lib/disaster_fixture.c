@@ -1,7 +1,7 @@
 /* tests/lib/disaster_fixture.c - runs a history and damages the directories. */
 #include "tests/lib/disaster_fixture.h"
 
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 
 enum {
     NEW_WRITES = 9,       /* More revisions than the elections of a recovery use. */

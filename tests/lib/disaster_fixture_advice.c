@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "server/admin/admin.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "tests/lib/disaster_fixture.h"
 
 static bool words_skip(const char **io_text, const char *words)

@@ -1,7 +1,7 @@
 /* tests/lib/generation_fixture.c - copies, restores and trusts data directories. */
 #include "tests/lib/generation_fixture.h"
 
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/group/group.h"
 
 struct net *net;

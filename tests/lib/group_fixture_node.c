@@ -1,6 +1,6 @@
 /* tests/lib/group_fixture_node.c - replaces the node functions that a group calls, so
  * that the linker takes none of their files. */
-#include "server/cluster/generation.h"
+#include "server/recovery/generation.h"
 #include "server/feature/group_witness.h"
 #include "server/reshard/reshard.h"
 #include "server/cluster/status_broadcast.h"
@@ -12,8 +12,8 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/leader_cache.h"
 #include "server/cluster/reconcile.h"
-#include "server/cluster/revision_jump.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/revision_jump.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/condition.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"

@@ -1,7 +1,7 @@
 /* tests/lib/membership_fixture.c - stubs of the node, its peers and its groups. */
 #include "tests/lib/membership_fixture.h"
 
-#include "server/cluster/generation.h"
+#include "server/recovery/generation.h"
 #include "server/cluster/cluster_map.h"
 #include "server/upkeep.h"
 

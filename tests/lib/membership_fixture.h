@@ -34,7 +34,7 @@
 #include "server/cluster/node_lifecycle.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/replica_gc.h"
-#include "server/cluster/rescue.h"
+#include "server/recovery/rescue.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/condition.h"
 #include "server/group/group.h"

@@ -8,7 +8,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/status_broadcast.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/group/group.h"
 #include "server/history/history_disk.h"
 #include "server/peer/peers.h"

@@ -1,7 +1,7 @@
 /* tests/server/test_node_restart.c - what a node stores for its next start: the
  * cluster map and the state of rollback detection. */
 #include "server/admin/admin.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/group/group.h"
 #include "tests/lib/node_peer_fixture.h"
 

@@ -16,7 +16,7 @@
 #include "server/apply/effect.h"
 #include "server/apply/move_step.h"
 #include "server/apply/txn_message.h"
-#include "server/cluster/generation_store.h"
+#include "server/recovery/generation_store.h"
 #include "storage/lmdb_env.h"
 #include "tests/lib/store_dir.h"
 

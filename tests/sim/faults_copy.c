@@ -1,9 +1,9 @@
 /* tests/sim/faults_copy.c - rolls a data directory back to an older copy. */
 #include <string.h>
 
-#include "server/cluster/generation.h"
-#include "server/cluster/generation_store.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/generation.h"
+#include "server/recovery/generation_store.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"

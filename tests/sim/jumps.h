@@ -1,4 +1,4 @@
-/* tests/sim/jumps.h - the groups' revision jumps (server/cluster/revision_jump.h).
+/* tests/sim/jumps.h - the groups' revision jumps (server/recovery/revision_jump.h).
  *
  * The record is built as the first replica applies each jump, and ends when writes
  * are lost (rescue.h). Checkers convert between indexes and revisions through

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/feature/group_barrier.h"
 #include "server/feature/group_pace.h"
 #include "server/feature/group_time.h"

@@ -5,9 +5,9 @@
 
 #include "rpc/feature_level.h"
 #include "server/cluster/reconcile.h"
-#include "server/cluster/rescue.h"
-#include "server/cluster/revision_jump.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rescue.h"
+#include "server/recovery/revision_jump.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "tests/lib/mem_store.h"

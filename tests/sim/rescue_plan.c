@@ -5,8 +5,8 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/apply/initial_rev.h"
-#include "server/cluster/rescue_report.h"
-#include "server/cluster/rescue.h"
+#include "server/recovery/rescue_report.h"
+#include "server/recovery/rescue.h"
 #include "tests/sim/rescue.h"
 
 enum {

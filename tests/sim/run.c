@@ -5,7 +5,7 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "common/base/step_size.h"
-#include "server/cluster/revision_jump.h"
+#include "server/recovery/revision_jump.h"
 #include "server/request/conn.h"
 #include "server/request/request.h"
 #include "server/watch/watch.h"

@@ -4,7 +4,7 @@
 #include "raft/quorum.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/reconcile.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"

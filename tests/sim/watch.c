@@ -1,6 +1,6 @@
 /* tests/sim/watch.c - what the judge, the trace and the coverage are told. */
 #include "raft/quorum.h"
-#include "server/cluster/generation.h"
+#include "server/recovery/generation.h"
 #include "server/group/group_internal.h"
 #include "server/watch/watch_relay.h"
 #include "tests/lib/mem_store.h"

@@ -357,7 +357,7 @@ static void sharding_write(struct buf *b, const struct rescue_plan *p,
     }
 }
 
-/* server/cluster/rescue.h describes the format. */
+/* server/recovery/rescue.h describes the format. */
 static void plan_write(struct buf *b, const struct rescue_plan *p,
                        const struct rescue_report *reports, uint32_t reports_count,
                        const uint32_t *lost, uint32_t lost_count)

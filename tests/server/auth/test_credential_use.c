@@ -3,7 +3,7 @@
 #include "rpc/admin/health.h"
 #include "server/admin/metrics.h"
 #include "server/admin/resources.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
 

@@ -5,7 +5,7 @@
 #include "rpc/feature_level.h"
 #include "server/admin/readiness.h"
 #include "server/admin/ignored.h"
-#include "server/cluster/standalone.h"
+#include "server/recovery/standalone.h"
 #include "server/cluster/bootstrap.h"
 #include "server/peer/peers_parts.h"
 #include "tests/lib/node_admin_fixture.h"

@@ -6,7 +6,7 @@
 #include "raft/record.h"
 #include "rpc/limits.h"
 #include "server/cluster/reconcile.h"
-#include "server/cluster/rollback_detect.h"
+#include "server/recovery/rollback_detect.h"
 #include "tests/lib/membership_fixture.h"
 
 /* ---- all paths between two configurations ---- */
