@@ -18,7 +18,7 @@
  * minutes of the node's monotonic clock, so that all its groups share one commit. */
 #include "server/feature/group_ttl.h"
 
-#include "server/feature/group_barrier.h"
+#include "server/backup/group_barrier.h"
 #include "server/feature/group_pace.h"
 #include "server/feature/group_time.h"
 

@@ -1,5 +1,5 @@
 /* server/group/group_handlers.c - a group's columns of server/handlers.h. */
-#include "server/feature/group_barrier.h"
+#include "server/backup/group_barrier.h"
 #include "server/feature/group_eval.h"
 #include "server/feature/group_set_w.h"
 #include "server/feature/group_ttl.h"

@@ -15,7 +15,7 @@
 #include "server/group/write_path.h"
 
 #include "server/feature/fill.h"
-#include "server/feature/group_barrier.h"
+#include "server/backup/group_barrier.h"
 #include "server/feature/group_eval.h"
 #include "server/feature/group_pace.h"
 #include "server/feature/group_replica_wait.h"

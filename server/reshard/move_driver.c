@@ -25,7 +25,7 @@
 #include "common/base/step_size.h"
 #include "server/apply/fields.h"
 #include "server/cluster/leader_cache.h"
-#include "server/feature/group_barrier.h"
+#include "server/backup/group_barrier.h"
 #include "server/feature/group_time.h"
 #include "server/reshard/group_move.h"
 #include "server/reshard/reshard.h"

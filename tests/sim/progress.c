@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "server/recovery/rollback_detect.h"
-#include "server/feature/group_barrier.h"
+#include "server/backup/group_barrier.h"
 #include "server/feature/group_pace.h"
 #include "server/feature/group_time.h"
 #include "server/reshard/group_move.h"

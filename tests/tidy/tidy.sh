@@ -48,7 +48,7 @@ check_features() { # only a feature's own files touch its state
     owner=$(with product grep -l "^GROUP_FEATURE_STATE($name);")
     # A large feature has a directory, and a small one the files that begin with its name.
     case $owner in
-      server/feature/* | server/group/*) own=${owner%.c} ;;
+      server/feature/* | server/group/* | server/backup/*) own=${owner%.c} ;;
       *) own=${owner%/*}/ ;;
     esac
     [ -n "$owner" ] || echo "server/group/group_features.h:1: no file says GROUP_FEATURE_STATE($name)"

@@ -2,7 +2,7 @@
  * each group up to which a backup includes changes.
  *
  * A node determines the revisions while the groups briefly hold their writes
- * (server/feature/backup_barrier.h). */
+ * (server/backup/backup_barrier.h). */
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"

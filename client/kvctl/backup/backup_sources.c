@@ -1,5 +1,5 @@
 /* client/kvctl/backup/backup_sources.c - verifies the replicas that a backup has read.
- * server/feature/backup_check.h has the protocol and its safety argument. */
+ * server/backup/backup_check.h has the protocol and its safety argument. */
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"

@@ -1,6 +1,6 @@
-/* tests/server/feature/test_group_barrier.c - the backup barrier at one leader:
+/* tests/server/backup/test_group_barrier.c - the backup barrier at one leader:
  * replies, delayed writes and release. */
-#include "server/feature/backup_barrier.h"
+#include "server/backup/backup_barrier.h"
 #include "server/txn/group_txn.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"

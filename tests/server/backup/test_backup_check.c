@@ -1,4 +1,4 @@
-/* tests/server/feature/test_backup_check.c - cluster.check_rows, on whole nodes. */
+/* tests/server/backup/test_backup_check.c - cluster.check_rows, on whole nodes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

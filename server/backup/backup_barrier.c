@@ -1,5 +1,5 @@
-/* server/feature/backup_barrier.c - the rounds of cluster.moment. */
-#include "server/feature/backup_barrier.h"
+/* server/backup/backup_barrier.c - the rounds of cluster.moment. */
+#include "server/backup/backup_barrier.h"
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"

@@ -1,15 +1,15 @@
-/* server/feature/group_barrier.c - a leader's side of the backup barrier, which pauses
+/* server/backup/group_barrier.c - a leader's side of the backup barrier, which pauses
  * writes.
  *
  *   idle ──HOLD──► draining ──log applied, no decisions left──► paused
  *     ▲               └───────END, deadline, leadership lost──────┴──► cooldown ──┐
  *     └─────────────────────────after as long as the hold lasted──────────────────┘
  *
- * server/feature/backup_barrier.h has the protocol and its safety argument. */
-#include "server/feature/group_barrier.h"
+ * server/backup/backup_barrier.h has the protocol and its safety argument. */
+#include "server/backup/group_barrier.h"
 
 #include "server/request/admission.h"
-#include "server/feature/backup_barrier.h"
+#include "server/backup/backup_barrier.h"
 #include "server/reshard/group_move.h"
 #include "server/txn/group_txn.h"
 

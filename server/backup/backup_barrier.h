@@ -1,4 +1,4 @@
-/* server/feature/backup_barrier.h - cluster.moment, the backup barrier: one revision
+/* server/backup/backup_barrier.h - cluster.moment, the backup barrier: one revision
  * per group, such that all keys had these states at one point in time and no
  * transaction is partly included.
  *
@@ -33,8 +33,8 @@
  * time has passed as the last one took. Locks, leases and reads are never held.
  *
  * Threads: loop thread. */
-#ifndef KV_SERVER_FEATURE_BACKUP_BARRIER_H
-#define KV_SERVER_FEATURE_BACKUP_BARRIER_H
+#ifndef KV_SERVER_BACKUP_BACKUP_BARRIER_H
+#define KV_SERVER_BACKUP_BACKUP_BARRIER_H
 
 #include "server/request/request.h"
 

@@ -1,8 +1,8 @@
-/* server/feature/group_barrier.h - a leader's side of the backup barrier.
+/* server/backup/group_barrier.h - a leader's side of the backup barrier.
  *
  * Threads:  loop thread. */
-#ifndef KV_SERVER_FEATURE_GROUP_BARRIER_H
-#define KV_SERVER_FEATURE_GROUP_BARRIER_H
+#ifndef KV_SERVER_BACKUP_GROUP_BARRIER_H
+#define KV_SERVER_BACKUP_GROUP_BARRIER_H
 
 #include "server/group/group_internal.h"
 

@@ -1,4 +1,4 @@
-/* tests/server/feature/test_backup_barrier.c - the backup barrier (cluster.moment) and
+/* tests/server/backup/test_backup_barrier.c - the backup barrier (cluster.moment) and
  * the write hold that it places on each group's leader. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,10 +10,10 @@
 
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
-#include "server/feature/group_barrier.h"
+#include "server/backup/group_barrier.h"
 #include "server/group/group_internal.h"
 #include "server/request/subrequest.h"
-#include "server/feature/backup_barrier.h"
+#include "server/backup/backup_barrier.h"
 #include "server/request/router.h"
 #include "server/reshard/group_move.h"
 #include "tests/lib/node_reshard_fixture.h"

@@ -1,5 +1,5 @@
-/* server/feature/backup_check.c - answers cluster.check_rows. */
-#include "server/feature/backup_check.h"
+/* server/backup/backup_check.c - answers cluster.check_rows. */
+#include "server/backup/backup_check.h"
 
 #include "common/base/err.h"
 #include "server/group/group.h"

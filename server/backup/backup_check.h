@@ -1,4 +1,4 @@
-/* server/feature/backup_check.h - cluster.check_rows, by which a backup verifies the
+/* server/backup/backup_check.h - cluster.check_rows, by which a backup verifies the
  * replicas that it has read.
  *
  * A lost disk write leaves stale rows with valid checksums. They show once the page has
@@ -14,8 +14,8 @@
  * compares that with its own clock when the reply arrives, so a delay is never unsafe.
  *
  * Threads: loop thread. */
-#ifndef KV_SERVER_FEATURE_BACKUP_CHECK_H
-#define KV_SERVER_FEATURE_BACKUP_CHECK_H
+#ifndef KV_SERVER_BACKUP_BACKUP_CHECK_H
+#define KV_SERVER_BACKUP_BACKUP_CHECK_H
 
 #include "server/request/request.h"
 
