@@ -3,7 +3,7 @@
 #include "server/feature/group_eval.h"
 #include "server/feature/group_set_w.h"
 #include "server/feature/group_ttl.h"
-#include "server/feature/group_user.h"
+#include "server/auth/group_user.h"
 #include "server/group/group_internal.h"
 #include "server/handlers.h"
 #include "server/lock/group_lock.h"

@@ -22,7 +22,7 @@
 #include "server/feature/group_retry.h"
 #include "server/feature/group_set_w.h"
 #include "server/feature/group_time.h"
-#include "server/feature/group_user.h"
+#include "server/auth/group_user.h"
 #include "server/feature/group_witness.h"
 #include "server/group/group_store.h"
 #include "server/legacy/group_raise.h"

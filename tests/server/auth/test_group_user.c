@@ -1,4 +1,4 @@
-/* tests/server/feature/test_group_user.c - validation of user changes and audit seals
+/* tests/server/auth/test_group_user.c - validation of user changes and audit seals
  * by the meta leader. */
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"

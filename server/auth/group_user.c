@@ -1,4 +1,4 @@
-/* server/feature/group_user.c - the meta leader serves users and audit seals, and
+/* server/auth/group_user.c - the meta leader serves users and audit seals, and
  * validates changes before it proposes them.
  *
  * Apply checks only the user's revision and the size of the table. Concurrent changes
@@ -6,7 +6,7 @@
  * Both are safe: a missing role grants nothing, and roles are not inherited
  * transitively. */
 
-#include "server/feature/group_user.h"
+#include "server/auth/group_user.h"
 
 #include "common/base/duration.h"
 #include "common/base/step_size.h"

@@ -1,8 +1,8 @@
-/* server/feature/group_user.h - users and audit seals, at the leader of meta.
+/* server/auth/group_user.h - users and audit seals, at the leader of meta.
  *
  * Threads:  loop thread. */
-#ifndef KV_SERVER_FEATURE_GROUP_USER_H
-#define KV_SERVER_FEATURE_GROUP_USER_H
+#ifndef KV_SERVER_AUTH_GROUP_USER_H
+#define KV_SERVER_AUTH_GROUP_USER_H
 
 #include "server/group/group_internal.h"
 
