@@ -4,9 +4,11 @@
 #ifndef KV_SERVER_LOCK_GROUP_FENCE_H
 #define KV_SERVER_LOCK_GROUP_FENCE_H
 
-#include "server/group/group_internal.h"
+#include "server/group/group.h"
 
+struct apply_result;
 struct lock_view;
+struct reply_result;
 
 /* Puts the fence of a request into its command: a write's prefix, or a read's mark. */
 void group_fence_command(const struct request *req, struct command *out);
@@ -24,7 +26,9 @@ enum request_verdict group_fence_admit_answer(struct group *g, struct request *r
 /* Ends a request whose token is too old. */
 void group_fence_refused(struct group *g, struct request *req);
 /* Takes a read whose token has been recorded, and a write that was fenced. */
-group_reply_fn group_fence_reply;
+enum request_verdict group_fence_reply(struct group *g, struct request *req,
+                                       const struct apply_result *r,
+                                       struct reply_result *io_reply);
 
 /* The lock in a request's fence was like `view` after the request came; NULL: its group
  * did not say. The request, in no list, goes to its own group, or is refused. */

@@ -1,6 +1,7 @@
 /* tests/server/feature/test_group_maintenance.c - group time, expiry of keys and
  * receipts, fill tokens, and failing command batches. */
 #include "server/feature/group_time.h"
+#include "server/lock/group_lock.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
