@@ -59,8 +59,9 @@ healthy_within() {
   done
 }
 
+# A node reports impaired links only once it has caught up. A restart does not repair them.
 is_ready() {
-  [[ $(unit StatusText) == "node=$id ready"* ]]
+  [[ $(unit StatusText) =~ ^node=$id\ (ready|waiting:\ this\ node\ is\ impaired) ]]
 }
 
 # restart_locked PID: runs under the lock. Does nothing if process PID exited during the wait.
