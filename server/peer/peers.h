@@ -126,7 +126,7 @@ struct peers_forward {
     enum priority priority;
     struct kv_bytes request;               /* Copied. */
     struct raft_confirmation confirmation; /* Of a read in `group`. */
-    bool is_write;
+    bool may_overtake; /* It need not arrive after the forwards before it. */
 };
 KV_MUST_CHECK int peers_forward(struct node *n, const struct peers_forward *f);
 

@@ -100,6 +100,7 @@ static struct buf *frames_of(const struct node *n, struct peer *p, bool may_over
 {
     if (may_overtake && bytes <= FORWARD_SMALL_BYTES &&
         ping_control_takes_small(n, p) && p->hello.level_max >= LEVEL_RESULTS) {
+        p->control->has_forwards = true;
         return &p->control_out.frames;
     }
     return &p->out.frames;
@@ -111,7 +112,6 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     struct peer_head head = peers_head(n, f->node, PEER_FORWARD);
     struct peer_forward body = {
         .id = f->id, .deadline_ms = f->deadline_ms, .request = f->request};
-    bool is_pressing = f->is_write || f->priority == PRIORITY_URGENT;
     struct buf *frames;
     size_t mark;
 
@@ -130,7 +130,8 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     body.group = f->group;
     /* If the main link refuses this turn's output, all forwards from out_forward_first
      * on count as unsent. None of those may therefore take the other link. */
-    frames = frames_of(n, p, is_pressing && p->out_forward_first == 0, f->request.len);
+    frames =
+        frames_of(n, p, f->may_overtake && p->out_forward_first == 0, f->request.len);
     mark = peer_frame_begin(frames, &head);
     (void)KV_FAILPOINT(forward);
     peer_forward_encode(frames, &body);

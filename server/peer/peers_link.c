@@ -1,7 +1,6 @@
 /* server/peer/peers_link.c - links: dialling, losing, and the frames that come
  * in. */
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/status_broadcast.h"
@@ -188,7 +187,7 @@ static void link_gone(struct node *n, struct link *l, bool refused)
     bool was_up = l->state == LINK_UP;
     bool is_current = p != NULL && p->link == l;
     bool is_probe = l->state == LINK_PROBE;
-    bool was_control = l->state == LINK_CONTROL;
+    bool had_forwards = l->has_forwards;
 
     if (p != NULL && p->control == l) {
         p->control = NULL;
@@ -214,8 +213,8 @@ static void link_gone(struct node *n, struct link *l, bool refused)
     if (p == NULL || p->is_gone || n->phase == NODE_HALTED) {
         return;
     }
-    if (was_control && p->up_since_ms != 0 && p->hello.level_max >= LEVEL_RESULTS) {
-        router_link_lost(n, p->node); /* It may have carried forwards or replies. */
+    if (had_forwards && p->up_since_ms != 0) {
+        router_link_lost(n, p->node);
     }
     if (refused && (is_current || is_probe) && p->lost_ms != 0 &&
         n->now_ms <= p->lost_ms + PEERS_RECONNECT_MS) {
@@ -417,6 +416,7 @@ static bool control_frame(struct node *n, struct link *l, const struct peer_fram
     } else if ((f->head.kind == PEER_WITNESS || f->head.kind == PEER_FORWARD_REPLY) &&
                hello_matches(n, l, &f->head)) {
         l->state = LINK_CONTROL;
+        l->has_forwards |= f->head.kind == PEER_FORWARD_REPLY;
         rc = frame_take(n, l->peer, f);
         arena_reset(&n->peers->arena);
     } else if (f->head.kind == PEER_FORWARD && hello_matches(n, l, &f->head)) {

@@ -113,7 +113,7 @@ void router_forward(struct node *n, struct request *req, uint32_t leader)
         .node = leader,
         .id = r->forward_id + 1,
         .deadline_ms = (uint32_t)KV_MAX(theirs, (uint64_t)1),
-        .is_write = req->is_write,
+        .may_overtake = req->is_write || req->priority == PRIORITY_URGENT,
         .is_part = req->is_part,
         .group = req->group,
         .priority = req->priority,
@@ -302,7 +302,11 @@ void router_link_lost(struct node *n, uint32_t node)
                 req->group, node);
         } else {
             req->may_be_held = req->is_write;
-            forward_again(n, req, 0);
+            if (peers_is_up(n, node)) {
+                forward_later(n, req); /* Only the control link: it may still lead. */
+            } else {
+                forward_again(n, req, 0);
+            }
         }
         req = next;
     }

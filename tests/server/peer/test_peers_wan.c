@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/peer/peers_parts.h"
+#include "server/request/router_internal.h"
 #include "tests/lib/node_net.h"
 
 static uint64_t bytes_sent(struct net *net)
@@ -309,6 +310,7 @@ static void data_without_heartbeats_lengthens_the_timeout_of_all_nodes(void **st
 {
     struct net *net = net_ready(3, 1);
     uint32_t usual_ms = net->nodes[1].config.election_timeout_ms;
+    struct link_history *history;
     uint32_t leader, follower;
 
     (void)state;
@@ -326,6 +328,15 @@ static void data_without_heartbeats_lengthens_the_timeout_of_all_nodes(void **st
     for (uint32_t id = 1; id <= 3; id++) {
         assert_int_equal(net->nodes[id].node->timing.election_timeout_ms, usual_ms);
     }
+
+    /* Loss delays heartbeats too, and then another node should lead. */
+    history = &peers_find(net->nodes[follower].node->peers, leader)->probes.history;
+    for (uint32_t i = 0; i < LINK_SECONDS; i++) {
+        history->seconds[i].packets = 1000;
+        history->seconds[i].retransmits = 100;
+    }
+    heartbeats_delay(net, leader, follower, 20000, 25);
+    assert_int_equal(net->nodes[follower].node->timing.election_timeout_ms, usual_ms);
     net_free(net);
 }
 
@@ -358,6 +369,11 @@ static void small_frames_overtake_the_data_on_a_narrow_link(void **state)
     assert_int_equal(net_call_once(net, 3, &q, &answer), KV_EBADREQUEST);
     /* A small write overtakes on its way to the leader too. */
     assert_int_equal(net_put(net, 1, keys[3], "value"), 0);
+    /* So does a keepalive. */
+    rpc_request_init(&q, RPC_LOCK_KEEPALIVE, 0);
+    q.key = kv_bytes_str(keys[3]);
+    q.token = 1;
+    assert_int_equal(net_call_once(net, 1, &q, &answer), KV_EFENCED);
     assert_in_range(net->now_us - begin_us, 0, 100000);
     net_free(net);
 }
@@ -392,7 +408,7 @@ static void forwards_survive_the_use_of_both_links(void **state)
     static const uint8_t value[256 * 1024];
     struct net *net = net_ready(3, 1);
     struct peers_forward small = {
-        .deadline_ms = 1, .request = {value, 1}, .is_write = true};
+        .deadline_ms = 1, .request = {value, 1}, .may_overtake = true};
     struct peers_forward large = small;
     struct net_client *client;
     struct rpc_request q;
@@ -404,6 +420,16 @@ static void forwards_survive_the_use_of_both_links(void **state)
     small.node = large.node = net_leader(net, 1);
     from = small.node % 3 + 1;
     p = peers_find(net->nodes[from].node->peers, small.node);
+    client = net_connect(net, from);
+
+    /* On a wide link, no write depends on the control link. */
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = q.value = kv_bytes_str("small");
+    (void)net_ask(net, client, &q);
+    net_run_us(net, 1);
+    link_drop(net->nodes[from].node, p->control);
+    net_run_ms(net, 2000);
+    assert_int_equal(net->nodes[from].node->router->stats.forwards_unknown, 0);
     client = net_connect(net, from);
 
     /* More small writes overtake a large one than one link's window remembers. */
