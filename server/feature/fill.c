@@ -366,7 +366,7 @@ static void end_part(struct group *g, const struct command *c, raft_index index)
     }
 }
 
-void fill_end_command(struct group *g, const struct command *c, raft_index index)
+static void fill_end_command(struct group *g, const struct command *c, raft_index index)
 {
     struct kv_bytes rest = c->effects;
     struct effect effect;

@@ -87,9 +87,8 @@ static inline bool fill_has_keys(const struct group *g)
     return g->fill_state->keys.count > 0;
 }
 
-/* Invalidate the tokens of all keys that the entry at `index` may write: those of a
- * command, one key, or a range (an empty `end` is unbounded). */
-void fill_end_command(struct group *g, const struct command *c, raft_index index);
+/* Invalidate the tokens of the keys that the entry at `index` may write: one key, or a
+ * range (an empty `end` is unbounded). */
 void fill_end_key(struct group *g, struct kv_bytes key, raft_index index);
 void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
                     raft_index index);

@@ -363,8 +363,9 @@ static void key_prefetch(void *ctx, struct kv_bytes key)
     }
 }
 
-/* Writing batches are evaluated in order, so the disk would read for one at a time. */
-void group_eval_prefetch(struct group *g, struct request *req)
+/* Writing batches are evaluated in order, so the disk would read for one at a time.
+ * req->warm identifies the fetch. */
+static void group_eval_prefetch(struct group *g, struct request *req)
 {
     req->warm = (struct warm_wait){0};
     if (!warm_is_needed(g->node)) {

@@ -27,8 +27,6 @@ struct group_eval {
 struct part;
 void group_eval_since_encode(struct buf *body, const struct part *since);
 
-/* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
-void group_eval_prefetch(struct group *g, struct request *req);
 /* Does that for a batch that is about to be queued, and passes every request. */
 group_admit_fn group_eval_admit;
 /* Serves a read-only batch from the current state. */

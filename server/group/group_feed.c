@@ -16,7 +16,7 @@ enum {
 _Static_assert((int)RAFT_ENTRIES_MAX <= (int)RAFT_PROPOSALS_MAX,
                "the bound on proposals must also cover received entries");
 
-/* ---- duty 1: store ---- */
+/* ---- duty 1 of struct raft_update: store. Its completion is duty 3. ---- */
 
 static void log_add(struct group *g, struct log_write *w, struct raft_pos last)
 {
@@ -132,7 +132,7 @@ static void feed_store(struct group *g, const struct raft_update *up)
     log_add(g, &w, last);
 }
 
-/* ---- duties 2, 4, 5, 6 ---- */
+/* ---- duties 2, 4, 5, 6: send, and note what to apply, answer and time ---- */
 
 static void feed_send(struct group *g, const struct raft_update *up)
 {

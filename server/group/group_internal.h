@@ -11,6 +11,10 @@
  *   group_proposals.c writes that wait for their entries
  *   group_admission.c which queued writes are proposed, and which are refused
  *   group_command.c   the command that a request becomes
+ *   group_own_command.c the server's own commands, such as expiries
+ *   group_bootstrap.c a group's first command
+ *   group_meta.c      what only `meta` does
+ *   group_space.c     writes on a nearly full disk
  *   group_apply.c     committed entries into the state
  *   group_reply.c     their results to the requests
  *   group_read.c      ReadIndex batches, gets and ranges
@@ -544,8 +548,6 @@ void group_apply_forget(struct group *g);
 
 /* Takes a request that needs no log entry, as a linearizable read. */
 group_admit_fn group_read_admit;
-/* Takes a read at the leader. It waits for a round unless a follower confirmed it. */
-void group_read_submit(struct group *g, struct request *req);
 void group_read_flush(struct group *g);
 /* The core answered a read. */
 void group_read_confirmed(struct group *g, const struct raft_read *read);

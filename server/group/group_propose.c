@@ -135,6 +135,8 @@ static uint32_t flight_room(const struct group *g)
     return KV_MIN(most - (uint32_t)used, group_proposals_room(g));
 }
 
+/* Proposes batches until the queue is empty. `max` is the largest batch that the core
+ * may take, and `count` the writes that the limits allow now. */
 static void queue_propose(struct group *g)
 {
     uint32_t max = g->options.limits.batch_max;

@@ -289,17 +289,13 @@ enum request_verdict group_read_admit(struct group *g, struct request *req)
         return REQUEST_PASSED;
     }
     group_lock_arrived(g, req);
-    group_read_submit(g, req);
-    return REQUEST_TAKEN;
-}
-
-void group_read_submit(struct group *g, struct request *req)
-{
     group_expire_by(g, req->deadline_ms);
     group_wake(g);
+    /* It waits for a ReadIndex round, unless a follower has confirmed the leader. */
     if (req->confirmation.term == 0 || !confirmation_use(g, req)) {
         request_list_push_read(&g->reads_queued, req);
     }
+    return REQUEST_TAKEN;
 }
 
 /* ---- answering ---- */

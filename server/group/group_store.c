@@ -133,7 +133,7 @@ void group_store_touched(struct group *g)
 
 /* An idle group logs its time with EXPIREs. A restart reads that time from the log, so
  * they need a checkpoint only to keep the replay short. */
-void group_store_expired(struct group *g)
+static void group_store_expired(struct group *g)
 {
     raft_index checkpoint = state_checkpoint_base(g->st)->pos.index;
 

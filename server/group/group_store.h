@@ -20,8 +20,6 @@ bool group_store_is_writing(const struct group *g);
 uint32_t group_store_admit(struct group *g, uint32_t max);
 /* Notes that the state has changes that a checkpoint must write. */
 void group_store_touched(struct group *g);
-/* Replaces group_store_touched() after an EXPIRE, which may have changed no row. */
-void group_store_expired(struct group *g);
 /* Calls one of the two for each command. */
 group_applied_fn group_store_applied;
 /* Abandons a checkpoint that is due or has met a full disk, because a snapshot has

@@ -10,8 +10,8 @@
  * Rows run from top to bottom, and each comment gives the reason for its row's
  * position. A gate either passes a request or takes it (enum request_verdict), after
  * which no later row sees it. A plain put on a healthy cluster passes every gate, and
- * only group_command_propose() does any work for it. A new mechanism is a row here,
- * with its function in the feature's own file. */
+ * group_command_propose() makes its command. A new mechanism is a row here, with its
+ * function in the feature's own file. */
 #include "server/group/write_path.h"
 
 #include "server/feature/fill.h"
@@ -57,13 +57,14 @@
     X(group_read_admit)                                                                \
     /* Errors that a retry cannot change precede those that it can. */                 \
     X(group_replica_wait_admit)                                                        \
-    /* This is one too: the write is older than the group. */                          \
+    /* Waiting for space or capacity cannot help a write whose stamp predates the      \
+     * group. */                                                                       \
     X(group_bootstrap_admit_stamp)                                                     \
     /* A full disk needs an operator, so BUSY must not hide it. */                     \
     X(group_space_admit)                                                               \
     /* Overload shows in time before it fills a queue. */                              \
     X(group_admission_admit_in_time)                                                   \
-    /* Bounds the queue, and so also the retries that would otherwise be in it. */     \
+    /* Bounds the queue and the unread replies. A full queue refuses retries too. */   \
     X(group_limits_admit)                                                              \
     /* Takes a retry whose first attempt is in the log, in place of the queue. */      \
     X(group_retry_admit)                                                               \
@@ -124,7 +125,7 @@
     X(group_pending_appended)                                                          \
     /* A new leader must know of a handoff in its log. */                              \
     X(group_move_appended)                                                             \
-    /* The group's time must never be behind that of an entry. */                      \
+    /* Notes the entry's time, and whether it may grant a TTL. */                      \
     X(group_time_appended)
 
 /* The next committed entry is not applied while one of these returns true. */
@@ -142,20 +143,20 @@
     X(group_pace_applied)                                                              \
     /* Watches get the entry's changes before the next two rows reset or move them. */ \
     X(group_history_applied)                                                           \
-    /* Starts the history anew, which later rows may add to. */                        \
+    /* Starts the history anew after a bootstrap, restore or rescue. */                \
     X(group_bootstrap_applied)                                                         \
-    /* Changes the slots, and so which keys and locks the next two rows have. */       \
+    /* Tells features, router and watches of a handoff, before the next two rows act   \
+     * on keys and locks. */                                                           \
     X(group_move_applied)                                                              \
     /* Only marks the parked requests, which resume after the batch. */                \
     X(group_txn_wait_applied)                                                          \
     /* May take the request, which no later row needs. */                              \
     X(group_lock_applied)                                                              \
-    /* Only in `meta`, as is the next row. Both act on the whole node, so they         \
-     * follow the group's own rows. */                                                 \
+    /* Only in `meta`, as is the next row. Neither depends on another row. */          \
     X(group_user_applied)                                                              \
-    /* A new map may change which replicas this node has. */                           \
+    /* Keeps a new map, which the node adopts later. */                                \
     X(group_meta_applied)                                                              \
-    /* Hashes the state, which is final only here. */                                  \
+    /* Hashes the state, which no row changes, so any position will do. */             \
     X(group_check_applied)                                                             \
     /* Counts the reads of the store so far, so it follows all rows that read. */      \
     X(group_witness_applied)
@@ -166,13 +167,14 @@
     X(group_txn_reply_applied)                                                         \
     /* Takes the reads, so that only writes go further. */                             \
     X(group_fence_reply)                                                               \
-    /* The next two give their own meaning to error codes of other writes. */          \
+    /* This row and the next give their own meaning to error codes of other            \
+     * writes. */                                                                      \
     X(group_lock_reply)                                                                \
     /* For a change of the map, KV_EEXIST means that another was applied first. */     \
     X(group_meta_reply)                                                                \
     /* Takes all other failures. Only successes go further. */                         \
     X(group_reply_error)                                                               \
-    /* Completes the reply, before a later row may keep it. */                         \
+    /* Adds `swapped` to the reply, before a later row may keep it. */                 \
     X(fill_reply)                                                                      \
     /* Subscribers need not wait for further replicas. */                              \
     X(group_eval_reply)                                                                \
@@ -183,7 +185,8 @@
 
 #define LIST(member) .list_offset = offsetof(struct group, member)
 
-/* The order within each of the two parts only decides the order of the replies. */
+/* A list precedes the row whose timer requeues it. Otherwise, the order within each of
+ * the two parts only decides the order of the replies. */
 static const struct group_wait_row own_lists[] = {
     /* Writes that are not in the log have certainly not been applied. */
     {LIST(queued), .late = group_write_late, .stop = group_write_stopped},

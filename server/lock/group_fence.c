@@ -96,7 +96,8 @@ static struct command_fence fence_unverified(const struct request *req)
     return group_fence_outer_unverified(req, &outer) ? outer : fence_of(req);
 }
 
-void group_fence_refused(struct group *g, struct request *req)
+/* Ends a request whose token is too old. */
+static void group_fence_refused(struct group *g, struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
 

@@ -23,8 +23,6 @@ bool group_fence_is_outdated(const struct group *g, const struct request *req);
 bool group_fence_wants_mark(struct group *g, const struct request *req);
 /* Passes a read that may be answered under its fence. */
 enum request_verdict group_fence_admit_answer(struct group *g, struct request *req);
-/* Ends a request whose token is too old. */
-void group_fence_refused(struct group *g, struct request *req);
 /* Takes a read whose token has been recorded, and a write that was fenced. */
 enum request_verdict group_fence_reply(struct group *g, struct request *req,
                                        const struct apply_result *r,

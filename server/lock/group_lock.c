@@ -294,8 +294,8 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
     req->is_first_copy |=
         req->rpc.options.attempt != 0 && r->attempt.verdict == ATTEMPT_NEW;
     if (c->held && l != NULL && l->deciding) {
-        group_lock_wait_begin(g, l, req,
-                              0); /* Asks again behind the end that was proposed. */
+        /* Asks again behind the end that was proposed. */
+        group_lock_wait_begin(g, l, req, 0);
     } else if ((c->held || c->place > 0) && req->rpc.value.len > 0 &&
                !kv_bytes_equal(c->own.value, req->rpc.value)) {
         reply_error(req, KV_EBADREQUEST,

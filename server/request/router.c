@@ -326,7 +326,8 @@ static enum request_verdict route_back(struct node *n, struct request *req)
     return REQUEST_TAKEN;
 }
 
-/* Where a request goes now. It is in no list. */
+/* Where a request goes now. It is in no list. A put or a linearizable get passes the
+ * special cases, and then goes to the local replica or to the leader's node. */
 static void route(struct node *n, struct request *req)
 {
     struct group *g = node_group(n, req->group);
@@ -349,7 +350,7 @@ static void route(struct node *n, struct request *req)
     }
     if (g != NULL && group_is_leader(g)) {
         if (req->retry_ms > n->now_ms) {
-            router_wait_push(n, req, req->group);
+            router_wait_push(n, req, req->group); /* It backs off after a failure. */
         } else if (!req->is_part || index_read_submit(n, req) == REQUEST_PASSED) {
             node_group_touch(n, req->group);
             group_submit(g, req);
@@ -358,17 +359,20 @@ static void route(struct node *n, struct request *req)
     }
     leader = leader_cache_find(n, req->group);
     if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
+        /* It must not be forwarded, so its sender is told who leads. */
         router_send_to(n, req, leader == n->config.id ? 0 : leader);
     } else if (leader == 0 || leader == n->config.id || req->retry_ms > n->now_ms ||
                !peers_is_responsive(n, leader)) {
-        /* Each sweep of the waiting requests comes here again. */
+        /* No leader can be asked now. Each sweep of the waiting requests comes here
+         * again. */
         if (cut_off_admit(n, req, req->group) == REQUEST_PASSED) {
             router_wait_push(n, req, req->group);
         }
     } else if (req->is_write && req->priority != PRIORITY_URGENT &&
                !router_link_admits(n, req, leader)) {
-        router_link_await(n, req, leader);
+        router_link_await(n, req, leader); /* The link to the leader is full. */
     } else if (index_read_submit(n, req) == REQUEST_PASSED) {
+        /* A get that this node's replica can serve has been taken. */
         router_forward(n, req, leader);
     }
 }

@@ -266,7 +266,7 @@ static bool first_round_waits(struct group *g, struct request *req,
     if (!takes_claim) {
         return false;
     }
-    return group_read_claim_admit(g, req);
+    return group_read_claim_admit(g, req) == REQUEST_TAKEN;
 }
 
 static void serve_read(struct group *g, struct request *req, struct reply_result *reply)
