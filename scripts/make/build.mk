@@ -204,10 +204,11 @@ LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,co
   $(addprefix storage/,delta disklog_[mprw]* frame hash_index journal journal_file lmdb_state* log_rows row state state_range) \
   $(addprefix server/,handlers node node_group node_request serving stages warm history/*) \
   $(addprefix server/apply/,apply apply_receipt apply_ttl command history) \
-  server/backup/group_barrier \
-  $(addprefix server/feature/,fill group_pace group_replica_wait group_retry group_time) \
+  server/auth/group_user server/backup/group_barrier server/reshard/group_move \
+  $(addprefix server/feature/,fill group_eval group_pace group_replica_wait group_retry group_time group_witness) \
   $(addprefix server/group/,group group_[abcfhmpw]* group_re[ap][dl]* group_s[pu]* group_store log_tail pending write_*) \
-  $(addprefix server/lock/,group_fence*) \
+  $(addprefix server/lock/,group_fence* group_lock group_lock_serve) \
+  $(addprefix server/txn/,group_txn group_txn_wait) \
   $(addprefix server/request/,admission conn* level_gate priority range reply request* resolve router*)))))
 LTO_OBJ := $(LTO_SRC:%.c=$(O)/lto/%.o)
 $(O)/lto/flags: FORCE | need-lmdb need-llhttp need-jansson
