@@ -1,6 +1,7 @@
 /* tests/lib/group_fixture.c - nodes, events and requests of the group fixture. */
 #include "tests/lib/group_fixture.h"
 #include "rpc/feature_level.h"
+#include "server/redis/eval/eval.h"
 
 /* ---- struct env_ops ---- */
 
@@ -121,6 +122,7 @@ void fake_node_free(struct fake_node *f)
         request_move(req, REQ_REPLIED);
         request_free(req);
     }
+    eval_free(n->run);
     disk_free(n->disk);
     warm_free(n->warm);
     request_pool_free(n->requests);
@@ -428,6 +430,18 @@ struct request *fake_request(struct fake_node *f, enum rpc_method method,
     req->group = w->group_id;
     req->is_write = rpc_method_is_write(method);
     req->deadline_ms = w->now_ms + 5000;
+    return req;
+}
+
+struct request *fake_redis_write(struct request *req, const char *command)
+{
+    size_t len = strlen(command);
+    uint8_t *body = arena_zalloc(&req->arena, EVAL_HEADER_BYTES + len + 1);
+
+    assert_non_null(body);
+    (void)fields_put_u16(body + 2, req->slot);
+    memcpy(body + EVAL_HEADER_BYTES, command, len + 1);
+    req->run.body = kv_bytes(body, EVAL_HEADER_BYTES + len);
     return req;
 }
 

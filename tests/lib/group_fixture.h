@@ -187,6 +187,9 @@ void send_snapshot(struct fake_node *leader, struct fake_node *to,
 struct request *fake_request(struct fake_node *f, enum rpc_method method,
                              const char *key, const char *value);
 
+/* Gives a request of RPC_REDIS_WRITE its command, in RESP, and returns the request. */
+struct request *fake_redis_write(struct request *req, const char *command);
+
 struct fake_reply *fake_reply_of(struct fake_world *w, uint64_t ticket);
 
 /* Submits the request, ends the iteration and returns the ticket. */

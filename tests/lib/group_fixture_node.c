@@ -217,12 +217,12 @@ void auth_users_rev_seen(struct node *n, uint64_t users_rev)
     (void)users_rev;
 }
 
-/* No test changes the cluster map. */
+/* A test that changes the cluster map supplies the change itself. */
 enum request_verdict change_request(struct node *n, struct request *req)
 {
     (void)n;
-    assert_null(req);
-    return REQUEST_TAKEN;
+    assert_non_null(req->change);
+    return REQUEST_PASSED;
 }
 
 struct raft_floor generation_floor(const struct node *n, group_id group)
@@ -240,9 +240,8 @@ bool rollback_detect_is_suspected(const struct node *n)
 
 bool revision_jump_is_due(const struct node *n, const struct group *g)
 {
-    (void)n;
     (void)g;
-    return false;
+    return n->may_owe_jump;
 }
 
 void revision_jump_seen(struct node *n, group_id group)

@@ -615,12 +615,6 @@ int traced_group_teardown(void **state)
                     "the test has finished");
     }
     me = NULL;
-    for (struct fake_node *f = world->nodes + 1; f <= world->nodes + 3; f++) {
-        if (f->node != NULL && f->node->run != NULL) {
-            eval_free(f->node->run);
-            f->node->run = NULL;
-        }
-    }
     fake_world_free(*state);
     rpc_decoder_close(&trace.decoder);
     memset(&stubs, 0, sizeof stubs);

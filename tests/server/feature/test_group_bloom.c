@@ -19,14 +19,11 @@ static const char *key_of(int number)
 
 static void filter_make(const char *key)
 {
-    struct request *req = request_of(RPC_REDIS_WRITE, key, NULL);
-    uint8_t *space = alloc_in(req, EVAL_HEADER_BYTES + 64);
-    int len = snprintf((char *)space + EVAL_HEADER_BYTES, 64,
-                       "*3\r\n$6\r\nbf.add\r\n$3\r\n%s\r\n$1\r\nx\r\n", key);
+    char command[64];
 
-    (void)fields_put_u16(space + 2, req->slot);
-    req->run.body = kv_bytes(space, EVAL_HEADER_BYTES + (size_t)len);
-    submit(req);
+    (void)snprintf(command, sizeof command,
+                   "*3\r\n$6\r\nbf.add\r\n$3\r\n%s\r\n$1\r\nx\r\n", key);
+    submit(fake_redis_write(request_of(RPC_REDIS_WRITE, key, NULL), command));
 }
 
 static void next_scan_in(int ms)

@@ -107,6 +107,9 @@ static void a_saturated_leader_refuses_what_would_be_late(void **state)
     assert_true(stats().is_overloaded);
     assert_false(stats().has_full_links);
     assert_int_equal(stats().uncommitted_ms, 10);
+    /* A write that is late even without its own bytes is not queued at all. */
+    queue(within(100, large("e")));
+    assert_int_equal(stats().busy, 2);
     resume_network();
     advance(5000);
     assert_false(stats().is_overloaded);
@@ -160,7 +163,7 @@ static void a_retry_passes_a_held_queue(void **state)
     stubs.net_paused = true;
     submit(once(1, large("a")));
     submit(large("b"));
-    submit(once(1, large("a")));
+    queue(once(1, large("a")));
     assert_int_equal(me->group->queued.count, 1);
     resume_network();
     expect("1004 KV_PUT a\n"

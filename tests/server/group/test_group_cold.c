@@ -230,12 +230,14 @@ static void a_late_job_finds_its_read_gone(void **state)
     struct fake_world *w = *state;
     struct fake_node *f = cold_leader(w);
     uint64_t get = fake_get(f, "a");
+    uint64_t range = fake_submit(f, fake_request(f, RPC_KV_RANGE, "", NULL));
 
     fake_pass_ms(w, 4900);
     assert_false(is_done(w, get));
     fake_pass_ms(w, 200);
     assert_int_equal(fake_reply_of(w, get)->error, KV_ETIMEOUT);
     assert_non_null(strstr(fake_reply_of(w, get)->text, "from its disk"));
+    assert_int_equal(fake_reply_of(w, range)->error, KV_ETIMEOUT);
     assert_int_equal(group_requests_count(f->group), 0);
     release(w);
     fake_get_is(f, "a", "1");
@@ -320,6 +322,26 @@ static void entries_wait_for_their_rows_which_are_fetched_together(void **state)
     release(w);
     assert_converged(w);
     step_size_set(0);
+}
+
+static void the_rows_of_queued_redis_writes_are_fetched_together(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = cold_leader(w);
+    raft_index last = f->group->last.index;
+
+    w->quiet_replies = true;
+    fake_turn_begin(f);
+    group_submit(f->group, fake_redis_write(fake_request(f, RPC_REDIS_WRITE, "a", NULL),
+                                            "*2\r\n$4\r\nincr\r\n$1\r\na\r\n"));
+    group_submit(f->group, fake_redis_write(fake_request(f, RPC_REDIS_WRITE, "b", NULL),
+                                            "*2\r\n$4\r\nincr\r\n$1\r\nb\r\n"));
+    fake_turn_end(f);
+    assert_int_equal(f->group->last.index, last);
+    assert_true(fake_run_job(f, DISK_LANE_READ));
+    fake_settle(w);
+    assert_int_equal(f->group->last.index, last + 2);
+    release(w);
 }
 
 static void too_many_cold_reads_are_refused(void **state)
@@ -472,5 +494,6 @@ GROUP_TESTS_MAIN("server/group_cold", GROUP_TEST(a_fenced_read_outlives_its_mark
                  GROUP_TEST(losing_the_lead_does_not_lose_the_read),
                  GROUP_TEST(closing_the_group_ends_the_read_before_its_job),
                  GROUP_TEST(entries_wait_for_their_rows_which_are_fetched_together),
+                 GROUP_TEST(the_rows_of_queued_redis_writes_are_fetched_together),
                  GROUP_TEST(too_many_cold_reads_are_refused),
                  cmocka_unit_test(a_snapshot_may_be_installed_meanwhile))

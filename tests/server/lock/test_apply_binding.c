@@ -137,6 +137,16 @@ static void the_end_of_a_lease_waits_for_a_prepared_put(void **state)
     assert_ends(writer, "then ok ok");
 }
 
+static void a_release_that_waits_for_its_keys_times_out(void **state)
+{
+    uint64_t token = lock_take("B");
+    struct net_client *writer = stop_at(hold_ends, txn_with("del A1 put B2 v", token));
+
+    assert_has(run(2, within(20, on_lock(RPC_LOCK_RELEASE, token))), "not deleted yet");
+    net_release(*state);
+    assert_ends(writer, "then ok ok");
+}
+
 static void a_key_survives_a_restart_of_all_nodes_with_its_lease(void **state)
 {
     struct net *net = *state;
@@ -181,5 +191,6 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_key_lives_exactly_as_long_as_its_lease),
                  CROSS_TEST(a_later_write_unbinds_a_key_unless_it_keeps_the_ttl),
                  CROSS_TEST(a_lease_has_a_limited_number_of_keys),
                  CROSS_TEST(the_end_of_a_lease_waits_for_a_prepared_put),
+                 CROSS_TEST(a_release_that_waits_for_its_keys_times_out),
                  CROSS_TEST(a_key_survives_a_restart_of_all_nodes_with_its_lease),
                  AUTH_TEST(binding_needs_the_delete_and_lock_permissions))
