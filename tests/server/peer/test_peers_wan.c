@@ -426,7 +426,9 @@ static void forwards_survive_the_use_of_both_links(void **state)
     rpc_request_init(&q, RPC_KV_PUT, 0);
     q.key = q.value = kv_bytes_str("small");
     (void)net_ask(net, client, &q);
-    net_run_us(net, 1);
+    while (net->nodes[from].node->router->forwards.count == 0) {
+        net_run_us(net, 1);
+    }
     link_drop(net->nodes[from].node, p->control);
     net_run_ms(net, 2000);
     assert_int_equal(net->nodes[from].node->router->stats.forwards_unknown, 0);
