@@ -371,10 +371,18 @@ static void a_node_with_mostly_full_links_sends_no_tests(void **state)
     net_run_ms(net, 13000);
     leader = net_leader(net, 1);
     net->bytes_per_s = 2 * NARROW_BYTES_PER_S;
+    /* The link to the node without a replica stays clean, so it could be tested. */
+    for (uint32_t id = 1; id <= 4; id++) {
+        if (node_group(net->nodes[id].node, 1) == NULL) {
+            net_narrow(net, leader, id, 1000 * NARROW_BYTES_PER_S);
+        }
+    }
     load(20, 1);
     assert_int_equal(net_leader(net, 1), leader);
     assert_true(net_lines(net, "link=suspected") > 0);
     snprintf(tested, sizeof tested, "node=%u link=suspected", leader);
+    assert_int_equal(net_lines(net, tested), 0);
+    snprintf(tested, sizeof tested, "node=%u link=impaired", leader);
     assert_int_equal(net_lines(net, tested), 0);
 }
 
