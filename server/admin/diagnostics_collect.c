@@ -256,7 +256,7 @@ static void round_begin(struct node *n)
         if (query.node == n->config.id || !peers_is_up(n, query.node)) {
             continue;
         }
-        query.id = router_ask(n, query.node, buf_bytes(&b), g->round_ms);
+        query.id = router_ask(n, query.node, buf_bytes(&b), g->round_ms, true);
         if (query.id != 0) {
             g->awaited++;
         }

@@ -27,7 +27,7 @@ struct group_eval {
 struct part;
 void group_eval_since_encode(struct buf *body, const struct part *since);
 
-/* Does that for a batch that is about to be queued, and passes every request. */
+/* Prefetches the rows of a batch that is about to be queued. Passes every request. */
 group_admit_fn group_eval_admit;
 /* Serves a read-only batch from the current state. */
 group_read_fn group_eval_serve;

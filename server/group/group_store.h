@@ -20,7 +20,7 @@ bool group_store_is_writing(const struct group *g);
 uint32_t group_store_admit(struct group *g, uint32_t max);
 /* Notes that the state has changes that a checkpoint must write. */
 void group_store_touched(struct group *g);
-/* Calls one of the two for each command. */
+/* Schedules a checkpoint after a command, and a later one after an EXPIRE. */
 group_applied_fn group_store_applied;
 /* Abandons a checkpoint that is due or has met a full disk, because a snapshot has
  * replaced the state on disk. */

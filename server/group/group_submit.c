@@ -10,7 +10,7 @@ void group_submit(struct group *g, struct request *req)
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     req->is_local = false;
-    /* A read ends at the gate group_read_admit(), so only writes pass. */
+    /* group_read_admit() takes the reads, so what passes needs a log entry. */
     if (write_path_admit(g, req) == REQUEST_PASSED) {
         group_wait_write(g, req);
     }

@@ -62,7 +62,7 @@ static bool ask(struct node *n, uint32_t leader)
     buf_init(&b, KV_REQUEST_BYTES_MAX);
     rpc_request_encode(&b, &q);
     if (b.error == 0) {
-        id = router_ask(n, leader, buf_bytes(&b), RAISE_RETRY_MS);
+        id = router_ask(n, leader, buf_bytes(&b), RAISE_RETRY_MS, true);
     }
     buf_close(&b);
     return id != 0;

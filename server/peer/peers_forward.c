@@ -100,7 +100,6 @@ static struct buf *frames_of(const struct node *n, struct peer *p, bool may_over
 {
     if (may_overtake && bytes <= FORWARD_SMALL_BYTES &&
         ping_control_takes_small(n, p) && p->hello.level_max >= LEVEL_RESULTS) {
-        p->control->has_forwards = true;
         return &p->control_out.frames;
     }
     return &p->out.frames;
@@ -139,7 +138,10 @@ int peers_forward(struct node *n, const struct peers_forward *f)
         return KV_EBUSY;
     }
     n->peers->stats.frames_out++;
-    if (p->out_forward_first == 0 && frames == &p->out.frames) {
+    if (frames != &p->out.frames) {
+        p->control->forwards_until_ms =
+            KV_MAX(p->control->forwards_until_ms, n->now_ms + f->deadline_ms);
+    } else if (p->out_forward_first == 0) {
         p->out_forward_first = f->id;
     }
     return 0;

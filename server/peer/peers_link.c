@@ -10,6 +10,10 @@
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"
 
+enum {
+    CONTROL_REPLIES_MS = 10000, /* After a reply on a control link, more are likely. */
+};
+
 /* ---- links ---- */
 
 static struct link *link_new(struct node *n, uint64_t id, enum link_state state)
@@ -187,7 +191,7 @@ static void link_gone(struct node *n, struct link *l, bool refused)
     bool was_up = l->state == LINK_UP;
     bool is_current = p != NULL && p->link == l;
     bool is_probe = l->state == LINK_PROBE;
-    bool had_forwards = l->has_forwards;
+    bool had_forwards = n->now_ms < l->forwards_until_ms;
 
     if (p != NULL && p->control == l) {
         p->control = NULL;
@@ -416,7 +420,10 @@ static bool control_frame(struct node *n, struct link *l, const struct peer_fram
     } else if ((f->head.kind == PEER_WITNESS || f->head.kind == PEER_FORWARD_REPLY) &&
                hello_matches(n, l, &f->head)) {
         l->state = LINK_CONTROL;
-        l->has_forwards |= f->head.kind == PEER_FORWARD_REPLY;
+        if (f->head.kind == PEER_FORWARD_REPLY) {
+            l->forwards_until_ms =
+                KV_MAX(l->forwards_until_ms, n->now_ms + CONTROL_REPLIES_MS);
+        }
         rc = frame_take(n, l->peer, f);
         arena_reset(&n->peers->arena);
     } else if (f->head.kind == PEER_FORWARD && hello_matches(n, l, &f->head)) {

@@ -153,7 +153,9 @@ struct link {
     uint32_t packets, retransmits; /* Of env_link_stats, as last read. */
     struct peer_test *test;        /* Gets the result if `is_test`; or NULL. */
 
-    bool has_forwards;  /* A control link that has carried forwards or replies. */
+    /* Of a control link: until when a forward of this node may depend on it. */
+    uint64_t forwards_until_ms;
+
     bool is_denied;     /* It has ended in a refusal, by HELLO or by TLS. */
     bool is_test;       /* It only tests the direct path (peers_test.c). */
     bool is_indirect;   /* It passes through a third node, */

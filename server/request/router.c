@@ -372,7 +372,7 @@ static void route(struct node *n, struct request *req)
                !router_link_admits(n, req, leader)) {
         router_link_await(n, req, leader); /* The link to the leader is full. */
     } else if (index_read_submit(n, req) == REQUEST_PASSED) {
-        /* A get that this node's replica can serve has been taken. */
+        /* It is no read that this node's replica can serve. */
         router_forward(n, req, leader);
     }
 }

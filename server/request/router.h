@@ -60,9 +60,10 @@ void router_submit(struct node *n, struct request *req);
  * is one. */
 enum request_verdict router_hand_over(struct node *n, struct request *req);
 /* Sends one node a request of this node's own, once. Returns the number that its answer
- * will carry (server/admin/diagnostics_collect.h hears it); 0: it cannot be sent. */
+ * will carry (server/admin/diagnostics_collect.h hears it); 0: it cannot be sent. One
+ * that may overtake earlier requests can also be lost while the main link lasts. */
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
-                    uint32_t deadline_ms);
+                    uint32_t deadline_ms, bool may_overtake);
 
 /* ---- looking in ---- */
 

@@ -145,12 +145,13 @@ void router_forward(struct node *n, struct request *req, uint32_t leader)
 }
 
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
-                    uint32_t deadline_ms)
+                    uint32_t deadline_ms, bool may_overtake)
 {
     struct peers_forward f = {.node = node,
                               .id = n->router->forward_id + 1,
                               .deadline_ms = deadline_ms,
                               .priority = PRIORITY_URGENT,
+                              .may_overtake = may_overtake,
                               .request = message};
 
     return peers_forward(n, &f) == 0 ? ++n->router->forward_id : 0;

@@ -95,7 +95,7 @@ static void poll_end(struct watches *ws, const struct relay_part *p)
         buf_init(&b, KV_REQUEST_BYTES_MAX);
         rpc_request_encode(&b, &q);
         if (b.error == 0) { /* Otherwise the poll ends after its wait. */
-            (void)router_ask(n, p->node, buf_bytes(&b), RELAY_ANSWER_MS);
+            (void)router_ask(n, p->node, buf_bytes(&b), RELAY_ANSWER_MS, false);
         }
         buf_close(&b);
     }
@@ -284,7 +284,7 @@ static uint64_t poll_send(struct node *n, uint32_t node, const struct rpc_reques
     buf_init(&b, KV_REQUEST_BYTES_MAX);
     rpc_request_encode(&b, q);
     if (b.error == 0 && peers_is_responsive(n, node)) {
-        id = router_ask(n, node, buf_bytes(&b), q->options.deadline_ms);
+        id = router_ask(n, node, buf_bytes(&b), q->options.deadline_ms, false);
     }
     buf_close(&b);
     return id;

@@ -133,8 +133,9 @@ bool peers_is_responsive(const struct node *n, uint32_t node)
 }
 
 uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
-                    uint32_t deadline_ms)
+                    uint32_t deadline_ms, bool may_overtake)
 {
+    (void)may_overtake;
     (void)n;
     assert_non_null(memmem(message.data, message.len, "cluster.facts", 13));
     assert_int_equal(deadline_ms, DIAG_COLLECT_ROUND_MS);

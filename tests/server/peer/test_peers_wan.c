@@ -431,6 +431,7 @@ static void forwards_survive_the_use_of_both_links(void **state)
     }
     link_drop(net->nodes[from].node, p->control);
     net_run_ms(net, 2000);
+    assert_true(net_has_reply(net, client));
     assert_int_equal(net->nodes[from].node->router->stats.forwards_unknown, 0);
     client = net_connect(net, from);
 

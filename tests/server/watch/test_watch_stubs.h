@@ -224,8 +224,8 @@ NOT_CALLED(bool peers_is_responsive(const struct node *n, uint32_t node), (void)
 NOT_CALLED(bool leader_cache_is_subscribed(const struct node *n, uint64_t conn),
            (void)n, (void)conn)
 NOT_CALLED(uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
-                               uint32_t deadline_ms),
-           (void)n, (void)node, (void)message, (void)deadline_ms)
+                               uint32_t deadline_ms, bool may_overtake),
+           (void)n, (void)node, (void)message, (void)deadline_ms, (void)may_overtake)
 NOT_CALLED(struct request *subrequest_create(struct node *n,
                                              const struct rpc_request *q,
                                              uint64_t deadline_ms, request_done *done,
