@@ -10,6 +10,8 @@
 #ifndef KV_SERVER_DISK_LATENCY_H
 #define KV_SERVER_DISK_LATENCY_H
 
+#include <stdint.h>
+
 #include "common/base/check.h"
 
 enum {
