@@ -123,8 +123,10 @@ static void check_groups(const struct facts *f, struct readiness_check *c)
             count++;
         }
     }
-    /* A forming node has opened no group, so its count says nothing. */
-    if (count == 0 && n->phase != NODE_FORMING) {
+    if (count == 0) {
+        if (n->phase == NODE_FORMING) {
+            result_set(c, READINESS_FAILED, "no group is open yet");
+        }
         return;
     }
     result_set(c, READINESS_FAILED,

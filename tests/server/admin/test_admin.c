@@ -56,7 +56,7 @@ static void a_forming_node_lives_but_is_not_ready(void **state)
     snprintf(want, sizeof want,
              "[-]formed failed: waiting: %s\n"
              "[-]map failed: waiting: %s\n"
-             "[-]groups failed: 0 groups have no known leader, starting with group 0\n"
+             "[-]groups failed: no group is open yet\n"
              "[+]disk ok\n"
              "[+]running ok\n"
              "[+]data ok\n"

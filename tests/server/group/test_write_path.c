@@ -27,9 +27,9 @@ static void a_full_disk_is_named_although_the_queue_is_full_too(void **state)
     trace_clear();
     me->group->options.limits.queued_max = 0;
     queue(put("b", "1"));
-    expect(
-        "#2 NO_SPACE group 1: the leader's disk or quota is full; delete keys or free space\n"
-        "= busy+1");
+    expect("#2 NO_SPACE group 1: the leader's disk or quota is full; delete keys or "
+           "free space\n"
+           "= busy+1");
 }
 
 static void writes_wait_for_the_raise_of_the_feature_level(void **state)
@@ -95,9 +95,9 @@ static void a_prepare_that_waits_for_a_handoff_times_out(void **state)
     me->group->move_state->is_draining = true;
     submit(within(20, prepare(50, 0, "pa1")));
     advance(50);
-    expect(
-        "+20 #1 TIMEOUT group 1: timed out before the write was appended to the log; try again, or use a longer timeout\n"
-        "= not_done+1");
+    expect("+20 #1 TIMEOUT group 1: timed out before the write was appended to the "
+           "log; try again, or use a longer timeout\n"
+           "= not_done+1");
 }
 
 static void a_read_claim_that_waits_for_earlier_writes_times_out(void **state)
@@ -110,9 +110,9 @@ static void a_read_claim_that_waits_for_earlier_writes_times_out(void **state)
     req = within(20, part(RPC_TXN_READ, (struct part){.id = own_try(1)}, "ga."));
     assert_int_equal(group_read_claim_admit(me->group, req), REQUEST_TAKEN);
     advance(50);
-    expect(
-        "+20 #2 TIMEOUT group 1: timed out while waiting for earlier writes; try again\n"
-        "= proposals+1 not_done+1 waiting:1");
+    expect("+20 #2 TIMEOUT group 1: timed out while waiting for earlier writes; try "
+           "again\n"
+           "= proposals+1 not_done+1 waiting:1");
 }
 
 static int meta_setup(void **state)
@@ -133,12 +133,12 @@ static void the_later_of_two_concurrent_cluster_changes_is_refused(void **state)
         queue(req);
     }
     settle();
-    expect(
-        "1004 MAP_SET\n"
-        "1005 MAP_SET\n"
-        "#1 at 1004\n"
-        "#2 BUSY a concurrent cluster change was applied first; nothing was changed, try again\n"
-        "= proposals+2");
+    expect("1004 MAP_SET\n"
+           "1005 MAP_SET\n"
+           "#1 at 1004\n"
+           "#2 BUSY a concurrent cluster change was applied first; nothing was "
+           "changed, try again\n"
+           "= proposals+2");
 }
 
 GROUP_TESTS_MAIN("server/write_path",
