@@ -24,20 +24,33 @@ static bool has_unfit_leader(const struct raft *r)
            raft_quorum_lists(r->preference.unfit, r->preference.unfit_count, r->leader);
 }
 
+/* Returns a random time up to `max_ms`. An early replica leaves the others a moment to
+ * miss the leader too, or they would refuse their pre-votes. */
+static uint64_t jitter_ms(struct raft *r, uint64_t max_ms)
+{
+    switch (r->preference.timer_part) {
+    case RAFT_TIMER_EARLY:
+        return prng_between(&r->prng, max_ms / 8, max_ms / 4);
+    case RAFT_TIMER_LATE:
+        return prng_between(&r->prng, max_ms / 2, max_ms);
+    case RAFT_TIMER_ANYWHERE:
+        break;
+    }
+    return prng_between(&r->prng, 0, max_ms);
+}
+
 void raft_election_timer_reset(struct raft *r)
 {
     uint64_t shortest = r->o.election_timeout_ms;
 
-    r->election_at_ms =
-        r->now_ms + late_ms(r) + shortest + prng_below(&r->prng, shortest);
+    r->election_at_ms = r->now_ms + late_ms(r) + shortest + jitter_ms(r, shortest - 1);
 }
 
 /* While the leader is known dead, waiting a whole timeout would be a waste. */
 static void timer_set_soon(struct raft *r, uint64_t from_ms)
 {
-    r->election_at_ms =
-        from_ms + late_ms(r) +
-        prng_between(&r->prng, 0, KV_MAX(r->o.heartbeat_ms / 2, 2 * r->trip_ms));
+    r->election_at_ms = from_ms + late_ms(r) +
+                        jitter_ms(r, KV_MAX(r->o.heartbeat_ms / 2, 2 * r->trip_ms));
 }
 
 void raft_election_timing(struct raft *r, const struct raft_timing *t)
@@ -70,6 +83,8 @@ static void timer_limit_for_unfit(struct raft *r)
 
 void raft_election_prefer(struct raft *r, const struct raft_preference *preference)
 {
+    bool has_new_part = preference->timer_part != r->preference.timer_part;
+
     KV_ASSERT(preference->unfit_count <= RAFT_REPLICAS_MAX);
     /* After a restart, the timer is set before the first preference arrives. */
     if (preference->campaigns_late && !r->preference.campaigns_late &&
@@ -77,6 +92,15 @@ void raft_election_prefer(struct raft *r, const struct raft_preference *preferen
         r->election_at_ms += r->o.election_timeout_ms;
     }
     r->preference = *preference;
+    /* The same for the first election. Later, each heartbeat sets the timer anew. */
+    if (has_new_part && r->role == RAFT_FOLLOWER && r->heard_ms == 0) {
+        uint64_t at_ms = r->election_at_ms;
+
+        raft_election_timer_reset(r);
+        if (preference->timer_part != RAFT_TIMER_LATE) {
+            r->election_at_ms = KV_MIN(r->election_at_ms, at_ms);
+        }
+    }
     if (r->role == RAFT_FOLLOWER && has_unfit_leader(r)) {
         timer_limit_for_unfit(r);
     }

@@ -72,8 +72,17 @@ enum raft_event_kind {
     RAFT_EV_PREFERENCE,
 };
 
-/* Who should not lead. Only the choice of the leader depends on it. */
+/* Where a replica's election timer lies in its random range. If the replicas of several
+ * groups on one node are early and all others late, that node usually wins them all. */
+enum raft_timer_part {
+    RAFT_TIMER_ANYWHERE,
+    RAFT_TIMER_EARLY,
+    RAFT_TIMER_LATE,
+};
+
+/* Who should lead, and who not. Only the choice of the leader depends on it. */
 struct raft_preference {
+    enum raft_timer_part timer_part;
     bool campaigns_late; /* This replica waits one election timeout longer. */
     /* It follows these replicas, but campaigns and votes as if they were silent. They
      * lose the leadership once a majority does so. */

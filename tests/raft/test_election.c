@@ -237,6 +237,24 @@ static void a_late_replica_campaigns_after_the_others(void **state)
     raft_cluster_free(c);
 }
 
+static void early_and_late_timers_keep_apart(void **state)
+{
+    struct raft_cluster *c = cluster_of(3);
+    struct raft_event down = {.kind = RAFT_EV_PEER_DOWN, .u.peer = 1};
+
+    (void)state;
+    prefer(c, 2, (struct raft_preference){.timer_part = RAFT_TIMER_EARLY});
+    prefer(c, 3, (struct raft_preference){.timer_part = RAFT_TIMER_LATE});
+    elect(c, 1);
+    assert_in_range(c->nodes[2].deadline_ms - raft_cluster_now_ms(c, 2), 168, 187);
+    assert_in_range(c->nodes[3].deadline_ms - raft_cluster_now_ms(c, 3), 224, 299);
+    assert_int_equal(raft_cluster_step(c, 2, &down), 0);
+    assert_int_equal(raft_cluster_step(c, 3, &down), 0);
+    assert_in_range(c->nodes[2].deadline_ms - raft_cluster_now_ms(c, 2), 3, 6);
+    assert_in_range(c->nodes[3].deadline_ms - raft_cluster_now_ms(c, 3), 12, 25);
+    raft_cluster_free(c);
+}
+
 static void hint_about_a_follower_restarts_its_pipeline(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
@@ -624,6 +642,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(hint_shortens_the_wait_to_half_a_heartbeat),
         cmocka_unit_test(only_a_majority_deposes_an_unfit_leader),
         cmocka_unit_test(a_late_replica_campaigns_after_the_others),
+        cmocka_unit_test(early_and_late_timers_keep_apart),
         cmocka_unit_test(hint_about_a_follower_restarts_its_pipeline),
         cmocka_unit_test(only_voters_may_campaign),
         cmocka_unit_test(votes_of_non_members_are_ignored),
