@@ -101,6 +101,10 @@ static const struct option_row rows[] = {
      "on requires kvd's indirect links, off disables them, and auto disables them for "
      "partitions with an even --seed",
      SCOPE_LOCAL},
+    {"leaders", OPTION_TEXT, AT(leaders), 0, 0,
+     "together leaves kvd's default, spread starts it with --spread-leaders, and auto "
+     "does that for half of the seeds, except for a program",
+     SCOPE_LOCAL},
     {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0,
      "extra options for kvd, as one space-separated argument", SCOPE_LOCAL},
     {"bottleneck", OPTION_TEXT, AT(bottleneck), 0, 0,
@@ -225,6 +229,7 @@ void options_init(struct options *o)
         .groups = 4,
         .env = "auto",
         .indirect_links = "auto",
+        .leaders = "auto",
         .prefix = "kvjepsen/",
         .fault_timeout_s = 60,
         .time_s = 60,
@@ -287,6 +292,15 @@ bool options_is_direct_only(const struct options *o)
     return (partitions && o->seed % 2 == 0 && o->program == NULL) ||
            (o->kvd_args != NULL &&
             strstr(o->kvd_args, "--disable-indirect-links") != NULL);
+}
+
+bool options_spreads_leaders(const struct options *o)
+{
+    if (strcmp(o->leaders, "auto") != 0) {
+        return strcmp(o->leaders, "spread") == 0;
+    }
+    /* The lowest bit chooses the indirect links. */
+    return o->seed / 2 % 2 == 1 && o->program == NULL;
 }
 
 uint32_t options_period_ms(const struct options *o)

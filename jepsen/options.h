@@ -39,6 +39,7 @@ struct options {
     uint32_t old_version;       /* Its version (env/release.h), for options_finish(). */
     bool has_old_level;         /* The cluster may run below LEVEL_RESULTS. */
     const char *indirect_links; /* "on", "off" or "auto" */
+    const char *leaders;        /* "together", "spread" or "auto" */
     const char *kvd_args;
     const char *bottleneck; /* See bottleneck.h; NULL: none. */
     bool evict;
@@ -111,6 +112,8 @@ bool options_is_remote(const struct options *o);
 
 /* Does kvjepsen start the nodes with --disable-indirect-links? */
 bool options_is_direct_only(const struct options *o);
+/* Does it start them with --spread-leaders? */
+bool options_spreads_leaders(const struct options *o);
 
 /* Returns the period of the faults, from --period-ms or --interval. */
 uint32_t options_period_ms(const struct options *o);

@@ -139,6 +139,12 @@ static int protocols_check(const struct options *o, const struct workload *w,
                  o->indirect_links);
         return KV_EINVAL;
     }
+    if (strcmp(o->leaders, "together") != 0 && strcmp(o->leaders, "spread") != 0 &&
+        strcmp(o->leaders, "auto") != 0) {
+        snprintf(error, error_bytes, "--leaders %s: must be together, spread or auto",
+                 o->leaders);
+        return KV_EINVAL;
+    }
     if (o->lead > o->nodes) {
         snprintf(error, error_bytes, "--lead %u: there are only %u nodes", o->lead,
                  o->nodes);

@@ -291,6 +291,7 @@ static int cluster_begin(struct run_loop *l)
         .bare_disk = r->o->bare_disk,
         .secure = r->o->secure,
         .direct_only = options_is_direct_only(r->o),
+        .spreads_leaders = options_spreads_leaders(r->o),
         .kvd_args = r->o->args,
     };
     struct nemesis_options no = {

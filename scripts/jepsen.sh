@@ -382,6 +382,12 @@ cells() {
       fi
       more="$more --kvd-old $old"
     fi
+    # All cells have one seed, so their names choose the placement too.
+    if (((${#name} + SEED) % 2 == 0)); then
+      more="--leaders spread $more"
+    else
+      more="--leaders together $more"
+    fi
     # shellcheck disable=SC2086
     run "$name" "$workload" "$nemesis" "$nodes" "$SEED" "$@" $more < /dev/null
     rc=$?

@@ -597,8 +597,12 @@ static void turn_settle(struct node *n)
             busy = cluster_map_flush(n) || busy;
         }
     }
+    /* Only now are all questions of this turn known. Where this node leads, they become
+     * a ReadIndex round, which would otherwise wait for a timer. */
+    if (n->phase != NODE_HALTED && index_reads_flush(n)) {
+        (void)node_groups_flush(n);
+    }
     if (n->phase != NODE_HALTED) {
-        index_reads_flush(n);
         lock_views_flush(n);
         quorum_flush(n);
     }

@@ -103,6 +103,7 @@ struct node_config {
     uint32_t audit_file_bytes;   /* Of one file of the audit log; 16 MiB. */
     uint32_t audit_seal_ms;      /* Between two of its seals; 10 minutes. */
     bool wants_to_lead;          /* --lead; see server/cluster/balance.h. */
+    bool spreads_leaders;        /* --spread-leaders; server/cluster/colocation.h. */
     bool disable_scripts;        /* --disable-scripts: this node runs no Lua code. */
     bool disable_indirect_links; /* It neither uses nor carries tunnels. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
@@ -333,6 +334,7 @@ struct node {
      * the lowest one of a turn goes first in the next. 0 means none. */
     struct work_budget apply_budget;
     uint64_t apply_ticket_last, apply_ticket_lowest, apply_ticket_first;
+    uint64_t applied_bytes; /* Of all entries since the start. */
     bool decoder_open;
     bool in_turn_end; /* node_turn_end() is on the stack. */
 

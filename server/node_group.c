@@ -228,6 +228,7 @@ int node_group_open(struct node *n, group_id id)
     history_disk_open(n->history_disk, id, group_history_point(g));
     n->groups_end = KV_MAX(n->groups_end, id + 1);
     node_group_touch(n, id);
+    balance_expect_election(n);
     if (n->timing.trip_ms != 0 || n->timing.commit_ms != 0 ||
         n->timing.window_scale > 1 ||
         n->timing.election_timeout_ms > o.election_timeout_ms) {

@@ -40,6 +40,7 @@
     X(generation,       YES,  YES,      NO)       \
     X(rollback_detect,  YES,  YES,      NO)       \
     X(node_condition,   YES,  NO,       NO)       \
+    X(colocation,       YES,  NO,       YES)      \
     X(balance,          YES,  YES,      YES)      \
     X(reconcile,        YES,  YES,      YES)      \
     X(node_lifecycle,   YES,  YES,      YES)      \

@@ -379,7 +379,7 @@ const struct ctl_command ctl_commands[] = {
      "  drain NODE      Keep leaders off the node, also after restarts, and wait\n"
      "                  until it leads no group. It still votes and replicates, and\n"
      "                  leads a group that no other node can lead.\n"
-     "  undrain NODE    Undo drain. Leaders return within seconds.\n"
+     "  undrain NODE    Undo drain, so that the node may lead again.\n"
      "\n"
      "See docs/membership.md.\n",
      "  kvctl node add --listen 10.0.0.4:7410\n"

@@ -380,6 +380,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
                               .secure = o->secure,
                               .bare_disk = o->bare_disk,
                               .direct_only = o->direct_only,
+                              .spreads_leaders = o->spreads_leaders,
                               .kvd_args = o->kvd_args};
     struct programs programs;
     bool knows_dialers;

@@ -51,17 +51,18 @@ KV_MUST_CHECK bool cluster_env_of(const char *name, enum cluster_env *out_env);
 
 struct cluster_options {
     enum cluster_env env;
-    uint32_t nodes;      /* 1 to CLUSTER_NODES_MAX. */
-    uint32_t lead;       /* The node that gets --lead; 0: none. */
-    uint32_t groups;     /* 0: kvd's default. */
-    const char *kvd;     /* The program; NULL: "kvd" beside the running program. */
-    const char *kvd_old; /* A release, for nodes whose role says so; NULL: none. */
-    const char *dir;     /* Is made if missing; node I lives in DIR/nI. */
-    const char *pcap;    /* netns: all packets of the switch go there; NULL: none. */
-    uint64_t seed;       /* Of delays, losses and torn writes. */
-    bool bare_disk;      /* Without the disk layer: no power, disk and clock faults. */
-    bool secure;         /* Nodes get --tls; see auth.h. */
-    bool direct_only;    /* Nodes that know --disable-indirect-links get it. */
+    uint32_t nodes;       /* 1 to CLUSTER_NODES_MAX. */
+    uint32_t lead;        /* The node that gets --lead; 0: none. */
+    uint32_t groups;      /* 0: kvd's default. */
+    const char *kvd;      /* The program; NULL: "kvd" beside the running program. */
+    const char *kvd_old;  /* A release, for nodes whose role says so; NULL: none. */
+    const char *dir;      /* Is made if missing; node I lives in DIR/nI. */
+    const char *pcap;     /* netns: all packets of the switch go there; NULL: none. */
+    uint64_t seed;        /* Of delays, losses and torn writes. */
+    bool bare_disk;       /* Without the disk layer: no power, disk and clock faults. */
+    bool secure;          /* Nodes get --tls; see auth.h. */
+    bool direct_only;     /* Nodes that know --disable-indirect-links get it. */
+    bool spreads_leaders; /* The same for --spread-leaders. */
     const char *const
         *kvd_args; /* More flags for each node, NULL-terminated; or NULL. */
 };

@@ -181,6 +181,9 @@ static void args_finish(const struct keeper *s, uint32_t node, const char **argv
     if ((node == s->k->lead && !role->old) || role->leads_long) {
         argv[count++] = "--lead";
     }
+    if (s->k->spreads_leaders && !role->old) {
+        argv[count++] = "--spread-leaders";
+    }
     if (role->leads_long) {
         argv[count++] = "--election-timeout-ms=5000";
     }

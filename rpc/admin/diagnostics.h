@@ -174,7 +174,9 @@ struct diag {
     bool bootstraps_alone; /* With its flags and an empty data directory. */
     bool refuses_scripts;
     bool is_stopping;
-    bool wants_to_lead; /* --lead */
+    bool wants_to_lead;     /* --lead */
+    bool colocates_leaders; /* It wants one node to lead all groups. */
+    bool is_saturated;      /* It has spread the leaders for that reason. */
     uint64_t wall_at_ms;
     bool is_clock_unsynced; /* As reported by the kernel. */
     uint64_t machine;       /* A hash of boot_id; equal for nodes on one kernel. */

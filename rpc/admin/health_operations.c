@@ -176,6 +176,40 @@ static void of_drained(struct checker *j)
     }
 }
 
+/* Returns the node that leads all groups of which `n` has a replica, or 0. */
+static uint64_t sole_leader_of(const struct diag *n)
+{
+    for (uint32_t i = 1; i < n->replicas_count; i++) {
+        if (n->replicas[i].leader != n->replicas[0].leader) {
+            return 0;
+        }
+    }
+    return n->replicas_count > 0 ? n->replicas[0].leader : 0;
+}
+
+/* Explains the placement and returns true, unless leaders are always spread. */
+static bool of_colocation(struct checker *j)
+{
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct diag_node *n = &j->r->nodes[i];
+
+        if (n->diag.is_saturated) {
+            health_ok(j, "leaders-uneven",
+                      "leaders are spread, because the load saturated node %" PRIu64,
+                      n->id);
+        } else if (!n->diag.colocates_leaders) {
+            continue;
+        } else if (sole_leader_of(&n->diag) != 0) {
+            health_ok(j, "leaders-uneven", "node %" PRIu64 " leads all groups",
+                      sole_leader_of(&n->diag));
+        } else {
+            health_ok(j, "leaders-uneven", "leaders are gathering on one node");
+        }
+        return true;
+    }
+    return false;
+}
+
 /* Compares each node's leaderships with the rounded-up mean over the nodes that should
  * lead. */
 static void of_balance(struct checker *j)
@@ -196,7 +230,7 @@ static void of_balance(struct checker *j)
             voters++;
         }
     }
-    if (voters < 2 || j->r->groups_count == 0) {
+    if (voters < 2 || j->r->groups_count == 0 || of_colocation(j)) {
         return;
     }
     mean = (j->r->groups_count + voters - 1) / voters;

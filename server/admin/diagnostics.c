@@ -7,6 +7,7 @@
 #include "server/admin/ignored.h"
 #include "server/admin/resources.h"
 #include "server/auth/auth.h"
+#include "server/cluster/colocation.h"
 #include "server/recovery/generation.h"
 #include "server/cluster/hash_check.h"
 #include "server/recovery/replica_save.h"
@@ -346,6 +347,8 @@ static void own_fill(struct builder *m, struct diag *f)
                        .refuses_scripts = n->config.disable_scripts,
                        .is_stopping = n->phase == NODE_STOPPING,
                        .wants_to_lead = n->config.wants_to_lead,
+                       .colocates_leaders = colocation_is_on(n),
+                       .is_saturated = colocation_is_saturated(n),
                        .wall_at_ms = n->env->ops->wall_ms(n->env),
                        .connections = conns.open,
                        .connections_max = n->config.max_connections,

@@ -2,7 +2,9 @@
 #include "server/cluster/balance.h"
 
 #include "common/base/err.h"
+#include "server/cluster/colocation.h"
 #include "server/cluster/handover.h"
+#include "server/cluster/leader_cache.h"
 #include "server/condition.h"
 #include "server/disk.h"
 #include "server/group/group.h"
@@ -24,6 +26,7 @@ struct balance {
      * notes the commit index, and a second pass checks whether the target has it. */
     raft_index goals[KV_GROUPS_MAX]; /* 0: none. */
     bool has_goals;
+    uint64_t rank_ms;     /* When colocation_rank() runs next. */
     uint64_t prefer_ms;   /* When the replicas are next told whom to avoid. */
     bool has_preferences; /* They were told of an avoided node. */
 };
@@ -35,12 +38,20 @@ void balance_enable(struct node *n, bool on)
     n->balance->is_off = !on;
 }
 
+void balance_expect_election(struct node *n)
+{
+    struct balance *b = n->balance;
+
+    b->rank_ms = KV_MIN(b->rank_ms, n->now_ms + BALANCE_RANK_MS);
+}
+
 void balance_note(struct node *n, group_id group, bool leads)
 {
     struct balance *b = n->balance;
     uint64_t bit = (uint64_t)1 << (group % 64);
     bool led = (b->leading[group / 64] & bit) != 0;
 
+    balance_expect_election(n);
     if (led == leads) {
         return;
     }
@@ -80,9 +91,18 @@ bool balance_wants_to_lead(const struct node *n)
            (fled_ms == 0 || n->now_ms >= fled_ms + BALANCE_AGAIN_MS);
 }
 
-/* The first of the group's nodes that wants to lead; or else the map's choice. */
-static uint32_t balance_home(const struct node *n, const struct map_group *mg)
+/* Returns the node that should lead the group, or 0 if any may. Unless leaders are
+ * colocated, that is the first of its nodes that wants to, or else the map's choice. */
+static uint32_t balance_home(const struct node *n, group_id group)
 {
+    const struct map_group *mg = map_group_find(&n->map, (uint16_t)group);
+
+    if (colocation_is_on(n)) {
+        return colocation_node(n, 0);
+    }
+    if (mg == NULL || group == NODE_META_GROUP) {
+        return 0;
+    }
     for (uint32_t i = 0; i < mg->replicas_count; i++) {
         uint32_t node = mg->replicas[i].node;
 
@@ -166,8 +186,7 @@ static bool all_paths_are_failing(const struct node *n, group_id group)
  * 0. Balance alone is not worth a transfer over a doubtful link. */
 static uint32_t balance_target(struct node *n, group_id group)
 {
-    const struct map_group *mg = map_group_find(&n->map, (uint16_t)group);
-    uint32_t home = mg == NULL ? 0 : balance_home(n, mg);
+    uint32_t home = balance_home(n, group);
 
     if (home == 0 || home == n->config.id ||
         handover_successor(n, n->groups[group], home) != home ||
@@ -186,7 +205,7 @@ static bool balance_step(struct node *n, group_id group)
 
     /* A new leader of a move's source would start its copy over. */
     if (n->now_ms < b->again_ms[group] || !node_leads(n, group) ||
-        group == n->map.move.from) {
+        (group != NODE_META_GROUP && group == n->map.move.from)) {
         return false;
     }
     to = balance_target(n, group);
@@ -205,8 +224,10 @@ static bool balance_step(struct node *n, group_id group)
 /* One a second; more if so much is led that it would take all day. */
 static uint64_t balance_pace_ms(const struct node *n, const struct balance *b)
 {
-    /* A request that spans groups should not meet one slow transfer after another. */
-    uint64_t every_ms = KV_MAX((uint32_t)BALANCE_EVERY_MS, 16 * n->commit_ms);
+    /* A request that spans groups should not meet one slow transfer after another. But
+     * the commits of a saturated node are slow because it leads too many groups. */
+    uint32_t commits = colocation_is_saturated(n) ? 2 : 16;
+    uint64_t every_ms = KV_MAX((uint32_t)BALANCE_EVERY_MS, commits * n->commit_ms);
     uint64_t pace = every_ms * BALANCE_FEW / KV_MAX(b->leading_count, 1u);
 
     return KV_MIN(KV_MAX(pace, (uint64_t)BALANCE_EVERY_MS_MIN), every_ms);
@@ -220,7 +241,7 @@ static bool has_better_leader(struct node *n, group_id group)
     if (disk_no_space(n->disk)) {
         return condition_space(n, g) == CONDITION_SPACE_ELSEWHERE;
     }
-    to = handover_successor(n, g, 0);
+    to = handover_successor(n, g, colocation_node(n, n->config.id));
     if (to == 0 || !condition_is_fitter(n, to)) {
         return false;
     }
@@ -260,12 +281,24 @@ static bool is_unfit(const struct node *n, uint32_t node)
     return !map_node_is_drained(&n->map, n->config.id) || !condition_is_fitter(n, node);
 }
 
+static enum raft_timer_part timer_part_of(const struct node *n, group_id group)
+{
+    uint32_t successor = colocation_node(n, leader_cache_find(n, group));
+
+    /* A node without links would take itself for the best, and so would all others. */
+    if (colocation_node(n, n->config.id) == 0 || successor == 0) {
+        return RAFT_TIMER_ANYWHERE;
+    }
+    return successor == n->config.id ? RAFT_TIMER_EARLY : RAFT_TIMER_LATE;
+}
+
 /* An impaired leader may be unable to hand over, so its followers elect another one if
  * enough of them are healthy. */
 static struct raft_preference preference_of(const struct node *n, group_id group)
 {
     const struct raft_config *c = group_config(n->groups[group]);
-    struct raft_preference p = {.campaigns_late =
+    struct raft_preference p = {.timer_part = timer_part_of(n, group),
+                                .campaigns_late =
                                     condition_is_avoided(n, n->config.id)};
     uint32_t healthy = 0;
     bool is_healthy_voter = false;
@@ -288,6 +321,29 @@ static struct raft_preference preference_of(const struct node *n, group_id group
     return p;
 }
 
+static void preference_tell(struct node *n, group_id group)
+{
+    struct raft_preference p = preference_of(n, group);
+
+    node_group_touch(n, group);
+    group_on_preference(n->groups[group], &p);
+}
+
+static void timer_parts_tell(struct node *n)
+{
+    if (n->now_ms < n->balance->rank_ms) {
+        return;
+    }
+    n->balance->rank_ms = n->now_ms + BALANCE_FLEE_MS;
+    colocation_rank(n);
+    for (group_id id = 0; id < n->groups_end && n->phase != NODE_HALTED; id++) {
+        if (n->groups[id] != NULL &&
+            group_timer_part(n->groups[id]) != timer_part_of(n, id)) {
+            preference_tell(n, id);
+        }
+    }
+}
+
 static void preferences_tell(struct node *n)
 {
     struct balance *b = n->balance;
@@ -304,10 +360,7 @@ static void preferences_tell(struct node *n)
     }
     for (group_id id = 0; id < n->groups_end && n->phase != NODE_HALTED; id++) {
         if (n->groups[id] != NULL) {
-            struct raft_preference p = preference_of(n, id);
-
-            node_group_touch(n, id);
-            group_on_preference(n->groups[id], &p);
+            preference_tell(n, id);
         }
     }
 }
@@ -320,6 +373,7 @@ void balance_tick(struct node *n)
     bool is_second;
 
     if (!b->is_off && n->phase == NODE_RUNNING) {
+        timer_parts_tell(n);
         flee(n);
         preferences_tell(n);
     }
@@ -337,7 +391,7 @@ void balance_tick(struct node *n)
     for (tries = 0; tries <= b->leading_count; tries++) {
         if (!node_bits_next(b->leading, &b->cursor, &group)) {
             b->cursor = 0;
-        } else if (group != NODE_META_GROUP && balance_step(n, group)) {
+        } else if (balance_step(n, group)) {
             b->has_goals = false;
             return;
         }

@@ -6,6 +6,9 @@
  * nothing has been changing, leadership is handed over. Never more than one at a time,
  * and never to a node that lags or whose disk is stuck or full.
  *
+ * While leaders are colocated (colocation.h), one node is the preferred one of all
+ * groups, `meta` included.
+ *
  * Nodes with --lead come before those that the map prefers. Each says so of itself, and
  * all go by the map's order: so no two settings make nodes hand a group to and fro.
  *
@@ -34,9 +37,12 @@ enum {
     BALANCE_LAG_MAX = 64,      /* Entries that the target may miss. */
     BALANCE_LAG_MS = 200,    /* Or the time in which it must reach the commit index. */
     BALANCE_REPORT_MS = 150, /* For a peer to report that its disk is stuck. */
+    BALANCE_RANK_MS = 10,    /* From a change of a leader to a new ranking. */
     BALANCE_FLEE_MS = 500,   /* Between tries to get away from such a disk. */
 };
 
+/* A replica is new or has a new leader, so it soon needs its preference. */
+void balance_expect_election(struct node *n);
 /* The node began or ceased to lead a group, or its leader changed. */
 void balance_note(struct node *n, group_id group, bool leads);
 /* A link was lost: wait until things are quiet. */

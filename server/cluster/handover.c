@@ -2,6 +2,7 @@
 #include "server/cluster/handover.h"
 
 #include "common/base/err.h"
+#include "server/cluster/colocation.h"
 #include "server/condition.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
@@ -85,7 +86,7 @@ void handover_begin(struct node *n, struct group *g)
     if (!group_is_leader(g)) {
         return;
     }
-    to = handover_successor(n, g, 0);
+    to = handover_successor(n, g, colocation_node(n, n->config.id));
     if (to == 0) {
         return;
     }

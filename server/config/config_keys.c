@@ -52,7 +52,10 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "others; default: a broken link is replaced by an indirect link"},
     {"lead", CONFIG_SWITCH, AT(node.wants_to_lead), 0, 0, "",
      "prefer this node as the leader of the groups that it votes in; nodes with this "
-     "flag share those groups; default: leaders are spread over all nodes"},
+     "flag share those groups; default: no node is preferred"},
+    {"spread-leaders", CONFIG_SWITCH, AT(node.spreads_leaders), 0, 0, "",
+     "spread the leaders over all nodes while this node runs; default: if every node "
+     "stores every group, one node leads them all until it is saturated"},
     {"log-level", CONFIG_LEVEL, AT(log_level), 0, 0, "error|warn|info|debug",
      "lowest severity that is logged to standard error; default info"},
     {"listen", CONFIG_ADDRESS, AT(listen), 0, 0, "HOST:PORT",

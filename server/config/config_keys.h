@@ -16,7 +16,7 @@ enum {
 };
 
 enum {
-    CONFIG_KEYS_COUNT = 43,
+    CONFIG_KEYS_COUNT = 44,
     CONFIG_KEY_CLUSTER = 2, /* Position of initial-cluster. */
     CONFIG_NAME_BYTES = 64, /* More than any name of ours. */
 };

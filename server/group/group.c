@@ -486,8 +486,14 @@ void group_on_timing(struct group *g)
 
 void group_on_preference(struct group *g, const struct raft_preference *preference)
 {
+    g->timer_part = preference->timer_part;
     (void)group_feed(g, &(struct raft_event){.kind = RAFT_EV_PREFERENCE,
                                              .u.preference = preference});
+}
+
+enum raft_timer_part group_timer_part(const struct group *g)
+{
+    return g->timer_part;
 }
 
 void group_suspect_rollback(struct group *g)

@@ -117,6 +117,8 @@ void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied);
 void group_on_timing(struct group *g);
 /* Tells the replica who should not lead. `preference` is borrowed. */
 void group_on_preference(struct group *g, const struct raft_preference *preference);
+/* Returns that member of the latest preference. */
+enum raft_timer_part group_timer_part(const struct group *g);
 /* The node's next ReadIndex round may begin. */
 void group_on_read_round(struct group *g);
 /* An operator vouches that nothing runs as this replica any more
@@ -252,6 +254,7 @@ struct group_stats {
         uncommitted_ms;  /* A leader's oldest uncommitted entry is at least so old. */
     bool is_overloaded;  /* The leader has lately refused a write as late. */
     bool has_full_links; /* Its writes have lately waited for the links. */
+    uint64_t excess_ms;  /* When that or a refusal last happened; 0: never. */
     size_t tail_bytes, delta_bytes;
     bool state_lost; /* It waits for a snapshot of a leader. */
 };

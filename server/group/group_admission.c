@@ -224,4 +224,5 @@ void group_admission_stats_get(const struct group *g, struct group_stats *out)
     }
     out->is_overloaded = is_recent(g, g->refused_ms);
     out->has_full_links = is_recent(g, g->links_full_ms);
+    out->excess_ms = KV_MAX(g->refused_ms, g->links_full_ms);
 }

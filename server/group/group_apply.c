@@ -219,6 +219,7 @@ void group_history_applied(struct group *g, struct applied_entry *a)
 static void applied_count(struct group *g, size_t bytes, const struct request *req)
 {
     g->stats.applied++;
+    g->node->applied_bytes += bytes;
     group_backlog_set(g, g->backlog_bytes - KV_MIN(g->backlog_bytes, bytes));
     /* Queued writes count with their messages, which may exceed their entries. */
     g->flow.bytes += KV_MAX(req != NULL ? req->message.len : 0, bytes);

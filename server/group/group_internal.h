@@ -160,7 +160,8 @@ struct group {
     raft_term term;
     raft_index commit;
     uint64_t raft_deadline_ms;
-    uint64_t now_ms;   /* Of the last event; never goes back. */
+    uint64_t now_ms; /* Of the last event; never goes back. */
+    enum raft_timer_part timer_part;
     bool handing_over; /* Leader that takes no proposals: a transfer is going on. */
     uint64_t renew_ms; /* No earlier transfer for a rolled-back follower. */
     struct raft_pos

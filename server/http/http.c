@@ -1,4 +1,5 @@
 /* server/http/http.c - sessions and their timers; frames the client port's requests. */
+#include "server/cluster/colocation.h"
 #include "server/http/http_internal.h"
 
 #include <stdarg.h>
@@ -119,7 +120,12 @@ void http_respond(struct http_session *s, int status, const char *headers,
 {
     const struct http_request *r = &s->request;
     struct node *n = s->frontend->node;
+    uint32_t leader = colocation_sole_leader(n);
+    /* During an election, there is nothing to say. */
+    bool has_advice = leader != 0 ? leader != n->config.id : colocation_is_spreading(n);
     const struct http_response response = {.status = status,
+                                           .names_leader = status == 200 && has_advice,
+                                           .leader = leader,
                                            .headers = headers,
                                            .body = body,
                                            .omits_body = r->omits_body,

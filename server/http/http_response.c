@@ -74,6 +74,11 @@ void http_response_append(struct buf *out, const struct http_response *r)
 {
     append_status(out, r->status);
     append_text(out, r->headers);
+    if (r->names_leader) {
+        append_text(out, "Kvd-Leader: ");
+        append_number(out, r->leader);
+        append_text(out, "\r\n");
+    }
     if (!r->keeps_alive) {
         append_text(out, "Connection: close\r\n");
     } else if (r->is_1_0) {

@@ -24,6 +24,8 @@ struct http_response {
     struct kv_bytes body;
     bool omits_body; /* For HEAD: only the length of `body` is sent. */
     bool keeps_alive, is_1_0;
+    bool names_leader;
+    uint32_t leader; /* Another node that leads all groups; 0: leaders are spread. */
 };
 
 /* Appends the response. If memory runs out, out->error is set. */

@@ -479,6 +479,20 @@ bool peers_wants_to_lead(const struct node *n, uint32_t node)
     return p != NULL && p->up_since_ms != 0 && p->wants_to_lead;
 }
 
+bool peers_asks_to_spread(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms != 0 && p->asks_to_spread;
+}
+
+bool peers_is_spreading(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms != 0 && p->is_spreading;
+}
+
 bool peers_is_stuck(const struct node *n, uint32_t node)
 {
     const struct peer *p = peer_get(n, node);

@@ -229,6 +229,9 @@ uint64_t peers_silent_ms(const struct node *n, uint32_t node);
 uint64_t peers_up_since_ms(const struct node *n, uint32_t node);
 /* It is up, and has said so (balance.h). */
 bool peers_wants_to_lead(const struct node *n, uint32_t node);
+/* The same for colocation_asks_to_spread() and colocation_is_spreading(). */
+bool peers_asks_to_spread(const struct node *n, uint32_t node);
+bool peers_is_spreading(const struct node *n, uint32_t node);
 /* Returns true if the node is connected and reports that its disk is stuck. */
 bool peers_is_stuck(const struct node *n, uint32_t node);
 /* Returns the HELLO of a second process that was recently refused as this node, or

@@ -73,9 +73,11 @@ enum {
     PEERS_FLAG_LOCKED = 0x0004, /* and without --insecure. */
     /* STATE: its last item is of no group; `applied` is the revision of the users. */
     PEERS_FLAG_USERS = 0x0008,
-    PEERS_FLAG_LEAD = 0x0010,    /* STATE: balance_wants_to_lead(). */
-    PEERS_FLAG_STUCK = 0x0020,   /* STATE: disk_stuck_ms() has passed. */
-    PEERS_FLAG_TUNNELS = 0x0040, /* STATE: paths_are_enabled(). */
+    PEERS_FLAG_LEAD = 0x0010,      /* STATE: balance_wants_to_lead(). */
+    PEERS_FLAG_STUCK = 0x0020,     /* STATE: disk_stuck_ms() has passed. */
+    PEERS_FLAG_TUNNELS = 0x0040,   /* STATE: paths_are_enabled(). */
+    PEERS_FLAG_SPREAD = 0x0080,    /* STATE: colocation_asks_to_spread(). */
+    PEERS_FLAG_SPREADING = 0x0100, /* STATE: colocation_is_spreading(). */
     /* PING: some node's heartbeats wait behind its data in the network. */
     PEERS_FLAG_QUEUED = 0x0001,
     /* Bits 1 to 5 hold the width in bits of its impaired_shared_bytes_per_s(). */
@@ -313,6 +315,8 @@ struct peer {
     bool has_told_auth;           /* Since our start. */
     enum rpc_auth_state auth;
     bool wants_to_lead;  /* PEERS_FLAG_LEAD */
+    bool asks_to_spread; /* PEERS_FLAG_SPREAD */
+    bool is_spreading;   /* PEERS_FLAG_SPREADING */
     bool is_stuck;       /* PEERS_FLAG_STUCK */
     bool allows_tunnels; /* PEERS_FLAG_TUNNELS */
     struct peer_path path;

@@ -3,6 +3,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
+#include "server/cluster/colocation.h"
 #include "server/condition.h"
 #include "server/group/group.h"
 #include "server/peer/peers_parts.h"
@@ -23,6 +24,12 @@ static uint16_t flags_of(struct node *n)
     }
     if (balance_wants_to_lead(n)) {
         flags |= PEERS_FLAG_LEAD;
+    }
+    if (colocation_asks_to_spread(n)) {
+        flags |= PEERS_FLAG_SPREAD;
+    }
+    if (colocation_is_spreading(n)) {
+        flags |= PEERS_FLAG_SPREADING;
     }
     if (n->now_ms >= disk_stuck_ms(n->disk)) {
         flags |= PEERS_FLAG_STUCK;
@@ -92,6 +99,8 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
         return rc;
     }
     p->wants_to_lead = (f->head.flags & PEERS_FLAG_LEAD) != 0;
+    p->asks_to_spread = (f->head.flags & PEERS_FLAG_SPREAD) != 0;
+    p->is_spreading = (f->head.flags & PEERS_FLAG_SPREADING) != 0;
     p->is_stuck = (f->head.flags & PEERS_FLAG_STUCK) != 0;
     p->allows_tunnels = (f->head.flags & PEERS_FLAG_TUNNELS) != 0;
     p->has_told_auth = true;

@@ -48,6 +48,7 @@ struct index_reads {
     struct index_batch *sent, **sent_end;  /* In flight, oldest first. */
     uint64_t due_ms;                       /* No batch in flight expires earlier. */
     uint64_t batch_id;                     /* Of the last one. */
+    bool has_passed_reads; /* To a leader on this node, during this flush. */
 };
 
 int index_reads_new(struct index_reads **out)
@@ -116,6 +117,7 @@ static void ask_end_leading(struct node *n, struct index_ask *ask, struct group 
     struct request *req;
 
     node_group_touch(n, ask->group);
+    n->index_reads->has_passed_reads = true;
     while ((req = request_list_pop(&ask->waiting)) != NULL) {
         req->confirmation = c;
         req->confirmation_group = ask->group;
@@ -317,14 +319,16 @@ static void batches_expire(struct node *n)
     }
 }
 
-void index_reads_flush(struct node *n)
+bool index_reads_flush(struct node *n)
 {
+    n->index_reads->has_passed_reads = false;
     if (n->now_ms >= n->index_reads->due_ms) {
         batches_expire(n);
     }
     while (n->index_reads->first != NULL) {
         asks_send(n);
     }
+    return n->index_reads->has_passed_reads;
 }
 
 uint64_t index_reads_deadline_ms(const struct node *n)

@@ -40,8 +40,9 @@ void index_reads_free(struct node *n);
  * now. */
 enum request_verdict index_read_submit(struct node *n, struct request *req);
 
-/* Turn end: sends the questions of this turn, and gives up overdue batches. */
-void index_reads_flush(struct node *n);
+/* Turn end: sends the questions of this turn, and gives up overdue batches. Returns
+ * true if it has passed reads to leaders on this node, which then need a flush. */
+bool index_reads_flush(struct node *n);
 /* When index_reads_flush() is due at the latest. */
 uint64_t index_reads_deadline_ms(const struct node *n);
 

@@ -127,11 +127,12 @@ class Cluster:
 
 
 def are_leaders_placed(port: int) -> bool:
-    """Returns whether each data group is led by its first replica, as it is at rest."""
+    """Returns whether one node leads all data groups, or each has its first replica as leader, as at rest."""
     conn = Conn(port)
     try:
         layout = text(conn.call("cluster.map"))
     finally:
         conn.close()
-    return all(leader == group["replicas"][0][1] for group, leader in zip(layout["groups"], layout["leaders"], strict=True)
-               if group["id"] != 0)
+    groups = [pair for pair in zip(layout["groups"], layout["leaders"], strict=True) if pair[0]["id"] != 0]
+    is_one_node = bool(groups) and all(leader and leader == groups[0][1] for _, leader in groups)
+    return is_one_node or all(leader == group["replicas"][0][1] for group, leader in groups)

@@ -5,7 +5,7 @@
 #
 # Three nodes; 64 clients with 16 requests under way on each, half puts and half gets.
 # Every new term since the load began is an election. Those that a leader asked for, to
-# spread the leaders over the nodes, are told apart by the nodes' metrics; any other is
+# gather or spread the leaders, are told apart by the nodes' metrics; any other is
 # spurious, as nothing fails here: then it prints what the nodes logged, and exits 1.
 #
 # Env: KEYS (100000), VALUE_BYTES (256), CLIENTS (64), FLIGHT (16).

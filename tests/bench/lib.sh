@@ -82,7 +82,7 @@ node_metrics() {
     END { for (name in v) printf "%s %.17g\n", name, v[name] }'
 }
 
-# Waits until leaders are spread over the nodes: none has moved for 7 s. They begin to
+# Waits until leaders are where they belong: none has moved for 7 s. They begin to
 # move 5 s after the last node came.
 leaders_rest() {
   local before='' now rest=0

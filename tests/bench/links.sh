@@ -9,7 +9,7 @@
 #      SECONDS_EACH (25, from the fault on), AT_ONCE (4 rows),
 #      SYSTEM (kvd, or etcd), ETCD (the program; default: the etcd 3.5 of `make deps-bench`),
 #      KVD (absolute paths of the programs of nodes 1, 2 and so on; the last is for the rest),
-#      KVD_ARGS (more flags for kvd), FAULTY (1, the node of kvd that gets the fault),
+#      KVD_ARGS (more flags for kvd), FAULTY (the node of kvd that gets the fault; the one that leads all groups, or 1),
 #      LOGS (build/log/links; a directory per row, with the nodes' logs and the late requests).
 . "$(dirname "$0")/lib.sh"
 

@@ -39,7 +39,7 @@ FLAP_PAUSE_S = 7  # Long enough for leaders to return.
 class Trial:
     def __init__(self, row: Row, store: Store) -> None:
         self.row, self.store = row, store
-        self.faulty = int(os.environ.get("FAULTY", 1))  # For etcd, prepare() replaces it with the leader.
+        self.faulty = int(os.environ.get("FAULTY", 1))  # prepare() replaces it with the leader.
         self._background: list[asyncio.Task[None]] = []
 
     def paths(self) -> list[network.Path]:

@@ -130,10 +130,12 @@ class Kvd(Store):
         return [f"{os.environ['BIN']}/kvctl", *login, "--endpoints", endpoints(self.nodes), *map(str, arguments)]
 
     async def settled_leader(self) -> int | None:
-        """At rest, each group is led by its first replica."""
+        """At rest, one node leads all groups, or each is led by its first replica."""
         command = self.kvctl("--timeout", "2s", "--output", "json", "ring")
         ring = await asyncio.to_thread(lambda: subprocess.run(command, capture_output=True))
         groups = json.loads(ring.stdout)["groups"] if ring.returncode == 0 else []
+        if groups and all(group["leader"] and group["leader"] == groups[0]["leader"] for group in groups):
+            return int(os.environ.get("FAULTY", groups[0]["leader"]))
         if not groups or any(group["leader"] != group["replicas"][0] for group in groups):
             return None
         return int(os.environ.get("FAULTY", 1))

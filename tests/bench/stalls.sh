@@ -31,7 +31,7 @@ done
 # begin FLAGS: all nodes afresh with these flags, their leaders spread and at rest.
 begin() {
   [ ! -f "$CLUSTER_DIR/params" ] || quietly cluster down
-  KVD_ARGS=$1 quietly up 3
+  KVD_ARGS="--spread-leaders $1" quietly up 3
   leaders_rest
 }
 

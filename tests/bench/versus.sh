@@ -14,8 +14,7 @@
 #        Their results replace those in OUT.tsv, and the others stay. "none" only reports.
 #        Redis has no ratio, so its results are only replaced if SYSTEMS includes it.),
 #      SHAPES (plain rows to run instead of all rows: "op:clients:in flight[:shared] ..."),
-#      SYSTEMS ("kvd etcd lead redis"; kvd has default settings. In a list with "spread",
-#        that name means default settings, and kvd means --lead.),
+#      SYSTEMS ("kvd etcd lead redis"; kvd has default settings),
 #      ETCD (the program; default: the etcd 3.5 of `make deps-bench`),
 #      RETENTION_S (10; for how long the stage "once" keeps results. 300 is kvd's own.),
 #      KVD_ARGS (more flags for kvd),
@@ -29,7 +28,6 @@ keys=${KEYS:-100000}
 bytes=${VALUE_BYTES:-256}
 systems=${SYSTEMS:-kvd etcd lead redis}
 out=${OUT:-${BUILD:-build}/versus}
-[[ $systems != *spread* ]] || { systems=${systems/kvd/lead} && systems=${systems/spread/kvd}; }
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || die "SECONDS_EACH=$seconds: expected a whole number of seconds"
 export RETENTION_S=${RETENTION_S:-10}
 [[ $RETENTION_S =~ ^[1-9][0-9]*$ && $RETENTION_S -le 300 ]] || die "RETENTION_S=$RETENTION_S: expected 1 to 300 seconds"
@@ -236,7 +234,7 @@ leaders_wait() {
   [[ $1 == kvd && -z $tls_dir && -z ${KVD_ARGS:-} ]] || { leaders_rest && return; }
   PYTHONPATH=client/python:tests/e2e:tests/bench "$python" -B -c "
 import asyncio, fleet_cluster as c
-asyncio.run(c.until(lambda: c.are_leaders_placed($(client_port 1)), 'the leaders are spread', 0.2))"
+asyncio.run(c.until(lambda: c.are_leaders_placed($(client_port 1)), 'the leaders are placed', 0.2))"
 }
 
 go_puts_build() {

@@ -5,6 +5,7 @@
 plan 8
 
 export KVD_ARGS="--log-window 100 --checkpoint-ms 200"
+export KVD_ARGS+=" --spread-leaders" # So that node 3 answers from its snapshots.
 ok "three nodes with a short log start" up 3
 ok "a key is written before" ctl put before yes
 must cluster stop 3

@@ -2,7 +2,7 @@
 # tests/e2e/120_start_stop.sh - the startup banner, startup errors and clean shutdown.
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
-plan 32
+plan 33
 
 ok "three nodes start" up 3
 banner() { head -n 30 "$CLUSTER_DIR/n1/log" | grep -qF "$1"; }
@@ -118,7 +118,9 @@ before=$(transfers)
 ok "the leader of all groups stops" cluster stop 2
 handed_over() { [ "$(transfers)" -gt "$before" ]; }
 ok "it has transferred leadership" within 10 handed_over
-ok "it comes back without --lead" up 3
+stay_together() { ctl check --all 2> /dev/null | grep -q 'node [13] leads all groups'; }
+ok "without it, the leaders stay on one node" within 10 stay_together
+KVD_ARGS+=" --spread-leaders" ok "it comes back with --spread-leaders" up 3
 spread() {
   "$python" "$e2e/rpc.py" leaders "$(endpoints)" |
     awk '$1 > 0 { n[$2]++ } END { for (i = 1; i <= 3; i++) if (n[i] < 1 || n[i] > 4) exit 1 }'

@@ -18,6 +18,7 @@ leaders_stay() {
 }
 is_marked() { ctl status | grep "^$1 .* drained, $2"; }
 
+export KVD_ARGS+=" --spread-leaders" # So that leaders return to a node that is undrained.
 NGROUPS=3 must up 3
 must within 30 leads 2 1
 load_begin --writers 4 --deadline-ms 60000

@@ -83,12 +83,14 @@ metric_on() {
 # has_links I UP INDIRECT
 has_links() { [ "$(metric_on "$1" kvd_hears) $(metric_on "$1" kvd_link_indirect)" = "$2 $3" ]; }
 
-# Every node leads a group, and has a direct link to all others.
+# Every node has a direct link to all others. Either one node leads, or all do.
 nodes_are_settled() {
-  local i
+  local i leaders=0
   for i in "${!node_pids[@]}"; do
-    has_links "$i" $((${#node_pids[@]} - 1)) 0 && [ "$(metric_on "$i" kvd_groups_led)" -gt 0 ] || return
+    has_links "$i" $((${#node_pids[@]} - 1)) 0 || return
+    [ "$(metric_on "$i" kvd_groups_led)" = 0 ] || leaders=$((leaders + 1))
   done
+  [ $leaders = 1 ] || [ $leaders = ${#node_pids[@]} ]
 }
 
 # nodes_serve [SECONDS]: every kind of request succeeds through every node.

@@ -54,7 +54,8 @@ static void user_make(struct net *net, const char *name, struct user_permission 
 
 static struct net *net_make(uint64_t *out_rev)
 {
-    struct net *net = net_new(&(struct net_options){1, 2, 1, {0}});
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = 2, .replicas = 1});
 
     net->nodes[1].config.auth = RPC_AUTH_REQUIRED;
     net_start_all(net);

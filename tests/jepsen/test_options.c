@@ -315,6 +315,7 @@ static void a_program_has_its_own_defaults_and_is_repeated_word_for_word(void **
     assert_string_equal(o.env, "proxy");
     assert_int_equal(o.clean_s, 1);
     assert_false(options_is_direct_only(&o));
+    assert_false(options_spreads_leaders(&o));
     options_command(&o, command, sizeof command);
     assert_string_equal(command,
                         "kvjepsen --nemesis partition --seed 2 -- './a b' '' --");

@@ -1,6 +1,7 @@
 /* tests/lib/membership_fixture.c - stubs of the node, its peers and its groups. */
 #include "tests/lib/membership_fixture.h"
 
+#include "server/cluster/colocation.h"
 #include "server/recovery/generation.h"
 #include "server/cluster/cluster_map.h"
 #include "server/upkeep.h"
@@ -147,6 +148,37 @@ void group_on_preference(struct group *g, const struct raft_preference *preferen
 {
     (void)g;
     (void)preference;
+}
+
+enum raft_timer_part group_timer_part(const struct group *g)
+{
+    (void)g;
+    return RAFT_TIMER_ANYWHERE;
+}
+
+/* The leaders are spread. */
+void colocation_rank(struct node *n)
+{
+    (void)n;
+}
+
+bool colocation_is_on(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
+bool colocation_is_saturated(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
+uint32_t colocation_node(const struct node *n, uint32_t except)
+{
+    (void)n;
+    (void)except;
+    return 0;
 }
 
 uint32_t leader_cache_find(const struct node *n, group_id group)

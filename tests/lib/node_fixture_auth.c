@@ -33,13 +33,17 @@ struct net *auth_net(struct net_options options, enum rpc_auth_state auth)
 
 int setup_auth_required(void **state)
 {
-    *state = auth_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_AUTH_REQUIRED);
+    *state =
+        auth_net((struct net_options){.nodes = NODES, .groups = GROUPS, .replicas = 3},
+                 RPC_AUTH_REQUIRED);
     return 0;
 }
 
 int setup_auth_optional(void **state)
 {
-    *state = auth_net((struct net_options){NODES, GROUPS, 3, {0}}, RPC_AUTH_OPTIONAL);
+    *state =
+        auth_net((struct net_options){.nodes = NODES, .groups = GROUPS, .replicas = 3},
+                 RPC_AUTH_OPTIONAL);
     return 0;
 }
 

@@ -466,8 +466,9 @@ static void config_make(struct net *net, const struct net_options *o, uint32_t i
     n->config.scrub_bytes_per_s = 1 << 20;
     n->config.scrub_pause_s = 0;
     n->config.history_disk_bytes = 0; /* Tests enable it, since it adds disk jobs. */
-    n->config.limits.quiet_bytes_min = 0;    /* Tests get a checkpoint by waiting. */
-    n->config.disable_indirect_links = true; /* So a cut stays in effect. */
+    n->config.limits.quiet_bytes_min = 0;      /* Tests get a checkpoint by waiting. */
+    n->config.disable_indirect_links = true;   /* So a cut stays in effect. */
+    n->config.spreads_leaders = !o->colocates; /* So requests cross between nodes. */
     n->config.nodes_count = o->nodes;
     for (i = 0; i < o->nodes; i++) {
         struct node_address *a = &n->config.nodes[i];

@@ -131,6 +131,7 @@ struct net {
 
 struct net_options {
     uint32_t nodes, groups, replicas;
+    bool colocates;                       /* Leaders, as kvd does by default. */
     const char *zones[NET_NODES_MAX + 1]; /* By id; NULL: none. */
 };
 

@@ -353,6 +353,12 @@ static void reports_unevenly_spread_leaders(void **state)
     FINDS("");
     world_replica(1, 1)->leader_ms++;
     FINDS("warn leaders-uneven");
+    world_diag(1)->colocates_leaders = true;
+    FINDS("");
+    world_diag(1)->colocates_leaders = false;
+    world_diag(2)->is_saturated = true;
+    FINDS("");
+    world_diag(2)->is_saturated = false;
     world_diag(1)->wants_to_lead = true;
     FINDS("");
     world_diag(1)->wants_to_lead = false;

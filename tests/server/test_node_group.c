@@ -209,6 +209,11 @@ void leader_cache_seen(struct node *n, group_id group, uint32_t leader, raft_ter
     trace("seen %u leader=%u term=%llu, ", group, leader, LLU(term));
 }
 
+void balance_expect_election(struct node *n)
+{
+    (void)n;
+}
+
 void balance_note(struct node *n, group_id group, bool leads)
 {
     (void)n;

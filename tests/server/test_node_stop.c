@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "server/cluster/colocation.h"
 #include "server/cluster/handover.h"
 #include "server/condition.h"
 #include "server/group/group.h"
@@ -91,6 +92,13 @@ bool peers_is_settled(const struct node *n, uint32_t id)
 uint64_t peers_up_since_ms(const struct node *n, uint32_t id)
 {
     return n->now_ms - HANDOVER_STABLE_MS + (id == world.new ? 1 : 0);
+}
+
+uint32_t colocation_node(const struct node *n, uint32_t except)
+{
+    (void)n;
+    (void)except;
+    return 0;
 }
 
 enum condition_fitness condition_fitness(const struct node *n, uint32_t id)

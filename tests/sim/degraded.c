@@ -86,18 +86,10 @@ static bool none_is_impaired(const struct sim *s)
     return !any_is_impaired(s);
 }
 
-/* Returns true if no link is impaired, and each group has its preferred leader. */
+/* Returns true if no link is impaired, and each group has the leader that it should. */
 static bool roles_are_back(const struct sim *s)
 {
-    const struct map *m = disks_newest_map(s);
-
-    for (uint32_t group = 1; group <= s->last_group; group++) {
-        if (m == NULL || operator_leader(s, group) !=
-                             placement_preferred(map_group_find(m, (uint16_t)group))) {
-            return false;
-        }
-    }
-    return none_is_impaired(s);
+    return operator_leaders_are_placed(s) && none_is_impaired(s);
 }
 
 static bool links_are_direct(const struct sim *s)

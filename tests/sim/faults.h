@@ -299,6 +299,11 @@ void operator_drain(struct sim *s, uint32_t node);
 uint32_t operator_transfer_to(struct sim *s, uint32_t group, uint32_t to);
 /* The group's leader that can be told now; 0: none. */
 uint32_t operator_leader(const struct sim *s, uint32_t group);
+/* Returns true if the nodes of this seed have --spread-leaders, as half of them do. */
+bool operator_spreads_leaders(const struct sim *s);
+/* Returns true if one node leads all groups where the nodes want that, and otherwise if
+ * each group has its preferred leader. */
+bool operator_leaders_are_placed(const struct sim *s);
 
 /* ---- faults_net.c ---- */
 void faults_cut(struct sim *s, uint32_t node);

@@ -6,6 +6,8 @@
  * changes: with fewer voters one harmed disk may be one too many.
  */
 #include "raft/quorum.h"
+#include "server/cluster/colocation.h"
+#include "server/cluster/placement.h"
 #include "server/group/group.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
@@ -25,6 +27,32 @@ uint32_t operator_leader(const struct sim *s, uint32_t group)
         }
     }
     return 0;
+}
+
+bool operator_spreads_leaders(const struct sim *s)
+{
+    /* The low bits of a seed choose other things. */
+    return (s->seed + s->seed / 24) % 2 == 0;
+}
+
+bool operator_leaders_are_placed(const struct sim *s)
+{
+    const struct map *m = disks_newest_map(s);
+    uint32_t first = operator_leader(s, 1);
+
+    if (m == NULL || first == 0) {
+        return false;
+    }
+    for (uint32_t group = 1; group <= s->last_group; group++) {
+        uint32_t wanted = colocation_is_on(s->nodes[first].node)
+                              ? first
+                              : placement_preferred(map_group_find(m, (uint16_t)group));
+
+        if (operator_leader(s, group) != wanted) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static void move(raft_id *from, uint32_t *from_count, raft_id *to, uint32_t *to_count,

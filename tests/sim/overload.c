@@ -2,7 +2,6 @@
  * that judge them. */
 #include "tests/sim/overload.h"
 
-#include "server/cluster/placement.h"
 #include "server/group/group.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/load.h"
@@ -73,11 +72,12 @@ static uint32_t forwarded_count(const struct load_shape *shape)
 }
 
 /* A link carries the puts of the groups that its sender leads. The leaders are spread
- * evenly, over all nodes or, with one group, over one. A fault can give a node the
+ * evenly over all nodes, or are all on one. A fault can give a node the
  * groups of another, and the capacity must hold then too. */
 static uint32_t link_bytes_per_s(const struct sim *s, const struct overload *o)
 {
-    uint32_t senders = KV_MIN(s->last_group, s->swarm.nodes);
+    uint32_t senders =
+        operator_spreads_leaders(s) ? KV_MIN(s->last_group, s->swarm.nodes) : 1;
     uint32_t calls_per_s = (o->capacity + senders - 1) / senders;
 
     if (o->has_fault && senders > 1) {
@@ -535,22 +535,10 @@ void overload_swarm(struct sim *s, const struct sim_swarm *fixed)
     w->kinds = 1u << KINDS_cross;
 }
 
-static bool leaders_are_preferred(const struct sim *s)
-{
-    const struct map *m = disks_newest_map(s);
-
-    for (uint32_t group = 1; group <= s->last_group; group++) {
-        if (m == NULL || operator_leader(s, group) !=
-                             placement_preferred(map_group_find(m, (uint16_t)group))) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static void leaders_await(struct sim *s)
 {
-    for (uint32_t ms = 0; !sim_failed(s) && !leaders_are_preferred(s); ms += STEP_MS) {
+    for (uint32_t ms = 0; !sim_failed(s) && !operator_leaders_are_placed(s);
+         ms += STEP_MS) {
         if (ms >= START_MS) {
             sim_fail(s, "a new cluster has not balanced its leaders");
         }

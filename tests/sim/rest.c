@@ -7,6 +7,7 @@
 #include "rpc/admin/health.h"
 #include "server/admin/readiness.h"
 #include "server/admin/diagnostics_collect.h"
+#include "server/cluster/colocation.h"
 #include "server/peer/peers.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/tunnel.h"
@@ -100,8 +101,10 @@ static bool traffic_is_back(struct sim *s, const struct rest *before,
 {
     uint64_t bytes_per_s;
 
-    /* Any node may lead `meta`, but heartbeats share frames only with their node's. */
-    if (operator_leader(s, NODE_META_GROUP) != before->meta_leader) {
+    /* Among spread leaders, any node may lead `meta`. But heartbeats share frames only
+     * with their node's. */
+    if (!colocation_is_on(s->nodes[1].node) &&
+        operator_leader(s, NODE_META_GROUP) != before->meta_leader) {
         (void)operator_transfer_to(s, NODE_META_GROUP, before->meta_leader);
     }
     bytes_per_s = traffic_measure(s);

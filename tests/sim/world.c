@@ -5,6 +5,7 @@
 #include "server/apply/apply.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
+#include "tests/sim/faults.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/age.h"
 #include "tests/sim/auth_sim.h"
@@ -463,6 +464,7 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->disable_indirect_links = (s->swarm.direct_nodes >> id & 1) != 0;
     c->wants_to_lead = s->swarm.f.transfer_every_ms % 2 == 1 &&
                        (s->seed + id + s->nodes[id].life) % 3 == 0;
+    c->spreads_leaders = operator_spreads_leaders(s);
     c->counts_from_one = !s->is_rescued;
     limits_apply(s, c);
 }

@@ -10,6 +10,7 @@
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
 #include "server/admin/metrics.h"
+#include "server/cluster/colocation.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
 #include "server/recovery/rollback_detect.h"
@@ -165,6 +166,8 @@ RETURNS(uint32_t, recovery_point_every_ms(const struct node *n), parts.point.eve
 RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)
 RETURNS(bool, rebuild_lacks_space(const struct node *n), false)
 RETURNS(uint32_t, balance_leading(const struct node *n), 202)
+RETURNS(bool, colocation_is_on(const struct node *n), false)
+RETURNS(bool, colocation_is_saturated(const struct node *n), false)
 RETURNS(uint64_t, balance_transfers(const struct node *n), 203)
 RETURNS(uint64_t, moves_bytes_copied(const struct node *n), 204)
 RETURNS(uint32_t, moves_replicas_missing(const struct node *n), 205)

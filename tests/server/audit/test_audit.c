@@ -18,7 +18,8 @@ enum {
 
 static int setup_small(void **state)
 {
-    struct net *net = net_new(&(struct net_options){NODES, GROUPS, 3, {0}});
+    struct net *net =
+        net_new(&(struct net_options){.nodes = NODES, .groups = GROUPS, .replicas = 3});
 
     for (uint32_t id = 1; id <= NODES; id++) {
         net->nodes[id].config.auth = RPC_AUTH_REQUIRED;

@@ -226,7 +226,9 @@ static void a_cut_off_node_does_not_deny_what_the_majority_may_allow(void **stat
 
 static void a_node_without_a_place_in_meta_has_the_users(void **state)
 {
-    struct net *net = auth_net((struct net_options){20, 2, 3, {0}}, RPC_AUTH_REQUIRED);
+    struct net *net =
+        auth_net((struct net_options){.nodes = 20, .groups = 2, .replicas = 3},
+                 RPC_AUTH_REQUIRED);
     uint32_t node = 1;
 
     (void)state;

@@ -24,7 +24,8 @@ static bool malloc_fails(void)
 
 static int setup_auth_alone(void **state)
 {
-    *state = auth_net((struct net_options){1, 1, 1, {0}}, RPC_AUTH_REQUIRED);
+    *state = auth_net((struct net_options){.nodes = 1, .groups = 1, .replicas = 1},
+                      RPC_AUTH_REQUIRED);
     return 0;
 }
 

@@ -350,7 +350,35 @@ static void web_pages_can_neither_read_nor_write(void **state)
                        "Access-Control"));
 }
 
-REDIS_TESTS_MAIN(ALONE_TEST(raw_values_are_stored_and_never_served_as_html),
+static void a_follower_names_the_node_that_leads_all_groups(void **state)
+{
+    struct net *net = net_new(&(struct net_options){
+        .nodes = 3, .groups = 4, .replicas = 3, .colocates = true});
+    char header[32];
+
+    (void)state;
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    (void)snprintf(header, sizeof header, "\nKvd-Leader: %u\r", net_leader(net, 1));
+    for (uint32_t id = 1; id <= 3; id++) {
+        const char *response =
+            web_ask(net, net_connect(net, id), "PUT /v1/kv/k", "", "v");
+
+        if (id == net_leader(net, 1)) {
+            assert_null(strstr(response, "Kvd-Leader"));
+        } else {
+            assert_response(response, 200, header);
+        }
+    }
+    net->nodes[1].node->config.spreads_leaders = true;
+    net_run_ms(net, 10000);
+    assert_response(web_ask(net, net_connect(net, 2), "GET /v1/kv/k", "", ""), 200,
+                    "\nKvd-Leader: 0\r");
+    net_free(net);
+}
+
+REDIS_TESTS_MAIN(cmocka_unit_test(a_follower_names_the_node_that_leads_all_groups),
+                 ALONE_TEST(raw_values_are_stored_and_never_served_as_html),
                  ALONE_TEST(a_target_may_have_bytes_outside_ascii),
                  ALONE_TEST(the_first_line_selects_the_protocol_in_any_pieces),
                  ALONE_TEST(pipelined_requests_run_in_order_in_any_pieces),

@@ -17,7 +17,8 @@ enum {
 
 static int setup_small(void **state)
 {
-    struct net *net = net_new(&(struct net_options){1, 1, 1, {0}});
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = 1, .replicas = 1});
 
     net->nodes[1].config.memory_bytes_max = (size_t)8 * OUTPUT_BYTES;
     net->nodes[1].config.max_connections = 3 * CLIENTS;

@@ -21,7 +21,8 @@ enum {
 
 static int setup_many(void **state)
 {
-    struct net *net = net_new(&(struct net_options){MANY, 6, 3, {0}});
+    struct net *net =
+        net_new(&(struct net_options){.nodes = MANY, .groups = 6, .replicas = 3});
 
     net_start_ready(net);
     net_run_ms(net, 1000);
