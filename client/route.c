@@ -97,13 +97,13 @@ static uint32_t group_place(const struct kv_route *r, uint32_t group)
 
 /* Whether the request belongs to one group by its key. That of a txn is its first: that
  * group decides. For the watch of a range it is a guess: any node may serve it. A
- * keepalive's key is the name of its lock. */
+ * lock's key is its name. */
 static bool has_one_key(const struct kv_call *call)
 {
     enum rpc_kind kind = rpc_method_kind(call->request.method);
 
     return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_WATCH ||
-           call->op == KV_OP_LOCK_KEEPALIVE;
+           kind == RPC_KIND_LOCK;
 }
 
 static bool is_loopback(const char *host)
@@ -397,7 +397,7 @@ bool kv_route_is_crowded(const struct kv_call *call, const struct kv_conn *conn)
         call->request.options.level != RPC_LINEARIZABLE) {
         return false;
     }
-    if (call->op == KV_OP_LOCK_KEEPALIVE) {
+    if (rpc_method_kind(call->request.method) == RPC_KIND_LOCK) {
         return false; /* A lease must not expire because other calls are waiting. */
     }
     group = group_place(r, map_group_for_key(r->map, call->request.key));

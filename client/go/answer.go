@@ -14,6 +14,7 @@ type answer struct {
 	foreignStatus int // Of a response that is not a node's.
 	askedAt       time.Time
 	response      []byte
+	leader        string     // The header Kvd-Leader.
 	result        *reply     // The decoded response of a method on keys, or nil.
 	poll          *pollReply // That of kv.watch, or nil.
 	failure       *Error     // nil for a result.
@@ -28,7 +29,7 @@ func noAnswer(err error) *answer {
 // answerOf tells a node's response from those of proxies and other servers.
 func answerOf(request post, received response) *answer {
 	status := received.status
-	got := &answer{status: status, response: received.body}
+	got := &answer{status: status, response: received.body, leader: received.leader}
 	switch {
 	case status == http.StatusOK && got.isResult(request, received.isMsgpack):
 	case status == http.StatusOK || !got.isError():

@@ -182,6 +182,28 @@ func TestAFailedAddressThatRespondsPrecedesASilentOne(t *testing.T) {
 	want(t, best.endpoint, "b:1")
 }
 
+func TestTheLeadingNodeIsFoundByProbesUnlessTheOrderIsFixed(t *testing.T) {
+	p := newPool(&Config{Ordered: true}, []string{"a:1", "b:1", "c:1"})
+	// serve sends one request, whose result names the leader.
+	serve := func(leader string) string {
+		a, _, isProbe := p.pick(nil, 4*restTime)
+		p.markHealthy(a, time.Now())
+		p.noteLeader(a, leader)
+		if isProbe {
+			return "probe " + a.endpoint
+		}
+		return a.endpoint
+	}
+	want(t, serve("3")+", "+serve("3"), "a:1, a:1")
+	p.config.Ordered = false
+	want(t, serve("3")+", "+serve("3")+", "+serve("")+", "+serve(""), "a:1, probe b:1, probe c:1, c:1")
+	// No listed address has the next leader.
+	want(t, serve("4")+", "+serve("4")+", "+serve("4")+", "+serve("4"), "c:1, probe b:1, probe a:1, a:1")
+	// The leaders spread, and later gather on the same node.
+	want(t, serve("2")+", "+serve("0")+", "+serve("0"), "a:1, probe b:1, a:1")
+	want(t, serve("2")+", "+serve("")+", "+serve(""), "a:1, probe b:1, b:1")
+}
+
 func TestAReleaseNeedsNoPlaceAndAWriteThatReadsKeepsItsDeadline(t *testing.T) {
 	var held traffic
 	c := fake(t, func(method string, p params) (int, string) {

@@ -87,6 +87,7 @@ func freeBody(body []byte) { bodies.Put(&body) }
 type response struct {
 	status     int // 0 unless the head has arrived.
 	body       []byte
+	leader     string // The header Kvd-Leader.
 	isMsgpack  bool
 	isReusable bool // The connection can carry another request.
 }
@@ -97,7 +98,7 @@ func (c *conn) read(a *attempt) (got response, err error) {
 	if err != nil {
 		return got, err
 	}
-	got.status = head.StatusCode
+	got.status, got.leader = head.StatusCode, head.Header.Get("Kvd-Leader")
 	body, size := io.Reader(head.Body), head.ContentLength
 	if got.status == http.StatusOK { // Repeated errors must not extend a deadline.
 		body = &transfer{Reader: body, attempt: a, began: time.Now(), size: size, isResponse: true}

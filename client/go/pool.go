@@ -1,6 +1,7 @@
 package kvd
 
 import (
+	"sort"
 	"sync"
 	"time"
 )
@@ -11,6 +12,8 @@ const (
 	surplusTime = 3 * time.Second
 	quietTime   = 2 * time.Second // An address that has not responded for this long may be down.
 	logTime     = 30 * time.Second
+
+	spreadLeaders = "0" // In the header Kvd-Leader.
 
 	spareBurst, spareTime = 8, time.Second // The rate of new connections for requests that a node has declined.
 )
@@ -23,14 +26,16 @@ type address struct {
 	idle       []*conn       // The last one is used next.
 	isTrimming bool          // A timer will call trim.
 	cluster    string        // The field for its requests; "" until it has answered hello.
+	place      int           // Of its endpoint in the first order.
+	leader     string        // The header Kvd-Leader of the last result from here.
 	greeting   chan struct{} // Is full while an attempt identifies the node.
 
 	responded, spareAt, logged time.Time
 	isUnlogged                 bool // It is avoided, but the log does not say so.
 }
 
-func newAddress(endpoint, ip string) *address {
-	return &address{endpoint: endpoint, ip: ip, greeting: make(chan struct{}, 1)}
+func newAddress(endpoint, ip string, place int) *address {
+	return &address{endpoint: endpoint, place: place, ip: ip, greeting: make(chan struct{}, 1)}
 }
 
 func (a *address) isQuiet() bool { return time.Since(a.responded) > quietTime }
@@ -53,8 +58,8 @@ type pool struct {
 
 func newPool(config *Config, endpoints []string) *pool {
 	p := &pool{config: config}
-	for _, endpoint := range p.arrange(endpoints) {
-		p.addresses = append(p.addresses, newAddress(endpoint, ""))
+	for place, endpoint := range p.arrange(endpoints) {
+		p.addresses = append(p.addresses, newAddress(endpoint, "", place))
 	}
 	return p
 }
@@ -130,7 +135,7 @@ func (p *pool) resolved(a *address, ips []string) string {
 			list = append(list, a)
 		}
 		for _, ip := range added {
-			list = append(list, newAddress(a.endpoint, ip))
+			list = append(list, newAddress(a.endpoint, ip, a.place))
 		}
 	}
 	p.addresses = list
@@ -195,6 +200,48 @@ func (p *pool) markHealthy(a *address, sent time.Time) {
 	if isNews {
 		p.config.note("%s is serving again", a.endpoint)
 	}
+}
+
+// noteLeader looks for another node that leads all groups at the next address that has not named it too.
+func (p *pool) noteLeader(source *address, leader string) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	wasSpread := source.leader == spreadLeaders
+	source.leader = leader
+	if leader == "" || p.config.Ordered || leader == spreadLeaders && wasSpread {
+		return
+	}
+	if leader == spreadLeaders { // The clients spread too, by returning to their own random order.
+		for _, a := range p.addresses {
+			a.leader = leader
+		}
+		sort.SliceStable(p.addresses, func(i, j int) bool { return p.addresses[i].place < p.addresses[j].place })
+		return
+	}
+	isAfterSource := false
+	for i, a := range p.addresses {
+		if isAfterSource && a.leader != leader {
+			p.promote(i)
+			return
+		}
+		if !isAfterSource && a.failed.IsZero() {
+			if a != source { // Another address is preferred already.
+				return
+			}
+			isAfterSource = true
+		}
+	}
+}
+
+// promote puts an address first. It may be silent, so it counts as having failed long ago: the next
+// request probes it. It needs the mutex.
+func (p *pool) promote(index int) {
+	a := p.addresses[index]
+	if a.failed.IsZero() {
+		a.failed, a.isUnlogged = time.Now().Add(-time.Hour), true
+	}
+	copy(p.addresses[1:index+1], p.addresses[:index])
+	p.addresses[0] = a
 }
 
 func (p *pool) noteResponse(a *address) {

@@ -519,6 +519,9 @@ func (r *retry) finish(a *attempt) bool {
 	if a.isProbe || !r.isLocal() {
 		r.pool.markHealthy(a.address, a.sent())
 	}
+	if !r.isLocal() && !r.isLarge() && r.wait == 0 { // A like request will probe.
+		r.pool.noteLeader(a.address, a.leader)
+	}
 	if t := a.progress.Load(); r.wait == 0 && r.isStream && t != nil { // Its transfer may take any time.
 		r.latency.Store(int64(t.began.Sub(a.began)))
 	} else if r.wait == 0 {

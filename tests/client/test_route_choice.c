@@ -57,7 +57,7 @@ static void only_routing_clients_get_leader_updates(void **state)
 
 /* ---- the leader, and who else ---- */
 
-/* Requests of one key, keepalives, and transactions, which have their first one. */
+/* Requests of one key or lock, and transactions, which have their first one. */
 static void requests_with_a_key_go_to_its_leader(void **state)
 {
     const struct kv_compare compare = {.what = KV_WHAT_REV, .key = kv_str("k")};
@@ -74,6 +74,8 @@ static void requests_with_a_key_go_to_its_leader(void **state)
     assert_int_equal(asked(c, 3, RPC_KV_INCR), 1);
     (void)rig_call(&c->rig, kv_lock_keepalive(kv_str("k"), 7));
     assert_int_equal(asked(c, 3, RPC_LOCK_KEEPALIVE), 1);
+    (void)rig_call(&c->rig, kv_lock_release(kv_str("k"), 7));
+    assert_int_equal(asked(c, 3, RPC_LOCK_RELEASE), 1);
     /* Any node answers these: no hop is saved, and the leader has enough to do. */
     for (int i = 0; i < 4; i++) {
         struct kv_request stale = kv_del(kv_str("k"));

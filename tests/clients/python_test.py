@@ -72,7 +72,7 @@ def fake_node(response=None):
 
 
 @contextlib.contextmanager
-def scripted(*nodes, timeout=60, body_seconds=0, headers="", hello=lambda: (200, HELLO)):
+def scripted(*nodes, timeout=60, body_seconds=0, headers="", hello=lambda: (200, HELLO), ordered=True):
     """A client of functions that take a request's parameters, and return a status and the response's fields."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
@@ -89,7 +89,7 @@ def scripted(*nodes, timeout=60, body_seconds=0, headers="", hello=lambda: (200,
             server.node = node
             threading.Thread(target=server.serve_forever, args=(0.01,)).start()
             stack.callback(server.shutdown)
-        yield kvd.Client([f"127.0.0.1:{server.server_port}" for server in servers], ordered=True, timeout=timeout)
+        yield kvd.Client([f"127.0.0.1:{server.server_port}" for server in servers], ordered=ordered, timeout=timeout)
 
 
 @contextlib.contextmanager
@@ -320,6 +320,22 @@ class Blocking(unittest.TestCase):
 
 
 class Attempts(unittest.TestCase):
+    def test_each_address_is_tried_once_for_a_leading_node_unless_the_order_is_fixed(self):
+        for ordered, counts in (True, [6, 0, 0]), (False, [1, 1, 4]):
+            nodes = [mock.Mock(return_value=(200, {"found": False})) for _ in range(3)]
+            with scripted(*nodes, headers="Kvd-Leader: 4\r\n", ordered=ordered) as client:
+                for _ in range(6):
+                    client.get("k")
+            self.assertEqual(sorted(node.call_count for node in nodes), sorted(counts))
+
+    def test_a_client_returns_to_its_own_order_when_the_leaders_spread(self):
+        transport = kvd.Client("a:1,b:1,c:1")._shared._transport
+        order = transport.addresses()
+        transport.note_leader(order[0], 2)
+        self.assertIs(transport.addresses()[0], order[1])
+        transport.note_leader(order[1], 0)
+        self.assertEqual(transport.addresses(), order)
+
     def test_a_refusal_beside_an_unanswered_attempt_is_unknown(self):
         end = threading.Event()
         with scripted(lambda _: (end.wait(), {}), lambda _: (409, {"error": "FENCED"}), timeout=1.5) as client:

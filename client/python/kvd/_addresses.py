@@ -20,6 +20,7 @@ IDLE_SECONDS = 60.0  # Firewalls and load balancers drop idle connections withou
 QUIET_SECONDS = 2.0  # An address that has not responded for this long may be down.
 SPARE_BURST, SPARE_SECONDS = 8, 1.0  # The rate of new connections for requests that a node has declined.
 LOG_SECONDS = 30.0
+PROMOTED_REST_SECONDS = 3600.0
 IDLE_KEPT, SURPLUS_SECONDS = 8, 3.0  # Further idle connections close after this time.
 
 
@@ -31,6 +32,8 @@ class Address:
         self.greetings = Gate(1)
         self.cluster: str | None = None  # The field for its requests, once it has answered hello.
         self.failed_at = -math.inf  # The last failure or probe, until the address is healthy again.
+        self.leader: int | None = None  # As in the last result from here.
+        self.precedence = 0  # The lowest is preferred.
         self.responded_at = self._spare_at = self._logged_at = -math.inf
         self._is_logged = False  # The log says that it is avoided.
         self._idle: deque[Connection] = deque()  # The last one is used next.
@@ -55,6 +58,10 @@ class Address:
         if now() - self._logged_at > LOG_SECONDS:  # In an even split, the preference changes with each group.
             self._log_avoidance(why)
         self.failed_at = now()
+
+    def promote(self, first: "Address") -> None:
+        """Prefers this address. It may be silent, so it counts as having failed long ago: the next request probes it."""
+        self.failed_at, self.precedence = max(self.failed_at, now() - PROMOTED_REST_SECONDS), first.precedence - 1
 
     def _log_avoidance(self, why: str) -> None:
         if not self._is_logged:

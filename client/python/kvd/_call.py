@@ -465,6 +465,8 @@ class Call:
             self._admission.note_recovery()
         if attempt.is_probe or not self._is_local:
             attempt.address.succeed(reply.sent)
+        if not self._is_local and not self._is_large and not self._wait:  # A like request will probe.
+            self._transport.note_leader(attempt.address, reply.leader)
         if not self._wait:
             self._transport.latency = min(now() - attempt.began, self._timeout - self._left())
         self._transport.has_reached, reply.is_repeated = True, self._has_other_copy()

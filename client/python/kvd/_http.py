@@ -19,6 +19,7 @@ WOULD_BLOCK = BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError
 STATUS = re.compile(rb"http/1\.([01]) (\d{3})")
 CLOSE = re.compile(rb"\nconnection:.*close")
 LENGTH = re.compile(rb"\ncontent-length:\s*(\d+)")
+LEADER = re.compile(rb"\nkvd-leader:\s*(\d{1,10})")
 CHUNKED = re.compile(rb"\ntransfer-encoding:.*chunked")
 
 
@@ -44,6 +45,7 @@ class Connection:
         self.opened_at = self.used_at = now()
         self.is_reusable = False  # True only after a whole response.
         self.transfer: Transfer | None = None  # Of a large request, or of a result.
+        self.leader: int | None = None  # The header Kvd-Leader of the last response.
         self._input = bytearray()
 
     def close(self) -> None:
@@ -66,6 +68,7 @@ class Connection:
         status = STATUS.match(head)
         if not status:
             raise ValueError("the response is not HTTP; use a node's client port")
+        self.leader = int(leader[1]) if (leader := LEADER.search(head)) else None
         length, is_chunked = LENGTH.search(head), CHUNKED.search(head)
         count = int(length[1]) if length and not is_chunked else None
         if count == len(self._input):

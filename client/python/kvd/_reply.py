@@ -10,6 +10,7 @@ class Reply(dict[str, Any]):
     status = 0  # 0 without a valid response.
     foreign_status = 0  # Of a response that is not a node's.
     sent = 0.0  # When the attempt that got this reply was sent.
+    leader: int | None = None  # Another node that leads all groups, or 0 if the leaders are spread.
     is_repeated = False  # Another attempt may have been applied.
 
 

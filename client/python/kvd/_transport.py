@@ -1,6 +1,7 @@
 """What the requests of a client share, and one attempt of a request."""
 
 import math
+import operator
 import os
 import weakref
 from collections.abc import Callable
@@ -19,6 +20,7 @@ LOOKUP_SECONDS = 0.1  # How long an attempt waits for the name server if it has 
 WARNING_SECONDS = 30.0
 GREETING_SECONDS = 1.0  # How long an attempt waits while another one identifies its address.
 NESTED = Nested()
+PRECEDENCE = operator.attrgetter("precedence")
 
 
 def _close(by_process: dict[int, list[Endpoint]]) -> None:
@@ -56,7 +58,20 @@ class Transport:
         if (pid := os.getpid()) not in self._endpoints:
             names = self.config.nodes if self._ordered else chance.sample(self.config.nodes, len(self.config.nodes))
             self._endpoints.setdefault(pid, [Endpoint(name, self._ordered) for name in names])
-        return [address for endpoint in self._endpoints[pid] for address in endpoint.addresses]
+        return sorted([address for endpoint in self._endpoints[pid] for address in endpoint.addresses], key=PRECEDENCE)
+
+    def note_leader(self, source: Address, leader: int | None) -> None:
+        """If another node leads all groups, looks for it at the next address that has not said so too."""
+        was_spread, source.leader = source.leader == 0, leader
+        if leader is None or self._ordered or (leader == 0 and was_spread):
+            return
+        addresses = self.addresses()
+        if leader == 0:  # The clients spread too, by returning to their own random order.
+            for address in addresses:
+                address.leader, address.precedence = 0, 0
+        elif source is next((address for address in addresses if address.failed_at == -math.inf), None):
+            if untried := [address for address in addresses[addresses.index(source):] if address.leader != leader]:
+                untried[0].promote(addresses[0])
 
 
 class Attempt:
@@ -144,7 +159,7 @@ class Attempt:
     async def _exchange(self, connection: Connection, method: str, request: bytes) -> Reply:
         sent = now()
         reply = reply_of(method, *await connection.exchange(NESTED, request))
-        reply.sent, self._is_spent = sent, not connection.is_reusable
+        reply.sent, reply.leader, self._is_spent = sent, connection.leader, not connection.is_reusable
         if reply.status:
             self._transport.round_trip = min(self._transport.round_trip, now() - sent)
         return reply
