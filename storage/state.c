@@ -132,11 +132,31 @@ bool state_is_gathering(const struct state *st)
     return st->is_gathering;
 }
 
-void state_digest_set(struct state *st, uint64_t *io_digest)
+struct state_reads *state_reads_set(struct state *st, struct state_reads *reads)
 {
-    st->digest = io_digest;
-    if (io_digest != NULL) {
-        st->lookups_count = 0; /* A digest shows what the store returns now. */
+    struct state_reads *before = st->reads;
+
+    st->reads = reads;
+    return before;
+}
+
+void state_assume_absent(struct state *st, uint8_t kind, struct kv_bytes key)
+{
+    if (takes_fingerprints(st)) {
+        fingerprint_add(st, kv_hash64_seed(key.data, key.len, kind));
+    }
+}
+
+/* Records the result of looking for one row. `hash` is valid if the row exists. */
+static void row_fingerprint_add(struct state *st, uint8_t kind, struct kv_bytes key,
+                                bool exists, uint64_t hash)
+{
+    if (!takes_fingerprints(st)) {
+        st->store_reads++;
+    } else if (exists) {
+        fingerprint_add(st, hash);
+    } else {
+        state_assume_absent(st, kind, key);
     }
 }
 
@@ -170,38 +190,6 @@ static struct delta_match deltas_search(struct state *st, uint8_t kind,
     return (struct delta_match){.row = row, .is_active = row != NULL};
 }
 
-static struct state_lookup *lookup_find(struct state *st, uint8_t kind,
-                                        struct kv_bytes key)
-{
-    for (uint32_t i = 0; i < st->lookups_count; i++) {
-        struct state_lookup *l = &st->lookups[i];
-
-        if (l->kind == kind && kv_bytes_equal(kv_bytes(l->key, l->key_len), key)) {
-            return l;
-        }
-    }
-    return NULL;
-}
-
-/* Returns NULL if the lookup does not fit, and then the next pass repeats it. */
-static struct state_lookup *lookup_add(struct state *st, uint8_t kind,
-                                       struct kv_bytes key, struct delta_match match)
-{
-    struct state_lookup *l;
-
-    if (st->lookups_count == STATE_LOOKUPS_MAX || key.len == 0 ||
-        key.len > STATE_LOOKUP_KEY_BYTES_MAX) {
-        return NULL;
-    }
-    l = &st->lookups[st->lookups_count++];
-    l->match = match;
-    l->is_absent = false;
-    l->kind = kind;
-    l->key_len = (uint8_t)key.len;
-    memcpy(l->key, key.data, key.len);
-    return l;
-}
-
 static bool is_observed(const struct state *st, uint8_t kind)
 {
     return st->observer.changing != NULL && st->observer.kind == kind;
@@ -212,7 +200,6 @@ static void looks_forget(struct state *st)
     for (uint32_t i = 0; i < STATE_LOOKS; i++) {
         st->looks[i].key_len = 0;
     }
-    st->lookups_count = 0;
 }
 
 /* Must a row that exists be shown when it changes? */
@@ -223,7 +210,7 @@ static bool is_shown(const struct state *st, uint8_t kind, bool deleting)
 
 /* Keeps what the store said of a key; `row` NULL: there is none. */
 static void look_keep(struct state *st, uint8_t kind, struct kv_bytes key,
-                      const struct row *row)
+                      const struct row *row, uint64_t hash)
 {
     struct store_look *look = &st->looks[st->look_next];
 
@@ -233,7 +220,7 @@ static void look_keep(struct state *st, uint8_t kind, struct kv_bytes key,
     st->look_next = (st->look_next + 1) % STATE_LOOKS;
     look->kind = kind;
     look->exists = row != NULL;
-    look->hash = row == NULL ? 0 : row_hash(row);
+    look->hash = hash;
     look->bytes = row == NULL ? 0 : row->key.len + row->value.len;
     look->key_len = (uint16_t)key.len;
     memcpy(look->key, key.data, key.len);
@@ -254,43 +241,51 @@ static const struct store_look *look_find(const struct state *st, uint8_t kind,
     return NULL;
 }
 
+static int delta_row_get(struct state *st, const struct delta_row *row, struct row *out)
+{
+    bool exists = !row->row.deleted;
+
+    if (st->reads != NULL && st->reads->includes_deltas) {
+        row_fingerprint_add(st, row->row.kind, row->row.key, exists, row->hash);
+    }
+    if (!exists) {
+        return KV_ENOTFOUND;
+    }
+    if (st->reads != NULL) {
+        st->reads->digest += row->hash;
+    }
+    *out = row->row;
+    return 0;
+}
+
 static int row_get(struct state *st, uint8_t kind, struct kv_bytes key, bool keeps_look,
                    struct arena *arena, struct row *out)
 {
-    struct state_lookup *lookup = lookup_find(st, kind, key);
-    struct delta_match match =
-        lookup != NULL ? lookup->match : deltas_search(st, kind, key);
-    const struct delta_row *row = match.row;
-    int rc = KV_ENOTFOUND;
+    const struct delta_row *row = deltas_search(st, kind, key).row;
+    uint64_t hash = 0;
+    int rc;
 
-    if (st->digest != NULL && lookup == NULL) {
-        lookup = lookup_add(st, kind, key, match);
-    }
     if (row != NULL) {
-        if (row->row.deleted) {
-            return KV_ENOTFOUND;
-        }
-        if (st->digest != NULL) {
-            *st->digest += row->hash;
-        }
-        *out = row->row;
-        return 0;
+        return delta_row_get(st, row, out);
     }
     if (gate_refuses_row(st, kind, key)) {
         return st->is_gathering ? KV_ENOTFOUND : KV_ECOLD;
     }
-    st->store_reads += st->waits;
-    if (lookup == NULL || !lookup->is_absent) {
-        rc = st->store->ops->state_get(st->store, st->group, kind, key, arena, out);
+    rc = st->store->ops->state_get(st->store, st->group, kind, key, arena, out);
+    if (rc != 0 && rc != KV_ENOTFOUND) {
+        return rc;
     }
-    if (lookup != NULL && st->digest != NULL) {
-        lookup->is_absent = rc == KV_ENOTFOUND;
+    if (rc == 0 && (keeps_look || st->reads != NULL)) {
+        hash = row_hash(out);
     }
-    if (rc == 0 && st->digest != NULL) {
-        *st->digest += row_hash(out);
+    if (st->reads != NULL) {
+        st->reads->digest += hash;
     }
-    if (keeps_look && (rc == 0 || rc == KV_ENOTFOUND)) {
-        look_keep(st, kind, key, rc == 0 ? out : NULL);
+    if (st->waits || takes_fingerprints(st)) {
+        row_fingerprint_add(st, kind, key, rc == 0, hash);
+    }
+    if (keeps_look) {
+        look_keep(st, kind, key, rc == 0 ? out : NULL, hash);
     }
     return rc;
 }
@@ -328,9 +323,7 @@ struct old_row {
 static bool old_row_known(struct state *st, uint8_t kind, struct kv_bytes key,
                           struct old_row *out)
 {
-    const struct state_lookup *lookup = lookup_find(st, kind, key);
-    struct delta_match match =
-        lookup != NULL ? lookup->match : deltas_search(st, kind, key);
+    struct delta_match match = deltas_search(st, kind, key);
     const struct delta_row *known = match.row;
     const struct delta_row *active = match.is_active ? known : NULL;
 
@@ -345,22 +338,14 @@ static bool old_row_known(struct state *st, uint8_t kind, struct kv_bytes key,
     return known != NULL;
 }
 
-/* Looks up the old row, in the store only if it must be known. 0 (also when there is
- * none), KV_EDAMAGED, KV_ENOMEM, KV_EIO. */
-static int old_row_read(struct state *st, uint8_t kind, struct kv_bytes key,
+/* Looks up an old row that no delta has, in the store only if it must be known. */
+static int old_row_load(struct state *st, uint8_t kind, struct kv_bytes key,
                         bool deleting, struct old_row *out)
 {
-    const struct store_look *look;
+    const struct store_look *look = look_find(st, kind, key);
     struct row row;
     int rc;
 
-    *out = (struct old_row){0};
-    if (old_row_known(st, kind, key, out)) {
-        return 0;
-    }
-    /* Only a deletion depends on the old row: without one, it is no change. */
-    st->store_reads += deleting;
-    look = look_find(st, kind, key);
     if (look != NULL && !(look->exists && is_shown(st, kind, deleting))) {
         out->exists = look->exists;
         out->hash = look->hash;
@@ -384,6 +369,25 @@ static int old_row_read(struct state *st, uint8_t kind, struct kv_bytes key,
         out->hash = row_hash(&row);
         out->bytes = row.key.len + row.value.len;
         out->row = row;
+    }
+    return rc;
+}
+
+/* Looks up the row that a change replaces. Returns 0, also if there is none, or
+ * KV_EDAMAGED, KV_ENOMEM or KV_EIO. */
+static int old_row_read(struct state *st, uint8_t kind, struct kv_bytes key,
+                        bool deleting, struct old_row *out)
+{
+    int rc;
+
+    *out = (struct old_row){0};
+    if (old_row_known(st, kind, key, out)) {
+        return 0;
+    }
+    rc = old_row_load(st, kind, key, deleting, out);
+    /* Only a deletion depends on the old row: without one, it is no change. */
+    if (rc == 0 && deleting) {
+        row_fingerprint_add(st, kind, key, out->exists, out->hash);
     }
     return rc;
 }
@@ -437,16 +441,12 @@ static void observe(struct state *st, const struct old_row *old,
 static int change(struct state *st, const struct row *r, uint64_t hash,
                   const struct old_row *old)
 {
-    struct state_lookup *lookup = lookup_find(st, r->kind, r->key);
     struct row row = *r;
     uint8_t bytes[8];
     int rc;
 
     if (!meta_covers(&st->meta, old)) {
         return KV_EDAMAGED;
-    }
-    if (lookup != NULL) {
-        lookup->kind = 0; /* No row has that kind. */
     }
     row.blind = old->blind;
     rc = old->active != NULL
@@ -470,9 +470,6 @@ int state_put(struct state *st, const struct row *r)
 
     KV_ASSERT(row_fits(r));
     KV_ASSERT(!r->deleted);
-    if (st->is_gathering && st->digest != NULL) {
-        return 0; /* No outcome depends on the row that a put replaces. */
-    }
     rc = old_row_read(st, r->kind, r->key, false, &old);
     if (rc != 0 || st->is_gathering) {
         return rc;
@@ -559,7 +556,6 @@ void state_applied(struct state *st, const struct raft_base *applied,
     KV_ASSERT(applied->pos.index >= st->meta.applied.pos.index);
     KV_ASSERT(applied->pos.term >= st->meta.applied.pos.term);
     st->meta.applied = *applied;
-    st->lookups_count = 0;
     if (config != NULL) {
         st->meta.config = *config;
         st->meta.config_index = config_index;
@@ -669,7 +665,6 @@ int state_freeze(struct state *st, struct state_frozen *out)
     st->frozen = out->meta;
     st->is_frozen = true;
     st->active = 1 - st->active;
-    st->lookups_count = 0;
     budget_count(st);
     return 0;
 }

@@ -12,6 +12,7 @@
 #ifndef KV_STORAGE_STATE_H
 #define KV_STORAGE_STATE_H
 
+#include "common/util/buf.h"
 #include "storage/state_budget.h"
 #include "storage/store.h"
 
@@ -71,13 +72,27 @@ void state_prefetch(struct state *st, uint8_t kind, struct kv_bytes key);
 
 /* ---- what entries read ---- */
 
-/* Adds the hash of each row that a read returns, and each result of state_count(), to
- * *io_digest [borrowed]. NULL ends that. Where a row is kept makes no difference.
- * Until the next state_applied(), reads and changes reuse the lookups of that pass. */
-void state_digest_set(struct state *st, uint64_t *io_digest);
+/* Collects what reads return, so that replicas can compare it. */
+struct state_reads {
+    /* The sum of the hashes of the rows that reads have returned, and of the results of
+     * state_count(). Where a row is kept makes no difference. */
+    uint64_t digest;
+    /* Gets a u64 for each read or deletion that depends on the store: a hash of what
+     * was asked and of what was found. Only the store can return a stale row, or miss a
+     * row. Borrowed; may be NULL. */
+    struct buf *fingerprints;
+    bool includes_deltas; /* Rows of the deltas get fingerprints too. */
+};
 
-/* Grows whenever a deletion, or a read during state_wait(), depends on the store. Only
- * the store can return a stale row, or miss a row. */
+/* Records all reads in *reads [borrowed] from now on. NULL ends that. Returns the
+ * previous setting. */
+struct state_reads *state_reads_set(struct state *st, struct state_reads *reads);
+
+/* Records a read of a missing row, without making it. */
+void state_assume_absent(struct state *st, uint8_t kind, struct kv_bytes key);
+
+/* Grows whenever a deletion, or a read during state_wait(), depends on the store and
+ * gets no fingerprint. */
 uint64_t state_store_reads(const struct state *st);
 
 /* ---- rows; all reads may also return KV_ECOLD ---- */

@@ -12,8 +12,6 @@
 enum {
     STATE_LOOKS =
         2, /* A write looks at its key and at its record before it changes them. */
-    STATE_LOOKUPS_MAX = 8,
-    STATE_LOOKUP_KEY_BYTES_MAX = 128,
 };
 
 /* What a look into the store found, so that the change that follows need not look
@@ -32,16 +30,6 @@ struct store_look {
 struct delta_match {
     const struct delta_row *row; /* May be a tombstone. NULL: they do not know it. */
     bool is_active;              /* The row is in the active delta. */
-};
-
-/* A lookup of the pass that computed the last digest. The same entry is applied next,
- * and need not search again. */
-struct state_lookup {
-    struct delta_match match;
-    bool is_absent; /* The store was asked too, and has no such row. */
-    uint8_t kind;
-    uint8_t key_len;
-    uint8_t key[STATE_LOOKUP_KEY_BYTES_MAX];
 };
 
 struct state {
@@ -69,12 +57,9 @@ struct state {
     uint32_t deletes_dropped; /* By this pass. */
     bool has_gathered;        /* The gate has refused a read of this pass. */
     struct store_look looks[STATE_LOOKS];
-    uint64_t store_reads; /* See state_store_reads(). */
-    uint64_t *digest;     /* Borrowed; NULL: none. */
-    uint32_t look_next;   /* The one to be replaced. */
-    /* These end with the entry, or when rows move between the deltas and the store. */
-    uint32_t lookups_count;
-    struct state_lookup lookups[STATE_LOOKUPS_MAX];
+    uint32_t look_next;        /* The one to be replaced. */
+    uint64_t store_reads;      /* See state_store_reads(). */
+    struct state_reads *reads; /* Borrowed; NULL: none. */
 };
 
 static inline struct delta *active_of(struct state *st)
@@ -85,6 +70,21 @@ static inline struct delta *active_of(struct state *st)
 static inline struct delta *frozen_of(struct state *st)
 {
     return &st->deltas[1 - st->active];
+}
+
+static inline bool takes_fingerprints(const struct state *st)
+{
+    return st->reads != NULL && st->reads->fingerprints != NULL;
+}
+
+/* Needs takes_fingerprints(). */
+static inline void fingerprint_add(struct state *st, uint64_t fingerprint)
+{
+    uint8_t *room = buf_reserve(st->reads->fingerprints, sizeof fingerprint);
+
+    if (room != NULL) {
+        kv_put_u64le(room, fingerprint);
+    }
 }
 
 /* Takes the key of a new live row out of the gaps. */

@@ -2,6 +2,7 @@
  * active delta, the frozen delta and the store. Reads record long runs of tombstones as
  * gaps, and jump over those that are known (storage/state_gaps.h). */
 #include "common/base/err.h"
+#include "common/base/hash.h"
 #include "common/base/step_size.h"
 #include "storage/state_internal.h"
 
@@ -42,6 +43,7 @@ struct merge {
     uint32_t tombstones;    /* That merge_next() has returned. */
     uint32_t rows_left;     /* That the caller may still want, */
     size_t bytes_left;      /* and their bytes. */
+    uint64_t fingerprint;   /* Of the bounds and the live rows so far. */
 };
 
 /* The result under way, in the caller's arena. */
@@ -121,6 +123,14 @@ static bool gate_refuses_batch(struct merge *m, struct store_span span)
     return gate_refuses(m->st, &span, &ahead);
 }
 
+/* A fingerprint covers the whole range, and so need not count its store reads. */
+static void store_read_count(struct state *st)
+{
+    if (st->waits && !takes_fingerprints(st)) {
+        st->store_reads++;
+    }
+}
+
 /* Reads the next batch from `begin` on. The old batch's memory ends here. */
 static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
 {
@@ -141,9 +151,7 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
         m->is_incomplete = true;
         return m->st->is_gathering ? 0 : KV_ECOLD;
     }
-    if (m->st->waits) {
-        m->st->store_reads++;
-    }
+    store_read_count(m->st);
     rc = s->ops->state_range(s, &span, &m->st->scratch, &m->batch, &m->batch_count);
     m->batch_last = rc != 0 || !batch_is_truncated(m, &span);
     return rc;
@@ -235,9 +243,7 @@ static uint32_t gap_tombstones(void)
 /* Continues at the end of a gap that the merge has entered. */
 static int merge_jump(struct merge *m, const struct state_gap *gap)
 {
-    if (m->st->waits) {
-        m->st->store_reads++; /* The gap rests on an earlier store read. */
-    }
+    store_read_count(m->st); /* The gap rests on an earlier store read. */
     if (gap->end.len == 0 ||
         (m->end.len > 0 && kv_bytes_compare(m->end, gap->end) <= 0)) {
         m->work_bytes += STATE_ROW_WORK_BYTES;
@@ -296,6 +302,20 @@ static int run_extend(struct merge *m, struct kv_bytes key)
     return merge_jump(m, gap);
 }
 
+/* Adds a live row to the range's fingerprint, or its end if `r` is NULL. Equal
+ * fingerprints thus mean equal rows in the same part of the range. */
+static void fingerprint_extend(struct merge *m, const struct row *r)
+{
+    if (r == NULL) {
+        m->fingerprint++;
+        return;
+    }
+    if (!m->keys_only && !r->omitted) {
+        m->fingerprint += row_hash(r);
+    }
+    m->fingerprint = kv_hash64_seed(r->key.data, r->key.len, m->fingerprint);
+}
+
 /* Finds the next live row, or NULL at the end. `count` is as for merge_refill(). */
 static int merge_next_live(struct merge *m, size_t count, const struct row **out_row)
 {
@@ -319,6 +339,9 @@ static int merge_next_live(struct merge *m, size_t count, const struct row **out
         run_end(m, r != NULL ? r->key : m->end);
     }
     m->run = (struct run){0};
+    if (takes_fingerprints(m->st)) {
+        fingerprint_extend(m, r);
+    }
     *out_row = r;
     return 0;
 }
@@ -405,6 +428,10 @@ static int merge_begin(struct merge *m, struct kv_bytes begin, uint32_t rows_max
 
     m->rows_left = rows_max;
     m->bytes_left = bytes_max;
+    if (takes_fingerprints(m->st)) {
+        m->fingerprint = kv_hash64_seed(begin.data, begin.len, m->kind);
+        m->fingerprint = kv_hash64_seed(m->end.data, m->end.len, m->fingerprint);
+    }
     m->run = (struct run){.begin = begin, .has_begin = true, .has_jumped = gap != NULL};
     if (gap != NULL) {
         return merge_jump(m, gap);
@@ -413,8 +440,11 @@ static int merge_begin(struct merge *m, struct kv_bytes begin, uint32_t rows_max
     return merge_fetch_first(m, begin);
 }
 
-static void merge_end(struct merge *m)
+static void merge_end(struct merge *m, int rc)
 {
+    if (rc == 0 && !m->is_incomplete && takes_fingerprints(m->st)) {
+        fingerprint_add(m->st, m->fingerprint);
+    }
     arena_reset(&m->st->scratch);
     if (m->st->meter != NULL) {
         *m->st->meter += m->work_bytes;
@@ -460,9 +490,9 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
         rc = range_add(&o,
                        m.keys_only ? &(struct row){.kind = m.kind, .key = r->key} : r);
     }
-    merge_end(&m);
-    for (uint32_t i = 0; st->digest != NULL && i < o.count; i++) {
-        *st->digest += row_hash(&o.rows[i]);
+    merge_end(&m, rc);
+    for (uint32_t i = 0; st->reads != NULL && i < o.count; i++) {
+        st->reads->digest += row_hash(&o.rows[i]);
     }
     if (rc == 0) {
         *out_rows = o.rows;
@@ -527,9 +557,9 @@ int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,
         }
         count++;
     }
-    merge_end(&m);
-    if (st->digest != NULL) {
-        *st->digest += count;
+    merge_end(&m, rc);
+    if (st->reads != NULL) {
+        st->reads->digest += count;
     }
     if (rc == 0) {
         *out_count = count;

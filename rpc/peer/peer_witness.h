@@ -4,7 +4,12 @@
  *   WITNESS  [group, verb, first index, count, digests (bin)]
  *
  * A report has a little-endian u32 for each of its entries, which is 0 if the sender
- * has no digest of the entry. The other verbs have no digests.
+ * has no digest of the entry. A preview has, in little-endian order:
+ *
+ *   u64 the sender's applied index, u32 its digest of that entry or 0, and a u64 for
+ *   each fingerprint, sorted as strings of bytes
+ *
+ * The other verbs have no digests.
  *
  * Threads:  a decoder has one owner at a time.
  */
@@ -16,15 +21,20 @@
 enum {
     PEER_WITNESS_ENTRIES_MAX = 4096,
     PEER_WITNESS_DIGEST_BYTES = 4,
+    PEER_PREVIEW_HEAD_BYTES = 8 + PEER_WITNESS_DIGEST_BYTES,
+    PEER_PREVIEW_FINGERPRINT_BYTES = 8,
+    PEER_PREVIEW_BYTES_MAX = 256 * 1024,
 };
 
 enum peer_witness_verb {
     PEER_WITNESS_ASK,     /* Report these entries as you reach them. */
     PEER_WITNESS_DISPUTE, /* The same; and check your rows, since our digests differ. */
     PEER_WITNESS_REPORT,
-    /* The same for one entry that is not committed yet, and may be replaced. */
+    /* Only kvd 0.7.0 sends these two, and needs no answer. Delete them in 0.9.0. */
     PEER_WITNESS_EARLY_ASK,
     PEER_WITNESS_EARLY_REPORT,
+    /* From LEVEL_RESULTS on: the rows that these entries name, before their commit. */
+    PEER_WITNESS_PREVIEW,
 };
 
 struct peer_witness {

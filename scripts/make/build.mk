@@ -205,7 +205,7 @@ LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,co
   $(addprefix server/,handlers node node_group node_request serving stages warm history/*) \
   $(addprefix server/apply/,apply apply_receipt apply_ttl command history) \
   server/auth/group_user server/backup/group_barrier server/reshard/group_move \
-  $(addprefix server/feature/,fill group_eval group_pace group_replica_wait group_retry group_time group_witness) \
+  $(addprefix server/feature/,fill group_eval group_pace group_preview group_replica_wait group_retry group_time group_witness) \
   $(addprefix server/group/,group group_[abcfhmpw]* group_re[ap][dl]* group_s[pu]* group_store log_tail pending write_*) \
   $(addprefix server/lock/,group_fence* group_lock group_lock_serve) \
   $(addprefix server/txn/,group_txn group_txn_wait) \

@@ -377,7 +377,7 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
     case COMMAND_TXN_WIDE:
         return apply_txn(a, c, keep, out);
     case COMMAND_TXN_PREPARE:
-        return apply_prepare(a, c, keep != NULL, out);
+        return apply_prepare(a, c, out);
     case COMMAND_TXN_DECIDE:
         return apply_decide(a, c, keep, out);
     case COMMAND_TXN_END:
@@ -595,44 +595,69 @@ bool apply_repeat(struct apply *a, struct kv_bytes payload, struct arena *keep,
     if (rc != 0 || (!result.is_repeated && result.code != KV_ESESSION)) {
         return false;
     }
+    result.is_conditional = command_is_conditional(payload);
     *out = result;
     return true;
 }
 
-int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena *keep)
+int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena *keep,
+                   struct apply_result *out)
 {
-    struct apply_result result;
-
     state_gather_begin(a->st);
-    (void)rehearse(a, entry, keep, &result);
-    return state_gather_end(a->st, 0);
+    return state_gather_end(a->st, rehearse(a, entry, keep, out));
 }
 
-int apply_digest(struct apply *a, const struct raft_entry *entry, uint32_t *out)
+/* Applies a command, and sets out->digest to the sum of the rows that a conditional one
+ * has read. */
+static int command_apply(struct apply *a, const struct raft_entry *entry,
+                         struct arena *keep, struct apply_result *out)
 {
-    uint64_t sum = state_meta_get(a->st)->changes_hash + entry->hash;
-    struct apply_result result;
-    struct arena keep;
-    uint8_t bytes[8];
-    bool waited;
-    int rc;
+    struct state_reads reads = {.fingerprints = a->fingerprints};
+    struct command command;
+    bool is_observed, waited;
+    int rc = command_decode(entry->payload, &command);
 
-    /* Some rows are read only for a result, such as those of a vote. */
-    arena_init(&keep, APPLY_SCRATCH_BLOCK_BYTES, 0);
-    waited = state_wait(a->st, true);
-    state_digest_set(a->st, &sum);
-    state_gather_begin(a->st);
-    rc = state_gather_end(a->st, rehearse(a, entry, &keep, &result));
-    state_digest_set(a->st, NULL);
-    (void)state_wait(a->st, waited);
-    arena_close(&keep);
     if (rc != 0) {
         return rc;
     }
-    /* The code also depends on the rows that `a` keeps decoded. */
-    kv_put_u64le(bytes, sum);
-    *out = (uint32_t)kv_hash64_seed(bytes, sizeof bytes, (uint64_t)-result.code) | 1;
-    return 0;
+    out->is_conditional = command_is_conditional(entry->payload);
+    /* Some rows are read only for a result, and all replicas must read the same. */
+    if (out->is_conditional && keep == NULL) {
+        keep = &a->scratch;
+    }
+    is_observed = has_history(a, &command);
+    if (is_observed) {
+        history_begin(a->history, out->rev, cause_of(command.kind));
+        observer_prepare(a, &command);
+    }
+    waited = state_wait(a->st, true);
+    (void)state_reads_set(a->st, &reads);
+    rc = do_command(a, &command, keep, out);
+    (void)state_reads_set(a->st, NULL);
+    (void)state_wait(a->st, waited);
+    if (is_observed) {
+        history_settle(a, rc, out);
+    }
+    if (out->is_conditional) {
+        /* Only the replica that keeps the result can lack the memory for it. */
+        out->digest =
+            reads.digest + (uint64_t)(out->code == KV_ENOMEM ? 0 : -out->code);
+    }
+    return rc;
+}
+
+/* Adds the state after the entry to io->digest. That includes the rows that `a` keeps
+ * decoded, because no entry reads those again. */
+static void digest_finish(const struct apply *a, const struct raft_entry *entry,
+                          struct apply_result *io)
+{
+    uint8_t bytes[16];
+
+    kv_put_u64le(bytes, io->digest + entry->hash + a->rev_offset + a->map_epoch);
+    kv_put_u32le(bytes + 8, a->locks.count);
+    kv_put_u32le(bytes + 12, (uint32_t)a->move.rule.version);
+    io->digest =
+        kv_hash64_seed(bytes, sizeof bytes, state_meta_get(a->st)->changes_hash);
 }
 
 int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *keep,
@@ -642,8 +667,6 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
     struct apply_result result = {0};
     struct raft_config config;
     const struct raft_config *new_config = NULL;
-    struct command command;
-    bool is_observed, waited;
     int rc = 0;
 
     KV_ASSERT(entry->pos.index == state_meta_get(a->st)->applied.pos.index + 1);
@@ -656,21 +679,7 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
         new_config = &config;
         break;
     case RAFT_ENTRY_COMMAND:
-        rc = command_decode(entry->payload, &command);
-        if (rc != 0) {
-            break;
-        }
-        is_observed = has_history(a, &command);
-        if (is_observed) {
-            history_begin(a->history, result.rev, cause_of(command.kind));
-            observer_prepare(a, &command);
-        }
-        waited = state_wait(a->st, true);
-        rc = do_command(a, &command, keep, &result);
-        (void)state_wait(a->st, waited);
-        if (is_observed) {
-            history_settle(a, rc, &result);
-        }
+        rc = command_apply(a, entry, keep, &result);
         break;
     default:
         rc = KV_EFORMAT;
@@ -681,6 +690,7 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
     }
     state_applied(a->st, &base, new_config, entry->pos.index);
     result.version = a->move.rule.version;
+    digest_finish(a, entry, &result);
     *out = result;
     return 0;
 }

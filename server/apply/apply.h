@@ -75,6 +75,8 @@ struct apply {
     size_t looked_bytes;  /* What the last entry or read cost beside that. */
     struct history
         *history; /* [borrowed] Gets what entries change; NULL: nobody does. */
+    /* [borrowed] As in struct state_reads, for the entries that are applied. */
+    struct buf *fingerprints;
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */
     struct apply_move move;
     struct txn_locks read_claims; /* Not replicated; no entry depends on them. */
@@ -136,6 +138,11 @@ struct apply_result {
     bool has_former_keys;          /* As apply_binding_lingers(). */
     bool is_lease_over;            /* KV_EFENCED is due to the lease of a put. */
     struct attempt_result attempt; /* Of ATTEMPT_ACQUIRE and ATTEMPT_CANCEL. */
+    bool is_conditional;           /* As command_is_conditional(). */
+    /* A hash of all changes up to this entry and, if it is conditional, of the rows that
+     * it has read. Replicas compare it, so reading other rows for an existing kind of
+     * entry needs a feature level. */
+    uint64_t digest;
 };
 
 /* ---- life ---- */
@@ -166,16 +173,10 @@ KV_MUST_CHECK bool apply_repeat(struct apply *a, struct kv_bytes payload,
                                 struct arena *keep, struct apply_result *out);
 
 /* Reads the rows that apply_entry() would read, and changes nothing. The entry may be
- * any later one. Returns KV_ECOLD if the state's gate refused a read, or else 0. */
+ * any later one. Returns KV_ECOLD if the state's gate refused a read, and otherwise as
+ * apply_entry(). */
 KV_MUST_CHECK int apply_rehearse(struct apply *a, const struct raft_entry *entry,
-                                 struct arena *keep);
-
-/* Rehearses the next entry, waiting for the disk if necessary. Computes a digest, never
- * 0, of the rows that it reads and of all earlier changes. Fails as apply_entry() does.
- * Replicas compare digests, so reading other rows for an existing kind of entry needs a
- * feature level. */
-KV_MUST_CHECK int apply_digest(struct apply *a, const struct raft_entry *entry,
-                               uint32_t *out);
+                                 struct arena *keep, struct apply_result *out);
 
 /* apply_lock.c: carries out LOCK_*. 0, or what apply_entry() returns for rows. */
 KV_MUST_CHECK int apply_lock(struct apply *a, const struct command *c,
@@ -232,6 +233,11 @@ static inline bool apply_has_ttl_rows(const struct apply *a)
 
 /* Errors as apply_ttl_load(). */
 KV_MUST_CHECK int apply_ttl_find(struct apply *a, struct kv_bytes key,
+                                 struct arena *arena, struct ttl *out);
+
+/* As apply_ttl_find(), for a result that a witness must confirm. That no key has a TTL
+ * then counts as a read, because it is known from the store. */
+KV_MUST_CHECK int apply_ttl_read(struct apply *a, struct kv_bytes key,
                                  struct arena *arena, struct ttl *out);
 
 /* Shows the state's gate the row of a key and that of its TTL (state_prefetch()). */

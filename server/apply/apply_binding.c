@@ -14,6 +14,7 @@
 #include "common/base/step_size.h"
 #include "rpc/slot.h"
 #include "server/apply/apply_parts.h"
+#include "server/apply/apply_preview.h"
 
 enum {
     LEASE_BYTES = 2 + 8 + 8,
@@ -92,6 +93,13 @@ int apply_binding_row_drop(struct apply *a, struct kv_bytes key, const struct tt
         a->bindings_cleared++;
     }
     return state_del(a->st, ROW_BINDING, row_key(slot_of(key), t, room), &existed);
+}
+
+int apply_binding_row_preview(struct apply *a, struct kv_bytes key, const struct ttl *t)
+{
+    uint8_t room[KEY_BYTES];
+
+    return apply_row_preview(a, ROW_BINDING, row_key(slot_of(key), t, room));
 }
 
 int apply_binding_load(struct apply *a, struct arena *arena)
@@ -224,7 +232,9 @@ static int key_make_due(struct apply *a, const struct row *binding)
     return apply_ttl_replace(a, &kv, &t);
 }
 
-int apply_binding_end(struct apply *a, struct kv_bytes lock, uint64_t token)
+/* Calls `visit` with the ROW_BINDING of each key of a lease. */
+static int keys_visit(struct apply *a, struct kv_bytes lock, uint64_t token,
+                      int (*visit)(struct apply *a, const struct row *binding))
 {
     struct span s = span_of(slot_of(lock), binding_of(lock, token));
     bool more = a->has_bindings;
@@ -242,10 +252,25 @@ int apply_binding_end(struct apply *a, struct kv_bytes lock, uint64_t token)
                 return KV_EFORMAT;
             }
             memcpy(s.begin, rows[i].key.data, KEY_BYTES); /* A zero byte follows. */
-            rc = key_make_due(a, &rows[i]);
+            rc = visit(a, &rows[i]);
         }
     }
     return rc;
+}
+
+int apply_binding_end(struct apply *a, struct kv_bytes lock, uint64_t token)
+{
+    return keys_visit(a, lock, token, key_make_due);
+}
+
+static int key_preview(struct apply *a, const struct row *binding)
+{
+    return apply_ttl_preview(a, binding->value);
+}
+
+int apply_binding_end_preview(struct apply *a, struct kv_bytes lock, uint64_t token)
+{
+    return keys_visit(a, lock, token, key_preview);
 }
 
 int apply_binding_lingers(struct apply *a, struct kv_bytes name, struct arena *arena,

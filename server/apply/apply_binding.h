@@ -34,6 +34,9 @@ KV_MUST_CHECK int apply_binding_put(struct apply *a, const struct command *c,
 /* Makes the keys of a lease due. Call it in the entry that ends the lease. */
 KV_MUST_CHECK int apply_binding_end(struct apply *a, struct kv_bytes lock,
                                     uint64_t token);
+/* Only reads the rows that this would read (apply_preview.h). */
+KV_MUST_CHECK int apply_binding_end_preview(struct apply *a, struct kv_bytes lock,
+                                            uint64_t token);
 /* Sets *out if a client could still see a key of a former lease of the lock. That can
  * become false only when a->bindings_cleared changes. */
 KV_MUST_CHECK int apply_binding_lingers(struct apply *a, struct kv_bytes name,
@@ -45,6 +48,8 @@ KV_MUST_CHECK int apply_binding_row_add(struct apply *a, const struct row *kv,
                                         const struct ttl *t);
 KV_MUST_CHECK int apply_binding_row_drop(struct apply *a, struct kv_bytes key,
                                          const struct ttl *t);
+KV_MUST_CHECK int apply_binding_row_preview(struct apply *a, struct kv_bytes key,
+                                            const struct ttl *t);
 /* Sets a->has_bindings. */
 KV_MUST_CHECK int apply_binding_load(struct apply *a, struct arena *arena);
 

@@ -275,8 +275,7 @@ int apply_vote(struct apply *a, const struct part *p, struct apply_result *out)
     return rc;
 }
 
-int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
-                  struct apply_result *out)
+int apply_prepare(struct apply *a, const struct command *c, struct apply_result *out)
 {
     struct part p = part_of(c->part);
     struct prepared *held = txn_locks_find(&a->locks, &p.id);
@@ -293,9 +292,7 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
         }
     }
     p.rev = held != NULL ? held->part.rev : a->entry_rev;
-    if (is_asked) {
-        rc = apply_vote(a, &p, out);
-    }
+    rc = apply_vote(a, &p, out);
     if (rc != 0 || held != NULL || state_is_gathering(a->st)) {
         return rc;
     }

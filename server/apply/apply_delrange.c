@@ -32,13 +32,20 @@ static void note_next(struct kv_bytes key, bool behind, struct arena *keep,
     out->next = kv_bytes(next, key.len + behind);
 }
 
+int apply_delrange_find(struct apply *a, const struct command *c,
+                        struct apply_range *out)
+{
+    *out = (struct apply_range){ROW_KV, c->begin, c->end, c->rows_max,
+                                .bytes_max = APPLY_DELRANGE_BYTES_MAX};
+    return is_empty(c) ? 0 : apply_range(a, out, &a->scratch);
+}
+
 int apply_delrange(struct apply *a, const struct command *c, struct arena *keep,
                    struct apply_result *out)
 {
-    struct apply_range r = {ROW_KV, c->begin, c->end, c->rows_max,
-                            .bytes_max = APPLY_DELRANGE_BYTES_MAX};
+    struct apply_range r;
     bool existed;
-    int rc = is_empty(c) ? 0 : apply_range(a, &r, &a->scratch);
+    int rc = apply_delrange_find(a, c, &r);
 
     for (uint32_t i = 0; rc == 0 && i < r.count; i++) {
         rc = apply_key_del(a, r.rows[i].key, &existed);

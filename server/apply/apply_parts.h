@@ -51,8 +51,7 @@ KV_MUST_CHECK int apply_cross_load(struct apply *a);
  * it must change nothing, and leave no receipt. */
 KV_MUST_CHECK int apply_cross_admit(struct apply *a, const struct command *c,
                                     raft_term term, struct apply_result *out);
-/* is_asked: somebody waits for its vote. */
-KV_MUST_CHECK int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
+KV_MUST_CHECK int apply_prepare(struct apply *a, const struct command *c,
                                 struct apply_result *out);
 KV_MUST_CHECK int apply_decide(struct apply *a, const struct command *c,
                                struct arena *keep, struct apply_result *out);
@@ -88,6 +87,10 @@ KV_MUST_CHECK int apply_seal(struct apply *a, const struct command *c,
 
 /* ---- server/apply/apply_delrange.c ---- */
 
+/* Finds the keys that a KV_DELRANGE deletes, in a->scratch. */
+KV_MUST_CHECK int apply_delrange_find(struct apply *a, const struct command *c,
+                                      struct apply_range *out);
+
 /* Carries out a KV_DELRANGE: deletes the first keys of the range that the group has.
  * out->number says how many, out->more that there are others, out->next (in `keep`)
  * where. Returns as apply_entry(). */
@@ -116,6 +119,9 @@ KV_MUST_CHECK int apply_key_put_keep_ttl(struct apply *a, const struct row *row,
                                          const struct ttl *t);
 KV_MUST_CHECK int apply_key_del(struct apply *a, struct kv_bytes key,
                                 bool *out_existed);
+
+/* Reads the rows beside a key that a change of the key reads (apply_preview.h). */
+KV_MUST_CHECK int apply_ttl_preview(struct apply *a, struct kv_bytes key);
 
 /* Replaces the TTL of the key in `kv`, whose slot and revision must be set. */
 KV_MUST_CHECK int apply_ttl_replace(struct apply *a, const struct row *kv,

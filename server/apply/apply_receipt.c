@@ -364,6 +364,30 @@ int apply_receipt_begin(struct apply *a, const struct command *c, uint64_t time_
     return rc;
 }
 
+int apply_receipt_preview(struct apply *a, const struct command *c)
+{
+    struct apply_result ignored;
+    struct kv_bytes key;
+    struct row row;
+    bool is_found;
+    int rc;
+
+    if (c->session.session == 0 && c->idem.key.len == 0) {
+        return 0;
+    }
+    rc = key_of(a, c, &key);
+    if (rc == 0) {
+        rc = row_find(a, key, &row);
+    }
+    if (rc != 0 && rc != KV_ENOTFOUND) {
+        return rc;
+    }
+    if (c->idem.key.len == 0 || c->txn.len == 0) {
+        return 0;
+    }
+    return other_use_find(a, c, &ignored, &is_found);
+}
+
 /* ---- keeping ---- */
 
 static void write_result(const struct command *c, const struct apply_receipt *rec,

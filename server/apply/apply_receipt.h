@@ -147,4 +147,8 @@ void apply_receipt_note(struct apply *a, const struct row *row);
 /* Until when a row is kept. False: no row that this version can read. */
 KV_MUST_CHECK bool apply_receipt_until(struct kv_bytes value, uint64_t *out_until_ms);
 
+/* Reads the rows that apply_receipt_begin() reads for a new write (apply_preview.h).
+ * Returns 0 or an error of state_get(). */
+KV_MUST_CHECK int apply_receipt_preview(struct apply *a, const struct command *c);
+
 #endif

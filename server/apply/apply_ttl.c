@@ -19,6 +19,7 @@
 #include "rpc/slot.h"
 #include "server/apply/apply_binding.h"
 #include "server/apply/apply_parts.h"
+#include "server/apply/apply_preview.h"
 #include "server/apply/history.h"
 
 enum {
@@ -64,6 +65,30 @@ int apply_ttl_find(struct apply *a, struct kv_bytes key, struct arena *arena,
         out->lease_ms = kv_get_u32le(row.value.data + TTL_ROW_BYTES + 16);
     }
     return 0;
+}
+
+int apply_ttl_read(struct apply *a, struct kv_bytes key, struct arena *arena,
+                   struct ttl *out)
+{
+    if (!apply_has_ttl_rows(a)) {
+        state_assume_absent(a->st, ROW_TTL, key);
+    }
+    return apply_ttl_find(a, key, arena, out);
+}
+
+int apply_ttl_preview(struct apply *a, struct kv_bytes key)
+{
+    uint8_t due[TTL_DUE_BYTES];
+    struct ttl t;
+    int rc = apply_ttl_read(a, key, &a->scratch, &t);
+
+    if (rc == 0 && t.binding.token != 0) {
+        rc = apply_binding_row_preview(a, key, &t);
+    }
+    if (rc == 0 && t.until_ms != 0) {
+        rc = apply_row_preview(a, ROW_DUE, due_key(&t, due));
+    }
+    return rc;
 }
 
 void apply_key_prefetch(struct apply *a, struct kv_bytes key)

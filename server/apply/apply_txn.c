@@ -74,28 +74,31 @@ static int write_and_take_back(const struct txn_eval *e, const struct command *c
 }
 
 /* Evaluates p->list and stores its results. Every replica needs them for that, even if
- * no client waits or the request's memory runs out. */
+ * the request's memory runs out. */
 static int evaluate_and_record(struct txn_eval *e, const struct part *p)
 {
     struct txn_sum sum = e->sum;
-    bool is_asked = e->keep != NULL;
-    int rc = is_asked ? txn_eval_list(e, p->list) : 0;
-    bool uses_scratch = !is_asked || e->is_lost;
+    int rc = txn_eval_list(e, p->list);
+    bool is_lost = e->is_lost;
 
-    if (rc == 0 && uses_scratch) {
+    if (rc == 0 && is_lost) {
+        /* The other replicas read these rows once, so the digest must too. */
+        struct state_reads *reads = state_reads_set(e->a->st, NULL);
+
         e->keep = e->scratch;
         e->sum = sum;
         e->replaced_bytes = 0;
         e->writes_count = 0;
         rc = txn_eval_list(e, p->list);
+        (void)state_reads_set(e->a->st, reads);
     }
     if (rc == 0 && e->sum.code == 0) {
         rc = e->is_lost ? KV_ENOMEM : txn_record_put(e->a, p, e->results);
     }
-    if (uses_scratch) {
+    if (is_lost) {
         e->results = NULL;
         e->results_count = 0;
-        e->is_lost = is_asked;
+        e->is_lost = true;
     }
     return rc;
 }
@@ -151,8 +154,12 @@ int apply_txn_repeat(struct apply *a, const struct command *c, struct arena *kee
                      .label = txn_record_label(c, room),
                      .txn = c->txn};
     struct txn_records records = {0};
-    int rc = txn_record_collect(a, &p, keep, &records);
+    int rc = txn_record_collect(a, &p, &a->scratch, &records);
 
+    /* Only now, so that the rows read do not depend on the room in `keep`. */
+    for (uint32_t i = 0; rc == 0 && i < records.count; i++) {
+        rc = arena_copy(keep, records.items[i], &records.items[i]);
+    }
     io->results = rc == 0 ? txn_record_merge(&records, &p, keep) : NULL;
     io->results_count = io->results != NULL ? c->txn.data[p.list] : 0;
     return rc == KV_ENOMEM ? 0 : rc;

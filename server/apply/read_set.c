@@ -115,7 +115,7 @@ static int version_find(struct apply *a, struct read *r, struct arena *arena,
     *out_version = 0;
     rc = state_get(a->st, r->range.kind, r->range.begin, arena, &row);
     if (rc == 0 && r->range.kind == ROW_KV) {
-        rc = apply_ttl_find(a, r->range.begin, arena, &ttl);
+        rc = apply_ttl_read(a, r->range.begin, arena, &ttl);
     }
     if (rc == 0) {
         *out_version = read_set_version(row.rev, ttl_until_shown(&ttl), a->time_ms);

@@ -202,7 +202,7 @@ static int lease_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
 {
     struct ttl ttl;
     uint64_t left = 0;
-    int rc = apply_ttl_find(e->a, c->key, reads, &ttl);
+    int rc = apply_ttl_read(e->a, c->key, reads, &ttl);
 
     if (rc == 0 && ttl.binding.token != 0) {
         left = ttl.lease_ms;

@@ -26,6 +26,7 @@
 #include "server/apply/txn_record.h"
 
 #include "common/base/err.h"
+#include "server/apply/apply_preview.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/move_step.h"
 
@@ -350,6 +351,16 @@ int txn_record_value_put(struct apply *a, const struct command *c, uint64_t rev,
     end = result_put(record + RECORD_HEAD_BYTES, &op, &result);
     return record_store(a, c->slot, label, kv_bytes(record, (size_t)(end - record)),
                         true);
+}
+
+int txn_record_preview(struct apply *a, uint16_t slot, struct kv_bytes label)
+{
+    uint8_t room[RECORD_KEY_BYTES_MAX];
+
+    if (label.len == 0) {
+        return 0;
+    }
+    return apply_row_preview(a, ROW_RECEIPT, row_key(slot, label, room));
 }
 
 /* ---- collecting ---- */

@@ -61,6 +61,10 @@ KV_MUST_CHECK int txn_record_value_put(struct apply *a, const struct command *c,
 KV_MUST_CHECK int txn_record_value_get(struct apply *a, const struct command *c,
                                        uint64_t rev, struct kv_bytes *out_value);
 
+/* Reads the row to which a record with this label would be added (apply_preview.h). */
+KV_MUST_CHECK int txn_record_preview(struct apply *a, uint16_t slot,
+                                     struct kv_bytes label);
+
 /* Appends the records in the slots of p->txn that have p->label, copied into `arena`.
  * Returns 0, KV_EFORMAT or an error of state_get(). */
 KV_MUST_CHECK int txn_record_collect(struct apply *a, const struct part *p,

@@ -1,19 +1,23 @@
-/* server/feature/group_witness.c - computes, exchanges and compares the digests of
- * conditional entries. */
+/* server/feature/group_witness.c - finds the entries that are in doubt, and exchanges
+ * and compares their digests. */
 #include "server/feature/group_witness.h"
 
-#include "raft/record.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/desired_config.h"
+#include "server/feature/witness_reads.h"
 #include "server/feature/witness_rule.h"
 #include "server/group/group_internal.h"
+#include "server/legacy/old_digest.h"
 #include "server/peer/peers.h"
 #include "server/request/quorum_rule.h"
 
 enum {
-    /* The digests that a replica keeps. A leader's requests wait for no older entry. */
+    /* The digests that a replica keeps. A leader appends no write further ahead. */
     WITNESS_KEPT = PEER_WITNESS_ENTRIES_MAX,
     WITNESS_RETRY_MS = 50, /* Beside two round trips. */
     WITNESS_VOTERS_MAX = 2 * RAFT_REPLICAS_MAX,
+    WITNESS_FINGERPRINTS_BYTES_MAX = 64 * 1024, /* Of one entry. */
+    WITNESS_FINGERPRINTS_BYTES_KEPT = 4096,     /* Between turns. */
 };
 
 _Static_assert((int)WITNESS_KEPT >= (int)GROUP_RING_CAP, "see WITNESS_KEPT");
@@ -32,20 +36,24 @@ struct witness_peer {
     raft_index requested_begin, requested_end; /* It has asked for these entries. */
     raft_index overruled_end; /* Its dissent does not count before this entry. */
     struct digests reported;
-    raft_index early_asked, early_requested; /* Uncommitted entries; 0: none. */
-    uint32_t early_digest;                   /* Of `early_asked`; 0: not reported. */
+};
+
+struct doubt {
+    struct doubt *next;
+    raft_index index;
+    uint32_t digest;
 };
 
 struct group_witness {
     struct digests own;
     struct witness_peer *peers;
-    uint64_t confirmed_reads; /* state_store_reads() after the last confirmed entry. */
-    raft_index early_index; /* The last entry that was considered before its commit. */
-    /* The last committed entry that was rehearsed. */
-    raft_index index;
-    uint32_t digest;
-    bool is_confirmed;
-    uint64_t retry_ms;    /* 0: the entry does not wait. */
+    struct witness_reads reads;
+    struct buf fingerprints; /* Of the entry that is being applied, at a leader. */
+    uint64_t store_reads;    /* state_store_reads() after the last entry. */
+    uint32_t old_digest;     /* Of the next entry; 0: none. */
+    /* The entries in doubt, in order. The other fields concern the first one. */
+    struct doubt *first, *last;
+    uint64_t retry_ms;    /* 0: nobody has been asked yet. */
     uint64_t disputed_ms; /* When our rows were first suspected for it; 0: never. */
 };
 
@@ -91,34 +99,20 @@ static void digests_close(struct digests *d)
     *d = (struct digests){0};
 }
 
-/* A failure counts as one of applying, and returns false. If only the rehearsal met the
- * error, the entry would otherwise pass without a digest to compare. */
-static bool rehearse(struct group *g, const struct raft_entry *entry)
+/* Digests of kvd 0.7.0 are odd, so that the two kinds are never compared. */
+static bool digests_are_comparable(uint32_t a, uint32_t b)
 {
-    struct group_witness *w = g->witness_state;
-    uint32_t digest = 0;
-    int rc = digests_reserve(&w->own);
+    return a != 0 && b != 0 && a % 2 == b % 2;
+}
 
-    if (rc == 0) {
-        rc = apply_digest(&g->apply, entry, &digest);
-    }
-    if (rc != 0) {
-        group_apply_failed(g, rc, entry->pos.index);
-        return false;
-    }
-    if (w->index != entry->pos.index || w->digest != digest) {
-        w->retry_ms = w->disputed_ms = 0;
-    }
-    w->index = entry->pos.index;
-    w->digest = digest;
-    w->is_confirmed = false;
-    if (w->index - w->own.end < WITNESS_KEPT) {
-        for (raft_index i = w->own.end; i < w->index; i++) {
-            digests_put(&w->own, i, 0); /* An entry that is not conditional. */
-        }
-    }
-    digests_put(&w->own, w->index, w->digest);
-    return true;
+static bool has_state(const struct group *g)
+{
+    return g->halted == 0 && !g->lost.is_lost && g->install_phase == GROUP_INSTALL_NONE;
+}
+
+uint32_t group_witness_digest(const struct group *g, raft_index index)
+{
+    return has_state(g) ? digests_get(&g->witness_state->own, index) : 0;
 }
 
 /* ---- peers ---- */
@@ -190,6 +184,15 @@ static uint32_t quorum_of(const struct raft_config *c)
     return quorum;
 }
 
+bool group_witness_can_confirm(const struct group *g)
+{
+    const struct raft_config *c = group_config(g);
+
+    return has_state(g) && quorum_of(c) > 1 &&
+           (members_list_has(c->voters, c->voters_count, g->self) ||
+            members_list_has(c->voters_old, c->voters_old_count, g->self));
+}
+
 /* Counts those of the silent voters that store the entry, have a state and are up. */
 static uint32_t expected_count(const struct group *g, const raft_id *silent,
                                uint32_t silent_count)
@@ -202,7 +205,7 @@ static uint32_t expected_count(const struct group *g, const raft_id *silent,
         const struct raft_peer_status *p = &s.peers[i];
 
         if (members_list_has(silent, silent_count, p->id) && p->has_state &&
-            p->match >= g->witness_state->index &&
+            p->match >= g->witness_state->first->index &&
             peers_is_responsive(g->node, node_of_replica(g->node, g->id, p->id))) {
             count++;
         }
@@ -224,14 +227,15 @@ static void dissent_add(struct witness_tally *t, uint32_t *others, uint32_t dige
     t->opposing = KV_MAX(t->opposing, same);
 }
 
-static struct witness_tally tally(struct group *g, uint32_t quorum)
+static struct witness_tally tally(struct group *g)
 {
     const struct group_witness *w = g->witness_state;
+    const struct doubt *d = w->first;
     raft_id voters[WITNESS_VOTERS_MAX], silent[WITNESS_VOTERS_MAX];
     uint32_t others[WITNESS_VOTERS_MAX];
     uint32_t count = voters_list(g, voters), silent_count = 0;
     struct witness_tally t = {
-        .quorum = quorum,
+        .quorum = quorum_of(group_config(g)),
         .majority = (count + 1) / 2 + 1,
         .is_sound = w->disputed_ms != 0 && group_check_passed_ms(g) > w->disputed_ms,
     };
@@ -241,19 +245,15 @@ static struct witness_tally tally(struct group *g, uint32_t quorum)
         struct witness_peer *p = peer_find(g, node);
         uint32_t digest;
 
-        /* An early digest can only agree: it may be of an entry that was replaced. */
-        if (p != NULL && p->early_asked == w->index && p->early_digest == w->digest) {
-            t.agreeing++;
-            continue;
-        }
-        if (p == NULL || !digests_have(&p->reported, w->index)) {
+        if (p == NULL || !digests_have(&p->reported, d->index)) {
             silent[silent_count++] = voters[i];
             continue;
         }
-        digest = digests_get(&p->reported, w->index);
-        if (digest == w->digest) {
+        digest = digests_get(&p->reported, d->index);
+        if (digest == d->digest) {
             t.agreeing++;
-        } else if (digest == 0 || w->index < p->overruled_end) {
+        } else if (!digests_are_comparable(digest, d->digest) ||
+                   d->index < p->overruled_end) {
             t.abstaining++;
         } else {
             dissent_add(&t, others, digest);
@@ -265,11 +265,11 @@ static struct witness_tally tally(struct group *g, uint32_t quorum)
     return t;
 }
 
-static bool dissents(const struct group_witness *w, const struct witness_peer *p)
+static bool dissents(const struct doubt *d, const struct witness_peer *p)
 {
-    uint32_t digest = digests_get(&p->reported, w->index);
+    uint32_t digest = digests_get(&p->reported, d->index);
 
-    return digest != 0 && digest != w->digest;
+    return digests_are_comparable(digest, d->digest) && digest != d->digest;
 }
 
 /* The entries that have waited share one check of our rows. Later ones need another,
@@ -279,7 +279,7 @@ static void dissenters_overrule(struct group *g)
     struct group_witness *w = g->witness_state;
 
     for (struct witness_peer *p = w->peers; p != NULL; p = p->next) {
-        if (dissents(w, p) && w->index >= p->overruled_end) {
+        if (dissents(w->first, p) && w->first->index >= p->overruled_end) {
             p->overruled_end = g->commit + 1;
         }
     }
@@ -287,19 +287,19 @@ static void dissenters_overrule(struct group *g)
 
 /* ---- asking ---- */
 
-/* Asks for all committed entries, so that they share the round trip. `is_retry` repeats
+/* Asks for all entries in doubt, so that they share the round trip. `is_retry` repeats
  * the question, because a frame may be lost, or a dissenter may have lost its state. */
 static void voters_ask(struct group *g, bool is_retry)
 {
     const struct group_witness *w = g->witness_state;
-    raft_index end = KV_MIN(g->commit + 1, w->index + WITNESS_KEPT);
+    raft_index end = KV_MIN(w->last->index + 1, w->first->index + WITNESS_KEPT);
     raft_id voters[WITNESS_VOTERS_MAX];
     uint32_t count = voters_list(g, voters);
 
     for (uint32_t i = 0; i < count; i++) {
         struct witness_peer *p =
             peer_get(g, node_of_replica(g->node, g->id, voters[i]));
-        struct peer_witness ask = {.group = g->id, .first = w->index};
+        struct peer_witness ask = {.group = g->id, .first = w->first->index};
 
         if (p == NULL) {
             continue;
@@ -308,8 +308,8 @@ static void voters_ask(struct group *g, bool is_retry)
             ask.first = KV_MAX(ask.first, p->asked_end);
         }
         if (ask.first < end) {
-            ask.verb =
-                is_retry && dissents(w, p) ? PEER_WITNESS_DISPUTE : PEER_WITNESS_ASK;
+            ask.verb = is_retry && dissents(w->first, p) ? PEER_WITNESS_DISPUTE
+                                                         : PEER_WITNESS_ASK;
             ask.count = (uint32_t)(end - ask.first);
             p->asked_end = end;
             peers_send_witness(g->node, p->node, &ask);
@@ -336,108 +336,231 @@ static void wait_for_reports(struct group *g, bool is_disputed)
     voters_ask(g, is_retry);
 }
 
-/* True if this replica tells anybody the outcome of the entry. A leader also tells the
- * waiters of a lock, and a former leader may still have the entry's request. */
-static bool answers_for(const struct group *g, const struct raft_entry *entry)
-{
-    return (group_leads(g) && entry->pos.term == g->term) ||
-           group_proposals_has(g, entry->pos.index);
-}
+/* ---- entries in doubt ---- */
 
-static bool must_wait(struct group *g, uint32_t quorum)
+/* The entry's digest covers all earlier changes, and so replaces their reads. */
+static void doubt_add(struct group *g, raft_index index)
 {
     struct group_witness *w = g->witness_state;
-    bool has_unconfirmed_reads = state_store_reads(g->st) != w->confirmed_reads;
-    struct witness_tally t;
+    struct doubt *d;
 
-    if (!witness_rule_is_needed(quorum, has_unconfirmed_reads)) {
-        return false;
+    if (witness_reads_are_confirmed(&w->reads) || quorum_of(group_config(g)) <= 1) {
+        return;
     }
-    t = tally(g, quorum);
+    d = kv_mem_zalloc(sizeof *d);
+    if (d == NULL) {
+        group_apply_failed(g, KV_ENOMEM, index);
+        return;
+    }
+    *d = (struct doubt){.index = index, .digest = digests_get(&w->own, index)};
+    if (w->first == NULL) {
+        w->first = d;
+    } else {
+        w->last->next = d;
+    }
+    w->last = d;
+    witness_reads_forget(&w->reads, index);
+    group_wake(g);
+}
+
+static void doubt_remove(struct group_witness *w)
+{
+    struct doubt *d = w->first;
+
+    w->first = d->next;
+    w->retry_ms = w->disputed_ms = 0;
+    kv_mem_free(d);
+}
+
+/* Returns true if the first entry in doubt is no longer so. */
+static bool doubt_settle(struct group *g)
+{
+    struct group_witness *w = g->witness_state;
+    struct witness_tally t = tally(g);
+
     switch (witness_rule_decide(&t)) {
     case WITNESS_CONFIRMED:
-        w->is_confirmed = true;
-        return false;
+        return true;
     case WITNESS_WAIVED:
         dissenters_overrule(g);
-        return false;
+        witness_reads_add_unlisted(&w->reads, w->first->index);
+        return true;
     case WITNESS_OUTVOTED:
         group_log(g, LOG_ERROR,
                   "state=differs index=%llu text=\"this replica reads other rows than "
                   "the majority; replacing its state with a snapshot\"",
-                  (unsigned long long)w->index);
+                  (unsigned long long)w->first->index);
         group_state_damaged(g);
-        return true;
+        return false;
     case WITNESS_DISPUTED:
         wait_for_reports(g, true);
-        return true;
+        return false;
     case WITNESS_WAIT:
         wait_for_reports(g, false);
-        return true;
+        return false;
     }
     KV_UNREACHABLE();
 }
 
-static bool is_conditional(const struct raft_entry *entry)
+bool group_witness_has_confirmed(const struct group *g, raft_index index)
 {
-    return entry->type == RAFT_ENTRY_COMMAND && command_is_conditional(entry->payload);
+    const struct doubt *d = g->witness_state->first;
+
+    return has_state(g) && g->node->phase != NODE_HALTED &&
+           (d == NULL || d->index > index);
 }
 
-static bool conditional_entry_waits(struct group *g, const struct raft_entry *entry)
+raft_index group_witness_confirm(struct group *g)
+{
+    /* No entry may have been applied to this state yet. */
+    if (group_witness_digest(g, group_applied(g)) != 0) {
+        doubt_add(g, group_applied(g));
+    }
+    return group_applied(g);
+}
+
+enum request_verdict group_witness_propose(struct group *g, struct request *req,
+                                           struct write_batch *b)
+{
+    const struct doubt *d = g->witness_state->first;
+
+    (void)req;
+    if (d != NULL && write_batch_index(b) >= d->index + WITNESS_KEPT) {
+        b->is_closed = b->is_blocked = true;
+    }
+    return REQUEST_PASSED;
+}
+
+bool group_witness_old_digest_fails(struct group *g, const struct raft_entry *entry)
 {
     struct group_witness *w = g->witness_state;
-    uint32_t quorum = quorum_of(group_config(g));
-    bool is_answered_here = answers_for(g, entry);
+    int rc;
 
-    /* Nobody asks for the digest: also not of a replica that is far behind. */
-    if (!witness_rule_is_needed(quorum, true) ||
-        (!is_answered_here && g->commit - entry->pos.index >= 2 * WITNESS_KEPT)) {
+    /* Nobody asks a replica that is far behind for its digest. */
+    if (g->node->map.level >= LEVEL_RESULTS || entry->type != RAFT_ENTRY_COMMAND ||
+        g->commit - entry->pos.index >= 2 * WITNESS_KEPT ||
+        !command_is_conditional(entry->payload)) {
         return false;
     }
-    if (w->index != entry->pos.index && !rehearse(g, entry)) {
-        return true;
+    rc = old_digest(&g->apply, entry, &w->old_digest);
+    if (rc != 0) {
+        group_apply_failed(g, rc, entry->pos.index);
     }
-    if (!is_answered_here) {
-        return false;
-    }
-    if (must_wait(g, quorum)) {
-        return true;
-    }
-    if (w->retry_ms == 0) {
-        return false;
-    }
-    /* During the wait, a checkpoint may have moved the rows to a page that is lost. */
-    if (!rehearse(g, entry)) {
-        return true;
-    }
-    return must_wait(g, quorum);
+    return rc != 0;
 }
 
-bool group_witness_delays(struct group *g, const struct raft_entry *entry)
+static void reads_add(struct group *g, raft_index index)
 {
-    return is_conditional(entry) && conditional_entry_waits(g, entry);
+    struct group_witness *w = g->witness_state;
+    uint64_t store_reads = state_store_reads(g->st);
+
+    if (store_reads != w->store_reads || w->fingerprints.error != 0) {
+        witness_reads_add_unlisted(&w->reads, index);
+    } else if (w->fingerprints.len > 0 || w->reads.previews != NULL) {
+        witness_reads_add(&w->reads, index, state_checkpoint_base(g->st)->pos.index,
+                          buf_bytes(&w->fingerprints));
+    }
+    w->store_reads = store_reads;
+    buf_reset(&w->fingerprints);
 }
 
 void group_witness_applied(struct group *g, struct applied_entry *a)
 {
     struct group_witness *w = g->witness_state;
+    const struct raft_pos *pos = &a->entry->pos;
+    uint32_t digest = (uint32_t)a->result->digest << 2 | 2;
 
-    if (!is_conditional(a->entry)) {
+    if (digests_reserve(&w->own) != 0) {
+        group_apply_failed(g, KV_ENOMEM, pos->index);
         return;
     }
-    if (w->is_confirmed) {
-        w->confirmed_reads = state_store_reads(g->st);
+    digests_put(&w->own, pos->index, w->old_digest != 0 ? w->old_digest : digest);
+    w->old_digest = 0;
+    reads_add(g, pos->index);
+    /* A leader also tells the waiters of a lock, and a former leader may still have the
+     * entry's request. */
+    if (a->result->is_conditional &&
+        (a->req != NULL || (group_leads(g) && pos->term == g->term))) {
+        doubt_add(g, pos->index);
     }
-    w->is_confirmed = false;
-    w->retry_ms = 0;
+}
+
+/* ---- outcomes that are held back ---- */
+
+void group_witness_give_up(struct group *g, struct request *req)
+{
+    g->stats.unknown++;
+    reply_error(req, KV_EUNKNOWN,
+                "group %u: no other replica has confirmed the outcome; repeat the "
+                "request, or read to see whether it was applied",
+                g->id);
+}
+
+/* Takes a request whose outcome is in req->held or req->outcome, unless there was no
+ * memory for that. */
+static void outcome_hold(struct group *g, struct request *req, bool has_outcome)
+{
+    if (!has_outcome) {
+        group_witness_give_up(g, req);
+        return;
+    }
+    req->outcome_index = group_applied(g);
+    stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
+    group_wait(g, &g->waiting.witnesses, req);
+    group_wake(g);
+}
+
+enum request_verdict group_witness_reply(struct group *g, struct request *req,
+                                         const struct apply_result *r,
+                                         struct reply_result *io_reply)
+{
+    (void)io_reply;
+    /* An outcome that has been held back passes the gates again. */
+    if (!r->is_conditional || r == req->outcome ||
+        group_witness_has_confirmed(g, group_applied(g))) {
+        return REQUEST_PASSED;
+    }
+    req->outcome = arena_alloc(&req->arena, sizeof *r);
+    if (req->outcome != NULL) {
+        *req->outcome = *r;
+    }
+    outcome_hold(g, req, req->outcome != NULL);
+    return REQUEST_TAKEN;
+}
+
+void group_witness_send(struct group *g, struct request *req,
+                        const struct reply_result *reply)
+{
+    if (group_witness_has_confirmed(g, group_applied(g))) {
+        reply_result(req, reply);
+        return;
+    }
+    req->outcome = NULL;
+    req->held = arena_alloc(&req->arena, sizeof *reply);
+    if (req->held != NULL) {
+        *req->held = *reply;
+    }
+    outcome_hold(g, req, req->held != NULL);
+}
+
+static void outcomes_release(struct group *g)
+{
+    struct request_list *held = &g->waiting.witnesses;
+
+    while (held->head != NULL &&
+           group_witness_has_confirmed(g, held->head->outcome_index)) {
+        struct request *req = request_list_pop(held);
+
+        stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
+        if (req->outcome != NULL) {
+            group_reply(g, req, req->outcome);
+        } else {
+            reply_result(req, req->held);
+        }
+    }
 }
 
 /* ---- reporting ---- */
-
-static bool has_state(const struct group *g)
-{
-    return g->halted == 0 && !g->lost.is_lost && g->install_phase == GROUP_INSTALL_NONE;
-}
 
 /* True if applying waits for a repair or for the operator. Being slow is no reason. */
 static bool abstains(const struct group *g)
@@ -449,8 +572,7 @@ static bool abstains(const struct group *g)
 /* Sends those of the requested digests that are known. */
 static void report(struct group *g, struct witness_peer *p)
 {
-    const struct group_witness *w = g->witness_state;
-    raft_index known_end = KV_MAX(group_applied(g), w->index) + 1;
+    raft_index known_end = group_applied(g) + 1;
     raft_index end =
         abstains(g) ? p->requested_end : KV_MIN(p->requested_end, known_end);
     struct peer_witness r = {
@@ -464,7 +586,7 @@ static void report(struct group *g, struct witness_peer *p)
     r.digests = kv_bytes(bytes, (size_t)r.count * PEER_WITNESS_DIGEST_BYTES);
     for (uint32_t i = 0; i < r.count; i++) {
         kv_put_u32le(bytes + (size_t)i * PEER_WITNESS_DIGEST_BYTES,
-                     has_state(g) ? digests_get(&w->own, r.first + i) : 0);
+                     group_witness_digest(g, r.first + i));
     }
     p->requested_begin = end;
     peers_send_witness(g->node, p->node, &r);
@@ -494,9 +616,10 @@ static void question_take(struct group *g, uint32_t node, const struct peer_witn
 
 static void report_take(struct group *g, uint32_t node, const struct peer_witness *r)
 {
+    const struct doubt *d = g->witness_state->first;
     struct witness_peer *p = peer_find(g, node);
 
-    if (p == NULL) {
+    if (p == NULL || d == NULL) {
         return;
     }
     if (digests_reserve(&p->reported) != 0) {
@@ -505,156 +628,97 @@ static void report_take(struct group *g, uint32_t node, const struct peer_witnes
     for (uint32_t i = 0; i < r->count; i++) {
         const uint8_t *digest = r->digests.data + (size_t)i * PEER_WITNESS_DIGEST_BYTES;
 
-        if (r->first + i > group_applied(g)) {
+        if (r->first + i >= d->index) {
             digests_put(&p->reported, r->first + i, kv_get_u32le(digest));
         }
     }
 }
 
-/* ---- before the commit ---- */
-
-/* Finds the entry after the applied one, if it is conditional and not committed. */
-static bool early_entry_find(struct group *g, struct raft_entry *out)
-{
-    struct kv_bytes record;
-
-    if (group_applied(g) != g->commit || g->commit >= g->last.index) {
-        return false;
-    }
-    if (!group_apply_peek(g, g->commit + 1, &record)) {
-        return false;
-    }
-    if (raft_record_decode(record, out) != 0) {
-        return false;
-    }
-    return out->type == RAFT_ENTRY_COMMAND && command_is_conditional(out->payload);
-}
-
-/* Returns 0 if the rehearsal fails or would wait for the disk. */
-static uint32_t early_digest(struct group *g, const struct raft_entry *entry)
-{
-    uint32_t digest;
-
-    if (!warm_is_done(g->node, g->cold.apply.ticket)) {
-        return 0;
-    }
-    if (group_cold_delays(g, entry)) {
-        return 0;
-    }
-    if (apply_digest(&g->apply, entry, &digest) != 0) {
-        return 0;
-    }
-    return digest;
-}
-
-/* The question travels with the entry, so that the report is there at the commit. */
-static void early_ask(struct group *g)
+static void preview_take(struct group *g, const struct peer_witness *frame)
 {
     struct group_witness *w = g->witness_state;
-    struct peer_witness ask = {.group = g->id,
-                               .verb = PEER_WITNESS_EARLY_ASK,
-                               .first = g->commit + 1,
-                               .count = 1};
-    raft_id voters[WITNESS_VOTERS_MAX];
-    struct raft_entry entry;
-    uint32_t count;
+    const uint8_t *head = frame->digests.data;
+    uint32_t base_digest = kv_get_u32le(head + 8);
+    struct witness_preview p = {
+        .begin = frame->first,
+        .end = frame->first + frame->count,
+        .base = kv_get_u64le(head),
+        .fingerprints = kv_bytes(head + PEER_PREVIEW_HEAD_BYTES,
+                                 frame->digests.len - PEER_PREVIEW_HEAD_BYTES)};
 
-    if (w->early_index == ask.first ||
-        !witness_rule_is_needed(quorum_of(group_config(g)), true) ||
-        !early_entry_find(g, &entry)) {
+    if (!group_leads(g) || p.end > g->last.index + 1) {
         return;
     }
-    w->early_index = ask.first;
-    if (state_store_reads(g->st) == w->confirmed_reads) {
-        uint32_t digest = early_digest(g, &entry);
-
-        if (digest != 0 && state_store_reads(g->st) == w->confirmed_reads) {
-            return; /* It reads only from the delta. */
-        }
+    if (base_digest != 0 && base_digest == group_witness_digest(g, p.base)) {
+        witness_reads_forget(&w->reads, p.base);
     }
-    count = voters_list(g, voters);
-    for (uint32_t i = 0; i < count; i++) {
-        struct witness_peer *p =
-            peer_get(g, node_of_replica(g->node, g->id, voters[i]));
-
-        if (p != NULL) {
-            p->early_asked = ask.first;
-            p->early_digest = 0;
-            peers_send_witness(g->node, p->node, &ask);
-        }
-    }
-}
-
-/* If this is not possible before the commit, the leader asks again after it. */
-static void early_report(struct group *g, struct witness_peer *p)
-{
-    uint8_t bytes[PEER_WITNESS_DIGEST_BYTES];
-    struct peer_witness r = {g->id, PEER_WITNESS_EARLY_REPORT, p->early_requested, 1,
-                             kv_bytes(bytes, sizeof bytes)};
-    struct raft_entry entry;
-    uint32_t digest;
-
-    if (p->early_requested != g->commit + 1 || !has_state(g) ||
-        !early_entry_find(g, &entry)) {
-        return;
-    }
-    digest = early_digest(g, &entry);
-    if (digest != 0) {
-        kv_put_u32le(bytes, digest);
-        p->early_requested = 0;
-        peers_send_witness(g->node, p->node, &r);
-    }
-}
-
-static void early_take(struct group *g, uint32_t node, const struct peer_witness *w)
-{
-    struct witness_peer *p = peer_get(g, node);
-
-    if (p != NULL && w->verb == PEER_WITNESS_EARLY_ASK) {
-        p->early_requested = w->first;
-    } else if (p != NULL && w->first == p->early_asked) {
-        p->early_digest = kv_get_u32le(w->digests.data);
-    }
+    witness_reads_preview(&w->reads, &p, state_checkpoint_base(g->st)->pos.index,
+                          group_applied(g));
 }
 
 /* ---- events ---- */
 
 void group_witness_take(struct group *g, uint32_t node, const struct peer_witness *w)
 {
-    if (w->verb == PEER_WITNESS_REPORT) {
+    if (w->verb == PEER_WITNESS_PREVIEW) {
+        preview_take(g, w);
+    } else if (w->verb == PEER_WITNESS_REPORT) {
         report_take(g, node, w);
     } else if (w->verb == PEER_WITNESS_ASK || w->verb == PEER_WITNESS_DISPUTE) {
         question_take(g, node, w);
-    } else {
-        early_take(g, node, w);
     }
     group_wake(g);
+}
+
+/* The next state may apply the same entries again, and with other outcomes. */
+static void state_forget(struct group_witness *w)
+{
+    digests_close(&w->own);
+    witness_reads_close(&w->reads);
+    while (w->first != NULL) {
+        doubt_remove(w);
+    }
+}
+
+/* Only a leader gets previews, so no other replica needs fingerprints. */
+static void fingerprints_prepare(struct group *g)
+{
+    struct group_witness *w = g->witness_state;
+
+    if (w->fingerprints.max == 0) {
+        buf_init(&w->fingerprints, WITNESS_FINGERPRINTS_BYTES_MAX);
+    } else if (w->fingerprints.cap > WITNESS_FINGERPRINTS_BYTES_KEPT) {
+        buf_close(&w->fingerprints);
+    }
+    g->apply.fingerprints = group_leads(g) ? &w->fingerprints : NULL;
+    if (!group_leads(g)) {
+        witness_reads_previews_drop(&w->reads);
+    }
 }
 
 void group_witness_flush(struct group *g)
 {
     struct group_witness *w = g->witness_state;
     struct witness_peer **link = &w->peers;
+    struct request *req;
 
-    if (!has_state(g)) { /* The next state may apply the same entries again. */
-        digests_close(&w->own);
-        w->index = 0;
-        w->retry_ms = 0;
-    } else if (w->retry_ms != 0 && w->retry_ms <= g->now_ms) {
-        /* Something else has kept the entry from being looked at. */
-        w->retry_ms = g->now_ms + WITNESS_RETRY_MS;
+    while (w->first != NULL && has_state(g) && doubt_settle(g)) {
+        doubt_remove(w);
+        group_wake(g); /* Writes may have waited for that. */
     }
-    if (group_leads(g) && g->commit < g->last.index && has_state(g)) {
-        early_ask(g);
+    outcomes_release(g);
+    if (!has_state(g)) {
+        state_forget(w);
+        while ((req = request_list_pop(&g->waiting.witnesses)) != NULL) {
+            group_witness_give_up(g, req);
+        }
     }
+    fingerprints_prepare(g);
     while (*link != NULL) {
         struct witness_peer *p = *link;
 
         report(g, p);
-        early_report(g, p);
-        if (p->requested_begin == p->requested_end &&
-            KV_MAX(p->early_asked, p->early_requested) <= group_applied(g) &&
-            p->asked_end <= group_applied(g) + 1) {
+        if (p->requested_begin == p->requested_end && w->first == NULL) {
             peer_remove(link);
         } else {
             link = &p->next;
@@ -671,7 +735,8 @@ void group_witness_close(struct group *g)
 {
     struct group_witness *w = g->witness_state;
 
-    digests_close(&w->own);
+    state_forget(w);
+    kv_mem_free(w->fingerprints.data);
     while (w->peers != NULL) {
         peer_remove(&w->peers);
     }

@@ -1,5 +1,5 @@
-/* server/feature/witness_rule.h - when a replica may apply a conditional entry whose
- * outcome it will make known (group_witness.h).
+/* server/feature/witness_rule.h - when a replica may make the outcome of a conditional
+ * entry known (group_witness.h).
  *
  * tests/server/feature/test_witness_model.c checks these rules exhaustively.
  *
@@ -9,6 +9,8 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "raft/types.h"
 
 /* What the other voters have reported for one entry. */
 struct witness_tally {
@@ -24,16 +26,21 @@ struct witness_tally {
 
 enum witness_verdict {
     WITNESS_WAIT,
-    WITNESS_CONFIRMED, /* Apply the entry. */
-    WITNESS_WAIVED,    /* Apply the entry, although no replica can confirm it. */
+    WITNESS_CONFIRMED, /* Tell the outcome. */
+    WITNESS_WAIVED,    /* Tell it, although no replica can confirm it. */
     WITNESS_DISPUTED,  /* Wait, while both sides check their rows against their sums. */
     WITNESS_OUTVOTED,  /* Our state is wrong. */
 };
 
-/* Only a row from the store can be stale, and any row that was computed from one. */
-static inline bool witness_rule_is_needed(uint32_t quorum, bool has_unconfirmed_reads)
+/* True if a row that a follower has read after applying `base` can confirm what the
+ * entry `index` has read from our store, which is at `checkpoint`. No entry between the
+ * last two has changed the row, so it was the same at any index from the first on. A
+ * preview from before the checkpoint could show the very version that a lost write has
+ * left, and a later one could show a row that has been deleted since. */
+static inline bool witness_rule_previews(raft_index base, raft_index checkpoint,
+                                         raft_index index)
 {
-    return quorum > 1 && has_unconfirmed_reads;
+    return checkpoint <= base && base < index;
 }
 
 /* No timeout takes part: silence never counts as consent. A replica that stays silent

@@ -184,12 +184,13 @@ void group_cold_log_wait(struct group *g, raft_index index)
 /* Runs an entry without effect. *io_bytes grows by what it read. */
 static int rehearse(struct group *g, const struct raft_entry *entry, size_t *io_bytes)
 {
+    struct apply_result result;
     struct arena keep;
     int rc;
 
     arena_init(&keep, REHEARSAL_BLOCK_BYTES, 0);
     /* An entry reads more for its result, which a request or a witness may need. */
-    rc = apply_rehearse(&g->apply, entry, &keep);
+    rc = apply_rehearse(&g->apply, entry, &keep, &result);
     *io_bytes += entry->payload.len + g->apply.scratch.used_bytes + keep.used_bytes;
     arena_close(&keep);
     return rc;

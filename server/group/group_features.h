@@ -32,14 +32,16 @@
 
 #include "common/base/when.h"
 
-/* The order matters in five places: pace precedes the features that ask whether it
- * waits; barrier precedes txn, which deletes decisions for it; ttl expires keys before
+/* The order matters in six places: pace precedes the features that ask whether it
+ * waits, and witness those that ask what it has confirmed; barrier precedes txn, which deletes decisions for it; ttl expires keys before
  * read_claim admits more readers; binding renews leases before lock ends them; and
  * store precedes snapshot, which waits for a checkpoint. */
 /* clang-format off */
 #define GROUP_FEATURES(X)                                    \
     /* name         flush   timer  check     slots  close */ \
     X(pace,         BEFORE, YES,   NO,       NO,    NO)      \
+    X(preview,      BEFORE, NO,    NO,       NO,    NO)      \
+    X(witness,      BEFORE, YES,   NO,       NO,    YES)     \
     X(txn_wait,     BEFORE, NO,    YES,      YES,   YES)     \
     X(barrier,      BEFORE, NO,    NO,       NO,    NO)      \
     X(txn,          BEFORE, YES,   NO,       NO,    YES)     \
@@ -56,7 +58,6 @@
     X(bloom,        BEFORE, YES,   NO,       YES,   NO)      \
     X(binding,      AFTER,  NO,    NO,       NO,    NO)      \
     X(lock,         AFTER,  YES,   YES,      YES,   YES)     \
-    X(witness,      AFTER,  YES,   NO,       NO,    YES)     \
     X(store,        AFTER,  YES,   NO,       NO,    YES)     \
     X(snapshot,     AFTER,  YES,   NO,       NO,    YES)
 /* clang-format on */

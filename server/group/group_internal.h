@@ -124,6 +124,7 @@ struct group_waiting {
     struct request_list move_steps;     /* move.step, until it is answered. */
     struct request_list set_w;          /* The first one is being carried out. */
     struct request_list retries;        /* For the entry of an earlier attempt. */
+    struct request_list witnesses;      /* For the confirmation of their outcomes. */
     struct request_list replicas;       /* Applied writes that ask for more than W. */
     /* First rounds of atomic reads. Once one has its claim, its `pos` is the end of the
      * log at that time. */
@@ -502,8 +503,6 @@ KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
 uint32_t group_proposals_room(const struct group *g);
 /* Keeps a write until the entry at `pos` is applied. */
 void group_proposals_add(struct group *g, struct request *req, struct raft_pos pos);
-/* True if a request was proposed at `index`, and still waits. */
-bool group_proposals_has(const struct group *g, raft_index index);
 /* Removes and returns the requests of all terms at `index`, chained by `next`. */
 struct request *group_proposals_take(struct group *g, raft_index index);
 /* Moves the writes in (after, upto] to the stage `next` of their latency statistics,

@@ -44,12 +44,6 @@ void group_proposals_add(struct group *g, struct request *req, struct raft_pos p
     g->proposed_count++;
 }
 
-bool group_proposals_has(const struct group *g, raft_index index)
-{
-    return g->proposed_count > 0 && index >= g->ring_begin && index < g->ring_end &&
-           g->ring[index % g->options.limits.ring_max] != NULL;
-}
-
 struct request *group_proposals_take(struct group *g, raft_index index)
 {
     struct request *chain;

@@ -43,8 +43,8 @@ enum {
     FLOW_LATENCY_MS_MAX = 1000, /* A sample is within half of the default deadline. */
     FLOW_TRIAL_MS = 20000,      /* Of saturation, before a larger window is tried. */
     FLOW_REFUSING_MS = 2 * FLOW_SAMPLE_MS,
-    /* Without any overload, an entry waits for the fsync before its own or for a
-     * witness. A third latency is the margin. */
+    /* Without any overload, an entry waits for the fsync before its own. A third
+     * latency is the margin. */
     FLOW_USUAL_LATENCIES = 3,
     /* A group with a smaller backlog always appends, whatever the other groups do. */
     FLOW_FREE_BYTES = 16 * 1024,

@@ -18,6 +18,7 @@
 #include "server/backup/group_barrier.h"
 #include "server/feature/group_eval.h"
 #include "server/feature/group_pace.h"
+#include "server/feature/group_preview.h"
 #include "server/feature/group_replica_wait.h"
 #include "server/feature/group_retry.h"
 #include "server/feature/group_set_w.h"
@@ -93,6 +94,8 @@
     X(group_move_propose_write)                                                        \
     /* Precedes the gates that note the write as one that is being appended. */        \
     X(group_barrier_propose)                                                           \
+    /* Precedes them for the same reason. */                                           \
+    X(group_witness_propose)                                                           \
     /* A retry must not be evaluated, or take locks, a second time. */                 \
     X(group_retry_propose)                                                             \
     /* Makes the command of Redis commands, by evaluating them. */                     \
@@ -125,6 +128,8 @@
     X(group_pending_appended)                                                          \
     /* A new leader must know of a handoff in its log. */                              \
     X(group_move_appended)                                                             \
+    /* A follower reads the rows of conditional entries before their commit. */        \
+    X(group_preview_appended)                                                          \
     /* Notes the entry's time, and whether it may grant a TTL. */                      \
     X(group_time_appended)
 
@@ -132,11 +137,13 @@
 #define APPLY_HOLDS(X)                                                                 \
     /* Fetches its rows from the disk, which the next row reads too. */                \
     X(group_cold_delays)                                                               \
-    /* A second replica confirms the rows that decide a conditional entry. */          \
-    X(group_witness_delays)
+    /* Comes last, so that its digest is of the entry that is applied next. */         \
+    X(group_witness_old_digest_fails)
 
 /* Each entry that has been applied. */
 #define APPLIED_OBSERVERS(X)                                                           \
+    /* Later rows ask whether the outcome may be told. */                              \
+    X(group_witness_applied)                                                           \
     /* Schedules a checkpoint. It needs nothing from other rows, like the next one. */ \
     X(group_store_applied)                                                             \
     /* Makes bulk work wait for the followers. */                                      \
@@ -157,12 +164,12 @@
     /* Keeps a new map, which the node adopts later. */                                \
     X(group_meta_applied)                                                              \
     /* Hashes the state, which no row changes, so any position will do. */             \
-    X(group_check_applied)                                                             \
-    /* Counts the reads of the store so far, so it follows all rows that read. */      \
-    X(group_witness_applied)
+    X(group_check_applied)
 
 /* Each request whose entry has been applied, until a gate takes it. */
 #define REPLY_GATES(X)                                                                 \
+    /* Every later row tells the outcome, or acts on it. */                            \
+    X(group_witness_reply)                                                             \
     /* For a part, a refused fence is a vote, so this precedes the fence. */           \
     X(group_txn_reply_applied)                                                         \
     /* Takes the reads, so that only writes go further. */                             \
@@ -217,6 +224,9 @@ static const struct group_wait_row feature_lists[] = {
     {LIST(waiting.set_w), .late = group_set_w_late, .stop = group_set_w_stopped},
     /* A retry is not in the log itself, but its first attempt is. */
     {LIST(waiting.retries), .late = group_retry_late, .stop = group_reroute_now},
+    /* The other replicas may have reached another outcome. */
+    {LIST(waiting.witnesses), .late = group_witness_give_up,
+     .stop = group_witness_give_up},
     /* These writes are applied, so they succeed in any case. */
     {LIST(waiting.replicas), .late = group_replica_wait_end,
      .stop = group_replica_wait_end},

@@ -7,6 +7,7 @@
 #include "server/lock/group_binding.h"
 
 #include "server/apply/apply_binding.h"
+#include "server/feature/group_witness.h"
 #include "server/lock/group_lock.h"
 
 struct group_binding {
@@ -47,7 +48,7 @@ void group_binding_reply(struct group *g, struct request *req,
                          const struct reply_result *reply, bool lingers)
 {
     if (!lingers) {
-        reply_result(req, reply);
+        group_witness_send(g, req, reply);
         return;
     }
     req->held = arena_alloc(&req->arena, sizeof *reply);
@@ -97,10 +98,10 @@ void group_binding_flush(struct group *g)
             group_binding_give_up(g, req);
         } else if (lock->acquired && !group_lock_renew(g, req->rpc.key, lock->token)) {
             *lock = (struct rpc_lock_result){.ttl_ms = lock->ttl_ms}; /* Released. */
-            reply_result(req, req->held);
+            group_witness_send(g, req, req->held);
         } else if (has_changed && !lingers(g, req)) {
             req->held->at = group_at(g, group_rev(g));
-            reply_result(req, req->held);
+            group_witness_send(g, req, req->held);
         } else {
             request_list_push(&g->waiting.bound_keys, req);
         }

@@ -25,6 +25,7 @@
  */
 
 #include "common/base/hash.h"
+#include "server/feature/group_witness.h"
 #include "server/lock/deadlock.h"
 #include "server/lock/group_binding.h"
 #include "server/lock/group_lock_internal.h"
@@ -73,23 +74,32 @@ static void answer_held(struct group *g, struct request *req,
     group_binding_reply(g, req, &reply, r->has_former_keys);
 }
 
+static struct reply_result not_held_reply(const struct group *g,
+                                          const struct request *req, uint32_t place)
+{
+    return (struct reply_result){
+        .at = at_applied(g),
+        .lock = {.ttl_ms = group_lock_ttl_ms(req), .place = place}};
+}
+
 void group_lock_answer_not_held(struct group *g, struct request *req, uint32_t place)
 {
-    struct reply_result reply = {.at = at_applied(g)};
+    struct reply_result reply = not_held_reply(g, req, place);
 
-    reply.lock =
-        (struct rpc_lock_result){.ttl_ms = group_lock_ttl_ms(req), .place = place};
     reply_result(req, &reply);
 }
 
-/* Its place is gone, by its own will or as the victim of a deadlock. */
-static void answer_gave_up(struct group *g, struct request *req, const struct lease *l)
+/* The acquire has neither the lock nor a place, as the outcome of an entry. */
+static void answer_refused(struct group *g, struct request *req,
+                           struct kv_bytes deadlock)
 {
-    struct reply_result reply = {.at = at_applied(g)};
+    struct reply_result reply = not_held_reply(g, req, 0);
 
-    reply.lock = (struct rpc_lock_result){.ttl_ms = group_lock_ttl_ms(req),
-                                          .deadlock = l->deadlock};
-    reply_result(req, &reply);
+    if (arena_copy(&req->arena, deadlock, &reply.lock.deadlock) != 0) {
+        reply_error(req, KV_EUNKNOWN, "no memory for the reply; repeat the request");
+        return;
+    }
+    group_witness_send(g, req, &reply);
 }
 
 static void answer_release(struct group *g, struct request *req,
@@ -155,7 +165,7 @@ static void lease_end(struct group *g, const struct apply_result *r)
     struct request *req = l == NULL ? NULL : group_lock_lease_take_request(l);
 
     if (req != NULL && (l->gave_up || r->lock.gave_back)) {
-        answer_gave_up(g, req, l);
+        answer_refused(g, req, l->deadlock); /* By its own will, or as a victim. */
     } else if (req != NULL) {
         group_reroute(g, req, false); /* It asked behind what ended its claim. */
     }
@@ -283,7 +293,7 @@ void group_lock_wait_begin(struct group *g, struct lease *l, struct request *req
                l->deciding ? req->deadline_ms : wait_end_ms(g, req));
 }
 
-static void acquire_applied(struct group *g, const struct apply_result *r,
+static void acquire_applied(struct group *g, struct apply_result *r,
                             struct request *req)
 {
     const struct lock_change *c = &r->lock;
@@ -298,9 +308,8 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
         group_lock_wait_begin(g, l, req, 0);
     } else if ((c->held || c->place > 0) && req->rpc.value.len > 0 &&
                !kv_bytes_equal(c->own.value, req->rpc.value)) {
-        reply_error(req, KV_EBADREQUEST,
-                    "this owner already holds or awaits the lock with another value; "
-                    "release or resign by owner first");
+        r->code = KV_EEXIST; /* Like other refusals, it needs a witness. */
+        group_reply(g, req, r);
     } else if (c->held && !c->changed && !group_lock_is_active(g)) {
         /* An end of the lease that an older term proposed may stand behind this. */
         req->may_be_held = true;
@@ -316,7 +325,7 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
             group_reroute(g, req, true); /* It asks again after the deletion. */
         }
     } else if (c->place == 0) {
-        group_lock_answer_not_held(g, req, 0);
+        answer_refused(g, req, kv_bytes(NULL, 0));
     } else if (l != NULL) {
         l->acquire = (struct lease_acquire){
             true, req->rpc.options.attempt,
@@ -362,6 +371,10 @@ static void refusal_reply(struct request *req, const struct apply_result *r)
                                                    : RPC_CAUSE_ATTEMPT_OLD,
                                                r->attempt.bound},
                      0);
+    } else if (code == KV_EEXIST) {
+        reply_error(req, KV_EBADREQUEST,
+                    "this owner already holds or awaits the lock with another value; "
+                    "release or resign by owner first");
     } else if (code == KV_EBADREQUEST) {
         reply_error(
             req, code,
@@ -477,7 +490,7 @@ void group_lock_applied(struct group *g, struct applied_entry *a)
     }
     a->req = NULL;
     if (rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
-        acquire_applied(g, r, req);
+        acquire_applied(g, a->result, req);
     } else if (req->rpc.options.waiter != 0) {
         cancel_applied(g, req);
     } else {

@@ -3,7 +3,17 @@
 #include "server/feature/group_witness.h"
 #include "server/peer/peers_parts.h"
 
-/* A group applies nothing while it waits, so the frame must not queue behind data. */
+/* A preview must arrive with the acknowledgment of its entries, and takes the same link.
+ * Replies wait for the other frames, so these must not queue behind data. */
+static bool is_control(const struct node *n, const struct peer *p,
+                       const struct peer_witness *w)
+{
+    if (w->verb == PEER_WITNESS_PREVIEW) {
+        return ping_control_takes_small(n, p);
+    }
+    return ping_has_control(p);
+}
+
 void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w)
 {
     struct peer *p = peers_find(n->peers, node);
@@ -16,7 +26,7 @@ void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness
     if (p == NULL || p->up_since_ms == 0) {
         return;
     }
-    has_control = ping_has_control(p);
+    has_control = is_control(n, p, w);
     link = has_control ? p->control : p->link;
     frames = has_control ? &p->control_out.frames : &p->out.frames;
     if (n->env->ops->link_queued(n->env, link->id) + frames->len >

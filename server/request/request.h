@@ -23,6 +23,7 @@
 #include "server/warm.h"
 #include "storage/store.h"
 
+struct apply_result;
 struct audit_note;
 struct eval_quorum;
 struct node;
@@ -163,16 +164,20 @@ struct request {
     /* How it stands. */
     struct raft_pos pos;       /* PROPOSED: where its entry is. */
     struct reply_result *held; /* Its result, while too few replicas hold it. */
-    struct parked *parked;     /* Its claims, once it has come by locks; in `arena`. */
-    uint64_t wanted_rev;       /* is_local, linearizable: the leader's revision. */
-    uint64_t local_ms;         /* is_local: when this replica took it, */
-    uint64_t look_ms;          /* and when it looks why the read still waits. */
-    struct warm_wait warm;     /* For rows that are not in the page cache. */
-    uint64_t sent_forward_id;  /* FORWARDED: this node's number for it. */
-    uint32_t sent_to;          /* FORWARDED: the node. */
-    uint32_t tries;            /* Attempts that certainly did nothing. */
-    uint64_t retry_ms;         /* WAITING: not before. */
-    uint64_t link_full_ms;     /* When it first waited for room on a link; 0: never. */
+    /* While a witness has yet to confirm the entries up to that index: its result, or
+     * NULL if `held` is its reply. */
+    struct apply_result *outcome;
+    raft_index outcome_index;
+    struct parked *parked;    /* Its claims, once it has come by locks; in `arena`. */
+    uint64_t wanted_rev;      /* is_local, linearizable: the leader's revision. */
+    uint64_t local_ms;        /* is_local: when this replica took it, */
+    uint64_t look_ms;         /* and when it looks why the read still waits. */
+    struct warm_wait warm;    /* For rows that are not in the page cache. */
+    uint64_t sent_forward_id; /* FORWARDED: this node's number for it. */
+    uint32_t sent_to;         /* FORWARDED: the node. */
+    uint32_t tries;           /* Attempts that certainly did nothing. */
+    uint64_t retry_ms;        /* WAITING: not before. */
+    uint64_t link_full_ms;    /* When it first waited for room on a link; 0: never. */
 
     struct request *prev, *next; /* Of the one list it is in. */
     struct arena arena;          /* Everything of this request; freed at its end. */

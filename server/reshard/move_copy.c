@@ -209,17 +209,17 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
     size_t mark = buf_mark(b->b);
     struct ttl ttl = {0};
     struct row row;
-    uint64_t hash = 0;
+    struct state_reads reads = {0};
     int rc = 0;
 
-    state_digest_set(g->st, &hash);
+    (void)state_reads_set(g->st, &reads);
     if (kind == ROW_KV) {
         rc = apply_ttl_find(&g->apply, key, &g->records_arena, &ttl);
     }
     if (rc == 0) {
         rc = state_get(g->st, kind, key, &g->records_arena, &row);
     }
-    state_digest_set(g->st, NULL);
+    (void)state_reads_set(g->st, NULL);
     if (rc != 0 && rc != KV_ENOTFOUND) {
         return rc;
     }
@@ -260,7 +260,7 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key,
     if (b->is_full) {
         buf_rewind(b->b, mark);
     } else if (expected == NULL) {
-        b->c->sum += hash;
+        b->c->sum += reads.digest;
     }
     b->rows++;
     return 0;

@@ -19,6 +19,7 @@
 #include "server/apply/txn_rule.h"
 #include "server/feature/group_replica_wait.h"
 #include "server/feature/group_time.h"
+#include "server/feature/group_witness.h"
 #include "server/peer/peers.h"
 #include "server/request/subrequest.h"
 #include "server/txn/coordinator.h"
@@ -28,6 +29,7 @@
 
 enum {
     CROSS_FORGET_MS = 1000,
+    CROSS_WITNESS_MS = 2, /* Between two looks whether a scan may begin. */
     CROSS_SCAN_ROWS = 256,
     CROSS_SCRATCH_BYTES = 1024,
 };
@@ -541,6 +543,7 @@ static void term_begin(struct group *g)
         c->in_doubt_upto = 0;
         c->forget_count = 0;
         c->scan_ms = 0;
+        c->scan_upto = 0;
     }
 }
 
@@ -549,11 +552,12 @@ void group_txn_in_doubt(struct group *g)
     term_begin(g);
     g->txn_state->in_doubt_upto = g->last.index;
     g->txn_state->scan_ms = 0;
+    g->txn_state->scan_upto = 0;
     group_wake(g);
 }
 
-/* Resumes every stored decision that has no running coordinator. */
-static int decisions_scan(struct group *g)
+/* Resumes every stored decision up to `rev` that has no running coordinator. */
+static int decisions_scan(struct group *g, uint64_t rev)
 {
     static const uint8_t bounds[] = {APPLY_DECISION, APPLY_DECISION + 1};
     uint8_t from[1 + PART_ID_BYTES + 1] = {APPLY_DECISION};
@@ -574,7 +578,9 @@ static int decisions_scan(struct group *g)
             if (!part_decode(rows[i].value, &p)) {
                 return KV_EFORMAT;
             }
-            rc = coordinator_resume(g->node, &p);
+            if (rows[i].rev <= rev) {
+                rc = coordinator_resume(g->node, &p);
+            }
             (void)attempt_id_put(from + 1, &p.id);
         }
         begin = kv_bytes(from, sizeof from);
@@ -639,9 +645,21 @@ static void scan_run(struct group *g)
     struct group_txn *c = g->txn_state;
     int rc = KV_ECOLD;
 
+    /* A decision may follow from a stale row. Those after this index have coordinators,
+     * which start another scan if they give up. */
+    if (c->scan_upto == 0) {
+        c->scan_upto = group_witness_confirm(g);
+    }
+    if (!group_witness_has_confirmed(g, c->scan_upto)) {
+        c->scan_ms = g->now_ms + CROSS_WITNESS_MS;
+        return;
+    }
     if (group_cold_begin(g, &c->warm, GROUP_COLD_LOG)) {
-        rc = decisions_scan(g);
+        rc = decisions_scan(g, apply_rev(&g->apply, c->scan_upto));
         rc = group_cold_end(g, &c->warm, rc);
+    }
+    if (rc != KV_ECOLD) {
+        c->scan_upto = 0;
     }
     if (rc == 0) {
         c->scan_ms = UINT64_MAX;

@@ -12,6 +12,7 @@ struct group_txn {
     /* A DECIDE with an unknown outcome may be at or before this index. */
     raft_index in_doubt_upto;
     uint64_t scan_ms;      /* When decisions are looked for; UINT64_MAX: never. */
+    raft_index scan_upto;  /* That scan waits for a witness up to here; 0: not yet. */
     struct warm_wait warm; /* For that scan. */
     uint64_t forget_ms;
     uint32_t forget_count;

@@ -487,53 +487,56 @@ static void a_read_finds_what_a_get_finds(void **state)
         KV_ENOTFOUND);
 }
 
-/* Reads one key as an entry's digest pass does. */
-static uint64_t digest_of(struct fixture *f, const char *key)
+/* Returns the fingerprint of reading one key, or of the range up to `end`; 0: none. */
+static uint64_t fingerprint_of(struct fixture *f, const char *key, const char *end,
+                               bool includes_deltas)
 {
-    uint64_t digest = 0;
-    struct row row;
+    struct buf fingerprints;
+    struct state_reads reads = {0, &fingerprints, includes_deltas};
+    uint64_t fingerprint = 0;
+    struct row row, *rows;
+    uint32_t count;
+    bool more;
     int rc;
 
-    state_digest_set(f->state, &digest);
-    state_gather_begin(f->state);
-    rc = state_get(f->state, ROW_KV, kv_bytes_str(key), &f->arena, &row);
-    assert_int_equal(state_gather_end(f->state, rc), digest == 0 ? KV_ENOTFOUND : 0);
-    state_digest_set(f->state, NULL);
-    return digest;
+    buf_init(&fingerprints, 8);
+    (void)state_reads_set(f->state, &reads);
+    if (end == NULL) {
+        rc = state_get(f->state, ROW_KV, kv_bytes_str(key), &f->arena, &row);
+    } else {
+        rc = state_range(f->state, ROW_KV, kv_bytes_str(key), kv_bytes_str(end), 9, 999,
+                         &f->arena, &rows, &count, &more);
+    }
+    (void)state_reads_set(f->state, NULL);
+    assert_true(rc == 0 || rc == KV_ENOTFOUND);
+    assert_int_equal(fingerprints.error, 0);
+    if (fingerprints.len > 0) {
+        fingerprint = kv_get_u64le(fingerprints.data);
+    }
+    buf_close(&fingerprints);
+    return fingerprint;
 }
 
-static void the_lookups_of_a_digest_hide_no_later_change(void **state)
+static void a_fingerprint_shows_the_rows_wherever_they_are(void **state)
 {
     struct fixture *f = *state;
-    struct store *s = mem_store_base(f->disk);
-    struct row row = {.kind = ROW_KV, .key = kv_bytes_str("a"), .rev = 9};
-    struct state_frozen frozen;
-    uint64_t digest;
+    uint64_t missing = fingerprint_of(f, "a", NULL, false);
+    uint64_t empty = fingerprint_of(f, "a", "c", false), row, range;
 
-    put(f, "other", "0");
-    assert_int_equal(digest_of(f, "a"), 0);
-    value_is(f, "a", NULL);
-    row.value = kv_bytes_str("1");
-    assert_int_equal(state_put(f->state, &row), 0);
-    value_is(f, "a", "1");
-
-    /* The row leaves the active delta, so the put must not overwrite it there. */
-    digest = digest_of(f, "a");
-    assert_int_equal(state_freeze(f->state, &frozen), 0);
-    row.value = kv_bytes_str("2");
-    assert_int_equal(state_put(f->state, &row), 0);
-    assert_int_not_equal(digest_of(f, "a"), digest);
-
-    /* The frozen delta, which had this row, is freed. */
-    digest = digest_of(f, "other");
-    assert_int_equal(
-        s->ops->checkpoint(s, 0, &frozen.meta, frozen.rows, frozen.rows_count), 0);
-    state_checkpointed(f->state, &frozen.meta);
-    value_is(f, "other", "0");
-    value_is(f, "a", "2");
-    assert_int_equal(digest_of(f, "other"), digest);
-    assert_int_equal(s->ops->state_get(s, 0, ROW_KV, row.key, &f->arena, &row), 0);
-    assert_true(kv_bytes_equal(row.value, kv_bytes_str("1"))); /* As of the freeze. */
+    assert_int_not_equal(missing, fingerprint_of(f, "b", NULL, false));
+    assert_int_not_equal(empty, fingerprint_of(f, "a", "d", false));
+    put(f, "a", "1");
+    assert_int_equal(fingerprint_of(f, "a", NULL, false), 0);
+    row = fingerprint_of(f, "a", NULL, true);
+    range = fingerprint_of(f, "a", "c", false);
+    assert_int_not_equal(row, missing);
+    assert_int_not_equal(range, empty);
+    checkpoint(f);
+    assert_int_equal(fingerprint_of(f, "a", NULL, false), row);
+    assert_int_equal(fingerprint_of(f, "a", "c", false), range);
+    put(f, "a", "2");
+    assert_int_not_equal(fingerprint_of(f, "a", NULL, true), row);
+    assert_int_not_equal(fingerprint_of(f, "a", "c", false), range);
 }
 
 /* What a look found is not true any more once a checkpoint has changed the store. */
@@ -685,7 +688,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(reports_a_damaged_row, setup, teardown),
         cmocka_unit_test_setup_teardown(a_change_asks_the_store_once_after_a_look,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(the_lookups_of_a_digest_hide_no_later_change,
+        cmocka_unit_test_setup_teardown(a_fingerprint_shows_the_rows_wherever_they_are,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(rows_of_a_range_are_deleted_without_the_store,
                                         setup, teardown),

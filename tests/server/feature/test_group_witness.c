@@ -2,6 +2,7 @@
  * neither the other replicas nor what a client is told. */
 #include "common/base/step_size.h"
 #include "server/feature/group_witness.h"
+#include "server/feature/witness_reads.h"
 #include "storage/row.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
@@ -67,8 +68,13 @@ static void assert_retry_gets(struct rpc_request q, const char *want)
 
 static bool count_questions(struct net *net, const struct peer_frame *f)
 {
-    (void)net;
-    questions += f->head.kind == PEER_WITNESS && f->head.from == 1 && f->head.to == 2;
+    struct peer_witness w;
+
+    if (f->head.kind == PEER_WITNESS) {
+        assert_int_equal(peer_witness_decode(&net->nodes[1].node->decoder, f->body, &w),
+                         0);
+        questions += w.verb == PEER_WITNESS_ASK;
+    }
     return false;
 }
 
@@ -263,32 +269,37 @@ static void silence_releases_no_result(void **state)
     assert_only_damaged(0);
 }
 
-static void a_row_that_turns_stale_during_the_wait_is_noticed(void **state)
+static void an_entry_in_doubt_delays_only_conditional_writes(void **state)
 {
     struct net *net = *state;
-    struct net_client *c;
+    struct net_client *first, *second;
 
     checkpoint();
-    c = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
-    stale(1, ROW_KV, "A1", "7");
+    first = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
+    assert_string_equal(run(1, on(RPC_KV_PUT, "A2", "5")), "ok");
+    assert_get(1, "A2", "5");
+    second = begin(1, on(RPC_KV_INCR, "A2", "")); /* It reads nothing from the store. */
+    assert_waits(second, 20);
+    assert_false(is_answered(net, first));
     net_release(net);
-    assert_has(end(c), "UNKNOWN");
-    assert_get(2, "A1", "101");
+    assert_ends(first, "101");
+    assert_ends(second, "6");
 }
 
-static void a_failed_rehearsal_releases_no_result(void **state)
+static void a_preview_from_before_a_checkpoint_confirms_nothing(void **state)
 {
-    struct net *net = *state;
-    struct net_client *c;
+    uint8_t fingerprint[8] = {1};
+    struct witness_preview preview = {
+        .begin = 5, .end = 9, .base = 4, .fingerprints = kv_bytes(fingerprint, 8)};
+    struct witness_reads reads = {0};
 
-    checkpoint();
-    c = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
-    stale(1, ROW_KV, "A1", "7");
-    mem_store_misread(net->nodes[1].store, 1);
-    net_release(net);
-    assert_has(end(c), "UNKNOWN");
-    assert_false(mem_store_will_misread(net->nodes[1].store));
-    assert_get(2, "A1", "101");
+    (void)state;
+    witness_reads_preview(&reads, &preview, 4, 4);
+    witness_reads_add(&reads, 6, 4, preview.fingerprints);
+    assert_true(witness_reads_are_confirmed(&reads));
+    witness_reads_add(&reads, 7, 5, preview.fingerprints);
+    assert_false(witness_reads_are_confirmed(&reads));
+    witness_reads_close(&reads);
 }
 
 static void a_former_leader_waits_too(void **state)
@@ -356,19 +367,88 @@ static void a_lone_write_needs_no_further_round_trip(void **state)
     assert_true(now_ms() - begin_ms < 2 * put_ms + 10);
 }
 
-static void only_conditional_writes_of_stored_rows_ask(void **state)
+/* Sends the request with all rows in the store, and expects no question for it. */
+static void assert_is_previewed(struct rpc_request q, const char *want)
 {
+    struct net_client *c;
+
+    checkpoint();
+    the_net->hold = count_questions;
+    questions = 0;
+    c = begin(1, q);
+    assert_ends(c, want);
+    assert_int_equal(questions, 0);
+}
+
+static struct rpc_request lock_request(enum rpc_method method, const char *name)
+{
+    struct rpc_request q = on(method, name, "");
+
+    OPTION(q, owner, kv_bytes_str("me"));
+    if (method == RPC_LOCK_ACQUIRE) {
+        q.permits = 1;
+        OPTION(q, ttl_ms, 600000);
+    }
+    return q;
+}
+
+static void previews_cover_each_kind_of_write(void **state)
+{
+    struct rpc_request q = on(RPC_KV_PUT, "A3", "1");
+    char text[64];
+    uint64_t token;
+
+    (void)state;
+    assert_is_previewed(on(RPC_KV_INCR, "A1", ""), "101");
+    assert_is_previewed(once("a", on(RPC_KV_INCR, "A2", "")), "1");
+    OPTION(q, ttl_ms, 600000);
+    assert_string_equal(run(1, q), "ok");
+    assert_is_previewed(on(RPC_KV_INCR, "A3", ""), "2");
+    assert_is_previewed(once("b", on(RPC_KV_GETSET, "A3", "x")), "ok");
+    assert_is_previewed(once("c", txn("if A1 = 101 then del A2 get A3 add A4 v")),
+                        "then ok x ok");
+    assert_is_previewed(txn("put a1 x range A A9"), "then ok");
+    assert_is_previewed(once("d", txn("incr A1 1 incr B1 1 put C2 x")),
+                        "then 102 51 ok");
+    assert_is_previewed(lock_request(RPC_LOCK_ACQUIRE, "A"), "ok");
+    token = last.reply.lock_token;
+    assert_is_previewed(fenced("A", token, on(RPC_KV_PUT, "A5", "x")), "ok");
+    (void)snprintf(text, sizeof text, "put A6 x lease %llu", (unsigned long long)token);
+    assert_is_previewed(txn(text), "then ok");
+    assert_is_previewed(lock_request(RPC_LOCK_ACQUIRE, "A7"), "ok");
+    assert_is_previewed(lock_request(RPC_LOCK_RELEASE, "A7"), "ok");
+    assert_is_previewed(on(RPC_KV_DELRANGE, "A1", "A4"), "2");
+}
+
+static void concurrent_writes_need_no_question(void **state)
+{
+    static const char *const names[] = {"A1", "A2", "A3", "A4", "A5", "A6"};
+    struct net_client *clients[KV_ARRAY_COUNT(names)];
     struct net *net = *state;
 
     checkpoint();
     net->hold = count_questions;
+    net->delay_us = 10000;
     questions = 0;
-    assert_string_equal(run(1, on(RPC_KV_PUT, "A2", "x")), "ok");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        clients[i] = begin(1, on(i % 2 == 0 ? RPC_KV_DEL : RPC_KV_INCR, names[i], ""));
+        net_run_ms(net, 3);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        assert_ends(clients[i], i % 2 == 0 ? "ok" : "1");
+    }
     assert_int_equal(questions, 0);
-    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "101");
-    assert_int_equal(questions, 1);
-    assert_string_equal(run(1, on(RPC_KV_INCR, "A1", "")), "102");
-    assert_int_equal(questions, 1);
+}
+
+static void plain_writes_get_no_preview(void **state)
+{
+    struct net *net = *state;
+
+    checkpoint();
+    net->hold = hold_reports;
+    assert_string_equal(run(1, on(RPC_KV_PUT, "A2", "x")), "ok");
+    assert_string_equal(run(1, on(RPC_KV_DEL, "A1", "")), "ok");
+    assert_false(has_held(net, &(uint32_t){0}));
 }
 
 REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
@@ -385,11 +465,13 @@ REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
                  CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
                  CROSS_TEST(an_overruled_replica_is_heard_again_for_later_entries),
                  CROSS_TEST(silence_releases_no_result),
-                 CROSS_TEST(a_row_that_turns_stale_during_the_wait_is_noticed),
-                 CROSS_TEST(a_failed_rehearsal_releases_no_result),
+                 CROSS_TEST(an_entry_in_doubt_delays_only_conditional_writes),
+                 CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
                  CROSS_TEST(a_former_leader_waits_too),
                  cmocka_unit_test_setup_teardown(
                      a_retry_is_not_answered_from_an_earlier_leaders_entry,
                      setup_with_usual_steps, cross_teardown),
                  CROSS_TEST(a_lone_write_needs_no_further_round_trip),
-                 CROSS_TEST(only_conditional_writes_of_stored_rows_ask))
+                 CROSS_TEST(previews_cover_each_kind_of_write),
+                 CROSS_TEST(concurrent_writes_need_no_question),
+                 CROSS_TEST(plain_writes_get_no_preview))

@@ -2,8 +2,8 @@
  *
  * Three replicas apply four committed entries to two rows. One replica's store may
  * return an older row from any moment on, or one replica may die or lose its state. The
- * model follows every order of applies, reports, checkpoints and checks, for every
- * choice of the replica that answers for each entry, which covers changes of leader.
+ * model follows every order of applies, previews, verdicts, checkpoints and checks, for
+ * every choice of the replica that answers for each entry, which covers changes of leader.
  * Tier: ci */
 #include "server/feature/witness_rule.h"
 #include "tests/server/model_search.h"
@@ -13,7 +13,7 @@ enum {
     QUORUM = 2,
     ROWS = 2,
     FAULTY = 0,
-    OLD = 0, /* The value of a stale row. Values also serve as revisions. */
+    OLD = 0, /* A missing row. Values also serve as revisions. */
     FIRST = 1,
 };
 
@@ -21,14 +21,17 @@ enum entry {
     ENTRY_COPY, /* Row 1 is computed from row 0, and nobody is told, as by an expiry. */
     ENTRY_HOT,  /* A conditional write of row 1. */
     ENTRY_RUN,  /* Row 0 is written with what the leader has computed from it. */
-    ENTRY_AGAIN, /* A conditional write of row 0. */
+    ENTRY_AGAIN, /* A conditional delete of row 0. */
     ENTRIES,
 };
 
 enum bug {
     BUG_NONE,
     BUG_TRUSTS_DELTA,
-    BUG_NO_SECOND_REHEARSAL,
+    BUG_OLD_PREVIEW,
+    BUG_LATE_PREVIEW,
+    BUG_ANY_BASE,
+    BUG_OVERTAKES,
     BUG_NO_READ_SET,
     BUG_SILENCE_CONSENTS,
     BUG_DISSENT_IGNORED,
@@ -43,18 +46,27 @@ static const char BLAMED[] = "a healthy replica loses its state";
 static const char STUCK[] = "a request waits forever";
 
 struct replica {
-    uint8_t applied, rows[ROWS];
+    uint8_t applied, checkpoint, rows[ROWS];
     uint8_t changes; /* Stands for the hash over all changes. */
-    uint8_t digests[ENTRIES];
+    uint8_t digests[ENTRIES], reads[ENTRIES];
+    /* A bit for each entry: it has an unconfirmed read; it is in doubt; its outcome is
+     * held back; that outcome is wrong. */
+    uint8_t unconfirmed, doubts, held, wrong;
     bool is_stored[ROWS]; /* The row is not in the delta. */
-    bool has_unconfirmed_reads, is_stale, is_lost, is_dead, is_sound, unused;
+    bool is_stale, is_lost, is_dead, is_sound, unused;
+};
+
+/* Both rows after `base` entries, as a healthy replica has sent them. */
+struct preview {
+    bool exists;
+    uint8_t base, rows[ROWS];
 };
 
 struct world {
     struct replica replicas[REPLICAS];
-    uint8_t reported[REPLICAS]; /* The digests before this entry have arrived. */
+    struct preview preview; /* For the faulty replica; no other can be misled. */
     bool has_run, has_fault;
-    uint8_t run_read, unused[2];
+    uint8_t run_read, unused;
 };
 
 struct model {
@@ -74,15 +86,17 @@ static uint8_t execute(const struct model *m, const struct world *w, struct repl
     enum entry e = r->applied++;
     uint8_t read = r->rows[row_of(e)], to = e == ENTRY_COPY ? 1 : row_of(e);
 
-    r->has_unconfirmed_reads |= r->is_stored[row_of(e)];
+    r->reads[e] = read;
+    r->unconfirmed |= (uint8_t)(r->is_stored[row_of(e)] << e);
     if (e == ENTRY_RUN && m->bug == BUG_NO_READ_SET) {
         read = w->run_read;
     }
     if (e != ENTRY_RUN || read == w->run_read) {
-        r->rows[to] = (uint8_t)(2 * read + 2);
+        r->rows[to] = e == ENTRY_AGAIN ? OLD : (uint8_t)(2 * read + 2);
         r->is_stored[to] = false;
         r->changes = (uint8_t)(3 * r->changes + r->rows[to]);
     }
+    r->digests[e] = (uint8_t)(1 + (e != ENTRY_COPY ? r->reads[e] : 0) + 5 * r->changes);
     return e == ENTRY_RUN ? (uint8_t)(2 * w->run_read + (read == w->run_read)) : read;
 }
 
@@ -103,7 +117,7 @@ static struct witness_tally tally_of(const struct model *m, const struct world *
 {
     const struct replica *own = &w->replicas[i];
     struct witness_tally t = {QUORUM, QUORUM, .is_sound = own->is_sound};
-    uint8_t e = own->applied, other = 0;
+    uint8_t e = (uint8_t)__builtin_ctz(own->doubts), other = 0;
 
     for (int k = 0; k < REPLICAS; k++) {
         const struct replica *r = &w->replicas[k];
@@ -111,7 +125,7 @@ static struct witness_tally tally_of(const struct model *m, const struct world *
         if (k == i) {
             continue;
         }
-        if (w->reported[k] <= e) {
+        if (r->applied <= e) {
             t.abstaining += r->is_lost || m->bug == BUG_SILENCE_CONSENTS;
         } else if (r->digests[e] == own->digests[e]) {
             t.agreeing++;
@@ -135,65 +149,136 @@ static void check(struct replica *r)
     r->is_sound = !r->is_stale;
 }
 
-static void apply(struct model *m, struct world *w, int i, bool is_confirmed)
+static void outcomes_release(struct model *m, struct replica *r)
+{
+    for (int e = 0; e < r->applied; e++) {
+        int earlier = m->bug == BUG_OVERTAKES ? 1 << e : (2 << e) - 1;
+
+        if ((r->held >> e & 1) != 0 && (r->doubts & earlier) == 0) {
+            search_require(&m->search, (r->wrong >> e & 1) == 0, WRONG);
+            r->held &= (uint8_t) ~(1 << e);
+        }
+    }
+}
+
+/* The entry `e` has the index e + 1. */
+static void preview_compare(const struct model *m, struct world *w)
+{
+    const struct preview *p = &w->preview;
+    struct replica *r = &w->replicas[FAULTY];
+
+    for (int e = 0; p->exists && e < r->applied; e++) {
+        raft_index checkpoint = m->bug == BUG_OLD_PREVIEW ? 0 : r->checkpoint;
+        raft_index index = m->bug == BUG_LATE_PREVIEW ? ENTRIES + 1 : (raft_index)e + 1;
+
+        if (witness_rule_previews(p->base, checkpoint, index) &&
+            p->rows[row_of(e)] == r->reads[e]) {
+            r->unconfirmed &= (uint8_t) ~(1 << e);
+        }
+    }
+}
+
+static void preview_send(const struct model *m, struct world *w)
+{
+    const struct replica *from = &w->replicas[FAULTY + 1];
+    struct replica *r = &w->replicas[FAULTY];
+    int base = from->applied;
+
+    w->preview = (struct preview){true, from->applied, {from->rows[0], from->rows[1]}};
+    if (base > 0 && base <= r->applied &&
+        (from->digests[base - 1] == r->digests[base - 1] || m->bug == BUG_ANY_BASE)) {
+        r->unconfirmed &= (uint8_t) ~((1 << base) - 1);
+    }
+    preview_compare(m, w);
+}
+
+static void apply(struct model *m, struct world *w, int i)
 {
     struct replica *r = &w->replicas[i];
+    uint8_t bit = (uint8_t)(1 << r->applied);
     bool tells = r->applied != ENTRY_COPY && m->answerer[r->applied] == i;
     uint8_t outcome = execute(m, w, r), expected = 0;
 
     (void)truth(m, w, r->applied, &expected);
-    search_require(&m->search, !tells || outcome == expected, WRONG);
     search_require(&m->search, i == FAULTY || r->rows[0] != 2 * OLD + 2, SPREADS);
-    r->has_unconfirmed_reads &= !is_confirmed && m->bug != BUG_TRUSTS_DELTA;
-    r->is_sound = false;
+    if (i == FAULTY) {
+        preview_compare(m, w);
+    }
+    if (!tells) {
+        return;
+    }
+    if ((r->unconfirmed & (m->bug == BUG_TRUSTS_DELTA ? bit : UINT8_MAX)) != 0) {
+        r->doubts |= bit;
+        r->unconfirmed = 0;
+    }
+    r->held |= bit;
+    r->wrong |= outcome != expected ? bit : 0;
+    outcomes_release(m, r);
 }
 
 /* Takes the next step of replica `i` towards its next entry, if there is one. */
 static void advance(struct model *m, struct world *w, int i)
 {
     struct replica *r = &w->replicas[i];
-    enum entry e = r->applied;
-    bool answers = e != ENTRY_COPY && m->answerer[e] == i;
-    struct witness_tally t = tally_of(m, w, i);
-    uint8_t digest = (uint8_t)(1 + r->rows[row_of(e)] + 5 * r->changes);
 
-    if (e == ENTRY_RUN && !w->has_run) {
-        w->has_run = answers;
-        w->run_read = answers ? r->rows[0] : 0;
-    } else if (r->digests[e] == 0 ||
-               (r->digests[e] != digest && m->bug != BUG_NO_SECOND_REHEARSAL)) {
-        r->digests[e] = digest;
-        r->is_sound = false;
-        r->has_unconfirmed_reads |= r->is_stored[row_of(e)];
-    } else if (!answers || !witness_rule_is_needed(QUORUM, r->has_unconfirmed_reads)) {
-        apply(m, w, i, false);
-    } else if (witness_rule_decide(&t) == WITNESS_OUTVOTED) {
-        search_require(&m->search, r->is_stale, BLAMED);
-        r->is_lost = true;
-    } else if (witness_rule_decide(&t) == WITNESS_DISPUTED) {
-        check(r);
-    } else if (witness_rule_decide(&t) != WITNESS_WAIT) {
-        apply(m, w, i, witness_rule_decide(&t) == WITNESS_CONFIRMED);
+    if (r->applied != ENTRY_RUN || w->has_run) {
+        apply(m, w, i);
+    } else if (m->answerer[ENTRY_RUN] == i) {
+        w->has_run = true;
+        w->run_read = r->rows[0];
     }
 }
 
+/* Acts on the verdict for the first entry in doubt. */
+static void settle(struct model *m, struct world *w, int i)
+{
+    struct replica *r = &w->replicas[i];
+    struct witness_tally t = tally_of(m, w, i);
+    enum witness_verdict verdict = witness_rule_decide(&t);
+    uint8_t first = (uint8_t)(r->doubts & -r->doubts);
+
+    if (verdict == WITNESS_OUTVOTED) {
+        search_require(&m->search, r->is_stale, BLAMED);
+        r->is_lost = true;
+    } else if (verdict == WITNESS_DISPUTED) {
+        check(r);
+    } else if (verdict != WITNESS_WAIT) {
+        r->doubts -= first;
+        r->unconfirmed |= verdict == WITNESS_WAIVED ? first : 0;
+        r->is_sound = false;
+        outcomes_release(m, r);
+    }
+}
+
+/* A row goes missing, or row 0 returns to its first value. */
 static void faults_add(struct model *m, const struct world *w)
 {
     const struct replica *r = &w->replicas[FAULTY];
     struct world next;
 
-    for (int fault = 0; fault < ROWS + 2 && !w->has_fault; fault++) {
+    for (int fault = 0; fault < ROWS + 3 && !w->has_fault; fault++) {
         next = *w;
         next.has_fault = true;
-        if (fault >= ROWS) {
-            next.replicas[FAULTY].is_dead = fault == ROWS;
-            next.replicas[FAULTY].is_lost = fault > ROWS;
-        } else if (r->is_stored[fault]) {
-            next.replicas[FAULTY].rows[fault] = OLD;
+        if (fault > ROWS) {
+            next.replicas[FAULTY].is_dead = fault == ROWS + 1;
+            next.replicas[FAULTY].is_lost = fault == ROWS + 2;
+        } else if (r->is_stored[fault % ROWS]) {
+            next.replicas[FAULTY].rows[fault % ROWS] = fault < ROWS ? OLD : FIRST;
             next.replicas[FAULTY].is_stale = true;
         }
         search_add(&m->search, &next);
     }
+}
+
+/* Returns true if the step changes the world. */
+static bool step_add(struct model *m, const struct world *w, int i,
+                     void (*step)(struct model *m, struct world *w, int i))
+{
+    struct world next = *w;
+
+    step(m, &next, i);
+    search_add(&m->search, &next);
+    return memcmp(&next, w, sizeof next) != 0;
 }
 
 static void steps_add(struct model *m, const struct world *w)
@@ -207,21 +292,19 @@ static void steps_add(struct model *m, const struct world *w)
         if (r->is_dead || r->is_lost) {
             continue;
         }
-        if (w->reported[i] < ENTRIES && r->digests[w->reported[i]] != 0) {
-            next.reported[i]++;
-            moves = true;
+        if (r->doubts != 0) {
+            moves |= step_add(m, w, i, settle);
+            waits = true;
+        }
+        if (r->applied < ENTRIES) {
+            moves |= step_add(m, w, i, advance);
+        }
+        if (i == FAULTY + 1) {
+            preview_send(m, &next);
             search_add(&m->search, &next);
         }
-        if (r->applied == ENTRIES) {
-            continue;
-        }
-        next = *w;
-        advance(m, &next, i);
-        moves |= memcmp(&next, w, sizeof next) != 0;
-        waits |= r->applied != ENTRY_RUN || w->has_run;
-        search_add(&m->search, &next);
-        if (i == FAULTY && r->digests[r->applied] == 0) { /* A checkpoint. */
-            next = *w;
+        if (i == FAULTY) {
+            next.replicas[i].checkpoint = r->applied;
             next.replicas[i].is_stored[0] = next.replicas[i].is_stored[1] = true;
             search_add(&m->search, &next);
         }
@@ -269,10 +352,11 @@ static void the_rules_hold_in_every_state(void **state)
 static void each_rule_is_needed(void **state)
 {
     static const char *const violations[BUGS_COUNT] = {
-        [BUG_TRUSTS_DELTA] = WRONG,    [BUG_NO_SECOND_REHEARSAL] = WRONG,
-        [BUG_NO_READ_SET] = SPREADS,   [BUG_SILENCE_CONSENTS] = WRONG,
-        [BUG_DISSENT_IGNORED] = WRONG, [BUG_ONE_OUTVOTES] = BLAMED,
-        [BUG_NEEDS_ALL] = STUCK,
+        [BUG_TRUSTS_DELTA] = WRONG,     [BUG_OLD_PREVIEW] = WRONG,
+        [BUG_LATE_PREVIEW] = WRONG,     [BUG_ANY_BASE] = WRONG,
+        [BUG_OVERTAKES] = WRONG,        [BUG_NO_READ_SET] = SPREADS,
+        [BUG_SILENCE_CONSENTS] = WRONG, [BUG_DISSENT_IGNORED] = WRONG,
+        [BUG_ONE_OUTVOTES] = BLAMED,    [BUG_NEEDS_ALL] = STUCK,
     };
     uint32_t states = 0;
 
