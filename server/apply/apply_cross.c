@@ -4,6 +4,8 @@
  *   other groups   PREPARE: lock and vote ─────────────► END: write or abort
  *   deciding group               DECIDE: write its own part ─────────► FORGET
  *
+ * If all groups decide, each has a PREPARE, and an END that also stores the decision.
+ *
  * The values of ROW_TXN rows are encoded parts (txn_message.h). Their keys are:
  *
  *   'p', id, u8 piece   a prepared part in one or two rows; a->locks caches these
@@ -303,10 +305,12 @@ int apply_prepare(struct apply *a, const struct command *c, struct apply_result 
     return pieces_put(a, &p.id, c->part);
 }
 
-/* Stores the decision, unless no other group has operations in the chosen list. */
-static int decision_put(struct apply *a, const struct part *p, enum rpc_txn_list list)
+/* Stores the decision, unless no other group has operations in the chosen list. `term`
+ * is that of a deciding END, or 0. */
+static int decision_put(struct apply *a, const struct part *p, raft_term term)
 {
-    struct part decision = {.id = p->id, .list = list, .members = p->members};
+    struct part decision = {
+        .id = p->id, .hash = term, .list = p->list, .members = p->members};
     struct row row = {.kind = ROW_TXN, .rev = a->entry_rev};
     struct kv_bytes rest = p->members;
     uint8_t room[CROSS_KEY_BYTES];
@@ -315,7 +319,7 @@ static int decision_put(struct apply *a, const struct part *p, enum rpc_txn_list
     uint8_t *value;
 
     while (!has_work && part_member_next(&rest, &m)) {
-        has_work = txn_rule_has_work(&m, list);
+        has_work = txn_rule_has_work(&m, p->list);
     }
     if (!has_work) {
         return 0;
@@ -360,7 +364,7 @@ int apply_decide(struct apply *a, const struct command *c, struct arena *keep,
     if (rc != 0 || out->code != 0) {
         return rc;
     }
-    return decision_put(a, &p, p.list);
+    return decision_put(a, &p, 0);
 }
 
 int apply_end(struct apply *a, const struct command *c, struct arena *keep,
@@ -371,6 +375,10 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
     struct txn_eval e;
     int rc = 0;
 
+    if (!txn_rule_end_counts(&p, a->entry_term)) {
+        out->vote.word = VOTE_VOID;
+        return 0;
+    }
     if (held == NULL || !txn_rule_ends(&p, held->part.rev)) {
         out->vote.word = VOTE_GONE;
         return 0;
@@ -388,6 +396,9 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
         rc = receipt_resolve(a, &held->part, p.list);
     } else if (rc == 0 && (held->part.flags & PART_GUARD) != 0) {
         rc = receipt_resolve(a, &held->part, RPC_TXN_COMPARES);
+    }
+    if (rc == 0 && txn_rule_is_deciding(&p)) {
+        rc = decision_put(a, &p, p.hash);
     }
     if (rc == 0) {
         rc = pieces_del(a, &held->part);

@@ -168,20 +168,22 @@ bool txn_locks_have_capacity(const struct txn_locks *l, const struct part *p)
 struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p)
 {
     size_t claims_bytes = items_of(p->txn) * sizeof(struct claim);
-    struct prepared *made =
-        kv_mem_zalloc(sizeof *made + claims_bytes + p->txn.len + p->label.len);
-    uint8_t *body;
+    struct prepared *made = kv_mem_zalloc(sizeof *made + claims_bytes + p->txn.len +
+                                          p->label.len + p->members.len);
+    uint8_t *body, *members;
 
     KV_ASSERT(!l->is_shared);
     if (made == NULL) {
         return NULL;
     }
     body = (uint8_t *)(made + 1) + claims_bytes;
-    (void)fields_put_bytes(fields_put_bytes(body, p->txn), p->label);
+    members = fields_put_bytes(fields_put_bytes(body, p->txn), p->label);
+    (void)fields_put_bytes(members, p->members);
     made->part = (struct part){.id = p->id,
                                .age = p->age,
                                .rev = p->rev,
                                .flags = p->flags,
+                               .members = kv_bytes(members, p->members.len),
                                .label = kv_bytes(body + p->txn.len, p->label.len),
                                .txn = kv_bytes(body, p->txn.len)};
     made->claims = txn_claims(made->part.txn, (struct claim *)(void *)(made + 1));
@@ -226,20 +228,29 @@ struct prepared *txn_locks_find(const struct txn_locks *l, const struct attempt_
     return p;
 }
 
-const struct prepared *txn_locks_holder(const struct txn_locks *l,
-                                        const struct claims *claims,
-                                        const struct attempt_id *own)
+const struct prepared *txn_locks_holder_after(const struct txn_locks *l,
+                                              const struct claims *claims,
+                                              const struct attempt_id *own,
+                                              raft_index applied)
 {
     const struct prepared *oldest = NULL;
 
     for (const struct prepared *p = l->first; p != NULL; p = p->next) {
         if ((oldest == NULL || p->part.age < oldest->part.age) &&
             claims_meet(claims, &p->claims) != NULL &&
+            !(p->may_be_passed && p->end_index > applied) &&
             (own == NULL || !attempt_id_equal(own, &p->part.id))) {
             oldest = p;
         }
     }
     return oldest;
+}
+
+const struct prepared *txn_locks_holder(const struct txn_locks *l,
+                                        const struct claims *claims,
+                                        const struct attempt_id *own)
+{
+    return txn_locks_holder_after(l, claims, own, UINT64_MAX);
 }
 
 struct kv_bytes txn_locks_lowest_written(const struct txn_locks *l,

@@ -55,8 +55,14 @@ struct prepared {
     struct claims claims;
     /* The leader's state for querying the outcome (group_txn.c); not replicated. */
     uint64_t since_ms, ask_ms;
-    bool is_asking, is_void;
-    uint32_t failed_asks; /* Queries that have failed in a row. */
+    uint64_t query_number; /* Identifies the current query; random. */
+    uint32_t asks_pending; /* Of the current query, which has one per deciding group. */
+    uint32_t failed_asks;  /* Queries that have failed in a row. */
+    bool has_failed_ask;   /* In the current query. */
+    bool is_void;          /* So far, during a query. */
+    /* Where this leader has proposed its END, or 0 (group_txn_wait.c). */
+    raft_index end_index;
+    bool may_be_passed; /* By a write that is proposed behind that END. */
     /* Only in a read claim (group_read_claim.h). */
     uint64_t until_ms;
     uint64_t changed_rev; /* None of its keys has changed after this revision. */
@@ -103,6 +109,12 @@ struct prepared *txn_locks_find(const struct txn_locks *l, const struct attempt_
 const struct prepared *txn_locks_holder(const struct txn_locks *l,
                                         const struct claims *claims,
                                         const struct attempt_id *own);
+/* The same for a write that follows all proposed entries. It ignores the parts that may
+ * be passed, and whose END comes after `applied`. */
+const struct prepared *txn_locks_holder_after(const struct txn_locks *l,
+                                              const struct claims *claims,
+                                              const struct attempt_id *own,
+                                              raft_index applied);
 /* Returns the lowest key from `begin` on that a part may write, or empty bytes. */
 struct kv_bytes txn_locks_lowest_written(const struct txn_locks *l,
                                          struct kv_bytes begin);

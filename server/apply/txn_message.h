@@ -11,6 +11,7 @@
  *   field    encoding                                          used by
  *   id       u16 deciding group, u64 its term, u64 number      all
  *   hash     u64 hash of the whole transaction                 DECIDE, PART_FIRST
+ *            in a deciding END, the term in which it counts    END
  *   age      u64; lower is older                               PREPARE, DECIDE, read
  *   rev      u64; in DECIDE, part_hash_as_wide() or 0          END, read, DECIDE
  *            in PREPARE, the least heat for VOTE_HOT, or 0     PREPARE
@@ -21,6 +22,9 @@
  *   members  u16 count; each u16 group, u64 rev, u8 lists      DECIDE, ask, decision
  *   label    only with PART_LABEL: u16 length, bytes           PREPARE, DECIDE, read
  *   txn      the remaining bytes: a body of txn.h              PREPARE, DECIDE, read
+ *
+ * From LEVEL_RESULTS on, all groups of an attempt may decide it (coordinator.h). Each
+ * PREPARE then has the other groups as `members`, and so has the END that decides.
  *
  * From LEVEL_PROGRESS on, a txn.read may have an id. Its first round then takes a read
  * claim. Its second round releases the claim, and so does a txn.read without `txn`.
@@ -111,7 +115,7 @@ enum vote_word {
     VOTE_DONE,
     VOTE_LOCKED,  /* PREPARE, DECIDE: lock conflict; abort the attempt and retry. */
     VOTE_FENCED,  /* PREPARE: the fencing token is stale; nothing was locked. */
-    VOTE_VOID,    /* PREPARE, DECIDE, ask: the attempt will never commit. */
+    VOTE_VOID,    /* The attempt will never commit; END: not through this group. */
     VOTE_GONE,    /* END: no such part is prepared. */
     VOTE_CHANGED, /* read: a key may have changed since `rev`. */
     VOTE_MOVED,   /* PREPARE, DECIDE, read: the group does not own one of the slots. */

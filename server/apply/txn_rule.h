@@ -1,7 +1,7 @@
 /* server/apply/txn_rule.h - the safety and liveness rules of cross-group transactions.
  *
- * The rules are pure functions so that tests/server/txn/test_coordinator_model.c can
- * check them in every reachable state, and show what fails without each of them.
+ * The rules are pure functions so that the models in tests/server/txn/ can check
+ * them in every reachable state, and show what fails without each of them.
  *
  * Threads: any. */
 #ifndef KV_SERVER_APPLY_TXN_RULE_H
@@ -26,6 +26,19 @@ static inline bool txn_rule_decides(const struct part *decide, uint64_t entry_te
     return decide->id.term == entry_term;
 }
 
+/* True for an END that also decides its attempt, like a DECIDE. */
+static inline bool txn_rule_is_deciding(const struct part *end)
+{
+    return end->members.len > 0;
+}
+
+/* For the same reason, a deciding END takes effect only in the term in which the
+ * coordinator's node led its group as the attempt began. */
+static inline bool txn_rule_end_counts(const struct part *end, uint64_t entry_term)
+{
+    return !txn_rule_is_deciding(end) || end->hash == entry_term;
+}
+
 /* True if an END applies to the part prepared at `prepared_rev`. An END that commits
  * must name that revision (see txn_message.h). An END that aborts may leave it 0,
  * because the coordinator may not have received the vote. */
@@ -41,7 +54,7 @@ static inline bool txn_rule_has_work(const struct part_member *m,
     return list != RPC_TXN_COMPARES && (m->lists >> list & 1) != 0;
 }
 
-/* What the first group's leader knows when it serves txn.ask for a prepared part. */
+/* What a deciding group's leader knows when it serves txn.ask for a prepared part. */
 struct txn_asked {
     bool is_confirmed; /* Leadership was confirmed after the query arrived. */
     bool is_settled;   /* Each DECIDE in the log is applied, or its attempt is open. */
@@ -49,9 +62,10 @@ struct txn_asked {
     bool is_named;     /* A decision names the part's revision and has work for it. */
 };
 
-/* True if the part will never commit, so that its group may abort it. Otherwise the
- * group must keep the locks and wait for an END. Each condition excludes one way in
- * which the part could commit:
+/* True if this group will never commit the part. Once all deciding groups have said so,
+ * the part's group may abort it. Until then it must keep the locks and wait for an END.
+ * Each condition excludes one way in which the part could commit, where a deciding END
+ * is like a DECIDE:
  *
  *   is_confirmed   the attempt belongs to a newer leader than this one
  *   is_settled     a DECIDE is in the log, and the state does not show it yet

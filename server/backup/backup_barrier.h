@@ -19,7 +19,8 @@
  * part, so no key changes, and READ falls within the interval. Prepared parts have
  * written nothing; they are decided later or never.
  *
- * txn.end is not held, because a group would wait for it forever. READ and END are
+ * txn.end is not held, because a group would wait for it forever. One that would decide
+ * its transaction is refused, and comes again without deciding if another group has. READ and END are
  * separate rounds, because a group that resumed right after its READ could send a
  * txn.end to a group that has not been read yet.
  *

@@ -8,6 +8,7 @@
  * server/backup/backup_barrier.h has the protocol and its safety argument. */
 #include "server/backup/group_barrier.h"
 
+#include "server/apply/txn_rule.h"
 #include "server/request/admission.h"
 #include "server/backup/backup_barrier.h"
 #include "server/reshard/group_move.h"
@@ -100,6 +101,13 @@ int group_barrier_serve(struct group *g, struct request *req,
 
 /* ---- writes ---- */
 
+static bool is_deciding(const struct request *req)
+{
+    struct part end = part_of(req->rpc.value);
+
+    return txn_rule_is_deciding(&end);
+}
+
 enum request_verdict group_barrier_propose(struct group *g, struct request *req,
                                            struct write_batch *b)
 {
@@ -108,11 +116,17 @@ enum request_verdict group_barrier_propose(struct group *g, struct request *req,
 
     (void)b;
     /* The barrier waits for transactions to end, and backups contain no locks. */
-    if (!group_barrier_holds(g) || !req->is_write || method == RPC_TXN_END ||
+    if (!group_barrier_holds(g) || !req->is_write ||
+        (method == RPC_TXN_END && !is_deciding(req)) ||
         rpc_method_kind(method) == RPC_KIND_LOCK) {
         return REQUEST_PASSED;
     }
     request_list_remove(&g->queued, req);
+    /* It must not wait: if another group has decided, that group waits for its END. */
+    if (method == RPC_TXN_END) {
+        group_txn_reply(g, req, VOTE_VOID);
+        return REQUEST_TAKEN;
+    }
     if (writes->count < g->options.limits.queued_max) {
         group_wait(g, writes, req);
         return REQUEST_TAKEN;

@@ -41,15 +41,35 @@ uint64_t coordinator_age(const struct node *n, uint32_t waited_ms)
            random_bits;
 }
 
-/* Returns the local replica of the first group, marked for flushing, or NULL. */
-static struct group *group_of(const struct cross *x)
+/* Returns the local replica of a share's group, marked for flushing, or NULL. */
+static struct group *group_of(const struct share *s)
 {
-    struct group *g = node_group(x->node, x->id.group);
+    struct group *g = node_group(s->cross->node, s->member.group);
 
     if (g != NULL) {
-        node_group_touch(x->node, x->id.group);
+        node_group_touch(s->cross->node, s->member.group);
     }
     return g;
+}
+
+/* True if the share's group may store the decision. */
+static bool share_decides(const struct share *s)
+{
+    const struct cross *x = s->cross;
+
+    return x->is_parallel ? txn_rule_has_work(&s->member, x->list) : s == x->shares;
+}
+
+/* The deciding groups finish an attempt that its coordinator gives up. */
+static void deciders_take_over(struct cross *x)
+{
+    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
+        struct group *g = share_decides(s) ? group_of(s) : NULL;
+
+        if (g != NULL) {
+            group_txn_in_doubt(g);
+        }
+    }
 }
 
 /* ---- contended keys ---- */
@@ -82,6 +102,21 @@ static struct share *share_find_hot(struct cross *x)
         }
     }
     return hottest;
+}
+
+/* True if one group has a much hotter key than all others. Its log can commit many such
+ * transactions in one round, as long as that group votes last. */
+static bool has_one_hot_share(struct cross *x)
+{
+    uint32_t highest = 0, second = 0;
+
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        uint32_t heat = coordinator_hot_key(x->node, &x->shares[i].claims).heat;
+
+        second = KV_MAX(second, KV_MIN(heat, highest));
+        highest = KV_MAX(highest, heat);
+    }
+    return highest >= 2 * second + CROSS_HEAT_MIN;
 }
 
 /* ---- subrequests ---- */
@@ -118,8 +153,11 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
 {
     struct cross *x = s->cross;
 
-    if (x->phase == CROSS_END) {
-        end_take(s, reply);
+    if (x->phase == CROSS_END || (x->phase == CROSS_DECIDE && x->is_parallel)) {
+        /* A deciding END that was refused is sent again, or the attempt is aborted. */
+        if (x->phase == CROSS_END || s->vote.word == VOTE_DONE) {
+            end_take(s, reply);
+        }
         return;
     }
     if (x->phase == CROSS_COLLECT) {
@@ -325,7 +363,8 @@ static void wait_send(struct cross *x)
 static void prepares_send(struct cross *x, const struct share *alone)
 {
     uint64_t deadline_ms = x->req->deadline_ms;
-    uint32_t heat = heat_limit(x);
+    uint32_t heat = x->is_parallel ? 0 : heat_limit(x);
+    uint8_t room[CROSS_OTHERS_BYTES_MAX];
 
     /* A short timeout frees the other parts' keys if a group does not reply. Under
      * overload, it would only repeat parts that wait in a queue. */
@@ -335,7 +374,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
     }
     x->is_hurried = deadline_ms < x->req->deadline_ms;
     cross_phase_begin(x, CROSS_PREPARE);
-    for (uint32_t i = 1; i < x->shares_count; i++) {
+    for (uint32_t i = cross_participants_begin(x); i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
         struct part p = {.id = x->id,
                          .age = x->age,
@@ -345,6 +384,9 @@ static void prepares_send(struct cross *x, const struct share *alone)
                          .txn = s->txn};
         uint64_t options = RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under);
 
+        if (x->is_parallel) {
+            p.members = share_others(s, room);
+        }
         if (share_is_first(s)) {
             p.flags |= PART_FIRST;
             p.hash = kv_hash64(x->req->txn.data, x->req->txn.len);
@@ -387,10 +429,48 @@ static void resubmit(struct cross *x)
     cross_free(x);
 }
 
+/* Gives the attempt its id, and sends its first PREPAREs. */
+static void attempt_start(struct cross *x, const struct group *g,
+                          const struct share *alone)
+{
+    x->id.term = group_term(g);
+    x->id.number = cross_number_next(x->node);
+    cross_results_clear(x);
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        x->shares[i].has_vote = false;
+        x->shares[i].error = 0;
+        x->shares[i].vote.word = VOTE_DONE;
+        x->shares[i].member.rev = 0;
+    }
+    x->tries++;
+    /* A PREPARE that is sent alone may wait for any lock (txn_rule_waits()). */
+    prepares_send(x, alone);
+}
+
+/* `first` is the share at which the last attempt has failed, or NULL. */
+static void serial_attempt_begin(struct cross *x, const struct group *g,
+                                 struct share *first)
+{
+    struct share *hot = first;
+
+    if (first == x->shares) {
+        wait_send(x);
+        return;
+    }
+    if (first == NULL || first->vote.word != VOTE_HOT) {
+        hot = share_find_hot(x);
+    }
+    if (hot != NULL && x->may_delegate) {
+        delegation_send(x, hot);
+        return;
+    }
+    attempt_start(x, g, x->shares_count == 2 ? &x->shares[1] : first);
+}
+
 void cross_attempt_begin(struct cross *x)
 {
     struct node *n = x->node;
-    struct share *first = x->first, *hot;
+    struct share *first = x->first;
     struct group *g;
 
     if (n->now_ms >= x->req->deadline_ms) {
@@ -408,35 +488,23 @@ void cross_attempt_begin(struct cross *x)
         return;
     }
     /* Leadership has moved, or this delegate is not a participant. */
-    g = group_of(x);
+    g = group_of(x->shares);
     if (g == NULL || !group_is_leader(g) || (x->req->is_part && x->place == 0)) {
         resubmit(x);
         return;
     }
-    if (first == x->shares) { /* The last attempt failed in this group. */
-        wait_send(x);
-        return;
+    x->is_parallel = cross_parallel_choose(x) && !has_one_hot_share(x);
+    if (x->started_ms == 0) {
+        if (x->is_parallel && x->has_overlap && cross_follow(x)) {
+            return;
+        }
+        x->started_ms = n->now_ms;
     }
-    if (first != NULL && first->vote.word == VOTE_HOT) {
-        hot = first;
+    if (x->is_parallel) {
+        attempt_start(x, g, first);
     } else {
-        hot = share_find_hot(x);
+        serial_attempt_begin(x, g, first);
     }
-    if (hot != NULL && x->may_delegate) {
-        delegation_send(x, hot);
-        return;
-    }
-    x->id.term = group_term(g);
-    x->id.number = cross_number_next(n);
-    cross_results_clear(x);
-    for (uint32_t i = 0; i < x->shares_count; i++) {
-        x->shares[i].has_vote = false;
-        x->shares[i].vote.word = VOTE_DONE;
-        x->shares[i].member.rev = 0;
-    }
-    x->tries++;
-    /* A PREPARE that is sent alone may wait for any lock (txn_rule_waits()). */
-    prepares_send(x, x->shares_count == 2 ? &x->shares[1] : first);
 }
 
 /* Aborts an attempt that failed at `s`. The next attempt begins with that share. */
@@ -509,6 +577,16 @@ static void decision_send(struct cross *x)
     cross_phase_end(x);
 }
 
+/* Only a DECIDE can find the receipt of a retry, or store that of a failure. */
+static void serial_order_begin(struct cross *x)
+{
+    x->may_be_parallel = false;
+    x->failed = NULL;
+    shares_drop(x);
+    x->phase = CROSS_BEGIN;
+    cross_make_ready(x);
+}
+
 static void on_votes(struct cross *x)
 {
     struct share *refused = x->failed;
@@ -517,7 +595,11 @@ static void on_votes(struct cross *x)
     if (refused != NULL) {
         attempt_timeout_double(x);
     }
-    for (uint32_t i = 1; i < x->shares_count; i++) {
+    if (x->is_parallel && x->shares[0].error != 0) {
+        serial_order_begin(x);
+        return;
+    }
+    for (uint32_t i = cross_participants_begin(x); i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
 
         are_all = are_all && s->has_vote;
@@ -529,8 +611,12 @@ static void on_votes(struct cross *x)
         attempt_abort(x, refused);
     } else if (!are_all) {
         prepares_send(x, NULL);
-    } else {
+    } else if (!x->is_parallel) {
         decision_send(x);
+    } else if (cross_parallel_branch_choose(x)) {
+        cross_parallel_decide(x);
+    } else {
+        serial_order_begin(x);
     }
 }
 
@@ -612,14 +698,18 @@ static void on_records(struct cross *x)
 
 static void on_ends(struct cross *x)
 {
-    struct group *g = group_of(x);
     bool has_row = false;
 
+    /* A group stores the decision only if another one has work. */
     for (uint32_t i = 1; i < x->shares_count; i++) {
         has_row = has_row || txn_rule_has_work(&x->shares[i].member, x->list);
     }
-    if (has_row && g != NULL) {
-        group_txn_decision_applied(g, &x->id);
+    for (struct share *s = x->shares; has_row && s < x->shares + x->shares_count; s++) {
+        struct group *g = share_decides(s) ? group_of(s) : NULL;
+
+        if (g != NULL) {
+            group_txn_decision_applied(g, &x->id);
+        }
     }
     if (x->req == NULL) {
         cross_free(x);
@@ -639,7 +729,7 @@ static void shares_end_retired(struct cross *x)
 {
     const struct node *n = x->node;
 
-    for (uint32_t i = 1; n->map.last_group != 0 && i < x->shares_count; i++) {
+    for (uint32_t i = 0; n->map.last_group != 0 && i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
 
         if (!s->has_ended && map_group_is_retired(&n->map, s->member.group)) {
@@ -674,7 +764,7 @@ static void ends_send(struct cross *x)
 {
     const struct share *unended;
     struct node *n = x->node;
-    struct group *g = node_group(n, x->id.group);
+    struct group *g = node_group(n, x->shares[0].member.group);
 
     shares_end_retired(x);
     unended = share_find_unended(x);
@@ -697,7 +787,8 @@ static void ends_send(struct cross *x)
             unended->member.group);
     }
     if (x->req == NULL && (g == NULL || group_leader_node(g) != n->config.id)) {
-        cross_free(x); /* The next leader finds the decision in its state. */
+        deciders_take_over(x); /* A new leader finds the decision in its state. */
+        cross_free(x);
         return;
     }
     cross_phase_begin(x, CROSS_END);
@@ -713,16 +804,13 @@ static void ends_send(struct cross *x)
         x->end_rounds++;
     }
     cross_phase_end(x);
+    cross_followers_resume(x);
 }
 
-/* The txn.decide may be in the log, so the group resolves it and sends txn.end. */
+/* A decision may be in a log, so its group resolves the attempt and sends txn.end. */
 static void decision_unknown(struct cross *x)
 {
-    struct group *g = group_of(x);
-
-    if (g != NULL) {
-        group_txn_in_doubt(g);
-    }
+    deciders_take_over(x);
     if (!x->req->is_write) {
         refuse(x);
         return;
@@ -731,11 +819,29 @@ static void decision_unknown(struct cross *x)
     cross_free(x);
 }
 
+/* Aborts the parts without work, and sends the ENDs that are left. */
+static void on_decided(struct cross *x)
+{
+    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
+        if (!txn_rule_has_work(&s->member, x->list)) {
+            s->has_ended = true;
+            share_drop(s);
+        }
+    }
+    x->phase = CROSS_END;
+    ends_send(x);
+}
+
+static bool share_is_in_doubt(const struct share *s)
+{
+    return s->error != 0 && kv_err_outcome(s->error) == KV_OUTCOME_UNKNOWN;
+}
+
 static void on_decision(struct cross *x)
 {
     struct share *own = x->shares;
 
-    if (own->error != 0 && kv_err_outcome(own->error) == KV_OUTCOME_UNKNOWN) {
+    if (share_is_in_doubt(own)) {
         decision_unknown(x);
         return;
     }
@@ -746,16 +852,29 @@ static void on_decision(struct cross *x)
     x->list = x->is_repeated ? RPC_TXN_COMPARES
               : x->succeeded ? RPC_TXN_THEN
                              : RPC_TXN_ELSE;
-    for (uint32_t i = 0; i < x->shares_count; i++) {
-        struct share *s = &x->shares[i];
-
-        s->has_ended = s == own || !txn_rule_has_work(&s->member, x->list);
-        if (s->has_ended) {
-            share_drop(s);
-        }
+    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
+        s->has_ended = s == own;
     }
-    x->phase = CROSS_END;
-    ends_send(x);
+    on_decided(x);
+}
+
+/* One END that has decided is enough. An abort needs the certainty that none has. */
+static void on_parallel_decision(struct cross *x)
+{
+    bool is_in_doubt = false;
+
+    for (const struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
+        if (s->has_ended) {
+            on_decided(x);
+            return;
+        }
+        is_in_doubt = is_in_doubt || share_is_in_doubt(s);
+    }
+    if (is_in_doubt) {
+        decision_unknown(x);
+    } else {
+        attempt_abort(x, x->shares);
+    }
 }
 
 /* Relays the delegate's outcome. If the delegate has certainly changed nothing, this
@@ -799,7 +918,11 @@ void cross_step(struct cross *x)
         on_votes(x);
         return;
     case CROSS_DECIDE:
-        on_decision(x);
+        if (x->is_parallel) {
+            on_parallel_decision(x);
+        } else {
+            on_decision(x);
+        }
         return;
     case CROSS_END:
         ends_send(x);

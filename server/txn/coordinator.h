@@ -1,18 +1,25 @@
 /* server/txn/coordinator.h - the coordinator of cross-group transactions, which
  * runs at the leader of a transaction's first group, or at any node if it only reads.
  *
- *   kv.txn ──► txn.prepare elsewhere ──all votes──► txn.decide ──► txn.end ──► done
- *      ▲          └──conflict, timeout───┐              └──conflict┐
- *      └── wait there, holding no locks ◄┴──── abort all parts ◄───┘
+ *   kv.txn ──► txn.prepare ──all votes──► decide ──► txn.end for the rest ──► done
+ *      ▲          └──conflict, timeout───┐   └──refused┐
+ *      └── wait there, holding no locks ◄┴─── abort ◄──┘
  *
  *   read-only ──► base revisions ──► txn.read: results, if unchanged ──► done
  *
- * This is two-phase commit in which each vote is an entry in its group's log. One entry
- * holds the decision, the first group's own part and the receipt; it is the commit
- * point, and all other parts are locked from before it until after it. The client gets
- * its reply when all parts are applied.
+ * This is two-phase commit in which each vote and each decision is an entry in its
+ * group's log. An attempt has one or more deciding groups, which its coordinator's node
+ * leads. The first decision to be committed is the commit point, and all other parts
+ * are locked from before it until after it. The client gets its reply when all parts
+ * are applied. There are two orders:
  *
- * A retry of an applied transaction takes the same path, and txn.decide finds the
+ *   parallel  All groups prepare, and each decides with its END: two rounds. The
+ *             first group's PREPARE reserves the receipt, and its END fills it.
+ *             coordinator_parallel.c says when this order is possible.
+ *   serial    Only the first group decides. It votes last, with one DECIDE that holds
+ *             the decision, its own part and the receipt: three rounds.
+ *
+ * A retry of an applied transaction ends up in the serial order, and txn.decide finds the
  * receipt. The retry's votes have waited for the locks of the original, so all writes
  * of the original are applied by then. A round of txn.read then collects the stored
  * results (server/apply/txn_record.h), as it does if the reply to a txn.end is lost.
@@ -27,7 +34,7 @@
  * request again. It may then need only one group. The receipt moves with the slot of
  * the first key.
  *
- * The deciding group locks nothing, so the group of a contended key should decide. The
+ * A group that votes last locks nothing, so the group of a contended key should decide. The
  * first group therefore delegates a transaction to a group that has a key more than
  * twice as hot as its own keys (coordinator_heat.h). It learns of that key from
  * VOTE_HOT. The delegate's leader coordinates, and the first group is a participant:
@@ -103,9 +110,10 @@ void coordinator_refuse_too_large(struct request *req);
 
 /* Returns true if the attempt is in progress here and not known to be decided. */
 bool coordinator_is_open(const struct node *n, const struct attempt_id *id);
-/* Sends a decision to its participants, unless that is already in progress. Returns 0
- * or KV_ENOMEM. */
-KV_MUST_CHECK int coordinator_resume(struct node *n, const struct part *decision);
+/* Sends a decision that `group` has stored to its participants, unless that is already
+ * in progress. Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int coordinator_resume(struct node *n, group_id group,
+                                     const struct part *decision);
 /* Records a group's term. Attempts from its older terms get no locks. */
 void coordinator_term_observe(struct node *n, group_id group, raft_term term);
 bool coordinator_is_outdated(const struct node *n, const struct attempt_id *id);

@@ -20,8 +20,9 @@ struct share {
     uint64_t version;     /* With a wide range: the group's, in the map of the split. */
 
     /* State of the current attempt. */
-    bool is_sent;  /* The group may hold locks. */
-    bool has_vote; /* `member.rev`, `holds` and `vote` are valid. */
+    raft_term term; /* In a parallel attempt: the group's, when it began. */
+    bool is_sent;   /* The group may hold locks. */
+    bool has_vote;  /* `member.rev`, `holds` and `vote` are valid. */
     bool has_ended;
     bool holds;
     int error; /* Of the latest reply. */
@@ -69,6 +70,15 @@ struct cross {
     uint8_t flags;       /* Of every PREPARE and DECIDE. */
     struct share *first; /* Where the last attempt failed, or NULL. */
 
+    /* The parallel order. */
+    bool may_be_parallel;
+    bool is_parallel;   /* The current attempt is. */
+    bool has_overlap;   /* It conflicted with another one when it was submitted. */
+    bool has_followers; /* It may be the `precursor` of another. */
+    struct cross
+        *precursor;      /* It is paused until that one has sent its ENDs; or NULL. */
+    uint64_t started_ms; /* When it began its first attempt; 0: not yet. */
+
     /* A transaction that only reads. */
     struct atomic_read read; /* Has a part for each share, in the request's arena. */
     bool reads_both;         /* The branch is not known yet; see PART_WHOLE. */
@@ -107,10 +117,18 @@ struct cross {
     struct share shares[]; /* [0] is the coordinator's; in a delegate, [1] the first. */
 };
 
-/* True for the first group's share in a delegate. */
+/* True for the first group's share if that group prepares. */
 static inline bool share_is_first(const struct share *s)
 {
-    return s->cross->place > 0 && s == &s->cross->shares[1];
+    const struct cross *x = s->cross;
+
+    return x->is_parallel ? s == &x->shares[0] : x->place > 0 && s == &x->shares[1];
+}
+
+/* Returns the index of the first share that gets a PREPARE. */
+static inline uint32_t cross_participants_begin(const struct cross *x)
+{
+    return x->is_parallel ? 0 : 1;
 }
 
 /* ---- coordinator.c ---- */
@@ -130,6 +148,24 @@ void share_error_note(struct share *s, int code, struct kv_bytes text);
 /* Returns the first share with this vote, or NULL. */
 struct share *share_find_vote(struct cross *x, enum vote_word word);
 
+/* ---- coordinator_parallel.c ---- */
+
+enum {
+    /* Each part lists the other groups, and asks them all after a failure. */
+    CROSS_PARALLEL_GROUPS_MAX = 16,
+    CROSS_OTHERS_BYTES_MAX = CROSS_PARALLEL_GROUPS_MAX * PART_MEMBER_BYTES,
+};
+
+/* Returns true if the next attempt can be parallel, and sets the terms of the shares. */
+bool cross_parallel_choose(struct cross *x);
+/* Encodes the members other than `s`. */
+struct kv_bytes share_others(const struct share *s,
+                             uint8_t room[CROSS_OTHERS_BYTES_MAX]);
+/* Chooses the branch from all votes. Returns false if it fails, as by an overflow. */
+bool cross_parallel_branch_choose(struct cross *x);
+/* Sends the deciding ENDs. */
+void cross_parallel_decide(struct cross *x);
+
 /* ---- coordinator_read.c ---- */
 
 /* Starts an attempt of a read-only transaction. */
@@ -147,6 +183,11 @@ bool cross_read_is_too_large(const struct cross *x);
 /* Schedule cross_step(): for the next flush, or after a short pause. */
 void cross_make_ready(struct cross *x);
 void cross_make_pause(struct cross *x);
+/* Pauses a transaction that has not started, and returns true, if an older one of this
+ * node is about to lock its keys. */
+bool cross_follow(struct cross *x);
+/* Ends the pause of those that follow `x`. */
+void cross_followers_resume(struct cross *x);
 /* Needs a transaction without a request and without pending replies. */
 void cross_free(struct cross *x);
 /* Returns x->req, which the caller must complete, and clears it. */

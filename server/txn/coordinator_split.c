@@ -274,7 +274,7 @@ static uint8_t *share_write(struct share *s, struct kv_bytes whole,
 /* True if the transaction has the same result with the first group as a participant. A
  * participant would check named locks and fences before the commit point, and would
  * number the key of an `add` with another revision than the reply's. */
-static bool may_delegate(const struct cross *x)
+static bool first_may_prepare(const struct cross *x)
 {
     const struct claims *own = &x->shares[0].claims;
     const struct request *req = x->req;
@@ -284,8 +284,8 @@ static bool may_delegate(const struct cross *x)
             return false;
         }
     }
-    return req->is_write && !req->is_part && !txn_is_long(req->txn) &&
-           req->rpc.options.fence_lock.len == 0 && !compares_lock(req->txn);
+    return req->is_write && !req->is_part && req->rpc.options.fence_lock.len == 0 &&
+           !compares_lock(req->txn);
 }
 
 /* Moves `group` to the front, and returns its former index; 0 if it is missing. */
@@ -395,10 +395,13 @@ struct cross *cross_split(struct node *n, struct request *req)
             return NULL;
         }
     }
-    if (x->place > 0) { /* In both branches, its END yields the revision and receipt. */
-        x->shares[1].member.lists |= 1u << RPC_TXN_THEN | 1u << RPC_TXN_ELSE;
+    /* If the first group prepares, its END yields the revision and the receipt. */
+    x->shares[x->place > 0 ? 1 : 0].member.lists |=
+        1u << RPC_TXN_THEN | 1u << RPC_TXN_ELSE;
+    if (first_may_prepare(x)) {
+        x->may_delegate = !txn_is_long(req->txn);
+        x->may_be_parallel = count > 1 && count <= CROSS_PARALLEL_GROUPS_MAX;
     }
-    x->may_delegate = may_delegate(x);
     if (label_set(x) != 0 || (!req->is_write && read_parts_make(n, x) != 0)) {
         kv_mem_free(x);
         return NULL;

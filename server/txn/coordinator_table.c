@@ -90,6 +90,7 @@ static void cross_add(struct node *n, struct cross *x)
 void cross_free(struct cross *x)
 {
     KV_ASSERT(x->req == NULL && x->retries.head == NULL && x->pending == 0);
+    cross_followers_resume(x);
     dlist_remove(&x->node->crosses->all, &x->link);
     arena_close(&x->kept);
     kv_mem_free(x);
@@ -150,21 +151,113 @@ struct heat_table *cross_heat(const struct node *n)
     return &n->crosses->heat;
 }
 
-/* Counts a conflict if a transaction in progress uses one of the group's keys of `x`.
- * These keys are not locked, so this keeps them hot while they would conflict. */
-static void overlap_count(const struct cross *x)
+/* Returns a claim of `s` that conflicts with the transaction `y`, or NULL. */
+static const struct claim *share_meet(const struct share *s, const struct cross *y)
 {
-    const struct claim *met = NULL;
-    uint32_t left = CROSS_OVERLAP_MAX;
-
-    for (const struct cross *y = cross_next(x); y != NULL && met == NULL && left-- > 0;
-         y = cross_next(y)) {
-        if (y->req != NULL && y->id.group == x->id.group) {
-            met = claims_meet(&x->shares[0].claims, &y->shares[0].claims);
+    for (const struct share *t = y->shares; t < y->shares + y->shares_count; t++) {
+        if (t->member.group == s->member.group) {
+            return claims_meet(&s->claims, &t->claims);
         }
     }
-    if (met != NULL) {
-        coordinator_conflict_count(x->node, met);
+    return NULL;
+}
+
+/* Counts a conflict for each of the first `count` shares that meets `y`. Returns true if
+ * there is one. */
+static bool conflicts_count(const struct cross *x, uint32_t count,
+                            const struct cross *y)
+{
+    bool has_met = false;
+
+    for (uint32_t i = 0; i < count; i++) {
+        const struct claim *met = share_meet(&x->shares[i], y);
+
+        if (met != NULL) {
+            coordinator_conflict_count(x->node, met);
+            has_met = true;
+        }
+    }
+    return has_met;
+}
+
+/* Counts the conflicts with a transaction in progress that meet no lock, so that their
+ * keys stay hot. Those are the keys of the group that votes last, or all keys if `x` can
+ * follow the other. Returns true if there is one. */
+static bool overlap_count(struct cross *x)
+{
+    bool may_follow = cross_parallel_choose(x);
+    uint32_t left = CROSS_OVERLAP_MAX;
+
+    for (const struct cross *y = cross_next(x); y != NULL && left-- > 0;
+         y = cross_next(y)) {
+        if (y->req != NULL && (may_follow || y->id.group == x->id.group) &&
+            conflicts_count(x, may_follow ? x->shares_count : 1, y)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- transactions on the same keys ---- */
+
+/* A transaction that takes long may wait for a failed coordinator, and must not delay
+ * those that need only its other keys. */
+static bool is_about_to_lock(const struct cross *y)
+{
+    const struct node *n = y->node;
+
+    if (y->req == NULL || !y->req->is_write ||
+        y->phase >= (y->is_parallel ? CROSS_DECIDE : CROSS_END)) {
+        return false;
+    }
+    return y->started_ms == 0 ||
+           n->now_ms < y->started_ms + coordinator_lock_wait_ms(n);
+}
+
+static bool crosses_meet(const struct cross *x, const struct cross *y)
+{
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        if (share_meet(&x->shares[i], y) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Under wait-die, the younger transaction would abort and lock its keys one after the
+ * other. Here it waits without locks, and its PREPAREs directly follow the ENDs. */
+bool cross_follow(struct cross *x)
+{
+    struct node *n = x->node;
+    uint32_t left = CROSS_OVERLAP_MAX;
+    struct cross *y = cross_next(x);
+
+    while (y != NULL && !(is_about_to_lock(y) && crosses_meet(x, y))) {
+        y = --left > 0 ? cross_next(y) : NULL;
+    }
+    if (y == NULL) {
+        return false;
+    }
+    x->precursor = y;
+    y->has_followers = true;
+    x->pause_ms = KV_MIN(x->req->deadline_ms, n->now_ms + coordinator_lock_wait_ms(n));
+    n->crosses->pause_ms = KV_MIN(n->crosses->pause_ms, x->pause_ms);
+    return true;
+}
+
+void cross_followers_resume(struct cross *x)
+{
+    if (!x->has_followers) {
+        return;
+    }
+    x->has_followers = false;
+    for (struct cross *y = DLIST_ITEM(x->link.prev, struct cross, link); y != NULL;
+         y = DLIST_ITEM(y->link.prev, struct cross, link)) {
+        if (y->precursor == x) {
+            y->precursor = NULL;
+            y->pause_ms = 0;
+            cross_make_ready(y);
+        }
     }
 }
 
@@ -213,7 +306,7 @@ void coordinator_submit(struct node *n, struct request *req)
         coordinator_lock_wait_ms(n) + (uint32_t)(req->txn.len / CROSS_BYTES_PER_MS);
     cross_add(n, x);
     if (req->is_write) {
-        overlap_count(x);
+        x->has_overlap = overlap_count(x);
     }
 }
 
@@ -236,7 +329,7 @@ bool coordinator_is_open(const struct node *n, const struct attempt_id *id)
     return x != NULL && (x->phase == CROSS_PREPARE || x->phase == CROSS_DECIDE);
 }
 
-int coordinator_resume(struct node *n, const struct part *decision)
+int coordinator_resume(struct node *n, group_id group, const struct part *decision)
 {
     const struct cross *known = cross_find(n, &decision->id);
     struct kv_bytes members = decision->members;
@@ -257,6 +350,9 @@ int coordinator_resume(struct node *n, const struct part *decision)
     x->phase = CROSS_END;
     x->list = decision->list;
     x->shares_count = count;
+    x->is_parallel = decision->hash != 0;
+    x->shares[0].member =
+        (struct part_member){(uint16_t)group, 0, (uint8_t)(1u << x->list)};
     x->shares[0].has_ended = true;
     for (struct share *s = x->shares + 1;
          s < x->shares + count && part_member_next(&members, &s->member); s++) {
@@ -326,6 +422,7 @@ void coordinator_tick(struct node *n)
             xs->pause_ms = KV_MIN(xs->pause_ms, x->pause_ms);
         } else if (x->pause_ms != 0) {
             x->pause_ms = 0;
+            x->precursor = NULL;
             cross_make_ready(x);
         }
     }
@@ -349,6 +446,7 @@ void coordinator_free(struct node *n)
         next = cross_next(x);
         /* A local delegate's reply makes a transaction later in the list ready. */
         n->crosses->ready_end = &n->crosses->ready;
+        x->has_followers = false; /* They are newer, and have been freed. */
         cross_retries_expire(x, UINT64_MAX, &n->crosses->pause_ms);
         if (x->req != NULL) {
             reply_error(cross_request_take(x), may_be_done ? KV_EUNKNOWN : KV_ENOLEADER,

@@ -1,7 +1,7 @@
 /* server/txn/group_txn.c - a group's role in cross-group transactions: it serves the
  * txn.* methods, and its leader recovers what a failed coordinator left unfinished.
  *
- *   a part that stays prepared       txn.ask to its deciding group; aborted if void
+ *   a part that stays prepared       txn.ask to its deciding groups; aborted if void
  *   a decision without coordinator   its ENDs are sent (server/txn/coordinator.h)
  *   a decision applied everywhere    deleted, many per TXN_FORGET entry
  *
@@ -119,7 +119,9 @@ static void serve_ask(struct group *g, struct request *req)
     struct txn_asked asked = {
         .is_confirmed = true,
         .is_settled = is_settled(g),
-        .is_open = p.id.term == g->term && coordinator_is_open(g->node, &p.id),
+        /* The id has the term of the first group only. */
+        .is_open = (p.id.group != g->id || p.id.term == g->term) &&
+                   coordinator_is_open(g->node, &p.id),
     };
     int rc;
 
@@ -362,7 +364,11 @@ static bool part_fits(const struct request *req, const struct part *p)
         (method != RPC_TXN_READ || p->list != RPC_TXN_THEN)) {
         return false;
     }
-    return !writes && (method != RPC_TXN_PREPARE || p->members.len == 0) &&
+    if (method == RPC_TXN_END && txn_rule_is_deciding(p) &&
+        p->list == RPC_TXN_COMPARES) {
+        return false;
+    }
+    return !writes &&
            (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK ||
                                  is_claim_release(req, p));
 }
@@ -416,10 +422,11 @@ static enum request_verdict part_applied(struct group *g, struct request *req, i
         group_txn_reply(g, req, VOTE_MOVED);
         return REQUEST_TAKEN;
     }
-    if (req->rpc.method == RPC_TXN_END) {
-        (void)KV_FAILPOINT(txn_ended);
-    } else if (req->rpc.method == RPC_TXN_DECIDE) {
+    if (req->rpc.method == RPC_TXN_DECIDE ||
+        (req->rpc.method == RPC_TXN_END && txn_rule_is_deciding(&p))) {
         (void)KV_FAILPOINT(txn_decided);
+    } else if (req->rpc.method == RPC_TXN_END) {
+        (void)KV_FAILPOINT(txn_ended);
     } else if (code == KV_EFENCED) {
         group_txn_reply(g, req, VOTE_FENCED);
         return REQUEST_TAKEN;
@@ -443,10 +450,24 @@ static enum request_verdict part_applied(struct group *g, struct request *req, i
 /* ---- recovery of prepared parts ---- */
 
 struct query {
-    group_id group;
+    group_id group, asked;
     struct attempt_id id;
-    uint64_t rev;
+    uint64_t number;
 };
+
+/* Ends one of the asks of a part's query. */
+static void ask_end(struct group *g, struct prepared *p, bool has_reply, bool is_void)
+{
+    p->has_failed_ask = p->has_failed_ask || !has_reply;
+    p->is_void = p->is_void && is_void;
+    if (--p->asks_pending > 0) {
+        return;
+    }
+    p->failed_asks = p->has_failed_ask ? p->failed_asks + 1 : 0;
+    p->ask_ms = g->node->now_ms + (p->is_void ? 0 : ask_pause_ms(g->node));
+    node_group_touch(g->node, g->id);
+    group_wake(g);
+}
 
 static void query_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
@@ -463,71 +484,85 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
         p = txn_locks_find(&g->apply.locks, &q->id);
     }
     if (has_reply) {
-        coordinator_term_observe(n, q->id.group, reply->at.term);
+        coordinator_term_observe(n, q->asked, reply->at.term);
     }
-    if (p != NULL && p->part.rev == q->rev) {
-        p->is_asking = false;
-        if (has_reply) {
-            p->failed_asks = 0;
-        } else {
-            p->failed_asks++;
-        }
-        p->is_void = has_reply && vote.word == VOTE_VOID;
-        p->ask_ms = n->now_ms;
-        if (!p->is_void) {
-            p->ask_ms += ask_pause_ms(n);
-        }
-        node_group_touch(n, q->group);
-        group_wake(g);
+    /* A part that was loaded again since has another query, or none. */
+    if (p != NULL && p->query_number == q->number) {
+        ask_end(g, p, has_reply, has_reply && vote.word == VOTE_VOID);
     }
     kv_mem_free(q);
 }
 
-static void part_ask(struct group *g, struct prepared *p)
+static void ask_send(struct group *g, struct prepared *p, group_id asked)
 {
     uint8_t member[PART_MEMBER_BYTES] = {0}, bytes[PART_HEAD_BYTES + PART_MEMBER_BYTES];
     struct part ask = {.id = p->part.id, .members = kv_bytes(member, sizeof member)};
-    struct query *query = kv_mem_zalloc(sizeof *query);
+    struct query *query;
     struct rpc_request q;
 
-    if (query == NULL) {
+    if (asked >= KV_GROUPS_MAX || map_group_is_retired(&g->node->map, asked)) {
         return;
     }
-    *query = (struct query){g->id, p->part.id, p->part.rev};
+    p->asks_pending++;
+    query = kv_mem_zalloc(sizeof *query);
+    if (query == NULL) {
+        ask_end(g, p, false, false);
+        return;
+    }
+    *query = (struct query){g->id, asked, p->part.id, p->query_number};
     (void)part_member_put(member,
                           &(struct part_member){(uint16_t)g->id, p->part.rev, 0});
     rpc_request_init(&q, RPC_TXN_ASK, 0);
     q.value = part_encode(&ask, bytes);
-    p->is_asking = true;
     g->stats.txn_asked++;
-    subrequest_group(g->node, p->part.id.group, &q,
+    subrequest_group(g->node, asked, &q,
                      g->now_ms + coordinator_recovery_ms(p->failed_asks) +
                          2 * (uint64_t)g->node->timing.trip_ms,
                      query_done, query);
 }
 
+/* Asks all groups that can decide the part, except its own: an END that decides here
+ * either precedes the abort in this log, or finds no part. */
+static void query_begin(struct group *g, struct prepared *p)
+{
+    struct kv_bytes members = p->part.members;
+    struct part_member m;
+
+    p->query_number = g->node->env->ops->random(g->node->env) | 1;
+    p->is_void = true;
+    p->has_failed_ask = false;
+    p->asks_pending = 1; /* A reply may come before the next ask is sent. */
+    if (members.len == 0) {
+        ask_send(g, p, p->part.id.group);
+    }
+    while (part_member_next(&members, &m)) {
+        ask_send(g, p, m.group);
+    }
+    ask_end(g, p, true, true);
+}
+
 static void parts_recover(struct group *g)
 {
     for (struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
-        struct part end = {.id = p->part.id, .rev = p->part.rev};
+        struct part end;
         uint8_t bytes[PART_HEAD_BYTES];
 
         if (p->since_ms == 0) {
             p->since_ms = g->now_ms;
         }
-        if (p->is_asking || p->ask_ms > g->now_ms) {
+        if (p->asks_pending > 0 || p->ask_ms > g->now_ms) {
             continue;
         }
         p->ask_ms = g->now_ms + ask_pause_ms(g->node);
-        if (map_group_is_retired(&g->node->map, p->part.id.group)) {
-            p->is_void = true;
-        }
         if (p->is_void) { /* The abort is proposed again if it is rejected or lost. */
+            end = (struct part){.id = p->part.id, .rev = p->part.rev};
             (void)(group_propose(
                        g, &(struct command){.kind = COMMAND_TXN_END,
                                             .part = part_encode(&end, bytes)}) == 0);
-        } else {
-            part_ask(g, p);
+        } else if (p->part.members.len == 0 ||
+                   !coordinator_is_open(g->node, &p->part.id)) {
+            /* While a parallel commit is only slow, its asks would add to the load. */
+            query_begin(g, p);
         }
     }
 }
@@ -579,7 +614,7 @@ static int decisions_scan(struct group *g, uint64_t rev)
                 return KV_EFORMAT;
             }
             if (rows[i].rev <= rev) {
-                rc = coordinator_resume(g->node, &p);
+                rc = coordinator_resume(g->node, g->id, &p);
             }
             (void)attempt_id_put(from + 1, &p.id);
         }
@@ -707,7 +742,7 @@ uint64_t group_txn_deadline_ms(const struct group *g)
         return 0;
     }
     for (const struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
-        if (!p->is_asking) {
+        if (p->asks_pending == 0) {
             at = KV_MIN(at, p->ask_ms);
         }
     }

@@ -15,6 +15,10 @@
  * A PREPARE for a contended key does not wait if its coordinator can delegate the
  * transaction to this group (server/txn/coordinator.h). It gets VOTE_HOT.
  *
+ * A write need not wait for a lock whose END is proposed, because it follows that END in
+ * the log. Transactions on the same keys can then keep them locked without a gap, so a
+ * lock is not passed while a read or an expiry waits for it.
+ *
  * Writes also wait here for read claims (group_read_claim.h).
  *
  * Apply checks the locks again, so the safety of ordinary writes does not depend on
@@ -24,6 +28,7 @@
 
 #include "common/util/text.h"
 #include "server/apply/txn_rule.h"
+#include "server/feature/group_time.h"
 #include "server/lock/group_fence.h"
 #include "server/request/admission.h"
 #include "server/cluster/leader_cache.h"
@@ -82,14 +87,22 @@ static struct parked *parked_of(struct request *req)
 
 /* ---- conflicts ---- */
 
-static const struct prepared *holder_find(const struct group *g,
-                                          const struct claims *claims,
-                                          const struct attempt_id *own, bool is_write)
+/* True if the request needs the state after the END of a lock's holder. */
+static bool reads_state(const struct request *req)
 {
-    const struct prepared *held = txn_locks_holder(&g->apply.locks, claims, own);
+    return !req->is_write || request_is_redis_batch(req);
+}
+
+static const struct prepared *holder_find(const struct group *g,
+                                          const struct request *req,
+                                          const struct claims *claims,
+                                          const struct attempt_id *own)
+{
+    const struct prepared *held = txn_locks_holder_after(
+        &g->apply.locks, claims, own, reads_state(req) ? UINT64_MAX : group_applied(g));
     const struct prepared *coming = NULL;
 
-    if (is_write) {
+    if (req->is_write) {
         coming = txn_locks_holder(&g->txn_wait_state->proposed, claims, own);
     }
     if (held == NULL || (coming != NULL && coming->part.age < held->part.age)) {
@@ -101,9 +114,8 @@ static const struct prepared *holder_find(const struct group *g,
 static const struct prepared *holder_of(const struct group *g,
                                         const struct request *req)
 {
-    return holder_find(g, &req->parked->claims,
-                       is_of_attempt(req) ? &req->parked->part.id : NULL,
-                       req->is_write);
+    return holder_find(g, req, &req->parked->claims,
+                       is_of_attempt(req) ? &req->parked->part.id : NULL);
 }
 
 /* Checks a request against the read claims, and records which readers it waits for. A
@@ -197,9 +209,12 @@ static bool is_reserved(const struct group *g, const struct parked *p)
     return false;
 }
 
-static bool must_abort(const struct request *req, const struct prepared *holder)
+/* A holder whose END is proposed waits for nothing, so no cycle can include it. */
+static bool must_abort(const struct group *g, const struct request *req,
+                       const struct prepared *holder)
 {
-    return is_of_attempt(req) && !txn_rule_waits(&req->parked->part, holder->part.age);
+    return is_of_attempt(req) && holder->end_index <= group_applied(g) &&
+           !txn_rule_waits(&req->parked->part, holder->part.age);
 }
 
 /* ---- parking a request, which must not be in a list ---- */
@@ -329,12 +344,38 @@ static enum request_verdict write_check(struct group *g, struct request *req,
     }
     request_list_remove(&g->queued, req);
     /* An attempt with locks in other groups may wait only as wait-die allows. */
-    if (holder != NULL ? must_abort(req, holder) : holds_locks(req)) {
+    if (holder != NULL ? must_abort(g, req, holder) : holds_locks(req)) {
         reply_locked(g, req);
     } else {
         park(g, req);
     }
     return REQUEST_TAKEN;
+}
+
+static bool is_awaited_by_reader(const struct group *g, const struct prepared *held)
+{
+    for (const struct request *w = g->waiting.txn_keys.head; w != NULL; w = w->next) {
+        if (reads_state(w) && claims_meet(&w->parked->claims, &held->claims) != NULL) {
+            return true;
+        }
+    }
+    return g->apply.is_expiry_held && g->apply.due_ms <= group_time_ms(g);
+}
+
+/* Notes the END that will be appended at `index`. If it is not, or has no effect, apply
+ * refuses the writes that have passed the lock, and they are proposed again. */
+static void end_note(struct group *g, const struct command *c, raft_index index)
+{
+    struct part end = part_of(c->part);
+    struct prepared *held = txn_locks_find(&g->apply.locks, &end.id);
+
+    if (held == NULL || !txn_rule_ends(&end, held->part.rev) ||
+        !txn_rule_end_counts(&end, g->term)) {
+        return;
+    }
+    held->end_index = index;
+    held->may_be_passed = !is_awaited_by_reader(g, held);
+    group_txn_wait_unlocked(g);
 }
 
 enum request_verdict group_txn_wait_propose(struct group *g, struct request *req,
@@ -344,6 +385,10 @@ enum request_verdict group_txn_wait_propose(struct group *g, struct request *req
      * are none yet. */
     if (b->is_evaluated ||
         (!group_txn_wait_has_holders(g) && b->command.kind != COMMAND_TXN_PREPARE)) {
+        return REQUEST_PASSED;
+    }
+    if (b->command.kind == COMMAND_TXN_END) {
+        end_note(g, &b->command, write_batch_index(b));
         return REQUEST_PASSED;
     }
     return write_check(g, req, &b->command, write_batch_index(b));
@@ -474,7 +519,7 @@ int group_txn_wait_check_claim(struct group *g, struct request *req,
     struct parked *p;
 
     if (!respects_locks(req) ||
-        (holder_find(g, one, NULL, req->is_write) == NULL &&
+        (holder_find(g, req, one, NULL) == NULL &&
          (!claims_have_write(one) || group_read_claim_ages(g, one).oldest == 0))) {
         return 0;
     }
@@ -523,7 +568,7 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
         enum read_claim_verdict verdict = readers_check(g, req, holder);
 
         next = req->next;
-        if (holder != NULL ? must_abort(req, holder) : verdict == READ_CLAIM_ABORT) {
+        if (holder != NULL ? must_abort(g, req, holder) : verdict == READ_CLAIM_ABORT) {
             request_list_remove(&g->waiting.txn_keys, req);
             reply_locked(g, req);
         } else if (holder == NULL && verdict == READ_CLAIM_PASS &&

@@ -75,7 +75,7 @@ must cluster wipe
 must up 1
 must fill k/
 must damage 1 branch
-must cluster start 1
+cluster start 1 || true # It may exit before it is seen to run.
 ok "a single node names the remedy" within 5 logged 1 "has the only copy of group.*restore a backup"
 must within 5 has_exited 1
 exits "it sets nothing aside" 2 ls "$(data 1)"/state/damaged-*

@@ -153,8 +153,9 @@ struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims)
     return (struct hot_key){0};
 }
 
-int coordinator_resume(struct node *n, const struct part *decision)
+int coordinator_resume(struct node *n, group_id group, const struct part *decision)
 {
+    (void)group;
     assert_true(fake_of(n)->world->is_traced); /* Other tests make no decisions. */
     if (trace_line(n)) {
         trace_add("resumes decision %llu", (ull)decision->id.number);

@@ -359,8 +359,8 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
     (void)part_member_put(
         part_member_put(members, &(struct part_member){1, 41, 1 << RPC_TXN_THEN}),
         &(struct part_member){2, 42, 1 << RPC_TXN_ELSE});
-    assert_int_equal(coordinator_resume(self, &decision), 0);
-    assert_int_equal(coordinator_resume(self, &decision), 0);
+    assert_int_equal(coordinator_resume(self, decision.id.group, &decision), 0);
+    assert_int_equal(coordinator_resume(self, decision.id.group, &decision), 0);
     assert_int_equal(coordinator_deadline_ms(self), self->now_ms);
     run_loop();
     assert_trace("link 101 to 1: FORWARD 1 flags=8002 left=950 txn.end flags=0 list=2 "
@@ -368,7 +368,7 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
     leader_fails(2, KV_EBUSY, "later");
     advance_linked(4);
     decision.id.number++;
-    assert_int_equal(coordinator_resume(self, &decision), 0);
+    assert_int_equal(coordinator_resume(self, decision.id.group, &decision), 0);
     run_loop();
     leader_fails(2, KV_EBUSY, "later");
     advance_linked(10); /* Each decision has its own backoff. */
@@ -379,7 +379,7 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
                  "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=1950 txn.end flags=0 "
                  "list=2 rev=42 try=70.1.10\n");
     decision.id.group = 2; /* That group's next leader resumes it. */
-    assert_int_equal(coordinator_resume(self, &decision), 0);
+    assert_int_equal(coordinator_resume(self, decision.id.group, &decision), 0);
     run_loop();
     assert_trace("");
 }

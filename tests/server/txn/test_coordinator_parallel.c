@@ -1,0 +1,258 @@
+/* tests/server/txn/test_coordinator_parallel.c - transactions whose groups have one
+ * leading node, and all decide. */
+#include "server/backup/group_barrier.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_txn.h"
+
+#define PAY "if A1 = 100 then incr A1 -30 incr B1 30 put C1 paid else get B1"
+
+enum {
+    TRIP_MS = 20,
+};
+
+static bool node_1_leads_all(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return net_leader(net, group_named("B")) == 1 &&
+           net_leader(net, group_named("C")) == 1;
+}
+
+static int together_setup(void **state)
+{
+    (void)cross_setup(state);
+    for (uint32_t node = 2; node <= 3; node++) {
+        const char *name = node == 2 ? "B" : "C";
+
+        node_group_touch(the_net->nodes[node].node, group_named(name));
+        assert_int_equal(group_transfer(replica(node, name), 1), 0);
+    }
+    assert_true(net_run_until(the_net, node_1_leads_all, NULL, PATIENCE_MS));
+    net_run_ms(the_net, 10);
+    return 0;
+}
+
+#define TOGETHER_TEST(name) \
+    cmocka_unit_test_setup_teardown(name, together_setup, cross_teardown)
+
+/* Returns the round trips that the request takes at node 1, without the client's own. */
+static uint64_t trips_of(struct rpc_request q, const char *want)
+{
+    struct net_client *c = net_connect(the_net, 1);
+    uint64_t begin_ms = now_ms();
+
+    the_net->delay_us = TRIP_MS * 1000 / 2;
+    assert_ends(begin_on(c, q), want);
+    return (now_ms() - begin_ms) / TRIP_MS - 1;
+}
+
+static bool all_have_voted(struct net *net, void *ctx)
+{
+    (void)net;
+    (void)ctx;
+    return replica(1, "A")->apply.locks.count == 1 &&
+           replica(1, "C")->apply.locks.count == 1 &&
+           replica(1, "B")->apply.locks.count == 1;
+}
+
+/* Begins the transaction, and returns as node 1 sends its ENDs. */
+static struct net_client *stop_at_ends(struct rpc_request q)
+{
+    struct net_client *c;
+
+    the_net->delay_us = TRIP_MS * 1000 / 2;
+    c = begin(1, q);
+    assert_true(net_run_until(the_net, all_have_voted, NULL, PATIENCE_MS));
+    return c;
+}
+
+static void a_transaction_takes_two_round_trips_with_its_revisions(void **state)
+{
+    uint64_t revs[3];
+
+    (void)state;
+    assert_int_equal(trips_of(once("k", txn(PAY)), "then 70 80 ok"), 2);
+    memcpy(revs, last.revs, sizeof revs);
+    assert_int_equal(last.reply.rev, revs[0]);
+    for (int i = 0; i < 3; i++) {
+        const char name[] = {(char)('A' + i), '1', 0};
+
+        (void)run(1, on(RPC_KV_GET, name, ""));
+        assert_int_equal(last.reply.rev, revs[i]);
+    }
+    assert_int_equal(trips_of(txn(PAY), "else 80"), 2);
+}
+
+static void a_retry_gets_the_stored_results(void **state)
+{
+    (void)state;
+    assert_string_equal(run(1, once("k", txn(PAY))), "then 70 80 ok");
+    assert_string_equal(run(2, once("k", txn(PAY))), "then repeated 70 80 ok");
+    assert_txn(3, "get A1 get B1", "then 70 80");
+}
+
+static void a_failing_operation_changes_nothing(void **state)
+{
+    (void)state;
+    assert_txn(1, "put C1 word", "then ok");
+    assert_has(run(1, once("k", txn("incr A1 1 incr B1 1 incr C1 1"))), "BAD_REQUEST");
+    assert_txn(1, "put C1 5", "then ok");
+    assert_has(run(1, once("k", txn("incr A1 1 incr B1 1 incr C1 1"))), "BAD_REQUEST");
+    assert_txn(3, "get A1 get B1 get C1", "then 100 50 5");
+}
+
+static void a_fenced_transaction_lets_its_first_group_vote_last(void **state)
+{
+    uint64_t token = lock_take("A");
+
+    (void)state;
+    assert_string_equal(run(1, fenced("A", token, txn("put A2 x put B2 x"))),
+                        "then ok ok");
+    assert_int_equal(
+        trips_of(fenced("A", token, txn("put A1 x put B1 x")), "then ok ok"), 3);
+}
+
+static void transactions_on_the_same_keys_follow_after_one_round_trip(void **state)
+{
+    struct net_client *clients[8];
+    struct net *net = *state;
+    uint64_t begin_ms = now_ms();
+
+    net->delay_us = TRIP_MS * 1000 / 2;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(clients); i++) {
+        clients[i] = begin(1, txn("incr A1 -1 incr B1 1"));
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(clients); i++) {
+        assert_has(end(clients[i]), "then");
+    }
+    assert_int_equal((now_ms() - begin_ms) / TRIP_MS, KV_ARRAY_COUNT(clients) + 2);
+    assert_txn(1, "get A1 get B1", "then 92 58");
+}
+
+static void a_read_gets_its_turn_between_such_transactions(void **state)
+{
+    struct net_client *clients[8], *reader;
+    struct net *net = *state;
+
+    net->delay_us = TRIP_MS * 1000 / 2;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(clients); i++) {
+        clients[i] = begin(1, txn("incr A1 -1 incr B1 1"));
+    }
+    net_run_ms(net, TRIP_MS / 2);
+    reader = begin(1, on(RPC_KV_GET, "B1", ""));
+    assert_true(net_run_until(net, is_answered, reader, 5 * TRIP_MS));
+    assert_in_range(strtol(end(reader), NULL, 10), 51, 53);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(clients); i++) {
+        assert_has(end(clients[i]), "then");
+        assert_int_equal(last.reply.tries, 1);
+    }
+}
+
+static void a_put_passes_a_lock_whose_end_is_proposed(void **state)
+{
+    struct net_client *c = net_connect(*state, 1);
+
+    the_net->delay_us = TRIP_MS * 1000 / 2;
+    (void)begin_on(c, txn(PAY));
+    net_run_ms(the_net, TRIP_MS * 5 / 4); /* The put arrives just after the votes. */
+    assert_int_equal(trips_of(on(RPC_KV_PUT, "B1", "later"), "ok"), 1);
+    assert_ends(c, "then 70 80 ok");
+    assert_get(1, "B1", "later");
+}
+
+static void a_crash_before_any_end_aborts_all_parts(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    net->delay_us = TRIP_MS * 1000 / 2;
+    c = begin(1, once("k", txn(PAY)));
+    net_run_ms(net, TRIP_MS * 5 / 4);
+    net_kill(net, 1);
+    assert_ends(c, "CLOSED");
+    assert_txn(2, "get A1 get B1 get C1", "then 100 50 0");
+    assert_string_equal(run(2, once("k", txn(PAY))), "then 70 80 ok");
+}
+
+/* The barrier refuses the END of two groups, so only the third one decides. */
+static struct net_client *decide_only_in_c(struct rpc_request q)
+{
+    struct net_client *c;
+
+    the_net->delay_us = TRIP_MS * 1000 / 2;
+    c = begin(1, q);
+    net_run_ms(the_net, TRIP_MS);
+    for (const char *const *name = (const char *[]){"A", "B", NULL}; *name != NULL;
+         name++) {
+        struct group *g = replica(1, *name);
+
+        *g->barrier_state = (struct group_barrier){.ticket = 1,
+                                                   .term = g->term,
+                                                   .since_ms = now_ms(),
+                                                   .until_ms = now_ms() + 500};
+        group_expire_by(g, now_ms() + 500);
+    }
+    assert_true(net_run_until(the_net, all_have_voted, NULL, PATIENCE_MS));
+    net_run_ms(the_net, TRIP_MS * 3 / 4);
+    return c;
+}
+
+static void one_end_that_has_decided_finishes_the_others(void **state)
+{
+    struct net_client *c = decide_only_in_c(txn(PAY));
+
+    (void)state;
+    net_run_ms(the_net, TRIP_MS / 2);
+    assert_int_equal(replica(1, "C")->apply.decisions_count, 1);
+    assert_int_equal(replica(1, "A")->apply.locks.count, 1);
+    assert_ends(c, "then 70 80 ok");
+    assert_int_equal(replica(1, "A")->apply.decisions_count, 0);
+}
+
+static bool hold_ends_and_let_asks_pass(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return is_method(f, "txn.end");
+}
+
+static void a_crash_after_one_end_commits_all_parts(void **state)
+{
+    struct net_client *c = decide_only_in_c(once("k", txn(PAY)));
+    struct net *net = *state;
+
+    net->hold = hold_ends_and_let_asks_pass;
+    net_kill(net, 1);
+    assert_ends(c, "CLOSED");
+    net_run_ms(net, 3000);
+    net_release(net);
+    assert_txn(2, "get A1 get B1 get C1", "then 70 80 paid");
+    assert_string_equal(run(2, once("k", txn(PAY))), "then repeated 70 80 ok");
+}
+
+static void an_isolated_coordinator_leaves_no_key_locked(void **state)
+{
+    struct net_client *c = stop_at_ends(within(2000, once("k", txn(PAY))));
+    struct net *net = *state;
+    const char *words;
+
+    net_isolate(net, 1, true);
+    words = run(2, txn("get A1 get B1 get C1"));
+    assert_true(strcmp(words, "then 100 50 0") == 0 ||
+                strcmp(words, "then 70 80 paid") == 0);
+    net_isolate(net, 1, false);
+    (void)end(c);
+    assert_has(run(2, once("k", txn(PAY))), "70 80 ok");
+    assert_txn(3, "get A1 get B1", "then 70 80");
+}
+
+REDIS_TESTS_MAIN(
+    TOGETHER_TEST(a_transaction_takes_two_round_trips_with_its_revisions),
+    TOGETHER_TEST(a_retry_gets_the_stored_results),
+    TOGETHER_TEST(a_failing_operation_changes_nothing),
+    TOGETHER_TEST(a_fenced_transaction_lets_its_first_group_vote_last),
+    TOGETHER_TEST(transactions_on_the_same_keys_follow_after_one_round_trip),
+    TOGETHER_TEST(a_read_gets_its_turn_between_such_transactions),
+    TOGETHER_TEST(a_put_passes_a_lock_whose_end_is_proposed),
+    TOGETHER_TEST(a_crash_before_any_end_aborts_all_parts),
+    TOGETHER_TEST(one_end_that_has_decided_finishes_the_others),
+    TOGETHER_TEST(a_crash_after_one_end_commits_all_parts),
+    TOGETHER_TEST(an_isolated_coordinator_leaves_no_key_locked))
