@@ -134,15 +134,35 @@ static const struct kv_view *value_find(struct kv_draft *d, struct kv_view key)
     return NULL;
 }
 
+/* Adds a comparison for a key that has been read. `rev` is 0 if it is missing. */
+static int read_keep(struct kv_draft *d, struct kv_view key, struct kv_view value,
+                     uint64_t rev)
+{
+    struct kv_compare read = {.what = KV_WHAT_REV, .test = KV_TEST_EQ, .rev = rev};
+    int rc = view_keep(d, value, &read.value);
+
+    if (rc == 0) {
+        rc = view_keep(d, key, &read.key);
+    }
+    if (rc == 0) {
+        d->reads[d->reads_count++] = read;
+    }
+    return rc;
+}
+
+static int reads_refuse(struct kv_draft *d)
+{
+    return draft_fail(d, KV_ETOOLARGE, "the body reads more than 128 keys");
+}
+
 static int read_add(struct kv_draft *d, struct kv_view key, struct kv_view *out_value)
 {
-    struct kv_compare read = {.what = KV_WHAT_REV, .test = KV_TEST_EQ};
     struct kv_request request = kv_get(key);
     const struct kv_result *r;
     int rc;
 
     if (d->reads_count == KV_TXN_OPS_MAX) {
-        return draft_fail(d, KV_ETOOLARGE, "the body reads more than 128 keys");
+        return reads_refuse(d);
     }
     request.level = KV_LEVEL_LINEARIZABLE;
     r = draft_call(d, request);
@@ -150,17 +170,69 @@ static int read_add(struct kv_draft *d, struct kv_view key, struct kv_view *out_
         d->failure = r;
         return r->error;
     }
-    read.rev = r->found ? r->rev : 0;
-    rc = view_keep(d, r->value, &read.value);
-    if (rc == 0) {
-        rc = view_keep(d, key, &read.key);
-    }
+    rc = read_keep(d, key, r->value, r->found ? r->rev : 0);
     kv_result_free(r);
     if (rc == 0) {
-        d->reads[d->reads_count++] = read;
-        *out_value = read.value;
+        *out_value = d->reads[d->reads_count - 1].value;
     }
     return rc;
+}
+
+/* Reads the keys of `gets` with one transaction. */
+static int reads_add(struct kv_draft *d, const struct kv_txn_op *gets, size_t count)
+{
+    const struct kv_txn txn = {.then = gets, .then_count = count};
+    const struct kv_result *r = draft_call(d, kv_transact(&txn));
+    int rc = 0;
+
+    /* If the values are too large together, kv_atomic_get() reads each of them. */
+    if (r->error != 0 && r->error != KV_ETOOLARGE) {
+        d->failure = r;
+        return r->error;
+    }
+    for (size_t i = 0; rc == 0 && i < KV_MIN(r->results_count, count); i++) {
+        const struct kv_txn_result *got = &r->results[i];
+
+        rc = read_keep(d, gets[i].key, got->found ? got->value : kv_nil(),
+                       got->found ? got->rev : 0);
+    }
+    kv_result_free(r);
+    return rc;
+}
+
+static bool gets_have(const struct kv_txn_op *gets, size_t count, struct kv_view key)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (is_same(gets[i].key, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int kv_atomic_fetch(struct kv_draft *d, const struct kv_view *keys, size_t keys_count)
+{
+    struct kv_txn_op gets[KV_TXN_OPS_MAX];
+    size_t count = 0;
+
+    for (size_t i = 0; i < keys_count; i++) {
+        int rc = key_check(d, keys != NULL ? keys[i] : kv_nil());
+
+        if (rc != 0) {
+            return rc;
+        }
+        if (value_find(d, keys[i]) != NULL || gets_have(gets, count, keys[i])) {
+            continue;
+        }
+        if (d->reads_count + count == KV_TXN_OPS_MAX) {
+            return reads_refuse(d);
+        }
+        gets[count++] = (struct kv_txn_op){.op = KV_OP_GET, .key = keys[i]};
+    }
+    if (count == 0) {
+        return d->failure != NULL ? d->failure->error : 0;
+    }
+    return reads_add(d, gets, count);
 }
 
 int kv_atomic_get(struct kv_draft *d, struct kv_view key, struct kv_view *out_value)

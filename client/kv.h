@@ -1491,7 +1491,7 @@ typedef int (*kv_atomic_body)(struct kv_draft *draft, void *ctx);
 KV_API const struct kv_result *kv_atomic(struct kv_client *client, kv_atomic_body body,
                                          void *ctx);
 
-/* The next three functions return 0 or a KV_ERR_* code. After an error, all three keep
+/* The next four functions return 0 or a KV_ERR_* code. After an error, all four keep
  * returning it, the run commits nothing whatever the body returns, and kv_atomic()
  * fails with that error.
  *
@@ -1501,8 +1501,12 @@ KV_API const struct kv_result *kv_atomic(struct kv_client *client, kv_atomic_bod
 KV_API int kv_atomic_get(struct kv_draft *draft, struct kv_view key,
                          struct kv_view *out_value);
 
-/* Buffer a write until the commit; the arguments are copied. As with kv_put(), the
- * write removes the key's TTL. A key that is written without having been read is not
+/* Reads several keys with one request, so that kv_atomic_get() needs none for them. They
+ * count as read. If their values exceed 2 MiB together, it reads none. */
+KV_API int kv_atomic_fetch(struct kv_draft *draft, const struct kv_view *keys,
+                           size_t keys_count);
+
+/* Buffer a write until the commit; the arguments are copied. A key that is written without having been read is not
  * checked for conflicts. */
 KV_API int kv_atomic_put(struct kv_draft *draft, struct kv_view key,
                          struct kv_view value);

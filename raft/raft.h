@@ -253,6 +253,9 @@ struct raft_links {
     void *ctx;
     /* Bytes that may still be queued for replica `to`. NULL: there is always room. */
     uint64_t (*room)(void *ctx, raft_id to);
+    /* The last entry whose commit `to` must learn at once. It learns of later ones with
+     * the next entries or heartbeat. NULL: of all at once. */
+    raft_index (*commit_wanted)(void *ctx, raft_id to);
 };
 
 struct raft_options {

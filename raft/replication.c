@@ -322,6 +322,18 @@ uint64_t raft_replication_window(const struct raft *r, raft_id to, uint64_t in_f
                   (uint64_t)1);
 }
 
+/* True if a message is due only to tell the peer what it may apply, so that its reads
+ * need not wait for a heartbeat. */
+static bool needs_commit_notice(const struct raft *r, const struct raft_progress *p)
+{
+    const struct raft_links *links = &r->o.links;
+
+    return p->state == RAFT_PROGRESS_REPLICATE && p->next > r->log.last.index &&
+           p->commit_sent < r->commit &&
+           (links->commit_wanted == NULL ||
+            p->commit_sent < links->commit_wanted(links->ctx, p->id));
+}
+
 static void flush_peer(struct raft *r, struct raft_progress *p)
 {
     if (p->state == RAFT_PROGRESS_PROBE && !p->probe_sent) {
@@ -340,10 +352,7 @@ static void flush_peer(struct raft *r, struct raft_progress *p)
                send_append(r, p)) {
         }
     }
-    /* Nothing to send, but it should know what it may apply: then its reads need not
-     * wait for a heartbeat. */
-    if (p->state == RAFT_PROGRESS_REPLICATE && p->next > r->log.last.index &&
-        p->commit_sent < r->commit) {
+    if (needs_commit_notice(r, p)) {
         (void)send_append(r, p);
     }
     if (p->state == RAFT_PROGRESS_SNAPSHOT) {

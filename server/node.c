@@ -7,6 +7,7 @@
 #include "common/base/step_size.h"
 #include "rpc/admin/audit.h"
 #include "rpc/feature_level.h"
+#include "server/cluster/colocation.h"
 #include "server/cluster/hash_check.h"
 #include "server/group/group.h"
 #include "server/history/history_disk.h"
@@ -127,6 +128,11 @@ static const char *config_wrong(const struct node_config *c)
 
 /* ---- hooks ---- */
 
+static bool has_watchers(const struct node *n)
+{
+    return watches_exist(n) || redis_has_key_subscribers(n);
+}
+
 static void on_batch_applied(struct node *n, struct group *g)
 {
     history_disk_add(n->history_disk, group_id_get(g), group_history_point(g),
@@ -183,6 +189,7 @@ static const struct node_hooks hooks = {
     .handoff_applied = on_handoff_applied,
     .layout_changed = watches_on_layout,
     .watches_count = watches_of_group,
+    .has_watchers = has_watchers,
     .wants_prev_values = watches_want_prev,
     .peer_wants_prev_values = watches_prev_wanted,
     .subscribers_count = redis_listeners,
@@ -632,6 +639,10 @@ void node_turn_end(struct node *n)
         node_group_touch(n, n->flush_first);
     }
     conns_resume(n);
+    if (colocation_only_follows(n)) {
+        /* It proposes nothing, and so can apply earlier entries while the disk writes. */
+        disk_flush(n->disk);
+    }
     turn_settle(n);
     if (n->phase != NODE_HALTED) {
         (void)KV_FAILPOINT(turn_disk);

@@ -216,6 +216,8 @@ struct node_hooks {
     void (*layout_changed)(struct node *n);
     /* Returns the number of watches that cover the group. */
     uint32_t (*watches_count)(const struct node *n, group_id group);
+    /* Returns true if this node has a watch, or a subscriber of keyspace events. */
+    bool (*has_watchers)(const struct node *n);
     /* Returns true if a watch on this node needs the previous values of keys. */
     bool (*wants_prev_values)(const struct node *n);
     /* A watch on another node needs previous values, and may resume on this node. */
@@ -337,6 +339,8 @@ struct node {
     uint64_t applied_bytes; /* Of all entries since the start. */
     bool decoder_open;
     bool in_turn_end; /* node_turn_end() is on the stack. */
+    /* A replica that does not lead has served a read since peers last reset this. */
+    bool has_follower_reads;
 
     struct serving serving;
     struct checkpoint_turns checkpoint_turns;

@@ -152,17 +152,12 @@ static void row_fingerprint_add(struct state *st, uint8_t kind, struct kv_bytes 
                                 bool exists, uint64_t hash)
 {
     if (!takes_fingerprints(st)) {
-        st->store_reads++;
+        unlisted_read_note(st);
     } else if (exists) {
         fingerprint_add(st, hash);
     } else {
         state_assume_absent(st, kind, key);
     }
-}
-
-uint64_t state_store_reads(const struct state *st)
-{
-    return st->store_reads;
 }
 
 static bool gate_refuses_row(struct state *st, uint8_t kind, struct kv_bytes key)
@@ -280,8 +275,6 @@ static int row_get(struct state *st, uint8_t kind, struct kv_bytes key, bool kee
     }
     if (st->reads != NULL) {
         st->reads->digest += hash;
-    }
-    if (st->waits || takes_fingerprints(st)) {
         row_fingerprint_add(st, kind, key, rc == 0, hash);
     }
     if (keeps_look) {
@@ -532,7 +525,7 @@ int state_del_found(struct state *st, const struct row *found)
     KV_ASSERT(!found->omitted);
     /* A row that no delta has is unchanged since the store returned it. */
     if (!old_row_known(st, found->kind, found->key, &old)) {
-        st->store_reads++;
+        unlisted_read_note(st);
         old = (struct old_row){.exists = true,
                                .hash = row_hash(found),
                                .bytes = found->key.len + found->value.len,

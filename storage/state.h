@@ -82,6 +82,7 @@ struct state_reads {
      * row. Borrowed; may be NULL. */
     struct buf *fingerprints;
     bool includes_deltas; /* Rows of the deltas get fingerprints too. */
+    bool has_unlisted;    /* Such a read has got no fingerprint. */
 };
 
 /* Records all reads in *reads [borrowed] from now on. NULL ends that. Returns the
@@ -90,10 +91,6 @@ struct state_reads *state_reads_set(struct state *st, struct state_reads *reads)
 
 /* Records a read of a missing row, without making it. */
 void state_assume_absent(struct state *st, uint8_t kind, struct kv_bytes key);
-
-/* Grows whenever a deletion, or a read during state_wait(), depends on the store and
- * gets no fingerprint. */
-uint64_t state_store_reads(const struct state *st);
 
 /* ---- rows; all reads may also return KV_ECOLD ---- */
 

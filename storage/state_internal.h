@@ -58,7 +58,6 @@ struct state {
     bool has_gathered;        /* The gate has refused a read of this pass. */
     struct store_look looks[STATE_LOOKS];
     uint32_t look_next;        /* The one to be replaced. */
-    uint64_t store_reads;      /* See state_store_reads(). */
     struct state_reads *reads; /* Borrowed; NULL: none. */
 };
 
@@ -75,6 +74,13 @@ static inline struct delta *frozen_of(struct state *st)
 static inline bool takes_fingerprints(const struct state *st)
 {
     return st->reads != NULL && st->reads->fingerprints != NULL;
+}
+
+static inline void unlisted_read_note(struct state *st)
+{
+    if (st->reads != NULL) {
+        st->reads->has_unlisted = true;
+    }
 }
 
 /* Needs takes_fingerprints(). */

@@ -123,14 +123,6 @@ static bool gate_refuses_batch(struct merge *m, struct store_span span)
     return gate_refuses(m->st, &span, &ahead);
 }
 
-/* A fingerprint covers the whole range, and so need not count its store reads. */
-static void store_read_count(struct state *st)
-{
-    if (st->waits && !takes_fingerprints(st)) {
-        st->store_reads++;
-    }
-}
-
 /* Reads the next batch from `begin` on. The old batch's memory ends here. */
 static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
 {
@@ -151,7 +143,6 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
         m->is_incomplete = true;
         return m->st->is_gathering ? 0 : KV_ECOLD;
     }
-    store_read_count(m->st);
     rc = s->ops->state_range(s, &span, &m->st->scratch, &m->batch, &m->batch_count);
     m->batch_last = rc != 0 || !batch_is_truncated(m, &span);
     return rc;
@@ -243,7 +234,6 @@ static uint32_t gap_tombstones(void)
 /* Continues at the end of a gap that the merge has entered. */
 static int merge_jump(struct merge *m, const struct state_gap *gap)
 {
-    store_read_count(m->st); /* The gap rests on an earlier store read. */
     if (gap->end.len == 0 ||
         (m->end.len > 0 && kv_bytes_compare(m->end, gap->end) <= 0)) {
         m->work_bytes += STATE_ROW_WORK_BYTES;
@@ -444,6 +434,8 @@ static void merge_end(struct merge *m, int rc)
 {
     if (rc == 0 && !m->is_incomplete && takes_fingerprints(m->st)) {
         fingerprint_add(m->st, m->fingerprint);
+    } else {
+        unlisted_read_note(m->st);
     }
     arena_reset(&m->st->scratch);
     if (m->st->meter != NULL) {

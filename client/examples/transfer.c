@@ -36,8 +36,11 @@ static int account_add(struct kv_draft *draft, const char *name, long long amoun
 static int transfer_body(struct kv_draft *draft, void *ctx)
 {
     const struct transfer *t = ctx;
+    const struct kv_view accounts[] = {kv_str(t->from), kv_str(t->to)};
 
-    if (account_add(draft, t->from, -t->amount) != 0) {
+    /* Both balances come with one request. */
+    if (kv_atomic_fetch(draft, accounts, 2) != 0 ||
+        account_add(draft, t->from, -t->amount) != 0) {
         return 1;
     }
     return account_add(draft, t->to, t->amount) != 0;

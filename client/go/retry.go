@@ -103,7 +103,7 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 	if isIdentified && !hasIdem {
 		if w := t.writers.take(&q); w != nil {
 			defer t.writers.giveBack(w)
-			w.number(q.params)
+			w.number(&q)
 		} else {
 			q.params["idem"] = orderedID(time.Now())
 		}

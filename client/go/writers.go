@@ -10,7 +10,9 @@ import (
 // ("Exactly once").
 //
 // An idempotency key costs a group one stored row for each write. A session whose writes
-// have the option ack_all costs it a single row, which each write replaces.
+// have the option ack_all costs it a single row, which each write replaces. A transaction
+// cannot have that option, but its session still spares each of its groups the search for
+// other uses of an idempotency key.
 
 const (
 	// Every move of slots copies the rows of ack_all, so a client that writes little makes none.
@@ -40,7 +42,8 @@ type writers struct {
 // take returns a session for this write, or nil if it needs an idempotency key. The caller
 // gives the session back once all attempts of the write have ended.
 func (all *writers) take(q *request) *writer {
-	if !ackAllMethods[q.method] || q.params.hasAny("idem_ttl_ms", "stamp", "seq", "ack", "ack_all") {
+	isSuitable := ackAllMethods[q.method] || q.method == "kv.txn"
+	if !isSuitable || q.params.hasAny("idem_ttl_ms", "stamp", "seq", "ack", "ack_all") {
 		return nil
 	}
 	all.mutex.Lock()
@@ -70,10 +73,13 @@ func (all *writers) giveBack(w *writer) {
 	all.idle = append(all.idle, w)
 }
 
-// number makes p the session's next write.
-func (w *writer) number(p params) {
+// number makes q the session's next write.
+func (w *writer) number(q *request) {
 	w.seq++
-	p["session"], p["seq"], p["ack_all"] = w.id, w.seq, true
+	q.params["session"], q.params["seq"] = w.id, w.seq
+	if ackAllMethods[q.method] {
+		q.params["ack_all"] = true
+	}
 }
 
 func (p params) hasAny(names ...string) bool {

@@ -193,7 +193,7 @@ define link
 endef
 
 # Objects for link-time optimization are kvd's alone, so libraries and tests link as usual.
-# Only the code that a get or a put runs is compiled that way, and so twice for `make all`.
+# Only the code that a get, a put or a transaction runs is compiled that way, and so twice for `make all`.
 KVD_SRC := server/main.c $(SERVER_SRC) $(STORAGE_SRC) $(IO_SRC) $(TLS_SRC) $(RPC_SRC) $(RAFT_SRC) $(UTIL_SRC) $(BASE_SRC)
 LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,common/base/* \
   $(addprefix common/util/,buf idmap timers) \
@@ -203,13 +203,13 @@ LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,co
   $(addprefix server/peer/,peers peers_raft) \
   $(addprefix storage/,delta disklog_[mprw]* frame hash_index journal journal_file lmdb_state* log_rows row state state_range) \
   $(addprefix server/,handlers node node_group node_request serving stages warm history/*) \
-  $(addprefix server/apply/,apply apply_receipt apply_ttl command history) \
+  $(addprefix server/apply/,apply apply_cross apply_preview apply_receipt apply_t[tx]* command history txn*) \
   server/auth/group_user server/backup/group_barrier server/reshard/group_move \
-  $(addprefix server/feature/,fill group_eval group_pace group_preview group_replica_wait group_retry group_time group_witness) \
-  $(addprefix server/group/,group group_[abcfhmpw]* group_re[ap][dl]* group_s[pu]* group_store log_tail pending write_*) \
+  $(addprefix server/feature/,fill group_eval group_pace group_preview group_replica_wait group_retry group_time group_witness witness_reads) \
+  $(addprefix server/group/,group group_[abcfhmnpw]* group_re[ap][dl]* group_s[pu]* group_store log_tail pending write_*) \
   $(addprefix server/lock/,group_fence* group_lock group_lock_serve) \
-  $(addprefix server/txn/,group_txn group_txn_wait) \
-  $(addprefix server/request/,admission conn* level_gate priority range reply request* resolve router*)))))
+  $(addprefix server/txn/,coordinator coordinator_[pst]* group_txn group_txn_wait) \
+  $(addprefix server/request/,admission conn* level_gate priority range reply request* resolve router* subrequest)))))
 LTO_OBJ := $(LTO_SRC:%.c=$(O)/lto/%.o)
 $(O)/lto/flags: FORCE | need-lmdb need-llhttp need-jansson
 	$(call keep_text,$(LTO))

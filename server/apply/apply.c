@@ -71,6 +71,7 @@ static int load(struct apply *a)
     int rc;
 
     a->has_slots = false;
+    a->is_just_loaded = true;
     founded_set(a, 0, 0);
     a->map_epoch = 0;
     a->has_receipts = true;
@@ -638,6 +639,7 @@ static int command_apply(struct apply *a, const struct raft_entry *entry,
     if (is_observed) {
         history_settle(a, rc, out);
     }
+    out->has_unlisted_reads = reads.has_unlisted;
     if (out->is_conditional) {
         /* Only the replica that keeps the result can lack the memory for it. */
         out->digest =
@@ -690,6 +692,8 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
     }
     state_applied(a->st, &base, new_config, entry->pos.index);
     result.version = a->move.rule.version;
+    result.has_unlisted_reads = result.has_unlisted_reads || a->is_just_loaded;
+    a->is_just_loaded = false;
     digest_finish(a, entry, &result);
     *out = result;
     return 0;

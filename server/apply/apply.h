@@ -77,6 +77,7 @@ struct apply {
         *history; /* [borrowed] Gets what entries change; NULL: nobody does. */
     /* [borrowed] As in struct state_reads, for the entries that are applied. */
     struct buf *fingerprints;
+    bool is_just_loaded; /* No entry has been applied since these fields were read. */
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */
     struct apply_move move;
     struct txn_locks read_claims; /* Not replicated; no entry depends on them. */
@@ -139,6 +140,7 @@ struct apply_result {
     bool is_lease_over;            /* KV_EFENCED is due to the lease of a put. */
     struct attempt_result attempt; /* Of ATTEMPT_ACQUIRE and ATTEMPT_CANCEL. */
     bool is_conditional;           /* As command_is_conditional(). */
+    bool has_unlisted_reads; /* It depends on store rows that have no fingerprints. */
     /* A hash of all changes up to this entry and, if it is conditional, of the rows that
      * it has read. Replicas compare it, so reading other rows for an existing kind of
      * entry needs a feature level. */

@@ -16,6 +16,7 @@
  * again at END gives the result that PREPARE reported. */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
+#include "server/apply/apply_preview.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
@@ -252,6 +253,23 @@ static int receipt_resolve(struct apply *a, const struct part *held,
         return rc;
     }
     return state_del(a->st, ROW_TXN, key, &existed);
+}
+
+int apply_prepared_preview(struct apply *a, const struct part *held)
+{
+    uint8_t room[CROSS_KEY_BYTES];
+    struct row reserved;
+    int rc = apply_row_preview(a, ROW_TXN, piece_key(&held->id, 0, room));
+
+    if (rc != 0 || (held->flags & (PART_FIRST | PART_GUARD)) == 0) {
+        return rc;
+    }
+    rc = state_read(a->st, ROW_TXN, reserved_key(&held->id, room), &a->scratch,
+                    &reserved);
+    if (rc != 0) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    return apply_row_preview(a, ROW_RECEIPT, reserved.value);
 }
 
 /* ---- entries ---- */

@@ -57,6 +57,8 @@ KV_MUST_CHECK int apply_decide(struct apply *a, const struct command *c,
                                struct arena *keep, struct apply_result *out);
 KV_MUST_CHECK int apply_end(struct apply *a, const struct command *c,
                             struct arena *keep, struct apply_result *out);
+/* Reads the rows that an END reads besides its keys (apply_preview.h). */
+KV_MUST_CHECK int apply_prepared_preview(struct apply *a, const struct part *held);
 KV_MUST_CHECK int apply_forget(struct apply *a, const struct command *c);
 /* TXN_ASK: the vote is VOTE_VOID unless a decision names the participant. */
 KV_MUST_CHECK int apply_ask(struct apply *a, const struct command *c,

@@ -138,9 +138,14 @@ static int end_preview(struct apply *a, const struct command *c)
 {
     struct part end = part_of(c->part);
     const struct prepared *held = txn_locks_find(&a->locks, &end.id);
+    int rc;
 
-    if (held == NULL || end.list == RPC_TXN_COMPARES) {
+    if (held == NULL) {
         return 0;
+    }
+    rc = apply_prepared_preview(a, &held->part);
+    if (rc != 0 || end.list == RPC_TXN_COMPARES) {
+        return rc;
     }
     return part_preview(a, &held->part, false);
 }
@@ -185,19 +190,25 @@ static int delrange_preview(struct apply *a, const struct command *c)
 
 static int lock_preview(struct apply *a, const struct command *c)
 {
+    struct lock_change found = {.own.id = c->token};
+    struct lock lock;
     uint64_t bound;
     bool lingers;
-    int rc;
+    int rc = apply_lock_read(a->st, c->key, &a->scratch, &lock);
 
-    if (c->attempt != 0) {
+    if (rc == 0 && c->attempt != 0) {
         rc = apply_lock_attempt_bound(a, c, &a->scratch, &bound);
-    } else {
-        rc = apply_row_preview(a, ROW_LOCK, c->key);
-    }
-    if (rc == 0 && c->token != 0) {
-        rc = apply_binding_end_preview(a, c->key, c->token);
     }
     if (rc != 0 || !a->has_bindings) {
+        return rc;
+    }
+    if (c->kind == COMMAND_LOCK_CANCEL) {
+        lock_look(&lock, c->owner, &found);
+    }
+    if (found.own.id != 0) { /* This lease may end. */
+        rc = apply_binding_end_preview(a, c->key, found.own.id);
+    }
+    if (rc != 0) {
         return rc;
     }
     return apply_binding_lingers(a, c->key, &a->scratch, &lingers);

@@ -6,6 +6,11 @@
 
 /* ---- claims ---- */
 
+static uint64_t slot_bits(uint16_t slot)
+{
+    return slot == KV_SLOTS ? UINT64_MAX : (uint64_t)1 << (slot % 64);
+}
+
 static void claims_add(struct claims *c, struct claim one)
 {
     if (one.span == CLAIM_RANGE && one.end.len > 0 &&
@@ -13,7 +18,7 @@ static void claims_add(struct claims *c, struct claim one)
         return;
     }
     c->items[c->count++] = one;
-    c->slots |= one.slot == KV_SLOTS ? UINT64_MAX : (uint64_t)1 << (one.slot % 64);
+    c->slots |= slot_bits(one.slot);
 }
 
 struct claims claims_of_key(struct kv_bytes key, uint16_t slot, bool writes,
@@ -147,6 +152,9 @@ static bool claim_conflicts(const struct claim *a, const struct claim *b)
 const struct claim *claims_meet(const struct claims *a, const struct claims *b)
 {
     for (uint32_t i = 0; (a->slots & b->slots) != 0 && i < a->count; i++) {
+        if ((slot_bits(a->items[i].slot) & b->slots) == 0) {
+            continue;
+        }
         for (uint32_t k = 0; k < b->count; k++) {
             if (claim_conflicts(&a->items[i], &b->items[k])) {
                 return &a->items[i];

@@ -141,6 +141,13 @@ uint32_t colocation_node(const struct node *n, uint32_t except)
     return c->first != except ? c->first : c->second;
 }
 
+bool colocation_only_follows(const struct node *n)
+{
+    uint32_t leader = n->colocation->sole_leader;
+
+    return leader != 0 && leader != n->config.id;
+}
+
 uint32_t colocation_sole_leader(const struct node *n)
 {
     return n->colocation->sole_leader;

@@ -31,6 +31,8 @@ uint32_t colocation_node(const struct node *n, uint32_t except);
 
 /* Returns the node that leads all data groups, for whatever reason, or 0. */
 uint32_t colocation_sole_leader(const struct node *n);
+/* True if that is another node. */
+bool colocation_only_follows(const struct node *n);
 
 /* Returns true if this node is saturated, or would be if it led all groups. */
 bool colocation_is_saturated(const struct node *n);

@@ -11,6 +11,9 @@
 struct group_preview {
     raft_index conditional; /* The last conditional entry in the log. */
     raft_index previewed;   /* No entry up to this one needs a preview any more. */
+    /* The preview that waits for the acknowledgment, unless `count` is 0. */
+    struct peer_witness frame;
+    struct buf body;
 };
 
 GROUP_FEATURE_STATE(preview);
@@ -25,6 +28,9 @@ void group_preview_appended(struct group *g, const struct raft_entry *e,
     p->conditional = KV_MIN(p->conditional, e->pos.index - 1);
     if (c != NULL && command_is_conditional(e->payload)) {
         p->conditional = e->pos.index;
+    }
+    if (p->conditional == e->pos.index && g->role == RAFT_FOLLOWER) {
+        group_wake(g);
     }
 }
 
@@ -70,48 +76,70 @@ static void entries_preview(struct group *g, raft_index begin, raft_index end,
     (void)state_reads_set(g->st, NULL);
 }
 
-static void preview_send(struct group *g, raft_index begin, raft_index end)
+static void preview_make(struct group *g, raft_index begin, raft_index end)
 {
-    struct peer_witness frame = {.group = g->id,
-                                 .verb = PEER_WITNESS_PREVIEW,
-                                 .first = begin,
-                                 .count = (uint32_t)(end - begin)};
-    struct buf body;
+    struct group_preview *p = g->preview_state;
     uint8_t *head;
 
-    buf_init(&body, PEER_PREVIEW_BYTES_MAX);
-    head = buf_reserve(&body, PEER_PREVIEW_HEAD_BYTES);
+    buf_init(&p->body, PEER_PREVIEW_BYTES_MAX);
+    head = buf_reserve(&p->body, PEER_PREVIEW_HEAD_BYTES);
     if (head == NULL) {
         return; /* Like the loss of the frame. */
     }
     kv_put_u64le(head, group_applied(g));
     kv_put_u32le(head + 8, group_witness_digest(g, group_applied(g)));
-    entries_preview(g, begin, end, &body);
-    witness_fingerprints_sort(body.data + PEER_PREVIEW_HEAD_BYTES,
-                              body.len - PEER_PREVIEW_HEAD_BYTES);
-    frame.digests = buf_bytes(&body);
-    peers_send_witness(g->node, group_leader_node(g), &frame);
-    buf_close(&body);
+    entries_preview(g, begin, end, &p->body);
+    witness_fingerprints_sort(p->body.data + PEER_PREVIEW_HEAD_BYTES,
+                              p->body.len - PEER_PREVIEW_HEAD_BYTES);
+    p->frame = (struct peer_witness){.group = g->id,
+                                     .verb = PEER_WITNESS_PREVIEW,
+                                     .first = begin,
+                                     .count = (uint32_t)(end - begin),
+                                     .digests = buf_bytes(&p->body)};
 }
 
-/* Runs in the turn that acknowledges the entries, so that both share a packet. Plain
- * writes before a conditional entry are previewed too, because it may depend on them. */
+/* A preview only states rows, so it does no harm if the leader has changed since. */
+static void preview_send(struct group *g)
+{
+    struct group_preview *p = g->preview_state;
+
+    if (g->role == RAFT_FOLLOWER && g->leader != 0) {
+        peers_send_witness(g->node, group_leader_node(g), &p->frame);
+    }
+    p->frame.count = 0;
+    buf_close(&p->body);
+}
+
+/* A preview is made while the disk writes its entries, and is sent in the turn that
+ * acknowledges the first of them, so that both share a packet. Plain writes before a
+ * conditional entry are previewed too, because it may depend on them. */
 void group_preview_flush(struct group *g)
 {
     struct group_preview *p = g->preview_state;
-    raft_index last = KV_MIN(p->conditional, g->durable);
     raft_index first = KV_MAX(p->previewed, group_applied(g)) + 1;
+    bool has_more = first <= p->conditional;
 
-    if (first > last) {
+    if (p->frame.count > 0 && (has_more || g->durable >= p->frame.first)) {
+        preview_send(g);
+    }
+    if (!has_more) {
         return;
     }
-    p->previewed = last;
+    p->previewed = p->conditional;
     /* The leader has already applied what it has announced as committed. */
-    if (last <= g->commit || last - first >= PEER_WITNESS_ENTRIES_MAX) {
+    if (p->conditional <= g->commit ||
+        p->conditional - first >= PEER_WITNESS_ENTRIES_MAX ||
+        g->role != RAFT_FOLLOWER || g->node->map.level < LEVEL_RESULTS ||
+        !group_witness_can_confirm(g)) {
         return;
     }
-    if (g->role == RAFT_FOLLOWER && g->leader != 0 &&
-        g->node->map.level >= LEVEL_RESULTS && group_witness_can_confirm(g)) {
-        preview_send(g, first, last + 1);
+    preview_make(g, first, p->conditional + 1);
+    if (p->frame.count > 0 && g->durable >= p->conditional) {
+        preview_send(g);
     }
+}
+
+void group_preview_close(struct group *g)
+{
+    kv_mem_free(g->preview_state->body.data);
 }

@@ -49,7 +49,6 @@ struct group_witness {
     struct witness_peer *peers;
     struct witness_reads reads;
     struct buf fingerprints; /* Of the entry that is being applied, at a leader. */
-    uint64_t store_reads;    /* state_store_reads() after the last entry. */
     uint32_t old_digest;     /* Of the next entry; 0: none. */
     /* The entries in doubt, in order. The other fields concern the first one. */
     struct doubt *first, *last;
@@ -295,6 +294,7 @@ static void voters_ask(struct group *g, bool is_retry)
     raft_index end = KV_MIN(w->last->index + 1, w->first->index + WITNESS_KEPT);
     raft_id voters[WITNESS_VOTERS_MAX];
     uint32_t count = voters_list(g, voters);
+    bool has_asked = false;
 
     for (uint32_t i = 0; i < count; i++) {
         struct witness_peer *p =
@@ -312,8 +312,12 @@ static void voters_ask(struct group *g, bool is_retry)
                                                          : PEER_WITNESS_ASK;
             ask.count = (uint32_t)(end - ask.first);
             p->asked_end = end;
+            has_asked = true;
             peers_send_witness(g->node, p->node, &ask);
         }
+    }
+    if (has_asked) {
+        group_notice_send(g); /* They have a digest only after applying the entry. */
     }
 }
 
@@ -449,18 +453,16 @@ bool group_witness_old_digest_fails(struct group *g, const struct raft_entry *en
     return rc != 0;
 }
 
-static void reads_add(struct group *g, raft_index index)
+static void reads_add(struct group *g, raft_index index, bool has_unlisted)
 {
     struct group_witness *w = g->witness_state;
-    uint64_t store_reads = state_store_reads(g->st);
 
-    if (store_reads != w->store_reads || w->fingerprints.error != 0) {
+    if (has_unlisted || w->fingerprints.error != 0) {
         witness_reads_add_unlisted(&w->reads, index);
     } else if (w->fingerprints.len > 0 || w->reads.previews != NULL) {
         witness_reads_add(&w->reads, index, state_checkpoint_base(g->st)->pos.index,
                           buf_bytes(&w->fingerprints));
     }
-    w->store_reads = store_reads;
     buf_reset(&w->fingerprints);
 }
 
@@ -476,7 +478,7 @@ void group_witness_applied(struct group *g, struct applied_entry *a)
     }
     digests_put(&w->own, pos->index, w->old_digest != 0 ? w->old_digest : digest);
     w->old_digest = 0;
-    reads_add(g, pos->index);
+    reads_add(g, pos->index, a->result->has_unlisted_reads);
     /* A leader also tells the waiters of a lock, and a former leader may still have the
      * entry's request. */
     if (a->result->is_conditional &&

@@ -196,7 +196,7 @@ static int open_raft(struct group *g, const struct raft_restore *found)
     o.seed = env->ops->random(env);
     o.election_timeout_ms = g->options.election_timeout_ms;
     o.heartbeat_ms = g->options.heartbeat_ms;
-    o.links = (struct raft_links){g, link_room};
+    o.links = (struct raft_links){g, link_room, group_notice_wanted};
     if (g->raft_memory == NULL) {
         g->raft_memory = kv_mem_zalloc(raft_bytes(&o));
     }

@@ -115,6 +115,8 @@ void group_on_peer_down(struct group *g, uint32_t node);
 void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied);
 /* The node's `timing` has changed. */
 void group_on_timing(struct group *g);
+/* Makes a leader announce its commit index to the followers that lack it. */
+void group_notice_send(struct group *g);
 /* Tells the replica who should not lead. `preference` is borrowed. */
 void group_on_preference(struct group *g, const struct raft_preference *preference);
 /* Returns that member of the latest preference. */

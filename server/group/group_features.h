@@ -40,7 +40,7 @@
 #define GROUP_FEATURES(X)                                    \
     /* name         flush   timer  check     slots  close */ \
     X(pace,         BEFORE, YES,   NO,       NO,    NO)      \
-    X(preview,      BEFORE, NO,    NO,       NO,    NO)      \
+    X(preview,      BEFORE, NO,    NO,       NO,    YES)     \
     X(witness,      BEFORE, YES,   NO,       NO,    YES)     \
     X(txn_wait,     BEFORE, NO,    YES,      YES,   YES)     \
     X(barrier,      BEFORE, NO,    NO,       NO,    NO)      \

@@ -9,6 +9,7 @@
  *   group_submit.c    a leader takes a request, and queues it
  *   group_propose.c   queued writes into log entries
  *   group_proposals.c writes that wait for their entries
+ *   group_notice.c    which commits are announced at once
  *   group_admission.c which queued writes are proposed, and which are refused
  *   group_command.c   the command that a request becomes
  *   group_own_command.c the server's own commands, such as expiries
@@ -180,6 +181,7 @@ struct group {
     struct request **ring; /* PROPOSED: chain of index i at i % ring_max. */
     raft_index ring_begin; /* Requests have indexes in [ring_begin, ring_end). */
     raft_index ring_end;
+    raft_index notice_upto; /* All followers need to know when this is committed. */
     raft_term matched_term; /* Of the last applied entry. */
     raft_term slots_term;   /* OWN_SLOTS was proposed in this term; 0 not yet. */
     raft_term jump_term;    /* A jump is being proposed in this term; 0 none. */
@@ -520,6 +522,12 @@ void group_proposals_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_
 void group_proposals_stop(struct group *g);
 /* Completes a request whose entry may still be applied. */
 void group_write_end_unknown(struct group *g, struct request *req, const char *why);
+
+/* ---- group_notice.c ---- */
+
+group_appended_fn group_notice_appended;
+/* As raft_links.commit_wanted; `ctx` is the group. */
+raft_index group_notice_wanted(void *ctx, raft_id to);
 
 /* ---- group_reply.c ---- */
 

@@ -110,6 +110,7 @@ bool group_token_is_older(const struct group *g, const struct request *req)
 
 static void local_add(struct group *g, struct request *req)
 {
+    g->node->has_follower_reads |= !group_leads(g);
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_APPLY, node_recent_us(g->node));
     req->is_local = true;

@@ -63,6 +63,7 @@ bool group_quorum_answer(struct group *g, struct kv_bytes key, struct warm_wait 
 
     KV_ASSERT(g->magic == GROUP_MAGIC);
     *out = (struct peer_quorum_answer){.group = g->id, .replica = g->self};
+    g->node->has_follower_reads |= !group_leads(g);
     if (!can_answer(g) || !apply_owns(&g->apply, slot_of(key))) {
         return true;
     }

@@ -126,6 +126,8 @@
 #define APPENDED_OBSERVERS(X)                                                          \
     /* Quorum reads must know the keys that unapplied entries change. */               \
     X(group_pending_appended)                                                          \
+    /* Decides whether its commit gets a frame of its own. */                          \
+    X(group_notice_appended)                                                           \
     /* A new leader must know of a handoff in its log. */                              \
     X(group_move_appended)                                                             \
     /* A follower reads the rows of conditional entries before their commit. */        \
@@ -157,6 +159,8 @@
     X(group_move_applied)                                                              \
     /* Only marks the parked requests, which resume after the batch. */                \
     X(group_txn_wait_applied)                                                          \
+    /* Sets a timer of the new part, whose vote may be held back. */                   \
+    X(group_txn_applied)                                                               \
     /* May take the request, which no later row needs. */                              \
     X(group_lock_applied)                                                              \
     /* Only in `meta`, as is the next row. Neither depends on another row. */          \

@@ -230,6 +230,7 @@ void peers_tick(struct node *n)
         for (i = 0; i < ps->count; i++) {
             ps->peers[i].state_due = true;
         }
+        unread_look(n);
         hash_check_tick(n);
         map_ask(n);
         link_contact(n);
@@ -352,6 +353,7 @@ void peers_flush(struct node *n)
     struct peers *ps = n->peers;
     uint32_t i;
 
+    unread_flush(n);
     for (i = 0; i < ps->count; i++) {
         peer_flush(n, &ps->peers[i]);
     }

@@ -78,6 +78,7 @@ enum {
     PEERS_FLAG_TUNNELS = 0x0040,   /* STATE: paths_are_enabled(). */
     PEERS_FLAG_SPREAD = 0x0080,    /* STATE: colocation_asks_to_spread(). */
     PEERS_FLAG_SPREADING = 0x0100, /* STATE: colocation_is_spreading(). */
+    PEERS_FLAG_UNREAD = 0x0200,    /* STATE: peers.is_unread. */
     /* PING: some node's heartbeats wait behind its data in the network. */
     PEERS_FLAG_QUEUED = 0x0001,
     /* Bits 1 to 5 hold the width in bits of its impaired_shared_bytes_per_s(). */
@@ -317,6 +318,7 @@ struct peer {
     bool wants_to_lead;  /* PEERS_FLAG_LEAD */
     bool asks_to_spread; /* PEERS_FLAG_SPREAD */
     bool is_spreading;   /* PEERS_FLAG_SPREADING */
+    bool is_unread;      /* PEERS_FLAG_UNREAD */
     bool is_stuck;       /* PEERS_FLAG_STUCK */
     bool allows_tunnels; /* PEERS_FLAG_TUNNELS */
     struct peer_path path;
@@ -375,10 +377,12 @@ struct peers {
     struct idmap links;
     uint32_t strangers;
     struct rpc_decoder decoder;
-    struct arena arena;       /* Of the frame at hand. */
-    struct arena arena_out;   /* Of the frame being written. */
-    uint64_t fetch_id;        /* Of the last FETCH_ENTRY. */
-    uint64_t state_ms;        /* When the next STATE is due. */
+    struct arena arena;     /* Of the frame at hand. */
+    struct arena arena_out; /* Of the frame being written. */
+    uint64_t fetch_id;      /* Of the last FETCH_ENTRY. */
+    uint64_t state_ms;      /* When the next STATE is due. */
+    /* No client has lately read or watched a replica that follows on this node. */
+    bool is_unread;
     uint64_t look_ms;         /* When links are looked at. */
     uint64_t probed_ms;       /* When that was last done. */
     bool was_stalled;         /* That look was very late. */
@@ -614,6 +618,9 @@ void time_look(struct node *n);
 void raft_frame_close(struct node *n, const struct peer *p, struct peer_output *out);
 /* Appends a STATE frame: all groups led here, or those that changed (peers_state.c). */
 void state_frame(struct node *n, struct peer *p, bool whole);
+/* Update peers.is_unread: before each periodic STATE, and at the end of each turn. */
+void unread_look(struct node *n);
+void unread_flush(struct node *n);
 
 /* ---- frames of an UP link, each in the file of its name ---- */
 

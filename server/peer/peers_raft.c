@@ -63,6 +63,13 @@ bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to)
     return p != NULL && p->up_since_ms != 0 && !probe_is_narrow(n, p);
 }
 
+bool peers_raft_is_read(const struct node *n, group_id group, raft_id to)
+{
+    const struct peer *p = peers_find(n->peers, node_of_replica(n, group, to));
+
+    return p == NULL || !p->is_unread;
+}
+
 uint32_t peers_raft_latency_ms(const struct node *n, group_id group, raft_id to)
 {
     const struct peer *p = peers_find(n->peers, node_of_replica(n, group, to));

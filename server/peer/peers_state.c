@@ -12,6 +12,44 @@
 #include "server/cluster/leader_cache.h"
 #include "server/txn/atomic_read.h"
 
+/* ---- whether this node needs notices of commits (server/group/group_notice.c) ---- */
+
+static bool is_read(const struct node *n)
+{
+    return n->has_follower_reads || n->hooks->has_watchers(n);
+}
+
+void unread_look(struct node *n)
+{
+    n->peers->is_unread = !is_read(n);
+    n->has_follower_reads = false;
+}
+
+void unread_flush(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    if (ps->is_unread && is_read(n)) {
+        ps->is_unread = false;
+        ps->any_changed = true; /* Each peer gets a STATE in this turn. */
+    }
+}
+
+static void unread_take(struct node *n, struct peer *p, bool is_unread)
+{
+    bool begins_to_read = p->is_unread && !is_unread;
+
+    p->is_unread = is_unread;
+    for (group_id id = 0; begins_to_read && id < n->groups_end; id++) {
+        if (n->groups[id] != NULL && node_leads(n, id)) {
+            node_group_touch(n, id);
+            group_notice_send(n->groups[id]);
+        }
+    }
+}
+
+/* ---- the frame ---- */
+
 static uint16_t flags_of(struct node *n)
 {
     uint16_t flags = 0;
@@ -30,6 +68,9 @@ static uint16_t flags_of(struct node *n)
     }
     if (colocation_is_spreading(n)) {
         flags |= PEERS_FLAG_SPREADING;
+    }
+    if (n->peers->is_unread) {
+        flags |= PEERS_FLAG_UNREAD;
     }
     if (n->now_ms >= disk_stuck_ms(n->disk)) {
         flags |= PEERS_FLAG_STUCK;
@@ -103,6 +144,7 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
     p->is_spreading = (f->head.flags & PEERS_FLAG_SPREADING) != 0;
     p->is_stuck = (f->head.flags & PEERS_FLAG_STUCK) != 0;
     p->allows_tunnels = (f->head.flags & PEERS_FLAG_TUNNELS) != 0;
+    unread_take(n, p, (f->head.flags & PEERS_FLAG_UNREAD) != 0);
     p->has_told_auth = true;
     if ((f->head.flags & PEERS_FLAG_LOCKED) != 0) {
         p->auth = RPC_AUTH_REQUIRED;

@@ -442,6 +442,8 @@ enum request_verdict index_read_submit(struct node *n, struct request *req)
     if (ask == NULL) {
         return REQUEST_PASSED;
     }
+    /* The leader then announces its commit index before it answers. */
+    n->has_follower_reads |= !group_is_leader(g);
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     request_list_push(&ask->waiting, req);

@@ -96,9 +96,11 @@ void cross_free(struct cross *x)
     kv_mem_free(x);
 }
 
+/* The keys of a transaction's rows have the number in little-endian order. With its bytes
+ * reversed they ascend, so new rows are added beside those that are still in the cache. */
 uint64_t cross_number_next(struct node *n)
 {
-    return ++n->crosses->number;
+    return __builtin_bswap64(++n->crosses->number);
 }
 
 /* A delegate's transaction counts at its first group. */

@@ -29,7 +29,6 @@
 
 enum {
     CROSS_FORGET_MS = 1000,
-    CROSS_WITNESS_MS = 2, /* Between two looks whether a scan may begin. */
     CROSS_SCAN_ROWS = 256,
     CROSS_SCRATCH_BYTES = 1024,
 };
@@ -415,7 +414,6 @@ enum request_verdict group_txn_request(struct group *g, struct request *req)
 static enum request_verdict part_applied(struct group *g, struct request *req, int code)
 {
     struct part p = part_of(req->rpc.value);
-    struct prepared *held = txn_locks_find(&g->apply.locks, &p.id);
 
     /* Apply reports a locked key with the same code. That request is rerouted. */
     if (code == KV_ENOTFOUND && lacks_slot(g, req)) {
@@ -438,16 +436,30 @@ static enum request_verdict part_applied(struct group *g, struct request *req, i
             "changed, try again",
             g->id);
         return REQUEST_TAKEN;
-    } else if (held != NULL) {
-        /* Time spent waiting for locks counts, since the attempt may have been aborted
-         * meanwhile. */
-        held->ask_ms = group_txn_wait_since_ms(g, req) + ask_pause_ms(g->node);
+    } else if (code == 0) {
         (void)KV_FAILPOINT(txn_voted);
     }
     return REQUEST_PASSED;
 }
 
 /* ---- recovery of prepared parts ---- */
+
+void group_txn_applied(struct group *g, struct applied_entry *a)
+{
+    struct prepared *held;
+    struct part p;
+
+    if (a->req == NULL || a->req->rpc.method != RPC_TXN_PREPARE) {
+        return;
+    }
+    p = part_of(a->req->rpc.value);
+    held = txn_locks_find(&g->apply.locks, &p.id);
+    if (held != NULL) {
+        /* Time spent waiting for locks counts, since the attempt may have been aborted
+         * meanwhile. */
+        held->ask_ms = group_txn_wait_since_ms(g, a->req) + ask_pause_ms(g->node);
+    }
+}
 
 struct query {
     group_id group, asked;
@@ -674,6 +686,14 @@ static bool has_recovery_work(const struct group *g)
            group_leads(g) && group_can_show(g);
 }
 
+/* The witness's report wakes the group. */
+static bool scan_awaits_witness(const struct group *g)
+{
+    raft_index upto = g->txn_state->scan_upto;
+
+    return upto != 0 && !group_witness_has_confirmed(g, upto);
+}
+
 /* Scans the decisions, and sets the time of the next scan. */
 static void scan_run(struct group *g)
 {
@@ -685,8 +705,7 @@ static void scan_run(struct group *g)
     if (c->scan_upto == 0) {
         c->scan_upto = group_witness_confirm(g);
     }
-    if (!group_witness_has_confirmed(g, c->scan_upto)) {
-        c->scan_ms = g->now_ms + CROSS_WITNESS_MS;
+    if (scan_awaits_witness(g)) {
         return;
     }
     if (group_cold_begin(g, &c->warm, GROUP_COLD_LOG)) {
@@ -749,7 +768,7 @@ uint64_t group_txn_deadline_ms(const struct group *g)
     if (c->forget_count > 0) {
         at = KV_MIN(at, c->forget_ms);
     }
-    if (is_settled(g)) {
+    if (is_settled(g) && !scan_awaits_witness(g)) {
         at = KV_MIN(at, c->scan_ms);
     }
     return at;

@@ -23,6 +23,8 @@ struct group_txn {
 enum request_verdict group_txn_request(struct group *g, struct request *req);
 /* Fills in the command of txn.prepare, txn.decide or txn.end. */
 group_command_fn group_txn_command;
+/* Gives the coordinator of a new part time before its outcome is requested. */
+group_applied_fn group_txn_applied;
 /* Completes a txn.* method whose result is a vote, and a transaction whose results are
  * too large. */
 group_reply_fn group_txn_reply_applied;

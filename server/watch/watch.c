@@ -177,6 +177,11 @@ void watches_conn_closed(struct node *n, uint64_t conn)
     }
 }
 
+bool watches_exist(const struct node *n)
+{
+    return n->watches->table.count > 0;
+}
+
 /* ---- values before ---- */
 
 bool watches_want_prev(const struct node *n)

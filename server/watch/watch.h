@@ -64,6 +64,8 @@ void watches_on_layout(struct node *n);
 void watches_prev_wanted(struct node *n);
 /* Does one here want them? */
 bool watches_want_prev(const struct node *n);
+/* Returns true if this node has any watch. */
+bool watches_exist(const struct node *n);
 /* Ends the watches of a client that he may not have any more. */
 void watches_reauthorize(struct node *n, uint64_t conn,
                          const struct principal *principal);

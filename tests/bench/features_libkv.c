@@ -317,6 +317,50 @@ static void txn_begin(struct caller *c)
     txn_send(c, KV_OP_PUT, c->id * c->load->count, on_last);
 }
 
+static void txn_same_begin(struct caller *c)
+{
+    txn_send(c, KV_OP_PUT, 0, on_last);
+}
+
+static void on_updated(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    expect(r->error != 0 || r->succeeded);
+    on_last(client, r, ctx);
+}
+
+/* Sends what kv_atomic() would, which cannot run on a shared loop. */
+static void on_old_values(struct kv_client *client, const struct kv_result *r,
+                          void *ctx)
+{
+    struct caller *c = caller_of(r, ctx);
+    const struct load *l = c->load;
+    struct kv_compare compares[COUNT_MAX];
+    struct kv_txn_op ops[COUNT_MAX];
+    struct kv_txn txn = {.compares = compares,
+                         .compares_count = l->count,
+                         .then = ops,
+                         .then_count = l->count};
+
+    (void)client;
+    expect(r->results_count == l->count);
+    for (uint32_t i = 0; i < l->count; i++) {
+        struct kv_view key = key_at(c, c->id * l->count + i), old = r->results[i].value;
+
+        expect(old.len == l->values[0].len);
+        compares[i] = (struct kv_compare){
+            .what = KV_WHAT_REV, .key = key, .rev = r->results[i].rev};
+        ops[i] = (struct kv_txn_op){.op = KV_OP_PUT,
+                                    .key = key,
+                                    .value = l->values[is_equal(old, l->values[0])]};
+    }
+    request_send(c, kv_transact(&txn), on_updated);
+}
+
+static void update_begin(struct caller *c)
+{
+    txn_send(c, KV_OP_GET, c->id * c->load->count, on_old_values);
+}
+
 static void on_locked(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct caller *c = caller_of(r, ctx);
@@ -411,6 +455,8 @@ static const struct {
     {"cas", cas_begin},
     {"incr", incr_begin},
     {"txn", txn_begin},
+    {"txn-same", txn_same_begin},
+    {"update", update_begin},
     {"lock", lock_begin},
     {"watch", watch_begin},
 };

@@ -54,6 +54,9 @@ class Kvd:
     async def put_many(self, keys, value):
         await self.result(self.client.txn(then=[kvd.op.put(key, value) for key in keys]))
 
+    async def update(self, keys, change):
+        await self.result(self.client.update_many(keys, lambda values: [change(value) for value in values]))
+
     async def delete(self, key):
         return await self.result(self.client.delete(key))
 
@@ -119,6 +122,14 @@ class Etcd:
 
     async def put_many(self, keys, value):
         self.client.transaction([], [self.ops.put(key, value) for key in keys], [])
+
+    async def update(self, keys, change):
+        while True:
+            _, responses = self.client.transaction([], [self.ops.get(key) for key in keys], [])
+            items = [(key, *response[0]) for key, response in zip(keys, responses)]
+            if self.client.transaction([self.ops.mod(key) == metadata.mod_revision for key, _, metadata in items],
+                                       [self.ops.put(key, change(value.decode())) for key, value, _ in items], [])[0]:
+                return
 
     async def delete(self, key):
         return self.client.delete(key)
@@ -217,6 +228,16 @@ class Load:
     async def txn(self, caller):
         first = caller.number * self.keys_each
         await self.store.put_many(self.keys[first:first + self.keys_each], self.value)
+
+    async def txn_same(self, _):
+        await self.store.put_many(self.keys[:self.keys_each], self.value)
+
+    async def update(self, caller):
+        def change(value):
+            expect(len(value) == len(self.value))
+            return caller.values[value == caller.values[0]]
+        first = caller.number * self.keys_each
+        await self.store.update(self.keys[first:first + self.keys_each], change)
 
     async def lock(self, caller):
         await self.store.lock(caller.key)

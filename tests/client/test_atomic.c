@@ -27,6 +27,17 @@ static void send_txn(bool succeeded)
     fx_send(1);
 }
 
+static void send_fetched(void)
+{
+    const struct rpc_txn_result gets[] = {
+        {.verb = RPC_TXN_GET, .found = true, .value = kv_bytes_str("100"), .rev = 4},
+        {.verb = RPC_TXN_GET}};
+    const struct rpc_at at = fx_at(1);
+
+    rpc_reply_txn(&fx.out, fx_pop_request(1), &at, true, 4, gets, 2);
+    fx_send(1);
+}
+
 static void answer(void)
 {
     fx.now += answer_ms;
@@ -41,6 +52,12 @@ static void answer(void)
         break;
     case '-':
         fx_reply_get(1, NULL, 0);
+        break;
+    case 'f':
+        send_fetched();
+        break;
+    case 'l':
+        fx_reply_error(1, KV_ETOOLARGE, "too large");
         break;
     case 'y':
     case 'n':
@@ -403,6 +420,27 @@ static int body_copies(struct kv_draft *d, void *ctx)
     return ctx != NULL ? *(int *)ctx : 0;
 }
 
+static int body_fetches(struct kv_draft *d, void *ctx)
+{
+    const struct kv_view keys[] = {kv_str("ann"), kv_str("bob"), kv_str("ann")};
+
+    assert_int_equal(kv_atomic_fetch(d, keys, 3), 0);
+    return body_copies(d, ctx);
+}
+
+#define FETCH  "1< kv.txn get ann; get bob;\n"
+#define COPIED CHECK " put extra 100; put bob 100;\nall: OK rev=8 succeeded=1 runs=1\n"
+
+static void fetched_keys_need_no_get_unless_they_are_too_large(void **state)
+{
+    (void)state;
+    client_make(FX_DEADLINE_MS);
+    run("fy", body_fetches, NULL);
+    EXPECT(FETCH COPIED);
+    run("lv-y", body_fetches, NULL);
+    EXPECT(FETCH READS COPIED);
+}
+
 #define REREAD "sleep 2\n" READS "1< kv.txn if ann rev = 5; if bob rev = 0;"
 
 static void conflict_discards_the_reads_and_writes_of_the_run(void **state)
@@ -536,6 +574,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(reports_allocation_failures),
         WITH_FAKE_UV(body_reads_its_own_writes_and_commits_the_last),
         WITH_FAKE_UV(conflict_discards_the_reads_and_writes_of_the_run),
+        WITH_FAKE_UV(fetched_keys_need_no_get_unless_they_are_too_large),
         WITH_FAKE_UV(abort_counts_only_if_the_reads_are_still_valid),
         WITH_FAKE_UV(lost_commit_is_retried_with_its_sequence_number),
         WITH_FAKE_UV(reads_are_validated_only_if_there_are_several),

@@ -1,6 +1,7 @@
 /* tests/lib/group_fixture.c - nodes, events and requests of the group fixture. */
 #include "tests/lib/group_fixture.h"
 #include "rpc/feature_level.h"
+#include "server/group/group_internal.h"
 #include "server/redis/eval/eval.h"
 
 /* ---- struct env_ops ---- */
@@ -55,7 +56,20 @@ static void fake_halt(struct env *e, int code, const char *why)
     f->halt_code = code;
 }
 
+/* As if the followers had previewed every row that a leader reads. */
+static void fake_applied(struct env *e, struct group *g, const struct raft_entry *entry,
+                         const struct apply_result *result)
+{
+    (void)e;
+    (void)entry;
+    (void)result;
+    if (g->apply.fingerprints != NULL) {
+        buf_reset(g->apply.fingerprints);
+    }
+}
+
 const struct env_ops fake_ops = {
+    .applied = fake_applied,
     .now_ms = fake_now_ms,
     .now_us = fake_now_us,
     .wall_ms = fake_wall_ms,

@@ -397,6 +397,14 @@ uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to)
     return UINT64_MAX;
 }
 
+bool peers_raft_is_read(const struct node *n, group_id group, raft_id to)
+{
+    (void)n;
+    (void)group;
+    (void)to;
+    return true;
+}
+
 bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to)
 {
     (void)n;
@@ -616,17 +624,23 @@ bool peers_is_slow(const struct node *n, uint32_t node)
     return false;
 }
 
-/* The other replicas abstain at once, so that no entry waits for a witness. */
+/* The other replicas agree at once. */
 void peers_send_witness(struct node *n, uint32_t node, const struct peer_witness *w)
 {
-    static const uint32_t no_digests[PEER_WITNESS_ENTRIES_MAX];
+    static uint8_t digests[PEER_WITNESS_ENTRIES_MAX * PEER_WITNESS_DIGEST_BYTES];
+    struct group *g = n->groups[w->group];
     struct peer_witness report = *w;
 
-    if (w->verb == PEER_WITNESS_ASK) {
-        report.verb = PEER_WITNESS_REPORT;
-        report.digests = kv_bytes(no_digests, w->count * sizeof no_digests[0]);
-        group_witness_take(n->groups[w->group], node, &report);
+    if (w->verb != PEER_WITNESS_ASK) {
+        return;
     }
+    for (size_t i = 0; i < w->count; i++) {
+        kv_put_u32le(digests + i * PEER_WITNESS_DIGEST_BYTES,
+                     group_witness_digest(g, w->first + i));
+    }
+    report.verb = PEER_WITNESS_REPORT;
+    report.digests = kv_bytes(digests, (size_t)w->count * PEER_WITNESS_DIGEST_BYTES);
+    group_witness_take(g, node, &report);
 }
 
 void peers_time_ask(struct node *n)

@@ -332,7 +332,7 @@ static void traced_applied(struct env *e, struct group *g,
 #undef KIND_NAME
     struct command c;
 
-    (void)r;
+    fake_ops.applied(e, g, entry, r);
     if (entry->type == RAFT_ENTRY_COMMAND && !stubs.hides_entries &&
         trace_line(((struct fake_node *)(void *)e)->node)) {
         assert_int_equal(command_decode(entry->payload, &c), 0);

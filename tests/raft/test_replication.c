@@ -200,7 +200,7 @@ static void a_full_link_allows_one_message_in_flight(void **state)
         struct raft_cluster_node *n = raft_cluster_make(c, id, &config);
 
         n->options.append_entries_max = 1;
-        n->options.links = (struct raft_links){&room, room_get};
+        n->options.links = (struct raft_links){&room, room_get, NULL};
         raft_cluster_start(c, id);
     }
     elect(c, 1);
@@ -232,7 +232,7 @@ static void a_message_takes_no_more_than_the_room_of_its_link(void **state)
         struct raft_cluster *c = stopped_cluster_of(2);
         uint64_t room = 0;
 
-        c->nodes[1].options.links = (struct raft_links){&room, room_get};
+        c->nodes[1].options.links = (struct raft_links){&room, room_get, NULL};
         raft_cluster_start(c, 1);
         raft_cluster_start(c, 2);
         elect(c, 1);
@@ -255,7 +255,7 @@ static void a_silent_peer_gets_no_second_probe_on_a_full_link(void **state)
     uint64_t room = 0;
 
     (void)state;
-    c->nodes[1].options.links = (struct raft_links){&room, room_get};
+    c->nodes[1].options.links = (struct raft_links){&room, room_get, NULL};
     for (raft_id id = 1; id <= 3; id++) {
         raft_cluster_start(c, id);
     }

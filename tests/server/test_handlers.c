@@ -411,6 +411,7 @@ static void a_read_that_passes_a_transaction_is_not_called_linearizable(void **s
         net_release(*state);
         assert_ends(holder, "then ok ok");
         assert_true(net_run_until(*state, all_are_free, NULL, PATIENCE_MS));
+        net_run_ms(*state, 5);
         confirmed += call(3, s, stale).at.level == RPC_LINEARIZABLE;
     }
     /* A leader that heard from its quorum in the same millisecond confirms nothing. */

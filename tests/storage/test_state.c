@@ -492,7 +492,8 @@ static uint64_t fingerprint_of(struct fixture *f, const char *key, const char *e
                                bool includes_deltas)
 {
     struct buf fingerprints;
-    struct state_reads reads = {0, &fingerprints, includes_deltas};
+    struct state_reads reads = {.fingerprints = &fingerprints,
+                                .includes_deltas = includes_deltas};
     uint64_t fingerprint = 0;
     struct row row, *rows;
     uint32_t count;

@@ -279,13 +279,36 @@ void job_page_close(struct job_page *page)
     *page = (struct job_page){0};
 }
 
+/* Takes the result of a range over one kind of keys. Returns false without memory. */
+static bool page_fill(const struct jobs *j, const struct kv_result *r, uint32_t limit,
+                      struct job_page *io)
+{
+    size_t skip = strlen(j->name) + 4; /* {NAME}q/ */
+
+    job_page_close(io);
+    io->result = r;
+    io->jobs = kv_mem_zalloc((r->items_count + 1) * sizeof *io->jobs);
+    if (io->jobs == NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < KV_MIN(r->items_count, (size_t)limit); i++) {
+        struct job *job = &io->jobs[io->count];
+
+        job->value = r->items[i].value;
+        job->rev = r->items[i].rev;
+        if (job_id_read(r->items[i].key, skip, job->id)) {
+            io->count++;
+        }
+    }
+    return true;
+}
+
 int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
                   struct job_page *io)
 {
     char begin[JOB_KEY_BYTES], end[JOB_KEY_BYTES];
     struct kv_request request =
         kv_range(job_key(j->name, kind, from, begin), job_key(j->name, kind, "g", end));
-    size_t skip = request.value.len - 1;
 
     KV_ASSERT(limit > 0 && limit <= JOB_PAGE_MAX);
     request.limit = limit;
@@ -293,27 +316,77 @@ int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
         const struct kv_result *r = NULL;
         int status = job_call(j, request, &r);
 
-        job_page_close(io);
         if (status != CTL_OK) {
+            job_page_close(io);
             return status;
         }
-        io->result = r;
-        io->jobs = kv_mem_zalloc((r->items_count + 1) * sizeof *io->jobs);
-        if (io->jobs == NULL) {
+        if (!page_fill(j, r, limit, io)) {
             return ctl_fail(CTL_DATA, "out of memory");
-        }
-        for (size_t i = 0; i < KV_MIN(r->items_count, (size_t)limit); i++) {
-            struct job *job = &io->jobs[io->count];
-
-            job->value = r->items[i].value;
-            job->rev = r->items[i].rev;
-            if (job_id_read(r->items[i].key, skip, job->id)) {
-                io->count++;
-            }
         }
         request.key = r->next;
     } while (io->count == 0 && io->result->more);
     return CTL_OK;
+}
+
+static void on_ahead(struct kv_client *client, const struct kv_result *result,
+                     void *ctx)
+{
+    struct job_ahead *ahead = ctx;
+
+    (void)client;
+    ahead->is_pending = false;
+    if (ahead->is_wanted) {
+        ahead->result = kv_result_copy(result);
+        uv_stop(ctl_loop_uv(ahead->jobs->ctl));
+    }
+}
+
+void job_ahead_drop(struct job_ahead *ahead)
+{
+    kv_result_free(ahead->result);
+    ahead->result = NULL;
+    ahead->is_wanted = false;
+}
+
+void job_ahead_ask(struct jobs *j, char kind, const char *from, uint32_t limit,
+                   struct job_ahead *io)
+{
+    char begin[JOB_KEY_BYTES], end[JOB_KEY_BYTES];
+    struct kv_request request =
+        kv_range(job_key(j->name, kind, from, begin), job_key(j->name, kind, "g", end));
+
+    job_ahead_drop(io);
+    if (io->is_pending) {
+        return;
+    }
+    request.limit = limit;
+    request.level = KV_LEVEL_LINEARIZABLE;
+    request.deadline_ms = j->ctl->timeout_ms;
+    io->jobs = j;
+    ctl_page_begin(j->ctl, request, &io->page);
+    io->is_pending = kv_start(j->ctl->client, io->page.request, on_ahead, io) == 0;
+    io->is_wanted = io->is_pending;
+}
+
+bool job_ahead_take(struct job_ahead *ahead, struct job_page *io_page)
+{
+    struct jobs *j = ahead->jobs;
+    const struct kv_result *r;
+
+    while (ahead->is_wanted && ahead->is_pending && j->signal == 0) {
+        job_poll(j, JOB_POLL_MS);
+    }
+    r = ahead->result;
+    if (r == NULL || ctl_page_end(j->ctl, &ahead->page, r) || r->error != 0) {
+        job_ahead_drop(ahead);
+        return false;
+    }
+    ahead->result = NULL;
+    ahead->is_wanted = false;
+    if (!page_fill(j, r, ahead->page.request.limit, io_page)) {
+        return false;
+    }
+    return io_page->count > 0 || !r->more;
 }
 
 void job_print(const struct ctl *ctl, const struct job *job)

@@ -14,6 +14,7 @@
 
 #include "client/kvctl/core/ctl.h"
 #include "client/kvctl/coord/job_rule.h"
+#include "client/kvctl/core/page.h"
 #include "rpc/limits.h"
 
 enum {
@@ -85,6 +86,15 @@ struct job_page {
     uint32_t count; /* 0 only if no jobs are left. */
 };
 
+/* A page that is requested before it is needed. It starts zeroed, and must live as long
+ * as the client. */
+struct job_ahead {
+    struct jobs *jobs;
+    struct ctl_page page;
+    bool is_pending, is_wanted;
+    const struct kv_result *result; /* NULL: there is none. */
+};
+
 /* ---- job.c ---- */
 
 /* Parses a duration of at least `least_ms`. Leaves *io unchanged if the option is
@@ -116,6 +126,13 @@ int job_transact(struct jobs *j, const struct kv_txn *txn, bool *out_succeeded);
 int job_page_read(struct jobs *j, char kind, const char *from, uint32_t limit,
                   struct job_page *io);
 void job_page_close(struct job_page *page);
+/* Sends the request of job_page_read() once, and returns without its reply. */
+void job_ahead_ask(struct jobs *j, char kind, const char *from, uint32_t limit,
+                   struct job_ahead *io);
+/* Waits for that reply, and moves it to *io_page. Returns false if there is no complete
+ * page, for whatever reason; job_page_read() then finds that out. */
+bool job_ahead_take(struct job_ahead *ahead, struct job_page *io_page);
+void job_ahead_drop(struct job_ahead *ahead);
 /* Prints the ID, a tab and the value, or a JSON object, as one line. */
 void job_print(const struct ctl *ctl, const struct job *job);
 

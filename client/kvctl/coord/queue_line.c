@@ -85,7 +85,22 @@ static void on_announcement(struct queue_line *line, struct kv_view value)
     }
 }
 
-static void on_ready(struct queue_line *line, const char *id, uint64_t now_ms)
+static void own_job_set(struct queue_line *line, const char *id,
+                        const struct kv_event *e)
+{
+    memcpy(line->own_job, id, sizeof line->own_job);
+    line->own_rev = 0;
+    if (e->type == KV_EVENT_PUT && e->value.data != NULL &&
+        e->value.len <= sizeof line->own_value) {
+        line->own_rev = e->rev;
+        line->own_value_len = e->value.len;
+        memcpy(line->own_value, e->value.data, e->value.len);
+    }
+}
+
+/* `e` has put the job, or has deleted its lease. */
+static void on_ready(struct queue_line *line, const char *id, const struct kv_event *e,
+                     uint64_t now_ms)
 {
     struct jobs *j = line->jobs;
     bool is_empty = line->length == 0;
@@ -95,7 +110,7 @@ static void on_ready(struct queue_line *line, const char *id, uint64_t now_ms)
     }
     if (line_remove(line, 1)) {
         if (line->is_blocked && !j->is_woken) { /* Else an older job may be ready. */
-            memcpy(line->own_job, id, sizeof line->own_job);
+            own_job_set(line, id, e);
         }
         j->is_woken = true;
     } else if (is_empty || line->assigned_count == QUEUE_LINE_ASSIGNED_MAX) {
@@ -143,7 +158,7 @@ void queue_line_apply(struct queue_line *line, const struct kv_event *events,
         }
         if (key[skip - 2] == 'q' && is_put) {
             deleted[0] = '\0';
-            on_ready(line, id, now_ms);
+            on_ready(line, id, e, now_ms);
         } else if (key[skip - 2] == 'q') {
             memcpy(deleted, id, sizeof deleted);
             on_taken(line, id);
@@ -153,7 +168,7 @@ void queue_line_apply(struct queue_line *line, const struct kv_event *events,
         } else if (key[skip - 2] == 'w' && is_put) {
             on_taken(line, id);
         } else if (key[skip - 2] == 'w' && strcmp(id, deleted) != 0) {
-            on_ready(line, id, now_ms); /* A completion deletes q/ID before w/ID. */
+            on_ready(line, id, e, now_ms); /* A completion deletes q/ID before w/ID. */
         }
     }
 }

@@ -29,6 +29,7 @@
 
 enum {
     QUEUE_LINE_ASSIGNED_MAX = 1024, /* Any worker may claim further jobs. */
+    QUEUE_LINE_VALUE_BYTES_MAX = 4096,
 };
 
 struct queue_line_job {
@@ -49,6 +50,10 @@ struct queue_line {
     uint32_t length;   /* Known workers in line. */
     uint32_t position; /* This worker's, from the back: `length` is first, 0 absent. */
     char own_job[JOB_ID_BYTES]; /* To be claimed without a scan; "": none. */
+    /* If that job is new and small, its revision and value; otherwise the first is 0. */
+    uint64_t own_rev;
+    size_t own_value_len;
+    char own_value[QUEUE_LINE_VALUE_BYTES_MAX];
     /* Unclaimed jobs of other workers, oldest first. */
     struct queue_line_job assigned[QUEUE_LINE_ASSIGNED_MAX];
     uint32_t assigned_count;

@@ -6,7 +6,10 @@
  *
  * Each transition by a worker is one transaction. Taking a job already counts the
  * attempt, because the job may kill its worker. queue_line.h decides which idle worker
- * takes a job. */
+ * takes a job.
+ *
+ * A job costs two round trips, to take and to complete it. An idle worker learns of it
+ * from its watch, and a busy one scans the queue while it completes the previous job. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>
@@ -29,6 +32,11 @@ struct work {
     uint32_t jitter;   /* Random; changes with each attempt. */
     bool is_contended; /* Another worker won the last job. */
     struct job_page page, waits;
+    struct job_page tries; /* Of the jobs in `page`; unknown without a result. */
+    /* The scan beside the last completion, and where it began. */
+    struct job_ahead page_ahead, waits_ahead, tries_ahead;
+    char ahead_from[JOB_ID_BYTES];
+    bool is_ahead;
     struct queue_line line;
 };
 
@@ -40,6 +48,44 @@ struct work_keys {
 static struct kv_txn_op op_of(enum kv_op op, const char *key, struct kv_view value)
 {
     return (struct kv_txn_op){.op = op, .key = kv_str(key), .value = value};
+}
+
+/* ---- scanning ahead ---- */
+
+/* Returns where a scan begins. "g" sorts after all IDs, so j->from then records the
+ * events during the scan. */
+static void scan_begin(struct jobs *j, char out_from[JOB_ID_BYTES])
+{
+    memcpy(out_from, j->from, JOB_ID_BYTES);
+    (void)snprintf(j->from, sizeof j->from, "g");
+}
+
+/* No job before `from` was ready. */
+static void scan_end(struct jobs *j, const char from[JOB_ID_BYTES])
+{
+    if (strcmp(from, j->from) < 0) {
+        memcpy(j->from, from, sizeof j->from);
+    }
+}
+
+static void ahead_begin(struct work *w)
+{
+    scan_begin(w->j, w->ahead_from);
+    job_ahead_ask(w->j, 'q', w->ahead_from, WORK_PAGE, &w->page_ahead);
+    job_ahead_ask(w->j, 'w', w->ahead_from, WORK_PAGE, &w->waits_ahead);
+    job_ahead_ask(w->j, 't', w->ahead_from, WORK_PAGE, &w->tries_ahead);
+    w->is_ahead = true;
+}
+
+static void ahead_drop(struct work *w)
+{
+    if (w->is_ahead) {
+        scan_end(w->j, w->ahead_from);
+    }
+    job_ahead_drop(&w->page_ahead);
+    job_ahead_drop(&w->waits_ahead);
+    job_ahead_drop(&w->tries_ahead);
+    w->is_ahead = false;
 }
 
 /* ---- completing an attempt ---- */
@@ -131,10 +177,14 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
         (void)snprintf(why, sizeof why, "exit status %d", ended);
         return work_fail(w, k, job, attempts, why);
     }
+    if (j->runs_left > 0 && j->signal == 0) {
+        ahead_begin(w);
+    }
     status = work_remove(w, k, NULL, &is_done);
     if (is_done || (status != CTL_OK && !j->is_refused)) {
         return status;
     }
+    ahead_drop(w); /* The job becomes ready again. */
     return work_fail(w, k, job, attempts,
                      status != CTL_OK ? "its txn --at-end was rejected"
                                       : "a comparison in its txn --at-end was false");
@@ -162,32 +212,27 @@ static int work_take(struct work *w, const struct work_keys *k, const struct job
     return job_take(w->j, &txn, out_taken);
 }
 
-static int work_attempt(struct work *w, const struct job *job)
+/* `tries` is the job's key of that kind, and zeroed if it is missing. If it is outdated,
+ * the job is not taken. */
+static int work_attempt(struct work *w, const struct job *job, const struct job *tries)
 {
     struct jobs *j = w->j;
-    const struct kv_result *r = NULL;
+    uint64_t attempts = job_number_read(tries->value) + 1;
     char since[JOB_ID_BYTES];
     struct work_keys k;
     bool is_taken = false;
-    uint64_t attempts, rev;
     int status;
 
+    ahead_drop(w);
     job_id_next(job->id, since);
     (void)job_key(j->name, 'q', job->id, k.job);
     (void)job_key(j->name, 's', since, k.since);
     (void)job_key(j->name, 'd', job->id, k.dead);
     (void)job_key(j->name, 'w', job->id, j->lease.key);
-    status =
-        job_call(j, kv_get(job_key(j->name, 't', job->id, j->lease.proof_key)), &r);
-    if (status != CTL_OK) {
-        return status;
-    }
-    attempts = job_number_read(r->value) + 1;
-    rev = r->rev;
-    kv_result_free(r);
+    (void)job_key(j->name, 't', job->id, j->lease.proof_key);
     status = job_proof_generate(j, attempts, &w->jitter);
     if (status == CTL_OK) {
-        status = work_take(w, &k, job, rev, &is_taken);
+        status = work_take(w, &k, job, tries->rev, &is_taken);
     }
     w->is_contended = !is_taken;
     if (status != CTL_OK || !is_taken) {
@@ -196,21 +241,57 @@ static int work_attempt(struct work *w, const struct job *job)
     return work_run(w, &k, job, attempts);
 }
 
-/* Tries the job that the line has assigned to this worker. */
-static int work_attempt_own(struct work *w)
+static int work_attempt_after_get(struct work *w, const struct job *job)
 {
     const struct kv_result *r = NULL;
     char key[JOB_KEY_BYTES];
-    struct job job;
+    int status = job_call(w->j, kv_get(job_key(w->j->name, 't', job->id, key)), &r);
+
+    if (status == CTL_OK) {
+        status = work_attempt(w, job, &(struct job){.value = r->value, .rev = r->rev});
+    }
+    kv_result_free(r);
+    return status;
+}
+
+/* Tries a job of w->page. */
+static int work_attempt_found(struct work *w, const struct job *job)
+{
+    const struct job_page *tries = &w->tries;
+    uint32_t at = 0;
+
+    while (at < tries->count && strcmp(tries->jobs[at].id, job->id) < 0) {
+        at++;
+    }
+    if (tries->result == NULL || (at == tries->count && tries->result->more)) {
+        return work_attempt_after_get(w, job);
+    }
+    if (at < tries->count && strcmp(tries->jobs[at].id, job->id) == 0) {
+        return work_attempt(w, job, &tries->jobs[at]);
+    }
+    return work_attempt(w, job, &(struct job){0});
+}
+
+/* Tries the job that the line has assigned to this worker. */
+static int work_attempt_own(struct work *w)
+{
+    struct queue_line *line = &w->line;
+    const struct kv_result *r = NULL;
+    char key[JOB_KEY_BYTES];
+    struct job job = {.rev = line->own_rev};
     int status;
 
-    memcpy(job.id, w->line.own_job, sizeof job.id);
-    w->line.own_job[0] = '\0';
+    memcpy(job.id, line->own_job, sizeof job.id);
+    line->own_job[0] = '\0';
+    if (job.rev != 0) { /* The line changes the value only while this worker waits. */
+        job.value = kv_mem(line->own_value, line->own_value_len);
+        return work_attempt(w, &job, &(struct job){0});
+    }
     status = job_call(w->j, kv_get(job_key(w->j->name, 'q', job.id, key)), &r);
     if (status == CTL_OK && r->found) {
         job.value = r->value;
         job.rev = r->rev;
-        status = work_attempt(w, &job);
+        status = work_attempt_after_get(w, &job);
     }
     kv_result_free(r);
     return status;
@@ -243,6 +324,35 @@ static void page_filter_ready(struct work *w, char next[JOB_ID_BYTES])
     w->page.count = ready;
 }
 
+/* Returns true if the scan beside the last completion has found ready jobs. Its two pages
+ * may differ on the job that was completed, whose key in j->lease is therefore skipped. */
+static bool ahead_take(struct work *w)
+{
+    struct job_page *page = &w->page;
+    char next[JOB_ID_BYTES], key[JOB_KEY_BYTES];
+    uint32_t count = 0;
+
+    /* An earlier job may have become ready meanwhile. */
+    if (!w->is_ahead || strcmp(w->j->from, w->ahead_from) < 0 ||
+        !job_ahead_take(&w->page_ahead, page) ||
+        !job_ahead_take(&w->waits_ahead, &w->waits) ||
+        !job_ahead_take(&w->tries_ahead, &w->tries)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < page->count; i++) {
+        (void)job_key(w->j->name, 'w', page->jobs[i].id, key);
+        if (strcmp(key, w->j->lease.key) != 0) {
+            page->jobs[count++] = page->jobs[i];
+        }
+    }
+    page->count = count;
+    page_filter_ready(w, next);
+    if (page->count > 0) {
+        memcpy(w->ahead_from, page->jobs[0].id, sizeof w->ahead_from);
+    }
+    return page->count > 0;
+}
+
 /* Fills w->page with ready jobs, if there are any. No job before j->from is ready; the
  * watches lower j->from when an earlier job may have become ready. */
 static int work_find(struct work *w)
@@ -252,11 +362,15 @@ static int work_find(struct work *w)
     uint32_t limit = WORK_PAGE;
     bool has_more = true;
     int status = CTL_OK;
+    bool is_found = ahead_take(w);
 
-    memcpy(from, j->from, sizeof from);
-    /* "g" sorts after all IDs, so events during the scan are recorded. */
-    (void)snprintf(j->from, sizeof j->from, "g");
+    ahead_drop(w);
+    if (is_found) {
+        return CTL_OK;
+    }
+    scan_begin(j, from);
     job_page_close(&w->page);
+    job_page_close(&w->tries);
     while (status == CTL_OK && w->page.count == 0 && has_more && j->signal == 0) {
         status = job_page_read(j, 'q', from, limit, &w->page);
         has_more = w->page.count > 0 && w->page.result->more;
@@ -272,9 +386,7 @@ static int work_find(struct work *w)
     if (w->page.count > 0) {
         memcpy(from, w->page.jobs[0].id, sizeof from);
     }
-    if (strcmp(from, j->from) < 0) {
-        memcpy(j->from, from, sizeof from);
-    }
+    scan_end(j, from);
     return status;
 }
 
@@ -299,7 +411,7 @@ static int work_loop(struct work *w)
         if (w->page.count > 0) {
             uint32_t place = w->is_contended ? w->jitter % w->page.count : 0;
 
-            status = work_attempt(w, &w->page.jobs[place]);
+            status = work_attempt_found(w, &w->page.jobs[place]);
             continue;
         }
         w->is_contended = false;
@@ -346,5 +458,7 @@ int queue_work(struct ctl *ctl)
     queue_line_stop(&w->line);
     job_page_close(&w->page);
     job_page_close(&w->waits);
+    job_page_close(&w->tries);
+    ahead_drop(w);
     return job_close(w->j, status);
 }

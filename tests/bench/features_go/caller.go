@@ -30,6 +30,8 @@ type store interface {
 	put(key, value string)
 	putTTL(key, value string)
 	putMany(keys []string, value string)
+	// update reads the keys, and replaces each value unless a key has changed meanwhile.
+	update(keys []string, change func(value string) string)
 	delete(key string) bool
 	cas(key, expected, value string) bool
 	incr(key string) int
@@ -140,6 +142,18 @@ func newCaller(l *load, id int, random *rand.Rand) *caller {
 		}
 	case "txn":
 		c.step = func() { s.putMany(l.keys[id*l.count:(id+1)*l.count], l.value) }
+	case "txn-same":
+		c.step = func() { s.putMany(l.keys[:l.count], l.value) }
+	case "update":
+		c.step = func() {
+			s.update(l.keys[id*l.count:(id+1)*l.count], func(value string) string {
+				c.expect(len(value) == len(l.value))
+				if value == values[0] {
+					return values[1]
+				}
+				return values[0]
+			})
+		}
 	case "lock":
 		c.step = s.locker(own)
 	case "watch":

@@ -90,6 +90,27 @@ func (s etcdStore) putMany(keys []string, value string) {
 	check(err)
 }
 
+func (s etcdStore) update(keys []string, change func(value string) string) {
+	ops, compares := make([]clientv3.Op, len(keys)), make([]clientv3.Cmp, len(keys))
+	for {
+		for i, key := range keys {
+			ops[i] = clientv3.OpGet(key)
+		}
+		r, err := s.client.Txn(s.ctx).Then(ops...).Commit()
+		check(err)
+		for i, key := range keys {
+			kv := r.Responses[i].GetResponseRange().Kvs[0]
+			compares[i] = clientv3.Compare(clientv3.ModRevision(key), "=", kv.ModRevision)
+			ops[i] = clientv3.OpPut(key, change(text(kv.Value)))
+		}
+		r, err = s.client.Txn(s.ctx).If(compares...).Then(ops...).Commit()
+		check(err)
+		if r.Succeeded {
+			return
+		}
+	}
+}
+
 func (s etcdStore) delete(key string) bool {
 	r, err := s.client.Delete(s.ctx, key)
 	check(err)

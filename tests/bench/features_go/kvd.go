@@ -79,6 +79,15 @@ func (s kvdStore) putMany(keys []string, value string) {
 	check(err)
 }
 
+func (s kvdStore) update(keys []string, change func(value string) string) {
+	check(s.client.Update(s.ctx, keys, func(values map[string]string) error {
+		for _, key := range keys {
+			values[key] = change(values[key])
+		}
+		return nil
+	}))
+}
+
 func (s kvdStore) delete(key string) bool {
 	deleted, err := s.client.Delete(s.ctx, key)
 	check(err)

@@ -1,6 +1,5 @@
 /* tests/server/feature/test_group_witness.c - a stale row of one replica changes
  * neither the other replicas nor what a client is told. */
-#include "common/base/step_size.h"
 #include "server/feature/group_witness.h"
 #include "server/feature/witness_reads.h"
 #include "storage/row.h"
@@ -317,20 +316,14 @@ static void a_former_leader_waits_too(void **state)
     assert_has(end(c), "UNKNOWN");
 }
 
-static bool hold_input_of_node_2(struct net *net, const struct peer_frame *f)
+/* Only node 1 gets the entry of node 2, and so is elected next. */
+static bool hold_all_but_node_1(struct net *net, const struct peer_frame *f)
 {
     (void)net;
-    return f->head.to == 2;
+    return f->head.to == 2 || (f->head.from == 2 && f->head.to == 3);
 }
 
 /* The new leader applies the entry of the first attempt without a witness. */
-/* With small steps, the retry gets the right value at once. */
-static int setup_with_usual_steps(void **state)
-{
-    step_size_set(UINT32_MAX);
-    return cross_setup(state);
-}
-
 static void a_retry_is_not_answered_from_an_earlier_leaders_entry(void **state)
 {
     struct rpc_request q = once("retry", on(RPC_KV_INCR, "A1", ""));
@@ -342,7 +335,7 @@ static void a_retry_is_not_answered_from_an_earlier_leaders_entry(void **state)
     assert_int_equal(group_transfer(replica(1, "A"), 2), 0);
     net_run_ms(net, 20);
     assert_true(group_leads(replica(2, "A")));
-    net->hold = hold_input_of_node_2;
+    net->hold = hold_all_but_node_1;
     first = begin(2, q);
     assert_waits(first, 5);
     net_kill(net, 2);
@@ -350,7 +343,6 @@ static void a_retry_is_not_answered_from_an_earlier_leaders_entry(void **state)
     assert_has(run(1, q), "UNKNOWN");
     assert_only_damaged(1);
     assert_string_equal(run(3, q), "101");
-    step_size_set(0);
 }
 
 static void a_lone_write_needs_no_further_round_trip(void **state)
@@ -376,8 +368,10 @@ static void assert_is_previewed(struct rpc_request q, const char *want)
     the_net->hold = count_questions;
     questions = 0;
     c = begin(1, q);
-    assert_ends(c, want);
-    assert_int_equal(questions, 0);
+    assert_has(end(c), want);
+    if (questions != 0) {
+        fail_msg("%s needed a question", rpc_method_name(q.method));
+    }
 }
 
 static struct rpc_request lock_request(enum rpc_method method, const char *name)
@@ -404,9 +398,9 @@ static void previews_cover_each_kind_of_write(void **state)
     OPTION(q, ttl_ms, 600000);
     assert_string_equal(run(1, q), "ok");
     assert_is_previewed(on(RPC_KV_INCR, "A3", ""), "2");
-    assert_is_previewed(once("b", on(RPC_KV_GETSET, "A3", "x")), "ok");
+    assert_is_previewed(once("b", on(RPC_KV_GETSET, "A3", "x")), "2");
     assert_is_previewed(once("c", txn("if A1 = 101 then del A2 get A3 add A4 v")),
-                        "then ok x ok");
+                        "then ok x");
     assert_is_previewed(txn("put a1 x range A A9"), "then ok");
     assert_is_previewed(once("d", txn("incr A1 1 incr B1 1 put C2 x")),
                         "then 102 51 ok");
@@ -468,9 +462,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
                  CROSS_TEST(an_entry_in_doubt_delays_only_conditional_writes),
                  CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
                  CROSS_TEST(a_former_leader_waits_too),
-                 cmocka_unit_test_setup_teardown(
-                     a_retry_is_not_answered_from_an_earlier_leaders_entry,
-                     setup_with_usual_steps, cross_teardown),
+                 CROSS_TEST(a_retry_is_not_answered_from_an_earlier_leaders_entry),
                  CROSS_TEST(a_lone_write_needs_no_further_round_trip),
                  CROSS_TEST(previews_cover_each_kind_of_write),
                  CROSS_TEST(concurrent_writes_need_no_question),

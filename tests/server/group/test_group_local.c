@@ -216,6 +216,7 @@ static void a_token_makes_a_replica_wait(void **state)
     (void)state;
     put(net, node, "k", "1", &nothing, &seen);
     assert_true(seen.token_len > 0 && seen.token_len <= 17);
+    net_run_ms(net, 100); /* A heartbeat announces the commit. */
     net_isolate(net, node, true);
     put(net, net_leader(net, 1), "k", "2", &seen, &seen);
     assert_true(seen.token_len <= 17); /* The same group: no longer. */

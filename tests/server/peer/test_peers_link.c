@@ -570,9 +570,9 @@ static void broadcasts_the_state_and_queries_one_peer_each_second(void **state)
     fx.shown |= KIND(STATE) | KIND(STATUS);
     advance(1001);
     assert_trace("601 ms, link 101 to 1: HELLO epoch=20 stored formed\n"
-                 "601 ms, link 101 to 1: STATE flags=0 r70:leader=2,term=1\n"
+                 "601 ms, link 101 to 1: STATE flags=300 r70:leader=2,term=1\n"
                  "601 ms, link 101 to 1: STATUS\n"
-                 "601 ms, link 1 to 3: STATE flags=0 r70:leader=2,term=1\n"
+                 "601 ms, link 1 to 3: STATE flags=300 r70:leader=2,term=1\n"
                  "601 ms, link 1 to 3: STATUS\n");
     fx.shown = KIND(STATE);
     self->config.auth = RPC_AUTH_OPTIONAL;
@@ -582,15 +582,15 @@ static void broadcasts_the_state_and_queries_one_peer_each_second(void **state)
     peers_state_changed(self, FAR);
     run_loop();
     run_loop();
-    assert_trace("link 101 to 1: STATE flags=2 r1:leader=0,term=0\n"
-                 "link 1 to 3: STATE flags=2 r1:leader=0,term=0\n"
-                 "link 101 to 1: STATE flags=6 r70:leader=2,term=1\n"
-                 "link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
+    assert_trace("link 101 to 1: STATE flags=302 r1:leader=0,term=0\n"
+                 "link 1 to 3: STATE flags=302 r1:leader=0,term=0\n"
+                 "link 101 to 1: STATE flags=306 r70:leader=2,term=1\n"
+                 "link 1 to 3: STATE flags=306 r70:leader=2,term=1\n");
     advance(10);
     peers_tell_state(self);
     advance(0);
-    assert_trace("1011 ms, link 101 to 1: STATE flags=6 r70:leader=2,term=1\n"
-                 "1011 ms, link 1 to 3: STATE flags=6 r70:leader=2,term=1\n");
+    assert_trace("1011 ms, link 101 to 1: STATE flags=306 r70:leader=2,term=1\n"
+                 "1011 ms, link 1 to 3: STATE flags=306 r70:leader=2,term=1\n");
 }
 
 static void a_state_frame_has_leaders_and_the_auth_mode(void **state)

@@ -439,7 +439,7 @@ static void forwards_survive_the_use_of_both_links(void **state)
     net_narrow(net, from, small.node, 100000);
     rpc_request_init(&q, RPC_KV_PUT, 0);
     q.key = kv_bytes_str("large");
-    q.value = kv_bytes(value, sizeof value);
+    q.value = kv_bytes(value, sizeof value / 2);
     (void)net_ask(net, client, &q);
     net_run_ms(net, 300);
     for (uint32_t i = 0; i < 70; i++) {

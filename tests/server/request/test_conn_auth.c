@@ -139,8 +139,8 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
     advance(0);
     assert_trace(
         "link 101 to 1: FORWARD 1 flags=8000 left=950 user.fetch [{if_rev 0}]\n"
-        "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
-        "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n");
+        "0 ms, link 101 to 1: STATE flags=30a r0:leader=0,term=0\n"
+        "0 ms, link 1 to 3: STATE flags=30a r0:leader=0,term=0\n");
     for (; states[1].applied <= 45; states[1].applied++) {
         peer_state_encode(&fx.body, states, 2);
         receive_frame(1, PEER_STATE, FLAG(USERS));
@@ -157,8 +157,8 @@ static void nodes_tell_each_other_of_a_newer_table(void **state)
         "0 ms, link 101 to 1: FORWARD 2 flags=8000 left=1950 user.fetch [{if_rev "
         "44}]\n"
         "told of 45\n"
-        "0 ms, link 101 to 1: STATE flags=a r0:leader=0,term=0\n"
-        "0 ms, link 1 to 3: STATE flags=a r0:leader=0,term=0\n"
+        "0 ms, link 101 to 1: STATE flags=30a r0:leader=0,term=0\n"
+        "0 ms, link 1 to 3: STATE flags=30a r0:leader=0,term=0\n"
         "#1 NOT_LEADER h3:300\n");
     receive_state(1, KV_GROUPS_MAX, 3, 8);
     assert_trace(

@@ -35,7 +35,7 @@ static void malformed_messages_are_refused(void **state)
 {
     (void)state;
     submit(request_of(RPC_TXN_PREPARE, "", "nonsense"));
-    submit(part(RPC_TXN_PREPARE, (struct part){.members = members()}, "pa1"));
+    submit(part(RPC_TXN_END, (struct part){.members = members()}, NULL));
     submit(prepare(1, 0, NULL));
     submit(decide(1, NULL));
     submit(part(RPC_TXN_END, (struct part){0}, "pa1"));
@@ -44,7 +44,7 @@ static void malformed_messages_are_refused(void **state)
     submit(read_part(RPC_TXN_THEN, 1003, "pa1 gb."));
     submit(read_part(RPC_TXN_ELSE, 1003, "ga. els gb. ic."));
     expect("#1 BAD_REQUEST txn.prepare: invalid transaction message\n"
-           "#2 BAD_REQUEST txn.prepare: invalid transaction message\n"
+           "#2 BAD_REQUEST txn.end: invalid transaction message\n"
            "#3 BAD_REQUEST txn.prepare: invalid transaction message\n"
            "#4 BAD_REQUEST txn.decide: invalid transaction message\n"
            "#5 BAD_REQUEST txn.end: invalid transaction message\n"

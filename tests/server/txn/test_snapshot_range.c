@@ -83,6 +83,7 @@ static void a_large_share_is_sent_only_if_the_total_fits(void **state)
 {
     (void)state;
     assert_txn(1, "put B2 *700000 put B3 *700000", "then ok ok");
+    net_run_ms(the_net, 100); /* A heartbeat announces the commit. */
     assert_txn(1, "get A1 range A C9", "then 100 [5]");
     assert_int_equal(last.reply.tries, 1);
     assert_txn(1, "put C2 *700000 put C3 *700000", "then ok ok");
