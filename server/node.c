@@ -130,7 +130,8 @@ static const char *config_wrong(const struct node_config *c)
 
 static bool has_watchers(const struct node *n)
 {
-    return watches_exist(n) || redis_has_key_subscribers(n);
+    /* A subscriber gets no revisions, so the state must be current before it begins. */
+    return watches_exist(n) || redis_has_clients(n);
 }
 
 static void on_batch_applied(struct node *n, struct group *g)
@@ -640,7 +641,7 @@ void node_turn_end(struct node *n)
     }
     conns_resume(n);
     if (colocation_only_follows(n)) {
-        /* It proposes nothing, and so can apply earlier entries while the disk writes. */
+        /* No write is proposed here, so the disk can begin before entries are applied. */
         disk_flush(n->disk);
     }
     turn_settle(n);

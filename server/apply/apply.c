@@ -648,8 +648,8 @@ static int command_apply(struct apply *a, const struct raft_entry *entry,
     return rc;
 }
 
-/* Adds the state after the entry to io->digest. That includes the rows that `a` keeps
- * decoded, because no entry reads those again. */
+/* Adds the state after the entry to io->digest. That includes the counters that `a` has
+ * loaded from rows, because no entry reads those again. */
 static void digest_finish(const struct apply *a, const struct raft_entry *entry,
                           struct apply_result *io)
 {

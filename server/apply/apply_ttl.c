@@ -206,7 +206,7 @@ int apply_key_put_keep_ttl(struct apply *a, const struct row *row, const struct 
 {
     struct ttl kept = *t;
     struct ttl old;
-    int rc = apply_ttl_find(a, row->key, &a->scratch, &old);
+    int rc = apply_ttl_read(a, row->key, &a->scratch, &old);
 
     kept.until_ms = has_rows(&old) ? old.until_ms : t->until_ms;
     kept.binding = old.binding;

@@ -58,6 +58,7 @@ struct prepared {
     uint64_t query_number; /* Identifies the current query; random. */
     uint32_t asks_pending; /* Of the current query, which has one per deciding group. */
     uint32_t failed_asks;  /* Queries that have failed in a row. */
+    uint32_t silent_group; /* Whose ask has failed last. */
     bool has_failed_ask;   /* In the current query. */
     bool is_void;          /* So far, during a query. */
     /* Where this leader has proposed its END, or 0 (group_txn_wait.c). */

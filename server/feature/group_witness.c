@@ -8,11 +8,13 @@
 #include "server/feature/witness_rule.h"
 #include "server/group/group_internal.h"
 #include "server/legacy/old_digest.h"
+#include "server/lock/group_binding.h"
+#include "server/lock/group_fence.h"
 #include "server/peer/peers.h"
 #include "server/request/quorum_rule.h"
 
 enum {
-    /* The digests that a replica keeps. A leader appends no write further ahead. */
+    /* The digests that a replica keeps. A leader appends no command further ahead. */
     WITNESS_KEPT = PEER_WITNESS_ENTRIES_MAX,
     WITNESS_RETRY_MS = 50, /* Beside two round trips. */
     WITNESS_VOTERS_MAX = 2 * RAFT_REPLICAS_MAX,
@@ -49,7 +51,8 @@ struct group_witness {
     struct witness_peer *peers;
     struct witness_reads reads;
     struct buf fingerprints; /* Of the entry that is being applied, at a leader. */
-    uint32_t old_digest;     /* Of the next entry; 0: none. */
+    bool has_old_digest;     /* The next entry gets `old_digest`, which may be 0. */
+    uint32_t old_digest;
     /* The entries in doubt, in order. The other fields concern the first one. */
     struct doubt *first, *last;
     uint64_t retry_ms;    /* 0: nobody has been asked yet. */
@@ -287,7 +290,7 @@ static void dissenters_overrule(struct group *g)
 /* ---- asking ---- */
 
 /* Asks for all entries in doubt, so that they share the round trip. `is_retry` repeats
- * the question, because a frame may be lost, or a dissenter may have lost its state. */
+ * the question, because a frame may be lost, and tells a dissenter to check its rows. */
 static void voters_ask(struct group *g, bool is_retry)
 {
     const struct group_witness *w = g->witness_state;
@@ -423,16 +426,60 @@ raft_index group_witness_confirm(struct group *g)
     return group_applied(g);
 }
 
-enum request_verdict group_witness_propose(struct group *g, struct request *req,
-                                           struct write_batch *b)
+static bool would_forget_doubt(const struct group *g, raft_index index)
 {
     const struct doubt *d = g->witness_state->first;
 
-    (void)req;
-    if (d != NULL && write_batch_index(b) >= d->index + WITNESS_KEPT) {
+    return d != NULL && index >= d->index + WITNESS_KEPT;
+}
+
+bool group_witness_holds_command(const struct group *g)
+{
+    return would_forget_doubt(g, g->last.index + 1);
+}
+
+/* An entry in doubt may have written a wrong value with the right revision, which a
+ * read set cannot tell from the right one. And waiting reads need the doubts to end. */
+enum request_verdict group_witness_propose(struct group *g, struct request *req,
+                                           struct write_batch *b)
+{
+    if (g->witness_state->first != NULL &&
+        (request_is_redis_batch(req) || g->waiting.witness_reads.head != NULL ||
+         would_forget_doubt(g, write_batch_index(b)))) {
         b->is_closed = b->is_blocked = true;
     }
     return REQUEST_PASSED;
+}
+
+/* A client could write such a value back, with a condition on its revision. */
+enum request_verdict group_witness_read(struct group *g, struct request *req)
+{
+    enum rpc_claims claims = rpc_method_claims(req->rpc.method);
+
+    if (g->witness_state->first == NULL || req->is_local || claims == RPC_CLAIMS_LOCK ||
+        claims == RPC_CLAIMS_NONE) {
+        return REQUEST_PASSED;
+    }
+    stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
+    group_wait(g, &g->waiting.witness_reads, req);
+    return REQUEST_TAKEN;
+}
+
+static void reads_release(struct group *g)
+{
+    struct request_list *reads = &g->waiting.witness_reads;
+
+    if (!has_state(g)) {
+        group_reroute_list(g, reads, true);
+    }
+    while (reads->head != NULL && g->witness_state->first == NULL &&
+           !group_share_is_used(g)) {
+        struct request *req = request_list_pop(reads);
+
+        if (group_fence_admit_answer(g, req) == REQUEST_PASSED) {
+            group_read_answer(g, req);
+        }
+    }
 }
 
 bool group_witness_old_digest_fails(struct group *g, const struct raft_entry *entry)
@@ -440,10 +487,12 @@ bool group_witness_old_digest_fails(struct group *g, const struct raft_entry *en
     struct group_witness *w = g->witness_state;
     int rc;
 
-    /* Nobody asks a replica that is far behind for its digest. */
-    if (g->node->map.level >= LEVEL_RESULTS || entry->type != RAFT_ENTRY_COMMAND ||
-        g->commit - entry->pos.index >= 2 * WITNESS_KEPT ||
-        !command_is_conditional(entry->payload)) {
+    w->has_old_digest = g->node->map.level < LEVEL_RESULTS &&
+                        entry->type == RAFT_ENTRY_COMMAND &&
+                        command_is_conditional(entry->payload);
+    w->old_digest = 0;
+    /* A replica that is far behind abstains, and so catches up sooner. */
+    if (!w->has_old_digest || g->commit - entry->pos.index >= 2 * WITNESS_KEPT) {
         return false;
     }
     rc = old_digest(&g->apply, entry, &w->old_digest);
@@ -476,8 +525,7 @@ void group_witness_applied(struct group *g, struct applied_entry *a)
         group_apply_failed(g, KV_ENOMEM, pos->index);
         return;
     }
-    digests_put(&w->own, pos->index, w->old_digest != 0 ? w->old_digest : digest);
-    w->old_digest = 0;
+    digests_put(&w->own, pos->index, w->has_old_digest ? w->old_digest : digest);
     reads_add(g, pos->index, a->result->has_unlisted_reads);
     /* A leader also tells the waiters of a lock, and a former leader may still have the
      * entry's request. */
@@ -557,7 +605,7 @@ static void outcomes_release(struct group *g)
         if (req->outcome != NULL) {
             group_reply(g, req, req->outcome);
         } else {
-            reply_result(req, req->held);
+            group_binding_send_held(g, req);
         }
     }
 }
@@ -628,10 +676,13 @@ static void report_take(struct group *g, uint32_t node, const struct peer_witnes
         return; /* Like the loss of the frame. */
     }
     for (uint32_t i = 0; i < r->count; i++) {
-        const uint8_t *digest = r->digests.data + (size_t)i * PEER_WITNESS_DIGEST_BYTES;
+        raft_index index = r->first + i;
+        uint32_t digest =
+            kv_get_u32le(r->digests.data + (size_t)i * PEER_WITNESS_DIGEST_BYTES);
 
-        if (r->first + i >= d->index) {
-            digests_put(&p->reported, r->first + i, kv_get_u32le(digest));
+        /* A dissent stands if its voter has forgotten it, as after a restart. */
+        if (index >= d->index && (digest != 0 || !digests_have(&p->reported, index))) {
+            digests_put(&p->reported, index, digest);
         }
     }
 }
@@ -709,6 +760,7 @@ void group_witness_flush(struct group *g)
         group_wake(g); /* Writes may have waited for that. */
     }
     outcomes_release(g);
+    reads_release(g);
     if (!has_state(g)) {
         state_forget(w);
         while ((req = request_list_pop(&g->waiting.witnesses)) != NULL) {

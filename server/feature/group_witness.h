@@ -12,8 +12,8 @@
  *   follower      └──► append, read the rows ──► acknowledgment, preview
  *
  * A preview can miss a row, as when it is not in the page cache. The entry is then in
- * doubt. Applying goes on, but the outcomes of conditional entries are held back from
- * there on, until a voter has applied the entry and reports the same digest
+ * doubt. Applying goes on, but reads and the outcomes of conditional entries are held
+ * back from there on, until a voter has applied the entry and reports the same digest
  * (apply_result.digest). That takes another round trip, and witness_rule.h has the
  * verdicts. A preview also has the digest of the follower's last applied entry, which
  * confirms all changes up to there.
@@ -27,7 +27,8 @@
 
 /* ---- rows of write_path.c ---- */
 
-/* Closes the batch before the followers would forget the digest of an entry in doubt. */
+/* While an entry is in doubt, closes the batch before Redis commands, for reads that
+ * wait, and before the followers would forget the entry's digest. */
 group_propose_fn group_witness_propose;
 /* While nodes of kvd 0.7.0 may run, computes their digest of the next entry. Returns
  * true if that has failed, and with it the replica. */
@@ -41,8 +42,12 @@ void group_witness_give_up(struct group *g, struct request *req);
 
 /* ---- other outcomes ---- */
 
-/* As reply_result(), for a reply that follows from the applied entries. It is held back
- * while any of them is in doubt. Its bytes must be in the request's arena. */
+/* True if one more entry would make the followers forget the digest of one in doubt. */
+bool group_witness_holds_command(const struct group *g);
+/* Takes a read of keys at the leader, until no entry is in doubt. */
+enum request_verdict group_witness_read(struct group *g, struct request *req);
+/* As reply_result(), for a lock's reply, which follows from the applied entries. It is
+ * held back while any of them is in doubt. Its bytes must be in the request's arena. */
 void group_witness_send(struct group *g, struct request *req,
                         const struct reply_result *reply);
 /* Puts the applied entries in doubt if they have unconfirmed reads. Returns the last of

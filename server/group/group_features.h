@@ -33,9 +33,10 @@
 #include "common/base/when.h"
 
 /* The order matters in six places: pace precedes the features that ask whether it
- * waits, and witness those that ask what it has confirmed; barrier precedes txn, which deletes decisions for it; ttl expires keys before
- * read_claim admits more readers; binding renews leases before lock ends them; and
- * store precedes snapshot, which waits for a checkpoint. */
+ * waits, and witness those that ask what it has confirmed; barrier precedes txn, which
+ * deletes decisions for it; ttl expires keys before read_claim admits more readers;
+ * binding renews leases before lock ends them; and store precedes snapshot, which waits
+ * for a checkpoint. */
 /* clang-format off */
 #define GROUP_FEATURES(X)                                    \
     /* name         flush   timer  check     slots  close */ \

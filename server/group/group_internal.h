@@ -126,6 +126,7 @@ struct group_waiting {
     struct request_list set_w;          /* The first one is being carried out. */
     struct request_list retries;        /* For the entry of an earlier attempt. */
     struct request_list witnesses;      /* For the confirmation of their outcomes. */
+    struct request_list witness_reads;  /* For the confirmation of what they show. */
     struct request_list replicas;       /* Applied writes that ask for more than W. */
     /* First rounds of atomic reads. Once one has its claim, its `pos` is the end of the
      * log at that time. */

@@ -1,6 +1,7 @@
 /* server/group/group_own_command.c - proposes the server's own commands, such as
  * expiries. No request waits for them, so they bypass the queue and its gates. */
 #include "server/feature/group_time.h"
+#include "server/feature/group_witness.h"
 #include "server/group/group_internal.h"
 #include "server/legacy/raise_rule.h"
 #include "server/reshard/group_move.h"
@@ -21,7 +22,7 @@ int group_propose_now(struct group *g, const struct command *c)
     if (!group_is_leader(g)) {
         return KV_ENOTLEADER;
     }
-    if (group_time_holds_command(g, c)) {
+    if (group_time_holds_command(g, c) || group_witness_holds_command(g)) {
         return KV_EBUSY;
     }
     /* The map that raises the feature level is the one command that cannot wait. */

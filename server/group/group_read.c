@@ -19,6 +19,7 @@
 #include "server/apply/apply_changes.h"
 #include "server/feature/fill.h"
 #include "server/feature/group_time.h"
+#include "server/feature/group_witness.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence.h"
 #include "server/lock/group_lock.h"
@@ -676,6 +677,9 @@ void group_read_answer(struct group *g, struct request *req)
             "group %u: the session token predates this cluster's bootstrap or rescue; "
             "start with a new token",
             g->id);
+        return;
+    }
+    if (group_witness_read(g, req) == REQUEST_TAKEN) {
         return;
     }
     /* The only write here is a repeated acquire, which no transaction affects. */

@@ -44,6 +44,21 @@ void group_binding_give_up(struct group *g, struct request *req)
     }
 }
 
+/* A lease runs while its grant is held back, and may have ended. */
+void group_binding_send_held(struct group *g, struct request *req)
+{
+    struct rpc_lock_result *lock = &req->held->lock;
+
+    if (lock->acquired && (!group_leads(g) || !apply_owns(&g->apply, req->slot))) {
+        group_binding_give_up(g, req);
+        return;
+    }
+    if (lock->acquired && !group_lock_renew(g, req->rpc.key, lock->token)) {
+        *lock = (struct rpc_lock_result){.ttl_ms = lock->ttl_ms};
+    }
+    reply_result(req, req->held);
+}
+
 void group_binding_reply(struct group *g, struct request *req,
                          const struct reply_result *reply, bool lingers)
 {

@@ -15,5 +15,7 @@ void group_binding_reply(struct group *g, struct request *req,
  * deadline, and if this replica can no longer answer it. */
 void group_binding_late(struct group *g, struct request *req);
 void group_binding_give_up(struct group *g, struct request *req);
+/* Sends req->held, a lock's reply that has waited for a witness. */
+void group_binding_send_held(struct group *g, struct request *req);
 
 #endif

@@ -125,6 +125,7 @@ static void view_from_replica(struct node *n, const struct command_fence *fence)
     struct arena arena;
     struct lock lock;
 
+    n->has_follower_reads |= home != NULL && !group_leads(home);
     if (home == NULL || !group_can_show(home) || group_rev(home) < fence->token ||
         !apply_owns(&home->apply, slot_of(fence->lock)) ||
         map_group_is_unsettled(&n->map, home->id)) {

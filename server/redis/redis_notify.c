@@ -213,14 +213,14 @@ void redis_keyspace_flush(struct redis *frontend)
     }
 }
 
-bool redis_has_key_subscribers(const struct node *n)
+bool redis_has_clients(const struct node *n)
 {
-    return n->redis != NULL && n->redis->key_subscriptions > 0;
+    return n->redis != NULL && redis_session_first(n->redis) != NULL;
 }
 
 void redis_on_gap(struct node *n)
 {
-    if (!redis_has_key_subscribers(n)) {
+    if (n->redis == NULL || n->redis->key_subscriptions == 0) {
         return;
     }
     for (struct redis_session *s = redis_session_first(n->redis); s != NULL;

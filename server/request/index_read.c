@@ -442,7 +442,7 @@ enum request_verdict index_read_submit(struct node *n, struct request *req)
     if (ask == NULL) {
         return REQUEST_PASSED;
     }
-    /* The leader then announces its commit index before it answers. */
+    /* The read must apply the index, so the leader has to announce commits. */
     n->has_follower_reads |= !group_is_leader(g);
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_PEERS, node_recent_us(n));

@@ -134,6 +134,31 @@ void share_error_note(struct share *s, int code, struct kv_bytes text)
     }
 }
 
+/* Aborts a prepared part without waiting. If the message is lost, the participant
+ * requests the part's outcome. */
+static void share_drop(struct share *s)
+{
+    struct node *n = s->cross->node;
+    struct part p = {.id = s->cross->id, .rev = s->member.rev};
+
+    if (s->is_sent) {
+        s->is_sent = false;
+        subrequest_part(n, s->member.group, RPC_TXN_END, &p, NULL,
+                        n->now_ms + coordinator_lock_wait_ms(n), NULL, NULL);
+    }
+}
+
+/* The groups without operations in the branch keep their locks until the decision. */
+static void shares_drop_idle(struct cross *x)
+{
+    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
+        if (!txn_rule_has_work(&s->member, x->list)) {
+            s->has_ended = true;
+            share_drop(s);
+        }
+    }
+}
+
 static void end_take(struct share *s, const struct rpc_reply *reply)
 {
     struct cross *x = s->cross;
@@ -153,10 +178,15 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
 {
     struct cross *x = s->cross;
 
-    if (x->phase == CROSS_END || (x->phase == CROSS_DECIDE && x->is_parallel)) {
+    if (x->phase == CROSS_END) {
+        end_take(s, reply);
+        return;
+    }
+    if (x->phase == CROSS_DECIDE && x->is_parallel) {
         /* A deciding END that was refused is sent again, or the attempt is aborted. */
-        if (x->phase == CROSS_END || s->vote.word == VOTE_DONE) {
+        if (s->vote.word == VOTE_DONE) {
             end_take(s, reply);
+            shares_drop_idle(x);
         }
         return;
     }
@@ -279,20 +309,6 @@ void cross_phase_begin(struct cross *x, enum cross_phase phase)
 void cross_phase_end(struct cross *x)
 {
     pending_release(x);
-}
-
-/* Aborts a prepared part without waiting. If the message is lost, the participant
- * requests the part's outcome. */
-static void share_drop(struct share *s)
-{
-    struct node *n = s->cross->node;
-    struct part p = {.id = s->cross->id, .rev = s->member.rev};
-
-    if (s->is_sent) {
-        s->is_sent = false;
-        subrequest_part(n, s->member.group, RPC_TXN_END, &p, NULL,
-                        n->now_ms + coordinator_lock_wait_ms(n), NULL, NULL);
-    }
 }
 
 static void shares_drop(struct cross *x)
@@ -438,6 +454,7 @@ static void attempt_start(struct cross *x, const struct group *g,
     cross_results_clear(x);
     for (uint32_t i = 0; i < x->shares_count; i++) {
         x->shares[i].has_vote = false;
+        x->shares[i].has_ended = false;
         x->shares[i].error = 0;
         x->shares[i].vote.word = VOTE_DONE;
         x->shares[i].member.rev = 0;
@@ -595,7 +612,7 @@ static void on_votes(struct cross *x)
     if (refused != NULL) {
         attempt_timeout_double(x);
     }
-    if (x->is_parallel && x->shares[0].error != 0) {
+    if (x->is_parallel && x->shares[0].error == KV_EBADREQUEST) { /* Has a receipt. */
         serial_order_begin(x);
         return;
     }
@@ -819,15 +836,9 @@ static void decision_unknown(struct cross *x)
     cross_free(x);
 }
 
-/* Aborts the parts without work, and sends the ENDs that are left. */
 static void on_decided(struct cross *x)
 {
-    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
-        if (!txn_rule_has_work(&s->member, x->list)) {
-            s->has_ended = true;
-            share_drop(s);
-        }
-    }
+    shares_drop_idle(x);
     x->phase = CROSS_END;
     ends_send(x);
 }

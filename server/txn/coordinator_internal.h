@@ -75,8 +75,9 @@ struct cross {
     bool is_parallel;   /* The current attempt is. */
     bool has_overlap;   /* It conflicted with another one when it was submitted. */
     bool has_followers; /* It may be the `precursor` of another. */
-    struct cross
-        *precursor;      /* It is paused until that one has sent its ENDs; or NULL. */
+    bool is_overdue;    /* It has followed one that did not finish in time. */
+    /* It is paused until that one has sent its ENDs; or NULL. */
+    struct cross *precursor;
     uint64_t started_ms; /* When it began its first attempt; 0: not yet. */
 
     /* A transaction that only reads. */

@@ -6,9 +6,9 @@
  * that has applied its END has the decision until all others have too, and resends it if
  * the coordinator fails. A part that stays prepared therefore asks all other groups, and
  * is aborted if none has decided or still can (txn_rule_is_void()). That needs no
- * second look at the votes, and no barrier against late PREPAREs.
+ * second look at the votes. A late PREPARE is aborted too, since no END has its revision.
  *
- * tests/server/txn/test_parallel_model.c checks this exhaustively.
+ * tests/server/txn/test_parallel_model.c checks the steps after the votes exhaustively.
  *
  * Source: after the parallel commits of CockroachDB, SIGMOD 2020. */
 #include "common/base/hash.h"
@@ -101,7 +101,6 @@ void cross_parallel_decide(struct cross *x)
         struct part end = {
             .id = x->id, .hash = s->term, .rev = s->member.rev, .list = x->list};
 
-        s->has_ended = false;
         if (txn_rule_has_work(&s->member, x->list)) {
             end.members = share_others(s, room);
             share_send(s, RPC_TXN_END, &end, 0, x->req->deadline_ms);

@@ -213,7 +213,7 @@ static bool is_about_to_lock(const struct cross *y)
         return false;
     }
     return y->started_ms == 0 ||
-           n->now_ms < y->started_ms + coordinator_lock_wait_ms(n);
+           (!y->is_overdue && n->now_ms < y->started_ms + coordinator_lock_wait_ms(n));
 }
 
 static bool crosses_meet(const struct cross *x, const struct cross *y)
@@ -238,8 +238,12 @@ bool cross_follow(struct cross *x)
         y = --left > 0 ? cross_next(y) : NULL;
     }
     if (y == NULL) {
+        if (x->is_overdue) { /* It will wait for the same lock as its precursor. */
+            cross_followers_resume(x);
+        }
         return false;
     }
+    x->is_overdue = false;
     x->precursor = y;
     y->has_followers = true;
     x->pause_ms = KV_MIN(x->req->deadline_ms, n->now_ms + coordinator_lock_wait_ms(n));
@@ -257,6 +261,7 @@ void cross_followers_resume(struct cross *x)
          y = DLIST_ITEM(y->link.prev, struct cross, link)) {
         if (y->precursor == x) {
             y->precursor = NULL;
+            y->is_overdue = x->is_overdue;
             y->pause_ms = 0;
             cross_make_ready(y);
         }
@@ -424,6 +429,7 @@ void coordinator_tick(struct node *n)
             xs->pause_ms = KV_MIN(xs->pause_ms, x->pause_ms);
         } else if (x->pause_ms != 0) {
             x->pause_ms = 0;
+            x->is_overdue = x->is_overdue || x->precursor != NULL;
             x->precursor = NULL;
             cross_make_ready(x);
         }

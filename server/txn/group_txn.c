@@ -468,9 +468,13 @@ struct query {
 };
 
 /* Ends one of the asks of a part's query. */
-static void ask_end(struct group *g, struct prepared *p, bool has_reply, bool is_void)
+static void ask_end(struct group *g, struct prepared *p, group_id asked, bool has_reply,
+                    bool is_void)
 {
-    p->has_failed_ask = p->has_failed_ask || !has_reply;
+    if (!has_reply) {
+        p->has_failed_ask = true;
+        p->silent_group = asked;
+    }
     p->is_void = p->is_void && is_void;
     if (--p->asks_pending > 0) {
         return;
@@ -500,7 +504,7 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
     }
     /* A part that was loaded again since has another query, or none. */
     if (p != NULL && p->query_number == q->number) {
-        ask_end(g, p, has_reply, has_reply && vote.word == VOTE_VOID);
+        ask_end(g, p, q->asked, has_reply, has_reply && vote.word == VOTE_VOID);
     }
     kv_mem_free(q);
 }
@@ -518,7 +522,7 @@ static void ask_send(struct group *g, struct prepared *p, group_id asked)
     p->asks_pending++;
     query = kv_mem_zalloc(sizeof *query);
     if (query == NULL) {
-        ask_end(g, p, false, false);
+        ask_end(g, p, asked, false, false);
         return;
     }
     *query = (struct query){g->id, asked, p->part.id, p->query_number};
@@ -550,7 +554,7 @@ static void query_begin(struct group *g, struct prepared *p)
     while (part_member_next(&members, &m)) {
         ask_send(g, p, m.group);
     }
-    ask_end(g, p, true, true);
+    ask_end(g, p, g->id, true, true);
 }
 
 static void parts_recover(struct group *g)
@@ -594,12 +598,18 @@ static void term_begin(struct group *g)
     }
 }
 
+/* The scan begins anew, so that it covers the decisions up to now. */
+static void scan_request(struct group *g, uint64_t at_ms)
+{
+    g->txn_state->scan_ms = KV_MIN(g->txn_state->scan_ms, at_ms);
+    g->txn_state->scan_upto = 0;
+}
+
 void group_txn_in_doubt(struct group *g)
 {
     term_begin(g);
     g->txn_state->in_doubt_upto = g->last.index;
-    g->txn_state->scan_ms = 0;
-    g->txn_state->scan_upto = 0;
+    scan_request(g, 0);
     group_wake(g);
 }
 
@@ -643,7 +653,7 @@ static void forget_propose(struct group *g)
         .value = kv_bytes(c->forget, (size_t)c->forget_count * PART_ID_BYTES)};
 
     if (group_propose(g, &forget) != 0) { /* The next scan finds them again. */
-        c->scan_ms = KV_MIN(c->scan_ms, g->now_ms + CROSS_FORGET_MS);
+        scan_request(g, g->now_ms + CROSS_FORGET_MS);
     }
     c->forget_count = 0;
 }
@@ -661,7 +671,7 @@ void group_txn_decision_applied(struct group *g, const struct attempt_id *id)
         c->forget = kv_mem_zalloc((size_t)PART_FORGET_MAX * PART_ID_BYTES);
     }
     if (c->forget == NULL) {
-        c->scan_ms = KV_MIN(c->scan_ms, g->now_ms + CROSS_FORGET_MS);
+        scan_request(g, g->now_ms + CROSS_FORGET_MS);
         return;
     }
     if (c->forget_count == 0) {

@@ -17,7 +17,7 @@
  *
  * A write need not wait for a lock whose END is proposed, because it follows that END in
  * the log. Transactions on the same keys can then keep them locked without a gap, so a
- * lock is not passed while a read or an expiry waits for it.
+ * lock is not passed if a read or an expiry waits for it when its END is proposed.
  *
  * Writes also wait here for read claims (group_read_claim.h).
  *
@@ -378,6 +378,13 @@ static void end_note(struct group *g, const struct command *c, raft_index index)
     group_txn_wait_unlocked(g);
 }
 
+void group_txn_wait_stop(struct group *g)
+{
+    for (struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
+        p->end_index = 0;
+    }
+}
+
 enum request_verdict group_txn_wait_propose(struct group *g, struct request *req,
                                             struct write_batch *b)
 {
@@ -617,6 +624,7 @@ static void reply_timeout(struct group *g, struct request *req)
     const struct prepared *holder = holder_of(g, req);
     char quoted[TEXT_QUOTE_BYTES];
     const struct claim *wanted;
+    group_id deciding;
 
     g->stats.not_done++;
     if (holder == NULL) {
@@ -628,15 +636,15 @@ static void reply_timeout(struct group *g, struct request *req)
         return;
     }
     wanted = claims_meet(&req->parked->claims, &holder->claims);
+    deciding = holder->failed_asks > 0 ? holder->silent_group : holder->part.id.group;
     reply_error(
         req, KV_ETIMEOUT,
         "group %u: %s%s has been locked by a transaction for %llu ms; group %u, its "
         "coordinator, %s",
         g->id, wanted->span == CLAIM_KEY ? "" : "a key at or after ",
         text_quote(wanted->begin, quoted), (unsigned long long)held_ms(g, holder),
-        holder->part.id.group,
-        holder->failed_asks > 0 ||
-                leader_cache_find(g->node, holder->part.id.group) == 0
+        deciding,
+        holder->failed_asks > 0 || leader_cache_find(g->node, deciding) == 0
             ? "has no leader; see kvctl status"
             : "has not completed it yet; try again");
 }

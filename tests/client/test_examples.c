@@ -74,6 +74,15 @@ static void the_asynchronous_example_works(void **state)
     fake_server_stop(server);
 }
 
+static void say_balances(struct buf *b, const struct rpc_request *q)
+{
+    const struct rpc_txn_result gets[] = {
+        {.verb = RPC_TXN_GET, .found = true, .value = kv_bytes_str("100"), .rev = 1},
+        {.verb = RPC_TXN_GET}};
+
+    rpc_reply_txn(b, q->msgid, &(struct rpc_at){0}, true, 1, gets, 2);
+}
+
 static void say_committed(struct buf *b, const struct rpc_request *q)
 {
     rpc_reply_txn(b, q->msgid, &(struct rpc_at){0}, true, 2, NULL, 0);
@@ -85,7 +94,9 @@ static void the_transfer_works(void **state)
     struct fake_server *server = fake_server_start(1, 0);
 
     (void)state;
-    fake_server_put(server, "ann", "100");
+    fake_server_script(server, (struct fake_step){.method = RPC_KV_TXN,
+                                                  .action = FAKE_SAYS,
+                                                  .says = say_balances});
     fake_server_script(server, (struct fake_step){.method = RPC_KV_TXN,
                                                   .action = FAKE_SAYS,
                                                   .says = say_committed});

@@ -169,7 +169,7 @@ static void trace_part(struct kv_bytes bytes)
     trace(" flags=%u list=%d rev=%llu", p.flags, (int)p.list, LLU(p.rev));
     if (p.id.number != 0) {
         trace(" try=%u.%llu.%llu", p.id.group, LLU(p.id.term),
-              LLU(p.id.number - self->boot_nonce));
+              LLU(__builtin_bswap64(p.id.number) - self->boot_nonce));
     }
     if (p.txn.len > 0) {
         trace(" items=%u,%u,%u", p.txn.data[0], p.txn.data[1], p.txn.data[2]);

@@ -97,7 +97,8 @@ void ambush_ended(struct ambush *a, uint32_t group, struct kv_bytes part)
     end = part_of(part);
     prepare = part_of(kv_bytes(a->prepare, a->prepare_len));
     if (attempt_id_equal(&end.id, &prepare.id)) {
-        KV_ASSERT(part.len == sizeof a->end);
+        KV_ASSERT(part.len <= sizeof a->end);
+        a->end_len = part.len;
         memcpy(a->end, part.data, part.len);
         a->echo = AMBUSH_PREPARE_IS_DUE;
     }
@@ -217,7 +218,7 @@ void ambush_event(struct sim *s, struct ambush *a)
     a->echo = is_end ? AMBUSH_SILENT : AMBUSH_AWAITS_VOTE;
     rpc_request_init(&q, is_end ? RPC_TXN_END : RPC_TXN_PREPARE, 0);
     q.value =
-        is_end ? kv_bytes(a->end, sizeof a->end) : kv_bytes(a->prepare, a->prepare_len);
+        is_end ? kv_bytes(a->end, a->end_len) : kv_bytes(a->prepare, a->prepare_len);
     n = s->nodes[node].node;
     node_tick(n);
     subrequest_group(n, a->group, &q, n->now_ms + AMBUSH_ECHO_DEADLINE_MS, echo_done,

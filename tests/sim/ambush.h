@@ -38,7 +38,8 @@ struct ambush {
     } echo;
     uint32_t group;
     size_t prepare_len;
-    uint8_t prepare[AMBUSH_PART_BYTES], end[PART_HEAD_BYTES];
+    uint8_t prepare[AMBUSH_PART_BYTES], end[AMBUSH_PART_BYTES];
+    size_t end_len;
     struct ambush_late late[SIM_GROUPS_MAX]; /* By the coordinator's group. */
     uint64_t job_us;                         /* When the job is examined next. */
     bool has_lost_forgets;

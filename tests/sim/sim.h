@@ -212,6 +212,7 @@ struct sim_swarm {
     X(cross_tried_again)     \
     X(cross_once)            \
     X(cross_delegated)       \
+    X(cross_parallel)        \
     X(cross_reserved)        \
     X(cross_wide)            \
     X(cross_dropped)         \

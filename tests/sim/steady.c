@@ -25,7 +25,7 @@ enum {
     STEADY_QUEUES_US = 50000, /* Added to a round trip on saturated links. */
     STEADY_TXN_GROUPS = 3,
     /* To the coordinator, the prepare and its commit, the decision, the end and its
-     * commit; and a witness for each of these entries that follows another closely. */
+     * commit; and a witness for each of these entries whose rows had no preview. */
     STEADY_TXN_TRIPS = 6 + 3,
     STEADY_WIRE_PERCENT = 150, /* Of the bytes of values that have to cross a link. */
     STEADY_ELECT_MS = 10000,   /* Until all groups have leaders, */

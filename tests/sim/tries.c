@@ -6,6 +6,7 @@
 
 #include "common/base/arena.h"
 #include "rpc/feature_level.h"
+#include "server/apply/txn_rule.h"
 #include "server/group/group_internal.h"
 #include "server/txn/group_txn_wait.h"
 #include "tests/lib/mem_store.h"
@@ -86,7 +87,8 @@ void tries_close(struct sim *s)
 
 static struct try_seen *try_of(struct tries *all, const struct attempt_id *id)
 {
-    struct try_seen **link = &all->buckets[id->number % TRIES_BUCKETS];
+    struct try_seen **link =
+        &all->buckets[__builtin_bswap64(id->number) % TRIES_BUCKETS];
 
     while (*link != NULL && !attempt_id_equal(&(*link)->id, id)) {
         link = &(*link)->next;
@@ -209,13 +211,30 @@ static void prepare_seen(const struct applied *a)
     ambush_prepared(a->s, &a->s->tries->ambush, a->n->id, a->g->id, a->bytes);
 }
 
+/* The entry is the commit point, and names the other parts. */
+static void decision_note(const struct applied *a, enum rpc_txn_list list)
+{
+    struct kv_bytes members = a->part.members;
+    struct part_member m;
+
+    a->try->decided_rev = a->result->entry_rev;
+    a->try->decided_group = a->g->id;
+    while (part_member_next(&members, &m)) {
+        struct part_seen *p = part_find(a->try, m.group, 0);
+
+        if (p == NULL || p->rev != m.rev) {
+            broken(a, JUDGE_OUTCOME, "is decided while a part of it is not prepared");
+        } else if ((m.lists >> list & 1) != 0) {
+            p->list = list;
+        }
+    }
+}
+
 static void decide_seen(const struct applied *a)
 {
     const struct apply_result *r = a->result;
     enum rpc_txn_list list = r->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
     bool decides = r->code == 0 && r->vote.word == VOTE_DONE && !r->is_repeated;
-    struct kv_bytes members = a->part.members;
-    struct part_member m;
 
     if (!a->is_first) {
         if (decides != (a->try->decided_rev == r->entry_rev)) {
@@ -231,17 +250,7 @@ static void decide_seen(const struct applied *a)
     if (a->try->decided_rev != 0) {
         broken(a, JUDGE_OUTCOME, "is decided a second time");
     }
-    a->try->decided_rev = r->entry_rev;
-    a->try->decided_group = a->g->id;
-    while (part_member_next(&members, &m)) {
-        struct part_seen *p = part_find(a->try, m.group, 0);
-
-        if (p == NULL || p->rev != m.rev) {
-            broken(a, JUDGE_OUTCOME, "is decided while a part of it is not prepared");
-        } else if ((m.lists >> list & 1) != 0) {
-            p->list = list;
-        }
-    }
+    decision_note(a, list);
 }
 
 static void end_seen(const struct applied *a)
@@ -256,6 +265,11 @@ static void end_seen(const struct applied *a)
     }
     if (!a->is_first || !r->is_unlocked || p == NULL) {
         return;
+    }
+    if (txn_rule_is_deciding(&a->part) && a->try->decided_rev == 0) {
+        a->s->counts.cross_parallel++;
+        decision_note(a, a->part.list);
+        p->list = a->part.list;
     }
     p->ended_rev = r->entry_rev;
     ambush_ended(&a->s->tries->ambush, a->g->id, a->bytes);
@@ -288,7 +302,7 @@ static void command_seen(struct applied *a, const struct command *c)
         a->s->cover.method[RPC_TXN_PREPARE] += a->is_first;
         prepare_seen(a);
         if (a->is_first && a->result->code == 0 && (a->part.flags & PART_FIRST) != 0) {
-            a->s->counts.cross_delegated++;
+            a->s->counts.cross_delegated += a->part.members.len == 0;
             a->s->counts.cross_reserved +=
                 c->session.session != 0 || c->idem.key.len > 0;
         }
@@ -330,7 +344,8 @@ void tries_visit_decided(struct sim *s, tries_visitor *visit, const void *ctx)
             uint32_t count = 1;
 
             for (const struct part_seen *p = t->parts; p != NULL; p = p->next) {
-                if (p->ended_rev != 0 && p->list != RPC_TXN_COMPARES) {
+                if (p->ended_rev != 0 && p->list != RPC_TXN_COMPARES &&
+                    p->group != t->decided_group) {
                     parts[count++] = (struct token_at){p->group, p->ended_rev};
                 }
             }
@@ -360,7 +375,8 @@ static void read_claims_check(struct sim *s, const struct group *g)
 
 /* ---- invariant 37 ---- */
 
-/* Ignores locks taken after the request was parked; the group rechecks those later. */
+/* Ignores locks taken after the request was parked, which the group rechecks later, and
+ * those whose END is proposed, whose attempt waits for nothing. */
 static void waiter_check(struct sim *s, const struct group *g,
                          const struct request *req)
 {
@@ -373,7 +389,7 @@ static void waiter_check(struct sim *s, const struct group *g,
     }
     s->counts.cross_edges++;
     for (const struct prepared *h = g->apply.locks.first; h != NULL; h = h->next) {
-        if (h->part.age < p.age && h->since_ms != 0 &&
+        if (h->part.age < p.age && h->end_index == 0 && h->since_ms != 0 &&
             h->since_ms < group_txn_wait_since_ms(g, req) &&
             claims_meet(&claims, &h->claims) != NULL) {
             judge_fail(&s->judge, JUDGE_EDGES,
@@ -462,15 +478,26 @@ static uint32_t rows_count(struct sim_node *n, struct group *g)
     return rc == 0 ? count : g->apply.locks.count + g->apply.decisions_count;
 }
 
-/* Counts the prepared parts whose first group is available to resolve them. */
+static bool can_answer(const struct sim *s, const struct peace *p, uint32_t group)
+{
+    return shards_is_retired(s, group) || peace_lives(s, p, group);
+}
+
+/* Counts the prepared parts whose deciding groups are available to resolve them. */
 static uint32_t parts_count(const struct sim *s, const struct peace *p,
                             const struct group *g)
 {
     uint32_t count = 0;
 
     for (const struct prepared *h = g->apply.locks.first; h != NULL; h = h->next) {
-        count += shards_is_retired(s, h->part.id.group) ||
-                 peace_lives(s, p, h->part.id.group);
+        struct kv_bytes members = h->part.members;
+        bool can_end = can_answer(s, p, h->part.id.group);
+        struct part_member m;
+
+        while (can_end && part_member_next(&members, &m)) {
+            can_end = can_answer(s, p, m.group);
+        }
+        count += can_end;
     }
     return count;
 }

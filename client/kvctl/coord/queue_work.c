@@ -8,8 +8,9 @@
  * attempt, because the job may kill its worker. queue_line.h decides which idle worker
  * takes a job.
  *
- * A job costs two round trips, to take and to complete it. An idle worker learns of it
- * from its watch, and a busy one scans the queue while it completes the previous job. */
+ * A job usually costs two round trips, to take and to complete it. An idle worker learns
+ * of a small job from its watch, and a busy one scans the queue while it completes the
+ * previous job. What they know may be outdated, and then the take fails. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>
@@ -31,6 +32,7 @@ struct work {
     uint32_t backoff_ms;
     uint32_t jitter;   /* Random; changes with each attempt. */
     bool is_contended; /* Another worker won the last job. */
+    bool is_current;   /* The job to take was read after the last completion. */
     struct job_page page, waits;
     struct job_page tries; /* Of the jobs in `page`; unknown without a result. */
     /* The scan beside the last completion, and where it began. */
@@ -234,7 +236,7 @@ static int work_attempt(struct work *w, const struct job *job, const struct job 
     if (status == CTL_OK) {
         status = work_take(w, &k, job, tries->rev, &is_taken);
     }
-    w->is_contended = !is_taken;
+    w->is_contended = !is_taken && w->is_current;
     if (status != CTL_OK || !is_taken) {
         return status;
     }
@@ -283,6 +285,7 @@ static int work_attempt_own(struct work *w)
 
     memcpy(job.id, line->own_job, sizeof job.id);
     line->own_job[0] = '\0';
+    w->is_current = false;
     if (job.rev != 0) { /* The line changes the value only while this worker waits. */
         job.value = kv_mem(line->own_value, line->own_value_len);
         return work_attempt(w, &job, &(struct job){0});
@@ -324,7 +327,7 @@ static void page_filter_ready(struct work *w, char next[JOB_ID_BYTES])
     w->page.count = ready;
 }
 
-/* Returns true if the scan beside the last completion has found ready jobs. Its two pages
+/* Returns true if the scan beside the last completion has found ready jobs. Its pages
  * may differ on the job that was completed, whose key in j->lease is therefore skipped. */
 static bool ahead_take(struct work *w)
 {
@@ -332,9 +335,7 @@ static bool ahead_take(struct work *w)
     char next[JOB_ID_BYTES], key[JOB_KEY_BYTES];
     uint32_t count = 0;
 
-    /* An earlier job may have become ready meanwhile. */
-    if (!w->is_ahead || strcmp(w->j->from, w->ahead_from) < 0 ||
-        !job_ahead_take(&w->page_ahead, page) ||
+    if (!w->is_ahead || !job_ahead_take(&w->page_ahead, page) ||
         !job_ahead_take(&w->waits_ahead, &w->waits) ||
         !job_ahead_take(&w->tries_ahead, &w->tries)) {
         return false;
@@ -347,10 +348,12 @@ static bool ahead_take(struct work *w)
     }
     page->count = count;
     page_filter_ready(w, next);
-    if (page->count > 0) {
-        memcpy(w->ahead_from, page->jobs[0].id, sizeof w->ahead_from);
+    /* An earlier job may have become ready meanwhile. */
+    if (page->count == 0 || strcmp(w->j->from, page->jobs[0].id) < 0) {
+        return false;
     }
-    return page->count > 0;
+    memcpy(w->ahead_from, page->jobs[0].id, sizeof w->ahead_from);
+    return true;
 }
 
 /* Fills w->page with ready jobs, if there are any. No job before j->from is ready; the
@@ -365,6 +368,7 @@ static int work_find(struct work *w)
     bool is_found = ahead_take(w);
 
     ahead_drop(w);
+    w->is_current = !is_found;
     if (is_found) {
         return CTL_OK;
     }

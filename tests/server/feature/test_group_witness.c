@@ -232,6 +232,31 @@ static void a_stale_leader_of_two_replicas_gives_way(void **state)
     assert_retry_gets(on(RPC_KV_INCR, "A1", ""), "101");
 }
 
+static void a_dissent_outlasts_the_digest_of_its_voter(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+    uint8_t none[PEER_WITNESS_DIGEST_BYTES] = {0};
+    struct peer_witness report = {.group = group_named("A"),
+                                  .verb = PEER_WITNESS_REPORT,
+                                  .count = 1,
+                                  .digests = kv_bytes(none, sizeof none)};
+
+    stale(1, ROW_KV, "A1", "7");
+    net_kill(net, 3);
+    net->nodes[1].state_hangs = true; /* It does not find its damage. */
+    c = begin(1, within(1000, on(RPC_KV_INCR, "A1", "")));
+    assert_waits(c, 20);
+    net->hold = hold_reports;
+    report.first = group_applied(replica(1, "A"));
+    node_group_touch(net->nodes[1].node, report.group);
+    group_witness_take(replica(1, "A"), 2, &report);
+    assert_has(end(c), "UNKNOWN");
+    net->nodes[1].state_hangs = false;
+    net_release(net);
+    assert_only_damaged(1);
+}
+
 static void an_overruled_replica_is_heard_again_for_later_entries(void **state)
 {
     struct net *net = *state;
@@ -268,7 +293,7 @@ static void silence_releases_no_result(void **state)
     assert_only_damaged(0);
 }
 
-static void an_entry_in_doubt_delays_only_conditional_writes(void **state)
+static void an_entry_in_doubt_delays_no_plain_write(void **state)
 {
     struct net *net = *state;
     struct net_client *first, *second;
@@ -276,13 +301,58 @@ static void an_entry_in_doubt_delays_only_conditional_writes(void **state)
     checkpoint();
     first = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
     assert_string_equal(run(1, on(RPC_KV_PUT, "A2", "5")), "ok");
-    assert_get(1, "A2", "5");
     second = begin(1, on(RPC_KV_INCR, "A2", "")); /* It reads nothing from the store. */
     assert_waits(second, 20);
     assert_false(is_answered(net, first));
     net_release(net);
     assert_ends(first, "101");
     assert_ends(second, "6");
+}
+
+static void a_value_in_doubt_is_neither_read_nor_evaluated(void **state)
+{
+    struct net *net = *state;
+    struct net_client *incr, *get, *redis = net_connect(net, 1);
+
+    stale(1, ROW_KV, "A1", "7");
+    incr = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
+    net_run_ms(net, 10);
+    say(net, redis, "INCR %s\n", key("A1"));
+    net_run_ms(net, 10);
+    get = begin(1, on(RPC_KV_GET, "A1", ""));
+    assert_waits(get, 20);
+    net_release(net);
+    assert_has(end(incr), "UNKNOWN");
+    assert_in_range(strtol(end(get), NULL, 10), 101, 102);
+    assert_has(hear(net, redis, 1), "102");
+    assert_get(2, "A1", "102");
+}
+
+static void a_read_that_waits_for_a_witness_is_not_starved(void **state)
+{
+    struct net *net = *state;
+    struct net_client *incr, *late, *get, *put;
+
+    checkpoint();
+    incr = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
+    net_run_ms(net, 10);
+    late = begin(1, within(30, on(RPC_KV_GET, "A1", "")));
+    get = begin(1, on(RPC_KV_GET, "A1", ""));
+    assert_has(end(late), "TIMEOUT");
+    put = begin(1, on(RPC_KV_PUT, "A2", "5"));
+    assert_waits(put, 20);
+    net_release(net);
+    assert_ends(incr, "101");
+    assert_ends(get, "101");
+    assert_ends(put, "ok");
+}
+
+static void a_result_in_doubt_ends_at_its_deadline(void **state)
+{
+    (void)state;
+    checkpoint();
+    assert_has(end(stop_at(hold_reports, within(200, on(RPC_KV_INCR, "A1", "")))),
+               "no other replica has confirmed");
 }
 
 static void a_preview_from_before_a_checkpoint_confirms_nothing(void **state)
@@ -457,9 +527,13 @@ REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
                  CROSS_TEST(a_stale_follower_delays_nothing),
                  CROSS_TEST(two_replicas_settle_it_by_their_sums),
                  CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
+                 CROSS_TEST(a_dissent_outlasts_the_digest_of_its_voter),
                  CROSS_TEST(an_overruled_replica_is_heard_again_for_later_entries),
                  CROSS_TEST(silence_releases_no_result),
-                 CROSS_TEST(an_entry_in_doubt_delays_only_conditional_writes),
+                 CROSS_TEST(an_entry_in_doubt_delays_no_plain_write),
+                 CROSS_TEST(a_value_in_doubt_is_neither_read_nor_evaluated),
+                 CROSS_TEST(a_read_that_waits_for_a_witness_is_not_starved),
+                 CROSS_TEST(a_result_in_doubt_ends_at_its_deadline),
                  CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
                  CROSS_TEST(a_former_leader_waits_too),
                  CROSS_TEST(a_retry_is_not_answered_from_an_earlier_leaders_entry),

@@ -553,7 +553,7 @@ static void a_deposed_leader_reroutes_waiting_acquires(void **state)
            "1008 LOCK_ACQUIRE M di\n"
            "#2 back in 10 may_be_held\n"
            "#3 back in 10 may_be_held\n"
-           "#5 at 1008 acquired token=1008 ttl=9000\n"
+           "#5 back in 10 may_be_held\n"
            "= proposals+4");
 }
 

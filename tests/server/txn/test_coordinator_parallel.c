@@ -147,6 +147,52 @@ static void a_read_gets_its_turn_between_such_transactions(void **state)
     }
 }
 
+static void barrier_set(const char *name, uint64_t ms)
+{
+    struct group *g = replica(1, name);
+
+    *g->barrier_state = (struct group_barrier){
+        .ticket = 1, .term = g->term, .since_ms = now_ms(), .until_ms = now_ms() + ms};
+    group_expire_by(g, now_ms() + ms);
+}
+
+/* The fence makes A vote last, and its barrier then keeps B1 locked. */
+static void a_stuck_transaction_delays_none_on_other_keys(void **state)
+{
+    struct net_client *queued[30], *stuck, *other;
+    uint64_t token = lock_take("A");
+    struct net *net = *state;
+
+    barrier_set("A", 1500);
+    stuck = begin(1, within(20000, fenced("A", token, txn("put A1 1 put B1 1"))));
+    net_run_ms(net, 10);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(queued); i++) {
+        queued[i] = begin(1, within(20000, txn("incr B1 1 incr C1 1")));
+    }
+    net_run_ms(net, 10);
+    other = begin(1, within(20000, txn("incr C1 1 put B2 x")));
+    assert_true(net_run_until(net, is_answered, other, 400));
+    assert_false(is_answered(net, stuck));
+    assert_has(end(stuck), "then");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(queued); i++) {
+        assert_has(end(queued[i]), "then");
+    }
+    assert_txn(1, "get B1 get C1", "then 31 31");
+}
+
+static void a_timeout_names_the_locked_key_of_the_first_group(void **state)
+{
+    uint64_t token = lock_take("A");
+    struct net_client *stuck;
+
+    barrier_set("A", 1500);
+    stuck = begin(1, fenced("A", token, txn("put A1 1 put B1 1")));
+    net_run_ms(*state, 10);
+    assert_has(run(1, within(600, txn("put B1 2 put C1 2"))),
+               "has been locked by a transaction");
+    assert_has(end(stuck), "then");
+}
+
 static void a_put_passes_a_lock_whose_end_is_proposed(void **state)
 {
     struct net_client *c = net_connect(*state, 1);
@@ -181,16 +227,8 @@ static struct net_client *decide_only_in_c(struct rpc_request q)
     the_net->delay_us = TRIP_MS * 1000 / 2;
     c = begin(1, q);
     net_run_ms(the_net, TRIP_MS);
-    for (const char *const *name = (const char *[]){"A", "B", NULL}; *name != NULL;
-         name++) {
-        struct group *g = replica(1, *name);
-
-        *g->barrier_state = (struct group_barrier){.ticket = 1,
-                                                   .term = g->term,
-                                                   .since_ms = now_ms(),
-                                                   .until_ms = now_ms() + 500};
-        group_expire_by(g, now_ms() + 500);
-    }
+    barrier_set("A", 500);
+    barrier_set("B", 500);
     assert_true(net_run_until(the_net, all_have_voted, NULL, PATIENCE_MS));
     net_run_ms(the_net, TRIP_MS * 3 / 4);
     return c;
@@ -251,6 +289,8 @@ REDIS_TESTS_MAIN(
     TOGETHER_TEST(a_fenced_transaction_lets_its_first_group_vote_last),
     TOGETHER_TEST(transactions_on_the_same_keys_follow_after_one_round_trip),
     TOGETHER_TEST(a_read_gets_its_turn_between_such_transactions),
+    TOGETHER_TEST(a_stuck_transaction_delays_none_on_other_keys),
+    TOGETHER_TEST(a_timeout_names_the_locked_key_of_the_first_group),
     TOGETHER_TEST(a_put_passes_a_lock_whose_end_is_proposed),
     TOGETHER_TEST(a_crash_before_any_end_aborts_all_parts),
     TOGETHER_TEST(one_end_that_has_decided_finishes_the_others),

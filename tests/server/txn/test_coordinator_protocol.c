@@ -56,8 +56,9 @@ static void goes_on(void)
 
 static bool is_open(uint64_t number)
 {
-    return coordinator_is_open(self,
-                               &(struct attempt_id){FAR, 1, self->boot_nonce + number});
+    return coordinator_is_open(
+        self,
+        &(struct attempt_id){FAR, 1, __builtin_bswap64(self->boot_nonce + number)});
 }
 
 static void all_groups_vote_and_then_get_the_decision(void **state)
@@ -355,7 +356,7 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
 
     (void)state;
     begin();
-    decision.id = (struct attempt_id){FAR, 1, self->boot_nonce + 9};
+    decision.id = (struct attempt_id){FAR, 1, __builtin_bswap64(self->boot_nonce + 9)};
     (void)part_member_put(
         part_member_put(members, &(struct part_member){1, 41, 1 << RPC_TXN_THEN}),
         &(struct part_member){2, 42, 1 << RPC_TXN_ELSE});
@@ -367,7 +368,7 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
                  "rev=42 try=70.1.9\n");
     leader_fails(2, KV_EBUSY, "later");
     advance_linked(4);
-    decision.id.number++;
+    decision.id.number = __builtin_bswap64(self->boot_nonce + 10);
     assert_int_equal(coordinator_resume(self, decision.id.group, &decision), 0);
     run_loop();
     leader_fails(2, KV_EBUSY, "later");

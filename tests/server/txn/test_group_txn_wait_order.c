@@ -84,9 +84,9 @@ static void a_waiter_steps_back_when_an_older_one_takes_the_lock(void **state)
     submit(end_part(50, 0));
     expect("1005 TXN_END\n"
            "#4 at 1005 done\n"
+           "#2 at 1005 locked\n"
            "1006 TXN_PREPARE\n"
            "#3 at 1006 done succeeded\n"
-           "#2 at 1006 locked\n"
            "= proposals+2 txn_waits+2 txn_steps_back+1 txn_open:1");
 }
 
@@ -308,10 +308,10 @@ static void a_part_of_an_outdated_try_is_void(void **state)
            "#5 at 1005\n"
            "= proposals+1 txn_waits+2 txn_open:1 waiting:2");
     submit(end_part(50, 0));
-    expect("1006 TXN_END\n"
+    expect("#2 at 1005 void\n"
+           "#3 at 1005 void\n"
+           "1006 TXN_END\n"
            "#6 at 1006 done\n"
-           "#2 at 1006 void\n"
-           "#3 at 1006 void\n"
            "= proposals+1");
 }
 
