@@ -95,3 +95,20 @@ func TestClusterCorrectsTheStampOfASession(t *testing.T) {
 	want(t, c.writers.idle[0].seq, int64(2))
 	want(t, len(c.times.bySlot) > 0, true)
 }
+
+func TestTransactionHasASessionWithoutAckAllAndKeepsItsNumber(t *testing.T) {
+	var numbers []any
+	sessions := map[any]bool{}
+	c := withSessions(t, func(method string, p params) (int, string) {
+		numbers, sessions[p["session"]] = append(numbers, p["seq"]), true
+		want(t, fmt.Sprintln(method, p["session"] != nil, p["ack_all"], p["idem"]), "kv.txn true <nil> <nil>\n")
+		if len(numbers) == 1 {
+			return 504, `{"error":"UNKNOWN","message":"","outcome":"unknown"}`
+		}
+		return 200, "{}"
+	})
+	for i := 0; i < 2; i++ {
+		want(t, c.Call(ctx, "kv.txn", params{"then": [][]string{{"put", "k", "v"}}}, nil), nil)
+	}
+	want(t, fmt.Sprint(numbers, len(sessions)), "[1 1 2] 1")
+}

@@ -1,5 +1,6 @@
 /* tests/server/feature/test_group_witness.c - a stale row of one replica changes
  * neither the other replicas nor what a client is told. */
+#include "rpc/feature_level.h"
 #include "server/feature/group_witness.h"
 #include "server/feature/witness_reads.h"
 #include "storage/row.h"
@@ -386,6 +387,34 @@ static void a_former_leader_waits_too(void **state)
     assert_has(end(c), "UNKNOWN");
 }
 
+static bool hold_acknowledgments(struct net *net, const struct peer_frame *f)
+{
+    return hold_reports(net, f) || (f->head.kind == PEER_RAFT && f->head.to == 1);
+}
+
+static bool is_deposed(struct net *net, void *ctx)
+{
+    (void)net;
+    return !group_leads(ctx);
+}
+
+static void an_entry_that_is_applied_after_the_deposal_is_in_doubt_too(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    stale(1, ROW_KV, "A1", "7");
+    net_hang_states(net, true); /* No snapshot may replace the entry. */
+    c = stop_at(hold_acknowledgments, within(60000, on(RPC_KV_INCR, "A1", "")));
+    assert_true(net_run_until(net, is_deposed, replica(1, "A"), PATIENCE_MS));
+    assert_false(is_answered(net, c));
+    net->hold = NULL;
+    assert_has(end(c), "no other replica has confirmed");
+    net_hang_states(net, false);
+    assert_only_damaged(1);
+    assert_get(2, "A1", "101");
+}
+
 /* Only node 1 gets the entry of node 2, and so is elected next. */
 static bool hold_all_but_node_1(struct net *net, const struct peer_frame *f)
 {
@@ -515,29 +544,184 @@ static void plain_writes_get_no_preview(void **state)
     assert_false(has_held(net, &(uint32_t){0}));
 }
 
-REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
-                 CROSS_TEST(a_transaction_does_not_miss_a_row),
-                 CROSS_TEST(a_stale_decider_tears_no_transaction),
-                 CROSS_TEST(a_stale_vote_decides_nothing),
-                 CROSS_TEST(a_missing_decision_aborts_no_participant),
-                 CROSS_TEST(a_held_lock_is_not_granted_again),
-                 CROSS_TEST(redis_effects_of_a_stale_row_are_skipped),
-                 CROSS_TEST(a_flush_does_not_trust_a_stale_range),
-                 CROSS_TEST(a_wrong_delta_is_noticed_by_the_next_hot_write),
-                 CROSS_TEST(a_stale_follower_delays_nothing),
-                 CROSS_TEST(two_replicas_settle_it_by_their_sums),
-                 CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
-                 CROSS_TEST(a_dissent_outlasts_the_digest_of_its_voter),
-                 CROSS_TEST(an_overruled_replica_is_heard_again_for_later_entries),
-                 CROSS_TEST(silence_releases_no_result),
-                 CROSS_TEST(an_entry_in_doubt_delays_no_plain_write),
-                 CROSS_TEST(a_value_in_doubt_is_neither_read_nor_evaluated),
-                 CROSS_TEST(a_read_that_waits_for_a_witness_is_not_starved),
-                 CROSS_TEST(a_result_in_doubt_ends_at_its_deadline),
-                 CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
-                 CROSS_TEST(a_former_leader_waits_too),
-                 CROSS_TEST(a_retry_is_not_answered_from_an_earlier_leaders_entry),
-                 CROSS_TEST(a_lone_write_needs_no_further_round_trip),
-                 CROSS_TEST(previews_cover_each_kind_of_write),
-                 CROSS_TEST(concurrent_writes_need_no_question),
-                 CROSS_TEST(plain_writes_get_no_preview))
+/* The voters keep a limited number of digests, and must not lose the one in doubt. */
+static void the_log_grows_only_so_far_beyond_an_entry_in_doubt(void **state)
+{
+    const uint8_t id[PART_ID_BYTES] = {0};
+    struct command own = {.kind = COMMAND_TXN_FORGET, .value = kv_bytes(id, sizeof id)};
+    struct group *g = replica(1, "A");
+    struct net *net = *state;
+    struct net_client *incr, *put;
+    raft_index last_allowed;
+
+    checkpoint();
+    incr = stop_at(hold_reports, within(60000, on(RPC_KV_INCR, "A1", "")));
+    last_allowed = g->last.index + PEER_WITNESS_ENTRIES_MAX - 1;
+    while (g->last.index < last_allowed - 1) {
+        node_group_touch(net->nodes[1].node, g->id);
+        assert_int_equal(group_propose(g, &own), 0);
+        net_run_ms(net, g->last.index % 64 == 0 ? 2 : 0);
+    }
+    assert_string_equal(run(1, on(RPC_KV_PUT, "A2", "1")), "ok");
+    put = begin(1, on(RPC_KV_PUT, "A2", "2"));
+    assert_waits(put, 200);
+    assert_int_equal(group_propose(g, &own), KV_EBUSY);
+    assert_int_equal(g->last.index, last_allowed);
+    net_release(net);
+    assert_ends(incr, "101");
+    assert_ends(put, "ok");
+    node_group_touch(net->nodes[1].node, g->id);
+    assert_int_equal(group_propose(g, &own), 0);
+}
+
+static int old_level_setup(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = NODES, .groups = GROUPS, .replicas = 3});
+
+    net->nodes[3].config.level_max = LEVEL_RESULTS - 1;
+    net_start_ready(net);
+    net_run_ms(net, 500);
+    *state = net;
+    tags_find(net);
+    assert_txn(1, "put A1 100", "then ok");
+    assert_int_equal(net->nodes[1].node->map.level, LEVEL_RESULTS - 1);
+    return 0;
+}
+
+static void the_old_digests_also_reveal_a_stale_row(void **state)
+{
+    const struct group *g = replica(1, "A");
+
+    (void)state;
+    assert_string_equal(run(1, on(RPC_KV_INCR, "A2", "")), "1");
+    assert_int_equal(group_witness_digest(g, group_applied(g)) % 2, 1); /* As 0.7.0. */
+    stale(1, ROW_KV, "A1", "7");
+    assert_retry_gets(on(RPC_KV_INCR, "A1", ""), "101");
+}
+
+/* Returns whether the client is told that it has a lock with a lease of 300 ms. */
+static bool is_acquired_after(const char *name, uint64_t held_ms)
+{
+    struct rpc_request q = lock_request(RPC_LOCK_ACQUIRE, name);
+    struct net_client *c;
+
+    OPTION(q, ttl_ms, 300);
+    checkpoint();
+    c = stop_at(hold_reports, within(20000, q));
+    assert_waits(c, held_ms);
+    net_release(the_net);
+    assert_ends(c, "ok");
+    return last.reply.acquired;
+}
+
+static void a_grant_that_is_held_beyond_its_lease_is_not_told(void **state)
+{
+    (void)state;
+    assert_true(is_acquired_after("A8", 100));
+    assert_false(is_acquired_after("A9", 3000));
+}
+
+/* Leaves an incr and a get at node 1 waiting for a witness. */
+static void waiters_begin(uint32_t deadline_ms, struct net_client **out_incr,
+                          struct net_client **out_get)
+{
+    checkpoint();
+    *out_incr = stop_at(hold_reports, within(deadline_ms, on(RPC_KV_INCR, "A1", "")));
+    net_run_ms(the_net, 10);
+    *out_get = begin(1, within(deadline_ms, on(RPC_KV_GET, "A1", "")));
+    net_run_ms(the_net, 10);
+    assert_int_equal(replica(1, "A")->waiting.witnesses.count, 1);
+    assert_int_equal(replica(1, "A")->waiting.witness_reads.count, 1);
+}
+
+static void a_replica_that_stops_ends_the_requests_that_wait(void **state)
+{
+    struct group *g = replica(1, "A");
+    struct net_client *incr, *get;
+    struct net *net = *state;
+
+    waiters_begin(60000, &incr, &get);
+    node_group_touch(net->nodes[1].node, g->id);
+    group_halt(g, KV_EFORMAT, "a test");
+    net_run_ms(net, 1);
+    assert_int_equal(g->waiting.witnesses.count + g->waiting.witness_reads.count, 0);
+    assert_has(end(incr), "UNKNOWN");
+    assert_ends(get, "101"); /* From the next leader. */
+    net_kill(net, 1);
+}
+
+static void a_node_may_end_while_requests_wait(void **state)
+{
+    struct net_client *incr, *get;
+
+    waiters_begin(60000, &incr, &get);
+    net_kill(*state, 1);
+    assert_ends(incr, "CLOSED");
+    assert_ends(get, "CLOSED");
+    assert_get(2, "A1", "101");
+}
+
+static void a_former_leader_answers_the_requests_that_wait(void **state)
+{
+    struct net_client *incr, *get;
+    struct net *net = *state;
+
+    waiters_begin(60000, &incr, &get);
+    node_group_touch(net->nodes[1].node, group_named("A"));
+    assert_int_equal(group_transfer(replica(1, "A"), 2), 0);
+    net_run_ms(net, 20);
+    assert_false(group_leads(replica(1, "A")));
+    net_release(net);
+    assert_ends(incr, "101");
+    assert_ends(get, "101");
+}
+
+static void an_isolated_leader_ends_the_requests_that_wait(void **state)
+{
+    struct net_client *incr, *get;
+
+    waiters_begin(5000, &incr, &get);
+    net_isolate(*state, 1, true);
+    assert_has(end(incr), "UNKNOWN");
+    (void)end(get);
+    assert_int_not_equal(last.reply.error, 0);
+    assert_false(group_leads(replica(1, "A")));
+}
+
+REDIS_TESTS_MAIN(
+    CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
+    CROSS_TEST(a_transaction_does_not_miss_a_row),
+    CROSS_TEST(a_stale_decider_tears_no_transaction),
+    CROSS_TEST(a_stale_vote_decides_nothing),
+    CROSS_TEST(a_missing_decision_aborts_no_participant),
+    CROSS_TEST(a_held_lock_is_not_granted_again),
+    CROSS_TEST(redis_effects_of_a_stale_row_are_skipped),
+    CROSS_TEST(a_flush_does_not_trust_a_stale_range),
+    CROSS_TEST(a_wrong_delta_is_noticed_by_the_next_hot_write),
+    CROSS_TEST(a_stale_follower_delays_nothing),
+    CROSS_TEST(two_replicas_settle_it_by_their_sums),
+    CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
+    CROSS_TEST(a_dissent_outlasts_the_digest_of_its_voter),
+    CROSS_TEST(an_overruled_replica_is_heard_again_for_later_entries),
+    CROSS_TEST(silence_releases_no_result),
+    CROSS_TEST(an_entry_in_doubt_delays_no_plain_write),
+    CROSS_TEST(a_value_in_doubt_is_neither_read_nor_evaluated),
+    CROSS_TEST(a_read_that_waits_for_a_witness_is_not_starved),
+    CROSS_TEST(a_result_in_doubt_ends_at_its_deadline),
+    CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
+    CROSS_TEST(a_former_leader_waits_too),
+    CROSS_TEST(an_entry_that_is_applied_after_the_deposal_is_in_doubt_too),
+    CROSS_TEST(a_retry_is_not_answered_from_an_earlier_leaders_entry),
+    CROSS_TEST(a_lone_write_needs_no_further_round_trip),
+    CROSS_TEST(previews_cover_each_kind_of_write),
+    CROSS_TEST(concurrent_writes_need_no_question),
+    CROSS_TEST(plain_writes_get_no_preview),
+    CROSS_TEST(the_log_grows_only_so_far_beyond_an_entry_in_doubt),
+    cmocka_unit_test_setup_teardown(the_old_digests_also_reveal_a_stale_row,
+                                    old_level_setup, cross_teardown),
+    CROSS_TEST(a_grant_that_is_held_beyond_its_lease_is_not_told),
+    CROSS_TEST(a_replica_that_stops_ends_the_requests_that_wait),
+    CROSS_TEST(a_node_may_end_while_requests_wait),
+    CROSS_TEST(a_former_leader_answers_the_requests_that_wait),
+    CROSS_TEST(an_isolated_leader_ends_the_requests_that_wait))

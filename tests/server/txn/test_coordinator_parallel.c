@@ -1,6 +1,7 @@
 /* tests/server/txn/test_coordinator_parallel.c - transactions whose groups have one
  * leading node, and all decide. */
 #include "server/backup/group_barrier.h"
+#include "server/txn/coordinator.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
 
@@ -34,7 +35,7 @@ static int together_setup(void **state)
 #define TOGETHER_TEST(name) \
     cmocka_unit_test_setup_teardown(name, together_setup, cross_teardown)
 
-/* Returns the round trips that the request takes at node 1, without the client's own. */
+/* Returns the round trips of the request at node 1, without the client's own. */
 static uint64_t trips_of(struct rpc_request q, const char *want)
 {
     struct net_client *c = net_connect(the_net, 1);
@@ -180,6 +181,26 @@ static void a_stuck_transaction_delays_none_on_other_keys(void **state)
     assert_txn(1, "get B1 get C1", "then 31 31");
 }
 
+/* Each transaction shares one key with the one before it, so that no key is hot. */
+static void the_wait_for_a_stuck_transaction_does_not_add_up(void **state)
+{
+    struct net_client *stuck, *second, *third;
+    uint64_t token = lock_take("A");
+    struct net *net = *state;
+
+    barrier_set("A", 1500);
+    stuck = begin(1, within(20000, fenced("A", token, txn("put A1 1 put B1 1"))));
+    net_run_ms(net, 10);
+    second = begin(1, within(20000, txn("incr B1 1 incr C1 1")));
+    net_run_ms(net, 10);
+    third = begin(1, within(20000, txn("incr C1 1 put B2 x")));
+    assert_true(
+        net_run_until(net, is_answered, third, COORDINATOR_LOCK_WAIT_MS * 3 / 2));
+    assert_ends(third, "then 1 ok");
+    assert_ends(stuck, "then ok ok");
+    assert_ends(second, "then 2 2");
+}
+
 static void a_timeout_names_the_locked_key_of_the_first_group(void **state)
 {
     uint64_t token = lock_take("A");
@@ -252,18 +273,122 @@ static bool hold_ends_and_let_asks_pass(struct net *net, const struct peer_frame
     return is_method(f, "txn.end");
 }
 
+/* A new leader resends no END before a witness has confirmed its decisions. */
+static bool hold_ends_and_witnesses(struct net *net, const struct peer_frame *f)
+{
+    return hold_ends_and_let_asks_pass(net, f) || f->head.kind == PEER_WITNESS;
+}
+
+static bool has_leader(struct net *net, void *ctx)
+{
+    return net_leader(net, group_named(ctx)) != 0;
+}
+
+static void leader_move(const char *name, uint32_t to)
+{
+    uint32_t from;
+
+    assert_true(net_run_until(the_net, has_leader, (char[]){name[0], 0}, PATIENCE_MS));
+    net_run_ms(the_net, 3 * TRIP_MS);
+    from = net_leader(the_net, group_named(name));
+    if (from != to) {
+        node_group_touch(the_net->nodes[from].node, group_named(name));
+        assert_int_equal(group_transfer(replica(from, name), to), 0);
+        net_run_ms(the_net, 5 * TRIP_MS);
+    }
+    assert_int_equal(net_leader(the_net, group_named(name)), to);
+}
+
+/* The first group knows no decision. Only their asks of C keep A and B from aborting,
+ * because C has another leader than they have, and its ENDs are held. */
 static void a_crash_after_one_end_commits_all_parts(void **state)
 {
     struct net_client *c = decide_only_in_c(once("k", txn(PAY)));
     struct net *net = *state;
 
-    net->hold = hold_ends_and_let_asks_pass;
+    net->hold = hold_ends_and_witnesses;
     net_kill(net, 1);
     assert_ends(c, "CLOSED");
+    leader_move("C", 3);
+    leader_move("B", 2);
+    leader_move("A", 2);
+    net->hold = hold_ends_and_let_asks_pass;
     net_run_ms(net, 3000);
+    assert_true(stats(2, "B").txn_asked > 0);
+    assert_int_equal(replica(2, "B")->apply.locks.count, 1);
     net_release(net);
     assert_txn(2, "get A1 get B1 get C1", "then 70 80 paid");
     assert_string_equal(run(2, once("k", txn(PAY))), "then repeated 70 80 ok");
+}
+
+/* The group appends nothing until its transfer to an unreachable node times out. */
+static void proposals_stall(const char *name)
+{
+    net_cut(the_net, 1, 3, true);
+    node_group_touch(the_net->nodes[1].node, group_named(name));
+    assert_int_equal(group_transfer(replica(1, name), 3), 0);
+}
+
+static void a_group_that_only_compares_is_unlocked_by_the_first_end(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c;
+
+    net->delay_us = TRIP_MS * 1000 / 2;
+    c = begin(1, txn("if A1 = 100 if B1 = 50 then put A1 x put C1 x"));
+    net_run_ms(net, TRIP_MS * 5 / 4);
+    proposals_stall("C");
+    assert_true(net_run_until(net, all_have_voted, NULL, TRIP_MS));
+    net_run_ms(net, TRIP_MS * 5 / 2); /* For the END of A, and then that of B. */
+    assert_int_equal(replica(1, "C")->apply.locks.count, 1);
+    assert_int_equal(replica(1, "B")->apply.locks.count, 0);
+    assert_false(is_answered(net, c));
+    net_cut(net, 1, 3, false);
+    assert_ends(c, "then ok ok");
+}
+
+static void a_decision_whose_forget_is_refused_is_deleted_later(void **state)
+{
+    const struct group *g = replica(1, "C");
+    struct net *net = *state;
+    raft_term term = g->term;
+
+    assert_txn(1, PAY, "then 70 80 ok");
+    net_run_ms(net, 980); /* The FORGETs are due after a second. */
+    proposals_stall("C");
+    net_run_ms(net, 60);
+    assert_int_equal(replica(1, "A")->apply.decisions_count, 0);
+    assert_int_equal(g->apply.decisions_count, 1);
+    net_run_ms(net, 4000);
+    assert_int_equal(g->term, term); /* A new leader would scan in any case. */
+    assert_int_equal(g->apply.decisions_count, 0);
+}
+
+static void groups_with_different_leaders_do_not_all_decide(void **state)
+{
+    assert_txn(1, "put A1 x put B1 x", "then ok ok");
+    net_run_ms(*state, 10);
+    assert_int_equal(replica(1, "A")->apply.decisions_count, 1);
+    assert_int_equal(replica(2, "B")->apply.locks.count, 0);
+    assert_int_equal(replica(2, "B")->apply.decisions_count, 0);
+}
+
+/* A part waits for all groups, so these must lose their quorums together. */
+static void groups_with_different_quorums_do_not_all_decide(void **state)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_CLUSTER_SET_W, 0);
+    q.group = group_named("C");
+    q.w = 3;
+    assert_string_equal(run(1, q), "ok");
+    net_run_ms(*state, 10);
+    assert_int_equal(trips_of(txn("put A1 x put B1 x"), "then ok ok"), 2);
+    assert_int_equal(replica(1, "B")->apply.decisions_count, 1);
+    assert_txn(1, "put A1 y put C1 y", "then ok ok");
+    net_run_ms(*state, 2 * TRIP_MS);
+    assert_int_equal(replica(1, "C")->apply.locks.count, 0);
+    assert_int_equal(replica(1, "C")->apply.decisions_count, 0);
 }
 
 static void an_isolated_coordinator_leaves_no_key_locked(void **state)
@@ -290,9 +415,14 @@ REDIS_TESTS_MAIN(
     TOGETHER_TEST(transactions_on_the_same_keys_follow_after_one_round_trip),
     TOGETHER_TEST(a_read_gets_its_turn_between_such_transactions),
     TOGETHER_TEST(a_stuck_transaction_delays_none_on_other_keys),
+    TOGETHER_TEST(the_wait_for_a_stuck_transaction_does_not_add_up),
     TOGETHER_TEST(a_timeout_names_the_locked_key_of_the_first_group),
     TOGETHER_TEST(a_put_passes_a_lock_whose_end_is_proposed),
     TOGETHER_TEST(a_crash_before_any_end_aborts_all_parts),
     TOGETHER_TEST(one_end_that_has_decided_finishes_the_others),
     TOGETHER_TEST(a_crash_after_one_end_commits_all_parts),
+    TOGETHER_TEST(a_group_that_only_compares_is_unlocked_by_the_first_end),
+    TOGETHER_TEST(a_decision_whose_forget_is_refused_is_deleted_later),
+    CROSS_TEST(groups_with_different_leaders_do_not_all_decide),
+    TOGETHER_TEST(groups_with_different_quorums_do_not_all_decide),
     TOGETHER_TEST(an_isolated_coordinator_leaves_no_key_locked))
