@@ -1501,13 +1501,13 @@ KV_API const struct kv_result *kv_atomic(struct kv_client *client, kv_atomic_bod
 KV_API int kv_atomic_get(struct kv_draft *draft, struct kv_view key,
                          struct kv_view *out_value);
 
-/* Reads several keys with one request, so that kv_atomic_get() needs none for them. They
- * count as read. If their values exceed 2 MiB together, it reads none. */
+/* Reads several keys with one request, so that kv_atomic_get() needs none for them.
+ * They count as read. If their values exceed 2 MiB together, it reads none. */
 KV_API int kv_atomic_fetch(struct kv_draft *draft, const struct kv_view *keys,
                            size_t keys_count);
 
-/* Buffer a write until the commit; the arguments are copied. A key that is written without having been read is not
- * checked for conflicts. */
+/* Buffer a write until the commit; the arguments are copied. A key that is written
+ * without having been read is not checked for conflicts. */
 KV_API int kv_atomic_put(struct kv_draft *draft, struct kv_view key,
                          struct kv_view value);
 KV_API int kv_atomic_del(struct kv_draft *draft, struct kv_view key);

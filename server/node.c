@@ -641,7 +641,8 @@ void node_turn_end(struct node *n)
     }
     conns_resume(n);
     if (colocation_only_follows(n)) {
-        /* No write is proposed here, so the disk can begin before entries are applied. */
+        /* No write is proposed here, so the disk can begin before entries are
+         * applied. */
         disk_flush(n->disk);
     }
     turn_settle(n);

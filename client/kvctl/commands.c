@@ -152,7 +152,7 @@ const struct ctl_command ctl_commands[] = {
      "                               number\n"
      "\n"
      "The keys may belong to any Raft groups. Keys with the same {tag} share a hash\n"
-     "slot, so their transaction takes one round of consensus instead of three.\n",
+     "slot, so their transaction takes only one round of consensus.\n",
      "  kvctl txn then put ann 100 then put bob 50\n"
      "  kvctl txn then get ann then get bob  # read both atomically\n"
      "  kvctl txn if number ann '>=' 30 then incr ann -30 then incr bob 30\n"

@@ -141,9 +141,9 @@ struct apply_result {
     struct attempt_result attempt; /* Of ATTEMPT_ACQUIRE and ATTEMPT_CANCEL. */
     bool is_conditional;           /* As command_is_conditional(). */
     bool has_unlisted_reads; /* It depends on store rows that have no fingerprints. */
-    /* A hash of all changes up to this entry and, if it is conditional, of the rows that
-     * it has read. Replicas compare it, so reading other rows for an existing kind of
-     * entry needs a feature level. */
+    /* A hash of all changes up to this entry and, if it is conditional, of the rows
+     * that it has read. Replicas compare it, so reading other rows for an existing kind
+     * of entry needs a feature level. */
     uint64_t digest;
 };
 

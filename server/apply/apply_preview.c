@@ -162,7 +162,10 @@ static int put_preview(struct apply *a, const struct command *c)
     if (rc != 0) {
         return rc;
     }
-    return c->has_if_rev ? change_preview(a, c->key) : apply_ttl_preview(a, c->key);
+    if (c->has_if_rev) {
+        return change_preview(a, c->key);
+    }
+    return apply_ttl_preview(a, c->key);
 }
 
 /* A cas and a getset may store the value that they have read. */

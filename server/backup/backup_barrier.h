@@ -20,9 +20,9 @@
  * written nothing; they are decided later or never.
  *
  * txn.end is not held, because a group would wait for it forever. One that would decide
- * its transaction is refused, and comes again without deciding if another group has. READ and END are
- * separate rounds, because a group that resumed right after its READ could send a
- * txn.end to a group that has not been read yet.
+ * its transaction is refused, and comes again without deciding if another group has.
+ * READ and END are separate rounds, because a group that resumed right after its READ
+ * could send a txn.end to a group that has not been read yet.
  *
  * A client assigns changes to groups by one slot table, and names it in option
  * `layout` (absent: 0). The request fails with COMPACTED if this node's map has a

@@ -290,7 +290,8 @@ static void dissenters_overrule(struct group *g)
 /* ---- asking ---- */
 
 /* Asks for all entries in doubt, so that they share the round trip. `is_retry` repeats
- * the question, because a frame may be lost, and tells a dissenter to check its rows. */
+ * the question, because a frame may be lost, and tells a dissenter to check its
+ * rows. */
 static void voters_ask(struct group *g, bool is_retry)
 {
     const struct group_witness *w = g->witness_state;
@@ -454,10 +455,14 @@ enum request_verdict group_witness_propose(struct group *g, struct request *req,
 /* A client could write such a value back, with a condition on its revision. */
 enum request_verdict group_witness_read(struct group *g, struct request *req)
 {
-    enum rpc_claims claims = rpc_method_claims(req->rpc.method);
+    enum rpc_claims claims;
 
-    if (g->witness_state->first == NULL || req->is_local || claims == RPC_CLAIMS_LOCK ||
-        claims == RPC_CLAIMS_NONE) {
+    if (g->witness_state->first == NULL || !group_leads(g)) {
+        return REQUEST_PASSED;
+    }
+    claims = rpc_method_claims(req->rpc.method);
+    if (claims == RPC_CLAIMS_LOCK || claims == RPC_CLAIMS_NONE ||
+        (req->is_local && req->rpc.options.level != RPC_LINEARIZABLE)) {
         return REQUEST_PASSED;
     }
     stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
@@ -465,18 +470,34 @@ enum request_verdict group_witness_read(struct group *g, struct request *req)
     return REQUEST_TAKEN;
 }
 
+void group_witness_read_late(struct group *g, struct request *req)
+{
+    g->stats.not_done++;
+    reply_error(
+        req, KV_ETIMEOUT,
+        "group %u: timed out before another replica confirmed an earlier write; "
+        "try again",
+        g->id);
+}
+
 static void reads_release(struct group *g)
 {
     struct request_list *reads = &g->waiting.witness_reads;
 
-    if (!has_state(g)) {
-        group_reroute_list(g, reads, true);
-    }
-    while (reads->head != NULL && g->witness_state->first == NULL &&
-           !group_share_is_used(g)) {
-        struct request *req = request_list_pop(reads);
+    while (reads->head != NULL) {
+        struct request *req;
 
-        if (group_fence_admit_answer(g, req) == REQUEST_PASSED) {
+        if (!has_state(g) || !group_leads(g)) {
+            group_reroute_list(g, reads, true);
+            return;
+        }
+        if (g->witness_state->first != NULL || group_share_is_used(g)) {
+            return;
+        }
+        req = request_list_pop(reads);
+        if (req->is_local) {
+            group_wait(g, &g->reads_local, req); /* It is served in this flush. */
+        } else if (group_fence_admit_answer(g, req) == REQUEST_PASSED) {
             group_read_answer(g, req);
         }
     }

@@ -44,8 +44,9 @@ void group_witness_give_up(struct group *g, struct request *req);
 
 /* True if one more entry would make the followers forget the digest of one in doubt. */
 bool group_witness_holds_command(const struct group *g);
-/* Takes a read of keys at the leader, until no entry is in doubt. */
+/* Takes a linearizable read of keys at the leader, until no entry is in doubt. */
 enum request_verdict group_witness_read(struct group *g, struct request *req);
+void group_witness_read_late(struct group *g, struct request *req);
 /* As reply_result(), for a lock's reply, which follows from the applied entries. It is
  * held back while any of them is in doubt. Its bytes must be in the request's arena. */
 void group_witness_send(struct group *g, struct request *req,

@@ -506,8 +506,8 @@ static void rows_served(struct group *g, const struct reply_result *reply)
 }
 
 /* The subrequest has shown that the state at io->at is recent enough, and so is every
- * later state. A later state is not read if it has other slots, or if a prepared
- * transaction may hide a write that the reply would not report. */
+ * later state. A later state is not read if it has other slots, if it is in doubt, or
+ * if a prepared transaction may hide a write that the reply would not report. */
 bool group_range_read(struct group *g, const struct rpc_request *q, struct arena *arena,
                       struct reply_result *io)
 {
@@ -516,6 +516,7 @@ bool group_range_read(struct group *g, const struct rpc_request *q, struct arena
 
     if (!group_can_show(g) || (g->apply.locks.count > 0 && !has_since(&q->options)) ||
         since_needs_leader(g, &q->options) ||
+        !group_witness_has_confirmed(g, group_applied(g)) ||
         g->apply.move.rule.version != io->at.version ||
         g->node->served_bytes / DEFERRED_SHARES >= g->options.limits.serve_bytes_max) {
         return false;

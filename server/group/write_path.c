@@ -215,7 +215,7 @@ static const struct group_wait_row own_lists[] = {
 static const struct group_wait_row feature_lists[] = {
     /* A part of a transaction may have to give up long before its deadline. */
     {LIST(waiting.txn_keys), .timer = group_txn_wait_expire,
-     .end = group_txn_wait_stop, .stop = group_reroute_later},
+     .stop = group_reroute_later},
     /* A barrier has a time limit. Its end requeues the writes and answers the HOLD. */
     {LIST(waiting.barrier_writes), .late = group_write_late},
     {LIST(waiting.barrier_hold), .timer = group_barrier_expire,
@@ -232,7 +232,8 @@ static const struct group_wait_row feature_lists[] = {
     {LIST(waiting.witnesses), .late = group_witness_give_up,
      .stop = group_witness_give_up},
     /* The next leader can repeat these reads. */
-    {LIST(waiting.witness_reads), .late = group_read_late, .stop = group_reroute_later},
+    {LIST(waiting.witness_reads), .late = group_witness_read_late,
+     .stop = group_reroute_later},
     /* These writes are applied, so they succeed in any case. */
     {LIST(waiting.replicas), .late = group_replica_wait_end,
      .stop = group_replica_wait_end},

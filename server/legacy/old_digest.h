@@ -1,5 +1,5 @@
-/* server/legacy/old_digest.h - the digest of a conditional entry that kvd 0.7.0 computes
- * (server/feature/group_witness.h). Delete it in 0.9.0.
+/* server/legacy/old_digest.h - the digest of a conditional entry that kvd 0.7.0
+ * computes (server/feature/group_witness.h). Delete it in 0.9.0.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_LEGACY_OLD_DIGEST_H

@@ -9,6 +9,7 @@
 #include "server/apply/apply_binding.h"
 #include "server/feature/group_witness.h"
 #include "server/lock/group_lock.h"
+#include "server/lock/group_lock_internal.h"
 
 struct group_binding {
     uint64_t cleared; /* apply.bindings_cleared at the last check. */
@@ -44,17 +45,16 @@ void group_binding_give_up(struct group *g, struct request *req)
     }
 }
 
-/* A lease runs while its grant is held back, and may have ended. */
+/* A lease runs while its grant is held back, and may have ended or be unknown here. */
 void group_binding_send_held(struct group *g, struct request *req)
 {
-    struct rpc_lock_result *lock = &req->held->lock;
+    const struct rpc_lock_result *lock = &req->held->lock;
 
-    if (lock->acquired && (!group_leads(g) || !apply_owns(&g->apply, req->slot))) {
+    if (lock->acquired && (!group_lock_is_active(g) || g->lock_state->is_scanning ||
+                           !apply_owns(&g->apply, req->slot) ||
+                           !group_lock_renew(g, req->rpc.key, lock->token))) {
         group_binding_give_up(g, req);
         return;
-    }
-    if (lock->acquired && !group_lock_renew(g, req->rpc.key, lock->token)) {
-        *lock = (struct rpc_lock_result){.ttl_ms = lock->ttl_ms};
     }
     reply_result(req, req->held);
 }

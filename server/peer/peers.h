@@ -86,7 +86,8 @@ void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg
 uint64_t peers_raft_room(const struct node *n, group_id group, raft_id to);
 /* Returns true if that link is up, and has not lately been full at a low rate. */
 bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to);
-/* False if that replica's node has said that no client reads or watches its followers. */
+/* False if that replica's node has said that no client reads or watches its
+ * followers. */
 bool peers_raft_is_read(const struct node *n, group_id group, raft_id to);
 /* Call while a group is saturated. Its own data may then lengthen round trips, so for
  * some seconds no longer one counts as distance. */

@@ -3,8 +3,8 @@
 #include "server/feature/group_witness.h"
 #include "server/peer/peers_parts.h"
 
-/* A preview must arrive with the acknowledgment of its entries, and takes the same link.
- * Replies wait for the other frames, so these must not queue behind data. */
+/* A preview must arrive with the acknowledgment of its entries, and takes the same
+ * link. Replies wait for the other frames, so these must not queue behind data. */
 static bool is_control(const struct node *n, const struct peer *p,
                        const struct peer_witness *w)
 {

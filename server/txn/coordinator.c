@@ -510,7 +510,10 @@ void cross_attempt_begin(struct cross *x)
         resubmit(x);
         return;
     }
-    x->is_parallel = cross_parallel_choose(x) && !has_one_hot_share(x);
+    x->is_parallel = cross_parallel_choose(x);
+    if (x->is_parallel && has_one_hot_share(x)) {
+        x->is_parallel = false;
+    }
     if (x->started_ms == 0) {
         if (x->is_parallel && x->has_overlap && cross_follow(x)) {
             return;

@@ -19,10 +19,11 @@
  *   serial    Only the first group decides. It votes last, with one DECIDE that holds
  *             the decision, its own part and the receipt: three rounds.
  *
- * A retry of an applied transaction ends up in the serial order, and txn.decide finds the
- * receipt. The retry's votes have waited for the locks of the original, so all writes
- * of the original are applied by then. A round of txn.read then collects the stored
- * results (server/apply/txn_record.h), as it does if the reply to a txn.end is lost.
+ * A retry of an applied transaction ends up in the serial order, and txn.decide finds
+ * the receipt. The retry's votes have waited for the locks of the original, so all
+ * writes of the original are applied by then. A round of txn.read then collects the
+ * stored results (server/apply/txn_record.h), as it does if the reply to a txn.end is
+ * lost.
  *
  * A read-only transaction is an atomic read (atomic_read.h). Only such a transaction
  * may have a wide range (server/apply/txn.h), which goes to every group. The results
@@ -34,8 +35,8 @@
  * request again. It may then need only one group. The receipt moves with the slot of
  * the first key.
  *
- * A group that votes last locks nothing, so the group of a contended key should decide. The
- * first group therefore delegates a transaction to a group that has a key more than
+ * A group that votes last locks nothing, so the group of a contended key should decide.
+ * The first group therefore delegates a transaction to a group that has a key more than
  * twice as hot as its own keys (coordinator_heat.h). It learns of that key from
  * VOTE_HOT. The delegate's leader coordinates, and the first group is a participant:
  *

@@ -157,7 +157,8 @@ enum {
     CROSS_OTHERS_BYTES_MAX = CROSS_PARALLEL_GROUPS_MAX * PART_MEMBER_BYTES,
 };
 
-/* Returns true if the next attempt can be parallel, and sets the terms of the shares. */
+/* Returns true if the next attempt can be parallel, and sets the terms of the
+ * shares. */
 bool cross_parallel_choose(struct cross *x);
 /* Encodes the members other than `s`. */
 struct kv_bytes share_others(const struct share *s,

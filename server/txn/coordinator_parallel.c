@@ -3,10 +3,11 @@
  *   each group   PREPARE: lock, vote ──► END: write, unlock, store the decision
  *
  * All ENDs carry the same decision, so any one of them commits the transaction. A group
- * that has applied its END has the decision until all others have too, and resends it if
- * the coordinator fails. A part that stays prepared therefore asks all other groups, and
- * is aborted if none has decided or still can (txn_rule_is_void()). That needs no
- * second look at the votes. A late PREPARE is aborted too, since no END has its revision.
+ * that has applied its END has the decision until all others have too, and resends it
+ * if the coordinator fails. A part that stays prepared therefore asks all other groups,
+ * and is aborted if none has decided or still can (txn_rule_is_void()). That needs no
+ * second look at the votes. A late PREPARE is aborted too, since no END has its
+ * revision.
  *
  * tests/server/txn/test_parallel_model.c checks the steps after the votes exhaustively.
  *

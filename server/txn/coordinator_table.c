@@ -96,8 +96,9 @@ void cross_free(struct cross *x)
     kv_mem_free(x);
 }
 
-/* The keys of a transaction's rows have the number in little-endian order. With its bytes
- * reversed they ascend, so new rows are added beside those that are still in the cache. */
+/* The keys of a transaction's rows have the number in little-endian order. With its
+ * bytes reversed they ascend, so new rows are added beside those that are still in the
+ * cache. */
 uint64_t cross_number_next(struct node *n)
 {
     return __builtin_bswap64(++n->crosses->number);
@@ -164,8 +165,8 @@ static const struct claim *share_meet(const struct share *s, const struct cross 
     return NULL;
 }
 
-/* Counts a conflict for each of the first `count` shares that meets `y`. Returns true if
- * there is one. */
+/* Counts a conflict for each of the first `count` shares that meets `y`. Returns true
+ * if there is one. */
 static bool conflicts_count(const struct cross *x, uint32_t count,
                             const struct cross *y)
 {
@@ -183,8 +184,8 @@ static bool conflicts_count(const struct cross *x, uint32_t count,
 }
 
 /* Counts the conflicts with a transaction in progress that meet no lock, so that their
- * keys stay hot. Those are the keys of the group that votes last, or all keys if `x` can
- * follow the other. Returns true if there is one. */
+ * keys stay hot. Those are the keys of the group that votes last, or all keys if `x`
+ * can follow the other. Returns true if there is one. */
 static bool overlap_count(struct cross *x)
 {
     bool may_follow = cross_parallel_choose(x);
@@ -226,17 +227,25 @@ static bool crosses_meet(const struct cross *x, const struct cross *y)
     return false;
 }
 
+static struct cross *precursor_find(const struct cross *x)
+{
+    struct cross *y = cross_next(x);
+
+    for (uint32_t i = 0; y != NULL && i < CROSS_OVERLAP_MAX; i++, y = cross_next(y)) {
+        if (is_about_to_lock(y) && crosses_meet(x, y)) {
+            return y;
+        }
+    }
+    return NULL;
+}
+
 /* Under wait-die, the younger transaction would abort and lock its keys one after the
  * other. Here it waits without locks, and its PREPAREs directly follow the ENDs. */
 bool cross_follow(struct cross *x)
 {
     struct node *n = x->node;
-    uint32_t left = CROSS_OVERLAP_MAX;
-    struct cross *y = cross_next(x);
+    struct cross *y = precursor_find(x);
 
-    while (y != NULL && !(is_about_to_lock(y) && crosses_meet(x, y))) {
-        y = --left > 0 ? cross_next(y) : NULL;
-    }
     if (y == NULL) {
         if (x->is_overdue) { /* It will wait for the same lock as its precursor. */
             cross_followers_resume(x);

@@ -15,9 +15,9 @@
  * A PREPARE for a contended key does not wait if its coordinator can delegate the
  * transaction to this group (server/txn/coordinator.h). It gets VOTE_HOT.
  *
- * A write need not wait for a lock whose END is proposed, because it follows that END in
- * the log. Transactions on the same keys can then keep them locked without a gap, so a
- * lock is not passed if a read or an expiry waits for it when its END is proposed.
+ * A write need not wait for a lock whose END is proposed, because it follows that END
+ * in the log. Transactions on the same keys can then keep them locked without a gap, so
+ * a lock is not passed if a read or an expiry waits for it when its END is proposed.
  *
  * Writes also wait here for read claims (group_read_claim.h).
  *
@@ -373,16 +373,10 @@ static void end_note(struct group *g, const struct command *c, raft_index index)
         !txn_rule_end_counts(&end, g->term)) {
         return;
     }
+    g->txn_wait_state->has_ends = true;
     held->end_index = index;
     held->may_be_passed = !is_awaited_by_reader(g, held);
     group_txn_wait_unlocked(g);
-}
-
-void group_txn_wait_stop(struct group *g)
-{
-    for (struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
-        p->end_index = 0;
-    }
 }
 
 enum request_verdict group_txn_wait_propose(struct group *g, struct request *req,
@@ -591,12 +585,24 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
     }
 }
 
+/* The ENDs of a former leader may be truncated. */
+static void ends_forget(struct group *g)
+{
+    for (struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
+        p->end_index = 0;
+    }
+    g->txn_wait_state->has_ends = false;
+}
+
 void group_txn_wait_flush(struct group *g)
 {
     struct request_list writes = {0}, reads = {0};
     struct request *req;
 
     proposed_prune(g);
+    if (g->txn_wait_state->has_ends && !group_leads(g)) {
+        ends_forget(g);
+    }
     if (!g->txn_wait_state->may_go_on || g->install_phase != GROUP_INSTALL_NONE ||
         g->lost.is_lost) {
         return;

@@ -9,6 +9,7 @@
 struct group_txn_wait {
     /* PREPAREs of this leader that are not applied; each has its index as `rev`. */
     struct txn_locks proposed;
+    bool has_ends;  /* A lock may have an `end_index`. */
     bool may_go_on; /* The next flush checks the parked requests. */
 };
 
@@ -49,8 +50,6 @@ void group_txn_wait_eval(struct group *g, struct request *req);
 uint64_t group_txn_wait_since_ms(const struct group *g, const struct request *req);
 /* Completes or reroutes the parked requests that may wait no longer. */
 void group_txn_wait_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-/* Forgets the ENDs that this replica has proposed as the leader. */
-void group_txn_wait_stop(struct group *g);
 /* Resumes the parked requests once an entry has released locks. */
 group_applied_fn group_txn_wait_applied;
 

@@ -50,7 +50,8 @@ struct queue_line {
     uint32_t length;   /* Known workers in line. */
     uint32_t position; /* This worker's, from the back: `length` is first, 0 absent. */
     char own_job[JOB_ID_BYTES]; /* To be claimed without a scan; "": none. */
-    /* If that job is new and small, its revision and value; otherwise the first is 0. */
+    /* If that job is new and small, its revision and value; otherwise the first is
+     * 0. */
     uint64_t own_rev;
     size_t own_value_len;
     char own_value[QUEUE_LINE_VALUE_BYTES_MAX];

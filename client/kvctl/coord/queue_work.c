@@ -8,9 +8,10 @@
  * attempt, because the job may kill its worker. queue_line.h decides which idle worker
  * takes a job.
  *
- * A job usually costs two round trips, to take and to complete it. An idle worker learns
- * of a small job from its watch, and a busy one scans the queue while it completes the
- * previous job. What they know may be outdated, and then the take fails. */
+ * A job usually costs two round trips, to take and to complete it. An idle worker
+ * learns of a small job from its watch, and a busy one scans the queue while it
+ * completes the previous job. What they know may be outdated, and then the take
+ * fails. */
 #include "client/kvctl/coord/job.h"
 
 #include <stdio.h>
@@ -214,8 +215,8 @@ static int work_take(struct work *w, const struct work_keys *k, const struct job
     return job_take(w->j, &txn, out_taken);
 }
 
-/* `tries` is the job's key of that kind, and zeroed if it is missing. If it is outdated,
- * the job is not taken. */
+/* `tries` is the job's key of that kind, and zeroed if it is missing. If it is
+ * outdated, the job is not taken. */
 static int work_attempt(struct work *w, const struct job *job, const struct job *tries)
 {
     struct jobs *j = w->j;
@@ -328,7 +329,8 @@ static void page_filter_ready(struct work *w, char next[JOB_ID_BYTES])
 }
 
 /* Returns true if the scan beside the last completion has found ready jobs. Its pages
- * may differ on the job that was completed, whose key in j->lease is therefore skipped. */
+ * may differ on the job that was completed, whose key in j->lease is therefore
+ * skipped. */
 static bool ahead_take(struct work *w)
 {
     struct job_page *page = &w->page;
@@ -348,10 +350,10 @@ static bool ahead_take(struct work *w)
     }
     page->count = count;
     page_filter_ready(w, next);
-    /* An earlier job may have become ready meanwhile. */
-    if (page->count == 0 || strcmp(w->j->from, page->jobs[0].id) < 0) {
+    if (page->count == 0) {
         return false;
     }
+    /* An earlier job that has become ready since this scan is found by the next. */
     memcpy(w->ahead_from, page->jobs[0].id, sizeof w->ahead_from);
     return true;
 }

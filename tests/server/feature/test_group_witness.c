@@ -329,6 +329,21 @@ static void a_value_in_doubt_is_neither_read_nor_evaluated(void **state)
     assert_get(2, "A1", "102");
 }
 
+static void a_read_of_several_groups_shows_no_value_in_doubt(void **state)
+{
+    struct net *net = *state;
+    struct net_client *incr, *read;
+
+    stale(1, ROW_KV, "A1", "7");
+    incr = stop_at(hold_reports, on(RPC_KV_INCR, "A1", ""));
+    net_run_ms(net, 10);
+    read = begin(1, txn("get A1 get B1"));
+    assert_waits(read, 20);
+    net_release(net);
+    assert_has(end(incr), "UNKNOWN");
+    assert_ends(read, "then 101 50");
+}
+
 static void a_read_that_waits_for_a_witness_is_not_starved(void **state)
 {
     struct net *net = *state;
@@ -339,7 +354,7 @@ static void a_read_that_waits_for_a_witness_is_not_starved(void **state)
     net_run_ms(net, 10);
     late = begin(1, within(30, on(RPC_KV_GET, "A1", "")));
     get = begin(1, on(RPC_KV_GET, "A1", ""));
-    assert_has(end(late), "TIMEOUT");
+    assert_has(end(late), "before another replica confirmed");
     put = begin(1, on(RPC_KV_PUT, "A2", "5"));
     assert_waits(put, 20);
     net_release(net);
@@ -600,8 +615,8 @@ static void the_old_digests_also_reveal_a_stale_row(void **state)
     assert_retry_gets(on(RPC_KV_INCR, "A1", ""), "101");
 }
 
-/* Returns whether the client is told that it has a lock with a lease of 300 ms. */
-static bool is_acquired_after(const char *name, uint64_t held_ms)
+/* The client must be told a token that still has its lease of 300 ms. */
+static void assert_holds_after(const char *name, uint64_t held_ms)
 {
     struct rpc_request q = lock_request(RPC_LOCK_ACQUIRE, name);
     struct net_client *c;
@@ -612,14 +627,17 @@ static bool is_acquired_after(const char *name, uint64_t held_ms)
     assert_waits(c, held_ms);
     net_release(the_net);
     assert_ends(c, "ok");
-    return last.reply.acquired;
+    assert_true(last.reply.acquired);
+    q = on(RPC_LOCK_KEEPALIVE, name, "");
+    q.token = last.reply.lock_token;
+    assert_string_equal(run(1, q), "ok");
 }
 
-static void a_grant_that_is_held_beyond_its_lease_is_not_told(void **state)
+static void a_grant_that_is_held_beyond_its_lease_is_made_anew(void **state)
 {
     (void)state;
-    assert_true(is_acquired_after("A8", 100));
-    assert_false(is_acquired_after("A9", 3000));
+    assert_holds_after("A8", 100);
+    assert_holds_after("A9", 3000);
 }
 
 /* Leaves an incr and a get at node 1 waiting for a witness. */
@@ -707,6 +725,7 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(silence_releases_no_result),
     CROSS_TEST(an_entry_in_doubt_delays_no_plain_write),
     CROSS_TEST(a_value_in_doubt_is_neither_read_nor_evaluated),
+    CROSS_TEST(a_read_of_several_groups_shows_no_value_in_doubt),
     CROSS_TEST(a_read_that_waits_for_a_witness_is_not_starved),
     CROSS_TEST(a_result_in_doubt_ends_at_its_deadline),
     CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
@@ -720,7 +739,7 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(the_log_grows_only_so_far_beyond_an_entry_in_doubt),
     cmocka_unit_test_setup_teardown(the_old_digests_also_reveal_a_stale_row,
                                     old_level_setup, cross_teardown),
-    CROSS_TEST(a_grant_that_is_held_beyond_its_lease_is_not_told),
+    CROSS_TEST(a_grant_that_is_held_beyond_its_lease_is_made_anew),
     CROSS_TEST(a_replica_that_stops_ends_the_requests_that_wait),
     CROSS_TEST(a_node_may_end_while_requests_wait),
     CROSS_TEST(a_former_leader_answers_the_requests_that_wait),

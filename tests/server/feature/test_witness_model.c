@@ -3,7 +3,8 @@
  * Three replicas apply four committed entries to two rows. One replica's store may
  * return an older row from any moment on, or one replica may die or lose its state. The
  * model follows every order of applies, previews, verdicts, checkpoints and checks, for
- * every choice of the replica that answers for each entry, which covers changes of leader.
+ * every choice of the replica that answers for each entry, which covers changes of
+ * leader.
  * Tier: ci */
 #include "server/feature/witness_rule.h"
 #include "tests/server/model_search.h"

@@ -405,7 +405,8 @@ static void a_leader_knows_the_distance_and_disk_of_a_follower(void **state)
 
 static void forwards_survive_the_use_of_both_links(void **state)
 {
-    static const uint8_t value[256 * 1024];
+    /* It crosses the link twice within its deadline: as a forward, and in its entry. */
+    static const uint8_t value[128 * 1024];
     struct net *net = net_ready(3, 1);
     struct peers_forward small = {
         .deadline_ms = 1, .request = {value, 1}, .may_overtake = true};
@@ -439,7 +440,7 @@ static void forwards_survive_the_use_of_both_links(void **state)
     net_narrow(net, from, small.node, 100000);
     rpc_request_init(&q, RPC_KV_PUT, 0);
     q.key = kv_bytes_str("large");
-    q.value = kv_bytes(value, sizeof value / 2);
+    q.value = kv_bytes(value, sizeof value);
     (void)net_ask(net, client, &q);
     net_run_ms(net, 300);
     for (uint32_t i = 0; i < 70; i++) {

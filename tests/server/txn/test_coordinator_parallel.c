@@ -407,7 +407,48 @@ static void an_isolated_coordinator_leaves_no_key_locked(void **state)
     assert_txn(3, "get A1 get B1", "then 70 80");
 }
 
+static bool hold_node_1(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.from == 1;
+}
+
+static bool is_deposed(struct net *net, void *ctx)
+{
+    (void)net;
+    return !group_leads(ctx);
+}
+
+static bool is_passable(const struct group *g, const struct prepared *p)
+{
+    return txn_locks_holder_after(&g->apply.locks, &p->claims, NULL,
+                                  group_applied(g)) == NULL;
+}
+
+/* The END may be truncated, and the replica may then be elected again. */
+static void a_deposed_leader_forgets_that_a_lock_may_be_passed(void **state)
+{
+    struct group *g = replica(1, "B");
+    struct net *net = *state;
+    struct net_client *c;
+
+    net->delay_us = TRIP_MS * 1000 / 2;
+    c = begin(1, once("k", txn(PAY)));
+    net_run_ms(net, TRIP_MS * 5 / 4);
+    net->hold = hold_node_1;
+    assert_true(net_run_until(net, all_have_voted, NULL, TRIP_MS));
+    net_run_ms(net, TRIP_MS / 4);
+    net_isolate(net, 1, true);
+    assert_true(is_passable(g, g->apply.locks.first));
+    assert_true(net_run_until(net, is_deposed, g, PATIENCE_MS));
+    assert_int_equal(g->apply.locks.count, 1);
+    assert_false(is_passable(g, g->apply.locks.first));
+    assert_has(end(c), "UNKNOWN");
+    assert_txn(2, "get A1 get B1 get C1", "then 100 50 0");
+}
+
 REDIS_TESTS_MAIN(
+    TOGETHER_TEST(a_deposed_leader_forgets_that_a_lock_may_be_passed),
     TOGETHER_TEST(a_transaction_takes_two_round_trips_with_its_revisions),
     TOGETHER_TEST(a_retry_gets_the_stored_results),
     TOGETHER_TEST(a_failing_operation_changes_nothing),

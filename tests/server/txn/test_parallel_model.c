@@ -4,8 +4,8 @@
  * Three groups have prepared one transaction. In term 1 they are led by the node of its
  * coordinator, and in term 2 by others. The model follows every order of messages,
  * commits, timeouts, elections with lost entries, queries, deletions of decisions and
- * backup barriers, and a crash of the coordinator at any point. Locks and receipts are as
- * for a delegated attempt, which test_coordinator_model.c covers.
+ * backup barriers, and a crash of the coordinator at any point. Locks and receipts are
+ * as for a delegated attempt, which test_coordinator_model.c covers.
  * Tier: ci */
 #include "server/apply/txn_rule.h"
 #include "tests/server/model_search.h"
