@@ -128,12 +128,6 @@ static const char *config_wrong(const struct node_config *c)
 
 /* ---- hooks ---- */
 
-static bool has_watchers(const struct node *n)
-{
-    /* A subscriber gets no revisions, so the state must be current before it begins. */
-    return watches_exist(n) || redis_has_clients(n);
-}
-
 static void on_batch_applied(struct node *n, struct group *g)
 {
     history_disk_add(n->history_disk, group_id_get(g), group_history_point(g),
@@ -190,7 +184,7 @@ static const struct node_hooks hooks = {
     .handoff_applied = on_handoff_applied,
     .layout_changed = watches_on_layout,
     .watches_count = watches_of_group,
-    .has_watchers = has_watchers,
+    .has_watchers = watches_exist,
     .wants_prev_values = watches_want_prev,
     .peer_wants_prev_values = watches_prev_wanted,
     .subscribers_count = redis_listeners,

@@ -89,6 +89,10 @@ bool peers_raft_is_wide(const struct node *n, group_id group, raft_id to);
 /* False if that replica's node has said that no client reads or watches its
  * followers. */
 bool peers_raft_is_read(const struct node *n, group_id group, raft_id to);
+/* Has the leaders announce their commits to this node, unless they do already. */
+void peers_notices_request(struct node *n);
+/* Returns when the commits that were not announced before should have arrived. */
+uint64_t peers_notices_ms(const struct node *n);
 /* Call while a group is saturated. Its own data may then lengthen round trips, so for
  * some seconds no longer one counts as distance. */
 void peers_saturated(struct node *n);

@@ -383,6 +383,7 @@ struct peers {
     uint64_t state_ms;      /* When the next STATE is due. */
     /* No client has lately read or watched a replica that follows on this node. */
     bool is_unread;
+    uint64_t notices_ms;      /* See peers_notices_ms(). */
     uint64_t look_ms;         /* When links are looked at. */
     uint64_t probed_ms;       /* When that was last done. */
     bool was_stalled;         /* That look was very late. */

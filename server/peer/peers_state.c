@@ -12,6 +12,10 @@
 #include "server/cluster/leader_cache.h"
 #include "server/txn/atomic_read.h"
 
+enum {
+    NOTICES_MARGIN_MS = 10, /* Beside the round trip, for the turns of both nodes. */
+};
+
 /* ---- whether this node needs notices of commits (server/group/group_notice.c) ---- */
 
 static bool is_read(const struct node *n)
@@ -25,14 +29,39 @@ void unread_look(struct node *n)
     n->has_follower_reads = false;
 }
 
+static bool follows_any(const struct node *n)
+{
+    for (group_id id = 1; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL && !node_leads(n, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void unread_flush(struct node *n)
 {
     struct peers *ps = n->peers;
 
-    if (ps->is_unread && is_read(n)) {
-        ps->is_unread = false;
-        ps->any_changed = true; /* Each peer gets a STATE in this turn. */
+    if (!ps->is_unread || !is_read(n)) {
+        return;
     }
+    ps->is_unread = false;
+    ps->any_changed = true; /* Each peer gets a STATE in this turn. */
+    if (follows_any(n)) {
+        ps->notices_ms = n->now_ms + n->timing.trip_ms + NOTICES_MARGIN_MS;
+    }
+}
+
+void peers_notices_request(struct node *n)
+{
+    n->has_follower_reads = true;
+    unread_flush(n);
+}
+
+uint64_t peers_notices_ms(const struct node *n)
+{
+    return n->peers->notices_ms;
 }
 
 static void unread_take(struct node *n, struct peer *p, bool is_unread)

@@ -1,4 +1,5 @@
 /* server/redis/redis.c - sessions: queues commands and starts them in arrival order. */
+#include "server/peer/peers.h"
 #include "server/redis/redis_internal.h"
 
 #include "common/base/prefetch.h"
@@ -691,6 +692,7 @@ void redis_flush(struct node *n)
 uint64_t redis_deadline_ms(const struct node *n)
 {
     const struct redis *frontend = n->redis;
+    uint64_t at;
 
     if (frontend == NULL) {
         return UINT64_MAX;
@@ -699,7 +701,11 @@ uint64_t redis_deadline_ms(const struct node *n)
         watch_mirror_has_news(n)) {
         return 0;
     }
-    return KV_MIN(frontend->sentinel_next_ms, redis_cursors_deadline_ms(frontend));
+    at = KV_MIN(frontend->sentinel_next_ms, redis_cursors_deadline_ms(frontend));
+    if (frontend->awaits_mirror && n->now_ms < peers_notices_ms(n)) {
+        at = KV_MIN(at, peers_notices_ms(n));
+    }
+    return at;
 }
 
 /* ---- invariants ---- */

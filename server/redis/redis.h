@@ -41,8 +41,6 @@ uint32_t redis_listeners(struct node *n, bool is_shard, struct kv_bytes channel,
                          uint64_t *io_work);
 /* Publishes the messages in eval_result.published. */
 void redis_publish_all(struct node *n, struct kv_bytes published);
-/* Returns true if a Redis client is connected. */
-bool redis_has_clients(const struct node *n);
 /* Sends keyspace notifications for the newest batch of changes in `h`. */
 void redis_on_batch(struct node *n, const struct history *h);
 /* Changes were skipped: disconnects the keyspace subscribers so that they notice. */

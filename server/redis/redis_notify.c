@@ -5,6 +5,7 @@
  * inferred from the watch history, which never contains the hidden rows of a move. So
  * are those of groups without a local replica, which come from the mirror
  * (server/watch/watch_mirror.c). */
+#include "server/peer/peers.h"
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>
@@ -160,6 +161,12 @@ static int mirror_open(struct redis *frontend)
     struct node *n = frontend->node;
     int rc = KV_ENOLEADER;
 
+    /* A subscriber gets no revisions, and could not tell earlier writes from new
+     * ones. */
+    peers_notices_request(n);
+    if (frontend->key_subscriptions == 0 && n->now_ms < peers_notices_ms(n)) {
+        return KV_EAGAIN;
+    }
     if (n->now_ms >= frontend->mirror_retry_ms) {
         rc = watch_mirror_open(n);
     }
@@ -211,11 +218,6 @@ void redis_keyspace_flush(struct redis *frontend)
     } else if (frontend->ready == NULL) {
         watch_mirror_close(n);
     }
-}
-
-bool redis_has_clients(const struct node *n)
-{
-    return n->redis != NULL && redis_session_first(n->redis) != NULL;
 }
 
 void redis_on_gap(struct node *n)

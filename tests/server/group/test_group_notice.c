@@ -121,11 +121,12 @@ static struct net_client *redis_begin(void)
 {
     struct net_client *c = net_connect(the_net, 2);
 
-    assert_string_equal(ask(the_net, c, "PING"), "+PONG");
+    assert_has(ask(the_net, c, "PSUBSCRIBE __keyevent*"), "psubscribe");
+    assert_true(is_current(2)); /* It gets no event for the earlier put. */
     return c;
 }
 
-static void a_redis_client_gets_commits_at_once(void **state)
+static void a_keyspace_subscriber_gets_commits_at_once(void **state)
 {
     (void)state;
     assert_is_reader(redis_begin);
@@ -170,7 +171,7 @@ static void a_new_leaders_first_entry_is_announced_to_all(void **state)
 REDIS_TESTS_MAIN(
     NOTICE_TEST(a_follower_without_readers_gets_a_commit_with_the_heartbeat),
     NOTICE_TEST(a_watcher_gets_commits_at_once),
-    NOTICE_TEST(a_redis_client_gets_commits_at_once),
+    NOTICE_TEST(a_keyspace_subscriber_gets_commits_at_once),
     NOTICE_TEST(a_follower_that_is_read_gets_commits_at_once),
     NOTICE_TEST(a_range_delete_is_announced_to_all),
     NOTICE_TEST(a_new_leaders_first_entry_is_announced_to_all))

@@ -269,7 +269,7 @@ static void writers_with_a_slow_clock_starve_no_reader(void **state)
                                              {2, "incr B1 1 get C2"},
                                              {8, "incr B1 1 get C3"},
                                              {0}}),
-                    9, 10);
+                    4, 10);
 }
 
 static void expiry_and_overlapping_readers_take_turns(void **state)

@@ -80,7 +80,7 @@ static void commits_if_the_coordinator_dies_after_deciding(void **state)
     struct rpc_request q = once("m", txn(MOVE));
 
     (void)stop_at(hold_ends, q);
-    assert_int_equal(stats(2, "A").txn_decisions, 1);
+    assert_int_equal(stats(1, "A").txn_decisions, 1);
     kill_and_wait(1);
     assert_string_equal(run(3, q), "then repeated 70 70 10");
     assert_txn(3, LOOK, MOVED);
