@@ -1502,7 +1502,8 @@ KV_API int kv_atomic_get(struct kv_draft *draft, struct kv_view key,
                          struct kv_view *out_value);
 
 /* Reads several keys with one request, so that kv_atomic_get() needs none for them.
- * They count as read. If their values exceed 2 MiB together, it reads none. */
+ * They count as read. If their values exceed 2 MiB together, it does nothing and
+ * returns 0. */
 KV_API int kv_atomic_fetch(struct kv_draft *draft, const struct kv_view *keys,
                            size_t keys_count);
 

@@ -2,8 +2,8 @@
  *
  * A follower learns of a commit with the next entries or heartbeat. A frame of its own
  * would be a third of the frames of a lone write. It is sent only to a node whose
- * clients read or watch its replicas (peers_raft_is_read()), and for the entries that
- * the followers must act on, such as configurations, maps, moves and bulk work. */
+ * clients read, watch or write through it (peers_raft_is_read()), and for the entries
+ * that the followers must act on, such as configurations, maps, moves and bulk work. */
 #include "server/group/group_internal.h"
 #include "server/peer/peers.h"
 

@@ -125,6 +125,8 @@ void router_forward(struct node *n, struct request *req, uint32_t leader)
     if (g != NULL) {
         f.confirmation = group_read_confirmation(g, req);
     }
+    /* A client that writes through this node is likely to read or watch here next. */
+    n->has_follower_reads |= req->is_write && !req->is_part;
     if (position == UINT32_MAX || r->forwards.count >= r->forwards.max ||
         f.request.len == 0 || peers_forward(n, &f) != 0) {
         req->tries++;

@@ -147,6 +147,15 @@ static void a_follower_that_is_read_gets_commits_at_once(void **state)
     assert_is_reader(stale_read);
 }
 
+static void a_forwarded_write_is_announced_to_its_node(void **state)
+{
+    assert_put_is_announced_to(0);
+    assert_string_equal(run(2, on(RPC_KV_PUT, "A1", "new")), "ok");
+    net_run_ms(*state, AT_ONCE_MS);
+    assert_true(is_current(2));
+    assert_false(is_current(3));
+}
+
 static void a_range_delete_is_announced_to_all(void **state)
 {
     (void)state;
@@ -173,5 +182,6 @@ REDIS_TESTS_MAIN(
     NOTICE_TEST(a_watcher_gets_commits_at_once),
     NOTICE_TEST(a_keyspace_subscriber_gets_commits_at_once),
     NOTICE_TEST(a_follower_that_is_read_gets_commits_at_once),
+    NOTICE_TEST(a_forwarded_write_is_announced_to_its_node),
     NOTICE_TEST(a_range_delete_is_announced_to_all),
     NOTICE_TEST(a_new_leaders_first_entry_is_announced_to_all))
