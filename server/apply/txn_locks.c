@@ -236,6 +236,14 @@ struct prepared *txn_locks_find(const struct txn_locks *l, const struct attempt_
     return p;
 }
 
+bool txn_locks_outranks(const struct prepared *a, const struct prepared *b,
+                        raft_index applied)
+{
+    bool a_ends = a->end_index > applied, b_ends = b->end_index > applied;
+
+    return a_ends != b_ends ? b_ends : a->part.age < b->part.age;
+}
+
 const struct prepared *txn_locks_holder_after(const struct txn_locks *l,
                                               const struct claims *claims,
                                               const struct attempt_id *own,
@@ -244,7 +252,7 @@ const struct prepared *txn_locks_holder_after(const struct txn_locks *l,
     const struct prepared *oldest = NULL;
 
     for (const struct prepared *p = l->first; p != NULL; p = p->next) {
-        if ((oldest == NULL || p->part.age < oldest->part.age) &&
+        if ((oldest == NULL || txn_locks_outranks(p, oldest, applied)) &&
             claims_meet(claims, &p->claims) != NULL &&
             !(p->may_be_passed && p->end_index > applied) &&
             (own == NULL || !attempt_id_equal(own, &p->part.id))) {

@@ -116,6 +116,10 @@ const struct prepared *txn_locks_holder_after(const struct txn_locks *l,
                                               const struct claims *claims,
                                               const struct attempt_id *own,
                                               raft_index applied);
+/* Orders the holders that a request meets. The oldest one decides whether it may wait,
+ * but one whose END follows `applied` comes last, because anybody may wait for that. */
+bool txn_locks_outranks(const struct prepared *a, const struct prepared *b,
+                        raft_index applied);
 /* Returns the lowest key from `begin` on that a part may write, or empty bytes. */
 struct kv_bytes txn_locks_lowest_written(const struct txn_locks *l,
                                          struct kv_bytes begin);

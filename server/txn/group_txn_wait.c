@@ -98,14 +98,15 @@ static const struct prepared *holder_find(const struct group *g,
                                           const struct claims *claims,
                                           const struct attempt_id *own)
 {
-    const struct prepared *held = txn_locks_holder_after(
-        &g->apply.locks, claims, own, reads_state(req) ? UINT64_MAX : group_applied(g));
+    raft_index applied = reads_state(req) ? UINT64_MAX : group_applied(g);
+    const struct prepared *held =
+        txn_locks_holder_after(&g->apply.locks, claims, own, applied);
     const struct prepared *coming = NULL;
 
     if (req->is_write) {
         coming = txn_locks_holder(&g->txn_wait_state->proposed, claims, own);
     }
-    if (held == NULL || (coming != NULL && coming->part.age < held->part.age)) {
+    if (held == NULL || (coming != NULL && txn_locks_outranks(coming, held, applied))) {
         return coming;
     }
     return held;
@@ -592,6 +593,7 @@ static void ends_forget(struct group *g)
         p->end_index = 0;
     }
     g->txn_wait_state->has_ends = false;
+    g->txn_wait_state->may_go_on = true; /* Wait-die applies to those locks again. */
 }
 
 void group_txn_wait_flush(struct group *g)

@@ -125,6 +125,20 @@ static void the_older_of_two_holders_decides(void **state)
            "= txn_waits+1 txn_steps_back+2 txn_open:1 waiting:3");
 }
 
+static void a_holder_that_ends_hides_no_other_one(void **state)
+{
+    (void)state;
+    hold();
+    submit(prepare(55, 0, "pd1"));
+    submit(get("a")); /* It keeps writes from passing the lock. */
+    stubs.net_paused = true;
+    submit(end_part(50, 0));
+    trace_clear();
+    submit(prepare(60, 0, "pa2 pd2"));
+    expect("#5 at 1005 locked\n"
+           "= txn_steps_back+1 txn_open:2 waiting:2");
+}
+
 static void a_waiter_reserves_its_keys_after_a_delay(void **state)
 {
     (void)state;
@@ -386,6 +400,7 @@ GROUP_TESTS_MAIN("server/group_txn_wait_order", TRACE_TEST(waiters_resume_in_ord
                  TRACE_TEST(a_waiter_steps_back_when_an_older_one_takes_the_lock),
                  TRACE_TEST(a_part_that_is_only_proposed_keeps_out_writes_alone),
                  TRACE_TEST(the_older_of_two_holders_decides),
+                 TRACE_TEST(a_holder_that_ends_hides_no_other_one),
                  TRACE_TEST(a_waiter_reserves_its_keys_after_a_delay),
                  TRACE_TEST(a_reservation_lapses_when_the_lock_is_overdue),
                  TRACE_TEST(slow_commits_prolong_a_reservation_up_to_a_bound),
