@@ -14,8 +14,9 @@
 enum {
     HOLD_MS_MIN = 10000,
     HOLD_MS_MAX = 320000,
-    RECHECK_MS = 5000,   /* Between the tests of an impaired link. */
-    RETRY_MS_MIN = 1000, /* Until a suspected link is tested again. */
+    RECHECK_MS = 5000,         /* Between the tests of an impaired link, on average; */
+    RECHECK_PASSED_MS = 20000, /* after a direct link has passed one. */
+    RETRY_MS_MIN = 1000,       /* Until a suspected link is tested again. */
     RETRY_MS_MAX = 16000,
     REPORTED_FAILURES = 2,    /* Tests that confirm a peer's report. */
     REPORTED_PASS_MS = 30000, /* For so long, a passed test refutes that report. */
@@ -332,7 +333,9 @@ static void recheck_begin(struct node *n, struct peer *p)
             link_demand_to_return(m->carried_bytes_per_s, p->probes.load_bytes_per_s);
     }
     m->purpose = PEER_TEST_RECHECK;
-    m->recheck_ms = n->now_ms + RECHECK_MS;
+    /* All links of a node may share a bottleneck, which simultaneous tests would fill. */
+    m->recheck_ms =
+        n->now_ms + RECHECK_MS * 3 / 4 + n->env->ops->random(n->env) % (RECHECK_MS / 2);
     test_begin(n, p, &m->test, demand);
     m->test.burst.limit_ms = link_burst_ms_max(m->test.burst, demand);
     m->test.failure_ms = m->test.burst.limit_ms;
@@ -344,6 +347,10 @@ static void recheck_end(struct peer *p)
 
     if (m->test.result == PEER_TEST_PASSED) {
         m->has_failed_test = false;
+        if (!has_tunnel(
+                p)) { /* The tests themselves must not keep a narrow link bad. */
+            m->recheck_ms += RECHECK_PASSED_MS - RECHECK_MS;
+        }
     } else if (m->test.result == PEER_TEST_FAILED) {
         m->has_failed_test = true;
         p->path.turn++;
