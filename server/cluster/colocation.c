@@ -7,6 +7,7 @@
 #include "server/cluster/colocation_rule.h"
 #include "server/cluster/leader_cache.h"
 #include "server/condition.h"
+#include "server/disk.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
@@ -18,6 +19,7 @@ struct colocation {
     struct saturation saturation;
     bool is_saturated;                          /* As last logged. */
     uint64_t sampled_ms, cpu_us, applied_bytes; /* At the previous sample. */
+    uint64_t log_jobs, log_us;
 };
 
 NODE_SERVICE_STATE(colocation);
@@ -180,6 +182,23 @@ static bool has_excess_writes(const struct node *n)
     return false;
 }
 
+/* Without a finished commit, one may have lasted for the whole sample. */
+static uint64_t log_ms_take(struct node *n)
+{
+    struct colocation *c = n->colocation;
+    uint64_t ms = SATURATION_SAMPLE_MS;
+    struct disk_stats stats;
+
+    disk_stats_get(n->disk, &stats);
+    if (stats.log_jobs > c->log_jobs && stats.log_us_total > c->log_us) {
+        ms = (stats.log_us_total - c->log_us) / (stats.log_jobs - c->log_jobs) /
+             US_PER_MS;
+    }
+    c->log_jobs = stats.log_jobs;
+    c->log_us = stats.log_us_total;
+    return ms;
+}
+
 static struct saturation_sample sample_take(struct node *n)
 {
     struct colocation *c = n->colocation;
@@ -191,6 +210,7 @@ static struct saturation_sample sample_take(struct node *n)
 
     sample.cpu_percent = (uint32_t)(100 * (cpu_us - c->cpu_us) / (ms * US_PER_MS));
     sample.bytes_per_s = (n->applied_bytes - c->applied_bytes) * MS_PER_S / ms;
+    sample.log_ms = log_ms_take(n);
     c->sampled_ms = n->now_ms;
     c->cpu_us = cpu_us;
     c->applied_bytes = n->applied_bytes;

@@ -23,7 +23,8 @@ void saturation_add(struct saturation *s, const struct saturation_sample *sample
                     uint64_t now_ms)
 {
     bool is_busy = sample->is_leading && sample->cpu_percent >= SATURATION_CPU_PERCENT;
-    bool is_full = sample->is_leading && sample->has_excess_writes;
+    bool is_full = sample->is_leading && sample->has_excess_writes &&
+                   sample->log_ms < SATURATION_SLOW_LOG_MS;
 
     if (saturation_asks_to_spread(s, now_ms)) {
         if (!fits_one_node(s, sample, now_ms)) {

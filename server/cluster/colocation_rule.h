@@ -22,6 +22,8 @@ enum {
     SATURATION_CPU_SAMPLES = 5,
     /* Writes that wait or are refused harm clients at once. */
     SATURATION_WRITE_SAMPLES = 3,
+    /* A disk that needs so long limits the writes, whichever node leads. */
+    SATURATION_SLOW_LOG_MS = 100,
     SATURATION_HOLD_MS_MIN = 60 * 1000,
     SATURATION_HOLD_MS_MAX = 60 * 60 * 1000,
     /* A passing fault may have limited the rate, so that counts for so many holds. */
@@ -33,6 +35,7 @@ struct saturation_sample {
     uint32_t cpu_percent;   /* Of the event loop's thread. */
     uint64_t bytes_per_s;   /* Of applied entries, and so the whole cluster's. */
     bool has_excess_writes; /* A group has refused one, or has had full links. */
+    uint64_t log_ms;        /* The mean time of a log commit. */
     bool is_leading;        /* It leads the most groups, and they are colocated. */
     uint32_t nodes_count;
 };

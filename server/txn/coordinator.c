@@ -8,6 +8,7 @@
 #include "common/base/hash.h"
 #include "rpc/feature_level.h"
 #include "server/apply/txn_rule.h"
+#include "server/disk.h"
 #include "server/group/group.h"
 #include "server/node.h"
 #include "server/request/router.h"
@@ -614,6 +615,12 @@ static void on_votes(struct cross *x)
 
     if (refused != NULL) {
         attempt_timeout_double(x);
+    }
+    if (x->is_parallel && refused != NULL && refused->error == KV_ETIMEOUT) {
+        struct node *n = x->node;
+
+        txn_window_timeout(cross_window(n), n->now_ms,
+                           n->timing.trip_ms + disk_latency_ms(n->disk));
     }
     if (x->is_parallel && x->shares[0].error == KV_EBADREQUEST) { /* Has a receipt. */
         serial_order_begin(x);

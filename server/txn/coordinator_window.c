@@ -41,6 +41,13 @@ void txn_window_links(struct txn_window *w, uint64_t now_ms, uint64_t bytes_per_
     }
 }
 
+void txn_window_timeout(struct txn_window *w, uint64_t now_ms, uint32_t latency_ms)
+{
+    done_decay(w, now_ms);
+    txn_window_links(w, now_ms, 1 + w->done_bytes * MS_PER_S / TXN_WINDOW_SPAN_MS,
+                     latency_ms);
+}
+
 static bool has_room(const struct txn_window *w, uint64_t bytes)
 {
     return w->open_bytes <= TXN_WINDOW_FREE_BYTES + w->done_bytes ||

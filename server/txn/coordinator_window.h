@@ -5,7 +5,8 @@
  * a refusal, a node therefore refuses new transactions before they cost anything. It
  * keeps only as many bytes open as have succeeded within a span of time, which by
  * Little's law is then their latency. It also refuses those that have too little time.
- * Full links start the window too, because they show an overload seconds earlier.
+ * Full links and timeouts start the window too, because they show an overload seconds
+ * earlier.
  *
  * The span grows until a group refuses a part again, because distance alone may need
  * more time. The window ends when it has refused nothing for a while, or no group has
@@ -47,6 +48,9 @@ void txn_window_late(struct txn_window *w, uint64_t now_ms);
  * transactions. A rate of 0 means that they are not full. */
 void txn_window_links(struct txn_window *w, uint64_t now_ms, uint64_t bytes_per_s,
                       uint32_t trip_ms);
+/* The same at the rate of the recent successes, after a part has timed out in a group
+ * that this node leads. */
+void txn_window_timeout(struct txn_window *w, uint64_t now_ms, uint32_t latency_ms);
 /* Returns false if the transaction must be refused. Otherwise it is open. */
 bool txn_window_enter(struct txn_window *w, uint64_t now_ms, uint64_t bytes,
                       uint64_t deadline_ms);

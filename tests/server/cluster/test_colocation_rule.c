@@ -9,7 +9,7 @@
 #include "server/cluster/colocation_rule.h"
 
 static struct saturation saturation;
-static uint64_t now_ms;
+static uint64_t now_ms, log_ms;
 static bool is_leading;
 
 /* Adds the same sample for so many seconds. Returns in how many the node asked. */
@@ -19,6 +19,7 @@ static uint32_t run(uint32_t seconds, uint32_t cpu_percent, uint64_t bytes_per_s
     const struct saturation_sample sample = {.cpu_percent = cpu_percent,
                                              .bytes_per_s = bytes_per_s,
                                              .has_excess_writes = has_excess_writes,
+                                             .log_ms = log_ms,
                                              .is_leading = is_leading,
                                              .nodes_count = 3};
     uint32_t count = 0;
@@ -36,6 +37,7 @@ static int setup(void **state)
     (void)state;
     saturation = (struct saturation){0};
     is_leading = true;
+    log_ms = 0;
     return 0;
 }
 
@@ -48,6 +50,15 @@ static void bursts_and_a_high_load_spread_nothing(void **state)
     assert_int_equal(run(3600, 89, 0, false), 0);
     is_leading = false;
     assert_int_equal(run(3600, 100, 0, true), 0);
+}
+
+static void a_disk_at_its_limit_spreads_nothing(void **state)
+{
+    (void)state;
+    log_ms = 100;
+    assert_int_equal(run(3600, 10, 1000000, true), 0);
+    log_ms = 99;
+    assert_int_equal(run(3, 10, 1000000, true), 1);
 }
 
 static void a_busy_processor_spreads_until_the_load_fits_one_node(void **state)
@@ -96,6 +107,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(bursts_and_a_high_load_spread_nothing, setup),
+        cmocka_unit_test_setup(a_disk_at_its_limit_spreads_nothing, setup),
         cmocka_unit_test_setup(a_busy_processor_spreads_until_the_load_fits_one_node,
                                setup),
         cmocka_unit_test_setup(full_links_spread_until_the_traffic_fits_one_node,

@@ -42,6 +42,26 @@ static void a_refused_part_starts_the_window(void **state)
     assert_true(txn_window_enter(&w, START_MS, BYTES / 8, START_MS + DEADLINE_MS));
 }
 
+static void a_timeout_starts_the_window_if_the_open_work_needs_seconds(void **state)
+{
+    static const struct {
+        uint32_t successes, latency_ms;
+        bool is_on;
+    } rows[] = {{0, 0, true}, {10, 0, true}, {40, 0, false}, {0, 200, false}};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct txn_window w = {0};
+
+        assert_int_equal(fill(&w, START_MS), 100);
+        for (uint32_t k = 0; k < rows[i].successes; k++) {
+            succeed(&w, START_MS, 10);
+        }
+        txn_window_timeout(&w, START_MS, rows[i].latency_ms);
+        assert_int_equal(txn_window_is_on(&w, START_MS), rows[i].is_on);
+    }
+}
+
 static void full_links_start_the_window_if_they_need_seconds(void **state)
 {
     static const struct {
@@ -110,6 +130,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_refused_part_starts_the_window),
         cmocka_unit_test(full_links_start_the_window_if_they_need_seconds),
+        cmocka_unit_test(a_timeout_starts_the_window_if_the_open_work_needs_seconds),
         cmocka_unit_test(each_success_makes_room_for_two_for_a_while),
         cmocka_unit_test(a_transaction_needs_time_for_the_recent_latency),
         cmocka_unit_test(the_window_ends_when_refusals_do),
