@@ -59,6 +59,7 @@ struct disk {
     uint64_t slow_ms;   /* Added to DISK_STUCK_MS after a slow commit. */
     size_t flight_bytes;
     struct disk_latency latency;
+    uint64_t log_ms;    /* Of the latest finished commit. */
     bool flight_is_all; /* It took all that was queued: its success means space. */
     struct log_write *writes; /* Of the job. */
     size_t writes_cap;
@@ -647,6 +648,11 @@ uint32_t disk_latency_ms(const struct disk *d)
     return (uint32_t)KV_MIN(d->latency.ms, (uint64_t)DISK_HUNG_MS);
 }
 
+uint64_t disk_log_ms(const struct disk *d)
+{
+    return KV_MAX(d->log_ms, d->in_flight ? d->node->now_ms - d->flight_ms : 0);
+}
+
 void disk_done(struct disk *d, struct disk_job *job)
 {
     uint64_t us = job->done_us > job->submit_us ? job->done_us - job->submit_us : 0;
@@ -654,6 +660,7 @@ void disk_done(struct disk *d, struct disk_job *job)
 
     if (job->kind == DISK_LOG) {
         d->stats.log_us_total += us;
+        d->log_ms = us / US_PER_MS;
         disk_latency_note(&d->latency,
                           (struct disk_commit){job->u.log.bytes, us / US_PER_MS});
         log_job_done(d, job);

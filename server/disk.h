@@ -185,6 +185,8 @@ void disk_done(struct disk *d, struct disk_job *job);
 
 /* Returns how long a small commit of the log would take (disk_latency.h). */
 uint32_t disk_latency_ms(const struct disk *d);
+/* Returns how long the latest log commit took, or the current one if that is longer. */
+uint64_t disk_log_ms(const struct disk *d);
 /* True while ordinary writes must be refused with NO_SPACE. */
 bool disk_no_space(const struct disk *d);
 /* When the commit under way has taken so long that the disk counts as stuck;

@@ -216,7 +216,7 @@ struct node_hooks {
     void (*layout_changed)(struct node *n);
     /* Returns the number of watches that cover the group. */
     uint32_t (*watches_count)(const struct node *n, group_id group);
-    /* Returns true if this node has a watch, or a subscriber of keyspace events. */
+    /* Returns true if this node has a watch. */
     bool (*has_watchers)(const struct node *n);
     /* Returns true if a watch on this node needs the previous values of keys. */
     bool (*wants_prev_values)(const struct node *n);

@@ -19,7 +19,6 @@ struct colocation {
     struct saturation saturation;
     bool is_saturated;                          /* As last logged. */
     uint64_t sampled_ms, cpu_us, applied_bytes; /* At the previous sample. */
-    uint64_t log_jobs, log_us;
 };
 
 NODE_SERVICE_STATE(colocation);
@@ -182,35 +181,18 @@ static bool has_excess_writes(const struct node *n)
     return false;
 }
 
-/* Without a finished commit, one may have lasted for the whole sample. */
-static uint64_t log_ms_take(struct node *n)
-{
-    struct colocation *c = n->colocation;
-    uint64_t ms = SATURATION_SAMPLE_MS;
-    struct disk_stats stats;
-
-    disk_stats_get(n->disk, &stats);
-    if (stats.log_jobs > c->log_jobs && stats.log_us_total > c->log_us) {
-        ms = (stats.log_us_total - c->log_us) / (stats.log_jobs - c->log_jobs) /
-             US_PER_MS;
-    }
-    c->log_jobs = stats.log_jobs;
-    c->log_us = stats.log_us_total;
-    return ms;
-}
-
 static struct saturation_sample sample_take(struct node *n)
 {
     struct colocation *c = n->colocation;
     uint64_t cpu_us = n->env->ops->cpu_us == NULL ? 0 : n->env->ops->cpu_us(n->env);
     uint64_t ms = n->now_ms - c->sampled_ms;
     struct saturation_sample sample = {.has_excess_writes = has_excess_writes(n),
+                                       .log_ms = disk_log_ms(n->disk),
                                        .is_leading = c->first == n->config.id,
                                        .nodes_count = holders_count(&n->map)};
 
     sample.cpu_percent = (uint32_t)(100 * (cpu_us - c->cpu_us) / (ms * US_PER_MS));
     sample.bytes_per_s = (n->applied_bytes - c->applied_bytes) * MS_PER_S / ms;
-    sample.log_ms = log_ms_take(n);
     c->sampled_ms = n->now_ms;
     c->cpu_us = cpu_us;
     c->applied_bytes = n->applied_bytes;

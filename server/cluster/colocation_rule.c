@@ -7,6 +7,12 @@ enum {
     CAPACITY_BYTES_PER_S_MIN = 10 * 1000,
 };
 
+/* True if writes are in excess, and other leaders could take some of them. */
+static bool has_movable_excess(const struct saturation_sample *sample)
+{
+    return sample->has_excess_writes && sample->log_ms < SATURATION_SLOW_LOG_MS;
+}
+
 /* Assumes that the other nodes need as much processor time as this one. */
 static bool fits_one_node(const struct saturation *s,
                           const struct saturation_sample *sample, uint64_t now_ms)
@@ -23,8 +29,7 @@ void saturation_add(struct saturation *s, const struct saturation_sample *sample
                     uint64_t now_ms)
 {
     bool is_busy = sample->is_leading && sample->cpu_percent >= SATURATION_CPU_PERCENT;
-    bool is_full = sample->is_leading && sample->has_excess_writes &&
-                   sample->log_ms < SATURATION_SLOW_LOG_MS;
+    bool is_full = sample->is_leading && has_movable_excess(sample);
 
     if (saturation_asks_to_spread(s, now_ms)) {
         if (!fits_one_node(s, sample, now_ms)) {

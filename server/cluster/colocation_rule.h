@@ -35,7 +35,7 @@ struct saturation_sample {
     uint32_t cpu_percent;   /* Of the event loop's thread. */
     uint64_t bytes_per_s;   /* Of applied entries, and so the whole cluster's. */
     bool has_excess_writes; /* A group has refused one, or has had full links. */
-    uint64_t log_ms;        /* The mean time of a log commit. */
+    uint64_t log_ms;        /* The time of the latest log commit. */
     bool is_leading;        /* It leads the most groups, and they are colocated. */
     uint32_t nodes_count;
 };

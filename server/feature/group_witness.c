@@ -457,7 +457,7 @@ enum request_verdict group_witness_read(struct group *g, struct request *req)
 {
     enum rpc_claims claims;
 
-    if (g->witness_state->first == NULL || !group_leads(g)) {
+    if (g->witness_state->first == NULL || (req->is_local && !group_leads(g))) {
         return REQUEST_PASSED;
     }
     claims = rpc_method_claims(req->rpc.method);
@@ -467,6 +467,9 @@ enum request_verdict group_witness_read(struct group *g, struct request *req)
     }
     stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
     group_wait(g, &g->waiting.witness_reads, req);
+    if (!group_leads(g)) {
+        group_wake(g); /* The next flush reroutes it. */
+    }
     return REQUEST_TAKEN;
 }
 

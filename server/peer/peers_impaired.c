@@ -333,7 +333,7 @@ static void recheck_begin(struct node *n, struct peer *p)
             link_demand_to_return(m->carried_bytes_per_s, p->probes.load_bytes_per_s);
     }
     m->purpose = PEER_TEST_RECHECK;
-    /* All links of a node may share a bottleneck, which simultaneous tests would fill. */
+    /* A node's links may share a bottleneck, which simultaneous tests would fill. */
     m->recheck_ms =
         n->now_ms + RECHECK_MS * 3 / 4 + n->env->ops->random(n->env) % (RECHECK_MS / 2);
     test_begin(n, p, &m->test, demand);
@@ -347,10 +347,6 @@ static void recheck_end(struct peer *p)
 
     if (m->test.result == PEER_TEST_PASSED) {
         m->has_failed_test = false;
-        if (!has_tunnel(
-                p)) { /* The tests themselves must not keep a narrow link bad. */
-            m->recheck_ms += RECHECK_PASSED_MS - RECHECK_MS;
-        }
     } else if (m->test.result == PEER_TEST_FAILED) {
         m->has_failed_test = true;
         p->path.turn++;
@@ -413,6 +409,17 @@ static void suspicion_look(struct node *n, struct peer *p)
     }
 }
 
+/* The tests themselves must not keep a narrow link bad. */
+static uint64_t recheck_due_ms(const struct peer *p)
+{
+    const struct peer_impairment *m = &p->impairment;
+
+    if (m->has_failed_test || has_tunnel(p)) {
+        return m->recheck_ms;
+    }
+    return m->recheck_ms + RECHECK_PASSED_MS - RECHECK_MS;
+}
+
 void impaired_link_look(struct node *n, struct peer *p)
 {
     struct peer_impairment *m = &p->impairment;
@@ -432,7 +439,7 @@ void impaired_link_look(struct node *n, struct peer *p)
         suspicion_look(n, p);
     }
     if (m->purpose == PEER_TEST_IDLE && impaired_path(p) && p->up_since_ms != 0 &&
-        n->now_ms >= m->recheck_ms) {
+        n->now_ms >= recheck_due_ms(p)) {
         recheck_begin(n, p);
     }
 }

@@ -28,7 +28,7 @@
 #include "server/redis/eval/object.h"
 
 enum {
-    /* A transaction across groups takes three rounds of consensus, and a batch one. */
+    /* A transaction across groups takes up to three rounds, and a batch one. */
     SETS_RUNS_MIN = 3,
     SETS_KEYS_MAX = 64 * KV_TXN_OPS_MAX, /* In all transactions of the node. */
     /* Long transactions leave the other half to short ones, so that a few sessions
@@ -39,7 +39,7 @@ enum {
     SETS_BATCH_GROUP_KEYS = KV_TXN_OPS_MAX * 3 / 4,
     SETS_BYTES_FIRST = 32 * 1024,
     SETS_PAUSE_MS = 1000,
-    /* Each of three rounds may wait for the fsync before its own. */
+    /* Each of those rounds may wait for the fsync before its own. */
     SETS_COMMITS = 6,
 };
 

@@ -37,7 +37,7 @@ struct txn_window {
     uint64_t done_bytes; /* Of successes; it decays within the span. */
     uint64_t done_ms;    /* When it last did. */
     uint64_t latency_ms; /* Of recent successes. */
-    uint64_t late_ms;    /* When a group last refused a part. */
+    uint64_t late_ms;    /* When overload last showed. */
     uint64_t end_ms;
 };
 
