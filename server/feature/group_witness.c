@@ -628,8 +628,16 @@ static void outcomes_release(struct group *g)
         stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
         if (req->outcome != NULL) {
             group_reply(g, req, req->outcome);
+        } else if (group_binding_renew_held(g, req)) {
+            reply_result(req, req->held);
         } else {
-            group_binding_send_held(g, req);
+            group_binding_give_up(g, req);
+        }
+    }
+    /* A lease may be shorter than the wait, and must not end before it is told. */
+    for (const struct request *req = held->head; req != NULL; req = req->next) {
+        if (req->outcome == NULL) {
+            (void)group_binding_renew_held(g, req);
         }
     }
 }

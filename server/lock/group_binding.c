@@ -45,18 +45,18 @@ void group_binding_give_up(struct group *g, struct request *req)
     }
 }
 
-/* A lease runs while its grant is held back, and may have ended or be unknown here. */
-void group_binding_send_held(struct group *g, struct request *req)
+bool group_binding_renew_held(struct group *g, const struct request *req)
 {
     const struct rpc_lock_result *lock = &req->held->lock;
 
-    if (lock->acquired && (!group_lock_is_active(g) || g->lock_state->is_scanning ||
-                           !apply_owns(&g->apply, req->slot) ||
-                           !group_lock_renew(g, req->rpc.key, lock->token))) {
-        group_binding_give_up(g, req);
-        return;
+    if (!lock->acquired) {
+        return true;
     }
-    reply_result(req, req->held);
+    if (!group_lock_is_active(g) || g->lock_state->is_scanning ||
+        !apply_owns(&g->apply, req->slot)) {
+        return false;
+    }
+    return group_lock_renew(g, req->rpc.key, lock->token);
 }
 
 void group_binding_reply(struct group *g, struct request *req,

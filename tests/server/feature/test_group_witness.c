@@ -620,20 +620,23 @@ static void assert_holds_after(const char *name, uint64_t held_ms)
 {
     struct rpc_request q = lock_request(RPC_LOCK_ACQUIRE, name);
     struct net_client *c;
+    uint64_t token;
 
     OPTION(q, ttl_ms, 300);
     checkpoint();
     c = stop_at(hold_reports, within(20000, q));
+    token = group_rev(replica(1, "A"));
     assert_waits(c, held_ms);
     net_release(the_net);
     assert_ends(c, "ok");
     assert_true(last.reply.acquired);
+    assert_int_equal(last.reply.lock_token, token);
     q = on(RPC_LOCK_KEEPALIVE, name, "");
     q.token = last.reply.lock_token;
     assert_string_equal(run(1, q), "ok");
 }
 
-static void a_grant_that_is_held_beyond_its_lease_is_made_anew(void **state)
+static void a_grant_that_is_held_back_keeps_its_lease(void **state)
 {
     (void)state;
     assert_holds_after("A8", 100);
@@ -739,7 +742,7 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(the_log_grows_only_so_far_beyond_an_entry_in_doubt),
     cmocka_unit_test_setup_teardown(the_old_digests_also_reveal_a_stale_row,
                                     old_level_setup, cross_teardown),
-    CROSS_TEST(a_grant_that_is_held_beyond_its_lease_is_made_anew),
+    CROSS_TEST(a_grant_that_is_held_back_keeps_its_lease),
     CROSS_TEST(a_replica_that_stops_ends_the_requests_that_wait),
     CROSS_TEST(a_node_may_end_while_requests_wait),
     CROSS_TEST(a_former_leader_answers_the_requests_that_wait),
