@@ -330,6 +330,7 @@ static void the_rows_of_queued_redis_writes_are_fetched_together(void **state)
     struct fake_node *f = cold_leader(w);
     raft_index last = f->group->last.index;
 
+    step_size_set(UINT32_MAX); /* A second batch would wait for a witness. */
     w->quiet_replies = true;
     fake_turn_begin(f);
     group_submit(f->group, fake_redis_write(fake_request(f, RPC_REDIS_WRITE, "a", NULL),
@@ -342,6 +343,7 @@ static void the_rows_of_queued_redis_writes_are_fetched_together(void **state)
     fake_settle(w);
     assert_int_equal(f->group->last.index, last + 2);
     release(w);
+    step_size_set(0);
 }
 
 static void too_many_cold_reads_are_refused(void **state)

@@ -1,5 +1,6 @@
 /* tests/server/txn/test_coordinator_parallel.c - transactions whose groups have one
  * leading node, and all decide. */
+#include "common/base/step_size.h"
 #include "server/backup/group_barrier.h"
 #include "server/txn/coordinator.h"
 #include "tests/lib/node_fixture.h"
@@ -118,6 +119,7 @@ static void transactions_on_the_same_keys_follow_after_one_round_trip(void **sta
     struct net *net = *state;
     uint64_t begin_ms = now_ms();
 
+    step_size_set(UINT32_MAX);
     net->delay_us = TRIP_MS * 1000 / 2;
     for (size_t i = 0; i < KV_ARRAY_COUNT(clients); i++) {
         clients[i] = begin(1, txn("incr A1 -1 incr B1 1"));
@@ -127,6 +129,7 @@ static void transactions_on_the_same_keys_follow_after_one_round_trip(void **sta
     }
     assert_int_equal((now_ms() - begin_ms) / TRIP_MS, KV_ARRAY_COUNT(clients) + 2);
     assert_txn(1, "get A1 get B1", "then 92 58");
+    step_size_set(0);
 }
 
 static void a_read_gets_its_turn_between_such_transactions(void **state)
@@ -353,6 +356,7 @@ static void a_decision_whose_forget_is_refused_is_deleted_later(void **state)
     struct net *net = *state;
     raft_term term = g->term;
 
+    step_size_set(UINT32_MAX);
     assert_txn(1, PAY, "then 70 80 ok");
     net_run_ms(net, 980); /* The FORGETs are due after a second. */
     proposals_stall("C");
@@ -362,15 +366,18 @@ static void a_decision_whose_forget_is_refused_is_deleted_later(void **state)
     net_run_ms(net, 4000);
     assert_int_equal(g->term, term); /* A new leader would scan in any case. */
     assert_int_equal(g->apply.decisions_count, 0);
+    step_size_set(0);
 }
 
 static void groups_with_different_leaders_do_not_all_decide(void **state)
 {
+    step_size_set(UINT32_MAX); /* Decisions then stay for a second. */
     assert_txn(1, "put A1 x put B1 x", "then ok ok");
     net_run_ms(*state, 10);
     assert_int_equal(replica(1, "A")->apply.decisions_count, 1);
     assert_int_equal(replica(2, "B")->apply.locks.count, 0);
     assert_int_equal(replica(2, "B")->apply.decisions_count, 0);
+    step_size_set(0);
 }
 
 /* A part waits for all groups, so these must lose their quorums together. */
