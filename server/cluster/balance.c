@@ -12,6 +12,12 @@
 #include "server/peer/peers.h"
 #include "server/cluster/placement.h"
 
+/* A lagging target at the first pass. */
+struct balance_lag {
+    raft_index commit; /* 0: none was noted. */
+    raft_index match;
+};
+
 struct balance {
     bool is_off;
     uint64_t leading[NODE_GROUP_WORDS]; /* Groups led here. */
@@ -23,9 +29,10 @@ struct balance {
     uint64_t transfers;
     uint64_t again_ms[KV_GROUPS_MAX]; /* Not before, per group. */
     /* Under load every follower misses many entries. A pass that finds such a target
-     * notes the commit index, and a second pass checks whether the target has it. */
-    raft_index goals[KV_GROUPS_MAX]; /* 0: none. */
-    bool has_goals;
+     * notes its progress, and a second pass checks whether it is fast enough. */
+    struct balance_lag lags[KV_GROUPS_MAX];
+    bool has_lags;
+    uint64_t lags_ms; /* When they were noted. */
     uint64_t rank_ms;     /* When colocation_rank() runs next. */
     uint64_t prefer_ms;   /* When the replicas are next told whom to avoid. */
     bool has_preferences; /* They were told of an avoided node. */
@@ -117,10 +124,22 @@ static uint32_t balance_home(const struct node *n, group_id group)
     return placement_preferred(mg);
 }
 
+/* Returns true if the target, at its rate since the first pass, stores the missing
+ * entries before the transfer times out (raft/transfer.h). Otherwise writes would wait
+ * for that timeout in vain. */
+static bool catches_up_in_time(const struct node *n, uint64_t gained, uint64_t missing)
+{
+    uint64_t allowed_ms =
+        KV_MAX(n->timing.election_timeout_ms, 2 * n->timing.commit_ms);
+
+    return missing * (n->now_ms - n->balance->lags_ms) <= gained * allowed_ms;
+}
+
 static bool lag_check(struct node *n, group_id group, const struct raft_status *status,
                       const struct raft_peer_status *target)
 {
     struct balance *b = n->balance;
+    struct balance_lag *lag = &b->lags[group];
     raft_index match = target->match;
     /* On a narrow link, a few entries can take longer than a transfer may. */
     raft_index lag_max = peers_raft_is_wide(n, group, target->id) ? BALANCE_LAG_MAX : 0;
@@ -128,11 +147,12 @@ static bool lag_check(struct node *n, group_id group, const struct raft_status *
     if (match + lag_max >= status->last.index) {
         return true;
     }
-    if (b->goals[group] != 0) {
-        return match >= b->goals[group];
+    if (lag->commit != 0) {
+        return match >= KV_MAX(lag->commit, lag->match) &&
+               catches_up_in_time(n, match - lag->match, status->last.index - match);
     }
-    b->goals[group] = status->commit;
-    b->has_goals = true;
+    *lag = (struct balance_lag){.commit = status->commit, .match = match};
+    b->has_lags = true;
     return false;
 }
 
@@ -382,22 +402,23 @@ void balance_tick(struct node *n)
         return;
     }
     is_second =
-        b->has_goals && n->now_ms < b->next_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2);
+        b->has_lags && n->now_ms < b->next_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2);
     if (!is_second) {
-        memset(b->goals, 0, sizeof b->goals);
+        memset(b->lags, 0, sizeof b->lags);
+        b->lags_ms = n->now_ms;
     }
-    b->has_goals = false;
+    b->has_lags = false;
     b->next_ms = n->now_ms + balance_pace_ms(n, b);
     for (tries = 0; tries <= b->leading_count; tries++) {
         if (!node_bits_next(b->leading, &b->cursor, &group)) {
             b->cursor = 0;
         } else if (balance_step(n, group)) {
-            b->has_goals = false;
+            b->has_lags = false;
             return;
         }
     }
-    b->has_goals = b->has_goals && !is_second;
-    if (b->has_goals) {
+    b->has_lags = b->has_lags && !is_second;
+    if (b->has_lags) {
         b->next_ms = n->now_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2);
     } else {
         /* Only a transfer needs the longer pause of slow commits, which uneven leaders

@@ -502,6 +502,29 @@ static void no_leader_goes_to_a_node_that_is_not_ready(void **state)
            "touched 70\n");
 }
 
+/* The target has what was committed a moment ago, but many entries follow that. */
+static void no_transfer_begins_that_the_backlog_would_outlast(void **state)
+{
+    struct group *g = leads_for(FAR, "312");
+    struct raft_peer_status *p = &g->status.peers[1];
+
+    (void)state;
+    fixture.has_narrow_links = true;
+    self->timing.election_timeout_ms = 2 * BALANCE_LAG_MS;
+    for (raft_index missing = 5; missing >= 4; missing--) {
+        g->status.commit = 100 - missing;
+        p->match = g->status.commit - 2;
+        after(BALANCE_AGAIN_MS, balance_tick);
+        expect("");
+        p->match = g->status.commit;
+        after(BALANCE_LAG_MS, balance_tick);
+        assert_int_equal(balance_transfers(self), missing == 4);
+    }
+    expect("group 70 goes to 3\n"
+           "info: group=70 node=2 transfer_to=3 reason=balance result=begun\n"
+           "touched 70\n");
+}
+
 static void a_node_with_many_leaders_hands_over_faster(void **state)
 {
     (void)state;
@@ -551,6 +574,7 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(replicas_that_differ_are_named_once),
         MEMBERSHIP_TEST(leaders_return_to_their_preferred_nodes_one_at_a_time),
         MEMBERSHIP_TEST(no_leader_goes_to_a_node_that_is_not_ready),
+        MEMBERSHIP_TEST(no_transfer_begins_that_the_backlog_would_outlast),
         MEMBERSHIP_TEST(a_node_with_many_leaders_hands_over_faster),
         MEMBERSHIP_TEST(a_stuck_disk_hands_over_all_leaders),
     };
