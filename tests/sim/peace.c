@@ -191,15 +191,23 @@ static bool lacks_state(const struct sim *s, uint32_t node, uint32_t group)
            mem_store_lacks_state(s->nodes[node].disk, group);
 }
 
+static bool has_damaged_log(const struct sim *s, uint32_t node, uint32_t group)
+{
+    const struct group *g = wanted_group(s->nodes[node].node, group);
+
+    return g != NULL && g->damage.index != 0;
+}
+
 static bool can_vote(const struct sim *s, const struct peace *p, uint32_t node,
                      uint32_t group)
 {
     if (node == 0 || !p->core[node] || s->nodes[node].node == NULL) {
         return false;
     }
-    /* The fault lose_state leaves a state from which the others must be repaired. */
+    /* The fault lose_state leaves a state from which the others must be repaired. A
+     * damaged log keeps a replica from voting, with a state or without. */
     if (lacks_state(s, node, group)) {
-        return true;
+        return !has_damaged_log(s, node, group);
     }
     return s->nodes[node].node->map_known && !is_harmed(s, node, group);
 }
