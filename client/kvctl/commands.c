@@ -174,15 +174,22 @@ const struct ctl_command ctl_commands[] = {
      "With --consistent, a line \"mark pos=POSITION\" follows whenever the changes so\n"
      "far contain only whole transactions. The first mark comes even if nothing\n"
      "changes. COMMAND also runs for each mark, with KVCTL_EVENT=mark and KVCTL_POS.\n"
-     "--count N exits at the first mark after N changes, and N may be 0.\n",
+     "--count N exits at the first mark after N changes, and N may be 0.\n"
+     "\n"
+     "With --state, prints all watched keys as one line of JSON, at the start and\n"
+     "after each change, but never within a transaction. COMMAND gets that line on\n"
+     "stdin instead. States that pass while it runs are left out. --count N exits\n"
+     "after N states.\n",
      "  kvctl watch greeting\n"
      "  kvctl watch --prefix user/\n"
      "  kvctl watch --count 3 --pos greeting  # exit after 3 changes\n"
      "  kvctl watch --from 01ab... greeting   # resume at a position from --pos\n"
      "  kvctl watch --prefix user/ --consistent --every 1s\n"
-     "  kvctl watch greeting -- ./reload\n",
+     "  kvctl watch greeting -- ./reload\n"
+     "  kvctl watch --prefix cfg/ --state -- ./render-config\n",
      CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) | CTL_BIT(PREV) | CTL_BIT(ONLY) |
-         CTL_BIT(POS) | CTL_BIT(COUNT) | CTL_BIT(CONSISTENT) | CTL_BIT(EVERY),
+         CTL_BIT(POS) | CTL_BIT(COUNT) | CTL_BIT(CONSISTENT) | CTL_BIT(EVERY) |
+         CTL_BIT(STATE),
      0, CTL_WORDS_MAX, ctl_watch},
     {coord, "lock", "NAME -- COMMAND...",
      "run a command while holding a distributed lock",
@@ -575,18 +582,20 @@ const struct ctl_command ctl_commands[] = {
      "is optional, and key_b64 and value_b64 take any bytes in base64. DIR is the\n"
      "directory of a continuous backup.\n"
      "\n"
-     "Lines with the same key are applied in order. The import stops at the first\n"
-     "line that fails, or at Ctrl-C, and prints how to resume. --timeout applies to\n"
-     "each put. Exit status 1 if a key was skipped, or if the input is empty or\n"
-     "marked as partial.\n",
+     "Keys that already have their value are not written. A file of up to 128 keys\n"
+     "and 256 KiB, other than a backup, is one transaction. A larger import stops at\n"
+     "the first line that fails, or at Ctrl-C, and prints how to resume. Of several\n"
+     "lines with one key, the last wins. --timeout applies to each request. Exit\n"
+     "status 1 if a key was skipped, or if the input is empty or marked as partial.\n",
      "  kvctl import all.jsonl\n"
+     "  kvctl import config.jsonl --dry-run     # list the new and changed keys\n"
      "  kvctl import all.jsonl --skip 1200      # resume an interrupted import\n"
      "  kvctl import kvd.jsonl user/ --missing  # recover deleted keys\n"
      "  kvctl import backups/ user/ --missing --at 10m\n"
      "  consul kv export | kvctl import -\n"
      "  etcdctl get --prefix '' -w json | kvctl import -\n",
      CTL_BIT(FENCE) | CTL_BIT(SKIP) | CTL_BIT(FLIGHT) | CTL_BIT(MISSING) |
-         CTL_BIT(LEASED) | CTL_BIT(AT),
+         CTL_BIT(LEASED) | CTL_BIT(AT) | CTL_BIT(DRY_RUN),
      1, 2, ctl_import},
     {tools, "bench", "", "measure throughput and latency under load",
      "By default the load is a closed loop: each client keeps --flight requests in\n"

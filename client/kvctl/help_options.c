@@ -131,7 +131,9 @@ static const struct help_option rows[] = {
     {CTL_OPT_EVERY, " backup ", "TIME",
      "with --follow, the time between recovery points; 100ms to 1h (default: 10s)"},
     {CTL_OPT_EVERY, " watch ", "TIME",
-     "with --consistent, the minimum time between marks (default: no minimum)"},
+     "the minimum time between marks or states (default: no minimum)"},
+    {CTL_OPT_STATE, NULL, "",
+     "report all watched keys at the start, and then once per consistent state"},
     {CTL_OPT_STALE, NULL, "TIME",
      "serve expired output for TIME longer while it is refreshed in the background "
      "(default: 0)"},

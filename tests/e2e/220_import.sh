@@ -17,7 +17,7 @@ print(json.dumps({"key": "zz", "value": "first"}))
 print(json.dumps({"key": "zz", "value": "last"}))
 END
 exits "all is imported" 0 ctl import "$work/in.jsonl"
-ok "which it says" grep "3004 lines imported" "$work/exits.out"
+ok "which it says" grep "3004 lines imported; not as one transaction" "$work/exits.out"
 is "a value arrived" $'v7 \u00e4' ctl get user/0007
 is "of two lines with a key the last one won" last ctl get zz
 export_all() { ctl export > "$work/out.jsonl"; }
@@ -37,8 +37,8 @@ capitals() { ctl export --from '\x7A' | wc -l; }
 is "in small letters or capitals" 2 capitals
 there_and_back() { ctl import - < "$work/out.jsonl" && ctl export > "$work/again.jsonl"; }
 ok "what was exported can be imported" there_and_back
+ok "and changes nothing, not even a revision" cmp "$work/out.jsonl" "$work/again.jsonl"
 same() { cmp <(sed 's/,"rev".*//' "$work/out.jsonl") <(sed 's/,"rev".*//' "$work/again.jsonl"); }
-ok "and is the same" same
 
 fence=$(ctl lock l --wait 2m -- sh -c 'echo "$KVCTL_FENCE"')
 must ctl lock l --wait 2m -- "$BIN/kvctl" put user/0007 newer
@@ -100,11 +100,11 @@ exits "zeros at the end are no line" 7 ctl import "$work/nul.jsonl"
 printf '{"key":"x","value":"1"}\0{"key"\n' > "$work/nul.jsonl"
 exits "nor is what stands behind one" 7 ctl import "$work/nul.jsonl"
 
-{ head -20 "$work/in.jsonl"; echo '{"key":"x"}'; tail -3 "$work/in.jsonl"; } > "$work/bad.jsonl"
+{ head -200 "$work/in.jsonl"; echo '{"key":"x"}'; tail -3 "$work/in.jsonl"; } > "$work/bad.jsonl"
 exits "a line without a value ends it" 7 ctl import "$work/bad.jsonl"
-ok "and is named" grep "line 21: the object must have exactly one of" "$work/exits.out"
-ok "with where to go on" grep -e "resume with: --skip 20" "$work/exits.out"
-ok "behind which the rest is taken" ctl import --skip 21 "$work/bad.jsonl"
+ok "and is named" grep "line 201: the object must have exactly one of" "$work/exits.out"
+ok "with where to go on" grep -e "resume with: --skip 200" "$work/exits.out"
+ok "behind which the rest is taken" ctl import --skip 201 "$work/bad.jsonl"
 
 # What other programs make of a file, and what they dump themselves.
 must export_all

@@ -1,6 +1,7 @@
 /* client/kvctl/backup/import.c - `import`: puts keys and values from a file.
  *
- * Puts are pipelined. After a failure, kvctl prints the number of lines before the
+ * A small file is collected, and written as one transaction (import_unit.h). For any
+ * other, puts are pipelined. After a failure, kvctl prints the number of lines before the
  * first incomplete put, from which --skip resumes. Two puts of one key are never in
  * flight together, so the last value in the file wins. A backup is recognized by its
  * first bytes and passed to import_backup.c.
@@ -18,11 +19,12 @@
 #include <uv.h>
 
 #include "client/kvctl/backup/commands.h"
-#include "client/kvctl/backup/import.h"
+#include "client/kvctl/backup/import_unit.h"
 #include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
+#include "common/io/monotonic.h"
 #include "common/util/parse.h"
 
 enum {
@@ -31,7 +33,8 @@ enum {
     IO_BUFFER_BYTES = 64 * 1024,
     IO_TEXT_BYTES = IO_BUFFER_BYTES * 3 / 2, /* The buffer's UTF-16 as UTF-8. */
     IO_BUCKETS = 4096,
-    IO_KEY_SHOWN = 80, /* Bytes of a key in a message. */
+    IO_COLLECT_MS = 1000, /* The time in which a pipe must end to be one unit. */
+    IO_KEY_SHOWN = 80,    /* Bytes of a key in a message. */
 };
 
 /* ---- puts in flight ---- */
@@ -55,7 +58,6 @@ struct import_skipped {
 
 struct import {
     struct ctl *ctl;
-    struct kv_client *client;
     uv_loop_t *loop;
     struct kv_request put; /* Options common to all puts, such as a fence. */
     const char *name;      /* The file's name, for messages. */
@@ -75,10 +77,13 @@ struct import {
     /* Line from which to read the current object again; 0 once its put has started. */
     uint64_t current_resume;
     struct kv_bytes prefix;
-    uint64_t imported;
+    struct unit unit;
+    bool is_pipelined;       /* The input is no unit. */
+    uint32_t unit_started;   /* The collected records whose puts have started. */
+    uint64_t collect_end_ms; /* 0: no limit. */
+    struct updates updates;
     struct {
         uint64_t elsewhere; /* Keys outside the prefix. */
-        uint64_t there;
         struct import_skipped leased, too_long, filters;
     } left;
     bool is_foreign; /* The input is a dump of another store. */
@@ -109,6 +114,9 @@ static uint64_t lines_done(const struct import *im)
     /* A dump that has not passed its check must be checked again as a whole. */
     if (im->is_foreign && im->held.taken == 0) {
         return im->objects.skip;
+    }
+    if (im->unit_started < im->unit.count) {
+        least = KV_MIN(least, im->unit.records[im->unit_started].resume);
     }
     if (im->held.resume != 0) {
         least = KV_MIN(least, im->held.resume);
@@ -173,11 +181,6 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
         *slot_find(im, slot->hash) = slot->next;
         *slot = (struct import_slot){.next = im->free};
         im->free = slot;
-        if (im->put.has_if_rev && !r->swapped) {
-            im->left.there++;
-        } else {
-            im->imported++;
-        }
         return;
     }
     /* The slot stays occupied, so that lines_done() excludes this line. */
@@ -237,52 +240,105 @@ static struct import_slot *slot_take(struct import *im)
     return slot;
 }
 
-static void lost_count(struct import *im)
+static void lost_count(struct import *im, const struct record *r)
 {
     for (uint32_t i = 0; i < RECORD_LOSSES; i++) {
-        if ((im->record.lost & 1u << i) == 0) {
+        if ((r->lost & 1u << i) == 0) {
             continue;
         }
         if (im->lost[i].count == 0) {
-            im->lost[i].line = im->record.line;
+            im->lost[i].line = r->line;
         }
         im->lost[i].count++;
     }
 }
 
-static void record_put(struct import *im)
+/* Returns false if the import has ended instead. */
+static bool put_start(struct import *im, const struct record *r)
 {
-    struct kv_request request = kv_with_ttl(im->put, im->record.ttl_ms);
-    uint64_t hash = hash_of(im->record.key);
+    struct kv_request request = kv_with_ttl(im->put, r->ttl_ms);
+    uint64_t hash = hash_of(r->key);
     struct import_slot *slot;
     int rc;
 
     if (!room_wait(im, hash)) {
-        return;
+        return false;
     }
     slot = slot_take(im);
-    request.key = im->record.key;
-    request.value = im->record.value;
-    rc = kv_start(im->client, request, on_put, slot);
+    request.key = r->key;
+    request.value = r->value;
+    rc = update_start(&im->updates, im->ctl->client, request, on_put, slot);
     while (rc == KV_ERR_BUSY && im->flight.puts > 0 && !im->is_ended) {
         (void)uv_run(im->loop, UV_RUN_ONCE); /* The connection to a node is full. */
         import_look(im);
         if (!im->is_ended) {
-            rc = kv_start(im->client, request, on_put, slot);
+            rc = update_start(&im->updates, im->ctl->client, request, on_put, slot);
         }
     }
     if (rc != 0) { /* Only the first failure is reported. */
-        line_wrong(im, CTL_DATA, im->record.line, kv_last_error(im->client));
-        return;
+        line_wrong(im, CTL_DATA, r->line, kv_last_error(im->ctl->client));
+        return false;
     }
     *slot = (struct import_slot){.im = im,
-                                 .line = im->record.line,
-                                 .resume = im->current_resume,
+                                 .line = r->line,
+                                 .resume = r->resume,
                                  .hash = hash,
                                  .ticket = flight_begin(&im->flight, &request)};
     *slot_find(im, hash) = slot;
-    im->current_resume = 0;
-    lost_count(im);
+    lost_count(im, r);
+    return true;
+}
+
+/* ---- the unit ---- */
+
+/* Gives up on one transaction, and starts the puts of the collected records. */
+static void pipeline_begin(struct import *im)
+{
+    im->is_pipelined = true;
+    im->collect_end_ms = 0;
+    while (im->unit_started < im->unit.count &&
+           put_start(im, &im->unit.records[im->unit_started])) {
+        im->unit_started++;
+    }
+}
+
+static void record_put(struct import *im)
+{
+    if (!im->is_pipelined && unit_add(&im->unit, &im->record)) {
+        /* A stream may never end, and its keys must not wait for that. */
+        if (im->file_bytes == 0 && im->unit.count == 1) {
+            im->collect_end_ms = monotonic_ms() + IO_COLLECT_MS;
+        }
+        im->current_resume = 0;
+        return;
+    }
+    pipeline_begin(im);
+    if (put_start(im, &im->record)) {
+        im->current_resume = 0;
+    }
+}
+
+static void unit_end(struct import *im)
+{
+    const struct kv_result *failure = NULL;
+
+    im->status = unit_write(&im->unit, &im->updates, &im->put, &failure);
+    im->is_dropped = im->ctl->ended_by != 0;
+    if (im->status != CTL_OK) {
+        return;
+    }
+    if (failure == NULL) {
+        while (im->unit_started < im->unit.count) {
+            lost_count(im, &im->unit.records[im->unit_started++]);
+        }
+    } else if (failure->error == KV_ERR_TOO_LARGE) { /* It replaces large values. */
+        im->is_ended = false;
+        pipeline_begin(im);
+    } else {
+        im->status = ctl_fail(failure_status(failure), "%s: %s", im->name,
+                              ctl_advice(im->ctl, failure->text));
+    }
+    kv_result_free(failure);
 }
 
 static void skipped_count(struct import *im, struct import_skipped *skipped)
@@ -322,6 +378,18 @@ static bool record_is_left(struct import *im)
 
 /* ---- input ---- */
 
+/* Returns a timeout for poll(). */
+static int input_wait_ms(const struct import *im)
+{
+    uint64_t now_ms = monotonic_ms();
+
+    if (im->collect_end_ms == 0) {
+        return uv_backend_timeout(im->loop);
+    }
+    return (int)(KV_MAX(im->collect_end_ms, now_ms) -
+                 now_ms); /* Nothing is sent yet. */
+}
+
 /* Waits for input while the puts in flight proceed. Returns false after a failure or a
  * signal. */
 static bool input_wait(struct import *im)
@@ -330,9 +398,13 @@ static bool input_wait(struct import *im)
                            {.fd = uv_backend_fd(im->loop), .events = POLLIN}};
 
     while (fds[0].revents == 0 && !im->is_ended) {
-        (void)poll(fds, 2, uv_backend_timeout(im->loop));
+        (void)poll(fds, 2, input_wait_ms(im));
         (void)uv_run(im->loop, UV_RUN_NOWAIT);
         import_look(im);
+        if (fds[0].revents == 0 && im->collect_end_ms != 0 &&
+            monotonic_ms() >= im->collect_end_ms) {
+            pipeline_begin(im);
+        }
     }
     return !im->is_ended;
 }
@@ -548,6 +620,9 @@ static void import_run(struct import *im)
         im->is_ended = false;
         steps_run(im, held_next);
     }
+    if (im->status == CTL_OK && !im->is_pipelined && im->unit.count > 0) {
+        unit_end(im);
+    }
     while (im->flight.puts > 0 && !im->is_dropped) {
         (void)uv_run(im->loop, UV_RUN_ONCE);
         import_look(im);
@@ -574,9 +649,9 @@ static int import_open(struct import *im)
     options.deadline_ms = ctl->timeout_ms;
     options.connect_rounds = 1;
     options.loop = im->loop;
-    rc = kv_new(&options, &im->client);
+    rc = kv_new(&options, &ctl->client);
     if (rc == 0) {
-        kv_keep_slow_connections(im->client, ctl->timeout_ms);
+        kv_keep_slow_connections(ctl->client, ctl->timeout_ms);
         return CTL_OK;
     }
     if (rc == KV_ERR_INVALID) {
@@ -624,6 +699,14 @@ static void skipped_print(const struct import *im, const struct import_skipped *
     }
 }
 
+static const char *written_text(const struct import *im)
+{
+    if (im->is_foreign) { /* One line may hold all its keys. */
+        return restore_count(im->ctl, im->updates.written, "key");
+    }
+    return ctl_text(im->ctl, "%llu lines", (unsigned long long)im->updates.written);
+}
+
 static void import_report(const struct import *im, uint64_t skip)
 {
     static const char *const texts[] = {
@@ -646,13 +729,10 @@ static void import_report(const struct import *im, uint64_t skip)
         ctl_say("%s is marked as a partial dump; was it created with --limit?",
                 im->name);
     }
-    if (im->is_foreign) { /* One line may hold all its keys. */
-        fprintf(stderr, "kvctl: %s imported",
-                restore_count(im->ctl, im->imported, "key"));
-    } else {
-        fprintf(stderr, "kvctl: %llu lines imported", (unsigned long long)im->imported);
+    fprintf(stderr, "kvctl: %s", updates_text(&im->updates, written_text(im)));
+    if (im->is_pipelined && im->status == CTL_OK && im->updates.written > 1) {
+        (void)fputs("; not as one transaction", stderr);
     }
-    left_print(im, im->left.there, "already present");
     left_print(im, im->left.elsewhere, "outside the prefix");
     skipped_print(im, &im->left.leased,
                   "they had a lease and would never expire (--leased imports them)");
@@ -660,9 +740,9 @@ static void import_report(const struct import *im, uint64_t skip)
                   "the key exceeds 480 bytes or the value exceeds 1 MiB");
     skipped_print(im, &im->left.filters,
                   "only a backup has the bits of a Bloom filter");
-    if (im->status != CTL_OK) {
+    if (im->status != CTL_OK && !im->updates.is_dry_run) {
         fprintf(stderr, "; resume with: --skip %llu", (unsigned long long)skip);
-    } else if (im->bytes_read == 0) {
+    } else if (im->status == CTL_OK && im->bytes_read == 0) {
         fprintf(stderr, ": %s is empty", im->name);
     }
     (void)fputc('\n', stderr);
@@ -696,10 +776,11 @@ static int import_all(struct import *im)
     ctl_loop_hold(ctl, false);
     skip = lines_done(im);
     if (im->is_dropped) {
-        kv_free(im->client);
+        kv_free(ctl->client);
     } else {
-        kv_close(im->client, NULL, NULL);
+        kv_close(ctl->client, NULL, NULL);
     }
+    ctl->client = NULL;
     ctl_loop_drain(im->loop);
     if (im->is_utf16) {
         (void)iconv_close(im->to_utf8);
@@ -755,6 +836,7 @@ int ctl_import(struct ctl *ctl)
         return status;
     }
     im->ctl = ctl;
+    im->updates = updates_of(ctl);
     im->flight = flight;
     im->progress.what = "lines done"; /* Includes the lines skipped by --skip. */
     status = import_all(im);

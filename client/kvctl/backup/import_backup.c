@@ -1,7 +1,7 @@
 /* client/kvctl/backup/import_backup.c - `import` of a backup into a cluster that is in
  * use.
  *
- * Each key is put with its state at the backup barrier. No key is deleted and no user
+ * Each key gets its state at the backup barrier (update.h). No key is deleted and no user
  * is changed. */
 #include "client/kvctl/backup/restore.h"
 
@@ -33,14 +33,11 @@ static void report(struct ctl *ctl, const struct backup_import *m, int status)
 {
     const struct putter *p = &m->putter;
     uint32_t users = restore_users_count(&m->source);
-    const char *text = ctl_text(ctl, "%s imported", restore_count(ctl, p->done, "key"));
+    const char *text =
+        updates_text(&p->updates, restore_count(ctl, p->updates.written, "key"));
     char word[BACKUP_WORD_BYTES];
 
     putter_warn(p);
-    if (p->there > 0) {
-        text = ctl_text(ctl, "%s; %s already present", text,
-                        restore_count(ctl, p->there, NULL));
-    }
     if (p->expired > 0) {
         text = ctl_text(ctl, "%s; %s expired since the backup", text,
                         restore_count(ctl, p->expired, NULL));
@@ -54,7 +51,7 @@ static void report(struct ctl *ctl, const struct backup_import *m, int status)
         text = ctl_text(ctl, "%s; %s skipped: only kvctl restore loads users", text,
                         restore_count(ctl, users, "user"));
     }
-    if (status == CTL_OK && p->done == 0 && m->source.dir.path != NULL) {
+    if (status == CTL_OK && p->updates.written == 0 && m->source.dir.path != NULL) {
         text = ctl_text(
             ctl,
             "%s. To undo a deletion, choose a time before it with --at; see: kvctl "
@@ -95,6 +92,7 @@ int import_backup(struct ctl *ctl, int fd, struct kv_view first)
         status = ctl_open(ctl);
     }
     if (status == CTL_OK) {
+        m->putter.updates = updates_of(ctl);
         m->putter.put.has_if_rev = ctl_has(ctl, CTL_OPT_MISSING);
         /* A key may be missing because it has expired, and must then stay so. */
         m->putter.keeps_expiry = ctl_has(ctl, CTL_OPT_MISSING);

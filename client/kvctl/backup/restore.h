@@ -11,6 +11,7 @@
 #include "client/kvctl/backup/backup_dir.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/backup/flight.h"
+#include "client/kvctl/backup/update.h"
 #include "client/kvctl/core/scan.h"
 
 /* ---- restore_later.c: finds the last line for each key; no I/O ---- */
@@ -133,12 +134,12 @@ struct putter_slot;
 struct putter {
     struct ctl *ctl;
     const struct source *source;
-    struct kv_request put; /* Template for all puts. */
-    bool reads_back;       /* Verify each key with a TTL right after its put. */
-    bool keeps_expiry;     /* Keys expire when they would have without the backup. */
-    uint64_t expired;      /* Keys skipped because that time has passed. */
-    uint64_t done, there;  /* Keys written; keys skipped because they exist. */
-    uint64_t capped;       /* Keys for which backup_ttl_is_capped() is true. */
+    struct kv_request put;  /* Template for all puts. */
+    bool reads_back;        /* Verify each key with a TTL right after its put. */
+    bool keeps_expiry;      /* Keys expire when they would have without the backup. */
+    uint64_t expired;       /* Keys skipped because that time has passed. */
+    struct updates updates; /* Blind, unless the caller changes that. */
+    uint64_t capped;        /* Keys for which backup_ttl_is_capped() is true. */
     struct filters filters;
     struct ctl_progress progress;
     int status; /* The first failure. */

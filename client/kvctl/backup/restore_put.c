@@ -162,11 +162,6 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
     struct putter *p = slot->putter;
     struct kv_request get = kv_get(kv_mem(slot->key, slot->key_len));
 
-    if (r->error == 0 && p->put.has_if_rev && !r->swapped) {
-        p->there++;
-    } else if (r->error == 0) {
-        p->done++;
-    }
     if (r->error == 0 && slot->sum.count > 0 && p->status == CTL_OK) {
         get.level = KV_LEVEL_LINEARIZABLE;
         get.change = slot->ttl_ms > KV_TTL_MS_MAX ? KV_CHANGE_LONG_TTL : 0;
@@ -197,6 +192,7 @@ int putter_init(struct putter *p, struct ctl *ctl, const struct source *source)
     *p = (struct putter){.ctl = ctl,
                          .source = source,
                          .flight = flight,
+                         .updates = {.ctl = ctl, .is_blind = true},
                          .put = kv_put(kv_nil(), kv_nil()),
                          .progress = {.what = "keys written"}};
     for (uint64_t i = 0; i < flight.puts_max; i++) {
@@ -221,7 +217,7 @@ static void loop_run(struct putter *p, uv_run_mode mode)
     }
     if (p->status == CTL_OK) {
         p->progress.percent = (int)(p->source->at * 100 / p->source->bytes);
-        ctl_progress_show(&p->progress, p->done);
+        ctl_progress_show(&p->progress, p->updates.written);
     }
 }
 
@@ -280,7 +276,7 @@ static bool put_start(struct putter *p, struct kv_request put, struct putter_slo
         int rc;
 
         uv_update_time(ctl_loop_uv(p->ctl)); /* The deadline starts at loop time. */
-        rc = kv_start(p->ctl->client, put, on_put, slot);
+        rc = update_start(&p->updates, p->ctl->client, put, on_put, slot);
         if (rc == 0) {
             return true;
         }
@@ -337,6 +333,9 @@ int putter_put(struct putter *p, const struct backup_line *l)
         l->until_ms <= ttl_origin_ms(p, l)) {
         p->expired++;
         return putter_turn(p);
+    }
+    if (p->updates.is_dry_run) { /* It loads no bits of filters. */
+        return l->kind == BACKUP_KEY ? key_put(p, l) : putter_turn(p);
     }
     if (l->kind == BACKUP_KEY) {
         status = filters_note(&p->filters, l);

@@ -67,6 +67,7 @@
     X(POS, "pos", 0, false)                   \
     X(CONSISTENT, "consistent", 0, false)     \
     X(EVERY, "every", 0, true)                \
+    X(STATE, "state", 0, false)               \
     X(DRY_RUN, "dry-run", 0, false)           \
     X(WITHOUT, "without", 0, true)            \
     X(LISTEN, "listen", 0, true)              \

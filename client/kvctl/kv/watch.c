@@ -13,6 +13,7 @@
 #include "client/kvctl/core/memory.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/kv/commands.h"
+#include "client/kvctl/kv/watch_state.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
 #include "rpc/limits.h"
@@ -254,8 +255,8 @@ static int marks_read(struct run *r)
     const char *every = r->ctl->values[CTL_OPT_EVERY];
 
     r->is_consistent = ctl_has(r->ctl, CTL_OPT_CONSISTENT);
-    if (every != NULL && !r->is_consistent) {
-        return ctl_fail(CTL_USAGE, "--every needs --consistent");
+    if (every != NULL && !r->is_consistent && !ctl_has(r->ctl, CTL_OPT_STATE)) {
+        return ctl_fail(CTL_USAGE, "--every needs --consistent or --state");
     }
     r->mark_ms = every != NULL ? ctl_time_parse(every) : 0;
     if (every != NULL && (r->mark_ms == 0 || r->mark_ms > KV_OPTION_MS_MAX)) {
@@ -344,6 +345,26 @@ static int watch_run(struct run *r, const struct kv_watch_options *o)
     return r->status;
 }
 
+static int states_run(const struct run *r, const struct kv_watch_options *o)
+{
+    static const enum ctl_option of_changes[] = {
+        CTL_OPT_FROM, CTL_OPT_PREV, CTL_OPT_ONLY, CTL_OPT_POS, CTL_OPT_CONSISTENT};
+    const struct watch_state_options options = {.keys = *o,
+                                                .command = r->command,
+                                                .mark_ms = r->mark_ms,
+                                                .count = r->count_max};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(of_changes); i++) {
+        if (ctl_has(r->ctl, of_changes[i])) {
+            return ctl_fail(
+                CTL_USAGE,
+                "--state reports whole consistent states, not changes; omit --%s",
+                ctl_option_syntax[of_changes[i]].name);
+        }
+    }
+    return watch_state_run(r->ctl, &options);
+}
+
 int ctl_watch(struct ctl *ctl)
 {
     const struct kv_result *result = NULL;
@@ -351,6 +372,9 @@ int ctl_watch(struct ctl *ctl)
     struct kv_watch_options o;
     int status = options_read(&r, &o);
 
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_STATE)) {
+        return states_run(&r, &o);
+    }
     if (status == CTL_OK) {
         status = ctl_open(ctl);
     }
