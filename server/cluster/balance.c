@@ -32,7 +32,7 @@ struct balance {
      * notes its progress, and a second pass checks whether it is fast enough. */
     struct balance_lag lags[KV_GROUPS_MAX];
     bool has_lags;
-    uint64_t lags_ms; /* When they were noted. */
+    uint64_t lags_ms;     /* When they were noted. */
     uint64_t rank_ms;     /* When colocation_rank() runs next. */
     uint64_t prefer_ms;   /* When the replicas are next told whom to avoid. */
     bool has_preferences; /* They were told of an avoided node. */
@@ -126,7 +126,7 @@ static uint32_t balance_home(const struct node *n, group_id group)
 
 /* Returns true if the target, at its rate since the first pass, stores the missing
  * entries before the transfer times out (raft/transfer.h). Otherwise writes would wait
- * for that timeout in vain. */
+ * for that timeout in vain. Of its three commits, one is left for the vote. */
 static bool catches_up_in_time(const struct node *n, uint64_t gained, uint64_t missing)
 {
     uint64_t allowed_ms =

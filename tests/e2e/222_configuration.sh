@@ -40,7 +40,8 @@ ok "as a whole" grep -e "--skip 0" "$work/exits.out"
 must ctl del cfg/00128
 must within 20 last_is "$work/states" "127 b"
 is "the command has run once per state that differs" $'0 \n128 a\n128 b\n127 b' values "$work/states"
-rival() { for _ in {1..5}; do ctl --timeout 1m import "$1" || return; done; }
+# An import often reads some keys before its rival writes, and the others afterwards.
+rival() { for _ in {1..10}; do ctl --timeout 1m import "$1" || return; done; }
 rivals() { rival "$work/a.jsonl" & rival "$work/b.jsonl" && wait $!; }
 ok "two files are imported at once" rivals
 ok "a signal ends the watch" stop
@@ -71,10 +72,19 @@ is "which writes nothing" 2 ctl get d/other
 exits "the backup is imported" 0 ctl import "$work/backup" d/
 ok "without its unchanged key" grep "2 keys imported; 1 unchanged" "$work/exits.out"
 
+
+fence=$(ctl lock l --wait 2m -- sh -c 'echo "$KVCTL_FENCE"')
+config fenced/ 1 x > "$work/fenced.jsonl"
+must ctl import "$work/fenced.jsonl"
+must ctl lock l --wait 2m -- "$BIN/kvctl" import --flight 1 "$work/fenced.jsonl"
+exits "an unchanged key is fenced against earlier holders" 4 ctl put fenced/00001 late --fence "$fence"
+exits "whose import fails, although nothing differs" 4 ctl import "$work/fenced.jsonl" --fence "$fence"
+
 must ctl import "$work/big.jsonl"
+must ctl put d/same ""
 ctl watch --state --prefix big/ --count 1 > "$work/big"
 is "a state has more than one page" "10001 x" values "$work/big"
-is "one key is a state too" '{"items":[{"key":"d/same","value":"1"}]}' ctl watch --state --count 1 d/same
+is "one key is a state too" '{"items":[{"key":"d/same","value":""}]}' ctl watch --state --count 1 d/same
 is "so is a range" '{"items":[{"key":"d/other","value":"1"}]}' ctl watch --state --count 1 --range d/o d/p
 
 # The command waits for the test, while the key changes three times.
@@ -83,7 +93,9 @@ slow=$watcher
 for value in 1 2 3; do must ctl put slow $value; done
 must ctl watch --state --count 1 slow
 touch "$work/go"
-ok "a slow command gets the current state" within 20 last_is "$work/slow" "1 3"
+must within 20 last_is "$work/slow" "1 3"
+first_count() { values "$work/slow" | awk '$2 == 1 { n++ } END { print n + 0 }'; }
+is "a slow command skips states" 0 first_count
 watcher=$slow
 must stop
 
@@ -92,11 +104,12 @@ must deploy lost/ 3 old
 states "$work/lost" --prefix lost/
 paused=$(pgrep -P "$watcher")
 must kill -STOP "$paused"
+# A new connection replaces the one in which events would wait for it.
 must cluster kill 1 2 3
 must up 3
 must ctl --timeout 1m del lost/00003
 must deploy lost/ 2 new
-must cluster stop
+must cluster kill 1 2 3
 rm -r "$CLUSTER_DIR"/n[123]/data/history
 must up 3
 must kill -CONT "$paused"

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 67
+plan 70
 
 cd "$work" || exit 1
 port=$(client_port 1)
@@ -57,6 +57,13 @@ exits "a benchmark is denied" 6 kvctl bench --clients 1 --count 5 --warmup 0
 echo '{"key":"pay/7","value":"x"}' > lines
 exits "an import is denied" 6 kvctl import lines
 exits "a change of users is denied" 6 kvctl user allow shop admin
+must root user allow shop write:drop/
+echo '{"key":"drop/1","value":"x"}' > lines
+says "a user who may only write can import" 0 "kvctl: 1 lines imported" kvctl import lines
+says "also with --missing" 0 "kvctl: 0 lines imported; 1 already present" kvctl import lines --missing
+exits "but has no dry run" 6 kvctl import lines --dry-run
+must root user revoke shop write:drop/
+must root del drop/1
 must root put pay/7 paid
 must root user allow shop read:pay/
 is "a granted permission applies immediately" paid kvctl get pay/7

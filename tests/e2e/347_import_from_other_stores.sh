@@ -101,7 +101,7 @@ END
   exits "from-redis.py needs the password" 1 from_redis
   ok "and says so" grep -x "from-redis: .* NOAUTH .* Set REDISCLI_AUTH" "$work/exits.out"
   bring() { (set -o pipefail && REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl import - 2>&1); }
-  says "a running Redis is imported, and what is left out is a failure" 1 "kvctl: 712 lines imported" bring
+  says "a running Redis is imported, and what is left out is a failure" 1 "kvctl: 712 lines imported; not as one transaction" bring
   says "what is left out is counted" 0 "*712 keys; *1 of type list (first key: ?list?); *1 too long*1 whose name*" \
     head -n 1 "$work/redis.err"
   says "values whose commands kvd lacks are reported" 0 \

@@ -1,8 +1,8 @@
 /* client/kvctl/backup/import.c - `import`: puts keys and values from a file.
  *
  * A small file is collected, and written as one transaction (import_unit.h). For any
- * other, puts are pipelined. After a failure, kvctl prints the number of lines before the
- * first incomplete put, from which --skip resumes. Two puts of one key are never in
+ * other, puts are pipelined. After a failure, kvctl prints the number of lines before
+ * the first incomplete put, from which --skip resumes. Two puts of one key are never in
  * flight together, so the last value in the file wins. A backup is recognized by its
  * first bytes and passed to import_backup.c.
  *
@@ -331,7 +331,7 @@ static void unit_end(struct import *im)
         while (im->unit_started < im->unit.count) {
             lost_count(im, &im->unit.records[im->unit_started++]);
         }
-    } else if (failure->error == KV_ERR_TOO_LARGE) { /* It replaces large values. */
+    } else if (unit_failure_needs_puts(&im->updates, failure)) {
         im->is_ended = false;
         pipeline_begin(im);
     } else {
@@ -386,8 +386,8 @@ static int input_wait_ms(const struct import *im)
     if (im->collect_end_ms == 0) {
         return uv_backend_timeout(im->loop);
     }
-    return (int)(KV_MAX(im->collect_end_ms, now_ms) -
-                 now_ms); /* Nothing is sent yet. */
+    /* Nothing has been sent yet, so the client needs no timer. */
+    return (int)(KV_MAX(im->collect_end_ms, now_ms) - now_ms);
 }
 
 /* Waits for input while the puts in flight proceed. Returns false after a failure or a
@@ -837,6 +837,7 @@ int ctl_import(struct ctl *ctl)
     }
     im->ctl = ctl;
     im->updates = updates_of(ctl);
+    im->is_pipelined = flight.is_fixed;
     im->flight = flight;
     im->progress.what = "lines done"; /* Includes the lines skipped by --skip. */
     status = import_all(im);

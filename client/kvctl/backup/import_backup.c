@@ -1,8 +1,8 @@
 /* client/kvctl/backup/import_backup.c - `import` of a backup into a cluster that is in
  * use.
  *
- * Each key gets its state at the backup barrier (update.h). No key is deleted and no user
- * is changed. */
+ * Each key gets its state at the backup barrier (update.h). No key is deleted and
+ * no user is changed. */
 #include "client/kvctl/backup/restore.h"
 
 #include "client/kvctl/core/call.h"

@@ -46,7 +46,6 @@ struct plan_key {
     struct plan *plan;
     struct kv_request put;
     enum update_kind kind;
-    uint64_t rev;
 };
 
 /* In ctl's arena, because the gets outlive a plan that a signal has ended. */
@@ -70,7 +69,6 @@ static void on_get(struct kv_client *client, const struct kv_result *r, void *ct
     }
     uv_stop(ctl_loop_uv(ctl));
     k->kind = update_kind_of(&k->put, r);
-    k->rev = r->found ? r->rev : 0;
     if (!update_get_is_usable(p->updates, r) && p->failure == NULL) {
         p->failure = kv_result_copy(r);
     }
@@ -81,8 +79,8 @@ static int plan_read(struct plan *p)
     struct ctl *ctl = p->updates->ctl;
 
     for (uint32_t i = 0; i < p->count; i++) {
-        int rc =
-            kv_start(ctl->client, update_get(&p->keys[i].put), on_get, &p->keys[i]);
+        int rc = kv_start(ctl->client, update_get(p->updates, &p->keys[i].put), on_get,
+                          &p->keys[i]);
 
         if (rc != 0) {
             return ctl_fail(CTL_DATA, "%s", kv_last_error(ctl->client));
@@ -111,10 +109,14 @@ static int plan_commit(struct plan *p, struct kv_request request, bool *out_is_d
     for (uint32_t i = 0; i < p->count; i++) {
         const struct plan_key *k = &p->keys[i];
 
-        /* A plain put does not depend on what it replaces. */
-        if (!update_writes(k->kind) || k->put.has_if_rev) {
+        if (k->put.has_if_rev) { /* --missing */
+            compares[txn.compares_count++] =
+                (struct kv_compare){.what = KV_WHAT_EXISTS,
+                                    .key = k->put.key,
+                                    .exists = k->kind == UPDATE_PRESENT};
+        } else if (k->kind == UPDATE_UNCHANGED) {
             compares[txn.compares_count++] = (struct kv_compare){
-                .what = KV_WHAT_REV, .key = k->put.key, .rev = k->rev};
+                .what = KV_WHAT_VALUE, .key = k->put.key, .value = k->put.value};
         }
         if (update_writes(k->kind)) {
             puts[txn.then_count++] = (struct kv_txn_op){.op = KV_OP_PUT,
@@ -123,7 +125,7 @@ static int plan_commit(struct plan *p, struct kv_request request, bool *out_is_d
                                                         .ttl_ms = k->put.ttl_ms};
         }
     }
-    if (txn.then_count == 0 || p->updates->is_dry_run) {
+    if (p->updates->is_dry_run) {
         *out_is_done = true;
         return CTL_OK;
     }
@@ -192,4 +194,14 @@ int unit_write(const struct unit *u, struct updates *updates,
     }
     *out_failure = p->failure;
     return CTL_OK;
+}
+
+/* Only a transaction limits the values that it replaces, and needs the permission to
+ * read for --missing. */
+bool unit_failure_needs_puts(const struct updates *updates,
+                             const struct kv_result *failure)
+{
+    return failure->error == KV_ERR_TOO_LARGE ||
+           (failure->error == KV_ERR_DENIED && failure->op == KV_OP_TXN &&
+            ctl_has(updates->ctl, CTL_OPT_MISSING));
 }

@@ -1,7 +1,7 @@
 /* client/kvctl/backup/import_unit.h - imports a small file as one transaction.
  *
  * kvctl reads all keys of the file, and then puts those that differ, on the condition
- * that no key's revision has changed. Concurrent imports therefore do not mix.
+ * that the others still do not. Concurrent imports therefore do not mix.
  *
  * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_IMPORT_UNIT_H
@@ -32,5 +32,9 @@ bool unit_add(struct unit *u, const struct record *r);
  * are those of ctl_loop_call(). */
 int unit_write(const struct unit *u, struct updates *updates,
                const struct kv_request *put, const struct kv_result **out_failure);
+
+/* Returns true if single puts may succeed where the unit has failed like this. */
+bool unit_failure_needs_puts(const struct updates *updates,
+                             const struct kv_result *failure);
 
 #endif

@@ -1,7 +1,7 @@
 /* client/kvctl/backup/restore_put.c - pipelines the puts of a backup's keys.
  *
- * Each key occurs once, so their order does not matter. No put starts after the first
- * failure. */
+ * Each key occurs once, so their order does not matter. No key is begun after the
+ * first failure. */
 #include <stdio.h>
 #include <uv.h>
 

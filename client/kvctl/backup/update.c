@@ -21,12 +21,17 @@ struct updates updates_of(struct ctl *ctl)
     return (struct updates){.ctl = ctl, .is_dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN)};
 }
 
-struct kv_request update_get(const struct kv_request *put)
+struct kv_request update_get(const struct updates *u, const struct kv_request *put)
 {
     struct kv_request get = kv_get(put->key);
 
     get.level = KV_LEVEL_LINEARIZABLE;
     get.deadline_ms = put->deadline_ms;
+    if (!u->is_dry_run) {
+        get.fence_lock = put->fence_lock;
+        get.fence_token = put->fence_token;
+        get.fence_oldest = put->fence_oldest;
+    }
     return get;
 }
 
@@ -36,10 +41,12 @@ bool update_get_is_usable(const struct updates *u, const struct kv_result *got)
     return got->error == 0 || (got->error == KV_ERR_DENIED && !u->is_dry_run);
 }
 
-/* A put with a TTL renews it, and the head of a Bloom filter precedes its bits. */
+/* A put with a TTL renews it, a get cannot carry the fences of nested locks, and the
+ * head of a Bloom filter precedes its bits. */
 static bool is_always_a_change(const struct kv_request *put)
 {
-    return put->ttl_ms != 0 || (put->change & KV_CHANGE_LONG_TTL) != 0 ||
+    return put->ttl_ms != 0 ||
+           (put->change & (KV_CHANGE_LONG_TTL | KV_CHANGE_OUTER_FENCES)) != 0 ||
            filter_is_head(put->value);
 }
 
@@ -170,7 +177,7 @@ int update_start(struct updates *u, struct kv_client *client, struct kv_request 
     if (!u->is_dry_run && (u->is_blind || put.has_if_rev || is_always_a_change(&put))) {
         rc = kv_start(client, put, on_put, up);
     } else {
-        rc = kv_start(client, update_get(&put), on_get, up);
+        rc = kv_start(client, update_get(u, &put), on_get, up);
     }
     if (rc != 0) {
         kv_mem_free(up);

@@ -2,7 +2,8 @@
  * alone, and writes nothing in a dry run.
  *
  * A linearizable get precedes the put. Leaving the key alone is then the same as
- * writing its value at the time of the get, but wakes no watcher.
+ * writing its value at the time of the get, but wakes no watcher. The get carries the
+ * put's fence, so that earlier holders of the lock cannot write the key afterwards.
  *
  * Threads:  one. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_UPDATE_H
@@ -30,7 +31,7 @@ struct updates {
 struct updates updates_of(struct ctl *ctl);
 
 /* Returns the get that precedes `put`. */
-struct kv_request update_get(const struct kv_request *put);
+struct kv_request update_get(const struct updates *u, const struct kv_request *put);
 /* Returns true if the import can go on after this result of that get. */
 bool update_get_is_usable(const struct updates *u, const struct kv_result *got);
 enum update_kind update_kind_of(const struct kv_request *put,

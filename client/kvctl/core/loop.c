@@ -77,6 +77,13 @@ int ctl_loop_open(struct ctl *ctl)
     return CTL_OK;
 }
 
+void ctl_loop_default_signals(struct ctl *ctl)
+{
+    for (int i = 1; i < LOOP_SIGNALS; i++) { /* SIGCHLD still ends a turn. */
+        (void)uv_signal_stop(&ctl->loop->signals[i]);
+    }
+}
+
 void ctl_loop_drain(uv_loop_t *loop)
 {
     while (uv_run(loop, UV_RUN_DEFAULT) != 0) {

@@ -9,6 +9,8 @@
 /* Makes SIGINT, SIGTERM and SIGHUP interrupt calls instead of terminating kvctl. Must
  * precede ctl_open(). Returns CTL_OK, or CTL_DATA after a message. */
 int ctl_loop_open(struct ctl *ctl);
+/* Lets those signals terminate kvctl again, even while a write blocks. */
+void ctl_loop_default_signals(struct ctl *ctl);
 /* Runs a loop whose clients were closed until they are gone. */
 void ctl_loop_drain(struct uv_loop_s *loop);
 

@@ -21,12 +21,11 @@
 #include "common/io/monotonic.h"
 
 enum {
-    STATE_MIB_MAX = 256,
+    STATE_MIB = 1024 * 1024,
+    STATE_BYTES_MAX = 256 * STATE_MIB,
     STATE_JSON_GROWTH = 6, /* A control character takes six bytes in JSON. */
     STATE_PAUSE_MS = 1000, /* Between two reads of all keys. */
 };
-
-static const uint64_t state_bytes_max = (uint64_t)STATE_MIB_MAX * 1024 * 1024;
 
 struct state_watch {
     struct ctl *ctl;
@@ -45,11 +44,11 @@ struct state_watch {
 static void size_check(struct state_watch *w)
 {
     if (w->status == CTL_OK &&
-        KV_MAX(w->copy.visible_bytes, w->copy.staged_bytes) > state_bytes_max) {
+        KV_MAX(w->copy.visible_bytes, w->copy.staged_bytes) > STATE_BYTES_MAX) {
         w->status = ctl_fail(CTL_DATA,
                              "the watched keys exceed %d MiB; watch fewer keys, or "
                              "omit --state to get only the changes",
-                             STATE_MIB_MAX);
+                             STATE_BYTES_MAX / STATE_MIB);
     }
 }
 
@@ -120,6 +119,7 @@ static const struct kv_result *page_read(struct state_watch *w,
 
     ctl_deadline_renew(w->ctl);
     request.deadline_ms = w->ctl->timeout_ms;
+    request.level = KV_LEVEL_LINEARIZABLE; /* No page may be older than the token. */
     w->status = ctl_wait(w->ctl, request, &r);
     if (w->status != CTL_OK) {
         return NULL;
@@ -194,17 +194,6 @@ static void keys_read(struct state_watch *w)
 
 /* ---- reporting ---- */
 
-static void loop_turn(struct state_watch *w)
-{
-    int signal;
-
-    ctl_loop_turn(w->ctl, STATE_PAUSE_MS);
-    signal = ctl_loop_signal(w->ctl);
-    if (signal != 0) {
-        w->ctl->ended_by = signal;
-    }
-}
-
 /* Returns the command's status, or CTL_DATA after a message. */
 static int command_run(struct state_watch *w, struct kv_view state)
 {
@@ -212,7 +201,6 @@ static int command_run(struct state_watch *w, struct kv_view state)
                           .variables = w->variables,
                           .input = ctl_child_input(state)};
     struct arena scratch;
-    bool is_signaled = false;
     int status;
 
     if (c.input < 0) {
@@ -227,11 +215,7 @@ static int command_run(struct state_watch *w, struct kv_view state)
         return status;
     }
     while (!ctl_child_poll(&c, false)) {
-        loop_turn(w);
-        if (w->ctl->ended_by != 0 && !is_signaled) {
-            ctl_child_signal(&c, w->ctl->ended_by);
-            is_signaled = true;
-        }
+        ctl_loop_turn(w->ctl, STATE_PAUSE_MS);
     }
     return c.status;
 }
@@ -243,7 +227,7 @@ static void state_report(struct state_watch *w)
 
     w->reports_count++;
     w->reported_hash = w->copy.hash;
-    buf_init(&text, STATE_JSON_GROWTH * state_bytes_max);
+    buf_init(&text, (size_t)STATE_JSON_GROWTH * STATE_BYTES_MAX);
     key_copy_json(&w->copy, &text);
     if (text.error != 0) {
         status = ctl_fail(CTL_DATA, "out of memory");
@@ -267,7 +251,7 @@ static void step(struct state_watch *w)
         keys_read(w);
         w->read_at_ms = monotonic_ms() + STATE_PAUSE_MS;
     } else {
-        loop_turn(w);
+        ctl_loop_turn(w->ctl, STATE_PAUSE_MS);
     }
 }
 
@@ -283,6 +267,7 @@ int watch_state_run(struct ctl *ctl, const struct watch_state_options *options)
     ctl->is_long_running = true;
     w.status = ctl_loop_open(ctl);
     if (w.status == CTL_OK) {
+        ctl_loop_default_signals(ctl);
         /* Unreachable nodes are an error at the start. Later, the watch waits. */
         w.status = ctl_call(ctl, kv_status(), &result);
         kv_result_free(result);
@@ -291,8 +276,7 @@ int watch_state_run(struct ctl *ctl, const struct watch_state_options *options)
         return w.status;
     }
     ctl_variables(ctl, w.variables);
-    while (w.status == CTL_OK && ctl->ended_by == 0 &&
-           w.reports_count < options->count) {
+    while (w.status == CTL_OK && w.reports_count < options->count) {
         step(&w);
     }
     if (w.watch != NULL) {
