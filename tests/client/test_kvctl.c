@@ -395,9 +395,10 @@ static void an_import_retries_while_its_input_is_silent(void **state)
     pthread_t feeder;
     void *retried;
 
-    fake_server_script(
-        box->server,
-        (struct fake_step){.action = FAKE_ERROR, .code = KV_EBUSY, .text = "later"});
+    fake_server_script(box->server, (struct fake_step){.method = RPC_KV_PUT,
+                                                       .action = FAKE_ERROR,
+                                                       .code = KV_EBUSY,
+                                                       .text = "later"});
     assert_int_equal(mkfifo("pipe", 0600), 0);
     assert_int_equal(pthread_create(&feeder, NULL, import_feed, box->server), 0);
     assert_int_equal(run(box, "import pipe --timeout 10m"), CTL_OK);

@@ -322,6 +322,8 @@ static void unit_end(struct import *im)
 {
     const struct kv_result *failure = NULL;
 
+    ctl_progress_end(&im->progress);
+    im->progress.shown_ms = 0;
     im->status = unit_write(&im->unit, &im->updates, &im->put, &failure);
     im->is_dropped = im->ctl->ended_by != 0;
     if (im->status != CTL_OK) {

@@ -88,7 +88,7 @@ static int plan_read(struct plan *p)
         p->reading_count++;
     }
     while (p->reading_count > 0) {
-        ctl_loop_turn(ctl, ctl->timeout_ms);
+        (void)uv_run(ctl_loop_uv(ctl), UV_RUN_ONCE);
         ctl->ended_by = ctl_loop_signal(ctl);
         if (ctl->ended_by != 0) {
             return CTL_UNKNOWN;
