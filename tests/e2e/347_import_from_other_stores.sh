@@ -46,7 +46,7 @@ if command -v etcd > /dev/null && type -P etcdctl > /dev/null; then
   must etcd_start "$work/etcd"
   ok "etcd takes keys" etcd_fill
   says "they are imported, and what is left out is a failure" 1 \
-    '*3,002 keys imported; 17 skipped, the first "leased/1" *--leased*; 2 skipped, the first "e/000*' from_etcd
+    '*3,002 keys imported; not as one transaction; 17 skipped, the first "leased/1" *--leased*; 2 skipped, the first "e/000*' from_etcd
   is "byte for byte" "3002 True" same_as_etcd
   is "none had a lease" 0 ctl count --prefix leased/
   from_etcd leased/ --leased > /dev/null

@@ -335,7 +335,10 @@ int putter_put(struct putter *p, const struct backup_line *l)
         return putter_turn(p);
     }
     if (p->updates.is_dry_run) { /* It loads no bits of filters. */
-        return l->kind == BACKUP_KEY ? key_put(p, l) : putter_turn(p);
+        if (l->kind != BACKUP_KEY) {
+            return putter_turn(p);
+        }
+        return key_put(p, l);
     }
     if (l->kind == BACKUP_KEY) {
         status = filters_note(&p->filters, l);
