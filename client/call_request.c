@@ -137,6 +137,27 @@ static void marks_fill(struct rpc_options *o, const struct kv_watch_marks *marks
     }
 }
 
+static void history_fill(struct rpc_request *q, const struct kv_request *from)
+{
+    struct rpc_options *o = &q->options;
+
+    q->group = from->group;
+    q->node = from->node;
+    o->prefix = from->value.data != NULL;
+    o->after = from->lock_token;
+    o->skip = (uint32_t)from->delta;
+    o->layout = from->if_rev;
+    if (o->prefix) {
+        o->has |= RPC_OPT(prefix);
+    }
+    if (o->after != 0) {
+        o->has |= RPC_OPT(after) | RPC_OPT(skip);
+    }
+    if (o->layout != 0) {
+        o->has |= RPC_OPT(layout);
+    }
+}
+
 /* Fills in the options of a cluster change. */
 static void change_fill(struct rpc_request *q, const struct kv_request *from)
 {
@@ -286,6 +307,8 @@ static void params_fill(struct kv_call *call, const struct kv_call_spec *spec)
             q->options.layout = *spec->watch_layout;
             q->options.has |= RPC_OPT_BIT(RPC_OPT_layout);
         }
+    } else if (q->method == RPC_KV_HISTORY) {
+        history_fill(q, from);
     } else if (q->method == RPC_KV_UNWATCH) {
         q->watch = spec->watch_id;
     } else if (spec->renews_others) {

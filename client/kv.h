@@ -200,6 +200,10 @@ enum kv_op {
     KV_OP_CHECK_ROWS,
     KV_OP_NODE_DRAIN,
     KV_OP_NODE_UNDRAIN,
+    /* For kvctl history: a page of the changes that `node` retains in `group`. `key` is
+     * a prefix unless `value` is nil. `lock_token`, `delta` and `if_rev` are the
+     * options after, skip and layout (docs/protocol.md). Result: value. */
+    KV_OP_HISTORY,
 };
 
 /* Flags for kv_request.change. */

@@ -102,8 +102,8 @@ static bool has_one_key(const struct kv_call *call)
 {
     enum rpc_kind kind = rpc_method_kind(call->request.method);
 
-    return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_WATCH ||
-           kind == RPC_KIND_LOCK;
+    return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS ||
+           call->request.method == RPC_KV_WATCH || kind == RPC_KIND_LOCK;
 }
 
 static bool is_loopback(const char *host)

@@ -66,6 +66,7 @@ static const struct start_row {
     [KV_OP_CHECK_ROWS] = {RPC_CLUSTER_CHECK_ROWS, false, true},
     [KV_OP_NODE_DRAIN] = {RPC_CLUSTER_DRAIN, false, false},
     [KV_OP_NODE_UNDRAIN] = {RPC_CLUSTER_UNDRAIN, false, false},
+    [KV_OP_HISTORY] = {RPC_KV_HISTORY, true, false},
 };
 
 /* Notes a text and returns its error. */
@@ -167,7 +168,7 @@ enum rpc_method start_method(enum kv_op op)
 /* Refuses what the server would refuse, before it costs a round trip. */
 static int request_check(struct kv_client *c, const struct kv_request *q)
 {
-    bool is_range;
+    bool is_range, is_prefix;
 
     if (c->state != CLIENT_OPEN) {
         return refuse(c, KV_ECLOSED, "the client was closed");
@@ -176,7 +177,8 @@ static int request_check(struct kv_client *c, const struct kv_request *q)
         return refuse(c, KV_EINVAL, "the request has an unknown operation");
     }
     is_range = rpc_method_kind(start_rows[q->op].method) == RPC_KIND_RANGE;
-    if (start_rows[q->op].has_key && q->key.len < KV_KEY_BYTES_MIN) {
+    is_prefix = q->op == KV_OP_HISTORY && q->value.data != NULL;
+    if (start_rows[q->op].has_key && q->key.len < KV_KEY_BYTES_MIN && !is_prefix) {
         return refuse(c, KV_EINVAL, "the key is empty");
     }
     if (q->key.len > (is_range ? KV_BOUND_BYTES_MAX : KV_KEY_BYTES_MAX) ||
@@ -347,8 +349,8 @@ static int extension_take(struct kv_client *c, struct kv_request *q,
     if ((out->leased != 0 || out->snapshot != 0) && q->op != KV_OP_RANGE) {
         return refuse(c, KV_EINVAL, "only kv_range() takes `leased` and `snapshot`");
     }
-    if (out->limit_bytes != 0 &&
-        (q->op != KV_OP_RANGE || out->limit_bytes > KV_RANGE_BYTES_MAX)) {
+    if (out->limit_bytes != 0 && ((q->op != KV_OP_RANGE && q->op != KV_OP_HISTORY) ||
+                                  out->limit_bytes > KV_RANGE_BYTES_MAX)) {
         return refuse(c, KV_EINVAL,
                       "only kv_range() takes limit_bytes, of up to 2 MiB");
     }

@@ -164,7 +164,8 @@ static int decode_fence(const struct parse *p, const struct option_row *row,
 static int decode_prefix(const struct parse *p, const struct option_row *row,
                          const msgpack_object *o, bool *out)
 {
-    if (p->method == RPC_KV_WATCH || o->type == MSGPACK_OBJECT_BOOLEAN) {
+    if (rpc_method_kind(p->method) == RPC_KIND_WATCH ||
+        o->type == MSGPACK_OBJECT_BOOLEAN) {
         return decode_bool(p, row, o, out);
     }
     *out = unpack_bounded(row, o, &p->options->prefix_bytes);

@@ -365,7 +365,10 @@ static int request_body(const struct request_parse *p, const msgpack_object *par
     if (rc == 0 && p->q->options.snapshot) {
         rc = request_snapshot(p);
     }
-    return rc == 0 && p->q->method == RPC_KV_WATCH ? request_watch(p) : rc;
+    if (rc == 0 && rpc_method_kind(p->q->method) == RPC_KIND_WATCH) {
+        return request_watch(p);
+    }
+    return rc;
 }
 
 int rpc_request_decode(struct rpc_decoder *d, struct kv_bytes message,

@@ -85,8 +85,9 @@
     X(value, BYTES, 1, KV_LOCK_VALUE_BYTES_MAX, 0, ABSENT,                             \
       "A label for the holder of a lock, which the `info` methods return.")            \
     X(prefix, PREFIX, 0, KV_KEY_BYTES_MAX, 0, READS,                                   \
-      "Restricts a range to the keys with this [prefix](#ranges). `kv.watch` takes "   \
-      "only a bool, and then watches all keys that begin with its key.")               \
+      "Restricts a range to the keys with this [prefix](#ranges). `kv.watch` and "     \
+      "`kv.history` take only a bool, and then cover all keys that begin with their "  \
+      "key.")                                                                          \
     X(prev, BOOL, 0, 0, 0, ABSENT,                                                     \
       "Includes the key's previous value in events.")                                  \
     X(only, EVENT_FILTER, 0, 0, 0, ABSENT,                                             \
@@ -123,7 +124,8 @@
       "additional fencing tokens. For a keepalive, [further leases](#locks) to "       \
       "renew.")                                                 \
     X(after, U64, 0, UINT64_MAX, 0, ABSENT,                               \
-      "The `last_token` that the client knows. The request waits for it to change.")   \
+      "The `last_token` that the client knows. The request waits for it to change. "   \
+      "For `kv.history`, the revision after which the page begins.")                   \
     X(hashes, BOOL, 0, 0, 0, ABSENT,                                                   \
       "Includes the hashes of secrets in `user.list`, for a backup.")                  \
     X(user, BYTES, 1, USER_NAME_BYTES_MAX, 0, ABSENT,                                  \
@@ -261,6 +263,9 @@
      RPC_OPT(group) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(layout) |             \
      RPC_OPT(wait_ms) | RPC_OPT(leased) | RPC_OPT(consistent) | RPC_OPT(mark_now) |    \
      RPC_OPT(mark_ms) | RPC_OPT(coalesce) | RPC_OPT(skip))
+#define RPC_TAKES_HISTORY                                                              \
+    (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(after) | RPC_OPT(skip) |                \
+     RPC_OPT(layout) | RPC_OPT(limit_bytes))
 
 /* ---- parameters ---- */
 
@@ -481,7 +486,9 @@
     X(RPC_CLUSTER_DRAIN, "cluster.drain", GROUP, MAP, NONE, NONE,                      \
       CHANGE, ADMIN, 0, change, P(NODE, node))                                 \
     X(RPC_CLUSTER_UNDRAIN, "cluster.undrain", GROUP, MAP, NONE, NONE,                  \
-      CHANGE, ADMIN, 0, change, P(NODE, node))
+      CHANGE, ADMIN, 0, change, P(NODE, node))                                         \
+    X(RPC_KV_HISTORY, "kv.history", WATCH, 0, NONE, NONE, HISTORY, WATCH,              \
+      LEVEL_RESULTS, get, P(WATCHED, key), P(GROUP, group), P(NODE, node))
 
 /* clang-format on */
 

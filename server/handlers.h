@@ -35,7 +35,7 @@ enum handler_flag {
     HANDLER_UNBLOCKS = 2,
     /* Of RPC_KIND_GROUP, but may be addressed to a data group instead of meta. */
     HANDLER_ANY_GROUP = 8,
-    /* Of RPC_KIND_GROUP, and its parameter `group` says which group executes it. */
+    /* Its parameter `group` says which group executes it. */
     HANDLER_NAMES_GROUP = 32,
     /* A node that is waiting to bootstrap or join a cluster answers it too. */
     HANDLER_EARLY = 64,
@@ -67,6 +67,7 @@ enum handler_flag {
     X(RPC_KV_COUNT, 0, request_count, NULL, group_read_count, NULL)                    \
     X(RPC_KV_DELRANGE, 0, request_delrange, NULL, NULL, group_command_delrange)        \
     X(RPC_KV_WATCH, 0, watch_submit, NULL, NULL, NULL)                                 \
+    X(RPC_KV_HISTORY, NAMES_GROUP, history_read_submit, NULL, NULL, NULL)              \
     X(RPC_KV_UNWATCH, URGENT, watch_end_submit, NULL, NULL, NULL)                      \
     /* Locks, semaphores and elections */                                              \
     X(RPC_LOCK_ACQUIRE, 0, waiting_lock_submit,                                        \

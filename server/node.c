@@ -46,6 +46,7 @@
 #include "server/times.h"
 #include "server/upkeep.h"
 #include "server/warm.h"
+#include "server/watch/history_read.h"
 #include "server/watch/watch.h"
 #include "storage/failpoint.h"
 
@@ -138,7 +139,10 @@ static void on_batch_applied(struct node *n, struct group *g)
 
 static void on_history_reset(struct node *n, struct group *g, bool has_gap)
 {
-    history_disk_open(n->history_disk, group_id_get(g), group_history_point(g));
+    struct history_point at = group_history_point(g);
+
+    at.rev = history_floor(group_history(g), false);
+    history_disk_open(n->history_disk, group_id_get(g), at);
     if (has_gap) {
         redis_on_reset(n, g);
     }
@@ -353,6 +357,7 @@ void node_free(struct node *n)
     KV_ASSERT(n->magic == NODE_MAGIC);
     n->phase = NODE_HALTED;
     watches_close(n->watches);
+    history_reads_close(n);
     if (n->groups != NULL) {
         node_groups_close(n);
     }
@@ -650,6 +655,9 @@ void node_turn_end(struct node *n)
         peers_flush(n);
         (void)KV_FAILPOINT(turn_clients);
         if (watches_flush(n)) {
+            peers_flush(n);
+        }
+        if (history_reads_flush(n)) {
             peers_flush(n);
         }
         leader_cache_flush(n);

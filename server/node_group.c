@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
+#include "server/feature/group_time.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
@@ -195,6 +196,18 @@ static void rings_fit(const struct node *n, struct group_limits *l)
     }
 }
 
+/* Continues the history on disk, and its times, at the group's applied entry. */
+static void history_resume(struct node *n, struct group *g)
+{
+    uint64_t end_ms;
+
+    history_disk_open(n->history_disk, group_id_get(g), group_history_point(g));
+    end_ms = history_disk_end_ms(n->history_disk, group_id_get(g));
+    if (end_ms != 0) {
+        group_time_wall_resume(g, end_ms);
+    }
+}
+
 int node_group_open(struct node *n, group_id id)
 {
     struct group_options o = {
@@ -225,7 +238,7 @@ int node_group_open(struct node *n, group_id id)
         return rc;
     }
     n->groups[id] = g;
-    history_disk_open(n->history_disk, id, group_history_point(g));
+    history_resume(n, g);
     n->groups_end = KV_MAX(n->groups_end, id + 1);
     node_group_touch(n, id);
     balance_expect_election(n);

@@ -26,6 +26,7 @@
 #include "server/txn/coordinator.h"
 #include "server/txn/snapshot_range.h"
 #include "server/stages.h"
+#include "server/watch/history_read.h"
 #include "server/watch/watch.h"
 
 typedef void submit_fn(struct node *n, struct request *req);

@@ -34,6 +34,7 @@
     X(deadlock,         YES,  YES,      NO)       \
     X(quorum,           YES,  YES,      NO)       \
     X(watches,          YES,  YES,      NO)       \
+    X(history_reads,    NO,   YES,      YES)      \
     X(conns,            YES,  YES,      NO)       \
     X(auth,             YES,  YES,      NO)       \
     X(cluster_map,      YES,  YES,      NO)       \

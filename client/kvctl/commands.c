@@ -191,6 +191,17 @@ const struct ctl_command ctl_commands[] = {
          CTL_BIT(POS) | CTL_BIT(COUNT) | CTL_BIT(CONSISTENT) | CTL_BIT(EVERY) |
          CTL_BIT(STATE),
      0, CTL_WORDS_MAX, ctl_watch},
+    {keys, "history", "KEY | --prefix P", "print the past changes to keys",
+     "Prints one line per change that the nodes retain, oldest first: its time, its\n"
+     "type (put, del, delrange or expire), the key, the value of a put, and the\n"
+     "revision. It includes every write that was acknowledged before the command\n"
+     "began. The last line says how far back the history is complete.\n"
+     "\n"
+     "Needs the read and watch permissions. --timeout applies to each page.\n",
+     "  kvctl history greeting\n"
+     "  kvctl history --prefix user/ | tail\n"
+     "  kvctl history --prefix user/ -o json\n",
+     CTL_BIT(PREFIX), 0, 1, ctl_history},
     {coord, "lock", "NAME -- COMMAND...",
      "run a command while holding a distributed lock",
      "Acquires the lock, runs COMMAND and renews the lease until COMMAND and all its\n"

@@ -48,6 +48,7 @@ static const struct other_command {
     {" decr decrby decrement ", "incr", "KEY -1", false},
     {" multi exec transaction begin ", "txn", "if ... then ...", false},
     {" subscribe psubscribe listen observe tail monitor ", "watch", "KEY", false},
+    {" revisions versions changes undelete ", "history", "KEY", false},
     {" snapshot dump bgsave ", "backup", "FILE", false},
     {" load ", "import", "FILE", true},
     {" doctor ", "check", "", false},
@@ -289,7 +290,7 @@ static const char *prefix_hint(struct ctl *ctl, const struct ctl_line *line,
     int keys_count = ctl->words_ended > 0 ? ctl->words_ended : ctl->words_count;
     struct correction c = {.command = is_get ? "range" : name};
 
-    if (!suggest_one_of(name, " get range count del watch ") ||
+    if (!suggest_one_of(name, " get range count del watch history ") ||
         !(suggest_one_of(word, " prefix recurse recursive ") ||
           (is_get && suggest_one_of(word, " keys keys-only limit ")))) {
         return NULL;

@@ -2,8 +2,10 @@
 #include "common/util/text.h"
 
 #include <stdio.h>
+#include <time.h>
 
 #include "common/base/check.h"
+#include "common/base/duration.h"
 #include "common/util/encoding.h"
 
 enum {
@@ -110,5 +112,18 @@ const char *text_span(uint64_t ms, char out[TEXT_AMOUNT_BYTES])
     } else {
         (void)snprintf(out, TEXT_AMOUNT_BYTES, "%llu h", s / 3600);
     }
+    return out;
+}
+
+const char *text_utc(uint64_t ms, char out[TEXT_UTC_BYTES])
+{
+    time_t seconds = (time_t)(ms / MS_PER_S);
+    struct tm t = {0};
+    size_t len;
+
+    (void)gmtime_r(&seconds, &t);
+    len = strftime(out, TEXT_UTC_BYTES, "%Y-%m-%dT%H:%M:%S", &t);
+    (void)snprintf(out + len, TEXT_UTC_BYTES - len, ".%03uZ",
+                   (unsigned)(ms % MS_PER_S));
     return out;
 }

@@ -37,4 +37,10 @@ enum {
 const char *text_size(uint64_t bytes, char out[TEXT_AMOUNT_BYTES]);
 const char *text_span(uint64_t ms, char out[TEXT_AMOUNT_BYTES]);
 
+/* Writes a Unix time as in RFC 3339: "2026-12-20T03:00:41.207Z". Returns out. */
+enum {
+    TEXT_UTC_BYTES = 32
+};
+const char *text_utc(uint64_t ms, char out[TEXT_UTC_BYTES]);
+
 #endif

@@ -1,9 +1,10 @@
 /* server/apply/history.c - batches of changes in chunks, the oldest chunk goes first.
  *
  * A batch: u64 rev, u32 count, u32 bytes of changes, u32 bytes of keys and values, u32
- * bytes of values before; then each change: u8 cause, u8 has_prev, u16 key bytes, u32
- * value bytes, u32 prev bytes, u64 until, key, value, prev. Little-endian. History
- * blocks on disk have the same encoding (server/history/history_block.c).
+ * bytes of values before, and if the count has its highest bit set, u64 time; then each
+ * change: u8 cause, u8 has_prev, u16 key bytes, u32 value bytes, u32 prev bytes, u64
+ * until, key, value, prev. Little-endian. History blocks on disk have the same encoding
+ * (server/history/history_block.c).
  */
 #include "server/apply/history.h"
 
@@ -11,8 +12,11 @@
 #include "common/base/err.h"
 #include "server/apply/fields.h"
 
+#define COUNT_HAS_TIME (UINT32_C(1) << 31)
+
 enum {
-    HISTORY_BATCH_HEAD = 24,
+    HISTORY_BATCH_HEAD = 24, /* Without the time. */
+    HISTORY_TIME_BYTES = 8,
     HISTORY_CHANGE_HEAD = 20,
     CHANGE_HAS_PREV = 1, /* Where that is in it. */
     HISTORY_CHUNK_MIN = 4 * 1024,
@@ -29,7 +33,7 @@ struct history_chunk {
     struct history_chunk *prev, *next;
     struct history *owner; /* Set only while the chunk is in the pool. */
     struct history_chunk *older, *newer;
-    uint64_t last_rev; /* Of its last batch. */
+    uint64_t last_rev, last_ms; /* Of its last batch. */
     size_t len, cap;
     size_t last_at; /* Where its last batch begins. */
     uint8_t data[];
@@ -61,6 +65,7 @@ static void drop_first(struct history *h)
         h->first->prev = NULL;
     }
     h->floor = c->last_rev;
+    h->floor_ms = c->last_ms;
     h->taken_bytes -= c->cap;
     kv_mem_free(c);
 }
@@ -71,6 +76,7 @@ void history_reset(struct history *h, uint64_t rev)
         drop_first(h);
     }
     h->floor = rev;
+    h->floor_ms = h->time_ms;
     h->is_open = false;
 }
 
@@ -336,6 +342,7 @@ static void prevs_drop(struct history *h)
 
 int history_commit(struct history *h)
 {
+    size_t head_bytes = HISTORY_BATCH_HEAD + (h->time_ms != 0 ? HISTORY_TIME_BYTES : 0);
     size_t bytes;
     uint32_t sum, prev_sum;
     struct history_chunk *c;
@@ -349,7 +356,7 @@ int history_commit(struct history *h)
     if (!h->is_lost && h->batch.len > HISTORY_PREV_BYTES_MAX) {
         prevs_drop(h);
     }
-    bytes = HISTORY_BATCH_HEAD + h->batch.len;
+    bytes = head_bytes + h->batch.len;
     c = h->is_lost ? NULL : chunk_for(h, bytes);
     if (c == NULL) {
         history_reset(h, h->rev);
@@ -363,9 +370,14 @@ int history_commit(struct history *h)
     kv_put_u32le(p + 12, (uint32_t)h->batch.len);
     kv_put_u32le(p + 16, sum);
     kv_put_u32le(p + 20, prev_sum);
-    (void)fields_put_bytes(p + HISTORY_BATCH_HEAD, buf_bytes(&h->batch));
+    if (h->time_ms != 0) {
+        kv_put_u32le(p + 8, h->count | COUNT_HAS_TIME);
+        kv_put_u64le(p + HISTORY_BATCH_HEAD, h->time_ms);
+    }
+    (void)fields_put_bytes(p + head_bytes, buf_bytes(&h->batch));
     c->last_at = c->len;
     c->last_rev = h->rev;
+    c->last_ms = h->time_ms;
     c->len += bytes;
     h->added_bytes += bytes;
     history_abort(h);
@@ -374,20 +386,30 @@ int history_commit(struct history *h)
 
 /* ---- reading ---- */
 
+static size_t batch_head_bytes(const uint8_t *batch)
+{
+    bool has_time = (kv_get_u32le(batch + 8) & COUNT_HAS_TIME) != 0;
+
+    return HISTORY_BATCH_HEAD + (has_time ? HISTORY_TIME_BYTES : 0);
+}
+
 bool history_batch_take(struct kv_bytes *io_batches, struct history_batch *out)
 {
     const uint8_t *p = io_batches->data;
-    size_t used;
+    size_t head_bytes, used;
 
     if (io_batches->len == 0) {
         return false;
     }
+    head_bytes = batch_head_bytes(p);
     out->rev = kv_get_u64le(p);
-    out->count = kv_get_u32le(p + 8);
+    out->time_ms =
+        head_bytes > HISTORY_BATCH_HEAD ? kv_get_u64le(p + HISTORY_BATCH_HEAD) : 0;
+    out->count = kv_get_u32le(p + 8) & ~COUNT_HAS_TIME;
     out->bytes = kv_get_u32le(p + 16);
     out->prev_bytes = kv_get_u32le(p + 20);
-    out->changes = kv_bytes(p + HISTORY_BATCH_HEAD, kv_get_u32le(p + 12));
-    used = HISTORY_BATCH_HEAD + out->changes.len;
+    out->changes = kv_bytes(p + head_bytes, kv_get_u32le(p + 12));
+    used = head_bytes + out->changes.len;
     *io_batches = kv_bytes(p + used, io_batches->len - used);
     return true;
 }
@@ -414,7 +436,8 @@ bool history_batches_are_valid(struct kv_bytes batches, uint64_t after, uint64_t
     struct history_batch batch;
 
     while (batches.len >= HISTORY_BATCH_HEAD &&
-           kv_get_u32le(batches.data + 12) <= batches.len - HISTORY_BATCH_HEAD &&
+           (uint64_t)kv_get_u32le(batches.data + 12) + batch_head_bytes(batches.data) <=
+               batches.len &&
            history_batch_take(&batches, &batch)) {
         if (batch.rev <= after || batch.rev > last ||
             !changes_are_valid(batch.changes)) {
@@ -441,7 +464,7 @@ bool history_next(struct history_place *io, struct history_batch *out)
     if (!history_batch_take(&rest, out)) {
         return false;
     }
-    io->at += HISTORY_BATCH_HEAD + out->changes.len;
+    io->at = c->len - rest.len;
     return true;
 }
 

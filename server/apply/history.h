@@ -2,7 +2,7 @@
  * resume.
  *
  * One batch per applied entry that changed keys, in the order of apply: key, new
- * value, value before, and why. A key appears once in a batch, however often the
+ * value, value before, why, and when. A key appears once in a batch, however often the
  * entry wrote it. Values before cost a read of the state for each put, so they are kept
  * only while a watch may ask for them (history_keep_prev()). The oldest batches go when
  * the bytes are used up; history_floor() says from where on nothing is missing. This
@@ -39,6 +39,7 @@ struct history_place {
 /* One batch, as history_next() shows it; views into the history. */
 struct history_batch {
     uint64_t rev;
+    uint64_t time_ms; /* Unix time; 0: unknown, as in the files of kvd 0.7.0. */
     uint32_t count;
     uint32_t bytes;      /* Of all its keys and values, */
     uint32_t prev_bytes; /* and of the values before. */
@@ -78,6 +79,9 @@ struct history {
     uint64_t floor;      /* All changes behind this revision are here; */
     uint64_t prev_floor; /* with values before, behind this one. UINT64_MAX: without. */
     uint64_t added_bytes; /* Of all batches ever added. */
+    /* Unix times, 0 if unknown: of the latest entry, which the owner sets before it
+     * applies one or resets the history; and of the entry at `floor`. */
+    uint64_t time_ms, floor_ms;
     /* The batch that is being made. */
     bool is_open;
     bool is_lost;     /* No memory for it. */

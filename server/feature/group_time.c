@@ -6,6 +6,7 @@
  * wall clock, so that a client's stamp is valid in every group. */
 #include "server/feature/group_time.h"
 
+#include "common/base/duration.h"
 #include "server/cluster/desired_config.h"
 #include "server/peer/peers.h"
 #include "server/times.h"
@@ -177,6 +178,59 @@ uint64_t group_time_deadline_ms(const struct group *g)
     uint64_t until_ms = g->time_state->wait_until_ms;
 
     return until_ms != 0 && group_leads(g) ? until_ms : UINT64_MAX;
+}
+
+/* ---- wall clock times ---- */
+
+/* Returns the wall clock minus the monotonic clock. Microseconds keep the result from
+ * alternating between two values. */
+static int64_t wall_lead_ms(struct env *env)
+{
+    uint64_t wall_us, steady_us;
+
+    if (env->ops->wall_us == NULL) {
+        return (int64_t)env->ops->wall_ms(env) - (int64_t)env->ops->now_ms(env);
+    }
+    wall_us = env->ops->wall_us(env);
+    steady_us = env->ops->now_us(env);
+    return ((int64_t)wall_us - (int64_t)steady_us) / US_PER_MS;
+}
+
+uint64_t group_time_wall_ms(const struct group *g, uint64_t time_ms)
+{
+    int64_t wall_ms = (int64_t)time_ms + g->time_state->wall.ms;
+
+    return time_ms != 0 && wall_ms > 0 ? (uint64_t)wall_ms : 0;
+}
+
+/* Group time stands still while all machines are down, and falls behind for good. The
+ * clock gives an entry's age only if no time is missing since the entry's term. Older
+ * entries, which a start replays, keep the offset of the entries before them. */
+uint64_t group_time_entry_wall_ms(struct group *g, const struct raft_entry *e)
+{
+    struct group_time *t = g->time_state;
+    const struct clock *clock = &t->own.clock;
+
+    if (clock->origin != 0 && clock->origin <= e->pos.term && clock->time_ms != 0 &&
+        t->wall_measured_ms != now_ms(g)) {
+        struct wall_offset measured = {.ms = wall_lead_ms(g->node->env) +
+                                             (int64_t)clock->steady_ms -
+                                             (int64_t)clock->time_ms,
+                                       .term = e->pos.term,
+                                       .steady_ms = now_ms(g)};
+
+        t->wall_measured_ms = now_ms(g);
+        if (wall_offset_is_better(measured, t->wall)) {
+            t->wall = measured;
+        }
+    }
+    return group_time_wall_ms(g, e->time_ms);
+}
+
+void group_time_wall_resume(struct group *g, uint64_t wall_ms)
+{
+    g->time_state->wall.ms =
+        (int64_t)wall_ms - (int64_t)group_state_meta(g)->applied.time_ms;
 }
 
 /* ---- catching up with other groups ---- */

@@ -5,6 +5,7 @@
 #define KV_SERVER_FEATURE_GROUP_TIME_H
 
 #include "server/feature/group_time_rule.h"
+#include "server/feature/wall_offset.h"
 #include "server/group/group_internal.h"
 
 enum {
@@ -19,6 +20,8 @@ struct group_time {
     /* The replicas that have no better time to offer, in this wait. */
     raft_id answered[RAFT_REPLICAS_MAX];
     uint32_t answered_count;
+    struct wall_offset wall;
+    uint64_t wall_measured_ms;
 };
 
 /* Returns the time that an entry would carry if it were proposed now. */
@@ -41,5 +44,13 @@ bool group_time_holds(const struct group *g);
 bool group_time_holds_command(const struct group *g, const struct command *c);
 /* True while an idempotency key, or a name of KVD ONCE, has not expired. */
 bool group_time_keeps_idem(const struct group *g);
+
+/* Returns the Unix time at which an entry was proposed, by this machine's wall clock.
+ * Call it for each entry in the order of the log. */
+uint64_t group_time_entry_wall_ms(struct group *g, const struct raft_entry *e);
+/* Converts a recent group time in the same way. */
+uint64_t group_time_wall_ms(const struct group *g, uint64_t time_ms);
+/* After a start: an earlier process gave the last applied entry this Unix time. */
+void group_time_wall_resume(struct group *g, uint64_t wall_ms);
 
 #endif

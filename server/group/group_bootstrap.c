@@ -121,8 +121,9 @@ void group_bootstrap_applied(struct group *g, struct applied_entry *a)
     if (!a->result->is_founded) {
         return;
     }
-    /* A watch cannot continue from a position before this entry. */
-    history_reset(&g->history, group_rev(g));
+    /* A watch cannot continue from a position before this entry. The history of a new
+     * group begins at its initial revision, which shows that nothing is missing. */
+    history_reset(&g->history, a->result->is_slots ? g->apply.founded : group_rev(g));
     g->node->hooks->history_reset(g->node, g, !a->result->is_slots);
     group_bootstrap_refuse_queued(g);
     group_jumped(g, a->entry->pos.term);

@@ -2,17 +2,21 @@
  *
  * The header, little-endian:
  *
- *    0  u32 CRC32C of bytes 4 to 63     24  u64 begin.rev
- *    4  u32 CRC32C of the batches       32  u64 begin.hash
- *    8  u32 magic, "KVH1"               40  u64 end.rev
- *   12  u32 group                       48  u64 end.hash
- *   16  u32 bytes of the batches        56  u64 prev_floor
- *   20  u32 1 for a gap, otherwise 0
+ *    0  u32 CRC32C of the rest of it    32  u64 begin.hash
+ *    4  u32 CRC32C of the batches       40  u64 end.rev
+ *    8  u32 magic, "KVH3"               48  u64 end.hash
+ *   12  u32 group                       56  u64 prev_floor
+ *   16  u32 bytes of the batches        64  u64 begin.time_ms
+ *   20  u32 1 for a gap, otherwise 0    72  u64 end.time_ms
+ *   24  u64 begin.rev
  *
- * A block with references has the magic "KVH2". Its batches lack the repeated bytes,
+ * A block with references has the magic "KVH4". Its batches lack the repeated bytes,
  * and are followed by the references and their u32 count. A reference is u32 offset,
  * u32 source offset, u32 length, all in the decoded batches, and in ascending order of
  * offset. The checksum and the size in the header include the references.
+ *
+ * Up to kvd 0.7.0, the magics were "KVH1" and "KVH2", and the header ended before the
+ * times.
  *
  * Another format of the header or of the batches needs another magic. */
 #include "server/history/history_block.h"
@@ -23,8 +27,10 @@
 #include "server/apply/effect.h"
 
 enum {
-    BLOCK_MAGIC = 0x3148564b,
-    BLOCK_MAGIC_REFERENCES = 0x3248564b,
+    BLOCK_MAGIC_OLD = 0x3148564b,
+    BLOCK_MAGIC_OLD_REFERENCES = 0x3248564b,
+    BLOCK_MAGIC = 0x3348564b,
+    BLOCK_MAGIC_REFERENCES = 0x3448564b,
     REFERENCE_BYTES = 12,
     BASES_MAX = 256,
     BASE_BYTES_MIN = 1024,                   /* Smaller values are stored whole. */
@@ -255,16 +261,24 @@ static int block_expand(struct history_job *j)
 
 /* ---- headers and jobs ---- */
 
-static uint32_t header_crc(const uint8_t *header)
+static uint32_t header_crc(const struct history_block *b, const uint8_t *header)
 {
-    return kv_crc32c(0, header + 4, HISTORY_BLOCK_HEADER_BYTES - 4);
+    return kv_crc32c(0, header + 4, history_block_header_bytes(b) - 4);
+}
+
+static uint32_t magic_of(const struct history_block *b)
+{
+    if (b->is_old) {
+        return b->has_references ? BLOCK_MAGIC_OLD_REFERENCES : BLOCK_MAGIC_OLD;
+    }
+    return b->has_references ? BLOCK_MAGIC_REFERENCES : BLOCK_MAGIC;
 }
 
 static void header_encode(const struct history_block *b, const uint8_t *batches,
-                          uint8_t *out)
+                          uint8_t out[HISTORY_BLOCK_HEADER_BYTES])
 {
     kv_put_u32le(out + 4, kv_crc32c(0, batches, b->bytes));
-    kv_put_u32le(out + 8, b->has_references ? BLOCK_MAGIC_REFERENCES : BLOCK_MAGIC);
+    kv_put_u32le(out + 8, magic_of(b));
     kv_put_u32le(out + 12, b->group);
     kv_put_u32le(out + 16, b->bytes);
     kv_put_u32le(out + 20, b->is_gap);
@@ -273,27 +287,41 @@ static void header_encode(const struct history_block *b, const uint8_t *batches,
     kv_put_u64le(out + 40, b->end.rev);
     kv_put_u64le(out + 48, b->end.hash);
     kv_put_u64le(out + 56, b->prev_floor);
-    kv_put_u32le(out, header_crc(out));
+    kv_put_u64le(out + 64, b->begin.time_ms);
+    kv_put_u64le(out + 72, b->end.time_ms);
+    kv_put_u32le(out, header_crc(b, out));
 }
 
-bool history_block_decode(const uint8_t header[HISTORY_BLOCK_HEADER_BYTES],
-                          struct history_block *out)
+bool history_block_decode(struct kv_bytes bytes, struct history_block *out)
 {
-    struct history_block b = {
+    const uint8_t *header = bytes.data;
+    struct history_block b;
+    uint32_t magic;
+
+    if (bytes.len < HISTORY_BLOCK_OLD_HEADER_BYTES) {
+        return false;
+    }
+    magic = kv_get_u32le(header + 8);
+    b = (struct history_block){
         .group = kv_get_u32le(header + 12),
         .bytes = kv_get_u32le(header + 16),
         .is_gap = kv_get_u32le(header + 20) != 0,
-        .has_references = kv_get_u32le(header + 8) == BLOCK_MAGIC_REFERENCES,
-        .begin = {kv_get_u64le(header + 24), kv_get_u64le(header + 32)},
-        .end = {kv_get_u64le(header + 40), kv_get_u64le(header + 48)},
+        .has_references =
+            magic == BLOCK_MAGIC_REFERENCES || magic == BLOCK_MAGIC_OLD_REFERENCES,
+        .is_old = magic == BLOCK_MAGIC_OLD || magic == BLOCK_MAGIC_OLD_REFERENCES,
+        .begin = {.rev = kv_get_u64le(header + 24), .hash = kv_get_u64le(header + 32)},
+        .end = {.rev = kv_get_u64le(header + 40), .hash = kv_get_u64le(header + 48)},
         .prev_floor = kv_get_u64le(header + 56),
     };
-
-    if (kv_get_u32le(header) != header_crc(header) ||
-        (kv_get_u32le(header + 8) != BLOCK_MAGIC && !b.has_references) ||
-        b.group >= KV_GROUPS_MAX || b.begin.rev >= b.end.rev ||
+    if (magic != magic_of(&b) || bytes.len < history_block_header_bytes(&b) ||
+        kv_get_u32le(header) != header_crc(&b, header) || b.group >= KV_GROUPS_MAX ||
+        b.begin.rev >= b.end.rev ||
         b.bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEADER_BYTES) {
         return false;
+    }
+    if (!b.is_old) {
+        b.begin.time_ms = kv_get_u64le(header + 64);
+        b.end.time_ms = kv_get_u64le(header + 72);
     }
     *out = b;
     return true;
@@ -314,15 +342,17 @@ static int block_write(struct store *s, struct history_job *j)
 static int block_read(struct store *s, struct history_job *j)
 {
     const struct history_block *b = &j->block;
-    const uint8_t *batches = j->data.data + HISTORY_BLOCK_HEADER_BYTES;
+    uint8_t *batches = j->data.data + HISTORY_BLOCK_HEADER_BYTES;
+    size_t header_bytes = history_block_header_bytes(b);
+    uint8_t *stored = batches - header_bytes;
     uint8_t header[HISTORY_BLOCK_HEADER_BYTES];
-    int rc = s->ops->history_read(s, b->at, j->data.data, j->data.len);
+    int rc = s->ops->history_read(s, b->at, stored, header_bytes + b->bytes);
 
     if (rc != 0) {
         return rc;
     }
     header_encode(b, batches, header); /* Also rejects an intact but different block. */
-    if (memcmp(header, j->data.data, sizeof header) != 0) {
+    if (memcmp(header, stored, header_bytes) != 0) {
         return KV_EDAMAGED;
     }
     if (b->has_references) {

@@ -16,7 +16,8 @@
 #include "server/disk.h"
 
 enum {
-    HISTORY_BLOCK_HEADER_BYTES = 64,
+    HISTORY_BLOCK_HEADER_BYTES = 80,
+    HISTORY_BLOCK_OLD_HEADER_BYTES = 64,        /* Up to kvd 0.7.0. */
     HISTORY_BLOCK_BYTES_MAX = 80 * 1024 * 1024, /* More than the largest batch. */
 };
 
@@ -25,6 +26,7 @@ enum {
 struct history_point {
     uint64_t rev;
     uint64_t hash;
+    uint64_t time_ms; /* As history.time_ms. Replicas may differ in it. */
 };
 
 struct history_block {
@@ -35,7 +37,13 @@ struct history_block {
     uint32_t bytes; /* After the header. */
     bool is_gap;    /* The batches are missing. */
     bool has_references;
+    bool is_old; /* It has the old header, and no times. Such blocks are only read. */
 };
+
+static inline size_t history_block_header_bytes(const struct history_block *b)
+{
+    return b->is_old ? HISTORY_BLOCK_OLD_HEADER_BYTES : HISTORY_BLOCK_HEADER_BYTES;
+}
 
 /* The state of a block that is being filled. */
 struct history_encoder {
@@ -80,8 +88,8 @@ static inline struct kv_bytes history_job_batches(const struct history_job *j)
                     j->data.len - HISTORY_BLOCK_HEADER_BYTES);
 }
 
-/* Decodes a header, except for `at`. Returns false if it is not valid. */
-bool history_block_decode(const uint8_t header[HISTORY_BLOCK_HEADER_BYTES],
-                          struct history_block *out);
+/* Decodes the header at the start of `bytes`, except for `at`. Returns false if it is
+ * incomplete or not valid. */
+bool history_block_decode(struct kv_bytes bytes, struct history_block *out);
 
 #endif

@@ -353,8 +353,7 @@ static void file_scan(struct history_disk *d, struct history_file *f)
     uint8_t window[SCAN_BYTES];
     struct history_block b;
 
-    while (at.offset + HISTORY_BLOCK_HEADER_BYTES <= f->bytes &&
-           f->blocks < BLOCKS_MAX / FILE_PART) {
+    while (at.offset < f->bytes && f->blocks < BLOCKS_MAX / FILE_PART) {
         if (at.offset + HISTORY_BLOCK_HEADER_BYTES > end) {
             begin = at.offset;
             end = KV_MIN(begin + sizeof window, f->bytes);
@@ -362,14 +361,16 @@ static void file_scan(struct history_disk *d, struct history_file *f)
                 return;
             }
         }
-        if (!history_block_decode(window + (at.offset - begin), &b) ||
-            at.offset + HISTORY_BLOCK_HEADER_BYTES + b.bytes > f->bytes) {
+        if (!history_block_decode(
+                kv_bytes(window + (at.offset - begin), (size_t)(end - at.offset)),
+                &b) ||
+            at.offset + history_block_header_bytes(&b) + b.bytes > f->bytes) {
             return;
         }
         b.at = at;
         chain_push(&d->chains[b.group], &b);
         f->blocks++;
-        at.offset += HISTORY_BLOCK_HEADER_BYTES + b.bytes;
+        at.offset += history_block_header_bytes(&b) + b.bytes;
     }
 }
 
@@ -587,6 +588,24 @@ uint64_t history_disk_floor(const struct history_disk *d, struct history_query q
         }
     }
     return q.after;
+}
+
+uint64_t history_disk_floor_ms(const struct history_disk *d, group_id group,
+                               uint64_t floor)
+{
+    const struct chain *c = &d->chains[group];
+
+    return chain_block(c, chain_search(c, floor))->begin.time_ms;
+}
+
+uint64_t history_disk_end_ms(const struct history_disk *d, group_id group)
+{
+    const struct chain *c = d != NULL ? &d->chains[group] : NULL;
+
+    if (c == NULL || c->count == 0 || c->blocks[c->count - 1].is_gap) {
+        return 0;
+    }
+    return c->blocks[c->count - 1].end.time_ms;
 }
 
 /* Writes finish in the order of their places. */

@@ -38,9 +38,10 @@ void history_disk_on_job(struct history_disk *d, struct disk_job *job);
 
 /* ---- writing; `at` is the group's last applied entry ---- */
 
-static inline struct history_point group_history_point(const struct group *g)
+static inline struct history_point group_history_point(struct group *g)
 {
-    return (struct history_point){group_rev(g), group_state_meta(g)->applied.hash};
+    return (struct history_point){group_rev(g), group_state_meta(g)->applied.hash,
+                                  group_history(g)->time_ms};
 }
 
 /* The group was opened, or its history in memory begins anew: keeps the blocks only if
@@ -80,6 +81,11 @@ int history_disk_read(struct history_disk *d, struct history_query q,
                       struct history_span *out);
 /* Returns the oldest revision from which there is no gap up to `q.after`. */
 uint64_t history_disk_floor(const struct history_disk *d, struct history_query q);
+/* Returns the time of a `floor` that history_disk_floor() has lowered; 0: unknown. */
+uint64_t history_disk_floor_ms(const struct history_disk *d, group_id group,
+                               uint64_t floor);
+/* Returns the time of the entry at which the written blocks end, or 0. */
+uint64_t history_disk_end_ms(const struct history_disk *d, group_id group);
 
 struct history_disk_stats {
     uint64_t bytes, bytes_max; /* Of the files, and the current budget. */

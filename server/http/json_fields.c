@@ -60,7 +60,7 @@ bool http_json_is_offered(enum rpc_method method)
     enum rpc_kind kind = rpc_method_kind(method);
 
     return kind == RPC_KIND_KEY || kind == RPC_KIND_KEYS || kind == RPC_KIND_RANGE ||
-           kind == RPC_KIND_LOCK || kind == RPC_KIND_WATCH;
+           kind == RPC_KIND_LOCK || method == RPC_KV_WATCH;
 }
 
 enum rpc_method http_json_method(struct kv_bytes name)

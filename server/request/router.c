@@ -333,7 +333,8 @@ static void route(struct node *n, struct request *req)
     struct group *g = node_group(n, req->group);
     uint32_t leader;
 
-    if (req->rpc.method == RPC_CLUSTER_CHECK_ROWS) {
+    if (req->rpc.method == RPC_CLUSTER_CHECK_ROWS ||
+        req->rpc.method == RPC_KV_HISTORY) {
         route_to_node(n, req);
         return;
     }
@@ -382,8 +383,7 @@ static void route(struct node *n, struct request *req)
 static bool group_find(struct node *n, struct request *req)
 {
     bool is_for_group = rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP;
-    bool has_group_param =
-        is_for_group && handler_is(req->rpc.method, HANDLER_NAMES_GROUP);
+    bool has_group_param = handler_is(req->rpc.method, HANDLER_NAMES_GROUP);
     uint16_t owner;
 
     if (is_for_group && !has_group_param &&

@@ -227,6 +227,17 @@ struct buf *watch_out(struct watches *ws, struct watch *w)
     return w->sink->notes.len < step_size(WATCH_NOTE_BYTES) ? &w->sink->notes : NULL;
 }
 
+enum rpc_event_type watch_event_type(enum history_cause cause)
+{
+    static const enum rpc_event_type types[] = {
+        [HISTORY_PUT] = RPC_EVENT_PUT,           [HISTORY_TOUCH] = RPC_EVENT_PUT,
+        [HISTORY_DEL] = RPC_EVENT_DEL,           [HISTORY_EXPIRE] = RPC_EVENT_EXPIRE,
+        [HISTORY_DELRANGE] = RPC_EVENT_DELRANGE,
+    };
+
+    return types[cause];
+}
+
 /* Would what the batch has for this watch fit with the values before? */
 static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
 {
@@ -252,19 +263,15 @@ static bool add_batch(struct watches *ws, struct watch_note *note,
                       const struct watch *w, const struct group *g,
                       const struct history_batch *batch)
 {
-    static const enum rpc_event_type types[] = {
-        [HISTORY_PUT] = RPC_EVENT_PUT,           [HISTORY_TOUCH] = RPC_EVENT_PUT,
-        [HISTORY_DEL] = RPC_EVENT_DEL,           [HISTORY_EXPIRE] = RPC_EVENT_EXPIRE,
-        [HISTORY_DELRANGE] = RPC_EVENT_DELRANGE,
-    };
     bool prev = w->wants_prev && prevs_fit(w, batch);
     struct kv_bytes rest = batch->changes;
     struct history_change c;
 
     while (history_take(&rest, &c)) {
-        struct rpc_event event = {.type = types[c.cause],
+        struct rpc_event event = {.type = watch_event_type(c.cause),
                                   .key = c.key,
-                                  .has_value = types[c.cause] == RPC_EVENT_PUT,
+                                  .has_value =
+                                      watch_event_type(c.cause) == RPC_EVENT_PUT,
                                   .value = c.value,
                                   .rev = batch->rev,
                                   .has_prev = prev && c.has_prev,

@@ -9,6 +9,7 @@
  *   watch_ticket.c   the wait for a mark between a client's polls
  *   watch_poll.c     the replicas' side of those polls
  *   watch_mirror.c   the relay for Redis keyspace notifications
+ *   history_read.c   the pages of kv.history
  *
  * Threads:  loop thread.
  */
@@ -16,6 +17,7 @@
 #define KV_SERVER_WATCH_WATCH_PARTS_H
 
 #include "common/base/step_size.h"
+#include "rpc/event.h"
 #include "rpc/token.h"
 #include "server/apply/history.h"
 #include "server/history/history_disk.h"
@@ -240,6 +242,7 @@ void watch_told(struct watches *ws, struct watch *w);
 
 /* Returns the buffer for the watch's notifications, or NULL if it has no room. */
 struct buf *watch_out(struct watches *ws, struct watch *w);
+enum rpc_event_type watch_event_type(enum history_cause cause);
 /* Ends the watch at the next flush, without sending its pending events. */
 void watch_over(struct watches *ws, struct watch *w, int code, uint64_t floor);
 /* True if a replica of the watch has stopped, has lost its state or its leader, or is

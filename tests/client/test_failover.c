@@ -17,7 +17,7 @@ static const char *const classes[] = {
     [RPC_REPEAT_ALWAYS] =
         " hello kv.get kv.range kv.count kv.watch cluster.status cluster.map"
         " cluster.moves cluster.door cluster.waits cluster.facts cluster.moment"
-        " cluster.check_rows"
+        " cluster.check_rows kv.history"
         " cluster.point session.open session.keepalive session.close lock.acquire"
         " lock.keepalive lock.info lock.list lock.waits sem.acquire sem.keepalive"
         " sem.info election.campaign election.keepalive election.leader bf.exists"

@@ -102,6 +102,7 @@ static void each_operation_has_its_method_and_needs(void **state)
         {KV_OP_CHECK_ROWS, "cluster.check_rows", false, true},
         {KV_OP_NODE_DRAIN, "cluster.drain", false, false},
         {KV_OP_NODE_UNDRAIN, "cluster.undrain", false, false},
+        {KV_OP_HISTORY, "kv.history", true, false},
     };
 
     (void)state;
@@ -121,7 +122,7 @@ static void each_operation_has_its_method_and_needs(void **state)
         }
         assert_string_equal(rpc_method_name(sent_request(q).method), rows[i].method);
     }
-    expect_refused(request_of(KV_OP_NODE_UNDRAIN + 1, "k", "v"), KV_EINVAL,
+    expect_refused(request_of(KV_OP_HISTORY + 1, "k", "v"), KV_EINVAL,
                    "INVALID: the request has an unknown operation");
 }
 

@@ -69,7 +69,18 @@ static void validates_the_characters_and_length_of_a_name(void **state)
     assert_false(text_is_name(kv_bytes_str("\xc3\xa4"), 63));
 }
 
+static void writes_a_time_in_utc(void **state)
+{
+    char text[TEXT_UTC_BYTES];
+
+    (void)state;
+    assert_string_equal(text_utc(7, text), "1970-01-01T00:00:00.007Z");
+    assert_string_equal(text_utc(1709251199999, text), "2024-02-29T23:59:59.999Z");
+    assert_true(strlen(text_utc(UINT64_MAX, text)) < TEXT_UTC_BYTES);
+}
+
 static const struct CMUnitTest tests[] = {
+    cmocka_unit_test(writes_a_time_in_utc),
     cmocka_unit_test(quotes_and_replaces_what_is_not_printable),
     cmocka_unit_test(cuts_long_texts_within_its_buffer),
     cmocka_unit_test(writes_and_reads_hex),

@@ -189,7 +189,7 @@ void net_request_of(struct rpc_request *q, enum rpc_method method)
         filter_request(q);
     }
     if (method == RPC_CLUSTER_CHECK_ROWS || method == RPC_CLUSTER_DRAIN ||
-        method == RPC_CLUSTER_UNDRAIN) {
+        method == RPC_CLUSTER_UNDRAIN || method == RPC_KV_HISTORY) {
         q->node = 1;
     }
     if (method == RPC_KV_ADD) {

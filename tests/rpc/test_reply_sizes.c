@@ -482,6 +482,7 @@ static void encode(struct buf *b, enum rpc_method method, const struct fixture *
     case RPC_CLUSTER_WAITS:
     case RPC_CLUSTER_MOMENT:
     case RPC_CLUSTER_CHECK_ROWS:
+    case RPC_KV_HISTORY:
     case RPC_MOMENT_HOLD:
     case RPC_MOVE_STEP:
     case RPC_CLUSTER_FACTS:

@@ -102,6 +102,27 @@ void history_disk_open(struct history_disk *d, group_id group, struct history_po
     (void)d, (void)group, (void)at;
 }
 
+struct history *group_history(struct group *g)
+{
+    static struct history history;
+
+    (void)g;
+    return &history;
+}
+
+uint64_t history_disk_end_ms(const struct history_disk *d, group_id group)
+{
+    (void)d, (void)group;
+    return 0;
+}
+
+void group_time_wall_resume(struct group *g, uint64_t wall_ms);
+void group_time_wall_resume(struct group *g, uint64_t wall_ms)
+{
+    (void)g, (void)wall_ms;
+    fail();
+}
+
 static void does(const struct group *g, const char *what)
 {
     trace("%s %u\n", what, g->id);

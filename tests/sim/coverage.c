@@ -43,6 +43,7 @@ static const struct exception {
     {"method", "cluster.open", "nobody restores; server/cluster/test_change_note.c"},
     {"method", "cluster.point", "only monitoring; server/cluster/test_change_note.c"},
     {"method", "cluster.check_rows", "server/backup/test_backup_check.c"},
+    {"method", "kv.history", "read-only; server/watch/test_history_read.c"},
     {"method", "kv.touch", "no model of it; server/apply/test_apply_ttl.c, e2e/410"},
     {"method", "lock.waits", "only nodes send it, to resolve a deadlock"},
     {"method", "move.report", "only nodes send it; see groups_handoffs"},

@@ -9,6 +9,7 @@
 
 #include "common/base/duration.h"
 #include "common/util/parse.h"
+#include "common/util/text.h"
 
 #define DIGITS "0123456789"
 
@@ -17,28 +18,22 @@ enum {
     EPOCH_DIGITS_MAX = 11,
 };
 
-static const char *time_format(uint64_t ms, bool is_name, char out[BACKUP_TIME_BYTES])
-{
-    time_t s = (time_t)(ms / MS_PER_S);
-    struct tm t = {0};
-    size_t len;
-
-    (void)gmtime_r(&s, &t);
-    len = strftime(out, BACKUP_TIME_BYTES,
-                   is_name ? "%Y%m%dT%H%M%S" : "%Y-%m-%dT%H:%M:%S", &t);
-    (void)snprintf(out + len, BACKUP_TIME_BYTES - len, ".%03uZ",
-                   (unsigned)(ms % MS_PER_S));
-    return out;
-}
-
 const char *backup_time_text(uint64_t ms, char out[BACKUP_TIME_BYTES])
 {
-    return time_format(ms, false, out);
+    return text_utc(ms, out);
 }
 
 const char *backup_time_name(uint64_t ms, char out[BACKUP_TIME_BYTES])
 {
-    return time_format(ms, true, out);
+    char *to = out;
+
+    for (const char *from = text_utc(ms, out); *from != '\0'; from++) {
+        if (*from != '-' && *from != ':') {
+            *to++ = *from;
+        }
+    }
+    *to = '\0';
+    return out;
 }
 
 /* Consumes an optional fraction of a second. Returns false for a day that does not

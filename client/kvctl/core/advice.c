@@ -54,7 +54,7 @@ static const struct command_row {
     {"export", EFFECT_CHANGES},       {"import", EFFECT_FENCED},
     {"bench", EFFECT_CHANGES},        {"demo", EFFECT_LOCAL},
     {"completion", EFFECT_LOCAL},     {"help", EFFECT_LOCAL},
-    {"version", EFFECT_LOCAL},
+    {"version", EFFECT_LOCAL},        {"history", EFFECT_INSPECTS},
 };
 
 static const char program[] = "kvctl ";

@@ -16,6 +16,7 @@ int ctl_range(struct ctl *ctl);
 int ctl_count(struct ctl *ctl);
 int ctl_txn(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
+int ctl_history(struct ctl *ctl);
 
 /* Runs `del --prefix` or `del --range`. */
 int ctl_del_range(struct ctl *ctl);

@@ -147,6 +147,12 @@ def watch_all(t: Trial) -> None:
     matches(t.kvctl("watch", "--prefix", t.prefix, "--count", 1), f"{t.prefix}.*new")
 
 
+@command("history", Needs.GROUP)
+def history(t: Trial) -> None:
+    t.ask("kv.put", t.key, "past")
+    matches(t.kvctl("history", t.key), f"put {re.escape(t.key)} past")
+
+
 # ---- coordination ----
 
 def run_holding(t: Trial, *words: object) -> None:

@@ -127,6 +127,11 @@ def unwatch(t: Trial) -> None:
         equal([decoded(conn.call("kv.unwatch", number))["ended"] for _ in range(2)], [True, False])
 
 
+@method("kv.history", Needs.GROUP, op="HISTORY")
+def history(t: Trial) -> None:
+    t.libkv(key=t.key, group=t.group, node=t.ask("kv.put", t.key, "past")["at"][3])
+
+
 # ---- locks ----
 
 @method("lock.acquire", Needs.GROUP, op="LOCK")

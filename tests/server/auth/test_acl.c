@@ -18,7 +18,7 @@ static const char *needs_of(enum rpc_method method)
         {"kv.del kv.delrange ", "d"},
         {"kv.cas kv.incr kv.getset bf.reserve bf.add bf.madd bf.load ", "rw"},
         {"kv.txn ", "r"},
-        {"kv.watch ", "rn"},
+        {"kv.watch kv.history ", "rn"},
         {"hello kv.unwatch session.open session.keepalive session.close cluster.status "
          "cluster.map cluster.moves cluster.door cluster.facts cluster.waits "
          "lock.list ",
@@ -183,6 +183,7 @@ static struct outcome over(struct net *net, struct net_client *c,
     struct rpc_request q;
 
     rpc_request_init(&q, method, 0);
+    q.group = q.node = 1; /* For kv.history. */
     q.is_range = true;
     q.begin = kv_bytes_str(begin);
     q.end = kv_bytes_str(end);
@@ -191,8 +192,8 @@ static struct outcome over(struct net *net, struct net_client *c,
 
 static void a_range_needs_permission_for_all_of_its_keys(void **state)
 {
-    static const enum rpc_method methods[] = {RPC_KV_RANGE, RPC_KV_COUNT,
-                                              RPC_KV_DELRANGE, RPC_KV_WATCH};
+    static const enum rpc_method methods[] = {
+        RPC_KV_RANGE, RPC_KV_COUNT, RPC_KV_DELRANGE, RPC_KV_WATCH, RPC_KV_HISTORY};
     struct net *net = *state;
     struct net_client *c;
 

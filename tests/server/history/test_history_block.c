@@ -41,8 +41,8 @@ static int setup(void **state)
     assert_non_null(buf_reserve(&f->job.data, HISTORY_BLOCK_HEADER_BYTES));
     buf_append_bytes(&f->job.data, history_newest_bytes(&h));
     f->job.block = (struct history_block){
-        .begin = {4, 44},
-        .end = {9, 99},
+        .begin = {4, 44, 400},
+        .end = {9, 99, 900},
         .prev_floor = 5,
         .at = {1, 0},
         .group = 3,
@@ -72,13 +72,14 @@ static void every_flipped_bit_is_detected(void **state)
     for (uint64_t bit = 0; bit < 8 * f->job.data.len; bit++) {
         assert_true(mem_store_flip_history(f->store, bit));
         assert_int_equal(run(f, DISK_HISTORY_READ), KV_EDAMAGED);
-        assert_int_equal(history_block_decode(f->job.data.data, &b),
+        assert_int_equal(history_block_decode(buf_bytes(&f->job.data), &b),
                          bit / 8 >= HISTORY_BLOCK_HEADER_BYTES);
         assert_true(mem_store_flip_history(f->store, bit));
     }
     assert_int_equal(run(f, DISK_HISTORY_READ), 0);
     assert_true(b.begin.rev == 4 && b.begin.hash == 44 && b.prev_floor == 5);
     assert_true(b.end.rev == 9 && b.end.hash == 99 && b.group == 3 && !b.is_gap);
+    assert_true(b.begin.time_ms == 400 && b.end.time_ms == 900 && !b.is_old);
 }
 
 static void rejects_another_block_and_a_torn_one(void **state)

@@ -132,7 +132,8 @@ static void offers_the_client_methods_for_keys_and_locks(void **state)
         bool is_family =
             strncmp(name, "kv.", 3) == 0 || strncmp(name, "lock.", 5) == 0 ||
             strncmp(name, "sem.", 4) == 0 || strncmp(name, "election.", 9) == 0;
-        bool is_offered = is_family && i != RPC_KV_UNWATCH && i != RPC_LOCK_WAITS;
+        bool is_offered = is_family && i != RPC_KV_UNWATCH && i != RPC_KV_HISTORY &&
+                          i != RPC_LOCK_WAITS;
 
         assert_int_equal(http_json_method(kv_bytes_str(name)),
                          is_offered ? i : RPC_UNKNOWN);
