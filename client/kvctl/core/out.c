@@ -128,12 +128,17 @@ const char *ctl_escape(struct ctl *ctl, struct kv_view bytes)
 void ctl_print_escaped(struct kv_view bytes)
 {
     const uint8_t *p = bytes.data;
-    char out[4];
+    char out[4096];
+    size_t used = 0;
     size_t len;
 
     for (size_t i = 0; i < bytes.len;) {
-        i += escape_next(p + i, bytes.len - i, out, &len);
-        (void)fwrite(out, 1, len, stdout);
+        i += escape_next(p + i, bytes.len - i, out + used, &len);
+        used += len;
+        if (used + 4 > sizeof out || i == bytes.len) {
+            (void)fwrite(out, 1, used, stdout);
+            used = 0;
+        }
     }
 }
 
