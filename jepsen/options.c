@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "jepsen/env/copies.h"
+#include "jepsen/nemesis/nemesis.h"
 #include "jepsen/text.h"
 #include "common/base/err.h"
 #include "common/util/buf.h"
@@ -17,10 +18,16 @@
 
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
-#define PROGRAM_FAULTS       "swarm,partition,kill,client-pause"
-#define PROGRAM_PROXY_FAULTS ",client-partition,lost-response"
-
 #define WORKLOAD_ONLY "applies only to kvjepsen's workloads, not to a program; omit it"
+
+/* The defaults for a user's program. */
+enum {
+    ROUND_NODES = 3,
+    ROUND_TIME_S = 110,
+    PROGRAM_QUIET_S = 30, /* A last call may wait for a lease, and then time out. */
+    ENDLESS_QUIET_S = 10,
+    PLAIN_QUIET_S = 86400,
+};
 
 enum option_kind {
     OPTION_TEXT,
@@ -60,14 +67,17 @@ static const struct option_row rows[] = {
      "each has its own keys and --rate",
      SCOPE_LOCAL},
     {"nemesis", OPTION_TEXT, AT(nemesis), 0, 0,
-     "faults to inject, such as kill or partition:bridge,pause; none; or swarm, "
-     "alone or before a list, for a random mixture, which a program gets by default",
+     "faults to inject, such as kill or partition:bridge,pause; none; swarm, "
+     "alone or before a list, for a random mixture; or round, which a program gets by "
+     "default: crashes, errors, pauses and lost locks at its requests",
      SCOPE_LOCAL},
     {"copies", OPTION_U32, AT(copies), 1, COPIES_MAX,
      "number of copies of the program that run at once", SCOPE_PROGRAM},
     {"loop", OPTION_FLAG, AT(loops), 0, 0,
      "run the program again whenever it passes, until the faults have ended",
      SCOPE_PROGRAM},
+    {"no-kill", OPTION_FLAG, AT(spares_copies), 0, 0,
+     "never kill and restart the program, as a test suite may need", SCOPE_PROGRAM},
     {"endless", OPTION_FLAG, AT(is_endless), 0, 0,
      "the program runs until it is stopped, so that does not make the verdict unknown",
      SCOPE_PROGRAM},
@@ -77,7 +87,7 @@ static const struct option_row rows[] = {
      SCOPE_PROGRAM},
     {"check-timeout", OPTION_SECONDS, AT(check_timeout_s), 1, 86400,
      "seconds that the check may take", SCOPE_PROGRAM},
-    {"nodes", OPTION_U32, AT(nodes), 1, OPTIONS_NODES_MAX, "number of nodes",
+    {"nodes", OPTION_U32, AT(nodes), 1, OPTIONS_NODES_MAX, "number of nodes; a program gets 3 for its round, and 1 without faults",
      SCOPE_LOCAL},
     {"groups", OPTION_U32, AT(groups), 1, 256, "number of Raft groups that hold keys",
      SCOPE_LOCAL},
@@ -139,14 +149,14 @@ static const struct option_row rows[] = {
     {"fault-timeout", OPTION_SECONDS, AT(fault_timeout_s), 1, 3600,
      "seconds that each of those commands may take", SCOPE_REMOTE},
     {"time", OPTION_SECONDS, AT(time_s), 1, 86400,
-     "seconds until the faults end, including --clean", SCOPE_ANY},
+     "seconds until the faults end, including --clean; 110 for a program's round", SCOPE_ANY},
     {"clean", OPTION_SECONDS, AT(clean_s), 0, 3600,
      "seconds of load before the first fault; half of a --time that is not longer, "
-     "and 1 for a program",
+     "and for a program 1, or 0 in its round",
      SCOPE_ANY},
-    {"quiet", OPTION_SECONDS, AT(quiet_s), 0, 3600,
-     "seconds of load after the faults have ended; a program has 10 to exit, and "
-     "then gets SIGTERM",
+    {"quiet", OPTION_SECONDS, AT(quiet_s), 0, 86400,
+     "seconds of load after the faults have ended; a program has 30 to exit, or 10 "
+     "with --endless, and then gets SIGTERM",
      SCOPE_ANY},
     {"interval", OPTION_SECONDS, AT(interval_s), 1, 3600,
      "seconds per nemesis period, which has one fault of each kind", SCOPE_ANY},
@@ -280,6 +290,17 @@ bool options_is_remote(const struct options *o)
     return o->endpoints != NULL || o->context != NULL;
 }
 
+bool options_is_plain(const struct options *o)
+{
+    return o->program != NULL && strcmp(o->nemesis, "none") == 0 &&
+           o->long_partition_ms == 0;
+}
+
+bool options_is_temporary(const struct options *o)
+{
+    return options_is_plain(o) && !options_has(o, "store") && !o->keep_data;
+}
+
 bool options_is_direct_only(const struct options *o)
 {
     bool partitions = strstr(o->nemesis, "partition") != NULL ||
@@ -352,6 +373,14 @@ static bool value_set(struct options *o, const struct option_row *row, const cha
     return true;
 }
 
+static void default_set(const struct options *o, const char *name, uint32_t *field,
+                        uint32_t value)
+{
+    if (!options_has(o, name)) {
+        *field = value;
+    }
+}
+
 /* Sets the defaults that differ for a user's program. */
 static void program_defaults(struct options *o)
 {
@@ -361,14 +390,21 @@ static void program_defaults(struct options *o)
         o->env = "proxy";
     }
     if (!options_has(o, "nemesis")) {
-        o->nemesis = strcmp(o->env, "proxy") == 0 ? PROGRAM_FAULTS PROGRAM_PROXY_FAULTS
-                                                  : PROGRAM_FAULTS;
+        o->nemesis = NEMESIS_ROUND;
     }
-    if (!options_has(o, "clean")) {
-        o->clean_s = 1;
-    }
-    if (!options_has(o, "quiet")) {
-        o->quiet_s = 10;
+    default_set(o, "clean", &o->clean_s, 1);
+    default_set(o, "quiet", &o->quiet_s,
+                o->is_endless ? ENDLESS_QUIET_S : PROGRAM_QUIET_S);
+    if (strcmp(o->nemesis, NEMESIS_ROUND) == 0) {
+        default_set(o, "nodes", &o->nodes, KV_MAX(o->replicas, (uint32_t)ROUND_NODES));
+        default_set(o, "time", &o->time_s, ROUND_TIME_S);
+        default_set(o, "clean", &o->clean_s, 0);
+    } else if (options_is_plain(o)) {
+        default_set(o, "nodes", &o->nodes, KV_MAX(o->replicas, 1u));
+        /* An ordinary test takes as long as it needs. */
+        if (!options_has(o, "time") && !o->is_endless) {
+            default_set(o, "quiet", &o->quiet_s, PLAIN_QUIET_S);
+        }
     }
 }
 
@@ -510,6 +546,12 @@ static const char *program_refusal(const struct options *o, bool is_check)
         return "a program runs only on nodes that kvjepsen starts; omit --endpoints "
                "and --context";
     }
+    if (o->program == NULL && strcmp(o->nemesis, NEMESIS_ROUND) == 0) {
+        return "--nemesis " NEMESIS_ROUND " needs a program to test; add: -- PROGRAM";
+    }
+    if (o->spares_copies && strstr(o->nemesis, "client-kill") != NULL) {
+        return "--no-kill contradicts the nemesis client-kill; omit one of them";
+    }
     if (!is_command(o->check)) {
         return "--check is not UTF-8 or has more than 4096 bytes; put it in a script";
     }
@@ -591,6 +633,10 @@ void options_command(const struct options *o, char *out, size_t bytes)
 
     options_init(&usual);
     if (o->program != NULL) {
+        /* The defaults depend on these, which the command therefore shows. */
+        usual.program = o->program;
+        usual.nemesis = o->nemesis;
+        usual.given = UINT64_C(1) << (row_find("nemesis") - rows);
         program_defaults(&usual);
         usual.replicas = o->nodes;
     }

@@ -51,6 +51,7 @@ struct options {
     uint32_t check_timeout_s;
     bool loops;      /* A copy that passes is started again, until the healing ends. */
     bool is_endless; /* A copy that has to be stopped has not failed to finish. */
+    bool spares_copies; /* --no-kill */
     /* An existing cluster; see options_is_remote(). */
     const char *endpoints, *context, *secret_file; /* As for kvctl. */
     const char *prefix;
@@ -109,6 +110,12 @@ KV_MUST_CHECK int options_admit(const struct options *o, bool is_check, char *er
 
 /* Does the command line name an existing cluster? */
 bool options_is_remote(const struct options *o);
+
+/* Does a program run without faults? */
+bool options_is_plain(const struct options *o);
+
+/* Does it also leave no files, and print only the program's output and failures? */
+bool options_is_temporary(const struct options *o);
 
 /* Does kvjepsen start the nodes with --disable-indirect-links? */
 bool options_is_direct_only(const struct options *o);

@@ -9,6 +9,7 @@
 #include "jepsen/bottleneck.h"
 #include "jepsen/env/cluster.h"
 #include "jepsen/env/release.h"
+#include "jepsen/nemesis/nemesis.h"
 #include "jepsen/text.h"
 #include "jepsen/workload/workload.h"
 
@@ -28,7 +29,10 @@ static int args_split(struct options *o, char *error, size_t error_bytes)
     o->args[count++] = "--replicas";
     o->args[count++] = o->replicas_text;
     o->args[count++] = "--journal-bytes"; /* Its space is used again within seconds. */
-    o->args[count++] = "16M";
+    o->args[count++] = options_is_plain(o) ? "1M" : "16M";
+    if (options_is_plain(o) || strcmp(o->nemesis, NEMESIS_ROUND) == 0) {
+        o->args[count++] = "--reserve-bytes=0"; /* No fault fills the disk. */
+    }
     if (o->evict) { /* Only rows of a checkpoint are read from the disk. */
         o->args[count++] = "--cold-bytes=0";
         o->args[count++] = "--checkpoint-ms=200";

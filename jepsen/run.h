@@ -55,9 +55,8 @@ struct run_fault {
     double recover_ms;
     double recover_end_ms; /* The same from the end of the fault on. */
     /* Only in the run of a program. */
-    uint32_t copy; /* See nemesis_outcome. */
-    uint64_t hits; /* Not 0: the fault has met the program; see program/exposure.h. */
-    struct nemesis_leases leases;
+    uint32_t copy; /* The one copy that it affects, or 0. */
+    struct nemesis_effect effect;
 };
 
 /* When phases ended, since the run began. 0: never. */

@@ -101,12 +101,17 @@ static void task_note(struct run_loop *l, uint32_t number)
     }
 }
 
-static void leases_note(struct run *r, const struct nemesis_leases *leases)
+static void effects_note(struct run *r, const struct nemesis *nemesis)
 {
-    struct run_fault *f = fault_find(r, leases->fault);
+    const struct nemesis_effect *effect;
 
-    if (f != NULL) {
-        f->leases = *leases;
+    for (uint32_t slot = 0; (effect = nemesis_effect(nemesis, slot)) != NULL; slot++) {
+        struct run_fault *f = effect->fault != 0 ? fault_find(r, effect->fault) : NULL;
+
+        if (f != NULL) {
+            f->effect = *effect;
+            f->copy = effect->copy;
+        }
     }
 }
 
@@ -155,7 +160,7 @@ static void job_done(uv_work_t *job, int status)
     t->job_runs = false;
     task_note(l, t->outcome.finished);
     task_note(l, t->outcome.finished_job);
-    leases_note(l->r, &t->outcome.leases);
+    effects_note(l->r, t->nemesis);
     t->is_schedule_held = nemesis_holds_schedule(t->nemesis);
     if (l->phase == RUN_HEAL) {
         run_heal_end(l, t->outcome.effective, t->outcome.value, t->outcome.why);
@@ -180,7 +185,6 @@ static void job_done(uv_work_t *job, int status)
         f->tolerated = t->step.wants_group && !t->outcome.effective ? 0 : t->tolerated;
         f->healthy = t->outcome.healthy;
         f->effective = t->outcome.effective;
-        f->copy = t->outcome.copy;
         f->is_pending = t->outcome.pending;
         snprintf(f->text, sizeof f->text, "%s", t->outcome.text);
         if (t->outcome.served_ms != 0) {
@@ -298,6 +302,9 @@ static int cluster_begin(struct run_loop *l)
         .text = r->o->nemesis,
         .seed = l->seed_nemesis,
         .copies = r->program != NULL ? r->o->copies : 0,
+        .spares_copies = r->o->spares_copies,
+        .is_encrypted = r->o->secure,
+        .lacks_proxy = strcmp(r->o->env, "proxy") != 0,
         .interval_ms = options_period_ms(r->o),
         .fault_ms = r->o->fault_ms,
         .replicas = r->o->replicas,

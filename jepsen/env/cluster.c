@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -193,13 +192,10 @@ static int folders_make(struct cluster *c, const struct cluster_options *o, char
 
 static int copies_map(struct cluster *c, char *error)
 {
-    void *shared = mmap(NULL, sizeof *c->copies, PROT_READ | PROT_WRITE,
-                        MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-
-    if (shared == MAP_FAILED) {
+    c->copies = copies_new();
+    if (c->copies == NULL) {
         return open_fail(error, KV_EIO, "%s: %s", "memory");
     }
-    c->copies = shared;
     return 0;
 }
 
@@ -455,9 +451,7 @@ void cluster_close(struct cluster *c)
             power_layer_close(c->layers[i], path);
         }
     }
-    if (c->copies != NULL) {
-        (void)munmap(c->copies, sizeof *c->copies);
-    }
+    copies_free(c->copies);
     pthread_mutex_destroy(&c->lock);
     kv_mem_free(c);
 }

@@ -1,4 +1,4 @@
-/* jepsen/env/copies.c - finds the copy that has opened a connection; see copies.h.
+/* jepsen/env/copies.c - the shared state, and the owner of a connection.
  *
  * Clients learn the nodes' addresses from the cluster, so all copies dial the same
  * ones, and a static program ignores LD_PRELOAD. The owner is therefore found as ss(8)
@@ -11,11 +11,49 @@
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/descendants.h"
+
+struct copies *copies_new(void)
+{
+    struct copies *copies = mmap(NULL, sizeof *copies, PROT_READ | PROT_WRITE,
+                                 MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    pthread_mutexattr_t shared;
+
+    if (copies == MAP_FAILED) {
+        return NULL;
+    }
+    pthread_mutexattr_init(&shared);
+    pthread_mutexattr_setpshared(&shared, PTHREAD_PROCESS_SHARED);
+    pthread_mutexattr_setrobust(&shared, PTHREAD_MUTEX_ROBUST);
+    pthread_mutex_init(&copies->mutex, &shared);
+    pthread_mutexattr_destroy(&shared);
+    return copies;
+}
+
+void copies_free(struct copies *copies)
+{
+    if (copies != NULL) {
+        (void)munmap(copies, sizeof *copies);
+    }
+}
+
+void copies_lock(struct copies *copies)
+{
+    /* The other process has died, which ends the run. */
+    if (pthread_mutex_lock(&copies->mutex) == EOWNERDEAD) {
+        pthread_mutex_consistent(&copies->mutex);
+    }
+}
+
+void copies_unlock(struct copies *copies)
+{
+    pthread_mutex_unlock(&copies->mutex);
+}
 
 /* ---- the harness ---- */
 
@@ -33,6 +71,34 @@ void cluster_copies_changed(struct cluster *c)
 }
 
 /* ---- the proxy ---- */
+
+enum trigger_action copies_inspect(struct copies *copies, struct copy *copy,
+                                   enum wire_side side, struct wire_message *message,
+                                   uint64_t now_ms)
+{
+    const uint32_t number = (uint32_t)(copy - copies->list) + 1;
+    enum trigger_action action;
+
+    copies_lock(copies);
+    if (side == WIRE_CLIENT) {
+        const struct trigger_sender sender = {
+            .copy = number,
+            .is_locked = claims_hold(&copy->claims, now_ms),
+            .previous_shape = &copy->previous_shape,
+        };
+
+        action = trigger_request(&copies->trigger, sender, &message->request, now_ms);
+        claims_request(&copy->claims, &message->request, now_ms);
+    } else {
+        action = trigger_response(&copies->trigger, number, message, now_ms);
+        claims_response(&copy->claims, message, now_ms);
+    }
+    if (action == TRIGGER_FREEZE) {
+        copy->is_frozen = true;
+    }
+    copies_unlock(copies);
+    return action;
+}
 
 /* Describes the socket at the other end of `fd`. Returns false if that is gone. */
 static bool peer_describe(int fd, struct inet_diag_sockid *out_id)

@@ -24,6 +24,7 @@
 #include "jepsen/env/net.h"
 #include "common/base/arena.h"
 #include "common/base/bytes.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 #include "rpc/peer/peer.h"
 
@@ -79,6 +80,9 @@ struct stream {
     uint16_t port; /* Of the wanted one. */
     bool probe;
     struct copy *copy;   /* That has dialed; NULL: anyone else. */
+    uint32_t crashes;    /* Of the copy, when it dialed. */
+    struct wire *wire;   /* NULL: its messages are not read. */
+    bool has_dropped;    /* The trigger has dropped a response. */
     bool has_lost;       /* A response was dropped, so no later one may be delivered. */
     struct flow flow[2]; /* [0] from fd[0] to fd[1]. */
 };
@@ -196,9 +200,7 @@ static void stream_free(struct stream *s)
             (void)close(s->fd[side]);
         }
     }
-    if (s->copy != NULL) {
-        s->copy->connections--;
-    }
+    wire_free(s->wire);
     *s = (struct stream){.phase = STREAM_FREE, .fd = {-1, -1}};
 }
 
@@ -269,6 +271,9 @@ static bool flow_is_held(struct net *n, const struct stream *s, int side)
 {
     const struct link *l = link_of(n, s, side);
 
+    if (s->copy != NULL && s->copy->is_frozen) {
+        return true;
+    }
     return l->cut || is_copy_cut(s) || link_is_too_large(l, s->flow[side].first->len);
 }
 
@@ -420,8 +425,7 @@ static void stream_name(struct net *n, struct stream *s)
 }
 
 /* Decides whether a copy loses the data that a node has just sent. The node has
- * executed the request by then. The proxy does not parse the data, which may be
- * encrypted. */
+ * executed the request by then. The data may be anything, and may be encrypted. */
 static bool response_drop(struct net *n, struct stream *s)
 {
     if (s->has_lost) {
@@ -443,15 +447,79 @@ static bool response_drop(struct net *n, struct stream *s)
 static void copy_data_add(struct net *n, struct stream *s, int side,
                           const uint8_t *data, size_t len)
 {
-    if (side == 0) {
-        s->copy->bytes += len;
-    } else if (response_drop(n, s)) {
+    if (side == WIRE_NODE && response_drop(n, s)) {
         return;
     }
     if (is_copy_cut(s)) {
         n->copies->held++;
     }
-    flow_add(n, s, side, data, len);
+    /* A whole message could exceed what the link and the flow take at once. */
+    for (size_t at = 0; at < len; at += PROXY_READ_BYTES) {
+        flow_add(n, s, side, data + at, KV_MIN(len - at, (size_t)PROXY_READ_BYTES));
+    }
+}
+
+static void refusal_add(struct net *n, struct stream *s,
+                        const struct wire_request *request)
+{
+    struct buf refusal;
+
+    buf_init(&refusal, PROXY_READ_BYTES);
+    wire_refuse(s->wire, request, &refusal);
+    if (refusal.error == 0) {
+        flow_add(n, s, WIRE_NODE, refusal.data, refusal.len);
+    }
+    buf_close(&refusal);
+}
+
+/* Treats one message as the trigger says. May free the stream. */
+static void copy_message_add(struct net *n, struct stream *s, enum wire_side side,
+                             struct wire_message *m)
+{
+    switch (copies_inspect(n->copies, s->copy, side, m, net_now_ns() / NS_PER_MS)) {
+    case TRIGGER_PASS:
+    case TRIGGER_FREEZE:
+        if (side == WIRE_CLIENT) {
+            wire_expect(s->wire, &m->request);
+        }
+        copy_data_add(n, s, (int)side, m->bytes.data, m->bytes.len);
+        break;
+    case TRIGGER_REFUSE:
+        refusal_add(n, s, &m->request);
+        break;
+    case TRIGGER_DROP:
+        /* The client would take the next response for the missing one. */
+        s->has_lost = s->has_lost || wire_is_ordered(s->wire);
+        s->has_dropped = true;
+        break;
+    case TRIGGER_RESET:
+        stream_reset(s);
+        break;
+    }
+}
+
+/* Takes what one side of a copy's stream has sent; len 0: its end. May free the
+ * stream. */
+static void copy_read(struct net *n, struct stream *s, int side, const uint8_t *data,
+                      size_t len)
+{
+    struct wire_message message;
+
+    if (side == WIRE_CLIENT) {
+        s->copy->bytes += len;
+    }
+    if (s->wire == NULL) {
+        if (len > 0) {
+            copy_data_add(n, s, side, data, len);
+        }
+        return;
+    }
+    if (wire_add(s->wire, (enum wire_side)side, kv_bytes(data, len)) != 0) {
+        stream_reset(s);
+    }
+    while (s->phase == STREAM_OPEN && wire_next(s->wire, (enum wire_side)side, &message)) {
+        copy_message_add(n, s, (enum wire_side)side, &message);
+    }
 }
 
 static void stream_read(struct net *n, struct stream *s, int side)
@@ -466,10 +534,16 @@ static void stream_read(struct net *n, struct stream *s, int side)
     }
     len = recv(s->fd[side], data, KV_MIN(room, sizeof data), 0);
     if (len > 0 && s->copy != NULL) {
-        copy_data_add(n, s, side, data, (size_t)len);
+        copy_read(n, s, side, data, (size_t)len);
     } else if (len > 0) {
         flow_add(n, s, side, data, (size_t)len);
     } else if (len == 0 || (errno != EAGAIN && errno != EINTR)) {
+        if (s->copy != NULL) {
+            copy_read(n, s, side, data, 0);
+        }
+        if (s->phase == STREAM_FREE) {
+            return;
+        }
         f->ended = true;
         flow_add(n, s, side, data, 0);
         if (len < 0) {
@@ -521,7 +595,8 @@ static void accept_all(struct net *n, uint32_t tag)
             s->copy = copies_find_owner(n->copies, &w->known, fd);
         }
         if (s->copy != NULL) {
-            s->copy->connections++;
+            s->crashes = s->copy->crashes;
+            s->wire = n->copies->reads_requests ? wire_new() : NULL;
         }
         if (s->port == NET_PORT_CLIENT || s->end[0] != 0) {
             stream_dial(n, s);
@@ -687,13 +762,22 @@ static uint64_t proxy_due(struct net *n, uint64_t now_ns)
     return next;
 }
 
+/* Has the stream's process crashed, or has a fault ended that took data from it? */
+static bool is_obsolete(const struct net *n, const struct stream *s)
+{
+    if (s->copy != NULL && s->crashes != s->copy->crashes) {
+        return true;
+    }
+    return (s->has_lost || s->has_dropped) && n->copies->loss == COPIES_LOSS_NONE;
+}
+
 static void proxy_changed(struct net *n)
 {
     struct proxy_net *w = own(n);
     uint64_t now_ns = net_now_ns();
 
     for (uint32_t i = 0; i < w->streams_high; i++) {
-        if (w->streams[i].has_lost && n->copies->loss == COPIES_LOSS_NONE) {
+        if (is_obsolete(n, &w->streams[i])) {
             stream_reset(&w->streams[i]);
         } else if (w->streams[i].phase == STREAM_HELD) {
             stream_dial(n, &w->streams[i]);

@@ -58,6 +58,8 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_client_partition,
     &nemesis_client_pause,
     &nemesis_burst,
+    &nemesis_client_kill,
+    &nemesis_refusal,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -258,6 +260,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     }
     n->c = c;
     n->copies = o->copies;
+    n->reads_requests = !o->is_encrypted && !o->lacks_proxy;
     n->has_indirect = o->has_indirect;
     n->has_bottleneck = o->has_bottleneck;
     n->nodes = cluster_size(c);
@@ -272,10 +275,14 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
         kv_mem_free(n);
         return rc;
     }
+    /* Without faults, nothing needs the requests. */
+    cluster_copies(c)->reads_requests =
+        n->reads_requests && (n->plan.is_round || n->plan.items_count > 0);
     prng_init(&p, o->seed ^ 0x76696374696d73ull);
     n->victims = targets_draw(&p, n->nodes, KV_MAX((n->nodes - 1) / 2, 1u));
     n->cut_turn = (uint32_t)prng_below(&p, COPIES_MAX);
     n->pause_turn = (uint32_t)prng_below(&p, COPIES_MAX);
+    n->kill_turn = n->pause_turn;
     n->sum.kinds = n->plan.items_count;
     *out_n = n;
     return 0;
@@ -323,7 +330,11 @@ bool nemesis_next(struct nemesis *n, struct nemesis_step *out)
     snprintf(out->value, sizeof out->value, ":%s", f->word);
     if (begins) {
         n->faults[slot] = (struct nemesis_fault){
-            .action = a, .number = f->number, .at_ms = f->begin_ms};
+            .action = a,
+            .number = f->number,
+            .at_ms = f->begin_ms,
+            .effect.fault = f->number,
+        };
         memcpy(n->faults[slot].word, f->word, sizeof f->word);
         prng_init(&n->faults[slot].prng, f->seed);
     }
@@ -354,7 +365,7 @@ static void fault_describe(const struct nemesis *n, const struct nemesis_fault *
     bool has_cut = out->text[0] != '\0';
     uint32_t mask = f->mask;
 
-    if (has_cut && (f->action->end == partition_end || f->copy != 0)) {
+    if (has_cut && (f->action->end == partition_end || f->begin_ms != 0)) {
         return;
     }
     if (f->action == &nemesis_rollback || mask == CLUSTER_ALL(n->nodes)) {
@@ -412,7 +423,7 @@ bool nemesis_has_task(const struct nemesis *n)
 
 bool nemesis_holds_schedule(const struct nemesis *n)
 {
-    return n->leases_fault != 0;
+    return n->holding != NULL;
 }
 
 void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
@@ -422,7 +433,7 @@ void nemesis_work(struct nemesis *n, struct nemesis_outcome *out)
 
     *out = (struct nemesis_outcome){.effective = false};
     if (nemesis_holds_schedule(n)) {
-        client_pause_work(n, out);
+        n->holding->work(n, n->holding);
         return;
     }
     if (!is_active(t)) {
@@ -537,6 +548,11 @@ void nemesis_summary(const struct nemesis *n, struct nemesis_summary *out)
     *out = n->sum;
     out->kinds_unproven =
         n->sum.kinds - (uint32_t)__builtin_popcountll(n->kinds_proven);
+}
+
+const struct nemesis_effect *nemesis_effect(const struct nemesis *n, uint32_t slot)
+{
+    return slot < PLAN_ITEMS_MAX ? &n->faults[slot].effect : NULL;
 }
 
 uint32_t nemesis_damaged(const struct nemesis *n)

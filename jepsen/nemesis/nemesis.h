@@ -25,15 +25,14 @@ enum {
     NEMESIS_VALUE_BYTES = 512,
     NEMESIS_WHY_BYTES = 256,
     NEMESIS_TEXT_BYTES = 256,
+    NEMESIS_EFFECT_BYTES = 160,
     NEMESIS_WORK_MS = 50, /* Between two turns of a task that has to wait. */
     /* The longest time for which kvd avoids a link after its last relapse. */
     NEMESIS_HOLD_DOWN_MS = 320000,
 };
 
-/* The kinds that affect a user's program instead of the cluster. */
-#define NEMESIS_LOST_RESPONSE    "lost-response"
-#define NEMESIS_CLIENT_PARTITION "client-partition"
-#define NEMESIS_CLIENT_PAUSE     "client-pause"
+/* The text that selects a program's default faults; see round.h. */
+#define NEMESIS_ROUND "round"
 
 /* A row of the registry. */
 struct nemesis_kind {
@@ -49,6 +48,9 @@ struct nemesis_options {
     const char *text; /* NULL or "none": no faults. */
     uint64_t seed;
     uint32_t copies;            /* Of the user's program; 0: there is none. */
+    bool spares_copies;         /* The round does not kill them. */
+    bool is_encrypted;          /* The program's connections use TLS. */
+    bool lacks_proxy;           /* They do not pass the proxy. */
     uint32_t interval_ms;       /* Length of a period; 0: 10,000. */
     uint32_t fault_ms;          /* Of each fault, from its period's start; 0: drawn. */
     uint32_t replicas;          /* Of each group at first; 0: kvd's default. */
@@ -74,11 +76,23 @@ struct nemesis_step {
     uint32_t slot;    /* Ours: the fault's place in the table. */
 };
 
-/* What has happened to the leases during a client-pause. */
-struct nemesis_leases {
-    uint32_t fault; /* Its number; 0: nothing is known. */
-    uint32_t expired;
-    bool is_unknown; /* The copy may hold further ones. */
+/* What a program can notice of a fault, whatever its client library hides. */
+enum nemesis_symptom {
+    NEMESIS_NOT_APPLIED,
+    NEMESIS_UNKNOWN,    /* Of a write that was applied. */
+    NEMESIS_LOST_LOCK,  /* The lease of a running copy has expired. */
+    NEMESIS_LONG_PAUSE, /* The lease of a stopped copy has expired. */
+    NEMESIS_CRASH,
+    NEMESIS_SYMPTOMS,
+};
+
+/* What a fault has done to a program so far. */
+struct nemesis_effect {
+    uint32_t fault; /* Its number; 0: there is none. */
+    uint32_t copy;  /* The one copy that it affects, or 0. */
+    enum nemesis_symptom symptom;
+    uint32_t count;                  /* Of that symptom; 0: the program has met none. */
+    char text[NEMESIS_EFFECT_BYTES]; /* Safe in HTML; "": nothing is known. */
 };
 
 /* What came of a step. */
@@ -97,8 +111,6 @@ struct nemesis_outcome {
     bool pending;         /* A task was begun; whether it is effective is told later: */
     uint32_t finished;    /* Number of the fault whose task is done now; 0: none. */
     uint32_t finished_job; /* The same for the nemesis groups. */
-    uint32_t copy;         /* The one copy of a program that the fault affects, or 0. */
-    struct nemesis_leases leases;
 };
 
 /* Sums over a run. */
@@ -163,6 +175,10 @@ void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome
 /* ---- looking in ---- */
 
 void nemesis_summary(const struct nemesis *n, struct nemesis_summary *out);
+
+/* Returns the effect of the latest fault in a slot, or NULL after the last slot. It is
+ * valid until nemesis_next(). */
+const struct nemesis_effect *nemesis_effect(const struct nemesis *n, uint32_t slot);
 
 /* Returns the nodes that must serve every request despite the active faults, or 0 if
  * that is unknown. Blocks while it asks a node for the map. */

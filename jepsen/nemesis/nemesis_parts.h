@@ -34,8 +34,16 @@ struct nemesis_fault {
     bool begun;                 /* And not ended. */
     struct auth_user principal; /* users */
     uint64_t principal_rev;     /* Of his row; 0: none is known to be written. */
-    uint32_t copy;              /* Of the user's program, from 1; 0: none. */
-    pid_t root;                 /* client-pause: the ancestor of what was stopped. */
+    /* Of the faults of a user's program. */
+    struct nemesis_effect effect;
+    pid_t root;              /* client-pause: the ancestor of what was stopped. */
+    bool has_frozen;         /* client-pause: the trigger has frozen the copy. */
+    uint64_t counted_before; /* The proxy's `lost` or `held` at the beginning. */
+    uint64_t begin_ms;       /* monotonic_ms() of the beginning, */
+    uint64_t progress_ms;    /* and of the last crash or first request; 0: none. */
+    struct trigger_order order;
+    /* While the fault holds the schedule, it takes its next step with this. */
+    void (*work)(struct nemesis *n, struct nemesis_fault *f);
 };
 
 /* What a kind does. Both set out->value, and where they fail out->why; true: the
@@ -94,9 +102,11 @@ struct nemesis {
     uint64_t late_ms;  /* See nemesis_options. */
     bool has_indirect; /* See nemesis_options. */
     uint32_t copies;   /* See nemesis_options. */
-    uint32_t cut_turn, pause_turn; /* The copies that those faults affect next. */
-    struct lease_wait leases;      /* Of the copy that client-pause has stopped. */
-    uint32_t leases_fault;         /* That fault's number while it waits for them. */
+    bool reads_requests; /* The proxy can read those of the program. */
+    uint32_t cut_turn, pause_turn, kill_turn; /* The copies that are affected next. */
+    uint32_t crash_passes;         /* Faults of client-kill:each so far. */
+    struct nemesis_fault *holding; /* The fault that holds the schedule, or NULL. */
+    struct lease_wait leases;      /* Of the copy that it has stopped or cut off. */
     uint32_t leases_node;          /* Selects the node that is asked for them. */
     struct corrupt corrupt;
     struct supervisor supervisor;
@@ -143,6 +153,8 @@ extern const struct nemesis_action nemesis_users;
 extern const struct nemesis_action nemesis_lost_response;
 extern const struct nemesis_action nemesis_client_partition;
 extern const struct nemesis_action nemesis_client_pause;
+extern const struct nemesis_action nemesis_client_kill;
+extern const struct nemesis_action nemesis_refusal;
 
 /* ---- for the actions ---- */
 
@@ -173,11 +185,6 @@ void nemesis_sleep_ms(uint32_t ms);
 /* Returns a metric without labels, or 0 if the node does not answer. Leaves all its
  * metrics in n->report. */
 uint64_t nemesis_metric(struct nemesis *n, uint32_t node, const char *name);
-
-/* ---- clients.c ---- */
-
-/* Looks at the leases once, and clears n->leases_fault when the pause may end. */
-void client_pause_work(struct nemesis *n, struct nemesis_outcome *out);
 
 /* ---- links.c ---- */
 

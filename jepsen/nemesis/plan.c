@@ -59,6 +59,17 @@ static const char *kind_name_at(uint32_t i)
     return nemesis_kind(i) != NULL ? nemesis_kind(i)->name : NULL;
 }
 
+/* The kind must exist. */
+static uint32_t kind_find(const char *name)
+{
+    uint32_t kind = 0;
+
+    while (strcmp(kind_name_at(kind), name) != 0) {
+        kind++;
+    }
+    return kind;
+}
+
 /* Reads "kind" or "kind:word". */
 static int item_read(struct plan *p, const char *text, size_t len, char *error)
 {
@@ -74,6 +85,11 @@ static int item_read(struct plan *p, const char *text, size_t len, char *error)
     if (strcmp(item, "swarm") == 0) {
         p->swarm = true;
         return 0;
+    }
+    if (strcmp(item, NEMESIS_ROUND) == 0) {
+        snprintf(error, CLUSTER_ERROR_BYTES,
+                 NEMESIS_ROUND " has its own faults; give it alone, or name the kinds");
+        return KV_EINVAL;
     }
     for (uint32_t i = 0; (k = nemesis_kind(i)) != NULL; i++) {
         if (strcmp(k->name, item) != 0) {
@@ -104,14 +120,12 @@ static void long_partition_add(struct plan *p, uint32_t length_ms)
 {
     struct plan_fault *f = &p->faults[p->faults_count++];
 
-    *f = (struct plan_fault){.number = ++p->numbers,
+    *f = (struct plan_fault){.kind = kind_find("partition"),
+.number = ++p->numbers,
                              .seed = prng_next(&p->prng),
                              .word = "leaders",
                              .end_ms = length_ms,
                              .is_long = true};
-    while (strcmp(kind_name_at(f->kind), "partition") != 0) {
-        f->kind++;
-    }
     /* The nodes must connect again before the next fault. */
     p->first_ms = length_ms + p->interval_ms / 2;
 }
@@ -124,10 +138,16 @@ int plan_init(struct plan *p, const struct nemesis_options *o, char *error)
     *p = (struct plan){
         .interval_ms = o->interval_ms != 0 ? o->interval_ms : PLAN_INTERVAL_MS,
         .fault_ms = o->fault_ms,
+        .has_program = o->copies > 0,
+        .is_round = strcmp(text, NEMESIS_ROUND) == 0,
     };
     prng_init(&p->prng, o->seed);
     if (o->long_partition_ms != 0) {
         long_partition_add(p, o->long_partition_ms);
+    }
+    if (p->is_round) {
+        round_init(&p->round, o);
+        return 0;
     }
     while (*text != '\0') {
         size_t len = strcspn(text, ",");
@@ -169,7 +189,26 @@ static void fault_add(struct plan *p, const struct plan_item *item, uint64_t sta
     if (p->fault_ms != 0) {
         f->begin_ms = start_ms;
         f->end_ms = start_ms + p->fault_ms;
+    } else if (p->has_program && p->period == 1) {
+        f->end_ms -= f->begin_ms - start_ms;
+        f->begin_ms = start_ms;
     }
+}
+
+static void round_fault_add(struct plan *p)
+{
+    const struct round_fault *next = round_next(&p->round);
+    struct plan_fault *f = &p->faults[p->faults_count++];
+
+    *f = (struct plan_fault){
+        .kind = kind_find(next->kind),
+        .number = ++p->numbers,
+        .seed = prng_next(&p->prng),
+        .begin_ms = p->first_ms,
+        .end_ms = p->first_ms + (p->fault_ms != 0 ? p->fault_ms : next->length_ms),
+    };
+    snprintf(f->word, sizeof f->word, "%s", next->word);
+    p->first_ms = f->end_ms + next->rest_ms;
 }
 
 /* Draws up to PLAN_SWARM_MAX of the items; a quarter of the time none. */
@@ -178,7 +217,7 @@ static void swarm_draw(struct plan *p, uint64_t start_ms)
     uint32_t want;
     uint64_t taken = 0;
 
-    if (prng_below(&p->prng, 4) == 0) {
+    if (prng_below(&p->prng, 4) == 0 && !p->has_program) {
         return;
     }
     want = (uint32_t)prng_between(&p->prng, 1, PLAN_SWARM_MAX);
@@ -198,6 +237,10 @@ static void period_begin(struct plan *p)
     uint64_t start_ms = p->first_ms + p->period++ * p->interval_ms;
 
     p->faults_count = 0;
+    if (p->is_round) {
+        round_fault_add(p);
+        return;
+    }
     if (p->swarm) {
         swarm_draw(p, start_ms);
         return;

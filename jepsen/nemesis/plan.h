@@ -6,12 +6,16 @@
  * one to three of the kinds, or, a quarter of the time, none. A long partition, if
  * there is one, comes first, and the periods begin half a period after its end.
  *
+ * A program may be short, so its first faults begin at once, and a swarm leaves none of
+ * its periods empty. With "round" each period is one fault of round.h.
+ *
  * Threads:  one owner.
  */
 #ifndef KV_JEPSEN_NEMESIS_PLAN_H
 #define KV_JEPSEN_NEMESIS_PLAN_H
 
 #include "jepsen/nemesis/nemesis.h"
+#include "jepsen/nemesis/round.h"
 #include "common/base/prng.h"
 
 enum {
@@ -44,9 +48,12 @@ struct plan {
     struct plan_item items[PLAN_ITEMS_MAX];
     uint32_t items_count;
     bool swarm;
+    bool has_program;
+    bool is_round;
+    struct round round;
     uint32_t interval_ms;
     uint32_t fault_ms; /* 0: drawn. */
-    uint64_t first_ms; /* The start of the first period. */
+    uint64_t first_ms; /* The start of the first period, or of the round's next. */
     struct prng prng;
     uint64_t period;                          /* Periods begun. */
     uint32_t numbers;                         /* Faults so far. */

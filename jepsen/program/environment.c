@@ -108,10 +108,16 @@ void environment_set(const struct run_loop *l, uint32_t copy)
     number_export("KVJEPSEN_COPY", copy);
     number_export("KVJEPSEN_COPIES", o->copies);
     number_export("KVJEPSEN_SEED", o->seed);
-    number_export("KVJEPSEN_SECONDS", o->time_s);
     snprintf(dir, sizeof dir, "%s/" ENVIRONMENT_DIR_NAME, l->r->dir);
     (void)setenv("KVJEPSEN_DIR", dir, 1);
     /* The output is a terminal, but one that shows escape sequences as text. */
     (void)setenv("TERM", "dumb", 1);
     (void)setenv("NO_COLOR", "1", 1);
+}
+
+void environment_seconds_set(const struct options *o, int64_t elapsed_ns)
+{
+    const int64_t left_s = (int64_t)o->time_s - elapsed_ns / NS_PER_S;
+
+    number_export("KVJEPSEN_SECONDS", (uint64_t)KV_MAX(left_s, 1));
 }

@@ -12,4 +12,7 @@
  * the final check if `copy` is 0. docs/program-testing.md lists the variables. */
 void environment_set(const struct run_loop *l, uint32_t copy);
 
+/* Sets KVJEPSEN_SECONDS to the rest of --time, rounded up and at least 1. */
+void environment_seconds_set(const struct options *o, int64_t elapsed_ns);
+
 #endif

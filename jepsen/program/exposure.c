@@ -1,61 +1,126 @@
-/* jepsen/program/exposure.c - counts what each fault did to a program. */
+/* jepsen/program/exposure.c - counts and names the symptoms; see exposure.h. */
 #include "jepsen/program/exposure.h"
 
 #include <string.h>
 
-/* What has happened between two samples. */
-struct interval {
-    uint64_t held, lost;
-    bool has_contact;
+#include "common/base/duration.h"
+#include "jepsen/text.h"
+
+static const struct {
+    const char *fact, *words;
+} symptoms[NEMESIS_SYMPTOMS] = {
+    [NEMESIS_NOT_APPLIED] = {"not_applied", "\"not applied\""},
+    [NEMESIS_UNKNOWN] = {"unknown", "\"unknown\" after an applied write"},
+    [NEMESIS_LOST_LOCK] = {"lost_locks", "a lost lock"},
+    [NEMESIS_LONG_PAUSE] = {"long_pauses", "a pause beyond its lease"},
+    [NEMESIS_CRASH] = {"crashes", "a crash"},
 };
 
-static uint64_t hits_of(const struct run *r, const struct run_fault *f,
-                        const struct copies *copies, const struct interval *since)
+uint32_t exposure_count(const struct run *r, enum nemesis_symptom symptom)
 {
-    if (strcmp(f->kind, NEMESIS_LOST_RESPONSE) == 0) {
-        return since->lost;
-    }
-    if (strcmp(f->kind, NEMESIS_CLIENT_PARTITION) == 0) {
-        return since->held;
-    }
-    if (f->copy != 0 && r->program->sees_traffic) {
-        return copies->list[f->copy - 1].bytes > 0;
-    }
-    return since->has_contact;
-}
+    uint32_t count = 0;
 
-static bool overlaps(const struct run *r, const struct run_fault *f, int64_t since_ns)
-{
-    /* A fault lasts until the step that heals it is complete. */
-    const int64_t end_ns = f->ended ? f->ended_ns : r->times.heal_ns;
-
-    return end_ns == 0 || end_ns > since_ns;
-}
-
-void exposure_sample(struct exposure *last, const struct copies *copies, struct run *r,
-                     int64_t now_ns)
-{
-    struct exposure now = {
-        .held = copies->held, .lost = copies->lost, .time_ns = now_ns};
-    struct interval since = {.held = now.held - last->held,
-                             .lost = now.lost - last->lost};
-
-    for (const struct copy *c = copies->list; c < copies->list + copies->count; c++) {
-        now.bytes += c->bytes;
-        if (c->root != 0 && (c->connections > 0 || !r->program->sees_traffic)) {
-            since.has_contact = true;
+    for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        if (f->effect.symptom == symptom) {
+            count += f->effect.count;
         }
     }
-    if (now.bytes > last->bytes) {
-        since.has_contact = true;
-    }
-    for (struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
-        if (overlaps(r, f, last->time_ns)) {
-            f->hits += hits_of(r, f, copies, &since);
+    return count;
+}
+
+uint32_t program_faults_met(const struct run *r)
+{
+    uint32_t count = 0;
+
+    for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        if (f->effect.count > 0) {
+            count++;
         }
     }
-    if (since.has_contact) {
-        r->program->has_connected = true;
+    return count;
+}
+
+void program_fault_describe(const struct run *r, const struct run_fault *f, char *out,
+                            size_t bytes)
+{
+    const bool is_known = f->effect.text[0] != '\0';
+
+    (void)r;
+    snprintf(out, bytes, "%s",
+             is_known ? f->effect.text : "the client library may have hidden it");
+}
+
+static bool is_round(const struct run *r)
+{
+    return strcmp(r->o->nemesis, NEMESIS_ROUND) == 0;
+}
+
+static bool reads_requests(const struct run *r)
+{
+    return r->program->sees_traffic && !r->o->secure;
+}
+
+void exposure_judge(struct run *r)
+{
+    struct verdict *v = run_verdict(r, "exposure");
+
+    for (enum nemesis_symptom s = 0; s < NEMESIS_SYMPTOMS; s++) {
+        verdict_fact(v, symptoms[s].fact, exposure_count(r, s));
     }
-    *last = now;
+    if (!r->program->has_connected) {
+        verdict_doubt(v, "no fault met the program, because it never connected to the "
+                         "cluster; take the addresses from KVCTL_ENDPOINTS");
+    } else if (r->faults_count == 0) {
+        verdict_doubt(v, "the program exited before the first fault; add --loop");
+    } else if (is_round(r) && reads_requests(r) && program_faults_met(r) == 0) {
+        verdict_doubt(v, "the program could notice no fault; if it exits too soon, add "
+                         "--loop, and keep its timeouts at 30 s or less");
+    }
+}
+
+/* Appends the symptoms that the program has met, or the others. Returns their number. */
+static uint32_t symptoms_add(const struct run *r, bool are_met, const char *opening,
+                             char *text, size_t bytes)
+{
+    uint32_t added = 0;
+
+    for (enum nemesis_symptom s = 0; s < NEMESIS_SYMPTOMS; s++) {
+        const uint32_t count = exposure_count(r, s);
+
+        if ((count > 0) != are_met) {
+            continue;
+        }
+        text_add(text, bytes, "%s %s", added == 0 ? opening : ",", symptoms[s].words);
+        if (are_met) {
+            text_add(text, bytes, " (%u)", count);
+        }
+        added++;
+    }
+    if (added > 0) {
+        text_add(text, bytes, ". ");
+    }
+    return added;
+}
+
+void exposure_explain(const struct run *r, char *text, size_t bytes)
+{
+    const bool is_exact = is_round(r) && reads_requests(r);
+    const bool was_short = r->times.faults_ns < (r->o->time_s - 1) * NS_PER_S;
+    const char *opening = "It never met:";
+
+    if (symptoms_add(r, true, "The program met:", text, bytes) == 0) {
+        text_add(text, bytes, "The program may have noticed no fault. ");
+    }
+    if (!is_exact) {
+        opening = "As far as kvjepsen can tell, it never met:";
+    }
+    if (symptoms_add(r, false, opening, text, bytes) == 0) {
+        return;
+    }
+    if (!is_round(r)) {
+        text_add(text, bytes, "The faults without --nemesis aim at these. ");
+    } else if (was_short) {
+        text_add(text, bytes, "It ran for only %.0f of %u s; --loop repeats it. ",
+                 (double)r->times.faults_ns / NS_PER_S, r->o->time_s);
+    }
 }

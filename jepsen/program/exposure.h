@@ -1,9 +1,7 @@
-/* jepsen/program/exposure.h - finds out which faults have met a user's program.
+/* jepsen/program/exposure.h - sums up what a user's program could notice of the faults.
  *
- * A fault of the cluster has met it if a copy had a connection to a node, or sent
- * something, during the fault. A fault of the clients has met it if it dropped or held
- * some data, or paused a copy that had contacted the cluster. Only the proxy sees
- * traffic; in the other networks it suffices that a copy was running.
+ * Client libraries hide most faults by retrying. So only the symptoms that reach the
+ * program's own code count (enum nemesis_symptom).
  *
  * Threads: the main thread. */
 #ifndef KV_JEPSEN_PROGRAM_EXPOSURE_H
@@ -11,14 +9,13 @@
 
 #include "jepsen/run.h"
 
-/* The proxy's counters at the last sample. It starts zeroed. */
-struct exposure {
-    uint64_t bytes, held, lost;
-    int64_t time_ns;
-};
+/* Returns how often the program has met a symptom. */
+uint32_t exposure_count(const struct run *r, enum nemesis_symptom symptom);
 
-/* Adds what has happened since the last sample to the `hits` of the run's faults. */
-void exposure_sample(struct exposure *last, const struct copies *copies, struct run *r,
-                     int64_t now_ns);
+/* Adds the verdict `exposure`. */
+void exposure_judge(struct run *r);
+
+/* Appends sentences on what the program has met and never met, and a space. */
+void exposure_explain(const struct run *r, char *text, size_t bytes);
 
 #endif

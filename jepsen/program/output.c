@@ -137,15 +137,15 @@ void output_add(struct output *o, struct program_command *command,
     }
 }
 
-void output_end(struct output *o, struct program_command *command,
-                struct output_partial *partial)
+void output_event(struct output *o, struct program_command *command,
+                  struct output_partial *partial, const char *text, int64_t now_ns)
 {
-    struct program_line line = {.time_ns = command->end_ns, .is_event = true};
+    struct program_line line = {.time_ns = now_ns, .is_event = true};
 
     if (partial->len > 0) {
-        partial_take(o, command, partial, partial->len, command->end_ns);
+        partial_take(o, command, partial, partial->len, now_ns);
     }
     memcpy(line.name, command->name, sizeof line.name);
-    snprintf(line.text, sizeof line.text, "%s", command->end);
+    snprintf(line.text, sizeof line.text, "%s", text);
     line_add(o, &line);
 }

@@ -39,9 +39,9 @@ struct output {
 void output_add(struct output *o, struct program_command *command,
                 struct output_partial *partial, struct kv_bytes bytes, int64_t now_ns);
 
-/* Takes a command's unfinished last line, and then reports command->end. */
-void output_end(struct output *o, struct program_command *command,
-                struct output_partial *partial);
+/* Takes a command's unfinished last line, and then reports how its process has ended. */
+void output_event(struct output *o, struct program_command *command,
+                  struct output_partial *partial, const char *text, int64_t now_ns);
 
 /* Prints the queued lines that are older than `before_ns`. */
 void output_narrate(struct output *o, int64_t before_ns);

@@ -40,7 +40,7 @@ struct program {
     uint32_t copies;
     uint32_t count;     /* Of `commands`. */
     bool sees_traffic;  /* The network is the proxy. */
-    bool has_connected; /* A copy has sent something to a node. */
+    bool has_connected; /* A copy has sent something to a node, or that is unknown. */
 };
 
 struct run;
@@ -55,11 +55,13 @@ void program_judge(struct run *r);
  * for a reason of the cluster, which explain_run() then describes. */
 bool program_explain(struct run *r);
 
+/* ---- exposure.c ---- */
+
 /* Describes what an ended fault did to the program, such as "3 responses were lost". */
 void program_fault_describe(const struct run *r, const struct run_fault *f, char *out,
                             size_t bytes);
 
-/* Returns the number of faults that have met the program. */
+/* Returns the number of faults that the program could notice. */
 uint32_t program_faults_met(const struct run *r);
 
 #endif

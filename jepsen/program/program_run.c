@@ -14,9 +14,9 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/io/monotonic.h"
 #include "jepsen/env/descendants.h"
 #include "jepsen/program/environment.h"
-#include "jepsen/program/exposure.h"
 #include "jepsen/program/output.h"
 #include "jepsen/program/reaper.h"
 
@@ -39,6 +39,8 @@ struct process {
     bool loops;
     bool is_terminated;
     bool is_killed;
+    uint32_t crashes;  /* That the output has reported. */
+    uint64_t first_ns; /* In the reaper: monotonic_ns() of the first start. */
     int64_t kill_ns; /* The awake_ns() at which it gets SIGKILL; 0: none yet. */
 };
 
@@ -47,7 +49,7 @@ struct runner {
     struct program *program;
     struct process processes[COPIES_MAX + 1]; /* Like program->commands. */
     struct output output;
-    struct exposure exposure;
+    bool has_started;
 };
 
 /* The clock of the timeouts, which stands still while kvjepsen is suspended. */
@@ -185,11 +187,25 @@ static void start_failure_report(const struct process *p, int error)
              strerror(error), remedy);
 }
 
+static void crash_report(struct process *p)
+{
+    char text[sizeof p->copy->crash_text + 32];
+
+    if (p->copy == NULL || p->crashes == p->copy->crashes) {
+        return;
+    }
+    p->crashes = p->copy->crashes;
+    snprintf(text, sizeof text, "was killed%s, and starts again", p->copy->crash_text);
+    output_event(&p->runner->output, p->command, &p->partial, text,
+                 run_now_ns(p->runner->l));
+}
+
 static void process_poll(struct process *p)
 {
     const int64_t now_ns = awake_ns(p->runner->l);
     struct reaper_end end;
 
+    crash_report(p);
     if (!reaper_poll(&p->reaper, &end)) {
         if (p->kill_ns != 0 && now_ns >= p->kill_ns && !p->is_killed) {
             p->is_killed = true;
@@ -207,18 +223,23 @@ static void process_poll(struct process *p)
     if (end.start_errno != 0) {
         start_failure_report(p, end.start_errno);
     } else {
-        output_end(&p->runner->output, p->command, &p->partial);
+        output_event(&p->runner->output, p->command, &p->partial, p->command->end, p->command->end_ns);
     }
 }
 
 /* ---- life ---- */
 
-static void process_prepare(void *ctx)
+static void process_prepare(void *ctx, bool is_first)
 {
-    const struct process *p = ctx;
+    struct process *p = ctx;
+    const struct run_loop *l = p->runner->l;
     const uint32_t number = (uint32_t)(p - p->runner->processes) + 1;
 
-    environment_set(p->runner->l, p->copy != NULL ? number : 0);
+    if (is_first) {
+        p->first_ns = monotonic_ns();
+        environment_set(l, p->copy != NULL ? number : 0);
+    }
+    environment_seconds_set(l->r->o, (int64_t)(monotonic_ns() - p->first_ns));
 }
 
 static int process_open(struct runner *runner, uint32_t at)
@@ -297,9 +318,28 @@ static void runner_prepare(struct run_loop *l)
     }
 }
 
+static void copies_start(struct runner *runner)
+{
+    runner->has_started = true;
+    for (uint32_t i = 0; i < runner->program->copies; i++) {
+        process_start(&runner->processes[i]);
+    }
+}
+
+/* Without a clean phase, the round's first fault must see the program's first request.
+ * Otherwise the verdict on a short program would depend on which of them is faster. */
+static bool awaits_first_fault(const struct run_loop *l)
+{
+    const struct run *r = l->r;
+
+    if (r->o->clean_s > 0 || strcmp(r->o->nemesis, NEMESIS_ROUND) != 0) {
+        return false;
+    }
+    return l->phase <= RUN_FAULTS && (r->faults_count == 0 || r->faults[0].begun_ns == 0);
+}
+
 static void runner_start(struct run_loop *l)
 {
-    struct runner *runner = l->clients_state;
     const struct options *o = l->r->o;
 
     narrate_line(
@@ -307,9 +347,6 @@ static void runner_start(struct run_loop *l)
         "starting %u %s of the program on %u node%s, with faults for up to %u s",
         o->copies, o->copies > 1 ? "copies" : "copy", o->nodes, o->nodes > 1 ? "s" : "",
         o->time_s);
-    for (uint32_t i = 0; i < o->copies; i++) {
-        process_start(&runner->processes[i]);
-    }
 }
 
 /* Ends the run if kvjepsen itself can no longer do its work. */
@@ -342,13 +379,21 @@ static void runner_tick(struct run_loop *l)
     struct run *r = l->r;
     bool is_idle, has_failed;
 
-    exposure_sample(&runner->exposure, l->copies, r, run_now_ns(l));
+    if (!runner->has_started) {
+        if (awaits_first_fault(l)) {
+            return;
+        }
+        copies_start(runner);
+    }
     for (uint32_t i = 0; i < program->count; i++) {
         struct process *p = &runner->processes[i];
 
         if (is_running(p) && l->phase == RUN_FINAL && r->cut_short[0] != '\0' &&
             !p->is_terminated) {
             process_terminate(p);
+        }
+        if (p->copy != NULL && (p->copy->bytes > 0 || !program->sees_traffic)) {
+            r->program->has_connected = true;
         }
         if (p->loops && l->phase >= RUN_QUIET) {
             p->loops = false;

@@ -1,7 +1,7 @@
 /* jepsen/program/program_verdict.c - judges the run of a program, and says why. */
-#include <inttypes.h>
 #include <string.h>
 
+#include "jepsen/program/exposure.h"
 #include "jepsen/run.h"
 #include "jepsen/text.h"
 #include "common/base/duration.h"
@@ -15,78 +15,6 @@ enum {
 static const char *plural(uint64_t count)
 {
     return count == 1 ? "" : "s";
-}
-
-/* ---- faults ---- */
-
-static bool has_met(const struct run_fault *f)
-{
-    return f->effective && f->hits > 0;
-}
-
-uint32_t program_faults_met(const struct run *r)
-{
-    uint32_t count = 0;
-
-    for (uint32_t i = 0; i < r->faults_count; i++) {
-        if (has_met(&r->faults[i])) {
-            count++;
-        }
-    }
-    return count;
-}
-
-static uint32_t kind_met_count(const struct run *r, const char *kind)
-{
-    uint32_t count = 0;
-
-    for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
-        if (has_met(f) && strcmp(f->kind, kind) == 0) {
-            count++;
-        }
-    }
-    return count;
-}
-
-static uint32_t leases_expired(const struct run *r)
-{
-    uint32_t count = 0;
-
-    for (uint32_t i = 0; i < r->faults_count; i++) {
-        count += r->faults[i].leases.expired;
-    }
-    return count;
-}
-
-static void pause_describe(const struct nemesis_leases *leases, char *out, size_t bytes)
-{
-    if (leases->expired > 0) {
-        snprintf(out, bytes, "%u lease%s expired", leases->expired,
-                 plural(leases->expired));
-    } else if (leases->fault == 0 || leases->is_unknown) {
-        snprintf(out, bytes, "the copy may have kept its leases");
-    } else {
-        snprintf(out, bytes, "the copy held no lease");
-    }
-}
-
-void program_fault_describe(const struct run *r, const struct run_fault *f, char *out,
-                            size_t bytes)
-{
-    if (!has_met(f)) {
-        snprintf(out, bytes, "it did not meet the program");
-    } else if (strcmp(f->kind, NEMESIS_LOST_RESPONSE) == 0) {
-        snprintf(out, bytes, "%" PRIu64 " %s lost", f->hits,
-                 f->hits == 1 ? "response was" : "responses were");
-    } else if (strcmp(f->kind, NEMESIS_CLIENT_PARTITION) == 0) {
-        snprintf(out, bytes, "it held traffic of the copy back");
-    } else if (strcmp(f->kind, NEMESIS_CLIENT_PAUSE) == 0) {
-        pause_describe(&f->leases, out, bytes);
-    } else if (r->program->sees_traffic) {
-        snprintf(out, bytes, "the program was using the cluster");
-    } else {
-        snprintf(out, bytes, "the program was running");
-    }
 }
 
 /* ---- verdicts ---- */
@@ -163,49 +91,17 @@ static void exits_judge(struct run *r)
     }
 }
 
-static void nothing_met_doubt(const struct run *r, struct verdict *v)
-{
-    if (!r->program->has_connected) {
-        verdict_doubt(v, "no fault met the program, because it never connected to the "
-                         "cluster; take the addresses from KVCTL_ENDPOINTS");
-    } else if (strcmp(r->o->nemesis, "none") == 0) {
-        verdict_doubt(v, "no fault met the program; choose some with --nemesis");
-    } else {
-        verdict_doubt(v, "no fault met the program; if it exits too soon, add --loop");
-    }
-}
-
-static void exposure_judge(struct run *r)
-{
-    struct verdict *v = run_verdict(r, "exposure");
-    const bool draws_kinds = strstr(r->o->nemesis, "swarm") != NULL;
-
-    verdict_fact(v, "faults_met", program_faults_met(r));
-    if (kind_met_count(r, NEMESIS_CLIENT_PAUSE) > 0) {
-        verdict_fact(v, "expired_leases", leases_expired(r));
-    }
-    if (program_faults_met(r) == 0) {
-        nothing_met_doubt(r, v);
-    }
-    for (uint32_t i = 0; i < r->faults_count && !draws_kinds; i++) {
-        if (kind_met_count(r, r->faults[i].kind) == 0) {
-            verdict_doubt(v,
-                          "no fault of the kind %s met the program; if it exits too "
-                          "soon, add --loop, and else raise --time",
-                          r->faults[i].kind);
-        }
-    }
-}
-
 void program_judge(struct run *r)
 {
     exits_judge(r);
-    exposure_judge(r);
+    if (!options_is_plain(r->o)) {
+        exposure_judge(r);
+    }
 }
 
 /* ---- the explanation ---- */
 
-/* Names the last faults that met the program before it failed. */
+/* Names the last faults that began before the program failed. */
 static void faults_before_add(const struct run *r, struct run_explanation *e)
 {
     uint32_t named = 0;
@@ -214,14 +110,17 @@ static void faults_before_add(const struct run *r, struct run_explanation *e)
          number--) {
         const struct run_fault *f = &r->faults[number - 1];
 
-        if (has_met(f) && f->begin_ns <= e->end_ns) {
+        if (f->effective && f->begin_ns <= e->end_ns) {
             ADD(e->faults, "%s #%u %s",
                 named == 0 ? "The faults before that, latest first:" : ";", number,
                 f->text);
+            if (f->effect.count > 0) {
+                ADD(e->faults, " (%s)", f->effect.text);
+            }
             named++;
         }
     }
-    ADD(e->faults, named > 0 ? "." : "No fault had met the program by then.");
+    ADD(e->faults, named > 0 ? "." : "No fault had begun by then.");
 }
 
 static void failure_explain(const struct run *r, const struct program_command *c,
@@ -242,25 +141,15 @@ static void failure_explain(const struct run *r, const struct program_command *c
                      "KVCTL_ENDPOINTS.");
     }
     e->end_ns = c->end_ns;
-    if (c != check_find(r->program)) {
+    if (c != check_find(r->program) && !options_is_plain(r->o)) {
         faults_before_add(r, e);
     }
-}
-
-/* Lists the faults that met the program by kind, because a mixture may omit some. */
-static void kinds_add(const struct run *r, struct run_explanation *e)
-{
-    const struct nemesis_kind *kind;
-    const char *separator = ":";
-
-    for (uint32_t i = 0; (kind = nemesis_kind(i)) != NULL; i++) {
-        if (kind_met_count(r, kind->name) > 0) {
-            ADD(e->text, "%s %u %s", separator, kind_met_count(r, kind->name),
-                kind->name);
-            separator = ",";
-        }
+    if (exposure_count(r, NEMESIS_CRASH) > 0) {
+        ADD(e->text,
+            " kvjepsen had killed and restarted the program %u time%s; if it is not "
+            "meant to survive that, add --no-kill.",
+            exposure_count(r, NEMESIS_CRASH), plural(exposure_count(r, NEMESIS_CRASH)));
     }
-    ADD(e->text, ".");
 }
 
 static void success_explain(const struct run *r, struct run_explanation *e)
@@ -268,17 +157,14 @@ static void success_explain(const struct run *r, struct run_explanation *e)
     const struct program *p = r->program;
     const uint32_t stopped = copies_count(p, PROGRAM_STOPPED);
 
-    ADD(e->text, "%u fault%s met the program", program_faults_met(r),
-        plural(program_faults_met(r)));
-    kinds_add(r, e);
-    if (kind_met_count(r, NEMESIS_CLIENT_PAUSE) > 0 && leases_expired(r) == 0) {
-        ADD(e->text, " No pause outlasted a lease.");
+    if (!options_is_plain(r->o)) {
+        exposure_explain(r, e->text, sizeof e->text);
     }
     if (stopped > 0) {
-        ADD(e->text, " No copy failed, and %u of %u ran until the end", stopped,
+        ADD(e->text, "No copy failed, and %u of %u ran until the end", stopped,
             p->copies);
     } else {
-        ADD(e->text, " %s exited with status 0", p->copies > 1 ? "All copies" : "It");
+        ADD(e->text, "%s exited with status 0", p->copies > 1 ? "All copies" : "The program");
     }
     ADD(e->text, check_find(p) != NULL ? ", and the check passed." : ".");
 }

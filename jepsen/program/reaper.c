@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "jepsen/env/copies.h"
 #include "jepsen/env/descendants.h"
 
 enum {
@@ -37,6 +38,7 @@ enum order {
 struct state {
     pid_t first;    /* The command's first process; 0: it has been reaped. */
     bool is_killed; /* kvjepsen has closed the socket, or the reaper got SIGTERM. */
+    bool is_crashing; /* It has got COPIES_CRASH_SIGNAL. */
     bool loops;
     struct reaper_end end;
 };
@@ -118,7 +120,7 @@ static bool order_take(enum order *out_order)
 /* Waits until the first process has exited, or must be killed. */
 static void command_wait(struct state *s, int signals)
 {
-    while (s->first != 0 && !s->is_killed) {
+    while (s->first != 0 && !s->is_killed && !s->is_crashing) {
         struct pollfd events[] = {{CONTROL_FD, POLLIN, 0}, {signals, POLLIN, 0}};
         struct signalfd_siginfo info;
         enum order order;
@@ -134,6 +136,8 @@ static void command_wait(struct state *s, int signals)
         while (read(signals, &info, sizeof info) == (ssize_t)sizeof info) {
             if (info.ssi_signo == SIGTERM) {
                 s->is_killed = true;
+            } else if (info.ssi_signo == COPIES_CRASH_SIGNAL) {
+                s->is_crashing = true;
             }
         }
         (void)children_reap(s);
@@ -142,7 +146,7 @@ static void command_wait(struct state *s, int signals)
 
 static void descendants_end(struct state *s)
 {
-    if (!s->is_killed) {
+    if (!s->is_killed && !s->is_crashing) {
         descendants_signal(getpid(), SIGTERM);
         for (int i = 0; i < TERM_POLLS && children_reap(s); i++) {
             (void)poll(NULL, 0, POLL_MS);
@@ -171,6 +175,20 @@ static void descriptors_arrange(int control, int output)
     (void)close_range(CONTROL_FD + 1, ~0u, 0);
 }
 
+static bool starts_again(const struct state *s)
+{
+    const int status = s->end.wait_status;
+
+    if (s->is_killed || s->end.start_errno != 0) {
+        return false;
+    }
+    /* A command that has exited just before the crash keeps its own result. */
+    if (s->is_crashing && WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL) {
+        return true;
+    }
+    return s->loops && status == 0;
+}
+
 static _Noreturn void reaper_main(const struct reaper_command *command)
 {
     struct state s = {.end.wait_status = W_EXITCODE(0, SIGKILL)};
@@ -187,6 +205,7 @@ static _Noreturn void reaper_main(const struct reaper_command *command)
     sigemptyset(&wanted);
     sigaddset(&wanted, SIGCHLD);
     sigaddset(&wanted, SIGTERM);
+    sigaddset(&wanted, COPIES_CRASH_SIGNAL);
     signals = signalfd(-1, &wanted, SFD_NONBLOCK | SFD_CLOEXEC);
     if (signals < 0) {
         _exit(1);
@@ -194,14 +213,14 @@ static _Noreturn void reaper_main(const struct reaper_command *command)
     if (!order_take(&order)) {
         _exit(1);
     }
-    command->prepare(command->ctx);
     s.loops = command->loops;
-    do {
+    for (bool is_first = true; is_first || starts_again(&s); is_first = false) {
+        command->prepare(command->ctx, is_first);
+        s.is_crashing = false;
         s.end.start_errno = command_start(&s, command->argv);
         command_wait(&s, signals);
         descendants_end(&s);
-    } while (s.loops && !s.is_killed && s.end.wait_status == 0 &&
-             s.end.start_errno == 0);
+    }
     (void)send(CONTROL_FD, &s.end, sizeof s.end, MSG_NOSIGNAL);
     _exit(0);
 }

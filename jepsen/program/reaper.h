@@ -5,6 +5,8 @@
  * them when the command has exited, and when its socket to kvjepsen closes. No process
  * therefore outlives kvjepsen, even if kvjepsen gets SIGKILL.
  *
+ * On COPIES_CRASH_SIGNAL, it kills all those processes and starts the command again.
+ *
  * The command runs in a new session, with /dev/null as its standard input. Its standard
  * output and error are one pseudoterminal, so that stdio does not hold lines back.
  *
@@ -20,8 +22,8 @@
 struct reaper_command {
     char *const *argv; /* argv[0] is searched in PATH. */
     bool loops;        /* After status 0 it starts again, until reaper_loop_end(). */
-    /* Sets the environment. It runs in the reaper's process. */
-    void (*prepare)(void *ctx);
+    /* Sets the environment before each start. It runs in the reaper's process. */
+    void (*prepare)(void *ctx, bool is_first);
     void *ctx;
 };
 

@@ -41,7 +41,7 @@ BEGIN {
     only["msgpack.h"] = "rpc/ server/ client/ jepsen/ tests/"
     only["openssl"] = "common/tls/ tests/"
     only["lua.h"] = "server/redis/eval/script tests/"
-    only["llhttp.h"] = "server/http/ jepsen/http.c jepsen/env/cluster_status.c tests/"
+    only["llhttp.h"] = "server/http/ jepsen/http.c jepsen/wire/http.c jepsen/env/cluster_status.c tests/"
     only["jansson.h"] = "server/ client/kvctl/ jepsen/ tests/"
     only["hiredis/hiredis.h"] = "jepsen/redis.c tests/"
     only["editline/readline.h"] = "client/kvctl/"

@@ -1,0 +1,280 @@
+/* jepsen/env/trigger.c - counts the faults at each site; see trigger.h. */
+#include "jepsen/env/trigger.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#include "common/base/hash.h"
+
+enum {
+    /* A request names a deadline that is a little before its client's. */
+    SLACK_MS = 400,
+    SLACK_DIVISOR = 20,
+    BRIEF_MS = 1000, /* The length of a fault that no deadline determines. */
+    SHOWN_KEY_BYTES = 48,
+};
+
+/* ---- sites ---- */
+
+/* Omits what varies between the requests of one line: the part of the key after its last
+ * separator, and each word that has a digit. */
+static uint64_t shape_of(const struct wire_request *request)
+{
+    uint64_t shape = kv_hash64(request->method, strlen(request->method));
+    const uint8_t *key = request->key;
+    size_t len = request->key_len, begin = 0;
+    bool has_digit = false;
+
+    for (size_t i = 0; i < request->key_len; i++) {
+        if (key[i] == '/' || key[i] == ':') {
+            len = i;
+        }
+    }
+    for (size_t i = 0; i <= len; i++) {
+        if (i < len && isalnum(key[i])) {
+            has_digit = has_digit || isdigit(key[i]);
+            continue;
+        }
+        if (!has_digit && i > begin) {
+            shape = kv_hash64_seed(key + begin, i - begin, shape);
+        }
+        begin = i + 1;
+        has_digit = false;
+    }
+    return shape;
+}
+
+static uint32_t site_find(struct trigger *t, uint64_t shape, uint64_t previous_shape)
+{
+    for (uint32_t i = 0; i < t->sites_count; i++) {
+        if (t->sites[i].shape == shape && t->sites[i].previous_shape == previous_shape) {
+            return i;
+        }
+    }
+    if (t->sites_count < TRIGGER_SITES_MAX) {
+        t->sites[t->sites_count++] =
+            (struct trigger_site){.shape = shape, .previous_shape = previous_shape};
+    }
+    return t->sites_count - 1;
+}
+
+bool trigger_knows(const struct trigger *t, enum wire_kind kind)
+{
+    for (uint32_t i = 0; i < t->sites_count; i++) {
+        if (t->sites[i].kind == kind) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_target(const struct trigger *t, const struct trigger_site *site)
+{
+    const bool is_write = site->kind == WIRE_WRITE;
+
+    switch (t->order.kind) {
+    case TRIGGER_CRASH:
+        return site->hits[TRIGGER_CRASH] < t->order.crashes_max ||
+               (site->has_effect && site->crashes_after < t->order.crashes_max);
+    case TRIGGER_LOSS:
+        return is_write && site->has_effect;
+    case TRIGGER_REFUSAL:
+        if (site->kind == WIRE_READ) {
+            return !t->order.prefers_writes || !trigger_knows(t, WIRE_WRITE);
+        }
+        return is_write;
+    case TRIGGER_PAUSE:
+        return is_write && site->is_locked;
+    default:
+        return false;
+    }
+}
+
+/* How often the order's fault has struck at this site, or at another of its shape. */
+static uint32_t coverage_of(const struct trigger *t, const struct trigger_site *site)
+{
+    const enum trigger_kind kind = t->order.kind;
+    uint32_t coverage = site->hits[kind];
+
+    for (const struct trigger_site *s = t->sites; s < t->sites + t->sites_count; s++) {
+        if (s->shape != site->shape) {
+            continue;
+        }
+        coverage += 2 * s->hits[kind];
+        /* A lost response has shown whether this line handles errors at all. */
+        if (kind == TRIGGER_REFUSAL) {
+            coverage += s->hits[TRIGGER_LOSS];
+        }
+    }
+    return coverage;
+}
+
+/* The sites that have occurred since this one's previous request are the rest of the
+ * program's loop, and will occur again. The least covered of them gets the fault. */
+static bool is_least_covered(const struct trigger *t, const struct trigger_site *site)
+{
+    const uint32_t coverage = coverage_of(t, site);
+
+    for (const struct trigger_site *s = t->sites; s < t->sites + t->sites_count; s++) {
+        if (s->seen > site->seen && is_target(t, s) && coverage_of(t, s) < coverage) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool trigger_has_target(const struct trigger *t)
+{
+    for (uint32_t i = 0; i < t->sites_count; i++) {
+        if (is_target(t, &t->sites[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- shots ---- */
+
+void trigger_arm(struct trigger *t, struct trigger_order order)
+{
+    t->order = order;
+    t->shot = (struct trigger_shot){0};
+    t->armed_requests = t->requests;
+    t->has_looped = false;
+}
+
+static void text_set(struct trigger_shot *shot, const struct wire_request *request)
+{
+    const int key_len = (int)KV_MIN(request->key_len, (uint32_t)SHOWN_KEY_BYTES);
+
+    snprintf(shot->text, sizeof shot->text, "%s%s%.*s", request->method,
+             key_len > 0 ? " " : "", key_len, (const char *)request->key);
+    for (char *p = shot->text; *p != '\0'; p++) {
+        if (!isalnum((unsigned char)*p) && strchr(" /.:_-{}", *p) == NULL) {
+            *p = '?';
+        }
+    }
+}
+
+static void fire(struct trigger *t, uint32_t copy, const struct wire_request *request,
+                 uint64_t now_ms)
+{
+    struct trigger_shot *shot = &t->shot;
+    const uint32_t wait_ms = request->deadline_ms;
+
+    *shot = (struct trigger_shot){
+        .copy = copy,
+        .shape = shape_of(request),
+        .call = request->call,
+        .is_hidden = wait_ms > TRIGGER_DEADLINE_MS_MAX,
+        .deadline_ms = now_ms + wait_ms,
+        .end_ms = now_ms + wait_ms + wait_ms / SLACK_DIVISOR + SLACK_MS,
+    };
+    if (wait_ms == 0 || shot->is_hidden) {
+        shot->end_ms = now_ms + BRIEF_MS;
+    }
+    text_set(shot, request);
+}
+
+/* Decides about a request while the trigger waits. */
+static enum trigger_action request_aim(struct trigger *t, uint32_t copy,
+                                       struct wire_request *request, uint64_t now_ms)
+{
+    const enum trigger_kind kind = t->order.kind;
+    struct trigger_site *site = &t->sites[request->site];
+    bool fires;
+
+    if (kind == TRIGGER_LOSS) {
+        request->is_chosen = request->kind == WIRE_WRITE && is_least_covered(t, site);
+        return TRIGGER_PASS;
+    }
+    if (kind == TRIGGER_CRASH) {
+        fires = site->hits[kind] < t->order.crashes_max;
+    } else {
+        fires = is_target(t, site) && is_least_covered(t, site) &&
+                (kind != TRIGGER_REFUSAL || request->is_refusable);
+    }
+    if (!fires) {
+        return TRIGGER_PASS;
+    }
+    site->hits[kind]++;
+    fire(t, copy, request, now_ms);
+    return kind == TRIGGER_REFUSAL ? TRIGGER_REFUSE : TRIGGER_FREEZE;
+}
+
+static bool is_striking(const struct trigger *t, enum trigger_kind kind, uint32_t copy,
+                        uint64_t now_ms)
+{
+    return t->order.kind == kind && t->shot.copy == copy && now_ms < t->shot.end_ms;
+}
+
+enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sender,
+                                    struct wire_request *request, uint64_t now_ms)
+{
+    enum trigger_action action = TRIGGER_PASS;
+    struct trigger_site *site;
+    uint64_t shape;
+
+    if (request->kind == WIRE_OTHER || request->kind == WIRE_RENEW) {
+        return TRIGGER_PASS;
+    }
+    shape = shape_of(request);
+    /* Reads do not identify their call, so all requests of the shape are refused. */
+    if (is_striking(t, TRIGGER_REFUSAL, sender.copy, now_ms) && shape == t->shot.shape &&
+        request->is_refusable) {
+        return TRIGGER_REFUSE;
+    }
+    /* A watch usually has its own thread, so it neither follows nor precedes a line. */
+    if (request->kind == WIRE_WAIT) {
+        request->site = site_find(t, shape, 0);
+    } else {
+        request->site = site_find(t, shape, *sender.previous_shape);
+        *sender.previous_shape = shape;
+    }
+    site = &t->sites[request->site];
+    site->kind = request->kind;
+    site->is_locked = sender.is_locked;
+    if (t->order.kind != TRIGGER_NONE && t->shot.copy == 0) {
+        action = request_aim(t, sender.copy, request, now_ms);
+    }
+    /* Waiting for a lock or a change repeats a request without any progress. */
+    if (site->seen > t->armed_requests && request->kind != WIRE_WAIT &&
+        request->kind != WIRE_ACQUIRE) {
+        t->has_looped = true;
+    }
+    site->seen = ++t->requests;
+    return action;
+}
+
+enum trigger_action trigger_response(struct trigger *t, uint32_t copy,
+                                     const struct wire_message *response,
+                                     uint64_t now_ms)
+{
+    const struct wire_request *request = &response->request;
+    struct trigger_site *site = &t->sites[request->site];
+
+    if (request->kind != WIRE_WRITE) {
+        return TRIGGER_PASS;
+    }
+    if (is_striking(t, TRIGGER_LOSS, copy, now_ms) && request->call == t->shot.call &&
+        request->call != 0 && request->deadline_ms != 0) {
+        return TRIGGER_DROP;
+    }
+    site->has_effect = response->has_effect;
+    if (t->shot.copy != 0 || !response->has_effect) {
+        return TRIGGER_PASS;
+    }
+    if (t->order.kind == TRIGGER_CRASH && site->crashes_after < t->order.crashes_max) {
+        site->crashes_after++;
+        fire(t, copy, request, now_ms);
+        t->shot.is_after = true;
+        return TRIGGER_FREEZE;
+    }
+    if (t->order.kind == TRIGGER_LOSS && request->is_chosen) {
+        site->hits[TRIGGER_LOSS]++;
+        fire(t, copy, request, now_ms);
+        /* A client that names no deadline might wait forever. */
+        return request->deadline_ms != 0 ? TRIGGER_DROP : TRIGGER_RESET;
+    }
+    return TRIGGER_PASS;
+}

@@ -1,0 +1,104 @@
+/* jepsen/env/trigger.h - chooses the request of a program at which a fault strikes.
+ *
+ * The nemesis arms the trigger, and the proxy shows it each request and response before
+ * it passes them on. The program waits for that response, so the fault lands between two
+ * of its steps, however close they are.
+ *
+ * A run has time for only a few long faults, so they should strike different lines of
+ * the program. A *site* approximates a line: it is the *shape* of a request, which is its
+ * method and the constant part of its key, together with the shape of the copy's previous
+ * request.
+ *
+ * It performs no I/O. Threads: one at a time. */
+#ifndef KV_JEPSEN_ENV_TRIGGER_H
+#define KV_JEPSEN_ENV_TRIGGER_H
+
+#include "jepsen/wire/wire.h"
+
+enum {
+    TRIGGER_SITES_MAX = 256, /* The last one stands for all further ones. */
+    TRIGGER_TEXT_BYTES = 80,
+    TRIGGER_DEADLINE_MS_MAX = 31000, /* No fault outlasts a longer timeout. */
+};
+
+enum trigger_kind {
+    TRIGGER_NONE,
+    TRIGGER_CRASH,   /* Freezes a copy before a request, or after an applied write. */
+    TRIGGER_LOSS,    /* Drops all responses to an applied write, until its deadline. */
+    TRIGGER_REFUSAL, /* Refuses a read or write until its deadline. */
+    TRIGGER_PAUSE,   /* Freezes a copy before a write under a lock. */
+    TRIGGER_KINDS,
+};
+
+/* What the proxy must do with a message. */
+enum trigger_action {
+    TRIGGER_PASS,
+    TRIGGER_FREEZE, /* Queue it, and hold all traffic of the copy. */
+    TRIGGER_REFUSE, /* Answer the request instead of the node. */
+    TRIGGER_DROP,
+    TRIGGER_RESET, /* Drop it, and reset the connection. */
+};
+
+struct trigger_site {
+    uint64_t shape, previous_shape;
+    uint64_t seen; /* The number of its latest request. */
+    enum wire_kind kind;
+    bool is_locked;  /* At that request, the copy held a lock. */
+    bool has_effect; /* Its latest write has changed a key. */
+    uint32_t hits[TRIGGER_KINDS];
+    uint32_t crashes_after;
+};
+
+struct trigger_order {
+    enum trigger_kind kind;
+    uint32_t crashes_max; /* A crash strikes where fewer than these have struck. */
+    bool prefers_writes;  /* A refusal strikes a read only if no write is known. */
+};
+
+/* The request at which the trigger has fired. */
+struct trigger_shot {
+    uint32_t copy; /* From 1; 0: it has not fired. */
+    char text[TRIGGER_TEXT_BYTES]; /* "kv.put jobs/7", safe in a terminal and in HTML. */
+    bool is_after;                 /* A crash follows the write. */
+    uint64_t shape, call;
+    /* A loss or refusal: */
+    bool is_hidden;       /* The client's timeout is too long, so a retry will succeed. */
+    uint64_t deadline_ms; /* When the client gives up. */
+    uint64_t end_ms;
+};
+
+/* It starts zeroed. */
+struct trigger {
+    struct trigger_order order;
+    struct trigger_shot shot;
+    struct trigger_site sites[TRIGGER_SITES_MAX];
+    uint32_t sites_count;
+    uint64_t requests;       /* So far, without those of the kinds OTHER and RENEW. */
+    uint64_t armed_requests; /* That number when it was armed. */
+    bool has_looped;         /* Since then, a site has occurred twice. */
+};
+
+/* The copy that has sent a request. */
+struct trigger_sender {
+    uint32_t copy; /* From 1. */
+    bool is_locked;
+    uint64_t *previous_shape; /* The copy's own, which starts as 0 with each process. */
+};
+
+/* Replaces the order, and forgets the shot. */
+void trigger_arm(struct trigger *t, struct trigger_order order);
+
+/* Sets request->site and request->is_chosen, which must return with the response. */
+enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sender,
+                                    struct wire_request *request, uint64_t now_ms);
+enum trigger_action trigger_response(struct trigger *t, uint32_t copy,
+                                     const struct wire_message *response,
+                                     uint64_t now_ms);
+
+/* Has the program sent a request of this kind? */
+bool trigger_knows(const struct trigger *t, enum wire_kind kind);
+
+/* Is a site known at which the order could fire? */
+bool trigger_has_target(const struct trigger *t);
+
+#endif

@@ -1,0 +1,221 @@
+/* jepsen/wire/resp.c - reads the Redis protocol, in versions 2 and 3. */
+#include "jepsen/wire/wire_internal.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    ARGS_MAX = 8, /* Later arguments are not needed. */
+    COUNT_MAX = 1 << 30,
+    FENCE_ARGS = 4, /* KVD FENCE name token */
+};
+
+/* Each list has a space before and after each word. */
+static const char housekeeping[] =
+    " auth client cluster command config discard echo hello info multi ping psubscribe"
+    " punsubscribe quit readonly reset select subscribe time unsubscribe unwatch watch ";
+static const char writes[] =
+    " append bf.add bf.madd bf.reserve copy decr decrby del eval evalsha exec expire"
+    " expireat flushall flushdb getdel getex getset hdel hincrby hincrbyfloat hmset hset"
+    " hsetnx incr incrby incrbyfloat lmove lpop lpush lrem lset ltrim mset msetnx persist"
+    " pexpire pexpireat psetex rename renamenx rpop rpoplpush rpush sadd set setbit setex"
+    " setnx setrange smove spop srem unlink zadd zincrby zpopmax zpopmin zrem"
+    " zremrangebyrank zremrangebyscore ";
+
+struct state {
+    struct {
+        size_t at;        /* The length of the elements that are complete. */
+        uint64_t missing; /* Elements that the message still lacks. */
+    } sides[2];
+    bool is_in_multi;
+};
+
+/* One line, and the string that follows it. */
+struct element {
+    uint8_t type;
+    int64_t number;
+    struct kv_bytes string;
+    size_t len;
+};
+
+/* Returns 0, KV_EAGAIN or KV_EPROTO. */
+static int element_read(struct kv_bytes bytes, size_t at, struct element *out_element)
+{
+    const uint8_t *begin = bytes.data + at;
+    const uint8_t *end = memchr(begin, '\n', bytes.len - at);
+    struct element e = {0};
+
+    if (end == NULL) {
+        return KV_EAGAIN;
+    }
+    e.type = begin[0];
+    e.len = (size_t)(end - begin) + 1;
+    if (e.type == '\0' || strchr("+-:$*_,#(!=%~>", e.type) == NULL) {
+        return KV_EPROTO;
+    }
+    /* The line's end stops strtoll(), unless only white space precedes it. */
+    if (isdigit(begin[1])) {
+        e.number = strtoll((const char *)begin + 1, NULL, 10);
+    }
+    if (strchr("$!=", e.type) != NULL && begin[1] != '-') {
+        if ((uint64_t)e.number + 2 > bytes.len - at - e.len) {
+            return KV_EAGAIN;
+        }
+        e.string = kv_bytes(end + 1, (size_t)e.number);
+        e.len += e.string.len + 2;
+    }
+    *out_element = e;
+    return 0;
+}
+
+static int resp_scan(void *state, const struct wire *w, enum wire_side side,
+                     struct kv_bytes bytes, size_t seen, size_t *out_len)
+{
+    struct state *s = state;
+
+    (void)w;
+    if (seen == 0) {
+        s->sides[side].at = 0;
+        s->sides[side].missing = 1;
+    }
+    while (s->sides[side].missing > 0) {
+        struct element e;
+        const int rc = element_read(bytes, s->sides[side].at, &e);
+
+        if (rc != 0) {
+            return rc;
+        }
+        s->sides[side].at += e.len;
+        s->sides[side].missing--;
+        if (strchr("*~>%", e.type) != NULL) {
+            if (e.number > COUNT_MAX) {
+                return KV_EPROTO;
+            }
+            s->sides[side].missing += (uint64_t)e.number * (e.type == '%' ? 2 : 1);
+        }
+    }
+    *out_len = s->sides[side].at;
+    return 0;
+}
+
+static void lower_copy(struct kv_bytes word, char out[WIRE_METHOD_BYTES])
+{
+    const size_t len = KV_MIN(word.len, (size_t)WIRE_METHOD_BYTES - 1);
+
+    for (size_t i = 0; i < len; i++) {
+        out[i] = (char)tolower(word.data[i]);
+    }
+    out[len] = '\0';
+}
+
+static bool is_listed(const char *list, const char *command)
+{
+    char word[WIRE_METHOD_BYTES + 2];
+
+    snprintf(word, sizeof word, " %s ", command);
+    return strstr(list, word) != NULL;
+}
+
+static uint64_t number_of(struct kv_bytes word)
+{
+    char text[WIRE_METHOD_BYTES];
+
+    lower_copy(word, text);
+    return strtoull(text, NULL, 10);
+}
+
+/* `args` follow the word KVD. */
+static void extension_read(const struct kv_bytes *args, struct wire_request *request)
+{
+    lower_copy(args[0], request->method);
+    wire_key_set(request, args[1]);
+    if (strcmp(request->method, "lock") == 0) {
+        request->kind = WIRE_ACQUIRE;
+        wire_owner_set(request, args[2]);
+        request->ttl_ms = (uint32_t)number_of(args[3]);
+    } else if (strcmp(request->method, "renew") == 0) {
+        request->kind = WIRE_RENEW;
+        request->token = number_of(args[2]);
+    } else if (strcmp(request->method, "unlock") == 0) {
+        request->kind = WIRE_RELEASE;
+        request->token = number_of(args[2]);
+    }
+}
+
+static void command_read(struct state *s, const struct kv_bytes *args,
+                         struct wire_request *request)
+{
+    const char *name = request->method;
+    const bool was_in_multi = s->is_in_multi;
+
+    lower_copy(args[0], request->method);
+    if (is_listed(" multi exec discard reset ", name)) {
+        s->is_in_multi = strcmp(name, "multi") == 0;
+    }
+    /* A queued command takes effect with EXEC. */
+    if (s->is_in_multi || is_listed(housekeeping, name)) {
+        return;
+    }
+    if (strcmp(name, "kvd") == 0) {
+        extension_read(args + 1, request);
+        return;
+    }
+    request->kind = is_listed(writes, name) ? WIRE_WRITE : WIRE_READ;
+    /* Without its EXEC, the node would go on queuing commands. */
+    request->is_refusable = !was_in_multi;
+    wire_key_set(request, is_listed(" eval evalsha ", name) ? args[3] : args[1]);
+}
+
+static void resp_request_read(void *state, struct wire_message *m)
+{
+    struct kv_bytes args[FENCE_ARGS + ARGS_MAX] = {0};
+    char first[WIRE_METHOD_BYTES], second[WIRE_METHOD_BYTES];
+    struct element e;
+    size_t count = 0;
+    bool is_fenced;
+
+    for (size_t at = 0; count < ARGS_MAX && element_read(m->bytes, at, &e) == 0;
+         at += e.len) {
+        if (e.type == '$') {
+            args[count++] = e.string;
+        }
+    }
+    lower_copy(args[0], first);
+    lower_copy(args[1], second);
+    is_fenced = strcmp(first, "kvd") == 0 && strcmp(second, "fence") == 0;
+    command_read(state, is_fenced ? args + FENCE_ARGS : args, &m->request);
+}
+
+static void resp_response_read(void *state, struct wire *w, struct wire_message *m)
+{
+    struct element e;
+    bool is_nil;
+
+    (void)state;
+    if (element_read(m->bytes, 0, &e) != 0 || e.type == '>') {
+        return; /* A push message answers no request. */
+    }
+    if (!wire_answer(w, 0, m)) {
+        return;
+    }
+    is_nil = e.type == '_' || (e.type != ':' && m->bytes.data[1] == '-');
+    m->is_ok = e.type != '-' && e.type != '!';
+    m->has_effect = m->is_ok && !is_nil;
+    m->token = e.type == ':' ? (uint64_t)e.number : 0;
+}
+
+static void resp_refuse(const struct wire_request *request, struct buf *out)
+{
+    (void)request;
+    buf_printf(out, "-CLUSTERDOWN " WIRE_REFUSAL_TEXT "\r\n");
+}
+
+const struct wire_protocol wire_resp = {
+    .state_bytes = sizeof(struct state),
+    .is_ordered = true,
+    .scan = resp_scan,
+    .request_read = resp_request_read,
+    .response_read = resp_response_read,
+    .refuse = resp_refuse,
+};

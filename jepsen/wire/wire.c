@@ -1,0 +1,185 @@
+/* jepsen/wire/wire.c - buffers messages, and pairs them; see wire.h. */
+#include "jepsen/wire/wire_internal.h"
+
+#include "common/base/arena.h"
+
+enum {
+    MESSAGE_BYTES_MAX = 32 * 1024 * 1024, /* A longer one makes the connection opaque. */
+    PENDING_MAX = 4096,                   /* So do more requests without a response. */
+    TLS_HANDSHAKE = 0x16,
+};
+
+struct input {
+    struct buf bytes;
+    size_t taken; /* Bytes that wire_next() has returned. */
+    size_t seen;  /* Bytes after those that the protocol has scanned. */
+    bool has_ended;
+};
+
+struct wire {
+    const struct wire_protocol *protocol; /* NULL before the first byte. */
+    void *state;
+    bool is_opaque;
+    struct input inputs[2];
+    struct buf pending; /* Of struct wire_request, oldest first. */
+};
+
+struct wire *wire_new(void)
+{
+    struct wire *w = kv_mem_zalloc(sizeof *w);
+
+    if (w != NULL) {
+        buf_init(&w->inputs[WIRE_CLIENT].bytes, 2 * MESSAGE_BYTES_MAX);
+        buf_init(&w->inputs[WIRE_NODE].bytes, 2 * MESSAGE_BYTES_MAX);
+        buf_init(&w->pending, PENDING_MAX * sizeof(struct wire_request));
+    }
+    return w;
+}
+
+void wire_free(struct wire *w)
+{
+    if (w == NULL) {
+        return;
+    }
+    if (w->state != NULL && w->protocol->close != NULL) {
+        w->protocol->close(w->state);
+    }
+    kv_mem_free(w->state);
+    buf_close(&w->inputs[WIRE_CLIENT].bytes);
+    buf_close(&w->inputs[WIRE_NODE].bytes);
+    buf_close(&w->pending);
+    kv_mem_free(w);
+}
+
+/* Redis's inline commands also begin with a letter, and fail as HTTP. */
+static void protocol_choose(struct wire *w, uint8_t first)
+{
+    if (first == '*') {
+        w->protocol = &wire_resp;
+    } else if (first >= 'A' && first <= 'Z') {
+        w->protocol = &wire_http;
+    } else {
+        w->protocol = &wire_rpc;
+    }
+    w->state = kv_mem_zalloc(w->protocol->state_bytes);
+    w->is_opaque = w->state == NULL || first == TLS_HANDSHAKE;
+}
+
+int wire_add(struct wire *w, enum wire_side side, struct kv_bytes bytes)
+{
+    struct input *in = &w->inputs[side];
+
+    if (bytes.len == 0) {
+        in->has_ended = true;
+        return 0;
+    }
+    if (w->protocol == NULL) {
+        protocol_choose(w, bytes.data[0]);
+    }
+    if (in->taken > 0) {
+        in->bytes.len -= in->taken;
+        memmove(in->bytes.data, in->bytes.data + in->taken, in->bytes.len);
+        in->taken = 0;
+    }
+    buf_append_bytes(&in->bytes, bytes);
+    return in->bytes.error;
+}
+
+bool wire_next(struct wire *w, enum wire_side side, struct wire_message *out_message)
+{
+    struct input *in = &w->inputs[side];
+    struct kv_bytes rest;
+    size_t len = 0;
+    int rc = KV_EPROTO;
+
+    if (in->taken == in->bytes.len) {
+        return false;
+    }
+    rest = kv_bytes(in->bytes.data + in->taken, in->bytes.len - in->taken);
+    if (!w->is_opaque) {
+        rc = w->protocol->scan(w->state, w, side, rest, in->seen, &len);
+    }
+    if (rc == KV_EAGAIN && !in->has_ended && rest.len < MESSAGE_BYTES_MAX) {
+        in->seen = rest.len;
+        return false;
+    }
+    if (rc != 0) {
+        w->is_opaque = true;
+        len = rest.len;
+    }
+    in->taken += len;
+    in->seen = 0;
+    *out_message = (struct wire_message){.bytes = kv_bytes(rest.data, len)};
+    if (w->is_opaque) {
+        return true;
+    }
+    if (side == WIRE_NODE) {
+        w->protocol->response_read(w->state, w, out_message);
+        return true;
+    }
+    w->protocol->request_read(w->state, out_message);
+    /* The refusal would overtake the earlier responses. */
+    if (w->protocol->is_ordered && w->pending.len > 0) {
+        out_message->request.is_refusable = false;
+    }
+    return true;
+}
+
+bool wire_is_ordered(const struct wire *w)
+{
+    return w->protocol->is_ordered;
+}
+
+void wire_expect(struct wire *w, const struct wire_request *request)
+{
+    if (!w->is_opaque) {
+        buf_append(&w->pending, request, sizeof *request);
+        w->is_opaque = w->pending.error != 0;
+    }
+}
+
+void wire_refuse(const struct wire *w, const struct wire_request *request,
+                 struct buf *out)
+{
+    KV_ASSERT(request->is_refusable);
+    w->protocol->refuse(request, out);
+}
+
+/* ---- for the protocols ---- */
+
+const struct wire_request *wire_oldest(const struct wire *w)
+{
+    return w->pending.len > 0 ? (const void *)w->pending.data : NULL;
+}
+
+bool wire_answer(struct wire *w, uint32_t msgid, struct wire_message *m)
+{
+    struct wire_request *list = (void *)w->pending.data;
+    const size_t count = w->pending.len / sizeof *list;
+
+    for (size_t i = 0; i < count; i++) {
+        if (list[i].msgid == msgid) {
+            m->request = list[i];
+            memmove(&list[i], &list[i + 1], (count - i - 1) * sizeof *list);
+            w->pending.len -= sizeof *list;
+            return true;
+        }
+    }
+    return false;
+}
+
+void wire_key_set(struct wire_request *request, struct kv_bytes key)
+{
+    request->key_len = (uint32_t)KV_MIN(key.len, sizeof request->key);
+    if (key.len > 0) {
+        memcpy(request->key, key.data, request->key_len);
+    }
+}
+
+void wire_owner_set(struct wire_request *request, struct kv_bytes owner)
+{
+    request->owner_len = (uint32_t)KV_MIN(owner.len, sizeof request->owner);
+    if (owner.len > 0) {
+        memcpy(request->owner, owner.data, request->owner_len);
+    }
+}
