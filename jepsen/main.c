@@ -15,6 +15,7 @@
 #include "jepsen/remote/remote.h"
 #include "jepsen/report/report.h"
 #include "jepsen/run.h"
+#include "jepsen/scratch.h"
 #include "jepsen/store.h"
 #include "jepsen/summary.h"
 #include "common/base/arena.h"
@@ -27,7 +28,8 @@ static int usage(FILE *to)
         "Examples:\n"
         "  kvjepsen --nemesis partition --time 30s          partition five new nodes\n"
         "  kvjepsen --nemesis partition --read-level stale  see a test fail\n"
-        "  kvjepsen --nemesis partition,kill -- ./my-test   test your own program\n"
+        "  kvjepsen -- ./my-service                         test your own program\n"
+        "  kvjepsen --nemesis none -- pytest                give a test a temporary kvd\n"
         "  kvjepsen check jepsen/store/latest               recheck the last run\n\n"
         "usage: kvjepsen [OPTION...]     start a cluster and test it\n"
         "       kvjepsen [OPTION...] -- PROGRAM [ARG...]\n"
@@ -66,6 +68,23 @@ static int list_all(void)
 
 /* ---- run ---- */
 
+static int harness_fail(const struct run *r, int rc)
+{
+    summary_text(stderr, "kvjepsen: ", r->error[0] != '\0' ? r->error : kv_err_text(rc));
+    return SUMMARY_EXIT_HARNESS;
+}
+
+static int exit_status(const struct run *r)
+{
+    if (r->valid == VERDICT_INVALID) {
+        return 1;
+    }
+    if (r->cut_short[0] != '\0') {
+        return SUMMARY_EXIT_HARNESS;
+    }
+    return r->valid == VERDICT_VALID ? 0 : 2;
+}
+
 static int run_all(struct run *r, struct remote *remote)
 {
     int rc = store_begin(r);
@@ -86,17 +105,40 @@ static int run_all(struct run *r, struct remote *remote)
     }
     store_trim(r);
     if (rc != 0) {
-        summary_text(stderr,
-                     "kvjepsen: ", r->error[0] != '\0' ? r->error : kv_err_text(rc));
-        return SUMMARY_EXIT_HARNESS;
+        return harness_fail(r, rc);
     }
     summary_run(stdout, r);
     if (r->cut_short[0] != '\0') {
         summary_text(stderr, "kvjepsen: ", r->cut_short);
     }
-    rc = summary_end(stdout, r);
-    return r->cut_short[0] != '\0' && r->valid != VERDICT_INVALID ? SUMMARY_EXIT_HARNESS
-                                                                  : rc;
+    (void)summary_end(stdout, r);
+    return exit_status(r);
+}
+
+/* The standard output is the program's, and only a failure of kvd leaves files. */
+static int run_temporary(struct run *r)
+{
+    struct scratch scratch;
+    int rc = scratch_open(&scratch, r);
+
+    if (rc != 0) {
+        return harness_fail(r, rc);
+    }
+    rc = run_cluster(r, &run_local, NULL);
+    if (rc != 0) {
+        scratch_close(&scratch, false);
+        return harness_fail(r, rc);
+    }
+    judge_run(r);
+    if (r->valid != VERDICT_VALID) {
+        summary_text(stderr, "kvjepsen: ", r->explanation.text);
+    }
+    if (program_blames_cluster(r)) {
+        summary_verdicts(stderr, r);
+        summary_text(stderr, "kvjepsen: the nodes' logs and data stay in ", r->dir);
+    }
+    scratch_close(&scratch, program_blames_cluster(r));
+    return exit_status(r);
 }
 
 static int options_fail(const char *error)
@@ -145,7 +187,7 @@ static int run_main(int argc, char **argv)
         status =
             options_fail(r != NULL && r->error[0] != '\0' ? r->error : "out of memory");
     } else {
-        status = run_all(r, remote);
+        status = options_is_temporary(&o) ? run_temporary(r) : run_all(r, remote);
         run_close(r);
     }
     kv_mem_free(r);

@@ -637,7 +637,9 @@ void options_command(const struct options *o, char *out, size_t bytes)
         usual.program = o->program;
         usual.nemesis = o->nemesis;
         usual.given = UINT64_C(1) << (row_find("nemesis") - rows);
+        usual.is_endless = o->is_endless;
         program_defaults(&usual);
+        usual.is_endless = false;
         usual.replicas = o->nodes;
     }
     buf_init(&text, bytes - 1);

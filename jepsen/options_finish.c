@@ -31,7 +31,13 @@ static int args_split(struct options *o, char *error, size_t error_bytes)
     o->args[count++] = "--journal-bytes"; /* Its space is used again within seconds. */
     o->args[count++] = options_is_plain(o) ? "1M" : "16M";
     if (options_is_plain(o) || strcmp(o->nemesis, NEMESIS_ROUND) == 0) {
-        o->args[count++] = "--reserve-bytes=0"; /* No fault fills the disk. */
+        o->args[count++] = "--reserve-bytes=64K"; /* No fault fills the disk. */
+    }
+    /* A single node has only itself to elect, which it does after this timeout.
+ * The user's own options might contradict it. */
+    if (options_is_plain(o) && o->nodes == 1 && o->kvd_args == NULL) {
+        o->args[count++] = "--election-timeout-ms=40";
+        o->args[count++] = "--heartbeat-ms=20";
     }
     if (o->evict) { /* Only rows of a checkpoint are read from the disk. */
         o->args[count++] = "--cold-bytes=0";

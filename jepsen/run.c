@@ -262,7 +262,7 @@ static void loop_open(struct run_loop *l)
     l->begin_ns = uv_hrtime();
     l->second_end_ns = NS_PER_S;
     l->tty = isatty(STDOUT_FILENO) == 1;
-    l->narrator.out = stdout;
+    l->narrator.out = options_is_temporary(l->r->o) ? stderr : stdout;
     l->narrator.has_status_line = l->tty && has_status_line(l->r);
     l->observer.observed = l->r->observed;
     l->observer.pauses = &l->r->pauses;

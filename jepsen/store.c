@@ -113,7 +113,9 @@ void store_remove(const char *path)
 
 void store_trim(const struct run *r)
 {
-    if (r->o->keep_data || r->valid != VERDICT_VALID || r->error[0] != '\0') {
+    const bool blames_cluster = r->program != NULL ? program_blames_cluster(r) : r->valid != VERDICT_VALID;
+
+    if (r->o->keep_data || blames_cluster || r->error[0] != '\0') {
         return;
     }
     for (uint32_t i = 0; i < r->o->nodes; i++) {

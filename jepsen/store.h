@@ -29,8 +29,8 @@ KV_MUST_CHECK int store_begin(struct run *r);
 /* Writes history and results. 0, or KV_EIO with the reason in r->error. */
 KV_MUST_CHECK int store_write(struct run *r);
 
-/* Deletes the nodes' data unless it is worth keeping: the run is not valid, or
- * --keep-data says so. */
+/* Deletes the nodes' data unless it is worth keeping: the run is not valid, which
+ * for a program means kvd's part of it, or --keep-data says so. */
 void store_trim(const struct run *r);
 
 /* Removes a folder with all that is in it; stays on its file system. */

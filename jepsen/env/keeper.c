@@ -633,6 +633,7 @@ void keeper_main(int control, const struct keeper_config *k)
     s->net.ops = k->net;
     s->net.nodes = k->nodes;
     s->net.pcap = k->pcap;
+    s->net.bypasses_proxy = k->bypasses_proxy;
     s->net.copies = k->copies;
     s->net.clients_ns = -1;
     prng_init(&s->net.prng, k->seed);

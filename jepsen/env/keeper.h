@@ -95,7 +95,8 @@ struct keeper_config {
     const char *preload_old; /* The same for kvd_old. */
     const char *const *kvd_args;
     uint32_t old_version;                         /* Of kvd_old; see release.h. */
-    bool bare_disk, direct_only, spreads_leaders; /* See cluster_options. */
+    /* See cluster_options. */
+    bool bare_disk, bypasses_proxy, direct_only, spreads_leaders;
     bool secure;                                  /* Nodes get --tls DIR/tls/nodeI. */
 };
 

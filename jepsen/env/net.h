@@ -76,6 +76,7 @@ struct net {
     struct copies *copies;                             /* Only the proxy uses them. */
     struct prng prng;
     struct net_probe probe;
+    bool bypasses_proxy; /* See cluster_options. */
     const char *pcap; /* Path or NULL. */
     int clients_ns;   /* netns, veth: descriptor of the clients' namespace; else -1. */
     char host_seen[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES]; /* For others. */

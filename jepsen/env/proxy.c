@@ -611,6 +611,9 @@ static void proxy_node_up(struct net *n, uint32_t node, bool up)
 {
     struct proxy_net *w = own(n);
 
+    if (n->bypasses_proxy) {
+        return;
+    }
     for (uint32_t i = 2 * node; i <= 2 * node + 1; i++) {
         if (up && w->listeners[i] < 0) {
             w->listeners[i] = listen_at(n->host_seen[node],
@@ -818,6 +821,10 @@ static void hosts_name(struct net *n, uint32_t i)
     snprintf(n->host_own[i], sizeof n->host_own[i], "127.%u.%u.%u", x, y, 100 + i);
     snprintf(n->host_bind[i], sizeof n->host_bind[i], "127.%u.%u", x,
              y * 256 + 100 + i);
+    if (n->bypasses_proxy) {
+        memcpy(n->host_seen[i], n->host_own[i], sizeof n->host_seen[i]);
+        memcpy(n->host_bind[i], n->host_own[i], sizeof n->host_bind[i]);
+    }
 }
 
 /* Each stream takes two descriptors. */

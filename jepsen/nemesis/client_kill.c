@@ -8,8 +8,9 @@
 #include "jepsen/nemesis/clients.h"
 
 enum {
-    EACH_MS_MAX = 12000,
-    NEW_MS_MAX = 4000,
+    FIRST_PASS_MS_MAX = 25000,
+    LATER_PASS_MS_MAX = 6000,
+    TIMED_MS = 12000,
     IDLE_MS = 1000,      /* Without a crash, in which the program reveals rarer sites. */
     TIMED_GAP_MS = 1500, /* The mean time between crashes that are not aimed. */
 };
@@ -94,7 +95,7 @@ static void aimed_work(struct nemesis *n, struct nemesis_fault *f)
 {
     const struct clients_aim aim = clients_aim(n);
     const uint64_t now_ms = monotonic_ms();
-    const bool is_new = strcmp(f->word, "new") == 0;
+    const bool is_first = n->crash_passes == 1 && strcmp(f->word, "new") != 0;
 
     if (aim.shot.copy != 0) {
         const uint32_t before = f->effect.count;
@@ -109,14 +110,14 @@ static void aimed_work(struct nemesis *n, struct nemesis_fault *f)
         crashes_end(n, f);
         return;
     }
-    if (now_ms - f->begin_ms >= (is_new ? NEW_MS_MAX : EACH_MS_MAX)) {
+    if (now_ms - f->begin_ms >= (is_first ? FIRST_PASS_MS_MAX : LATER_PASS_MS_MAX)) {
         crashes_end(n, f);
     }
 }
 
 static void timed_work(struct nemesis *n, struct nemesis_fault *f)
 {
-    if (monotonic_ms() - f->begin_ms >= EACH_MS_MAX) {
+    if (monotonic_ms() - f->begin_ms >= TIMED_MS) {
         crashes_end(n, f);
         return;
     }

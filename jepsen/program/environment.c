@@ -111,8 +111,10 @@ void environment_set(const struct run_loop *l, uint32_t copy)
     snprintf(dir, sizeof dir, "%s/" ENVIRONMENT_DIR_NAME, l->r->dir);
     (void)setenv("KVJEPSEN_DIR", dir, 1);
     /* The output is a terminal, but one that shows escape sequences as text. */
+    if (!options_is_temporary(o)) {
     (void)setenv("TERM", "dumb", 1);
     (void)setenv("NO_COLOR", "1", 1);
+    }
 }
 
 void environment_seconds_set(const struct options *o, int64_t elapsed_ns)

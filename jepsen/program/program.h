@@ -51,6 +51,9 @@ struct run_fault;
 /* Adds the verdicts on the program's exit statuses, and on the faults that it met. */
 void program_judge(struct run *r);
 
+/* Has a verdict on kvd itself failed? */
+bool program_blames_cluster(const struct run *r);
+
 /* Fills in r->explanation, once r->valid is known. Returns false if the run is invalid
  * for a reason of the cluster, which explain_run() then describes. */
 bool program_explain(struct run *r);

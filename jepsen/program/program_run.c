@@ -222,7 +222,7 @@ static void process_poll(struct process *p)
     end_judge(p, end.wait_status);
     if (end.start_errno != 0) {
         start_failure_report(p, end.start_errno);
-    } else {
+    } else if (!options_is_temporary(p->runner->l->r->o)) {
         output_event(&p->runner->output, p->command, &p->partial, p->command->end, p->command->end_ns);
     }
 }
@@ -247,7 +247,7 @@ static int process_open(struct runner *runner, uint32_t at)
     const struct options *o = runner->l->r->o;
     const char *check[] = {"/bin/sh", "-c", o->check, NULL};
     struct process *p = &runner->processes[at];
-    struct reaper_command command = {.prepare = process_prepare, .ctx = p};
+    struct reaper_command command = {.inherits_stdio = options_is_temporary(o), .prepare = process_prepare, .ctx = p};
 
     p->runner = runner;
     p->command = &runner->program->commands[at];
@@ -299,7 +299,7 @@ static void runner_prepare(struct run_loop *l)
     if (r->o->check != NULL) {
         r->program->count++;
     }
-    r->program->sees_traffic = strcmp(r->env, "proxy") == 0;
+    r->program->sees_traffic = strcmp(r->env, "proxy") == 0 && !options_is_plain(r->o);
     if (!descendants_are_listed()) {
         snprintf(r->error, sizeof r->error,
                  "/proc does not list the children of a process; testing a program "
@@ -342,9 +342,10 @@ static void runner_start(struct run_loop *l)
 {
     const struct options *o = l->r->o;
 
-    narrate_line(
-        &l->narrator, 0,
-        "starting %u %s of the program on %u node%s, with faults for up to %u s",
+    if (options_is_plain(o)) {
+        return;
+    }
+    narrate_line(&l->narrator, 0, "starting %u %s on %u node%s, with faults for up to %u s",
         o->copies, o->copies > 1 ? "copies" : "copy", o->nodes, o->nodes > 1 ? "s" : "",
         o->time_s);
 }

@@ -99,6 +99,18 @@ void program_judge(struct run *r)
     }
 }
 
+bool program_blames_cluster(const struct run *r)
+{
+    for (uint32_t i = 0; i < r->verdicts_count; i++) {
+        const struct verdict *v = &r->verdicts[i];
+
+        if (v->valid == VERDICT_INVALID && strcmp(v->checker, "program") != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- the explanation ---- */
 
 /* Names the last faults that began before the program failed. */
@@ -123,10 +135,22 @@ static void faults_before_add(const struct run *r, struct run_explanation *e)
     ADD(e->faults, named > 0 ? "." : "No fault had begun by then.");
 }
 
+/* Is a crash a likely cause of this failure? */
+static bool may_follow_crash(const struct run *r, const struct program_command *c)
+{
+    if (exposure_count(r, NEMESIS_CRASH) == 0) {
+        return false;
+    }
+    return c == check_find(r->program) ||
+           r->faults[r->faults_count - 1].effect.symptom == NEMESIS_CRASH;
+}
+
 static void failure_explain(const struct run *r, const struct program_command *c,
                             struct run_explanation *e)
 {
-    if (c == check_find(r->program)) {
+    if (c == check_find(r->program) && options_is_plain(r->o)) {
+        ADD(e->text, "The check %s.", c->end);
+    } else if (c == check_find(r->program)) {
         ADD(e->text, "The check %s, after %u fault%s had met the program.", c->end,
             program_faults_met(r), plural(program_faults_met(r)));
     } else {
@@ -144,7 +168,7 @@ static void failure_explain(const struct run *r, const struct program_command *c
     if (c != check_find(r->program) && !options_is_plain(r->o)) {
         faults_before_add(r, e);
     }
-    if (exposure_count(r, NEMESIS_CRASH) > 0) {
+    if (may_follow_crash(r, c)) {
         ADD(e->text,
             " kvjepsen had killed and restarted the program %u time%s; if it is not "
             "meant to survive that, add --no-kill.",
@@ -189,7 +213,9 @@ bool program_explain(struct run *r)
     } else {
         success_explain(r, e);
     }
-    ADD(e->text,
-        " kvjepsen did not judge the program's results, only its exit status.");
+    if (!options_is_plain(r->o)) {
+        ADD(e->text,
+            " kvjepsen did not judge the program's results, only its exit status.");
+    }
     return true;
 }

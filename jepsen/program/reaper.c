@@ -160,7 +160,7 @@ static void descendants_end(struct state *s)
 }
 
 /* Leaves the command's three standard descriptors, and CONTROL_FD. */
-static void descriptors_arrange(int control, int output)
+static void descriptors_arrange(int control, int output, bool inherits_stdio)
 {
     /* The copies cannot collide with the descriptors that are replaced. */
     const int null = open("/dev/null", O_RDONLY);
@@ -168,9 +168,11 @@ static void descriptors_arrange(int control, int output)
 
     control = fcntl(control, F_DUPFD, CONTROL_FD + 1);
     output = fcntl(output, F_DUPFD, CONTROL_FD + 1);
+    if (!inherits_stdio) {
     (void)dup2(input, STDIN_FILENO);
     (void)dup2(output, STDOUT_FILENO);
     (void)dup2(output, STDERR_FILENO);
+    }
     (void)dup3(control, CONTROL_FD, O_CLOEXEC);
     (void)close_range(CONTROL_FD + 1, ~0u, 0);
 }
@@ -270,7 +272,7 @@ int reaper_open(struct reaper *r, const struct reaper_command *command)
     pid_t pid;
 
     /* A chroot may lack /dev/pts. With a pipe, buffered lines only arrive later. */
-    if (!terminal_open(output)) {
+    if (command->inherits_stdio || !terminal_open(output)) {
         if (pipe2(output, O_CLOEXEC) != 0) {
             return KV_EIO;
         }
@@ -281,7 +283,7 @@ int reaper_open(struct reaper *r, const struct reaper_command *command)
     }
     pid = fork();
     if (pid == 0) {
-        descriptors_arrange(control[1], output[1]);
+        descriptors_arrange(control[1], output[1], command->inherits_stdio);
         reaper_main(command);
     }
     if (pid < 0) {

@@ -7,8 +7,9 @@
  *
  * On COPIES_CRASH_SIGNAL, it kills all those processes and starts the command again.
  *
- * The command runs in a new session, with /dev/null as its standard input. Its standard
- * output and error are one pseudoterminal, so that stdio does not hold lines back.
+ * The command runs in a new session. Unless it inherits them, its standard input is
+ * /dev/null, and its standard output and error are one pseudoterminal, so that stdio does
+ * not hold lines back.
  *
  * Threads: one. reaper_open() forks, so no other thread may exist yet. */
 #ifndef KV_JEPSEN_PROGRAM_REAPER_H
@@ -22,6 +23,7 @@
 struct reaper_command {
     char *const *argv; /* argv[0] is searched in PATH. */
     bool loops;        /* After status 0 it starts again, until reaper_loop_end(). */
+    bool inherits_stdio; /* Then reaper.output stays empty. */
     /* Sets the environment before each start. It runs in the reaper's process. */
     void (*prepare)(void *ctx, bool is_first);
     void *ctx;

@@ -73,7 +73,7 @@ static void splits_a_long_line_between_characters(void **state)
     for (int i = 0; i < PROGRAM_LINE_BYTES; i++) {
         add("\xe2\x82\xac", 0);
     }
-    output_end(&o, &command, &partial);
+    output_event(&o, &command, &partial, command.end, command.end_ns);
     assert_int_equal(fseek(o.log, 0, SEEK_SET), 0);
     while (program_line_read(o.log, &line) && !line.is_event) {
         bytes += strlen(line.text); /* An escaped byte would count four times. */
@@ -97,7 +97,7 @@ static void counts_the_lines_beyond_the_rate_and_still_reports_the_exit(void **s
     for (int i = 0; i < OUTPUT_BURST_LINES + 70; i++) {
         add("line\n", 0);
     }
-    output_end(&o, &command, &partial);
+    output_event(&o, &command, &partial, command.end, command.end_ns);
     add("later\n", S);
     output_narrate(&o, INT64_MAX);
     assert_non_null(strstr(narration, "(70 further lines are only in program.log)\n"
