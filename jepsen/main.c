@@ -70,7 +70,8 @@ static int list_all(void)
 
 static int harness_fail(const struct run *r, int rc)
 {
-    summary_text(stderr, "kvjepsen: ", r->error[0] != '\0' ? r->error : kv_err_text(rc));
+    summary_text(stderr,
+                 "kvjepsen: ", r->error[0] != '\0' ? r->error : kv_err_text(rc));
     return SUMMARY_EXIT_HARNESS;
 }
 

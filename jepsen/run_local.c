@@ -293,7 +293,7 @@ static int cluster_begin(struct run_loop *l)
         .dir = r->dir,
         .seed = r->o->seed,
         .bare_disk = r->o->bare_disk || options_is_plain(r->o),
-.bypasses_proxy = options_is_plain(r->o),
+        .bypasses_proxy = options_is_plain(r->o),
         .secure = r->o->secure,
         .direct_only = options_is_direct_only(r->o),
         .spreads_leaders = options_spreads_leaders(r->o),

@@ -113,7 +113,8 @@ void store_remove(const char *path)
 
 void store_trim(const struct run *r)
 {
-    const bool blames_cluster = r->program != NULL ? program_blames_cluster(r) : r->valid != VERDICT_VALID;
+    const bool blames_cluster =
+        r->program != NULL ? program_blames_cluster(r) : r->valid != VERDICT_VALID;
 
     if (r->o->keep_data || blames_cluster || r->error[0] != '\0') {
         return;

@@ -17,7 +17,8 @@ static uint32_t ttl_ms_of(const struct lock_claim *claim)
 }
 
 /* Returns the claim that a request for a lock refers to, or NULL. */
-static struct lock_claim *claim_find(struct claims *c, const struct wire_request *request)
+static struct lock_claim *claim_find(struct claims *c,
+                                     const struct wire_request *request)
 {
     for (struct lock_claim *claim = c->list; claim < c->list + c->count; claim++) {
         if (!kv_bytes_equal(name_of(&claim->acquire), name_of(request))) {
@@ -33,7 +34,8 @@ static struct lock_claim *claim_find(struct claims *c, const struct wire_request
     return NULL;
 }
 
-static struct lock_claim *claim_add(struct claims *c, const struct wire_request *acquire)
+static struct lock_claim *claim_add(struct claims *c,
+                                    const struct wire_request *acquire)
 {
     struct lock_claim *added = c->list;
 
@@ -90,8 +92,10 @@ static bool is_short_grant(const struct lock_claim *claim)
 
 bool claims_hold(const struct claims *c, uint64_t now_ms)
 {
-    for (const struct lock_claim *claim = c->list; claim < c->list + c->count; claim++) {
-        if (is_short_grant(claim) && !claim->is_releasing && now_ms < claim->expiry_ms) {
+    for (const struct lock_claim *claim = c->list; claim < c->list + c->count;
+         claim++) {
+        if (is_short_grant(claim) && !claim->is_releasing &&
+            now_ms < claim->expiry_ms) {
             return true;
         }
     }
@@ -100,7 +104,8 @@ bool claims_hold(const struct claims *c, uint64_t now_ms)
 
 bool claims_include(const struct claims *c, struct kv_bytes name, uint64_t token)
 {
-    for (const struct lock_claim *claim = c->list; claim < c->list + c->count; claim++) {
+    for (const struct lock_claim *claim = c->list; claim < c->list + c->count;
+         claim++) {
         if (is_short_grant(claim) && claim->token == token &&
             kv_bytes_equal(name_of(&claim->acquire), name)) {
             return true;

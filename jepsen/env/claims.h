@@ -9,7 +9,7 @@
 #include "jepsen/wire/wire.h"
 
 enum {
-    CLAIMS_MAX = 16, /* A further one replaces the one that expires first. */
+    CLAIMS_MAX = 16,           /* A further one replaces the one that expires first. */
     CLAIMS_TTL_MS_MAX = 30000, /* No fault waits for a longer lease to expire. */
 };
 

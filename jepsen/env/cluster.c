@@ -375,7 +375,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
                               .pcap = o->pcap,
                               .secure = o->secure,
                               .bare_disk = o->bare_disk,
-.bypasses_proxy = o->bypasses_proxy,
+                              .bypasses_proxy = o->bypasses_proxy,
                               .direct_only = o->direct_only,
                               .spreads_leaders = o->spreads_leaders,
                               .kvd_args = o->kvd_args};

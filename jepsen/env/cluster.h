@@ -59,7 +59,7 @@ struct cluster_options {
     const char *dir;      /* Is made if missing; node I lives in DIR/nI. */
     const char *pcap;     /* netns: all packets of the switch go there; NULL: none. */
     uint64_t seed;        /* Of delays, losses and torn writes. */
-    bool bypasses_proxy; /* No link will fail, so everyone dials the nodes directly. */
+    bool bypasses_proxy;  /* No link will fail, so everyone dials the nodes directly. */
     bool bare_disk;       /* Without the disk layer: no power, disk and clock faults. */
     bool secure;          /* Nodes get --tls; see auth.h. */
     bool direct_only;     /* Nodes that know --disable-indirect-links get it. */

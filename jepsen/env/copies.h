@@ -36,11 +36,12 @@ struct copy {
     /* Set by the harness. */
     _Atomic pid_t root;   /* The ancestor of its processes; 0: the copy does not run. */
     _Atomic uint32_t cut; /* The nodes from which it is cut off, a mask. */
-    _Atomic uint32_t crashes; /* So far. The proxy closes connections from before one. */
+    _Atomic uint32_t
+        crashes; /* So far. The proxy closes connections from before one. */
     char crash_text[TRIGGER_TEXT_BYTES + 16]; /* Of the latest; set before `crashes`. */
     /* Set by the proxy. */
-    _Atomic bool is_frozen; /* All its traffic waits, until the harness clears this. */
-    _Atomic uint64_t bytes; /* That it has sent. */
+    _Atomic bool is_frozen;  /* All its traffic waits, until the harness clears this. */
+    _Atomic uint64_t bytes;  /* That it has sent. */
     uint64_t previous_shape; /* See trigger.h. */
     struct claims claims;
 };
@@ -57,6 +58,8 @@ struct copies {
     _Atomic uint64_t held;    /* Connections and pieces of data that met a `cut`. */
     _Atomic uint64_t lost;    /* Responses that `loss` has dropped. */
     _Atomic uint64_t refused; /* Connections of anyone, for lack of room. */
+    /* The nodes of the latest read, and of the latest that may be stale; 0: none. */
+    _Atomic uint32_t read_node, stale_read_node;
     _Atomic int lookup_errno; /* Why the owner of a connection cannot be found, or 0. */
 };
 

@@ -94,10 +94,10 @@ struct keeper_config {
     const char *preload;     /* LD_PRELOAD of the nodes; NULL: none. */
     const char *preload_old; /* The same for kvd_old. */
     const char *const *kvd_args;
-    uint32_t old_version;                         /* Of kvd_old; see release.h. */
+    uint32_t old_version; /* Of kvd_old; see release.h. */
     /* See cluster_options. */
     bool bare_disk, bypasses_proxy, direct_only, spreads_leaders;
-    bool secure;                                  /* Nodes get --tls DIR/tls/nodeI. */
+    bool secure; /* Nodes get --tls DIR/tls/nodeI. */
 };
 
 /* A secure node serves plain HTTP to its own loopback only: it listens there, and is

@@ -77,8 +77,8 @@ struct net {
     struct prng prng;
     struct net_probe probe;
     bool bypasses_proxy; /* See cluster_options. */
-    const char *pcap; /* Path or NULL. */
-    int clients_ns;   /* netns, veth: descriptor of the clients' namespace; else -1. */
+    const char *pcap;    /* Path or NULL. */
+    int clients_ns; /* netns, veth: descriptor of the clients' namespace; else -1. */
     char host_seen[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES]; /* For others. */
     char host_own[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];  /* Where the node listens. */
     char host_bind[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES]; /* As kvd is told. */

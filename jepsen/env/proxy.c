@@ -476,6 +476,12 @@ static void refusal_add(struct net *n, struct stream *s,
 static void copy_message_add(struct net *n, struct stream *s, enum wire_side side,
                              struct wire_message *m)
 {
+    if (side == WIRE_CLIENT && m->request.kind == WIRE_READ) {
+        n->copies->read_node = s->end[1];
+        if (m->request.may_be_stale) {
+            n->copies->stale_read_node = s->end[1];
+        }
+    }
     switch (copies_inspect(n->copies, s->copy, side, m, net_now_ns() / NS_PER_MS)) {
     case TRIGGER_PASS:
     case TRIGGER_FREEZE:
@@ -517,7 +523,8 @@ static void copy_read(struct net *n, struct stream *s, int side, const uint8_t *
     if (wire_add(s->wire, (enum wire_side)side, kv_bytes(data, len)) != 0) {
         stream_reset(s);
     }
-    while (s->phase == STREAM_OPEN && wire_next(s->wire, (enum wire_side)side, &message)) {
+    while (s->phase == STREAM_OPEN &&
+           wire_next(s->wire, (enum wire_side)side, &message)) {
         copy_message_add(n, s, (enum wire_side)side, &message);
     }
 }

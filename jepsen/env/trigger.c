@@ -7,7 +7,7 @@
 #include "common/base/hash.h"
 
 enum {
-    /* A request names a deadline that is a little before its client's. */
+    /* A client gives up a little before or after the deadline that it has named. */
     SLACK_MS = 400,
     SLACK_DIVISOR = 20,
     BRIEF_MS = 1000, /* The length of a fault that no deadline determines. */
@@ -47,7 +47,8 @@ static uint64_t shape_of(const struct wire_request *request)
 static uint32_t site_find(struct trigger *t, uint64_t shape, uint64_t previous_shape)
 {
     for (uint32_t i = 0; i < t->sites_count; i++) {
-        if (t->sites[i].shape == shape && t->sites[i].previous_shape == previous_shape) {
+        if (t->sites[i].shape == shape &&
+            t->sites[i].previous_shape == previous_shape) {
             return i;
         }
     }
@@ -115,6 +116,10 @@ static bool is_least_covered(const struct trigger *t, const struct trigger_site 
 {
     const uint32_t coverage = coverage_of(t, site);
 
+    /* The previous fault may have cut an iteration short, so wait for a whole one. */
+    if (coverage > 0 && site->seen <= t->armed_requests) {
+        return false;
+    }
     for (const struct trigger_site *s = t->sites; s < t->sites + t->sites_count; s++) {
         if (s->seen > site->seen && is_target(t, s) && coverage_of(t, s) < coverage) {
             return false;
@@ -167,7 +172,7 @@ static void fire(struct trigger *t, uint32_t copy, const struct wire_request *re
         .shape = shape_of(request),
         .call = request->call,
         .is_hidden = wait_ms > TRIGGER_DEADLINE_MS_MAX,
-        .deadline_ms = now_ms + wait_ms,
+        .deadline_ms = now_ms + wait_ms - wait_ms / SLACK_DIVISOR,
         .end_ms = now_ms + wait_ms + wait_ms / SLACK_DIVISOR + SLACK_MS,
     };
     if (wait_ms == 0 || shot->is_hidden) {
@@ -220,8 +225,8 @@ enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sen
     }
     shape = shape_of(request);
     /* Reads do not identify their call, so all requests of the shape are refused. */
-    if (is_striking(t, TRIGGER_REFUSAL, sender.copy, now_ms) && shape == t->shot.shape &&
-        request->is_refusable) {
+    if (is_striking(t, TRIGGER_REFUSAL, sender.copy, now_ms) &&
+        shape == t->shot.shape && request->is_refusable) {
         return TRIGGER_REFUSE;
     }
     /* A watch usually has its own thread, so it neither follows nor precedes a line. */

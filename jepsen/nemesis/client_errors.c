@@ -21,7 +21,8 @@ static void call_judge(struct nemesis *n, struct nemesis_fault *f)
     } else if (shot.is_hidden) {
         clients_tell(f, "the timeout of %s is above 30 s, so a retry hid the fault",
                      shot.text);
-    } else if (monotonic_ms() < shot.deadline_ms) {
+    } else if (monotonic_ms() < shot.deadline_ms &&
+               clients_copy(n, shot.copy)->root != 0) {
         clients_tell(f, "%s had not timed out yet", shot.text);
     } else {
         f->effect.count = 1;
@@ -60,7 +61,8 @@ static bool loss_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     /* Without a request to aim at, `all` is like `silent`. */
     f->counted_before = copies->lost;
-    copies->loss = strcmp(f->word, "reset") == 0 ? COPIES_LOSS_RESET : COPIES_LOSS_SILENT;
+    copies->loss =
+        strcmp(f->word, "reset") == 0 ? COPIES_LOSS_RESET : COPIES_LOSS_SILENT;
     return true;
 }
 

@@ -11,7 +11,7 @@ enum {
     FIRST_PASS_MS_MAX = 25000,
     LATER_PASS_MS_MAX = 6000,
     TIMED_MS = 12000,
-    IDLE_MS = 1000,      /* Without a crash, in which the program reveals rarer sites. */
+    IDLE_MS = 1000, /* Without a crash, in which the program reveals rarer sites. */
     TIMED_GAP_MS = 1500, /* The mean time between crashes that are not aimed. */
 };
 
@@ -46,14 +46,13 @@ static void copy_crash(struct nemesis *n, struct nemesis_fault *f, uint32_t numb
     const pid_t root = copy->root;
     struct claims claims;
 
-    /* Otherwise a shell would notice the death of its child, and go on. */
-    if (root == 0 || descendants_stop(root) == 0) {
-        if (root != 0) {
-            descendants_signal(root, SIGCONT);
-        }
+    if (root == 0) {
+        clients_arm(n, f);
         clients_thaw(n, number);
         return;
     }
+    /* Otherwise a shell would notice the death of its child, and go on. */
+    (void)descendants_stop(root);
     snprintf(copy->crash_text, sizeof copy->crash_text, "%s", where);
     copy->crashes++;
     cluster_copies_changed(n->c);
@@ -95,18 +94,15 @@ static void aimed_work(struct nemesis *n, struct nemesis_fault *f)
 {
     const struct clients_aim aim = clients_aim(n);
     const uint64_t now_ms = monotonic_ms();
-    const bool is_first = n->crash_passes == 1 && strcmp(f->word, "new") != 0;
+    const bool is_first = f->number == 1;
 
     if (aim.shot.copy != 0) {
-        const uint32_t before = f->effect.count;
-
         shot_crash(n, f, &aim.shot);
-        if (f->effect.count == before) {
-            clients_arm(n, f);
-        }
     } else if (!aim.has_requests) {
         f->begin_ms = f->progress_ms = now_ms; /* The program may still be compiling. */
     } else if (aim.has_looped && now_ms - f->progress_ms >= IDLE_MS) {
+        /* After a pass that has run out of time, the next one continues it. */
+        n->crashes_each = KV_MAX(n->crashes_each, f->order.crashes_max);
         crashes_end(n, f);
         return;
     }
@@ -142,11 +138,8 @@ static bool kill_begin(struct nemesis *n, struct nemesis_fault *f,
         clients_hold(n, f, timed_work);
         return true;
     }
-    if (!is_new) {
-        n->crash_passes++;
-    }
     f->order = (struct trigger_order){.kind = TRIGGER_CRASH,
-                                      .crashes_max = is_new ? 1 : n->crash_passes};
+                                      .crashes_max = is_new ? 1 : n->crashes_each + 1};
     clients_begin(f, out, is_new ? " at each new request" : " at each request");
     f->progress_ms = f->begin_ms;
     clients_arm(n, f);

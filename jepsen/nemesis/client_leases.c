@@ -8,7 +8,7 @@
 #include "jepsen/text.h"
 
 enum {
-    HOLDER_WAIT_MS = 12000, /* A lock may be granted only after another lease. */
+    HOLDER_WAIT_MS = 12000,  /* A lock may be granted only after another lease. */
     LOCKLESS_CUT_MS = 11000, /* Outlasts the clients' default timeouts. */
     LATE_WRITE_MS = 100,
 };
@@ -204,7 +204,8 @@ static bool cut_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     clients_copy(n, f->effect.copy)->cut |= f->mask;
     clients_begin(f, out, ": ");
-    nemesis_say(out, "{:copy %u, :nodes %s}", f->effect.copy, nemesis_set(f->mask, set));
+    nemesis_say(out, "{:copy %u, :nodes %s}", f->effect.copy,
+                nemesis_set(f->mask, set));
     text_add(out->text, sizeof out->text, "copy %u | node%s", f->effect.copy,
              targets_count(f->mask) > 1 ? "s" : "");
     text_add_nodes(out->text, sizeof out->text, f->mask);
@@ -219,7 +220,8 @@ static bool cut_end(struct nemesis *n, struct nemesis_fault *f,
     (void)out;
     clients_hold(n, f, NULL);
     if (f->effect.text[0] == '\0') {
-        clients_tell(f, "it held %s traffic of the copy back", has_held ? "some" : "no");
+        clients_tell(f, "it held %s traffic of the copy back",
+                     has_held ? "some" : "no");
     }
     if (f->effect.copy != 0) {
         clients_copy(n, f->effect.copy)->cut &= ~f->mask;

@@ -95,6 +95,22 @@ bool partition_cut(struct nemesis *n, struct nemesis_fault *f,
            links_look(n, &f->prng, g, false, out);
 }
 
+/* Isolates the node from which a user's program reads, so that it can get stale values.
+ * Only the round uses this shape. */
+static bool reader_isolate(struct nemesis *n, struct nemesis_fault *f,
+                           struct nemesis_outcome *out)
+{
+    const struct copies *copies = cluster_copies(n->c);
+    struct fault_grudge g = {{0}};
+    uint32_t node = copies->stale_read_node;
+
+    if (node == 0) {
+        node = KV_MAX(copies->read_node, 1u);
+    }
+    targets_side_cut(&g, n->nodes, CLUSTER_BIT(node), TARGETS_BOTH);
+    return partition_cut(n, f, &g, out);
+}
+
 static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
                             struct nemesis_outcome *out)
 {
@@ -103,6 +119,9 @@ static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
     enum targets_way way;
     uint32_t leaders = 0;
 
+    if (strcmp(f->word, "reader") == 0 && n->nodes > 1) {
+        return reader_isolate(n, f, out);
+    }
     memcpy(shape, f->word, sizeof shape);
     way = way_split(shape);
     if (strcmp(shape, "leaders") == 0) {

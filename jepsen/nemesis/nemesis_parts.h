@@ -104,7 +104,7 @@ struct nemesis {
     uint32_t copies;   /* See nemesis_options. */
     bool reads_requests; /* The proxy can read those of the program. */
     uint32_t cut_turn, pause_turn, kill_turn; /* The copies that are affected next. */
-    uint32_t crash_passes;         /* Faults of client-kill:each so far. */
+    uint32_t crashes_each;         /* That every site of the program has had. */
     struct nemesis_fault *holding; /* The fault that holds the schedule, or NULL. */
     struct lease_wait leases;      /* Of the copy that it has stopped or cut off. */
     uint32_t leases_node;          /* Selects the node that is asked for them. */

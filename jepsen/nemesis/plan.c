@@ -121,7 +121,7 @@ static void long_partition_add(struct plan *p, uint32_t length_ms)
     struct plan_fault *f = &p->faults[p->faults_count++];
 
     *f = (struct plan_fault){.kind = kind_find("partition"),
-.number = ++p->numbers,
+                             .number = ++p->numbers,
                              .seed = prng_next(&p->prng),
                              .word = "leaders",
                              .end_ms = length_ms,
@@ -174,12 +174,13 @@ static void fault_add(struct plan *p, const struct plan_item *item, uint64_t sta
 {
     const struct nemesis_kind *k = nemesis_kind(item->kind);
     struct plan_fault *f = &p->faults[p->faults_count++];
+    const bool is_fixed = p->has_program && p->period == 1;
     uint32_t quarter = p->interval_ms / 4;
 
     *f = (struct plan_fault){.kind = item->kind, .number = ++p->numbers};
     memcpy(f->word, item->word, sizeof f->word);
     if (f->word[0] == '\0') {
-        uint32_t count = words_count(k->targets);
+        uint32_t count = is_fixed ? 1 : words_count(k->targets);
 
         (void)plan_word(k->targets, (uint32_t)prng_below(&p->prng, count), f->word);
     }
@@ -189,7 +190,7 @@ static void fault_add(struct plan *p, const struct plan_item *item, uint64_t sta
     if (p->fault_ms != 0) {
         f->begin_ms = start_ms;
         f->end_ms = start_ms + p->fault_ms;
-    } else if (p->has_program && p->period == 1) {
+    } else if (is_fixed) {
         f->end_ms -= f->begin_ms - start_ms;
         f->begin_ms = start_ms;
     }

@@ -6,8 +6,9 @@
  * one to three of the kinds, or, a quarter of the time, none. A long partition, if
  * there is one, comes first, and the periods begin half a period after its end.
  *
- * A program may be short, so its first faults begin at once, and a swarm leaves none of
- * its periods empty. With "round" each period is one fault of round.h.
+ * A short program should meet the same faults with every seed. So its first period has
+ * each kind's first target and begins them at once, and a swarm leaves no period empty.
+ * With "round" each period is one fault of round.h.
  *
  * Threads:  one owner.
  */

@@ -13,7 +13,7 @@ static const struct round_fault aimed[] = {
     {"lost-response", "all", .rest_ms = 200},
     {"client-pause", "writer", .length_ms = 1500, .rest_ms = 500},
     {"client-partition", "holder", .length_ms = 1500, .rest_ms = 1000},
-    {"partition", "one", .length_ms = 3000, .rest_ms = 500},
+    {"partition", "reader", .length_ms = 5000, .rest_ms = 500},
     {"lost-response", "all", .rest_ms = 200},
     {"client-kill", "new", .rest_ms = 200},
     {"refusal", "any", .rest_ms = 200},
@@ -29,8 +29,10 @@ static const struct round_fault timed[] = {
     {"client-kill", "each", .is_once = true},
     {"kill", "all", .length_ms = 22000, .rest_ms = 4000},
     {"client-pause", "one", .length_ms = 1500, .rest_ms = 2000},
-    {"client-partition", "all", .length_ms = 12000, .rest_ms = 2000, .needs_proxy = true},
-    {"lost-response", "silent", .length_ms = 12000, .rest_ms = 2000, .needs_proxy = true},
+    {"client-partition", "all", .length_ms = 12000, .rest_ms = 2000,
+     .needs_proxy = true},
+    {"lost-response", "silent", .length_ms = 12000, .rest_ms = 2000,
+     .needs_proxy = true},
     {"partition", "one", .length_ms = 3000, .rest_ms = 2000},
 };
 

@@ -112,8 +112,8 @@ void environment_set(const struct run_loop *l, uint32_t copy)
     (void)setenv("KVJEPSEN_DIR", dir, 1);
     /* The output is a terminal, but one that shows escape sequences as text. */
     if (!options_is_temporary(o)) {
-    (void)setenv("TERM", "dumb", 1);
-    (void)setenv("NO_COLOR", "1", 1);
+        (void)setenv("TERM", "dumb", 1);
+        (void)setenv("NO_COLOR", "1", 1);
     }
 }
 

@@ -41,7 +41,7 @@ struct process {
     bool is_killed;
     uint32_t crashes;  /* That the output has reported. */
     uint64_t first_ns; /* In the reaper: monotonic_ns() of the first start. */
-    int64_t kill_ns; /* The awake_ns() at which it gets SIGKILL; 0: none yet. */
+    int64_t kill_ns;   /* The awake_ns() at which it gets SIGKILL; 0: none yet. */
 };
 
 struct runner {
@@ -223,7 +223,8 @@ static void process_poll(struct process *p)
     if (end.start_errno != 0) {
         start_failure_report(p, end.start_errno);
     } else if (!options_is_temporary(p->runner->l->r->o)) {
-        output_event(&p->runner->output, p->command, &p->partial, p->command->end, p->command->end_ns);
+        output_event(&p->runner->output, p->command, &p->partial, p->command->end,
+                     p->command->end_ns);
     }
 }
 
@@ -247,7 +248,9 @@ static int process_open(struct runner *runner, uint32_t at)
     const struct options *o = runner->l->r->o;
     const char *check[] = {"/bin/sh", "-c", o->check, NULL};
     struct process *p = &runner->processes[at];
-    struct reaper_command command = {.inherits_stdio = options_is_temporary(o), .prepare = process_prepare, .ctx = p};
+    struct reaper_command command = {.inherits_stdio = options_is_temporary(o),
+                                     .prepare = process_prepare,
+                                     .ctx = p};
 
     p->runner = runner;
     p->command = &runner->program->commands[at];
@@ -335,7 +338,8 @@ static bool awaits_first_fault(const struct run_loop *l)
     if (r->o->clean_s > 0 || strcmp(r->o->nemesis, NEMESIS_ROUND) != 0) {
         return false;
     }
-    return l->phase <= RUN_FAULTS && (r->faults_count == 0 || r->faults[0].begun_ns == 0);
+    return l->phase <= RUN_FAULTS &&
+           (r->faults_count == 0 || r->faults[0].begun_ns == 0);
 }
 
 static void runner_start(struct run_loop *l)
@@ -345,9 +349,10 @@ static void runner_start(struct run_loop *l)
     if (options_is_plain(o)) {
         return;
     }
-    narrate_line(&l->narrator, 0, "starting %u %s on %u node%s, with faults for up to %u s",
-        o->copies, o->copies > 1 ? "copies" : "copy", o->nodes, o->nodes > 1 ? "s" : "",
-        o->time_s);
+    narrate_line(&l->narrator, 0,
+                 "starting %u %s on %u node%s, with faults for up to %u s", o->copies,
+                 o->copies > 1 ? "copies" : "copy", o->nodes, o->nodes > 1 ? "s" : "",
+                 o->time_s);
 }
 
 /* Ends the run if kvjepsen itself can no longer do its work. */

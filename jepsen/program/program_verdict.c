@@ -188,7 +188,8 @@ static void success_explain(const struct run *r, struct run_explanation *e)
         ADD(e->text, "No copy failed, and %u of %u ran until the end", stopped,
             p->copies);
     } else {
-        ADD(e->text, "%s exited with status 0", p->copies > 1 ? "All copies" : "The program");
+        ADD(e->text, "%s exited with status 0",
+            p->copies > 1 ? "All copies" : "The program");
     }
     ADD(e->text, check_find(p) != NULL ? ", and the check passed." : ".");
 }

@@ -36,8 +36,8 @@ enum order {
 /* ---- the reaper's process ---- */
 
 struct state {
-    pid_t first;    /* The command's first process; 0: it has been reaped. */
-    bool is_killed; /* kvjepsen has closed the socket, or the reaper got SIGTERM. */
+    pid_t first;      /* The command's first process; 0: it has been reaped. */
+    bool is_killed;   /* kvjepsen has closed the socket, or the reaper got SIGTERM. */
     bool is_crashing; /* It has got COPIES_CRASH_SIGNAL. */
     bool loops;
     struct reaper_end end;
@@ -169,9 +169,9 @@ static void descriptors_arrange(int control, int output, bool inherits_stdio)
     control = fcntl(control, F_DUPFD, CONTROL_FD + 1);
     output = fcntl(output, F_DUPFD, CONTROL_FD + 1);
     if (!inherits_stdio) {
-    (void)dup2(input, STDIN_FILENO);
-    (void)dup2(output, STDOUT_FILENO);
-    (void)dup2(output, STDERR_FILENO);
+        (void)dup2(input, STDIN_FILENO);
+        (void)dup2(output, STDOUT_FILENO);
+        (void)dup2(output, STDERR_FILENO);
     }
     (void)dup3(control, CONTROL_FD, O_CLOEXEC);
     (void)close_range(CONTROL_FD + 1, ~0u, 0);

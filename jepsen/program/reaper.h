@@ -21,8 +21,8 @@
 #include "common/base/check.h"
 
 struct reaper_command {
-    char *const *argv; /* argv[0] is searched in PATH. */
-    bool loops;        /* After status 0 it starts again, until reaper_loop_end(). */
+    char *const *argv;   /* argv[0] is searched in PATH. */
+    bool loops;          /* After status 0 it starts again, until reaper_loop_end(). */
     bool inherits_stdio; /* Then reaper.output stays empty. */
     /* Sets the environment before each start. It runs in the reaper's process. */
     void (*prepare)(void *ctx, bool is_first);

@@ -155,6 +155,7 @@ static void params_read(enum rpc_method method, const json_t *params,
                         struct wire_request *request)
 {
     static const char *const key_names[] = {"key", "name", "prefix", "begin"};
+    enum rpc_level level = RPC_LINEARIZABLE;
     bool has_write_op;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(key_names) && request->key_len == 0; i++) {
@@ -165,6 +166,8 @@ static void params_read(enum rpc_method method, const json_t *params,
     wire_method_set(request, method, has_write_op || request->writes_if_false,
                     number_get(params, "wait_ms") > 0);
     wire_owner_set(request, bytes_of(json_object_get(params, "owner")));
+    (void)method_find_level(bytes_of(json_object_get(params, "level")), &level);
+    request->may_be_stale = level == RPC_STALE || level == RPC_SESSION;
     request->token = number_get(params, "token");
     request->call = wire_call(bytes_of(json_object_get(params, "idem")),
                               number_get(params, "session"), number_get(params, "seq"));
@@ -221,7 +224,8 @@ static void json_result_read(json_t *result, struct wire_message *m)
     m->token = number_get(result, "token");
     json_object_foreach(result, name, value)
     {
-        if (json_is_false(value) && wire_is_effect_flag(kv_bytes_str(name), &m->request)) {
+        if (json_is_false(value) &&
+            wire_is_effect_flag(kv_bytes_str(name), &m->request)) {
             m->has_effect = false;
         }
     }

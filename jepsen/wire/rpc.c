@@ -167,6 +167,8 @@ static void rpc_request_read(void *state, struct wire_message *m)
     wire_method_set(request, q.method, has_write_op || request->writes_if_false,
                     q.options.wait_ms > 0);
     wire_owner_set(request, q.options.owner);
+    request->may_be_stale =
+        q.options.level == RPC_STALE || q.options.level == RPC_SESSION;
     request->token = q.token;
     request->call = wire_call(q.options.idem, q.options.session, q.options.seq);
     request->deadline_ms = q.options.deadline_ms;

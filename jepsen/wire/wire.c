@@ -4,8 +4,9 @@
 #include "common/base/arena.h"
 
 enum {
-    MESSAGE_BYTES_MAX = 32 * 1024 * 1024, /* A longer one makes the connection opaque. */
-    PENDING_MAX = 4096,                   /* So do more requests without a response. */
+    MESSAGE_BYTES_MAX =
+        32 * 1024 * 1024, /* A longer one makes the connection opaque. */
+    PENDING_MAX = 4096,   /* So do more requests without a response. */
     TLS_HANDSHAKE = 0x16,
 };
 

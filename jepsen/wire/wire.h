@@ -41,6 +41,7 @@ struct wire_request {
     uint64_t call;        /* The same in all attempts of a write; 0: unidentified. */
     uint32_t deadline_ms; /* For how long the client retries; 0: it does not say. */
     uint32_t ttl_ms;      /* Of an acquire; 0: the default. */
+    bool may_be_stale;    /* A read that names the level stale or session. */
     bool is_refusable;    /* wire_refuse() may answer it. */
     uint32_t site;        /* The caller's own; it returns with the response. */
     bool is_chosen;       /* Likewise. */

@@ -18,8 +18,8 @@ until_fenced='until grep -qs ^Fenced "$KVJEPSEN_DIR/out"; do
   KVJEPSEN_SECONDS=1 "$0" docs/examples/counter.py >> "$KVJEPSEN_DIR/out" || exit; done'
 exits "it passes with the token, although a paused holder writes" 0 \
   jepsen "${pauses[@]}" --check 'test "$(kvctl get counter)" -gt 0' -- sh -c "$until_fenced" "$python"
-ok "the narration says that a lease expired" grep -E '#[0-9]+ ends; [0-9]+ leases? expired' "$work/exits.out"
-shown_example() { sed -n '/^```python/,/^```/p' docs/program-testing.md | sed '1d;$d' | diff - docs/examples/counter.py; }
+ok "the narration says that a lease expired" grep -E '#[0-9]+ ends; [0-9]+ leases? of copy . expired' "$work/exits.out"
+shown_example() { sed -n '/^#!.*python3$/,/^```/p' docs/program-testing.md | sed '$d' | diff - docs/examples/counter.py; }
 ok "the manual shows that file" shown_example
 
 # ---- a program that never connects, prints markup, and leaves a daemon ----

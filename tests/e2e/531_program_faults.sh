@@ -69,8 +69,8 @@ exits "a program that has to be stopped makes the run unknown, despite a check" 
 ok "with the remedies" said "may hang; if it is slow, raise --time, and if it never exits, add --endless"
 exits "--loop repeats a short program until the faults have ended" 0 \
   jepsen --nemesis kill:one --time 3 --quiet 1h --loop --check 'test "$(kvctl get n)" -gt 1' -- kvctl --timeout 1m incr n
-ok "and the verdict counts the faults by kind" said " kill. It exited with status 0"
-exits "a loop ends with the first failure" 1 jepsen --time 1h --loop -- sh -c 'test "$(kvctl --timeout 1m incr n)" != 3'
+ok "and the verdict does not count what the client has hidden" said "The program may have noticed no fault. As far as kvjepsen can tell, it never met"
+exits "a loop ends with the first failure" 1 jepsen --nemesis kill:one --time 1h --loop -- sh -c 'test "$(kvctl --timeout 1m incr n)" != 3'
 exits "one that exits with 0 on SIGTERM is valid" 0 jepsen "${ends[@]}" -- sh -c "trap 'exit 0' TERM; $busy"
 exits "one that exits with 1 on SIGTERM is invalid" 1 jepsen "${ends[@]}" -- sh -c "trap 'exit 1' TERM; $busy"
 exits "one that ignores SIGTERM is killed" 2 jepsen "${ends[@]}" -- sh -c "trap '' TERM; $busy"
@@ -103,7 +103,7 @@ is "another process was neither stopped nor ended" S ps -o state= $bystander
 
 # ---- limits ----
 
-exits "a program may print a million lines and a line of 10 MB" 2 \
+exits "a program may print a million lines and a line of 10 MB" 0 \
   jepsen --nemesis none --time 1h -- sh -c 'seq 1000000; head -c 10000000 /dev/zero | tr "\0" x; echo; echo last'
 is "the log has all of them" 1010002 grep -c '' "$latest/program.log"
 ok "the narration says what it omits" said "further lines are only in program.log"
@@ -125,7 +125,7 @@ exits "64 copies hold 40 connections each" 0 jepsen --nemesis slow-cpu:one --cop
 
 mkdir "$work/guide" && ln -s "$PWD/client" "$PWD/docs" "$work/guide/" && ln -s "$BIN" "$work/guide/build"
 guide() {
-  env -C "$work/guide" "$e2e/readme.sh" run 'my-test' docs/program-testing.md > "$work/guide.out" &&
+  env -C "$work/guide" "$e2e/readme.sh" run 'my-(test|service)|pytest|go test' docs/program-testing.md > "$work/guide.out" &&
     cat "$work/guide.out" && ! grep '^not ok' "$work/guide.out" && [ "$(grep -c '^ok build/kvjepsen' "$work/guide.out")" = 3 ]
 }
 ok "the guide's commands work in their order" guide

@@ -258,6 +258,10 @@ static void options_apply_only_to_their_kind_of_run(void **state)
         {"--endpoints does not apply", true, {"--endpoints", "h:1"}},
         {"--total applies only", false, {"--total", "5"}},
         {"", false, {"--copies", "2", "--check", "x", "--", "a", "--rate", "1"}},
+        {"--nemesis round needs a program", false, {"--nemesis", "round"}},
+        {"--no-kill contradicts",
+         false,
+         {"--no-kill", "--nemesis=client-kill", "--", "a"}},
         {"--copies needs a program", false, {"--copies", "2"}},
         {"--rate applies only", false, {"--rate", "1", "--", "a"}},
         {"--beside applies only", false, {"--beside", "set", "--", "a"}},
@@ -321,6 +325,33 @@ static void a_program_has_its_own_defaults_and_is_repeated_word_for_word(void **
                         "kvjepsen --nemesis partition --seed 2 -- './a b' '' --");
 }
 
+static void a_programs_defaults_follow_from_its_faults(void **state)
+{
+    static struct {
+        char *words[7];
+        uint32_t nodes, time_s, clean_s, quiet_s;
+        bool is_temporary;
+    } rows[] = {
+        {{"--", "a"}, 3, 110, 0, 30, false},
+        {{"--endless", "--replicas", "5", "--", "a"}, 5, 110, 0, 10, false},
+        {{"--nemesis", "kill", "--", "a"}, 5, 60, 1, 30, false},
+        {{"--nemesis", "none", "--", "a"}, 1, 60, 1, 86400, true},
+        {{"--nemesis", "none", "--time", "5", "--", "a"}, 1, 5, 1, 30, true},
+        {{"--nemesis", "none", "--store", "s", "--", "a"}, 1, 60, 1, 86400, false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_int_equal(admit(false, rows[i].words), 0);
+        assert_int_equal(options_finish(&o, error, sizeof error), 0);
+        assert_int_equal(o.nodes, rows[i].nodes);
+        assert_int_equal(o.time_s, rows[i].time_s);
+        assert_int_equal(o.clean_s, rows[i].clean_s);
+        assert_int_equal(o.quiet_s, rows[i].quiet_s);
+        assert_int_equal(options_is_temporary(&o), rows[i].is_temporary);
+    }
+}
+
 static void a_short_run_gets_a_shorter_clean_phase(void **state)
 {
     (void)state;
@@ -362,6 +393,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(says_the_command_that_repeats_a_run),
         cmocka_unit_test(options_apply_only_to_their_kind_of_run),
         cmocka_unit_test(the_repeated_command_is_quoted_and_has_no_local_options),
+        cmocka_unit_test(a_programs_defaults_follow_from_its_faults),
         cmocka_unit_test(a_program_has_its_own_defaults_and_is_repeated_word_for_word),
         cmocka_unit_test(a_short_run_gets_a_shorter_clean_phase),
         cmocka_unit_test(transactions_over_groups_need_two_groups),

@@ -5,6 +5,7 @@
 #include "jepsen/env/link.h"
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/targets.h"
+#include "jepsen/text.h"
 
 /* ---- plan ---- */
 
@@ -61,6 +62,71 @@ static void faults_begin_and_end_in_order(void **state)
         assert_int_equal(open, 0);
         assert_int_equal(p.period, 10);
     }
+}
+
+/* Lists the first beginnings of a program's faults, each with its time. */
+static void beginnings_list(struct nemesis_options o, int count, char *out,
+                            size_t bytes)
+{
+    char error[CLUSTER_ERROR_BYTES];
+    struct plan p;
+    bool begins;
+
+    o.copies = 1;
+    out[0] = '\0';
+    assert_int_equal(plan_init(&p, &o, error), 0);
+    while (count > 0) {
+        const struct plan_fault *f = &p.faults[plan_next(&p, &begins)];
+
+        if (begins) {
+            text_add(out, bytes, "%s:%s@%u ", nemesis_kind(f->kind)->name, f->word,
+                     (unsigned)f->begin_ms);
+            count--;
+        }
+    }
+}
+
+static void a_programs_first_faults_do_not_depend_on_the_seed(void **state)
+{
+    char round[2048], text[2048];
+
+    (void)state;
+    beginnings_list((struct nemesis_options){.text = "round"}, 40, round, sizeof round);
+    for (uint64_t seed = 1; seed <= 50; seed++) {
+        struct nemesis_options o = {.text = "round", .seed = seed};
+
+        beginnings_list(o, 40, text, sizeof text);
+        assert_string_equal(text, round);
+        o.text = "lost-response,kill";
+        beginnings_list(o, 2, text, sizeof text);
+        assert_string_equal(text, "lost-response:reset@0 kill:one@0 ");
+        o.text = "swarm,kill";
+        beginnings_list(o, 1, text, sizeof text);
+        assert_string_equal(text, "kill:one@0 ");
+    }
+}
+
+static void the_round_omits_what_the_run_cannot_have(void **state)
+{
+    struct nemesis_options o = {.text = "round"};
+    char text[2048];
+    struct plan p;
+
+    (void)state;
+    beginnings_list(o, 40, text, sizeof text);
+    assert_non_null(strstr(text, "client-kill"));
+    o.spares_copies = true;
+    beginnings_list(o, 40, text, sizeof text);
+    assert_null(strstr(text, "client-kill"));
+    assert_non_null(strstr(text, "refusal"));
+    o.is_encrypted = true;
+    beginnings_list(o, 40, text, sizeof text);
+    assert_null(strstr(text, "refusal"));
+    assert_non_null(strstr(text, "lost-response"));
+    o.lacks_proxy = true;
+    beginnings_list(o, 40, text, sizeof text);
+    assert_null(strstr(text, "lost-response"));
+    assert_int_equal(plan_of(&p, "round,kill", 1), KV_EINVAL);
 }
 
 static void a_given_length_is_kept(void **state)
@@ -366,6 +432,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(texts_are_read),
         cmocka_unit_test(faults_begin_and_end_in_order),
+        cmocka_unit_test(a_programs_first_faults_do_not_depend_on_the_seed),
+        cmocka_unit_test(the_round_omits_what_the_run_cannot_have),
         cmocka_unit_test(a_given_length_is_kept),
         cmocka_unit_test(the_same_seed_gives_the_same_plan),
         cmocka_unit_test(a_swarm_rests_a_quarter_of_the_time),

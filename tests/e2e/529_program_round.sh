@@ -1,0 +1,67 @@
+#!/bin/bash
+# tests/e2e/529_program_round.sh - the default faults of kvjepsen -- PROGRAM reach the program's own code.
+# Tier: long
+# shellcheck disable=SC2016  # for the programs' shells
+. "$(dirname "$0")/lib.sh"
+. "$e2e/program_lib.sh"
+plan 16
+
+# ---- each symptom, as the program sees it ----
+
+cat > "$work/notice.py" << 'END'
+import kvd
+kv, losses = kvd.Client(timeout=4), 0
+while losses < 2:
+    lock = None
+    try:
+        with kv.lock("l", ttl=2) as lock:
+            before = int(kv.get("n") or 0)
+            try:
+                kv.incr("n")
+            except (kvd.Unavailable, kvd.OutcomeUnknown) as error:
+                print(type(error).__name__, "added", int(kv.get("n") or 0) - before)
+            lock.lost.wait(0.3)
+    except kvd.Error as error:
+        print(type(error).__name__)
+        losses += lock is not None
+END
+exits "a program runs until it has lost its lock twice" 0 jepsen -- "$python" "$work/notice.py"
+ok "a write was refused, and not applied" said "| Unavailable added 0"
+ok "a write with an unknown outcome was applied" said "| OutcomeUnknown added 1"
+ok "a write after a pause was fenced" said "| Fenced"
+counted() { grep -E 'exposure +valid +not_applied=1 unknown=1 lost_locks=1 long_pauses=1 crashes=[1-9]' "$work/exits.out"; }
+ok "the verdict counts all five symptoms" counted
+
+# ---- crashes ----
+
+# Pipelining aside, no two requests can be closer than these.
+cat > "$work/pair.py" << 'END'
+import os, socket
+host, port = os.environ["KVCTL_ENDPOINTS"].split(",")[0].split(":")
+with socket.create_connection((host, int(port))) as node:
+    for key in b"a", b"b":
+        node.sendall(b"*2\r\n$4\r\nINCR\r\n$1\r\n%s\r\n" % key)
+        node.recv(64)
+END
+# Three runs are killed after `a` was applied, and one of them after `b` too. The last run is complete.
+exits "a crash lands before and after each of two Redis commands" 0 \
+  jepsen --check 'test "$(kvctl get a) $(kvctl get b)" = "4 2"' -- "$python" "$work/pair.py"
+ok "the narration says where" said "copy 1 was killed after incr a, and starts again"
+ok "the verdict says what the program never met" said 'It never met: "not applied", "unknown" after an applied write, a lost lock'
+steps='kvctl incr a && kvctl incr b'
+exits "a script of two steps fails its check" 1 jepsen --check 'test "$(kvctl get a)" = "$(kvctl get b)"' -- sh -c "$steps"
+ok "with the remedy for a test suite" said "add --no-kill"
+exits "--no-kill starts it only once" 0 jepsen --no-kill --check 'test "$(wc -l < "$KVJEPSEN_DIR/starts")" = 1' \
+  -- sh -c 'echo >> "$KVJEPSEN_DIR/starts"; kvctl get a; test $? -gt 1'
+exits "a restarted copy gets the remaining seconds" 0 \
+  jepsen --time 100 --check 'test "$(head -n 1 "$KVJEPSEN_DIR/left")" = 100 -a "$(tail -n 1 "$KVJEPSEN_DIR/left")" -le 98' \
+  -- sh -c 'echo "$KVJEPSEN_SECONDS" >> "$KVJEPSEN_DIR/left"; sleep 1; kvctl put a b'
+exits "a killed holder's lock is free at once" 0 jepsen -- kvctl lock l --ttl 1h --wait 0 -- kvctl put a b
+
+# ---- what cannot be aimed ----
+
+exits "a timeout of a minute hides every error" 2 jepsen --no-kill -- kvctl --timeout 1m put a b
+exits "with --secure, crashes come at random times" 0 jepsen --secure --time 12 --quiet 0 --endless \
+  -- sh -c 'while :; do kvctl put a b > /dev/null; sleep 0.1; done'
+ok "no process has outlived the runs" none_survive
+done_testing

@@ -1,0 +1,44 @@
+#!/bin/bash
+# tests/e2e/532_temporary_cluster.sh - kvjepsen --nemesis none gives a test a small kvd, and leaves nothing behind.
+# Tier: ci
+# shellcheck disable=SC2016  # for the programs' shells
+. "$(dirname "$0")/lib.sh"
+. "$e2e/program_lib.sh"
+plan 11
+
+mkdir "$work/tmp" "$work/cwd"
+plain_command=(env -C "$work/cwd" "$run_mark" TMPDIR="$work/tmp" "$BIN/kvjepsen" --nemesis none)
+plain() { "${plain_command[@]}" "$@"; }
+is_clean() { none_survive && [ -z "$(find "$work/tmp" "$work/cwd" -mindepth 1)" ]; }
+
+piped() { echo hello | plain -- sh -c 'kvctl put a "$(cat)" > /dev/null && kvctl get a' 2>&1; }
+is "a passing test has the standard streams to itself" hello piped
+exits "a failing test makes the run invalid" 1 plain -- sh -c 'exit 7'
+ok "and its status is named" said "exited with status 7"
+ok "the cluster takes at most 5 MB" plain -- sh -c 'kvctl put a b && test "$(du -sk "$TMPDIR" | cut -f 1)" -lt 5000'
+
+# Each copy waits until all clusters are up.
+several() {
+  local pids=() pid status=0
+  for _ in 1 2 3 4 5 6; do
+    plain -- sh -c 'test "$(kvctl incr n)" = 1 || exit; echo >> "$0"; until [ "$(wc -l < "$0")" = 6 ]; do sleep 0.1; done' "$work/up" &
+    pids+=($!)
+  done
+  for pid in "${pids[@]}"; do wait "$pid" || status=1; done
+  return $status
+}
+ok "six runs at once have their own clusters" several
+exits "a program that cannot be started is no verdict" 3 plain -- ./missing
+ok "these runs have left no file or process" is_clean
+
+"${plain_command[@]}" -- sh -c 'touch "$0"; exec sleep 3600' "$work/started" &
+pid=$!
+must within 60 test -e "$work/started"
+kill -KILL $pid
+wait $pid 2> /dev/null
+ok "neither does a run that is killed" within 30 is_clean
+
+exits "--store keeps the files" 1 plain --store "$store" -- false
+ok "but not the data, because kvd has not failed" test -s "$latest/n1/log" -a ! -e "$latest/n1/data"
+exits "a missing TMPDIR is refused" 3 env TMPDIR="$work/missing" "$BIN/kvjepsen" --nemesis none -- true
+done_testing

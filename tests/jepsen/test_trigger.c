@@ -1,0 +1,249 @@
+/* tests/jepsen/test_trigger.c - the requests at which a program's faults strike, and
+ * the locks that the proxy follows. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "jepsen/env/claims.h"
+#include "jepsen/env/trigger.h"
+#include "jepsen/text.h"
+
+static struct trigger t;
+static uint64_t previous_shape, now_ms, calls;
+static bool is_locked;
+
+static int setup(void **state)
+{
+    (void)state;
+    memset(&t, 0, sizeof t);
+    previous_shape = now_ms = 0;
+    is_locked = false;
+    return 0;
+}
+
+static struct wire_request request_of(enum wire_kind kind, const char *key)
+{
+    struct wire_request request = {.kind = kind,
+                                   .key_len = (uint32_t)strlen(key),
+                                   .call = ++calls,
+                                   .deadline_ms = 10000,
+                                   .is_refusable = true};
+
+    snprintf(request.method, sizeof request.method, kind == WIRE_WRITE ? "put" : "get");
+    memcpy(request.key, key, request.key_len);
+    return request;
+}
+
+/* Returns the action at the request, or else at its response. */
+static enum trigger_action attempt(struct wire_request request, bool has_effect)
+{
+    const struct trigger_sender sender = {
+        .copy = 1, .is_locked = is_locked, .previous_shape = &previous_shape};
+    const enum trigger_action action = trigger_request(&t, sender, &request, now_ms);
+    const struct wire_message response = {.request = request, .has_effect = has_effect};
+
+    return action != TRIGGER_PASS ? action : trigger_response(&t, 1, &response, now_ms);
+}
+
+/* A transfer between two accounts that change each time. Returns false if a fault has
+ * struck. */
+static bool transfer(void)
+{
+    const enum wire_kind kinds[] = {WIRE_OTHER, WIRE_READ, WIRE_RENEW, WIRE_WRITE,
+                                    WIRE_WRITE};
+    char key[32];
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
+        snprintf(key, sizeof key, "bank-%u/%c", (unsigned)calls, 'a' + (int)i);
+        if (attempt(request_of(kinds[i], key), true) != TRIGGER_PASS) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns where so many faults strike, as the method and the last letter of the key. */
+static const char *strikes(struct trigger_order order, int count)
+{
+    static char text[256];
+
+    text[0] = '\0';
+    trigger_arm(&t, order);
+    for (int i = 0; i < 100 && count > 0; i++) {
+        if (transfer()) {
+            continue;
+        }
+        text_add(text, sizeof text, "%s%.3s-%c ", t.shot.is_after ? "after-" : "",
+                 t.shot.text, t.shot.text[strlen(t.shot.text) - 1]);
+        count--;
+        trigger_arm(&t, order);
+        if (order.kind == TRIGGER_CRASH) {
+            previous_shape = 0;
+        }
+    }
+    return text;
+}
+
+static void a_crash_strikes_once_at_each_boundary(void **state)
+{
+    const struct trigger_order order = {.kind = TRIGGER_CRASH, .crashes_max = 1};
+
+    (void)state;
+    /* The last one follows the second put, and the first one the start. */
+    assert_string_equal(strikes(order, 100),
+                        "get-b put-d after-put-d put-e after-put-e get-b ");
+    assert_false(trigger_has_target(&t));
+    assert_true(transfer() && t.has_looped);
+}
+
+static void long_faults_take_turns_among_the_lines_of_a_loop(void **state)
+{
+    const struct trigger_order loss = {.kind = TRIGGER_LOSS};
+    struct trigger_order refusal = {.kind = TRIGGER_REFUSAL, .prefers_writes = true};
+
+    (void)state;
+    assert_true(transfer() && transfer());
+    assert_string_equal(strikes(loss, 2), "put-d put-e ");
+    assert_string_equal(strikes(refusal, 2), "put-d put-e ");
+    refusal.prefers_writes = false;
+    assert_string_equal(strikes(refusal, 1), "get-b ");
+}
+
+static void a_loss_hits_every_attempt_of_one_applied_write(void **state)
+{
+    const struct wire_request write = request_of(WIRE_WRITE, "a");
+
+    (void)state;
+    trigger_arm(&t, (struct trigger_order){.kind = TRIGGER_LOSS});
+    assert_int_equal(attempt(request_of(WIRE_WRITE, "a"), false), TRIGGER_PASS);
+    assert_int_equal(attempt(write, true), TRIGGER_DROP);
+    now_ms = 10000;
+    assert_int_equal(attempt(write, true), TRIGGER_DROP);
+    assert_int_equal(attempt(request_of(WIRE_WRITE, "a"), true), TRIGGER_PASS);
+    now_ms = 11000;
+    assert_int_equal(attempt(write, true), TRIGGER_PASS);
+}
+
+static void a_client_without_a_deadline_is_reset_once(void **state)
+{
+    struct wire_request write = request_of(WIRE_WRITE, "a");
+
+    (void)state;
+    write.deadline_ms = 0;
+    trigger_arm(&t, (struct trigger_order){.kind = TRIGGER_LOSS});
+    assert_int_equal(attempt(write, true), TRIGGER_RESET);
+    assert_int_equal(attempt(write, true), TRIGGER_PASS);
+}
+
+static void a_refusal_outlasts_only_a_usual_timeout(void **state)
+{
+    const struct trigger_order order = {.kind = TRIGGER_REFUSAL};
+    struct wire_request read = request_of(WIRE_READ, "<a>\n");
+
+    (void)state;
+    trigger_arm(&t, order);
+    assert_int_equal(attempt(read, false), TRIGGER_REFUSE);
+    assert_string_equal(t.shot.text, "get ?a??");
+    now_ms = 10000;
+    assert_int_equal(attempt(read, false), TRIGGER_REFUSE);
+    assert_int_equal(attempt(request_of(WIRE_READ, "b"), false), TRIGGER_PASS);
+    read.deadline_ms = 60000;
+    trigger_arm(&t, order);
+    while (attempt(read, false) == TRIGGER_PASS) {
+    }
+    assert_true(t.shot.is_hidden);
+    now_ms += 1000;
+    assert_int_equal(attempt(read, false), TRIGGER_PASS);
+}
+
+static void a_pause_waits_for_a_write_under_a_lock(void **state)
+{
+    const struct trigger_order order = {.kind = TRIGGER_PAUSE};
+
+    (void)state;
+    assert_string_equal(strikes(order, 1), "");
+    is_locked = true;
+    assert_string_equal(strikes(order, 1), "put-d ");
+}
+
+static void the_sites_are_bounded(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 26 * 26; i++) {
+        const char key[] = {(char)('a' + i / 26), (char)('a' + i % 26), '\0'};
+
+        assert_int_equal(attempt(request_of(WIRE_WRITE, key), true), TRIGGER_PASS);
+    }
+    assert_int_equal(t.sites_count, TRIGGER_SITES_MAX);
+}
+
+/* ---- claims ---- */
+
+static void lock_call(struct claims *c, enum wire_kind kind, const char *name,
+                      uint64_t token, uint32_t ttl_ms)
+{
+    struct wire_message m = {.request = request_of(kind, name),
+                             .is_ok = true,
+                             .has_effect = token != 0,
+                             .token = token};
+
+    m.request.ttl_ms = ttl_ms;
+    if (kind == WIRE_ACQUIRE) {
+        m.request.owner[m.request.owner_len++] = 'o';
+    } else {
+        m.request.token = token;
+    }
+    claims_request(c, &m.request, now_ms);
+    claims_response(c, &m, now_ms);
+}
+
+static void a_lock_is_held_from_its_grant_to_its_release_or_expiry(void **state)
+{
+    static struct claims c;
+
+    (void)state;
+    lock_call(&c, WIRE_ACQUIRE, "a", 0, 0);
+    assert_false(claims_hold(&c, 0));
+    lock_call(&c, WIRE_ACQUIRE, "a", 7, 0);
+    assert_int_equal(c.count, 1);
+    assert_true(claims_include(&c, kv_bytes_str("a"), 7));
+    assert_false(claims_include(&c, kv_bytes_str("a"), 8));
+    assert_true(claims_hold(&c, 9999));
+    assert_false(claims_hold(&c, 10000));
+    now_ms = 5000;
+    lock_call(&c, WIRE_RENEW, "a", 7, 0);
+    assert_true(claims_hold(&c, 10000));
+    lock_call(&c, WIRE_RELEASE, "a", 7, 0);
+    assert_int_equal(c.count, 0);
+    lock_call(&c, WIRE_ACQUIRE, "long", 9, CLAIMS_TTL_MS_MAX + 1);
+    assert_false(claims_hold(&c, now_ms));
+    for (char name[] = "a"; name[0] <= 'z'; name[0]++) {
+        now_ms++;
+        lock_call(&c, WIRE_ACQUIRE, name, 1, 0);
+    }
+    assert_int_equal(c.count, CLAIMS_MAX);
+    assert_true(claims_include(&c, kv_bytes_str("z"), 1));
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(a_crash_strikes_once_at_each_boundary, setup),
+        cmocka_unit_test_setup(long_faults_take_turns_among_the_lines_of_a_loop, setup),
+        cmocka_unit_test_setup(a_loss_hits_every_attempt_of_one_applied_write, setup),
+        cmocka_unit_test_setup(a_client_without_a_deadline_is_reset_once, setup),
+        cmocka_unit_test_setup(a_refusal_outlasts_only_a_usual_timeout, setup),
+        cmocka_unit_test_setup(a_pause_waits_for_a_write_under_a_lock, setup),
+        cmocka_unit_test_setup(the_sites_are_bounded, setup),
+        cmocka_unit_test_setup(a_lock_is_held_from_its_grant_to_its_release_or_expiry,
+                               setup),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

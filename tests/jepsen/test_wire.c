@@ -1,0 +1,263 @@
+/* tests/jepsen/test_wire.c - how the proxy reads the three protocols of clients. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "common/base/prng.h"
+#include "jepsen/wire/wire.h"
+#include "rpc/msg.h"
+
+static struct wire *w;
+static struct wire_message m;
+static struct buf text;
+
+static int setup(void **state)
+{
+    (void)state;
+    w = wire_new();
+    buf_init(&text, 4096);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    wire_free(w);
+    buf_close(&text);
+    return 0;
+}
+
+/* Sends `text` byte by byte, which must be exactly one message, and reads it into m. */
+static void text_send(enum wire_side side)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        assert_int_equal(wire_add(w, side, kv_bytes(text.data + i, 1)), 0);
+        assert_int_equal(wire_next(w, side, &m), i + 1 == text.len);
+    }
+    assert_true(kv_bytes_equal(m.bytes, buf_bytes(&text)));
+    if (side == WIRE_CLIENT) {
+        wire_expect(w, &m.request);
+    }
+    buf_reset(&text);
+}
+
+static void request_check(enum wire_kind kind, const char *key)
+{
+    assert_int_equal(m.request.kind, kind);
+    assert_true(
+        kv_bytes_equal(kv_bytes(m.request.key, m.request.key_len), kv_bytes_str(key)));
+}
+
+static void post(const char *method, const char *body)
+{
+    buf_printf(&text, "POST /v1/%s HTTP/1.1\r\nContent-Length: %zu\r\n\r\n%s", method,
+               strlen(body), body);
+    text_send(WIRE_CLIENT);
+}
+
+static void respond(int status, const char *body)
+{
+    buf_printf(&text, "HTTP/1.1 %d X\r\nContent-Length: %zu\r\n\r\n%s", status,
+               strlen(body), body);
+    text_send(WIRE_NODE);
+}
+
+static void http_methods_are_classified_by_their_effect(void **state)
+{
+    static const struct {
+        const char *method, *params, *key, *result;
+        enum wire_kind kind;
+        bool has_effect;
+    } rows[] = {
+        {"hello", "{}", "", "{}", WIRE_OTHER, false},
+        {"nonsense", "[", "", "{}", WIRE_OTHER, false},
+        {"kv.get", "{\"key\":\"a\"}", "a", "{}", WIRE_READ, false},
+        {"kv.range", "{\"prefix\":\"p/\"}", "p/", "{}", WIRE_READ, false},
+        {"kv.watch", "{\"prefix\":\"p/\"}", "p/", "{}", WIRE_WAIT, false},
+        {"lock.info", "{\"name\":\"l\",\"wait_ms\":5}", "l", "{}", WIRE_WAIT, false},
+        {"kv.put", "{\"key\":\"a\"}", "a", "{\"rev\":1}", WIRE_WRITE, true},
+        {"kv.cas", "{\"key\":\"a\"}", "a", "{\"swapped\":false}", WIRE_WRITE, false},
+        {"kv.del", "{\"key\":\"a\"}", "a",
+         "\x81\xa7"
+         "deleted\xc2",
+         WIRE_WRITE, false},
+        {"kv.del", "{\"key\":\"a\"}", "a",
+         "\x81\xa7"
+         "deleted\xc3",
+         WIRE_WRITE, true},
+        {"kv.txn", "{\"then\":[[\"get\",\"a\"]]}", "a", "{}", WIRE_READ, false},
+        {"kv.txn", "{\"then\":[[\"get\",\"a\"],[\"del\",\"b\"]]}", "b",
+         "{\"succeeded\":false}", WIRE_WRITE, false},
+        {"kv.txn", "{\"else\":[[\"del\",\"b\"]]}", "b", "{\"succeeded\":false}",
+         WIRE_WRITE, true},
+        {"sem.keepalive", "{\"name\":\"l\"}", "l", "{}", WIRE_RENEW, false},
+        {"election.resign", "{\"name\":\"l\"}", "l", "{}", WIRE_RELEASE, false},
+        {"lock.acquire", "{\"name\":\"l\"}", "l", "{\"acquired\":true,\"token\":7}",
+         WIRE_ACQUIRE, true},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        post(rows[i].method, rows[i].params);
+        request_check(rows[i].kind, rows[i].key);
+        respond(200, rows[i].result);
+        request_check(rows[i].kind, rows[i].key);
+        assert_int_equal(m.has_effect, rows[i].has_effect);
+    }
+    assert_int_equal(m.token, 7);
+    assert_false(m.request.may_be_stale);
+    post("kv.get", "{\"key\":\"a\",\"level\":\"stale\"}");
+    assert_true(m.request.may_be_stale);
+}
+
+static void http_responses_are_paired_in_order(void **state)
+{
+    (void)state;
+    buf_printf(&text, "HEAD /v1/kv/a?level=stale HTTP/1.1\r\n\r\n");
+    text_send(WIRE_CLIENT);
+    assert_true(m.request.is_refusable);
+    buf_printf(&text, "PUT /v1/kv/b HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
+                      "1\r\nx\r\n0\r\n\r\n");
+    text_send(WIRE_CLIENT);
+    assert_false(m.request.is_refusable);
+    buf_printf(&text, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n");
+    text_send(WIRE_NODE);
+    request_check(WIRE_READ, "a");
+    buf_printf(&text, "HTTP/1.1 100 Continue\r\n\r\n");
+    text_send(WIRE_NODE);
+    respond(503, "{}");
+    request_check(WIRE_WRITE, "b");
+    assert_false(m.is_ok || m.has_effect);
+}
+
+static uint64_t put_send(uint32_t msgid, const char *key, uint64_t seq)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_PUT, msgid);
+    q.key = q.value = kv_bytes_str(key);
+    q.options.has =
+        RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(stamp) | RPC_OPT(deadline_ms);
+    q.options.session = q.options.stamp = 9;
+    q.options.seq = seq;
+    q.options.deadline_ms = 4000;
+    rpc_request_encode(&text, &q);
+    text_send(WIRE_CLIENT);
+    return m.request.call;
+}
+
+static void rpc_responses_are_paired_by_msgid(void **state)
+{
+    const uint64_t call = put_send(1, "a", 1);
+    const struct wire_request first = m.request;
+
+    (void)state;
+    assert_int_equal(m.request.deadline_ms, 4000);
+    assert_int_equal(put_send(2, "a", 1), call);
+    assert_int_not_equal(put_send(3, "b", 2), call);
+    rpc_reply_put(&text, 3, &(struct rpc_at){0}, 5);
+    text_send(WIRE_NODE);
+    request_check(WIRE_WRITE, "b");
+    assert_true(m.has_effect);
+    wire_refuse(w, &first, &text);
+    text_send(WIRE_NODE);
+    request_check(WIRE_WRITE, "a");
+    assert_false(m.is_ok);
+}
+
+/* `words` are separated by spaces. */
+static void command(const char *words, const char *reply)
+{
+    size_t count = 1;
+
+    for (const char *p = words; *p != '\0'; p++) {
+        count += *p == ' ';
+    }
+    buf_printf(&text, "*%zu\r\n", count);
+    for (size_t len = 0; count > 0; count--, words += len + 1) {
+        len = strcspn(words, " ");
+        buf_printf(&text, "$%zu\r\n%.*s\r\n", len, (int)len, words);
+    }
+    text_send(WIRE_CLIENT);
+    buf_printf(&text, "%s\r\n", reply);
+    text_send(WIRE_NODE);
+}
+
+static void redis_commands_are_classified(void **state)
+{
+    (void)state;
+    command("HELLO 3", "%1\r\n$1\r\na\r\n*2\r\n:1\r\n_");
+    request_check(WIRE_OTHER, "");
+    command("GET a", "$2\r\n\r\n");
+    request_check(WIRE_READ, "a");
+    command("SET a 1 NX", "$-1");
+    assert_true(m.is_ok && !m.has_effect && m.request.is_refusable);
+    command("kvd lock l me 500", ":7");
+    request_check(WIRE_ACQUIRE, "l");
+    assert_true(m.token == 7 && m.request.ttl_ms == 500);
+    command("KVD FENCE l 7 DECR n", ":-1");
+    request_check(WIRE_WRITE, "n");
+    assert_true(m.has_effect);
+    command("MULTI", "+OK");
+    command("SET a 1", "+QUEUED");
+    assert_int_equal(m.request.kind, WIRE_OTHER);
+    command("EXEC", "*1\r\n+OK");
+    assert_true(m.request.kind == WIRE_WRITE && !m.request.is_refusable);
+}
+
+static void no_byte_of_a_damaged_stream_is_lost(void **state)
+{
+    static const char *const samples[] = {
+        "POST /v1/kv.put HTTP/1.1\r\nContent-Length: 11\r\n\r\n{\"key\":\"a\"}",
+        "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}",
+        "*3\r\n$3\r\nkvd\r\n$5\r\nfence\r\n$1\r\nl\r\n",
+        "\x94\x01\x01\xc0\x81\xa5token\x07",
+        "\x16\x03\x01 a handshake",
+    };
+    struct prng prng;
+
+    (void)state;
+    prng_init(&prng, 1);
+    for (uint32_t i = 0; i < 20000; i++) {
+        const char *sample = samples[i % KV_ARRAY_COUNT(samples)];
+        const enum wire_side side = (enum wire_side)prng_below(&prng, 2);
+        size_t sent = 0, returned = 0;
+
+        wire_free(w);
+        w = wire_new();
+        buf_reset(&text);
+        buf_printf(&text, "%s%s", sample, sample);
+        text.data[prng_below(&prng, text.len)] = (uint8_t)prng_next(&prng);
+        for (size_t len = 1; len > 0; sent += len) {
+            len = (size_t)prng_between(&prng, 1, 40);
+            len = KV_MIN(len, text.len - sent);
+            assert_int_equal(wire_add(w, side, kv_bytes(text.data + sent, len)), 0);
+            while (wire_next(w, side, &m)) {
+                assert_memory_equal(m.bytes.data, text.data + returned, m.bytes.len);
+                returned += m.bytes.len;
+            }
+        }
+        assert_int_equal(returned, text.len);
+    }
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(http_methods_are_classified_by_their_effect),
+        TEST(http_responses_are_paired_in_order),
+        TEST(rpc_responses_are_paired_by_msgid),
+        TEST(redis_commands_are_classified),
+        TEST(no_byte_of_a_damaged_stream_is_lost),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
