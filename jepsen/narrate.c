@@ -197,6 +197,9 @@ static void end_print(struct narrator *n, const struct run *r, uint32_t i)
     struct outages keys, nodes;
 
     if (r->program != NULL) {
+        if (f->ended_ns == 0 && r->times.heal_ns == 0) {
+            return; /* The step that ends the fault also reports its effect. */
+        }
         program_fault_describe(r, f, text, sizeof text);
         narrate_line(n, run_fault_end_ns(r, f), "  #%u ends; %s", i + 1, text);
         n->faults[i].stage = STAGE_ALL;

@@ -11,6 +11,8 @@ enum {
     SLACK_MS = 400,
     SLACK_DIVISOR = 20,
     BRIEF_MS = 1000, /* The length of a fault that no deadline determines. */
+    SURVEY_MS = 600, /* For so long, a fault waits for a site that has had none. */
+    RECENT_MS = 2500,
     SHOWN_KEY_BYTES = 48,
 };
 
@@ -110,18 +112,29 @@ static uint32_t coverage_of(const struct trigger *t, const struct trigger_site *
     return coverage;
 }
 
-/* The sites that have occurred since this one's previous request are the rest of the
- * program's loop, and will occur again. The least covered of them gets the fault. */
-static bool is_least_covered(const struct trigger *t, const struct trigger_site *site)
+/* Will `other` probably occur again soon? That holds for the rest of the loop that `site`
+ * is in, and for the recent sites of other threads. */
+static bool is_active(const struct trigger_site *other, const struct trigger_site *site,
+                      uint64_t now_ms)
+{
+    return other->seen > site->seen || now_ms < other->seen_ms + RECENT_MS;
+}
+
+static bool is_least_covered(const struct trigger *t, const struct trigger_site *site,
+                             uint64_t now_ms)
 {
     const uint32_t coverage = coverage_of(t, site);
 
-    /* The previous fault may have cut an iteration short, so wait for a whole one. */
-    if (coverage > 0 && site->seen <= t->armed_requests) {
+    if (coverage == 0) {
+        return true;
+    }
+    /* The previous fault may have cut an iteration short, or blocked other threads. */
+    if (site->seen <= t->armed_requests || now_ms < t->armed_ms + SURVEY_MS) {
         return false;
     }
     for (const struct trigger_site *s = t->sites; s < t->sites + t->sites_count; s++) {
-        if (s->seen > site->seen && is_target(t, s) && coverage_of(t, s) < coverage) {
+        if (is_active(s, site, now_ms) && is_target(t, s) &&
+            coverage_of(t, s) < coverage) {
             return false;
         }
     }
@@ -140,8 +153,9 @@ bool trigger_has_target(const struct trigger *t)
 
 /* ---- shots ---- */
 
-void trigger_arm(struct trigger *t, struct trigger_order order)
+void trigger_arm(struct trigger *t, struct trigger_order order, uint64_t now_ms)
 {
+    t->armed_ms = now_ms;
     t->order = order;
     t->shot = (struct trigger_shot){0};
     t->armed_requests = t->requests;
@@ -190,13 +204,14 @@ static enum trigger_action request_aim(struct trigger *t, uint32_t copy,
     bool fires;
 
     if (kind == TRIGGER_LOSS) {
-        request->is_chosen = request->kind == WIRE_WRITE && is_least_covered(t, site);
+        request->is_chosen =
+            request->kind == WIRE_WRITE && is_least_covered(t, site, now_ms);
         return TRIGGER_PASS;
     }
     if (kind == TRIGGER_CRASH) {
         fires = site->hits[kind] < t->order.crashes_max;
     } else {
-        fires = is_target(t, site) && is_least_covered(t, site) &&
+        fires = is_target(t, site) && is_least_covered(t, site, now_ms) &&
                 (kind != TRIGGER_REFUSAL || request->is_refusable);
     }
     if (!fires) {
@@ -248,6 +263,7 @@ enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sen
         t->has_looped = true;
     }
     site->seen = ++t->requests;
+    site->seen_ms = now_ms;
     return action;
 }
 

@@ -42,6 +42,7 @@ enum trigger_action {
 struct trigger_site {
     uint64_t shape, previous_shape;
     uint64_t seen; /* The number of its latest request. */
+    uint64_t seen_ms;
     enum wire_kind kind;
     bool is_locked;  /* At that request, the copy held a lock. */
     bool has_effect; /* Its latest write has changed a key. */
@@ -76,7 +77,8 @@ struct trigger {
     uint32_t sites_count;
     uint64_t requests;       /* So far, without those of the kinds OTHER and RENEW. */
     uint64_t armed_requests; /* That number when it was armed. */
-    bool has_looped;         /* Since then, a site has occurred twice. */
+    uint64_t armed_ms;
+    bool has_looped; /* Since then, a site has occurred twice. */
 };
 
 /* The copy that has sent a request. */
@@ -87,7 +89,7 @@ struct trigger_sender {
 };
 
 /* Replaces the order, and forgets the shot. */
-void trigger_arm(struct trigger *t, struct trigger_order order);
+void trigger_arm(struct trigger *t, struct trigger_order order, uint64_t now_ms);
 
 /* Sets request->site and request->is_chosen, which must return with the response. */
 enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sender,

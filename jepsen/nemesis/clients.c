@@ -68,7 +68,7 @@ void clients_arm(struct nemesis *n, struct nemesis_fault *f)
     struct copies *copies = cluster_copies(n->c);
 
     copies_lock(copies);
-    trigger_arm(&copies->trigger, f->order);
+    trigger_arm(&copies->trigger, f->order, monotonic_ms());
     copies_unlock(copies);
 }
 
@@ -99,7 +99,7 @@ struct trigger_shot clients_disarm(struct nemesis *n, struct nemesis_fault *f)
     f->order.kind = TRIGGER_NONE;
     copies_lock(copies);
     shot = copies->trigger.shot;
-    trigger_arm(&copies->trigger, f->order);
+    trigger_arm(&copies->trigger, f->order, monotonic_ms());
     copies_unlock(copies);
     return shot;
 }

@@ -10,9 +10,8 @@ plan 16
 
 cat > "$work/notice.py" << 'END'
 import kvd
-kv, losses = kvd.Client(timeout=4), 0
-while losses < 2:
-    lock = None
+kv = kvd.Client(timeout=4)
+while True:
     try:
         with kv.lock("l", ttl=2) as lock:
             before = int(kv.get("n") or 0)
@@ -23,13 +22,14 @@ while losses < 2:
             lock.lost.wait(0.3)
     except kvd.Error as error:
         print(type(error).__name__)
-        losses += lock is not None
+        if "refuses" in str(error):
+            break
 END
-exits "a program runs until it has lost its lock twice" 0 jepsen -- "$python" "$work/notice.py"
+exits "a program runs until one of its reads is refused" 0 jepsen --time 10m -- "$python" "$work/notice.py"
 ok "a write was refused, and not applied" said "| Unavailable added 0"
 ok "a write with an unknown outcome was applied" said "| OutcomeUnknown added 1"
 ok "a write after a pause was fenced" said "| Fenced"
-counted() { grep -E 'exposure +valid +not_applied=1 unknown=1 lost_locks=1 long_pauses=1 crashes=[1-9]' "$work/exits.out"; }
+counted() { grep -E 'exposure +valid +not_applied=2 unknown=2 lost_locks=1 long_pauses=1 crashes=[1-9]' "$work/exits.out"; }
 ok "the verdict counts all five symptoms" counted
 
 # ---- crashes ----

@@ -56,6 +56,7 @@ static bool transfer(void)
                                     WIRE_WRITE};
     char key[32];
 
+    now_ms += 100;
     for (size_t i = 0; i < KV_ARRAY_COUNT(kinds); i++) {
         snprintf(key, sizeof key, "bank-%u/%c", (unsigned)calls, 'a' + (int)i);
         if (attempt(request_of(kinds[i], key), true) != TRIGGER_PASS) {
@@ -71,7 +72,7 @@ static const char *strikes(struct trigger_order order, int count)
     static char text[256];
 
     text[0] = '\0';
-    trigger_arm(&t, order);
+    trigger_arm(&t, order, now_ms);
     for (int i = 0; i < 100 && count > 0; i++) {
         if (transfer()) {
             continue;
@@ -79,7 +80,7 @@ static const char *strikes(struct trigger_order order, int count)
         text_add(text, sizeof text, "%s%.3s-%c ", t.shot.is_after ? "after-" : "",
                  t.shot.text, t.shot.text[strlen(t.shot.text) - 1]);
         count--;
-        trigger_arm(&t, order);
+        trigger_arm(&t, order, now_ms);
         if (order.kind == TRIGGER_CRASH) {
             previous_shape = 0;
         }
@@ -112,12 +113,27 @@ static void long_faults_take_turns_among_the_lines_of_a_loop(void **state)
     assert_string_equal(strikes(refusal, 1), "get-b ");
 }
 
+static void a_fault_waits_for_the_request_of_a_slower_thread(void **state)
+{
+    const struct trigger_order order = {.kind = TRIGGER_REFUSAL};
+
+    (void)state;
+    trigger_arm(&t, order, now_ms);
+    assert_int_equal(attempt(request_of(WIRE_WRITE, "fast"), true), TRIGGER_REFUSE);
+    assert_int_equal(attempt(request_of(WIRE_READ, "slow"), false), TRIGGER_PASS);
+    trigger_arm(&t, order, now_ms);
+    for (; now_ms < 2000; now_ms += 100) {
+        assert_int_equal(attempt(request_of(WIRE_WRITE, "fast"), true), TRIGGER_PASS);
+    }
+    assert_int_equal(attempt(request_of(WIRE_READ, "slow"), false), TRIGGER_REFUSE);
+}
+
 static void a_loss_hits_every_attempt_of_one_applied_write(void **state)
 {
     const struct wire_request write = request_of(WIRE_WRITE, "a");
 
     (void)state;
-    trigger_arm(&t, (struct trigger_order){.kind = TRIGGER_LOSS});
+    trigger_arm(&t, (struct trigger_order){.kind = TRIGGER_LOSS}, now_ms);
     assert_int_equal(attempt(request_of(WIRE_WRITE, "a"), false), TRIGGER_PASS);
     assert_int_equal(attempt(write, true), TRIGGER_DROP);
     now_ms = 10000;
@@ -133,7 +149,7 @@ static void a_client_without_a_deadline_is_reset_once(void **state)
 
     (void)state;
     write.deadline_ms = 0;
-    trigger_arm(&t, (struct trigger_order){.kind = TRIGGER_LOSS});
+    trigger_arm(&t, (struct trigger_order){.kind = TRIGGER_LOSS}, now_ms);
     assert_int_equal(attempt(write, true), TRIGGER_RESET);
     assert_int_equal(attempt(write, true), TRIGGER_PASS);
 }
@@ -144,15 +160,16 @@ static void a_refusal_outlasts_only_a_usual_timeout(void **state)
     struct wire_request read = request_of(WIRE_READ, "<a>\n");
 
     (void)state;
-    trigger_arm(&t, order);
+    trigger_arm(&t, order, now_ms);
     assert_int_equal(attempt(read, false), TRIGGER_REFUSE);
     assert_string_equal(t.shot.text, "get ?a??");
     now_ms = 10000;
     assert_int_equal(attempt(read, false), TRIGGER_REFUSE);
     assert_int_equal(attempt(request_of(WIRE_READ, "b"), false), TRIGGER_PASS);
     read.deadline_ms = 60000;
-    trigger_arm(&t, order);
+    trigger_arm(&t, order, now_ms);
     while (attempt(read, false) == TRIGGER_PASS) {
+        now_ms += 100;
     }
     assert_true(t.shot.is_hidden);
     now_ms += 1000;
@@ -233,6 +250,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(a_crash_strikes_once_at_each_boundary, setup),
         cmocka_unit_test_setup(long_faults_take_turns_among_the_lines_of_a_loop, setup),
+        cmocka_unit_test_setup(a_fault_waits_for_the_request_of_a_slower_thread, setup),
         cmocka_unit_test_setup(a_loss_hits_every_attempt_of_one_applied_write, setup),
         cmocka_unit_test_setup(a_client_without_a_deadline_is_reset_once, setup),
         cmocka_unit_test_setup(a_refusal_outlasts_only_a_usual_timeout, setup),
