@@ -29,7 +29,7 @@ static int usage(FILE *to)
         "  kvjepsen --nemesis partition --time 30s          partition five new nodes\n"
         "  kvjepsen --nemesis partition --read-level stale  see a test fail\n"
         "  kvjepsen -- ./my-service                         test your own program\n"
-        "  kvjepsen --nemesis none -- pytest                give a test a temporary kvd\n"
+        "  kvjepsen --nemesis none -- pytest                run on a temporary kvd\n"
         "  kvjepsen check jepsen/store/latest               recheck the last run\n\n"
         "usage: kvjepsen [OPTION...]     start a cluster and test it\n"
         "       kvjepsen [OPTION...] -- PROGRAM [ARG...]\n"
@@ -127,7 +127,8 @@ static int run_temporary(struct run *r)
     }
     rc = run_cluster(r, &run_local, NULL);
     if (rc != 0) {
-        scratch_close(&scratch, false);
+        /* If the cluster did not start, the error names the log of a node. */
+        scratch_close(&scratch, r->nodes[0].starts > 0 && r->program->count == 0);
         return harness_fail(r, rc);
     }
     judge_run(r);

@@ -59,7 +59,10 @@ static int directory_create(const char *parent, struct run *r)
     if ((size_t)len >= sizeof r->dir / 2) {
         return ENAMETOOLONG; /* The nodes' paths must fit after it. */
     }
-    return mkdtemp(r->dir) != NULL ? 0 : errno;
+    if (mkdtemp(r->dir) == NULL) {
+        return errno;
+    }
+    return 0;
 }
 
 /* Returns 0 or an errno. */

@@ -13,7 +13,7 @@ struct scratch {
     int pipe; /* The remover waits for its end. */
 };
 
-/* Creates r->dir in $TMPDIR or /tmp. Returns 0, or KV_EIO with the reason in r->error. */
+/* Creates r->dir in $TMPDIR or /tmp. Returns 0, or KV_EIO and sets r->error. */
 KV_MUST_CHECK int scratch_open(struct scratch *s, struct run *r);
 
 /* Call after the run's other processes have exited. */

@@ -63,7 +63,7 @@ struct copies {
     _Atomic int lookup_errno; /* Why the owner of a connection cannot be found, or 0. */
 };
 
-/* Returns zeroed state in memory that a child process shares, or NULL with errno set. */
+/* Returns zeroed state that child processes share, or NULL with errno set. */
 struct copies *copies_new(void);
 void copies_free(struct copies *copies);
 

@@ -18,8 +18,8 @@ enum {
 
 /* ---- sites ---- */
 
-/* Omits what varies between the requests of one line: the part of the key after its last
- * separator, and each word that has a digit. */
+/* Omits what varies between the requests of one line: the part of the key after its
+ * last separator, and each word that has a digit. */
 static uint64_t shape_of(const struct wire_request *request)
 {
     uint64_t shape = kv_hash64(request->method, strlen(request->method));
@@ -71,14 +71,33 @@ bool trigger_knows(const struct trigger *t, enum wire_kind kind)
     return false;
 }
 
+static uint32_t crashes_of(const struct trigger_site *site, bool is_after)
+{
+    return is_after ? site->crashes_after : site->hits[TRIGGER_CRASH];
+}
+
+static bool lacks_crash(const struct trigger *t, const struct trigger_site *site,
+                        bool is_after)
+{
+    if (t->order.crashes_max > 0) {
+        return crashes_of(site, is_after) < t->order.crashes_max;
+    }
+    for (const struct trigger_site *s = t->sites; s < t->sites + t->sites_count; s++) {
+        if (s->shape == site->shape && crashes_of(s, is_after) > 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool is_target(const struct trigger *t, const struct trigger_site *site)
 {
     const bool is_write = site->kind == WIRE_WRITE;
 
     switch (t->order.kind) {
     case TRIGGER_CRASH:
-        return site->hits[TRIGGER_CRASH] < t->order.crashes_max ||
-               (site->has_effect && site->crashes_after < t->order.crashes_max);
+        return lacks_crash(t, site, false) ||
+               (site->has_effect && lacks_crash(t, site, true));
     case TRIGGER_LOSS:
         return is_write && site->has_effect;
     case TRIGGER_REFUSAL:
@@ -112,8 +131,8 @@ static uint32_t coverage_of(const struct trigger *t, const struct trigger_site *
     return coverage;
 }
 
-/* Will `other` probably occur again soon? That holds for the rest of the loop that `site`
- * is in, and for the recent sites of other threads. */
+/* Will `other` probably occur again soon? That holds for the rest of the loop that
+ * `site` is in, and for the recent sites of other threads. */
 static bool is_active(const struct trigger_site *other, const struct trigger_site *site,
                       uint64_t now_ms)
 {
@@ -209,7 +228,7 @@ static enum trigger_action request_aim(struct trigger *t, uint32_t copy,
         return TRIGGER_PASS;
     }
     if (kind == TRIGGER_CRASH) {
-        fires = site->hits[kind] < t->order.crashes_max;
+        fires = lacks_crash(t, site, false);
     } else {
         fires = is_target(t, site) && is_least_covered(t, site, now_ms) &&
                 (kind != TRIGGER_REFUSAL || request->is_refusable);
@@ -285,7 +304,7 @@ enum trigger_action trigger_response(struct trigger *t, uint32_t copy,
     if (t->shot.copy != 0 || !response->has_effect) {
         return TRIGGER_PASS;
     }
-    if (t->order.kind == TRIGGER_CRASH && site->crashes_after < t->order.crashes_max) {
+    if (t->order.kind == TRIGGER_CRASH && lacks_crash(t, site, true)) {
         site->crashes_after++;
         fire(t, copy, request, now_ms);
         t->shot.is_after = true;

@@ -1,13 +1,13 @@
 /* jepsen/env/trigger.h - chooses the request of a program at which a fault strikes.
  *
  * The nemesis arms the trigger, and the proxy shows it each request and response before
- * it passes them on. The program waits for that response, so the fault lands between two
- * of its steps, however close they are.
+ * it passes them on. The program waits for that response, so the fault lands between
+ * two of its steps, however close they are.
  *
  * A run has time for only a few long faults, so they should strike different lines of
- * the program. A *site* approximates a line: it is the *shape* of a request, which is its
- * method and the constant part of its key, together with the shape of the copy's previous
- * request.
+ * the program. A *site* approximates a line. It is the *shape* of a request, which is
+ * its method and the constant part of its key, together with the shape of the copy's
+ * previous request.
  *
  * It performs no I/O. Threads: one at a time. */
 #ifndef KV_JEPSEN_ENV_TRIGGER_H
@@ -52,8 +52,10 @@ struct trigger_site {
 
 struct trigger_order {
     enum trigger_kind kind;
-    uint32_t crashes_max; /* A crash strikes where fewer than these have struck. */
-    bool prefers_writes;  /* A refusal strikes a read only if no write is known. */
+    /* A crash strikes at the sites that have had fewer. With 0, it strikes only at a
+     * shape that has had none, because threads and errors keep making new sites. */
+    uint32_t crashes_max;
+    bool prefers_writes; /* A refusal strikes a read only if no write is known. */
 };
 
 /* The request at which the trigger has fired. */

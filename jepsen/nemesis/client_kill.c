@@ -126,7 +126,7 @@ static void timed_work(struct nemesis *n, struct nemesis_fault *f)
     }
 }
 
-/* The target `new`, which only the round uses, is for sites that have had no crash. */
+/* The target `new`, which only the round uses, is for shapes that have had no crash. */
 static bool kill_begin(struct nemesis *n, struct nemesis_fault *f,
                        struct nemesis_outcome *out)
 {
@@ -139,7 +139,7 @@ static bool kill_begin(struct nemesis *n, struct nemesis_fault *f,
         return true;
     }
     f->order = (struct trigger_order){.kind = TRIGGER_CRASH,
-                                      .crashes_max = is_new ? 1 : n->crashes_each + 1};
+                                      .crashes_max = is_new ? 0 : n->crashes_each + 1};
     clients_begin(f, out, is_new ? " at each new request" : " at each request");
     f->progress_ms = f->begin_ms;
     clients_arm(n, f);

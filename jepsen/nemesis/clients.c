@@ -13,6 +13,7 @@ enum {
 
 const char *clients_open(struct nemesis *n)
 {
+    cluster_copies(n->c)->reads_requests = n->reads_requests;
     return n->copies > 0 ? NULL : "a program to test; add: -- PROGRAM";
 }
 

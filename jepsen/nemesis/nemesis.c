@@ -275,9 +275,9 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
         kv_mem_free(n);
         return rc;
     }
-    /* Without faults, nothing needs the requests. */
-    cluster_copies(c)->reads_requests =
-        n->reads_requests && (n->plan.is_round || n->plan.items_count > 0);
+    if (n->plan.is_round) {
+        cluster_copies(c)->reads_requests = n->reads_requests;
+    }
     prng_init(&p, o->seed ^ 0x76696374696d73ull);
     n->victims = targets_draw(&p, n->nodes, KV_MAX((n->nodes - 1) / 2, 1u));
     n->cut_turn = (uint32_t)prng_below(&p, COPIES_MAX);

@@ -4,8 +4,8 @@
 #include <string.h>
 
 /* The crashes come first, because a restart would repair what another fault has left in
- * the program's memory, such as a dead thread or a stale cache. With timeouts and leases
- * of 10 s, each symptom has occurred after about 70 s. */
+ * the program's memory, such as a dead thread or a stale cache. With timeouts and
+ * leases of 10 s, each symptom has occurred about 50 s after the crashes. */
 static const struct round_fault aimed[] = {
     {"client-kill", "each", .is_once = true},
     {"client-kill", "each", .is_once = true},

@@ -78,7 +78,7 @@ void exposure_judge(struct run *r)
     }
 }
 
-/* Appends the symptoms that the program has met, or the others. Returns their number. */
+/* Appends the symptoms that the program has met, or the others. Returns how many. */
 static uint32_t symptoms_add(const struct run *r, bool are_met, const char *opening,
                              char *text, size_t bytes)
 {

@@ -39,7 +39,7 @@ struct output {
 void output_add(struct output *o, struct program_command *command,
                 struct output_partial *partial, struct kv_bytes bytes, int64_t now_ns);
 
-/* Takes a command's unfinished last line, and then reports how its process has ended. */
+/* Takes a command's unfinished last line, and reports how its process has ended. */
 void output_event(struct output *o, struct program_command *command,
                   struct output_partial *partial, const char *text, int64_t now_ns);
 

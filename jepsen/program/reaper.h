@@ -8,8 +8,8 @@
  * On COPIES_CRASH_SIGNAL, it kills all those processes and starts the command again.
  *
  * The command runs in a new session. Unless it inherits them, its standard input is
- * /dev/null, and its standard output and error are one pseudoterminal, so that stdio does
- * not hold lines back.
+ * /dev/null, and its standard output and error are one pseudoterminal, so that stdio
+ * does not hold lines back.
  *
  * Threads: one. reaper_open() forks, so no other thread may exist yet. */
 #ifndef KV_JEPSEN_PROGRAM_REAPER_H

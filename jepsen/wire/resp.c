@@ -13,15 +13,16 @@ enum {
 
 /* Each list has a space before and after each word. */
 static const char housekeeping[] =
-    " auth client cluster command config discard echo hello info multi ping psubscribe"
-    " punsubscribe quit readonly reset select subscribe time unsubscribe unwatch watch ";
+    " auth client cluster command config discard echo hello info multi ping"
+    " psubscribe punsubscribe quit readonly reset select subscribe time unsubscribe"
+    " unwatch watch ";
 static const char writes[] =
     " append bf.add bf.madd bf.reserve copy decr decrby del eval evalsha exec expire"
-    " expireat flushall flushdb getdel getex getset hdel hincrby hincrbyfloat hmset hset"
-    " hsetnx incr incrby incrbyfloat lmove lpop lpush lrem lset ltrim mset msetnx persist"
-    " pexpire pexpireat psetex rename renamenx rpop rpoplpush rpush sadd set setbit setex"
-    " setnx setrange smove spop srem unlink zadd zincrby zpopmax zpopmin zrem"
-    " zremrangebyrank zremrangebyscore ";
+    " expireat flushall flushdb getdel getex getset hdel hincrby hincrbyfloat hmset"
+    " hset hsetnx incr incrby incrbyfloat lmove lpop lpush lrem lset ltrim mset"
+    " msetnx persist pexpire pexpireat psetex rename renamenx rpop rpoplpush rpush"
+    " sadd set setbit setex setnx setrange smove spop srem unlink zadd zincrby"
+    " zpopmax zpopmin zrem zremrangebyrank zremrangebyscore ";
 
 struct state {
     struct {

@@ -25,7 +25,7 @@ several() {
     pids+=($!)
   done
   for pid in "${pids[@]}"; do wait "$pid" || status=1; done
-  return $status
+  return "$status"
 }
 ok "six runs at once have their own clusters" several
 exits "a program that cannot be started is no verdict" 3 plain -- ./missing

@@ -100,6 +100,15 @@ static void a_crash_strikes_once_at_each_boundary(void **state)
     assert_true(transfer() && t.has_looped);
 }
 
+static void a_late_crash_strikes_only_at_a_new_shape(void **state)
+{
+    const struct trigger_order order = {.kind = TRIGGER_CRASH};
+
+    (void)state;
+    assert_string_equal(strikes(order, 100), "get-b put-d after-put-d ");
+    assert_int_equal(attempt(request_of(WIRE_WRITE, "rare"), true), TRIGGER_FREEZE);
+}
+
 static void long_faults_take_turns_among_the_lines_of_a_loop(void **state)
 {
     const struct trigger_order loss = {.kind = TRIGGER_LOSS};
@@ -249,6 +258,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(a_crash_strikes_once_at_each_boundary, setup),
+        cmocka_unit_test_setup(a_late_crash_strikes_only_at_a_new_shape, setup),
         cmocka_unit_test_setup(long_faults_take_turns_among_the_lines_of_a_loop, setup),
         cmocka_unit_test_setup(a_fault_waits_for_the_request_of_a_slower_thread, setup),
         cmocka_unit_test_setup(a_loss_hits_every_attempt_of_one_applied_write, setup),
