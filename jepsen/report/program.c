@@ -150,7 +150,7 @@ static void events_collect(const struct run *r, FILE *log, struct event *events)
 static void event_write(FILE *f, const struct run *r, const struct event *e)
 {
     const struct run_fault *fault = e->fault;
-    char effect[NEMESIS_EFFECT_BYTES];
+    char effect[128];
 
     fprintf(f, "<tr class=\"fault\"><td class=\"n\">%.3f s</td><td>#%td</td><td>",
             seconds(e->time_ns), fault - r->faults + 1);
