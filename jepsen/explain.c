@@ -190,44 +190,64 @@ static bool stale_read_explain(const struct history *h, const struct history_op 
 
 /* ---- violations ---- */
 
-/* Names the faults that overlap the anomaly. Returns false if there are none. */
-static bool faults_add(const struct run *r, struct run_explanation *e)
+/* Returns when a fault had been healed. */
+static int64_t healed_ns(const struct run *r, const struct run_fault *f)
 {
-    const char *label = e->node != 0 ? "Faults at that time:"
-                                     : "Faults during and between those operations:";
-    int64_t healed_ns = 0;
-    uint32_t count = 0, last = 0;
+    return f->ended ? f->ended_ns : r->times.heal_ns;
+}
 
-    for (uint32_t i = 0; i < r->faults_count && r->faults[i].begin_ns <= e->end_ns;
-         i++) {
-        const struct run_fault *f = &r->faults[i];
-        int64_t until_ns = f->ended ? f->ended_ns : r->times.heal_ns;
+/* Names the fault that was healed last of the first `begun`, none of which overlaps the
+ * anomaly. */
+static void last_healed_add(const struct run *r, uint32_t begun,
+                            struct run_explanation *e)
+{
+    const struct run_fault *last = r->faults;
 
-        bool overlaps = until_ns >= e->begin_ns;
-
-        if (overlaps) {
-            count++;
-        }
-        if (overlaps && count <= FAULTS_NAMED_MAX) {
-            ADD(e->faults, "%s #%u %s%s", count == 1 ? label : ";", i + 1, f->text,
-                f->effective ? "" : " (not confirmed)");
-        } else if (until_ns > healed_ns) {
-            healed_ns = until_ns;
-            last = i;
+    ADD(e->faults, "No fault was recorded at that time");
+    if (begun == 0) {
+        return;
+    }
+    for (const struct run_fault *f = r->faults; f < r->faults + begun; f++) {
+        if (healed_ns(r, f) > healed_ns(r, last)) {
+            last = f;
         }
     }
-    if (count > FAULTS_NAMED_MAX) {
-        ADD(e->faults, "; and %u more", count - FAULTS_NAMED_MAX);
-    } else if (count == 0) {
-        ADD(e->faults, "No fault was recorded at that time");
-        if (healed_ns != 0) {
-            ADD(e->faults, ". The last one had ended %.2f s earlier: #%u %s",
-                (double)(e->begin_ns - healed_ns) / NS_PER_S, last + 1,
-                r->faults[last].text);
+    ADD(e->faults, ". The last one had ended %.2f s earlier: #%td %s",
+        (double)(e->begin_ns - healed_ns(r, last)) / NS_PER_S, last - r->faults + 1,
+        last->text);
+}
+
+/* Names the last faults that overlap the anomaly. */
+static void faults_add(const struct run *r, struct run_explanation *e)
+{
+    const char *separator = e->node != 0
+                                ? "Faults at that time:"
+                                : "Faults during and between those operations:";
+    uint32_t begun = 0, overlapping = 0, left;
+
+    for (; begun < r->faults_count && r->faults[begun].begin_ns <= e->end_ns; begun++) {
+        if (healed_ns(r, &r->faults[begun]) >= e->begin_ns) {
+            overlapping++;
         }
+    }
+    left = overlapping;
+    for (const struct run_fault *f = r->faults; f < r->faults + begun; f++) {
+        if (healed_ns(r, f) < e->begin_ns) {
+            continue;
+        }
+        if (left <= FAULTS_NAMED_MAX) {
+            ADD(e->faults, "%s #%td %s%s", separator, f - r->faults + 1, f->text,
+                f->effective ? "" : " (not confirmed)");
+            separator = ";";
+        }
+        left--;
+    }
+    if (overlapping > FAULTS_NAMED_MAX) {
+        ADD(e->faults, "; and %u earlier", overlapping - FAULTS_NAMED_MAX);
+    } else if (overlapping == 0) {
+        last_healed_add(r, begun, e);
     }
     ADD(e->faults, ".");
-    return count > 0;
 }
 
 static void checker_quote(const struct verdict *v, const char *text,
@@ -240,60 +260,55 @@ static void checker_quote(const struct verdict *v, const char *text,
     }
 }
 
-/* Returns a rank, which is higher for an anomaly that tells the reader more. */
-static int anomaly_explain(const struct run *r, const struct verdict *v,
-                           const struct verdict_anomaly *a, struct run_explanation *e)
+/* Explains the first anomaly of a verdict. */
+static void anomaly_explain(const struct run *r, const struct verdict *v,
+                            struct run_explanation *e)
 {
     const struct history *h = &r->history;
-    bool has_rows = a->ops_count > 0 && a->ops[a->ops_count - 1] < h->count;
-    bool is_stale = false, has_faults = false;
-    int rank = 2;
+    const struct verdict_anomaly *a = &v->anomalies[0];
+    const bool has_rows = a->ops_count > 0 && a->shown_row < h->count;
+    bool is_stale = false;
 
     *e = (struct run_explanation){.anomaly = a};
     if (has_rows) {
         e->begin_ns = h->ops[a->ops[0]].time_ns;
-        e->end_ns = h->ops[a->ops[a->ops_count - 1]].time_ns;
+        e->end_ns = h->ops[a->shown_row].time_ns;
     }
     if (has_rows && strcmp(v->checker, "linear") == 0) {
-        for (uint32_t i = a->ops_count; i > 0 && !is_stale; i--) {
-            is_stale = stale_read_explain(h, &h->ops[a->ops[i - 1]], e);
-        }
+        is_stale = stale_read_explain(h, &h->ops[a->shown_row], e);
     }
     if (!is_stale) {
         checker_quote(v, a->text, e);
     }
     if (has_rows && r->times.faults_ns != 0) {
-        has_faults = faults_add(r, e);
+        faults_add(r, e);
     }
-    if (claim_of(v).valid == NULL) {
-        return 1;
+}
+
+/* Should `a` be explained rather than `b`? Both have anomalies. A violation of the
+ * workload's guarantee comes before findings about revisions, outages or nodes. */
+static bool precedes(const struct verdict *a, const struct verdict *b)
+{
+    const bool is_guarantee = claim_of(a).valid != NULL;
+
+    if (is_guarantee != (claim_of(b).valid != NULL)) {
+        return is_guarantee;
     }
-    if (is_stale) {
-        rank += 2;
-    }
-    if (has_faults) {
-        rank++;
-    }
-    return rank;
+    return a->anomalies[0].shown_row < b->anomalies[0].shown_row;
 }
 
 static void violation_explain(struct run *r)
 {
-    int best = 0;
+    const struct verdict *first = NULL;
 
     for (const struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count;
          v++) {
-        for (uint32_t i = 0; i < v->anomalies_count; i++) {
-            struct run_explanation e;
-            int rank = anomaly_explain(r, v, &v->anomalies[i], &e);
-
-            if (rank > best ||
-                (rank == best &&
-                 e.anomaly->ops_count < r->explanation.anomaly->ops_count)) {
-                best = rank;
-                r->explanation = e;
-            }
+        if (v->anomalies_count > 0 && (first == NULL || precedes(v, first))) {
+            first = v;
         }
+    }
+    if (first != NULL) {
+        anomaly_explain(r, first, &r->explanation);
     }
     if (r->explanation.node != 0 && options_level(r->o) == KV_LEVEL_STALE) {
         ADD(r->explanation.text,

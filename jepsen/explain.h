@@ -1,7 +1,8 @@
 /* jepsen/explain.h - puts the verdict of a run into words.
  *
  * It claims only what the run's checkers have established. It calls an anomaly a stale
- * read only if the history proves that, and otherwise quotes the checker.
+ * read only if the history proves that, and otherwise quotes the checker. Of several
+ * violations it explains the first, and names no fault that began after that showed.
  *
  * Threads: any, one at a time. */
 #ifndef KV_JEPSEN_EXPLAIN_H

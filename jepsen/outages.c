@@ -28,7 +28,7 @@ struct tally {
      * lost, or else -1. The node may have been able to serve ever since. */
     double lost_ms[NODE_IDS];
     uint32_t in_flight;
-    uint64_t row; /* The latest invocation that was not served promptly. */
+    uint64_t row; /* The invocation that began the gap. */
 };
 
 static bool fails_over(const struct run *r)
@@ -128,7 +128,6 @@ static void call_count(const struct window *w, struct tally *t,
     if (!is_error && done_ms - ms <= OUTAGES_LATENCY_MS && t->row != call->index) {
         return;
     }
-    t->row = call->index;
     if (may_be_lost) {
         t->lost_ms[call->node % NODE_IDS] = ms;
         t->unserved_ms = KV_MAX(t->unserved_ms, ms);

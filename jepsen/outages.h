@@ -29,7 +29,7 @@ struct outage {
     double recover_ms; /* From the start until the success after that gap; -1: none. */
     bool is_failing;   /* There was none, and most of the gap was an outage. */
     double error_ms;   /* From the start until the last error; 0: none. */
-    uint64_t row;      /* The invocation of an operation of the longest outage. */
+    uint64_t row;      /* The first invocation of the longest outage. */
 };
 
 /* An entry for each node and kind of operation that was tried, sorted in that order. */

@@ -41,23 +41,45 @@ static void rows_sort(struct verdict_anomaly *a)
     a->ops_count = n;
 }
 
+/* Inserts an anomaly after those that show at the same row or earlier. */
+static void anomaly_insert(struct verdict *v, const struct verdict_anomaly *a)
+{
+    uint32_t at = v->anomalies_count;
+
+    while (at > 0 && v->anomalies[at - 1].shown_row > a->shown_row) {
+        at--;
+    }
+    if (at == VERDICT_ANOMALIES_MAX) {
+        return;
+    }
+    if (v->anomalies_count < VERDICT_ANOMALIES_MAX) {
+        v->anomalies_count++;
+    }
+    memmove(&v->anomalies[at + 1], &v->anomalies[at],
+            (v->anomalies_count - 1 - at) * sizeof *a);
+    v->anomalies[at] = *a;
+}
+
 void verdict_add(struct verdict *v, const struct verdict_anomaly *anomaly)
 {
-    KV_ASSERT(anomaly->ops_count <= VERDICT_OPS_MAX);
-    if (v->valid != VERDICT_INVALID) {
-        v->valid = VERDICT_INVALID;
-        snprintf(v->text, sizeof v->text, "%s", anomaly->text);
+    struct verdict_anomaly a = *anomaly;
+    const char *reason = a.text;
+
+    KV_ASSERT(a.ops_count <= VERDICT_OPS_MAX);
+    rows_sort(&a);
+    if (a.shown_row == 0) {
+        a.shown_row = a.ops_count > 0 ? a.ops[a.ops_count - 1] : VERDICT_NO_ROW;
     }
-    v->anomalies_total++;
     if (v->anomalies == NULL) {
         v->anomalies = kv_mem_zalloc(VERDICT_ANOMALIES_MAX * sizeof *v->anomalies);
     }
-    if (v->anomalies == NULL || v->anomalies_count == VERDICT_ANOMALIES_MAX) {
-        return;
+    if (v->anomalies != NULL) {
+        anomaly_insert(v, &a);
+        reason = v->anomalies[0].text;
     }
-    v->anomalies[v->anomalies_count] = *anomaly;
-    rows_sort(&v->anomalies[v->anomalies_count]);
-    v->anomalies_count++;
+    v->valid = VERDICT_INVALID;
+    v->anomalies_total++;
+    snprintf(v->text, sizeof v->text, "%s", reason);
 }
 
 void verdict_doubt(struct verdict *v, const char *format, ...)

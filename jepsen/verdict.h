@@ -29,6 +29,7 @@ enum {
 };
 
 #define VERDICT_NO_KEY UINT32_MAX
+#define VERDICT_NO_ROW UINT64_MAX
 
 /* One thing that is wrong, and the fewest rows that show it. */
 struct verdict_anomaly {
@@ -37,6 +38,9 @@ struct verdict_anomaly {
     uint32_t key; /* VERDICT_NO_KEY: of several, as a circle of transactions. */
     uint64_t ops[VERDICT_OPS_MAX]; /* Indices of rows, ascending. */
     uint32_t ops_count;
+    /* The first row at which the history shows it. verdict_add() replaces 0 by the last
+     * of `ops`, or without any by VERDICT_NO_ROW. */
+    uint64_t shown_row;
 };
 
 /* A number worth printing. */
@@ -64,9 +68,9 @@ void verdict_init(struct verdict *v, const char *checker);
 /* Gives its memory back. */
 void verdict_close(struct verdict *v);
 
-/* Adds an anomaly (copied, its rows sorted) and makes the verdict invalid; the first
- * one's text becomes the reason. Anomalies beyond VERDICT_ANOMALIES_MAX are only
- * counted. */
+/* Adds a copy of an anomaly, with its rows sorted, and makes the verdict invalid. The
+ * anomalies are ordered by shown_row, whatever the order of the calls, and the first
+ * one's text is the reason. Those beyond VERDICT_ANOMALIES_MAX are only counted. */
 void verdict_add(struct verdict *v, const struct verdict_anomaly *anomaly);
 
 /* Makes a valid verdict unknown, with the reason; any other stays as it is. */

@@ -39,7 +39,6 @@ struct list {
     uint32_t key;
     const int64_t *longest;  /* Points into the history. */
     uint32_t count;          /* Of the longest read. */
-    uint64_t row;            /* Of that read; NONE_ROW: all reads were empty. */
     bool is_broken;          /* Its order cannot be relied on. */
     uint32_t *order;         /* [count] element numbers; NONE: invented. */
     uint32_t tail[TAIL_MAX]; /* Acknowledged elements that no read saw. */
@@ -67,34 +66,48 @@ struct append {
     struct txn *txns;
     uint32_t txns_count;
     struct pairs updates; /* (list, length read) -> txn that appended to it. */
+    struct pairs readers; /* (list, place) -> call of the first read that had it. */
     struct cycles graph;
     int rc; /* First error; nothing goes on after it. */
 };
+
+/* Reports the operations that were invoked at `rows`; NONE_ROW is left out. */
+static void anomaly_add(struct append *a, struct verdict_anomaly *anomaly,
+                        const char *kind, const uint64_t *rows, uint32_t count)
+{
+    snprintf(anomaly->kind, sizeof anomaly->kind, "%s", kind);
+    for (uint32_t i = 0; i < count && anomaly->ops_count + 2 <= VERDICT_OPS_MAX; i++) {
+        if (rows[i] != NONE_ROW) {
+            anomaly->ops[anomaly->ops_count++] = rows[i];
+            if (a->h->ops[rows[i]].mate != NONE_ROW) {
+                anomaly->ops[anomaly->ops_count++] = a->h->ops[rows[i]].mate;
+            }
+        }
+    }
+    verdict_add(a->v, anomaly);
+}
 
 static void blame(struct append *a, const char *kind, uint32_t key,
                   const uint64_t *rows, uint32_t count, const char *format, ...)
     KV_PRINTF(6, 7);
 
-/* Reports with these rows and their mates; NONE_ROW is left out. */
+/* The completion of rows[0] shows the anomaly, unless one of the others fails later. */
 static void blame(struct append *a, const char *kind, uint32_t key,
                   const uint64_t *rows, uint32_t count, const char *format, ...)
 {
-    struct verdict_anomaly anomaly = {.key = key};
+    struct verdict_anomaly anomaly = {.key = key, .shown_row = a->h->ops[rows[0]].mate};
     va_list args;
 
-    snprintf(anomaly.kind, sizeof anomaly.kind, "%s", kind);
-    for (uint32_t i = 0; i < count && anomaly.ops_count + 2 <= VERDICT_OPS_MAX; i++) {
-        if (rows[i] != NONE_ROW) {
-            anomaly.ops[anomaly.ops_count++] = rows[i];
-            if (a->h->ops[rows[i]].mate != NONE_ROW) {
-                anomaly.ops[anomaly.ops_count++] = a->h->ops[rows[i]].mate;
-            }
+    for (uint32_t i = 1; i < count; i++) {
+        if (rows[i] != NONE_ROW &&
+            keys_end(a->h, &a->h->ops[rows[i]]) == HISTORY_FAIL) {
+            anomaly.shown_row = KV_MAX(anomaly.shown_row, a->h->ops[rows[i]].mate);
         }
     }
     va_start(args, format);
     vsnprintf(anomaly.text, sizeof anomaly.text, format, args);
     va_end(args);
-    verdict_add(a->v, &anomaly);
+    anomaly_add(a, &anomaly, kind, rows, count);
 }
 
 /* ---- tables ---- */
@@ -132,7 +145,7 @@ static struct list *list_of(struct append *a, uint32_t key)
         }
     }
     a->lists[a->lists_count] =
-        (struct list){.key = key, .row = NONE_ROW, .mark = NONE_ROW, .last = NONE};
+        (struct list){.key = key, .mark = NONE_ROW, .last = NONE};
     return &a->lists[a->lists_count++];
 }
 
@@ -187,15 +200,55 @@ static void append_collect(struct append *a, const struct history_op *call,
                                                         .is_last = true};
 }
 
-/* Takes in a read that succeeded: the longest per key is kept. */
+/* Returns the number of leading elements that a read shares with the longest one. */
+static uint32_t shared_count(const struct list *l, const struct history_micro *m)
+{
+    uint32_t count = 0;
+
+    while (count < KV_MIN(l->count, m->ids_count) &&
+           m->ids[count] == l->longest[count]) {
+        count++;
+    }
+    return count;
+}
+
+/* Returns the invocation of the first read that had the element at `place`. */
+static uint64_t reader_of(const struct append *a, const struct list *l, uint32_t place)
+{
+    return pairs_find(&a->readers, number_of(a, l), place);
+}
+
+/* Takes in a read that succeeded. It becomes the longest if it extends that one. */
 static void read_collect(struct append *a, uint64_t row, const struct history_micro *m)
 {
     struct list *l = list_of(a, m->key);
 
-    if (l != NULL && m->ids_count > l->count) {
-        l->longest = m->ids;
-        l->count = m->ids_count;
-        l->row = row;
+    if (l == NULL || m->ids_count <= l->count || shared_count(l, m) < l->count) {
+        return;
+    }
+    l->longest = m->ids;
+    for (; l->count < m->ids_count && a->rc == 0; l->count++) {
+        a->rc = pairs_put(&a->readers, number_of(a, l), l->count, row);
+    }
+}
+
+/* Takes in the reads in the order of their completions. */
+static void reads_collect(struct append *a)
+{
+    struct history_micro m;
+
+    for (size_t i = 0; i < a->h->count; i++) {
+        const struct history_op *end = &a->h->ops[i];
+        uint32_t at = 0;
+
+        if (end->f != HISTORY_TXN || end->type != HISTORY_OK) {
+            continue;
+        }
+        while (a->rc == 0 && history_micro_next(a->h, &end->value, &at, &m)) {
+            if (!m.is_append) {
+                read_collect(a, end->mate, &m);
+            }
+        }
     }
 }
 
@@ -220,16 +273,6 @@ static void collect(struct append *a)
         while (a->rc == 0 && history_micro_next(a->h, &call->value, &at, &m)) {
             if (m.is_append) {
                 append_collect(a, call, txn, &m);
-            }
-        }
-        if (end != HISTORY_OK) {
-            continue;
-        }
-        at = 0;
-        while (a->rc == 0 &&
-               history_micro_next(a->h, &a->h->ops[call->mate].value, &at, &m)) {
-            if (!m.is_append) {
-                read_collect(a, i, &m);
             }
         }
     }
@@ -266,8 +309,9 @@ static void order_make(struct append *a, struct list *l)
     }
     for (uint32_t i = 0; i < l->count; i++) {
         struct element *e = element_of(a, l, l->longest[i]);
+        const uint64_t reader = reader_of(a, l, i);
 
-        seen_judge(a, l, l->row, l->longest[i], e);
+        seen_judge(a, l, reader, l->longest[i], e);
         l->order[i] = e == NULL ? NONE : (uint32_t)(e - a->elements);
         if (e == NULL) {
             l->is_broken = true;
@@ -275,16 +319,16 @@ static void order_make(struct append *a, struct list *l)
         }
         if (e->place != NONE) {
             l->is_broken = true;
-            blame(a, "duplicate-elements", l->key, (uint64_t[]){l->row, e->call}, 2,
+            blame(a, "duplicate-elements", l->key, (uint64_t[]){reader, e->call}, 2,
                   "row %" PRIu64 " read element %" PRId64 " of list %" PRIu32 " twice",
-                  a->h->ops[l->row].mate, l->longest[i], l->key);
+                  a->h->ops[reader].mate, l->longest[i], l->key);
             continue;
         }
         e->place = i;
         if (before != NULL && before->txn == NONE && e->txn != NONE &&
             a->txns[e->txn].end != NONE_ROW) {
             blame(a, "dirty-update", l->key,
-                  (uint64_t[]){l->row, before->call, e->call}, 3,
+                  (uint64_t[]){reader, before->call, e->call}, 3,
                   "an append to list %" PRIu32 " succeeded on top of one that failed: "
                   "rows %" PRIu64 " and %" PRIu64,
                   l->key, e->call, before->call);
@@ -297,11 +341,13 @@ static void order_make(struct append *a, struct list *l)
 static void other_order(struct append *a, struct list *l, uint64_t row,
                         const struct history_micro *m)
 {
+    const uint64_t earlier = reader_of(a, l, shared_count(l, m));
+
     l->is_broken = true;
-    blame(a, "incompatible-order", l->key, (uint64_t[]){row, l->row}, 2,
-          "list %" PRIu32 ": the value that row %" PRIu64 " read is not a prefix "
-          "of the value that row %" PRIu64 " read",
-          l->key, a->h->ops[row].mate, a->h->ops[l->row].mate);
+    blame(a, "incompatible-order", l->key, (uint64_t[]){row, earlier}, 2,
+          "list %" PRIu32 ": neither of the values that rows %" PRIu64 " and %" PRIu64
+          " read is a prefix of the other",
+          l->key, a->h->ops[earlier].mate, a->h->ops[row].mate);
     for (uint32_t i = 0; i < m->ids_count; i++) {
         struct element *e = element_of(a, l, m->ids[i]);
 
@@ -399,10 +445,7 @@ static void txn_read(struct append *a, struct list *l, uint32_t txn,
                      const struct history_micro *m)
 {
     uint64_t row = a->txns[txn].call;
-    bool is_beginning =
-        m->ids_count == 0 ||
-        /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): it is set. */
-        memcmp(m->ids, l->longest, m->ids_count * sizeof *m->ids) == 0;
+    bool is_beginning = shared_count(l, m) == m->ids_count;
 
     if (!is_beginning) {
         other_order(a, l, row, m);
@@ -443,11 +486,14 @@ static void txn_append(struct append *a, struct list *l, uint32_t txn,
     if (at == NULL) {
         a->rc = KV_ENOMEM;
     } else if (*at != txn) {
+        const uint64_t early = KV_MIN(a->txns[*at].end, a->txns[txn].end);
+        const uint64_t late = KV_MAX(a->txns[*at].end, a->txns[txn].end);
+
         blame(a, "lost-update", l->key,
-              (uint64_t[]){a->txns[*at].call, a->txns[txn].call}, 2,
+              (uint64_t[]){a->h->ops[late].mate, a->h->ops[early].mate}, 2,
               "rows %" PRIu64 " and %" PRIu64 " both read the first %" PRIu32
               " elements of list %" PRIu32 " and appended to them",
-              a->txns[*at].end, a->txns[txn].end, l->read_count, l->key);
+              early, late, l->read_count, l->key);
     }
 }
 
@@ -542,26 +588,42 @@ static void time_edges(struct append *a)
 static void cycle_report(void *ctx, const struct cycles_found *found)
 {
     struct append *a = ctx;
+    struct verdict_anomaly anomaly = {
+        .text = "the transactions form a dependency cycle that is too large to show",
+        .key = VERDICT_NO_KEY,
+        .shown_row = found->row};
     uint64_t rows[CYCLES_PATH_MAX];
-    char text[400];
     size_t len = 0;
 
-    text[0] = '\0';
     for (uint32_t i = 0; i < found->count; i++) {
         rows[i] = a->txns[found->nodes[i]].call;
-        if (len < sizeof text - 48) {
-            len += (size_t)snprintf(text + len, sizeof text - len,
+        if (len < sizeof anomaly.text - 96) {
+            len += (size_t)snprintf(anomaly.text + len, sizeof anomaly.text - len,
                                     "row %" PRIu64 " -%s-> ", rows[i],
                                     cycles_kind_name(found->kinds[i]));
         }
     }
-    if (found->count == 0) {
-        blame(a, found->name, VERDICT_NO_KEY, rows, 0,
-              "the transactions form a dependency cycle that is too large to show");
-    } else {
-        blame(a, found->name, VERDICT_NO_KEY, rows, found->count, "%srow %" PRIu64,
-              text, rows[0]);
+    if (found->count > 0) {
+        snprintf(anomaly.text + len, sizeof anomaly.text - len, "row %" PRIu64,
+                 rows[0]);
     }
+    anomaly_add(a, &anomaly, found->name, rows, found->count);
+}
+
+static int cycles_judge(struct append *a, uint64_t *out_components)
+{
+    uint64_t *rows = kv_mem_zalloc((a->txns_count + 1) * sizeof *rows);
+    int rc;
+
+    if (rows == NULL) {
+        return KV_ENOMEM;
+    }
+    for (uint32_t t = 0; t < a->txns_count; t++) {
+        rows[t] = a->txns[t].end != NONE_ROW ? a->txns[t].end : a->txns[t].call;
+    }
+    rc = cycles_find(&a->graph, rows, cycle_report, out_components, a);
+    kv_mem_free(rows);
+    return rc;
 }
 
 /* ---- all of it ---- */
@@ -577,7 +639,7 @@ static uint64_t graph_judge(struct append *a)
         time_edges(a);
     }
     if (a->rc == 0) {
-        a->rc = cycles_find(&a->graph, cycle_report, &components, a);
+        a->rc = cycles_judge(a, &components);
     }
     return components;
 }
@@ -593,10 +655,12 @@ void append_check(const struct history *h, struct verdict *out)
     pairs_init(&a.numbers);
     pairs_init(&a.by_id);
     pairs_init(&a.updates);
+    pairs_init(&a.readers);
     a.txns = kv_mem_zalloc((h->count + 1) * sizeof *a.txns);
     a.rc = a.txns == NULL || h->count >= NONE / 4 ? KV_ENOMEM : 0;
     if (a.rc == 0) {
         collect(&a);
+        reads_collect(&a);
     }
     for (uint32_t t = 0; t < a.txns_count; t++) {
         successes += a.txns[t].end != NONE_ROW;
@@ -624,6 +688,7 @@ void append_check(const struct history *h, struct verdict *out)
     pairs_close(&a.numbers);
     pairs_close(&a.by_id);
     pairs_close(&a.updates);
+    pairs_close(&a.readers);
     kv_mem_free(a.lists);
     kv_mem_free(a.elements);
     kv_mem_free(a.txns);

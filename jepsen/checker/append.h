@@ -1,7 +1,8 @@
 /* jepsen/checker/append.h - are transactions over lists strictly serializable?
  *
  * Each element is appended once, so a read of a list is its history. The longest
- * read of a key is the order of its versions, and the others must be beginnings of it;
+ * read of a key is the order of its versions, and the others must be beginnings of it
+ * (if two disagree, the one that completed first gives the order);
  * from that follow edges between transactions, and a cycle of edges is a proof. Besides
  * cycles it looks for what no order needs: reads of failed, unfinished or invented
  * appends, elements twice, transactions that contradict themselves, lost updates.

@@ -112,12 +112,21 @@ static bool is_stalled(const struct stalls *stalls, const struct availability_fa
     return stalls_overlap_ns(stalls, call_ns - PROMPT_NS, reply_ns) > 0;
 }
 
+/* Keeps the completion that came first. */
+static void example_note(const struct history_op **io_example,
+                         const struct history_op *reply)
+{
+    if (*io_example == NULL || reply->index < (*io_example)->index) {
+        *io_example = reply;
+    }
+}
+
 static void service_check(const struct history *h, const struct availability_fault *f,
                           const struct stalls *pauses, struct verdict *v)
 {
     struct {
         uint32_t all, failed;
-        const struct history_op *example;
+        const struct history_op *example; /* The first failure. */
     } nodes[NODES_MAX] = {{0}};
     uint32_t total = 0;
 
@@ -132,7 +141,7 @@ static void service_check(const struct history *h, const struct availability_fau
             nodes[op->node].all++;
             if (availability_is_error(&h->ops[op->mate])) {
                 nodes[op->node].failed++;
-                nodes[op->node].example = &h->ops[op->mate];
+                example_note(&nodes[op->node].example, &h->ops[op->mate]);
             }
         }
     }
@@ -164,7 +173,7 @@ struct service {
     uint32_t all;
     uint32_t missed;  /* Failed or late. */
     uint32_t stalled; /* Those of `missed` that a stall of the machine may explain. */
-    const struct history_op *example; /* The invocation of one of the others. */
+    const struct history_op *example; /* The first completion of the others. */
 };
 
 static void services_count(const struct history *h, const struct availability_fault *f,
@@ -191,7 +200,7 @@ static void services_count(const struct history *h, const struct availability_fa
         if (is_stalled(stalls, f, call->time_ns, reply->time_ns)) {
             s->stalled++;
         } else {
-            s->example = call;
+            example_note(&s->example, reply);
         }
     }
 }
@@ -199,7 +208,7 @@ static void services_count(const struct history *h, const struct availability_fa
 static void missed_add(const struct history *h, const struct availability_fault *f,
                        const struct service *s, struct verdict *v)
 {
-    const struct history_op *call = s->example, *reply = &h->ops[call->mate];
+    const struct history_op *reply = s->example, *call = &h->ops[reply->mate];
     struct verdict_anomaly a = {.kind = "unavailable",
                                 .key = VERDICT_NO_KEY,
                                 .ops = {call->index, reply->index},

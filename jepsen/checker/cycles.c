@@ -64,13 +64,22 @@ struct finder {
     struct cycles *c;
     uint32_t nodes;
     struct out_edges out;
-    uint32_t *component; /* Per node; numbered from 1 as they are found. */
-    uint32_t *local;     /* Per node: its number within the component searched. */
-    uint64_t steps;      /* Left for searching. */
-    cycles_report *report;
+    uint32_t *component;   /* Per node; numbered from 1 as they are found. */
+    uint32_t *local;       /* Per node: its number within the component searched. */
+    uint64_t steps;        /* Left for searching. */
+    const uint64_t *rows;  /* Per transaction. */
+    uint64_t row_max;      /* Later transactions are left out. */
+    cycles_report *report; /* NULL: components are only counted. */
     void *ctx;
     uint64_t components; /* With a cycle. */
+    uint64_t first_row;  /* The lowest row of a reported cycle, or UINT64_MAX. */
 };
+
+/* A transaction without edges of its own is in no cycle. */
+static bool is_left_out(const struct finder *f, const struct cycles_edge *e)
+{
+    return e->from < f->c->transactions && f->rows[e->from] > f->row_max;
+}
 
 static int out_edges_init(struct finder *f)
 {
@@ -82,7 +91,9 @@ static int out_edges_init(struct finder *f)
         return KV_ENOMEM;
     }
     for (size_t i = 0; i < f->c->count; i++) {
-        o->begin[f->c->edges[i].from + 2]++;
+        if (!is_left_out(f, &f->c->edges[i])) {
+            o->begin[f->c->edges[i].from + 2]++;
+        }
     }
     for (uint32_t n = 2; n < f->nodes + 2; n++) {
         o->begin[n] += o->begin[n - 1];
@@ -90,6 +101,9 @@ static int out_edges_init(struct finder *f)
     for (size_t i = 0; i < f->c->count; i++) {
         const struct cycles_edge *e = &f->c->edges[i];
 
+        if (is_left_out(f, e)) {
+            continue;
+        }
         o->edges[o->begin[e->from + 1]++] =
             (struct out_edge){.to = e->to & 0x1fffffff, .kind = e->kind & 7};
     }
@@ -185,6 +199,7 @@ static void path_keep(struct search *s, uint32_t place, unsigned kind, uint32_t 
                 found.nodes[count] = node;
                 found.kinds[count] = (enum cycles_kind)next_kind;
             }
+            found.row = KV_MAX(found.row, s->f->rows[node]);
             count++;
         }
         if (s->from[at] == NONE) {
@@ -203,6 +218,7 @@ static void path_keep(struct search *s, uint32_t place, unsigned kind, uint32_t 
         s->best.kinds[i] = found.kinds[found.count - 1 - i];
     }
     s->best.count = count;
+    s->best.row = found.row;
 }
 
 /* Seeks the shortest wanted cycle through local node `start`, breadth first. A cycle
@@ -276,6 +292,7 @@ static bool search_wanted(struct search *s, const struct wanted *w, const char *
     }
     snprintf(s->best.name, sizeof s->best.name, "%s%s", w->name, suffix);
     s->best.count = KV_MIN(s->best.count, (uint32_t)CYCLES_PATH_MAX);
+    s->f->first_row = KV_MIN(s->f->first_row, s->best.row);
     s->f->report(s->f->ctx, &s->best);
     return true;
 }
@@ -321,6 +338,9 @@ static int component_search(struct finder *f, uint32_t component, const uint32_t
     int rc = 0;
 
     f->components++;
+    if (f->report == NULL) {
+        return 0;
+    }
     s.seen = kv_mem_zalloc(places * sizeof *s.seen);
     s.from = kv_mem_realloc(NULL, places * sizeof *s.from);
     s.by = kv_mem_realloc(NULL, places * sizeof *s.by);
@@ -406,44 +426,93 @@ static int tarjan_from(struct finder *f, struct tarjan *t, uint32_t root)
     return rc;
 }
 
-int cycles_find(struct cycles *c, cycles_report *report, uint64_t *out_components,
-                void *ctx)
+/* Searches the transactions up to `row_max`, and sets f->components and f->first_row. */
+static int finder_run(struct finder *f, uint64_t row_max)
 {
-    struct finder f = {.c = c,
-                       .nodes = c->transactions + c->moments,
-                       .report = report,
-                       .ctx = ctx,
-                       .steps = SEARCH_STEPS};
     struct tarjan t = {0};
-    size_t bytes = (f.nodes + 1) * sizeof(uint32_t);
+    size_t bytes = (f->nodes + 1) * sizeof(uint32_t);
     int rc = KV_ENOMEM;
 
-    f.component = kv_mem_zalloc(bytes);
-    f.local = kv_mem_realloc(NULL, bytes);
+    f->row_max = row_max;
+    f->steps = SEARCH_STEPS;
+    f->components = 0;
+    f->first_row = UINT64_MAX;
+    f->out = (struct out_edges){0};
+    f->component = kv_mem_zalloc(bytes);
+    f->local = kv_mem_realloc(NULL, bytes);
     t.order = kv_mem_zalloc(bytes);
     t.low = kv_mem_zalloc(bytes);
     t.next = kv_mem_zalloc(bytes);
     t.path = kv_mem_zalloc(bytes);
     t.stack = kv_mem_zalloc(bytes);
-    if (f.component != NULL && f.local != NULL && t.order != NULL && t.low != NULL &&
-        t.next != NULL && t.path != NULL && t.stack != NULL && f.nodes < 1u << 29) {
-        memset(f.local, 0xff, bytes);
-        rc = out_edges_init(&f);
+    if (f->component != NULL && f->local != NULL && t.order != NULL && t.low != NULL &&
+        t.next != NULL && t.path != NULL && t.stack != NULL && f->nodes < 1u << 29) {
+        memset(f->local, 0xff, bytes);
+        rc = out_edges_init(f);
     }
-    for (uint32_t n = 0; n < f.nodes && rc == 0; n++) {
-        rc = t.order[n] == 0 ? tarjan_from(&f, &t, n) : 0;
+    for (uint32_t n = 0; n < f->nodes && rc == 0; n++) {
+        if (t.order[n] == 0) {
+            rc = tarjan_from(f, &t, n);
+        }
     }
-    kv_mem_free(f.out.begin);
-    kv_mem_free(f.out.edges);
-    kv_mem_free(f.component);
-    kv_mem_free(f.local);
+    kv_mem_free(f->out.begin);
+    kv_mem_free(f->out.edges);
+    kv_mem_free(f->component);
+    kv_mem_free(f->local);
     kv_mem_free(t.order);
     kv_mem_free(t.low);
     kv_mem_free(t.next);
     kv_mem_free(t.path);
     kv_mem_free(t.stack);
-    *out_components = f.components;
     return rc;
+}
+
+/* A component can span most of a history, and its shortest cycle can be a late one. So
+ * this bisects for the lowest row up to which the transactions have a cycle, and
+ * reports that cycle unless the search of the whole graph in `f` has found it. */
+static int first_cycle_report(struct finder *f)
+{
+    struct finder probe = {.c = f->c, .nodes = f->nodes, .rows = f->rows};
+    uint64_t low = 0, high = 0;
+
+    for (uint32_t t = 0; t < f->c->transactions; t++) {
+        high = KV_MAX(high, f->rows[t]);
+    }
+    high = KV_MIN(high, f->first_row);
+    while (low < high) {
+        const uint64_t middle = low + (high - low) / 2;
+        const int rc = finder_run(&probe, middle);
+
+        if (rc != 0) {
+            return rc;
+        }
+        if (probe.components > 0) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    if (low == f->first_row) {
+        return 0;
+    }
+    return finder_run(f, low);
+}
+
+int cycles_find(struct cycles *c, const uint64_t *rows, cycles_report *report,
+                uint64_t *out_components, void *ctx)
+{
+    struct finder f = {.c = c,
+                       .nodes = c->transactions + c->moments,
+                       .rows = rows,
+                       .report = report,
+                       .ctx = ctx};
+    const int rc = finder_run(&f, UINT64_MAX);
+
+    *out_components = f.components;
+    if (rc != 0 || f.components == 0) {
+        return rc;
+    }
+    return first_cycle_report(&f);
 }
 
 const char *cycles_kind_name(enum cycles_kind kind)

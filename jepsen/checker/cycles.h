@@ -48,6 +48,7 @@ struct cycles_found {
     uint32_t nodes[CYCLES_PATH_MAX];
     enum cycles_kind kinds[CYCLES_PATH_MAX];
     uint32_t count; /* Transactions; more than CYCLES_PATH_MAX are not kept. */
+    uint64_t row;   /* The highest row of its transactions; 0 if count is 0. */
 };
 
 typedef void cycles_report(void *ctx, const struct cycles_found *found);
@@ -64,9 +65,12 @@ KV_MUST_CHECK int cycles_edge(struct cycles *c, uint32_t from, uint32_t to,
  * (no two in a row), G2-item (any); with "-process" or "-realtime" where only such
  * edges close one. In large components it looks from a part of the nodes; a component
  * in which it finds none within its bounds is reported as "cycle", without nodes.
+ * `rows` has, for each transaction, the row from which the history shows it. The cycle
+ * that is complete at the lowest row is reported too.
  * *out_components: how many have a cycle. Returns 0 or KV_ENOMEM. */
-KV_MUST_CHECK int cycles_find(struct cycles *c, cycles_report *report,
-                              uint64_t *out_components, void *ctx);
+KV_MUST_CHECK int cycles_find(struct cycles *c, const uint64_t *rows,
+                              cycles_report *report, uint64_t *out_components,
+                              void *ctx);
 
 const char *cycles_kind_name(enum cycles_kind kind);
 

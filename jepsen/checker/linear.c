@@ -137,6 +137,7 @@ static void anomaly_add(const struct history *h, uint32_t key, struct problem *p
     char what[96];
     uint32_t n;
 
+    a.shown_row = until;
     op_print(h, &h->ops[stuck], what, sizeof what);
     n = linear_shrink(p->ops, p->count, found->farthest);
     for (uint32_t i = 0; i < n && a.ops_count + 2 <= VERDICT_OPS_MAX; i++) {

@@ -229,19 +229,46 @@ static int version_compare(const void *a, const void *b)
     return (x->ids > y->ids) - (x->ids < y->ids);
 }
 
-/* The versions of all followers must lie on one timeline. */
+/* Looks among the sorted versions up to `row_max` for two of which neither contains the
+ * other. Returns false if there are none. */
+static bool fork_find(const struct marks *m, uint64_t row_max, uint64_t out_rows[2])
+{
+    const struct version *last = NULL;
+
+    for (const struct version *v = m->versions; v < m->versions + m->versions_count;
+         v++) {
+        if (v->op->index > row_max) {
+            continue;
+        }
+        if (last != NULL && missing_find(v->ids, last->ids) != 0) {
+            out_rows[0] = KV_MIN(last->op->index, v->op->index);
+            out_rows[1] = KV_MAX(last->op->index, v->op->index);
+            return true;
+        }
+        last = v;
+    }
+    return false;
+}
+
+/* The versions of all followers must lie on one timeline. Bisects for the first that
+ * does not. */
 static void order_check(struct marks *m)
 {
-    qsort(m->versions, m->versions_count, sizeof *m->versions, version_compare);
-    for (size_t i = 1; i < m->versions_count; i++) {
-        const struct version *a = &m->versions[i - 1], *b = &m->versions[i];
+    uint64_t rows[2], low = 0;
 
-        if (missing_find(b->ids, a->ids) != 0) {
-            blame(m, b->op, "long-fork",
-                  "a version is neither older nor newer than one in row",
-                  (int64_t)a->op->index);
+    qsort(m->versions, m->versions_count, sizeof *m->versions, version_compare);
+    if (!fork_find(m, UINT64_MAX, rows)) {
+        return;
+    }
+    while (low < rows[1]) {
+        const uint64_t middle = low + (rows[1] - low) / 2;
+
+        if (!fork_find(m, middle, rows)) {
+            low = middle + 1;
         }
     }
+    blame(m, &m->h->ops[rows[1]], "long-fork",
+          "a version is neither older nor newer than one in row", (int64_t)rows[0]);
 }
 
 /* Returns false if the row is malformed. */

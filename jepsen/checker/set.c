@@ -26,8 +26,16 @@ struct element {
 /* An ok read of the key. */
 struct look {
     uint64_t row;   /* Invocation. */
+    uint64_t end;   /* Completion. */
     uint64_t begin; /* It took place at or after this row. */
     uint32_t count;
+};
+
+/* An element that a read has wrongly missed. */
+struct miss {
+    const struct element *element;
+    uint64_t after; /* Reads that begin after this row must have it. */
+    bool is_lost;   /* None of them has it. */
 };
 
 struct set {
@@ -40,7 +48,9 @@ struct set {
     size_t count;
     struct look *looks;
     size_t looks_count;
-    uint64_t *pending; /* Elements that no read missed yet. */
+    uint64_t *pending;   /* Elements that no read missed yet. */
+    struct miss *misses; /* Up to two per element. */
+    size_t misses_count;
     uint64_t stamp;
     double *stable_ms; /* [stable] of all keys */
     uint64_t adds, reads, stable, stale, lost, never_read;
@@ -49,7 +59,7 @@ struct set {
 static void blame(struct set *s, const char *kind, uint64_t row, uint64_t other,
                   const char *format, ...) KV_PRINTF(5, 6);
 
-/* Reports two operations by their invocations; NONE: none. */
+/* Reports a read and another operation, which may be NONE, by their invocations. */
 static void blame(struct set *s, const char *kind, uint64_t row, uint64_t other,
                   const char *format, ...)
 {
@@ -65,6 +75,12 @@ static void blame(struct set *s, const char *kind, uint64_t row, uint64_t other,
                 a.ops[a.ops_count++] = s->h->ops[rows[i]].mate;
             }
         }
+    }
+    /* How an add ends matters only if it fails. */
+    a.shown_row = s->h->ops[row].mate;
+    if (other != NONE && (s->h->ops[other].f == HISTORY_READ ||
+                          keys_end(s->h, &s->h->ops[other]) == HISTORY_FAIL)) {
+        a.shown_row = KV_MAX(a.shown_row, s->h->ops[other].mate);
     }
     va_start(args, format);
     vsnprintf(a.text, sizeof a.text, format, args);
@@ -152,7 +168,7 @@ static void read_collect(struct set *s, const struct history_op *call)
     }
     s->reads++;
     s->stamp++;
-    *look = (struct look){call->index, call->index, 0};
+    *look = (struct look){.row = call->index, .end = end->index, .begin = call->index};
     for (uint32_t i = 0; i < end->value.count; i++) {
         struct element *e = seen(s, call, history_ints(s->h, &end->value)[i]);
 
@@ -193,7 +209,7 @@ static int by_count(const void *a, const void *b)
 
 static void stamp_all(struct set *s, const struct look *look)
 {
-    const struct history_op *end = &s->h->ops[s->h->ops[look->row].mate];
+    const struct history_op *end = &s->h->ops[look->end];
 
     s->stamp++;
     for (uint32_t i = 0; i < end->value.count; i++) {
@@ -261,7 +277,87 @@ static void looks_nested(struct set *s)
     }
 }
 
+/* ---- the first read that misses an element ---- */
+
+static int by_end(const void *a, const void *b)
+{
+    const struct look *x = a;
+    const struct look *y = b;
+
+    return x->end < y->end ? -1 : x->end > y->end;
+}
+
+static int by_after(const void *a, const void *b)
+{
+    const struct miss *x = a;
+    const struct miss *y = b;
+
+    if (x->after != y->after) {
+        return x->after < y->after ? -1 : 1;
+    }
+    return x->element < y->element ? -1 : x->element > y->element;
+}
+
+static void miss_report(struct set *s, const struct miss *m, const struct look *look)
+{
+    const struct element *e = m->element;
+
+    if (m->is_lost) {
+        blame(s, "lost-element", look->row, e->add,
+              "element %" PRId64 " of key %" PRIu32 " was present at row "
+              "%" PRIu64 ", but the read invoked at row %" PRIu64 " and all later "
+              "reads lack it",
+              e->id, s->key, m->after, look->row);
+    } else if (look->begin <= e->present) {
+        blame(s, "stale-element", look->row, e->add,
+              "element %" PRId64 " of key %" PRIu32 " was present at row "
+              "%" PRIu64 ", but the read invoked at row %" PRIu64 " lacks it",
+              e->id, s->key, m->after, look->row);
+    }
+}
+
+/* Walks the reads by their completions. A miss stays open only for reads that have its
+ * element or overlap its row `after`, so this costs about the size of the reads. */
+static void misses_report(struct set *s)
+{
+    size_t next = 0, open = 0; /* The open ones move to the front of s->misses. */
+
+    qsort(s->looks, s->looks_count, sizeof *s->looks, by_end);
+    qsort(s->misses, s->misses_count, sizeof *s->misses, by_after);
+    for (const struct look *look = s->looks; look < s->looks + s->looks_count; look++) {
+        size_t left = 0;
+
+        while (next < s->misses_count && s->misses[next].after < look->end) {
+            s->misses[open++] = s->misses[next++];
+        }
+        if (open > 0) {
+            stamp_all(s, look);
+        }
+        for (const struct miss *m = s->misses; m < s->misses + open; m++) {
+            if (look->begin <= m->after || m->element->stamp == s->stamp) {
+                s->misses[left++] = *m;
+            } else {
+                miss_report(s, m, look);
+            }
+        }
+        open = left;
+    }
+}
+
 /* ---- judging ---- */
+
+static void loss_note(struct set *s, const struct element *e)
+{
+    const bool was_read_later = e->present != NONE && e->present > e->known;
+
+    s->lost++;
+    s->misses[s->misses_count++] = (struct miss){
+        .element = e, .after = was_read_later ? e->present : e->known, .is_lost = true};
+    /* A read may also have missed it before the last one that had it. */
+    if (was_read_later && s->mode != SET_EVENTUAL) {
+        s->misses[s->misses_count++] = (struct miss){.element = e, .after = e->known};
+    }
+}
 
 static void element_judge(struct set *s, const struct element *e)
 {
@@ -272,12 +368,7 @@ static void element_judge(struct set *s, const struct element *e)
         late = s->h->ops[e->misser].time_ns - s->h->ops[e->known].time_ns;
     }
     if (missed && (e->present == NONE || e->present < e->absent)) {
-        s->lost++;
-        blame(s, "lost-element", e->add, e->misser,
-              "element %" PRId64 " of key %" PRIu32 " was present at row "
-              "%" PRIu64 ", but the read invoked at row %" PRIu64 " and all later "
-              "reads lack it",
-              e->id, s->key, e->known, e->misser);
+        loss_note(s, e);
         return;
     }
     if (e->present == NONE || (e->absent != NONE && e->absent > e->present)) {
@@ -290,10 +381,7 @@ static void element_judge(struct set *s, const struct element *e)
     }
     s->stale++;
     if (s->mode != SET_EVENTUAL) {
-        blame(s, "stale-element", e->add, e->misser,
-              "element %" PRId64 " of key %" PRIu32 " was present at row "
-              "%" PRIu64 ", but the read invoked at row %" PRIu64 " lacks it",
-              e->id, s->key, e->known, e->misser);
+        s->misses[s->misses_count++] = (struct miss){.element = e, .after = e->known};
     }
 }
 
@@ -304,6 +392,7 @@ static int key_check(struct set *s, const struct keys *keys, uint32_t k)
     s->key = keys->keys[k];
     s->count = 0;
     s->looks_count = 0;
+    s->misses_count = 0;
     pairs_init(&s->by_id);
     for (uint64_t i = keys->begin[k]; i < keys->begin[k + 1] && rc == 0; i++) {
         const struct history_op *call = &s->h->ops[keys->rows[i]];
@@ -322,6 +411,7 @@ static int key_check(struct set *s, const struct keys *keys, uint32_t k)
         for (size_t i = 0; i < s->count; i++) {
             element_judge(s, &s->elements[i]);
         }
+        misses_report(s);
         if (s->mode == SET_ATOMIC) {
             looks_nested(s);
         }
@@ -377,9 +467,10 @@ void set_check(const struct history *h, enum set_mode mode, struct verdict *out)
         s.elements = kv_mem_zalloc((h->count + 1) * sizeof *s.elements);
         s.looks = kv_mem_zalloc((h->count + 1) * sizeof *s.looks);
         s.pending = kv_mem_zalloc((h->count + 1) * sizeof *s.pending);
+        s.misses = kv_mem_zalloc(2 * (h->count + 1) * sizeof *s.misses);
         s.stable_ms = kv_mem_zalloc((h->count + 1) * sizeof *s.stable_ms);
         rc = s.elements == NULL || s.looks == NULL || s.pending == NULL ||
-                     s.stable_ms == NULL
+                     s.misses == NULL || s.stable_ms == NULL
                  ? KV_ENOMEM
                  : 0;
         for (uint32_t k = 0; k < keys.count && rc == 0; k++) {
@@ -396,5 +487,6 @@ void set_check(const struct history *h, enum set_mode mode, struct verdict *out)
     kv_mem_free(s.elements);
     kv_mem_free(s.looks);
     kv_mem_free(s.pending);
+    kv_mem_free(s.misses);
     kv_mem_free(s.stable_ms);
 }

@@ -3,7 +3,8 @@
  * An element is known from the end of its add, or of the first read that saw it, on. A
  * read that begins later and misses it is stale; when no later read has it either, the
  * element is lost. Seeing what was never added, or what certainly failed, or one
- * element twice, is wrong in any case.
+ * element twice, is wrong in any case. Of the reads that miss an element, the one that
+ * completes first is reported.
  *
  * Of a read that is one atomic look (SET_ATOMIC) more is asked: it happened after the
  * beginning of each add that it saw, and of any two reads one holds the other. Then

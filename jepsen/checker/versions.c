@@ -191,6 +191,7 @@ static void cycle_report(void *ctx, const struct cycles_found *found)
         snprintf(a.text + len, sizeof a.text - len, "row %" PRIu64,
                  s->ends[found->nodes[0]]);
     }
+    a.shown_row = found->row;
     blame(s, &a, found->name, found->nodes, found->count);
 }
 
@@ -217,7 +218,7 @@ void versions_check(const struct history *h, struct verdict *out)
         time_edges(&s);
     }
     if (s.rc == 0) {
-        s.rc = cycles_find(&s.graph, cycle_report, &components, &s);
+        s.rc = cycles_find(&s.graph, s.ends, cycle_report, &components, &s);
     }
     if (s.rc != 0) {
         verdict_doubt(out, "out of memory");

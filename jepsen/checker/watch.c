@@ -36,6 +36,8 @@ struct chain {
     uint64_t *tag_revs; /* [WATCH_KEYS_MAX] By tag: the newest revision delivered. */
     uint64_t first_max; /* The highest revision in its first position. */
     struct pairs told;  /* (key, revision) -> the row. */
+    struct pairs
+        passed; /* (group, revision) of a commit -> the first row whose position covers it. */
 };
 
 struct watch {
@@ -416,9 +418,37 @@ static int judge_events(struct watch *w, struct chain *c, const struct watch_not
 
 /* ---- positions ---- */
 
-static void judge_positions(struct watch *w, struct chain *c,
-                            const struct watch_note *note, uint64_t *newest,
-                            const uint64_t rows[2])
+/* A group that the first position does not name has received its slots later, if the
+ * revision is above that whole position. */
+static bool is_after_begin(const struct watch *w, const struct chain *c,
+                           const struct commit *commit)
+{
+    return (c->begin[commit->group] != 0 && commit->rev > c->begin[commit->group]) ||
+           (w->is_resharded && c->first_max != 0 && commit->rev > c->first_max);
+}
+
+/* Raises the watch's position in a group to `rev`, as `row` reports. */
+static int position_advance(struct watch *w, struct chain *c, uint32_t group,
+                            uint64_t rev, uint64_t row)
+{
+    const struct commit *commit = w->commits + commit_from(w, group, c->pos[group] + 1);
+
+    c->pos[group] = KV_MAX(c->pos[group], rev);
+    for (; commit < w->commits + w->commits_count; commit++) {
+        if (commit->group != group || commit->rev > rev) {
+            break;
+        }
+        if (is_after_begin(w, c, commit) &&
+            pairs_put(&c->passed, group, commit->rev, row) != 0) {
+            return KV_ENOMEM;
+        }
+    }
+    return 0;
+}
+
+static int judge_positions(struct watch *w, struct chain *c,
+                           const struct watch_note *note, uint64_t *newest,
+                           const uint64_t rows[2])
 {
     bool is_first = c->first_max == 0;
 
@@ -443,7 +473,9 @@ static void judge_positions(struct watch *w, struct chain *c,
         if (c->begin[at[0]] == 0) { /* Heard of for the first time. */
             c->begin[at[0]] = rev;
         }
-        c->pos[at[0]] = KV_MAX(c->pos[at[0]], rev);
+        if (position_advance(w, c, (uint32_t)at[0], rev, rows[1]) != 0) {
+            return KV_ENOMEM;
+        }
     }
     for (uint32_t i = 0; i < note->events_count; i++) {
         const int64_t *e = note->events + (size_t)i * WATCH_EVENT_INTS;
@@ -457,17 +489,29 @@ static void judge_positions(struct watch *w, struct chain *c,
         }
         newest[group] = 0; /* Said once. */
     }
+    return 0;
 }
 
 /* ---- watches ---- */
 
-/* A group that the first position does not name has received its slots later, if the
- * revision is above that whole position. */
-static bool is_after_begin(const struct watch *w, const struct chain *c,
+/* Returns the first row whose position covers a commit. After a handoff, only the
+ * position of another group may do so, by covering a later commit of the same tag. */
+static uint64_t passed_row(const struct watch *w, const struct chain *c,
                            const struct commit *commit)
 {
-    return (c->begin[commit->group] != 0 && commit->rev > c->begin[commit->group]) ||
-           (w->is_resharded && c->first_max != 0 && commit->rev > c->first_max);
+    uint64_t row = pairs_find(&c->passed, commit->group, commit->rev);
+
+    if (row != PAIRS_NONE) {
+        return row;
+    }
+    row = c->end_row;
+    for (const struct commit *x = w->commits; x < w->commits + w->commits_count; x++) {
+        if (x->rev > commit->rev &&
+            w->h->ops[x->row].key == w->h->ops[commit->row].key) {
+            row = KV_MIN(row, pairs_find(&c->passed, x->group, x->rev));
+        }
+    }
+    return row;
 }
 
 static void judge_delivered(struct watch *w, const struct chain *c,
@@ -477,6 +521,7 @@ static void judge_delivered(struct watch *w, const struct chain *c,
                     (c->scope.only == WATCH_PUTS ? 0 : commit->dels);
     uint32_t first = w->h->ops[commit->row].key * WATCH_TAG_KEYS;
     uint32_t g = commit->group;
+    uint64_t row;
 
     for (uint32_t key = first; key < first + WATCH_TAG_KEYS; key++) {
         if ((keys >> (key - first) & 1) == 0 || key < c->scope.begin ||
@@ -484,13 +529,13 @@ static void judge_delivered(struct watch *w, const struct chain *c,
             pairs_find(&c->told, key, commit->rev) != PAIRS_NONE) {
             continue;
         }
-        blame(w, "missed", (uint64_t[2]){commit->row, c->end_row},
+        row = passed_row(w, c, commit);
+        blame(w, "missed", (uint64_t[2]){commit->row, row},
               "row %" PRIu64 " changed key %" PRIu32 " at revision "
               "%" PRIu64 " of group %" PRIu32 ", but the watch started at "
-              "row %" PRIu64 " advanced from revision %" PRIu64 " to "
-              "%" PRIu64 " (row %" PRIu64 ") without reporting it",
-              commit->row, key, commit->rev, g, c->begin_row, c->begin[g], c->pos[g],
-              c->end_row);
+              "row %" PRIu64 " passed that revision at row %" PRIu64
+              " without reporting it",
+              commit->row, key, commit->rev, g, c->begin_row, row);
     }
 }
 
@@ -525,6 +570,7 @@ static void chain_end(struct watch *w, struct chain *c)
         }
     }
     pairs_close(&c->told);
+    pairs_close(&c->passed);
     c->has_begun = false;
 }
 
@@ -533,6 +579,7 @@ static void chain_begin(struct watch *w, struct chain *c,
 {
     chain_end(w, c);
     pairs_init(&c->told);
+    pairs_init(&c->passed);
     memset(c->begin, 0, WATCH_GROUPS_MAX * sizeof *c->begin);
     memset(c->pos, 0, WATCH_GROUPS_MAX * sizeof *c->pos);
     for (uint32_t i = 0; i < WATCH_KEYS_MAX; i++) {
@@ -594,7 +641,7 @@ static int judge_watch(struct watch *w, const struct history_op *end, uint64_t *
         w->marks += note.events_count == 0;
         rc = judge_events(w, c, &note, newest, rows);
         if (rc == 0) {
-            judge_positions(w, c, &note, newest, rows);
+            rc = judge_positions(w, c, &note, newest, rows);
         }
     }
     w->resumes += goes_on && (!is_gone || w->notes > notes); /* Else: refused. */
@@ -649,6 +696,7 @@ static void watch_close(struct watch *w)
 {
     for (uint32_t i = 0; w->chains != NULL && i < WATCH_WATCHERS_MAX; i++) {
         pairs_close(&w->chains[i].told);
+        pairs_close(&w->chains[i].passed);
         kv_mem_free(w->chains[i].begin);
         kv_mem_free(w->chains[i].pos);
         kv_mem_free(w->chains[i].last);

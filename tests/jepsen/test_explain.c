@@ -85,6 +85,35 @@ static void names_only_the_faults_of_that_time(void **state)
     run_close(&r);
 }
 
+static void names_the_latest_of_many_faults(void **state)
+{
+    (void)state;
+    judge("redis-register", "w1w2r1");
+    r.times.faults_ns = r.times.heal_ns = 100 * MS;
+    for (r.faults_count = 0; r.faults_count < 6; r.faults_count++) {
+        r.faults[r.faults_count] =
+            (struct run_fault){.text = "cut",
+                               .begin_ns = (15 + 10 * r.faults_count) * MS,
+                               .effective = true};
+    }
+    explain_run(&r);
+    expect(r.explanation.faults, "time: #3 cut; #4 cut; #5 cut; and 2 earlier.");
+    run_close(&r);
+}
+
+static void explains_the_earliest_anomaly_of_all_checkers(void **state)
+{
+    const struct verdict_anomaly early = {
+        .text = "early", .ops = {2, 3}, .ops_count = 2};
+
+    (void)state;
+    judge("redis-register", "w1w2r1");
+    verdict_add(run_verdict(&r, "session"), &early);
+    explain_run(&r);
+    expect(r.explanation.text, "violated: early.");
+    run_close(&r);
+}
+
 static void every_workload_claims_what_its_checkers_prove(void **state)
 {
     const struct workload *w;
@@ -107,6 +136,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(calls_a_read_stale_only_if_it_missed_a_later_write),
         cmocka_unit_test(names_only_the_faults_of_that_time),
+        cmocka_unit_test(names_the_latest_of_many_faults),
+        cmocka_unit_test(explains_the_earliest_anomaly_of_all_checkers),
         cmocka_unit_test(every_workload_claims_what_its_checkers_prove),
     };
 

@@ -3,6 +3,7 @@
 #include <stddef.h>
 #include <setjmp.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <cmocka.h>
@@ -60,6 +61,26 @@ static void counts_what_it_does_not_keep(void **state)
     verdict_close(&v);
 }
 
+static void keeps_the_earliest_anomalies_in_order(void **state)
+{
+    struct verdict v;
+
+    (void)state;
+    verdict_init(&v, "x");
+    verdict_add(&v, &(struct verdict_anomaly){.text = "without rows"});
+    for (uint64_t row = 2 * (uint64_t)VERDICT_ANOMALIES_MAX; row > 0; row--) {
+        struct verdict_anomaly a = {.ops = {row, 0}, .ops_count = 2};
+
+        snprintf(a.text, sizeof a.text, "row %u", (unsigned)row);
+        verdict_add(&v, &a);
+    }
+    assert_string_equal(v.text, "row 1");
+    for (uint32_t i = 0; i < VERDICT_ANOMALIES_MAX; i++) {
+        assert_int_equal(v.anomalies[i].ops[1], i + 1);
+    }
+    verdict_close(&v);
+}
+
 static void the_worse_of_two_wins(void **state)
 {
     (void)state;
@@ -74,6 +95,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(doubt_does_not_excuse_an_anomaly),
         cmocka_unit_test(keeps_rows_ascending_and_once),
         cmocka_unit_test(counts_what_it_does_not_keep),
+        cmocka_unit_test(keeps_the_earliest_anomalies_in_order),
         cmocka_unit_test(the_worse_of_two_wins),
     };
 
