@@ -164,6 +164,29 @@ bool descendants_are_listed(void)
     return access("/proc/thread-self/children", R_OK) == 0;
 }
 
+struct pid_search {
+    pid_t pid;
+    bool is_found;
+};
+
+static void pid_visit(const struct process *p, void *ctx)
+{
+    struct pid_search *search = ctx;
+
+    if (p->pid == search->pid) {
+        search->is_found = true;
+    }
+}
+
+bool descendants_include(pid_t root, pid_t pid)
+{
+    struct pid_search search = {.pid = pid};
+    const struct walk w = {.visit = pid_visit, .ctx = &search};
+
+    tree_walk(root, &w);
+    return search.is_found;
+}
+
 /* ---- signals ---- */
 
 static void process_signal(const struct process *p, int number)

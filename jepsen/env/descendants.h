@@ -18,6 +18,9 @@
 /* Does this kernel list a process's children (CONFIG_PROC_CHILDREN)? */
 bool descendants_are_listed(void);
 
+/* Is `pid` a descendant? */
+bool descendants_include(pid_t root, pid_t pid);
+
 /* Sends a signal to each descendant once. It may miss processes that start
  * meanwhile. */
 void descendants_signal(pid_t root, int number);

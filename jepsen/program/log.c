@@ -15,20 +15,22 @@ static bool is_printable(const uint8_t *p, size_t len)
     if (len == 1) {
         return p[0] == '\t' || (p[0] >= 0x20 && p[0] != 0x7f);
     }
+    /* U+202A to U+202E and U+2066 to U+2069 would reorder the rest of the line. */
+    if (len == 3 && p[0] == 0xe2) {
+        return !(p[1] == 0x80 && p[2] >= 0xaa && p[2] <= 0xae) &&
+               !(p[1] == 0x81 && p[2] >= 0xa6 && p[2] <= 0xa9);
+    }
     /* U+0080 to U+009F are the C1 controls. */
     return len > 1 && (p[0] != 0xc2 || p[1] >= 0xa0);
 }
 
-void program_line_escape(struct program_line *line, struct kv_bytes output)
+void program_escape(struct kv_bytes bytes, const char *also, char *out)
 {
-    char *out = line->text;
+    for (size_t at = 0; at < bytes.len;) {
+        const uint8_t *p = bytes.data + at;
+        const size_t len = parse_char_len(p, bytes.len - at);
 
-    KV_ASSERT(output.len <= PROGRAM_LINE_BYTES);
-    for (size_t at = 0; at < output.len;) {
-        const uint8_t *p = output.data + at;
-        const size_t len = parse_char_len(p, output.len - at);
-
-        if (is_printable(p, len)) {
+        if (is_printable(p, len) && strchr(also, p[0]) == NULL) {
             memcpy(out, p, len);
             out += len;
             at += len;
@@ -38,6 +40,12 @@ void program_line_escape(struct program_line *line, struct kv_bytes output)
         }
     }
     *out = '\0';
+}
+
+void program_line_escape(struct program_line *line, struct kv_bytes output)
+{
+    KV_ASSERT(output.len <= PROGRAM_LINE_BYTES);
+    program_escape(output, "", line->text);
 }
 
 void program_line_write(FILE *f, const struct program_line *line)
