@@ -23,6 +23,23 @@ void text_add(char *text, size_t bytes, const char *format, ...)
     va_end(args);
 }
 
+void text_shorten(const char *text, char *out, size_t out_bytes)
+{
+    size_t len = strnlen(text, out_bytes);
+
+    KV_ASSERT(out_bytes >= sizeof "...");
+    if (len < out_bytes) {
+        memcpy(out, text, len + 1);
+        return;
+    }
+    len = out_bytes - sizeof "...";
+    while (len > 0 && ((uint8_t)text[len] & 0xc0) == 0x80) {
+        len--;
+    }
+    memcpy(out, text, len);
+    memcpy(out + len, "...", sizeof "...");
+}
+
 void text_add_nodes(char *text, size_t bytes, uint32_t mask)
 {
     for (; mask != 0; mask &= mask - 1) {

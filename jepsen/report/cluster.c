@@ -3,8 +3,8 @@
 #include <inttypes.h>
 
 #include "jepsen/checker/availability.h"
+#include "jepsen/report/program.h"
 #include "jepsen/report/report.h"
-#include "common/base/duration.h"
 
 enum {
     ROW_HEIGHT = 22, /* Pixels. */
@@ -12,11 +12,6 @@ enum {
     LABEL_WIDTH = 26,
     TABLE_ROWS_MAX = 200,
 };
-
-static double seconds(int64_t ns)
-{
-    return (double)ns / NS_PER_S;
-}
 
 int report_row_middle(uint32_t row)
 {
@@ -27,14 +22,14 @@ int report_row_middle(uint32_t row)
 static void bar_begin(FILE *f, const struct run *r, uint32_t row, const char *class,
                       int64_t begin_ns, int64_t end_ns)
 {
-    double x = plot_x_of(r, seconds(begin_ns));
+    double x = plot_x_of(r, report_seconds(begin_ns));
 
     fprintf(f,
             "<rect class=\"%s\" x=\"%.1f\" y=\"%d\" width=\"%.1f\" height=\"%d\">"
             "<title>%.1f s to %.1f s: ",
             class, x, report_row_middle(row) - BAR_HEIGHT / 2,
-            KV_MAX(plot_x_of(r, seconds(end_ns)) - x, 2.0), BAR_HEIGHT,
-            seconds(begin_ns), seconds(end_ns));
+            KV_MAX(plot_x_of(r, report_seconds(end_ns)) - x, 2.0), BAR_HEIGHT,
+            report_seconds(begin_ns), report_seconds(end_ns));
 }
 
 static const char *class_of(enum observed_state state)
@@ -87,14 +82,15 @@ static void bands_write(FILE *f, const struct run *r, uint32_t rows)
 
     for (uint32_t i = 0; i < r->faults_count; i++) {
         const struct run_fault *fault = &r->faults[i];
-        double x = plot_x_of(r, seconds(fault->begin_ns));
+        double x = plot_x_of(r, report_seconds(fault->begin_ns));
 
-        fprintf(f,
-                "<rect class=\"fault\" x=\"%.1f\" y=\"%d\" width=\"%.1f\" "
-                "height=\"%u\"><title>#%u ",
-                x, REPORT_TOP,
-                KV_MAX(plot_x_of(r, seconds(run_fault_end_ns(r, fault))) - x, 2.0),
-                rows * ROW_HEIGHT, i + 1);
+        fprintf(
+            f,
+            "<rect class=\"fault\" x=\"%.1f\" y=\"%d\" width=\"%.1f\" "
+            "height=\"%u\"><title>#%u ",
+            x, REPORT_TOP,
+            KV_MAX(plot_x_of(r, report_seconds(run_fault_end_ns(r, fault))) - x, 2.0),
+            rows * ROW_HEIGHT, i + 1);
         report_text(f, fault->text);
         fputs("</title></rect>\n", f);
         if (x >= free_x) {
@@ -118,10 +114,10 @@ static void errors_write(FILE *f, const struct run *r)
         if (op->type == HISTORY_INVOKE && op->mate != HISTORY_NO_MATE &&
             availability_is_error(&h->ops[op->mate])) {
             uint32_t row = row_of(r->observed, op->node);
-            int end_x = (int)plot_x_of(r, seconds(h->ops[op->mate].time_ns)) + 1;
+            int end_x = (int)plot_x_of(r, report_seconds(h->ops[op->mate].time_ns)) + 1;
 
             if (end_x > drawn_x[row]) {
-                fprintf(f, "M%d %dH%d", (int)plot_x_of(r, seconds(op->time_ns)),
+                fprintf(f, "M%d %dH%d", (int)plot_x_of(r, report_seconds(op->time_ns)),
                         report_row_middle(row) + BAR_HEIGHT / 2 + 2, end_x);
                 drawn_x[row] = end_x;
             }
@@ -133,7 +129,7 @@ static void errors_write(FILE *f, const struct run *r)
 static void violation_write(FILE *f, const struct run *r, uint32_t rows)
 {
     const struct run_explanation *e = &r->explanation;
-    double x = plot_x_of(r, seconds(e->end_ns));
+    double x = plot_x_of(r, report_seconds(e->end_ns));
 
     if (e->end_ns != 0) {
         fprintf(f, "<path class=\"violation\" d=\"M%.1f %dv%u\"/>\n", x,
@@ -160,10 +156,16 @@ static void legend_write(FILE *f, const struct run *r)
           "<span>&#9670; node became a leader</span>",
           f);
     if (r->program != NULL) {
-        fputs(" <span><span class=\"swatch running\"></span>running</span> "
-              "<span><span class=\"swatch suspended\"></span>paused or cut off</span> "
-              "<span><b>|</b> output; point at it to read it</span>",
-              f);
+        fputs(
+            " <span><span class=\"swatch running\"></span>running</span> "
+            "<span><span class=\"swatch suspended\"></span>fault of one copy</span> "
+            "<span><b class=\"crash\">&#9660;</b> crash and restart</span> "
+            "<span><b>|</b> output, <b class=\"put\">|</b> change of a key; point at "
+            "it to read it</span> "
+            "<span><span class=\"swatch by1\"></span><span class=\"swatch by2\"></span>"
+            "lock held, by copy</span> "
+            "<span><span class=\"swatch gap\"></span>not recorded</span>",
+            f);
     }
     if (r->explanation.end_ns != 0) {
         fprintf(f, " <span><b style=\"color:#C0392B\">|</b> the %s</span>",
@@ -172,30 +174,32 @@ static void legend_write(FILE *f, const struct run *r)
     fputs("</p>\n", f);
 }
 
-void report_cluster_timeline(FILE *f, const struct run *r)
+void report_cluster_timeline(FILE *f, const struct run *r,
+                             struct report_program *program)
 {
     const struct observed *o = r->observed;
     uint32_t program_row = KV_MAX(o->nodes_count, 1u) + 1;
-    uint32_t rows;
+    uint32_t series_row, rows;
     int height;
 
     /* A leader that is not an endpoint needs one more row. */
     for (uint32_t i = 0; i < o->changes_count; i++) {
         program_row = KV_MAX(program_row, row_of(o, o->changes[i].to) + 1);
     }
-    rows = program_row;
-    if (r->program != NULL) {
-        rows += r->program->count;
+    rows = series_row = program_row;
+    if (program != NULL) {
+        series_row += r->program->count;
+        rows = series_row + program->series.rows_count;
     }
     height = REPORT_TOP + (int)rows * ROW_HEIGHT + REPORT_BOTTOM;
     fprintf(f, "<h2>Timeline of %s</h2>\n",
-            r->program != NULL ? "nodes and program" : "nodes and leaders");
+            program != NULL ? "nodes, program, keys and locks" : "nodes and leaders");
     legend_write(f, r);
     fprintf(f,
             "<svg id=\"cluster\" class=\"plot\" viewBox=\"0 0 %d %d\" width=\"%d\" "
             "height=\"%d\">\n",
             REPORT_WIDTH, height, REPORT_WIDTH, height);
-    labels_write(f, r, program_row, rows);
+    labels_write(f, r, program_row, series_row);
     plot_time_axis(f, r, height);
     bands_write(f, r, rows);
     errors_write(f, r);
@@ -211,12 +215,13 @@ void report_cluster_timeline(FILE *f, const struct run *r)
         fprintf(f,
                 "<path class=\"leader\" d=\"M%.1f %dl5 5l-5 5l-5-5z\"><title>%.1f s: "
                 "group %u, from node %u to node %u</title></path>\n",
-                plot_x_of(r, seconds(x->time_ns)),
-                report_row_middle(row_of(o, x->to)) - 5, seconds(x->time_ns), x->group,
-                x->from, x->to);
+                plot_x_of(r, report_seconds(x->time_ns)),
+                report_row_middle(row_of(o, x->to)) - 5, report_seconds(x->time_ns),
+                x->group, x->from, x->to);
     }
-    if (r->program != NULL) {
-        report_program_rows(f, r, program_row);
+    if (program != NULL) {
+        report_program_rows(f, program, program_row);
+        report_series_rows(f, program, series_row);
     }
     violation_write(f, r, rows);
     fputs("</svg>\n", f);
@@ -255,8 +260,8 @@ void report_cluster_tables(FILE *f, const struct run *r)
             fprintf(f,
                     "</td><td>%s</td><td class=\"n\">%.1f s</td>"
                     "<td class=\"n\">%.1f s</td></tr>\n",
-                    observed_state_name(x->state), seconds(x->begin_ns),
-                    seconds(x->end_ns));
+                    observed_state_name(x->state), report_seconds(x->begin_ns),
+                    report_seconds(x->end_ns));
         }
         table_end(f, o->outages_total);
     }
@@ -273,7 +278,7 @@ void report_cluster_tables(FILE *f, const struct run *r)
                     "<tr><td class=\"n\">%.1f s</td><td class=\"n\">%u</td>"
                     "<td class=\"n\">%u</td><td class=\"n\">%u</td>"
                     "<td class=\"n\">%" PRIu64 "</td></tr>\n",
-                    seconds(x->time_ns), x->group, x->from, x->to, x->term);
+                    report_seconds(x->time_ns), x->group, x->from, x->to, x->term);
         }
         table_end(f, o->changes_total);
     }

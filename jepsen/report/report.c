@@ -10,7 +10,9 @@
 #include "jepsen/outages.h"
 #include "jepsen/program/log.h"
 #include "jepsen/report/page.h"
+#include "jepsen/report/program.h"
 #include "jepsen/text.h"
+#include "common/base/duration.h"
 #include "common/base/err.h"
 
 enum {
@@ -20,6 +22,11 @@ enum {
 };
 
 /* ---- small parts ---- */
+
+double report_seconds(int64_t ns)
+{
+    return (double)ns / NS_PER_S;
+}
 
 void report_text(FILE *f, const char *text)
 {
@@ -167,7 +174,7 @@ static void operations_write(FILE *f, const struct run *r)
             r->nemesis.effective);
 }
 
-static void head_write(FILE *f, const struct run *r)
+static void head_write(FILE *f, const struct run *r, bool has_changes)
 {
     const char *valid = verdict_name(r->valid);
 
@@ -201,6 +208,9 @@ static void head_write(FILE *f, const struct run *r)
                 r->nemesis.begun, program_faults_met(r));
     } else {
         operations_write(f, r);
+    }
+    if (has_changes) {
+        fputs("<a href=\"" CHANGE_LOG_NAME "\">" CHANGE_LOG_NAME "</a>, ", f);
     }
     fputs("<a href=\"results.json\">results.json</a></p>\n<pre>", f);
     report_text(f, r->command);
@@ -464,8 +474,11 @@ static void anomalies_write(FILE *f, const struct run *r)
     }
 }
 
-static void workload_details_write(FILE *f, const struct run *r)
+static void workload_write(FILE *f, const struct run *r)
 {
+    head_write(f, r, false);
+    conditions_write(f, r);
+    report_cluster_timeline(f, r, NULL);
     faults_write(f, r);
     explained_write(f, r);
     verdicts_write(f, r);
@@ -477,9 +490,17 @@ static void workload_details_write(FILE *f, const struct run *r)
     anomalies_write(f, r);
 }
 
-static void program_details_write(FILE *f, const struct run *r)
+static void program_write(FILE *f, const struct run *r, struct report_program *p)
 {
-    report_program_table(f, r);
+    head_write(f, r, p->changes != NULL);
+    conditions_write(f, r);
+    report_gaps(f, p);
+    if (r->valid == VERDICT_INVALID) {
+        report_unpaired(f, p);
+    }
+    report_cluster_timeline(f, r, p);
+    report_interruptions(f, p);
+    report_program_table(f, p);
     explained_write(f, r);
     verdicts_write(f, r);
     report_cluster_tables(f, r);
@@ -489,19 +510,24 @@ static void program_details_write(FILE *f, const struct run *r)
 int report_write(struct run *r)
 {
     char path[CLUSTER_PATH_BYTES + 32];
+    struct report_program *program = NULL;
     FILE *f;
     int rc = 0;
 
+    if (r->program != NULL) {
+        program = report_program_new(r);
+        if (program == NULL) {
+            snprintf(r->error, sizeof r->error, "out of memory");
+            return KV_EIO;
+        }
+    }
     snprintf(path, sizeof path, "%s/report.html", r->dir);
     f = fopen(path, "we");
     if (f != NULL) {
-        head_write(f, r);
-        conditions_write(f, r);
-        report_cluster_timeline(f, r);
-        if (r->program != NULL) {
-            program_details_write(f, r);
+        if (program != NULL) {
+            program_write(f, r, program);
         } else {
-            workload_details_write(f, r);
+            workload_write(f, r);
         }
         fprintf(f, "<script>\n%s</script>\n</body></html>\n", page_script);
         rc = ferror(f) != 0;
@@ -509,7 +535,8 @@ int report_write(struct run *r)
     }
     if (f == NULL || rc != 0) {
         snprintf(r->error, sizeof r->error, "%.400s: %s", path, strerror(errno));
-        return KV_EIO;
+        rc = KV_EIO;
     }
-    return 0;
+    report_program_free(program);
+    return rc;
 }

@@ -15,6 +15,8 @@
 
 #include "jepsen/run.h"
 
+struct report_program;
+
 enum {
     REPORT_WIDTH = 900, /* Of pictures, pixels. */
     REPORT_HEIGHT = 400,
@@ -31,6 +33,8 @@ KV_MUST_CHECK int report_write(struct run *r);
 KV_MUST_CHECK int report_index(const char *store);
 
 /* ---- parts of the page ---- */
+
+double report_seconds(int64_t ns);
 
 /* Text with &, <, > and quotes escaped. */
 void report_text(FILE *f, const char *text);
@@ -66,18 +70,14 @@ void plot_write(FILE *f, const struct run *r);
 double plot_x_of(const struct run *r, double seconds);
 void plot_time_axis(FILE *f, const struct run *r, int height);
 
-/* The faults, outages and leader changes. */
-void report_cluster_timeline(FILE *f, const struct run *r);
+/* The faults, outages and leader changes. `program` is NULL for a workload. */
+void report_cluster_timeline(FILE *f, const struct run *r,
+                             struct report_program *program);
 void report_cluster_tables(FILE *f, const struct run *r);
 
 /* Returns the y of a row of that timeline. Row 0 has the faults, and row I + 1 node
  * I. */
 int report_row_middle(uint32_t row);
-
-/* A user's program: a row of the timeline for each command, and a table of its output
- * between the faults. */
-void report_program_rows(FILE *f, const struct run *r, uint32_t first_row);
-void report_program_table(FILE *f, const struct run *r);
 
 /* Who did what around an anomaly, or between two times where `a` is NULL. */
 void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *a,

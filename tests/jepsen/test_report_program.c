@@ -1,0 +1,239 @@
+/* tests/jepsen/test_report_program.c - the page of a program's run, from its two logs. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "common/base/duration.h"
+#include "common/util/parse.h"
+#include "jepsen/program/change_log.h"
+#include "jepsen/program/log.h"
+#include "jepsen/report/report.h"
+#include "jepsen/store.h"
+
+enum {
+    RUN_MS = 10000,
+};
+
+static struct options options;
+static struct run run;
+static struct change_log changes;
+static FILE *output;
+static char folder[64];
+static char page[2 << 20];
+
+static int begin(void **state)
+{
+    static char name[] = "true";
+    static char *program[] = {name, NULL};
+    char path[CLUSTER_PATH_BYTES + 32], error[256];
+
+    (void)state;
+    snprintf(folder, sizeof folder, "/tmp/kvjepsen-store.XXXXXX");
+    assert_non_null(mkdtemp(folder));
+    options_init(&options);
+    options.store = folder;
+    options.program = program;
+    assert_int_equal(options_finish(&options, error, sizeof error), 0);
+    assert_int_equal(run_open(&run, &options), 0);
+    assert_int_equal(store_begin(&run), 0);
+    run.valid = VERDICT_INVALID;
+    run.times.faults_ns = run.times.final_ns = RUN_MS * NS_PER_MS;
+    run.program->copies = run.program->count = 1;
+    run.program->commands[0] = (struct program_command){
+        .name = "copy 1", .state = PROGRAM_PASSED, .end_ns = run.times.final_ns};
+    assert_int_equal(change_log_create(&changes, run.dir, CHANGE_LOG_BYTES_MAX), 0);
+    snprintf(path, sizeof path, "%s/" PROGRAM_LOG_NAME, run.dir);
+    output = fopen(path, "we");
+    return output == NULL;
+}
+
+static int end(void **state)
+{
+    (void)state;
+    run_close(&run);
+    store_remove(folder);
+    return 0;
+}
+
+static void record(int64_t ms, enum change_kind kind, const char *name,
+                   const char *text)
+{
+    change_log_add(&changes, &(struct change_input){.time_ns = ms * NS_PER_MS,
+                                                    .kind = kind,
+                                                    .number = 7,
+                                                    .name = kv_bytes_str(name),
+                                                    .text = kv_bytes_str(text)});
+}
+
+static void crash(int64_t ms)
+{
+    const struct program_line line = {.time_ns = ms * NS_PER_MS,
+                                      .name = "copy 1",
+                                      .is_event = true,
+                                      .text = "was <killed>"};
+
+    program_line_write(output, &line);
+}
+
+/* Writes the report, and loads it. */
+static void report(void)
+{
+    char path[CLUSTER_PATH_BYTES + 32];
+    size_t len;
+    FILE *f;
+
+    assert_int_equal(change_log_close(&changes, run.times.final_ns), 0);
+    assert_int_equal(fclose(output), 0);
+    assert_int_equal(report_write(&run), 0);
+    snprintf(path, sizeof path, "%s/report.html", run.dir);
+    f = fopen(path, "re");
+    len = fread(page, 1, sizeof page, f);
+    assert_in_range(len, 1, sizeof page - 1);
+    page[len] = '\0';
+    assert_int_equal(fclose(f), 0);
+}
+
+/* Returns the position of `part` on the line of the page that has `anchor`, or NULL. */
+static const char *line_find(const char *anchor, const char *part)
+{
+    const char *line = strstr(page, anchor);
+
+    assert_non_null(line);
+    while (line > page && line[-1] != '\n') {
+        line--;
+    }
+    return memmem(line, strcspn(line, "\n"), part, strlen(part));
+}
+
+/* Raises a counter and stores a job every 100 ms. Jobs 20 and 50 are missing. */
+static void jobs_record(void)
+{
+    for (int i = 1; i < RUN_MS / 100; i++) {
+        char number[16], key[32];
+
+        snprintf(number, sizeof number, "%d", i);
+        snprintf(key, sizeof key, "job/%d", i);
+        record(100 * i, CHANGE_PUT, "count", number);
+        if (i != 20 && i != 50) {
+            record(100 * i + 50, CHANGE_PUT, key, "x");
+        }
+    }
+    crash(2010);
+    run.faults[run.faults_count++] = (struct run_fault){
+        .text = "partition", .effective = true, .begin_ns = 4000 * NS_PER_MS};
+    run.faults[run.faults_count++] = (struct run_fault){
+        .text = "pause", .effective = true, .copy = 1, .begin_ns = 5020 * NS_PER_MS};
+}
+
+static void names_each_unpaired_change_and_what_followed_it(void **state)
+{
+    (void)state;
+    jobs_record();
+    report();
+    assert_non_null(
+        line_find("A possible cause", "put count</code> and <code>put job/*"));
+    assert_non_null(line_find("A possible cause", "99 and 97"));
+    assert_non_null(
+        line_find("2.000 s</td><td><code>put count = &quot;20&quot;",
+                  "10 ms later, <a href=\"#m0\">copy 1 was &lt;killed&gt;"));
+    assert_non_null(line_find("5.000 s</td><td><code>put count = &quot;50&quot;",
+                              "20 ms later, <a href=\"#m2\">#2 pause</a>, during"));
+    assert_non_null(line_find("id=\"m0\"", "was &lt;killed&gt;"));
+    assert_non_null(line_find("<path class=\"crash\"", "2.010 s: copy 1 was"));
+}
+
+static void shows_the_changes_around_a_crash(void **state)
+{
+    static const char row[] = "2.010 s</td><td><a";
+
+    (void)state;
+    jobs_record();
+    report();
+    assert_non_null(line_find(row, "-0.060 s</span> <code>put job/19"));
+    assert_non_null(line_find(row, "count = &quot;20&quot;</code></div></td><td>"));
+    assert_non_null(line_find(row, "+0.090 s</span> <code>put count"));
+    assert_non_null(line_find(row, "+0.140 s</span> <code>put job/21"));
+}
+
+static void announces_a_gap_and_then_guesses_no_cause(void **state)
+{
+    (void)state;
+    jobs_record();
+    change_log_gap(&changes, CHANGE_GAP_KEYS, 9900 * NS_PER_MS, 10000 * NS_PER_MS,
+                   "why");
+    report();
+    assert_non_null(strstr(page, "Changes from 9.9 s to 10.0 s may be missing"));
+    assert_non_null(strstr(page, "<rect class=\"gap\""));
+    assert_null(strstr(page, "A possible cause"));
+}
+
+static void keys_values_and_locks_stay_text(void **state)
+{
+    static const char markup[] = "<img src=x>'\"&\x1b\n\xff";
+    char wide[KV_KEY_BYTES_MAX + 1] = "";
+
+    (void)state;
+    /* Whatever shortens this name must not cut a character. */
+    for (size_t i = 0; i < KV_KEY_BYTES_MAX; i += 3) {
+        memcpy(wide + i, "\xe2\x82\xac", 4);
+    }
+    for (int64_t ms = 0; ms < 1000; ms += 100) {
+        record(ms, CHANGE_GRANT, markup, markup);
+        record(ms, CHANGE_PUT, markup, markup);
+        if (ms != 500) {
+            record(ms, CHANGE_PUT, wide, wide);
+        }
+        record(ms + 50, CHANGE_RELEASE, markup, "");
+    }
+    crash(510);
+    report();
+    assert_null(strstr(page, "<img"));
+    assert_null(strchr(page, '\x1b'));
+    assert_true(parse_is_utf8(kv_bytes_str(page)));
+    for (const char *const *part =
+             (const char *const[]){"A possible cause", "<path class=\"change put\"",
+                                   "<rect class=\"held", "<text class=\"series\"",
+                                   "0.510 s</td><td><a", "<tr class=\"change\"", NULL};
+         *part != NULL; part++) {
+        assert_non_null(
+            line_find(*part, "&lt;img src=x&gt;'\\x22&amp;\\x1b\\x0a\\xff"));
+    }
+}
+
+static void stays_small_and_keeps_the_last_change_before_a_crash(void **state)
+{
+    (void)state;
+    for (int64_t ms = 0; ms < RUN_MS; ms++) {
+        for (int i = 0; i < 5; i++) {
+            record(ms, CHANGE_PUT, "k", ms == 5000 && i == 4 ? "last" : "v");
+        }
+    }
+    crash(5000);
+    report();
+    assert_in_range(strlen(page), 1, 500000);
+    assert_non_null(strstr(page, "last&quot;</code></td></tr>\n<tr id=\"m0\""));
+    assert_non_null(strstr(page, "further lines are only in changes.log"));
+    assert_non_null(strstr(page, ">k (50000)<"));
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(names_each_unpaired_change_and_what_followed_it),
+        CASE(shows_the_changes_around_a_crash),
+        CASE(announces_a_gap_and_then_guesses_no_cause),
+        CASE(keys_values_and_locks_stay_text),
+        CASE(stays_small_and_keeps_the_last_change_before_a_crash),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("jepsen/report_program", tests, NULL, NULL);
+}
