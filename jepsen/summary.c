@@ -6,6 +6,7 @@
 #include "common/base/duration.h"
 #include "common/util/parse.h"
 #include "jepsen/outages.h"
+#include "jepsen/program/change_log.h"
 #include "jepsen/program/log.h"
 #include "jepsen/text.h"
 
@@ -127,6 +128,9 @@ static void program_print(FILE *out, const struct run *r)
     summary_verdicts(out, r);
     summary_text(out, "  repeat     ", r->command);
     fprintf(out, "  output     %s/" PROGRAM_LOG_NAME "\n", r->dir);
+    if (!options_is_plain(r->o)) {
+        fprintf(out, "  changes    %s/" CHANGE_LOG_NAME "\n", r->dir);
+    }
 }
 
 void summary_run(FILE *out, const struct run *r)

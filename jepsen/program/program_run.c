@@ -19,6 +19,7 @@
 #include "jepsen/program/environment.h"
 #include "jepsen/program/output.h"
 #include "jepsen/program/reaper.h"
+#include "jepsen/program/recorder.h"
 
 enum {
     TERM_WAIT_S = 10, /* From SIGTERM to SIGKILL. */
@@ -49,6 +50,7 @@ struct runner {
     struct program *program;
     struct process processes[COPIES_MAX + 1]; /* Like program->commands. */
     struct output output;
+    struct recorder *recorder; /* NULL without faults. */
     bool has_started;
 };
 
@@ -342,6 +344,15 @@ static bool awaits_first_fault(const struct run_loop *l)
            (r->faults_count == 0 || r->faults[0].begun_ns == 0);
 }
 
+static void runner_open(struct run_loop *l)
+{
+    struct runner *runner = l->clients_state;
+
+    if (!options_is_plain(l->r->o)) {
+        runner->recorder = recorder_open(l);
+    }
+}
+
 static void runner_start(struct run_loop *l)
 {
     const struct options *o = l->r->o;
@@ -412,10 +423,14 @@ static void runner_tick(struct run_loop *l)
     /* A fault is announced after its probe, and the lines since its start follow it. */
     narrate_faults(&l->narrator, r, run_now_ns(l));
     output_narrate(&runner->output, narrate_complete_ns(&l->narrator, r));
+    recorder_tick(runner->recorder);
     harness_check(runner);
     is_idle = state_count(program, PROGRAM_RUNNING) == 0;
     has_failed = state_count(program, PROGRAM_FAILED) > 0;
     l->are_clients_done = is_idle || has_failed;
+    if (is_idle && l->phase == RUN_FINAL) {
+        is_idle = recorder_drain(runner->recorder);
+    }
     if (is_idle && (l->phase == RUN_DRAIN || l->phase == RUN_FINAL)) {
         run_clients_idle(l);
     }
@@ -452,6 +467,7 @@ static void runner_close(struct run_loop *l)
     struct runner *runner = l->clients_state;
 
     output_narrate(&runner->output, INT64_MAX);
+    recorder_close(runner->recorder);
     for (uint32_t i = 0; i < runner->program->count; i++) {
         struct process *p = &runner->processes[i];
 
@@ -486,6 +502,7 @@ static void runner_free(struct run_loop *l)
 
 const struct run_clients run_program = {
     .prepare = runner_prepare,
+    .open = runner_open,
     .start = runner_start,
     .tick = runner_tick,
     .stop = runner_stop,
