@@ -39,6 +39,7 @@ struct copy {
     _Atomic uint32_t
         crashes; /* So far. The proxy closes connections from before one. */
     char crash_text[TRIGGER_TEXT_BYTES + 16]; /* Of the latest; set before `crashes`. */
+    uint64_t crash_ns;                        /* Its monotonic_ns(); likewise. */
     /* Set by the proxy. */
     _Atomic bool is_frozen;  /* All its traffic waits, until the harness clears this. */
     _Atomic uint64_t bytes;  /* That it has sent. */

@@ -54,6 +54,7 @@ static void copy_crash(struct nemesis *n, struct nemesis_fault *f, uint32_t numb
     /* Otherwise a shell would notice the death of its child, and go on. */
     (void)descendants_stop(root);
     snprintf(copy->crash_text, sizeof copy->crash_text, "%s", where);
+    copy->crash_ns = monotonic_ns();
     copy->crashes++;
     cluster_copies_changed(n->c);
     copies_lock(copies);

@@ -199,7 +199,7 @@ static void crash_report(struct process *p)
     p->crashes = p->copy->crashes;
     snprintf(text, sizeof text, "was killed%s, and starts again", p->copy->crash_text);
     output_event(&p->runner->output, p->command, &p->partial, text,
-                 run_now_ns(p->runner->l));
+                 (int64_t)(p->copy->crash_ns - p->runner->l->begin_ns));
 }
 
 static void process_poll(struct process *p)
