@@ -105,8 +105,7 @@ bool moment_is_interruption(const struct moment *m)
 {
     if (m->fault != NULL) {
         return m->fault->effective &&
-               (m->fault->copy != 0 ||
-                strcmp(m->fault->kind, "lost-response") == 0);
+               (m->fault->copy != 0 || strcmp(m->fault->kind, "lost-response") == 0);
     }
     return m->kind == MOMENT_CRASH || (m->command->state == PROGRAM_FAILED &&
                                        strcmp(m->command->name, "check") != 0);
@@ -119,8 +118,20 @@ static bool is_in_effect(const struct run *r, const struct moment *x, int64_t ti
            x->time_ns < time_ns && run_fault_end_ns(r, x->fault) >= time_ns;
 }
 
+static bool names_key(const struct moment *x, const char *const keys[2])
+{
+    for (int i = 0; i < 2; i++) {
+        const char *at = keys[i][0] != '\0' ? strstr(x->text, keys[i]) : NULL;
+
+        if (at != NULL && at > x->text && at[-1] == ' ') {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct moments_near moments_near(const struct moments *m, const struct run *r,
-                                 int64_t time_ns)
+                                 int64_t time_ns, const char *const keys[2])
 {
     struct moments_near near = {0};
 
@@ -136,8 +147,10 @@ struct moments_near moments_near(const struct moments *m, const struct run *r,
             }
         } else if (x->time_ns + ROUNDING_MS * NS_PER_MS >= time_ns &&
                    x->kind != MOMENT_FAULT_END && moment_is_interruption(x)) {
-            near.next = x;
-            break;
+            if (near.next == NULL ||
+                (names_key(x, keys) && !names_key(near.next, keys))) {
+                near.next = x;
+            }
         }
     }
     /* The fault that consists of the crashes adds nothing to one of them. */

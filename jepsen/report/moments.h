@@ -43,12 +43,14 @@ bool moment_is_interruption(const struct moment *m);
 
 /* What may have interrupted the program after a change. Either may be NULL. */
 struct moments_near {
-    const struct moment *next;   /* The first interruption within a second. */
+    const struct moment *next;   /* An interruption within a second. */
     const struct moment *during; /* The start of a fault that was in effect. */
 };
 
+/* `next` is the first crash at a request for one of the two `keys`, which may be prefixes,
+ * or else the first interruption. Another copy may have crashed sooner. */
 struct moments_near moments_near(const struct moments *m, const struct run *r,
-                                 int64_t time_ns);
+                                 int64_t time_ns, const char *const keys[2]);
 
 /* Writes a moment as HTML: its source, such as "#3" or "copy 2", `separator` and its text. */
 void moment_write(FILE *f, const struct run *r, const struct moment *m,

@@ -108,9 +108,12 @@ static void effect_write(FILE *f, const struct nemesis_effect *effect)
     }
 }
 
-static void unpaired_write(FILE *f, struct report_program *p, const struct change *c)
+/* `stem` is the start of the keys of the missing counterpart. */
+static void unpaired_write(FILE *f, struct report_program *p, const struct change *c,
+                           const char *stem)
 {
-    const struct moments_near near = moments_near(&p->moments, p->r, c->time_ns);
+    const char *const keys[] = {c->name, stem};
+    const struct moments_near near = moments_near(&p->moments, p->r, c->time_ns, keys);
 
     p->unpaired[p->unpaired_count++] =
         (struct report_mark){.row = series_row(&p->series, c), .time_ns = c->time_ns};
@@ -138,9 +141,12 @@ static void drift_write(FILE *f, struct report_program *p,
                         const struct series *shorter)
 {
     const uint32_t shown = KV_MIN(pairing->open_count, (uint32_t)UNPAIRED_ROWS_MAX);
+    char stem[SERIES_PATTERN_BYTES];
     uint32_t at = 0;
     struct change c;
 
+    snprintf(stem, sizeof stem, "%.*s", (int)strcspn(shorter->pattern, "*"),
+             shorter->pattern);
     fputs("<div class=\"unpaired\"><p><b>A possible cause:</b> ", f);
     series_write(f, longer);
     fputs(" and ", f);
@@ -154,7 +160,7 @@ static void drift_write(FILE *f, struct report_program *p,
     report_changes_rewind(p);
     for (uint64_t id = 0; at < shown && report_changes_next(p, &c); id++) {
         if (id == pairing->open[at]) {
-            unpaired_write(f, p, &c);
+            unpaired_write(f, p, &c, stem);
             at++;
         }
     }

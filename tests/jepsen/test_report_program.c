@@ -69,14 +69,18 @@ static void record(int64_t ms, enum change_kind kind, const char *name,
                                                     .text = kv_bytes_str(text)});
 }
 
+static void event(int64_t ms, const char *text)
+{
+    struct program_line line = {
+        .time_ns = ms * NS_PER_MS, .name = "copy 1", .is_event = true};
+
+    snprintf(line.text, sizeof line.text, "%s", text);
+    program_line_write(output, &line);
+}
+
 static void crash(int64_t ms)
 {
-    const struct program_line line = {.time_ns = ms * NS_PER_MS,
-                                      .name = "copy 1",
-                                      .is_event = true,
-                                      .text = "was <killed>"};
-
-    program_line_write(output, &line);
+    event(ms, "was <killed>");
 }
 
 /* Writes the report, and loads it. */
@@ -144,6 +148,15 @@ static void names_each_unpaired_change_and_what_followed_it(void **state)
                               "20 ms later, <a href=\"#m2\">#2 pause</a>, during"));
     assert_non_null(line_find("id=\"m0\"", "was &lt;killed&gt;"));
     assert_non_null(line_find("<path class=\"crash\"", "2.010 s: copy 1 was"));
+}
+
+static void prefers_a_crash_at_the_missing_write(void **state)
+{
+    (void)state;
+    jobs_record();
+    event(2040, "was killed before kv.put job/20");
+    report();
+    assert_non_null(line_find("2.000 s</td><td><code>put count", "40 ms later"));
 }
 
 static void shows_the_changes_around_a_crash(void **state)
@@ -226,6 +239,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CASE(names_each_unpaired_change_and_what_followed_it),
+        CASE(prefers_a_crash_at_the_missing_write),
         CASE(shows_the_changes_around_a_crash),
         CASE(announces_a_gap_and_then_guesses_no_cause),
         CASE(keys_values_and_locks_stay_text),
