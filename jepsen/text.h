@@ -12,7 +12,8 @@
 /* Appends to the string in `text`, and truncates what does not fit. */
 void text_add(char *text, size_t bytes, const char *format, ...) KV_PRINTF(3, 4);
 
-/* Copies UTF-8 text. What does not fit is cut between two characters, and ends in "...". */
+/* Copies UTF-8 text. What does not fit is cut between two characters, and ends in
+ * "...". */
 void text_shorten(const char *text, char *out, size_t out_bytes);
 
 /* Appends " 1 3" for a mask of nodes. */

@@ -426,7 +426,8 @@ static int tarjan_from(struct finder *f, struct tarjan *t, uint32_t root)
     return rc;
 }
 
-/* Searches the transactions up to `row_max`, and sets f->components and f->first_row. */
+/* Searches the transactions up to `row_max`, and sets f->components and
+ * f->first_row. */
 static int finder_run(struct finder *f, uint64_t row_max)
 {
     struct tarjan t = {0};

@@ -36,8 +36,8 @@ struct chain {
     uint64_t *tag_revs; /* [WATCH_KEYS_MAX] By tag: the newest revision delivered. */
     uint64_t first_max; /* The highest revision in its first position. */
     struct pairs told;  /* (key, revision) -> the row. */
-    struct pairs
-        passed; /* (group, revision) of a commit -> the first row whose position covers it. */
+    /* (group, revision) of a commit -> the first row whose position covers it. */
+    struct pairs passed;
 };
 
 struct watch {

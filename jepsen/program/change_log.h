@@ -7,8 +7,8 @@
  *     1.254466 s  release "jobs" token=811
  *     9.000145 s  gap "keys" since_ms=7100 reason="the nodes had discarded them"
  *
- * Between quotes, a quote, a backslash and all that is not printable become \xNN, so each
- * record is one line that is safe to print.
+ * Between quotes, a quote, a backslash and all that is not printable become \xNN, so
+ * each record is one line that is safe to print.
  *
  * Threads: any, one at a time. */
 #ifndef KV_JEPSEN_PROGRAM_CHANGE_LOG_H
@@ -80,8 +80,8 @@ void change_log_add(struct change_log *log, const struct change_input *change);
 void change_log_gap(struct change_log *log, const char *name, int64_t since_ns,
                     int64_t now_ns, const char *reason);
 
-/* Records the gap of a full log, and closes the file. Returns 0, or KV_EIO with errno set
- * if any write has failed. */
+/* Records the gap of a full log, and closes the file. Returns 0, or KV_EIO with errno
+ * set if any write has failed. */
 KV_MUST_CHECK int change_log_close(struct change_log *log, int64_t now_ns);
 
 /* Opens the file in `dir` for change_read(). Returns NULL if there is none. */

@@ -18,8 +18,8 @@ struct dedupe {
     } slots[KV_SLOTS];
 };
 
-/* Notes a change, and returns true if it is new. Each start of a watch needs a new number
- * `watch`, and a position up to which all changes have been noted. */
+/* Notes a change, and returns true if it is new. Each start of a watch needs a new
+ * number `watch`, and a position up to which all changes have been noted. */
 static inline bool dedupe_admit(struct dedupe *d, uint64_t watch, struct kv_bytes key,
                                 uint64_t rev)
 {

@@ -40,7 +40,8 @@ struct holders {
 
 /* ---- one lock ---- */
 
-/* Returns the copy of a holder whose label is "HOST:PID", as kvd's clients set it, or 0. */
+/* Returns the copy of a holder whose label is "HOST:PID", as kvd's clients set it, or
+ * 0. */
 static uint32_t copy_find(struct holders *h, struct kv_view label)
 {
     const struct copies *copies = h->l->copies;
@@ -139,7 +140,8 @@ static void on_info(struct kv_client *client, const struct kv_result *info, void
     for (uint32_t i = 0; i < lock->tokens_count; i++) {
         lock->tokens[i] = info->items[i].rev;
     }
-    /* A free lock stays followed while there is room, as its next grant may be short. */
+    /* A free lock stays followed while there is room, as its next grant may be
+     * short. */
     if (lock->tokens_count == 0 && h->locks_count > HOLDERS_LOCKS_MAX / 8) {
         lock->name_len = 0;
         h->locks_count--;

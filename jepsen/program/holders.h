@@ -1,8 +1,8 @@
 /* jepsen/program/holders.h - records who holds the locks, semaphores and elections.
  *
  * Watches do not report locks. So this lists the held locks every HOLDERS_LIST_MS, and
- * follows each one that it has seen with long polls. It misses a lock that no list shows,
- * and a grant that ends before the next poll has arrived.
+ * follows each one that it has seen with long polls. It misses a lock that no list
+ * shows, and a grant that ends before the next poll has arrived.
  *
  * Threads: the loop's thread. */
 #ifndef KV_JEPSEN_PROGRAM_HOLDERS_H

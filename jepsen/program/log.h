@@ -27,9 +27,9 @@ struct program_line {
     char text[4 * PROGRAM_LINE_BYTES + 1];
 };
 
-/* Copies `bytes` as a string to `out`, which has room for 4 * bytes.len + 1. Bytes that a
- * terminal would obey, apart from tabs, invalid UTF-8 and the ASCII characters in `also`
- * become \xNN. */
+/* Copies `bytes` as a string to `out`, which has room for 4 * bytes.len + 1. Bytes that
+ * a terminal would obey, apart from tabs, invalid UTF-8 and the ASCII characters in
+ * `also` become \xNN. */
 void program_escape(struct kv_bytes bytes, const char *also, char *out);
 
 /* Sets line->text to at most PROGRAM_LINE_BYTES of output, escaped. */

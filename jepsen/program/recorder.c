@@ -33,8 +33,8 @@ struct recorder {
     struct change_log log;
     struct holders *holders;
     struct stream nodes[OPTIONS_NODES_MAX];
-    /* A consistent watch on any node, which runs until its first mark. That mark gives a
-     * position if there is none, and at the end it shows that nothing is missing. */
+    /* A consistent watch on any node, which runs until its first mark. That mark gives
+     * a position if there is none, and at the end it shows that nothing is missing. */
     struct stream sync;
     uint64_t starts;
     struct buf position;    /* Everything up to it is recorded. Empty: there is none. */

@@ -1,11 +1,11 @@
-/* jepsen/program/recorder.h - records the changes of all keys, and the holders of locks,
- * in changes.log while a program runs.
+/* jepsen/program/recorder.h - records the changes of all keys, and the holders of
+ * locks, in changes.log while a program runs.
  *
- * Each node has its own watch, and a change gets the time at which the first one delivers
- * it. With a single watch, changes would get late times whenever its node lags or is cut
- * off, and would seem to follow a fault that they preceded. A watch that fails resumes
- * from the latest position of any watch. Only if no node has the changes after that
- * position does the log get a gap.
+ * Each node has its own watch, and a change gets the time at which the first one
+ * delivers it. With a single watch, changes would get late times whenever its node lags
+ * or is cut off, and would seem to follow a fault that they preceded. A watch that
+ * fails resumes from the latest position of any watch. Only if no node has the changes
+ * after that position does the log get a gap.
  *
  * The connections belong to kvjepsen, so the proxy neither counts nor disturbs them.
  * All functions but recorder_open() accept NULL, and then do nothing.

@@ -1,5 +1,5 @@
-/* jepsen/report/moments.h - the times around which a program's report shows details: the
- * start and end of each fault, and each crash and exit of a command.
+/* jepsen/report/moments.h - the times around which a program's report shows details:
+ * the start and end of each fault, and each crash and exit of a command.
  *
  * Threads: one. */
 #ifndef KV_JEPSEN_REPORT_MOMENTS_H
@@ -34,7 +34,8 @@ struct moments {
     size_t count;
 };
 
-/* Collects the moments from the run and from program.log. Without memory there are none. */
+/* Collects the moments from the run and from program.log. Without memory there are
+ * none. */
 void moments_init(struct moments *m, const struct run *r);
 void moments_close(struct moments *m);
 
@@ -47,12 +48,13 @@ struct moments_near {
     const struct moment *during; /* The start of a fault that was in effect. */
 };
 
-/* `next` is the first crash at a request for one of the two `keys`, which may be prefixes,
- * or else the first interruption. Another copy may have crashed sooner. */
+/* `next` is the first crash at a request for one of the two `keys`, which may be
+ * prefixes, or else the first interruption. Another copy may have crashed sooner. */
 struct moments_near moments_near(const struct moments *m, const struct run *r,
                                  int64_t time_ns, const char *const keys[2]);
 
-/* Writes a moment as HTML: its source, such as "#3" or "copy 2", `separator` and its text. */
+/* Writes a moment as HTML: its source, such as "#3" or "copy 2", `separator` and its
+ * text. */
 void moment_write(FILE *f, const struct run *r, const struct moment *m,
                   const char *separator);
 

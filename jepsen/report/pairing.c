@@ -27,7 +27,8 @@ bool pairing_has_drifted(const struct pairing *p, uint32_t slack)
     if (p->has_overflowed || p->open_count == 0) {
         return false;
     }
-    /* A side that catches up by much follows the other one as a queue's consumer does. */
+    /* A side that catches up by much follows the other one as a queue's consumer
+     * does. */
     if (p->gain_max[1 - p->open_side] > slack) {
         return false;
     }

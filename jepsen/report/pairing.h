@@ -1,10 +1,11 @@
 /* jepsen/report/pairing.h - finds the changes that lack their usual counterpart.
  *
  * Many programs change two keys in step, such as a counter and one key per job. A crash
- * between the two writes, or a repeated write, leaves one of them without its counterpart.
- * Each change cancels the latest open change of the other series, so that those that
- * remain are from the times at which the two series drifted apart. With several copies,
- * one may be a neighbor of the change that really lacks its counterpart.
+ * between the two writes, or a repeated write, leaves one of them without its
+ * counterpart. Each change cancels the latest open change of the other series, so that
+ * those that remain are from the times at which the two series drifted apart. With
+ * several copies, one may be a neighbor of the change that really lacks its
+ * counterpart.
  *
  * It performs no I/O.
  *
@@ -34,8 +35,8 @@ struct pairing {
 /* Adds the next change of a side. */
 void pairing_add(struct pairing *p, uint32_t side, uint64_t id);
 
-/* Are the series in step, except for some open changes? `slack` is the number of changes
- * that may await their counterparts at once. */
+/* Are the series in step, except for some open changes? `slack` is the number of
+ * changes that may await their counterparts at once. */
 bool pairing_has_drifted(const struct pairing *p, uint32_t slack);
 
 #endif

@@ -1,5 +1,5 @@
-/* jepsen/report/program.c - a program's commands on the timeline, and what the other parts
- * of its report share; see program.h. */
+/* jepsen/report/program.c - a program's commands on the timeline, and what the other
+ * parts of its report share; see program.h. */
 #include "jepsen/report/program.h"
 
 #include "common/base/arena.h"

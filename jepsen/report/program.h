@@ -1,7 +1,8 @@
 /* jepsen/report/program.h - the parts of the report of a user's program.
  *
- * They read program.log and changes.log, and keep only counts and excerpts. The page and
- * the memory therefore have a bounded size, however much the program prints or writes.
+ * They read program.log and changes.log, and keep only counts and excerpts. The page
+ * and the memory therefore have a bounded size, however much the program prints or
+ * writes.
  *
  * Threads: one. */
 #ifndef KV_JEPSEN_REPORT_PROGRAM_H
@@ -55,10 +56,12 @@ void report_series_rows(FILE *f, struct report_program *p, uint32_t first_row);
 /* Says where the record of the keys has gaps. */
 void report_gaps(FILE *f, const struct report_program *p);
 
-/* Lists the changes that lack their usual counterpart, with the likely cause of each. */
+/* Lists the changes that lack their usual counterpart, with the likely cause of
+ * each. */
 void report_unpaired(FILE *f, struct report_program *p);
 
-/* A table of the last changes before each crash or fault of a copy, and the next ones. */
+/* A table of the last changes before each crash or fault of a copy, and the next
+ * ones. */
 void report_interruptions(FILE *f, const struct report_program *p);
 
 /* ---- program_table.c ---- */

@@ -1,5 +1,6 @@
-/* jepsen/report/program_causes.c - the changes that may lead to the cause of a program's
- * failure: those without their counterpart, and those around each interruption. */
+/* jepsen/report/program_causes.c - the changes that may lead to the cause of a
+ * program's failure: those without their counterpart, and those around each
+ * interruption. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -50,7 +51,8 @@ void report_gaps(FILE *f, const struct report_program *p)
 
 /* ---- changes without their counterpart ---- */
 
-/* For each two rows of keys, [I][J] with I < J. A change's id is its place in the log. */
+/* For each two rows of keys, [I][J] with I < J. A change's id is its place in the
+ * log. */
 struct pairings {
     struct pairing of[SERIES_KEY_ROWS][SERIES_KEY_ROWS];
     uint32_t rows;
@@ -69,12 +71,15 @@ static bool pairings_fill(struct pairings *all, struct report_program *p)
     }
     report_changes_rewind(p);
     for (uint64_t id = 0; report_changes_next(p, &c); id++) {
-        const uint32_t row =
-            change_is_of_key(&c) ? series_row(&p->series, &c) : all->rows;
+        uint32_t row;
 
         if (c.kind == CHANGE_GAP && strstr(c.name, CHANGE_GAP_KEYS) != NULL) {
             return false;
         }
+        if (!change_is_of_key(&c)) {
+            continue;
+        }
+        row = series_row(&p->series, &c);
         for (uint32_t other = 0; row < all->rows && other < all->rows; other++) {
             if (other < row) {
                 pairing_add(&all->of[other][row], 1, id);

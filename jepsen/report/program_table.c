@@ -1,7 +1,7 @@
 /* jepsen/report/program_table.c - a program's output and changes between its faults.
  *
- * The moments divide each log into sections. The table has the first and last records of
- * each section, as many as its limit allows. */
+ * The moments divide each log into sections. The table has the first and last records
+ * of each section, as many as its limit allows. */
 #include <inttypes.h>
 
 #include "common/base/arena.h"
@@ -168,10 +168,10 @@ void report_program_table(FILE *f, const struct report_program *p)
     changes.counts = counts + sections;
     source_count(&output, sections);
     source_count(&changes, sections);
-    fputs(
-        "<h2>Output, changes and faults</h2>\n<div class=\"scroll\"><table "
-        "id=\"output\"><tr><th class=\"n\">time</th><th>source</th><th>text</th></tr>\n",
-        f);
+    fputs("<h2>Output, changes and faults</h2>\n<div class=\"scroll\"><table "
+          "id=\"output\"><tr><th class=\"n\">time</th><th>source</th>"
+          "<th>text</th></tr>\n",
+          f);
     for (size_t i = 0; i < sections; i++) {
         section_write(f, &output, &changes, i);
         if (i < p->moments.count) {

@@ -1,4 +1,5 @@
-/* jepsen/report/series.c - groups changes by the pattern of their keys; see series.h. */
+/* jepsen/report/series.c - groups changes by the pattern of their keys; see
+ * series.h. */
 #include "jepsen/report/series.h"
 
 #include <string.h>
@@ -14,8 +15,8 @@ static bool is_word_byte(char c)
            c == '-';
 }
 
-/* Returns how much of a word stays: all if it has no digit, nothing of a hexadecimal id,
- * and otherwise the part before its first digit. */
+/* Returns how much of a word stays: all if it has no digit, nothing of a hexadecimal
+ * id, and otherwise the part before its first digit. */
 static size_t kept_len(const char *word, size_t len)
 {
     size_t kept = 0;
@@ -92,8 +93,8 @@ void series_count(struct series_table *t, const struct change *c)
     }
 }
 
-/* Returns the longest series among those that `others` stands for and that have no row, or
- * NULL. */
+/* Returns the longest series among those that `others` stands for and that have no row,
+ * or NULL. */
 static struct series *longest_find(struct series_table *t, const struct series *others)
 {
     struct series *longest = NULL;

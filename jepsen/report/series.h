@@ -1,5 +1,5 @@
-/* jepsen/report/series.h - groups a program's changes by kind and by the pattern of their
- * keys, such as the puts of job/1, job/2 and so on. It performs no I/O.
+/* jepsen/report/series.h - groups a program's changes by kind and by the pattern of
+ * their keys, such as the puts of job/1, job/2 and so on. It performs no I/O.
  *
  * Threads: one. */
 #ifndef KV_JEPSEN_REPORT_SERIES_H

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2317  # for the programs' shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 21
+plan 26
 
 changes=$latest/changes.log
 report=$latest/report.html
@@ -58,6 +58,26 @@ ok "the timeline has the key as text" grep -F 'put &lt;script&gt;alert(1)&lt;/sc
 ok "and the lock" grep -F 'lock &lt;script&gt;lock, held by copy 1' "$report"
 exits_with "and neither as markup" 1 "" grep -aE '<script>(alert|lock)|<b>\\xfe' "$report"
 
+# ---- many holders ----
+
+holders='import kvd, os, time
+kv = kvd.Client(timeout=60)
+def await_lines(word, count):
+    while open(os.environ["KVJEPSEN_DIR"] + "/../changes.log").read().count(word) < count:
+        time.sleep(0.1)
+tokens = [kv.call("sem.acquire", name="s", permits=3, owner=owner, ttl_ms=600000)["token"] for owner in "abc"]
+await_lines("grant", 3)
+kv.call("sem.release", name="s", token=tokens[0])
+await_lines("release", 1)
+for i in range(300):
+    kv.call("lock.acquire", name=f"l/{i}", owner="me", ttl_ms=600000)
+await_lines("grant", 3 + 255)
+time.sleep(2)'
+exits "a program holds a semaphore and 300 locks" 0 jepsen --nemesis slow-cpu:one --clean 0 -- "$python" -c "$holders"
+is "each holder of the semaphore is recorded" 3 grep -cE ' grant "s" token=[0-9]+ holder="[abc]"' "$changes"
+is "and the one release" 1 grep -c ' release "s" ' "$changes"
+ok "the locks beyond the limit are a gap" grep ' gap "locks" .*too many' "$changes"
+
 # ---- a gap ----
 
 # While kvjepsen is stopped, the program writes more than the nodes keep.
@@ -70,7 +90,7 @@ flood='kvctl put before 1 && touch "$0/ready"
 runner=$!
 must within 60 test -e "$work/ready"
 kill -STOP $runner && touch "$work/stopped"
-within 120 test -e "$work/written"
+ok "a program writes 100 MB while kvjepsen is stopped" within 120 test -e "$work/written"
 kill -CONT $runner
 wait $runner
 ok "changes that the nodes have discarded are a gap" grep ' gap "keys" .*discarded' "$changes"

@@ -202,7 +202,8 @@ CASE_OF(append_blames_the_cycle_that_closes_first,
         HISTORY_APPEND, append_check, "G-single-realtime", 3,
         APPEND(ok, 1) LIST_BY(1, "[]") LIST_BY(2, "[]") LIST_BY(0, "[]"))
 
-#define SAW(key, rev) BALANCES_READ(":group 1 :at-rev 9 :marks [[:r " #key " " #rev "]]")
+#define SAW(key, rev) \
+        BALANCES_READ(":group 1 :at-rev 9 :marks [[:r " #key " " #rev "]]")
 #define SET(key, rev) MOVED(":group 1 :at-rev 9 :marks [[:w " #key " " #rev "]]")
 CASE_OF(versions_blames_the_cycle_that_closes_first,
         HISTORY_BANK, versions_check, "G-single-realtime", 3,

@@ -1,4 +1,5 @@
-/* tests/jepsen/test_change_log.c - changes.log has each change once, as one line of text. */
+/* tests/jepsen/test_change_log.c - changes.log has each change once, as one line of
+ * text. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

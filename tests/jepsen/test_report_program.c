@@ -1,4 +1,5 @@
-/* tests/jepsen/test_report_program.c - the page of a program's run, from its two logs. */
+/* tests/jepsen/test_report_program.c - the page of a program's run, from its two
+ * logs. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
