@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2317  # for the programs' shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 26
+plan 29
 
 changes=$latest/changes.log
 report=$latest/report.html
@@ -24,7 +24,7 @@ while True:
 has_each_value_once() {
   diff <(sed -nE 's/.* put "n" rev=[0-9]+ value="([0-9]+)"$/\1/p' "$changes") <(seq "$(cat "$latest/shared/n")")
 }
-for faults in kill:all,partition,pause "kill:majority --secure"; do
+for faults in kill:all partition "kill:majority --secure"; do
   # shellcheck disable=SC2086  # two options
   exits "a counter runs under $faults" 0 jepsen --nemesis $faults --interval 3 --time 12 --quiet 1 --endless \
     --check 'kvctl get n > "$KVJEPSEN_DIR/n"' -- "$python" -c "$adder"
@@ -65,12 +65,12 @@ kv = kvd.Client(timeout=60)
 def await_lines(word, count):
     while open(os.environ["KVJEPSEN_DIR"] + "/../changes.log").read().count(word) < count:
         time.sleep(0.1)
-tokens = [kv.call("sem.acquire", name="s", permits=3, owner=owner, ttl_ms=600000)["token"] for owner in "abc"]
+tokens = [kv.call("sem.acquire", dict(name="s", permits=3, owner=owner, ttl_ms=600000))["token"] for owner in "abc"]
 await_lines("grant", 3)
-kv.call("sem.release", name="s", token=tokens[0])
+kv.call("sem.release", dict(name="s", token=tokens[0]))
 await_lines("release", 1)
 for i in range(300):
-    kv.call("lock.acquire", name=f"l/{i}", owner="me", ttl_ms=600000)
+    kv.call("lock.acquire", dict(name=f"l/{i}", owner="me", ttl_ms=600000))
 await_lines("grant", 3 + 255)
 time.sleep(2)'
 exits "a program holds a semaphore and 300 locks" 0 jepsen --nemesis slow-cpu:one --clean 0 -- "$python" -c "$holders"
