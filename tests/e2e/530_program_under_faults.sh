@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the programs' shells
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 15
+plan 17
 
 # ---- the manual's example ----
 
@@ -14,6 +14,9 @@ exits "a counter under a lock fails under pauses without the token" 1 \
   jepsen "${pauses[@]}" -- "$python" docs/examples/counter.py --unfenced
 ok "the verdict quotes the program, and says what was not judged" \
   said 'twice". kvjepsen did not judge the program'
+twice() { sed -nE 's/.* put "counter" rev=[0-9]+ //p' "$latest/changes.log" | sort | uniq -d | grep .; }
+ok "changes.log has both writes of that value" twice
+ok "the timeline shows which copy held the lock" grep -E 'lock counter, held by copy [12],' "$latest/report.html"
 until_fenced='until grep -qs ^Fenced "$KVJEPSEN_DIR/out"; do
   KVJEPSEN_SECONDS=1 "$0" docs/examples/counter.py >> "$KVJEPSEN_DIR/out" || exit; done'
 exits "it passes with the token, although a paused holder writes" 0 \
