@@ -29,6 +29,7 @@ struct replica {
     uint64_t change_rev;
     int error;
     uint64_t later_floor;
+    uint32_t slow_count; /* So many pages end before the disk has delivered a change. */
 };
 
 struct model_result {
@@ -38,6 +39,7 @@ struct model_result {
 
 static const struct replica *replicas;
 static int results_count;
+static uint32_t slow_pages_count;
 
 int model_wait(struct ctl *ctl, struct kv_request request,
                const struct kv_result **out_result)
@@ -55,7 +57,9 @@ int model_wait(struct ctl *ctl, struct kv_request request,
     page.is_complete = page.floor == CREATED_REV;
     buf_init(&m->page, 1024);
     history_page_begin(&m->page);
-    if (after >= page.floor && after < r->applied_rev) {
+    if (after >= page.floor && slow_pages_count < r->slow_count) {
+        slow_pages_count++;
+    } else if (after >= page.floor && after < r->applied_rev) {
         history_page_add(&m->page, &(struct history_page_change){.rev = after + 1});
         page.next.rev++;
     }
@@ -92,13 +96,17 @@ int model_result_fail(struct ctl *ctl, const struct kv_result *result)
     {                                              \
         .floor = CREATED_REV, .applied_rev = (rev) \
     }
-#define FAILS(rev, code)                          \
-    {                                             \
-        CREATED_REV, ALL, (rev), KV_ERR_##code, 0 \
+#define FAILS(rev, code)                             \
+    {                                                \
+        CREATED_REV, ALL, (rev), KV_ERR_##code, 0, 0 \
     }
-#define FORGETS(rev, later_floor)                 \
-    {                                             \
-        CREATED_REV, ALL, (rev), 0, (later_floor) \
+#define FORGETS(rev, later_floor)                    \
+    {                                                \
+        CREATED_REV, ALL, (rev), 0, (later_floor), 0 \
+    }
+#define SLOW(count)                                                     \
+    {                                                                   \
+        .floor = CREATED_REV, .applied_rev = ALL, .slow_count = (count) \
     }
 
 static const struct {
@@ -124,6 +132,8 @@ static const struct {
     {"one dies", {FAILS(14, TIMEOUT), HAS(12), HAS(17)}, "123456789", 0, 0, CTL_OK},
     {"the oldest lags", {HAS(14), LAGS(15), HAS(17)}, "123456789", 0, 0, CTL_OK},
     {"overtaken", {FORGETS(12, 16), HAS(17), HAS(17)}, "12789", 1600, 0, CTL_OK},
+    {"a slow disk", {HAS(15), SLOW(1), HAS(15)}, "123456789", 0, 0, CTL_OK},
+    {"a hung disk", {HAS(15), SLOW(UINT32_MAX), HAS(15)}, "6789", 1500, 2, CTL_OK},
     {"all lag", {LAGS(12), LAGS(13), LAGS(11)}, "123", 0, 0, CTL_REFUSED},
     {"all die",
      {FAILS(12, TIMEOUT), FAILS(12, TIMEOUT), FAILS(12, TIMEOUT)},
@@ -139,7 +149,7 @@ static void lists_all_that_any_replica_has_and_admits_the_rest(void **state)
     static const uint32_t nodes[NODES] = {3, 1, 2};
     const struct kv_group group = {
         .id = 1, .leader = 1, .nodes = nodes, .nodes_count = NODES};
-    static struct ctl ctl = {.timeout_ms = 1};
+    static struct ctl ctl;
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
@@ -150,6 +160,9 @@ static void lists_all_that_any_replica_has_and_admits_the_rest(void **state)
         int status;
 
         replicas = rows[i].replicas;
+        slow_pages_count = 0;
+        ctl.timeout_ms =
+            rows[i].status == CTL_OK && rows[i].unasked_node == 0 ? 60000 : 1;
         history_group_init(&r, &group, END_REV);
         while ((status = history_group_next(&scan, &r)) == CTL_OK && r.has_change) {
             listed[count++] = (char)('0' + r.change.rev % 10);

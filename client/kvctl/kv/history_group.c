@@ -19,6 +19,7 @@ struct round {
     uint32_t nearest_node;
     struct history_page nearest;
     uint32_t silent_node;
+    uint32_t slow_node; /* It has the next change, but has not read it in time. */
     const struct kv_result *error; /* The last one, or NULL. */
 };
 
@@ -98,6 +99,9 @@ static int page_accept(struct history_scan *scan, struct history_group *r,
         io->has_advanced = true;
         return CTL_OK;
     }
+    if (page.floor <= r->at.rev && page.applied_rev > r->at.rev) {
+        io->slow_node = node;
+    }
     if (page.floor > r->at.rev &&
         (io->nearest_node == 0 || page.floor < io->nearest.floor)) {
         io->nearest_node = node;
@@ -163,7 +167,9 @@ static void skip_to_nearest(struct history_scan *scan, struct history_group *r,
     r->at = (struct history_position){.rev = round->nearest.floor};
     r->node = round->nearest_node;
     reach_note(scan, &round->nearest);
-    if (!round->nearest.is_complete && round->silent_node != 0) {
+    if (round->slow_node != 0) {
+        scan->unasked_node = round->slow_node;
+    } else if (!round->nearest.is_complete && round->silent_node != 0) {
         scan->unasked_node = round->silent_node;
     }
 }
@@ -190,15 +196,16 @@ static int advance(struct history_scan *scan, struct history_group *r)
         struct round round = {0};
         int status = round_run(scan, r, &round);
         bool is_stalled = !round.has_advanced && round.nearest_node == 0;
+        bool is_late = monotonic_ms() >= end_ms;
 
-        if (status == CTL_OK && is_stalled && monotonic_ms() >= end_ms) {
+        if (status == CTL_OK && is_stalled && is_late) {
             status = stall_fail(scan->ctl, r, round.error);
         }
         kv_result_free(round.error);
         if (status != CTL_OK || round.has_advanced) {
             return status;
         }
-        if (!is_stalled) {
+        if (!is_stalled && (round.slow_node == 0 || is_late)) {
             skip_to_nearest(scan, r, &round);
             return CTL_OK;
         }
