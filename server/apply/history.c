@@ -65,7 +65,7 @@ static void drop_first(struct history *h)
         h->first->prev = NULL;
     }
     h->floor = c->last_rev;
-    h->floor_ms = c->last_ms;
+    h->floor_ms = KV_MAX(h->floor_ms, c->last_ms);
     h->taken_bytes -= c->cap;
     kv_mem_free(c);
 }
@@ -76,7 +76,7 @@ void history_reset(struct history *h, uint64_t rev)
         drop_first(h);
     }
     h->floor = rev;
-    h->floor_ms = h->time_ms;
+    h->floor_ms = KV_MAX(h->floor_ms, h->time_ms);
     h->is_open = false;
 }
 

@@ -80,7 +80,8 @@ struct history {
     uint64_t prev_floor; /* with values before, behind this one. UINT64_MAX: without. */
     uint64_t added_bytes; /* Of all batches ever added. */
     /* Unix times, 0 if unknown: of the latest entry, which the owner sets before it
-     * applies one or resets the history; and of the entry at `floor`. */
+     * applies one or resets the history; and of the entry at `floor`, or later. That
+     * one never falls, because an entry that a start replays may be dated too early. */
     uint64_t time_ms, floor_ms;
     /* The batch that is being made. */
     bool is_open;

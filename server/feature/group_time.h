@@ -46,9 +46,11 @@ bool group_time_holds_command(const struct group *g, const struct command *c);
 bool group_time_keeps_idem(const struct group *g);
 
 /* Returns the Unix time at which an entry was proposed, by this machine's wall clock.
- * Call it for each entry in the order of the log. */
+ * Call it for each entry in the order of the log. Returns 0 below LEVEL_RESULTS. */
 uint64_t group_time_entry_wall_ms(struct group *g, const struct raft_entry *e);
-/* Converts a recent group time in the same way. */
+/* The same for an entry that is proposed now. */
+uint64_t group_time_wall_now_ms(const struct group *g);
+/* Converts a recent group time to a Unix time. */
 uint64_t group_time_wall_ms(const struct group *g, uint64_t time_ms);
 /* After a start: an earlier process gave the last applied entry this Unix time. */
 void group_time_wall_resume(struct group *g, uint64_t wall_ms);

@@ -37,7 +37,7 @@ struct history_block {
     uint32_t bytes; /* After the header. */
     bool is_gap;    /* The batches are missing. */
     bool has_references;
-    bool is_old; /* It has the old header, and no times. Such blocks are only read. */
+    bool is_old; /* It has the old header, and no times, so kvd 0.7.0 can read it. */
 };
 
 static inline size_t history_block_header_bytes(const struct history_block *b)
