@@ -1,35 +1,29 @@
 /* jepsen/program/dedupe.h - selects each change once from several watches of all keys.
  *
- * A watch delivers the changes of a slot in the order of their revisions, and without a
- * gap. A change is therefore new if its revision is above the highest one of its slot.
- * Further changes of that revision are taken from the same watch.
+ * A watch delivers the changes of a slot in the order of their revisions, without a
+ * gap, and with one change per key and revision. A change is therefore old if its
+ * revision is below the highest one of its slot. Within that revision the key decides,
+ * because a large revision arrives in parts, and watches can overtake each other
+ * between them.
  *
  * Threads: one. */
 #ifndef KV_JEPSEN_PROGRAM_DEDUPE_H
 #define KV_JEPSEN_PROGRAM_DEDUPE_H
 
+#include "jepsen/checker/pairs.h"
 #include "rpc/slot.h"
 
 /* It starts zeroed. */
 struct dedupe {
-    struct {
-        uint64_t rev;
-        uint64_t watch;
-    } slots[KV_SLOTS];
+    uint64_t revs[KV_SLOTS]; /* The highest of each slot. */
+    struct pairs seen;       /* (hash of the key, revision) -> slot. */
+    size_t kept_count;       /* The size of `seen` when it was last pruned. */
 };
 
-/* Notes a change, and returns true if it is new. Each start of a watch needs a new
- * number `watch`, and a position up to which all changes have been noted. */
-static inline bool dedupe_admit(struct dedupe *d, uint64_t watch, struct kv_bytes key,
-                                uint64_t rev)
-{
-    const uint16_t slot = slot_of(key);
+/* Notes a change, and returns true if it is new. Each watch must start at a position up
+ * to which all changes have been noted. Without memory, a change may be new twice. */
+bool dedupe_admit(struct dedupe *d, struct kv_bytes key, uint64_t rev);
 
-    if (rev > d->slots[slot].rev) {
-        d->slots[slot].rev = rev;
-        d->slots[slot].watch = watch;
-    }
-    return rev == d->slots[slot].rev && watch == d->slots[slot].watch;
-}
+void dedupe_close(struct dedupe *d);
 
 #endif

@@ -23,7 +23,6 @@ struct stream {
     struct recorder *recorder;
     struct kv_client *client;
     struct kv_watch *watch; /* NULL: it does not run. */
-    uint64_t number;        /* Of this start; see dedupe.h. */
     bool is_served;
     int64_t restart_ns;
 };
@@ -36,7 +35,6 @@ struct recorder {
     /* A consistent watch on any node, which runs until its first mark. That mark gives
      * a position if there is none, and at the end it shows that nothing is missing. */
     struct stream sync;
-    uint64_t starts;
     struct buf position;    /* Everything up to it is recorded. Empty: there is none. */
     int64_t position_ns;    /* When it last advanced. */
     int64_t compacted_ns;   /* When a node first lacked what follows it; 0: none has. */
@@ -80,7 +78,7 @@ static void event_record(struct stream *s, const struct kv_event *event,
         .text = kv_bytes(event->value.data, event->value.len),
     };
 
-    if (dedupe_admit(&s->recorder->dedupe, s->number, change.name, event->rev)) {
+    if (dedupe_admit(&s->recorder->dedupe, change.name, event->rev)) {
         change_log_add(&s->recorder->log, &change);
     }
 }
@@ -162,7 +160,6 @@ static void stream_keep(struct stream *s)
     options.pos = kv_mem(rec->position.data, rec->position.len);
     options.callback = on_batch;
     options.ctx = s;
-    s->number = ++rec->starts;
     if (s == &rec->sync) {
         rc = kv_watch_start_consistent(s->client, &options, true, 0, &s->watch);
     } else {
@@ -332,6 +329,7 @@ void recorder_close(struct recorder *rec)
     if (change_log_close(&rec->log, now_ns(rec)) != 0) {
         failure_report(rec);
     }
+    dedupe_close(&rec->dedupe);
     buf_close(&rec->position);
     kv_mem_free(rec);
 }

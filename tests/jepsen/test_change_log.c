@@ -97,17 +97,23 @@ static void ends_with_a_gap_when_it_is_full(void **state)
     assert_int_equal(fclose(f), 0);
 }
 
-static void takes_each_change_from_the_first_watch_only(void **state)
+static void takes_each_change_once(void **state)
 {
     static const struct {
-        uint64_t watch;
         const char *key;
         uint64_t rev;
         bool is_new;
     } events[] = {
-        {1, "{t}a", 5, true},  {1, "{t}b", 5, true},  {2, "{t}a", 5, false},
-        {2, "{t}b", 5, false}, {2, "{t}a", 7, true},  {1, "other", 5, true},
-        {1, "{t}a", 7, false}, {3, "{t}a", 5, false},
+        /* One watch delivers the first part of a revision. */
+        {"{t}a", 5, true},
+        /* Another one overtakes it. */
+        {"{t}a", 5, false},
+        {"{t}b", 5, true},
+        {"{t}a", 7, true},
+        /* The first one continues. */
+        {"{t}b", 5, false},
+        {"other", 5, true},
+        {"{t}a", 7, false},
     };
     static struct dedupe d;
 
@@ -115,9 +121,24 @@ static void takes_each_change_from_the_first_watch_only(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(events); i++) {
         const struct kv_bytes key = kv_bytes_str(events[i].key);
 
-        assert_int_equal(dedupe_admit(&d, events[i].watch, key, events[i].rev),
-                         events[i].is_new);
+        assert_int_equal(dedupe_admit(&d, key, events[i].rev), events[i].is_new);
     }
+    dedupe_close(&d);
+}
+
+static void remembers_only_the_last_revision_of_each_slot(void **state)
+{
+    static struct dedupe d;
+
+    (void)state;
+    assert_true(dedupe_admit(&d, kv_bytes_str("cold"), 1));
+    for (uint64_t rev = 2; rev < 100000; rev++) {
+        assert_true(dedupe_admit(&d, kv_bytes_str("hot"), rev));
+        assert_false(dedupe_admit(&d, kv_bytes_str("hot"), rev));
+    }
+    assert_false(dedupe_admit(&d, kv_bytes_str("cold"), 1));
+    assert_in_range(d.seen.count, 2, 10000);
+    dedupe_close(&d);
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
@@ -127,7 +148,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(reads_what_it_wrote_whatever_the_bytes),
         CASE(ends_with_a_gap_when_it_is_full),
-        CASE(takes_each_change_from_the_first_watch_only),
+        CASE(takes_each_change_once),
+        CASE(remembers_only_the_last_revision_of_each_slot),
     };
 
     if (argc > 1) {
