@@ -111,6 +111,13 @@ bool moment_is_interruption(const struct moment *m)
                                        strcmp(m->command->name, "check") != 0);
 }
 
+bool moments_is_after_failure(const struct run *r, int64_t time_ns)
+{
+    const int64_t failure_ns = r->explanation.end_ns;
+
+    return failure_ns != 0 && time_ns > failure_ns + ROUNDING_MS * NS_PER_MS;
+}
+
 /* Is `x` the start of a fault that is in effect at that time? */
 static bool is_in_effect(const struct run *r, const struct moment *x, int64_t time_ns)
 {
@@ -133,10 +140,12 @@ static bool names_key(const struct moment *x, const char *const keys[2])
 struct moments_near moments_near(const struct moments *m, const struct run *r,
                                  int64_t time_ns, const char *const keys[2])
 {
+    const struct moment *later_fault = NULL;
     struct moments_near near = {0};
 
     for (const struct moment *x = m->list; x < m->list + m->count; x++) {
-        if (x->time_ns > time_ns + CAUSE_MS * NS_PER_MS) {
+        if (x->time_ns > time_ns + CAUSE_MS * NS_PER_MS ||
+            moments_is_after_failure(r, x->time_ns)) {
             break;
         }
         if (is_in_effect(r, x, time_ns)) {
@@ -151,7 +160,13 @@ struct moments_near moments_near(const struct moments *m, const struct run *r,
                 (names_key(x, keys) && !names_key(near.next, keys))) {
                 near.next = x;
             }
+        } else if (later_fault == NULL && x->kind == MOMENT_FAULT_BEGIN &&
+                   x->fault->effective && x->time_ns >= time_ns) {
+            later_fault = x;
         }
+    }
+    if (near.next == NULL && near.during == NULL) {
+        near.next = later_fault;
     }
     /* The fault that consists of the crashes adds nothing to one of them. */
     if (near.during != NULL && near.next != NULL &&
@@ -174,7 +189,8 @@ void moment_write(FILE *f, const struct run *r, const struct moment *m,
     fprintf(f, "#%td%s", m->fault - r->faults + 1, separator);
     if (m->kind == MOMENT_FAULT_END) {
         program_fault_describe(r, m->fault, effect, sizeof effect);
-        fprintf(f, "ends; %s", effect);
+        fputs("ends; ", f);
+        report_text(f, effect);
         return;
     }
     report_text(f, m->fault->text);

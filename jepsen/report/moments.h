@@ -42,14 +42,18 @@ void moments_close(struct moments *m);
 /* Does the moment concern a copy directly, as its crash, failure or pause does? */
 bool moment_is_interruption(const struct moment *m);
 
+/* Had the program already failed at that time? Nothing after that is a cause. */
+bool moments_is_after_failure(const struct run *r, int64_t time_ns);
+
 /* What may have interrupted the program after a change. Either may be NULL. */
 struct moments_near {
-    const struct moment *next;   /* An interruption within a second. */
+    const struct moment *next;   /* Within a second, and not after the failure. */
     const struct moment *during; /* The start of a fault that was in effect. */
 };
 
 /* `next` is the first crash at a request for one of the two `keys`, which may be
- * prefixes, or else the first interruption. Another copy may have crashed sooner. */
+ * prefixes, or else the first interruption. Another copy may have crashed sooner. With
+ * neither an interruption nor a fault in effect, it is the start of the next fault. */
 struct moments_near moments_near(const struct moments *m, const struct run *r,
                                  int64_t time_ns, const char *const keys[2]);
 

@@ -56,6 +56,7 @@ void report_gaps(FILE *f, const struct report_program *p)
 struct pairings {
     struct pairing of[SERIES_KEY_ROWS][SERIES_KEY_ROWS];
     uint32_t rows;
+    uint64_t early_count; /* Of the records that precede the program's failure. */
 };
 
 /* Returns false if changes may be missing, which would look like a drift. */
@@ -76,6 +77,9 @@ static bool pairings_fill(struct pairings *all, struct report_program *p)
         if (c.kind == CHANGE_GAP && strstr(c.name, CHANGE_GAP_KEYS) != NULL) {
             return false;
         }
+        if (!moments_is_after_failure(p->r, c.time_ns)) {
+            all->early_count = id + 1;
+        }
         if (!change_is_of_key(&c)) {
             continue;
         }
@@ -89,6 +93,16 @@ static bool pairings_fill(struct pairings *all, struct report_program *p)
         }
     }
     return true;
+}
+
+/* Forgets the open changes after the failure, as those of a copy that kvjepsen then
+ * stopped between its two writes. */
+static void late_changes_drop(struct pairing *pairing, uint64_t early_count)
+{
+    while (pairing->open_count > 0 &&
+           pairing->open[pairing->open_count - 1] >= early_count) {
+        pairing->open_count--;
+    }
 }
 
 static void series_write(FILE *f, const struct series *s)
@@ -191,8 +205,14 @@ void report_unpaired(FILE *f, struct report_program *p)
     }
     for (uint32_t i = 0; i < all->rows && shown < DRIFTS_MAX; i++) {
         for (uint32_t j = i + 1; j < all->rows; j++) {
-            if (pairing_has_drifted(&all->of[i][j], slack)) {
-                drift_write(f, p, &all->of[i][j], p->series.rows[i], p->series.rows[j]);
+            struct pairing *pairing = &all->of[i][j];
+
+            if (!pairing_has_drifted(pairing, slack)) {
+                continue;
+            }
+            late_changes_drop(pairing, all->early_count);
+            if (pairing->open_count > 0) {
+                drift_write(f, p, pairing, p->series.rows[i], p->series.rows[j]);
                 shown++;
                 break;
             }

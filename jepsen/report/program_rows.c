@@ -29,6 +29,7 @@ struct drawing {
     struct report_program *p;
     uint32_t first_row;
     double free_x[SERIES_ROWS_MAX];
+    double bar_x[SERIES_ROWS_MAX]; /* The start of the last bar. */
     struct hold holds[HOLDS_MAX];
     uint32_t holds_count;
 };
@@ -81,9 +82,11 @@ static void hold_write(struct drawing *d, const struct hold *h, int64_t end_ns)
 {
     const double x = x_of(d, h->begin_ns), end_x = x_of(d, end_ns);
 
-    if (end_x < d->free_x[h->row]) {
+    /* Holds arrive by their ends, so a long one can follow a short one. */
+    if (end_x < d->free_x[h->row] && x > d->bar_x[h->row] - 1) {
         return;
     }
+    d->bar_x[h->row] = x;
     d->free_x[h->row] = end_x + 1;
     fprintf(
         d->f,

@@ -160,6 +160,47 @@ static void prefers_a_crash_at_the_missing_write(void **state)
     assert_non_null(line_find("2.000 s</td><td><code>put count", "40 ms later"));
 }
 
+static void names_a_fault_of_the_nodes_that_began_after_the_change(void **state)
+{
+    (void)state;
+    jobs_record();
+    run.faults[0].begin_ns = 5030 * NS_PER_MS;
+    run.faults_count = 1;
+    report();
+    assert_non_null(line_find("5.000 s</td><td><code>put count",
+                              "30 ms later, <a href=\"#m1\">#1 partition"));
+}
+
+static void blames_no_change_after_the_failure(void **state)
+{
+    (void)state;
+    jobs_record();
+    run.explanation.end_ns = 3000 * NS_PER_MS;
+    report();
+    assert_non_null(strstr(page, "2.000 s</td><td><code>put count"));
+    assert_null(strstr(page, "5.000 s</td><td><code>put count"));
+}
+
+static void guesses_no_cause_if_the_series_drift_after_the_failure(void **state)
+{
+    (void)state;
+    jobs_record();
+    run.explanation.end_ns = 1000 * NS_PER_MS;
+    report();
+    assert_null(strstr(page, "A possible cause"));
+}
+
+static void draws_a_long_hold_that_ends_with_a_short_one(void **state)
+{
+    (void)state;
+    record(1000, CHANGE_GRANT, "lock/1", "");
+    record(8990, CHANGE_GRANT, "lock/2", "");
+    record(9000, CHANGE_RELEASE, "lock/2", "");
+    record(9000, CHANGE_RELEASE, "lock/1", "");
+    report();
+    assert_non_null(strstr(page, "1.000 s to 9.000 s: lock lock/1"));
+}
+
 static void shows_the_changes_around_a_crash(void **state)
 {
     static const char row[] = "2.010 s</td><td><a";
@@ -241,6 +282,10 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(names_each_unpaired_change_and_what_followed_it),
         CASE(prefers_a_crash_at_the_missing_write),
+        CASE(names_a_fault_of_the_nodes_that_began_after_the_change),
+        CASE(blames_no_change_after_the_failure),
+        CASE(guesses_no_cause_if_the_series_drift_after_the_failure),
+        CASE(draws_a_long_hold_that_ends_with_a_short_one),
         CASE(shows_the_changes_around_a_crash),
         CASE(announces_a_gap_and_then_guesses_no_cause),
         CASE(keys_values_and_locks_stay_text),
