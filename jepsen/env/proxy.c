@@ -464,12 +464,19 @@ static void refusal_add(struct net *n, struct stream *s,
 {
     struct buf refusal;
 
+    /* The client would take it for the lost response, whose write was applied. */
+    if (s->has_lost) {
+        return;
+    }
     buf_init(&refusal, PROXY_READ_BYTES);
     wire_refuse(s->wire, request, &refusal);
     if (refusal.error == 0) {
         flow_add(n, s, WIRE_NODE, refusal.data, refusal.len);
     }
     buf_close(&refusal);
+    if (request->closes) {
+        flow_add(n, s, WIRE_NODE, NULL, 0);
+    }
 }
 
 /* Treats one message as the trigger says. May free the stream. */

@@ -3,22 +3,27 @@
 
 #include <jansson.h>
 #include <llhttp.h>
+#include <strings.h>
 
 #include "rpc/method.h"
 
 #define METHOD_PATH "/v1/"
 #define VALUE_PATH  "/v1/kv/"
+#define EXPECT      "expect"
 
 enum {
     URL_BYTES_MAX = 64 * 1024,
     BODY_BYTES_MAX = 32 * 1024 * 1024,
+    FIELD_BYTES_MAX = 256,
     SKIP_BODY = 1, /* For llhttp. */
 };
 
 struct side {
     llhttp_t parser;
-    struct buf url, body;
+    struct buf url, field, body;
     bool lacks_body;
+    bool has_expect;
+    bool keeps_alive;
 };
 
 struct state {
@@ -35,6 +40,7 @@ static int on_begin(llhttp_t *parser)
 
     buf_reset(&side->url);
     buf_reset(&side->body);
+    side->has_expect = false;
     return 0;
 }
 
@@ -46,10 +52,31 @@ static int on_url(llhttp_t *parser, const char *data, size_t len)
     return 0;
 }
 
+static int on_field(llhttp_t *parser, const char *data, size_t len)
+{
+    struct side *side = parser->data;
+
+    buf_append(&side->field, data, len);
+    return 0;
+}
+
+static int on_field_end(llhttp_t *parser)
+{
+    struct side *side = parser->data;
+
+    if (side->field.len == strlen(EXPECT) &&
+        strncasecmp((const char *)side->field.data, EXPECT, strlen(EXPECT)) == 0) {
+        side->has_expect = true;
+    }
+    buf_reset(&side->field);
+    return 0;
+}
+
 static int on_headers(llhttp_t *parser)
 {
-    const struct side *side = parser->data;
+    struct side *side = parser->data;
 
+    side->keeps_alive = llhttp_should_keep_alive(parser) != 0;
     return side->lacks_body ? SKIP_BODY : 0;
 }
 
@@ -71,6 +98,8 @@ static void side_init(struct side *side, llhttp_type_t type)
 {
     static const llhttp_settings_t settings = {.on_message_begin = on_begin,
                                                .on_url = on_url,
+                                               .on_header_field = on_field,
+                                               .on_header_field_complete = on_field_end,
                                                .on_headers_complete = on_headers,
                                                .on_body = on_body,
                                                .on_message_complete = on_complete};
@@ -78,7 +107,17 @@ static void side_init(struct side *side, llhttp_type_t type)
     llhttp_init(&side->parser, type, &settings);
     side->parser.data = side;
     buf_init(&side->url, URL_BYTES_MAX);
+    buf_init(&side->field, FIELD_BYTES_MAX);
     buf_init(&side->body, BODY_BYTES_MAX);
+}
+
+/* Does the client wait for the node before it completes this message? It may wait for
+ * "100 Continue", and llhttp takes Redis's inline `GET /key` for a request line
+ * without a version. */
+static bool awaits_node(const struct side *side, struct kv_bytes bytes)
+{
+    return side->has_expect || (side->parser.http_major == 0 &&
+                                memchr(bytes.data, '\n', bytes.len) != NULL);
 }
 
 static int http_scan(void *state, const struct wire *w, enum wire_side from,
@@ -101,7 +140,7 @@ static int http_scan(void *state, const struct wire *w, enum wire_side from,
     side->lacks_body = from == WIRE_NODE && oldest != NULL && oldest->is_head;
     rc = llhttp_execute(&side->parser, text + seen, bytes.len - seen);
     if (rc != HPE_PAUSED) {
-        return rc == HPE_OK ? KV_EAGAIN : KV_EPROTO;
+        return rc == HPE_OK && !awaits_node(side, bytes) ? KV_EAGAIN : KV_EPROTO;
     }
     *out_len = (size_t)(llhttp_get_error_pos(&side->parser) - text);
     llhttp_resume(&side->parser);
@@ -197,6 +236,7 @@ static void http_request_read(void *state, struct wire_message *m)
         path.len++;
     }
     m->request.is_head = verb == HTTP_HEAD;
+    m->request.closes = !side->keeps_alive;
     if (prefix_take(&path, VALUE_PATH)) {
         enum rpc_method method = RPC_KV_GET;
 
@@ -275,6 +315,7 @@ static void http_close(void *state)
 
     for (size_t i = 0; s->is_open && i < KV_ARRAY_COUNT(s->sides); i++) {
         buf_close(&s->sides[i].url);
+        buf_close(&s->sides[i].field);
         buf_close(&s->sides[i].body);
     }
     if (s->is_open) {

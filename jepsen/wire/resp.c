@@ -188,14 +188,23 @@ static void resp_request_read(void *state, struct wire_message *m)
     command_read(state, is_fenced ? args + FENCE_ARGS : args, &m->request);
 }
 
+/* RESP3 confirms these commands only with push messages. */
+static bool is_subscription(const struct wire_request *request)
+{
+    return request != NULL && strstr(request->method, "subscribe") != NULL;
+}
+
 static void resp_response_read(void *state, struct wire *w, struct wire_message *m)
 {
     struct element e;
     bool is_nil;
 
     (void)state;
-    if (element_read(m->bytes, 0, &e) != 0 || e.type == '>') {
-        return; /* A push message answers no request. */
+    if (element_read(m->bytes, 0, &e) != 0) {
+        return;
+    }
+    if (e.type == '>' && !is_subscription(wire_oldest(w))) {
+        return;
     }
     if (!wire_answer(w, 0, m)) {
         return;

@@ -1,13 +1,14 @@
 /* jepsen/wire/wire.c - buffers messages, and pairs them; see wire.h. */
 #include "jepsen/wire/wire_internal.h"
 
+#include <ctype.h>
+
 #include "common/base/arena.h"
 
 enum {
     MESSAGE_BYTES_MAX =
         32 * 1024 * 1024, /* A longer one makes the connection opaque. */
     PENDING_MAX = 4096,   /* So do more requests without a response. */
-    TLS_HANDSHAKE = 0x16,
 };
 
 struct input {
@@ -52,7 +53,8 @@ void wire_free(struct wire *w)
     kv_mem_free(w);
 }
 
-/* Redis's inline commands also begin with a letter, and fail as HTTP. */
+/* Redis's inline commands in capitals fail as HTTP. Those in lower case, and TLS, must
+ * not be scanned as MessagePack, which would wait for bytes that never come. */
 static void protocol_choose(struct wire *w, uint8_t first)
 {
     if (first == '*') {
@@ -63,7 +65,7 @@ static void protocol_choose(struct wire *w, uint8_t first)
         w->protocol = &wire_rpc;
     }
     w->state = kv_mem_zalloc(w->protocol->state_bytes);
-    w->is_opaque = w->state == NULL || first == TLS_HANDSHAKE;
+    w->is_opaque = w->state == NULL || (w->protocol == &wire_rpc && isascii(first));
 }
 
 int wire_add(struct wire *w, enum wire_side side, struct kv_bytes bytes)

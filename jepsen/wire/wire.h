@@ -43,6 +43,7 @@ struct wire_request {
     uint32_t ttl_ms;      /* Of an acquire; 0: the default. */
     bool may_be_stale;    /* A read that names the level stale or session. */
     bool is_refusable;    /* wire_refuse() may answer it. */
+    bool closes;          /* The node would close the connection after its response. */
     uint32_t site;        /* The caller's own; it returns with the response. */
     bool is_chosen;       /* Likewise. */
     /* For the protocols' decoders. */

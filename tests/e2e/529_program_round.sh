@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the programs' shells
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 16
+plan 17
 
 # ---- each symptom, as the program sees it ----
 
@@ -31,6 +31,15 @@ ok "a write with an unknown outcome was applied" said "| OutcomeUnknown added 1"
 ok "a write after a pause was fenced" said "| Fenced"
 counted() { grep -E 'exposure +valid +not_applied=2 unknown=2 lost_locks=1 long_pauses=1 crashes=[1-9]' "$work/exits.out"; }
 ok "the verdict counts all five symptoms" counted
+
+cat > "$work/close.py" << 'END'
+import os, socket
+host, port = os.environ["KVCTL_ENDPOINTS"].split(",")[0].split(":")
+with socket.create_connection((host, int(port)), timeout=20) as node:
+    node.sendall(b"GET /v1/kv/a HTTP/1.1\r\nHost: kvd\r\nConnection: close\r\n\r\n")
+    assert b"NO_LEADER" in node.makefile("rb").read()
+END
+exits "a refusal closes the connection if the client has asked for that" 0 jepsen --no-kill -- "$python" "$work/close.py"
 
 # ---- crashes ----
 

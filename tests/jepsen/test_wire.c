@@ -130,7 +130,10 @@ static void http_responses_are_paired_in_order(void **state)
     text_send(WIRE_NODE);
     respond(503, "{}");
     request_check(WIRE_WRITE, "b");
-    assert_false(m.is_ok || m.has_effect);
+    assert_false(m.is_ok || m.has_effect || m.request.closes);
+    buf_printf(&text, "GET /v1/kv/a HTTP/1.1\r\nConnection: close\r\n\r\n");
+    text_send(WIRE_CLIENT);
+    assert_true(m.request.closes);
 }
 
 static uint64_t put_send(uint32_t msgid, const char *key, uint64_t seq)
@@ -208,6 +211,41 @@ static void redis_commands_are_classified(void **state)
     assert_true(m.request.kind == WIRE_WRITE && !m.request.is_refusable);
 }
 
+static void a_push_message_answers_only_a_subscription(void **state)
+{
+    static const char push[] = ">2\r\n$1\r\na\r\n:1";
+
+    (void)state;
+    command("SUBSCRIBE a", push);
+    command("INCR n", push);
+    assert_true(m.request.kind == WIRE_OTHER && !m.has_effect);
+    buf_printf(&text, ":1\r\n");
+    text_send(WIRE_NODE);
+    request_check(WIRE_WRITE, "n");
+}
+
+static void a_client_that_awaits_the_node_is_not_held_back(void **state)
+{
+    static const char *const samples[] = {
+        "PUT /v1/kv/a HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n",
+        /* Redis's inline commands. */
+        "GET /config/a\r\n",
+        "GET a\r\n",
+        "set a \xc3\xa9\r\n",
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(samples); i++) {
+        const struct kv_bytes sample = kv_bytes_str(samples[i]);
+
+        wire_free(w);
+        w = wire_new();
+        assert_int_equal(wire_add(w, WIRE_CLIENT, sample), 0);
+        assert_true(wire_next(w, WIRE_CLIENT, &m));
+        assert_true(kv_bytes_equal(m.bytes, sample));
+    }
+}
+
 static void no_byte_of_a_damaged_stream_is_lost(void **state)
 {
     static const char *const samples[] = {
@@ -253,6 +291,8 @@ int main(int argc, char **argv)
         TEST(http_responses_are_paired_in_order),
         TEST(rpc_responses_are_paired_by_msgid),
         TEST(redis_commands_are_classified),
+        TEST(a_push_message_answers_only_a_subscription),
+        TEST(a_client_that_awaits_the_node_is_not_held_back),
         TEST(no_byte_of_a_damaged_stream_is_lost),
     };
 
