@@ -34,7 +34,7 @@ static int args_split(struct options *o, char *error, size_t error_bytes)
         o->args[count++] = "--reserve-bytes=64K"; /* No fault fills the disk. */
     }
     /* A single node has only itself to elect, which it does after this timeout.
- * The user's own options might contradict it. */
+     * The user's own options might contradict it. */
     if (options_is_plain(o) && o->nodes == 1 && o->kvd_args == NULL) {
         o->args[count++] = "--election-timeout-ms=40";
         o->args[count++] = "--heartbeat-ms=20";

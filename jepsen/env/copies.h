@@ -36,8 +36,8 @@ struct copy {
     /* Set by the harness. */
     _Atomic pid_t root;   /* The ancestor of its processes; 0: the copy does not run. */
     _Atomic uint32_t cut; /* The nodes from which it is cut off, a mask. */
-    _Atomic uint32_t
-        crashes; /* So far. The proxy closes connections from before one. */
+    /* So far. The proxy closes the connections from before one. */
+    _Atomic uint32_t crashes;
     char crash_text[TRIGGER_TEXT_BYTES + 16]; /* Of the latest; set before `crashes`. */
     uint64_t crash_ns;                        /* Its monotonic_ns(); likewise. */
     /* Set by the proxy. */

@@ -61,9 +61,9 @@ struct trigger_order {
 /* The request at which the trigger has fired. */
 struct trigger_shot {
     uint32_t copy; /* From 1; 0: it has not fired. */
-    char
-        text[TRIGGER_TEXT_BYTES]; /* "kv.put jobs/7", safe in a terminal and in HTML. */
-    bool is_after;                /* A crash follows the write. */
+    /* "kv.put jobs/7", safe in a terminal and in HTML. */
+    char text[TRIGGER_TEXT_BYTES];
+    bool is_after; /* A crash follows the write. */
     uint64_t shape, call;
     /* A loss or refusal: */
     bool is_hidden; /* The client's timeout is too long, so a retry will succeed. */
