@@ -151,6 +151,9 @@ tier_long() {
   if part clients; then
     stage clients - e2e T=539 ROWS=. AT_ONCE=3
   fi
+  if part apps; then
+    stage apps - apps
+  fi
   if part ageing; then
     stage ageing - e2e T=546 CYCLES=20
   fi

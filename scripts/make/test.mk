@@ -250,6 +250,10 @@ partition-test: ## build kvjepsen and run a one-minute partition test on five no
 	  --long-partition $$(($(PARTITION_SECONDS) * 250)) --recovery-max 5000 --indirect-links on \
 	  $(PARTITION_CLUSTER) $(PARTITION_ARGS)
 
+.PHONY: apps
+apps: all ## check that kvjepsen finds the bugs of small applications, and blames no corrected twin (T=name selects one)
+	@BIN='$(O)' $(RUNG) -n apps -j 1 'tests/apps/run.py $(T)'
+
 .PHONY: jepsen jepsen-long jepsen-panic jepsen-disks jepsen-bugs
 jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)
 	@BIN='$(O)' $(RUNG) -n $(call in_mode,jepsen) \

@@ -25,7 +25,7 @@ allows.partition-test := $(VARIABLES_PLACE)
 allows.clean          := $(filter-out NODE LINK,$(VARIABLES))
 # The other tests that run nodes, and the benchmarks, choose their own clusters.
 allows.tests-run      := $(VARIABLES_PLACE)
-TESTS_RUN := ci test test-long sim asan e2e jepsen% bench% %-test
+TESTS_RUN := ci test test-long sim asan e2e apps jepsen% bench% %-test
 # The remaining targets run no nodes.
 allows.other          := $(VARIABLES)
 
