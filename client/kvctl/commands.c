@@ -593,7 +593,7 @@ const struct ctl_command ctl_commands[] = {
      "is optional, and key_b64 and value_b64 take any bytes in base64. DIR is the\n"
      "directory of a continuous backup.\n"
      "\n"
-     "Keys that already have their value are not written. A file of up to 128 keys\n"
+     "Keys that already have their value are not written. A file of up to 128 lines\n"
      "and 256 KiB, other than a backup, is one transaction. A larger import stops at\n"
      "the first line that fails, or at Ctrl-C, and prints how to resume. Of several\n"
      "lines with one key, the last wins. --timeout applies to each request. Exit\n"

@@ -109,6 +109,7 @@ def execute(run, program, options, directory):
     command += [*shlex.split(options.options), "--", *program, run.variant]
     # Without a cache, each restart would compile the Python client again.
     environment = dict(os.environ, PYTHONPATH=str(CHECKOUT / "client/python"), PYTHONPYCACHEPREFIX=str(directory / "pyc"))
+    environment["PATH"] = f"{options.kvjepsen.parent}:{os.environ['PATH']}"  # Before an installed kvctl.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     with (store / "output").open("w") as output:
         status = wait_for(subprocess.Popen(command, env=environment, stdout=output, stderr=output))
