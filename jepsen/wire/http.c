@@ -195,14 +195,14 @@ static void params_read(enum rpc_method method, const json_t *params,
 {
     static const char *const key_names[] = {"key", "name", "prefix", "begin"};
     enum rpc_level level = RPC_LINEARIZABLE;
-    bool has_write_op;
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(key_names) && request->key_len == 0; i++) {
         wire_key_set(request, bytes_of(json_object_get(params, key_names[i])));
     }
     request->writes_if_false = ops_read(json_object_get(params, "else"), request);
-    has_write_op = ops_read(json_object_get(params, "then"), request);
-    wire_method_set(request, method, has_write_op || request->writes_if_false,
+    request->writes_if_true = ops_read(json_object_get(params, "then"), request);
+    wire_method_set(request, method,
+                    request->writes_if_true || request->writes_if_false,
                     number_get(params, "wait_ms") > 0);
     wire_owner_set(request, bytes_of(json_object_get(params, "owner")));
     (void)method_find_level(bytes_of(json_object_get(params, "level")), &level);
@@ -264,8 +264,8 @@ static void json_result_read(json_t *result, struct wire_message *m)
     m->token = number_get(result, "token");
     json_object_foreach(result, name, value)
     {
-        if (json_is_false(value) &&
-            wire_is_effect_flag(kv_bytes_str(name), &m->request)) {
+        if (json_is_boolean(value) &&
+            wire_denies_effect(kv_bytes_str(name), json_is_true(value), &m->request)) {
             m->has_effect = false;
         }
     }

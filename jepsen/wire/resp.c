@@ -6,9 +6,10 @@
 #include <stdlib.h>
 
 enum {
-    ARGS_MAX = 8, /* Later arguments are not needed. */
+    ARGS_MAX = 10, /* Later arguments are not needed. */
     COUNT_MAX = 1 << 30,
     FENCE_ARGS = 4, /* KVD FENCE name token */
+    ONCE_ARGS = 3,  /* KVD ONCE id */
 };
 
 /* Each list has a space before and after each word. */
@@ -17,12 +18,17 @@ static const char housekeeping[] =
     " psubscribe punsubscribe quit readonly reset select subscribe time unsubscribe"
     " unwatch watch ";
 static const char writes[] =
-    " append bf.add bf.madd bf.reserve copy decr decrby del eval evalsha exec expire"
-    " expireat flushall flushdb getdel getex getset hdel hincrby hincrbyfloat hmset"
-    " hset hsetnx incr incrby incrbyfloat lmove lpop lpush lrem lset ltrim mset"
-    " msetnx persist pexpire pexpireat psetex rename renamenx rpop rpoplpush rpush"
-    " sadd set setbit setex setnx setrange smove spop srem unlink zadd zincrby"
-    " zpopmax zpopmin zrem zremrangebyrank zremrangebyscore ";
+    " append bf.add bf.madd bf.reserve copy decr decrby del delex delifeq eval"
+    " evalsha exec expire expireat flushall flushdb getdel getex getset hdel hincrby"
+    " hincrbyfloat hmset hset hsetnx incr incrby incrbyfloat lmove lpop lpush lrem"
+    " lset ltrim mset msetnx persist pexpire pexpireat psetex rename renamenx rpop"
+    " rpoplpush rpush sadd sdiffstore set setbit setex setnx setrange sinterstore"
+    " smove spop srem sunionstore unlink zadd zincrby zinterstore zpopmax zpopmin"
+    " zrem zremrangebylex zremrangebyrank zremrangebyscore zunionstore ";
+/* The writes that reply nil only if they have changed nothing. SET depends on its
+ * options, and a script or GETSET can reply nil after a change. */
+static const char nil_deniers[] =
+    " exec getdel getex lmove lpop rpop rpoplpush spop zadd ";
 
 struct state {
     struct {
@@ -126,6 +132,29 @@ static uint64_t number_of(struct kv_bytes word)
     return strtoull(text, NULL, 10);
 }
 
+static bool is_word(struct kv_bytes word, const char *lower)
+{
+    char text[WIRE_METHOD_BYTES];
+
+    lower_copy(word, text);
+    return strcmp(text, lower) == 0;
+}
+
+/* With GET, the reply is the old value. Nil then says that the key was missing, which
+ * prevents the write only under XX and IFEQ. */
+static bool set_denies_with_nil(const struct kv_bytes *args)
+{
+    bool gets = false;
+
+    for (size_t i = 3; i < ARGS_MAX; i++) {
+        if (is_word(args[i], "xx") || is_word(args[i], "ifeq")) {
+            return true;
+        }
+        gets = gets || is_word(args[i], "get");
+    }
+    return !gets;
+}
+
 /* `args` follow the word KVD. */
 static void extension_read(const struct kv_bytes *args, struct wire_request *request)
 {
@@ -133,6 +162,7 @@ static void extension_read(const struct kv_bytes *args, struct wire_request *req
     wire_key_set(request, args[1]);
     if (strcmp(request->method, "lock") == 0) {
         request->kind = WIRE_ACQUIRE;
+        request->denies_with_nil = true;
         wire_owner_set(request, args[2]);
         request->ttl_ms = (uint32_t)number_of(args[3]);
     } else if (strcmp(request->method, "renew") == 0) {
@@ -163,6 +193,8 @@ static void command_read(struct state *s, const struct kv_bytes *args,
         return;
     }
     request->kind = is_listed(writes, name) ? WIRE_WRITE : WIRE_READ;
+    request->denies_with_nil = strcmp(name, "set") == 0 ? set_denies_with_nil(args)
+                                                        : is_listed(nil_deniers, name);
     /* Without its EXEC, the node would go on queuing commands. */
     request->is_refusable = !was_in_multi;
     wire_key_set(request, is_listed(" eval evalsha ", name) ? args[3] : args[1]);
@@ -170,22 +202,25 @@ static void command_read(struct state *s, const struct kv_bytes *args,
 
 static void resp_request_read(void *state, struct wire_message *m)
 {
-    struct kv_bytes args[FENCE_ARGS + ARGS_MAX] = {0};
-    char first[WIRE_METHOD_BYTES], second[WIRE_METHOD_BYTES];
+    struct kv_bytes words[FENCE_ARGS + ONCE_ARGS + ARGS_MAX] = {0};
+    const struct kv_bytes *args = words;
     struct element e;
     size_t count = 0;
-    bool is_fenced;
 
-    for (size_t at = 0; count < ARGS_MAX && element_read(m->bytes, at, &e) == 0;
+    for (size_t at = 0;
+         count < KV_ARRAY_COUNT(words) && element_read(m->bytes, at, &e) == 0;
          at += e.len) {
         if (e.type == '$') {
-            args[count++] = e.string;
+            words[count++] = e.string;
         }
     }
-    lower_copy(args[0], first);
-    lower_copy(args[1], second);
-    is_fenced = strcmp(first, "kvd") == 0 && strcmp(second, "fence") == 0;
-    command_read(state, is_fenced ? args + FENCE_ARGS : args, &m->request);
+    if (is_word(args[0], "kvd") && is_word(args[1], "fence")) {
+        args += FENCE_ARGS;
+    }
+    if (is_word(args[0], "kvd") && is_word(args[1], "once")) {
+        args += ONCE_ARGS;
+    }
+    command_read(state, args, &m->request);
 }
 
 /* RESP3 confirms these commands only with push messages. */
@@ -211,7 +246,7 @@ static void resp_response_read(void *state, struct wire *w, struct wire_message 
     }
     is_nil = e.type == '_' || (e.type != ':' && m->bytes.data[1] == '-');
     m->is_ok = e.type != '-' && e.type != '!';
-    m->has_effect = m->is_ok && !is_nil;
+    m->has_effect = m->is_ok && !(is_nil && m->request.denies_with_nil);
     m->token = e.type == ':' ? (uint64_t)e.number : 0;
 }
 

@@ -61,10 +61,14 @@ uint64_t wire_call(struct kv_bytes idem, uint64_t session, uint64_t seq)
     return session != 0 ? kv_hash64_seed(&seq, sizeof seq, session) : 0;
 }
 
-bool wire_is_effect_flag(struct kv_bytes name, const struct wire_request *request)
+bool wire_denies_effect(struct kv_bytes name, bool value,
+                        const struct wire_request *request)
 {
     if (kv_bytes_equal(name, kv_bytes_str("succeeded"))) {
-        return !request->writes_if_false;
+        return !(value ? request->writes_if_true : request->writes_if_false);
+    }
+    if (value) {
+        return false;
     }
     return kv_bytes_equal(name, kv_bytes_str("swapped")) ||
            kv_bytes_equal(name, kv_bytes_str("deleted")) ||
@@ -80,12 +84,14 @@ static void result_read(const msgpack_object *result, struct wire_message *m)
     for (uint32_t i = 0; i < result->via.map.size; i++) {
         const msgpack_object_kv *member = &result->via.map.ptr[i];
         struct kv_bytes name;
+        bool flag;
 
         if (!unpack_bytes(&member->key, &name)) {
             continue;
         }
-        if (wire_is_effect_flag(name, &m->request)) {
-            (void)unpack_bool(&member->val, &m->has_effect);
+        if (unpack_bool(&member->val, &flag) &&
+            wire_denies_effect(name, flag, &m->request)) {
+            m->has_effect = false;
         } else if (kv_bytes_equal(name, kv_bytes_str("token"))) {
             (void)unpack_uint(&member->val, UINT64_MAX, &m->token);
         }
@@ -151,7 +157,6 @@ static void rpc_request_read(void *state, struct wire_message *m)
     struct rpc_request q;
     struct rpc_error error;
     const int rc = rpc_request_decode(&s->decoder, m->bytes, &q, &error);
-    bool has_write_op = false;
 
     request->msgid = q.msgid;
     if (rc != 0 || q.type != RPC_REQUEST) {
@@ -160,11 +165,12 @@ static void rpc_request_read(void *state, struct wire_message *m)
     wire_key_set(request, q.key);
     if (q.method == RPC_KV_TXN) {
         request->writes_if_false = ops_read(&q.txn[RPC_TXN_ELSE], request);
-        has_write_op = ops_read(&q.txn[RPC_TXN_THEN], request);
+        request->writes_if_true = ops_read(&q.txn[RPC_TXN_THEN], request);
     } else if (q.key.len == 0) {
         wire_key_set(request, q.begin.len > 0 ? q.begin : q.options.prefix_bytes);
     }
-    wire_method_set(request, q.method, has_write_op || request->writes_if_false,
+    wire_method_set(request, q.method,
+                    request->writes_if_true || request->writes_if_false,
                     q.options.wait_ms > 0);
     wire_owner_set(request, q.options.owner);
     request->may_be_stale =

@@ -48,6 +48,8 @@ struct wire_request {
     bool is_chosen;       /* Likewise. */
     /* For the protocols' decoders. */
     uint32_t msgid;
+    bool denies_with_nil; /* Redis's nil reply means that it had no effect. */
+    bool writes_if_true;  /* A transaction whose `then` has a write. */
     bool writes_if_false; /* A transaction whose `else` has a write. */
     bool is_head;         /* HTTP's HEAD, whose response has no body. */
 };
@@ -58,7 +60,7 @@ struct wire_message {
     struct wire_request request;
     /* Only in a response. */
     bool is_ok;      /* It is no error. */
-    bool has_effect; /* A write has changed a key, or an acquire was granted. */
+    bool has_effect; /* A write may have changed a key, or an acquire was granted. */
     uint64_t token;  /* Of that grant. */
 };
 

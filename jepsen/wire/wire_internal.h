@@ -47,7 +47,8 @@ uint64_t wire_call(struct kv_bytes idem, uint64_t session, uint64_t seq);
 void wire_result_read(struct rpc_decoder *d, struct kv_bytes result,
                       struct wire_message *m);
 
-/* The members of a result of which false says that the request had no effect. */
-bool wire_is_effect_flag(struct kv_bytes name, const struct wire_request *request);
+/* Does this boolean member of a result say that the request had no effect? */
+bool wire_denies_effect(struct kv_bytes name, bool value,
+                        const struct wire_request *request);
 
 #endif

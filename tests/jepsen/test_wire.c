@@ -9,6 +9,7 @@
 #include "common/base/prng.h"
 #include "jepsen/wire/wire.h"
 #include "rpc/msg.h"
+#include "server/redis/eval/eval_table.h"
 
 static struct wire *w;
 static struct wire_message m;
@@ -93,6 +94,12 @@ static void http_methods_are_classified_by_their_effect(void **state)
          "{\"succeeded\":false}", WIRE_WRITE, false},
         {"kv.txn", "{\"else\":[[\"del\",\"b\"]]}", "b", "{\"succeeded\":false}",
          WIRE_WRITE, true},
+        {"kv.txn", "{\"then\":[[\"get\",\"a\"]],\"else\":[[\"del\",\"b\"]]}", "b",
+         "{\"succeeded\":true}", WIRE_WRITE, false},
+        {"kv.txn", "{\"else\":[[\"del\",\"b\"]]}", "b", "\x81\xa9succeeded\xc2",
+         WIRE_WRITE, true},
+        {"kv.txn", "{\"else\":[[\"del\",\"b\"]]}", "b", "\x81\xa9succeeded\xc3",
+         WIRE_WRITE, false},
         {"sem.keepalive", "{\"name\":\"l\"}", "l", "{}", WIRE_RENEW, false},
         {"election.resign", "{\"name\":\"l\"}", "l", "{}", WIRE_RELEASE, false},
         {"lock.acquire", "{\"name\":\"l\"}", "l", "{\"acquired\":true,\"token\":7}",
@@ -211,6 +218,62 @@ static void redis_commands_are_classified(void **state)
     assert_true(m.request.kind == WIRE_WRITE && !m.request.is_refusable);
 }
 
+static void nil_denies_only_a_conditional_write(void **state)
+{
+    static const struct {
+        const char *words;
+        bool has_effect;
+    } rows[] = {
+        {"EVAL script 1 a", true},
+        {"EVALSHA 0f 1 a", true},
+        {"GETSET a 1", true},
+        {"SET a 1 GET", true},
+        {"SET a xx NX PX 5 get", true},
+        {"KVD ONCE id SET a 1 PX 5 GET", true},
+        {"KVD FENCE l 7 KVD ONCE id SET a 1 PX 5 GET", true},
+        {"SET a get NX", false},
+        {"SET a 1 XX", false},
+        {"SET a 1 GET XX", false},
+        {"SET a 1 IFEQ get", false},
+        {"SET a 1 IFEQ 0 GET", false},
+        {"GETDEL a", false},
+        {"SPOP a", false},
+        {"ZADD a NX INCR 1 m", false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(rows); i++) {
+        command(rows[i / 2].words, i % 2 == 0 ? "$-1" : "_");
+        request_check(WIRE_WRITE, "a");
+        assert_int_equal(m.has_effect, rows[i / 2].has_effect);
+    }
+    command("EXEC", "*-1");
+    assert_false(m.has_effect);
+    command("EXEC", "*1\r\n$-1");
+    assert_true(m.has_effect);
+    command("KVD LOCK l me 500", "$-1");
+    assert_false(m.has_effect);
+}
+
+static void every_redis_write_of_kvd_is_known(void **state)
+{
+#define ROW(name, arity, flags, ...) {name, flags},
+    static const struct {
+        const char *name;
+        uint32_t flags;
+    } rows[] = {EVAL_COMMANDS(ROW)};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        if ((rows[i].flags & (CMD_W | CMD_OURS)) == CMD_W) {
+            command(rows[i].name, ":1");
+            if (m.request.kind != WIRE_WRITE) {
+                fail_msg("%s is no write", rows[i].name);
+            }
+        }
+    }
+}
+
 static void a_push_message_answers_only_a_subscription(void **state)
 {
     static const char push[] = ">2\r\n$1\r\na\r\n:1";
@@ -291,6 +354,8 @@ int main(int argc, char **argv)
         TEST(http_responses_are_paired_in_order),
         TEST(rpc_responses_are_paired_by_msgid),
         TEST(redis_commands_are_classified),
+        TEST(nil_denies_only_a_conditional_write),
+        TEST(every_redis_write_of_kvd_is_known),
         TEST(a_push_message_answers_only_a_subscription),
         TEST(a_client_that_awaits_the_node_is_not_held_back),
         TEST(no_byte_of_a_damaged_stream_is_lost),
