@@ -224,14 +224,20 @@ static void run_on_signal(uv_signal_t *handle, int number)
     const char *name = number == SIGINT   ? "Ctrl-C"
                        : number == SIGHUP ? "SIGHUP"
                                           : "SIGTERM";
+    const char *next = "healing and checking the run so far";
 
+    if (options_is_plain(l->r->o)) {
+        next = "waiting for the program to exit";
+    } else if (strcmp(l->r->o->nemesis, "none") == 0 &&
+               l->r->o->long_partition_ms == 0) {
+        next = "checking the run so far";
+    }
     if (l->signal_ns == 0) {
+        l->signal = number;
         l->signal_ns = uv_hrtime();
         run_cut_short(l, "interrupted by %s", name);
-        fprintf(stderr,
-                "%skvjepsen: healing and checking the run so far; interrupt again "
-                "to skip that\n",
-                l->tty ? "\n" : "");
+        fprintf(stderr, "%skvjepsen: %s; interrupt again to skip that\n",
+                l->tty ? "\n" : "", next);
     } else if (uv_hrtime() - l->signal_ns >= RUN_SIGNAL_ECHO_MS * NS_PER_MS) {
         snprintf(l->r->error, sizeof l->r->error, "interrupted by %s", name);
         uv_stop(&l->loop);

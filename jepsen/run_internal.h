@@ -44,6 +44,7 @@ struct run_loop {
     uv_loop_t loop;
     uv_timer_t tick;
     uv_signal_t signals[3];
+    int signal;         /* The first one. */
     uint64_t signal_ns; /* monotonic_ns() of the first signal; 0: none has arrived. */
     /* The target's open() completes these with the endpoints and the login. */
     struct workers_options workers_options;

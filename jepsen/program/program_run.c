@@ -3,7 +3,8 @@
  *   clean, faults   The copies run. The faults end early when all have exited, or when
  *                   one has failed.
  *   heal, quiet     The copies go on, until they exit or --quiet is over.
- *   drain           The remaining copies get SIGTERM, and later SIGKILL.
+ *   drain           The remaining copies get SIGTERM, and later SIGKILL. In a run
+ *                   without faults, Ctrl-C gives them SIGINT instead of SIGTERM.
  *   final           The check runs, unless a copy has failed. */
 #include <errno.h>
 #include <signal.h>
@@ -39,6 +40,7 @@ struct process {
     bool is_polled;
     bool loops;
     bool is_terminated;
+    bool is_interrupted; /* It was terminated with SIGINT. */
     bool is_killed;
     uint32_t crashes;  /* That the output has reported. */
     uint64_t first_ns; /* In the reaper: monotonic_ns() of the first start. */
@@ -124,9 +126,16 @@ static void process_start(struct process *p)
 
 static void process_terminate(struct process *p)
 {
+    const struct run_loop *l = p->runner->l;
+
     p->is_terminated = true;
-    p->kill_ns = awake_ns(p->runner->l) + TERM_WAIT_S * NS_PER_S;
-    reaper_terminate(&p->reaper);
+    p->is_interrupted = l->signal == SIGINT && options_is_plain(l->r->o);
+    p->kill_ns = awake_ns(l) + TERM_WAIT_S * NS_PER_S;
+    if (p->is_interrupted) {
+        reaper_interrupt(&p->reaper);
+    } else {
+        reaper_terminate(&p->reaper);
+    }
 }
 
 static bool has_ended_by(int status, int number)
@@ -142,15 +151,17 @@ static void end_judge(const struct process *p, int status)
 {
     struct program_command *c = p->command;
     const bool was_killed = p->is_killed && has_ended_by(status, SIGKILL);
+    const int number = p->is_interrupted ? SIGINT : SIGTERM;
+    const char *name = p->is_interrupted ? "SIGINT" : "SIGTERM";
 
     c->state = PROGRAM_FAILED;
     if (p->is_terminated && was_killed) {
         c->state = PROGRAM_STOPPED;
-        snprintf(c->end, sizeof c->end, "was stopped with SIGKILL, %d s after SIGTERM",
-                 TERM_WAIT_S);
-    } else if (p->is_terminated && has_ended_by(status, SIGTERM)) {
+        snprintf(c->end, sizeof c->end, "was stopped with SIGKILL, %d s after %s",
+                 TERM_WAIT_S, name);
+    } else if (p->is_terminated && has_ended_by(status, number)) {
         c->state = PROGRAM_STOPPED;
-        snprintf(c->end, sizeof c->end, "was stopped with SIGTERM");
+        snprintf(c->end, sizeof c->end, "was stopped with %s", name);
     } else if (was_killed) {
         snprintf(c->end, sizeof c->end, "did not exit within %u s (--check-timeout)",
                  p->runner->l->r->o->check_timeout_s);

@@ -31,6 +31,7 @@ enum order {
     ORDER_START,
     ORDER_LOOP_END,
     ORDER_TERMINATE,
+    ORDER_INTERRUPT,
 };
 
 /* ---- the reaper's process ---- */
@@ -131,6 +132,8 @@ static void command_wait(struct state *s, int signals)
             s->loops = false; /* Each order after the start implies that. */
             if (!s->is_killed && order == ORDER_TERMINATE) {
                 (void)kill(s->first, SIGTERM); /* Not reaped, so the pid is valid. */
+            } else if (!s->is_killed && order == ORDER_INTERRUPT) {
+                (void)kill(-s->first, SIGINT);
             }
         }
         while (read(signals, &info, sizeof info) == (ssize_t)sizeof info) {
@@ -317,6 +320,11 @@ void reaper_loop_end(struct reaper *r)
 void reaper_terminate(struct reaper *r)
 {
     order_send(r, ORDER_TERMINATE);
+}
+
+void reaper_interrupt(struct reaper *r)
+{
+    order_send(r, ORDER_INTERRUPT);
 }
 
 void reaper_kill(struct reaper *r)

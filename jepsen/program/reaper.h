@@ -53,6 +53,10 @@ void reaper_loop_end(struct reaper *r);
 /* Sends SIGTERM to the command's first process. This also ends a loop. */
 void reaper_terminate(struct reaper *r);
 
+/* Sends SIGINT to the command's process group, as Ctrl-C at a terminal does. This also
+ * ends a loop. */
+void reaper_interrupt(struct reaper *r);
+
 /* Sends SIGKILL to all processes of the command. */
 void reaper_kill(struct reaper *r);
 

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the programs' shells
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 11
+plan 14
 
 mkdir "$work/tmp" "$work/cwd"
 plain_command=(env -C "$work/cwd" "$run_mark" TMPDIR="$work/tmp" "$BIN/kvjepsen" --nemesis none)
@@ -37,6 +37,24 @@ must within 60 test -e "$work/started"
 kill -KILL $pid
 wait $pid 2> /dev/null
 ok "neither does a run that is killed" within 30 is_clean
+
+# The shell waits for its child, so only a signal to the whole group ends this program.
+teardown='import os, sys, time
+try:
+    open(sys.argv[1], "w").close()
+    time.sleep(3600)
+except KeyboardInterrupt:
+    os.system("kvctl put a torn-down > /dev/null && kvctl get a")'
+interrupted() {
+  "${plain_command[@]}" -- sh -c 'python3 -c "$0" "$1"; exit' "$teardown" "$work/waits" &
+  local pid=$!
+  within 60 test -e "$work/waits"
+  kill -INT $pid
+  wait $pid
+}
+exits "Ctrl-C interrupts a run" 3 interrupted
+ok "the program gets SIGINT, and its teardown reaches the node" said torn-down
+ok "no healing is announced" said "kvjepsen: waiting for the program to exit"
 
 exits "--store keeps the files" 1 plain --store "$store" -- false
 ok "but not the data, because kvd has not failed" test -s "$latest/n1/log" -a ! -e "$latest/n1/data"
