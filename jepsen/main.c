@@ -21,7 +21,7 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
-static int usage(FILE *to)
+static void usage(void)
 {
     fputs(
         "kvjepsen runs clients against kvd during faults, and checks what they saw.\n\n"
@@ -42,8 +42,7 @@ static int usage(FILE *to)
         "       kvjepsen index [STORE]   write STORE/index.html, a list of all runs\n"
         "       kvjepsen help            list all options\n"
         "exit status: 0 valid, 1 invalid, 2 unknown, 3 the harness failed\n",
-        to);
-    return SUMMARY_EXIT_HARNESS;
+        stdout);
 }
 
 static int list_all(void)
@@ -197,6 +196,15 @@ static int run_main(int argc, char **argv)
     return status;
 }
 
+static int verb_refuse(const char *verb)
+{
+    char error[256];
+
+    snprintf(error, sizeof error,
+             "unknown command \"%.100s\"; to test a program, write -- before it", verb);
+    return options_fail(error);
+}
+
 static bool is_help(const char *word)
 {
     return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
@@ -224,7 +232,7 @@ int main(int argc, char **argv)
         return list_all();
     }
     if (strcmp(verb, "help") == 0 || is_help(verb) || ends_with_help(argc, argv)) {
-        usage(stdout);
+        usage();
         options_help();
         return 0;
     }
@@ -239,7 +247,7 @@ int main(int argc, char **argv)
                                                                : SUMMARY_EXIT_HARNESS;
     }
     if (verb[0] != '\0' && verb[0] != '-') {
-        return usage(stderr);
+        return verb_refuse(verb);
     }
     return run_main(argc - 1, argv + 1);
 }

@@ -111,6 +111,9 @@ static void effects_note(struct run *r, const struct nemesis *nemesis)
         if (f != NULL) {
             f->effect = *effect;
             f->copy = effect->copy;
+            if (effect->name != NULL) {
+                snprintf(f->text, sizeof f->text, "%s", effect->name);
+            }
         }
     }
 }

@@ -59,6 +59,8 @@ struct copies {
     _Atomic uint64_t held;    /* Connections and pieces of data that met a `cut`. */
     _Atomic uint64_t lost;    /* Responses that `loss` has dropped. */
     _Atomic uint64_t refused; /* Connections of anyone, for lack of room. */
+    _Atomic bool has_opaque;  /* A connection could not be read; see wire.h. */
+    _Atomic bool has_request; /* A request other than WIRE_OTHER was read. */
     /* The nodes of the latest read, and of the latest that may be stale; 0: none. */
     _Atomic uint32_t read_node, stale_read_node;
     _Atomic int lookup_errno; /* Why the owner of a connection cannot be found, or 0. */

@@ -532,6 +532,11 @@ static void copy_read(struct net *n, struct stream *s, int side, const uint8_t *
     }
     while (s->phase == STREAM_OPEN &&
            wire_next(s->wire, (enum wire_side)side, &message)) {
+        if (wire_is_opaque(s->wire)) {
+            n->copies->has_opaque = true;
+        } else if (message.request.kind != WIRE_OTHER) {
+            n->copies->has_request = true;
+        }
         copy_message_add(n, s, (enum wire_side)side, &message);
     }
 }

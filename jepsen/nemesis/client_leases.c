@@ -13,6 +13,10 @@ enum {
     LATE_WRITE_MS = 100,
 };
 
+/* What a fault of a lock's holder becomes if there is none. */
+#define LOCKLESS_CUT   " of a copy from all nodes"
+#define LOCKLESS_PAUSE " of a copy"
+
 static bool is_aimed(const struct nemesis *n, const struct nemesis_fault *f)
 {
     return n->reads_requests &&
@@ -46,15 +50,20 @@ static uint32_t holder_find(struct nemesis *n, uint32_t *turn)
     return 0;
 }
 
-static bool awaits_holder(struct nemesis *n, const struct nemesis_fault *f)
+static bool uses_locks(struct nemesis *n)
 {
     struct copies *copies = cluster_copies(n->c);
-    bool uses_locks;
+    bool has_acquired;
 
     copies_lock(copies);
-    uses_locks = trigger_knows(&copies->trigger, WIRE_ACQUIRE);
+    has_acquired = trigger_knows(&copies->trigger, WIRE_ACQUIRE);
     copies_unlock(copies);
-    return uses_locks && monotonic_ms() - f->begin_ms < HOLDER_WAIT_MS;
+    return has_acquired;
+}
+
+static bool awaits_holder(struct nemesis *n, const struct nemesis_fault *f)
+{
+    return uses_locks(n) && monotonic_ms() - f->begin_ms < HOLDER_WAIT_MS;
 }
 
 /* ---- leases ---- */
@@ -176,6 +185,7 @@ static void holder_cut_work(struct nemesis *n, struct nemesis_fault *f)
         return;
     }
     clients_copy(n, f->effect.copy)->cut |= f->mask;
+    f->effect.name = "client-partition" LOCKLESS_CUT;
     clients_tell(f, "copy %u held no lock, and was cut off", f->effect.copy);
     f->progress_ms = monotonic_ms();
     clients_hold(n, f, lockless_cut_work);
@@ -184,12 +194,15 @@ static void holder_cut_work(struct nemesis *n, struct nemesis_fault *f)
 static bool cut_begin(struct nemesis *n, struct nemesis_fault *f,
                       struct nemesis_outcome *out)
 {
+    const bool has_locks = uses_locks(n);
     char set[64];
 
     f->effect.symptom = NEMESIS_LOST_LOCK;
     f->counted_before = cluster_copies(n->c)->held;
     if (strcmp(f->word, "holder") == 0) {
-        clients_begin(f, out, " of a lock's holder until its lease has expired");
+        clients_begin(f, out,
+                      has_locks ? " of a lock's holder until its lease has expired"
+                                : LOCKLESS_CUT);
         clients_tell(f, "no copy held a lock");
         f->mask = CLUSTER_ALL(n->nodes);
         clients_hold(n, f, holder_cut_work);
@@ -274,6 +287,7 @@ static void holder_pause_work(struct nemesis *n, struct nemesis_fault *f)
     }
     clients_hold(n, f, NULL);
     if (clients_choose(n, f, &n->pause_turn) && copy_stop(n, f, f->effect.copy)) {
+        f->effect.name = "client-pause" LOCKLESS_PAUSE;
         leases_await(n, f, f->effect.copy);
     }
 }
@@ -301,17 +315,21 @@ static void writer_pause_work(struct nemesis *n, struct nemesis_fault *f)
 static bool pause_begin(struct nemesis *n, struct nemesis_fault *f,
                         struct nemesis_outcome *out)
 {
+    const bool has_locks = uses_locks(n);
+
     f->effect.symptom = NEMESIS_LONG_PAUSE;
     clients_tell(f, "no copy was paused");
     if (is_aimed(n, f) && strcmp(f->word, "writer") == 0) {
-        clients_begin(f, out, " of a lock's holder at its next write");
+        clients_begin(f, out,
+                      has_locks ? " of a lock's holder at its next write"
+                                : LOCKLESS_PAUSE);
         f->order.kind = TRIGGER_PAUSE;
         clients_arm(n, f);
         clients_hold(n, f, writer_pause_work);
         return true;
     }
     if (is_aimed(n, f)) {
-        clients_begin(f, out, " of a lock's holder");
+        clients_begin(f, out, has_locks ? " of a lock's holder" : LOCKLESS_PAUSE);
         clients_hold(n, f, holder_pause_work);
         return true;
     }

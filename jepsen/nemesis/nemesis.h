@@ -93,6 +93,7 @@ struct nemesis_effect {
     enum nemesis_symptom symptom;
     uint32_t count;                  /* Of that symptom; 0: the program has met none. */
     char text[NEMESIS_EFFECT_BYTES]; /* Safe in HTML; "": nothing is known. */
+    const char *name; /* A literal that replaces the fault's text, or NULL. */
 };
 
 /* What came of a step. */

@@ -60,6 +60,11 @@ static bool reads_requests(const struct run *r)
     return r->program->sees_traffic && !r->o->secure;
 }
 
+static bool is_unreadable(const struct run *r)
+{
+    return reads_requests(r) && r->program->is_unreadable;
+}
+
 void exposure_judge(struct run *r)
 {
     struct verdict *v = run_verdict(r, "exposure");
@@ -70,6 +75,10 @@ void exposure_judge(struct run *r)
     if (!r->program->has_connected) {
         verdict_doubt(v, "no fault met the program, because it never connected to the "
                          "cluster; take the addresses from KVCTL_ENDPOINTS");
+    } else if (is_round(r) && is_unreadable(r) && program_faults_met(r) == 0) {
+        verdict_doubt(v, "kvjepsen could read none of the program's requests; avoid "
+                         "Redis's inline commands and \"Expect: 100-continue\", or "
+                         "name faults with --nemesis");
     } else if (r->faults_count == 0) {
         verdict_doubt(v, "the program exited before the first fault; add --loop");
     } else if (is_round(r) && reads_requests(r) && program_faults_met(r) == 0) {
@@ -119,6 +128,8 @@ void exposure_explain(const struct run *r, char *text, size_t bytes)
     }
     if (!is_round(r)) {
         text_add(text, bytes, "The faults without --nemesis aim at these. ");
+    } else if (is_unreadable(r)) {
+        text_add(text, bytes, "kvjepsen could read none of its requests. ");
     } else if (was_short) {
         text_add(text, bytes, "It ran for only %.0f of %u s; --loop repeats it. ",
                  (double)r->times.faults_ns / NS_PER_S, r->o->time_s);

@@ -431,6 +431,7 @@ static void runner_tick(struct run_loop *l)
             process_poll(p);
         }
     }
+    r->program->is_unreadable = l->copies->has_opaque && !l->copies->has_request;
     /* A fault is announced after its probe, and the lines since its start follow it. */
     narrate_faults(&l->narrator, r, run_now_ns(l));
     output_narrate(&runner->output, narrate_complete_ns(&l->narrator, r));

@@ -128,6 +128,11 @@ bool wire_next(struct wire *w, enum wire_side side, struct wire_message *out_mes
     return true;
 }
 
+bool wire_is_opaque(const struct wire *w)
+{
+    return w->is_opaque;
+}
+
 bool wire_is_ordered(const struct wire *w)
 {
     return w->protocol->is_ordered;

@@ -77,6 +77,9 @@ KV_MUST_CHECK int wire_add(struct wire *w, enum wire_side side, struct kv_bytes 
 /* Returns false if that side has no further complete message. */
 bool wire_next(struct wire *w, enum wire_side side, struct wire_message *out_message);
 
+/* Has it stopped reading the connection? */
+bool wire_is_opaque(const struct wire *w);
+
 /* Must the responses arrive in the order of their requests? */
 bool wire_is_ordered(const struct wire *w);
 

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the programs' shells
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 17
+plan 21
 
 # ---- each symptom, as the program sees it ----
 
@@ -70,6 +70,12 @@ exits "a killed holder's lock is free at once" 0 jepsen -- kvctl lock l --ttl 1h
 # ---- what cannot be aimed ----
 
 exits "a timeout of a minute hides every error" 2 jepsen --no-kill -- kvctl --timeout 1m put a b
+inline='node=${KVCTL_ENDPOINTS%%,*}; exec 3<> "/dev/tcp/${node%:*}/${node#*:}"; printf "incr a\r\n" >&3; read -r <&3'
+exits "no fault is aimed at inline commands" 2 jepsen -- bash -c "$inline"
+ok "and the verdict says so" said "could read none of the program's requests"
+exits "a program without locks fails when it is cut off" 1 jepsen --nemesis client-partition:holder \
+  -- sh -c 'while kvctl --timeout 5s put a b > /dev/null; do sleep 0.1; done; exit 1'
+ok "and the fault's name has no lock" said "latest first: #1 client-partition of a copy from all nodes"
 exits "with --secure, crashes come at random times" 0 jepsen --secure --time 12 --quiet 0 --endless \
   -- sh -c 'while :; do kvctl put a b > /dev/null; sleep 0.1; done'
 ok "no process has outlived the runs" none_survive

@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the programs' shells
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 14
+plan 16
 
 mkdir "$work/tmp" "$work/cwd"
 plain_command=(env -C "$work/cwd" "$run_mark" TMPDIR="$work/tmp" "$BIN/kvjepsen" --nemesis none)
@@ -49,8 +49,8 @@ interrupted() {
   "${plain_command[@]}" -- sh -c 'python3 -c "$0" "$1"; exit' "$teardown" "$work/waits" &
   local pid=$!
   within 60 test -e "$work/waits"
-  kill -INT $pid
-  wait $pid
+  kill -INT "$pid"
+  wait "$pid"
 }
 exits "Ctrl-C interrupts a run" 3 interrupted
 ok "the program gets SIGINT, and its teardown reaches the node" said torn-down
@@ -59,4 +59,6 @@ ok "no healing is announced" said "kvjepsen: waiting for the program to exit"
 exits "--store keeps the files" 1 plain --store "$store" -- false
 ok "but not the data, because kvd has not failed" test -s "$latest/n1/log" -a ! -e "$latest/n1/data"
 exits "a missing TMPDIR is refused" 3 env TMPDIR="$work/missing" "$BIN/kvjepsen" --nemesis none -- true
+exits "a program without -- is refused" 3 "$BIN/kvjepsen" ./my-test
+ok "with the remedy" said 'unknown command "./my-test"; to test a program, write -- before it'
 done_testing
