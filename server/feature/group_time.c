@@ -218,7 +218,7 @@ uint64_t group_time_wall_ms(const struct group *g, uint64_t time_ms)
 /* Group time stands still while all machines are down, and falls behind for good. The
  * clock gives an entry's age only if no time is missing since the entry's term. Older
  * entries, which a start replays, keep the offset of the entries before them. */
-uint64_t group_time_entry_wall_ms(struct group *g, const struct raft_entry *e)
+void group_time_applying(struct group *g, const struct raft_entry *e)
 {
     struct group_time *t = g->time_state;
     const struct clock *clock = &t->own.clock;
@@ -236,7 +236,7 @@ uint64_t group_time_entry_wall_ms(struct group *g, const struct raft_entry *e)
             t->wall = measured;
         }
     }
-    return may_store_times(g) ? group_time_wall_ms(g, e->time_ms) : 0;
+    g->history.time_ms = may_store_times(g) ? group_time_wall_ms(g, e->time_ms) : 0;
 }
 
 void group_time_wall_resume(struct group *g, uint64_t wall_ms)

@@ -3,7 +3,6 @@
 #include "common/base/prefetch.h"
 #include "common/base/step_size.h"
 #include "raft/record.h"
-#include "server/feature/group_time.h"
 #include "server/group/write_path.h"
 #include "storage/failpoint.h"
 
@@ -241,7 +240,7 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
     /* Values in the result must outlive the later entries of this batch. */
     keep = applied.req != NULL ? &applied.req->arena : NULL;
     kept = keep != NULL ? keep->used_bytes : 0;
-    g->history.time_ms = group_time_entry_wall_ms(g, &entry);
+    write_path_applying(g, &entry);
     rc = apply_entry(&g->apply, &entry, keep, &out->result);
     *io_bytes += g->apply.scratch.used_bytes + g->apply.looked_bytes;
     if (entry.payload.len >= GROUP_APPLY_BYTES / GROUP_APPLY_BATCH) {

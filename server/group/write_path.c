@@ -142,6 +142,11 @@
     /* Comes last, so that its digest is of the entry that is applied next. */         \
     X(group_witness_old_digest_fails)
 
+/* Each entry, just before it is applied. */
+#define APPLYING_OBSERVERS(X) \
+    /* The history records the entry's changes with this time. */ \
+    X(group_time_applying)
+
 /* Each entry that has been applied. */
 #define APPLIED_OBSERVERS(X)                                                           \
     /* Later rows ask whether the outcome may be told. */                              \
@@ -327,6 +332,12 @@ bool write_path_holds_entry(struct group *g, const struct raft_entry *entry)
     }
     APPLY_HOLDS(HOLD_ENTRY)
     return holds;
+}
+
+void write_path_applying(struct group *g, const struct raft_entry *entry)
+{
+#define APPLYING(observer) observer(g, entry);
+    APPLYING_OBSERVERS(APPLYING)
 }
 
 void write_path_applied(struct group *g, struct applied_entry *a)

@@ -33,7 +33,9 @@ void write_path_proposed(struct group *g, const struct request *req);
 group_appended_fn write_path_appended;
 /* Returns true if the next committed entry must not be applied yet. */
 bool write_path_holds_entry(struct group *g, const struct raft_entry *entry);
-/* Call for each entry that has been applied. */
+/* Call for each entry just before it is applied, */
+void write_path_applying(struct group *g, const struct raft_entry *entry);
+/* and after that. */
 group_applied_fn write_path_applied;
 /* Runs the reply gates. The caller sends the reply if the request passes. */
 group_reply_fn write_path_reply;

@@ -40,8 +40,8 @@ static void each_command_gets_what_it_can_use(void **state)
         bool is_fenced =
             suggest_one_of(c->name, " put getset del touch cas incr txn import ");
         bool inspects = suggest_one_of(
-            c->name,
-            " get range count history locks waits status check top ping ring moves audit ");
+            c->name, " get range count history locks waits status check top "
+                     "ping ring moves audit ");
 
         assert_string_equal(got,
                             textf("kvctl %s%s%s%s", is_local ? "" : "--context c ",

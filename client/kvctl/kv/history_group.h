@@ -19,7 +19,7 @@ struct history_scan {
     bool is_prefix;
     uint32_t page_bytes;
     uint64_t layout;
-    /* Nodes that have not responded. They are asked again only if no other one helps. */
+    /* Nodes that have not responded. They are asked again only if no other helps. */
     uint32_t silent[KV_NODES_MAX];
     uint32_t silent_count;
     /* How far back the changes so far reach, as in struct history_page. */
