@@ -35,9 +35,10 @@ enum {
     PROXY_READ_BYTES = 16 * 1024,
     PROXY_NAME_BYTES = 28, /* Of a frame: up to the sender's node id, at 24. */
     PROXY_TRIES = 50,
-    PROXY_SINK_HOST = 200,  /* Probes end here... */
-    PROXY_PROBE_HOST = 201, /* ...and begin here. */
-    PROXY_TAG_SINK = 50,    /* Tags below: listeners. */
+    PROXY_ACCEPTS_MAX = 256, /* Per event. */
+    PROXY_SINK_HOST = 200,   /* Probes end here... */
+    PROXY_PROBE_HOST = 201,  /* ...and begin here. */
+    PROXY_TAG_SINK = 50,     /* Tags below: listeners. */
     PROXY_TAG_STREAMS = 100,
     PROXY_LISTENERS = 2 * FAULT_ENDS_MAX,
 };
@@ -587,41 +588,53 @@ static void stream_event(struct net *n, struct stream *s, int side, uint32_t eve
 
 /* ---- listeners ---- */
 
-static void accept_all(struct net *n, uint32_t tag)
+static void stream_accept(struct net *n, uint32_t tag, int fd)
 {
-    struct proxy_net *w = own(n);
+    struct stream *s = stream_new(n);
 
-    for (;;) {
-        int fd = accept4(w->listeners[tag], NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        struct stream *s;
+    if (s == NULL) {
+        n->copies->refused++;
+        (void)close(fd);
+        return;
+    }
+    swift(fd);
+    s->fd[0] = fd;
+    s->end[1] = tag / 2;
+    s->port = tag % 2 == 0 ? NET_PORT_CLIENT : NET_PORT_PEER;
+    s->end[0] = s->port == NET_PORT_PEER ? node_dialing(n, s) : 0;
+    if (s->port == NET_PORT_CLIENT) {
+        s->copy = copies_find_owner(n->copies, &own(n)->known, fd);
+    }
+    if (s->copy != NULL) {
+        s->crashes = s->copy->crashes;
+        s->wire = n->copies->reads_requests ? wire_new() : NULL;
+    }
+    if (s->port == NET_PORT_CLIENT || s->end[0] != 0) {
+        stream_dial(n, s);
+    } else {
+        watch(n, s, 0, EPOLLIN);
+    }
+}
+
+/* One search finds the owners of the whole batch. Connections that arrive during it
+ * wait for the next event, so that reconnecting clients cannot hold up all streams. */
+static void accept_batch(struct net *n, uint32_t tag)
+{
+    int fds[PROXY_ACCEPTS_MAX];
+    size_t count = 0;
+
+    while (count < KV_ARRAY_COUNT(fds)) {
+        int fd =
+            accept4(own(n)->listeners[tag], NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
 
         if (fd < 0) {
             n->copies->refused += errno == EMFILE;
-            return;
+            break;
         }
-        s = stream_new(n);
-        if (s == NULL) {
-            n->copies->refused++;
-            (void)close(fd);
-            continue;
-        }
-        swift(fd);
-        s->fd[0] = fd;
-        s->end[1] = tag / 2;
-        s->port = tag % 2 == 0 ? NET_PORT_CLIENT : NET_PORT_PEER;
-        s->end[0] = s->port == NET_PORT_PEER ? node_dialing(n, s) : 0;
-        if (s->port == NET_PORT_CLIENT) {
-            s->copy = copies_find_owner(n->copies, &w->known, fd);
-        }
-        if (s->copy != NULL) {
-            s->crashes = s->copy->crashes;
-            s->wire = n->copies->reads_requests ? wire_new() : NULL;
-        }
-        if (s->port == NET_PORT_CLIENT || s->end[0] != 0) {
-            stream_dial(n, s);
-        } else {
-            watch(n, s, 0, EPOLLIN);
-        }
+        fds[count++] = fd;
+    }
+    for (size_t i = 0; i < count; i++) {
+        stream_accept(n, tag, fds[i]);
     }
 }
 
@@ -744,7 +757,7 @@ static void proxy_event(struct net *n, uint32_t tag, uint32_t events)
     struct stream *s;
 
     if (tag < PROXY_TAG_SINK) {
-        accept_all(n, tag);
+        accept_batch(n, tag);
     } else if (tag == PROXY_TAG_SINK) {
         sink_accept(n);
     } else if (tag == PROXY_TAG_SINK + 1) {
