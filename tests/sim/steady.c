@@ -17,6 +17,7 @@ enum {
     STEADY_ONE_IN = 32, /* Of the seeds. */
     STEADY_CLIENTS = 16,
     STEADY_LOAD_REQUESTS = 128,
+    STEADY_LOAD_REFUSALS_MAX = 16, /* As many as there are clients. */
     STEADY_STEP_MS = 5,
     STEADY_SLACK_US =
         15000, /* Of a request: for disks, jitter and the client's hops. */
@@ -42,11 +43,12 @@ enum steady_request {
 struct steady {
     const char *phase; /* For messages. */
     enum steady_request request;
-    uint32_t group;   /* Of a STEADY_GET. */
-    uint32_t node;    /* Only its clients send; 0: all do. */
-    uint32_t left;    /* Requests that are still to be sent. */
-    uint64_t took_us; /* The latency of the latest request. */
-    uint64_t needed;  /* Bytes of large values that had to cross a link. */
+    uint32_t group;    /* Of a STEADY_GET. */
+    uint32_t node;     /* Only its clients send; 0: all do. */
+    uint32_t left;     /* Requests that are still to be sent. */
+    uint64_t took_us;  /* The latency of the latest request. */
+    uint64_t needed;   /* Bytes of large values that had to cross a link. */
+    uint32_t refusals; /* Of large puts. */
     uint64_t moved_us[SIM_GROUPS_MAX]; /* When each group last had no settled leader. */
     uint64_t campaigns;                /* campaigns() when all groups had leaders. */
     bool is_transferring; /* A group has had no leader since a transfer's campaign. */
@@ -244,7 +246,12 @@ static void steady_answer(struct sim *s, struct sim_client *c,
 {
     struct steady *st = s->steady;
 
-    if (r->error != 0) {
+    /* Saturated links can make a queue long enough for that (docs/troubleshooting.md,
+     * "Overload"). */
+    if (r->error == KV_EBUSY && st->request == STEADY_LARGE &&
+        c->method == RPC_KV_PUT && st->refusals < STEADY_LOAD_REFUSALS_MAX) {
+        st->refusals++;
+    } else if (r->error != 0) {
         judge_fail(&s->judge, JUDGE_STEADY, "%s: %s at node %u fails with %s: %.*s",
                    st->phase, rpc_method_name(c->method), c->node,
                    kv_err_name(r->error), (int)r->error_text.len,
