@@ -22,7 +22,7 @@
 
 enum {
     STATE_MIB = 1024 * 1024,
-    STATE_BYTES_MAX = 256 * STATE_MIB,
+    STATE_COPY_BYTES_MAX = 256 * STATE_MIB,
     STATE_JSON_GROWTH = 6, /* A control character takes six bytes in JSON. */
     STATE_PAUSE_MS = 1000, /* Between two reads of all keys. */
 };
@@ -44,11 +44,11 @@ struct state_watch {
 static void size_check(struct state_watch *w)
 {
     if (w->status == CTL_OK &&
-        KV_MAX(w->copy.visible_bytes, w->copy.staged_bytes) > STATE_BYTES_MAX) {
+        KV_MAX(w->copy.visible_bytes, w->copy.staged_bytes) > STATE_COPY_BYTES_MAX) {
         w->status = ctl_fail(CTL_DATA,
                              "the watched keys exceed %d MiB; watch fewer keys, or "
                              "omit --state to get only the changes",
-                             STATE_BYTES_MAX / STATE_MIB);
+                             STATE_COPY_BYTES_MAX / STATE_MIB);
     }
 }
 
@@ -227,7 +227,7 @@ static void state_report(struct state_watch *w)
 
     w->reports_count++;
     w->reported_hash = w->copy.hash;
-    buf_init(&text, (size_t)STATE_JSON_GROWTH * STATE_BYTES_MAX);
+    buf_init(&text, (size_t)STATE_JSON_GROWTH * STATE_COPY_BYTES_MAX);
     key_copy_json(&w->copy, &text);
     if (text.error != 0) {
         status = ctl_fail(CTL_DATA, "out of memory");
