@@ -16,6 +16,7 @@
 struct balance_lag {
     raft_index commit; /* 0: none was noted. */
     raft_index match;
+    uint64_t noted_ms;
 };
 
 struct balance {
@@ -32,7 +33,6 @@ struct balance {
      * notes its progress, and a second pass checks whether it is fast enough. */
     struct balance_lag lags[KV_GROUPS_MAX];
     bool has_lags;
-    uint64_t lags_ms;     /* When they were noted. */
     uint64_t rank_ms;     /* When colocation_rank() runs next. */
     uint64_t prefer_ms;   /* When the replicas are next told whom to avoid. */
     bool has_preferences; /* They were told of an avoided node. */
@@ -127,12 +127,13 @@ static uint32_t balance_home(const struct node *n, group_id group)
 /* Returns true if the target, at its rate since the first pass, stores the missing
  * entries before the transfer times out (raft/transfer.h). Otherwise writes would wait
  * for that timeout in vain. Of its three commits, one is left for the vote. */
-static bool catches_up_in_time(const struct node *n, uint64_t gained, uint64_t missing)
+static bool catches_up_in_time(const struct node *n, const struct balance_lag *lag,
+ uint64_t gained, uint64_t missing)
 {
     uint64_t allowed_ms =
         KV_MAX(n->timing.election_timeout_ms, 2 * n->timing.commit_ms);
 
-    return missing * (n->now_ms - n->balance->lags_ms) <= gained * allowed_ms;
+    return missing * (n->now_ms - lag->noted_ms) <= gained * allowed_ms;
 }
 
 static bool lag_check(struct node *n, group_id group, const struct raft_status *status,
@@ -149,9 +150,9 @@ static bool lag_check(struct node *n, group_id group, const struct raft_status *
     }
     if (lag->commit != 0) {
         return match >= KV_MAX(lag->commit, lag->match) &&
-               catches_up_in_time(n, match - lag->match, status->last.index - match);
+               catches_up_in_time(n, lag, match - lag->match, status->last.index - match);
     }
-    *lag = (struct balance_lag){.commit = status->commit, .match = match};
+    *lag = (struct balance_lag){.commit = status->commit, .match = match, .noted_ms = n->now_ms};
     b->has_lags = true;
     return false;
 }
@@ -405,7 +406,6 @@ void balance_tick(struct node *n)
         b->has_lags && n->now_ms < b->next_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2);
     if (!is_second) {
         memset(b->lags, 0, sizeof b->lags);
-        b->lags_ms = n->now_ms;
     }
     b->has_lags = false;
     b->next_ms = n->now_ms + balance_pace_ms(n, b);

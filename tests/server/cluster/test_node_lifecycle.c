@@ -525,6 +525,26 @@ static void no_transfer_begins_that_the_backlog_would_outlast(void **state)
            "touched 70\n");
 }
 
+/* The node has just won the group, so no pass for balance has run yet. */
+static void a_drain_hands_over_to_a_target_that_is_catching_up(void **state)
+{
+    struct group *g = leads_for(FAR, "213");
+
+    (void)state;
+    fixture.has_narrow_links = true;
+    self->timing.election_timeout_ms = BALANCE_FLEE_MS;
+    self->map.nodes[SELF - 1].is_drained = true;
+    g->status.commit = 96;
+    g->status.peers[0].match = g->status.peers[1].match = 90;
+    after(BALANCE_FLEE_MS, balance_tick);
+    expect("touched 70\n");
+    g->status.peers[0].match = g->status.peers[1].match = 96;
+    after(BALANCE_FLEE_MS, balance_tick);
+    expect("group 70 goes to 1\n"
+           "debug: group=70 node=2 transfer_to=1 result=begun\n"
+           "touched 70\n");
+}
+
 static void a_node_with_many_leaders_hands_over_faster(void **state)
 {
     (void)state;
@@ -575,6 +595,7 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(leaders_return_to_their_preferred_nodes_one_at_a_time),
         MEMBERSHIP_TEST(no_leader_goes_to_a_node_that_is_not_ready),
         MEMBERSHIP_TEST(no_transfer_begins_that_the_backlog_would_outlast),
+        MEMBERSHIP_TEST(a_drain_hands_over_to_a_target_that_is_catching_up),
         MEMBERSHIP_TEST(a_node_with_many_leaders_hands_over_faster),
         MEMBERSHIP_TEST(a_stuck_disk_hands_over_all_leaders),
     };
