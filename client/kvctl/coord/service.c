@@ -564,22 +564,9 @@ static int watch_begin(struct follow *f)
 
 static int command_run(struct follow *f)
 {
-    struct ctl_child c = {
-        .words = f->command,
-        .variables = f->variables,
-        .input = ctl_child_input(kv_mem(f->reported.data, f->reported.len))};
-    struct arena scratch;
-    int status;
+    struct ctl_child c = {.words = f->command, .variables = f->variables};
+    int status = ctl_child_start_with(&c, kv_mem(f->reported.data, f->reported.len));
 
-    if (c.input < 0) {
-        return ctl_fail(CTL_DATA,
-                        "cannot create a temporary file for the list of instances: %s",
-                        strerror(errno));
-    }
-    arena_init(&scratch, 16 * 1024, 0);
-    status = ctl_child_start(&c, &scratch);
-    arena_close(&scratch);
-    (void)close(c.input);
     if (status != CTL_OK) {
         return status;
     }

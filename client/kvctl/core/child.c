@@ -224,6 +224,24 @@ int ctl_child_input(struct kv_view value)
     return file;
 }
 
+int ctl_child_start_with(struct ctl_child *c, struct kv_view input)
+{
+    struct arena scratch;
+    int status;
+
+    c->input = ctl_child_input(input);
+    if (c->input < 0) {
+        return ctl_fail(CTL_DATA,
+                        "cannot create a temporary file for the command's input: %s",
+                        strerror(errno));
+    }
+    arena_init(&scratch, 16 * 1024, 0);
+    status = ctl_child_start(c, &scratch);
+    arena_close(&scratch);
+    (void)close(c->input);
+    return status;
+}
+
 /* ---- descendants ---- */
 
 /* Reads /proc/PID/stat: "PID (NAME) STATE PARENT ...", where NAME may hold anything. */

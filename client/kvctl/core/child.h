@@ -41,6 +41,9 @@ struct ctl_child {
  * cannot be executed prints a message and ends with status 127. */
 int ctl_child_start(struct ctl_child *c, struct arena *scratch);
 
+/* The same, with `input` as the command's stdin instead of c->input. */
+int ctl_child_start_with(struct ctl_child *c, struct kv_view input);
+
 /* Returns an anonymous file that contains `value`, or -1 with errno set. */
 int ctl_child_input(struct kv_view value);
 

@@ -152,18 +152,10 @@ static int run_command(struct run *r, const char *type, const struct kv_event *e
         r->variables[0],
         r->variables[1],
         NULL};
-    struct ctl_child c = {.words = r->command,
-                          .variables = variables,
-                          .input = ctl_child_input(e->value)};
-    int status;
+    struct ctl_child c = {.words = r->command, .variables = variables};
+    int status = ctl_child_start_with(&c, e->value);
 
-    if (c.input < 0) {
-        return ctl_fail(CTL_DATA, "cannot create a temporary file for the value: %s",
-                        strerror(errno));
-    }
-    status = ctl_child_start(&c, a);
     arena_reset(a);
-    (void)close(c.input);
     return status == CTL_OK && ctl_child_poll(&c, true) ? c.status : status;
 }
 

@@ -197,20 +197,9 @@ static void keys_read(struct state_watch *w)
 /* Returns the command's status, or CTL_DATA after a message. */
 static int command_run(struct state_watch *w, struct kv_view state)
 {
-    struct ctl_child c = {.words = w->options->command,
-                          .variables = w->variables,
-                          .input = ctl_child_input(state)};
-    struct arena scratch;
-    int status;
+    struct ctl_child c = {.words = w->options->command, .variables = w->variables};
+    int status = ctl_child_start_with(&c, state);
 
-    if (c.input < 0) {
-        return ctl_fail(CTL_DATA, "cannot create a temporary file for the keys: %s",
-                        strerror(errno));
-    }
-    arena_init(&scratch, 16 * 1024, 0);
-    status = ctl_child_start(&c, &scratch);
-    arena_close(&scratch);
-    (void)close(c.input);
     if (status != CTL_OK) {
         return status;
     }
