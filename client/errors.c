@@ -136,7 +136,7 @@ void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome
     const char *method = rpc_method_name(call->request.method);
     const char *cause = call->last_cause;
     bool needs_no_step =
-        rpc_method_reads_keys(call->request.method) ||
+        (rpc_method_reads_keys(call->request.method) && error != KV_ECONNECT) ||
         rpc_error_detail_parse(error, kv_bytes_str(cause)).cause == RPC_CAUSE_NO_VALUES;
 
     if (call->request.key.len > 0) {

@@ -157,19 +157,6 @@ static int failure_status(const struct kv_result *r)
     }
 }
 
-static const char *failure_text(const struct import *im, const struct kv_result *r)
-{
-    const char *text = ctl_advice(im->ctl, r->text);
-
-    if (r->error == KV_ERR_CONNECT && r->op == KV_OP_GET) { /* It has no remedy. */
-        return ctl_text(
-            im->ctl,
-            "%s; check that the cluster is running and the endpoints are correct",
-            text);
-    }
-    return text;
-}
-
 /* Returns the link to the occupied slot with this hash, or the NULL link that ends its
  * bucket. */
 static struct import_slot **slot_find(struct import *im, uint64_t hash)
@@ -197,7 +184,7 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
         return;
     }
     /* The slot stays occupied, so that lines_done() excludes this line. */
-    line_wrong(im, failure_status(r), slot->line, failure_text(im, r));
+    line_wrong(im, failure_status(r), slot->line, ctl_advice(im->ctl, r->text));
 }
 
 static uint64_t hash_of(struct kv_view key)
@@ -351,7 +338,7 @@ static void unit_end(struct import *im)
         pipeline_begin(im);
     } else {
         im->status = ctl_fail(failure_status(failure), "%s: %s", im->name,
-                              failure_text(im, failure));
+                              ctl_advice(im->ctl, failure->text));
     }
     kv_result_free(failure);
 }

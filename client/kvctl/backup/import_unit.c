@@ -134,9 +134,11 @@ static int plan_commit(struct plan *p, struct kv_request request, bool *out_is_d
     request.has_if_rev = false;
     status = ctl_loop_call(p->updates->ctl, request, &r);
     if (status != CTL_OK) {
+        p->updates->is_unknown = status == CTL_UNKNOWN;
         return status;
     }
     if (r->error != 0) {
+        p->updates->is_unknown = r->outcome == KV_UNKNOWN;
         p->failure = r;
         return CTL_OK;
     }

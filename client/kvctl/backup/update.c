@@ -198,6 +198,9 @@ const char *updates_text(const struct updates *u, const char *written)
 {
     const char *text;
 
+    if (u->is_unknown) {
+        return "either all keys were imported or none";
+    }
     if (u->is_dry_run) {
         text = ctl_text(u->ctl, "dry run: %s would be imported", written);
     } else {

@@ -23,6 +23,7 @@ struct updates {
     struct ctl *ctl;
     bool is_dry_run;
     bool is_blind;    /* No get precedes a put. A refused get sets this. */
+    bool is_unknown;  /* One transaction has written either all keys or none. */
     uint64_t written; /* In a dry run: would have been written. */
     uint64_t unchanged, present;
     struct update *waiting; /* Puts that follow a get, until a connection has room. */
