@@ -8,7 +8,7 @@
  * is cut. A new stream is not passed on before both directions are open, as no
  * handshake could come about. A piece that is too large for its link holds up all that
  * follows it, like a segment that TCP retransmits in vain. The streams of a user's
- * program also meet the faults of copies.h.
+ * program also meet the faults of proxy_copy.c.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -21,7 +21,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "jepsen/env/net.h"
+#include "jepsen/env/proxy_stream.h"
 #include "common/base/arena.h"
 #include "common/base/bytes.h"
 #include "common/base/duration.h"
@@ -30,9 +30,7 @@
 
 enum {
     PROXY_STREAMS_MAX = 8192,
-    PROXY_LOSS_ONE_IN = 3, /* Of the responses, while they are being lost. */
     PROXY_FLOW_BYTES_MAX = 256 * 1024, /* Then reading stops. */
-    PROXY_READ_BYTES = 16 * 1024,
     PROXY_NAME_BYTES = 28, /* Of a frame: up to the sender's node id, at 24. */
     PROXY_TRIES = 50,
     PROXY_ACCEPTS_MAX = 256, /* Per event. */
@@ -44,49 +42,6 @@ enum {
 };
 
 #define PROXY_PROBE_MAGIC 0x5250564bu /* "KVPR" */
-
-/* Bytes on their way; len 0: the end of the stream. */
-struct piece {
-    struct piece *next;
-    uint64_t due_ns;
-    size_t at; /* Written so far. */
-    size_t len;
-    uint8_t data[];
-};
-
-/* One direction of a stream. */
-struct flow {
-    struct piece *first;
-    struct piece *last;
-    size_t bytes;
-    bool ended;   /* The reading side has sent its end, or broke. */
-    bool done;    /* The end was passed on, or nobody is there to take it. */
-    bool blocked; /* The socket takes no more for now. */
-};
-
-/*  NAMING ──► HELD ──► DIALING ──► OPEN ──► FREE, which any may become at once. */
-enum stream_phase {
-    STREAM_FREE,
-    STREAM_NAMING,
-    STREAM_HELD,
-    STREAM_DIALING,
-    STREAM_OPEN
-};
-
-struct stream {
-    enum stream_phase phase;
-    int fd[2];           /* Of the dialler and of the node that it wants; -1. */
-    uint32_t watched[2]; /* epoll's mask. */
-    uint32_t end[2];
-    uint16_t port; /* Of the wanted one. */
-    bool probe;
-    struct copy *copy;   /* That has dialed; NULL: anyone else. */
-    uint32_t crashes;    /* Of the copy, when it dialed. */
-    struct wire *wire;   /* NULL: its messages are not read. */
-    bool has_dropped;    /* The trigger has dropped a response. */
-    bool has_lost;       /* A response was dropped, so no later one may be delivered. */
-    struct flow flow[2]; /* [0] from fd[0] to fd[1]. */
-};
 
 struct proxy_net {
     struct stream streams[PROXY_STREAMS_MAX];
@@ -205,8 +160,7 @@ static void stream_free(struct stream *s)
     *s = (struct stream){.phase = STREAM_FREE, .fd = {-1, -1}};
 }
 
-/* Frees the stream, and sends RST to the side that has dialed. */
-static void stream_reset(struct stream *s)
+void proxy_stream_reset(struct stream *s)
 {
     const struct linger at_once = {.l_onoff = 1};
 
@@ -214,7 +168,7 @@ static void stream_reset(struct stream *s)
     stream_free(s);
 }
 
-static bool is_copy_cut(const struct stream *s)
+bool proxy_is_copy_cut(const struct stream *s)
 {
     return s->copy != NULL && (s->copy->cut & CLUSTER_BIT(s->end[1])) != 0;
 }
@@ -238,8 +192,8 @@ static struct link *link_of(struct net *n, const struct stream *s, int side)
     return &n->links[s->end[side]][s->end[1 - side]];
 }
 
-static void flow_add(struct net *n, struct stream *s, int side, const uint8_t *data,
-                     size_t len)
+void proxy_flow_add(struct net *n, struct stream *s, int side, const uint8_t *data,
+                    size_t len)
 {
     struct flow *f = &s->flow[side];
     struct piece *p = kv_mem_zalloc(sizeof *p + len);
@@ -275,7 +229,8 @@ static bool flow_is_held(struct net *n, const struct stream *s, int side)
     if (s->copy != NULL && s->copy->is_frozen) {
         return true;
     }
-    return l->cut || is_copy_cut(s) || link_is_too_large(l, s->flow[side].first->len);
+    return l->cut || proxy_is_copy_cut(s) ||
+           link_is_too_large(l, s->flow[side].first->len);
 }
 
 /* Returns how many more bytes may be read for a direction. */
@@ -346,11 +301,11 @@ static void stream_dial(struct net *n, struct stream *s)
     struct proxy_net *w = own(n);
     char sink[CLUSTER_ADDRESS_BYTES];
 
-    if (is_copy_cut(s) && s->phase != STREAM_HELD) {
+    if (proxy_is_copy_cut(s) && s->phase != STREAM_HELD) {
         n->copies->held++;
     }
     if (link_of(n, s, 0)->cut || (link_of(n, s, 1)->cut && !s->probe) ||
-        is_copy_cut(s)) {
+        proxy_is_copy_cut(s)) {
         s->phase = STREAM_HELD;
         watch(n, s, 0, 0);
         return;
@@ -425,123 +380,6 @@ static void stream_name(struct net *n, struct stream *s)
     stream_dial(n, s);
 }
 
-/* Decides whether a copy loses the data that a node has just sent. The node has
- * executed the request by then. The data may be anything, and may be encrypted. */
-static bool response_drop(struct net *n, struct stream *s)
-{
-    if (s->has_lost) {
-        return true;
-    }
-    if (n->copies->loss == COPIES_LOSS_NONE ||
-        prng_below(&n->prng, PROXY_LOSS_ONE_IN) != 0) {
-        return false;
-    }
-    n->copies->lost++;
-    s->has_lost = true;
-    if (n->copies->loss == COPIES_LOSS_RESET) {
-        stream_reset(s);
-    }
-    return true;
-}
-
-/* Passes data of a copy's stream on, unless it is lost. May free the stream. */
-static void copy_data_add(struct net *n, struct stream *s, int side,
-                          const uint8_t *data, size_t len)
-{
-    if (side == WIRE_NODE && response_drop(n, s)) {
-        return;
-    }
-    if (is_copy_cut(s)) {
-        n->copies->held++;
-    }
-    /* A whole message could exceed what the link and the flow take at once. */
-    for (size_t at = 0; at < len; at += PROXY_READ_BYTES) {
-        flow_add(n, s, side, data + at, KV_MIN(len - at, (size_t)PROXY_READ_BYTES));
-    }
-}
-
-static void refusal_add(struct net *n, struct stream *s,
-                        const struct wire_request *request)
-{
-    struct buf refusal;
-
-    /* The client would take it for the lost response, whose write was applied. */
-    if (s->has_lost) {
-        return;
-    }
-    buf_init(&refusal, PROXY_READ_BYTES);
-    wire_refuse(s->wire, request, &refusal);
-    if (refusal.error == 0) {
-        flow_add(n, s, WIRE_NODE, refusal.data, refusal.len);
-    }
-    buf_close(&refusal);
-    if (request->closes) {
-        flow_add(n, s, WIRE_NODE, NULL, 0);
-    }
-}
-
-/* Treats one message as the trigger says. May free the stream. */
-static void copy_message_add(struct net *n, struct stream *s, enum wire_side side,
-                             struct wire_message *m)
-{
-    if (side == WIRE_CLIENT && m->request.kind == WIRE_READ) {
-        n->copies->read_node = s->end[1];
-        if (m->request.may_be_stale) {
-            n->copies->stale_read_node = s->end[1];
-        }
-    }
-    switch (copies_inspect(n->copies, s->copy, side, m, net_now_ns() / NS_PER_MS)) {
-    case TRIGGER_PASS:
-    case TRIGGER_FREEZE:
-        if (side == WIRE_CLIENT) {
-            wire_expect(s->wire, &m->request);
-        }
-        copy_data_add(n, s, (int)side, m->bytes.data, m->bytes.len);
-        break;
-    case TRIGGER_REFUSE:
-        refusal_add(n, s, &m->request);
-        break;
-    case TRIGGER_DROP:
-        /* The client would take the next response for the missing one. */
-        s->has_lost = s->has_lost || wire_is_ordered(s->wire);
-        s->has_dropped = true;
-        break;
-    case TRIGGER_RESET:
-        stream_reset(s);
-        break;
-    }
-}
-
-/* Takes what one side of a copy's stream has sent; len 0: its end. May free the
- * stream. */
-static void copy_read(struct net *n, struct stream *s, int side, const uint8_t *data,
-                      size_t len)
-{
-    struct wire_message message;
-
-    if (side == WIRE_CLIENT) {
-        s->copy->bytes += len;
-    }
-    if (s->wire == NULL) {
-        if (len > 0) {
-            copy_data_add(n, s, side, data, len);
-        }
-        return;
-    }
-    if (wire_add(s->wire, (enum wire_side)side, kv_bytes(data, len)) != 0) {
-        stream_reset(s);
-    }
-    while (s->phase == STREAM_OPEN &&
-           wire_next(s->wire, (enum wire_side)side, &message)) {
-        if (wire_is_opaque(s->wire)) {
-            n->copies->has_opaque = true;
-        } else if (message.request.kind != WIRE_OTHER) {
-            n->copies->has_request = true;
-        }
-        copy_message_add(n, s, (enum wire_side)side, &message);
-    }
-}
-
 static void stream_read(struct net *n, struct stream *s, int side)
 {
     struct flow *f = &s->flow[side];
@@ -554,18 +392,18 @@ static void stream_read(struct net *n, struct stream *s, int side)
     }
     len = recv(s->fd[side], data, KV_MIN(room, sizeof data), 0);
     if (len > 0 && s->copy != NULL) {
-        copy_read(n, s, side, data, (size_t)len);
+        proxy_copy_read(n, s, side, data, (size_t)len);
     } else if (len > 0) {
-        flow_add(n, s, side, data, (size_t)len);
+        proxy_flow_add(n, s, side, data, (size_t)len);
     } else if (len == 0 || (errno != EAGAIN && errno != EINTR)) {
         if (s->copy != NULL) {
-            copy_read(n, s, side, data, 0);
+            proxy_copy_read(n, s, side, data, 0);
         }
         if (s->phase == STREAM_FREE) {
             return;
         }
         f->ended = true;
-        flow_add(n, s, side, data, 0);
+        proxy_flow_add(n, s, side, data, 0);
         if (len < 0) {
             flow_drop(&s->flow[1 - side]); /* Broken: it takes nothing any more. */
         }
@@ -813,7 +651,7 @@ static void proxy_changed(struct net *n)
 
     for (uint32_t i = 0; i < w->streams_high; i++) {
         if (is_obsolete(n, &w->streams[i])) {
-            stream_reset(&w->streams[i]);
+            proxy_stream_reset(&w->streams[i]);
         } else if (w->streams[i].phase == STREAM_HELD) {
             stream_dial(n, &w->streams[i]);
         } else {

@@ -128,7 +128,7 @@ static uint32_t balance_home(const struct node *n, group_id group)
  * entries before the transfer times out (raft/transfer.h). Otherwise writes would wait
  * for that timeout in vain. Of its three commits, one is left for the vote. */
 static bool catches_up_in_time(const struct node *n, const struct balance_lag *lag,
- uint64_t gained, uint64_t missing)
+                               uint64_t gained, uint64_t missing)
 {
     uint64_t allowed_ms =
         KV_MAX(n->timing.election_timeout_ms, 2 * n->timing.commit_ms);
@@ -150,9 +150,11 @@ static bool lag_check(struct node *n, group_id group, const struct raft_status *
     }
     if (lag->commit != 0) {
         return match >= KV_MAX(lag->commit, lag->match) &&
-               catches_up_in_time(n, lag, match - lag->match, status->last.index - match);
+               catches_up_in_time(n, lag, match - lag->match,
+                                  status->last.index - match);
     }
-    *lag = (struct balance_lag){.commit = status->commit, .match = match, .noted_ms = n->now_ms};
+    *lag = (struct balance_lag){
+        .commit = status->commit, .match = match, .noted_ms = n->now_ms};
     b->has_lags = true;
     return false;
 }

@@ -601,8 +601,11 @@ static void reports_each_malformed_reply(void **state)
         get();
         fx_clear_trace();
         fx_deliver(1, bytes, 0);
-        (void)snprintf(text, sizeof text, "kv.get \"k\": CONNECT: %s (" NODE1 "); check that the cluster is running and the endpoints are correct",
-                       rows[i].greeting);
+        (void)snprintf(
+            text, sizeof text,
+            "kv.get \"k\": CONNECT: %s (" NODE1
+            "); check that the cluster is running and the endpoints are correct",
+            rows[i].greeting);
         assert_string_equal(kv_last_error(fx.client), text);
         node->has_manual_hello = false;
         fx_clear_trace();
