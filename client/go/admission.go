@@ -9,7 +9,7 @@ import (
 )
 
 // This file bounds the requests of a client that are in flight or retrying. See
-// docs/protocol.md ("Attempts").
+// docs/failover.md ("Unavailable groups").
 
 const (
 	maxRequests, maxReleases = 128, 64               // In flight.

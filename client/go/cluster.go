@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file binds a client to the first cluster that it reaches. See docs/protocol.md
+// This file binds a client to the first cluster that it reaches. See docs/failover.md
 // ("Cluster binding").
 
 var greetingTime = time.Second // How long an attempt waits while another one identifies its address.

@@ -46,7 +46,7 @@ func (q *request) isLocal() bool {
 	return q.method == "kv.watch" || q.params["level"] == "stale" || q.params["level"] == "session"
 }
 
-// retry is the state of a request. It follows the algorithm in docs/protocol.md ("Attempts").
+// retry is the state of a request. It follows the algorithm in docs/failover.md ("Attempts").
 type retry struct {
 	request
 	*transport

@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the option stamp, by which a group refuses a late copy of a write. See
-// docs/protocol.md ("Stamps").
+// docs/failover.md ("Stamps").
 
 const (
 	slotCount   = 16384

@@ -6,7 +6,7 @@ import (
 )
 
 // This file sends a large request only where a small one is served, because its copies
-// would share a narrow link. See docs/protocol.md ("Attempts").
+// would share a narrow link. See docs/failover.md ("Large requests").
 
 // check is a small read of a large request's first key.
 type check struct {

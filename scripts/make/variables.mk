@@ -29,7 +29,7 @@ TESTS_RUN := ci test test-long sim asan e2e apps jepsen% bench% %-test
 # The remaining targets run no nodes.
 allows.other          := $(VARIABLES)
 
-remedy.wipe.NODE := it deletes the data of all nodes. To stop one node: make down NODE=N; to replace its disk, see docs/membership.md
+remedy.wipe.NODE := it deletes the data of all nodes. To stop one node: make down NODE=N; to replace its disk, see docs/replace-machine.md
 remedy.partition.PARTITION_SECONDS := the partition lasts until: make heal
 remedy.partition-test.NODE := for the number of nodes, use NODES
 

@@ -1,5 +1,5 @@
 /* server/admin/log_dump.h - kvd --dump-log: prints a group's Raft log from the data
- * directory of a stopped node. docs/recovery.md describes the output.
+ * directory of a stopped node. docs/data-directory.md describes the output.
  *
  * Threads: the main thread. */
 #ifndef KV_SERVER_ADMIN_LOG_DUMP_H

@@ -2,7 +2,7 @@
 # tests/e2e/297_rescue.sh - rescue after permanent quorum loss: two of three disks are lost.
 # Tier: ci
 #
-# Runs the commands of docs/recovery.md verbatim, with DIR substituted.
+# Runs the commands of docs/rebuild-cluster.md, with its own user and paths.
 . "$(dirname "$0")/lib.sh"
 plan 26
 
@@ -13,7 +13,8 @@ here() { # COMMAND...: runs in the work directory, with kvd and kvctl in the PAT
 }
 told() { # PREFIX: runs the documented command with this prefix.
   local line
-  line=$(sed -n '/^## Quorum loss/,/^## /p' docs/recovery.md | grep -m 1 "^$1") || return 1
+  line=$(sed -n '/^## Rescue the surviving nodes/,$p' docs/rebuild-cluster.md |
+    sed 's,^runuser -u kvd -- ,,; s,/var/lib/kvd/node,DIR,; s,/tmp/plan,plan,' | grep -m 1 "^$1") || return 1
   here bash -c "${line//DIR/\"$DIR\"}"
 }
 keys() { ctl --timeout 1m count --prefix user/; }

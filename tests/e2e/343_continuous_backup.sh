@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/343_continuous_backup.sh - a deletion is undone and a lost cluster is rebuilt, with the commands of docs/backup.md.
+# tests/e2e/343_continuous_backup.sh - a deletion is undone and a lost cluster is rebuilt, with the manual's commands.
 # Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
@@ -10,6 +10,7 @@ plan 36
 site=$work/site
 mkdir -p "$site/offsite"
 mapfile -t told < <(sed '/^## Continuous backup/q' docs/backup.md | sed -n '/^```sh/,/^```$/{/^```/!p}')
+mapfile -t -O 3 told < <(grep -E '^(kvctl (backup|restore)|mv) .*backups/' docs/rebuild-cluster.md)
 copy=$(grep -B 1 '^  rsync ' docs/backup.md)
 must test "${#told[@]}" = 7
 
@@ -67,7 +68,7 @@ sums=$(cksum "$copied"/*.jsonl)
 follow_end latest
 must cluster wipe
 says "the backup is verified without a cluster" 0 "*verified: 3 keys*" finish_run "${told[3]}"
-KVD_ARGS+=" --$(grep -x 'initial-cluster-state = .*' docs/backup.md | tr -d ' ')" must up 1
+KVD_ARGS+=" --$(grep -x 'initial-cluster-state = restore' docs/rebuild-cluster.md | tr -d ' ')" must up 1
 says "the new cluster refuses clients" 4 "*being restored*" ctl --timeout 300ms put other 0
 ok "it is restored into a new cluster" finish_run "${told[4]}"
 is "which has the keys of the last point" "other=3 user/1=ann user/2=eve" users

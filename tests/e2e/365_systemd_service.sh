@@ -173,7 +173,7 @@ must until_known root cluster set-w 3
 KVD_WHOLE_S=1 is "a node that each write needs is not restarted" "1 " turns restart n1 --always
 must until_known root cluster set-w majority
 
-# With the permissions that docs/install.md names.
+# With the permissions that docs/backup.md names.
 backup() {
   local command jail=("$e2e/service.py" jail "$e2e/../../ops/kvd-backup.service")
   [ -z "$jailed" ] || jail=()

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/474_client_conformance.sh - the clients behave as the table in docs/protocol.md requires.
+# tests/e2e/474_client_conformance.sh - the clients behave as the table in docs/failover.md requires.
 # Tier: ci
 #
 # Each row runs with one client. KV_TEST_LONG selects all clients and the slow rows.
@@ -13,7 +13,7 @@ clients_need_tools
 scenarios=$PWD/tests/clients
 plan $((1 + $(grep -c '^= ' "$scenarios/conformance.txt")))
 
-sed '/^| Silent node /i | Untested | A fault | A remedy |' docs/protocol.md > "$work/page.md"
+sed '/^| Silent node /i | Untested | A fault | A remedy |' docs/failover.md > "$work/page.md"
 says "a row without a scenario fails the test" 1 'not ok*Untested*' \
   "$python" "$scenarios/run.py" --table "$work/page.md" "$scenarios/conformance.txt" none=true
 
@@ -150,7 +150,7 @@ END
 chmod +x "$work/.patient/"{lock-has,rival-has-place}
 
 # Names need port 53 and /etc/resolv.conf, and thus namespaces of the script's own.
-options=(--table docs/protocol.md --rows "${ROWS:-}")
+options=(--table docs/failover.md --rows "${ROWS:-}")
 [ -n "${KV_TEST_LONG:-}" ] || options+=(--sample)
 printf 'nameserver 127.0.0.1\noptions timeout:30\n' > "$work/resolv.conf"
 echo 'hosts: files dns' > "$work/nsswitch.conf"

@@ -29,7 +29,7 @@ diverges() {
     [[ $other == "$index "*" noop" && $other != "$index $term "* ]]
 }
 if [ $long != 0 ]; then
-  run_clients guide run docs/recovery.md "## Print the Raft log"
+  run_clients guide run docs/data-directory.md "## Print the Raft log"
   ok "the two logs have different terms at one index" diverges
 fi
 

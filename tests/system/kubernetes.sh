@@ -21,9 +21,9 @@ fi
 manifests=$checkout/ops/kubernetes
 released=tests/data/0.4.0/kubernetes.yaml
 
-# block LANGUAGE TEXT: prints the manual's code block that contains TEXT.
+# block LANGUAGE TEXT [PAGE]: prints the manual's code block that contains TEXT.
 block() {
-  awk -v RS='```' -v language="$1" -v text="$2" '$1 == language && index($0, text) { sub(/^[a-z]*/, ""); print }' docs/kubernetes.md
+  awk -v RS='```' -v language="$1" -v text="$2" '$1 == language && index($0, text) { sub(/^[a-z]*/, ""); print }' "docs/${3:-kubernetes}.md"
 }
 
 # ---- the control plane ----
@@ -267,7 +267,7 @@ enable_follow() {
 ok "the kustomization gives the continuous backup its image, but not the number of nodes" enable_follow
 use_namespace server-side baseline
 must k apply --server-side -f $released
-must bash -e <(block sh OnDelete)
+must bash -e <(block sh OnDelete upgrading)
 ok "after the manual's patch, server-side apply updates the manifest of 0.4.0" k apply --server-side -k "$manifests"
 
 # ---- one host, with a real scheduler ----

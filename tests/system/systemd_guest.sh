@@ -74,23 +74,23 @@ stays_down() {
 files=/var/lib/kvd-backup-follow
 # follower COMMAND...: runs one of the functions above for that unit.
 follower() { unit=kvd-backup-follow.service "$@"; }
-# manual TEXT: prints the code block of the installed manual that contains TEXT.
+# manual PAGE TEXT: prints the code block of the installed page that contains TEXT.
 manual() {
-  awk -v RS='```' -v text="$1" 'NR % 2 == 0 && index($0, text) { sub(/^[a-z]*/, ""); print }' /usr/share/doc/kvd/install.md
+  awk -v RS='```' -v text="$2" 'NR % 2 == 0 && index($0, text) { sub(/^[a-z]*/, ""); print }' "/usr/share/doc/kvd/$1.md"
 }
 # is_recorded KEY: a recovery point follows the key in the files.
 is_recorded() { sed -n "/\"key\":\"$1\"/,\$p" "$files"/*.jsonl | grep -E '^\{"(point|end)"'; }
 records() { kvctl put "$1" yes --timeout 1m && eventually is_recorded "$1"; }
 
 follows() {
-  follower has ActiveState inactive && bash -ec "$(manual 'enable --now kvd-backup-follow')" &&
+  follower has ActiveState inactive && bash -ec "$(manual backup 'enable --now kvd-backup-follow')" &&
     eventually is_recorded greeting && [ "$(stat -c '%U %a' $files)" = "kvd 700" ] &&
     grep -Ex 'Seccomp:.2' "/proc/$(follower property MainPID)/status"
 }
 
 takes_options() {
   mkdir /etc/systemd/system/kvd-backup-follow.service.d &&
-    manual ExecStart= > /etc/systemd/system/kvd-backup-follow.service.d/override.conf &&
+    manual backup ExecStart= > /etc/systemd/system/kvd-backup-follow.service.d/override.conf &&
     systemctl daemon-reload && systemctl restart kvd-backup-follow && records edited &&
     grep -a 30d "/proc/$(follower property MainPID)/cmdline"
 }
@@ -123,7 +123,8 @@ is_closed() { kvctl get greeting 2>&1 | grep 'being restored'; }
 rebuilds() {
   systemctl stop kvd && rm -r /var/lib/kvd/alone && echo 'initial-cluster-state = restore' >> /etc/kvd/kvd.conf &&
     systemctl start kvd && eventually follower has ExecMainStatus 4 && eventually is_closed &&
-    bash -ec "$(manual 'kvctl restore /var' | sed 's/^kvctl restore/& --timeout 1m/')" && has_greeting &&
+    systemctl stop kvd-backup-follow && kvctl restore --timeout 1m $files/ &&
+    bash -ec "$(manual rebuild-cluster "mkdir $files/old")" && has_greeting &&
     [ "$(kvctl get retried --timeout 1m)" = yes ] && records rebuilt &&
     runuser -u kvd -- kvctl backup verify $files/old/
 }

@@ -1,4 +1,4 @@
-"""Bounds the requests of a client that are in flight or retrying. See docs/protocol.md ("Attempts")."""
+"""Bounds the requests of a client that are in flight or retrying. See docs/failover.md ("Unavailable groups")."""
 
 from ._io import Gate, chance
 

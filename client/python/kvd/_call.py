@@ -1,4 +1,4 @@
-"""One request, by the algorithm in docs/protocol.md ("Attempts"): failover, retries and outcomes."""
+"""One request, by the algorithm in docs/failover.md ("Attempts"): failover, retries and outcomes."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""Binds a client to the first cluster that it reaches. See docs/protocol.md ("Cluster binding")."""
+"""Binds a client to the first cluster that it reaches. See docs/failover.md ("Cluster binding")."""
 
 from ._reply import Reply, other_cluster
 from ._stamp import GroupTimes

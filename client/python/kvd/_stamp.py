@@ -1,4 +1,4 @@
-"""The option `stamp`, by which a group refuses a late copy of a write. See docs/protocol.md ("Stamps")."""
+"""The option `stamp`, by which a group refuses a late copy of a write. See docs/failover.md ("Stamps")."""
 
 import binascii
 
