@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the shells under locks
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 32
+plan 33
 
 NGROUPS=2 ok "three nodes start" up 3 || done_testing
 KVCTL_ENDPOINTS=$(endpoints)
@@ -99,4 +99,10 @@ secret=$(ctl user add ann read,write,delete: | grep -o -m 1 'kvd_[A-Za-z0-9]*')
 KVCTL_ENDPOINTS="kvds://ann:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt"
 kvctl service join web c &
 ok "an instance without the lock permission uses a TTL" within 20 is_bound c null
+secret=$(ctl user add bob write,delete,lock: | grep -o -m 1 'kvd_[A-Za-z0-9]*')
+KVCTL_ENDPOINTS=${KVCTL_ENDPOINTS/ann:*@/bob:$secret@} kvctl service join web d --ttl 3s &
+must within 20 is_bound d true
+rev=$(kvctl get -o json '{svc/web}/d' | jq .rev)
+is_renewed() { kvctl get -o json '{svc/web}/d' | jq -en "input | .leased and .rev > $rev"; }
+ok "one without the read permission keeps its lease" within 20 is_renewed
 done_testing

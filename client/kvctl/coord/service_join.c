@@ -42,11 +42,12 @@ struct join {
     uint32_t ttl_ms;
     uint64_t rev; /* Revision of our key; 0: not known to exist. */
     bool is_gone; /* Our key has disappeared; another instance may own the address. */
-    const char *lock; /* The name and owner of the lease's lock; NULL: use a TTL. */
-    uint64_t token;   /* 0: the lock is not held. */
-    bool is_renewed;  /* The lease was renewed; the key's turn is next. */
-    bool is_unbound;  /* Our key has lost its lease, to a touch for example. */
-    bool was_fenced;  /* A request was fenced since the lock was acquired. */
+    const char *lock;  /* The name and owner of the lease's lock; NULL: use a TTL. */
+    uint64_t token;    /* 0: the lock is not held. */
+    bool is_renewed;   /* The lease was renewed; the key's turn is next. */
+    bool is_unbound;   /* Our key has lost its lease, to a touch for example. */
+    bool was_fenced;   /* A request was fenced since the lock was acquired. */
+    bool may_not_read; /* A conditional put replaces the get that checks our key. */
     bool is_asking, has_warned;
     uint64_t ask_at;
     const char *check; /* The --check command, or NULL. */
@@ -98,6 +99,8 @@ static bool lease_answered(struct join *j, const struct kv_result *r)
     } else if (j->token != 0 && r->error == KV_ERR_FENCED && !j->was_fenced) {
         /* By the lease or by an enclosing lock: the next keepalive shows which. */
         j->was_fenced = true;
+    } else if (r->op == KV_OP_GET && r->error == KV_ERR_DENIED) {
+        j->is_renewed = j->may_not_read = true;
     } else if (r->op == KV_OP_GET && r->error == 0) {
         if (r->found && r->rev == j->rev && r->leased) {
             return true;
@@ -184,7 +187,7 @@ static struct kv_request key_request(const struct join *j,
         q = kv_touch(key, j->ttl_ms);
     } else if (j->lock == NULL) {
         q.ttl_ms = j->ttl_ms;
-    } else if (j->rev != 0 && !j->is_unbound) {
+    } else if (j->rev != 0 && !j->is_unbound && !j->may_not_read) {
         q = kv_get(key);
         q.level = KV_LEVEL_LINEARIZABLE;
         return q;
