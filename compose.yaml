@@ -82,6 +82,6 @@ services:
     <<: *tool
     # The options are those of `make partition-test`.
     entrypoint: [kvjepsen, --workload, register, --nemesis, partition, --rate-min, "1", --no-progress,
-      --long-partition, 15s, --recovery-max, 5s, --indirect-links, "on"]
+      --long-partition, 15s, --recovery-max, 5s, --indirect-links, "on", --leaders, together]
 
 volumes: {data1: {}, data2: {}, data3: {}, cuts: {}}

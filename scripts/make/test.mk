@@ -248,7 +248,7 @@ partition-test: ## build kvjepsen and run a one-minute partition test on five no
 	@exec $(O)/kvjepsen --workload register --nemesis partition --time $(PARTITION_SECONDS) \
 	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress \
 	  --long-partition $$(($(PARTITION_SECONDS) * 250)) --recovery-max 5000 --indirect-links on \
-	  $(PARTITION_CLUSTER) $(PARTITION_ARGS)
+	  --leaders together $(PARTITION_CLUSTER) $(PARTITION_ARGS)
 
 .PHONY: apps
 apps: all ## check that kvjepsen finds the bugs of small applications, and blames no corrected twin (T=name selects one)
