@@ -1269,8 +1269,8 @@ enum kv_routing {
 };
 
 enum kv_sessions {
-    /* Writes are numbered, and retried until their outcome is known. At full load this
-     * costs a fifth of the throughput of small puts. */
+    /* Writes are numbered, and retried until their outcome is known. This lowers the
+     * peak throughput of small puts. */
     KV_SESSIONS_ON = 0,
     /* A write whose outcome is unknown is not retried unless it has an idempotency key.
      * Setting options.retries to 0 also turns sessions off. */

@@ -183,7 +183,7 @@
       "Lets a watch [omit a change](watches.md#coalescing) if the same notification "  \
       "has a later change of that key.")                                               \
     X(skip, U32, 0, UINT32_MAX, 0, ABSENT,                                \
-      "The number of changes after `pos` that a node's poll has already fetched.")     \
+      "How many selected changes of the revision after `after` the client has.")     \
     X(fail_fast, BOOL, 0, 0, 0, ABSENT,                                                \
       "A node that is [cut off](#cut-off-nodes) from the quorum fails with "           \
       "`NO_LEADER` at once, instead of waiting for a leader.")                         \

@@ -37,6 +37,9 @@ static void print_method(enum rpc_method method)
     const struct method_row *row = &method_rows[method];
     uint64_t options = row->options & ~RPC_OPTIONS_INTERNAL;
 
+    if (method == RPC_KV_HISTORY) {
+        options |= RPC_OPT(skip); /* In kv.watch, only a node's poll sends it. */
+    }
     if (row->kind == RPC_KIND_RANGE || row->kind == RPC_KIND_WATCH) {
         options &= ~RPC_OPTIONS_RESERVED; /* A node refuses them from clients. */
     }
@@ -55,7 +58,7 @@ static void print_method(enum rpc_method method)
 static void print_option(const char *name, const char *type, uint64_t least,
                          uint64_t most, uint64_t bit, const char *nil, const char *text)
 {
-    if ((bit & RPC_OPTIONS_INTERNAL) == 0) {
+    if ((bit & RPC_OPTIONS_INTERNAL & ~RPC_OPT(skip)) == 0) {
         printf("{\"name\":\"%s\",\"type\":\"%s\",\"least\":%" PRIu64
                ",\"most\":%" PRIu64 ",\"bit\":%" PRIu64
                ",\"nil\":\"%s\",\"text\":\"%s\"},\n",

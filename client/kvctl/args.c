@@ -237,8 +237,8 @@ static int mistake_report(struct ctl *ctl, const struct ctl_line *line,
     /* etcdctl reads an old revision with this option. kvd has nothing to suggest. */
     if (is_read && m.is_unknown && suggest_one_of(m.word, " rev revision ")) {
         return ctl_fail(CTL_USAGE,
-                        "%s; old revisions cannot be read; to replay recent changes, "
-                        "see: kvctl help watch",
+                        "%s; old revisions cannot be read; to list past changes, "
+                        "see: kvctl help history",
                         m.what);
     }
     return ctl_fail(CTL_USAGE, "%s; %s", m.what,

@@ -146,8 +146,8 @@ const struct ctl_command ctl_commands[] = {
      "  del KEY                      delete a key\n"
      "  incr KEY DELTA [ttl TIME]    add to an integer value; the key keeps its TTL\n"
      "                               or lease unless TIME is given, or never\n"
-     "  range BEGIN END              read a range; beside a write, BEGIN and END need\n"
-     "                               the same {tag}\n"
+     "  range BEGIN END              read a range; with a write, --idem, --w or a\n"
+     "                               fence, BEGIN and END need the same {tag}\n"
      "  add PREFIX VALUE [ttl TIME]  create a key named PREFIX plus a sequence\n"
      "                               number\n"
      "\n"
@@ -226,7 +226,8 @@ const struct ctl_command ctl_commands[] = {
      "run a command while holding one of N semaphore permits",
      "At most N commands (1 to 512) hold the semaphore at a time. Leases, fencing\n"
      "tokens and exit statuses are those of \"kvctl lock\". \"kvctl sem info NAME\"\n"
-     "shows the holders.\n",
+     "shows the holders. While an older holder exists, KVCTL_FENCE also has its\n"
+     "token, as NAME:TOKEN,OLDEST.\n",
      "  kvctl sem cpu 4 -- make\n"
      "  kvctl sem info cpu\n",
      CTL_BIT(TTL) | CTL_BIT(WAIT), 2, CTL_WORDS_MAX, ctl_sem},
@@ -399,7 +400,7 @@ const struct ctl_command ctl_commands[] = {
      "                  leads a group that no other node can lead.\n"
      "  undrain NODE    Undo drain, so that the node may lead again.\n"
      "\n"
-     "See docs/membership.md.\n",
+     "See docs/membership.md and docs/replace-machine.md.\n",
      "  kvctl node add --listen 10.0.0.4:7410\n"
      "  kvctl node remove 2 --wait 10m\n"
      "  kvctl node drain 2\n"
@@ -439,7 +440,7 @@ const struct ctl_command ctl_commands[] = {
      "Stop all nodes and write a report on each surviving node. \"rescue plan\"\n"
      "reads the reports, prints a plan to stdout, and explains on stderr which\n"
      "writes may be lost. Then apply the plan on each surviving node. See\n"
-     "docs/recovery.md.\n",
+     "docs/rebuild-cluster.md.\n",
      "  kvd --data-dir DIR --report > n1.json  # on each surviving node\n"
      "  kvctl rescue plan --lost 2,3 n1.json > plan\n"
      "  kvd --data-dir DIR --rescue plan       # on each surviving node\n",
@@ -531,7 +532,7 @@ const struct ctl_command ctl_commands[] = {
      "in the cluster, which requires the admin permission. Exit status 1 if a line\n"
      "was changed, removed or added, or a file is missing; the message names the\n"
      "first such line or file.\n",
-     "  kvctl audit check /var/lib/kvd\n", 0, 1, 2, ctl_audit},
+     "  kvctl audit check /var/lib/kvd/node\n", 0, 1, 2, ctl_audit},
     {backup, "backup", "FILE|DIR/|- | list|log DIR/ | verify|drill FILE",
      "write, list, verify or test point-in-time backups",
      "  FILE           back up all keys and users; only a complete backup replaces an\n"
@@ -594,10 +595,11 @@ const struct ctl_command ctl_commands[] = {
      "directory of a continuous backup.\n"
      "\n"
      "Keys that already have their value are not written. A file of up to 128 lines\n"
-     "and 256 KiB, other than a backup, is one transaction. A larger import stops at\n"
-     "the first line that fails, or at Ctrl-C, and prints how to resume. Of several\n"
-     "lines with one key, the last wins. --timeout applies to each request. Exit\n"
-     "status 1 if a key was skipped, or if the input is empty or marked as partial.\n",
+     "and 256 KiB, other than a backup, is one transaction unless the summary says\n"
+     "otherwise. Any other import stops at the first line that fails, or at Ctrl-C,\n"
+     "and prints how to resume. Of several lines with one key, the last wins.\n"
+     "--timeout applies to each request. Exit status 1 if a key was skipped, or if\n"
+     "the input is empty or marked as partial.\n",
      "  kvctl import all.jsonl\n"
      "  kvctl import config.jsonl --dry-run     # list the new and changed keys\n"
      "  kvctl import all.jsonl --skip 1200      # resume an interrupted import\n"

@@ -205,7 +205,7 @@ static const struct help_option rows[] = {
      "tell the cluster that the continuous backup was stopped on purpose, which ends "
      "its warnings"},
     {CTL_OPT_AT, NULL, "TIME",
-     "in a continuous backup, use the last recovery point before this time, such as "
+     "in a continuous backup, use the last recovery point up to this time, such as "
      "'2027-01-05 14:02:30Z', @1799157750, the output of date, or 10m for ten minutes "
      "ago (default: the latest)"},
     {CTL_OPT_ABANDON, NULL, "",

@@ -348,13 +348,11 @@ static void of_clocks(struct checker *j)
         }
     }
     if (ahead != NULL && late != NULL && ahead_ms - late_ms > (double)CLOCKS_MS) {
-        health_add(j, (struct topic){HEALTH_WARN, "clocks", 0},
-                   "run timedatectl on both machines",
-                   "the clock of node %" PRIu64 " is %s ahead of node %" PRIu64
-                   ": keys and locks may expire early",
-                   ahead->id,
-                   health_span(j, (uint64_t)KV_MIN(ahead_ms - late_ms, 1e18)),
-                   late->id);
+        health_add(
+            j, (struct topic){HEALTH_WARN, "clocks", 0},
+            "run timedatectl on both machines",
+            "the clock of node %" PRIu64 " is %s ahead of node %" PRIu64, ahead->id,
+            health_span(j, (uint64_t)KV_MIN(ahead_ms - late_ms, 1e18)), late->id);
     } else if (j->r->nodes_count > 1) {
         health_ok(j, "clocks", "clocks within %.0f ms", KV_MAX(high - low, 1));
     }

@@ -186,7 +186,7 @@ static void write_latency(const struct request_stats *m, struct buf *b)
     X("group_unknown_total", "counter",                                                \
       "Writes that completed with an unknown outcome.", gs.unknown)                    \
     X("group_busy_total", "counter",                                                   \
-      "Requests that the group rejected for lack of queue, memory or disk space.",     \
+      "Requests that the group rejected for overload, or lack of memory or space.",    \
       gs.busy)                                                                         \
     X("group_role_changes_total", "counter", "Changes of Raft role, leader or term.",  \
       gs.role_changes)                                                                 \
@@ -506,8 +506,9 @@ static void write_node(struct node *n, struct buf *b)
           "Epoch (version) of the cluster map; 0 until this node has one.");
     gauge(b, "groups_led", balance_leading(n),
           "Groups that this node leads, including meta.");
-    counter(b, "balance_transfers_total", balance_transfers(n),
-            "Leadership transfers made to balance leaders across nodes.");
+    counter(
+        b, "balance_transfers_total", balance_transfers(n),
+        "Leadership transfers made to gather leaders on one node, or to spread them.");
     gauge(b, "requests_in_use", request_pool_count(n->requests),
           "Requests in flight on this node.");
     family(b, "memory_bytes", "gauge",

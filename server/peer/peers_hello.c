@@ -444,9 +444,8 @@ static void dir_lost(struct node *n, uint32_t by)
         n, KV_ELOST,
         "node %u knows this node with a different data directory: the directory of "
         "node %u was lost or replaced, along with its votes and acknowledged writes. "
-        "Put the original directory back in place of this new one. If it is gone, the "
-        "other nodes continue without this node; run kvctl export against them and "
-        "kvctl import into a new cluster (see docs/recovery.md)",
+        "Put the original directory back in place of this new one. If it is gone, "
+        "replace the node (see docs/replace-machine.md)",
         by, n->config.id);
 }
 

@@ -230,9 +230,7 @@ static void a_copy_from_before_the_bootstrap_halts(void **state)
         "halt KV_ELOST: node 3 knows this node with a different data directory: the "
         "directory of node 2 was lost or replaced, along with its votes and "
         "acknowledged writes. Put the original directory back in place of this new "
-        "one. If it is gone, the other nodes continue without this node; run kvctl "
-        "export against them and kvctl import into a new cluster (see "
-        "docs/recovery.md)\n");
+        "one. If it is gone, replace the node (see docs/replace-machine.md)\n");
 }
 
 static void a_node_that_joins_asks_its_contacts_in_turn(void **state)

@@ -445,9 +445,7 @@ static void refusals_by_others_are_logged(void **state)
         "halt KV_ELOST: node 3 knows this node with a different data directory: the "
         "directory of node 2 was lost or replaced, along with its votes and "
         "acknowledged writes. Put the original directory back in place of this new "
-        "one. If it is gone, the other nodes continue without this node; run kvctl "
-        "export against them and kvctl import into a new cluster (see "
-        "docs/recovery.md)\n");
+        "one. If it is gone, replace the node (see docs/replace-machine.md)\n");
 }
 
 static void a_certificate_names_the_only_sender(void **state)
