@@ -38,7 +38,7 @@ must as_user "git config --global url.\$HOME/llhttp.insteadOf $url; cd ~/llhttp;
   git -c user.name=test -c user.email=test@kvd.invalid commit -m sources"
 ok "the commands that make prints succeed" activated "$(grep '^  ' "$work/advice")" || done_testing
 at_exit activated 'make down > /dev/null'
-run_clients activated "tests/e2e/readme.sh run '^$' ~/first.md"
+run_clients activated "tests/e2e/readme.sh run '^make (test|partition-test)' ~/first.md"
 must activated 'make down'
 minimal=$home/kvd/build
 says "kvd --version says what it lacks" 0 '*without Lua*without liburing*without ISA-L' "$minimal/kvd" --version
