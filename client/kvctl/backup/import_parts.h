@@ -9,6 +9,7 @@
 
 #include "client/kvctl/backup/flight.h"
 #include "client/kvctl/backup/import_unit.h"
+#include "client/kvctl/core/scan.h"
 
 enum {
     IO_BUFFER_BYTES = 64 * 1024,
