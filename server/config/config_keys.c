@@ -42,7 +42,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "number of Raft groups at bootstrap; must be the same on every node; add or "
      "remove groups later with kvctl group; default 8"},
     {"replicas", CONFIG_U32, AT(node.replicas), 1, KV_REPLICAS_MAX, "N",
-     "replicas of each group (the replication factor), set at bootstrap; by default it follows the number of voting nodes: 3 for three or four, 5 for five or more, and otherwise one per node"},
+     "replicas of each group (the replication factor), set at bootstrap; by default "
+     "it follows the number of voting nodes: 3 for three or four, 5 for five or more, "
+     "and otherwise one per node"},
     {"zone", CONFIG_NAME, AT(node.zone), 0, KV_ZONE_BYTES_MAX, "NAME",
      "this node's failure domain, such as a rack; the replicas of a group are spread "
      "over zones; default none"},
@@ -94,7 +96,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "default 128M"},
     {"max-connections", CONFIG_U32, AT(node.max_connections), 1, KV_CONNECTIONS_MAX,
      "N",
-     "maximum number of concurrent client connections; with authentication, a quarter is reserved for logins and administrators; default 4096"},
+     "maximum number of concurrent client connections; with authentication, a quarter "
+     "is reserved for logins and administrators; default 4096"},
     {"memory-bytes", CONFIG_SIZE, AT(node.memory_bytes_max), 16 * 1024 * 1024,
      1024 * GIB, "BYTES",
      "memory budget for requests, buffers, queues and changes that are not yet "
@@ -103,7 +106,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"request-deadline-ms", CONFIG_MS, AT(node.request_deadline_ms), 10, 60000, "MS",
      "deadline of requests that do not specify one; default 5000 ms"},
     {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",
-     "deadline of Redis commands, to which 16 round trips between the nodes are added; keep the sum shorter than the Redis clients' own timeout; default 1500 ms"},
+     "deadline of Redis commands, to which 16 round trips between the nodes are "
+     "added; keep the sum shorter than the Redis clients' own timeout; default 1500 "
+     "ms"},
     {"quota-bytes", CONFIG_U64, AT(quota_bytes), 0, 1024 * GIB, "BYTES",
      "size of the Raft log or of the state at which writes other than deletes are "
      "rejected; default 7/8 of --map-bytes"},

@@ -11,6 +11,10 @@
 #define SHOP "shop:kvd_hush@"
 #define FAILED(word, why) \
     "get: " word " \"kv.get \"k\": " word ": " why " (" NODE1 ")\"\n"
+#define NO_CONNECTION(why)                                              \
+    "get: CONNECT \"kv.get \"k\": CONNECT: " why " (" NODE1 ")"         \
+    "; check that the cluster is running and the endpoints are correct" \
+    "\"\n"
 #define RELOADED "info: reloaded the certificates\n"
 
 enum {
@@ -183,9 +187,9 @@ static void handshake_and_login_have_separate_timeouts(void **state)
         uint32_t ms;
         const char *lines;
     } rows[] = {
-        {SHOP, 700, FAILED("CONNECT", "no response to hello within 700 ms")},
-        {"", 700, FAILED("CONNECT", "no response to hello within 700 ms")},
-        {"shop:p@", 5000, FAILED("CONNECT", "no response to hello within 5000 ms")},
+        {SHOP, 700, NO_CONNECTION("no response to hello within 700 ms")},
+        {"", 700, NO_CONNECTION("no response to hello within 700 ms")},
+        {"shop:p@", 5000, NO_CONNECTION("no response to hello within 5000 ms")},
     };
 
     (void)state;
@@ -201,19 +205,18 @@ static void handshake_and_login_have_separate_timeouts(void **state)
         fx_advance(1000);
         node->is_stalled = true;
         get();
-        AFTER(700, FAILED("CONNECT", "no TLS handshake within 700 ms"));
+        AFTER(700, NO_CONNECTION("no TLS handshake within 700 ms"));
     }
     fx_advance(1000);
     get();
     fx_disconnect(1);
-    EXPECT(
-        FAILED("CONNECT",
-               "the server closed the connection during the TLS handshake; the node is "
-               "overloaded or runs without --tls"));
+    EXPECT(NO_CONNECTION(
+        "the server closed the connection during the TLS handshake; the node is "
+        "overloaded or runs without --tls"));
     fx_advance(1000);
     node->connect_result = FX_HANGS;
     get();
-    AFTER(700, FAILED("CONNECT", "no connection within 700 ms"));
+    AFTER(700, NO_CONNECTION("no connection within 700 ms"));
 }
 
 /* ---- answers to hello ---- */
@@ -226,7 +229,7 @@ static void with_tls_any_hello_error_fails_the_connection(void **state)
     } rows[] = {
         {KV_EBUSY, FAILED("BUSY", "not now")},
         {KV_ENOLEADER, FAILED("NO_LEADER", "not now")},
-        {KV_EBADREQUEST, FAILED("CONNECT", "not now")},
+        {KV_EBADREQUEST, NO_CONNECTION("not now")},
         {KV_EDENIED, FAILED("DENIED", "not now")},
     };
 

@@ -11,6 +11,10 @@
 #define FAILED(at, word, why)                                                     \
     "warn: " at ": " why "\nget: " word " \"kv.get \"k\": " word ": " why " (" at \
     ")\"\n"
+#define NO_CONNECTION(at, why)                                                      \
+    "warn: " at ": " why "\nget: CONNECT \"kv.get \"k\": CONNECT: " why " (" at ")" \
+    "; check that the cluster is running and the endpoints are correct"             \
+    "\"\n"
 #define UNKNOWN(word, why)                                                         \
     "put: " word " unknown \"kv.put \"k\": " word ": " why " (" NODE1 "); it may " \
     "or may not have been applied: read before you write again\"\n"
@@ -63,15 +67,15 @@ static void each_step_of_connecting_may_fail_again_and_again(void **state)
         const char *lines;
     } rows[] = {
         {&fx.init_error, UV_EMFILE,
-         FAILED(NODE1, "CONNECT", "socket: too many open files")},
+         NO_CONNECTION(NODE1, "socket: too many open files")},
         {&fx.connect_error, UV_ENETDOWN,
-         FAILED(NODE1, "CONNECT", "connect: network is down")},
+         NO_CONNECTION(NODE1, "connect: network is down")},
         {&fx.nodes[1].connect_result, UV_ECONNREFUSED,
-         DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "connection refused")},
+         DIALLED "1 closed\n" NO_CONNECTION(NODE1, "connection refused")},
         {&fx.read_error, UV_EIO,
-         DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "i/o error")},
+         DIALLED "1 closed\n" NO_CONNECTION(NODE1, "i/o error")},
         {&fx.nodes[1].write_error, UV_EPIPE,
-         DIALLED "1 closed\n" FAILED(NODE1, "CONNECT", "write: broken pipe")},
+         DIALLED "1 closed\n" NO_CONNECTION(NODE1, "write: broken pipe")},
     };
 
     (void)state;
@@ -97,15 +101,14 @@ static void connect_and_hello_each_have_the_timeout(void **state)
     node->connect_result = FX_HANGS;
     get();
     EXPECT(DIALLED);
-    AFTER(700, "1 closed\n" FAILED(NODE1, "CONNECT", "no connection within 700 ms"));
+    AFTER(700, "1 closed\n" NO_CONNECTION(NODE1, "no connection within 700 ms"));
     fx_advance(1000);
     get();
     fx_advance(300);
     node->connect_result = 0;
     node->has_manual_hello = true;
     EXPECT(DIALLED "1< hello\n");
-    AFTER(700,
-          "1 closed\n" FAILED(NODE1, "CONNECT", "no response to hello within 700 ms"));
+    AFTER(700, "1 closed\n" NO_CONNECTION(NODE1, "no response to hello within 700 ms"));
     node->has_manual_hello = false;
     expect_works();
     fx_advance(60000);
@@ -206,7 +209,7 @@ static void leaves_a_node_that_may_join_another_cluster(void **state)
     hello.cluster = 0;
     rpc_reply_hello(&fx.out, fx_pop_request(1), &at, &hello);
     fx_send(1);
-    EXPECT("1 closed\n" FAILED(NODE1, "CONNECT", "this node has no cluster yet"));
+    EXPECT("1 closed\n" NO_CONNECTION(NODE1, "this node has no cluster yet"));
     node->has_manual_hello = false;
     expect_works();
 }
@@ -310,14 +313,14 @@ static void four_addresses_of_a_name_are_tried_in_their_order(void **state)
         get();
         resolve(0, 5);
         EXPECT(LOOKUP AT(11) "1 closed\n" AT(12) "1 closed\n" AT(13) "1 closed\n" AT(
-            14) "1 closed\n" FAILED(NAME, "CONNECT", "connection refused"));
+            14) "1 closed\n" NO_CONNECTION(NAME, "connection refused"));
         fx_advance(1000);
     }
     node->connect_result = FX_HANGS;
     get();
     resolve(0, 3);
     EXPECT(LOOKUP AT(11));
-    AFTER(700, "1 closed\n" FAILED(NAME, "CONNECT", "no connection within 700 ms"));
+    AFTER(700, "1 closed\n" NO_CONNECTION(NAME, "no connection within 700 ms"));
     fx_advance(1000);
     node->connect_result = 0;
     get();
@@ -389,16 +392,16 @@ static void a_lookup_may_fail_in_each_way(void **state)
     client_make(NAME, 0);
     get();
     resolve(UV_EAI_NONAME, 0);
-    EXPECT(LOOKUP FAILED(NAME, "CONNECT",
-                         "cannot resolve \"db.invalid\": unknown node or service"));
+    EXPECT(LOOKUP NO_CONNECTION(
+        NAME, "cannot resolve \"db.invalid\": unknown node or service"));
     fx_advance(1000);
     get();
     resolve(0, 0);
-    EXPECT(LOOKUP FAILED(NAME, "CONNECT", "cannot resolve \"db.invalid\": no address"));
+    EXPECT(LOOKUP NO_CONNECTION(NAME, "cannot resolve \"db.invalid\": no address"));
     fx_advance(1000);
     fx.lookup_error = UV_ENOMEM;
     get();
-    EXPECT(FAILED(NAME, "CONNECT", "cannot start a name lookup: not enough memory"));
+    EXPECT(NO_CONNECTION(NAME, "cannot start a name lookup: not enough memory"));
     fx_advance(1000);
     get();
     resolve(0, 1);
@@ -411,7 +414,7 @@ static void slow_lookup_is_reused_or_discarded(void **state)
     client_make(NAME, 0);
     get();
     EXPECT(LOOKUP);
-    AFTER(700, FAILED(NAME, "CONNECT", "the name server has not answered"));
+    AFTER(700, NO_CONNECTION(NAME, "the name server has not answered"));
     fx_advance(1000);
     resolve(0, 1); /* No call waits for this answer, but the next one uses it. */
     EXPECT("");
@@ -421,7 +424,7 @@ static void slow_lookup_is_reused_or_discarded(void **state)
     fx_clear_trace();
     get();
     EXPECT(LOOKUP);
-    AFTER(700, FAILED(NAME, "CONNECT", "the name server has not answered"));
+    AFTER(700, NO_CONNECTION(NAME, "the name server has not answered"));
     fx_advance(1000);
     get();
     EXPECT("");

@@ -634,14 +634,17 @@ static void clock_skew_excludes_round_trip_time(void **state)
         {{-100, -130, -90}, {100, 20, 40}, "ok 0 clocks within 100 ms\n"},
         {{-9000, -2000, -5000},
          {2000, 2000, 0},
-         "warn 0 the clock of node 2 is 5 s ahead of node 1 -> run timedatectl on both machines\n"},
+         "warn 0 the clock of node 2 is 5 s ahead of node 1 -> run timedatectl on "
+         "both machines\n"},
         {{9000, 9000, 9000}, {0, 0, 0}, "ok 0 clocks within 1 ms\n"},
         {{9000, 3000, 3000},
          {0, 0, 0},
-         "warn 0 the clock of node 1 is 6 s ahead of node 2 -> run timedatectl on both machines\n"},
+         "warn 0 the clock of node 1 is 6 s ahead of node 2 -> run timedatectl on "
+         "both machines\n"},
         {{9000, 9000, 1000},
          {0, 0, 0},
-         "warn 0 the clock of node 1 is 8 s ahead of node 3 -> run timedatectl on both machines\n"},
+         "warn 0 the clock of node 1 is 8 s ahead of node 3 -> run timedatectl on "
+         "both machines\n"},
     };
 
     (void)state;

@@ -317,8 +317,9 @@ static int plan_job_run(struct store *store, void *ctx)
     return rescue_apply(store, e->plan, e->wall_ms, e->text);
 }
 
-/* The operator corrects the clock before --rescue, as docs/rebuild-cluster.md requires. The
- * nodes' own clocks are before 2026, so all their jumps lead to the same revision. */
+/* The operator corrects the clock before --rescue, as docs/rebuild-cluster.md requires.
+ * The nodes' own clocks are before 2026, so all their jumps lead to the same
+ * revision. */
 static uint64_t corrected_wall_ms(const struct sim *s)
 {
     return initial_rev_ms(initial_rev_at(0)) + s->now_us / 1000;
