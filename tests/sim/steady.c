@@ -2,8 +2,9 @@
  *
  * A steady seed has a wide-area network, kvd's default timeouts and no random faults.
  * It measures single requests, saturates the links with large values, and stops a
- * leader. No request may fail, and no replica may start an election while its group has
- * a leader. The bounds come from the simulated network, not from kvd's estimates. */
+ * leader. No request may fail, except for a few puts that overload would make late. No
+ * replica may start an election while its group has a leader. The bounds come from the
+ * simulated network, not from kvd's estimates. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -241,14 +242,22 @@ static void loaded_read_check(struct sim *s, const struct sim_client *c,
     }
 }
 
+/* Saturated links can make a queue long enough for that (docs/troubleshooting.md,
+ * "Overload"). No other cause of BUSY is expected. */
+static bool is_refused_as_late(const struct rpc_reply *r)
+{
+    static const char text[] = "ms of writes are waiting";
+
+    return r->error == KV_EBUSY &&
+           memmem(r->error_text.data, r->error_text.len, text, sizeof text - 1) != NULL;
+}
+
 static void steady_answer(struct sim *s, struct sim_client *c,
                           const struct rpc_reply *r)
 {
     struct steady *st = s->steady;
 
-    /* Saturated links can make a queue long enough for that (docs/troubleshooting.md,
-     * "Overload"). */
-    if (r->error == KV_EBUSY && st->request == STEADY_LARGE &&
+    if (is_refused_as_late(r) && st->request == STEADY_LARGE &&
         c->method == RPC_KV_PUT && st->refusals < STEADY_LOAD_REFUSALS_MAX) {
         st->refusals++;
     } else if (r->error != 0) {
@@ -266,9 +275,10 @@ static void steady_answer(struct sim *s, struct sim_client *c,
         loaded_read_check(s, c, r);
     }
     /* A value goes to each follower, and between the client's node and the leader. */
-    st->needed += (uint64_t)s->swarm.value_bytes *
-                  ((c->method == RPC_KV_PUT ? s->swarm.replicas - 1 : 0) +
-                   (r->at.node != c->node && (c->method == RPC_KV_PUT || r->found)));
+    st->needed +=
+        (uint64_t)s->swarm.value_bytes *
+        ((c->method == RPC_KV_PUT && r->error == 0 ? s->swarm.replicas - 1 : 0) +
+         (r->at.node != c->node && (c->method == RPC_KV_PUT || r->found)));
     c->wake_us = s->now_us;
     kind_large.answer(s, c, r);
 }
