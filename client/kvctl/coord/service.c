@@ -1,7 +1,6 @@
 /* client/kvctl/coord/service.c - `service list` and `service follow`. */
 #include "client/kvctl/coord/service.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 #include <uv.h>

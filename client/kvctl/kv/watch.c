@@ -1,6 +1,5 @@
 /* client/kvctl/kv/watch.c - the command watch: changes as lines, or runs of a
  * command. */
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -5,7 +5,6 @@
  * on while the command runs, so a slow command skips to the current state. */
 #include "client/kvctl/kv/watch_state.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 
