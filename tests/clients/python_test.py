@@ -531,7 +531,8 @@ class Failover(unittest.IsolatedAsyncioTestCase):
     async def test_a_group_without_a_quorum_causes_no_storm_and_delays_no_other(self):
         client = await self.client(*(nodes := [lacking("dead"), lacking("dead")]), silent := Node(lambda _: None))
         began, tasks = time.monotonic(), self.background(500, lambda: client.put("dead", ""))
-        await until(lambda: client._transport.admissions.of("kv.put", False).stalled.callers() > 400)
+        admission = client._transport.admissions.of("kv.put", False)
+        await until(lambda: admission.stalled.callers() + admission.retries.callers() > 400)
         await asyncio.wait_for(client.put("k", ""), SOON)
         before = len(nodes[0].requests)
         await until(lambda: len(nodes[0].requests) > before + 10)
