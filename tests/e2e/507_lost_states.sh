@@ -75,7 +75,7 @@ must fill k/
 must within 5 is_checkpointed 3
 must cluster stop 3
 must fill gap/
-must fill gap/ # More entries than a leader keeps for a follower.
+must fill more/ # More entries than a leader keeps for a follower.
 must within 5 has_stored_gap 1
 must within 5 has_stored_gap 2
 must cluster kill 1 2
