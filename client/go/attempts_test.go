@@ -133,7 +133,9 @@ func TestAGroupWithoutAQuorumCausesNoStormAndDelaysNoOther(t *testing.T) {
 	})
 	c := fake(t, n, n, dead.of(silent))
 	began, errs := time.Now(), background(t, callers, putTo(c, "dead", ""))
-	await(t, func() bool { return c.admissions.requests.stalled.Load() > callers*4/5 })
+	// On a busy machine, most stalled requests wait for a retry's place instead of pausing.
+	a := c.admissions.requests
+	await(t, func() bool { return a.stalled.Load() > 0 && a.callers.Load() < callers/5 })
 	succeedSoon(t, background(t, 1, putTo(c, "k", "")))
 	before := all.requests.Load()
 	await(t, func() bool { return all.requests.Load() > before+20 })
