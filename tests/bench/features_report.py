@@ -19,6 +19,10 @@ def medians(systems, value_of):
     return [statistics.median(map(value_of, systems[name])) for name in ("kvd", "etcd")]
 
 
+def ratio_of(systems):
+    return statistics.median(ours.rate / theirs.rate for ours, theirs in zip(systems["kvd"], systems["etcd"]))
+
+
 def print_row(*cells):
     print("| " + " | ".join(cells) + " |")
 
@@ -28,7 +32,7 @@ def print_table(client, rows):
     print_row("Row", "kvd, per s", "etcd, per s", "Ratio", "Target", "Client CPU µs: kvd", "etcd", "Nodes' CPU µs: kvd", "etcd")
     print_row("---", *["--:"] * 8)
     for (name, target), systems in rows.items():
-        ratio = statistics.median(ours.rate / theirs.rate for ours, theirs in zip(systems["kvd"], systems["etcd"]))
+        ratio = ratio_of(systems)
         if client != "go" or target == "-":
             target = ""
         elif ratio < float(target):
@@ -44,6 +48,19 @@ def print_table(client, rows):
                   f"in etcd, {figure(p50[1])} and {figure(p99[1])} ms.\n")
 
 
+def summary_cell(systems):
+    rate, ratio = figure(medians(systems, lambda run: run.rate)[0]), ratio_of(systems)
+    return f"{rate} ({ratio:.2f})" if ratio >= 1 else f"{rate} (**{ratio:.2f}**)"
+
+
+def print_summary(tables):
+    """The table of docs/benchmarks.md: kvd's rate through each client, and its ratio to etcd's."""
+    print_row("Row", *(client if client in ("libkv", "asyncio") else TITLES[client] for client in tables))
+    print_row("---", *["--:"] * len(tables))
+    for row in next(iter(tables.values())):
+        print_row(f"`{row[0]}`", *(summary_cell(rows[row]) for rows in tables.values()))
+
+
 def main(path):
     tables = {}
     with open(path) as lines:
@@ -53,6 +70,8 @@ def main(path):
             systems.setdefault(system, []).append(Run(*map(float, figures)))
     for client, rows in tables.items():
         print_table(client, rows)
+    if len(tables) > 1:
+        print_summary(tables)
 
 
 if __name__ == "__main__":
