@@ -135,7 +135,9 @@ func TestAGroupWithoutAQuorumCausesNoStormAndDelaysNoOther(t *testing.T) {
 	began, errs := time.Now(), background(t, callers, putTo(c, "dead", ""))
 	// On a busy machine, most stalled requests wait for a retry's place instead of pausing.
 	a := c.admissions.requests
-	await(t, func() bool { return a.stalled.Load() > 0 && a.callers.Load() < callers/5 })
+	await(t, func() bool {
+		return all.requests.Load() > callers*4/5 && a.stalled.Load() > 0 && a.callers.Load() < callers/5
+	})
 	succeedSoon(t, background(t, 1, putTo(c, "k", "")))
 	before := all.requests.Load()
 	await(t, func() bool { return all.requests.Load() > before+20 })

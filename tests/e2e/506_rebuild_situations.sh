@@ -41,7 +41,7 @@ must cluster wipe
 must up 3
 must fill k/
 must ctl bench --spread sequential --keys 400 --bytes 30000 --count 400 --clients 4 --warmup 0
-must fill k/
+must fill more/
 must damage 1 branch
 if [ "${KV_TEST_MOUNTS:-}" = entered ]; then
   mv "$(data 1)" "$work/n1"
