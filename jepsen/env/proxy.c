@@ -454,9 +454,9 @@ static void stream_accept(struct net *n, uint32_t tag, int fd)
     }
 }
 
-/* One search finds the copies that own connections of the batch. Those that arrive
- * during it wait for the next event, so that reconnecting clients cannot hold up all
- * streams. */
+/* One search finds the copies that own connections of the batch. Connections that
+ * arrive during it wait for the next event, so that reconnecting clients cannot hold up
+ * all streams. */
 static void accept_batch(struct net *n, uint32_t tag)
 {
     int fds[PROXY_ACCEPTS_MAX];
