@@ -107,7 +107,17 @@ def export_tag(t: Trial) -> None:
     equal(json.loads(t.kvctl("export", t.key))["value"], "old")
 
 
-@command("import", Needs.GROUP)  # Each put needs one group, so that all succeed at a split too.
-def import_lines(t: Trial) -> None:
-    t.kvctl("import", "-", stdin="".join(json.dumps({"key": key, "value": "new"}) + "\n" for key in t.keys))
+def import_keys(t: Trial, *options: object) -> None:
+    t.kvctl("import", "-", *options, stdin="".join(json.dumps({"key": key, "value": "new"}) + "\n" for key in t.keys))
     equal({t.get(key) for key in t.keys}, {"new"})
+
+
+@command("import", Needs.ALL)  # A small import is one transaction.
+def import_lines(t: Trial) -> None:
+    import_keys(t)
+
+
+# Each put needs one group, so that all succeed at a split too.
+@command("import", Needs.GROUP, variant="key by key")
+def import_key_by_key(t: Trial) -> None:
+    import_keys(t, "--flight", 8)
