@@ -295,6 +295,13 @@ int cluster_find(struct ctl *ctl, enum find_purpose purpose,
                         "that is, or see: kvctl check",
                         s.waiting->id);
     }
+    /* A node that was too slow for the search may still answer, and be cut off. */
+    if (purpose != FIND_QUIET && s.map == NULL && s.best == NULL && s.waiting == NULL) {
+        status = ctl_call(ctl, kv_map(), &s.map);
+        if (status != CTL_OK) {
+            return status;
+        }
+    }
     ctl->view_of = purpose == FIND_QUIET ? 0 : minority_node(&s);
     ctl->is_change = purpose == FIND_CHANGE || purpose == FIND_MEMBERSHIP;
     if (out_map != NULL) {
