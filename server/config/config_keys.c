@@ -42,9 +42,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "number of Raft groups at bootstrap; must be the same on every node; add or "
      "remove groups later with kvctl group; default 8"},
     {"replicas", CONFIG_U32, AT(node.replicas), 1, KV_REPLICAS_MAX, "N",
-     "replicas of each group (the replication factor), set at bootstrap; by default "
-     "it follows the number of voting nodes: 3 for three or four, 5 for five or more, "
-     "and otherwise one per node"},
+     "replicas of each group (the replication factor); unless it is set at bootstrap, "
+     "it follows the number of voting nodes; default 3, or 5 with five or more nodes, "
+     "or one per node with fewer than three"},
     {"zone", CONFIG_NAME, AT(node.zone), 0, KV_ZONE_BYTES_MAX, "NAME",
      "this node's failure domain, such as a rack; the replicas of a group are spread "
      "over zones; default none"},

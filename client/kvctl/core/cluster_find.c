@@ -278,6 +278,27 @@ static uint32_t minority_node(const struct search *s)
     return s->best != NULL && s->best->is_minority ? s->best->id : 0;
 }
 
+/* A node that was too slow for the search may still answer the command, and be cut off.
+ * Sets s->map if one responds. Otherwise the command's own request reports why not. */
+static int late_map_ask(struct ctl *ctl, struct search *s)
+{
+    struct kv_request request = kv_map();
+    const struct kv_result *r;
+    int status;
+
+    request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 2 + 1, ctl_node_ms(ctl));
+    status = ctl_wait(ctl, request, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (r->error == 0) {
+        s->map = r;
+    } else {
+        kv_result_free(r);
+    }
+    return CTL_OK;
+}
+
 int cluster_find(struct ctl *ctl, enum find_purpose purpose,
                  const struct kv_result **out_map)
 {
@@ -295,9 +316,8 @@ int cluster_find(struct ctl *ctl, enum find_purpose purpose,
                         "that is, or see: kvctl check",
                         s.waiting->id);
     }
-    /* A node that was too slow for the search may still answer, and be cut off. */
-    if (purpose != FIND_QUIET && s.map == NULL && s.best == NULL && s.waiting == NULL) {
-        status = ctl_call(ctl, kv_map(), &s.map);
+    if (purpose != FIND_QUIET && s.count > 0 && s.best == NULL && s.waiting == NULL) {
+        status = late_map_ask(ctl, &s);
         if (status != CTL_OK) {
             return status;
         }
