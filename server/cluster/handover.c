@@ -80,13 +80,15 @@ uint32_t handover_successor(const struct node *n, const struct group *g,
 void handover_begin(struct node *n, struct group *g)
 {
     struct raft_status status;
-    uint32_t to;
+    uint32_t preferred, to;
     int rc;
 
     if (!group_is_leader(g)) {
         return;
     }
-    to = handover_successor(n, g, colocation_node(n, n->config.id));
+    /* The node for all leaders may lag, and each attempt that fails stops the group. */
+    preferred = group_has_tried_transfer(g) ? 0 : colocation_node(n, n->config.id);
+    to = handover_successor(n, g, preferred);
     if (to == 0) {
         return;
     }

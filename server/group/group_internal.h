@@ -166,7 +166,8 @@ struct group {
     uint64_t now_ms; /* Of the last event; never goes back. */
     enum raft_timer_part timer_part;
     bool handing_over; /* Leader that takes no proposals: a transfer is going on. */
-    uint64_t renew_ms; /* No earlier transfer for a rolled-back follower. */
+    raft_term transfer_term; /* In which the last transfer began. */
+    uint64_t renew_ms;       /* No earlier transfer for a rolled-back follower. */
     struct raft_pos
         renew_goal; /* That follower must hold the last tick's commit index. */
 

@@ -537,6 +537,12 @@ void group_on_damage(struct group *g, const struct store_damage *damage)
               LLU(damage->index));
 }
 
+bool group_has_tried_transfer(const struct group *g)
+{
+    (void)g;
+    return false;
+}
+
 int group_transfer(struct group *g, uint32_t node)
 {
     trace_add("group %u goes to %u\n", g->id, node);

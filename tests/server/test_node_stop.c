@@ -64,6 +64,12 @@ int group_transfer(struct group *g, uint32_t to)
     return world.transfer_rc;
 }
 
+bool group_has_tried_transfer(const struct group *g)
+{
+    (void)g;
+    return false;
+}
+
 uint32_t node_of_replica(const struct node *n, group_id id, raft_id replica)
 {
     (void)n;

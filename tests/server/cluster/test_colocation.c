@@ -182,6 +182,29 @@ static void a_node_that_stops_has_one_successor(void **state)
     net_free(net);
 }
 
+static void a_node_that_stops_tries_a_lagging_successor_only_once(void **state)
+{
+    struct net *net = net_new(&(struct net_options){
+        .nodes = 3, .groups = 1, .replicas = 3, .colocates = true});
+    uint32_t old, lagging;
+    struct rpc_request q;
+
+    (void)state;
+    net_start_ready(net);
+    net_run_ms(net, 6000);
+    old = net_leader(net, 1);
+    lagging = colocation_node(net->nodes[old].node, old);
+    net_hang(net, lagging, true);
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = q.value = kv_bytes_str("a");
+    (void)net_ask(net, net_connect(net, old), &q);
+    net_run_ms(net, 10);
+    node_stop(net->nodes[old].node);
+    net_run_ms(net, net->nodes[old].config.election_timeout_ms * 3 / 2);
+    assert_int_equal(net_leader(net, 1), 1 + 2 + 3 - old - lagging);
+    net_free(net);
+}
+
 /* The event loop's timer fires at most once per millisecond. */
 static void a_range_at_the_leading_node_waits_for_no_timer(void **state)
 {
@@ -245,6 +268,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(leaders_are_spread_in_a_larger_cluster_and_beside_old_nodes),
         cmocka_unit_test(a_node_with_lead_takes_all_groups),
         cmocka_unit_test(a_node_that_stops_has_one_successor),
+        cmocka_unit_test(a_node_that_stops_tries_a_lagging_successor_only_once),
         cmocka_unit_test(a_range_at_the_leading_node_waits_for_no_timer),
         cmocka_unit_test(full_links_spread_the_leaders_until_the_load_ends),
     };
