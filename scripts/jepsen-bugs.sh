@@ -48,7 +48,6 @@ READ_IGNORES_KEY_LOCKS partition-txn-groups txn-groups partition 3 24 -
 TXN_READS_NOT_LOCKED partition-txn-groups txn-groups partition 3 24 -
 REDIS_BATCH_EXECUTED_TWICE leaders-cut-redis-counter redis-counter partition:leaders 5 200 -
 EXEC_IGNORES_WATCH pause-redis-register redis-register pause:leaders 3 24 -
-REDIS_IGNORES_PENDING_BATCH kill-redis-counter redis-counter kill:leaders 3 24 -
 REDIS_EVALUATES_BEFORE_APPLY leaders-killed-redis-counter redis-counter kill:leaders 5 200 -
 LEASE_REPLY_EARLY partition-leased leased partition 3 24 -
 SNAPSHOT_UNCHECKED partition-bank-groups bank-groups partition 3 24 -
