@@ -246,7 +246,7 @@ static void loaded_read_check(struct sim *s, const struct sim_client *c,
  * "Overload"). No other cause of BUSY is expected. */
 static bool is_refused_as_late(const struct rpc_reply *r)
 {
-    static const char text[] = "ms of writes are waiting";
+    static const char text[] = "write less, or use a longer timeout";
 
     return r->error == KV_EBUSY &&
            memmem(r->error_text.data, r->error_text.len, text, sizeof text - 1) != NULL;
