@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the shells under locks
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 33
+plan 34
 
 NGROUPS=2 ok "three nodes start" up 3 || done_testing
 KVCTL_ENDPOINTS=$(endpoints)
@@ -105,4 +105,11 @@ must within 20 is_bound d true
 rev=$(kvctl get -o json '{svc/web}/d' | jq .rev)
 is_renewed() { kvctl get -o json '{svc/web}/d' | jq -en "input | .leased and .rev > $rev"; }
 ok "one without the read permission keeps its lease" within 20 is_renewed
+must ctl user allow bob read:
+is_unwritten() {
+  rev=$(kvctl get -o json '{svc/web}/d' | jq .rev)
+  sleep 3 # Three renewals.
+  ! is_renewed && is_bound d true
+}
+ok "and stops writing its key once it has that permission" within 40 is_unwritten
 done_testing

@@ -31,8 +31,9 @@ enum {
     JOIN_TTL_MS = 15 * 1000,
     JOIN_TTL_MS_MIN = 300,
     JOIN_ADDRESS_BYTES_MAX = 300,
-    JOIN_FAILURES = 3,   /* Consecutive health check failures. */
-    JOIN_PAUSE_MS = 100, /* After a failed request. */
+    JOIN_FAILURES = 3,         /* Consecutive health check failures. */
+    JOIN_PAUSE_MS = 100,       /* After a failed request. */
+    JOIN_DENIED_RENEWALS = 10, /* From a denied get to the next. */
 };
 
 struct join {
@@ -42,12 +43,12 @@ struct join {
     uint32_t ttl_ms;
     uint64_t rev; /* Revision of our key; 0: not known to exist. */
     bool is_gone; /* Our key has disappeared; another instance may own the address. */
-    const char *lock;  /* The name and owner of the lease's lock; NULL: use a TTL. */
-    uint64_t token;    /* 0: the lock is not held. */
-    bool is_renewed;   /* The lease was renewed; the key's turn is next. */
-    bool is_unbound;   /* Our key has lost its lease, to a touch for example. */
-    bool was_fenced;   /* A request was fenced since the lock was acquired. */
-    bool may_not_read; /* A conditional put replaces the get that checks our key. */
+    const char *lock; /* The name and owner of the lease's lock; NULL: use a TTL. */
+    uint64_t token;   /* 0: the lock is not held. */
+    bool is_renewed;  /* The lease was renewed; the key's turn is next. */
+    bool is_unbound;  /* Our key has lost its lease, to a touch for example. */
+    bool was_fenced;  /* A request was fenced since the lock was acquired. */
+    uint64_t read_at; /* Until then a conditional put replaces the get of our key. */
     bool is_asking, has_warned;
     uint64_t ask_at;
     const char *check; /* The --check command, or NULL. */
@@ -100,7 +101,8 @@ static bool lease_answered(struct join *j, const struct kv_result *r)
         /* By the lease or by an enclosing lock: the next keepalive shows which. */
         j->was_fenced = true;
     } else if (r->op == KV_OP_GET && r->error == KV_ERR_DENIED) {
-        j->is_renewed = j->may_not_read = true;
+        j->is_renewed = true;
+        j->read_at = monotonic_ms() + (uint64_t)JOIN_DENIED_RENEWALS * j->ttl_ms / 3;
     } else if (r->op == KV_OP_GET && r->error == 0) {
         if (r->found && r->rev == j->rev && r->leased) {
             return true;
@@ -187,7 +189,7 @@ static struct kv_request key_request(const struct join *j,
         q = kv_touch(key, j->ttl_ms);
     } else if (j->lock == NULL) {
         q.ttl_ms = j->ttl_ms;
-    } else if (j->rev != 0 && !j->is_unbound && !j->may_not_read) {
+    } else if (j->rev != 0 && !j->is_unbound && monotonic_ms() >= j->read_at) {
         q = kv_get(key);
         q.level = KV_LEVEL_LINEARIZABLE;
         return q;
