@@ -293,6 +293,7 @@ static int late_map_ask(struct ctl *ctl, struct search *s)
     }
     if (r->error == 0) {
         s->map = r;
+        ctl_deadline_renew(ctl);
     } else {
         kv_result_free(r);
     }
@@ -316,19 +317,20 @@ int cluster_find(struct ctl *ctl, enum find_purpose purpose,
                         "that is, or see: kvctl check",
                         s.waiting->id);
     }
-    if (purpose != FIND_QUIET && s.count > 0 && s.best == NULL && s.waiting == NULL) {
+    if (out_map != NULL) {
+        status = map_take(ctl, &s, &s.map);
+    } else if (purpose != FIND_QUIET && s.count > 0 && s.best == NULL &&
+               s.waiting == NULL) {
         status = late_map_ask(ctl, &s);
-        if (status != CTL_OK) {
-            return status;
-        }
     }
     ctl->view_of = purpose == FIND_QUIET ? 0 : minority_node(&s);
     ctl->is_change = purpose == FIND_CHANGE || purpose == FIND_MEMBERSHIP;
     if (out_map != NULL) {
-        return map_take(ctl, &s, out_map);
+        *out_map = s.map;
+    } else {
+        kv_result_free(s.map);
     }
-    kv_result_free(s.map);
-    return CTL_OK;
+    return status;
 }
 
 /* ---- leaders ---- */
