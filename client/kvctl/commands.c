@@ -250,7 +250,8 @@ const struct ctl_command ctl_commands[] = {
      "list.\n"
      "\n"
      "After \"release\", the former holder's fenced writes are rejected and its\n"
-     "\"kvctl lock\" stops its command. Exit status 1 if nothing was released.\n",
+     "\"kvctl lock\" stops its command. Exit status 1 if nothing was released. A\n"
+     "semaphore with several holders needs TOKEN.\n",
      "  kvctl locks\n"
      "  kvctl locks deploy/ -o json      # one JSON object per line\n"
      "  kvctl locks release deploy 4711  # only if still held with this token\n"
@@ -345,7 +346,8 @@ const struct ctl_command ctl_commands[] = {
      "Reads KEY (default: ping) through each endpoint; the key need not exist. Each\n"
      "read may take a fifth of --timeout, after connecting. This detects a\n"
      "partitioned node, which accepts connections but cannot serve reads. Exit\n"
-     "status 4 if an endpoint does not serve reads, and 3 if none is reachable.\n",
+     "status 6 if the login or the read is denied, 4 if an endpoint does not serve\n"
+     "reads, and 3 if none is reachable.\n",
      "  kvctl ping\n"
      "  kvctl ping shop/a --count 100\n",
      CTL_BIT(COUNT) | CTL_BIT(FOLLOW), 0, 1, ctl_ping},
@@ -378,7 +380,8 @@ const struct ctl_command ctl_commands[] = {
      "                     afterwards, and an older kvctl may refuse backups and\n"
      "                     rescues.\n"
      "\n"
-     "See docs/membership.md and docs/upgrading.md.\n",
+     "set-w takes neither --dry-run nor --wait. See docs/membership.md and\n"
+     "docs/upgrading.md.\n",
      "  kvctl cluster set-w 3\n"
      "  kvctl cluster set-w majority --group 1\n"
      "  kvctl cluster set-replicas 5 --wait 10m\n"
@@ -480,8 +483,8 @@ const struct ctl_command ctl_commands[] = {
      "log in to a cluster and save the credentials as a context",
      "Prompts for the secret, verifies it with the cluster, and stores it in\n"
      "~/.config/kvctl/ with mode 0600. The new context becomes the current one;\n"
-     "--context sets its name (default: USER@HOST). \"kvctl user add\" prints the\n"
-     "URL.\n",
+     "--context sets its name (default: USER@HOST, with :PORT unless that is 7410).\n"
+     "\"kvctl user add\" prints the URL.\n",
      "  kvctl login 'kvds://shop@10.0.0.1:7410/?ca=9c1e...'\n"
      "  kvctl login 'kvds://shop@db1:7410/?ca=ca.crt' --secret-file -\n",
      0, 1, 1, ctl_login},
@@ -493,7 +496,7 @@ const struct ctl_command ctl_commands[] = {
      "\n"
      "kvctl takes its endpoints from the first of these sources: --endpoints,\n"
      "--context, KVCTL_ENDPOINTS, KVCTL_CONTEXT, the file cluster/endpoints of a\n"
-     "local cluster or the current context, /etc/kvd/kvd.conf. If the local cluster\n"
+     "local cluster or the current context, a node's kvd.conf. If the local cluster\n"
      "is not that of the context, choose one with --context. With --context NAME,\n"
      "--endpoints may only select among the context's endpoints. The credentials of\n"
      "KVCTL_CONTEXT are used only if all the endpoints belong to that context.\n",
@@ -594,10 +597,11 @@ const struct ctl_command ctl_commands[] = {
      "is optional, and key_b64 and value_b64 take any bytes in base64. DIR is the\n"
      "directory of a continuous backup.\n"
      "\n"
-     "Keys that already have their value are not written. A file of up to 128 lines\n"
-     "and 256 KiB, other than a backup, is one transaction unless the summary says\n"
-     "otherwise. Any other import stops at the first line that fails, or at Ctrl-C,\n"
-     "and prints how to resume. Of several lines with one key, the last wins.\n"
+     "A key that already has its value is normally not written, unless a TTL or a\n"
+     "lease is involved. A file of up to 128 lines and 256 KiB, other than a backup,\n"
+     "is one transaction unless the summary says otherwise. Any other import stops\n"
+     "at the first line that fails, or at Ctrl-C, and prints how to resume. Of\n"
+     "several lines with one key, the last wins, or with --missing the first.\n"
      "--timeout applies to each request. Exit status 1 if a key was skipped, or if\n"
      "the input is empty or marked as partial.\n",
      "  kvctl import all.jsonl\n"

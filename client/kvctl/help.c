@@ -33,8 +33,9 @@ const char help_conventions[] =
     "If neither endpoints nor a context are given, kvctl tries these in order: the\n"
     "file cluster/endpoints of a local cluster (next to the build directory, then\n"
     "in the current directory) or the current context, and the node configured in\n"
-    "/etc/kvd/kvd.conf or $KVD_CONF. If the local cluster and the current context\n"
-    "differ, choose one with --context NAME or --context none.\n";
+    "$KVD_CONF or, for an installed kvctl, in /etc/kvd/kvd.conf. If the local\n"
+    "cluster and the current context differ, choose one with --context NAME or\n"
+    "--context none.\n";
 
 /* Subjects that are not commands, by their usual names. */
 static const struct help_topic {

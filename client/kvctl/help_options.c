@@ -69,7 +69,8 @@ static const struct help_option rows[] = {
     {CTL_OPT_TRACE, NULL, "", "print the request's latency by stage to stderr"},
     {CTL_OPT_AT_END, NULL, "",
      "defer the transaction until the current job completes; only within a command "
-     "of \"queue work\" or \"follow\", without \"else\" or other options"},
+     "of \"queue work\" or \"follow\", without \"else\", leased keys or other "
+     "options; a compared lock must have the queue's {tag}"},
     {CTL_OPT_ONE_SLOT, NULL, "",
      "reject the transaction if its keys span several hash slots"},
     {CTL_OPT_KEEP_TTL, NULL, "", "apply --ttl only if the key has no TTL or lease"},
@@ -82,8 +83,8 @@ static const struct help_option rows[] = {
      "300ms)"},
     {CTL_OPT_TTL, " cache ", "TIME", "how long the cached output is fresh (required)"},
     {CTL_OPT_TTL, " cert ", "TIME",
-     "validity of the certificate (default: 5 years for a node, 1 year for a user, "
-     "7d for root; at most 31d for root)"},
+     "with node, user or root, the validity of the certificate (default: 5 years for "
+     "a node, 1 year for a user, 7d for root; at most 31d for root)"},
     {CTL_OPT_TTL, " cas incr ", "TIME",
      "expire the key after TIME, or with \"never\" remove its TTL or lease (default: "
      "keep it)"},
@@ -193,8 +194,8 @@ static const struct help_option rows[] = {
     {CTL_OPT_FAST, NULL, "",
      "do not pause between pages; increases the latency of other clients"},
     {CTL_OPT_KEEP, " backup ", "N",
-     "keep the newest N backups in the directory and delete the others (default: "
-     "keep all)"},
+     "keep this cluster's newest N backups in the directory and delete its older ones "
+     "(default: keep all)"},
     {CTL_OPT_KEEP, NULL, "DIR",
      "store the nodes' data and logs in DIR and keep them afterwards"},
     {CTL_OPT_KEEP_FOR, NULL, "TIME",

@@ -452,9 +452,10 @@ static uint32_t evaluate(struct eval *r, struct eval_header header,
     eval_fail(
         r,
         "ERR a command, MULTI or script may change at most %u keys, write at most "
-        "%d of them, and log %d bytes; nothing was changed; split the keys over "
-        "several commands, and send those without MULTI",
-        EVAL_ROWS_MAX, EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
+        "%d of them with %d MiB, and log %d bytes; nothing was changed; split the keys "
+        "over several commands, and send those without MULTI",
+        EVAL_ROWS_MAX, EFFECTS_MAX - 1, EVAL_WRITTEN_BYTES_MAX / (1024 * 1024),
+        EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
     eval_audit_outcome_set(r, 0);
     memcpy(failure, r->failure, sizeof failure);
     begin(r, &header, body);
