@@ -270,7 +270,8 @@ static int map_take(struct ctl *ctl, const struct search *s,
 static uint32_t minority_node(const struct search *s)
 {
     if (s->map != NULL) {
-        if (view_is_minority(s->map->cluster)) {
+        /* A node that waits for its first map knows no leader either. */
+        if (s->map->cluster->epoch != 0 && view_is_minority(s->map->cluster)) {
             return s->map->cluster->node;
         }
         return 0;
