@@ -26,6 +26,8 @@ seconds=${SECONDS_EACH:-2}
 out=${OUT:-$BUILD/features}
 # A prefix, the number of keys and the bytes of a value.
 declare -A data_sets=([small]="small/ 20000 100" [large]="large/ 200 100000" [records]="record/ 20000 1000")
+# etcd has no client for C or asyncio, so those of Go and Python stand in.
+declare -A etcd_client=([libkv]=go [go]=go [python]=python [asyncio]=python)
 
 [[ $rounds =~ ^[1-9][0-9]*$ ]] || die "ROUNDS=$rounds: expected a whole number above 0"
 [[ $seconds =~ ^[0-9]*\.?[0-9]+$ && $seconds == *[1-9]* ]] || die "SECONDS_EACH=$seconds: expected a number above 0"
@@ -60,15 +62,15 @@ go_build() {
     quietly go build -trimpath -tags etcd -o "$work/features" features
 }
 
-# load SYSTEM CLIENT ARGUMENT...: etcd has no client for C or asyncio, so those of Go and Python stand in.
+# load SYSTEM CLIENT ARGUMENT...
 load() {
   local python_load=(env PYTHONPATH=client/python "$python" -B tests/bench/features_python.py)
   case $1:$2 in
     kvd:libkv) "$BIN/kvfeatures" "$(endpoints)" "${@:3}" ;;
     kvd:go) "$work/features" kvd "$(endpoints)" "${@:3}" ;;
     kvd:*) "${python_load[@]}" "$2" "$(endpoints)" "${@:3}" ;;
-    etcd:libkv | etcd:go) "$work/features" etcd "$(etcd_all)" "${@:3}" ;;
-    etcd:*) "${python_load[@]}" etcd "$(etcd_leader)" "${@:3}" ;; # python-etcd3 takes one endpoint.
+    etcd:go) "$work/features" etcd "$(etcd_all)" "${@:3}" ;;
+    etcd:python) "${python_load[@]}" etcd "$(etcd_leader)" "${@:3}" ;; # python-etcd3 takes one endpoint.
   esac
 }
 
@@ -108,15 +110,21 @@ measure() {
   echo "$result $(($(cpu_us "${pids[@]}") - before))" | tr ' ' '\t'
 }
 
+# Two clients with the same counterpart share its run, which lies between theirs.
 round_run() {
-  local name operation count callers data target client system result
+  local name operation count callers data target client system run
+  local -A results
   while IFS=$'\t' read -r name operation count callers data target; do
+    results=()
     for client in $clients; do
-      for system in kvd etcd; do
-        result=$(measure "$system" "$client" "$operation" "$count" "$callers" "$data") ||
-          { echo "features: $name failed on $system through $client" >&2 && exit 1; }
+      for run in "kvd:$client" "etcd:${etcd_client[$client]}"; do
+        system=${run%:*}
+        if [ -z "${results[$run]:-}" ]; then
+          results[$run]=$(measure "$system" "${run#*:}" "$operation" "$count" "$callers" "$data") ||
+            { echo "features: $name failed on $system through ${run#*:}" >&2 && exit 1; }
+        fi
         printf '%s\t' "$1" "$client" "$name" "$target" "$system" >> "$out.tsv"
-        echo "$result" >> "$out.tsv"
+        echo "${results[$run]}" >> "$out.tsv"
       done
     done
   done < "$work/rows"
