@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/150_failpoints.sh - a node crashes at the failpoints of a test build and recovers.
-# Tier: ci
+# Tier: long
 #
 #   150_failpoints.sh [PATTERN]    the points whose names match: 'log_*'
 #

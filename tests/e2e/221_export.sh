@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/221_export.sh - an export of several pages is one point in time, or says why not; pages fit a narrow link.
-# Tier: ci
+# Tier: long
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/246_clone_and_restore_volumes.sh - a cluster is cloned, and its volumes are restored, with the commands of docs/recovery.md.
-# Tier: ci
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 plan 17
 

@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/280_kubernetes.sh - the pod commands of ops/kubernetes/ bootstrap, scale, back up and recover a cluster.
-# Tier: ci
+# Tier: long
 #
 # pods.sh runs the pods inside the namespaces of this script. ../system/kubernetes.sh tests the
 # manifests against an API server.

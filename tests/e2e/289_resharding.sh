@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/289_resharding.sh - the commands of docs/sharding.md add and remove groups without losing a key.
-# Tier: ci
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/replicas.sh"
 

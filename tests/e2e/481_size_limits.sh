@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/481_size_limits.sh - the size limits of docs/limits.md hold with the smallest budget and with many groups.
-# Tier: ci
+# Tier: long
 #
 # Each group has two replicas on three nodes, so a request that is sent to all nodes meets a leader, a follower and a
 # node without the replica. KV_TEST_LONG=1 uses 512 groups and, if it may create them, memory cgroups and default settings.

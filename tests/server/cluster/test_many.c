@@ -1,6 +1,6 @@
 /* tests/server/cluster/test_many.c - clusters with more nodes than `meta` has replicas;
  * discovery by address, and address changes.
- * Tier: ci */
+ * Tier: long */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,6 +1,6 @@
 /* tests/server/recovery/test_generation_absent.c - whole clusters with a trusted copy
  * and an absent voter.
- * Tier: ci */
+ * Tier: long */
 #include "rpc/feature_level.h"
 #include "server/recovery/generation.h"
 #include "server/recovery/rollback_detect.h"

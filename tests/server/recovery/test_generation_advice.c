@@ -8,7 +8,7 @@
  * the cluster, and each node's directory with the commands that were run on it first.
  * KV_TEST_CASE repeats one combination, and NET_TRACE=1 prints its logs.
  * KV_TEST_SHAPE limits the sweep to one shape.
- * Tier: ci */
+ * Tier: long */
 #include <stdlib.h>
 
 #include "server/recovery/generation_store.h"

@@ -10,7 +10,7 @@
  * A history is the log up to one of the three moments, or the log after the one write
  * of a generation. Reverted machines that were started may have made such a write on an
  * older moment, so that the copies conflict.
- * Tier: ci */
+ * Tier: long */
 #include "server/recovery/generation_rule.h"
 #include "tests/lib/fault_sample.h"
 #include "tests/server/model_search.h"

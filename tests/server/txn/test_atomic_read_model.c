@@ -8,7 +8,7 @@
  *
  * Safety: an accepted page is the beginning of the state at one moment of the attempt.
  * Progress: a page is rejected only if a writer uses a key that the page covers.
- * Tier: ci */
+ * Tier: long */
 #include "tests/server/model_search.h"
 
 #include "common/base/check.h"
