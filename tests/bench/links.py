@@ -45,8 +45,12 @@ class Row(NamedTuple):
         return self.fault in ("catchup", "snapshot")
 
     @property
+    def saturates(self) -> bool:
+        return self.fault in ("overload", "hotkey")
+
+    @property
     def moves_leaders(self) -> bool:
-        """A node that misses its heartbeats loses its groups, and one that has restarted gets them back."""
+        """A node that misses its heartbeats loses its groups. With spread leaders, one that has restarted gets them back."""
         return self.fault in ("pauses", "starved", "snapshot")
 
     @property

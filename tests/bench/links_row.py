@@ -30,6 +30,7 @@ GRACE_S = 10
 WARMUP_S = 2
 LATE_SHARE_MAX = 0.01
 LOCKS = 24
+GROUPS = 8
 MISSED_VALUE = "m" * 100000
 SNAPSHOT_MB = 160  # More than the default of --log-bytes.
 BUSY_LOOPS = 4
@@ -101,7 +102,7 @@ class Trial:
                 self._starve()
         if row.restarts:
             self.store.start(self.faulty)
-        if row.fault in ("overload", "hotkey"):
+        if row.saturates:
             self._run_beside(self._overload())
 
     def _run_beside(self, work: Coroutine[Any, Any, None]) -> None:
@@ -169,7 +170,9 @@ def late_share(samples: list[Sample], kind: str, since: float) -> float:
 def is_target_met(row: Row, shares: list[float], locks_lost: int, events: collections.Counter[str]) -> bool:
     if not row.is_harmless:
         return max(shares) <= LATE_SHARE_MAX and locks_lost == 0
-    return events["impairments"] == 0 and events["tunnels"] == 0 and (row.moves_leaders or events["leader changes"] == 0)
+    changes_max = min(events["transfers"], GROUPS) if row.saturates else 0
+    return (events["impairments"] == 0 and events["tunnels"] == 0
+            and (row.moves_leaders or events["leader changes"] <= changes_max))
 
 
 def log_late(path: str, late: list[Sample], injected: float) -> None:
@@ -197,7 +200,8 @@ async def measure(trial: Trial) -> tuple[list[object], bool]:
     store.check_running()
     events = await store.events()
     # Impairments and tunnels count from the start, because distant regions are distant from the start.
-    events["leader changes"] -= before["leader changes"]
+    for name in ("leader changes", "transfers"):
+        events[name] -= before[name]
     if row.fault == "snapshot" and not events["snapshots"]:
         raise Unmeasured("no snapshot was installed; raise SECONDS_EACH")
 

@@ -143,6 +143,7 @@ class Kvd(Store):
     async def events(self) -> collections.Counter[str]:
         metrics = await self.metrics()
         events = collections.Counter({"leader changes": int(metrics["kvd_group_elections_won_total"]),
+                                      "transfers": int(metrics["kvd_balance_transfers_total"]),
                                       "snapshots": int(metrics["kvd_group_snapshots_installed_total"]),
                                       # Both ends count a tunnel.
                                       "tunnels": (int(metrics["kvd_indirect_links_total"]) + 1) // 2})
