@@ -49,7 +49,7 @@ identity_check() {
     # A script may pass the size that it is going to start, or the one that it began with.
     ((asked_nodes < nodes && (asked_nodes < founders || asked_nodes < 3))) || return 0
   fi
-  die "NODES=$NODES is not the size of $CLUSTER_DIR/, which has $nodes nodes; without it, all nodes are affected; to stop only one: make down NODE=1" 2
+  die "NODES=$NODES is not the size of $CLUSTER_DIR/, which has $nodes nodes; without it, all nodes are affected; to select one, use NODE=1" 2
 }
 
 # selection_for_up WANTED-NODES: sets left_stopped to the stopped nodes that NODE leaves out.
