@@ -398,7 +398,6 @@
     X(NO_INDIRECT_LINKS, "", "a broken link is not replaced", "kvd 0.5.0")             \
     X(PATH_STAYS_INDIRECT, "", "a link stays indirect after its path has healed", "")  \
     X(PATH_FLAPS, "", "a link follows every change of its direct path", "")            \
-    X(TUNNEL_ASKS_OLD_NODE, "", "a node of kvd 0.5.0 is asked for a tunnel", "")       \
     X(TUNNEL_WITHOUT_TLS, "", "the far end of a tunnel shows no certificate", "")      \
     X(NO_LINK_IS_IMPAIRED, "", "a slow or lossy link stays in use", "kvd 0.6.0")       \
     X(OVERLOAD_IMPAIRS, "", "a link is impaired although no other is better", "")      \
