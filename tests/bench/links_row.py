@@ -31,6 +31,7 @@ WARMUP_S = 2
 LATE_SHARE_MAX = 0.01
 LOCKS = 24
 GROUPS = 8
+CLUSTER_SIZE = int(os.environ.get("CLUSTER_SIZE", 3))
 MISSED_VALUE = "m" * 100000
 SNAPSHOT_MB = 160  # More than the default of --log-bytes.
 BUSY_LOOPS = 4
@@ -170,7 +171,9 @@ def late_share(samples: list[Sample], kind: str, since: float) -> float:
 def is_target_met(row: Row, shares: list[float], locks_lost: int, events: collections.Counter[str]) -> bool:
     if not row.is_harmless:
         return max(shares) <= LATE_SHARE_MAX and locks_lost == 0
-    changes_max = min(events["transfers"], GROUPS) if row.saturates else 0
+    changes_max = 0
+    if row.saturates and events["saturations"]:
+        changes_max = min(events["transfers"], GROUPS - GROUPS // CLUSTER_SIZE)
     return (events["impairments"] == 0 and events["tunnels"] == 0
             and (row.moves_leaders or events["leader changes"] <= changes_max))
 
@@ -216,7 +219,7 @@ async def measure(trial: Trial) -> tuple[list[object], bool]:
 
 
 async def run(row: Row, logs: str) -> int:
-    nodes = range(1, int(os.environ.get("CLUSTER_SIZE", 3)) + 1)
+    nodes = range(1, CLUSTER_SIZE + 1)
     network.create(nodes, has_offload=row.fault == "snapshot" or row.name == "overload-all")
     system = Etcd if os.environ.get("SYSTEM") == "etcd" else Kvd
     trial = Trial(row, system(nodes, os.environ.get("TLS") == "1", logs))

@@ -149,7 +149,9 @@ class Kvd(Store):
                                       "tunnels": (int(metrics["kvd_indirect_links_total"]) + 1) // 2})
         for node in self.nodes:
             with open(f"{self.logs}/node{node}.log") as log:
-                events["impairments"] += log.read().count("link=impaired")
+                text = log.read()
+            events["impairments"] += text.count("link=impaired")
+            events["saturations"] += text.count("saturated=yes")
         return events
 
     async def put(self, node: int, key: str, value: str) -> object:
