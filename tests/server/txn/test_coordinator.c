@@ -268,6 +268,7 @@ static void an_overloaded_participant_refuses_a_transaction_at_once(void **state
     filling = begin(2, txn("put B8 *300000"));
     net_run_ms(net, 2);
     flow->is_saturated = true;
+    flow->saturated_sample_ms = UINT32_MAX; /* No change of latency ends it. */
     flow->held_ms = now_ms();
     flow->bytes_per_s[0] = flow->bytes_per_s[1] = 10000;
     assert_has(run(1, txn("put A1 1 put B1 *2000")), "BUSY");
