@@ -2,14 +2,19 @@
  * other founders (generation_rule.h). */
 #include "server/recovery/generation_rule_internal.h"
 
+bool generation_ends_differently(const struct generation_log *log,
+                                 const struct generation_start *start)
+{
+    return log->last.index == start->last.index && log->last.term == start->last.term &&
+           (start->node & GENERATION_HASH) != 0 &&
+           ((start->node ^ log->flags) & GENERATION_HASH) != 0;
+}
+
 bool generation_contradicts(const struct generation_log *log,
                             const struct generation_start *start)
 {
     return raft_pos_is_newer(log->last, start->last) ||
-           log->commit > start->last.index ||
-           (!raft_pos_is_newer(start->last, log->last) &&
-            (start->node & GENERATION_HASH) != 0 &&
-            ((start->node ^ log->flags) & GENERATION_HASH) != 0);
+           log->commit > start->last.index || generation_ends_differently(log, start);
 }
 
 /* A stored commit index lags. A last entry is also committed if another founder knows

@@ -267,7 +267,9 @@ static const struct generation_founder *founder_find(const struct generation *g,
 }
 
 /* Returns true if the generation of `other` continues everything that `own` has. Its
- * first leader replaces uncommitted entries of the terms that it knows. */
+ * first leader replaces uncommitted entries of the terms that it knows. It cannot
+ * replace a different entry at the chosen position; only a founder enters with one,
+ * because it may have another group's chosen log. */
 static bool is_continued(const struct generation_report *own,
                          const struct generation_report *other)
 {
@@ -284,8 +286,14 @@ static bool is_continued(const struct generation_report *own,
         const struct generation_log *log = log_find(own, id);
         struct raft_pos start = g->starts[id].last;
 
-        if (log != NULL && start.index > 0 &&
-            (log->last.term > start.term || log->commit > start.index)) {
+        if (log == NULL || start.index == 0) {
+            continue;
+        }
+        if (log->last.term > start.term || log->commit > start.index) {
+            return false;
+        }
+        if (founder_find(g, own->node) == NULL &&
+            generation_ends_differently(log, &g->starts[id])) {
             return false;
         }
     }

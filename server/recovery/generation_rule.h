@@ -103,6 +103,9 @@ bool generation_has_say(const struct generation_report *own,
 bool generation_may_link(const struct generation_report *own,
                          const struct generation_report *other);
 
+/* Returns true if a log ends at the chosen position, but with another entry. */
+bool generation_ends_differently(const struct generation_log *log,
+                                 const struct generation_start *start);
 /* Returns true if a founder's log is certainly no prefix of the chosen one. Raft finds
  * the other conflicts. */
 bool generation_contradicts(const struct generation_log *log,
