@@ -18,6 +18,7 @@ bool handover_is_steady(const struct node *n, uint32_t node)
 struct candidate {
     uint32_t node;
     enum condition_fitness fitness;
+    raft_index retry_match; /* `match` after a failed transfer, and otherwise 0. */
     bool is_steady, is_preferred;
     raft_index match;
 };
@@ -26,6 +27,9 @@ static bool is_better(const struct candidate *a, const struct candidate *b)
 {
     if (a->fitness != b->fitness) {
         return a->fitness > b->fitness;
+    }
+    if (a->retry_match != b->retry_match) {
+        return a->retry_match > b->retry_match;
     }
     if (a->is_steady != b->is_steady) {
         return a->is_steady;
@@ -50,8 +54,8 @@ static bool can_lead(const struct node *n, const struct group *g,
            (p->has_state || p->active_ms == 0);
 }
 
-uint32_t handover_successor(const struct node *n, const struct group *g,
-                            uint32_t preferred)
+static uint32_t successor_choose(const struct node *n, const struct group *g,
+                                 uint32_t preferred, bool is_retry)
 {
     struct candidate best = {0};
     struct raft_status status;
@@ -67,6 +71,7 @@ uint32_t handover_successor(const struct node *n, const struct group *g,
         }
         c = (struct candidate){.node = node,
                                .fitness = condition_fitness(n, node),
+                               .retry_match = is_retry ? p->match : 0,
                                .is_steady = handover_is_steady(n, node),
                                .is_preferred = node == preferred,
                                .match = p->match};
@@ -77,18 +82,23 @@ uint32_t handover_successor(const struct node *n, const struct group *g,
     return best.node;
 }
 
+uint32_t handover_successor(const struct node *n, const struct group *g,
+                            uint32_t preferred)
+{
+    return successor_choose(n, g, preferred, false);
+}
+
 void handover_begin(struct node *n, struct group *g)
 {
     struct raft_status status;
-    uint32_t preferred, to;
+    uint32_t to;
     int rc;
 
     if (!group_is_leader(g)) {
         return;
     }
-    /* The node for all leaders may lag, and each attempt that fails stops the group. */
-    preferred = group_has_tried_transfer(g) ? 0 : colocation_node(n, n->config.id);
-    to = handover_successor(n, g, preferred);
+    to = successor_choose(n, g, colocation_node(n, n->config.id),
+                          group_has_tried_transfer(g));
     if (to == 0) {
         return;
     }

@@ -23,7 +23,9 @@ uint32_t handover_successor(const struct node *n, const struct group *g,
                             uint32_t preferred);
 
 /* Starts a transfer to the successor, steady or not. Does nothing if this replica is
- * not the leader, has no successor, or is already transferring leadership. */
+ * not the leader, has no successor, or is already transferring leadership. After a
+ * transfer has failed in this term, the longest log comes second in that order, because
+ * the group stops for each attempt with a voter that lags. */
 void handover_begin(struct node *n, struct group *g);
 
 #endif

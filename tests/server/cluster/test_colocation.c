@@ -9,6 +9,7 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/colocation.h"
+#include "server/cluster/handover.h"
 #include "server/cluster/placement.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -182,18 +183,24 @@ static void a_node_that_stops_has_one_successor(void **state)
     net_free(net);
 }
 
-static void a_node_that_stops_tries_a_lagging_successor_only_once(void **state)
+static void stop_beside_lagging_successor(bool other_has_restarted)
 {
     struct net *net = net_new(&(struct net_options){
         .nodes = 3, .groups = 1, .replicas = 3, .colocates = true});
-    uint32_t old, lagging;
+    uint32_t old, lagging, other;
     struct rpc_request q;
 
-    (void)state;
     net_start_ready(net);
     net_run_ms(net, 6000);
     old = net_leader(net, 1);
     lagging = colocation_node(net->nodes[old].node, old);
+    other = 1 + 2 + 3 - old - lagging;
+    if (other_has_restarted) {
+        net_kill(net, other);
+        assert_int_equal(net_start(net, other), 0);
+        net_run_ms(net, 1500);
+        assert_false(handover_is_steady(net->nodes[old].node, other));
+    }
     net_hang(net, lagging, true);
     rpc_request_init(&q, RPC_KV_PUT, 0);
     q.key = q.value = kv_bytes_str("a");
@@ -201,8 +208,15 @@ static void a_node_that_stops_tries_a_lagging_successor_only_once(void **state)
     net_run_ms(net, 10);
     node_stop(net->nodes[old].node);
     net_run_ms(net, net->nodes[old].config.election_timeout_ms * 3 / 2);
-    assert_int_equal(net_leader(net, 1), 1 + 2 + 3 - old - lagging);
+    assert_int_equal(net_leader(net, 1), other);
     net_free(net);
+}
+
+static void a_node_that_stops_tries_a_lagging_successor_only_once(void **state)
+{
+    (void)state;
+    stop_beside_lagging_successor(false);
+    stop_beside_lagging_successor(true);
 }
 
 /* The event loop's timer fires at most once per millisecond. */
