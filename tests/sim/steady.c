@@ -242,14 +242,17 @@ static void loaded_read_check(struct sim *s, const struct sim_client *c,
     }
 }
 
+static bool says(const struct rpc_reply *r, const char *text)
+{
+    return memmem(r->error_text.data, r->error_text.len, text, strlen(text)) != NULL;
+}
+
 /* Saturated links can make a queue long enough for that (docs/troubleshooting.md,
  * "Overload"). No other cause of BUSY is expected. */
 static bool is_refused_as_late(const struct rpc_reply *r)
 {
-    static const char text[] = "write less, or use a longer timeout";
-
     return r->error == KV_EBUSY &&
-           memmem(r->error_text.data, r->error_text.len, text, sizeof text - 1) != NULL;
+           (says(r, "ms of writes are waiting") || says(r, "the link to its leader"));
 }
 
 static void steady_answer(struct sim *s, struct sim_client *c,
