@@ -91,9 +91,9 @@ clean: ## delete $(BUILD)
 	rm -rf '$(BUILD)'
 
 help: ## list the targets
-	@awk -F ':.*## ' 'FNR == 1 { title = FILENAME == "Makefile" ? "general" : $$0; sub(/.* - /, "", title); sub(/\.$$/, "", title) } \
+	@awk -v build='$(BUILD)' -F ':.*## ' 'FNR == 1 { title = FILENAME == "Makefile" ? "general" : $$0; sub(/.* - /, "", title); sub(/\.$$/, "", title) } \
 	  /^[a-z0-9-]+:.*## / { if (title != "") printf "\n%s%s:\n", toupper(substr(title, 1, 1)), substr(title, 2); \
-	    title = ""; printf "  %-16s %s\n", $$1, $$2 }' Makefile $(filter scripts/make/%,$(MAKEFILE_LIST))
+	    title = ""; gsub(/[$$][(]BUILD[)]/, build, $$2); printf "  %-16s %s\n", $$1, $$2 }' Makefile $(filter scripts/make/%,$(MAKEFILE_LIST))
 
 -include $(shell find $(O) -type f -name '*.d' -not -path '$(O)/debug/*' -not -path '$(O)/asan/*' \
   -not -path '$(O)/tsan/*' -not -path '$(O)/fuzz/*' -not -path '$(O)/mutants/*' \
