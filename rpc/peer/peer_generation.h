@@ -94,6 +94,8 @@ enum {
     /* It was declared restored, and lacks entries that most founders have committed. */
     GENERATION_LOG_OUTVOTED = 4,
     GENERATION_LOG_IN_TERM = 8, /* Its last entry has the replica's current term. */
+    /* Only in the stored note: the node has resumed with this log after --restored. */
+    GENERATION_LOG_RESUMED = 0x10,
     /* For dry runs only. The sender has looked in this log for the last and the
      * committed entries in the reports that it hears. Of those within the log: */
     GENERATION_LOG_COMPARED = 0x100,

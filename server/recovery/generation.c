@@ -298,7 +298,8 @@ static void next_begin(struct node *n, struct generation_decision d,
         s->next->logs_count = is_new ? 0 : s->declared_count;
         memcpy(s->next->logs, s->declared, s->next->logs_count * sizeof *s->declared);
         if (view != NULL && (is_new || own->ticket != 0)) {
-            generation_entered_logs_note(n, s->next);
+            generation_entered_logs_note(n, has_compared(n, &s->next->generation),
+                                         s->next);
         }
     }
     if (d.step == GENERATION_ADVANCE) { /* A held node stays held. */

@@ -47,7 +47,8 @@ struct generations {
  * conflicts with the chosen one. */
 void generation_conflicts_discard(struct node *n);
 /* Adds the ends of this node's logs to the note of the generation that it enters. */
-void generation_entered_logs_note(const struct node *n, struct generation_report *next);
+void generation_entered_logs_note(const struct node *n, bool is_founder,
+                                  struct generation_report *next);
 /* Warns of a group that may be waiting for its newest copy. */
 void generation_awaited_log(struct node *n);
 

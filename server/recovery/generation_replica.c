@@ -102,20 +102,42 @@ static raft_index entered_index(const struct node *n, group_id group)
     return then->last.index != 0 ? then->last.index : then->commit;
 }
 
+/* Returns true if the node has resumed after --restored, and its log is still the same. */
+static bool has_resumed_with(const struct node *n, group_id group)
+{
+    const struct generations *s = n->generations;
+    const struct generation_log *then = &s->declared[group], *now = &s->own.logs[group];
+
+    return group < s->declared_count && (then->flags & GENERATION_LOG_RESUMED) != 0 &&
+           now->last.index == then->commit &&
+           ((now->flags ^ then->flags) & GENERATION_HASH) == 0;
+}
+
 /* Notes where the logs end, for is_unconfirmed(). The index takes the place of
- * `commit`, because every release may discard a replica for which `last` is set. */
-void generation_entered_logs_note(const struct node *n, struct generation_report *next)
+ * `commit`, because every release may discard a replica for which `last` is set.
+ *
+ * A restored node may resume just before a trusted one calls it. The declaration then
+ * applies to the generation that they found. */
+void generation_entered_logs_note(const struct node *n, bool is_founder,
+                                  struct generation_report *next)
 {
     const struct generation_report *own = &n->generations->own;
+    bool resumes =
+        own->state == GENERATION_RESTORED && next->generation.id == own->generation.id;
 
     for (group_id id = 0; id < own->logs_count; id++) {
-        bool stays_declared =
-            id < next->logs_count && declared_state(n, id) != DECLARED_NONE;
-
-        if (!stays_declared) {
-            next->logs[id] =
-                (struct generation_log){.commit = own->logs[id].last.index,
-                                        .flags = own->logs[id].flags & GENERATION_HASH};
+        if (id < next->logs_count && declared_state(n, id) != DECLARED_NONE) {
+            continue;
+        }
+        if (is_founder && has_resumed_with(n, id)) {
+            next->logs[id] = own->logs[id];
+            continue;
+        }
+        next->logs[id] =
+            (struct generation_log){.commit = own->logs[id].last.index,
+                                    .flags = own->logs[id].flags & GENERATION_HASH};
+        if (resumes) {
+            next->logs[id].flags |= GENERATION_LOG_RESUMED;
         }
     }
     next->logs_count = KV_MAX(next->logs_count, own->logs_count);

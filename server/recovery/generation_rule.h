@@ -45,7 +45,8 @@
  *
  * A founder that was declared restored discards a replica that conflicts with the
  * chosen log, if it is unchanged since it entered. It has then promised nothing in the
- * generation.
+ * generation. A founder that has first resumed its old generation counts as declared
+ * for the logs that have not changed since.
  *
  * If the only copy of such a log is lost before the first election, its group waits.
  * The other replicas cannot tell whether the entries that they lack were acknowledged,

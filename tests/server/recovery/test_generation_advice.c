@@ -566,6 +566,7 @@ static void the_advice_is_right_where_it_has_lost_data(void **state)
         "five-3-later-replaced restart O O A L L", /* Called nodes resumed too soon. */
         "five-3 Rr Mt Lt Rr A",                    /* A conflicting replica followed. */
         "five-3-grown restart At Mrt Rr Rrt Rr", /* A late node entered, and halted. */
+        "five-3-later-replaced L I Rr Rr M",     /* Resuming ended the declaration. */
     };
     const char *only = getenv("KV_TEST_CASE");
     struct tally tally = {0};
