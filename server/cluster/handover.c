@@ -18,8 +18,7 @@ bool handover_is_steady(const struct node *n, uint32_t node)
 struct candidate {
     uint32_t node;
     enum condition_fitness fitness;
-    raft_index retry_match; /* `match` after a failed transfer, and otherwise 0. */
-    bool is_steady, is_preferred;
+    bool has_failed, is_steady, is_preferred;
     raft_index match;
 };
 
@@ -28,8 +27,8 @@ static bool is_better(const struct candidate *a, const struct candidate *b)
     if (a->fitness != b->fitness) {
         return a->fitness > b->fitness;
     }
-    if (a->retry_match != b->retry_match) {
-        return a->retry_match > b->retry_match;
+    if (a->has_failed != b->has_failed) {
+        return b->has_failed;
     }
     if (a->is_steady != b->is_steady) {
         return a->is_steady;
@@ -55,7 +54,7 @@ static bool can_lead(const struct node *n, const struct group *g,
 }
 
 static uint32_t successor_choose(const struct node *n, const struct group *g,
-                                 uint32_t preferred, bool is_retry)
+                                 uint32_t preferred, uint32_t failed)
 {
     struct candidate best = {0};
     struct raft_status status;
@@ -71,7 +70,7 @@ static uint32_t successor_choose(const struct node *n, const struct group *g,
         }
         c = (struct candidate){.node = node,
                                .fitness = condition_fitness(n, node),
-                               .retry_match = is_retry ? p->match : 0,
+                               .has_failed = node == failed,
                                .is_steady = handover_is_steady(n, node),
                                .is_preferred = node == preferred,
                                .match = p->match};
@@ -85,7 +84,7 @@ static uint32_t successor_choose(const struct node *n, const struct group *g,
 uint32_t handover_successor(const struct node *n, const struct group *g,
                             uint32_t preferred)
 {
-    return successor_choose(n, g, preferred, false);
+    return successor_choose(n, g, preferred, 0);
 }
 
 void handover_begin(struct node *n, struct group *g)
@@ -98,7 +97,7 @@ void handover_begin(struct node *n, struct group *g)
         return;
     }
     to = successor_choose(n, g, colocation_node(n, n->config.id),
-                          group_has_tried_transfer(g));
+                          group_tried_successor(g));
     if (to == 0) {
         return;
     }

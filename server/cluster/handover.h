@@ -23,9 +23,9 @@ uint32_t handover_successor(const struct node *n, const struct group *g,
                             uint32_t preferred);
 
 /* Starts a transfer to the successor, steady or not. Does nothing if this replica is
- * not the leader, has no successor, or is already transferring leadership. After a
- * transfer has failed in this term, the longest log comes second in that order, because
- * the group stops for each attempt with a voter that lags. */
+ * not the leader, has no successor, or is already transferring leadership. Among the
+ * fittest voters, the target of the last failed transfer comes last, because the group
+ * stops for each attempt. */
 void handover_begin(struct node *n, struct group *g);
 
 #endif

@@ -531,14 +531,15 @@ int group_transfer(struct group *g, uint32_t node)
         raft_status_get(g->raft, &status);
         g->handing_over = status.transferring;
         g->transfer_term = g->term;
+        g->transfer_node = node;
         group_wake(g);
     }
     return rc;
 }
 
-bool group_has_tried_transfer(const struct group *g)
+uint32_t group_tried_successor(const struct group *g)
 {
-    return g->transfer_term == g->term;
+    return g->transfer_term == g->term ? g->transfer_node : 0;
 }
 
 void group_expire(struct group *g, uint64_t now_ms)

@@ -537,10 +537,10 @@ void group_on_damage(struct group *g, const struct store_damage *damage)
               LLU(damage->index));
 }
 
-bool group_has_tried_transfer(const struct group *g)
+uint32_t group_tried_successor(const struct group *g)
 {
     (void)g;
-    return false;
+    return 0;
 }
 
 int group_transfer(struct group *g, uint32_t node)

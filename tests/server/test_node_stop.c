@@ -64,10 +64,10 @@ int group_transfer(struct group *g, uint32_t to)
     return world.transfer_rc;
 }
 
-bool group_has_tried_transfer(const struct group *g)
+uint32_t group_tried_successor(const struct group *g)
 {
     (void)g;
-    return false;
+    return 0;
 }
 
 uint32_t node_of_replica(const struct node *n, group_id id, raft_id replica)

@@ -183,11 +183,19 @@ static void a_node_that_stops_has_one_successor(void **state)
     net_free(net);
 }
 
-static void stop_beside_lagging_successor(bool other_has_restarted)
+static uint32_t lagging;
+
+static bool hold_raft_to_lagging(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.kind == PEER_RAFT && f->head.to == lagging;
+}
+
+static void stop_beside_lagging_successor(bool misses_put, bool other_has_restarted)
 {
     struct net *net = net_new(&(struct net_options){
         .nodes = 3, .groups = 1, .replicas = 3, .colocates = true});
-    uint32_t old, lagging, other;
+    uint32_t old, other;
     struct rpc_request q;
 
     net_start_ready(net);
@@ -201,10 +209,12 @@ static void stop_beside_lagging_successor(bool other_has_restarted)
         net_run_ms(net, 1500);
         assert_false(handover_is_steady(net->nodes[old].node, other));
     }
-    net_hang(net, lagging, true);
+    net->hold = hold_raft_to_lagging;
     rpc_request_init(&q, RPC_KV_PUT, 0);
     q.key = q.value = kv_bytes_str("a");
-    (void)net_ask(net, net_connect(net, old), &q);
+    if (misses_put) {
+        (void)net_ask(net, net_connect(net, old), &q);
+    }
     net_run_ms(net, 10);
     node_stop(net->nodes[old].node);
     net_run_ms(net, net->nodes[old].config.election_timeout_ms * 3 / 2);
@@ -215,8 +225,9 @@ static void stop_beside_lagging_successor(bool other_has_restarted)
 static void a_node_that_stops_tries_a_lagging_successor_only_once(void **state)
 {
     (void)state;
-    stop_beside_lagging_successor(false);
-    stop_beside_lagging_successor(true);
+    stop_beside_lagging_successor(true, false);
+    stop_beside_lagging_successor(true, true);
+    stop_beside_lagging_successor(false, false);
 }
 
 /* The event loop's timer fires at most once per millisecond. */
