@@ -294,12 +294,11 @@ static void next_begin(struct node *n, struct generation_decision d,
         s->next->logs_count = own->logs_count;
         memcpy(s->next->logs, own->logs, own->logs_count * sizeof *own->logs);
     } else {
-        /* The logs of an earlier declaration apply only to their own generation. */
+        /* The logs of an earlier note apply only to its own generation. */
         s->next->logs_count = is_new ? 0 : s->declared_count;
         memcpy(s->next->logs, s->declared, s->next->logs_count * sizeof *s->declared);
         if (view != NULL && (is_new || own->ticket != 0)) {
-            generation_entered_logs_note(n, has_compared(n, &s->next->generation),
-                                         s->next);
+            generation_entered_logs_note(n, self != NULL, s->next);
         }
     }
     if (d.step == GENERATION_ADVANCE) { /* A held node stays held. */

@@ -102,22 +102,22 @@ static raft_index entered_index(const struct node *n, group_id group)
     return then->last.index != 0 ? then->last.index : then->commit;
 }
 
-/* Returns true if the node has resumed after --restored, and its log is still the same. */
+/* Returns true if the node has resumed after --restored, and its log is unchanged. */
 static bool has_resumed_with(const struct node *n, group_id group)
 {
     const struct generations *s = n->generations;
     const struct generation_log *then = &s->declared[group], *now = &s->own.logs[group];
 
     return group < s->declared_count && (then->flags & GENERATION_LOG_RESUMED) != 0 &&
-           now->last.index == then->commit &&
+           now->last.index == entered_index(n, group) &&
            ((now->flags ^ then->flags) & GENERATION_HASH) == 0;
 }
 
 /* Notes where the logs end, for is_unconfirmed(). The index takes the place of
  * `commit`, because every release may discard a replica for which `last` is set.
  *
- * A restored node may resume just before a trusted one calls it. The declaration then
- * applies to the generation that they found. */
+ * A restored node may resume its generation, and then be called to found another. Its
+ * declaration still covers each log that has not changed in between. */
 void generation_entered_logs_note(const struct node *n, bool is_founder,
                                   struct generation_report *next)
 {
@@ -126,16 +126,16 @@ void generation_entered_logs_note(const struct node *n, bool is_founder,
         own->state == GENERATION_RESTORED && next->generation.id == own->generation.id;
 
     for (group_id id = 0; id < own->logs_count; id++) {
-        if (id < next->logs_count && declared_state(n, id) != DECLARED_NONE) {
-            continue;
-        }
+        bool stays_declared =
+            id < next->logs_count && declared_state(n, id) != DECLARED_NONE;
+
         if (is_founder && has_resumed_with(n, id)) {
             next->logs[id] = own->logs[id];
-            continue;
+        } else if (!stays_declared) {
+            next->logs[id] =
+                (struct generation_log){.commit = own->logs[id].last.index,
+                                        .flags = own->logs[id].flags & GENERATION_HASH};
         }
-        next->logs[id] =
-            (struct generation_log){.commit = own->logs[id].last.index,
-                                    .flags = own->logs[id].flags & GENERATION_HASH};
         if (resumes) {
             next->logs[id].flags |= GENERATION_LOG_RESUMED;
         }

@@ -267,9 +267,9 @@ static const struct generation_founder *founder_find(const struct generation *g,
 }
 
 /* Returns true if the generation of `other` continues everything that `own` has. Its
- * first leader replaces uncommitted entries of the terms that it knows. It cannot
- * replace a different entry at the chosen position; only a founder enters with one,
- * because it may have another group's chosen log. */
+ * first leader replaces uncommitted entries of the terms that it knows. A log that
+ * ends at the chosen position with another entry is not continued. A founder enters
+ * even so, because it may have another group's chosen log. */
 static bool is_continued(const struct generation_report *own,
                          const struct generation_report *other)
 {

@@ -41,12 +41,13 @@
  * that most of them contradict. Only a replica with that log can be elected (struct
  * raft_floor), so the copies may be of different moments. Any other directory of the
  * parent generation may enter later if it has nothing beyond those logs. A directory
- * that has more is abandoned.
+ * that has more, or ends at a chosen position with another entry, is abandoned. Other
+ * conflicts show only to Raft, and halt the replica.
  *
  * A founder that was declared restored discards a replica that conflicts with the
  * chosen log, if it is unchanged since it entered. It has then promised nothing in the
- * generation. A founder that has first resumed its old generation counts as declared
- * for the logs that have not changed since.
+ * generation. So does one that has resumed its old generation in between, with the logs
+ * that have not changed since; but its logs can no longer be outvoted.
  *
  * If the only copy of such a log is lost before the first election, its group waits.
  * The other replicas cannot tell whether the entries that they lack were acknowledged,
