@@ -18,6 +18,7 @@ bool handover_is_steady(const struct node *n, uint32_t node)
 struct candidate {
     uint32_t node;
     enum condition_fitness fitness;
+    raft_index retry_match; /* `match` after a failed transfer, and otherwise 0. */
     bool has_failed, is_steady, is_preferred;
     raft_index match;
 };
@@ -26,6 +27,9 @@ static bool is_better(const struct candidate *a, const struct candidate *b)
 {
     if (a->fitness != b->fitness) {
         return a->fitness > b->fitness;
+    }
+    if (a->retry_match != b->retry_match) {
+        return a->retry_match > b->retry_match;
     }
     if (a->has_failed != b->has_failed) {
         return b->has_failed;
@@ -53,9 +57,10 @@ static bool can_lead(const struct node *n, const struct group *g,
            (p->has_state || p->active_ms == 0);
 }
 
-static uint32_t successor_choose(const struct node *n, const struct group *g,
-                                 uint32_t preferred, uint32_t failed)
+uint32_t handover_successor(const struct node *n, const struct group *g,
+                            uint32_t preferred)
 {
+    uint32_t failed = group_tried_successor(g, HANDOVER_RETRY_MS);
     struct candidate best = {0};
     struct raft_status status;
 
@@ -70,6 +75,7 @@ static uint32_t successor_choose(const struct node *n, const struct group *g,
         }
         c = (struct candidate){.node = node,
                                .fitness = condition_fitness(n, node),
+                               .retry_match = failed != 0 ? p->match : 0,
                                .has_failed = node == failed,
                                .is_steady = handover_is_steady(n, node),
                                .is_preferred = node == preferred,
@@ -81,12 +87,6 @@ static uint32_t successor_choose(const struct node *n, const struct group *g,
     return best.node;
 }
 
-uint32_t handover_successor(const struct node *n, const struct group *g,
-                            uint32_t preferred)
-{
-    return successor_choose(n, g, preferred, 0);
-}
-
 void handover_begin(struct node *n, struct group *g)
 {
     struct raft_status status;
@@ -96,8 +96,7 @@ void handover_begin(struct node *n, struct group *g)
     if (!group_is_leader(g)) {
         return;
     }
-    to = successor_choose(n, g, colocation_node(n, n->config.id),
-                          group_tried_successor(g));
+    to = handover_successor(n, g, colocation_node(n, n->config.id));
     if (to == 0) {
         return;
     }

@@ -11,6 +11,7 @@
 
 enum {
     HANDOVER_STABLE_MS = 5000, /* That the link to a steady node has lasted. */
+    HANDOVER_RETRY_MS = 5000,  /* From its start, a failed transfer counts this long. */
 };
 
 /* Returns true if the peer has neither connected nor fallen silent lately. */
@@ -18,14 +19,14 @@ bool handover_is_steady(const struct node *n, uint32_t node);
 
 /* Returns the node of the best reachable voter, or 0. It never has a stuck disk. The
  * order is: the best condition_fitness(), a steady node, the node `preferred` (0:
- * none), and the longest matching log. */
+ * none), and the longest matching log. The group stops for each transfer that fails.
+ * After one, fitness is therefore followed by the longest log, and then by any node
+ * other than that transfer's target. */
 uint32_t handover_successor(const struct node *n, const struct group *g,
                             uint32_t preferred);
 
 /* Starts a transfer to the successor, steady or not. Does nothing if this replica is
- * not the leader, has no successor, or is already transferring leadership. Among the
- * fittest voters, the target of the last failed transfer comes last, because the group
- * stops for each attempt. */
+ * not the leader, has no successor, or is already transferring leadership. */
 void handover_begin(struct node *n, struct group *g);
 
 #endif

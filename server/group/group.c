@@ -532,14 +532,18 @@ int group_transfer(struct group *g, uint32_t node)
         g->handing_over = status.transferring;
         g->transfer_term = g->term;
         g->transfer_node = node;
+        g->transfer_ms = g->node->now_ms;
         group_wake(g);
     }
     return rc;
 }
 
-uint32_t group_tried_successor(const struct group *g)
+uint32_t group_tried_successor(const struct group *g, uint64_t within_ms)
 {
-    return g->transfer_term == g->term ? g->transfer_node : 0;
+    if (g->transfer_term != g->term || g->node->now_ms >= g->transfer_ms + within_ms) {
+        return 0;
+    }
+    return g->transfer_node;
 }
 
 void group_expire(struct group *g, uint64_t now_ms)

@@ -9,7 +9,8 @@
 #include "storage/store.h"
 
 /* The note is a report, of which `state`, `ticket` and `generation` are used. Its
- * `logs` are those with which the node has founded the generation after --restored. */
+ * `logs` are those with which the node has founded the generation after --restored, or
+ * else the ends of those with which it has entered (generation_entered_logs_note()). */
 #define GENERATION_NOTE "generation"
 
 /* Reads the note into a zeroed report, which stays so if there is no note. Returns 0,

@@ -537,9 +537,10 @@ void group_on_damage(struct group *g, const struct store_damage *damage)
               LLU(damage->index));
 }
 
-uint32_t group_tried_successor(const struct group *g)
+uint32_t group_tried_successor(const struct group *g, uint64_t within_ms)
 {
     (void)g;
+    (void)within_ms;
     return 0;
 }
 

@@ -64,9 +64,10 @@ int group_transfer(struct group *g, uint32_t to)
     return world.transfer_rc;
 }
 
-uint32_t group_tried_successor(const struct group *g)
+uint32_t group_tried_successor(const struct group *g, uint64_t within_ms)
 {
     (void)g;
+    (void)within_ms;
     return 0;
 }
 
