@@ -657,6 +657,9 @@ void node_turn_end(struct node *n)
         if (watches_flush(n)) {
             peers_flush(n);
         }
+        if (http_polls_flush(n)) {
+            peers_flush(n);
+        }
         if (history_reads_flush(n)) {
             peers_flush(n);
         }

@@ -554,6 +554,21 @@ static void session_step(struct http_session *s)
     }
 }
 
+/* Takes the session at *link out of the ready list, and runs it. */
+static void ready_run(struct http *frontend, struct http_session **link)
+{
+    struct http_session *s = *link;
+    uint64_t begin_us = node_clock_us(frontend->node);
+
+    *link = s->next_ready;
+    if (*link == NULL) {
+        frontend->ready_end = link;
+    }
+    s->is_ready = false;
+    session_step(s);
+    work_budget_charge(&frontend->budget, begin_us, node_clock_us(frontend->node));
+}
+
 void http_flush(struct node *n)
 {
     struct http *frontend = n->http;
@@ -570,18 +585,30 @@ void http_flush(struct node *n)
     end = frontend->ready_end;
     while (!is_last && frontend->ready != NULL &&
            work_budget_lasts(&frontend->budget)) {
-        struct http_session *s = frontend->ready;
-        uint64_t begin_us = node_clock_us(n);
-
-        is_last = end == &s->next_ready;
-        frontend->ready = s->next_ready;
-        if (frontend->ready == NULL) {
-            frontend->ready_end = &frontend->ready;
-        }
-        s->is_ready = false;
-        session_step(s);
-        work_budget_charge(&frontend->budget, begin_us, node_clock_us(n));
+        is_last = end == &frontend->ready->next_ready;
+        ready_run(frontend, &frontend->ready);
     }
+}
+
+bool http_polls_flush(struct node *n)
+{
+    struct http *frontend = n->http;
+    struct http_session **link;
+    bool has_run = false;
+
+    if (frontend == NULL) {
+        return false;
+    }
+    link = &frontend->ready;
+    while (*link != NULL && work_budget_lasts(&frontend->budget)) {
+        if ((*link)->state == HTTP_STATE_POLL && !(*link)->is_closed) {
+            ready_run(frontend, link);
+            has_run = true;
+        } else {
+            link = &(*link)->next_ready;
+        }
+    }
+    return has_run;
 }
 
 void http_turn_end(struct node *n)

@@ -23,6 +23,10 @@ void http_free(struct http *frontend);
 
 /* Continues the sessions that have work or whose timer has expired. */
 void http_flush(struct node *n);
+/* Answers the long polls that watches_flush() has woken, which would otherwise wait for
+ * the next turn. It submits no request. Returns true if a poll ran, which may have
+ * cancelled a poll at a peer. */
+bool http_polls_flush(struct node *n);
 /* Renews the work budget. */
 void http_turn_end(struct node *n);
 

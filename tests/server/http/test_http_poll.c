@@ -113,6 +113,29 @@ static void a_poll_ends_with_the_first_event_or_after_its_wait(void **state)
     assert_int_equal(open_watches(net, 1), 0);
 }
 
+/* The event loop's timer fires at most once per millisecond. */
+static void a_poll_with_an_event_waits_for_no_timer(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char pos[POS_BYTES], body[POS_BYTES + 64], request[2 * POS_BYTES];
+
+    pos_take(pos, web_call(net, c, "kv.watch", "{'key':'k','wait_ms':0}"), "pos");
+    assert_int_equal(net_put(net, 1, "k", "v"), 0);
+    net_run_ms(net, 200);
+    (void)snprintf(body, sizeof body, "{\"key\":\"k\",\"pos\":\"%s\"}", pos);
+    (void)snprintf(request, sizeof request,
+                   "POST /v1/kv.watch" WEB_HOST
+                   "Content-Type: application/json\r\nContent-Length: %zu\r\n\r\n%s",
+                   strlen(body), body);
+    node_conn_data(net->nodes[1].node, c->conn, (const uint8_t *)request,
+                   strlen(request));
+    assert_int_equal(open_watches(net, 1), 1);
+    node_turn_end(net->nodes[1].node);
+    assert_int_equal(open_watches(net, 1), 0);
+    assert_response(web_hear(net, c), 200, "'value':'v'");
+}
+
 static void a_position_that_omits_a_watched_group_is_refused(void **state)
 {
     struct net *net = *state;
@@ -541,6 +564,7 @@ static void a_node_without_a_leader_sends_its_client_elsewhere(void **state)
 #define MANY_TEST(name) cmocka_unit_test_setup_teardown(name, setup_many, teardown)
 
 REDIS_TESTS_MAIN(ALONE_TEST(a_poll_ends_with_the_first_event_or_after_its_wait),
+                 ALONE_TEST(a_poll_with_an_event_waits_for_no_timer),
                  ALONE_TEST(a_position_that_omits_a_watched_group_is_refused),
                  REDIS_TEST(a_node_without_a_majority_refuses_every_poll),
                  REDIS_TEST(polls_miss_and_repeat_nothing_across_a_failure),

@@ -179,9 +179,11 @@ static void a_revision_may_exceed_the_memory_for_output(void **state)
     assert_int_equal(count_in(poll_revision(*state, 5, 0, true), "\"b64\""), 5);
 }
 
+/* Also uses up the next turn's work budget, so that the poll cannot respond in it. */
 static bool poll_has_events(struct net *net, void *ctx)
 {
     (void)ctx;
+    net->nodes[1].node->http->budget.spent_us = UINT32_MAX;
     return http_session_first(net->nodes[1].node->http)->held.len >
            CONN_OUTPUT_SMALL_BYTES;
 }
