@@ -11,7 +11,7 @@
 
 enum {
     HANDOVER_STABLE_MS = 5000, /* That the link to a steady node has lasted. */
-    HANDOVER_RETRY_MS = 5000,  /* From its start, a failed transfer counts this long. */
+    HANDOVER_RETRY_MS = 5000,  /* A failed transfer affects the choice this long. */
 };
 
 /* Returns true if the peer has neither connected nor fallen silent lately. */

@@ -141,8 +141,8 @@ void group_flush(struct group *g);
 void group_expire(struct group *g, uint64_t now_ms);
 /* Hands leadership to the replica on `node`. 0, KV_ENOTLEADER, KV_EBUSY. */
 KV_MUST_CHECK int group_transfer(struct group *g, uint32_t node);
-/* Returns the target node of this replica's last transfer, if that began in the current
- * term and within `within_ms`. Otherwise returns 0. */
+/* Returns the target node of this replica's last transfer, if that is of the current
+ * term and was under way within `within_ms`. Otherwise returns 0. */
 uint32_t group_tried_successor(const struct group *g, uint64_t within_ms);
 
 /* Proposes another set of voters, learners and W among the replicas that exist; the

@@ -224,6 +224,7 @@ static void feed_note(struct group *g, const struct raft_update *up)
 
         raft_status_get(g->raft, &status);
         g->handing_over = status.transferring;
+        g->transfer_ms = g->node->now_ms;
         g->changed = g->changed || !g->handing_over;
         group_wake(g);
     }

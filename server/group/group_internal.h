@@ -168,7 +168,7 @@ struct group {
     bool handing_over; /* Leader that takes no proposals: a transfer is going on. */
     raft_term transfer_term; /* In which the last transfer began. */
     uint32_t transfer_node;  /* Its target. */
-    uint64_t transfer_ms;    /* Its start. */
+    uint64_t transfer_ms;    /* When it was last under way. */
     uint64_t renew_ms;       /* No earlier transfer for a rolled-back follower. */
     struct raft_pos
         renew_goal; /* That follower must hold the last tick's commit index. */
