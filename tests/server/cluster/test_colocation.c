@@ -191,7 +191,13 @@ static bool hold_raft_to_lagging(struct net *net, const struct peer_frame *f)
     return f->head.kind == PEER_RAFT && f->head.to == lagging;
 }
 
-static void stop_beside_lagging_successor(bool misses_put, bool other_has_restarted)
+struct lag {
+    bool has_hung_disk; /* Otherwise it gets no Raft messages. */
+    bool misses_put;
+    bool other_has_restarted;
+};
+
+static void stop_beside_lagging_successor(struct lag lag)
 {
     struct net *net = net_new(&(struct net_options){
         .nodes = 3, .groups = 1, .replicas = 3, .colocates = true});
@@ -203,16 +209,20 @@ static void stop_beside_lagging_successor(bool misses_put, bool other_has_restar
     old = net_leader(net, 1);
     lagging = colocation_node(net->nodes[old].node, old);
     other = 1 + 2 + 3 - old - lagging;
-    if (other_has_restarted) {
+    if (lag.other_has_restarted) {
         net_kill(net, other);
         assert_int_equal(net_start(net, other), 0);
         net_run_ms(net, 1500);
         assert_false(handover_is_steady(net->nodes[old].node, other));
     }
-    net->hold = hold_raft_to_lagging;
+    if (lag.has_hung_disk) {
+        net_hang(net, lagging, true);
+    } else {
+        net->hold = hold_raft_to_lagging;
+    }
     rpc_request_init(&q, RPC_KV_PUT, 0);
     q.key = q.value = kv_bytes_str("a");
-    if (misses_put) {
+    if (lag.misses_put) {
         (void)net_ask(net, net_connect(net, old), &q);
     }
     net_run_ms(net, 10);
@@ -224,10 +234,18 @@ static void stop_beside_lagging_successor(bool misses_put, bool other_has_restar
 
 static void a_node_that_stops_tries_a_lagging_successor_only_once(void **state)
 {
+    static const struct lag rows[] = {
+        {.has_hung_disk = true, .misses_put = true},
+        {.has_hung_disk = true, .misses_put = true, .other_has_restarted = true},
+        {.misses_put = true},
+        {.misses_put = true, .other_has_restarted = true},
+        {.misses_put = false},
+    };
+
     (void)state;
-    stop_beside_lagging_successor(true, false);
-    stop_beside_lagging_successor(true, true);
-    stop_beside_lagging_successor(false, false);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        stop_beside_lagging_successor(rows[i]);
+    }
 }
 
 /* The event loop's timer fires at most once per millisecond. */
