@@ -50,7 +50,7 @@ DATADIR ?= $(PREFIX)/share
 MANDIR  ?= $(DATADIR)/man
 ZSHDIR  ?= $(DATADIR)/zsh/site-functions
 UNITDIR ?= $(PREFIX)/lib/systemd/system
-VERSION := 0.8.0
+VERSION := 0.9.0
 SOVERSION := 0
 # libkv.pc names it, for compilers that run elsewhere.
 ifneq ($(if $(DESTDIR),,$(filter-out /%,$(firstword $(PREFIX)))),)

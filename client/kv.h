@@ -56,7 +56,7 @@ extern "C" {
 #endif
 
 #define KV_VERSION_MAJOR 0
-#define KV_VERSION_MINOR 8
+#define KV_VERSION_MINOR 9
 #define KV_VERSION_PATCH 0
 
 /* ---- errors and outcomes ---- */
@@ -1804,7 +1804,7 @@ KV_API const char *kv_authority_pem(struct kv_client *client);
 /* Returns the slot of a key, from 0 to KV_SLOTS_COUNT - 1. */
 KV_API uint32_t kv_slot(struct kv_view key);
 
-/* Returns the version of the library that is linked at run time, such as "0.8.0". */
+/* Returns the version of the library that is linked at run time, such as "0.9.0". */
 KV_API const char *kv_version(void);
 
 #ifdef __cplusplus

@@ -34,14 +34,15 @@
     X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")  \
     X(LEVEL_COALESCE, 17, "watch options coalesce, skip; TUNNEL; checkpoint turns")   \
     X(LEVEL_AGE, 18, "exact fences; long leases' remainders; TIME; drained nodes")    \
-    X(LEVEL_RESULTS, 19, "incr and cas keep TTLs; results of 64 KiB; atomic ranges")
+    X(LEVEL_RESULTS, 19, "incr and cas keep TTLs; results of 64 KiB; atomic ranges")  \
+    X(LEVEL_FENCED_READS, 20, "fences on all reads and watches; the permission history")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
     LEVEL_MIN = LEVEL_AGE, /* The highest level of kvd 0.7.0. */
-    LEVEL_NEWEST = LEVEL_RESULTS,
+    LEVEL_NEWEST = LEVEL_FENCED_READS,
 };
 
 #endif

@@ -320,7 +320,7 @@ static bool error_is_final(const struct node *n, int code)
     bool is_about_request = code == KV_EBADREQUEST || code == KV_ETOOLARGE ||
                             code == KV_ECROSSSLOT || code == KV_EOVERFLOW;
 
-    return is_about_request && n->map_known && n->map.level == LEVEL_NEWEST;
+    return is_about_request && n->map_known && n->map.level >= LEVEL_RESULTS;
 }
 
 static void respond_error(struct http_session *s, const struct request *req, int code,

@@ -28,7 +28,7 @@ static void the_status_is_what_this_node_knows(void **state)
     ask("cluster.status []");
     assert_trace(
         "#1 {at [0 0 0 2 linearizable 0], node 2, cluster 00000000000000c1, epoch "
-        "20, level 19, level_max 19, min_client 12, differing 0, moving 0, "
+        "20, level 20, level_max 20, min_client 12, differing 0, moving 0, "
         "joining [], leaving [], "
         "away [], readers [], silent [3], silent_s [3], heal_ms 0, nodes [{id 1, "
         "host h1, client 100, peer 101, http 107, zone } {id 2, host h2, client "

@@ -25,7 +25,7 @@ from ._errors import (
 from ._lock import Reason
 from ._requests import Level
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
 __all__ = [
     "Client", "Session", "Lock", "Lease", "Fence", "Range", "Stream", "Cache", "Watch", "compare", "op",
     "Event", "Item", "Page", "Snapshot", "TxnResult", "Level", "Reason",

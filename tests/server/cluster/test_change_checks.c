@@ -98,12 +98,12 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
     (void)state;
     four_groups();
     ask(UPGRADE, .node = 0);
-    expect("at once, epoch 20 level 19: the cluster is at feature level 19\n");
+    expect("at once, epoch 20 level 20: the cluster is at feature level 20\n");
     self->map.level = LEVEL_MIN;
     ask(UPGRADE, .dry_run = true);
-    expect("at once, epoch 21 level 19: the cluster would be at feature level 19\n");
+    expect("at once, epoch 21 level 20: the cluster would be at feature level 20\n");
     ask(UPGRADE, .node = 0);
-    expect("epoch 21 level 19: the cluster is at feature level 19\n"
+    expect("epoch 21 level 20: the cluster is at feature level 20\n"
            "map 21 level=19\n");
     fixture.peers[3].hello.level_max = LEVEL_MIN;
     ask(UPGRADE, .node = 0);
@@ -116,7 +116,7 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
            "this kvd (with an empty data directory if its disk is lost), or run: kvctl "
            "cluster upgrade --without 3\n");
     ask(UPGRADE, .node = 3);
-    expect("epoch 21 level 19: the cluster is at feature level 19\n"
+    expect("epoch 21 level 20: the cluster is at feature level 20\n"
            "map 21 level=19\n");
 }
 
@@ -144,33 +144,33 @@ static void the_number_of_replicas_is_set_with_its_w(void **state)
     ask(SET_REPLICAS, .count = 3);
     ask(SET_REPLICAS, .count = 3, .w = 2);
     expect(
-        "at once, epoch 20 level 19: the replication factor is already 3\n"
-        "at once, epoch 20 level 19: the replication factor is already 3; to change W, "
+        "at once, epoch 20 level 20: the replication factor is already 3\n"
+        "at once, epoch 20 level 20: the replication factor is already 3; to change W, "
         "run: kvctl cluster set-w\n");
     ask(SET_REPLICAS, .count = 4, .w = 4);
     expect(
-        "epoch 21 level 19 replicas=4 bytes=532000000: each group gets 4 replicas; 4 "
+        "epoch 21 level 20 replicas=4 bytes=532000000: each group gets 4 replicas; 4 "
         "new replicas (532 MB) are created; see: kvctl moves\n"
         "map 21 copies=4 w=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .w = 3);
     expect(
-        "epoch 21 level 19 replicas=4 bytes=532000000: each group gets 4 replicas; 4 "
+        "epoch 21 level 20 replicas=4 bytes=532000000: each group gets 4 replicas; 4 "
         "new replicas (532 MB) are created; see: kvctl moves\n"
         "map 21 copies=4 r1=1234 r2=2341 r3=3412 r70=4123\n");
     ask(SET_REPLICAS, .count = 4, .dry_run = true);
     expect(
-        "at once, epoch 21 level 19 replicas=4 bytes=532000000: each group would get 4 "
+        "at once, epoch 21 level 20 replicas=4 bytes=532000000: each group would get 4 "
         "replicas; 4 new replicas (532 MB) would be created; see: kvctl moves\n");
     is_down(3, 0); /* Its replicas go first. */
     ask(SET_REPLICAS, .count = 2);
-    expect("epoch 21 level 19: each group gets 2 replicas; 0 new replicas (0 B) are "
+    expect("epoch 21 level 20: each group gets 2 replicas; 0 new replicas (0 B) are "
            "created; see: kvctl moves\n"
            "map 21 copies=2 r1=12 r2=24 r3=41 r70=41\n");
     is_up(3);
     wants(FAR, "41"); /* A move was called off. */
     ask(SET_REPLICAS, .count = 3);
     expect(
-        "epoch 21 level 19 replicas=1 bytes=490000000: each group gets 3 replicas; 1 "
+        "epoch 21 level 20 replicas=1 bytes=490000000: each group gets 3 replicas; 1 "
         "new replicas (490 MB) are created; see: kvctl moves\n"
         "map 21 r70=412\n");
 }
@@ -245,13 +245,13 @@ static void draining_changes_only_the_mark_and_can_be_repeated(void **state)
     ask(UNDRAIN, .node = 2);
     expect("KV_EBADREQUEST node 9 does not exist; see: kvctl status\n"
            "KV_EBADREQUEST node 0 does not exist; see: kvctl status\n"
-           "at once, epoch 20 level 19: node 2 is already allowed to lead\n"
-           "at once, epoch 21 level 19: node 2 would be drained\n"
-           "epoch 21 level 19: node 2 is drained\n"
+           "at once, epoch 20 level 20: node 2 is already allowed to lead\n"
+           "at once, epoch 21 level 20: node 2 would be drained\n"
+           "epoch 21 level 20: node 2 is drained\n"
            "map 21\n"
            "  node 2 here drained h:200,201,205 zone= disk=d2 replica=12 gone=0\n"
-           "at once, epoch 20 level 19: node 2 is already drained\n"
-           "epoch 21 level 19: node 2 is allowed to lead\n"
+           "at once, epoch 20 level 20: node 2 is already drained\n"
+           "epoch 21 level 20: node 2 is allowed to lead\n"
            "map 21\n"
            "  node 2 here h:200,201,205 zone= disk=d2 replica=12 gone=0\n");
 }
@@ -264,10 +264,10 @@ static void draining_warns_of_groups_without_another_voter(void **state)
     ask(DRAIN, .node = 3, .dry_run = true);
     mapped(3)->is_drained = mapped(4)->is_drained = true;
     ask(DRAIN, .node = 4);
-    expect("at once, epoch 21 level 19: node 3 would be drained\n"
+    expect("at once, epoch 21 level 20: node 3 would be drained\n"
            "note: all voters of group 1 would be drained, so one of them must "
            "lead; to choose which, run: kvctl node undrain NODE\n"
-           "at once, epoch 20 level 19: node 4 is already drained\n"
+           "at once, epoch 20 level 20: node 4 is already drained\n"
            "note: all voters of groups 2 3 70 are drained, so one of them must "
            "lead; to choose which, run: kvctl node undrain NODE\n");
 }
@@ -281,9 +281,9 @@ static void healing_says_what_it_waits_for(void **state)
     ask(SET_HEAL, .count = 1000);
     expect(
         "KV_EBADREQUEST 999 ms is too short; use at least 1s (typically 30m), or off\n"
-        "at once, epoch 20 level 19: the replicas of an unreachable node are left in "
+        "at once, epoch 20 level 20: the replicas of an unreachable node are left in "
         "place\n"
-        "epoch 21 level 19: the replicas of a node that is unreachable for 1 s are "
+        "epoch 21 level 20: the replicas of a node that is unreachable for 1 s are "
         "rebuilt on other nodes\n"
         "map 21 heal_ms=1000\n");
     self->map.heal_ms = 120000;
@@ -293,12 +293,12 @@ static void healing_says_what_it_waits_for(void **state)
     self->map.copies = 2;
     ask(SET_HEAL, .count = 120000, .dry_run = true);
     expect(
-        "at once, epoch 21 level 19: the replicas of an unreachable node would be left "
+        "at once, epoch 21 level 20: the replicas of an unreachable node would be left "
         "in place\n"
-        "at once, epoch 20 level 19: the replicas of a node that is unreachable for 2 "
+        "at once, epoch 20 level 20: the replicas of a node that is unreachable for 2 "
         "min are rebuilt on other nodes, once there are more nodes than replicas: "
         "kvctl node add\n"
-        "at once, epoch 20 level 19: the replicas of a node that is unreachable for 2 "
+        "at once, epoch 20 level 20: the replicas of a node that is unreachable for 2 "
         "min would be rebuilt on other nodes, once groups have 3 replicas: kvctl "
         "cluster set-replicas 3\n");
 }
@@ -314,22 +314,22 @@ static void cancel_keeps_the_current_voters_or_says_why_it_cannot(void **state)
         "KV_EBADREQUEST r0 cannot be canceled, because meta follows the list of nodes; "
         "see: kvctl help node\n"
         "KV_EBADREQUEST group 9 does not exist; see: kvctl moves\n"
-        "at once, epoch 20 level 19: no move in progress: group 3 stays on nodes "
+        "at once, epoch 20 level 20: no move in progress: group 3 stays on nodes "
         "1 3 4\n");
     group_is(3, "234", 0);
     ask(CANCEL, .node = 3, .dry_run = true);
-    expect("at once, epoch 21 level 19: group 3 would stay on nodes 2 3 4\n");
+    expect("at once, epoch 21 level 20: group 3 would stay on nodes 2 3 4\n");
     group_is(FAR, "134", 0); /* Node 4 is still to lead; node 3 stays after all. */
     mapped(3)->state = MAP_AWAY;
     ask(CANCEL, .node = FAR);
-    expect("epoch 21 level 19: group 70 stays on nodes 1 3 4\n"
+    expect("epoch 21 level 20: group 70 stays on nodes 1 3 4\n"
            "map 21 r70=431\n"
            "  node 3 here h:300,301,305 zone= disk=d3 replica=13 gone=0\n");
     mapped(3)->state = MAP_HERE;
     group_is(2, "34", 0);
     ask(CANCEL, .node = 2);
     expect(
-        "epoch 21 level 19: group 2 stays on nodes 3 4; other groups have 3 replicas; "
+        "epoch 21 level 20: group 2 stays on nodes 3 4; other groups have 3 replicas; "
         "to resume, run: kvctl cluster set-replicas 3\n"
         "map 21 r2=34\n");
     group_is(2, "349", 0);
@@ -355,7 +355,7 @@ static void cancel_does_not_deny_a_move_that_goes_on(void **state)
     receive_group_status(
         "134", (struct peer_status_group){.group = 3, .flags = PEER_STATUS_JOINT});
     ask(CANCEL, .node = 3);
-    expect("at once, epoch 20 level 19: too late to cancel: group 3 is switching to "
+    expect("at once, epoch 20 level 20: too late to cancel: group 3 is switching to "
            "nodes 1 3 4\n");
 }
 
@@ -371,10 +371,10 @@ static void the_time_of_a_note_only_increases(void **state)
     ask(NOTE, .value = "restore", .token = 9000000 + 3600001);
     expect(
         "KV_EBADREQUEST unknown note \"nap\"; use backup, drill or restore\n"
-        "at once, epoch 20 level 19: this drill or a later one is recorded\n"
-        "epoch 21 level 19: the drill is recorded\n"
+        "at once, epoch 20 level 20: this drill or a later one is recorded\n"
+        "epoch 21 level 20: the drill is recorded\n"
         "map 21 drill=5001\n"
-        "epoch 21 level 19: the backup is recorded\n"
+        "epoch 21 level 20: the backup is recorded\n"
         "map 21 backup=12600000\n"
         "KV_EBADREQUEST the time of this restore is 3600 s ahead of the clock of node "
         "2; correct the wrong clock\n");
@@ -386,13 +386,13 @@ static void the_time_of_a_note_only_increases(void **state)
     ask(OPEN, .token = 0xabd);
     ask(OPEN, .token = 0xabc);
     expect("KV_EBADREQUEST the restore id must not be 0\n"
-           "at once, epoch 20 level 19: the cluster is already open\n"
-           "epoch 21 level 19: closed\n"
+           "at once, epoch 20 level 20: the cluster is already open\n"
+           "epoch 21 level 20: closed\n"
            "map 21 closed=1\n"
-           "at once, epoch 20 level 19: the cluster is already closed\n"
+           "at once, epoch 20 level 20: the cluster is already closed\n"
            "KV_EBADREQUEST a restore of another backup is in progress (id "
            "0000000000000abc); repeat that restore, or see: kvctl restore --abandon\n"
-           "epoch 21 level 19: open\n"
+           "epoch 21 level 20: open\n"
            "map 21 closed=0\n");
 }
 
@@ -427,17 +427,17 @@ static void a_new_node_needs_an_address_of_its_own(void **state)
            "KV_EBADREQUEST node 4 already uses this port or the peer port (PORT + 1); "
            "choose another port; see: kvctl status\n");
     ask(ADD, .value = "other:100", .token = 1);
-    expect("epoch 21 level 19: 5.00000001\n"
+    expect("epoch 21 level 20: 5.00000001\n"
            "map 21 next=25 last_node=5 nodes=5\n"
            "  node 5 joining other:100,101,0 zone= disk=1 replica=24 gone=0\n");
     self->map.last_node = 8;
     ask(ADD, .value = "h:65534", .token = PEERS_SECRET_MAX, .reader = true);
-    expect("epoch 21 level 19: 9.ffffffff\n"
+    expect("epoch 21 level 20: 9.ffffffff\n"
            "map 21 next=25 last_node=9 nodes=5\n"
            "  node 9 joining reader h:65534,65535,0 zone= disk=ffffffff replica=24 "
            "gone=0\n");
     ask(ADD, .node = 24, .value = "h:900", .token = 0xbeef); /* Not its own number. */
-    expect("epoch 21 level 19: 24.0000beef\n"
+    expect("epoch 21 level 20: 24.0000beef\n"
            "map 21 next=26 last_node=24 nodes=5\n"
            "  node 24 joining h:900,901,0 zone= disk=beef replica=25 gone=0\n");
     ask(ADD, .node = 3, .value = "h:900", .token = 1);
@@ -456,8 +456,8 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
     ask(ADD, .value = "h:300", .token = 1);
     ask(ADD, .node = 3, .value = "h:300", .token = 1);
     ask(ADD, .node = 5, .value = "h:300", .token = 1);
-    expect("at once, epoch 20 level 19: 3\n"
-           "at once, epoch 20 level 19: 3\n"
+    expect("at once, epoch 20 level 20: 3\n"
+           "at once, epoch 20 level 20: 3\n"
            "KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
            "choose another port; see: kvctl status\n");
     is_down(3, 0);
@@ -466,7 +466,7 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
     ask(ADD, .value = "h:300", .token = 1);
     expect("KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
            "choose another port; see: kvctl status\n"
-           "at once, epoch 20 level 19: 3.000000d3\n");
+           "at once, epoch 20 level 20: 3.000000d3\n");
 }
 
 static void nodes_and_readers_are_bounded(void **state)
@@ -484,10 +484,10 @@ static void nodes_and_readers_are_bounded(void **state)
     mapped(1)->is_reader = true;
     ask(ADD, .value = "new:900", .token = 1, .reader = true);
     ask(ADD, .value = "new:900", .token = 1, .dry_run = true);
-    expect("at once, epoch 21 level 19: 64.00000001\n"
+    expect("at once, epoch 21 level 20: 64.00000001\n"
            "KV_EBADREQUEST a cluster can have at most 4 readers; first run: kvctl node "
            "remove NODE\n"
-           "at once, epoch 21 level 19: 64.00000001\n");
+           "at once, epoch 21 level 20: 64.00000001\n");
 }
 
 static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
@@ -506,22 +506,22 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     ask(REPLACE, .node = 4);
     expect(
         "KV_EBADREQUEST node 9 does not exist; see: kvctl status\n"
-        "at once, epoch 20 level 19: node 4: its new disk is already admitted; see: "
+        "at once, epoch 20 level 20: node 4: its new disk is already admitted; see: "
         "kvctl moves\n"
         "KV_EBADREQUEST node 4 is up with its data intact (last contact 0.2 s ago); to "
         "move its replicas away, run: kvctl node remove 4\n"
         "KV_EBADREQUEST node 4 is down, and no replacement is waiting; start it at the "
         "same address with the same flags and an empty --data-dir, then try again\n"
-        "at once, epoch 20 level 19: node 4: its new disk is already admitted; see: "
+        "at once, epoch 20 level 20: node 4: its new disk is already admitted; see: "
         "kvctl moves\n");
     fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4, .dry_run = true);
     expect(
-        "at once, epoch 21 level 19 replicas=4 bytes=525000000: node 4: an empty disk "
+        "at once, epoch 21 level 20 replicas=4 bytes=525000000: node 4: an empty disk "
         "is waiting to be admitted; 4 replicas (525 MB) would be copied to it, 2 at a "
         "time, in about 16 s; see: kvctl moves\n");
     ask(REPLACE, .node = 4);
-    expect("epoch 21 level 19 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+    expect("epoch 21 level 20 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
            "replicas (525 MB) are copied to it, 2 at a time, in about 16 s; see: kvctl "
            "moves\n"
            "map 21 next=25 r2=234 r3=341 r70=412\n"
@@ -534,7 +534,7 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
         "node 4; restore that disk or, if it will never be used again, run: kvctl node "
         "replace 4 --disk-is-gone\n");
     ask(REPLACE, .node = 4, .disk_is_gone = true);
-    expect("epoch 21 level 19 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
+    expect("epoch 21 level 20 replicas=4 bytes=525000000: node 4: new disk admitted; 4 "
            "replicas (525 MB) are copied to it, 2 at a time, in about 16 s; see: kvctl "
            "moves\n"
            "map 21 next=25 r2=234 r3=341 r70=412\n"
@@ -544,7 +544,7 @@ static void a_disk_is_replaced_once_an_empty_one_waits(void **state)
     mapped(4)->state = MAP_JOINING;
     ask(REPLACE, .node = 4);
     expect(
-        "at once, epoch 21 level 19 replicas=4 bytes=525000000: node 4: an empty disk "
+        "at once, epoch 21 level 20 replicas=4 bytes=525000000: node 4: an empty disk "
         "is waiting to be admitted; 4 replicas (525 MB) would be copied to it, 2 at a "
         "time, in about 16 s; see: kvctl moves\n"
         "KV_EBADREQUEST node 4 has not joined yet; start it with the command line "
@@ -563,12 +563,12 @@ static void an_id_goes_to_another_machine(void **state)
         "KV_EBADREQUEST the join secret must be from 1 to 4294967295\n"
         "KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
         "choose another port; see: kvctl status\n"
-        "at once, epoch 20 level 19: 4\n"
+        "at once, epoch 20 level 20: 4\n"
         "KV_EBADREQUEST node 4 is up with its data intact (last contact 0.0 s ago); to "
         "move its replicas away, run: kvctl node remove 4\n");
     is_down(4, 5000);
     ask(REPLACE_WITH, .node = 4, .value = "new:900", .token = 0xbeef);
-    expect("epoch 21 level 19 replicas=4 bytes=525000000: 4.0000beef\n"
+    expect("epoch 21 level 20 replicas=4 bytes=525000000: 4.0000beef\n"
            "map 21 next=25 r2=234 r3=341 r70=412\n"
            "  node 4 joining new:900,901,0 zone= disk=beef replica=24 gone=0\n");
     /* An earlier request may have admitted this disk, however long it has been down. */
@@ -586,14 +586,14 @@ static void an_id_goes_to_another_machine(void **state)
            "and run: kvctl node replace 4\n");
     fixture.peers[4].hello = (struct peer_hello){.host = "h", .client_port = 400};
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
-    expect("at once, epoch 21 level 19 replicas=4 bytes=525000000: 4.0000beef\n");
+    expect("at once, epoch 21 level 20 replicas=4 bytes=525000000: 4.0000beef\n");
     fixture.peers[4].blank = mapped(4)->incarnation; /* It has just been admitted. */
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
-    expect("at once, epoch 20 level 19: 4\n");
+    expect("at once, epoch 20 level 20: 4\n");
     fixture.peers[4].blank = 0;
     mapped(4)->meta = 4; /* It has the disk of the bootstrap. */
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
-    expect("at once, epoch 21 level 19 replicas=4 bytes=525000000: 4.0000beef\n");
+    expect("at once, epoch 21 level 20 replicas=4 bytes=525000000: 4.0000beef\n");
     mapped(4)->meta = 14;
     group_is(2, "234", 3);
     ask(REPLACE_WITH, .node = 4, .value = "h:500", .token = 0xbeef);
@@ -603,14 +603,14 @@ static void an_id_goes_to_another_machine(void **state)
         "KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
         "node 4; restore that disk or, if it will never be used again, run: kvctl node "
         "replace 4 --disk-is-gone\n"
-        "epoch 21 level 19 replicas=4 bytes=525000000: 4.0000beef\n"
+        "epoch 21 level 20 replicas=4 bytes=525000000: 4.0000beef\n"
         "map 21 next=25 r2=234 r3=341 r70=412\n"
         "  node 4 joining h:500,501,0 zone= disk=beef replica=24 gone=14\n");
     mapped(4)->incarnation = RESCUE_NO_DIR;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     mapped(4)->state = MAP_LEAVING;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
-    expect("at once, epoch 21 level 19 replicas=4 bytes=525000000: 4.0000beef\n"
+    expect("at once, epoch 21 level 20 replicas=4 bytes=525000000: 4.0000beef\n"
            "KV_EBADREQUEST node 4 is being removed; to add another machine, run: kvctl "
            "node add\n");
 }
@@ -723,11 +723,11 @@ static void rejects_invalid_lists_of_nodes_to_remove(void **state)
     ask(REMOVE, .node = 20, .others = "9,21,10,11,12,13,14,15,16,17,18,19,5,6,7,8");
     mapped(4)->state = MAP_LEAVING;
     ask(REMOVE, .node = 4, .others = "9");
-    expect("at once, epoch 20 level 19: node 40: already removed\n"
-           "at once, epoch 20 level 19: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
+    expect("at once, epoch 20 level 20: node 40: already removed\n"
+           "at once, epoch 20 level 20: nodes 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 "
            "20: already removed\n"
            "KV_EBADREQUEST at most 16 nodes can be removed at a time\n"
-           "at once, epoch 20 level 19: nodes 4 9: already being removed; see: kvctl "
+           "at once, epoch 20 level 20: nodes 4 9: already being removed; see: kvctl "
            "moves\n");
 }
 
@@ -752,7 +752,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
         "move its replicas away, run: kvctl node remove 4\n");
     ask(REMOVE, .node = 4);
     expect(
-        "epoch 21 level 19 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 %, "
+        "epoch 21 level 20 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 %, "
         "525 MB) to nodes 1 2 3 and transfers 1 leader; do not stop node 4 until "
         "gone from kvctl status\n"
         "map 21 r2=231 r3=312 r70=123\n"
@@ -765,7 +765,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
         "KV_EBADREQUEST W is 3 of 3 in group 1, so writes wait for the old disk of "
         "node 1; restore that disk or, if it will never be used again, run: kvctl "
         "node remove 1 --disk-is-gone\n"
-        "epoch 21 level 19 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 %, "
+        "epoch 21 level 20 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 %, "
         "518 MB) to nodes 2 3 4 and transfers 1 leader; do not stop node 1 until "
         "gone from kvctl status\n"
         "map 21 next=25 r1=234 r3=342 r70=423\n"
@@ -775,7 +775,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     nodes_are(5);
     ask(REMOVE, .node = 4, .others = "3");
     expect(
-        "epoch 21 level 19 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 %, "
+        "epoch 21 level 20 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 %, "
         "567 MB) to nodes 1 2 5 and transfers 2 leaders; do not stop nodes 3 4 until "
         "gone from kvctl status\n"
         "map 21 r1=521 r2=251 r3=152 r70=125\n"
@@ -783,13 +783,13 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
         "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     mapped(5)->state = MAP_JOINING;
     ask(REMOVE, .node = 5);
-    expect("epoch 21 level 19: no replicas need to move; do not stop node 5 until "
+    expect("epoch 21 level 20: no replicas need to move; do not stop node 5 until "
            "gone from kvctl status\n"
            "map 21 nodes=4\n");
     mapped(5)->state = MAP_HERE;
     mapped(5)->is_reader = true;
     ask(REMOVE, .node = 5);
-    expect("epoch 21 level 19: no replicas need to move; do not stop node 5 until "
+    expect("epoch 21 level 20: no replicas need to move; do not stop node 5 until "
            "gone from kvctl status\n"
            "map 21\n"
            "  node 5 leaving reader h:500,501,505 zone= disk=d5 replica=15 gone=0\n");
@@ -797,7 +797,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     ask(REMOVE, .node = 4, .dry_run = true);
     ask(REMOVE, .node = 4, .others = "1");
     expect(
-        "at once, epoch 21 level 19 replicas=3 bytes=525000000: moves 3 of 12 replicas "
+        "at once, epoch 21 level 20 replicas=3 bytes=525000000: moves 3 of 12 replicas "
         "(25 %, 525 MB) to nodes 1 2 3 and transfers 1 leader; do not stop node 4 "
         "until gone from kvctl status\n"
         "KV_EBADREQUEST 4 nodes for 3 replicas: no other node can take the replicas of "
@@ -811,7 +811,7 @@ static void a_dry_run_describes_the_move_of_a_single_replica(void **state)
     wants(1, "123");
     ask(REMOVE, .node = 1, .dry_run = true);
     expect(
-        "at once, epoch 21 level 19 replicas=1: moves 1 of 3 replicas (33 %, 0 B) to "
+        "at once, epoch 21 level 20 replicas=1: moves 1 of 3 replicas (33 %, 0 B) to "
         "node 4 and transfers 0 leaders; do not stop node 1 until "
         "gone from kvctl status\n");
 }

@@ -60,7 +60,7 @@ static void a_client_without_login_learns_nothing_of_the_node(void **state)
                  "conn 2, #4 {at [0 0 0 2 linearizable 0], user root, server "
                  "kvd, version " KV_VERSION_STRING
                  ", proto 1, node 2, cluster 00000000000000c1, features [], time "
-                 "1700000100000, clock 1700000100000, level 19}\n");
+                 "1700000100000, clock 1700000100000, level 20}\n");
     ask_on(3, "kv.get [a]"); /* A plaintext client gets one reply. */
     ask_on(3, "kv.get [a]");
     run_loop();
