@@ -343,19 +343,10 @@ class Attempts(unittest.TestCase):
         end.set()
 
     def test_a_write_whose_values_are_lost_is_unknown_and_not_retried(self):
-        repeated = {"repeated": True, "rev": 5}
-        for method, response in (("kv.txn", (200, {**repeated, "succeeded": True, "results": []})),
-                                 ("kv.getset", (200, {**repeated, "found": True, "value": None})),
-                                 ("kv.cas", (200, {**repeated, "swapped": False, "value": None})),
-                                 ("kv.put", (200, repeated)),
-                                 ("kv.txn", (500, {"error": "UNKNOWN", "outcome": "unknown", "final": True}))):
-            node = mock.Mock(return_value=response)
-            with scripted(node) as client, self.assertRaises(kvd.OutcomeUnknown):
-                client.call(method, {"then": [["del", "k"]], "fill": 1})
-            self.assertEqual(node.call_count, 1)
-        for found, value in (True, ""), (False, None):
-            with scripted(lambda _: (200, {**repeated, "found": found, "value": value})) as client:
-                self.assertEqual(client.call("kv.getset")["value"], value)
+        node = mock.Mock(return_value=(500, {"error": "UNKNOWN", "outcome": "unknown", "final": True}))
+        with scripted(node) as client:
+            self.assertRaises(kvd.OutcomeUnknown, client.txn, then=[kvd.op.delete("k")])
+        self.assertEqual(node.call_count, 1)
 
     def test_the_attempt_is_corrected_by_a_refusal(self):
         later = time.time_ns() // 1000 + 10**10
@@ -657,10 +648,10 @@ class Pages(unittest.TestCase):
 
     def test_pages_shrink_after_slow_replies_and_grow_after_quick_ones(self):
         self.assertEqual(self.steps(lambda client: list(client.range()), [1, 2, 2, 1, 1, 1]),
-                         [(10_000, None), (10_000, None), (5000, 1 << 20), (2500, 1 << 19), (5000, 1 << 20), (10_000, None)])
+                         [(10_000 >> halvings, 2 << 20 >> halvings) for halvings in (0, 0, 1, 2, 1, 0)])
 
     def test_a_distant_cluster_does_not_keep_pages_small(self):
-        self.assertEqual(self.steps(lambda client: list(client.range()), [2] * 20)[-1], (10_000, None))
+        self.assertEqual(self.steps(lambda client: list(client.range()), [2] * 20)[-1], (10_000, 2 << 20))
 
     def test_the_steps_of_a_deletion_grow(self):
         sizes = self.steps(lambda client: client.delete_prefix("k"), [0, 0, 2, 0, 0, 0, 0])
@@ -745,10 +736,9 @@ class Binding(unittest.TestCase):
                 self.assertEqual((list(pool.map(client.get, "abcd")), hellos), ([None] * 4, [1]))
 
     def test_an_address_without_hello_gets_no_request(self):
-        for response in (404, {"error": "BAD_REQUEST"}), (404, {}):  # Of an old node, and of a gateway.
-            with scripted(node := mock.Mock(), timeout=1, hello=lambda: response) as client:
-                self.assertRaisesRegex(kvd.Unavailable, "before 0.7.0 or a gateway", client.put, "k", "")
-            node.assert_not_called()
+        with scripted(node := mock.Mock(), timeout=1, hello=lambda: (404, {})) as client:
+            self.assertRaisesRegex(kvd.Unavailable, "no /v1/hello", client.put, "k", "")
+        node.assert_not_called()
 
 
 class Follow(unittest.TestCase):

@@ -33,19 +33,6 @@ def _is_final(reply: Reply) -> bool:
     return reply.get("final") is True or reply["error"] == "OVERFLOW"
 
 
-def _lacks_results(method: str, params: Json, reply: Reply) -> bool:
-    """Whether this is a duplicate without the values that the write has read, as nodes of 0.7.0 return it."""
-    if not reply.get("repeated"):
-        return False
-    if method == "kv.txn":
-        return len(reply["results"]) < len(params.get("then" if reply["succeeded"] else "else") or ())
-    if method == "kv.put":
-        return params.get("fill") is not None
-    if method == "kv.cas":
-        return not reply["swapped"] and reply.get("value") is None and bool(reply.get("rev"))
-    return method == "kv.getset" and bool(reply.get("found")) and reply.get("value") is None
-
-
 def _lacks_a_group(method: str, params: Json, reply: Reply) -> bool:
     """Whether this step of a range delete continues where it began, as it does if one group has refused it."""
     if method != "kv.delrange" or not reply.get("more"):
@@ -446,9 +433,6 @@ class Call:
         if reply.status == 200 and _lacks_a_group(self._method, self._params, reply) and self._has_other_copy():
             # That group has stored no result, so the copy could delete keys there after the caller has gone on.
             reply = Reply(error="UNKNOWN", outcome="unknown", message="a group has refused its step; repeat the call")
-            reply.status = 200
-        if reply.status == 200 and _lacks_results(self._method, self._params, reply):
-            reply = Reply(error="UNKNOWN", outcome="unknown", final=True, message="the first attempt's results are not stored")
             reply.status = 200
         if reply.status != 200 or "error" in reply:
             self._truncations += attempt.received_at() > 0

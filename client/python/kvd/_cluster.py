@@ -28,8 +28,7 @@ class Cluster:
         """Returns the field `cluster` for requests to the address that has sent this response, or an error."""
         if 404 in (hello.status, hello.foreign_status):
             return Reply(error="CONNECT", outcome="not_done",
-                         message="this address has no /v1/hello, so it is a node before 0.7.0 or a gateway without that path; "
-                                 "upgrade the nodes, or let the gateway pass the path on")
+                         message="this address has no /v1/hello; use a node's client port, or a gateway that passes the path on")
         if hello.status != 200:
             return hello
         if not self._bind(hello["token"]):

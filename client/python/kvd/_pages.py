@@ -52,11 +52,10 @@ class Pages:
     async def _fetch(self, client: "Requests") -> Json:
         window, may_restart = self._window, not self.is_paged
         while True:
-            params, began = {**self._params, "limit": min(self._left, window.keys())}, client._io.clock()
-            if window.share < 1:  # The maximum is the default, and nodes of 0.7.0 refuse more than half of it.
-                params["limit_bytes"] = int(PAGE_BYTES_MAX * window.share)
+            size = {"limit": min(self._left, window.keys()), "limit_bytes": int(PAGE_BYTES_MAX * window.share)}
+            began = client._io.clock()
             try:
-                page = await client._call("kv.range", params)
+                page = await client._call("kv.range", {**self._params, **size})
             except Unavailable as error:
                 if not error._is_slow or window.share == SHARE_MIN:
                     raise
