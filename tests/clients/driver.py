@@ -376,7 +376,8 @@ class Driver:
         try:
             return getattr(self, command.replace("-", "_"))(*arguments) or "ok"
         except kvd.NotApplied as error:
-            return "cancelled" if error.code == "CANCELLED" else f"not-applied {REASONS.get(type(error), error.code)}"
+            reason = next((word for kind, word in REASONS.items() if isinstance(error, kind)), error.code)
+            return "cancelled" if error.code == "CANCELLED" else f"not-applied {reason}"
         except kvd.OutcomeUnknown:
             return "unknown"
         except (CancelledError, StopIteration):

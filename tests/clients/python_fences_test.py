@@ -179,7 +179,7 @@ class Blocking(unittest.TestCase):
                 try:
                     kv.put("forked", "1")
                 finally:
-                    os._exit(sys.exc_info()[0] is not kvd.Fenced)
+                    os._exit(not isinstance(sys.exc_info()[1], kvd.Fenced))
             self.assertEqual(os.waitpid(child, 0)[1], 0)
 
     def test_a_token_is_not_sent_to_another_cluster(self):
@@ -250,7 +250,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 lost.set()
                 results = await asyncio.gather(earlier, put(lost), asyncio.to_thread(kv.put, "tasks", "1"),
                                                self.kv.unfenced().put("tasks", "1"), return_exceptions=True)
-        self.assertEqual([type(result) for result in results], [int, kvd.Fenced, kvd.Fenced, int])
+        self.assertEqual([isinstance(result, kvd.Fenced) for result in results], [False, True, True, False])
 
     async def test_a_task_that_outlives_its_block_is_refused(self):
         async def late():

@@ -182,10 +182,11 @@ class Blocking(unittest.TestCase):
             with take("late", ttl=HOUR, **options) as lock:
                 self.assertIsNone(lock.lost_reason)
             self.assertEqual(lock.lost_reason, "released")
-            with self.assertLogs("kvd"), self.assertRaises(kvd.Fenced) if raises else contextlib.nullcontext():
+            with self.assertLogs("kvd"), self.assertRaises(kvd.Fenced) if raises else contextlib.nullcontext() as raised:
                 with take("late", ttl=HOUR, **options) as lock:
                     revoke(lock)
             self.assertEqual(lock.lost_reason, "fenced")
+            self.assertFalse(raises and isinstance(raised.exception, kvd.NotApplied))
         self.assertRaises(ValueError, kv.lock, "late", raise_if_lost=False)
 
     def test_a_hold_that_has_ended_or_is_in_use_cannot_be_entered(self):

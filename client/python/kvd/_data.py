@@ -21,6 +21,15 @@ class Absent(enum.Enum):
 ABSENT = Absent.ABSENT
 
 
+class Delete(enum.Enum):
+    """The result with which the function of update() deletes a key."""
+
+    DELETE = enum.auto()
+
+
+DELETE = Delete.DELETE
+
+
 def refuse_none(name: str, value: object) -> None:
     """None usually comes from a failed request or a missing key. Ignoring it would make the write unconditional."""
     if value is None:

@@ -1,4 +1,4 @@
-"""Exceptions. Each one is either NotApplied or OutcomeUnknown."""
+"""Exceptions. Each one that is raised is either NotApplied or OutcomeUnknown."""
 
 
 class Error(Exception):
@@ -31,8 +31,20 @@ class OtherCluster(NotApplied):
     """All endpoints belong to another cluster than the one that the client first reached."""
 
 
-class Fenced(NotApplied):
-    """The lock or lease is no longer held."""
+class Fenced(Error):
+    """A lock or lease is no longer held. The subclass tells the outcome."""
+
+
+class RequestFenced(Fenced, NotApplied):
+    """A call was refused, because a lock or lease is no longer held."""
+
+
+class LockLost(Fenced, OutcomeUnknown):
+    """A lock has ended during work that may have written, such as its block."""
+
+
+class Deadlock(NotApplied):
+    """The wait for a lock was cancelled to resolve a deadlock."""
 
 
 class LockTimeout(NotApplied):
@@ -60,7 +72,7 @@ class Denied(NotApplied):
 
 
 BY_CODE: dict[str, type[NotApplied]] = {
-    "FENCED": Fenced,
+    "FENCED": RequestFenced,
     "COMPACTED": Compacted,
     "TOO_LARGE": TooLarge,
     "DENIED": Denied,

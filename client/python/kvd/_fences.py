@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 from ._cluster import Cluster
 from ._data import Data, Json, decode, encode
-from ._errors import Fenced, TooLarge
+from ._errors import RequestFenced, TooLarge
 
 FENCES_MAX = 17  # The option `fence`, and 16 in the option `under`.
 Held = list[Any]  # A lock's name and token, as in these options.
@@ -50,8 +50,8 @@ class Block:
     def check(self) -> None:
         """Raises Fenced once the hold has ended."""
         if self._is_released():
-            raise Fenced("FENCED", f"the caller is within the block of {self._name!r}, which was released; "
-                                   "make the request before that, or use unfenced()")
+            raise RequestFenced("FENCED", f"the caller is within the block of {self._name!r}, which was released; "
+                                          "make the request before that, or use unfenced()")
         self._lost.check()
 
     def end(self) -> None:

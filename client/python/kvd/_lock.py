@@ -12,7 +12,7 @@ from typing import Literal
 from . import op
 from ._call import Attempts, Call
 from ._data import ABSENT, Data, Json, TxnResult, encode, milliseconds, present
-from ._errors import Cancelled, Denied, Error, Fenced, LockTimeout, Unavailable
+from ._errors import Cancelled, Denied, Error, Fenced, LockLost, LockTimeout, RequestFenced, Unavailable
 from ._fences import Block, Held, held_of, inherited_locks, options_of
 from ._io import CLOCK_CHECK_SECONDS, IO, Flag, Stopped, after, log, now
 from ._reply import Reply
@@ -53,7 +53,7 @@ class Lost(Flag):
 
     def error(self) -> Fenced:
         reason, detail = self._ends[0]
-        return Fenced("FENCED", f"{self._name!r} is lost ({reason}): {detail}")
+        return RequestFenced("FENCED", f"{self._name!r} is lost ({reason}): {detail}")
 
     def check(self) -> None:
         """Raises Fenced once the hold has ended."""
@@ -195,7 +195,7 @@ class Hold:
     async def enter(self) -> None:
         """Raises Fenced instead of letting a `with` block begin without the lock."""
         if self._is_released:
-            raise Fenced("FENCED", f"{self.name!r} was released; acquire it again for each with block")
+            raise RequestFenced("FENCED", f"{self.name!r} was released; acquire it again for each with block")
         # A forked child does not see its parent's renewals.
         if self.is_own and self.lost.is_set():
             await self.release()  # No __exit__ follows, and the cluster may still count the lock as held.
@@ -213,7 +213,7 @@ class Hold:
         is_success = cause is None or (isinstance(cause, SystemExit) and cause.code in (None, 0))
         await self.release(None if is_success else cause)
         if self._raise_if_lost and is_success and self.is_own and self.lost.reason != "released":
-            raise self.lost.error()
+            raise LockLost("FENCED", self.lost.error().message)
 
     async def _send_release(self, io: IO, timeout: float) -> Reply:
         self._attempts.repeats = False
@@ -294,7 +294,7 @@ class Fence:
                 return result
         if self._lost:
             self._lost.end("fenced", "the cluster has refused a write with its token")
-        raise Fenced("FENCED", f"{self.name!r} is no longer held with token {self.token}")
+        raise RequestFenced("FENCED", f"{self.name!r} is no longer held with token {self.token}")
 
     async def get(self, key: Data) -> str | None:
         """Returns a value or None while the lock is held, or raises Fenced. No former holder can write the key afterwards."""
