@@ -58,7 +58,6 @@ struct apply {
     raft_term entry_term;        /* The same. */
     struct txn_locks locks;      /* The parts that are prepared here. */
     uint32_t decisions_count;    /* Of which a part may not have heard. */
-    bool is_expiry_held;         /* The last EXPIRE found only keys that are locked. */
     /* Exactly once (apply_receipt.h). The first two are the same on all replicas:
      * apply_open() sets the defaults, its caller may change them before any entry. */
     uint32_t retention_ms;
@@ -195,6 +194,11 @@ KV_MUST_CHECK int apply_fence(struct apply *a, const struct command_fence *fence
 /* apply_ttl.c: reads from the state which key ends first: has_ttls, due_ms,
  * has_bindings. 0, KV_EDAMAGED, KV_ENOMEM, KV_EFORMAT. */
 KV_MUST_CHECK int apply_ttl_load(struct apply *a, struct arena *arena);
+/* Reads the ROW_DUE rows among which an EXPIRE of `rows_max` keys at `time_ms` chooses,
+ * in the order of their expiry. Errors as apply_ttl_load(). */
+KV_MUST_CHECK int apply_ttl_due(struct apply *a, uint64_t time_ms, uint32_t rows_max,
+                                struct arena *arena, struct row **out_rows,
+                                uint32_t *out_count);
 
 /* ---- looking in ---- */
 

@@ -336,35 +336,43 @@ static bool is_locked(const struct apply *a, const struct row *due)
     return txn_locks_holder(&a->locks, &claims, NULL) != NULL;
 }
 
-int apply_ttl_expire(struct apply *a, const struct command *c)
+int apply_ttl_due(struct apply *a, uint64_t time_ms, uint32_t rows_max,
+                  struct arena *arena, struct row **out_rows, uint32_t *out_count)
 {
     uint8_t begin[8];
     uint8_t end[8];
-    struct row *rows;
-    uint32_t count = 0, ended = 0;
-    size_t bytes = 0;
     bool more;
     int rc;
 
-    a->is_expiry_held = false;
+    kv_put_u64be(end, time_ms + 1); /* Due: until <= that time. */
+    rc =
+        state_range(a->st, ROW_DUE, due_begin(a, begin), kv_bytes(end, sizeof end),
+                    rows_max + a->locks.claims_count, TTL_EXPIRE_BYTES + a->locks.bytes,
+                    arena, out_rows, out_count, &more);
+    for (uint32_t i = 0; rc == 0 && i < *out_count; i++) {
+        rc = (*out_rows)[i].key.len == TTL_DUE_BYTES ? 0 : KV_EFORMAT;
+    }
+    return rc;
+}
+
+int apply_ttl_expire(struct apply *a, const struct command *c)
+{
+    struct row *rows;
+    uint32_t count = 0, ended = 0;
+    size_t bytes = 0;
+    int rc;
+
     if (a->due_ms > a->time_ms) {
         return 0; /* None is due. */
     }
-    kv_put_u64be(end, a->time_ms + 1); /* Due: until <= the entry's time. */
-    rc = state_range(a->st, ROW_DUE, due_begin(a, begin), kv_bytes(end, sizeof end),
-                     c->rows_max + a->locks.claims_count,
-                     TTL_EXPIRE_BYTES + a->locks.bytes, &a->scratch, &rows, &count,
-                     &more);
+    rc = apply_ttl_due(a, a->time_ms, c->rows_max, &a->scratch, &rows, &count);
     for (uint32_t i = 0; rc == 0 && i < count && ended < c->rows_max &&
                          bytes < APPLY_DELRANGE_BYTES_MAX;
          i++) {
-        if (rows[i].key.len != TTL_DUE_BYTES) {
-            rc = KV_EFORMAT;
-        } else if (!is_locked(a, &rows[i])) {
+        if (!is_locked(a, &rows[i])) {
             rc = expire_one(a, &rows[i], (uint16_t)ended, &bytes);
             ended++;
         }
     }
-    a->is_expiry_held = count > 0 && ended == 0;
     return rc != 0 ? rc : apply_ttl_load(a, &a->scratch);
 }

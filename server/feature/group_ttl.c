@@ -10,6 +10,10 @@
  *   - Clients do not yield to that back pressure. For each EXPIRE's worth of keys that
  *     they give a TTL, the leader therefore proposes one more at once.
  *
+ * An EXPIRE skips the keys that transactions have locked. While there are locks or read
+ * claims, the due keys therefore wait like writes (group_txn_wait.h), and a round
+ * begins as soon as one of them is free.
+ *
  * While keys wait for their end and nobody writes, an EXPIRE of none says what time it
  * is, once a minute: after a reboot of all machines, the replicas know the group's time
  * only from entries, and keys stay for longer by the age of the last. Idempotency keys
@@ -25,22 +29,25 @@
 #include "common/base/step_size.h"
 #include "server/reshard/group_move.h"
 #include "server/txn/group_read_claim.h"
+#include "server/txn/group_txn_wait.h"
 
 enum {
     TTL_KEYS_MAX = 256,             /* Of one entry. */
     TTL_STEP_MS = 10,               /* Between two rounds. */
     TTL_DELTA_BYTES = 2048,         /* Per key of a round, so that clients keep most. */
-    TTL_RETRY_MS = 200,             /* Keys were damaged or locked. */
+    TTL_RETRY_MS = 200,             /* After the due keys could not be read. */
     TTL_SILENCE_MS_MAX = 60 * 1000, /* Without any entry. */
 };
 
 struct group_ttl {
     raft_term term;       /* It plans in; another one: anew. */
     uint64_t due_ms;      /* What apply.due_ms was when it did. */
+    uint64_t unlocks;     /* The same for waiting_expiry.unlocks. */
     raft_term origin;     /* That of the clock; it changes when the time jumps. */
     uint64_t look_ms;     /* Not before. */
     raft_index wait_for;  /* The last entry of the round in flight; 0: none. */
     uint32_t steps;       /* Entries of the last round; 0 if no key was due after it. */
+    uint64_t time_ms;     /* The group time of that round. */
     uint64_t proposed_ms; /* When that round was proposed, */
     uint64_t reached_ms;  /* and when apply reached it; 0: not yet. */
     uint64_t matched_keys, matched_bytes; /* Of apply.ttl_keys and apply.ttl_bytes. */
@@ -66,14 +73,9 @@ static bool is_due_here(const struct group *g)
 {
     return g->ttl_state->wait_for == 0 && may_expire(g) &&
            !group_read_claim_holds_expiry(g) &&
+           !group_txn_wait_expiry(g)->follows_write &&
            !(group_pace_is_expiring(g) && group_pace_waits(g)) &&
            warm_is_done(g->node, g->ttl_state->warm.ticket);
-}
-
-/* True if the last EXPIRE was too small for the keys that were due. */
-static bool is_behind(const struct group *g)
-{
-    return group_pace_is_expiring(g) && !g->apply.is_expiry_held;
 }
 
 uint64_t group_ttl_overdue_ms(const struct group *g)
@@ -90,13 +92,14 @@ static raft_term clock_origin(const struct group *g)
     return group_clock(g, &term)->origin;
 }
 
-/* False for another leader's plan, after a jump of the time, or if a key now expires
- * before the first one of the plan. */
+/* False for another leader's plan, after a jump of the time or the end of a lock, or if
+ * a key now expires before the first one of the plan. */
 static bool is_planned(const struct group *g)
 {
     const struct group_ttl *t = g->ttl_state;
 
     return t->term == g->term && t->origin == clock_origin(g) &&
+           t->unlocks == group_txn_wait_expiry(g)->unlocks &&
            t->due_ms == g->apply.due_ms;
 }
 
@@ -108,8 +111,8 @@ uint64_t group_ttl_deadline_ms(const struct group *g)
     return is_planned(g) ? g->ttl_state->look_ms : 0;
 }
 
-/* When the next EXPIRE is due, in the group's time. */
-static uint64_t next_ms(const struct group *g, uint64_t time_ms)
+/* When the next EXPIRE is due in the group's time, if the next key is at `due_ms`. */
+static uint64_t next_ms(const struct group *g, uint64_t time_ms, uint64_t due_ms)
 {
     const struct group_ttl *t = g->ttl_state;
     const struct raft_base *applied = &state_meta_get(g->st)->applied;
@@ -122,17 +125,18 @@ static uint64_t next_ms(const struct group *g, uint64_t time_ms)
         /* Only an idle group keeps to the minutes; a busy one needs no such entry. */
         log_ms = KV_MIN(log_ms, t->minute_ms);
     }
-    return KV_MIN(g->apply.due_ms, log_ms);
+    return KV_MIN(due_ms, log_ms);
 }
 
 /* Sleeps until it is due, not less than `least_ms`. */
 static void sleep_on(struct group *g, uint64_t time_ms, uint64_t least_ms)
 {
     struct group_ttl *t = g->ttl_state;
-    uint64_t due_ms = next_ms(g, time_ms);
+    uint64_t due_ms = next_ms(g, time_ms, g->apply.due_ms);
     uint64_t wait_ms = due_ms > time_ms ? due_ms - time_ms : 0;
 
     t->due_ms = g->apply.due_ms;
+    t->unlocks = group_txn_wait_expiry(g)->unlocks;
     t->look_ms = g->now_ms + KV_MAX(wait_ms, least_ms);
 }
 
@@ -152,7 +156,37 @@ static bool step_propose(struct group *g)
     return group_propose(g, &c) == 0;
 }
 
-static void round_begin(struct group *g)
+/* Queues the due keys if anything can delay them. *out_due_ms is the expiry time of the
+ * first key that no transaction holds, or UINT64_MAX if they hold all due keys. */
+static int keys_queue(struct group *g, uint64_t time_ms, uint64_t *out_due_ms)
+{
+    uint32_t count = 0, first;
+    struct row *rows;
+    int rc = apply_ttl_load(&g->apply, &g->records_arena);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (g->apply.due_ms > time_ms ||
+        (!group_txn_wait_has_holders(g) && group_txn_wait_expiry(g)->keys.count == 0)) {
+        group_txn_wait_expiry_end(g);
+        *out_due_ms = g->apply.due_ms;
+        return 0;
+    }
+    rc = apply_ttl_due(&g->apply, time_ms, step_keys(g), &g->records_arena, &rows,
+                       &count);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = group_txn_wait_expiry_begin(g, rows, count, &first);
+    if (rc != 0) {
+        return rc;
+    }
+    *out_due_ms = first < count ? kv_get_u64be(rows[first].key.data) : UINT64_MAX;
+    return 0;
+}
+
+static void round_begin(struct group *g, uint64_t time_ms, uint64_t due_ms)
 {
     struct group_ttl *t = g->ttl_state;
     uint32_t steps = (t->steps + 1) / 2;
@@ -164,19 +198,22 @@ static void round_begin(struct group *g)
     if (t->steps == 0 || disk_no_space(g->node->disk) ||
         group_pace_awaits_checkpoint(g)) {
         steps = 1;
-    } else if (is_behind(g)) {
+    } else if (group_pace_is_expiring(g) && due_ms <= t->time_ms) {
+        /* The last round was too small for the keys that were due. */
         uint64_t resumed_ms = KV_MIN(t->reached_ms + TTL_STEP_MS, g->now_ms);
 
         steps = group_ttl_round_steps(t->steps, resumed_ms - t->proposed_ms,
                                       g->now_ms - resumed_ms);
     }
     steps = (uint32_t)KV_MIN(steps, KV_MAX(fitting, (size_t)1));
+    t->time_ms = time_ms;
     t->proposed_ms = g->now_ms;
     t->reached_ms = 0;
     t->look_ms = g->now_ms + TTL_STEP_MS;
     for (t->steps = 0; t->steps < steps && step_propose(g); t->steps++) {
         t->wait_for = g->last.index;
     }
+    group_txn_wait_expiry_proposed(g, t->steps * step_keys(g));
 }
 
 static void round_track(struct group *g)
@@ -194,7 +231,7 @@ static void round_track(struct group *g)
     }
     t->wait_for = 0;
     t->steps = leads && g->apply.due_ms <= time_ms ? t->steps : 0;
-    sleep_on(g, time_ms, g->apply.is_expiry_held ? TTL_RETRY_MS : TTL_STEP_MS);
+    sleep_on(g, time_ms, TTL_STEP_MS);
 }
 
 /* Proposes to delete as many keys as were given a TTL, while expiry is behind. */
@@ -203,7 +240,7 @@ static void writes_match(struct group *g)
     struct group_ttl *t = g->ttl_state;
     const struct apply *a = &g->apply;
 
-    if (!is_behind(g) || !may_expire(g)) {
+    if (!group_pace_is_expiring(g) || !may_expire(g)) {
         t->matched_keys = a->ttl_keys;
         t->matched_bytes = a->ttl_bytes;
     }
@@ -219,9 +256,13 @@ static void writes_match(struct group *g)
 void group_ttl_flush(struct group *g)
 {
     struct group_ttl *t = g->ttl_state;
-    uint64_t time_ms;
+    uint64_t time_ms, due_ms = UINT64_MAX;
     int rc;
 
+    if (group_txn_wait_expiry(g)->keys.count > 0 &&
+        (!group_leads(g) || g->apply.due_ms > group_time_ms(g))) {
+        group_txn_wait_expiry_end(g);
+    }
     if (t->wait_for != 0) {
         round_track(g);
     }
@@ -241,7 +282,8 @@ void group_ttl_flush(struct group *g)
         return;
     }
     /* The first one may have been overwritten since. */
-    rc = group_cold_end(g, &t->warm, apply_ttl_load(&g->apply, &g->records_arena));
+    rc = keys_queue(g, time_ms, &due_ms);
+    rc = group_cold_end(g, &t->warm, rc);
     if (rc == KV_ECOLD) {
         return;
     }
@@ -249,15 +291,17 @@ void group_ttl_flush(struct group *g)
         group_state_damaged(g);
     }
     if (rc != 0) {
+        group_txn_wait_expiry_end(g);
         t->look_ms = g->now_ms + TTL_RETRY_MS;
-    } else if (needs_time(g) && next_ms(g, time_ms) <= time_ms) {
-        round_begin(g);
-        if (g->apply.due_ms > time_ms) {
+    } else if (needs_time(g) && next_ms(g, time_ms, due_ms) <= time_ms) {
+        round_begin(g, time_ms, due_ms);
+        if (due_ms > time_ms) {
             t->time_index = t->wait_for;
             t->minute_ms =
                 time_ms + TTL_SILENCE_MS_MAX - g->now_ms % TTL_SILENCE_MS_MAX;
         }
     } else {
+        t->reached_ms = g->now_ms; /* A wait for locks is no work of the last round. */
         sleep_on(g, time_ms, TTL_STEP_MS);
     }
 }

@@ -17,7 +17,11 @@
  *
  * A write need not wait for a lock whose END is proposed, because it follows that END
  * in the log. Transactions on the same keys can then keep them locked without a gap, so
- * a lock is not passed if a read or an expiry waits for it when its END is proposed.
+ * a lock is not passed if a read waits for it when its END is proposed.
+ *
+ * A key that is due waits here for its EXPIRE (group_ttl.c), after the writes and
+ * before all PREPAREs. Its reservation never lapses. A PREPARE that needs the key waits
+ * for its holders even if it could share their lock, and wait-die applies to that wait.
  *
  * Writes also wait here for read claims (group_read_claim.h).
  *
@@ -28,7 +32,6 @@
 
 #include "common/util/text.h"
 #include "server/apply/txn_rule.h"
-#include "server/feature/group_time.h"
 #include "server/lock/group_fence.h"
 #include "server/request/admission.h"
 #include "server/cluster/leader_cache.h"
@@ -93,17 +96,19 @@ static bool reads_state(const struct request *req)
     return !req->is_write || request_is_redis_batch(req);
 }
 
+/* `req` is NULL for an expiry. */
 static const struct prepared *holder_find(const struct group *g,
                                           const struct request *req,
                                           const struct claims *claims,
                                           const struct attempt_id *own)
 {
-    raft_index applied = reads_state(req) ? UINT64_MAX : group_applied(g);
+    raft_index applied =
+        req != NULL && reads_state(req) ? UINT64_MAX : group_applied(g);
     const struct prepared *held =
         txn_locks_holder_after(&g->apply.locks, claims, own, applied);
     const struct prepared *coming = NULL;
 
-    if (req->is_write) {
+    if (req == NULL || req->is_write) {
         coming = txn_locks_holder(&g->txn_wait_state->proposed, claims, own);
     }
     if (held == NULL || (coming != NULL && txn_locks_outranks(coming, held, applied))) {
@@ -112,21 +117,68 @@ static const struct prepared *holder_find(const struct group *g,
     return held;
 }
 
+/* Returns a holder of the due key at index `i`, if the key conflicts with `wanted` or
+ * that is NULL. */
+static const struct prepared *due_holder_find(const struct group *g, uint32_t i,
+                                              const struct claims *wanted)
+{
+    const struct claim *due = &g->txn_wait_state->expiry.keys.items[i];
+    struct claim room;
+    struct claims key = claims_of_key(due->begin, due->slot, true, &room);
+
+    if (wanted != NULL && claims_meet(&key, wanted) == NULL) {
+        return NULL;
+    }
+    return holder_find(g, NULL, &key, NULL);
+}
+
+/* A repeated PREPARE has its locks already, so the expiry waits for it instead. */
+static bool follows_expiry(const struct group *g, const struct request *req)
+{
+    const struct group_txn_wait *w = g->txn_wait_state;
+    const struct parked *p = req->parked;
+
+    return is_prepare(req) && claims_meet(&w->expiry.keys, &p->claims) != NULL &&
+           txn_locks_find(&g->apply.locks, &p->part.id) == NULL &&
+           txn_locks_find(&w->proposed, &p->part.id) == NULL;
+}
+
+/* Returns the part for which a request waits, itself or behind an expiry. */
 static const struct prepared *holder_of(const struct group *g,
                                         const struct request *req)
 {
-    return holder_find(g, req, &req->parked->claims,
-                       is_of_attempt(req) ? &req->parked->part.id : NULL);
+    const struct parked *p = req->parked;
+    const struct prepared *holder =
+        holder_find(g, req, &p->claims, is_of_attempt(req) ? &p->part.id : NULL);
+
+    if (holder != NULL || !follows_expiry(g, req)) {
+        return holder;
+    }
+    for (uint32_t i = 0; i < g->txn_wait_state->expiry.keys.count; i++) {
+        const struct prepared *other = due_holder_find(g, i, &p->claims);
+
+        if (other != NULL &&
+            (holder == NULL || txn_locks_outranks(other, holder, group_applied(g)))) {
+            holder = other;
+        }
+    }
+    return holder;
 }
 
-/* Checks a request against the read claims, and records which readers it waits for. A
- * request that waits for the lock `holder` delays no reader. */
+/* Checks a request against the read claims and the due keys, and records which readers
+ * it waits for. A request that waits for the lock `holder` delays no reader. */
 static enum read_claim_verdict readers_check(const struct group *g, struct request *req,
                                              const struct prepared *holder)
 {
     struct parked *p = req->parked;
     struct read_claim_ages ages = {0};
 
+    if (follows_expiry(g, req)) {
+        p->awaited_age = 0;
+        /* The readers for which the expiry waits may be waiting for those locks. */
+        return holds_locks(req) && group_read_claim_holds_expiry(g) ? READ_CLAIM_ABORT
+                                                                    : READ_CLAIM_WAIT;
+    }
     if (holder == NULL && claims_have_write(&p->claims)) {
         ages = group_read_claim_ages(g, &p->claims);
     }
@@ -303,6 +355,7 @@ static enum request_verdict write_check(struct group *g, struct request *req,
                                         const struct command *c, raft_index index)
 {
     bool is_new = req->parked == NULL;
+    enum read_claim_verdict verdict;
     const struct prepared *holder;
     struct parked *p;
 
@@ -328,13 +381,14 @@ static enum request_verdict write_check(struct group *g, struct request *req,
         group_wake(g);
         return REQUEST_TAKEN;
     }
-    if (is_new && holder != NULL) {
+    if (is_new && holder != NULL && !follows_expiry(g, req)) {
         coordinator_conflict_count(g->node, claims_meet(&p->claims, &holder->claims));
     }
     if (refuse_if_hot(g, req)) {
         return REQUEST_TAKEN;
     }
-    if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL) {
+    verdict = readers_check(g, req, holder);
+    if (verdict == READ_CLAIM_PASS && holder == NULL) {
         if (!is_prepare(req)) {
             return REQUEST_PASSED;
         }
@@ -345,7 +399,8 @@ static enum request_verdict write_check(struct group *g, struct request *req,
     }
     request_list_remove(&g->queued, req);
     /* An attempt with locks in other groups may wait only as wait-die allows. */
-    if (holder != NULL ? must_abort(g, req, holder) : holds_locks(req)) {
+    if (holder != NULL ? must_abort(g, req, holder)
+                       : holds_locks(req) && verdict != READ_CLAIM_WAIT) {
         reply_locked(g, req);
     } else {
         park(g, req);
@@ -360,7 +415,7 @@ static bool is_awaited_by_reader(const struct group *g, const struct prepared *h
             return true;
         }
     }
-    return g->apply.is_expiry_held && g->apply.due_ms <= group_time_ms(g);
+    return false;
 }
 
 /* Notes the END that will be appended at `index`. If it is not, or has no effect, apply
@@ -544,6 +599,68 @@ void group_txn_wait_eval(struct group *g, struct request *req)
     park(g, req);
 }
 
+/* ---- expiry ---- */
+
+void group_txn_wait_expiry_end(struct group *g)
+{
+    struct group_txn_wait *w = g->txn_wait_state;
+
+    if (w->expiry.keys.count > 0) {
+        w->may_go_on = true;
+        group_wake(g);
+    }
+    kv_mem_free(w->expiry.keys.items);
+    w->expiry.keys = (struct claims){0};
+}
+
+int group_txn_wait_expiry_begin(struct group *g, const struct row *due, uint32_t count,
+                                uint32_t *out_first)
+{
+    struct claims *keys = &g->txn_wait_state->expiry.keys;
+    size_t bytes = (count + 1) * sizeof(struct claim);
+    uint32_t first = 0;
+    uint8_t *room;
+
+    group_txn_wait_expiry_end(g);
+    for (uint32_t i = 0; i < count; i++) {
+        bytes += due[i].value.len;
+    }
+    keys->items = kv_mem_zalloc(bytes);
+    if (keys->items == NULL) {
+        return KV_ENOMEM;
+    }
+    room = (uint8_t *)(keys->items + count);
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_bytes key = kv_bytes(room, due[i].value.len);
+
+        room = fields_put_bytes(room, due[i].value);
+        keys->slots |= claims_of_key(key, due[i].slot, true, &keys->items[i]).slots;
+    }
+    keys->count = count;
+    while (first < count && due_holder_find(g, first, NULL) != NULL) {
+        first++;
+    }
+    *out_first = first;
+    return 0;
+}
+
+void group_txn_wait_expiry_proposed(struct group *g, uint32_t count)
+{
+    struct claims *keys = &g->txn_wait_state->expiry.keys;
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < keys->count; i++) {
+        if (i - kept >= count || due_holder_find(g, i, NULL) != NULL) {
+            keys->items[kept++] = keys->items[i];
+        }
+    }
+    if (kept < keys->count) {
+        keys->count = kept;
+        g->txn_wait_state->may_go_on = true;
+        group_wake(g);
+    }
+}
+
 /* ---- resuming ---- */
 
 static void read_again(struct group *g, struct request *req)
@@ -561,6 +678,7 @@ static void read_again(struct group *g, struct request *req)
 static void parked_take_ready(struct group *g, struct request_list *writes,
                               struct request_list *reads)
 {
+    struct waiting_expiry *expiry = &g->txn_wait_state->expiry;
     const struct claims *taken = &(struct claims){0};
     struct request *next;
 
@@ -581,6 +699,9 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
             request_list_push(req->is_write ? writes : reads, req);
             if (is_prepare(req)) {
                 taken = &req->parked->claims;
+            } else if (req->is_write && !had_readers &&
+                       claims_meet(&expiry->keys, &req->parked->claims) != NULL) {
+                expiry->follows_write = true; /* The write may renew the TTL. */
             }
         }
     }
@@ -601,6 +722,7 @@ void group_txn_wait_flush(struct group *g)
     struct request_list writes = {0}, reads = {0};
     struct request *req;
 
+    g->txn_wait_state->expiry.follows_write = false;
     proposed_prune(g);
     if (g->txn_wait_state->has_ends && !group_leads(g)) {
         ends_forget(g);
@@ -644,6 +766,9 @@ static void reply_timeout(struct group *g, struct request *req)
         return;
     }
     wanted = claims_meet(&req->parked->claims, &holder->claims);
+    if (wanted == NULL) {
+        wanted = claims_meet(&g->txn_wait_state->expiry.keys, &req->parked->claims);
+    }
     deciding = holder->failed_asks > 0 ? holder->silent_group : holder->part.id.group;
     reply_error(
         req, KV_ETIMEOUT,
@@ -692,6 +817,7 @@ void group_txn_wait_slots_changed(struct group *g)
 void group_txn_wait_close(struct group *g)
 {
     txn_locks_clear(&g->txn_wait_state->proposed);
+    kv_mem_free(g->txn_wait_state->expiry.keys.items);
 }
 
 void group_txn_wait_check(const struct group *g, bool is_quiet)

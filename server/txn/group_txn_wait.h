@@ -6,9 +6,17 @@
 
 #include "server/group/group_internal.h"
 
+/* The keys that are due, and wait for an EXPIRE. Each is queued like a write. */
+struct waiting_expiry {
+    struct claims keys; /* In one allocation, in the order of their expiry. */
+    uint64_t unlocks;   /* Counts the locks and read claims that ended meanwhile. */
+    bool follows_write; /* A write of one of them was resumed in this flush. */
+};
+
 struct group_txn_wait {
     /* PREPAREs of this leader that are not applied; each has its index as `rev`. */
     struct txn_locks proposed;
+    struct waiting_expiry expiry;
     bool has_ends;  /* A lock may have an `end_index`. */
     bool may_go_on; /* The next flush checks the parked requests. */
 };
@@ -29,7 +37,24 @@ static inline bool group_txn_wait_has_holders(const struct group *g)
 static inline void group_txn_wait_unlocked(struct group *g)
 {
     g->txn_wait_state->may_go_on = true;
+    if (g->txn_wait_state->expiry.keys.count > 0) {
+        g->txn_wait_state->expiry.unlocks++;
+    }
 }
+
+static inline const struct waiting_expiry *group_txn_wait_expiry(const struct group *g)
+{
+    return &g->txn_wait_state->expiry;
+}
+
+/* Replaces the keys that wait for their expiry with those of these ROW_DUE rows. No
+ * transaction can lock them while they wait. Returns 0, or KV_ENOMEM with no key left
+ * waiting. *out_first is the first row that an EXPIRE can delete now, or `count`. */
+KV_MUST_CHECK int group_txn_wait_expiry_begin(struct group *g, const struct row *due,
+                                              uint32_t count, uint32_t *out_first);
+/* Ends the wait of the keys that the EXPIREs just proposed delete, at most `count`. */
+void group_txn_wait_expiry_proposed(struct group *g, uint32_t count);
+void group_txn_wait_expiry_end(struct group *g);
 
 /* Parks or completes a queued write whose keys are locked. */
 group_propose_fn group_txn_wait_propose;

@@ -434,9 +434,9 @@ static void a_locked_key_expires_after_its_transaction(void **state)
     expire(1);
     assert_true(row_of("free").rev == 0 && row_of("next").rev != 0);
     expire(1);
-    assert_true(row_of("next").rev == 0 && !m->apply.is_expiry_held);
+    assert_true(row_of("next").rev == 0);
     expire(1);
-    assert_true(m->apply.is_expiry_held);
+    assert_true(row_of("read").rev != 0 && row_of("written").rev != 0);
     r = end(1, rev, RPC_TXN_THEN);
     expect_bytes(r.results[0].value, "r");
     assert_int_equal(r.results[1].number, 6);

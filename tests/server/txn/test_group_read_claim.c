@@ -272,22 +272,46 @@ static void writers_with_a_slow_clock_starve_no_reader(void **state)
                     4, 10);
 }
 
-static void expiry_and_overlapping_readers_take_turns(void **state)
+/* Puts keys within RANGE, and returns when the first one is due. */
+static void keys_become_due(uint32_t count, uint32_t apart_ms)
 {
-    uint64_t start_ms = now_ms() + 2000;
+    uint64_t start_ms = now_ms() + 7 * count;
 
-    for (uint32_t i = 0; i < 300; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         char name[16];
         struct rpc_request q;
 
         (void)snprintf(name, sizeof name, "%c2-%u", "ABC"[i % 3], i);
         q = on(RPC_KV_PUT, name, "x");
-        OPTION(q, ttl_ms, (uint32_t)(start_ms - now_ms()) + 3 * i);
+        OPTION(q, ttl_ms, (uint32_t)(start_ms - now_ms()) + apart_ms * i);
         assert_string_equal(run(1, q), "ok");
     }
-    net_run_ms(*state, (uint32_t)(start_ms - now_ms()));
+    net_run_ms(the_net, (uint32_t)(start_ms - now_ms()));
+}
+
+static void expiry_and_overlapping_readers_take_turns(void **state)
+{
+    (void)state;
+    keys_become_due(300, 3);
     assert_int_equal(load_run((struct load[]){{24, RANGE}, {0}}), 4);
     assert_string_equal(last.words, "then 100 [3]");
+}
+
+static void expiry_and_overlapping_range_locks_take_turns(void **state)
+{
+    static const char *const keys[] = {"A3", "A4", "A5", "A6", "A7", "A8"};
+    char texts[KV_ARRAY_COUNT(keys)][64];
+    struct load rows[KV_ARRAY_COUNT(keys) + 1] = {0};
+
+    (void)state;
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(keys); i++) {
+        (void)snprintf(texts[i], sizeof texts[i], "put %s x range B B9 range C C9",
+                       keys[i]);
+        rows[i] = (struct load){2, texts[i]};
+    }
+    keys_become_due(270, 3);
+    (void)load_run(rows);
+    assert_string_equal(last.words, "then ok [1] [1]");
 }
 
 REDIS_TESTS_MAIN(CROSS_TEST(claims_hold_writers_back_without_an_entry),
@@ -302,4 +326,5 @@ REDIS_TESTS_MAIN(CROSS_TEST(claims_hold_writers_back_without_an_entry),
                  CROSS_TEST(single_writes_and_overlapping_readers_take_turns),
                  CROSS_TEST(transactions_and_overlapping_readers_take_turns),
                  CROSS_TEST(writers_with_a_slow_clock_starve_no_reader),
-                 CROSS_TEST(expiry_and_overlapping_readers_take_turns))
+                 CROSS_TEST(expiry_and_overlapping_readers_take_turns),
+                 CROSS_TEST(expiry_and_overlapping_range_locks_take_turns))

@@ -135,25 +135,93 @@ static void a_range_delete_waits(void **state)
     assert_ends(del, "[2]");
 }
 
+static void put_for(const char *name, uint32_t ttl_ms)
+{
+    struct rpc_request q = on(RPC_KV_PUT, name, "5");
+
+    OPTION(q, ttl_ms, ttl_ms);
+    assert_string_equal(run(2, q), "ok");
+}
+
 static void a_locked_key_expires_after_the_transaction(void **state)
 {
-    struct rpc_request q = on(RPC_KV_PUT, "B5", "5");
     struct net_client *c;
     uint64_t rev;
 
-    OPTION(q, ttl_ms, 100);
-    assert_string_equal(run(2, q), "ok");
-    q.key = kv_bytes_str(key("B6"));
-    assert_string_equal(run(2, q), "ok");
+    put_for("B5", 100);
+    put_for("B6", 300);
     c = stop_at(hold_ends, txn("del A1 get B5"));
     rev = group_rev(replica(2, "B"));
     net_run_ms(*state, 2000);
-    assert_true(group_rev(replica(2, "B")) < rev + 20); /* No busy retries. */
+    assert_int_equal(group_rev(replica(2, "B")), rev + 1); /* The EXPIRE of B6. */
     assert_get(2, "B6", "-");
     net_release(*state);
     assert_ends(c, "then ok 5");
-    net_run_ms(*state, 300);
+    net_run_ms(*state, 5);
     assert_get(2, "B5", "-");
+}
+
+/* Stops a transaction that has locked B5 until that key is due. */
+static struct net_client *due_and_locked(const char *text)
+{
+    struct net_client *c;
+
+    put_for("B5", 100);
+    c = stop_at(hold_ends, txn(text));
+    net_run_ms(the_net, 150);
+    return c;
+}
+
+static void later_transactions_wait_behind_an_expiry(void **state)
+{
+    struct net_client *c = due_and_locked("del A1 range B B9");
+    struct net_client *get = begin(3, txn("incr C1 1 get B5"));
+    struct net_client *range = begin(3, txn("incr C2 1 range B4 B6"));
+
+    assert_waits(get, 1000); /* The holder is overdue by then. */
+    assert_waits(range, 1);
+    assert_txn(3, "incr C3 1 get B1", "then 1 50");
+    assert_txn(3, "incr C1 1 get A2", "then 1 -"); /* Who waits has no locks. */
+    assert_get(3, "B5", "5");
+    assert_has(run(3, within(50, txn("incr C4 1 get B5"))), "TIMEOUT");
+    net_release(*state);
+    assert_ends(c, "then ok [2]");
+    assert_ends(get, "then 2 -");
+    assert_ends(range, "then 1 -");
+}
+
+static void a_new_leader_queues_the_expiry_again(void **state)
+{
+    struct net_client *c = due_and_locked("del A1 get B5"), *later;
+
+    assert_int_equal(group_transfer(replica(2, "B"), 3), 0);
+    net_run_ms(*state, 50);
+    assert_true(group_is_leader(replica(3, "B")));
+    later = begin(3, txn("incr C1 1 get B5"));
+    assert_waits(later, 100);
+    net_release(*state);
+    assert_ends(c, "then ok 5");
+    assert_ends(later, "then 1 -");
+}
+
+/* The read keeps the renewal from passing the lock, so both resume together. */
+static void a_waiting_renewal_precedes_the_expiry(void **state)
+{
+    struct net_client *c = due_and_locked("del A1 get B5 put B6 x");
+    struct rpc_request q = on(RPC_KV_TOUCH, "B5", "");
+    struct net_client *touch, *read, *later;
+
+    q.count = 60000;
+    touch = begin(2, q);
+    read = begin(2, on(RPC_KV_GET, "B6", ""));
+    later = begin(3, txn("incr C1 1 get B5"));
+    assert_waits(later, 50);
+    net_release(*state);
+    assert_ends(c, "then ok 5 ok");
+    assert_ends(read, "x");
+    assert_ends(touch, "ok");
+    assert_true(last.reply.swapped);
+    assert_ends(later, "then 1 5");
 }
 
 static void redis_clients_wait_and_are_answered_in_order(void **state)
@@ -401,6 +469,9 @@ REDIS_TESTS_MAIN(CROSS_TEST(reads_wait_at_leaders_and_followers),
                  CROSS_TEST(writes_wait_and_keep_their_order),
                  CROSS_TEST(a_range_delete_waits),
                  CROSS_TEST(a_locked_key_expires_after_the_transaction),
+                 CROSS_TEST(later_transactions_wait_behind_an_expiry),
+                 CROSS_TEST(a_new_leader_queues_the_expiry_again),
+                 CROSS_TEST(a_waiting_renewal_precedes_the_expiry),
                  CROSS_TEST(redis_clients_wait_and_are_answered_in_order),
                  CROSS_TEST(a_redis_pipeline_writes_in_order),
                  CROSS_TEST(a_part_ends_the_fill_tokens_of_its_keys),
