@@ -373,7 +373,7 @@ struct kv_request {
 
     /* A fence for get, put, del, cas, incr, range and txn: the request fails with
      * KV_ERR_FENCED if the key's group has seen a newer token of the lock `fence_lock`.
-     * An empty name means no fence. */
+     * A read with a fence is linearizable. An empty name means no fence. */
     struct kv_view fence_lock;
     uint64_t fence_token;
     uint64_t fence_oldest; /* For a semaphore, result.oldest; 0 uses fence_token. */
@@ -408,7 +408,7 @@ struct kv_extension {
      * leased key. */
     uint64_t leased;
     /* For kv_range(): 1 reads the whole range at one point in time, in the same order
-     * as transactions. It takes no limit, level, TTLs or fence. KV_ERR_TOO_LARGE means
+     * as transactions. It takes no limit, level or TTLs. KV_ERR_TOO_LARGE means
      * more than 10,000 keys or 2 MiB. Result: items, value (the
      * position from which a watch reports exactly the later changes). */
     uint64_t snapshot;
@@ -615,7 +615,7 @@ KV_INLINE struct kv_request kv_delrange(struct kv_view begin, struct kv_view end
 
 /* Evaluates the comparisons and executes one list of operations, atomically and in
  * isolation, even across groups. A transaction that only compares and reads, and has no
- * idem, w or fence, counts as a read and is never KV_UNKNOWN. Result: succeeded,
+ * idem or w, counts as a read and is never KV_UNKNOWN. Result: succeeded,
  * results, ats, tries, waited_ms; rev and at refer to the first key's group.
  *
  * These additional errors leave all keys unchanged:
@@ -678,8 +678,8 @@ KV_INLINE struct kv_request kv_under(struct kv_request lock, const struct kv_hel
     return lock;
 }
 
-/* Adds up to 16 more fences to a write that has `fence_lock`, for nested locks. The
- * write fails with KV_ERR_FENCED if a newer holder of any of the locks was seen. The
+/* Adds up to 16 more fences to a request that has `fence_lock`, for nested locks. It
+ * fails with KV_ERR_FENCED if a newer holder of any of the locks was seen. The
  * request borrows `held`. */
 KV_INLINE struct kv_request kv_outer_fences(struct kv_request request,
                                             const struct kv_held *held, size_t count)

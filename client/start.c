@@ -84,10 +84,9 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
     bool has_outer = (q->change & KV_CHANGE_OUTER_FENCES) != 0;
     bool is_update = q->op == KV_OP_INCR || q->op == KV_OP_CAS;
 
-    if (has_outer &&
-        (q->fence_lock.len == 0 || !rpc_method_is_once(start_rows[q->op].method))) {
+    if (has_outer && (q->fence_lock.len == 0 || is_lock)) {
         return refuse(c, KV_EINVAL,
-                      "kv_outer_fences() requires a write with fence_lock set");
+                      "kv_outer_fences() requires a request on keys with fence_lock");
     }
     if (is_lock && q->key.len > KV_LOCK_NAME_BYTES_MAX) {
         return refuse(c, KV_ETOOLARGE, "the lock name is longer than 256 bytes");

@@ -253,7 +253,7 @@ bool kv_txn_only_reads(const struct kv_request *request)
 {
     const struct kv_txn *txn = request->txn;
 
-    return request->idem.len == 0 && request->w == 0 && request->fence_lock.len == 0 &&
+    return request->idem.len == 0 && request->w == 0 &&
            list_only_reads(txn->then, txn->then_count) &&
            list_only_reads(txn->otherwise, txn->otherwise_count);
 }

@@ -227,8 +227,8 @@ static int request_lease(const struct request_parse *p)
 static int request_snapshot(const struct request_parse *p)
 {
     const struct rpc_options *o = &p->q->options;
-    uint64_t others = o->has & (RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(fence) |
-                                RPC_OPT(r) | RPC_OPT(max_age_ms));
+    uint64_t others = o->has & (RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(r) |
+                                RPC_OPT(max_age_ms));
 
     others |= (o->ttl ? RPC_OPT(ttl) : 0) | (o->leased ? RPC_OPT(leased) : 0);
     if (others != 0) {

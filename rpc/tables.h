@@ -58,7 +58,8 @@
       "The cluster time of the first attempt, in ms. Required with `session`, and "    \
       "optional with `idem`. Must be the same in every retry.")                        \
     X(fence, FENCE, 1, KV_LOCK_NAME_BYTES_MAX, 0, REFUSED,                             \
-      "A fencing token, for a write or a linearizable read; see [Locks](#locks).")     \
+      "A fencing token; see [Locks](#locks). A read with one is linearizable, "        \
+      "whatever its `level`.")                                                         \
     X(if_rev, U64, 0, UINT64_MAX, 0, REFUSED,                                          \
       "Writes only if the key has this revision; 0 requires that the key does not "    \
       "exist.")                                                                        \
@@ -120,7 +121,7 @@
       "With `fill_ms`: a key that expires within this time counts as a cache miss.")   \
     X(under, LOCKS, 0, RPC_UNDER_MAX, 0, REFUSED,                         \
       "For an acquire, the locks that the client keeps until it has this lock, for "   \
-      "[deadlock detection](locks.md#deadlock-detection). For a write with `fence`, "  \
+      "[deadlock detection](locks.md#deadlock-detection). With `fence`, "              \
       "additional fencing tokens. For a keepalive, [further leases](#locks) to "       \
       "renew.")                                                 \
     X(after, U64, 0, UINT64_MAX, 0, ABSENT,                               \
@@ -205,9 +206,10 @@
 /* The sets of options that methods take. */
 #define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward) | RPC_OPT(fail_fast))
 #define RPC_TAKES_NODE (RPC_TAKES_ANY | RPC_OPT(level))
+#define RPC_TAKES_FENCES (RPC_OPT(fence) | RPC_OPT(under))
 #define RPC_TAKES_READ                                                                 \
     (RPC_TAKES_NODE | RPC_OPT(r) | RPC_OPT(token) | RPC_OPT(max_age_ms) |              \
-     RPC_OPT(fence) | RPC_OPT(wait_ms) | RPC_OPT(trace) | RPC_OPT(restore))
+     RPC_TAKES_FENCES | RPC_OPT(wait_ms) | RPC_OPT(trace) | RPC_OPT(restore))
 #define RPC_TAKES_GET                                                                  \
     (RPC_TAKES_READ | RPC_OPT(fill) | RPC_OPT(fill_ms) | RPC_OPT(early_ms) |           \
      RPC_OPT(long_ttl))
@@ -221,11 +223,12 @@
 #define RPC_TAKES_LOCKS (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(by))
 #define RPC_TAKES_PREPARE                                                              \
     (RPC_TAKES_ANY | RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(ack) | RPC_OPT(idem) |  \
-     RPC_OPT(idem_ttl_ms) | RPC_OPT(stamp) | RPC_OPT(fence) | RPC_OPT(under))
+     RPC_OPT(idem_ttl_ms) | RPC_OPT(stamp) | RPC_TAKES_FENCES)
 #define RPC_TAKES_WRITE                                                                \
     (RPC_TAKES_PREPARE | RPC_OPT(w) | RPC_OPT(token) | RPC_OPT(trace) |                \
      RPC_OPT(restore))
 #define RPC_TAKES_TXN      (RPC_TAKES_WRITE | RPC_OPT(one_slot))
+#define RPC_TAKES_TXN_READ (RPC_TAKES_ANY | RPC_TAKES_FENCES)
 #define RPC_TAKES_END      (RPC_TAKES_ANY | RPC_OPT(w))
 #define RPC_TAKES_ONE_KEY  (RPC_TAKES_WRITE | RPC_OPT(ack_all))
 #define RPC_TAKES_PUT      (RPC_TAKES_ONE_KEY | RPC_OPT(ttl_ms) | RPC_OPT(if_rev))
@@ -262,7 +265,7 @@
     (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(prev) | RPC_OPT(only) | RPC_OPT(pos) |  \
      RPC_OPT(group) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(layout) |             \
      RPC_OPT(wait_ms) | RPC_OPT(leased) | RPC_OPT(consistent) | RPC_OPT(mark_now) |    \
-     RPC_OPT(mark_ms) | RPC_OPT(coalesce) | RPC_OPT(skip))
+     RPC_OPT(mark_ms) | RPC_OPT(coalesce) | RPC_OPT(skip) | RPC_TAKES_FENCES)
 #define RPC_TAKES_HISTORY                                                              \
     (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(after) | RPC_OPT(skip) |                \
      RPC_OPT(layout) | RPC_OPT(limit_bytes))
@@ -466,7 +469,7 @@
     X(RPC_TXN_ASK, "txn.ask", PART, 0, TXN, LINEAR,                                    \
       ANY, NODE, 0, vote, P(RUN, body))                                      \
     X(RPC_TXN_READ, "txn.read", PART, 0, TXN, LINEAR,                                  \
-      ANY, NODE, 0, vote, P(RUN, body))                                      \
+      TXN_READ, NODE, 0, vote, P(RUN, body))                                           \
     X(RPC_LOCK_LIST, "lock.list", RANGE, 0, RANGE, NO_QUORUM,                          \
       LOCKS, LOGIN, 0, range, P(BEGIN, begin), P(END, end))                \
     X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, LOCK, NONE,                 \

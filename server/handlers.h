@@ -66,7 +66,7 @@ enum handler_flag {
     X(RPC_KV_RANGE, 0, request_range, NULL, group_read_range, NULL)                    \
     X(RPC_KV_COUNT, 0, request_count, NULL, group_read_count, NULL)                    \
     X(RPC_KV_DELRANGE, 0, request_delrange, NULL, NULL, group_command_delrange)        \
-    X(RPC_KV_WATCH, 0, watch_submit, NULL, NULL, NULL)                                 \
+    X(RPC_KV_WATCH, 0, request_watch, NULL, NULL, NULL)                                \
     X(RPC_KV_HISTORY, NAMES_GROUP, history_read_submit, NULL, NULL, NULL)              \
     X(RPC_KV_UNWATCH, URGENT, watch_end_submit, NULL, NULL, NULL)                      \
     /* Locks, semaphores and elections */                                              \

@@ -70,6 +70,17 @@ static int request_defaults(struct request *req)
     return request_rewrite(req);
 }
 
+/* Only a group's leader checks a fence, so a read with one is linearizable. */
+static int request_level_raise(struct request *req)
+{
+    struct rpc_options *o = &req->rpc.options;
+
+    o->level = RPC_LINEARIZABLE;
+    o->r = o->max_age_ms = 0;
+    o->has &= ~(RPC_OPT(level) | RPC_OPT(r) | RPC_OPT(max_age_ms));
+    return request_rewrite(req);
+}
+
 /* Writes the request anew in the form that every node reads. False: it has that form,
  * or there is no memory. */
 static bool request_normalize(struct request *req)
@@ -151,8 +162,7 @@ static bool request_decode(struct node *n, struct request *req)
                            "option since is reserved for nodes; omit it");
     }
     if (rc == 0 && o->fence_lock.len > 0 && o->level != RPC_LINEARIZABLE) {
-        rc = rpc_error_set(&error, KV_EBADREQUEST,
-                           "option fence requires consistency level linearizable");
+        rc = request_level_raise(req);
     }
     if (rc == 0 && (o->has & RPC_OPT_BIT(RPC_OPT_r)) != 0 && o->level != RPC_QUORUM) {
         rc = rpc_error_set(&error, KV_EBADREQUEST,
@@ -238,6 +248,15 @@ static void request_range(struct node *n, struct request *req)
 static void request_count(struct node *n, struct request *req)
 {
     request_span(n, req, count_submit);
+}
+
+static void request_watch(struct node *n, struct request *req)
+{
+    if (req->rpc.options.fence_lock.len > 0) {
+        watch_fence_submit(n, req);
+    } else {
+        watch_submit(n, req);
+    }
 }
 
 static void request_delrange(struct node *n, struct request *req)

@@ -4,6 +4,7 @@
 #include "common/base/step_size.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
+#include "server/lock/group_fence.h"
 
 enum {
     FILL_SCAN_MS = 20, /* Minimum interval between scans of the table. */
@@ -154,9 +155,6 @@ static const char *options_error(const struct request *req)
     if (req->rpc.options.fill_ms == 0 && !has_option(req, RPC_OPT_fill)) {
         return "option fill_ms can be 0 only with option fill, to release that token";
     }
-    if (has_option(req, RPC_OPT_fence)) {
-        return "options fill_ms and fence cannot be combined";
-    }
     return NULL;
 }
 
@@ -296,9 +294,15 @@ static void put_check(struct group *g, const struct request *req, struct command
     }
 }
 
+/* A get is proposed too, if it has a fencing token that is new to the group. */
+static bool is_filling_put(const struct request *req)
+{
+    return req->is_write && fill_is_asked(req);
+}
+
 void fill_proposed(struct group *g, const struct request *req)
 {
-    struct fill *f = fill_is_asked(req) ? find_valid(g, req) : NULL;
+    struct fill *f = is_filling_put(req) ? find_valid(g, req) : NULL;
 
     if (f != NULL) {
         token_invalidate(g, f, req->pos.index);
@@ -401,7 +405,7 @@ static void fill_end_command(struct group *g, const struct command *c, raft_inde
 enum request_verdict fill_propose(struct group *g, struct request *req,
                                   struct write_batch *b)
 {
-    if (fill_is_asked(req)) {
+    if (is_filling_put(req)) {
         put_check(g, req, &b->command);
     } else if (fill_has_keys(g)) {
         fill_end_command(g, &b->command, write_batch_index(b));
@@ -434,12 +438,17 @@ enum request_verdict fill_reply(struct group *g, struct request *req,
 static bool serve_waiting(struct group *g, struct fill *f)
 {
     for (uint32_t left = f->waiting.count; left > 0; left--) {
+        struct request *req;
+
         if (group_share_is_used(g)) {
             return false;
         }
         g->fill_state->waiting_count--;
         group_expire_by(g, f->waiting.head->deadline_ms);
-        group_read_answer(g, request_list_pop(&f->waiting));
+        req = request_list_pop(&f->waiting);
+        if (group_fence_admit_answer(g, req) == REQUEST_PASSED) {
+            group_read_answer(g, req);
+        }
     }
     return true;
 }

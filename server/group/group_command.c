@@ -159,7 +159,9 @@ void group_command_of(const struct group *g, const struct request *req,
     }
     out->slot = req->slot;
     out->key = q->key;
-    prefixes_of(req, out);
+    if (req->is_write) { /* The mark of a read leaves no receipt. */
+        prefixes_of(req, out);
+    }
     out->has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
     out->if_rev = q->options.if_rev;
     group_fence_command(req, out);

@@ -18,8 +18,9 @@
  * (FENCE_MARK) and is answered when that is applied. Writes carry their token in
  * their own entry.
  *
- * A write below nested locks has further fences in its option `under`. Each is
- * validated and applied like the first one.
+ * A request within nested locks has further fences in its option `under`. Each is
+ * validated and checked like the first one. A FENCE_MARK has one token, so a read that
+ * brings a new outer token first sends a read without keys that has this token.
  *
  * Marks do not move with keys, and a lock's own group keeps none. A group that has
  * taken part in a handoff may therefore lack the marks for its keys, and its leader
@@ -43,7 +44,8 @@
  *
  *   5. A read notes the group's revision, and then queries the lock. It proposes the
  *      oldest holder as a confirmed mark, and starts again once that is applied.
- *   6. A write sends such a read, without keys, and starts again after it.
+ *   6. For a write or an outer fence, the request sends such a read, without keys,
+ *      and starts again after it.
  *
  * tests/server/reshard/test_move_model_fence.c checks these rules.
  */
@@ -82,6 +84,7 @@ static struct command_fence mark_of(const struct request *req)
 {
     struct command_fence fence = fence_of(req);
 
+    fence.outer = kv_bytes(NULL, 0);
     if (req->fence.not_held_oldest != 0) {
         fence.token = req->fence.not_held_oldest;
         fence.oldest = 0;
@@ -281,30 +284,29 @@ static void mark_raised(struct node *n, void *owner, const struct rpc_reply *rep
     }
 }
 
-/* Rule 3 for a write whose fence was just validated: an empty read with the same token
- * raises the mark. The request is submitted again after that read. */
-static enum request_verdict mark_raise_first(struct group *g, struct request *req,
-                                             const struct command_fence *fence)
+/* Takes the request until a read without keys has shown this token to the group. */
+static enum request_verdict mark_first(struct group *g, struct request *req,
+                                       const struct command_fence *fence)
 {
-    if (!req->is_write || fence->oldest != COMMAND_FENCE_NOT_HELD ||
-        fence->token >= lock_view_find(g->node, fence->lock).oldest ||
-        mark_decides(g, fence)) {
-        return REQUEST_PASSED;
-    }
     lock_revoke_send_fence(g->node, g->id, fence->lock, fence->token, req->deadline_ms,
                            mark_raised, req);
     return REQUEST_TAKEN;
 }
 
-/* Passes the request if `io` is validated. */
+/* Passes the request if `io` is validated. `is_marked` is true for the first fence of a
+ * read, which follows rule 3 with its own FENCE_MARK. */
 static enum request_verdict validate_or_take(struct group *g, struct request *req,
-                                             struct command_fence *io)
+                                             struct command_fence *io, bool is_marked)
 {
     if (!fence_validate(g, io)) {
         lock_view_query(g->node, req);
         return REQUEST_TAKEN;
     }
-    return mark_raise_first(g, req, io);
+    if (is_marked || io->oldest != COMMAND_FENCE_NOT_HELD ||
+        io->token >= lock_view_find(g->node, io->lock).oldest || mark_decides(g, io)) {
+        return REQUEST_PASSED;
+    }
+    return mark_first(g, req, io);
 }
 
 /* Validates outer fences in place. The request remembers how far it got, since two
@@ -318,7 +320,7 @@ static enum request_verdict outer_validate(struct group *g, struct request *req)
                       req->outer_fences_valid_bytes;
 
         outer.is_exact = true;
-        if (validate_or_take(g, req, &outer) == REQUEST_TAKEN) {
+        if (validate_or_take(g, req, &outer, false) == REQUEST_TAKEN) {
             return REQUEST_TAKEN;
         }
         kv_put_u64le(at, outer.oldest);
@@ -329,12 +331,14 @@ static enum request_verdict outer_validate(struct group *g, struct request *req)
 
 /* ---- forgotten marks ---- */
 
-static bool mark_is_forgotten(struct group *g, struct command_fence fence)
+/* Returns the verdict on one fence. An error is left to the request's own lookup. */
+static enum fence_verdict verdict_of(struct group *g, struct command_fence fence)
 {
     enum fence_verdict verdict;
 
     fence.outer = kv_bytes(NULL, 0);
-    return mark_look(g, &fence, &verdict) == 0 && verdict == FENCE_FORGOTTEN;
+    fence.is_exact = true;
+    return mark_look(g, &fence, &verdict) == 0 ? verdict : FENCE_PASSES;
 }
 
 /* Rule 5. `earlier` is the read's previous validation. A read passes if it needs no
@@ -342,7 +346,7 @@ static bool mark_is_forgotten(struct group *g, struct command_fence fence)
 static enum request_verdict read_confirm(struct group *g, struct request *req,
                                          const struct request_fence *earlier)
 {
-    if (!mark_is_forgotten(g, mark_of(req))) {
+    if (verdict_of(g, mark_of(req)) != FENCE_FORGOTTEN) {
         return REQUEST_PASSED;
     }
     /* A response from before a handoff says nothing about the keys that came since. */
@@ -357,23 +361,34 @@ static enum request_verdict read_confirm(struct group *g, struct request *req,
     return REQUEST_TAKEN;
 }
 
-/* Rule 6. */
+/* Rule 6 for the outer fences. A write records a new token in its own entry. */
+static enum request_verdict outer_confirm(struct group *g, struct request *req)
+{
+    struct kv_bytes rest = req->outer_fences;
+    struct command_fence outer;
+
+    while (command_outer_fence_next(&rest, &outer)) {
+        enum fence_verdict verdict = verdict_of(g, outer);
+
+        if (verdict == FENCE_FORGOTTEN || (verdict == FENCE_MARK && !req->is_write)) {
+            /* A mark that is forgotten now may have validated an outer fence. */
+            req->outer_fences_valid_bytes = 0;
+            return mark_first(g, req, &outer);
+        }
+    }
+    return REQUEST_PASSED;
+}
+
+/* Rule 6 for the first fence. */
 static enum request_verdict write_confirm(struct group *g, struct request *req)
 {
     struct command_fence fence = fence_of(req);
-    struct kv_bytes rest = fence.outer;
 
-    while (!mark_is_forgotten(g, fence)) {
-        if (!command_outer_fence_next(&rest, &fence)) {
-            return REQUEST_PASSED;
-        }
-        fence.is_exact = true;
+    if (verdict_of(g, fence) != FENCE_FORGOTTEN) {
+        return REQUEST_PASSED;
     }
-    /* The forgotten mark may have validated an outer fence. */
-    req->outer_fences_valid_bytes = 0;
-    lock_revoke_send_fence(g->node, g->id, fence.lock, fence.token, req->deadline_ms,
-                           mark_raised, req);
-    return REQUEST_TAKEN;
+    req->outer_fences_valid_bytes = 0; /* As in outer_confirm(). */
+    return mark_first(g, req, &fence);
 }
 
 /* ---- validating a request ---- */
@@ -399,13 +414,16 @@ enum request_verdict group_fence_admit(struct group *g, struct request *req)
     fence = fence_of(req);
     KV_ASSERT(req->rpc.options.under.len == 0 || req->outer_fences.len > 0);
     if (outer_validate(g, req) == REQUEST_TAKEN ||
-        validate_or_take(g, req, &fence) == REQUEST_TAKEN) {
+        validate_or_take(g, req, &fence, !req->is_write) == REQUEST_TAKEN) {
         return REQUEST_TAKEN;
     }
     if (fence.oldest == COMMAND_FENCE_NOT_HELD) { /* Not valid in a forwarded option. */
         req->fence.not_held_oldest = lock_view_find(n, fence.lock).oldest;
     } else {
         req->rpc.options.fence_oldest = fence.oldest;
+    }
+    if (outer_confirm(g, req) == REQUEST_TAKEN) {
+        return REQUEST_TAKEN;
     }
     if (req->is_write) {
         return write_confirm(g, req);
@@ -481,11 +499,13 @@ void group_fence_command(const struct request *req, struct command *out)
 
 bool group_fence_wants_mark(struct group *g, const struct request *req)
 {
-    struct command_fence fence = mark_of(req);
     enum fence_verdict verdict;
 
-    return fence.lock.len > 0 && mark_look(g, &fence, &verdict) == 0 &&
-           (verdict == FENCE_MARK || verdict == FENCE_FORGOTTEN);
+    if (req->rpc.options.fence_lock.len == 0) {
+        return false;
+    }
+    verdict = verdict_of(g, mark_of(req));
+    return verdict == FENCE_MARK || verdict == FENCE_FORGOTTEN;
 }
 
 enum request_verdict group_fence_admit_answer(struct group *g, struct request *req)

@@ -1,5 +1,4 @@
-/* server/lock/group_fence_outer.c - converts a write's option `under` to outer
- * fences. */
+/* server/lock/group_fence_outer.c - converts the option `under` to outer fences. */
 #include "server/lock/group_fence_outer.h"
 
 #include "common/base/err.h"
@@ -40,7 +39,7 @@ enum request_verdict group_fence_outer_decode(struct request *req)
         return REQUEST_PASSED;
     }
     if (o->fence_lock.len == 0) {
-        reply_error(req, KV_EBADREQUEST, "option under on a write needs option fence");
+        reply_error(req, KV_EBADREQUEST, "option under needs option fence");
         return REQUEST_TAKEN;
     }
     begin = arena_alloc(&req->arena, o->under.len + (size_t)RPC_UNDER_MAX *

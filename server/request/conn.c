@@ -465,6 +465,11 @@ void conn_closed(struct node *n, uint64_t id)
     }
 }
 
+bool conn_is_open(const struct node *n, uint64_t id)
+{
+    return idmap_find(&n->conns->table, id) != NULL;
+}
+
 /* Ends a conn from our side. */
 static void conn_end(struct node *n, struct conn *c, bool now)
 {

@@ -126,6 +126,7 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len);
 /* What all connections buffer: incomplete messages, and input of paused connections. */
 size_t conns_input_bytes(const struct conns *cs);
 void conn_closed(struct node *n, uint64_t id);
+bool conn_is_open(const struct node *n, uint64_t id);
 /* Turn end, first: goes on with those that have room again. */
 void conns_resume(struct node *n);
 /* Turn end, last: sends what was answered. */

@@ -222,7 +222,7 @@ static const struct fanout_ops count_ops = {
     .state_bytes = sizeof(struct count),
     .part_bytes = sizeof(struct count_part),
     .options = RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms) |
-               RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence),
+               RPC_OPT_BIT(RPC_OPT_token) | RPC_TAKES_FENCES,
     .prepare = step_prepare,
     .gather = step_gather,
     .start = round_start,

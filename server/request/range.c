@@ -710,7 +710,7 @@ static const struct fanout_ops range_ops = {
     .state_bytes = sizeof(struct range),
     .part_bytes = sizeof(struct range_part),
     .options = RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms) |
-               RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence) |
+               RPC_OPT_BIT(RPC_OPT_token) | RPC_TAKES_FENCES |
                RPC_OPT_BIT(RPC_OPT_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl) |
                RPC_OPT_BIT(RPC_OPT_leased) | RPC_OPT_BIT(RPC_OPT_by),
     .prepare = part_prepare,

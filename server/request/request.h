@@ -132,7 +132,7 @@ struct request {
     struct rpc_request rpc;  /* Views into message. */
     struct kv_bytes txn;     /* kv.txn: its command's body, in `arena`. */
     struct change *change;   /* cluster.upgrade, .replace: what it does, in `arena`. */
-    /* A write's option `under` as command_fence.outer, in `arena`; and how many of
+    /* The option `under` of a fence as command_fence.outer, in `arena`; and how many of
      * these bytes are fences whose tokens the leader has validated. */
     struct kv_bytes outer_fences;
     size_t outer_fences_valid_bytes;

@@ -84,7 +84,7 @@ struct request *subrequest_create(struct node *n, const struct rpc_request *q,
         return NULL;
     }
     level_gate_note(n, req);
-    return req;
+    return group_fence_outer_decode(req) == REQUEST_PASSED ? req : NULL;
 }
 
 /* If `group` is NULL, the key determines the group. */
@@ -109,7 +109,7 @@ static void subrequest_send(struct node *n, const group_id *group,
     }
     if (request_is_redis_batch(req)) {
         eval_request_submit(n, req);
-    } else if (group_fence_outer_decode(req) == REQUEST_PASSED) {
+    } else {
         router_submit(n, req);
     }
 }
@@ -177,6 +177,9 @@ int subrequest_template_init(struct node *n, const struct rpc_request *q,
     if (rc == 0) {
         rc = rpc_request_decode(&n->decoder, out->message, &out->rpc, &error);
     }
+    if (rc == 0) { /* The decoder's copy lasts only until the next message. */
+        rc = arena_copy(arena, out->rpc.options.under, &out->rpc.options.under);
+    }
     KV_ASSERT(rc == 0 || rc == KV_ENOMEM);
     return rc;
 }
@@ -199,7 +202,9 @@ void subrequest_template_send(struct node *n, group_id group,
     req->retry_ms = start_ms;
     req->deadline_ms = deadline_ms;
     level_gate_note(n, req);
-    router_submit(n, req);
+    if (group_fence_outer_decode(req) == REQUEST_PASSED) {
+        router_submit(n, req);
+    }
 }
 
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,

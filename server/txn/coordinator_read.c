@@ -76,7 +76,7 @@ static void read_send(struct share *s, uint32_t bytes_max)
     p.list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
     p.flags = x->reads_both ? PART_WHOLE : 0;
     p.sums[0].bytes = bytes_max;
-    share_send(s, RPC_TXN_READ, &p, 0, x->req->deadline_ms);
+    share_send(s, RPC_TXN_READ, &p, RPC_TAKES_FENCES, x->req->deadline_ms);
 }
 
 static bool all_compares_hold(const struct cross *x)

@@ -82,12 +82,15 @@ static bool ranges_request(struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
 
-    if (o->one_slot || o->idem.len > 0 || o->fence_lock.len > 0 || o->w != 0) {
-        reply_error(
-            req, KV_ECROSSSLOT,
-            "kv.txn: with one_slot, idem, fence or w, both bounds of a range must "
-            "begin with the same {tag}");
+    if (o->one_slot || o->idem.len > 0 || o->w != 0) {
+        reply_error(req, KV_ECROSSSLOT,
+                    "kv.txn: with one_slot, idem or w, both bounds of a range must "
+                    "begin with the same {tag}");
         return false;
+    }
+    if (o->fence_lock.len > 0) { /* The router checks the level. */
+        req->level = LEVEL_FENCED_READS;
+        req->level_feature = "a fence on this read needs";
     }
     return true;
 }
@@ -127,13 +130,18 @@ static bool wide_request(const struct node *n, struct request *req,
 }
 
 /* Returns true if the transaction needs no log entry. An entry is needed to store an
- * idempotency key or a fencing token, to count w replicas, or to check a lock
- * atomically with keys of other groups. */
-static bool only_reads(const struct request *req, const struct txn_shape *s)
+ * idempotency key, to count w replicas, or to check a lock atomically with keys of
+ * other groups. */
+static bool only_reads(const struct request *req, const struct txn_shape *s,
+                       uint32_t level)
 {
     const struct rpc_options *o = &req->rpc.options;
 
-    return !s->writes && o->idem.len == 0 && o->fence_lock.len == 0 && o->w == 0 &&
+    /* A node of kvd 0.8.0 checks the fence of a transaction only in an entry. */
+    if (level < LEVEL_FENCED_READS && o->fence_lock.len > 0 && s->wide_count == 0) {
+        return false;
+    }
+    return !s->writes && o->idem.len == 0 && o->w == 0 &&
            !(req->is_cross && s->has_lock);
 }
 
@@ -181,7 +189,7 @@ enum request_verdict coordinator_request(struct node *n, struct request *req)
     }
     KV_ASSERT_IMPLIES(txn_is_long(req->txn), req->is_cross);
     KV_ASSERT_IMPLIES(txn_is_long(req->txn), !req->rpc.options.forward);
-    req->is_write = !only_reads(req, &shape);
+    req->is_write = !only_reads(req, &shape, level);
     return groups_admit(n, req);
 }
 

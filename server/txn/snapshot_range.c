@@ -5,7 +5,6 @@
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
 #include "server/request/admission.h"
-#include "server/request/fanout.h"
 #include "server/request/router.h"
 #include "server/request/subrequest.h"
 #include "server/txn/coordinator.h"
@@ -99,7 +98,8 @@ static void txn_submit(struct node *n, const struct rpc_txn *lists,
     if (options != NULL) {
         q.options = *options;
     }
-    q.options.has = RPC_OPT(token) | (q.options.has & RPC_OPT(restore));
+    q.options.has =
+        RPC_OPT(token) | (q.options.has & (RPC_OPT(restore) | RPC_TAKES_FENCES));
     if (packed.error != 0) {
         done(n, owner,
              &(struct rpc_reply){.error = KV_EBUSY,
@@ -108,7 +108,12 @@ static void txn_submit(struct node *n, const struct rpc_txn *lists,
         txn = subrequest_create(n, &q, deadline_ms, done, owner);
     }
     buf_close(&packed);
-    if (txn != NULL && coordinator_request(n, txn) == REQUEST_PASSED) {
+    if (txn == NULL) {
+        return;
+    }
+    /* Unlike other subrequests, this one is all that its parent has done. */
+    txn->rpc.options.fail_fast = q.options.fail_fast;
+    if (coordinator_request(n, txn) == REQUEST_PASSED) {
         router_submit(n, txn);
     }
 }
@@ -121,9 +126,6 @@ void snapshot_range_submit(struct node *n, struct request *req)
     if (admission_admit_bulk(n, req) == REQUEST_TAKEN) {
         return;
     }
-    if (fanout_admit(n, req) == REQUEST_TAKEN) {
-        return;
-    }
     op = op_of(&(struct snapshot_keys){req->rpc.begin, req->rpc.end, false}, &bounds);
     request_move(req, REQ_WAITING);
     txn_submit(n, &(struct rpc_txn){.ops = {&op}, .ops_count = {1}}, &req->rpc.options,
@@ -133,8 +135,8 @@ void snapshot_range_submit(struct node *n, struct request *req)
 /* Both branches of a transaction count as its keys. Without compares the second branch
  * never runs, so no row is read. */
 void snapshot_token_submit(struct node *n, const struct snapshot_keys *keys,
-                           uint32_t count, uint64_t deadline_ms, request_done *done,
-                           void *owner)
+                           uint32_t count, const struct rpc_options *options,
+                           uint64_t deadline_ms, request_done *done, void *owner)
 {
     struct range_bounds bounds[KV_TXN_WIDE_RANGES_MAX];
     struct rpc_txn_op ops[KV_TXN_WIDE_RANGES_MAX];
@@ -143,6 +145,6 @@ void snapshot_token_submit(struct node *n, const struct snapshot_keys *keys,
     for (uint32_t i = 0; i < count; i++) {
         ops[i] = op_of(&keys[i], &bounds[i]);
     }
-    txn_submit(n, &(struct rpc_txn){.ops = {NULL, ops}, .ops_count = {0, count}}, NULL,
-               deadline_ms, done, owner);
+    txn_submit(n, &(struct rpc_txn){.ops = {NULL, ops}, .ops_count = {0, count}},
+               options, deadline_ms, done, owner);
 }

@@ -21,9 +21,10 @@ struct snapshot_keys {
 void snapshot_range_submit(struct node *n, struct request *req);
 /* Runs one snapshot of up to KV_TXN_WIDE_RANGES_MAX `keys` that reads no rows, so that
  * its cost depends only on the number of groups. `done` gets the token in its reply,
- * and is called as in subrequest_group(). */
+ * and is called as in subrequest_group(). The snapshot has the fences of `options`,
+ * which may be NULL. */
 void snapshot_token_submit(struct node *n, const struct snapshot_keys *keys,
-                           uint32_t count, uint64_t deadline_ms, request_done *done,
-                           void *owner);
+                           uint32_t count, const struct rpc_options *options,
+                           uint64_t deadline_ms, request_done *done, void *owner);
 
 #endif

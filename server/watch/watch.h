@@ -47,6 +47,9 @@ void watches_free(struct watches *ws);
 /* kv.watch and kv.unwatch, from a client or as a poll from a node. */
 void watch_submit(struct node *n, struct request *req);
 void watch_end_submit(struct node *n, struct request *req);
+/* As watch_submit(), once the groups of the watched keys have accepted the request's
+ * fencing tokens. */
+void watch_fence_submit(struct node *n, struct request *req);
 
 /* ---- events ---- */
 

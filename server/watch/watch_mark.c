@@ -407,7 +407,7 @@ static void slot_read_begin(struct watches *ws)
         read->ids[read->count++] = m->id;
         watch_mark_move(ws, m, MARK_UNLISTED);
     }
-    snapshot_token_submit(ws->node, &keys, 1,
+    snapshot_token_submit(ws->node, &keys, 1, NULL,
                           ws->node->now_ms + node_timeout_ms(ws->node, 2 * MARK_HOLD_MS,
                                                              MARK_COMMITS / 2),
                           on_slot_read, read);
@@ -583,7 +583,7 @@ static void snapshot_begin(struct watches *ws)
     if (s->is_failing || wait_ms > MARK_PROBE_MS) {
         wait_ms = MARK_PROBE_MS;
     }
-    snapshot_token_submit(n, keys, cut->keys_count,
+    snapshot_token_submit(n, keys, cut->keys_count, NULL,
                           n->now_ms + node_timeout_ms(n, wait_ms, MARK_COMMITS),
                           on_snapshot, ws);
 }

@@ -143,17 +143,13 @@ static void each_operation_takes_the_fences_that_its_method_accepts(void **state
     for (; start_method(op) != RPC_UNKNOWN; op++) {
         const char *name = rpc_method_name(start_method(op));
         struct kv_request request = kv_request_make(op, kv_str("k"));
-        const struct kv_held *outer;
 
         assert_int_equal(ctl_takes_fence(op),
                          suggest_one_of(name, reads) || suggest_one_of(name, writes));
         if (ctl_takes_fence(op)) {
             assert_int_equal(ctl_fence(&ctl, &request), CTL_OK);
             assert_int_equal(request.fence_token, 2);
-            assert_int_equal((request.change & KV_CHANGE_OUTER_FENCES) != 0,
-                             suggest_one_of(name, writes));
-            assert_int_equal(ctl_outer_fences_for_read(&ctl, &request, &outer),
-                             suggest_one_of(name, reads));
+            assert_true((request.change & KV_CHANGE_OUTER_FENCES) != 0);
         }
     }
     assert_true(op > KV_OP_NODE_UNDRAIN);

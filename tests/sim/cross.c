@@ -40,6 +40,9 @@ enum cross_action {
 struct crosser {
     enum cross_action action;
     uint64_t token; /* Fencing token, or 0. */
+    uint64_t inner_token; /* Of a second lock, which makes `token` an outer fence. */
+    bool wants_inner;
+    uint8_t under[RPC_UNDER_BYTES_MAX];
     /* The transaction in flight. */
     struct rpc_txn txn;
     struct rpc_txn_compare compares[CROSS_COMPARES_MAX];
@@ -325,6 +328,23 @@ static void list_fill(struct sim *s, struct sim_client *c, struct crosser *k,
     k->txn.ops_count[list] = (uint32_t)(op - k->ops[list]);
 }
 
+/* Only `token` is judged, as the request's only fence or as its outer one. */
+static void fences_fill(struct sim_client *c, struct crosser *k, struct rpc_options *o)
+{
+    const struct rpc_under own = {kv_bytes_str("x-lock"), k->token};
+
+    o->fence_lock = own.lock;
+    o->fence_token = own.token;
+    o->has |= RPC_OPT(fence);
+    if (k->inner_token != 0 && ask_chance(c, 2)) {
+        o->fence_lock = kv_bytes_str("x-inner");
+        o->fence_token = k->inner_token;
+        o->under =
+            kv_bytes(k->under, (size_t)(rpc_under_put(k->under, &own) - k->under));
+        o->has |= RPC_OPT(under);
+    }
+}
+
 static void bank_fill(struct sim *s, struct sim_client *c, struct crosser *k,
                       struct rpc_options *o)
 {
@@ -335,9 +355,7 @@ static void bank_fill(struct sim *s, struct sim_client *c, struct crosser *k,
     if (k->token != 0 && ask_chance(c, 3)) {
         k->is_fenced = true;
         memcpy(k->shown, s->crossers->shown, sizeof k->shown);
-        o->fence_lock = kv_bytes_str("x-lock");
-        o->fence_token = k->token;
-        o->has |= RPC_OPT_BIT(RPC_OPT_fence);
+        fences_fill(c, k, o);
     }
     if (ask_chance(c, 10)) {
         k->w = o->w = 1 + draw(c, s->swarm.replicas);
@@ -469,13 +487,15 @@ static void ask_single(struct sim *s, struct sim_client *c, struct buf *b)
 
 static void ask_token(struct sim *s, struct sim_client *c, struct buf *b)
 {
+    struct crosser *k = c->own;
     char owner[ASK_NAME_BYTES];
     struct rpc_request q;
 
+    k->wants_inner = k->token != 0 && ask_chance(c, 2);
     ask_begin(s, c, &q, RPC_LOCK_ACQUIRE, LINEAR_ADD);
     snprintf(owner, sizeof owner, "x%u-%u", c->number, c->msgid);
     c->op.key = ASK_OTHER_KEYS;
-    q.key = kv_bytes_str("x-lock");
+    q.key = kv_bytes_str(k->wants_inner ? "x-inner" : "x-lock");
     q.permits = 1;
     q.options.owner = kv_bytes_str(owner);
     q.options.ttl_ms = CROSS_LEASE_MS;
@@ -496,6 +516,7 @@ static bool cross_choose(struct sim *s, struct sim_client *c, struct buf *b)
     dice = draw(c, 100);
     *k = (struct crosser){
         .token = k->token,
+        .inner_token = k->inner_token,
         .txn = {.compares = k->compares, .ops = {k->ops[0], k->ops[1]}},
         .action = dice < 50   ? CROSS_TRANSFER
                   : dice < 72 ? CROSS_SUM
@@ -545,8 +566,11 @@ static void cross_take(struct sim *s, struct sim_client *c, const struct rpc_rep
         shared_take(s, c, r, outcome);
     } else if (outcome == LINEAR_OK && c->method == RPC_KV_TXN) {
         bank_take(s, k, r);
+    } else if (r->acquired && k->wants_inner) {
+        k->inner_token = r->lock_token;
     } else if (r->acquired || (r->error == KV_EFENCED && ask_chance(c, 2))) {
         k->token = r->lock_token;
+        k->inner_token = r->acquired ? k->inner_token : 0;
     }
     ask_finish(s, c, outcome, r->error);
 }

@@ -31,6 +31,8 @@ struct kv_request update_get(const struct updates *u, const struct kv_request *p
         get.fence_lock = put->fence_lock;
         get.fence_token = put->fence_token;
         get.fence_oldest = put->fence_oldest;
+        get.owner = put->owner; /* Set by kv_outer_fences(). */
+        get.change = put->change & KV_CHANGE_OUTER_FENCES;
     }
     return get;
 }
@@ -41,12 +43,10 @@ bool update_get_is_usable(const struct updates *u, const struct kv_result *got)
     return got->error == 0 || (got->error == KV_ERR_DENIED && !u->is_dry_run);
 }
 
-/* A put with a TTL renews it, a get cannot carry the fences of nested locks, and the
- * head of a Bloom filter precedes its bits. */
+/* A put with a TTL renews it, and the head of a Bloom filter precedes its bits. */
 static bool is_always_a_change(const struct kv_request *put)
 {
-    return put->ttl_ms != 0 ||
-           (put->change & (KV_CHANGE_LONG_TTL | KV_CHANGE_OUTER_FENCES)) != 0 ||
+    return put->ttl_ms != 0 || (put->change & KV_CHANGE_LONG_TTL) != 0 ||
            filter_is_head(put->value);
 }
 

@@ -268,8 +268,12 @@ static int ask(struct cache *c, const struct kv_result **out)
     struct kv_request q = kv_get_fill(c->key, CACHE_FILL_MS, c->stale_ms);
     uint64_t left_ms = c->wait_until - KV_MIN(c->wait_until, monotonic_ms());
     const struct kv_result *r;
-    int status = CTL_NO;
+    int status = ctl_fence(c->ctl, &q);
 
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = CTL_NO;
     q.deadline_ms = c->ctl->timeout_ms;
     q.wait_ms = (uint32_t)KV_MIN(left_ms, (uint64_t)q.deadline_ms / CACHE_WAIT_DIVISOR);
     r = kv_wait(c->ctl->client, q);

@@ -404,29 +404,6 @@ static int call_done(struct ctl *ctl, struct kv_request request,
     return status;
 }
 
-/* A read carries one fence, so it is first made under each outer fence. The groups that
- * it touches then refuse former holders of every lock, before any value is shown. */
-static int outer_fences_read(struct ctl *ctl, struct kv_request request)
-{
-    const struct kv_held *outer = NULL;
-    size_t count = ctl_outer_fences_for_read(ctl, &request, &outer);
-    int status = CTL_OK;
-
-    request.fence_oldest = 0;
-    request.limit = request.op == KV_OP_RANGE ? 1 : 0;
-    for (size_t i = 0; i < count && status == CTL_OK; i++) {
-        const struct kv_result *result = NULL;
-
-        request.fence_lock = outer[i].name;
-        request.fence_token = outer[i].token;
-        status = call_done(ctl, request, &result);
-        if (status == CTL_OK) {
-            kv_result_free(result);
-        }
-    }
-    return status;
-}
-
 /* --trace: connects and logs in first, since that is no part of a request's time. */
 static int trace_prepare(struct ctl *ctl)
 {
@@ -457,25 +434,6 @@ static void trace_print(const struct kv_trace *t, uint64_t total_ns)
         t->disk_us / 1e3, t->peers_us / 1e3, t->apply_us / 1e3, t->answer_us / 1e3);
 }
 
-/* A snapshot takes no fence, so a plain range first shows the fences to all groups. */
-static int snapshot_fences_read(struct ctl *ctl, const struct kv_request *snapshot)
-{
-    struct kv_request request = kv_range(snapshot->key, snapshot->value);
-    const struct kv_result *result = NULL;
-    int status = ctl_fence(ctl, &request);
-
-    if (status != CTL_OK || request.fence_token == 0) {
-        return status;
-    }
-    request.limit = 1;
-    status = outer_fences_read(ctl, request);
-    status = status == CTL_OK ? call_done(ctl, request, &result) : status;
-    if (status == CTL_OK) {
-        kv_result_free(result);
-    }
-    return status;
-}
-
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result)
 {
@@ -486,11 +444,8 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     if (status != CTL_OK) {
         return status;
     }
-    if (ctl_has(ctl, CTL_OPT_SNAPSHOT)) {
-        status = snapshot_fences_read(ctl, &request);
-    } else if (ctl_takes_fence(request.op)) {
+    if (ctl_takes_fence(request.op)) {
         status = ctl_fence(ctl, &request);
-        status = status == CTL_OK ? outer_fences_read(ctl, request) : status;
     }
     if (status != CTL_OK) {
         return status;

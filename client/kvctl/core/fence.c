@@ -121,11 +121,6 @@ bool ctl_takes_fence(enum kv_op op)
     return rpc_method_takes(start_method(op), RPC_OPT(fence));
 }
 
-static bool is_read(enum kv_op op)
-{
-    return !rpc_method_is_write(start_method(op));
-}
-
 int ctl_fence(struct ctl *ctl, struct kv_request *request)
 {
     const char *text = ctl_has(ctl, CTL_OPT_FENCE) ? ctl->values[CTL_OPT_FENCE]
@@ -148,7 +143,7 @@ int ctl_fence(struct ctl *ctl, struct kv_request *request)
     request->fence_lock = f->innermost.held.name;
     request->fence_token = f->innermost.held.token;
     request->fence_oldest = f->innermost.oldest;
-    if (f->outer_count > 0 && !is_read(request->op)) {
+    if (f->outer_count > 0) {
         *request = kv_outer_fences(*request, f->outer, f->outer_count);
     }
     return CTL_OK;
@@ -167,15 +162,4 @@ int ctl_lease(struct ctl *ctl, struct kv_extension *out)
     out->lease_lock = probe.fence_lock;
     out->lease_token = probe.fence_token;
     return status;
-}
-
-size_t ctl_outer_fences_for_read(const struct ctl *ctl,
-                                 const struct kv_request *request,
-                                 const struct kv_held **out_fences)
-{
-    if (request->fence_token == 0 || !is_read(request->op)) {
-        return 0;
-    }
-    *out_fences = ctl->fences->outer;
-    return ctl->fences->outer_count;
 }

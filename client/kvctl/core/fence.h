@@ -32,18 +32,12 @@ const char *ctl_outer_fences_variable(struct ctl *ctl);
 /* Returns true if the method of this operation accepts a fencing token. */
 bool ctl_takes_fence(enum kv_op op);
 
-/* Adds the fences of --fence and of all enclosing locks to a request on keys. A read
- * gets only the innermost one. Returns CTL_OK, or a status after a message. */
+/* Adds the fences of --fence and of all enclosing locks to a request on keys.
+ * Returns CTL_OK, or a status after a message. */
 int ctl_fence(struct ctl *ctl, struct kv_request *request);
 
 /* Sets the extension's lease to the lock of --fence, or else to the innermost enclosing
  * lock. Returns CTL_OK, or a status after a message. */
 int ctl_lease(struct ctl *ctl, struct kv_extension *out);
-
-/* Returns the number of fences that ctl_fence() could not add to `request` because it
- * is a read, and points *out_fences at them. */
-size_t ctl_outer_fences_for_read(const struct ctl *ctl,
-                                 const struct kv_request *request,
-                                 const struct kv_held **out_fences);
 
 #endif

@@ -411,7 +411,7 @@ static void options_that_contradict_each_other_are_refused(void **state)
 {
     (void)state;
     start_led();
-    ask("kv.get [a {fence [l 5], level stale}]");
+    ask("kv.get [a {under [[l 5]]}]");
     ask("kv.get [a {r 2}]");
     ask("kv.get [a {token abcdefghijklmn}]");
     ask("kv.watch [a {pos abcdefghijklmn}]");
@@ -423,7 +423,7 @@ static void options_that_contradict_each_other_are_refused(void **state)
     ask("kv.txn [nil [[get @1] [get @2]] nil {one_slot true}]");
     ask("kv.txn [[[exists @1 = true] [lock @2 = 5]] nil nil]");
     assert_trace(
-        "#1 BAD_REQUEST option fence requires consistency level linearizable\n"
+        "#1 BAD_REQUEST option under needs option fence\n"
         "#2 BAD_REQUEST option r requires consistency level quorum\n"
         "#3 BAD_REQUEST option token belongs to another cluster or is corrupted\n"
         "#4 BAD_REQUEST option pos belongs to another cluster or is corrupted\n"

@@ -103,7 +103,6 @@ static void options_that_it_cannot_honor_are_refused(void **state)
     OPTION(stale, level, RPC_STALE);
     assert_has(run(3, limited), "options snapshot and limit are mutually exclusive");
     assert_has(run(3, stale), "requires consistency level linearizable");
-    assert_has(run(3, fenced("A", 1, snapshot_of_all())), "snapshot and fence");
     assert_has(run(3, txn("range A C del A1")), "CROSS_SLOT");
     assert_get(3, "A1", "100");
 }
