@@ -7,18 +7,21 @@ if sys.version_info < (3, 10):
 
 from . import compare, op
 from ._client import Cache, Client, Fence, Lease, Lock, Range, Session, Stream, Watch
-from ._data import Event, Item, Page, Snapshot, TxnResult
+from ._data import DELETE, Event, Item, Page, Snapshot, TxnResult
 from ._errors import (
     Cancelled,
     Compacted,
     Conflict,
+    Deadlock,
     Denied,
     Error,
     Fenced,
+    LockLost,
     LockTimeout,
     NotApplied,
     OtherCluster,
     OutcomeUnknown,
+    RequestFenced,
     TooLarge,
     Unavailable,
 )
@@ -28,7 +31,7 @@ from ._requests import Level
 __version__ = "0.9.0"
 __all__ = [
     "Client", "Session", "Lock", "Lease", "Fence", "Range", "Stream", "Cache", "Watch", "compare", "op",
-    "Event", "Item", "Page", "Snapshot", "TxnResult", "Level", "Reason",
-    "Error", "NotApplied", "OutcomeUnknown", "Cancelled", "Compacted", "Conflict", "Denied",
-    "Fenced", "LockTimeout", "OtherCluster", "TooLarge", "Unavailable",
+    "Event", "Item", "Page", "Snapshot", "TxnResult", "Level", "Reason", "DELETE",
+    "Error", "NotApplied", "OutcomeUnknown", "Cancelled", "Compacted", "Conflict", "Deadlock", "Denied",
+    "Fenced", "LockLost", "LockTimeout", "OtherCluster", "RequestFenced", "TooLarge", "Unavailable",
 ]
