@@ -197,7 +197,7 @@ const struct ctl_command ctl_commands[] = {
      "revision. It includes every write that was acknowledged before the command\n"
      "began. The last line says how far back the history is complete.\n"
      "\n"
-     "Needs the read and watch permissions. --timeout applies to each page.\n",
+     "Needs the permissions read, watch and history. --timeout applies to each page.\n",
      "  kvctl history greeting\n"
      "  kvctl history --prefix user/ | tail\n"
      "  kvctl history --prefix user/ -o json\n",
@@ -463,8 +463,9 @@ const struct ctl_command ctl_commands[] = {
      "\n"
      "A PERMISSION is ACTIONS:PREFIX, admin, or like:USER to inherit from a user or\n"
      "role. ACTIONS is a comma-separated list of read, write, delete, lock, watch,\n"
-     "all (these five) and audit (log the user's requests on the prefix). An empty\n"
-     "PREFIX covers all keys, and \\xNN stands for any byte.\n"
+     "all (these five), history (list past changes, with deleted values) and audit\n"
+     "(log the user's requests on the prefix). An empty PREFIX covers all keys, and\n"
+     "\\xNN stands for any byte.\n"
      "\n"
      "A change returns when every running node has applied it. Exit status 5 if a\n"
      "node has not done so within --timeout. A change that only grants access does\n"
