@@ -14,8 +14,7 @@ from unittest import mock
 import kvd
 import kvd.aio
 from kvd import compare, op
-from kvd._fences import Block
-from python_test import HOUR, NODE, SERVED, kv, revoke, scripted, suspended
+from python_test import HOUR, NODE, SERVED, SOON, fake_node, kv, revoke, scripted, state, suspended, until
 
 FENCED = {
     "get": lambda c, key: c.get(key),
@@ -37,17 +36,24 @@ FENCED = {
     "session-put": lambda c, key: c.session().put(key, "1"),
     "with-timeout": lambda c, key: c.with_timeout(60).put(key, "1"),
     "other-client": lambda _, key: kvd.Client(NODE, timeout=60).put(key, "1"),
+    "quorum": lambda c, key: c.get(key, level="quorum"),
+    "stale": lambda c, key: list(c.range(key, level="stale", max_age=1)),
+    "session": lambda c, key: c.session().get(key),
+    "fill": lambda c, key: c.call("kv.get", {"key": key, "fill_ms": 1}),
+    "watch": lambda c, key: c.watch(key).close(),
+    "follow": lambda c, key: c.follow(key).next(60),
+    "follow-changes": lambda c, key: c.follow_changes(key).next(60),
 }
 UNFENCED = {
-    "unfenced": lambda key: kv.unfenced().put(key, "1"),
-    "unfenced-session": lambda key: kv.unfenced().session().put(key, "1"),
-    "quorum": lambda key: kv.get(key, level="quorum"),
-    "stale": lambda key: list(kv.range(key, level="stale")),
-    "session": lambda key: kv.session().get(key),
-    "fill": lambda key: kv.call("kv.get", {"key": key, "fill_ms": 1}),
-    "watch": lambda key: kv.watch(key).close(),
-    "follow": lambda key: kv.follow(key).next(60),
-    "lock": lambda key: kv.lock(key, ttl=HOUR).release(),
+    "put": lambda c, key: c.put(key, "1"),
+    "session": lambda c, key: c.session().put(key, "1"),
+    "follow": lambda c, key: c.follow(key).next(60),
+    "lock": lambda c, key: c.lock(key, ttl=HOUR).release(),
+}
+STREAMS = {
+    "watch": lambda c: c.watch("quiet"),
+    "follow": lambda c: c.follow("quiet"),
+    "observe": lambda c: c.observe("quiet"),
 }
 
 
@@ -58,9 +64,30 @@ def take_over(lock):
         kv.unfenced().call("kv.count", {"prefix": "", "fence": [lock.name, successor.token]})
 
 
+@contextlib.contextmanager
+def ends_lost():
+    """Expects LockLost from a block that has run to its end. A refusal that leaves the block would raise it too."""
+    with unittest.TestCase().assertRaises(kvd.LockLost) as raised:
+        yield
+    if isinstance(raised.exception.__cause__, kvd.Error):
+        raise raised.exception.__cause__
+
+
+def expire(lock):
+    """Ends a hold by the client's clock, as a pause does, without waking any thread."""
+    lock._hold.lost.until = 0
+
+
+def params_of(request):
+    """The parameters of each request that the function sends."""
+    with mock.patch("kvd._requests.Call", wraps=kvd._call.Call) as call, mock.patch("kvd._lock.Call", call):
+        request()
+    return [each.args[3] for each in call.call_args_list]
+
+
 def tokens():
     """The tokens that a write of the caller carries, innermost first."""
-    kv.call("hello")  # A client must know its cluster, and the mock cannot tell it.
+    kv.unfenced().call("hello")  # A client must know its cluster, and the mock cannot tell it.
     with mock.patch("kvd._requests.Call") as call:
         call.return_value.run = mock.AsyncMock(return_value={"rev": 1})
         kv.put("k", "v")
@@ -68,19 +95,24 @@ def tokens():
     return [held[1] for held in (params.get("fence"), *params.get("under", ())) if held]
 
 
+def elsewhere(function, *args):
+    """Calls a function outside all blocks, as a thread pool does."""
+    return contextvars.Context().run(function, *args)
+
+
 class Blocking(unittest.TestCase):
     def assert_all_fenced(self):
         for name, request in FENCED.items():
-            with self.subTest(name), self.assertRaises(kvd.Fenced):
+            with self.subTest(name), self.assertRaises(kvd.RequestFenced):
                 request(kv, "refused/" + name)
         self.assertEqual(kv.unfenced().count("refused/"), 0)
         for name, request in UNFENCED.items():
             with self.subTest(name):
-                request("exempt/" + name)
+                request(kv.unfenced(), "exempt/" + name)
 
     def test_a_former_holder_is_refused_whether_its_lock_is_the_inner_or_the_outer_one(self):
         for lost in 0, 1:
-            with self.assertRaises(kvd.Fenced), kv.lock("outer", ttl=HOUR) as a, kv.election("inner", "me", ttl=HOUR) as b:
+            with ends_lost(), kv.lock("outer", ttl=HOUR) as a, kv.election("inner", "me", ttl=HOUR) as b:
                 take_over((a, b)[lost])
                 self.assert_all_fenced()
                 kept = (b, a)[lost]
@@ -101,11 +133,14 @@ class Blocking(unittest.TestCase):
                         kv.unfenced().call("kv.put", {"key": key, "value": "0", "fence": [lock.name, lock.token]})
 
     def test_a_loss_that_the_client_has_noticed_needs_no_successor(self):
-        with self.assertRaises(kvd.Fenced), kv.semaphore("noticed", 2, ttl=HOUR) as permit:
+        with ends_lost(), kv.semaphore("noticed", 2, ttl=HOUR) as permit:
             with suspended(HOUR):
                 self.assertTrue(permit.lost.is_set())
+            self.assertRaises(kvd.LockLost, permit.release)
             permit.release()
             self.assert_all_fenced()
+            for request in kv.leader, kv.lock, kv.lease, lambda name: next(kv.observe(name)):
+                self.assertRaises(kvd.RequestFenced, request, "noticed/other")
 
     def test_the_holders_of_a_semaphore_do_not_fence_each_other(self):
         with kv.semaphore("shared", 2, ttl=HOUR):
@@ -117,7 +152,7 @@ class Blocking(unittest.TestCase):
 
     def test_a_later_page_of_a_range_is_fenced(self):
         kv.txn(then=[op.put("pages/a", "1"), op.put("pages/b", "1")])
-        with mock.patch("kvd._pages.PAGE_KEYS_MAX", 1), self.assertRaises(kvd.Fenced), kv.lock("pages", ttl=HOUR) as lock:
+        with mock.patch("kvd._pages.PAGE_KEYS_MAX", 1), ends_lost(), kv.lock("pages", ttl=HOUR) as lock:
             items = kv.range("pages/")
             next(items)
             take_over(lock)
@@ -132,8 +167,9 @@ class Blocking(unittest.TestCase):
 
     def test_only_the_block_of_a_lock_in_this_thread_counts(self):
         lock = kv.lock("scope", ttl=HOUR)
-        with kv.lease("{scope}", ttl=HOUR), ThreadPoolExecutor() as pool:
+        with kv.lease("{scope}", ttl=HOUR), ThreadPoolExecutor(1) as pool:
             self.assertEqual(tokens(), [])
+            pool.submit(int)  # A thread can inherit the context at its start.
             with lock:
                 self.assertEqual(tokens(), [lock.token])
                 self.assertEqual(pool.submit(tokens).result(), [])
@@ -142,10 +178,12 @@ class Blocking(unittest.TestCase):
 
     def test_a_lease_outlives_a_lost_lock(self):
         with kv.lease("{kept}", ttl=HOUR) as lease:
-            with self.assertRaises(kvd.Fenced), kv.lock("around", ttl=HOUR) as lock:
+            with ends_lost(), kv.lock("around", ttl=HOUR) as lock:
                 take_over(lock)
-                lease.put("{kept}a", "1")
-            self.assertTrue(kv.get_item("{kept}a").leased)
+                self.assertRaises(kvd.RequestFenced, lease.put, "{kept}a", "1")
+                lock._hold.lost.end("expired", "")
+                elsewhere(lease.put, "{kept}a", "1")
+            self.assertEqual((kv.get_item("{kept}a").leased, lease.lost_reason), (True, None))
 
     def test_blocks_end_in_any_order(self):
         def hold(name):
@@ -173,7 +211,7 @@ class Blocking(unittest.TestCase):
             self.assertEqual(len(kv.txn([], [op.range("full/", "full0"), *gets], gets).results), 128)
 
     def test_a_forked_child_carries_the_token(self):
-        with self.assertRaises(kvd.Fenced), kv.lock("forked", ttl=HOUR) as lock:
+        with ends_lost(), kv.lock("forked", ttl=HOUR) as lock:
             take_over(lock)
             if (child := os.fork()) == 0:
                 try:
@@ -187,13 +225,11 @@ class Blocking(unittest.TestCase):
         with scripted(node) as other, kv.lock("here", ttl=HOUR):
             other.put("k", "v")
         self.assertNotIn("fence", node.call_args.args[0])
-
-    def test_a_lock_of_another_cluster_does_not_replace_a_lost_block_of_its_name(self):
-        with self.assertRaises(kvd.Fenced), kv.lock("twin", ttl=HOUR) as lock:
-            late = contextvars.copy_context()
-            take_over(lock)
-        late.run(Block, "twin", 1, mock.Mock(id="another cluster"), mock.Mock())
-        self.assertRaises(kvd.Fenced, late.run, kv.put, "twin", "late")
+        with scripted(node) as other, ends_lost(), kv.lock("here", ttl=HOUR) as lock:
+            lock._hold.lost.end("expired", "")
+            other.put("k", "v")
+            other.lock("here", ttl=HOUR).release()
+        self.assertEqual([call.args[0].keys() & {"fence", "under"} for call in node.call_args_list], [set()] * 4)
 
     def test_17_locks_can_be_nested(self):
         with contextlib.ExitStack() as stack:
@@ -206,7 +242,7 @@ class Blocking(unittest.TestCase):
 
     def test_a_callers_fence_is_added_and_an_empty_one_is_refused(self):
         own, put = kv.lock("own", ttl=HOUR), {"key": "added", "value": "1"}
-        with self.assertRaises(kvd.Fenced), kv.lock("added", ttl=HOUR) as lock:
+        with ends_lost(), kv.lock("added", ttl=HOUR) as lock:
             for empty in {"fence": None}, {"fence": []}, {"under": None}:
                 self.assertRaisesRegex(kvd.NotApplied, "BAD_REQUEST", kv.call, "kv.put", {**put, **empty})
             kv.call("kv.put", {**put, "fence": ["own", own.token]})
@@ -223,6 +259,8 @@ class Blocking(unittest.TestCase):
                 self.assertEqual(tokens(), [lock.token, int(inner[2:]), int(outer.split(":")[0])])
                 kv.unfenced().call("kv.count", {"prefix": "", "fence": ["a:1", lock.token]})
             self.assert_all_fenced()
+            for request in kv.get, kv.fence().get:
+                self.assertRaisesRegex(kvd.RequestFenced, "'b'.*KVCTL_FENCE=", request, "inherited")
             os.environ["KVCTL_FENCE"] = ""
             self.assertEqual(tokens(), [])
 
@@ -231,6 +269,189 @@ class Blocking(unittest.TestCase):
             with mock.patch.dict(os.environ, KVCTL_FENCE=inner, KVCTL_OUTER_FENCES=outer):
                 self.assertRaisesRegex(ValueError, "KVCTL_", kv.put, "malformed", "1")
                 self.assertIsNone(kv.unfenced().get("malformed"))
+
+    def test_a_read_within_locks_is_one_request_and_only_a_watchs_start_has_tokens(self):
+        with kv.lock("once/a", ttl=HOUR), kv.lock("once/b", ttl=HOUR):
+            for name in "get", "txn-range-get", "count", "snapshot", "watch":
+                self.assertEqual(len(params_of(lambda: FENCED[name](kv, "once"))), 1, name)
+            watch = kv.watch("once")
+            kv.put("once", "1")
+            self.assertEqual(["fence" in params for params in params_of(watch.next)], [False])
+
+    def test_a_stream_or_range_ends_with_the_block_that_made_it(self):
+        with kv.lock("made", ttl=HOUR):
+            streams, items, free = [make(kv) for make in STREAMS.values()], kv.range("made"), kv.unfenced().follow("made")
+        with ThreadPoolExecutor() as pool:
+            for stream in streams:
+                self.assertRaises(kvd.RequestFenced, stream.next, SOON)
+                self.assertIsInstance(pool.submit(stream.next, SOON).exception(), kvd.RequestFenced)
+        self.assertRaises(kvd.RequestFenced, list, items)
+        self.assertEqual(next(free), {})
+
+    def test_an_earlier_stream_shows_the_token_of_a_block_that_waits_for_it_and_outlives_it(self):
+        watch = kv.watch("earlier")
+        with ends_lost(), kv.lock("earlier", ttl=HOUR) as lock:
+            elsewhere(self.assertRaises, TimeoutError, watch.next, 0)
+            take_over(lock)
+            self.assertRaises(kvd.RequestFenced, watch.next, SOON)
+        kv.put("earlier", "1")
+        self.assertEqual(watch.next(60).value, "1")
+
+    def test_each_wait_ends_when_an_enclosing_lock_is_lost(self):
+        def drain(stream):
+            while True:
+                stream.next(SOON)
+
+        earlier = [make(kv) for make in STREAMS.values()]
+        waits = [lambda stream=stream: drain(stream) for stream in earlier]
+        waits += [lambda make=make: drain(make(kv)) for make in STREAMS.values()]
+        waits += [lambda: kv.call("kv.watch", {"key": "quiet", "pos": kv.watch("quiet").pos}),
+                  lambda: kv.lock("taken", ttl=HOUR, wait=SOON)]
+        self.addCleanup(kv.lock("taken", ttl=HOUR).release)
+        with ThreadPoolExecutor(len(waits)) as pool, ends_lost(), kv.lock("waits", ttl=HOUR) as lock:
+            futures = [pool.submit(contextvars.copy_context().run, wait) for wait in waits]
+            asyncio.run(until(lambda: state("taken") == (1, 1)))
+            expire(lock)
+            errors = [future.exception() for future in futures]
+        self.assertEqual([type(error) for error in errors], [kvd.RequestFenced] * len(waits))
+        self.assertEqual(state("taken"), (1, 0))
+
+    def test_a_loss_ends_a_request_that_has_no_response(self):
+        for name, knows_cluster, kind in ("get", True, kvd.RequestFenced), ("put", True, kvd.LockLost), ("put", False, kvd.RequestFenced):
+            with ends_lost(), kv.lock("silent", ttl=HOUR) as lock, fake_node(lambda: expire(lock)) as silent:
+                client = kvd.Client(silent, timeout=SOON)
+                if knows_cluster:  # Otherwise the request without a response is a hello.
+                    client._shared._transport.cluster = kv._shared._transport.cluster
+                self.assertRaises(kind, FENCED[name], client, "silent")
+
+    def test_a_block_that_has_ended_binds_another_thread_only_if_it_was_lost(self):
+        with kv.lock("handed", ttl=HOUR):
+            normal = contextvars.copy_context()
+        with ends_lost(), kv.lock("handed", ttl=HOUR) as lock:
+            lost = contextvars.copy_context()
+            revoke(lock)
+        with ThreadPoolExecutor() as pool:
+            self.assertEqual(pool.submit(normal.run, tokens).result(), [])
+            self.assertIsInstance(pool.submit(lost.run, kv.put, "handed", "1").exception(), kvd.RequestFenced)
+
+    def test_a_pool_that_has_started_within_a_lost_block_recovers(self):
+        with ThreadPoolExecutor(1) as pool:
+            with ends_lost(), kv.lock("pool", ttl=HOUR) as lock:
+                pool.submit(kv.put, "pool", "1").result()
+                handed = contextvars.copy_context()
+                revoke(lock)
+            pool.submit(kv.put, "pool", "2").result()
+            self.assertIsInstance(pool.submit(handed.run, kv.put, "pool", "3").exception(), kvd.RequestFenced)
+
+    def test_a_refusal_leaves_a_block_as_lock_lost(self):
+        with self.assertRaises(kvd.LockLost), kv.lock("leaves/outer", ttl=HOUR) as outer:
+            with self.assertRaises(kvd.LockLost) as raised, kv.lock("leaves/inner", ttl=HOUR):
+                take_over(outer)
+                kv.put("leaves", "1")
+        self.assertIsInstance(raised.exception.__cause__, kvd.RequestFenced)
+        self.assertNotIsInstance(raised.exception, kvd.NotApplied)
+        for is_lost, kind in (False, kvd.Conflict), (True, kvd.LockLost):
+            with self.assertRaises(kind), kv.lock("leaves", ttl=HOUR) as lock:
+                if is_lost:
+                    revoke(lock)
+                raise kvd.Conflict("CONFLICT", "")
+
+
+class Deadlocks(unittest.TestCase):
+    def test_a_lock_within_itself_is_a_deadlock(self):
+        with kv.lock("itself", ttl=HOUR):
+            self.assertRaisesRegex(kvd.Deadlock, "itself", kv.lock, "itself", ttl=HOUR, wait=60)
+            self.assertEqual(state("itself"), (1, 0))
+
+    def test_each_acquire_declares_the_innermost_16_locks(self):
+        takes = (lambda c: c.lock("d"), lambda c: c.semaphore("d/s", 2), lambda c: c.election("d", "me"), lambda c: c.lease("d"))
+        with kv.lock("declared", ttl=HOUR) as lock:
+            for text, inherited in ("", []), ("5:61,0:62,6:63", [["a", 5]]), ("5:6", []), (",".join(["5:61"] * 20), [["a", 5]] * 15):
+                with mock.patch.dict(os.environ, KVCTL_UNDER=text):
+                    for take in takes:
+                        self.assertEqual(params_of(lambda: take(kv).release())[0]["under"], [["declared", lock.token], *inherited])
+                    self.assertNotIn("under", params_of(lambda: kv.unfenced().lock("d").release())[0])
+
+    def test_a_lock_of_another_user_is_not_declared(self):
+        with scripted(lambda p: (403, {"error": "DENIED"}) if "under" in p else SERVED) as client:
+            with mock.patch.dict(os.environ, KVCTL_UNDER="5:61"), client.lock("l", ttl=HOUR) as lock:
+                self.assertEqual(lock.token, 7)
+
+
+class Unreleased(unittest.TestCase):
+    """Writes between the loss of a lock and its release."""
+
+    def test_writes_without_a_token_are_refused_until_the_release(self):
+        writes = {"put", "delete", "cas", "incr", "txn", "delete-prefix", "getset", "session-put", "with-timeout", "other-client"}
+        for take in kv.lock, lambda name, ttl: kv.semaphore(name, 2, ttl=ttl), lambda name, ttl: kv.election(name, "", ttl=ttl):
+            lock = take("unreleased", ttl=HOUR)
+            kv.put("unreleased", "1")
+            with suspended(HOUR):
+                self.assertRaisesRegex(kvd.RequestFenced, "'unreleased'.*release it", kv.put, "unreleased", "2")
+            kv.close()
+            for name, request in FENCED.items():
+                with self.subTest(name), self.assertRaises(kvd.RequestFenced) if name in writes else contextlib.nullcontext():
+                    request(kv, "unreleased/" + name)
+            kv.unfenced().incr("unreleased")
+            with kv.lock("unreleased/other", ttl=HOUR) as other:
+                kv.incr("unreleased")
+                elsewhere(other.update, "unreleased", lambda old: old + "0")
+            self.assertRaises(kvd.LockLost, lock.release)
+            self.assertEqual(kv.incr("unreleased"), 31)
+
+    def test_the_tokens_around_the_lost_lock_do_not_count(self):
+        inherited = kv.lock("around/kvctl", ttl=HOUR)
+        with mock.patch.dict(os.environ, KVCTL_FENCE=f"{inherited.name}:{inherited.token}"), kv.lock("around/block", ttl=HOUR):
+            lock = kv.lock("around/lost", ttl=HOUR)
+            revoke(lock)
+            self.assertRaises(kvd.RequestFenced, lock.put, "around", "1")
+            self.assertRaises(kvd.RequestFenced, kv.put, "around", "1")
+            self.assertRaises(kvd.RequestFenced, elsewhere, kv.put, "around", "1")
+            self.assertRaises(kvd.LockLost, lock.release)
+            kv.put("around", "1")
+        inherited.release()
+
+    def test_a_lost_lease_and_a_parents_lock_refuse_nothing(self):
+        lease, lock = kv.lease("{unbound}", ttl=HOUR), kv.lock("unbound", ttl=HOUR)
+        revoke(lease)
+        self.assertRaises(kvd.RequestFenced, lease.put, "{unbound}", "1")
+        self.assertEqual((kv.incr("unbound"), lease.lost_reason, lease.release()), (1, "fenced", None))
+        if (child := os.fork()) == 0:
+            try:
+                with suspended(HOUR):
+                    kv.incr("unbound")
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+        lock.release()
+        self.assertEqual(kv.get("unbound"), "2")
+
+    def test_each_attempt_is_judged_by_the_clock(self):
+        def node(params):
+            if "key" not in params:
+                return SERVED
+            writes.append(params)
+            pause.enter_context(suspended(2))
+            return 503, {"error": "NO_LEADER", "outcome": outcome}
+
+        for outcome, kind in ("not_done", kvd.RequestFenced), ("unknown", kvd.LockLost):
+            with scripted(node, timeout=SOON) as client, contextlib.ExitStack() as pause, mock.patch("kvd._io.IO.spawn"):
+                writes, lock = [], client.lock("l", ttl=HOUR)
+                pause.enter_context(suspended(HOUR - 1))
+                self.assertRaises(kind, client.put, "k", "")
+                self.assertRaises(kvd.LockLost, lock.release)
+            self.assertEqual(len(writes), 1)
+
+    def test_a_write_does_not_visit_healthy_locks(self):
+        with mock.patch("kvd._io.IO.spawn"):  # The renewals would count too.
+            first = kv.lock("healthy/first", ttl=HOUR)
+            kv.put("healthy", "1")
+            with mock.patch.object(first.lost, "is_set", wraps=first.lost.is_set) as visit:
+                for _ in range(3):
+                    with kv.lock("healthy/later", ttl=HOUR):
+                        elsewhere(kv.put, "healthy", "1")
+                self.assertEqual(visit.call_count, 0)
+            first.release()
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
@@ -244,7 +465,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
         lost = asyncio.Event()
         earlier = asyncio.create_task(put(lost))
-        with self.assertRaises(kvd.Fenced):
+        with ends_lost():
             async with self.kv.lock("tasks", ttl=HOUR) as lock:
                 take_over(lock)
                 lost.set()
@@ -268,7 +489,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_task_that_outlives_its_block_can_take_the_lock_itself(self):
         async def job(runs):
-            async with self.kv.lock("chain", ttl=HOUR):
+            async with self.kv.unfenced().lock("chain", ttl=HOUR):
                 await self.kv.incr("chain")
                 following = runs > 1 and asyncio.create_task(job(runs - 1))
             if following:
@@ -279,10 +500,10 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_task_of_a_lost_block_can_take_the_lock_itself(self):
         async def job():
-            async with self.kv.lock("lost-chain", ttl=HOUR):
+            async with self.kv.unfenced().lock("lost-chain", ttl=HOUR):
                 return await self.kv.incr("lost-chain")
 
-        with self.assertRaises(kvd.Fenced):
+        with ends_lost():
             async with self.kv.lock("lost-chain", ttl=HOUR) as lock:
                 following = asyncio.create_task(job())
                 revoke(lock)
@@ -295,7 +516,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 await self.kv.put("deposed", "former holder")
 
         ended = asyncio.Event()
-        with self.assertRaises(kvd.Fenced):
+        with ends_lost():
             async with self.kv.lock("deposed", ttl=HOUR) as lock:
                 following = asyncio.create_task(job())
                 revoke(lock)
@@ -309,14 +530,38 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def test_a_lock_that_was_released_early_can_be_taken_again_within_its_block(self):
         async with self.kv.lock("early", ttl=HOUR) as lock:
             await lock.release()
-            async with self.kv.lock("early", ttl=HOUR):
-                self.assertEqual(await self.kv.incr("early"), 1)
+            async with self.kv.unfenced().lock("early", ttl=HOUR) as again:
+                await again.put("early", "1")
+                with self.assertRaises(kvd.RequestFenced):
+                    await self.kv.incr("early")
 
     async def test_a_successful_exit_does_not_hide_a_loss(self):
-        with self.assertRaises(kvd.Fenced):
+        with ends_lost():
             async with self.kv.lock("exit", ttl=HOUR) as lock:
                 revoke(lock)
                 sys.exit(0)
+
+    async def test_waits_end_at_a_loss(self):
+        taken, earlier = await self.kv.lock("aio-taken", ttl=HOUR), await self.kv.watch("quiet")
+        self.addAsyncCleanup(taken.release)
+        with ends_lost():
+            async with self.kv.election("aio-waits", "me", ttl=HOUR) as lock:
+                waits = asyncio.gather(earlier.next(), self.kv.watch("quiet").next(), self.kv.lock("aio-taken", ttl=HOUR),
+                                       return_exceptions=True)
+                await until(lambda: state("aio-taken") == (1, 1))
+                expire(lock)
+                errors = await asyncio.wait_for(waits, SOON)
+        self.assertEqual(([type(error) for error in errors], state("aio-taken")), ([kvd.RequestFenced] * 3, (1, 0)))
+
+    async def test_a_release_reports_a_loss_but_does_not_replace_a_cancellation(self):
+        for error, raised in (KeyError, kvd.LockLost), (asyncio.CancelledError, asyncio.CancelledError):
+            with self.assertRaises(raised):
+                lock = await self.kv.lock("finally", ttl=HOUR)
+                try:
+                    revoke(lock)
+                    raise error
+                finally:
+                    await lock.release()
 
     async def test_a_generator_that_another_task_closes_leaves_no_token(self):
         async def hold():

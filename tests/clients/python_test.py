@@ -38,7 +38,7 @@ kv = kvd.Client(NODE, timeout=60)
 
 def state(name):
     """The numbers of holders and waiters."""
-    info = kv.call("lock.info", {"name": name})
+    info = kv.unfenced().call("lock.info", {"name": name})
     return len(info["holders"]), info["waiting"]
 
 
@@ -50,18 +50,26 @@ async def until(condition):
 
 
 def revoke(lock):
-    kv.call("lock.revoke", {"name": lock.name, "token": lock.token})
+    kv.unfenced().call("lock.revoke", {"name": lock.name, "token": lock.token})
 
 
 @contextlib.contextmanager
 def fake_node(response=None):
-    """An address that passes hello on to the node and then sends one response in pieces, or else is silent."""
+    """An address that passes hello on to the node and then sends one response in pieces, or else is silent.
+
+    If the response is a function, the address calls it and stays silent.
+    """
     def serve():
         with listener.accept()[0] as connection, contextlib.suppress(OSError):
             with socket.create_connection(NODE.split(":")) as node:
                 node.sendall(connection.recv(65536))
                 connection.sendall(node.recv(65536))
             connection.recv(65536)
+            if callable(response):
+                response()
+                while connection.recv(65536):
+                    pass
+                return
             for i in range(0, len(response), 7):
                 connection.sendall(response[i:i + 7])
 
@@ -173,7 +181,7 @@ class Blocking(unittest.TestCase):
                                    (lambda *_: stop.set(), kvd.Cancelled)):
                 signal.signal(signal.SIGUSR1, handler)
                 threading.Thread(target=send).start()
-                self.assertRaises(error, kv.lock, "signal", ttl=HOUR, cancel=stop)
+                self.assertRaises(error, kv.unfenced().lock, "signal", ttl=HOUR, cancel=stop)
                 asyncio.run(until(lambda: state("signal") == (1, 0)))
 
     def test_a_loss_that_only_the_release_finds_is_logged_and_raised(self):
@@ -182,11 +190,10 @@ class Blocking(unittest.TestCase):
             with take("late", ttl=HOUR, **options) as lock:
                 self.assertIsNone(lock.lost_reason)
             self.assertEqual(lock.lost_reason, "released")
-            with self.assertLogs("kvd"), self.assertRaises(kvd.Fenced) if raises else contextlib.nullcontext() as raised:
+            with self.assertLogs("kvd"), self.assertRaises(kvd.LockLost) if raises else contextlib.nullcontext():
                 with take("late", ttl=HOUR, **options) as lock:
                     revoke(lock)
             self.assertEqual(lock.lost_reason, "fenced")
-            self.assertFalse(raises and isinstance(raised.exception, kvd.NotApplied))
         self.assertRaises(ValueError, kv.lock, "late", raise_if_lost=False)
 
     def test_a_hold_that_has_ended_or_is_in_use_cannot_be_entered(self):
@@ -250,12 +257,19 @@ class Blocking(unittest.TestCase):
         self.assertRaises(ValueError, kv.fence)
         self.assertRaises(ValueError, kv.fence, "a", None)
 
-    def test_update_keeps_a_lease_and_deletes_with_none(self):
+    def test_update_keeps_a_lease_and_deletes_only_on_request(self):
         with kv.lock("{u}", ttl=HOUR) as lock:
             lock.put("{u}a", "1", leased=True)
             self.assertEqual(lock.update("{u}a", lambda old: old + "2"), "12")
             self.assertTrue(kv.get_item("{u}a").leased)
-            self.assertEqual(kv.update_many(["{u}a", "{u}b"], lambda old: old[::-1]), [None, "12"])
+            for client in kv, lock:
+                self.assertRaisesRegex(ValueError, "'{u}a'.*kvd.DELETE", client.update, "{u}a", lambda old: None)
+                self.assertRaisesRegex(ValueError, "'{u}a'", client.update_many, ["{u}b", "{u}a"], lambda old: old[::-1])
+                self.assertRaises(ValueError, client.update_many, ["{u}a"], lambda old: None)
+                for result in None, kvd.DELETE:
+                    self.assertIsNone(client.update("{u}b", lambda old: result))
+            self.assertEqual([item.key for item in kv.range("{u}")], ["{u}a"])
+            self.assertEqual(kv.update_many(["{u}a", "{u}b"], lambda old: [kvd.DELETE, old[0]]), [None, "12"])
             self.assertEqual([item.key for item in kv.range("{u}")], ["{u}b"])
 
     def test_call_encodes_bytes_and_keeps_a_null_condition(self):
@@ -374,6 +388,15 @@ class Attempts(unittest.TestCase):
         responses = [lost, refused, last]
         with scripted(lambda _: responses.pop(0)) as client:
             self.assertRaises(kvd.OutcomeUnknown, client.delete_prefix, "p")
+
+    def test_a_partial_deletion_is_unknown_and_a_refusal_names_its_key(self):
+        for code, kind in ("FENCED", kvd.LockLost), ("NO_SPACE", kvd.OutcomeUnknown):
+            refusal = 409, {"error": code}
+            responses = [refusal, refusal, (200, {"deleted": 5, "more": True, "next": "p5"}), refusal]
+            with scripted(lambda _: responses.pop(0)) as client:
+                self.assertRaisesRegex(kvd.NotApplied, "kv.put of 'é'", client.put, "é", "")
+                self.assertRaisesRegex(kvd.NotApplied, "'p'", client.delete_prefix, "p")
+                self.assertRaisesRegex(kind, "'p' stopped after 5 keys", client.delete_prefix, "p")
 
     def test_a_lock_poll_grows_until_a_commit_fits(self):
         granted = {"acquired": True, "token": 7, "released": True}
@@ -907,6 +930,13 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             await asyncio.create_task(self.kv.lock("dropped", ttl=HOUR))
             gc.collect()
             await until(lambda: state("dropped") == (0, 0))
+        lock = await self.kv.lock("dropped", ttl=HOUR)
+        revoke(lock)
+        with self.assertRaises(kvd.Fenced):
+            await lock.put("dropped", "1")
+        del lock
+        gc.collect()
+        await self.kv.put("dropped", "1")
 
     async def test_a_lost_lock_raises_at_the_end_of_its_block(self):
         with self.assertRaises(kvd.Fenced):

@@ -28,7 +28,7 @@ END
 exits "a program runs until one of its reads is refused" 0 jepsen --time 10m -- "$python" "$work/notice.py"
 ok "a write was refused, and not applied" said "| Unavailable added 0"
 ok "a write with an unknown outcome was applied" said "| OutcomeUnknown added 1"
-ok "a write after a pause was fenced" said "| Fenced"
+ok "a write after a pause was fenced" said "| LockLost"
 counted() { grep -E 'exposure +valid +not_applied=2 unknown=2 lost_locks=1 long_pauses=1 crashes=[1-9]' "$work/exits.out"; }
 ok "the verdict counts all five symptoms" counted
 

@@ -17,7 +17,7 @@ ok "the verdict quotes the program, and says what was not judged" \
 twice() { sed -nE 's/.* put "counter" rev=[0-9]+ //p' "$latest/changes.log" | sort | uniq -d | grep .; }
 ok "changes.log has both writes of that value" twice
 ok "the timeline shows which copy held the lock" grep -E 'lock counter, held by copy [12],' "$latest/report.html"
-until_fenced='until grep -qs ^Fenced "$KVJEPSEN_DIR/out"; do
+until_fenced='until grep -qs ^LockLost "$KVJEPSEN_DIR/out"; do
   KVJEPSEN_SECONDS=1 "$0" docs/examples/counter.py >> "$KVJEPSEN_DIR/out" || exit; done'
 exits "it passes with the token, although a paused holder writes" 0 \
   jepsen "${pauses[@]}" --check 'test "$(kvctl get counter)" -gt 0' -- sh -c "$until_fenced" "$python"

@@ -7,7 +7,8 @@ import time
 
 from ._addresses import Address
 from ._data import Json, base64_of, encode, first_key
-from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, Unavailable
+from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, RequestFenced, Unavailable, unknown_after
+from ._fences import Scope
 from ._http import STEP_BYTES
 from ._io import IO, Gate, Nested, Stopped, Task, Turn, chance, now
 from ._reply import Reply
@@ -22,6 +23,7 @@ PAUSE_SECONDS = 0.02  # After the first round.
 SILENCE_SECONDS = 0.05  # An attempt that is cancelled after this time counts against its address.
 BURST_CALLERS = 4
 CORRECTIONS_MAX = 8
+KEY_BYTES_SHOWN = 100
 TRUNCATIONS_MAX = 3  # Later responses do not extend the timeout of a stream.
 # These count against the address. BUSY (429) does not: a group's leader returns it through any node.
 FAILURE_STATUSES = {0, 401, 408, 500, 502, 503, 504}
@@ -64,10 +66,10 @@ class Call:
 
     def __init__(self, transport: Transport, io: IO, method: str, params: Json, timeout: float, *,
                  write: bool = False, attempts: Attempts | None = None, stamp: Stamp | None = None,
-                 share_max: float = math.inf) -> None:
+                 share_max: float = math.inf, scope: Scope | None = None) -> None:
         self._transport, self._io, self._method, self._params = transport, io, method, params
         self._timeout, self._is_write, self._attempts, self._stamp = timeout, write, attempts, stamp
-        self._share_max = share_max
+        self._share_max, self._scope = share_max, scope  # Only a request on keys has a scope.
         self._node_seconds: float = (params.get("deadline_ms") or math.inf) / 1000
         self._wait: float = (params.get("wait_ms") or 0) / 1000
         self._hold, self._wait_until = 0.0, now() + self._wait
@@ -119,6 +121,9 @@ class Call:
                 self._record(attempt, attempt.unanswered())
                 if now() >= attempt.overdue_at(now()):
                     attempt.address.fail("no response in time")
+        except RequestFenced as refusal:
+            if not self._is_decided():
+                self._result, self._may_be_applied = refusal, self._has_other_copy()
         except (Stopped, GeneratorExit):
             raise
         except BaseException:
@@ -135,7 +140,7 @@ class Call:
         error = self._result or self._error_at_timeout()
         self._failure._is_slow = self._failure.code in ("TIMEOUT", "BUSY") or any(a.is_sent for a in self._open)
         if self._is_write and self._may_be_applied and not self._is_final and not isinstance(error, OutcomeUnknown):
-            raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}")
+            raise unknown_after(error, "the write may have been applied by an earlier attempt")
         raise error
 
     async def _collect(self, until: float) -> Reply | None:
@@ -342,6 +347,7 @@ class Call:
         return share
 
     def _start(self, address: Address, share: float, is_probe: bool) -> None:
+        self._check_locks()
         # Behind a load balancer, only a new connection reaches another node.
         if self._open and any(attempt.address is address for attempt in self._open):
             address.close_idle()
@@ -354,6 +360,12 @@ class Call:
         self._open.append(Attempt(self._transport, address, self._method, self._body, wait=wait,
                                   share=share, is_poll=self._is_poll, is_probe=is_probe, reconnects=reconnects))
         self._round.append(self._open[-1])
+
+    def _check_locks(self) -> None:
+        if self._scope:
+            self._scope.check()
+            if self._is_write:
+                self._scope.check_write(self._params)
 
     def _advance_large(self, untried: list[Address]) -> None:
         """Sends a large request only where a small one is served, because its copies would share a narrow link."""
@@ -405,6 +417,7 @@ class Call:
     def _body(self, attempt: Attempt) -> list[bytes]:
         if (left := self._left()) <= 0:  # After a suspend, the cluster may have forgotten the write's `idem`.
             raise TimeoutError("no connection in time")
+        self._check_locks()  # Connecting takes time, and may have identified the cluster.
         self._was_sent, parts = True, self._parts.copy()
         if self._wait:
             parts.append(b'"wait_ms": %d, ' % max(round((self._wait_until - now()) * 1000), 1))
@@ -464,7 +477,11 @@ class Call:
             self._failure = Unavailable(reply["error"], self._describe(attempt, reply))
 
     def _describe(self, attempt: Attempt, reply: Reply) -> str:
-        return f"{reply['message']} ({self._method} at {attempt.address.endpoint.name})"
+        message = self._scope.explain(reply["message"]) if self._scope and reply["error"] == "FENCED" else reply["message"]
+        # The first key of a transaction need not be the one that has failed.
+        key = b"" if self._method == "kv.txn" else first_key(self._params)[:KEY_BYTES_SHOWN]
+        subject = f"{self._method} of {key.decode(errors='replace')!r}" if key else self._method
+        return f"{message} ({subject} at {attempt.address.endpoint.name})"
 
     def _judge(self, attempt: Attempt, reply: Reply) -> None:
         code = reply["error"]

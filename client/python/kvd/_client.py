@@ -42,7 +42,7 @@ class Range:
     """An iterator of Items, which reads a page when its first item is needed."""
 
     def __init__(self, client: Requests, pages: Pages) -> None:
-        self._pages, self._items = pages, _items(client, pages)
+        self._pages, self._items = pages, _items(client._bound(), pages)
 
     @property
     def paged(self) -> bool:
@@ -153,7 +153,7 @@ class _Holder:
         return self._hold.lost.reason
 
     def release(self) -> None:
-        """Releases the lock. If no node responds, it expires after its TTL instead."""
+        """Releases the lock, and raises LockLost if it was lost. If no node responds, it expires after its TTL instead."""
         run(self._hold.release())
 
     def __enter__(self) -> Self:
@@ -167,13 +167,13 @@ class _Holder:
 class Lock(_Holder, Fence):
     """A held lock, semaphore permit or leadership, which a thread renews.
 
-    Within its `with` block, requests of that thread carry its token, and the block raises Fenced if it is lost.
+    Within its `with` block, calls carry its token, and raise Fenced once it is lost.
     `lost` is set no later than the lease can have ended, even if no node responds.
     """
 
     def __init__(self, hold: Hold) -> None:
         _Holder.__init__(self, hold)
-        Fence.__init__(self, _lock.Fence(hold.client, hold.name, hold.token, hold.lost))
+        Fence.__init__(self, _lock.Fence(hold.client, hold.name, hold.token, hold.block))
 
 
 class Lease(_Holder):
@@ -228,7 +228,7 @@ class Client:
         return other
 
     def unfenced(self) -> Self:
-        """Returns a client with the same connections whose requests carry no token of an enclosing lock."""
+        """Returns a client with the same connections whose calls are independent of all locks."""
         other = copy.copy(self)
         other._shared = self._shared.unfenced()
         return other
@@ -268,7 +268,7 @@ class Client:
         """Returns a Fence for a lock that another process holds; by default, for those of `kvctl lock`."""
         return Fence(_lock.Fence(self._shared, name, token))
 
-    # Each method returns once it holds the lock. It raises LockTimeout after `wait`, and Cancelled after `cancel`.
+    # Each method returns once it holds the lock. It raises LockTimeout after `wait`, Cancelled after `cancel`, or Deadlock.
     # Only a lease has a choice in `raise_if_lost`.
 
     def lock(self, name: Data, *, ttl: float = 10, wait: float | None = None,

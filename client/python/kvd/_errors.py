@@ -71,6 +71,12 @@ class Denied(NotApplied):
     """The login or a certificate was rejected, or a permission is missing."""
 
 
+def unknown_after(error: Error, effect: str) -> OutcomeUnknown:
+    """The error of work that `error` has stopped after it may have written."""
+    kind = LockLost if isinstance(error, Fenced) else OutcomeUnknown
+    return kind("UNKNOWN", f"{effect}; {error}")
+
+
 BY_CODE: dict[str, type[NotApplied]] = {
     "FENCED": RequestFenced,
     "COMPACTED": Compacted,

@@ -24,6 +24,8 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 if TYPE_CHECKING:
     from typing_extensions import Self as Self
+
+    from ._fences import Scope
 else:
     Self = getattr(typing, "Self", Any)  # New in Python 3.11.
 
@@ -84,23 +86,32 @@ NO_WAIT = Wait({}, [], 0)
 
 @dataclasses.dataclass(frozen=True)
 class IO(abc.ABC):
-    """Its waits raise Stopped once one of `stops` is set, at `deadline`, or outside the process `pid`."""
+    """Its waits raise Stopped once one of `stops` is set, at `deadline`, or outside the process `pid`.
+
+    They raise RequestFenced once a lock of `scope` has ended.
+    """
 
     is_asyncio: ClassVar[bool] = False
     stops: tuple[threading.Event, ...] = ()
     deadline: float = math.inf
     pid: int | None = None  # Greenlets and tasks survive fork().
     awaits_transfers: bool = False  # A request has no timeout while its result arrives.
+    scope: "Scope | None" = None
 
     def limited(self, *stops: threading.Event, deadline: float = math.inf, pid: int | None = None) -> Self:
         return dataclasses.replace(self, stops=self.stops + stops, deadline=min(self.deadline, deadline),
                                    pid=pid or self.pid)
+
+    def within(self, scope: "Scope") -> Self:
+        return dataclasses.replace(self, scope=scope) if scope.blocks else self
 
     def check(self) -> None:
         is_stopped = self.stops and any(stop.is_set() for stop in self.stops)
         is_late = self.deadline < math.inf and now() >= self.deadline
         if is_stopped or is_late or (self.pid and self.pid != os.getpid()):
             raise Stopped
+        if self.scope:
+            self.scope.check()
 
     def clock(self) -> float:
         """The time by which timeouts pass."""
@@ -143,7 +154,7 @@ class IO(abc.ABC):
 
 class Blocking(IO):
     async def _wait(self, sockets: Sockets, flags: list[Flag], seconds: float) -> Ready:
-        seconds = min(seconds, STOP_CHECK_SECONDS if self.stops else CLOCK_CHECK_SECONDS)
+        seconds = min(seconds, STOP_CHECK_SECONDS if self.stops or self.scope else CLOCK_CHECK_SECONDS)
         if len(flags) > (0 if sockets else 1):
             seconds = min(seconds, FLAG_CHECK_SECONDS)
         if not sockets:

@@ -4,22 +4,22 @@ import contextlib
 import math
 import os
 import socket
+import sys
 import threading
 import uuid
 from collections.abc import Sequence
-from typing import Literal
 
 from . import op
 from ._call import Attempts, Call
 from ._data import ABSENT, Data, Json, TxnResult, encode, milliseconds, present
-from ._errors import Cancelled, Denied, Error, Fenced, LockLost, LockTimeout, RequestFenced, Unavailable
-from ._fences import Block, Held, held_of, inherited_locks, options_of
-from ._io import CLOCK_CHECK_SECONDS, IO, Flag, Stopped, after, log, now
+from ._errors import (Cancelled, Deadlock, Denied, Error, Fenced, LockLost, LockTimeout, NotApplied, RequestFenced,
+                      Unavailable)
+from ._fences import Block, Lost, Scope, Unreleased, held_of, inherited_locks
+from ._fences import Reason as Reason
+from ._io import IO, Stopped, after, log, now
 from ._reply import Reply
 from ._requests import Change, Changes, Requests
 from .compare import Compare
-
-Reason = Literal["released", "expired", "fenced", "denied", "abandoned"]
 
 SHARE_SECONDS_MIN = 0.25  # A waiter leaves a silent node after a third of its TTL, but not before this.
 POLL_SECONDS = 5.0  # The longest time that one node holds a waiting acquire.
@@ -27,53 +27,8 @@ LEAVE_SECONDS = 1.0  # How long a release may delay a cancellation.
 DAY = 86400.0
 
 
-class Lost(Flag):
-    """The end of a hold, with its reason. It also counts as set from the time `until` on."""
-
-    def __init__(self, name: Data) -> None:
-        super().__init__()
-        self.until = math.inf
-        self.pid = os.getpid()
-        self._name = name
-        self._ends: list[tuple[Reason, str]] = []  # The first one counts, so threads need no mutex.
-
-    def end(self, reason: Reason, detail: str, *, overrule: bool = False) -> None:
-        own = reason, detail
-        if overrule:
-            self._ends.insert(0, own)
-        elif not self._ends:
-            self._ends.append(own)
-        super().set()
-        if self._ends[0] is own and reason != "released" and self.pid == os.getpid():
-            log.warning("%s", self.error().message)
-
-    @property
-    def reason(self) -> Reason | None:
-        return self._ends[0][0] if self.is_set() else None
-
-    def error(self) -> Fenced:
-        reason, detail = self._ends[0]
-        return RequestFenced("FENCED", f"{self._name!r} is lost ({reason}): {detail}")
-
-    def check(self) -> None:
-        """Raises Fenced once the hold has ended."""
-        # A forked child does not see its parent's renewals, so it relies on the cluster alone.
-        if self.pid == os.getpid() and self.is_set():
-            raise self.error()
-
-    def set(self) -> None:
-        self.end("released", "the program has given it up")
-
-    def is_set(self) -> bool:
-        if not super().is_set() and now() >= self.until:
-            self.end("expired", "no renewal succeeded within its TTL; the process was paused or kvd was unavailable")
-        return super().is_set()
-
-    def wait(self, timeout: float | None = None) -> bool:
-        end = after(timeout)
-        while not self.is_set() and now() < end:
-            super().wait(min(min(end, self.until) - now(), CLOCK_CHECK_SECONDS))
-        return self.is_set()
+def _is_failure(cause: BaseException | None) -> bool:
+    return cause is not None and not (isinstance(cause, SystemExit) and cause.code in (None, 0))
 
 
 class Hold:
@@ -89,7 +44,7 @@ class Hold:
         self._owner = {"name": encode(name), "owner": uuid.uuid4().hex}
         self._attempts = Attempts()
         self._is_entered = self._is_released = False
-        self._block: Block | None = None
+        self.block: Block | None = None  # A lease has none.
 
     @property
     def is_own(self) -> bool:
@@ -100,15 +55,20 @@ class Hold:
         if not self._ttl >= 0.1 or not (wait is None or wait >= 0):
             raise ValueError("ttl must be at least 0.1 seconds, and wait must not be negative")
         label = f"{socket.gethostname()}:{os.getpid()}"  # For kvctl locks.
-        params = {**self._owner, "ttl_ms": milliseconds(self._ttl), "value": label, **params}
-        io = self._io.limited(*self._stops, *([cancel] if cancel else []))
+        scope = self.client._scope()
+        io = self._io.limited(*self._stops, *([cancel] if cancel else [])).within(scope)
         try:
-            sent = await self._queue(io, method, params, after(wait))
+            sent = await self._queue(io, method, {**self._owner, "ttl_ms": milliseconds(self._ttl), "value": label, **params},
+                                     after(wait))
             io.check()
             self._confirm(sent)
+            if not self._is_lease:
+                self.block = Block(self.name, self.token, self.client._transport.cluster, self.lost)
+                Unreleased.here().add(self.block)
             self._io.spawn("kvd keepalive", lambda io: self._renew(io, sent))
             return self
         except BaseException as error:
+            self.forget()
             self.lost.set()
             await self._leave(error)  # A request without a response may have been granted.
             if isinstance(error, Stopped):
@@ -118,7 +78,7 @@ class Hold:
     async def _queue(self, io: IO, method: str, params: Json, end: float) -> float:
         """Sets the token, and returns the time from which the lease counts."""
         transport, poll = self.client._transport, min(self._ttl / 3, POLL_SECONDS)
-        is_queued = False
+        is_queued, under = False, None
         while True:
             # A request that ends before its wait_ms keeps the place in the queue, for one TTL.
             left, timeout = min(max(end - now(), 0), DAY), self.client._timeout
@@ -128,14 +88,25 @@ class Hold:
             # With an unchanged attempt, the request needs no log entry, but it cannot join the queue.
             self._attempts.repeats = is_queued and left > poll
             try:
-                reply = await Call(transport, io, method, {**params, **timing}, timeout, attempts=self._attempts,
+                if under is None:
+                    under = (await self.client._identified_scope(io)).declaration()
+                reply = await Call(transport, io, method, {**params, **under, **timing}, timeout, attempts=self._attempts,
                                    share_max=max(self._ttl / 3, SHARE_SECONDS_MIN) if left else math.inf).run()
                 is_queued, self.token = bool(reply.get("place")), reply.get("token", 0)
+                if reply.get("deadlock"):
+                    raise Deadlock("DEADLOCK", f"the wait for {self.name!r} was cancelled: {reply['deadlock']}; "
+                                               "release the enclosing locks first")
                 if reply["acquired"]:
                     while now() - reply.sent > self._ttl / 2:  # The grant was slow, or the process was paused.
                         reply = await self._keep_alive(io)
                     return reply.sent
+            except Denied:
+                if not under:
+                    raise
+                under = {}  # An enclosing lock may be another user's. The acquire works without it.
+                continue
             except Fenced:
+                io.check()  # The lock that has ended may be an enclosing one.
                 if now() >= end:
                     raise LockTimeout("TIMEOUT", f"{self.name!r} expired before its grant arrived; raise its ttl") from None
             except Unavailable as error:
@@ -174,13 +145,30 @@ class Hold:
             if self.is_own and not self.lost.is_set():
                 self.lost.end("abandoned", "its renewal was stopped before release()")
 
-    async def release(self, cause: BaseException | None = None) -> None:
-        """`cause` is the exception that ends the `with` block."""
+    def forget(self) -> None:
+        """From now on, a loss of this lock refuses no other writes."""
+        if self.block:
+            Unreleased.here().remove(self.block)
+
+    async def release(self) -> None:
+        is_first, pending = not self._is_released, sys.exc_info()[1]
+        await self.give_up()
+        # In a `finally` clause, an error would replace a cancellation or an interrupt.
+        is_interrupted = _is_failure(pending) and not isinstance(pending, (Exception, GeneratorExit))
+        if is_first and not self._is_lease and not is_interrupted and self._was_lost():
+            raise LockLost("FENCED", self.lost.describe())
+
+    def _was_lost(self) -> bool:
+        return self.is_own and self.lost.reason != "released"
+
+    async def give_up(self, cause: BaseException | None = None) -> None:
+        """Releases without reporting a loss. `cause` is the exception that ends the `with` block."""
         if not self.is_own or self._is_released:
             return
         self._is_released = True
         was_held = not self.lost.is_set()
         self.lost.set()
+        self.forget()
         if self._io.is_asyncio and cause is not None and not isinstance(cause, Exception):
             await self._leave(cause)
             return
@@ -198,22 +186,30 @@ class Hold:
             raise RequestFenced("FENCED", f"{self.name!r} was released; acquire it again for each with block")
         # A forked child does not see its parent's renewals.
         if self.is_own and self.lost.is_set():
-            await self.release()  # No __exit__ follows, and the cluster may still count the lock as held.
-            raise self.lost.error()
+            await self.give_up()  # No __exit__ follows, and the cluster may still count the lock as held.
+            raise RequestFenced("FENCED", self.lost.describe())
         # The end of an inner block would release the lock under the outer one.
         if self.is_own and self._is_entered:
             raise RuntimeError(f"{self.name!r} is already in use by a with block; acquire it again for each block")
+        if self.block and not self._is_entered:
+            self.block.enter(is_unfenced=self.client._is_unfenced)
         self._is_entered = True
-        if not self._is_lease and not self._block:
-            self._block = Block(self.name, self.token, self.client._transport.cluster, self.lost)
 
     async def exit(self, cause: BaseException | None) -> None:
-        if self._block:
-            self._block.end()
-        is_success = cause is None or (isinstance(cause, SystemExit) and cause.code in (None, 0))
-        await self.release(None if is_success else cause)
-        if self._raise_if_lost and is_success and self.is_own and self.lost.reason != "released":
-            raise LockLost("FENCED", self.lost.error().message)
+        if self.block:
+            self.block.leave()
+        try:
+            await self.give_up(cause if _is_failure(cause) else None)
+        finally:
+            if self.block:
+                self.block.is_over = True
+        if not self._raise_if_lost:
+            return
+        # NotApplied is true of one request, but the block may have written before it.
+        if isinstance(cause, RequestFenced):
+            raise LockLost("FENCED", cause.message) from cause
+        if self._was_lost() and (not _is_failure(cause) or isinstance(cause, NotApplied)):
+            raise LockLost("FENCED", self.lost.describe()) from cause
 
     async def _send_release(self, io: IO, timeout: float) -> Reply:
         self._attempts.repeats = False
@@ -251,16 +247,17 @@ class Hold:
     async def put_leased(self, key: Data, value: Data) -> int:
         params = {"key": encode(key), "value": encode(value), "lease": [self._owner["name"], self.token]}
         try:
-            return int((await self.client.unfenced().call("kv.put", params))["rev"])
+            return int((await self.client.call("kv.put", params))["rev"])
         except Fenced as error:
-            self.lost.end("fenced", str(error))
+            if not self.client._scope().fences():  # Otherwise the next renewal tells which token was refused.
+                self.lost.end("fenced", str(error))
             raise
 
 
 class Fence:
     """Writes only while a lock is held with a token. It neither renews nor releases the lock."""
 
-    def __init__(self, client: Requests, name: Data | None, token: int | None, lost: Lost | None = None) -> None:
+    def __init__(self, client: Requests, name: Data | None, token: int | None, block: Block | None = None) -> None:
         if (name is None) != (token is None) or (token is not None and not (isinstance(token, int) and token > 0)):
             raise ValueError("a fence needs a name and an int token above 0, or neither to use KVCTL_FENCE")
         if name is None or token is None:
@@ -268,33 +265,35 @@ class Fence:
                 raise ValueError("KVCTL_FENCE names no fence; run within kvctl lock, or pass a name and a token")
             name, token = locks[0]
         self.name, self.token = name, token
-        self._client, self._lost = client, lost
+        self._client, self._block = client._bound(block) if block else client, block
+        self._comparison: Compare = ["lock", encode(name), "=", token]
 
-    async def _send(self, compare: Sequence[Compare], then: Sequence[op.Op], fences: Sequence[Held]) -> TxnResult:
-        is_held: Compare = ["lock", encode(self.name), "=", self.token]
-        return await self._client.unfenced()._txn([is_held, *compare], then, (), options_of(fences))
+    async def _is_held(self, scope: Scope) -> bool:
+        """Sends no token, since another one could be refused."""
+        client = self._client.unfenced()
+        client._io = client._io.within(scope)
+        return bool(await client.txn([self._comparison]))
 
     async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = ()) -> TxnResult:
         """Runs a transaction while the lock is held, or raises Fenced."""
-        if self._lost:
-            self._lost.check()
         # A transaction compares the locks of only one slot, so the enclosing locks are only fences, as in kvctl.
-        own = held_of(self.name, self.token)
-        others = [held for held in await self._client._enclosing_locks() if held != own]
+        own, scope = held_of(self.name, self.token), self._client._scope()
         try:
             # The comparison guards only this holder's requests. The fence shows the token to the keys' groups,
             # which then refuse former holders that send only a fence.
-            result = await self._send(compare, then, [own, *others])
-        except Fenced:
-            if await self._send((), (), ()):  # The refusal concerns an enclosing lock.
+            result = await self._client._txn([self._comparison, *compare], then, (), {"fence": own})
+        except RequestFenced:
+            scope.check()
+            if await self._is_held(scope):  # The refusal concerns another lock.
                 raise
         else:
             # If the lock is still held afterwards, the caller's comparison was false.
-            if result or (compare and await self._send((), (), ())):
+            if result or (compare and await self._is_held(scope)):
                 return result
-        if self._lost:
-            self._lost.end("fenced", "the cluster has refused a write with its token")
-        raise RequestFenced("FENCED", f"{self.name!r} is no longer held with token {self.token}")
+        if self._block:
+            self._block.lost.end("fenced", "the cluster has refused its token")
+        message = f"{self.name!r} is no longer held with token {self.token}"
+        raise RequestFenced("FENCED", scope.explain(message) if own in scope.inherited() else message)
 
     async def get(self, key: Data) -> str | None:
         """Returns a value or None while the lock is held, or raises Fenced. No former holder can write the key afterwards."""

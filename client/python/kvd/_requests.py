@@ -10,10 +10,10 @@ from typing import Any, Literal
 
 from . import op
 from ._call import Attempts, Call
-from ._data import (ABSENT, Absent, Data, Item, Json, Snapshot, TxnResult, bytes_of, decode, encode, item_of, key_ttl_ms,
-                    milliseconds, present, refuse_none, take_items)
-from ._errors import Conflict, NotApplied, OutcomeUnknown, Unavailable
-from ._fences import Held, entered_blocks, fenced, held_of, inherited_locks, is_fenceable
+from ._data import (ABSENT, DELETE, Absent, Data, Delete, Item, Json, Snapshot, TxnResult, bytes_of, decode, encode, item_of,
+                    key_ttl_ms, milliseconds, present, refuse_none, take_items)
+from ._errors import Conflict, NotApplied, Unavailable, unknown_after
+from ._fences import Block, Scope, entered_blocks
 from ._io import IO, Flag, Gate, Self, chance, now
 from ._pages import Pages, Window
 from ._stamp import Stamp
@@ -21,8 +21,8 @@ from ._transport import Transport
 from .compare import Compare, rev
 
 Level = Literal["linearizable", "quorum", "stale"]
-Change = Callable[[str | None], Data | None]
-Changes = Callable[[list[str | None]], Sequence[Data | None]]
+Change = Callable[[str | None], Data | Delete | None]
+Changes = Callable[[list[str | None]], Sequence[Data | Delete | None]]
 Commit = Callable[[Sequence[Compare], Sequence[op.Op]], Awaitable[TxnResult]]
 
 TIMEOUT_MAX = 240.0  # The cluster remembers an automatic idempotency key for 300 s.
@@ -32,7 +32,8 @@ METHOD = re.compile(r"[a-z_.]+")
 KEEP_TTL = [None, True]  # The last arguments of a put in a transaction.
 KEY_READS = {"kv.get", "kv.range", "kv.count"}
 KEY_WRITES = {"kv.put", "kv.del", "kv.cas", "kv.incr", "kv.getset", "kv.touch", "kv.add", "kv.delrange", "kv.txn"}
-LOCK_WRITES = (".acquire", ".campaign", ".release", ".resign", ".revoke")
+ACQUIRES, RELEASES = (".acquire", ".campaign"), (".release", ".resign")
+LOCK_WRITES = (*ACQUIRES, *RELEASES, ".revoke")
 
 
 def _bounds(prefix: Data, begin: Data, end: Data) -> Json:
@@ -48,6 +49,13 @@ def _writes_keys(method: str, params: Json) -> bool:
     if method == "kv.txn":
         return any(o[0] not in ("get", "range") for branch in ("then", "else") for o in params.get(branch) or ())
     return method in KEY_WRITES
+
+
+def _updated(key: Data, old: str | None, result: Data | Delete | None) -> str | None:
+    """The key's new value. A function that lacks its `return` must not delete the key."""
+    if result is None and old is not None:
+        raise ValueError(f"change returned None for the existing key {key!r}; return a value, or kvd.DELETE to delete it")
+    return None if result is None or result is DELETE else decode(encode(result))
 
 
 def _checked(timeout: float) -> float:
@@ -69,6 +77,7 @@ class Requests:
         self._parent, self._session = parent, session
         self._closing = Flag()
         self._is_unfenced: bool = parent is not None and parent._is_unfenced
+        self._blocks: Sequence[Block] = ()  # They enclose its calls in any thread.
 
     async def close(self) -> None:
         """Ends the watches and lock waits, and closes the idle connections.
@@ -86,23 +95,27 @@ class Requests:
         return other
 
     def unfenced(self) -> Self:
-        """Returns a client with the same connections whose requests carry no token of an enclosing lock."""
+        """Returns a client with the same connections whose calls are independent of all locks."""
         other = self.with_timeout(self._timeout)
-        other._is_unfenced = True
+        other._is_unfenced, other._blocks = True, ()
         return other
 
-    async def _enclosing_locks(self) -> list[Held]:
-        """The tokens for a request of the caller, innermost first. Raises Fenced if one of the holds has ended."""
-        if self._is_unfenced:
-            return []
-        cluster, locks = self._transport.cluster, []
-        for block in entered_blocks():
-            if cluster.id is None and block.cluster is not cluster:
-                await self._run("hello", {}, self._timeout)
-            if cluster.id == block.cluster.id:  # A token means nothing to another cluster.
-                block.check()
-                locks.append(block.held)
-        return locks + [held_of(name, token) for name, token in inherited_locks()]
+    def _scope(self) -> Scope:
+        blocks = self._blocks if self._is_unfenced else list(dict.fromkeys([*self._blocks, *entered_blocks()]))
+        return Scope(self._transport.cluster, blocks, self._is_unfenced)
+
+    async def _identified_scope(self, io: IO | None = None) -> Scope:
+        """Only a client that knows its cluster can tell which of the tokens to send."""
+        scope = self._scope()
+        if scope.blocks and self._transport.cluster.id is None:
+            await Call(self._transport, (io or self._io).within(scope), "hello", {}, self._timeout).run()
+        return scope
+
+    def _bound(self, *blocks: Block) -> Self:
+        """Returns a client whose calls are within these blocks, wherever they are made. The default is those of the caller."""
+        other = self.with_timeout(self._timeout)
+        other._blocks = blocks or self._scope().blocks
+        return other
 
     def _stops(self) -> list[Flag]:
         """The flags that the next close() of this client, or of one that it derives from, will set."""
@@ -127,7 +140,7 @@ class Requests:
             fields.setdefault("level", "session")
         deadline = self._io.clock() + self._timeout
         with session.gate.place() as turn:
-            has_turn = await self._io.sleep(now() + self._timeout * 4 / 5, turn)
+            has_turn = await self._io.within(self._scope()).sleep(now() + self._timeout * 4 / 5, turn)
             if not has_turn or (left := deadline - self._io.clock()) <= 0:
                 raise Unavailable("BUSY", f"{method} timed out behind other requests of its session")
             reply = await self._send(method, {**fields, "token": session.token}, left)
@@ -137,17 +150,12 @@ class Requests:
     async def _send(self, method: str, params: Json, timeout: float | None = None) -> Json:
         if params.get("level") == "session" and "token" not in params:
             raise ValueError("a session read needs a session; use Client.session()")
-        timeout = timeout or self._timeout
-        if not (method in KEY_READS or method in KEY_WRITES) or not is_fenceable(method, params):
-            return await self._run(method, params, timeout)
-        deadline = self._io.clock() + timeout
-        for step, fields in fenced(method, params, await self._enclosing_locks(), _writes_keys(method, params)):
-            if (left := deadline - self._io.clock()) <= 0:
-                raise Unavailable("TIMEOUT", f"{method} timed out while it presented the tokens of its locks")
-            reply = await self._run(step, fields, left)
-        return reply
-
-    async def _run(self, method: str, params: Json, timeout: float) -> Json:
+        scope = await (self.unfenced() if method.endswith((".keepalive", *RELEASES)) else self)._identified_scope()
+        is_on_keys = method in KEY_READS or method in KEY_WRITES or method == "kv.watch"
+        if is_on_keys:
+            params = scope.with_fences(params)
+        elif method.endswith(ACQUIRES):
+            params = {**scope.declaration(), **params}
         writes_keys = _writes_keys(method, params)
         stamp = None
         if writes_keys and params.get("session") is None:
@@ -161,8 +169,8 @@ class Requests:
                 stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:
             params["wait_ms"] = 30_000
-        return await Call(self._transport, self._io, method, params, timeout,
-                          write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp,
+        return await Call(self._transport, self._io.within(scope), method, params, timeout or self._timeout,
+                          write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp, scope=scope if is_on_keys else None,
                           attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
 
     async def _write_if(self, method: str, key: Data, params: Json, if_rev: int | Absent) -> Json:
@@ -231,8 +239,9 @@ class Requests:
         return TxnResult(reply["succeeded"], [op._result(o, r) for o, r in zip(ops, reply["results"], strict=True)])
 
     async def update(self, key: Data, change: Change) -> str | None:
-        """Replaces a value by change(value) atomically, and returns the new one. None stands for a missing key.
+        """Replaces a value by change(value) atomically, and returns the new one.
 
+        None stands for a missing key, and only kvd.DELETE deletes one.
         The key keeps its TTL or lease. `change` runs again after each conflict, until the timeout raises Conflict.
         """
         return (await self.update_many([key], lambda values: [change(values[0])]))[0]
@@ -246,24 +255,25 @@ class Requests:
             raise ValueError("keys must be a list of different keys")
         deadline, pause, name = now() + self._timeout, 0.005, repr(list(keys))
         gate, turn = self._transport.hot_keys.get(name), None
+        io = self._io.within(self._scope())
         with contextlib.ExitStack() as stack:
             while now() < deadline:
                 if gate and not turn:
                     turn = stack.enter_context(gate.place())
-                    await self._io.sleep(deadline, turn)
+                    await io.sleep(deadline, turn)
                     continue
                 items = (await self.txn(then=[op.get(key) for key in keys])).results
                 old = [item and item.value for item in items]
                 values = change(list(old))
-                if isinstance(values, (str, bytes)) or len(values) != len(keys):
+                if values is None or isinstance(values, (str, bytes)) or len(values) != len(keys):
                     raise ValueError(f"change must return a list of {len(keys)} values, one for each key")
-                new = [None if value is None else decode(encode(value)) for value in values]
+                new = list(map(_updated, keys, old, values))
                 writes = [op.delete(key) if value is None else op.put(key, value) + KEEP_TTL
                           for key, before, value in zip(keys, old, new) if value != before]
                 if await commit([rev(key, "=", item.rev if item else 0) for key, item in zip(keys, items)], writes):
                     return new
                 gate = self._transport.hot_keys.setdefault(name, Gate(1))
-                await self._io.sleep(min(now() + chance.uniform(0, pause), deadline))
+                await io.sleep(min(now() + chance.uniform(0, pause), deadline))
                 pause = min(2 * pause, 0.25)
         raise Conflict("CONFLICT", f"other updates kept changing {name} until the timeout")
 
@@ -297,7 +307,7 @@ class Requests:
             except NotApplied as error:
                 if count == 0:
                     raise
-                raise OutcomeUnknown("UNKNOWN", f"only {count} keys were deleted; repeat the call after {error}") from None
+                raise unknown_after(error, f"the deletion of {prefix!r} stopped after {count} keys") from error
             window.note_reply(self._io.clock() - began, self._timeout)
             count, begin = count + int(page["deleted"]), page["next"]
             if not page["more"]:

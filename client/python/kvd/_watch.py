@@ -12,8 +12,9 @@ from collections import deque
 from typing import Generic
 
 from ._data import Data, Event, Json, encode, event_of, milliseconds
-from ._errors import Cancelled, Unavailable
-from ._io import Flag, Nested, Stopped, T, Task, after, now
+from ._errors import Cancelled, Fenced, Unavailable
+from ._fences import Held
+from ._io import IO, Flag, Nested, Stopped, T, Task, after, now
 from ._requests import Requests, SessionState, leader_of
 
 POLL_SECONDS = 3.0  # A paused node delays a watch by this, plus a third of the timeout.
@@ -21,11 +22,15 @@ LAST_POLL_SECONDS = 0.25  # How long the response may take after the timeout of 
 
 
 class Source(abc.ABC, Generic[T]):
-    """Produces values by long polls. Once it has started, it continues through any outage."""
+    """Produces values by long polls. Once it has started, it continues through any outage.
+
+    It ends with the blocks in which it was made. A wait for it also ends with those of the caller.
+    """
 
     def __init__(self, client: Requests) -> None:
         self.closed = Flag()
-        self._client = client.unfenced()  # A cache also reads ranges, and may outlive a lock.
+        self._client = client._bound()
+        self._scope = self._client._scope()  # Of the last wait.
         self._stops = self.closed, *client._stops()
         self._io = client._io.limited(*self._stops)
         self._ready: deque[T] = deque()
@@ -46,7 +51,7 @@ class Source(abc.ABC, Generic[T]):
 
     def end_request(self) -> None:
         """Closes the request that is set aside, if there is one."""
-        for stop in self._stops:
+        for stop in *self._stops, *self._scope.flags():
             stop.wakers.discard(self.end_request)
         with contextlib.suppress(IndexError):
             self._aside.pop()[0].close()
@@ -57,13 +62,21 @@ class Source(abc.ABC, Generic[T]):
         end = after(timeout)
         try:
             self._is_in_use = True
-            self._io.check()
+            scope = self._client._scope()
+            if scope.blocks != self._scope.blocks:  # A request that is set aside has the tokens of an earlier wait.
+                self.end_request()
+                self._scope = scope
+            io = self._io.within(scope)
+            io.check()
             while not self._ready:
                 is_new = not self._aside  # An earlier response does not show that there is no change now.
-                await self._advance(end)
+                await self._advance(io.limited(deadline=end + LAST_POLL_SECONDS), end)
                 if not self._ready and is_new and now() >= end:
                     raise Stopped
             return self._ready.popleft()
+        except Fenced:
+            self.end_request()
+            raise
         except Stopped:
             if any(stop.is_set() for stop in self._stops):
                 self.end_request()
@@ -72,21 +85,20 @@ class Source(abc.ABC, Generic[T]):
         finally:
             self._is_in_use = False
 
-    async def _advance(self, end: float) -> None:
+    async def _advance(self, io: IO, end: float) -> None:
         try:
             task, nested, since = self._aside.pop()
             nested.pauses.append(now() - since)
         except IndexError:
             nested = Nested()
             task = Task(self._request(nested, min(max(end - now(), 0), POLL_SECONDS) if self._has_started else 0))
-        io = self._io.limited(deadline=end + LAST_POLL_SECONDS)
         try:
             while not task.is_done:
                 task.step(await io.wait(io.deadline, task.wait))
         finally:
             if not task.is_done:
                 self._aside.append((task, nested, now()))
-                for stop in self._stops:
+                for stop in *self._stops, *self._scope.flags():
                     stop.wakers.add(self.end_request)
 
     async def _request(self, io: Nested, wait: float) -> None:
@@ -114,6 +126,7 @@ class Events(Source[Event]):
         self._params: Json = {"prefix" if prefix else "key": encode(key), "prev": prev or None,
                               "consistent": consistent or None}
         self._pos = self._next_pos = pos or ""
+        self._shown: list[Held] = []
 
     @property
     def pos(self) -> str:
@@ -121,7 +134,10 @@ class Events(Source[Event]):
 
     async def read(self, client: Requests, wait: float, **options: bool | None) -> list[Event]:
         params = {**self._params, **options, "pos": self._next_pos or None, "wait_ms": milliseconds(wait)}
-        reply = await client._call("kv.watch", params)
+        # A poll with tokens costs a linearizable read, and the groups remember them.
+        fences = (await client._identified_scope()).fences()
+        reply = await (client.unfenced() if fences and fences == self._shown else client)._call("kv.watch", params)
+        self._shown = fences
         events = [event_of(fields) for fields in reply["events"]]
         if reply.get("mark"):
             events.append(Event("mark", "", None, 0))

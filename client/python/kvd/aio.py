@@ -50,8 +50,8 @@ class _Asyncio(IO):
                 else:
                     loop.call_soon_threadsafe(resume)
 
-        if self.stops:
-            flags = [flag for flag in (*self.stops, *flags) if isinstance(flag, Flag)]
+        if self.stops or self.scope:
+            flags = [flag for flag in (*self.stops, *(self.scope.flags() if self.scope else ()), *flags) if isinstance(flag, Flag)]
         files = [(sock.fileno(), sock, write) for sock, write in sockets.items()]
         timer = loop.call_later(seconds, resume)
         try:
@@ -97,7 +97,7 @@ class Range:
     """Like kvd.Range."""
 
     def __init__(self, client: Requests, pages: Pages) -> None:
-        self._pages, self._items = pages, _items(client, pages)
+        self._pages, self._items = pages, _items(client._bound(), pages)
 
     @property
     def paged(self) -> bool:
@@ -199,8 +199,9 @@ class Lost:
 def _release_unreachable(hold: Hold, loop: asyncio.AbstractEventLoop) -> None:
     async def release(_: IO) -> None:
         hold.lost.end("abandoned", "the program has no reference to it; use async with")
-        await hold.release()
+        await hold.give_up()
 
+    hold.forget()
     if hold.is_own and not hold.lost.is_set():
         with contextlib.suppress(RuntimeError):  # The loop is closed.
             loop.call_soon_threadsafe(_Asyncio().spawn, "kvd release", release)
@@ -222,7 +223,7 @@ class _Holder:
         return self._hold.lost.reason
 
     async def release(self) -> None:
-        """Releases the lock, even if the task is cancelled. If no node responds, it expires after its TTL."""
+        """Like kvd.Lock.release(). It releases the lock even if the task is cancelled."""
         await self._hold.release()
 
     async def __aenter__(self) -> Self:
@@ -238,7 +239,7 @@ class Lock(_Holder, Fence):
 
     def __init__(self, hold: Hold) -> None:
         _Holder.__init__(self, hold)
-        Fence.__init__(self, hold.client, hold.name, hold.token, hold.lost)
+        Fence.__init__(self, hold.client, hold.name, hold.token, hold.block)
 
 
 class Lease(_Holder):
