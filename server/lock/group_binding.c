@@ -47,16 +47,19 @@ void group_binding_give_up(struct group *g, struct request *req)
 
 bool group_binding_renew_held(struct group *g, const struct request *req)
 {
-    const struct rpc_lock_result *lock = &req->held->lock;
+    struct rpc_lock_result *lock = &req->held->lock;
 
     if (!lock->acquired) {
         return true;
     }
-    if (!group_lock_is_active(g) || g->lock_state->is_scanning ||
-        !apply_owns(&g->apply, req->slot)) {
+    if (!group_lock_is_active(g) || !apply_owns(&g->apply, req->slot)) {
         return false;
     }
-    return group_lock_renew(g, req->rpc.key, lock->token);
+    /* Repeating the acquire would take a lock that its owner has just released. */
+    if (!group_lock_renew(g, req->rpc.key, lock->token)) {
+        *lock = (struct rpc_lock_result){.ttl_ms = lock->ttl_ms};
+    }
+    return true;
 }
 
 void group_binding_reply(struct group *g, struct request *req,
@@ -106,13 +109,12 @@ void group_binding_flush(struct group *g)
     g->waiting.bound_keys = (struct request_list){0};
     s->cleared = g->apply.bindings_cleared;
     while ((req = request_list_pop(&replies)) != NULL) {
-        struct rpc_lock_result *lock = &req->held->lock;
+        bool was_granted = req->held->lock.acquired;
 
         if (!group_leads(g) || !group_can_show(g) ||
-            !apply_owns(&g->apply, req->slot)) {
+            !apply_owns(&g->apply, req->slot) || !group_binding_renew_held(g, req)) {
             group_binding_give_up(g, req);
-        } else if (lock->acquired && !group_lock_renew(g, req->rpc.key, lock->token)) {
-            *lock = (struct rpc_lock_result){.ttl_ms = lock->ttl_ms}; /* Released. */
+        } else if (was_granted && !req->held->lock.acquired) {
             group_witness_send(g, req, req->held);
         } else if (has_changed && !lingers(g, req)) {
             req->held->at = group_at(g, group_rev(g));

@@ -15,8 +15,9 @@ void group_binding_reply(struct group *g, struct request *req,
  * deadline, and if this replica can no longer answer it. */
 void group_binding_late(struct group *g, struct request *req);
 void group_binding_give_up(struct group *g, struct request *req);
-/* Renews the lease if req->held, a lock's reply that waits for a witness, is a grant.
- * Returns false if that lease has ended or is unknown here. */
+/* Renews the lease if req->held, a lock's reply that waits, is a grant. If that lease
+ * has ended, the reply becomes "not acquired". Returns false if this replica no longer
+ * keeps the lock's leases. */
 bool group_binding_renew_held(struct group *g, const struct request *req);
 
 #endif

@@ -643,6 +643,22 @@ static void a_grant_that_is_held_back_keeps_its_lease(void **state)
     assert_holds_after("A9", 3000);
 }
 
+static void a_grant_that_is_released_meanwhile_is_not_repeated(void **state)
+{
+    struct net_client *acquire, *release;
+
+    checkpoint();
+    acquire =
+        stop_at(hold_reports, within(20000, lock_request(RPC_LOCK_ACQUIRE, "A9")));
+    assert_waits(acquire, 10);
+    release = begin(1, within(20000, lock_request(RPC_LOCK_RELEASE, "A9")));
+    assert_waits(release, 10);
+    net_release(*state);
+    assert_ends(release, "ok");
+    assert_ends(acquire, "ok");
+    assert_false(last.reply.acquired);
+}
+
 /* Leaves an incr and a get at node 1 waiting for a witness. */
 static void waiters_begin(uint32_t deadline_ms, struct net_client **out_incr,
                           struct net_client **out_get)
@@ -743,6 +759,7 @@ REDIS_TESTS_MAIN(
     cmocka_unit_test_setup_teardown(the_old_digests_also_reveal_a_stale_row,
                                     old_level_setup, cross_teardown),
     CROSS_TEST(a_grant_that_is_held_back_keeps_its_lease),
+    CROSS_TEST(a_grant_that_is_released_meanwhile_is_not_repeated),
     CROSS_TEST(a_replica_that_stops_ends_the_requests_that_wait),
     CROSS_TEST(a_node_may_end_while_requests_wait),
     CROSS_TEST(a_former_leader_answers_the_requests_that_wait),
