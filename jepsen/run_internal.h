@@ -76,6 +76,9 @@ struct run_target {
     /* Runs once after open(), even if that has failed, when the loop is closed.
      * May be NULL. */
     void (*close)(struct run_loop *l);
+    /* Returns true if a client has connected to a node since the previous call, or if
+     * that is unknown. It blocks. Only the target of a program has it. */
+    bool (*had_client)(struct run_loop *l);
     /* The run follows another one, which handles signals, observes and narrates. */
     bool is_beside;
 };

@@ -20,6 +20,8 @@ enum {
     RUN_EQUAL_MS = 20000,    /* Timeout for the replicas to converge. */
     RUN_FRESH_KEY_MS = 2000, /* The longest wait for a key that stays in use. */
     RUN_STOP_MS = 10000,     /* Timeout for a node to exit after SIGTERM. */
+    RUN_METRICS_MS = 20000,
+    RUN_METRICS_BYTES = 1 << 20,
 };
 
 struct local {
@@ -44,6 +46,7 @@ struct local {
     /* The fault of the current step; NULL if it is not recorded. */
     struct run_fault *fault;
     struct stalls_meter meter;
+    uint64_t accepted[CLUSTER_NODES_MAX]; /* Connections, at the last had_client(). */
 };
 
 /* ---- the nemesis ---- */
@@ -340,8 +343,11 @@ static int cluster_begin(struct run_loop *l)
     for (uint32_t i = 0; i < r->o->nodes; i++) {
         cluster_node(t->cluster, i + 1, &r->nodes[i]);
         t->endpoints[i] = r->nodes[i].client;
-        r->observed->nodes[r->observed->nodes_count++] =
-            (struct observed_node){.id = i + 1, .endpoint = t->endpoints[i]};
+        /* The observer's connections would count as those of the program. */
+        if (!options_is_plain(r->o)) {
+            r->observed->nodes[r->observed->nodes_count++] =
+                (struct observed_node){.id = i + 1, .endpoint = t->endpoints[i]};
+        }
     }
     return quorum_set(r, t->cluster, RUN_READY_MS);
 }
@@ -426,6 +432,30 @@ static void local_tick(struct run_loop *l)
     }
 }
 
+static bool local_had_client(struct run_loop *l)
+{
+    struct local *t = l->state;
+    char *text = kv_mem_zalloc(RUN_METRICS_BYTES);
+    bool had_client = false;
+
+    for (uint32_t i = 0; i < l->r->o->nodes; i++) {
+        const uint64_t before = t->accepted[i];
+
+        if (text == NULL || cluster_http(t->cluster, i + 1, "/metrics", text,
+                                         RUN_METRICS_BYTES, RUN_METRICS_MS) != 200) {
+            had_client = true;
+            continue;
+        }
+        /* This counts all protocols of the client port, and not the HTTP port. */
+        t->accepted[i] = liveness_metric_sum(text, "kvd_connections_accepted_total");
+        if (t->accepted[i] != before) {
+            had_client = true;
+        }
+    }
+    kv_mem_free(text);
+    return had_client;
+}
+
 static void signal_discard(int number)
 {
     (void)number;
@@ -459,4 +489,5 @@ const struct run_target run_local = {
     .tick = local_tick,
     .stop = local_stop,
     .close = local_close,
+    .had_client = local_had_client,
 };

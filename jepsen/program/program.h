@@ -40,7 +40,7 @@ struct program {
     uint32_t copies;
     uint32_t count;     /* Of `commands`. */
     bool sees_traffic;  /* The network is the proxy. */
-    bool has_connected; /* A copy has sent something to a node, or that is unknown. */
+    bool has_connected; /* A copy has connected to a node, or that is unknown. */
     bool is_unreadable; /* A connection was opaque, and no request was read. */
 };
 

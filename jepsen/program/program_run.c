@@ -316,6 +316,7 @@ static void runner_prepare(struct run_loop *l)
         r->program->count++;
     }
     r->program->sees_traffic = strcmp(r->env, "proxy") == 0 && !options_is_plain(r->o);
+    r->program->has_connected = !r->program->sees_traffic;
     if (!descendants_are_listed()) {
         snprintf(r->error, sizeof r->error,
                  "/proc does not list the children of a process; testing a program "
@@ -359,7 +360,9 @@ static void runner_open(struct run_loop *l)
 {
     struct runner *runner = l->clients_state;
 
-    if (!options_is_plain(l->r->o)) {
+    if (options_is_plain(l->r->o)) {
+        (void)l->target->had_client(l); /* So far, the clients were kvjepsen's. */
+    } else {
         runner->recorder = recorder_open(l);
     }
 }
@@ -420,7 +423,7 @@ static void runner_tick(struct run_loop *l)
             !p->is_terminated) {
             process_terminate(p);
         }
-        if (p->copy != NULL && (p->copy->bytes > 0 || !program->sees_traffic)) {
+        if (p->copy != NULL && p->copy->bytes > 0) {
             r->program->has_connected = true;
         }
         if (p->loops && l->phase >= RUN_QUIET) {
@@ -465,6 +468,10 @@ static void runner_finish(struct run_loop *l)
     struct process *check = &runner->processes[runner->program->copies];
     const struct run *r = l->r;
 
+    /* The check's connections must not count either. */
+    if (options_is_plain(r->o)) {
+        r->program->has_connected = l->target->had_client(l);
+    }
     /* In these cases its failure would say nothing new about the program. */
     if (r->o->check == NULL || state_count(runner->program, PROGRAM_FAILED) > 0 ||
         r->cut_short[0] != '\0' || !r->healed) {

@@ -6,7 +6,8 @@
 #include "jepsen/text.h"
 #include "common/base/duration.h"
 
-#define ADD(array, ...) text_add(array, sizeof(array), __VA_ARGS__)
+#define ADD(array, ...)  text_add(array, sizeof(array), __VA_ARGS__)
+#define ENDPOINTS_ADVICE "pass KVCTL_ENDPOINTS on to its clients (in tox, with passenv)"
 
 enum {
     FAULTS_NAMED_MAX = 3,
@@ -89,6 +90,11 @@ static void exits_judge(struct run *r)
                       "is slow, raise --time, and if it never exits, add --endless",
                       stopped->name, r->o->quiet_s);
     }
+    /* A client without KVCTL_ENDPOINTS uses the default address, and passes there. */
+    if (options_is_plain(r->o) && !p->has_connected && r->cut_short[0] == '\0') {
+        verdict_doubt(v, "the program never connected to its temporary kvd, and may "
+                         "have used another cluster; " ENDPOINTS_ADVICE);
+    }
 }
 
 void program_judge(struct run *r)
@@ -161,8 +167,7 @@ static void failure_explain(const struct run *r, const struct program_command *c
         ADD(e->text, " Its last line was \"%s\".", c->last_line);
     }
     if (!r->program->has_connected) {
-        ADD(e->text, " No copy connected to the cluster, whose addresses are in "
-                     "KVCTL_ENDPOINTS.");
+        ADD(e->text, " No copy connected to the cluster; " ENDPOINTS_ADVICE ".");
     }
     e->end_ns = c->end_ns;
     if (c != check_find(r->program) && !options_is_plain(r->o)) {

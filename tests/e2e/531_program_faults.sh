@@ -104,7 +104,7 @@ is "another process was neither stopped nor ended" S ps -o state= $bystander
 # ---- limits ----
 
 exits "a program may print a million lines and a line of 10 MB" 0 \
-  jepsen --nemesis none --time 1h -- sh -c 'seq 1000000; head -c 10000000 /dev/zero | tr "\0" x; echo; echo last'
+  jepsen --nemesis none --time 1h -- sh -c 'kvctl put a b > /dev/null; seq 1000000; head -c 10000000 /dev/zero | tr "\0" x; echo; echo last'
 is "the log has all of them" 1010002 grep -c '' "$latest/program.log"
 ok "the narration says what it omits" said "further lines are only in program.log"
 ok "the report stays small, and has the last line" \

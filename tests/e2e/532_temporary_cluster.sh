@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016  # for the programs' shells
 . "$(dirname "$0")/lib.sh"
 . "$e2e/program_lib.sh"
-plan 16
+plan 21
 
 mkdir "$work/tmp" "$work/cwd"
 plain_command=(env -C "$work/cwd" "$run_mark" TMPDIR="$work/tmp" "$BIN/kvjepsen" --nemesis none)
@@ -16,6 +16,13 @@ is "a passing test has the standard streams to itself" hello piped
 exits "a failing test makes the run invalid" 1 plain -- sh -c 'exit 7'
 ok "and its status is named" said "exited with status 7"
 ok "the cluster takes at most 5 MB" plain -- sh -c 'kvctl put a b && test "$(du -sk "$TMPDIR" | cut -f 1)" -lt 5000'
+exits "a test that never uses its node does not pass" 2 plain -- true
+ok "and is told why" said "pass KVCTL_ENDPOINTS on to its clients (in tox, with passenv)"
+exits "kvjepsen's setup and the check are no use" 2 plain --secure --nodes 3 --check 'kvctl put a b' -- true
+# Sends a request to the last node, and waits for the response.
+send='address=${KVCTL_ENDPOINTS##*,}; exec 3<> "/dev/tcp/${address%:*}/${address##*:}"; printf "$0" >&3; read -r _ <&3'
+ok "a Redis command at any node is a use" plain --nodes 3 -- bash -c "$send" 'PING\r\n'
+ok "and so is an HTTP request" plain -- bash -c "$send" 'GET /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n'
 
 # Each copy waits until all clusters are up.
 several() {
