@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -32,7 +33,7 @@ static _Noreturn void remover_main(int pipe_end, const char *dir)
     sigfillset(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
     (void)dup2(pipe_end, STDIN_FILENO);
-    (void)close_range(STDOUT_FILENO, ~0u, 0);
+    (void)syscall(SYS_close_range, STDOUT_FILENO, ~0u, 0);
     while (read(STDIN_FILENO, &byte, 1) > 0) {
     }
     /* If kvjepsen was killed, its nodes and the program may still create files. */

@@ -38,7 +38,7 @@ test_packages="$jepsen_packages libcmocka-dev python3 python3-msgpack lmdb-utils
 wheel_packages="python3-pip python3-setuptools python3-wheel"
 ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl
   python3-pynvim python3-yaml ca-certificates iproute2 nftables openssl redis-tools python3-redis
-  jq zstd rsync btrfs-progs e2fsprogs mandoc zsh fish systemd mypy pyflakes3 gunicorn libnghttp2-dev libmd-dev
+  jq zstd rsync btrfs-progs e2fsprogs mandoc zsh fish systemd mypy pyflakes3 gunicorn libnghttp2-dev libmd-dev musl-dev
   golang-go $wheel_packages python3-venv git valgrind chromium-headless-shell|chromium"
 npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1
   eslint@9.39.5 @eslint/js@9.39.5 globals@17.15.1"

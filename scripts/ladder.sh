@@ -43,6 +43,7 @@ tier_test() {
 tier_ci() {
   stage packages 45 deps-ci
   stage format 20 fmt-check
+  stage musl 20 musl-check
   stage lint 200 lint LINT=changed
   stage build-release 145 all
   stage tidy 35 tidy

@@ -14,6 +14,7 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -614,7 +615,7 @@ static void descriptors_drop(struct keeper *s)
     (void)dup2(null, STDERR_FILENO);
     s->control = dup2(s->control, 3);
     (void)fcntl(3, F_SETFD, FD_CLOEXEC);
-    (void)close_range(4, ~0u, 0);
+    (void)syscall(SYS_close_range, 4, ~0u, 0);
 }
 
 void keeper_main(int control, const struct keeper_config *k)

@@ -14,16 +14,19 @@
 #include "jepsen/layer/layer_parts.h"
 #include "common/base/duration.h"
 
-LAYER_API int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t len)
+/* This is connect(), whose declaration has other types in glibc than in musl. */
+LAYER_API int dial(int fd, const struct sockaddr *to, socklen_t len) __asm__("connect");
+
+int dial(int fd, const struct sockaddr *to, socklen_t len)
 {
     struct sockaddr_in from = {.sin_family = AF_INET};
     const char *host = getenv("KVLAYER_FROM");
 
-    if (host != NULL && to.__sockaddr__->sa_family == AF_INET &&
+    if (host != NULL && to->sa_family == AF_INET &&
         inet_pton(AF_INET, host, &from.sin_addr) == 1) {
         (void)bind(fd, (const struct sockaddr *)&from, sizeof from);
     }
-    return (int)syscall(SYS_connect, fd, to.__sockaddr__, len);
+    return (int)syscall(SYS_connect, fd, to, len);
 }
 
 LAYER_API int getaddrinfo(const char *name, const char *service,

@@ -524,18 +524,16 @@ static int mkdir_any(int dir_fd, const char *name, mode_t mode)
     return rc;
 }
 
-/* ---- the names that libc has for these; off_t has 64 bits, so both do ---- */
+/* ---- the functions of libc ---- */
 
-#define LAYER_SAME(old) __attribute__((visibility("default"), alias(#old)))
-
-#define LAYER_MODE(flags, mode)                         \
-    do {                                                \
-        if (((flags) & (O_CREAT | __O_TMPFILE)) != 0) { \
-            va_list args;                               \
-            va_start(args, flags);                      \
-            mode = va_arg(args, mode_t);                \
-            va_end(args);                               \
-        }                                               \
+#define LAYER_MODE(flags, mode)                                           \
+    do {                                                                  \
+        if (((flags)&O_CREAT) != 0 || ((flags)&O_TMPFILE) == O_TMPFILE) { \
+            va_list args;                                                 \
+            va_start(args, flags);                                        \
+            mode = va_arg(args, mode_t);                                  \
+            va_end(args);                                                 \
+        }                                                                 \
     } while (0)
 
 LAYER_API int openat(int dir_fd, const char *name, int flags, ...)
@@ -553,23 +551,6 @@ LAYER_API int open(const char *name, int flags, ...)
     LAYER_MODE(flags, mode);
     return open_any(AT_FDCWD, name, flags, mode);
 }
-
-LAYER_SAME(openat) int openat64(int dir_fd, const char *name, int flags, ...);
-LAYER_SAME(open) int open64(const char *name, int flags, ...);
-
-LAYER_API int __open_2(const char *name, int flags);
-int __open_2(const char *name, int flags)
-{
-    return open_any(AT_FDCWD, name, flags, 0);
-}
-LAYER_SAME(__open_2) int __open64_2(const char *name, int flags);
-
-LAYER_API int __openat_2(int dir_fd, const char *name, int flags);
-int __openat_2(int dir_fd, const char *name, int flags)
-{
-    return open_any(dir_fd, name, flags, 0);
-}
-LAYER_SAME(__openat_2) int __openat64_2(int dir_fd, const char *name, int flags);
 
 /* A descriptor is about to be closed: another file may get its number. */
 static void forget(int fd)
@@ -620,31 +601,26 @@ LAYER_API ssize_t pwrite(int fd, const void *data, size_t bytes, off_t offset)
 
     return pwrite_on(fd, &v, 1, offset);
 }
-LAYER_SAME(pwrite) ssize_t pwrite64(int fd, const void *data, size_t bytes, off_t at);
 
 LAYER_API ssize_t pwritev(int fd, const struct iovec *v, int count, off_t offset)
 {
     return pwrite_on(fd, v, count, offset);
 }
-LAYER_SAME(pwritev) ssize_t pwritev64(int fd, const struct iovec *v, int n, off_t at);
 
 LAYER_API int ftruncate(int fd, off_t length)
 {
     return truncate_on(fd, length);
 }
-LAYER_SAME(ftruncate) int ftruncate64(int fd, off_t length);
 
 LAYER_API int fallocate(int fd, int mode, off_t offset, off_t length)
 {
     return allocate_on(fd, mode, offset, length);
 }
-LAYER_SAME(fallocate) int fallocate64(int fd, int mode, off_t offset, off_t length);
 
 LAYER_API int posix_fallocate(int fd, off_t offset, off_t length)
 {
     return allocate_on(fd, 0, offset, length) == 0 ? 0 : errno;
 }
-LAYER_SAME(posix_fallocate) int posix_fallocate64(int fd, off_t offset, off_t length);
 
 LAYER_API int fsync(int fd)
 {
@@ -707,6 +683,33 @@ LAYER_API int fstatvfs(int fd, struct statvfs *out)
     return rc;
 }
 
+/* glibc has further names for these. Its 64-bit variants do not differ, because off_t
+ * has 64 bits. */
+#ifdef __GLIBC__
+#define LAYER_SAME(old) __attribute__((visibility("default"), alias(#old)))
+
+LAYER_API int __open_2(const char *name, int flags);
+int __open_2(const char *name, int flags)
+{
+    return open_any(AT_FDCWD, name, flags, 0);
+}
+
+LAYER_API int __openat_2(int dir_fd, const char *name, int flags);
+int __openat_2(int dir_fd, const char *name, int flags)
+{
+    return open_any(dir_fd, name, flags, 0);
+}
+
+LAYER_SAME(openat) int openat64(int dir_fd, const char *name, int flags, ...);
+LAYER_SAME(open) int open64(const char *name, int flags, ...);
+LAYER_SAME(__open_2) int __open64_2(const char *name, int flags);
+LAYER_SAME(__openat_2) int __openat64_2(int dir_fd, const char *name, int flags);
+LAYER_SAME(pwrite) ssize_t pwrite64(int fd, const void *data, size_t bytes, off_t at);
+LAYER_SAME(pwritev) ssize_t pwritev64(int fd, const struct iovec *v, int n, off_t at);
+LAYER_SAME(ftruncate) int ftruncate64(int fd, off_t length);
+LAYER_SAME(fallocate) int fallocate64(int fd, int mode, off_t offset, off_t length);
+LAYER_SAME(posix_fallocate) int posix_fallocate64(int fd, off_t offset, off_t length);
+
 LAYER_API int fstatvfs64(int fd, struct statvfs64 *out)
 {
     struct statvfs s;
@@ -719,6 +722,7 @@ LAYER_API int fstatvfs64(int fd, struct statvfs64 *out)
 }
 
 _Static_assert(sizeof(struct statvfs) == sizeof(struct statvfs64), "one struct");
+#endif
 
 /* ---- the wall clock ---- */
 

@@ -10,6 +10,7 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <termios.h>
 #include <unistd.h>
@@ -19,7 +20,8 @@
 #include "jepsen/env/descendants.h"
 
 enum {
-    CONTROL_FD = 3, /* In the reaper. */
+    WAIT_STATUS_KILLED = SIGKILL, /* What waitpid() reports after that signal. */
+    CONTROL_FD = 3,               /* In the reaper. */
     POLL_MS = 10,
     TERM_POLLS = 200, /* Processes that the command leaves get 2 s after SIGTERM, */
     KILL_POLLS = 500, /* and 5 s after SIGKILL. */
@@ -177,7 +179,7 @@ static void descriptors_arrange(int control, int output, bool inherits_stdio)
         (void)dup2(output, STDERR_FILENO);
     }
     (void)dup3(control, CONTROL_FD, O_CLOEXEC);
-    (void)close_range(CONTROL_FD + 1, ~0u, 0);
+    (void)syscall(SYS_close_range, CONTROL_FD + 1, ~0u, 0);
 }
 
 static bool starts_again(const struct state *s)
@@ -196,7 +198,7 @@ static bool starts_again(const struct state *s)
 
 static _Noreturn void reaper_main(const struct reaper_command *command)
 {
-    struct state s = {.end.wait_status = W_EXITCODE(0, SIGKILL)};
+    struct state s = {.end.wait_status = WAIT_STATUS_KILLED};
     sigset_t blocked, wanted;
     enum order order;
     int signals;
@@ -344,7 +346,7 @@ bool reaper_poll(struct reaper *r, struct reaper_end *out_end)
     }
     if (len != (ssize_t)sizeof end) {
         /* The reaper was killed, and PR_SET_PDEATHSIG has killed the command. */
-        end = (struct reaper_end){.wait_status = W_EXITCODE(0, SIGKILL)};
+        end = (struct reaper_end){.wait_status = WAIT_STATUS_KILLED};
     }
     *out_end = end;
     return true;

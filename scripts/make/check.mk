@@ -2,7 +2,7 @@
 
 C_FILES := $(shell find common raft rpc storage server client jepsen tests -name "*.[ch]" 2>/dev/null)
 
-.PHONY: tidy tidy-source selftest fmt fmt-check lint check test test-long ci
+.PHONY: tidy tidy-source selftest fmt fmt-check musl-check lint check test test-long ci
 tidy: $(PRODUCT) $(LIBJEPSEN) ## check includes, layers, the purity of raft/, banned calls, READMEs and sizes
 	@JOBS=1 BIN='$(O)' $(RUNG) -n $(or $(STAGE),tidy) -t 3600 tests/tidy/tidy.sh
 
@@ -18,6 +18,13 @@ fmt: ## format all C files in place
 
 fmt-check: ## list the C files that are not formatted
 	@$(RUNG) -n format -t 3600 -j 1 tests/tidy/format.sh
+
+MUSL_SRC = $(sort $(BASE_SRC) $(UTIL_SRC) $(IO_SRC) $(TLS_SRC) $(RAFT_SRC) $(RPC_SRC) $(STORAGE_SRC) $(SERVER_SRC) \
+  $(CLIENT_SRC) $(KVCTL_SRC) $(JEPSEN_SRC) $(LAYER_SRC) $(SIM_SRC) $(TESTLIB_SRC) \
+  server/main.c jepsen/main.c tests/bench/load.c tests/sim/main.c)
+musl-check: ## compile all programs and libkv against musl's headers
+	@MUSL_SRC='$(MUSL_SRC)' MUSL_FLAGS='$(subst ','\'',$(ALL_CPPFLAGS) $(CFLAGS_hiredis) -DKV_COMMIT_STRING='"musl"')' \
+	  $(RUNG) -n musl -t 3600 -j 1 tests/tidy/musl.sh
 
 lint: ## run the linters on all files; LINT=changed: on those changed since the latest release
 	@BUILD='$(BUILD)' LINT_SINCE='$(if $(filter changed,$(LINT)),$(shell tests/e2e/released.sh commit))' \

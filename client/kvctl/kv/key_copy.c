@@ -120,10 +120,11 @@ void key_copy_commit(struct key_copy *c)
     c->staged_bytes = 0;
 }
 
-struct listing {
+/* twalk() passes no context to its callback, and musl has no twalk_r(). */
+static _Thread_local struct listing {
     struct buf *out;
     const char *separator;
-};
+} listing;
 
 static int text_append(const char *text, size_t len, void *out)
 {
@@ -131,28 +132,29 @@ static int text_append(const char *text, size_t len, void *out)
     return 0;
 }
 
-static void entry_list(const void *node, VISIT visit, void *ctx)
+static void entry_list(const void *node, VISIT visit, int depth)
 {
     const struct copied_key *e = *(struct copied_key *const *)node;
-    struct listing *l = ctx;
     json_t *item;
 
+    (void)depth;
     if (visit != postorder && visit != leaf) { /* These two are in key order. */
         return;
     }
     item = json_object();
     ctl_json_bytes(item, "key", entry_key(e));
     ctl_json_bytes(item, "value", entry_value(e));
-    buf_printf(l->out, "%s", l->separator);
-    (void)json_dump_callback(item, text_append, l->out, JSON_COMPACT);
+    buf_printf(listing.out, "%s", listing.separator);
+    (void)json_dump_callback(item, text_append, listing.out, JSON_COMPACT);
     json_decref(item);
-    l->separator = ",";
+    listing.separator = ",";
 }
 
 void key_copy_json(const struct key_copy *c, struct buf *out)
 {
     buf_printf(out, "{\"items\":[");
-    twalk_r(c->visible, entry_list, &(struct listing){.out = out, .separator = ""});
+    listing = (struct listing){.out = out, .separator = ""};
+    twalk(c->visible, entry_list);
     buf_printf(out, "]}\n");
 }
 
