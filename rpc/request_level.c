@@ -34,12 +34,25 @@ static bool is_new_fenced_read(const struct rpc_request *q)
            (has & (RPC_OPT(under) | RPC_OPT(fill_ms))) != 0;
 }
 
+static bool grants_history(const struct rpc_request *q)
+{
+    const struct kv_bytes unbounded = {0};
+    struct user user;
+
+    return q->method == RPC_USER_SET && q->has_replacement &&
+           user_decode(q->replacement, &user) &&
+           (user_actions_within(user.permissions, unbounded, unbounded) &
+            USER_HISTORY) != 0;
+}
+
 uint32_t rpc_request_level(const struct rpc_request *q, const char **out_feature)
 {
     struct feature f = method_features[q->method];
 
     if (is_new_fenced_read(q)) {
         f = (struct feature){LEVEL_FENCED_READS, "a fence on this read needs"};
+    } else if (grants_history(q)) {
+        f = (struct feature){LEVEL_FENCED_READS, "the permission history needs"};
     }
     for (uint64_t options = q->options.has & gated_options; options != 0;
          options &= options - 1) {

@@ -490,8 +490,8 @@
       CHANGE, ADMIN, 0, change, P(NODE, node))                                 \
     X(RPC_CLUSTER_UNDRAIN, "cluster.undrain", GROUP, MAP, NONE, NONE,                  \
       CHANGE, ADMIN, 0, change, P(NODE, node))                                         \
-    X(RPC_KV_HISTORY, "kv.history", WATCH, 0, NONE, NONE, HISTORY, WATCH,              \
-      LEVEL_RESULTS, get, P(WATCHED, key), P(GROUP, group), P(NODE, node))
+    X(RPC_KV_HISTORY, "kv.history", WATCH, 0, NONE, NONE, HISTORY, HISTORY,            \
+      0, get, P(WATCHED, key), P(GROUP, group), P(NODE, node))
 
 /* clang-format on */
 

@@ -47,7 +47,8 @@ enum {
     X(USER_LOCK, 8, "lock")     \
     X(USER_WATCH, 16, "watch")  \
     X(USER_ADMIN, 32, "admin")  \
-    X(USER_AUDIT, 64, "audit")
+    X(USER_AUDIT, 64, "audit")  \
+    X(USER_HISTORY, 128, "history")
 
 /* USER_ADMIN requires the empty prefix and implies no other action. USER_AUDIT grants
  * nothing; it enables audit logging for the prefix. */
@@ -56,7 +57,7 @@ enum user_action {
     USER_ACTION_MAP(USER_ACTION_ENUM)
 #undef USER_ACTION_ENUM
     USER_ALL = 31,
-    USER_ACTIONS = 127,
+    USER_ACTIONS = 255,
 };
 
 enum user_secret_kind {

@@ -129,7 +129,7 @@ static int refuse_part(const struct acl_check *a, uint32_t action,
 {
     const char *command = action == USER_READ     ? "range"
                           : action == USER_DELETE ? "del"
-                                                  : "watch";
+                                                  : user_action_word(action);
     char list[PERMISSIONS_LIST_BYTES + USER_NAME_BYTES_MAX + 2] = "";
     char quoted[SHELL_QUOTE_BYTES(USER_NAME_BYTES_MAX)];
     struct kv_bytes last = {0};
@@ -148,7 +148,8 @@ static int refuse_part(const struct acl_check *a, uint32_t action,
     return rpc_error_set(
         a->error, KV_EDENIED,
         "user %.*s may %s only part of this range%s%s; try: kvctl %s --prefix %s",
-        (int)a->name.len, (const char *)a->name.data, user_action_word(action),
+        (int)a->name.len, (const char *)a->name.data,
+        action == USER_HISTORY ? "see the history of" : user_action_word(action),
         len > 0 ? ":" : "", list, command, shell_quote(last, quoted, sizeof quoted));
 }
 

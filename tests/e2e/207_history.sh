@@ -7,7 +7,7 @@
 . "$e2e/patient.sh"
 . "$e2e/history_lib.sh"
 set -o pipefail
-plan 15
+plan 16
 
 export NGROUPS=4
 SECURE=1 ok "a secured cluster starts" up 3
@@ -57,11 +57,12 @@ undelete() (
 )
 ok "the manual's commands restore a deleted binary value of the largest size" undelete
 
-secret=$(ctl user add ann read,watch:n/ read:k 2>&1 | grep -o 'kvd_[A-Za-z0-9]*')
+secret=$(ctl user add ann read,watch,history:n/ read:k all:shop/ admin 2>&1 | grep -o 'kvd_[A-Za-z0-9]*')
 ann() { kvctl --endpoints "kvds://ann@$(endpoints)/?ca=$CLUSTER_DIR/tls/ca.crt" --secret-file <(echo "$secret") "$@"; }
 ok "a restricted user gets the history of permitted keys" within 30 fits 0 '*# 24 changes;*' ann history --prefix n/
 says "not that of a wider prefix" 6 'kvctl: *DENIED*' ann history --prefix n
 says "nor that of a key without the watch permission" 6 'kvctl: *DENIED*watch*' ann history k
+says "neither all nor admin includes it" 6 'kvctl: *DENIED*user allow ann history:shop/' ann history --prefix shop/
 
 must cluster kill 1
 ok "the history is complete while a node is down" within 30 has_numbers

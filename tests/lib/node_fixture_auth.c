@@ -145,7 +145,7 @@ struct user_secret secret_of(const char *text, uint8_t salt)
 
 void user_row_encode(struct buf *out, struct user u, const char *words)
 {
-    static const char letters[] = "rwdlnAU";
+    static const char letters[] = "rwdlnAUh";
     struct buf permissions;
 
     buf_init(&permissions, USER_ROW_BYTES_MAX);

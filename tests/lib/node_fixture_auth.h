@@ -1,7 +1,8 @@
 /* tests/lib/node_fixture_auth.h - clusters with authentication, clients and users.
  *
  * Permissions are written as words: "rw:shop/ d:a/ A like:web". The letters r, w, d, l
- * and n mean read, write, delete, lock and watch, and * all five; A is admin, U audit.
+ * and n mean read, write, delete, lock and watch, and * all five; A is admin, U audit,
+ * h history.
  * Include node_fixture.h too: that line links the fixture.
  */
 #ifndef KV_TESTS_LIB_NODE_FIXTURE_AUTH_H

@@ -45,7 +45,7 @@ static int word_wrong(struct ctl *ctl, const char *word)
     return ctl_fail(
         CTL_USAGE,
         "\"%s\" is not a permission; use admin, like:USER, or ACTIONS:PREFIX with "
-        "read, write, delete, lock, watch, all or audit (read,watch:pay/)",
+        "read, write, delete, lock, watch, all, history or audit (read,watch:pay/)",
         word);
 }
 

@@ -356,12 +356,12 @@ int user_can(struct ctl *ctl)
         return ctl_fail(
             CTL_USAGE,
             "invalid arguments; use: kvctl user can %s ACTION KEY, with read, write, "
-            "delete, lock, watch or all; or: kvctl user can %s admin",
+            "delete, lock, watch, all or history; or: kvctl user can %s admin",
             ctl_operand(ctl, ctl->words[1]), ctl_operand(ctl, ctl->words[1]));
     }
-    /* A watch reveals values, so it also needs the read permission. */
-    if ((wanted.actions & USER_WATCH) != 0) {
-        wanted.actions |= USER_READ;
+    /* These two are of no use without further permissions. */
+    if ((wanted.actions & (USER_WATCH | USER_HISTORY)) != 0) {
+        wanted.actions |= USER_READ | USER_WATCH;
     }
     if (status != CTL_OK) {
         return status;

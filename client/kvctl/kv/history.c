@@ -183,28 +183,6 @@ static void readers_init(struct run *run, const struct kv_result *map,
 
 /* ---- the command ---- */
 
-/* A node of kvd 0.7.0 would only say that it does not know the method. */
-static int level_check(struct ctl *ctl)
-{
-    const struct kv_result *result;
-    uint32_t level;
-    int status = ctl_call(ctl, kv_status(), &result);
-
-    if (status != CTL_OK) {
-        return status;
-    }
-    level = result->cluster->level;
-    kv_result_free(result);
-    if (level < LEVEL_RESULTS) {
-        return ctl_fail(
-            CTL_REFUSED,
-            "history needs feature level %d, and the cluster has %u; upgrade "
-            "all nodes to kvd 0.8.0, and then run: kvctl cluster upgrade",
-            LEVEL_RESULTS, level);
-    }
-    return CTL_OK;
-}
-
 static int keys_read(struct ctl *ctl, struct history_scan *out)
 {
     out->is_prefix = ctl_has(ctl, CTL_OPT_PREFIX);
@@ -225,9 +203,6 @@ int ctl_history(struct ctl *ctl)
 
     if (status == CTL_OK) {
         status = cluster_find(ctl, FIND_QUIET, NULL);
-    }
-    if (status == CTL_OK) {
-        status = level_check(ctl);
     }
     if (status == CTL_OK) {
         status = history_end_find(ctl, run.scan.key, run.scan.is_prefix, &end);

@@ -18,7 +18,8 @@ static const char *needs_of(enum rpc_method method)
         {"kv.del kv.delrange ", "d"},
         {"kv.cas kv.incr kv.getset bf.reserve bf.add bf.madd bf.load ", "rw"},
         {"kv.txn ", "r"},
-        {"kv.watch kv.history ", "rn"},
+        {"kv.watch ", "rn"},
+        {"kv.history ", "rnh"},
         {"hello kv.unwatch session.open session.keepalive session.close cluster.status "
          "cluster.map cluster.moves cluster.door cluster.facts cluster.waits "
          "lock.list ",
@@ -46,7 +47,7 @@ static void assert_needs(struct net *net, struct rpc_request *q, const char *nee
     for (const char *lacking = needs; *lacking != '\0'; lacking++) {
         size_t len = 0;
 
-        for (const char *at = "rwdlnA"; *at != '\0'; at++) {
+        for (const char *at = "rwdlnhA"; *at != '\0'; at++) {
             len += (size_t)snprintf(words + len, sizeof words - len, "%c:%s ", *at,
                                     *at == *lacking && *at != 'A' ? "z" : "");
             len -= *at == *lacking && *at == 'A' ? 3 : 0;
@@ -197,8 +198,8 @@ static void a_range_needs_permission_for_all_of_its_keys(void **state)
     struct net *net = *state;
     struct net_client *c;
 
-    user_put(net, "role", "*:c");
-    user_put(net, "ann", "*:b like:role");
+    user_put(net, "role", "*h:c");
+    user_put(net, "ann", "*h:b like:role");
     c = connect_as(net, 1, "ann");
     for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
         assert_int_equal(over(net, c, methods[i], "b", "d").error, 0);
@@ -234,6 +235,12 @@ static void refusals_say_what_to_do(void **state)
                "allow shop read:PREFIX");
     assert_has(call_on_key(net, c, RPC_USER_LIST, "shop").text,
                "user allow shop admin");
+    assert_has(over(net, c, RPC_KV_HISTORY, "shop/", "shop0").text,
+               "user allow shop history:shop/");
+    user_put(net, "ann", "*: h:shop/");
+    assert_string_equal(
+        over(net, connect_as(net, 1, "ann"), RPC_KV_HISTORY, "", "").text,
+        "user ann may see the history of only part of this range: shop/; try: kvctl history --prefix shop/");
 }
 
 static void a_lock_declared_as_held_needs_permission(void **state)
