@@ -97,25 +97,5 @@ func (a *answer) lacksAGroup(method string, p params) bool {
 	return r.Next <= prefix || r.Next <= begin || r.Next == "\x00"
 }
 
-// lacksResults reports whether this is a duplicate without the values that the write has read, as
-// nodes of 0.7.0 return it.
-func (a *answer) lacksResults(method string, p params) bool {
-	r := a.result
-	if r == nil || !r.Repeated {
-		return false
-	}
-	switch {
-	case method == "kv.txn" && r.Succeeded:
-		return len(r.Results) < len(p.entries("then"))
-	case method == "kv.txn":
-		return len(r.Results) < len(p.entries("else"))
-	case method == "kv.put":
-		return p.hasAny("fill")
-	case method == "kv.cas":
-		return (r.Swapped == nil || !*r.Swapped) && !r.Value.isSet && r.Rev != 0
-	}
-	return method == "kv.getset" && r.Found && !r.Value.isSet
-}
-
 // hasLostResults reports whether the write was applied, and no retry can return its values.
 func (a *answer) hasLostResults() bool { return a.detail.Final && a.detail.Error == "UNKNOWN" }

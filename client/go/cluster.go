@@ -16,7 +16,6 @@ type hello struct {
 	Server, Cluster, Token string
 	Time                   int64
 	StampMin               int64 `json:"stamp_min"`
-	AckAll                 bool  `json:"ack_all"`
 }
 
 // clusterOf returns the hex digits of a session token that identify its cluster.
@@ -77,9 +76,6 @@ func (l *line) acceptHello(got *answer) (cluster string, refusal *answer) {
 		return "", otherCluster()
 	}
 	l.times.start(&groupTime{h.Time, got.askedAt}, h.StampMin)
-	if h.AckAll { // A node that says otherwise may only lag behind.
-		l.writers.areSupported.Store(true)
-	}
 	l.pool.identify(l.attempt.address, h.Cluster)
 	return h.Cluster, nil
 }

@@ -187,18 +187,13 @@ func TestWriteWhoseValuesAreLostIsUnknownAndNotRetried(t *testing.T) {
 		body    string
 		outcome error
 	}{
-		{"kv.txn", 200, `{"repeated":true,"succeeded":true,"results":[]}`, ErrUnknown},
-		{"kv.getset", 200, `{"repeated":true,"found":true,"value":null}`, ErrUnknown},
-		{"kv.cas", 200, `{"repeated":true,"swapped":false,"value":null,"rev":5}`, ErrUnknown},
-		{"kv.put", 200, `{"repeated":true,"rev":5}`, ErrUnknown},
 		{"kv.txn", 500, `{"error":"UNKNOWN","message":"","outcome":"unknown","final":true}`, ErrUnknown},
-		{"kv.getset", 200, `{"repeated":true,"found":true,"value":""}`, nil},
 		{"kv.getset", 200, `{"repeated":true,"found":false,"value":null}`, nil},
 	} {
 		row := row
 		var count atomic.Int64
 		c := fake(t, func(string, params) (int, string) { count.Add(1); return row.status, row.body })
-		want(t, c.Call(ctx, row.method, params{"then": [][]any{{"del", "k"}}, "fill": 1}, nil), row.outcome)
+		want(t, c.Call(ctx, row.method, params{"then": [][]any{{"del", "k"}}}, nil), row.outcome)
 		want(t, count.Load(), int64(1))
 	}
 }

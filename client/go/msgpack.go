@@ -98,11 +98,11 @@ func (u *unpacker) scalar() scalar {
 	k, number := u.head()
 	switch k {
 	case kindBytes:
-		return scalar{text: data(u.take(number)), isSet: true}
+		return scalar{text: data(u.take(number))}
 	case kindArray, kindMap:
 		u.fail()
 	}
-	return scalar{number: number, isSet: k != kindNil}
+	return scalar{number: number}
 }
 
 // skip passes over count whole values.

@@ -10,7 +10,7 @@ import (
 
 const (
 	pageItemsMax = 10000
-	pageBytesMax = 2 << 20 // The nodes' default of limit_bytes.
+	pageBytesMax = 2 << 20 // The nodes' maximum of limit_bytes.
 	pageBytesMin = 4 << 10
 )
 
@@ -30,14 +30,6 @@ type window struct {
 // newWindow starts at the maximum, so that a result within a snapshot's limits is one atomic page.
 func newWindow(timeout time.Duration) window {
 	return window{bytes: pageBytesMax, quick: timeout / 10, distance: never}
-}
-
-func (w *window) setOption(p params) {
-	if w.bytes == pageBytesMax { // Nodes of 0.7.0 refuse more than half of it.
-		delete(p, "limit_bytes")
-	} else {
-		p["limit_bytes"] = w.bytes
-	}
 }
 
 // keys is the same share of the nodes' limit on keys.
@@ -112,7 +104,7 @@ func (c *Client) pages(ctx context.Context, q request, each func(Item) error) (p
 		} else if hasLimit {
 			p["limit"] = left
 		}
-		size.setOption(p)
+		p["limit_bytes"] = size.bytes
 		page, err := c.do(ctx, q)
 		if err != nil && size.noteFailure(err) {
 			continue

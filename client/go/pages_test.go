@@ -28,7 +28,7 @@ func TestARangeAsksForTheLargestPageAndSaysWhetherItHasMore(t *testing.T) {
 		row := row
 		var pages atomic.Int64
 		c := fake(t, func(_ string, p params) (int, string) {
-			want(t, [3]any{p["limit"], p["limit_bytes"], p["paged"]}, [3]any{row.limit, nil, nil})
+			want(t, [3]any{p["limit"], p["limit_bytes"], p["paged"]}, [3]any{row.limit, float64(pageBytesMax), nil})
 			return 200, fmt.Sprintf(`{"items":[{"key":"k"}],"more":%t,"next":"l"}`, pages.Add(1) < int64(row.keys))
 		})
 		isPaged := !row.isPaged
@@ -54,7 +54,7 @@ func TestAPageThatDoesNotArriveInTimeIsAskedForSmaller(t *testing.T) {
 	const carried = 100 << 10
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		node(func(_ string, p params) (int, string) {
-			if limit, isSet := p["limit_bytes"].(float64); isSet && limit <= carried {
+			if p["limit_bytes"].(float64) <= carried {
 				return 200, `{"items":[{"key":"k"}]}`
 			}
 			fmt.Fprint(w, strings.Repeat(" ", carried))
@@ -75,7 +75,7 @@ func TestOnlyAnOverloadGetsOneMoreRequestForTheSmallestPage(t *testing.T) {
 		code, status := code, status
 		var smallest atomic.Bool
 		c := fake(t, func(_ string, p params) (int, string) {
-			if p["limit_bytes"] != nil {
+			if p["limit_bytes"] != float64(pageBytesMax) {
 				want(t, p["limit_bytes"], float64(pageBytesMin))
 				smallest.Store(true)
 			}
@@ -91,7 +91,7 @@ func TestAnOutageDoesNotSplitASmallRange(t *testing.T) {
 	t.Parallel()
 	var isOver atomic.Bool
 	c := fake(t, func(_ string, p params) (int, string) {
-		isSmall := p["limit_bytes"] != nil
+		isSmall := p["limit_bytes"] != float64(pageBytesMax)
 		if isSmall {
 			isOver.Store(true)
 		} else if !isOver.Load() {

@@ -7,7 +7,7 @@ import (
 )
 
 // This file decodes the results of keys and watches. Those of keys arrive as MessagePack, or as
-// JSON from a node of 0.7.0 and through a gateway that drops the header Accept.
+// JSON through a gateway that drops the header Accept.
 
 // reply has the fields of all results of keys, and of a transaction's operations.
 type reply struct {
@@ -17,7 +17,6 @@ type reply struct {
 	Rev, Count                     int64
 	TTL                            int64 `json:"ttl_ms"`
 	Found, Leased, More, Succeeded bool
-	Repeated                       bool // The result is that of a duplicate.
 	Swapped                        *bool
 	Items                          []rangeItem
 	Results                        []reply
@@ -67,11 +66,9 @@ type pollReply struct {
 type scalar struct {
 	text   data
 	number int64 // 1 for true.
-	isSet  bool  // It is neither absent nor null.
 }
 
 func (s *scalar) UnmarshalJSON(text []byte) error {
-	s.isSet = text[0] != 'n'
 	switch text[0] {
 	case 'n', 'f':
 		return nil
@@ -139,8 +136,6 @@ func (r *reply) unpack(u *unpacker, isOutermost bool) {
 			r.More = u.flag()
 		case "succeeded":
 			r.Succeeded = u.flag()
-		case "repeated":
-			r.Repeated = u.flag()
 		case "swapped":
 			swapped := u.flag()
 			r.Swapped = &swapped

@@ -539,10 +539,6 @@ func (r *retry) record(a *attempt) bool {
 		// That group has stored no result, so another copy could delete keys there after the caller has gone on.
 		a.failure = &Error{Code: "UNKNOWN", Message: "a group has refused its step; repeat the call", unknown: true}
 	}
-	if a.failure == nil && a.lacksResults(r.method, r.params) {
-		a.detail = errorDetail{Error: "UNKNOWN", Final: true}
-		a.failure = &Error{Code: "UNKNOWN", Message: "the first attempt's results are not stored", unknown: true}
-	}
 	if a.failure == nil {
 		err := a.decode(r.out)
 		if err == nil {

@@ -3,7 +3,6 @@ package kvd
 import (
 	"encoding/binary"
 	"sync"
-	"sync/atomic"
 )
 
 // This file chooses how nodes recognize the duplicates of a write. See docs/protocol.md
@@ -31,8 +30,6 @@ type writer struct {
 
 // writers holds the sessions of a client.
 type writers struct {
-	areSupported atomic.Bool // A node has stated that its cluster takes ack_all.
-
 	mutex   sync.Mutex
 	idle    []*writer
 	created int
@@ -50,9 +47,6 @@ func (all *writers) take(q *request) *writer {
 	defer all.mutex.Unlock()
 	if all.writes < writesBeforeSessions {
 		all.writes++
-		return nil
-	}
-	if !all.areSupported.Load() {
 		return nil
 	}
 	if last := len(all.idle) - 1; last >= 0 { // The most recent one keeps the fewest rows in use.

@@ -15,7 +15,6 @@ func withSessions(t *testing.T, n node) *Client {
 		want(t, p["session"], nil)
 		return 200, "{}"
 	})
-	c.writers.areSupported.Store(true)
 	for i := 0; i < writesBeforeSessions; i++ {
 		must(c.Put(ctx, "early", ""))
 	}
@@ -51,13 +50,10 @@ func TestWritesThatNoSessionFitsHaveIdempotencyKeys(t *testing.T) {
 	want(t, c.Call(ctx, "kv.put", params{"key": "k", "idem_ttl_ms": 1000}, nil), nil)
 	want(t, c.Call(ctx, "kv.put", params{"key": "k", "stamp": 1}, nil), nil)
 	want(t, c.Call(ctx, "kv.add", params{"prefix": "k"}, nil), nil)
-	c.writers.areSupported.Store(false)
-	want(t, put(ctx, c), nil)
 }
 
 func TestOpenWritesHaveDifferentSessionsUpToALimit(t *testing.T) {
 	all, q := writers{writes: writesBeforeSessions}, &request{method: "kv.put"}
-	all.areSupported.Store(true)
 	ids := map[int64]bool{}
 	var last *writer
 	for i := 0; i < maxWriters; i++ {
