@@ -19,6 +19,7 @@ type attempt struct {
 	began, end  time.Time
 	wait, share time.Duration // A node may hold it for wait.
 	cancel      context.CancelFunc
+	guard       func() *Error        // That of its request.
 	busy        atomic.Pointer[conn] // The connection on which it waits, or nil.
 	isProbe     bool
 	reconnects  bool // It takes no idle connection.
@@ -41,6 +42,19 @@ func (a *attempt) abandon() {
 	if c := a.busy.Swap(nil); c != nil {
 		c.close()
 	}
+}
+
+// refusal returns nil if the attempt may be sent now.
+func (a *attempt) refusal() *answer {
+	if a.guard == nil {
+		return nil
+	}
+	failure := a.guard()
+	if failure == nil {
+		return nil
+	}
+	failure.isLocal = true
+	return &answer{failure: failure}
 }
 
 // sent returns the zero time until the attempt is sent.
@@ -114,6 +128,9 @@ func (t *transport) send(ctx context.Context, a *attempt, compose func(cluster s
 }
 
 func (l *line) deliver(ctx context.Context, compose func(cluster string) post) (got *answer) {
+	if got = l.attempt.refusal(); got != nil {
+		return got
+	}
 	if got = l.connect(ctx); got != nil {
 		return got
 	}
@@ -126,6 +143,9 @@ func (l *line) deliver(ctx context.Context, compose func(cluster string) post) (
 	}
 	if ctx.Err() != nil || until(l.attempt.end) <= 0 { // After a suspend, the caller's time is over.
 		return noAnswer(errors.New("no connection in time"))
+	}
+	if got = l.attempt.refusal(); got != nil { // Connecting may have taken long.
+		return got
 	}
 	composed, now := compose(cluster), time.Now()
 	l.attempt.sentAt.Store(&now)

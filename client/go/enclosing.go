@@ -13,18 +13,19 @@ import (
 	"time"
 )
 
-// This file adds the tokens of the enclosing locks to a request: those that its context
-// carries, and those of `kvctl lock`. kvctl and the Python client have the same rules.
+// This file binds a request to its enclosing locks: those that its context carries, and those
+// of `kvctl lock`. kvctl and the Python client have the same rules.
 
-const maxFences = 17 // The option fence, and 16 in the option under.
+const maxUnder = 16 // The locks in the option under.
 
 var (
-	fencePattern       = regexp.MustCompile(`(?s)^(.+):([1-9]\d{0,17})(?:,\d+)?$`)
-	outerFencesPattern = regexp.MustCompile(`^(?:[1-9]\d{0,17}:(?:[0-9a-fA-F]{2})+(?:,|$))*$`)
-	keyReadMethods     = map[string]bool{"kv.get": true, "kv.range": true, "kv.count": true}
+	fencePattern   = regexp.MustCompile(`(?s)^(.+):([1-9]\d{0,17})(?:,\d+)?$`)
+	heldPattern    = regexp.MustCompile(`^([1-9]\d{0,17}):((?:[0-9a-fA-F]{2})+)(?:,|$)`)
+	keyReadMethods = map[string]bool{"kv.get": true, "kv.range": true, "kv.count": true, "kv.watch": true}
+	acquireMethods = map[string]bool{"lock.acquire": true, "sem.acquire": true, "election.campaign": true}
 )
 
-// held is a lock's name and token.
+// held is a lock's name and token. In a list of tokens, any other type is one that only Call's caller knows.
 type held struct {
 	name  data
 	token int64
@@ -32,236 +33,299 @@ type held struct {
 
 func (h held) MarshalJSON() ([]byte, error) { return json.Marshal([]any{h.name, h.token}) }
 
-// fencedError returns ErrFenced. cause is the error of the request's context, or nil.
-func (h held) fencedError(cause error) error {
-	return &Error{Code: "FENCED", Message: fmt.Sprintf("%q is no longer held with token %d", h.name, h.token), cause: cause}
-}
-
-// holdersKey is the key of a context's []*holder, innermost first.
-type holdersKey struct{}
-
-func holdersOf(ctx context.Context) []*holder {
-	holders, _ := ctx.Value(holdersKey{}).([]*holder)
-	return holders
-}
-
-// carrying returns a context with h and the locks of parent, which parent does not cancel.
-func carrying(parent context.Context, h *holder) context.Context {
-	holders := []*holder{h}
-	for _, outer := range holdersOf(parent) {
-		if outer.Reason() != ErrReleased { // Otherwise a chain of hand-over-hand locks would grow without limit.
-			holders = append(holders, outer)
+// without returns the tokens that are not in others.
+func without(tokens, others []any) (rest []any) {
+	for _, token := range tokens {
+		isOther := false
+		for _, other := range others {
+			lock, isHeld := other.(held)
+			isOther = isOther || isHeld && token == lock
+		}
+		if !isOther {
+			rest = append(rest, token)
 		}
 	}
-	return context.WithValue(context.Background(), holdersKey{}, holders)
+	return rest
 }
 
-// inheritedLocks returns the locks of the enclosing `kvctl lock` commands, innermost first.
-func inheritedLocks() ([]held, error) {
-	text := os.Getenv("KVCTL_FENCE")
-	if text == "" {
-		return nil, nil
+// union appends the tokens of b that a lacks, each once.
+func union(a, b []any) []any {
+	for i := range b {
+		a = append(a, without(b[i:i+1], a)...)
 	}
-	inner, outer := fencePattern.FindStringSubmatch(text), os.Getenv("KVCTL_OUTER_FENCES")
-	if inner == nil {
-		return nil, &Error{Code: "BAD_REQUEST",
-			Message: fmt.Sprintf("KVCTL_FENCE is %q, not NAME:TOKEN; pass it on as kvctl lock sets it, or unset it", text)}
-	}
-	if !outerFencesPattern.MatchString(outer) {
-		return nil, &Error{Code: "BAD_REQUEST", Message: "KVCTL_OUTER_FENCES is malformed; pass it on as kvctl lock sets it"}
-	}
-	token, _ := strconv.ParseInt(inner[2], 10, 64) // The patterns admit only what can be parsed.
-	locks := []held{{data(inner[1]), token}}
-	for _, item := range strings.FieldsFunc(outer, func(r rune) bool { return r == ',' }) {
-		digits, hexName, _ := strings.Cut(item, ":")
-		token, _ := strconv.ParseInt(digits, 10, 64)
-		name, _ := hex.DecodeString(hexName)
-		locks = append(locks, held{data(name), token})
-	}
-	return locks, nil
+	return a
 }
 
-// Unfenced returns a client with the same connections whose requests carry no token of an
-// enclosing lock, whether from their context or from KVCTL_FENCE.
+// enclosure is a lock that a context carries.
+type enclosure struct {
+	*holder
+	isOuter bool // The context is that of a nested lock, and outlasts the release of this one.
+}
+
+// enclosuresKey is the key of a context's []enclosure, innermost first.
+type enclosuresKey struct{}
+
+func enclosuresOf(ctx context.Context) []enclosure {
+	locks, _ := ctx.Value(enclosuresKey{}).([]enclosure)
+	return locks
+}
+
+// withValues is a context that also has the values of another one.
+type withValues struct {
+	context.Context
+	other context.Context
+}
+
+func (c withValues) Value(key any) any {
+	if value := c.Context.Value(key); value != nil {
+		return value
+	}
+	return c.other.Value(key)
+}
+
+// enclose returns a context that carries exactly these locks, and ends with them or with parent.
+func enclose(parent context.Context, locks []enclosure) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithValue(parent, enclosuresKey{}, locks))
+	for _, lock := range locks {
+		lock.attach(&cancel)
+	}
+	return ctx, func() {
+		cancel()
+		for _, lock := range locks {
+			lock.detach(&cancel)
+		}
+	}
+}
+
+func joined(a, b []enclosure) []enclosure { return append(append([]enclosure{}, a...), b...) }
+
+// attach makes the end of the lock cancel a context, at once if it has ended.
+func (e enclosure) attach(cancel *context.CancelFunc) {
+	e.mutex.Lock()
+	defer e.mutex.Unlock()
+	if e.reason == nil {
+		e.contexts[cancel] = e.contexts[cancel] || !e.isOuter
+	} else if e.endsWith(e.reason) {
+		(*cancel)()
+	}
+}
+
+func (e enclosure) detach(cancel *context.CancelFunc) {
+	e.mutex.Lock()
+	defer e.mutex.Unlock()
+	delete(e.contexts, cancel)
+}
+
+func (e enclosure) endsWith(reason error) bool {
+	return reason != nil && !(e.isOuter && reason == ErrReleased)
+}
+
+// Unfenced returns a client with the same connections whose calls ignore the enclosing locks,
+// whether from their context or from kvctl, and the locks that the client has lost.
 func (c *Client) Unfenced() *Client {
 	return &Client{transport: c.transport, session: c.session, isUnfenced: true}
 }
 
-// enclosingLocks returns the tokens for a request, innermost first, or ErrFenced if one of
-// the holds has ended.
-func (c *Client) enclosingLocks(ctx context.Context) (locks []held, err error) {
+func (c *Client) enclosures(ctx context.Context) []enclosure {
 	if c.isUnfenced {
+		return nil
+	}
+	return enclosuresOf(ctx)
+}
+
+// ended returns ErrFenced if a lock has ended the context, even if no timer has canceled it yet.
+func (c *Client) ended(ctx context.Context) *Error {
+	for _, lock := range c.enclosures(ctx) {
+		if lock.endsWith(lock.Reason()) {
+			return lock.fencedError(ctx.Err())
+		}
+	}
+	return nil
+}
+
+// parseLocks reads a list of kvctl, up to its first invalid item.
+func parseLocks(text string) (locks []any, isValid bool) {
+	for text != "" {
+		item := heldPattern.FindStringSubmatch(text)
+		if item == nil {
+			return locks, false
+		}
+		token, _ := strconv.ParseInt(item[1], 10, 64) // The pattern admits only what can be parsed.
+		name, _ := hex.DecodeString(item[2])
+		locks, text = append(locks, held{data(name), token}), text[len(item[0]):]
+	}
+	return locks, true
+}
+
+// inheritedLocks returns the tokens of the enclosing `kvctl lock` commands, innermost first.
+func inheritedLocks() ([]any, error) {
+	text := os.Getenv("KVCTL_FENCE")
+	if text == "" {
 		return nil, nil
 	}
-	for i, h := range holdersOf(ctx) {
-		if i > 0 && h.Reason() == ErrReleased { // The program has given up an outer lock, and kept the inner one.
-			continue
+	inner := fencePattern.FindStringSubmatch(text)
+	if inner == nil {
+		return nil, &Error{Code: "BAD_REQUEST",
+			Message: fmt.Sprintf("KVCTL_FENCE is %q, not NAME:TOKEN; pass it on as kvctl lock sets it", text)}
+	}
+	outer, isValid := parseLocks(os.Getenv("KVCTL_OUTER_FENCES"))
+	if !isValid {
+		return nil, &Error{Code: "BAD_REQUEST", Message: "KVCTL_OUTER_FENCES is malformed; pass it on as kvctl lock sets it"}
+	}
+	token, _ := strconv.ParseInt(inner[2], 10, 64)
+	return append([]any{held{data(inner[1]), token}}, outer...), nil
+}
+
+// contextTokens returns the tokens of the context's locks, innermost first.
+func (c *Client) contextTokens(ctx context.Context) (tokens []any, err error) {
+	for _, lock := range c.enclosures(ctx) {
+		if c.token.Load() == nil { // The client must know its cluster, because a token means nothing to another one.
+			if _, err := c.call(ctx, request{method: "hello", params: params{}}, &struct{}{}); err != nil {
+				return nil, err
+			}
 		}
-		isShared, err := c.sharesCluster(ctx, h.client.transport)
-		if err != nil {
-			return nil, err
+		isShared := clusterOf(*c.token.Load()) == clusterOf(*lock.client.token.Load())
+		isGivenUp := lock.isOuter && lock.Reason() == ErrReleased
+		if isShared && !isGivenUp {
+			tokens = append(tokens, lock.held())
 		}
-		if !isShared { // A token means nothing to another cluster.
-			continue
-		}
-		if h.Reason() != nil {
-			return nil, h.held().fencedError(ctx.Err())
-		}
-		locks = append(locks, h.held())
+	}
+	return tokens, nil
+}
+
+// callWithin is like call, but within the enclosing locks: the request carries their tokens, and ends with them.
+func (c *Client) callWithin(ctx context.Context, q request, out any) (sent time.Time, err error) {
+	q.guard = func() *Error { return c.ended(ctx) }
+	switch {
+	case c.isUnfenced:
+		sent, err = c.call(ctx, q, out)
+	case acquireMethods[q.method]:
+		sent, err = c.callDeclaring(ctx, q, out)
+	case (keyReadMethods[q.method] || idemMethods[q.method]) && !q.isContinued:
+		sent, err = c.callFenced(ctx, q, out)
+	default:
+		sent, err = c.call(ctx, q, out)
+	}
+	return sent, q.named(c.explainCancellation(ctx, err))
+}
+
+// callDeclaring sends an acquire with the locks that the caller keeps while it waits, for deadlock detection.
+func (c *Client) callDeclaring(ctx context.Context, q request, out any) (time.Time, error) {
+	if _, isDeclared := q.params["under"]; isDeclared {
+		return c.call(ctx, q, out)
+	}
+	locks, err := c.contextTokens(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	inherited, _ := parseLocks(os.Getenv("KVCTL_UNDER"))
+	locks = union(nil, append(locks, inherited...))
+	if len(locks) > maxUnder {
+		locks = locks[:maxUnder]
+	}
+	if len(locks) > 0 {
+		q.params["under"] = locks
+	}
+	sent, err := c.call(ctx, q, out)
+	if len(locks) > 0 && errors.Is(err, ErrDenied) { // An enclosing lock may be another user's.
+		q.params["under"] = []any{}
+		return c.call(ctx, q, out)
+	}
+	return sent, err
+}
+
+// callFenced sends a request on keys with its own tokens and the enclosing ones.
+func (c *Client) callFenced(ctx context.Context, q request, out any) (time.Time, error) {
+	deadline := time.Now().Add(firstOf(q.timeout, c.config.Timeout))
+	own, isValid := q.params.fences()
+	if !isValid { // Replacing an empty fence would hide that its lock was not acquired.
+		return time.Time{}, &Error{Code: "BAD_REQUEST", Message: "the option fence or under is incomplete; pass [name, token]"}
+	}
+	carried, err := c.contextTokens(ctx)
+	if err != nil {
+		return time.Time{}, err
 	}
 	inherited, err := inheritedLocks()
-	return append(locks, inherited...), err
+	if err != nil {
+		return time.Time{}, err
+	}
+	tokens := union(union(own, carried), inherited)
+	if len(tokens) > 1+maxUnder {
+		return time.Time{}, &Error{Code: "TOO_LARGE",
+			Message: fmt.Sprintf("%s is within %d locks; nest at most %d", q.method, len(tokens), 1+maxUnder)}
+	}
+	q.params, q.timeout = q.params.withFences(tokens), longer(until(deadline), 1)
+	if q.write {
+		q.guard = func() *Error { return c.refusal(ctx, q.params, tokens) }
+	}
+	sent, err := c.call(ctx, q, out)
+	var failure *Error
+	if errors.As(err, &failure) && failure.Code == "FENCED" && !failure.isLocal {
+		limited, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		err = c.explainRefusal(limited, failure, tokens, inherited)
+	}
+	return sent, err
 }
 
-// sharesCluster reports whether this client is of the cluster of another, which holds a lock.
-func (t *transport) sharesCluster(ctx context.Context, other *transport) (bool, error) {
-	if t.token.Load() == nil {
-		if _, err := t.call(ctx, request{method: "hello", params: params{}}, &struct{}{}); err != nil {
-			return false, err
+// refusal returns the reason, if there is one, not to send a write with these tokens now.
+func (c *Client) refusal(ctx context.Context, p params, tokens []any) *Error {
+	if failure := c.ended(ctx); failure != nil {
+		return failure
+	}
+	if failure := c.holds.refusal(tokens); failure != nil && !p.hasLease() {
+		return failure
+	}
+	return nil
+}
+
+// explainRefusal finds the lock whose token a node has refused, which the node does not say.
+func (c *Client) explainRefusal(ctx context.Context, failure *Error, tokens, inherited []any) error {
+	for _, lock := range c.enclosures(ctx) {
+		if lock.verify(ctx) {
+			tokens = without(tokens, []any{lock.held()})
+		} else if lock.endsWith(lock.Reason()) {
+			return lock.fencedError(nil)
 		}
 	}
-	return clusterOf(*t.token.Load()) == clusterOf(*other.token.Load()), nil
+	if len(inherited) == 0 {
+		return failure
+	}
+	return inheritedError(tokens)
 }
 
-// callFenced is like call, with the tokens of the enclosing locks.
-func (c *Client) callFenced(ctx context.Context, q request, out any) error {
-	if !q.isFenceable() {
-		_, err := c.call(ctx, q, out)
-		return err
-	}
-	deadline := time.Now().Add(firstOf(q.timeout, c.config.Timeout))
-	locks, err := c.enclosingLocks(ctx)
-	if err != nil {
-		return c.explainCancellation(ctx, err)
-	}
-	earlier, last, err := q.fenced(locks)
-	if err != nil {
-		return err
-	}
-	for _, read := range earlier {
-		read.timeout = longer(until(deadline), 1)
-		if _, err := c.call(ctx, read, &struct{}{}); err != nil {
-			return c.explainCancellation(ctx, err)
+// inheritedError is the refusal of one of these tokens, of which some are from KVCTL_FENCE.
+func inheritedError(tokens []any) *Error {
+	var names []string
+	for _, token := range tokens {
+		if lock, isHeld := token.(held); isHeld {
+			names = append(names, strconv.Quote(string(lock.name)))
 		}
 	}
-	last.timeout = longer(until(deadline), 1)
-	_, err = c.call(ctx, last, out)
-	return c.explainCancellation(ctx, err)
+	return &Error{Code: "FENCED", Message: fmt.Sprintf("the token of the lock %s is no longer valid; if this program "+
+		"should outlast the kvctl lock that has started it, unset KVCTL_FENCE", strings.Join(names, " or "))}
 }
 
-// explainCancellation makes a request that the end of its context's lock has canceled fail with ErrFenced.
+// explainCancellation makes a call that the end of a lock has canceled fail with ErrFenced.
 func (c *Client) explainCancellation(ctx context.Context, err error) error {
-	holders := holdersOf(ctx)
-	isCanceled := errors.Is(err, context.Canceled) && errors.Is(err, ErrNotApplied)
-	if isCanceled && !c.isUnfenced && len(holders) > 0 && holders[0].Reason() != nil {
-		return holders[0].held().fencedError(context.Canceled)
+	if errors.Is(err, context.Canceled) && errors.Is(err, ErrNotApplied) {
+		if failure := c.ended(ctx); failure != nil {
+			return failure
+		}
 	}
 	return err
 }
 
-// isFenceable is false for weaker reads, the reads of a cache, and the gets of fill tokens.
-func (q *request) isFenceable() bool {
-	level := q.params["level"]
-	if q.isStream || level != nil && fmt.Sprint(level) != "linearizable" {
-		return false
-	}
-	if q.method == "kv.get" {
-		return !q.params.hasAny("fill", "fill_ms")
-	}
-	return keyReadMethods[q.method] || idemMethods[q.method]
-}
-
-// fenced returns the requests that carry out q with its own tokens and the enclosing ones.
-//
-// Where a read cannot carry a token, an earlier read shows the token to the same groups. They
-// then refuse the lock's former holders before the program sees a value.
-func (q request) fenced(enclosing []held) (earlier []request, last request, err error) {
-	fences, isValid := q.params.fences()
-	for _, lock := range enclosing {
-		if !containsFence(fences, lock) {
-			fences = append(fences, lock)
-		}
-	}
-	if len(fences) == 0 || !isValid { // Replacing an empty fence would hide that its lock was not acquired.
-		return nil, q, nil
-	}
-	if len(fences) > maxFences {
-		return nil, q, &Error{Code: "TOO_LARGE",
-			Message: fmt.Sprintf("%s is within %d locks; nest at most %d", q.method, len(fences), maxFences)}
-	}
-	var isSnapshot bool
-	q.params.decode("snapshot", &isSnapshot)
-	switch {
-	case q.write:
-		q.params = q.params.withFences(fences)
-	case q.method == "kv.txn":
-		earlier = q.params.readsBeforeTxn(fences)
-		if earlier != nil {
-			fences = nil
-		}
-		q.params = q.params.withFences(fences)
-	case isSnapshot:
-		earlier = firstKeys(q.params.only("prefix", "begin", "end"), fences)
-		q.params = q.params.withFences(nil)
-	default:
-		for _, fence := range fences[1:] {
-			read := request{method: q.method, params: q.params.withFences([]any{fence})}
-			if q.method == "kv.range" {
-				read.params["limit"] = 1
-			}
-			earlier = append(earlier, read)
-		}
-		q.params = q.params.withFences(fences[:1])
-	}
-	return earlier, q, nil
-}
-
-// readsBeforeTxn returns nil unless a read-only transaction has a range, which would need a
-// {tag} with a fence.
-func (p params) readsBeforeTxn(fences []any) (reads []request) {
-	gets := map[string][][]json.RawMessage{}
-	for _, branch := range []string{"then", "else"} {
-		for _, op := range p.entries(branch) {
-			if len(op) >= 3 && string(op[0]) == `"range"` {
-				reads = append(reads, firstKeys(params{"begin": op[1], "end": op[2]}, fences)...)
-			} else {
-				gets[branch] = append(gets[branch], op)
-			}
-		}
-	}
-	if reads == nil {
-		return nil
-	}
-	// Either branch may run, so the gets of both are made. Together they could exceed the limit of one list.
-	if len(gets["then"])+len(p.entries("compare")) > 0 {
-		rest := p.only("compare").withFences(fences)
-		rest["then"] = gets["then"]
-		reads = append(reads, request{method: "kv.txn", params: rest})
-	}
-	if len(gets["else"]) > 0 {
-		reads = append(reads, request{method: "kv.txn", params: params{"then": gets["else"]}.withFences(fences)})
-	}
-	return reads
-}
-
-func firstKeys(bounds params, fences []any) (reads []request) {
-	for _, fence := range fences {
-		p := bounds.withFences([]any{fence})
-		p["limit"] = 1
-		reads = append(reads, request{method: "kv.range", params: p})
-	}
-	return reads
-}
-
 // fences returns the tokens in the options fence and under, which Call passes on in any type.
 func (p params) fences() (fences []any, isValid bool) {
-	var fence, under []json.RawMessage
+	var fence []json.RawMessage
+	var under [][]json.RawMessage
 	if _, hasFence := p["fence"]; hasFence {
 		p.decode("fence", &fence)
 		if len(fence) == 0 {
 			return nil, false
 		}
-		fences = append(fences, p["fence"])
+		fences = append(fences, tokenOf(fence))
 	}
 	if _, hasUnder := p["under"]; hasUnder {
 		p.decode("under", &under)
@@ -270,43 +334,42 @@ func (p params) fences() (fences []any, isValid bool) {
 		}
 	}
 	for _, other := range under {
-		fences = append(fences, other)
+		fences = append(fences, tokenOf(other))
 	}
 	return fences, true
 }
 
-func containsFence(fences []any, wanted held) bool {
-	for _, fence := range fences {
-		if lock, isHeld := fence.(held); isHeld && lock == wanted {
-			return true
-		}
+// tokenOf converts [name, token] to held. It leaves other forms to the node.
+func tokenOf(fields []json.RawMessage) any {
+	var lock held
+	if len(fields) == 2 && json.Unmarshal(fields[0], &lock.name) == nil && json.Unmarshal(fields[1], &lock.token) == nil {
+		return lock
 	}
-	return false
+	return fields
 }
 
-// withFences returns a copy that has exactly these tokens.
+// withFences returns a copy with these tokens, or p itself if there are none.
 func (p params) withFences(fences []any) params {
+	if len(fences) == 0 {
+		return p
+	}
 	out := params{}
 	for name, value := range p {
-		if name != "fence" && name != "under" {
-			out[name] = value
-		}
+		out[name] = value
 	}
-	if len(fences) > 0 {
-		out["fence"] = fences[0]
-	}
+	out["fence"] = fences[0]
 	if len(fences) > 1 {
 		out["under"] = fences[1:]
 	}
 	return out
 }
 
-func (p params) only(names ...string) params {
-	out := params{}
-	for _, name := range names {
-		if value, has := p[name]; has {
-			out[name] = value
+// hasLease reports whether a write has the token of a lease, as a put or in a transaction's put.
+func (p params) hasLease() bool {
+	for _, op := range append(p.entries("then"), p.entries("else")...) {
+		if len(op) > 3 && op[3][0] == '[' {
+			return true
 		}
 	}
-	return out
+	return p["lease"] != nil
 }

@@ -421,7 +421,7 @@ func TestSuspendEndsALockUnasked(t *testing.T) {
 	awaitLog(t, c, `lost the lock "l"`)
 	<-lock.Lost()
 	suspended.Store(0)
-	want(t, lock.Release(), nil)
+	wantLoss(t, lock.Release())
 	want(t, lock.Reason(), ErrExpired)
 	want(t, lock.Err(), ErrFenced)
 	want(t, lock.Context().Err(), context.Canceled)
@@ -509,6 +509,7 @@ func TestPartialDeletePrefixIsUnknown(t *testing.T) {
 	}).DeletePrefix(ctx, "p")
 	want(t, deleted, int64(5))
 	want(t, err, ErrUnknown)
+	says(t, err, `"p"`)
 }
 
 func TestDeletePrefixIsUnknownIfALostCopyMayReachTheGroupThatRefusedIt(t *testing.T) {

@@ -27,47 +27,34 @@ func (c *Client) FenceFromEnv() (*Fence, error) {
 	if len(locks) == 0 {
 		return nil, errors.New("kvd: KVCTL_FENCE is not set; run this within kvctl lock NAME -- COMMAND")
 	}
-	return &Fence{client: c, lock: locks[0]}, nil
-}
-
-func (f *Fence) send(ctx context.Context, compares []Compare, then []Op, fences []any) (TxnResult, error) {
-	txn := Txn{If: append([]Compare{{"lock", f.lock.name, "=", f.lock.token}}, compares...), Then: then}
-	return f.client.Unfenced().Txn(ctx, txn, func(p params) {
-		for name, value := range (params{}).withFences(fences) {
-			p[name] = value
-		}
-	})
+	return &Fence{client: c, lock: locks[0].(held)}, nil
 }
 
 // run also reports whether this lock has ended. An enclosing lock that has ended gives ErrFenced instead.
 func (f *Fence) run(ctx context.Context, compares []Compare, then []Op) (result TxnResult, hasEnded bool, err error) {
-	// A transaction compares the locks of only one slot, so the enclosing locks are only fences, as in kvctl.
-	enclosing, err := f.client.enclosingLocks(ctx)
-	if err != nil {
-		return result, false, err
-	}
-	fences := []any{f.lock}
-	for _, lock := range enclosing {
-		if lock != f.lock {
-			fences = append(fences, lock)
-		}
-	}
 	// The comparison guards only this holder's requests. The fence shows the token to the keys' groups,
-	// which then refuse former holders that send only a fence.
-	result, err = f.send(ctx, compares, then, fences)
+	// which then refuse former holders that send only a fence. A transaction compares the locks of
+	// only one slot, so the enclosing locks are only fences, as in kvctl.
+	isHeld := []Compare{{"lock", f.lock.name, "=", f.lock.token}}
+	result, err = f.client.Txn(ctx, Txn{If: append(isHeld, compares...), Then: then}, func(p params) { p["fence"] = f.lock })
 	isFenced := errors.Is(err, ErrFenced)
 	if !isFenced && (err != nil || result.Succeeded) {
-		return result, false, f.client.explainCancellation(ctx, err)
+		return result, false, err
 	}
-	// If the lock is still held, an enclosing lock has ended, or the caller's comparison was false.
+	// If the lock is still held, another lock has ended, or the caller's comparison was false.
 	if isFenced || len(compares) > 0 {
-		if check, checkErr := f.send(ctx, nil, nil, nil); checkErr != nil {
+		check, checkErr := f.client.Unfenced().Txn(ctx, Txn{If: isHeld})
+		if checkErr != nil && !isFenced {
 			return result, false, f.client.explainCancellation(ctx, checkErr)
-		} else if check.Succeeded {
-			return result, false, f.client.explainCancellation(ctx, err)
+		}
+		if checkErr != nil || check.Succeeded {
+			return result, false, err
 		}
 	}
-	return result, true, f.lock.fencedError(nil)
+	if inherited, _ := inheritedLocks(); without([]any{f.lock}, inherited) == nil {
+		return result, true, inheritedError([]any{f.lock})
+	}
+	return result, true, &Error{Code: "FENCED", Message: fmt.Sprintf("%q is no longer held with token %d", f.lock.name, f.lock.token)}
 }
 
 // Txn runs a transaction while the lock is held, or fails with ErrFenced.

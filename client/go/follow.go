@@ -57,7 +57,7 @@ type follower struct {
 	prefix      string
 	minInterval time.Duration
 	report      func(changes map[string]*string) error
-	stop        error // The result of report.
+	stop        error // The result of report, or the end of a lock.
 
 	values  map[string]string  // The last version, or nil.
 	changes map[string]*string // Only the keys that differ from values, so it is bounded without marks.
@@ -216,6 +216,10 @@ func (f *follower) confirm() {
 
 // publish reports the changes, if there are any, confirms the copy, and waits for the minimum interval.
 func (f *follower) publish(ctx context.Context) {
+	if failure := f.client.ended(ctx); failure != nil { // The process may have been paused since the poll.
+		f.stop = failure
+		return
+	}
 	if f.values == nil {
 		f.values = make(map[string]string, len(f.changes))
 	} else if len(f.changes) == 0 {

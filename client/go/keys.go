@@ -97,7 +97,7 @@ func (c *Client) Token() string {
 // do calls a method on keys.
 func (c *Client) do(ctx context.Context, q request) (r reply, err error) {
 	if c.session == nil {
-		err = c.callFenced(ctx, q, &r)
+		_, err = c.callWithin(ctx, q, &r)
 	} else {
 		err = c.callInSession(ctx, q, &r)
 	}
@@ -109,9 +109,9 @@ func (c *Client) callInSession(ctx context.Context, r request, out *reply) error
 		timeout, began := firstOf(r.timeout, c.config.Timeout), time.Now()
 		hasTurn := enter(ctx, c.session.turn, timeout*4/5)
 		if !hasTurn && ctx.Err() != nil {
-			return c.explainCancellation(ctx, &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()})
+			return r.named(c.explainCancellation(ctx, canceledError(ctx)))
 		} else if !hasTurn {
-			return &Error{Code: "BUSY", Message: r.method + " timed out behind other requests of its session", unavailable: true}
+			return r.named(&Error{Code: "BUSY", Message: r.method + " timed out behind other requests of its session", unavailable: true})
 		}
 		defer func() { <-c.session.turn }()
 		r.timeout = longer(timeout-time.Since(began), 1)
@@ -121,7 +121,7 @@ func (c *Client) callInSession(ctx context.Context, r request, out *reply) error
 	if readMethods[r.method] && r.params["level"] == nil {
 		r.params["level"] = "session"
 	}
-	if err := c.callFenced(ctx, r, out); err != nil || out.Token == "" {
+	if _, err := c.callWithin(ctx, r, out); err != nil || out.Token == "" {
 		return err
 	}
 	c.session.mutex.Lock()

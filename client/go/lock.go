@@ -21,15 +21,20 @@ type holder struct {
 	token    int64
 	ttl      time.Duration
 	expires  bool            // It is lost when no keepalive was confirmed for ttl.
-	ctx      context.Context // Is canceled once the lock is lost.
+	life     context.Context // Is canceled once the hold ends.
 	cancel   context.CancelFunc
 	attempts attemptClock
 	logged   chan struct{} // Is closed once the end is logged.
+	until    atomic.Pointer[time.Time]
 
-	mutex   sync.Mutex
-	until   time.Time
-	failure error // Of the last renewal.
-	reason  error
+	ctx         context.Context // For the program's work. It also ends with the loss of an outer lock.
+	unbind      context.CancelFunc
+	outerTokens []any // Those that enclosed the acquire.
+
+	mutex    sync.Mutex
+	failure  error // Of the last renewal.
+	reason   error
+	contexts map[*context.CancelFunc]bool // A loss cancels all of them, and a release those with true.
 }
 
 // attemptClock numbers the acquires and releases of one owner; see docs/locks.md.
@@ -82,7 +87,8 @@ type Lock struct{ *holder }
 type Lease struct{ *holder }
 
 // Lock waits for a lock until ctx ends. Once it is held, the end of ctx has no effect on it.
-// The lock's Context carries its token, and those of the locks that ctx carries.
+// The lock's Context carries its token, and those of the locks that ctx carries. If waiting
+// within those locks is a deadlock, the wait may fail with ErrDeadlock.
 //
 // If ctx ends the wait, the error is that of ctx. It is also ErrLocked if another client held
 // the lock, or ErrUnavailable if no node responded in time. The same applies to the other waits.
@@ -108,7 +114,7 @@ func (c *Client) Campaign(ctx context.Context, name, value string, ttl time.Dura
 // Leader returns the value that an election's leader has published, or ErrNotFound.
 func (c *Client) Leader(ctx context.Context, name string) (string, error) {
 	var r struct{ Holders []struct{ Value data } }
-	if _, err := c.call(ctx, request{method: "election.leader", params: params{"name": data(name)}}, &r); err != nil {
+	if _, err := c.callWithin(ctx, request{method: "election.leader", params: params{"name": data(name)}}, &r); err != nil {
 		return "", err
 	}
 	if len(r.Holders) == 0 {
@@ -139,37 +145,54 @@ func (h *holder) start(ctx context.Context, method string, p params) error {
 		return &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("the TTL %v is below 100ms", h.ttl)}
 	}
 	h.owner, h.attempts.skew = randomID(), &h.client.clockSkew
-	if err := ctx.Err(); err != nil { // No request is sent, so the error says nothing about the lock.
-		return &Error{Code: "CANCELED", Message: err.Error(), cause: err}
+	if ctx.Err() != nil { // No request is sent, so the error says nothing about the lock.
+		return h.client.explainCancellation(ctx, canceledError(ctx))
 	}
 	sent, err := h.acquire(ctx, method, p)
+	if failure := h.client.ended(ctx); failure != nil { // A grant is of no use any more.
+		err = failure
+	}
 	if err != nil {
 		h.abandon()
 		return err
 	}
-	values := context.Background()
+	end := sent.Add(h.ttl)
+	h.until.Store(&end)
+	h.logged, h.contexts = make(chan struct{}), map[*context.CancelFunc]bool{}
+	h.life, h.cancel = context.WithCancel(context.Background())
+	h.ctx, h.unbind = h.life, h.cancel
 	if h.expires { // A lease for keys fences no requests.
-		values = carrying(ctx, h)
-	}
-	h.ctx, h.cancel = context.WithCancel(values)
-	h.until, h.logged = sent.Add(h.ttl), make(chan struct{})
-	if h.expires {
-		go func() {
-			for h.ctx.Err() == nil {
-				sleepUntil(h.ctx, h.checkExpiry())
-			}
-		}()
+		h.protect(ctx)
 	}
 	go h.renew(sent)
 	return nil
 }
 
+// protect creates the context of a lock that was acquired with parent, and watches its expiry.
+func (h *holder) protect(parent context.Context) {
+	locks := []enclosure{{holder: h}}
+	h.outerTokens, _ = inheritedLocks() // If they are malformed, no write carries them.
+	for _, outer := range h.client.enclosures(parent) {
+		if outer.Reason() != ErrReleased { // Otherwise a chain of hand-over-hand locks would grow without limit.
+			locks = append(locks, enclosure{outer.holder, true})
+			h.outerTokens = append(h.outerTokens, outer.held())
+		}
+	}
+	h.ctx, h.unbind = enclose(withValues{context.Background(), parent}, locks)
+	h.client.holds.add(h)
+	go func() {
+		for h.life.Err() == nil {
+			sleepUntil(h.life, h.checkExpiry())
+		}
+	}()
+}
+
 // abandon gives up the place in the queue, or a grant whose response was lost. After a
 // second, it continues in the background.
 func (h *holder) abandon() {
-	err := h.release(context.Background(), request{timeout: shorter(h.client.config.Timeout, time.Second)})
+	err := h.release(context.Background(), request{timeout: shorter(h.client.config.Timeout, time.Second)}, &struct{}{})
 	if errors.Is(err, ErrUnavailable) && h.client.hasReached.Load() {
-		go h.release(context.Background(), request{})
+		go h.release(context.Background(), request{}, &struct{}{})
 	}
 }
 
@@ -196,8 +219,9 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 			Acquired bool
 			Token    int64
 			Place    int64
+			Deadlock string
 		}
-		sent, err := h.client.call(ctx, q, &r)
+		sent, err := h.client.callWithin(ctx, q, &r)
 		h.attempts.repeat(mayWait && err == nil && !r.Acquired && r.Place > 0)
 		h.token = r.Token
 		if err == nil { // On a slow link, the next response takes as long as this one.
@@ -206,9 +230,12 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 		for err == nil && r.Acquired && -until(sent) > h.ttl/2 { // The grant was slow, or the process was paused.
 			sent, err = h.keepAlive(ctx)
 		}
+		hasExpired := r.Acquired && errors.Is(err, ErrFenced)
 		switch {
-		case mayWait && (h.client.outlasts(err) || errors.Is(err, ErrFenced)):
-		case errors.Is(err, ErrFenced):
+		case r.Deadlock != "":
+			return sent, q.named(&Error{Code: "DEADLOCK", Message: r.Deadlock + "; release the enclosing locks before you retry"})
+		case mayWait && (h.client.outlasts(err) || hasExpired):
+		case hasExpired:
 			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q expired before its grant arrived; raise its TTL", h.name)}
 		case err != nil || r.Acquired:
 			news.explain(err, h.name)
@@ -241,10 +268,16 @@ func (n waitNews) explain(err error, name string) {
 	failure.unavailable = isOverdue || failure.cause == context.DeadlineExceeded
 }
 
+// releaseReply is the result of a release.
+type releaseReply struct {
+	Released      *bool
+	mayBeRepeated bool // Another attempt may have released the lock.
+}
+
 // release sends a release with the settings in q.
-func (h *holder) release(ctx context.Context, q request) error {
+func (h *holder) release(ctx context.Context, q request, out any) error {
 	q.method, q.params, q.attempts = "lock.release", params{"name": data(h.name), "owner": h.owner}, &h.attempts
-	_, err := h.client.call(ctx, q, &struct{}{})
+	_, err := h.client.call(ctx, q, out)
 	return err
 }
 
@@ -254,30 +287,41 @@ func (h *holder) keepAlive(ctx context.Context) (time.Time, error) {
 	return h.client.call(ctx, q, &struct{}{})
 }
 
+// verify reports whether the cluster confirms the hold, and ends the hold if the cluster denies it.
+func (h *holder) verify(ctx context.Context) bool {
+	_, err := h.keepAlive(ctx)
+	if errors.Is(err, ErrFenced) {
+		h.end(err)
+	}
+	return err == nil
+}
+
 func (h *holder) renew(confirmed time.Time) {
 	for {
-		sleepUntil(h.ctx, confirmed.Add(h.ttl/3))
+		sleepUntil(h.life, confirmed.Add(h.ttl/3))
 		if h.Reason() != nil {
 			return
 		}
-		sent, err := h.keepAlive(h.ctx)
+		sent, err := h.keepAlive(h.life)
 		h.checkExpiry()
 		if !h.client.outlasts(err) && err != nil {
 			h.end(err)
 		}
 		h.mutex.Lock()
 		h.failure = err
-		if err == nil {
-			confirmed, h.until = sent, sent.Add(h.ttl)
-		}
 		h.mutex.Unlock()
+		if err == nil {
+			end := sent.Add(h.ttl)
+			h.until.Store(&end)
+			confirmed = sent
+		}
 	}
 }
 
 // checkExpiry ends a lock whose lease can have ended, and returns that time.
 func (h *holder) checkExpiry() time.Time {
 	h.mutex.Lock()
-	end, failure := h.until, h.failure
+	end, failure := *h.until.Load(), h.failure
 	h.mutex.Unlock()
 	if h.expires && until(end) <= 0 {
 		if failure != nil {
@@ -289,33 +333,53 @@ func (h *holder) checkExpiry() time.Time {
 	return end
 }
 
-// end is the only place where a hold ends. The first reason counts.
-func (h *holder) end(reason error) {
+// end is the only place where a hold ends. The first reason counts, and end reports whether this is it.
+func (h *holder) end(reason error) (isFirst bool) {
 	h.mutex.Lock()
-	isFirst := h.reason == nil
-	if isFirst {
+	isFirst = h.reason == nil
+	if isFirst { // All this precedes the log line, which may block.
 		h.reason = reason
-		h.cancel() // Before the log line, which may block.
+		if reason != ErrReleased {
+			h.client.holds.noteLoss(h)
+		}
+		for cancel, endsWithRelease := range h.contexts {
+			if endsWithRelease || reason != ErrReleased {
+				(*cancel)()
+			}
+		}
+		h.cancel()
 	}
 	h.mutex.Unlock()
 	if isFirst {
+		h.unbind()
 		if reason != ErrReleased {
 			h.client.config.warn("lost the lock %q with token %d: %v", h.name, h.token, reason)
 		}
 		close(h.logged)
 	}
+	return isFirst
 }
 
 func (h *holder) held() held { return held{data(h.name), h.token} }
+
+// fencedError returns ErrFenced for a hold that has ended. cause is the error of the request's context, or nil.
+func (h *holder) fencedError(cause error) *Error {
+	format := "the lock %q with token %d was lost; release it, and then acquire it again"
+	if h.Reason() == ErrReleased {
+		format = "the lock %q with token %d was released; acquire it again"
+	}
+	return &Error{Code: "FENCED", Message: fmt.Sprintf(format, h.name, h.token), cause: cause}
+}
 
 // Token returns the fencing token.
 func (h *holder) Token() int64 { return h.token }
 
 // Lost returns a channel that is closed once the lock or lease is lost or released.
-func (h *holder) Lost() <-chan struct{} { return h.ctx.Done() }
+func (h *holder) Lost() <-chan struct{} { return h.life.Done() }
 
-// Context returns a context that is canceled when Lost is closed. Requests with the context
-// of a Lock, or with one that derives from it, carry the lock's token.
+// Context returns a context that is canceled when Lost is closed, or an outer lock is lost. That
+// of a Lock has the values of the context that acquired the lock, but not its deadline. Calls
+// with it, or with one that derives from it, carry the lock's token and end with the lock.
 func (h *holder) Context() context.Context { return h.ctx }
 
 // Err returns nil while the lock or lease is held, and then an error that is ErrFenced.
@@ -323,7 +387,7 @@ func (h *holder) Err() error {
 	if h.Reason() == nil {
 		return nil
 	}
-	return h.held().fencedError(nil)
+	return h.fencedError(nil)
 }
 
 // Reason returns nil while the lock or lease is held, and then why it ended: ErrReleased,
@@ -335,16 +399,26 @@ func (h *holder) Reason() error {
 	return h.reason
 }
 
-// Release releases the lock or lease. After an error, it expires after its TTL instead.
-// It takes no context, so that it also works after the caller's context has ended.
+// Release releases the lock or lease. If a lock was lost before, the error is ErrLockLost. After
+// another error, it expires after its TTL instead. Release takes no context, so that it also works
+// after the caller's context has ended.
 func (h *holder) Release() error { return h.ReleaseContext(context.Background()) }
 
-// ReleaseContext is like Release, but gives up when ctx ends. The renewals end in any case.
+// ReleaseContext is like Release, but gives up when ctx ends. The renewals end in any case. Of a
+// context that carries a lock, only the deadline counts.
 func (h *holder) ReleaseContext(ctx context.Context) error {
+	if len(enclosuresOf(ctx)) > 0 { // This release may cancel it, and so may the loss of a lock.
+		deadline, _ := ctx.Deadline()
+		limited, cancel := context.WithDeadline(context.Background(), firstOf(deadline, time.Now().Add(never)))
+		defer cancel()
+		ctx = limited
+	}
 	h.checkExpiry()
-	h.end(ErrReleased)
+	isFirst := h.end(ErrReleased)
+	h.client.holds.remove(h)
+	var result releaseReply
 	var failure *Error
-	err := h.release(ctx, request{write: true})
+	err := h.release(ctx, request{write: true}, &result)
 	if errors.As(err, &failure) {
 		failure.unknown = failure.unknown || failure.unavailable || failure.cause != nil
 		h.client.config.warn("cannot release the lock %q, so it expires after its TTL: %v", h.name, err)
@@ -353,7 +427,18 @@ func (h *holder) ReleaseContext(ctx context.Context) error {
 	case <-h.logged: // The program may exit next.
 	case <-ctx.Done():
 	}
+	wasGone := isFirst && result.Released != nil && !*result.Released && !result.mayBeRepeated
+	if h.expires && (wasGone || h.Reason() != ErrReleased) {
+		return &Error{Code: "LOCK_LOST", unknown: true, Message: fmt.Sprintf("the lock %q with token %d was lost before "+
+			"its release, so its work may be incomplete; check what was written before you repeat it", h.name, h.token)}
+	}
 	return err
+}
+
+// Bind puts the lock on an existing context. The result has the deadline of ctx, and the values and
+// tokens of both ctx and the lock's Context, and ends with either. Call cancel once the work is done.
+func (l *Lock) Bind(ctx context.Context) (bound context.Context, cancel context.CancelFunc) {
+	return enclose(withValues{ctx, l.ctx}, joined(enclosuresOf(l.ctx), enclosuresOf(ctx)))
 }
 
 // Lease returns the same hold as a Lease, whose keys are deleted when the lock ends.
@@ -367,6 +452,7 @@ func (l *Lock) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnResu
 	result, hasEnded, err := l.client.Fence(l.name, l.token).run(ctx, compares, then)
 	if hasEnded {
 		l.end(err)
+		return result, l.Err()
 	}
 	return result, err
 }
@@ -397,9 +483,9 @@ func (l *Lock) Delete(ctx context.Context, key string) error {
 
 // Put sets a key that has the lease's {tag} or name, and returns its revision.
 func (l *Lease) Put(ctx context.Context, key, value string) (int64, error) {
-	rev, err := l.client.Unfenced().Put(ctx, key, value, func(p params) { p["lease"] = l.held() })
-	if errors.Is(err, ErrFenced) {
-		l.end(err)
+	rev, err := l.client.Put(ctx, key, value, func(p params) { p["lease"] = l.held() })
+	if errors.Is(err, ErrFenced) && !l.verify(ctx) && l.Err() != nil { // Otherwise an enclosing lock has ended.
+		return 0, l.Err()
 	}
 	return rev, err
 }

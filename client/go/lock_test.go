@@ -3,6 +3,7 @@ package kvd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -84,4 +85,83 @@ func TestWaiterLeavesASilentNodeWithinItsTTL(t *testing.T) {
 	lock := must(c.Lock(ctx, "l", ttl))
 	want(t, time.Since(began) < ttl, true)
 	want(t, lock.Release(), nil)
+}
+
+func TestALostLockStopsWritesWithoutATokenUntilItsRelease(t *testing.T) {
+	c := fake(t, granting(func(_ string, p params) (int, string) {
+		return 200, fmt.Sprintf(`{"found":true,"succeeded":true,"results":%s}`, map[bool]string{true: "[]", false: "[{}]"}[p["then"] == nil])
+	}))
+	t.Setenv("KVCTL_FENCE", "deploy:99")
+	outer, other := must(c.Lock(ctx, "outer", time.Hour)), must(c.Lock(ctx, "other", time.Hour))
+	lease := must(c.Lease(ctx, "lease", time.Hour))
+	want(t, put(ctx, c), nil)
+	lost := must(c.Lock(outer.Context(), "lost", 20*time.Second))
+	suspend(t, 20*time.Second) // No timer has fired yet.
+	refused := func() []error {
+		return []error{put(ctx, c), put(ctx, c.Session("")), put(outer.Context(), c), outer.Put(ctx, "k", ""),
+			errorOnly(c.DeletePrefix(ctx, "k")), c.Fence("deploy", 99).Put(ctx, "k", ""),
+			c.Call(ctx, "kv.put", params{"key": "k", "fence": []any{"deploy", 99}}, nil)}
+	}
+	for _, err := range refused() {
+		want(t, errors.Is(err, ErrFenced) && errors.Is(err, ErrNotApplied), true)
+		says(t, err, `"lost"`, "release")
+	}
+	want(t, put(other.Context(), c), nil)
+	want(t, other.Put(ctx, "k", ""), nil)
+	want(t, put(ctx, c.Unfenced()), nil)
+	want(t, errorOnly(c.Get(ctx, "k")), nil)
+	want(t, errorOnly(lease.Put(ctx, "k", "")), nil)
+	want(t, errorOnly(c.Txn(ctx, Txn{Then: []Op{OpPutLeased("k", "", lease)}})), nil)
+	t.Setenv("KVCTL_FENCE", "")
+	want(t, put(ctx, c), ErrFenced)
+
+	want(t, lost.Release(), ErrLockLost)
+	lease.end(ErrExpired)
+	want(t, fmt.Sprint(refused()), fmt.Sprint(make([]error, 7)))
+	want(t, lease.Release(), nil)
+}
+
+func TestALossStopsTheRetriesOfAWrite(t *testing.T) {
+	for body, outcome := range map[string]error{"not_done": ErrFenced, "unknown": ErrUnknown} {
+		body := fmt.Sprintf(`{"error":"TIMEOUT","outcome":%q}`, body)
+		var lock atomic.Pointer[Lock]
+		var attempts atomic.Int64
+		c := fake(t, granting(func(string, params) (int, string) {
+			if attempts.Add(1) > 1 {
+				return 200, "{}"
+			}
+			lock.Load().end(ErrExpired)
+			return 503, body
+		}))
+		lock.Store(must(c.Lock(ctx, "l", time.Hour)))
+		err := put(ctx, c)
+		want(t, err, outcome)
+		says(t, err, `"k"`, `"l"`)
+		want(t, attempts.Load(), int64(1))
+	}
+}
+
+func wantLoss(t *testing.T, err error) {
+	t.Helper()
+	for target, matches := range map[error]bool{ErrLockLost: true, ErrFenced: true, ErrUnknown: true, ErrNotApplied: false} {
+		want(t, fmt.Sprint(target, errors.Is(err, target)), fmt.Sprint(target, matches))
+	}
+}
+
+func TestReleaseReportsALossThatOnlyTheClusterKnows(t *testing.T) {
+	c, p := cluster(t)
+	former := must(c.Lock(ctx, p, time.Hour))
+	must(0, c.Call(ctx, "lock.revoke", params{"name": p, "token": former.Token()}, nil))
+	successor := must(c.Lock(ctx, p, time.Hour))
+	wantLoss(t, former.Release())
+	want(t, successor.Put(ctx, p, ""), nil)
+	want(t, successor.Release(), nil)
+	want(t, successor.Release(), nil) // A deferred release often follows an explicit one.
+}
+
+func TestRepeatedReleaseIsNoLoss(t *testing.T) {
+	c := fake(t, func(method string, _ params) (int, string) {
+		return 200, map[string]string{"lock.acquire": granted, "lock.release": "{"}[method]
+	}, func(string, params) (int, string) { return 200, `{"released":false}` })
+	want(t, must(c.Lock(ctx, "l", time.Hour)).Release(), nil)
 }

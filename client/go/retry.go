@@ -35,7 +35,9 @@ type request struct {
 	isStream bool          // Its caller repeats it, so it may return before its wait ends.
 	attempts *attemptClock // For an acquire or a release.
 	serves   *check        // nil unless this is the read of a check.
+	guard    func() *Error // If set, each attempt calls it, and its error stops the request.
 
+	isContinued  bool // An earlier request of its stream has shown the tokens of the enclosing locks.
 	takesMsgpack bool // The result is decoded into a reply.
 }
 
@@ -43,7 +45,8 @@ func (q *request) isPoll() bool { return q.wait > 0 || q.serves != nil }
 
 // isLocal reports whether a node that is cut off from the others can serve the request.
 func (q *request) isLocal() bool {
-	return q.method == "kv.watch" || q.params["level"] == "stale" || q.params["level"] == "session"
+	isWeak := q.method == "kv.watch" || q.params["level"] == "stale" || q.params["level"] == "session"
+	return isWeak && q.params["fence"] == nil
 }
 
 // retry is the state of a request. It follows the algorithm in docs/failover.md ("Attempts").
@@ -394,7 +397,7 @@ func (r *retry) start(a *attempt) {
 	if len(r.declined) > 0 && !r.isWorthAsking(a) {
 		return
 	}
-	a.began, a.expiries = time.Now(), r.expiries
+	a.began, a.expiries, a.guard = time.Now(), r.expiries, r.guard
 	if a.isProbe {
 		r.waitUntil = a.began
 	}
@@ -541,11 +544,17 @@ func (r *retry) record(a *attempt) bool {
 	}
 	if a.failure == nil {
 		err := a.decode(r.out)
+		if result, isRelease := r.out.(*releaseReply); isRelease {
+			result.mayBeRepeated = r.mayBeApplied || r.hasUnanswered()
+		}
 		if err == nil {
 			r.success = a
 			return true
 		}
 		a.answer = *noAnswer(err)
+	}
+	if a.failure.isLocal {
+		return false
 	}
 	if t := a.progress.Load(); t != nil && t.isResponse {
 		r.received += t.count
@@ -560,6 +569,10 @@ func (r *retry) record(a *attempt) bool {
 
 // judge decides how the request continues after a failed attempt.
 func (r *retry) judge(a *attempt) {
+	if a.failure.isLocal { // The open attempts still decide the outcome.
+		r.final = firstOf(r.final, a.failure)
+		return
+	}
 	if a.hasLostResults() { // An open attempt may still have the results.
 		r.lostResults = a.failure
 		r.final = a.failure

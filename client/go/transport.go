@@ -45,6 +45,7 @@ type transport struct {
 	token      atomic.Pointer[string] // The first session token from a node. It identifies the cluster.
 	times      groupTimes
 	writers    writers
+	holds      *holds
 	clockSkew  atomic.Int64 // The cluster's clock less this machine's, in microseconds.
 }
 
@@ -60,7 +61,7 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &transport{config: config, lookup: net.DefaultResolver.LookupIPAddr, admissions: newAdmissions()}
+	t := &transport{config: config, lookup: net.DefaultResolver.LookupIPAddr, admissions: newAdmissions(), holds: newHolds()}
 	if t.login, err = newLogin(&t.config, from); err != nil {
 		return nil, err
 	}
@@ -105,7 +106,7 @@ func (c *Client) Call(ctx context.Context, method string, parameters map[string]
 		q.attempts = &attemptClock{skew: &c.clockSkew}
 	}
 	var response json.RawMessage
-	if err := c.callFenced(ctx, q, &response); err != nil || result == nil {
+	if _, err := c.callWithin(ctx, q, &response); err != nil || result == nil {
 		return err
 	}
 	if err := json.Unmarshal(response, result); err != nil {

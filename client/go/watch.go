@@ -18,10 +18,14 @@ type Event struct {
 }
 
 // Watch reports the changes of keys, and resumes on other nodes. Use it in one goroutine.
-// It needs no closing.
+// It needs no closing, and ends with the locks of the context that has created it.
 type Watch struct {
 	client       *Client
-	keys         params
+	keys         params // Belongs to the pending poll, if there is one.
+	kind         string // "key" or "prefix".
+	subject      string
+	locks        []enclosure
+	shown        []any // The tokens of contexts that the groups of the keys have seen.
 	events       []Event
 	pos, nextPos string
 	pending      *pendingPoll
@@ -36,40 +40,57 @@ type pendingPoll struct {
 
 // Watch watches a key from pos. If pos is "", it watches from this call.
 func (c *Client) Watch(ctx context.Context, key, pos string) (*Watch, error) {
-	return c.watch(ctx, params{"key": data(key)}, pos)
+	return c.watch(ctx, "key", key, pos, nil)
 }
 
 // WatchPrefix is like Watch, for all keys with a prefix.
 func (c *Client) WatchPrefix(ctx context.Context, prefix, pos string) (*Watch, error) {
-	return c.watch(ctx, params{"prefix": data(prefix)}, pos)
+	return c.watch(ctx, "prefix", prefix, pos, nil)
 }
 
 // WatchWith is Watch with options.
 func (c *Client) WatchWith(ctx context.Context, key, pos string, options ...Option) (*Watch, error) {
-	return c.watch(ctx, params{"key": data(key)}.with(options), pos)
+	return c.watch(ctx, "key", key, pos, options)
 }
 
 // WatchPrefixWith is WatchPrefix with options.
 func (c *Client) WatchPrefixWith(ctx context.Context, prefix, pos string, options ...Option) (*Watch, error) {
-	return c.watch(ctx, params{"prefix": data(prefix)}.with(options), pos)
+	return c.watch(ctx, "prefix", prefix, pos, options)
 }
 
-func (c *Client) watch(ctx context.Context, keys params, pos string) (*Watch, error) {
-	w := &Watch{client: c, keys: keys, nextPos: pos}
+func (c *Client) watch(ctx context.Context, kind, subject, pos string, options []Option) (*Watch, error) {
+	keys := params{kind: data(subject)}.with(options)
+	w := &Watch{client: c, keys: keys, kind: kind, subject: subject, nextPos: pos, locks: c.enclosures(ctx)}
 	if err := w.poll(ctx, 0); err != nil {
 		return nil, err
 	}
+	w.shown, _ = c.contextTokens(ctx) // It cannot fail once the client knows its cluster.
 	return w, nil
 }
 
+// show starts a second watch with the tokens of ctx, if the groups of the keys have not seen them all.
+func (w *Watch) show(ctx context.Context) error {
+	tokens, err := w.client.contextTokens(ctx)
+	for err == nil && len(without(tokens, w.shown)) > 0 {
+		_, err = w.client.watch(ctx, w.kind, w.subject, "", nil)
+		if err == nil {
+			w.shown = tokens
+		} else if w.client.outlasts(err) {
+			err = nil
+		}
+	}
+	return err
+}
+
+// poll starts the watch if wait is 0. Only that request has tokens, because they cost a linearizable read.
 func (w *Watch) poll(ctx context.Context, wait time.Duration) error {
 	var r pollReply
 	if w.nextPos != "" {
 		w.keys["pos"] = w.nextPos
 	}
 	w.keys["wait_ms"] = 0
-	q := request{method: "kv.watch", params: w.keys, wait: wait, isStream: true}
-	if _, err := w.client.call(ctx, q, &r); err != nil {
+	q := request{method: "kv.watch", params: w.keys, wait: wait, isStream: true, isContinued: wait > 0}
+	if _, err := w.client.callWithin(ctx, q, &r); err != nil {
 		return err
 	}
 	for _, e := range r.Events {
@@ -106,14 +127,15 @@ func (w *Watch) fill(ctx context.Context) (err error) {
 		select {
 		case err = <-w.pending.done:
 		case <-ctx.Done():
-			err = &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()}
+			err = canceledError(ctx)
 			if ctx.Err() == context.DeadlineExceeded {
 				return err
 			}
 			w.pending.cancel()
 			<-w.pending.done
 		}
-		*w = w.pending.watch
+		polled := w.pending.watch
+		w.events, w.pos, w.nextPos, w.pending = polled.events, polled.pos, polled.nextPos, nil
 	}
 	return err
 }
@@ -128,7 +150,19 @@ func (w *Watch) batch(ctx context.Context) (events []Event, err error) {
 // Next waits for the next event until ctx ends. It fails with ErrCompacted if the changes
 // after the position were discarded.
 func (w *Watch) Next(ctx context.Context) (Event, error) {
-	if err := w.fill(ctx); err != nil {
+	if len(w.locks) > 0 {
+		enclosed, cancel := enclose(ctx, joined(enclosuresOf(ctx), w.locks))
+		defer cancel()
+		ctx = enclosed
+	}
+	err := w.show(ctx)
+	if err == nil {
+		err = w.fill(ctx)
+	}
+	if failure := w.client.ended(ctx); failure != nil { // Also if an event has arrived.
+		return Event{}, failure
+	}
+	if err != nil {
 		return Event{}, err
 	}
 	event := w.events[0]
@@ -154,7 +188,7 @@ func (c *Client) Observe(ctx context.Context, name string, each func(value strin
 			Token   int64 `json:"last_token"`
 			Holders []struct{ Value data }
 		}
-		_, err := c.call(ctx, q, &r)
+		_, err := c.callWithin(ctx, q, &r)
 		if c.outlasts(err) || err == nil && q.params["after"] == r.Token {
 			continue
 		}
