@@ -291,7 +291,6 @@ void group_ttl_flush(struct group *g)
         group_state_damaged(g);
     }
     if (rc != 0) {
-        group_txn_wait_expiry_end(g);
         t->look_ms = g->now_ms + TTL_RETRY_MS;
     } else if (needs_time(g) && next_ms(g, time_ms, due_ms) <= time_ms) {
         round_begin(g, time_ms, due_ms);

@@ -57,8 +57,6 @@ struct parked {
      * that no new reader comes before its proposal. */
     uint64_t awaited_age;
     struct claim claim; /* The only item of `claims`, for a key or a range. */
-    /* Command batches only: the bounds of `claim`. */
-    uint8_t bounds[2][KV_BOUND_BYTES_MAX];
 };
 
 static bool is_prepare(const struct request *req)
@@ -81,9 +79,7 @@ static bool holds_locks(const struct request *req)
 static struct parked *parked_of(struct request *req)
 {
     if (req->parked == NULL) {
-        req->parked = arena_zalloc(&req->arena, request_is_redis_batch(req)
-                                                    ? sizeof(struct parked)
-                                                    : offsetof(struct parked, bounds));
+        req->parked = arena_zalloc(&req->arena, sizeof(struct parked));
     }
     return req->parked;
 }
@@ -563,17 +559,39 @@ enum request_verdict group_txn_wait_read(struct group *g, struct request *req)
     return REQUEST_TAKEN;
 }
 
-static struct kv_bytes bound_keep(struct kv_bytes bound, uint8_t *room)
+/* A batch keeps the claims for which it has waited before. Otherwise transactions could
+ * lock its keys in turn forever. */
+static int claims_append(struct claims *io, const struct claims *one,
+                         struct arena *arena)
 {
-    bound.len = KV_MIN(bound.len, (size_t)KV_BOUND_BYTES_MAX);
-    (void)fields_put_bytes(room, bound);
-    return kv_bytes(room, bound.len);
+    struct claim *items = io->items, claim = one->items[0];
+
+    if ((io->count & (io->count - 1)) == 0) { /* The array doubles when it is full. */
+        items = arena_alloc(arena, KV_MAX(2 * io->count, 1u) * sizeof *items);
+        if (items == NULL) {
+            return KV_ENOMEM;
+        }
+        for (uint32_t i = 0; i < io->count; i++) {
+            items[i] = io->items[i];
+        }
+    }
+    if (arena_copy(arena, claim.begin, &claim.begin) != 0) {
+        return KV_ENOMEM;
+    }
+    if (arena_copy(arena, claim.end, &claim.end) != 0) {
+        return KV_ENOMEM;
+    }
+    items[io->count++] = claim;
+    io->items = items;
+    io->slots |= one->slots;
+    return 0;
 }
 
 int group_txn_wait_check_claim(struct group *g, struct request *req,
                                const struct claims *one)
 {
     struct parked *p;
+    int rc;
 
     if (!respects_locks(req) ||
         (holder_find(g, req, one, NULL) == NULL &&
@@ -584,11 +602,8 @@ int group_txn_wait_check_claim(struct group *g, struct request *req,
     if (p == NULL) {
         return KV_ENOMEM;
     }
-    p->claim = one->items[0];
-    p->claim.begin = bound_keep(p->claim.begin, p->bounds[0]);
-    p->claim.end = bound_keep(p->claim.end, p->bounds[1]);
-    p->claims = (struct claims){.items = &p->claim, .count = 1, .slots = one->slots};
-    return KV_EBUSY;
+    rc = claims_append(&p->claims, one, &req->arena);
+    return rc != 0 ? rc : KV_EBUSY;
 }
 
 void group_txn_wait_eval(struct group *g, struct request *req)
@@ -619,24 +634,25 @@ int group_txn_wait_expiry_begin(struct group *g, const struct row *due, uint32_t
     struct claims *keys = &g->txn_wait_state->expiry.keys;
     size_t bytes = (count + 1) * sizeof(struct claim);
     uint32_t first = 0;
+    struct claim *items;
     uint8_t *room;
 
-    group_txn_wait_expiry_end(g);
     for (uint32_t i = 0; i < count; i++) {
         bytes += due[i].value.len;
     }
-    keys->items = kv_mem_zalloc(bytes);
-    if (keys->items == NULL) {
+    items = kv_mem_zalloc(bytes);
+    if (items == NULL) {
         return KV_ENOMEM;
     }
-    room = (uint8_t *)(keys->items + count);
+    group_txn_wait_expiry_end(g);
+    *keys = (struct claims){.items = items, .count = count};
+    room = (uint8_t *)(items + count);
     for (uint32_t i = 0; i < count; i++) {
         struct kv_bytes key = kv_bytes(room, due[i].value.len);
 
         room = fields_put_bytes(room, due[i].value);
-        keys->slots |= claims_of_key(key, due[i].slot, true, &keys->items[i]).slots;
+        keys->slots |= claims_of_key(key, due[i].slot, true, &items[i]).slots;
     }
-    keys->count = count;
     while (first < count && due_holder_find(g, first, NULL) != NULL) {
         first++;
     }

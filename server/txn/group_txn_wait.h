@@ -48,8 +48,8 @@ static inline const struct waiting_expiry *group_txn_wait_expiry(const struct gr
 }
 
 /* Replaces the keys that wait for their expiry with those of these ROW_DUE rows. No
- * transaction can lock them while they wait. Returns 0, or KV_ENOMEM with no key left
- * waiting. *out_first is the first row that an EXPIRE can delete now, or `count`. */
+ * transaction can lock them while they wait. Returns 0, or KV_ENOMEM and changes
+ * nothing. *out_first is the first row that an EXPIRE can delete now, or `count`. */
 KV_MUST_CHECK int group_txn_wait_expiry_begin(struct group *g, const struct row *due,
                                               uint32_t count, uint32_t *out_first);
 /* Ends the wait of the keys that the EXPIREs just proposed delete, at most `count`. */

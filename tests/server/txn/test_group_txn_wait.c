@@ -224,6 +224,34 @@ static void a_waiting_renewal_precedes_the_expiry(void **state)
     assert_ends(later, "then 1 5");
 }
 
+static bool has_two_parts(struct net *net, void *ctx)
+{
+    (void)net;
+    return ((struct group *)ctx)->apply.locks.count == 2;
+}
+
+static void a_redis_command_reserves_each_key_that_it_has_waited_for(void **state)
+{
+    struct net *net = *state;
+    struct net_client *first = stop_at(hold_ends, txn("del A1 get B5"));
+    struct net_client *redis = net_connect(net, 2), *second, *third;
+
+    say(net, redis, "mset %s x %s y\n", key("B5"), key("B6"));
+    net_run_ms(net, 10);
+    second = begin(1, txn("del A2 get B6"));
+    assert_true(net_run_until(net, has_two_parts, replica(2, "B"), 20));
+    net_release(net);
+    net->hold = hold_ends;
+    net_run_ms(net, 10);
+    third = begin(3, txn("incr C1 1 get B5"));
+    assert_waits(third, 20);
+    net_release(net);
+    assert_string_equal(hear(net, redis, 1), "+OK");
+    assert_ends(third, "then 1 x");
+    assert_ends(second, "then ok -");
+    assert_ends(first, "then ok -");
+}
+
 static void redis_clients_wait_and_are_answered_in_order(void **state)
 {
     struct net *net = *state;
@@ -472,6 +500,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(reads_wait_at_leaders_and_followers),
                  CROSS_TEST(later_transactions_wait_behind_an_expiry),
                  CROSS_TEST(a_new_leader_queues_the_expiry_again),
                  CROSS_TEST(a_waiting_renewal_precedes_the_expiry),
+                 CROSS_TEST(a_redis_command_reserves_each_key_that_it_has_waited_for),
                  CROSS_TEST(redis_clients_wait_and_are_answered_in_order),
                  CROSS_TEST(a_redis_pipeline_writes_in_order),
                  CROSS_TEST(a_part_ends_the_fill_tokens_of_its_keys),
