@@ -405,6 +405,8 @@
     X(FULL_DISK_WAKES_NO_GROUP, "", "timers ignore a peer's full disk", "kvd 0.7.0")   \
     X(EXPIRY_AWAITS_IDLE, "", "keys expire only if all entries are applied",           \
       "kvd 0.4.0")                                                                     \
+    X(EXPIRY_AWAITS_GAP, "", "a key expires only between two transactions' locks",     \
+      "kvd 0.8.0")                                                                     \
     X(TIME_FROM_ENTRIES, "", "a replica takes an old entry's time as the present",     \
       "kvd 0.6.0")                                                                     \
     X(PAUSE_APPLIES_WRITES, "",                                                        \

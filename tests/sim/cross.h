@@ -4,6 +4,7 @@
  *                  transactions on the keys that all clients share
  *   cross_lists.c  list reads and appends, also as single requests and in RESP
  *   cross_leases.c    puts with leases, alone and in transactions
+ *   cross_guards.c    transactions without pause on a key that becomes due
  *   cross_snapshot.c  ranges of the accounts, with and without `snapshot`
  *   cross_steps.c     one sequence of puts, deletes and renames
  *   cross_ranges.c    ranges, counts, transactions and MGET of that sequence's keys
@@ -27,6 +28,13 @@ enum {
     CROSS_LISTS = 8, /* Lists in use at a time. */
 };
 
+enum cross_guard_use {
+    GUARD_EXPIRES,       /* Transactions read a key with a TTL. */
+    GUARD_LEASED,        /* They read a leased key. */
+    GUARD_FORMER_HOLDER, /* They put keys with the lease, also after its end. */
+    GUARD_USES,
+};
+
 /* State shared by a seed's clients. */
 struct crossers {
     uint32_t beat_us;
@@ -46,10 +54,17 @@ struct crossers {
         uint64_t ended;   /* The highest token of which a key was missing. */
     } leases[CROSS_LEASES];
     uint32_t racing_lease; /* 1 + the lock that a prompted client releases; 0: none. */
+    struct cross_guard {
+        enum cross_guard_use use;
+        bool is_granted; /* The holder puts the key next. */
+        uint64_t token;
+        uint64_t from_us, until_us; /* When transactions are sent. */
+    } guard;
 };
 
 extern const struct client_kind kind_cross_lists, kind_cross_redis, kind_cross_leases,
-    kind_cross_snapshot, kind_cross_steps, kind_cross_ranges, kind_cross_mget;
+    kind_cross_snapshot, kind_cross_steps, kind_cross_ranges, kind_cross_mget,
+    kind_cross_holder, kind_cross_guarded;
 
 /* Draws the faults of ambush.h, and bounds the load on a shared key. */
 void cross_swarm(struct sim *s, const struct sim_swarm *fixed);

@@ -97,10 +97,13 @@ static const struct client_kind *kind_among(struct sim_client *c, uint32_t clien
 const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
 {
     static const struct client_kind *const crossers[KINDS_CROSSERS] = {
-        &kind_cross,        &kind_cross_lists,  &kind_once,        &kind_cross_lists,
-        &kind_cross,        &kind_cross_redis,  &kind_cross_lists, &kind_cross_snapshot,
-        &kind_cross_leases, &kind_cross_leases, &kind_cross_steps, &kind_cross_ranges,
-        &kind_cross_ranges, &kind_cross_mget};
+        &kind_cross,         &kind_cross_lists,    &kind_once,
+        &kind_cross_lists,   &kind_cross,          &kind_cross_redis,
+        &kind_cross_lists,   &kind_cross_snapshot, &kind_cross_leases,
+        &kind_cross_leases,  &kind_cross_steps,    &kind_cross_ranges,
+        &kind_cross_ranges,  &kind_cross_mget,     &kind_cross_holder,
+        &kind_cross_guarded, &kind_cross_guarded,  &kind_cross_guarded,
+        &kind_cross_guarded, &kind_cross_guarded,  &kind_cross_guarded};
     uint32_t but_cross = s->swarm.kinds & ~(1u << KINDS_cross);
     uint32_t but_large = but_cross & ~(1u << KINDS_large);
     uint32_t but_fill = but_large & ~(1u << KINDS_fill);

@@ -20,7 +20,7 @@ enum {
     KINDS_FLOODERS = 4, /* Behind those, in a seed with a flood: every other locks. */
     KINDS_FILLERS = 3,  /* Behind those, in a seed with fill tokens. */
     KINDS_LARGE_CLIENTS = 2, /* Behind those, in a seed with large values. */
-    KINDS_CROSSERS = 14, /* The last of all, in a seed with transactions over groups. */
+    KINDS_CROSSERS = 21, /* The last of all, in a seed with transactions over groups. */
 };
 
 struct client_kind {

@@ -9,6 +9,7 @@
 #include "server/feature/group_time.h"
 #include "server/reshard/group_move.h"
 #include "server/txn/group_read_claim.h"
+#include "server/txn/group_txn_wait.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/strain.h"
@@ -19,6 +20,9 @@ enum {
     ELECTION_TRIES = 20,      /* Each takes a timeout, a round trip and two fsyncs. */
     ELECTION_LOSS_PPM_MAX = 10000,
     ROUND_FETCHES = 256, /* Also end a round of expiry while the fetcher stays busy. */
+    NOTICE_ROUNDS = 2,   /* Until the leader has queued a key that is due. */
+    /* Readers, transactions and readers again; before them, an earlier key's turn. */
+    HOLDER_TURNS = 4,
     /* At one instant. Allocations reveal a loop whose iterations are long. */
     SPIN_TURNS_MAX = 20000,
     SPIN_ALLOCATIONS_MAX = 500000,
@@ -34,55 +38,112 @@ static bool is_healthy(const struct sim *s, uint32_t id)
            !disk_no_space(n->node->disk);
 }
 
-/* ---- 45: expiry ---- */
+/* ---- 45: expiry, and the handover of locks ---- */
 
-/* Transactions, backups, handoffs and back pressure delay expiry by design. */
+/* Backups, handoffs and back pressure delay expiry by design. */
 static bool may_delay_expiry(const struct group *g)
 {
-    return g->apply.locks.count > 0 || group_read_claim_holds_expiry(g) ||
-           group_barrier_holds(g) || group_move_holds(g) || group_pace_waits(g);
+    return group_barrier_holds(g) || group_move_holds(g) || group_pace_waits(g);
+}
+
+static bool has_earlier_holder(const struct group *g, const struct sim_overdue *o)
+{
+    const struct prepared *p;
+
+    for (p = g->apply.locks.first; p != NULL; p = p->next) {
+        if (p->part.rev <= o->holders_rev) {
+            return true;
+        }
+    }
+    for (p = g->apply.read_claims.first; p != NULL; p = p->next) {
+        if (p->part.age <= o->readers_age) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Transactions get a further turn only if readers have come in between. */
+static bool may_wait_again(const struct group *g, const struct sim_overdue *o)
+{
+    return group_txn_wait_has_holders(g) && o->turns < HOLDER_TURNS &&
+           (o->turns == 0 || o->readers_age != 0 || g->apply.read_claims.count > 0);
+}
+
+/* Returns true if the work `id` has been pending for too many rounds. The count starts
+ * again after the transactions and readers that hold keys once the leader has noticed
+ * the work. Later ones can do that only for a fixed number of turns. */
+static bool rounds_count(struct sim *s, struct sim_overdue *o, const struct group *g,
+                         uint64_t id)
+{
+    if (o->term != g->term || o->id != id) {
+        *o = (struct sim_overdue){.term = g->term,
+                                  .since_us = s->now_us,
+                                  .read_jobs = s->counts.read_jobs,
+                                  .id = id,
+                                  .leased_gone = g->apply.bindings_cleared,
+                                  .round_end = g->last.index};
+        s->counts.overdue_behind_apply += group_applied(g) < g->commit;
+        return false;
+    }
+    if (group_applied(g) < o->round_end) {
+        return false;
+    }
+    /* Expiry may need several fetches, each behind those of the clients. */
+    if (s->nodes[g->node->config.id].running[DISK_LANE_READ] != NULL &&
+        s->counts.read_jobs < o->read_jobs + ROUND_FETCHES) {
+        return false;
+    }
+    o->read_jobs = s->counts.read_jobs;
+    o->round_end = g->last.index;
+    o->rounds = has_earlier_holder(g, o) ? 0 : o->rounds + 1;
+    if (o->rounds == NOTICE_ROUNDS && may_wait_again(g, o)) {
+        o->holders_rev = apply_rev(&g->apply, g->last.index);
+        o->readers_age = group_read_claim_ages(g, NULL).youngest;
+        o->rounds = 0;
+        o->turns++;
+    }
+    return o->rounds == PROGRESS_EXPIRY_ROUNDS;
+}
+
+static void overdue_fail(struct sim *s, const struct sim_overdue *o,
+                         const struct group *g, const char *what)
+{
+    judge_fail(&s->judge, JUDGE_OVERDUE,
+               "group %u: %s has been overdue for %" PRIu64
+               " ms, or %u write latencies and %u turns of transactions; leader %u has "
+               "%" PRIu64 " entries to apply",
+               g->id, what, (s->now_us - o->since_us) / 1000, o->rounds, o->turns,
+               g->node->config.id, g->commit - group_applied(g));
 }
 
 static void expiry_check(struct sim *s, uint32_t group)
 {
-    struct sim_overdue *o = &s->progress.overdue[group];
+    struct sim_overdue *key = &s->progress.overdue[group];
+    struct sim_overdue *reply = &s->progress.handovers[group];
     uint32_t leader = operator_leader(s, group);
     const struct group *g =
         leader == 0 ? NULL : node_group(s->nodes[leader].node, group);
+    const struct request *waiting;
 
-    if (g == NULL || !is_healthy(s, leader) || !g->apply.has_ttls ||
-        g->apply.due_ms > group_time_ms(g) || may_delay_expiry(g)) {
-        o->term = 0;
+    if (g == NULL || !is_healthy(s, leader) || may_delay_expiry(g)) {
+        key->term = reply->term = 0;
         return;
     }
-    if (o->term != g->term || o->due_ms != g->apply.due_ms ||
-        o->leased_gone != g->apply.bindings_cleared) {
-        *o = (struct sim_overdue){.term = g->term,
-                                  .since_us = s->now_us,
-                                  .read_jobs = s->counts.read_jobs,
-                                  .due_ms = g->apply.due_ms,
-                                  .leased_gone = g->apply.bindings_cleared,
-                                  .round_end = g->last.index};
-        s->counts.overdue_behind_apply += group_applied(g) < g->commit;
-        return;
+    if (key->leased_gone != g->apply.bindings_cleared) {
+        key->term = 0;
     }
-    if (group_applied(g) < o->round_end) {
-        return;
+    if (!g->apply.has_ttls || g->apply.due_ms > group_time_ms(g)) {
+        key->term = 0;
+    } else if (rounds_count(s, key, g, g->apply.due_ms)) {
+        overdue_fail(s, key, g, "a key");
     }
-    /* Expiry may need several fetches, each behind those of the clients. */
-    if (s->nodes[leader].running[DISK_LANE_READ] != NULL &&
-        s->counts.read_jobs < o->read_jobs + ROUND_FETCHES) {
-        return;
-    }
-    o->read_jobs = s->counts.read_jobs;
-    o->round_end = g->last.index;
-    if (++o->rounds == PROGRESS_EXPIRY_ROUNDS) {
-        judge_fail(&s->judge, JUDGE_OVERDUE,
-                   "group %u: a key has been overdue for %" PRIu64
-                   " ms, or %u write latencies; leader %u has %" PRIu64
-                   " entries to apply",
-                   group, (s->now_us - o->since_us) / 1000, o->rounds, leader,
-                   g->commit - group_applied(g));
+    /* While leased keys are due, their bound is that of the replies too. */
+    waiting = g->waiting.bound_keys.head;
+    if (waiting == NULL || g->apply.due_ms == BINDING_DUE_MS) {
+        reply->term = 0;
+    } else if (rounds_count(s, reply, g, waiting->held->at.rev)) {
+        overdue_fail(s, reply, g, "the reply to a grant or release");
     }
 }
 

@@ -195,6 +195,8 @@ struct sim_swarm {
     X(leased_puts)           \
     X(leased_fenced)         \
     X(leased_gone)           \
+    X(guards_expired)        \
+    X(guards_passed)         \
     X(snapshot_ranges)       \
     X(read_claim_turns)      \
     X(cross_shared)          \
@@ -582,12 +584,15 @@ struct sim_progress {
     uint32_t leaderless_ms[SIM_GROUPS_MAX];
     struct sim_overdue {
         uint64_t read_jobs; /* Their count when the round began. */
-        raft_term term;     /* Of the leader; 0: no key is overdue. */
-        uint64_t since_us, due_ms;
+        raft_term term;     /* Of the leader; 0: nothing is overdue. */
+        uint64_t since_us;
+        uint64_t id;          /* The key's expiry time, or the reply's revision. */
         uint64_t leased_gone; /* All leased keys are due at the same time. */
         raft_index round_end;
         uint32_t rounds;
-    } overdue[SIM_GROUPS_MAX];
+        uint32_t turns; /* How often it has waited for the parts and readers up to: */
+        uint64_t holders_rev, readers_age;
+    } overdue[SIM_GROUPS_MAX], handovers[SIM_GROUPS_MAX];
 };
 
 /* The state of strain.h. */
