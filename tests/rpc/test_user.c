@@ -199,7 +199,7 @@ static void rejects_invalid_rows(void **state)
         {LITERAL(HEAD "\0\1\4roof"), LITERAL(HEAD "\0\1\4root")},
         {LITERAL(HEAD "\0\1\1a"), LITERAL(HEAD "\0\1\0")},
         {LITERAL(HEAD "\0\0\1\0\0\0"), LITERAL(HEAD "\0\0\0\0\0\0")},
-        {LITERAL(HEAD "\0\0\177\0\0\0"), LITERAL(HEAD "\0\0\200\0\0\0")},
+        {LITERAL(HEAD "\0\0\377\0\0\0"), LITERAL(HEAD "\0\0\0\1\0\0")},
         {LITERAL(HEAD "\0\0\137\0\1\0p"), LITERAL(HEAD "\0\0\40\0\1\0p")},
     };
     struct user u;

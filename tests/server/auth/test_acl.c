@@ -240,7 +240,8 @@ static void refusals_say_what_to_do(void **state)
     user_put(net, "ann", "*: h:shop/");
     assert_string_equal(
         over(net, connect_as(net, 1, "ann"), RPC_KV_HISTORY, "", "").text,
-        "user ann may see the history of only part of this range: shop/; try: kvctl history --prefix shop/");
+        "user ann may see the history of only part of this range: shop/; try: kvctl "
+        "history --prefix shop/");
 }
 
 static void a_lock_declared_as_held_needs_permission(void **state)
