@@ -126,15 +126,18 @@ static int lease_find(struct apply *a, struct kv_bytes name, uint64_t token,
     return rc;
 }
 
-/* Counts the prepared puts of the lock's leases: those with the token `b.token` or, if
- * `lock` is given, those whose token does not hold it. */
+/* Counts the puts of the lock's leases that were prepared up to `rev`: those with the
+ * token `b.token` or, if `lock` is given, those whose token does not hold it. */
 static uint32_t prepared_count(const struct apply *a, uint16_t slot, struct binding b,
-                               const struct lock *lock)
+                               const struct lock *lock, uint64_t rev)
 {
     uint32_t count = 0;
 
     for (const struct prepared *p = a->locks.first; p != NULL; p = p->next) {
-        for (uint32_t i = 0; p->claims.has_bindings && i < p->claims.count; i++) {
+        if (!p->claims.has_bindings || p->part.rev > rev) {
+            continue;
+        }
+        for (uint32_t i = 0; i < p->claims.count; i++) {
             const struct claim *c = &p->claims.items[i];
 
             if (c->binding.token == 0 || c->slot != slot || c->binding.lock != b.lock) {
@@ -169,7 +172,7 @@ int apply_binding_admit(struct apply *a, struct binding_put *io, struct arena *a
         return rc;
     }
     io->is_new = old.binding.token != io->token;
-    count += io->others + prepared_count(a, slot, b, NULL);
+    count += io->others + prepared_count(a, slot, b, NULL, UINT64_MAX);
     if (binding_rule_put(ttl_ms != 0, false) == BINDING_REFUSED) {
         io->code = KV_EFENCED;
     } else if (io->is_new && count >= KV_LEASE_KEYS_MAX) {
@@ -273,18 +276,19 @@ int apply_binding_end_preview(struct apply *a, struct kv_bytes lock, uint64_t to
     return keys_visit(a, lock, token, key_preview);
 }
 
-int apply_binding_lingers(struct apply *a, struct kv_bytes name, struct arena *arena,
-                          bool *out)
+int apply_binding_lingers(struct apply *a, struct kv_bytes name, uint64_t reply_rev,
+                          struct arena *arena, bool *out)
 {
     struct binding ended = binding_of(name, 0);
     uint16_t slot = slot_of(name);
-    uint32_t due = 0, prepared = prepared_count(a, slot, ended, &(struct lock){0});
+    uint32_t prepared = prepared_count(a, slot, ended, &(struct lock){0}, reply_rev);
+    uint32_t due = 0;
     struct lock lock;
     int rc = rows_count(a, slot, ended, 1, arena, &due);
 
     if (rc == 0 && prepared > 0) {
         rc = apply_lock_read(a->st, name, arena, &lock);
-        prepared = rc == 0 ? prepared_count(a, slot, ended, &lock) : 0;
+        prepared = rc == 0 ? prepared_count(a, slot, ended, &lock, reply_rev) : 0;
     }
     *out = binding_rule_delays_reply(due > 0, prepared > 0);
     return rc;

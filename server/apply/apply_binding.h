@@ -37,10 +37,13 @@ KV_MUST_CHECK int apply_binding_end(struct apply *a, struct kv_bytes lock,
 /* Only reads the rows that this would read (apply_preview.h). */
 KV_MUST_CHECK int apply_binding_end_preview(struct apply *a, struct kv_bytes lock,
                                             uint64_t token);
-/* Sets *out if a client could still see a key of a former lease of the lock. That can
- * become false only when a->bindings_cleared changes. */
+/* Sets *out if a client could still see a key of a former lease of the lock, after a
+ * reply of revision `reply_rev`. A put that is prepared later with such a lease is
+ * refused, and does not count. *out can become false only when a->bindings_cleared
+ * changes. */
 KV_MUST_CHECK int apply_binding_lingers(struct apply *a, struct kv_bytes name,
-                                        struct arena *arena, bool *out);
+                                        uint64_t reply_rev, struct arena *arena,
+                                        bool *out);
 
 /* ---- for apply_ttl.c, which keeps these rows together with the ROW_TTL ---- */
 

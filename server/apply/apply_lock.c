@@ -132,7 +132,8 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
         rc = apply_binding_end(a, c->key, out->lock.ended);
     }
     if (rc == 0 && (a->has_bindings || a->locks.count > 0)) {
-        rc = apply_binding_lingers(a, c->key, &a->scratch, &out->has_former_keys);
+        rc = apply_binding_lingers(a, c->key, UINT64_MAX, &a->scratch,
+                                   &out->has_former_keys);
     }
     if (rc == 0 && c->attempt != 0 && out->lock.code == 0) {
         rc = apply_attempt_record(a, c);

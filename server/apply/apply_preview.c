@@ -214,7 +214,7 @@ static int lock_preview(struct apply *a, const struct command *c)
     if (rc != 0) {
         return rc;
     }
-    return apply_binding_lingers(a, c->key, &a->scratch, &lingers);
+    return apply_binding_lingers(a, c->key, UINT64_MAX, &a->scratch, &lingers);
 }
 
 static int run_preview(struct apply *a, const struct command *c)

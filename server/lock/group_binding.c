@@ -90,7 +90,8 @@ static bool lingers(struct group *g, struct request *req)
     int rc;
 
     arena_init(&arena, 1024, 0);
-    rc = apply_binding_lingers(&g->apply, req->rpc.key, &arena, &is_left);
+    rc = apply_binding_lingers(&g->apply, req->rpc.key, req->held->at.rev, &arena,
+                               &is_left);
     arena_close(&arena);
     (void)state_wait(g->st, waited);
     return rc != 0 || is_left;

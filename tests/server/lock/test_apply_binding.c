@@ -137,6 +137,31 @@ static void the_end_of_a_lease_waits_for_a_prepared_put(void **state)
     assert_ends(writer, "then ok ok");
 }
 
+static bool has_two_parts(struct net *net, void *ctx)
+{
+    (void)net;
+    return ((struct group *)ctx)->apply.locks.count == 2;
+}
+
+static void a_put_that_is_prepared_after_the_release_delays_no_reply(void **state)
+{
+    uint64_t token = lock_take("B");
+    struct net_client *writer = stop_at(hold_ends, txn_with("del A1 put B2 v", token));
+    struct net_client *release = begin(3, on_lock(RPC_LOCK_RELEASE, token)), *late;
+
+    assert_waits(release, 20);
+    late = begin(1, txn_with("del A2 put B3 v", token));
+    assert_true(net_run_until(*state, has_two_parts, replica(2, "B"), 20));
+    net_release(*state);
+    the_net->hold = hold_ends;
+    assert_true(net_run_until(*state, is_answered, release, 50));
+    assert_ends(release, "ok");
+    assert_int_equal(replica(2, "B")->apply.locks.count, 1);
+    net_release(*state);
+    assert_has(end(late), "FENCED");
+    assert_ends(writer, "then ok ok");
+}
+
 static void a_release_that_waits_for_its_keys_times_out(void **state)
 {
     uint64_t token = lock_take("B");
@@ -191,6 +216,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_key_lives_exactly_as_long_as_its_lease),
                  CROSS_TEST(a_later_write_unbinds_a_key_unless_it_keeps_the_ttl),
                  CROSS_TEST(a_lease_has_a_limited_number_of_keys),
                  CROSS_TEST(the_end_of_a_lease_waits_for_a_prepared_put),
+                 CROSS_TEST(a_put_that_is_prepared_after_the_release_delays_no_reply),
                  CROSS_TEST(a_release_that_waits_for_its_keys_times_out),
                  CROSS_TEST(a_key_survives_a_restart_of_all_nodes_with_its_lease),
                  AUTH_TEST(binding_needs_the_delete_and_lock_permissions))

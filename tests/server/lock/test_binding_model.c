@@ -33,6 +33,7 @@ enum bug {
     BUG_REWRITE_STAYS_BOUND,
     BUG_KEEP_UNBINDS,
     BUG_LATE_PUT_PASSES,
+    BUG_LATE_PREPARE_PASSES,
     BUG_COMMIT_BINDS,
     BUG_REPLY_AT_ONCE,
     BUG_REPLY_IGNORES_PREPARED,
@@ -62,11 +63,14 @@ struct world {
     uint8_t log[LOG_MAX];
     uint8_t holder;   /* Tokens below it have ended; TOKENS + 1: the lock is free. */
     uint8_t prepared; /* The token of a prepared put. */
+    /* A waiting reply covers the tokens up to this one, and the put that was prepared
+     * when it began to wait. */
+    uint8_t awaited, awaits_prepared;
     uint8_t writes, has_prepared, is_dirty, has_moved, barrier, in_backup;
     /* What the checks remember. */
     uint8_t lease;   /* The lease that the key's writers asked for. */
     uint8_t replied; /* The ends of tokens up to this one were reported. */
-    uint8_t unused[5];
+    uint8_t unused[3];
 };
 
 enum {
@@ -151,7 +155,7 @@ static void entry_apply(struct model *m, struct world *w, enum entry entry)
         if (entry == ENTRY_COMMIT && w->prepared != 0) {
             put(m, w, w->prepared, true);
         }
-        w->prepared = 0;
+        w->prepared = w->awaits_prepared = 0;
     } else if (entry == ENTRY_EXPIRE) {
         if (w->key.is_due && (w->prepared == 0 || m->bug == BUG_EXPIRE_IGNORES_LOCKS)) {
             key_expire(m, w);
@@ -161,7 +165,10 @@ static void entry_apply(struct model *m, struct world *w, enum entry entry)
         keep(m, w);
     } else if (w->prepared != 0) {
         return;
+    } else if (entry == ENTRY_PREPARE && m->bug == BUG_LATE_PREPARE_PASSES) {
+        w->prepared = w->holder - 1;
     } else if (entry == ENTRY_PREPARE) {
+        /* With a former token, the vote refuses the put, which then never commits. */
         w->prepared = w->holder <= TOKENS ? w->holder : 0;
     } else if (entry == ENTRY_KEEP) {
         keep(m, w);
@@ -233,14 +240,18 @@ static void writes_propose(struct model *m, struct world w)
 
 static void reply(struct model *m, struct world w)
 {
-    bool has_prepared_put = w.prepared != 0 && w.prepared < w.holder &&
+    bool has_prepared_put = w.awaits_prepared && w.prepared < w.holder &&
                             m->bug != BUG_REPLY_IGNORES_PREPARED;
 
-    if (m->bug == BUG_REPLY_AT_ONCE ||
-        !binding_rule_delays_reply(w.key.is_due, has_prepared_put)) {
-        w.replied = w.holder - 1;
-        search_add(&m->search, &w);
+    if (w.awaited == w.replied) {
+        w.awaited = w.holder - 1;
+        w.awaits_prepared = w.awaited != w.replied && w.prepared != 0;
+    } else if (m->bug == BUG_REPLY_AT_ONCE ||
+               !binding_rule_delays_reply(w.key.is_due, has_prepared_put)) {
+        w.replied = w.awaited;
+        w.awaits_prepared = false;
     }
+    search_add(&m->search, &w);
 }
 
 /* The source copies changed rows, and hands the slot over once nothing is left. */
@@ -329,7 +340,7 @@ static void each_rule_is_needed(void **state)
         [BUG_REPLY_IGNORES_PREPARED] = SEEN,  [BUG_EVAL_AT_ONCE] = PATCH,
         [BUG_EXPIRE_IGNORES_LOCKS] = LOCKED,  [BUG_EXPIRE_IGNORES_BARRIER] = BARRIER,
         [BUG_BACKUP_IGNORES_LEASED] = BACKUP, [BUG_MOVE_DROPS_BINDING] = STAYS,
-        [BUG_MOVE_MISSES_END] = STAYS,
+        [BUG_MOVE_MISSES_END] = STAYS,        [BUG_LATE_PREPARE_PASSES] = SEEN,
     };
 
     (void)state;
