@@ -84,7 +84,10 @@ struct request *subrequest_create(struct node *n, const struct rpc_request *q,
         return NULL;
     }
     level_gate_note(n, req);
-    return group_fence_outer_decode(req) == REQUEST_PASSED ? req : NULL;
+    if (group_fence_outer_decode(req) == REQUEST_TAKEN) {
+        return NULL;
+    }
+    return req;
 }
 
 /* If `group` is NULL, the key determines the group. */
