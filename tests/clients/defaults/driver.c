@@ -7,6 +7,8 @@
 enum {
     LINE_BYTES = 1024,
     STEPS_MAX = 4,
+    LOCKS_MAX = 2,
+    PERMITS = 2,
     WORDS_MAX = 4 + 3 * STEPS_MAX + 1,
     TOUCH_MS = 2 * 3600 * 1000,
     HANG_MS = 60000,
@@ -18,6 +20,7 @@ struct parts {
     struct kv_txn_op then[STEPS_MAX];
     struct kv_txn txn;
     struct kv_extension extension;
+    struct kv_held locks[LOCKS_MAX];
     char end[LINE_BYTES];
 };
 
@@ -59,6 +62,20 @@ static struct kv_request transaction_of(struct parts *p, const char **words)
     return kv_transact(&p->txn);
 }
 
+/* The words are KIND NAME TTL_MS WAIT_MS. */
+static struct kv_request acquire_of(const char **words)
+{
+    struct kv_request request = kv_lock(kv_str(words[1]), kv_str("holder"));
+
+    request.permits = is(words[0], "semaphore") ? PERMITS : 0;
+    if (is(words[0], "election")) {
+        request.value = kv_str("5");
+    }
+    request.ttl_ms = (uint32_t)strtoul(words[2], NULL, 10);
+    request.wait_ms = (uint32_t)strtoul(words[3], NULL, 10);
+    return request;
+}
+
 static struct kv_request request_of(struct parts *p, const char *verb,
                                     const char **words)
 {
@@ -81,6 +98,8 @@ static struct kv_request request_of(struct parts *p, const char *verb,
         {"count", kv_count(key, end)},
         {"del-prefix", kv_delrange(key, end)},
         {"del-range", kv_delrange(key, value)},
+        {"acquire", acquire_of(words)},
+        {"release", kv_lock_release(key, strtoull(words[1], NULL, 10))},
     };
 
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
@@ -101,12 +120,43 @@ static void option_set(struct parts *p, const char *option, struct kv_request *r
         request->idem = kv_str(option + strlen("idem="));
     }
     request->has_if_rev = is(option, "if_rev=0");
-#if KV_VERSION_MINOR >= 8 /* The table can also be run against 0.7.0. */
+    request->level = is(option, "level=quorum")    ? KV_LEVEL_QUORUM
+                     : is(option, "level=session") ? KV_LEVEL_SESSION
+                     : is(option, "level=stale")   ? KV_LEVEL_STALE
+                                                   : request->level;
     if (is(option, "keep_ttl=False")) {
         p->extension.drop_ttl = 1;
         *request = kv_extend(*request, &p->extension, sizeof p->extension);
     }
-#endif
+}
+
+/* `text` is a list of NAME:TOKEN, innermost first. */
+static void locks_set(struct parts *p, const char *text, struct kv_request *request)
+{
+    const char *colon;
+    size_t count = 0;
+
+    while (count < LOCKS_MAX && (colon = strchr(text, ':')) != NULL) {
+        char *end;
+
+        p->locks[count].name = kv_mem(text, (size_t)(colon - text));
+        p->locks[count++].token = strtoull(colon + 1, &end, 10);
+        text = end + (*end == ',');
+    }
+    if (request->op == KV_OP_LOCK) {
+        *request = kv_under(*request, p->locks, count);
+        return;
+    }
+    request->fence_lock = p->locks[0].name;
+    request->fence_token = p->locks[0].token;
+    if (count > 1) {
+        *request = kv_outer_fences(*request, p->locks + 1, count - 1);
+    }
+}
+
+static int delete_key(struct kv_draft *draft, void *key)
+{
+    return kv_atomic_del(draft, kv_str(key));
 }
 
 static int append_one(struct kv_draft *draft, void *key)
@@ -142,7 +192,9 @@ static bool is_refused(const struct kv_request *q, const struct kv_result *r)
     bool has_condition = q->has_if_rev || q->op == KV_OP_CAS || q->op == KV_OP_TOUCH;
 
     return (has_condition && !r->swapped) || (q->op == KV_OP_GET && !r->found) ||
-           (q->op == KV_OP_DEL && !r->deleted) || (q->op == KV_OP_TXN && !r->succeeded);
+           (q->op == KV_OP_DEL && !r->deleted) ||
+           (q->op == KV_OP_TXN && !r->succeeded) || (q->op == KV_OP_LOCK && !r->held) ||
+           (q->op == KV_OP_LOCK_RELEASE && !r->released);
 }
 
 static void outcome_print(const struct kv_request *q, const struct kv_result *r)
@@ -152,7 +204,9 @@ static void outcome_print(const struct kv_request *q, const struct kv_result *r)
                : r->error == KV_ERR_FENCED ? "fenced"
                                            : "not-applied");
     } else if (is_refused(q, r)) {
-        printf("refused");
+        printf(q->op == KV_OP_LOCK && r->told.len > 0 ? "deadlock" : "refused");
+    } else if (q->op == KV_OP_LOCK) {
+        printf("applied %llu", (unsigned long long)r->token);
     } else {
         printf("applied");
         values_print(q->op, &(struct kv_txn_result){.found = r->found,
@@ -169,20 +223,17 @@ static void outcome_print(const struct kv_request *q, const struct kv_result *r)
 
 static void perform(struct kv_client *client, const char **words)
 {
-    const char *colon = strchr(words[1], ':');
     struct kv_request request = {0};
     struct parts parts = {0};
     const struct kv_result *r;
 
     if (is(words[3], "update")) {
-        r = kv_atomic(client, append_one, (void *)words[4]);
+        r = kv_atomic(client, is(words[5], "delete") ? delete_key : append_one,
+                      (void *)words[4]);
     } else {
         request = request_of(&parts, words[3], words + 4);
         option_set(&parts, words[2], &request);
-        if (colon != NULL) {
-            request.fence_lock = kv_mem(words[1], (size_t)(colon - words[1]));
-            request.fence_token = strtoull(colon + 1, NULL, 10);
-        }
+        locks_set(&parts, words[1], &request);
         r = kv_wait(client, request);
     }
     outcome_print(&request, r);

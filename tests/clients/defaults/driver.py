@@ -17,6 +17,8 @@ import kvd.aio
 from kvd import compare, op
 
 IS_ASYNCIO = sys.argv[1:] == ["aio"]
+HANG_SECONDS = 60
+PERMITS = 2
 LITERALS = {"nil": None, "empty": "", "False": False, "0": 0}
 
 
@@ -49,7 +51,7 @@ async def perform(kv, verb, words, options):
     """Returns the values that were read, or None after a false condition."""
     match verb:
         case "get":
-            value = await done(kv.get(*words))
+            value = await done(kv.get(*words, **options))
             return None if value is None else [value]
         case "put":
             await done(kv.put(*words, **options))
@@ -61,16 +63,29 @@ async def perform(kv, verb, words, options):
         case "incr":
             return [await done(kv.incr(*words, **options))]
         case "update":
-            await done(kv.update(*words, lambda value: value + "1"))
+            key, *result = words
+            await done(kv.update(key, lambda value: value + "1" if not result else kvd.DELETE if result == ["delete"] else None))
             return []
         case "range":
-            return [item.value for item in await done(kv.range(*words))]
+            return [item.value for item in await done(kv.range(*words, **options))]
         case "snapshot":
             return [item.value for item in (await done(kv.snapshot(*words))).items]
         case "count":
             return [await done(kv.count(*words))]
         case "del-prefix":
             return [await done(kv.delete_prefix(*words))]
+        case "watch" | "next":
+            watch = await kv.watch(*words) if IS_ASYNCIO else kv.watch(*words)
+            if verb == "watch":
+                await done(watch.close())
+                return []
+            print("waiting", flush=True)
+            return [(await done(watch.next(HANG_SECONDS))).value]
+        case "follow":
+            return (await done(kv.follow(*words).next(HANG_SECONDS))).values()
+        case "acquire":
+            await done((await done(kv.lock(*words, wait=HANG_SECONDS))).release())
+            return []
         case "txn":
             return await transact(kv, words, options)
     raise NotImplementedError(verb)
@@ -88,23 +103,51 @@ async def outcome(kv, option, verb, *words):
         return "refused"
     except kvd.Fenced:
         return "fenced"
+    except kvd.Deadlock:
+        return "deadlock"
     except (kvd.NotApplied, ValueError):
         return "not-applied"
     except kvd.OutcomeUnknown:
         return "unknown"
 
 
-async def serve(endpoints, lock, *words):
-    kv = (kvd.aio if IS_ASYNCIO else kvd).Client(endpoints, timeout=60)
-    answer = "the block did not run"
-    with contextlib.suppress(kvd.Fenced):  # At the end of the block. Only the call's own outcome counts.
+async def enter(kv, block, text):
+    kind, name, ttl_ms = text.split(":")
+    arguments = {"semaphore": [PERMITS], "election": ["5"]}.get(kind, [])
+    held = getattr(kv, kind)(name, *arguments, **({"ttl": int(ttl_ms) / 1000} if int(ttl_ms) else {}))
+    return await block.enter_async_context(held) if IS_ASYNCIO else block.enter_context(held)
+
+
+async def outcome_in_block(kv, option, *words):
+    match option:
+        case "from=thread":
+            return await asyncio.get_running_loop().run_in_executor(None, asyncio.run, outcome(kv, "-", *words))
+        case "level=session":
+            return await outcome(kv.session(), "-", *words)
+        case "from=unfenced":
+            return await outcome(kv.unfenced(), "-", *words)
+    return await outcome(kv, option, *words)
+
+
+async def serve(endpoints, locks, option, verb, *words):
+    kv = (kvd.aio if IS_ASYNCIO else kvd).Client(endpoints, timeout=HANG_SECONDS)
+    answer = "applied"
+    try:
         async with contextlib.AsyncExitStack() as block:
-            if lock != "-":
-                held = kv.lock(lock, ttl=3600)
-                await done(block.enter_async_context(held) if IS_ASYNCIO else block.enter_context(held))
+            held = [await enter(kv, block, text) for text in locks.split(",") if text != "-"]
+            if held:
                 print("locked", flush=True)
-                sys.stdin.readline()
-            answer = await outcome(kv, *words)
+                # Another thread reads, because a task renews the locks of asyncio.
+                if await asyncio.to_thread(sys.stdin.readline) == "lost\n":
+                    await done(held[0].lost.wait(HANG_SECONDS))
+            if verb != "release" and option != "from=released":
+                answer = await outcome_in_block(kv, option, verb, *words)
+    except kvd.Fenced as error:  # At the end of the block, which is the outcome only of a release.
+        if verb == "release":
+            is_unknown = isinstance(error, kvd.OutcomeUnknown) and not isinstance(error, kvd.NotApplied)
+            answer = "lost" if is_unknown and isinstance(error, kvd.LockLost) else "fenced"
+    if option == "from=released":
+        answer = await outcome(kv, "-", verb, *words)
     await done(kv.close())
     return answer
 

@@ -4,14 +4,15 @@ An interface is a function from a Call to an outcome. It reports only what its o
 
 The clients with a library run in drivers, which read one line for each call and print its outcome:
 
-    ENDPOINTS LOCK OPTION VERB ARGUMENT...
+    ENDPOINTS LOCKS OPTION VERB ARGUMENT...
 
-LOCK is a name; the driver acquires that lock, prints "locked", and reads an empty line before it continues. For libkv,
-LOCK is NAME:TOKEN. OPTION is NAME=VALUE. Both can be "-". Each step of a transaction has three words.
+LOCKS is a list of KIND:NAME:TTL_MS with commas, outermost first. The driver acquires them, prints "locked", and reads a line
+before it continues; after the line "lost" it also waits until it has noticed the loss. For libkv, LOCKS is a list of
+NAME:TOKEN, innermost first. OPTION is NAME=VALUE. Both can be "-". Each step of a transaction has three words.
+The verb `next` prints "waiting" when its watch has started.
 The verb `call` takes a method and its JSON, and prints "reply JSON" on success.
 """
 import contextlib
-import functools
 import http.client
 import json
 import os
@@ -19,9 +20,10 @@ import subprocess
 import sys
 import urllib.parse
 import uuid
-from dataclasses import dataclass
+from collections import defaultdict
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Callable
+from typing import Callable, NamedTuple
 
 import redis
 
@@ -32,7 +34,15 @@ HOUR_MS = 3_600_000
 TOUCH_MS = 2 * HOUR_MS
 HANG_SECONDS = 60
 BARE_PROTOCOLS = ("http", "rpc", "redis")
+PERMITS = 2
+STOPPED_STATUSES = (137, 143)  # Of `kvctl lock`, after the loss of its lock.
 methods_sent = set()  # By the interface rpc.
+
+
+class Lock(NamedTuple):
+    kind: str  # lock, semaphore, election or lease
+    name: str
+    ttl_ms: int = HOUR_MS  # 0 for the interface's default.
 
 
 @dataclass
@@ -41,8 +51,10 @@ class Call:
     verb: str
     words: list  # None stands for nil. For a transaction, [verb, key, value] of each step.
     options: dict  # At most one.
-    lock: str = ""  # The lock within which the call is made.
-    when_locked: Callable = lambda: None  # Runs between the grant and the call.
+    locks: list = field(default_factory=list)  # Those within which the call is made, outermost first.
+    when_locked: Callable = lambda: None  # Runs between the grants and the call.
+    awaits_loss: bool = False  # The call is made once the holder has noticed the loss of the outermost lock.
+    when_waiting: Callable = lambda: None  # Runs when the watch of `next` has started.
     variable: str = ""  # KVCTL_FENCE
     loses_response: bool = False  # The endpoint drops it. With a bare protocol, the interface ignores it instead.
 
@@ -64,12 +76,34 @@ def end_of(prefix):
     return prefix + "~"
 
 
-def fence_of(call):
-    """Acquires the call's lock for an interface without blocks, and returns [name, token]."""
-    with contextlib.closing(rpc.Conn(call.port)) as node:
-        token = node.call("lock.acquire", call.lock, {"owner": "holder", "ttl_ms": HOUR_MS})[b"token"]
-    call.when_locked()
-    return [call.lock, token]
+def passing_tokens(send):
+    """Adds the locks of an interface without blocks. `send` gets their tokens as the options `fence` and `under`."""
+    def acquire(call, lock, **options):
+        if lock.ttl_ms:
+            options["ttl_ms"] = lock.ttl_ms
+        return send(Call(call.endpoints, "acquire", [lock.kind, lock.name], {"owner": "holder", **options}))
+
+    def interface(call):
+        tokens = []
+        for lock in call.locks:
+            outcome = "absent" if lock.kind == "lease" else acquire(call, lock)
+            if not outcome.startswith("applied"):
+                return outcome
+            tokens.insert(0, [lock.name, int(outcome.split()[1])])
+        call.when_locked()
+        if call.verb == "acquire":
+            return acquire(call, Lock("lock", *call.words), under=tokens, wait_ms=HANG_SECONDS * 1000 // 2).split()[0]
+        if call.verb == "release":
+            return send(Call(call.endpoints, "release", tokens[0], {})).replace("refused", "lost")
+        if call.options.pop("from", None):
+            tokens = []
+        if tokens:
+            call.options["fence"] = tokens[0]
+        if tokens[1:]:
+            call.options["under"] = tokens[1:]
+        return send(call)
+
+    return interface
 
 
 # ---- methods, as HTTP and MessagePack-RPC share them ----
@@ -82,6 +116,11 @@ def request_of(call):
                 for verb, key, value in call.words if verb != "if"]
         options = dict(call.options)
         return "kv.txn", {"compare": options.pop("compare", compares), "then": then, "else": []}, options
+    if call.verb == "acquire":
+        kind, name = call.words
+        method, params = {"lock": ("lock.acquire", {}), "semaphore": ("sem.acquire", {"permits": PERMITS}),
+                          "election": ("election.campaign", {"value": "5"})}[kind]
+        return method, {"name": name, **params}, call.options
     key, value, new = [*call.words, None, None][:3]
     unbounded = {"begin": None, "end": None}
     method, params, options = {
@@ -98,6 +137,9 @@ def request_of(call):
         "count": ("kv.count", unbounded, {"prefix": key}),
         "del-prefix": ("kv.delrange", unbounded, {"prefix": key}),
         "del-range": ("kv.delrange", {"begin": key, "end": value}, {}),
+        "watch": ("kv.watch", {"key": key}, {}),
+        "next": ("kv.watch", {"key": key}, {}),
+        "release": ("lock.release", {"name": key, "token": value}, {}),
         "bf.reserve": ("bf.reserve", {"key": key, "one_in": 100, "capacity": 100}, {}),
         "bf.add": ("bf.add", {"key": key, "item": value}, {}),
         "bf.madd": ("bf.madd", {"key": key, "items": [value]}, {}),
@@ -120,12 +162,15 @@ def values_of(verb, reply):
         return [item["value"] if isinstance(item, dict) else item[1] for item in reply["items"]]
     if verb in ("get", "getset", "incr"):
         return [reply["value"] if reply.get("found", True) else "nil"]
-    field = {"count": "count", "del-prefix": "deleted", "del-range": "deleted"}.get(verb)
-    return [reply[field]] if field else []
+    name = {"count": "count", "del-prefix": "deleted", "del-range": "deleted", "acquire": "token"}.get(verb)
+    return [reply[name]] if name else []
 
 
 def outcome_of_reply(call, reply):
-    flag = {"get": "found", "bf.exists": "found", "del": "deleted", "txn": "succeeded"}.get(call.verb, "swapped")
+    if "deadlock" in reply:
+        return "deadlock"
+    flag = {"get": "found", "bf.exists": "found", "del": "deleted", "txn": "succeeded", "acquire": "acquired",
+            "release": "released"}.get(call.verb, "swapped")
     if not reply.get(flag, True) or not all(reply.get("each", [])):
         return "refused"
     if call.verb != "txn":
@@ -139,12 +184,11 @@ def outcome_of_error(code):
 
 
 def without_library(send):
-    """Adds what the manual leaves to the users of a bare protocol: the fence, and the retry."""
+    """Adds what the manual leaves to the users of a bare protocol: the tokens, and the retry."""
+    @passing_tokens
     def interface(call):
-        if call.verb == "update":
+        if call.verb in ("update", "follow"):
             return "absent"
-        if call.lock:
-            call.options["fence"] = fence_of(call)
         if call.loses_response:
             if call.writes:
                 call.options["idem"] = uuid.uuid4().hex
@@ -154,15 +198,27 @@ def without_library(send):
     return interface
 
 
+def value_of_event(node):
+    """Skips the notifications that only advance the position."""
+    while True:
+        _, _, (_, events, *_) = rpc.text(node.receive())
+        if events[0][0] != "progress":
+            return events[0][2]
+
+
 @without_library
 def through_rpc(call):
     method, params, options = request_of(call)
     methods_sent.add(method)
     with contextlib.closing(rpc.Conn(call.port)) as node:
         try:
-            return outcome_of_reply(call, rpc.text(node.call(method, *params.values(), options)))
+            reply = rpc.text(node.call(method, *params.values(), options))
         except rpc.RpcError as error:
             return outcome_of_error(error.code)
+        if call.verb == "next":
+            call.when_waiting()
+            return applied(value_of_event(node))
+        return outcome_of_reply(call, reply)
 
 
 @without_library
@@ -183,9 +239,16 @@ def through_http(call):
             method, fields = json_request_of(call)
             if headers:
                 del fields["idem"]
+            if method == "kv.watch":
+                fields["wait_ms"] = 0
             node.request("POST", f"/v1/{method}", json.dumps(fields), {"Content-Type": "application/json", **headers})
         response = node.getresponse()
         body = response.read().decode()
+        if call.verb == "next" and response.status == 200:
+            fields.update(pos=json.loads(body)["pos"], wait_ms=HANG_SECONDS * 1000 // 2)
+            node.request("POST", "/v1/kv.watch", json.dumps(fields), {"Content-Type": "application/json"})
+            call.when_waiting()
+            return applied(*(event["value"] for event in json.load(node.getresponse())["events"]))
     if response.status != 200:
         return {404: "refused", 412: "refused", 409: "fenced", 500: "unknown"}.get(response.status, "not-applied")
     if is_raw:
@@ -207,8 +270,14 @@ def script_of(steps):
 
 
 def redis_command_of(call):
+    if call.verb == "acquire":
+        kind, name = call.words
+        is_possible = kind == "lock" and call.options.keys() == {"owner", "ttl_ms"}
+        return ["KVD", "LOCK", name, call.options["owner"], call.options["ttl_ms"]] if is_possible else None
+    if call.verb == "release":
+        return ["KVD", "UNLOCK", *call.words]
     options = {name: value for name, value in call.options.items() if not (name in ("fence", "idem") and value)}
-    if options:
+    if options and options != {"level": "stale"}:
         return ["SET", *call.words, "NX"] if call.verb == "put" and options == {"if_rev": 0} else None
     if call.verb == "txn":
         return script_of(call.words)
@@ -230,6 +299,9 @@ def through_redis(call):
         command = ["KVD", "FENCE", *call.options["fence"], *command]
     node = redis.Connection("127.0.0.1", call.port, socket_timeout=HANG_SECONDS)
     try:
+        if "level" in call.options:
+            node.send_command("READONLY")
+            node.read_response()
         node.send_command(*command)
         reply = rpc.text(node.read_response())
     except redis.ResponseError as error:
@@ -240,7 +312,7 @@ def through_redis(call):
         return applied("nil" if reply is None else reply)
     if reply in (None, 0, [0]):
         return "refused"
-    return applied(*{"get": [reply], "txn": reply}.get(call.verb, []))
+    return applied(*{"get": [reply], "acquire": [reply], "txn": reply}.get(call.verb, []))
 
 
 # ---- kvctl ----
@@ -254,6 +326,8 @@ def kvctl_words_of(call):
     return {"touch": ["touch", *words, f"{TOUCH_MS}ms"], "add": ["txn", "then", "add", *words],
             "range": ["range", "--prefix", *words], "snapshot": ["range", "--snapshot", "--prefix", *words],
             "count": ["count", "--prefix", *words], "del-prefix": ["del", "--prefix", *words],
+            "watch": ["watch", "--consistent", "--count", "0", *words], "next": ["watch", "--consistent", "--count", "1", *words],
+            "follow": ["watch", "--state", "--count", "1", "--prefix", *words], "acquire": ["lock", *words, "--", "true"],
             "del-range": ["del", "--range", *words]}.get(call.verb, [call.verb, *words])
 
 
@@ -261,29 +335,52 @@ def kvctl_values_of(call, lines):
     if call.verb == "txn":  # A range of the table has one key, so each operation prints one line.
         verbs = [verb for verb, _, _ in call.words if verb != "if"]
         lines = [line for verb, line in zip(verbs, lines) if verb in ("get", "incr", "range")]
-    return [] if call.verb == "add" else [line.split("\t")[-1].replace("(not found)", "nil") for line in lines]
+    if call.verb == "follow":
+        return [item["value"] for item in json.loads(lines[0])["items"]]
+    return [] if call.verb in ("add", "watch") else [line.split("\t")[-1].replace("(not found)", "nil") for line in lines]
 
 
-def through_kvctl(call):
-    if call.verb == "update" or call.verb.startswith("bf.") or call.options.keys() & {"lease", "compare"}:
-        return "absent"
+def kvctl_command_of(call):
     kvctl = [os.environ["BIN"] + "/kvctl", "--timeout", f"{HANG_SECONDS}s"]
-    command = kvctl + kvctl_words_of(call)
+    command = ["true"] if call.verb == "release" else kvctl + kvctl_words_of(call)
     for name, value in call.options.items():
         name, value = ("ttl", "never") if name == "keep_ttl" else (name, value)
         command += ["--" + name.replace("_", "-"), "" if value is None else str(value)]
     # The shell reports the status of the operation, which `kvctl lock` would replace after the loss of its lock.
-    if call.lock:
-        command = [*kvctl, "lock", call.lock, "--ttl", "1h", "--", "sh", "-c", 'echo locked; read _; "$@"; echo $?', "-", *command]
+    if call.locks:
+        command = ["sh", "-c", 'echo locked; read _; "$@"; echo status $?', "-", *command]
+    for kind, name, ttl_ms in reversed(call.locks):
+        words = {"lock": ["lock", name], "semaphore": ["sem", name, str(PERMITS)], "election": ["election", name, "5"]}[kind]
+        command = [*kvctl, *words, *(["--ttl", f"{ttl_ms}ms"] if ttl_ms else []), "--", *command]
+    return command
+
+
+def through_kvctl(call):
+    if call.verb == "update" or call.verb.startswith("bf.") or call.options.keys() & {"lease", "compare", "from"}:
+        return "absent"
+    if any(lock.kind == "lease" for lock in call.locks):
+        return "absent"
     environment = {**os.environ, "KVCTL_ENDPOINTS": call.endpoints, "KVCTL_FENCE": call.variable}
-    with subprocess.Popen(command, env=environment, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+    with subprocess.Popen(kvctl_command_of(call), env=environment, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                           stderr=subprocess.PIPE) as process:
-        if call.lock:
+        if call.locks:
             assert process.stdout.readline() == "locked\n", process.stderr.read()
             call.when_locked()
-        output, errors = process.communicate("\n" if call.lock else None)
-    lines = output.splitlines()
-    status = int(lines.pop()) if call.lock else process.returncode
+            if call.awaits_loss:
+                process.wait(HANG_SECONDS)
+            else:
+                print(file=process.stdin, flush=True)
+        if call.verb == "next":
+            process.stdout.readline()  # The first mark.
+            call.when_waiting()
+        output, errors = process.communicate(timeout=HANG_SECONDS)
+    lines, status = output.splitlines(), process.returncode
+    if call.verb != "release" and lines and lines[-1].startswith("status "):
+        status = int(lines.pop().split()[1])
+    if status in STOPPED_STATUSES:
+        return "lost" if call.verb == "release" else "stopped"
+    if status == 0 and call.verb == "release":
+        return "applied"
     if status == 0:
         return applied(*kvctl_values_of(call, lines))
     if status == 4 and "FENCED" in errors:
@@ -293,37 +390,59 @@ def through_kvctl(call):
 
 # ---- libraries ----
 
-@functools.cache
+idle_drivers = defaultdict(list)
+
+
+@contextlib.contextmanager
 def driver_of(command, variable):
-    """A driver exits at the end of its input."""
-    return subprocess.Popen(command, env={**os.environ, "KVCTL_FENCE": variable}, text=True, bufsize=1,
-                            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    """Lends a driver, which makes one call at a time and exits at the end of its input."""
+    idle = idle_drivers[command, variable]
+    try:
+        driver = idle.pop()
+    except IndexError:
+        driver = subprocess.Popen(command, env={**os.environ, "KVCTL_FENCE": variable}, text=True, bufsize=1,
+                                  stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    yield driver
+    if driver.poll() is None:
+        idle.append(driver)
 
 
 def word_of(value):
     return {None: "nil", "": "empty"}.get(value) or str(value)
 
 
-def ask(command, call, lock, words=None):
+def ask(command, call, locks, words=None):
     """Sends the call to a driver, or in place of its option and operation these words."""
     if words is None:
         option = next((f"{name}={word_of(value)}" for name, value in call.options.items()), "-")
         words = [option, call.verb, *map(word_of, sum(call.words, []) if call.verb == "txn" else call.words)]
-    driver = driver_of(command, call.variable)
-    print(call.endpoints, lock or "-", *words, file=driver.stdin)
-    answer = driver.stdout.readline().strip()
-    if answer == "locked":
-        call.when_locked()
-        print(file=driver.stdin)
+    with driver_of(command, call.variable) as driver:
+        print(call.endpoints, ",".join(":".join(map(str, lock)) for lock in locks) or "-", *words, file=driver.stdin)
         answer = driver.stdout.readline().strip()
+        if answer == "locked":
+            call.when_locked()
+            print("lost" if call.awaits_loss else "", file=driver.stdin)
+            answer = driver.stdout.readline().strip()
+        if answer == "waiting":
+            call.when_waiting()
+            answer = driver.stdout.readline().strip()
     return answer or "the driver has exited"
 
 
+@passing_tokens
 def through_libkv(call):
     has_nil = None in call.options.values() or (call.verb == "del-prefix" and not call.words[0])
-    if call.verb.startswith("bf.") or has_nil:
+    if call.verb.startswith("bf.") or call.verb in ("watch", "next", "follow") or has_nil or is_update_to_nil(call):
         return "absent"
-    return ask((os.environ["DRIVERS"] + "/libkv",), call, call.lock and "{}:{}".format(*fence_of(call)))
+    tokens = ([call.options.pop("fence")] if "fence" in call.options else []) + call.options.pop("under", [])
+    words = None
+    if call.verb == "acquire":
+        words = ["-", "acquire", *call.words, call.options.get("ttl_ms", 0), call.options.get("wait_ms", 0)]
+    return ask((os.environ["DRIVERS"] + "/libkv",), call, tokens, words)
+
+
+def is_update_to_nil(call):
+    return call.verb == "update" and None in call.words
 
 
 def through_package(command, has_method):
@@ -333,20 +452,26 @@ def through_package(command, has_method):
             return "absent"
         has_add = call.verb == "txn" and any(verb == "add" for verb, _, _ in call.words)
         if call.verb not in ("getset", "touch", "add", "del-range") and not has_add and has_method(call):
-            return ask(command, call, call.lock)
+            return ask(command, call, call.locks)
         method, fields = json_request_of(call)
-        answer = ask(command, call, call.lock, ["-", "call", method, json.dumps(fields, separators=",:")])
+        answer = ask(command, call, call.locks, ["-", "call", method, json.dumps(fields, separators=",:")])
         return outcome_of_reply(call, json.loads(answer.removeprefix("reply "))) if answer.startswith("reply ") else answer
 
     return interface
 
 
 def python_has_method(call):
-    return call.options.keys() <= ({"idem"} if call.verb == "txn" else {"if_rev", "keep_ttl"})
+    return call.options.keys() <= ({"idem"} if call.verb == "txn" else {"if_rev", "keep_ttl", "level", "from"})
 
 
 def go_has_method(call):
     return None not in [*call.words, *call.options.values()] and "keep_ttl" not in call.options
+
+
+def through_go(call):
+    if is_update_to_nil(call) or any(lock.ttl_ms == 0 for lock in call.locks):
+        return "absent"
+    return through_package((os.environ["DRIVERS"] + "/go/driver",), go_has_method)(call)
 
 
 PYTHON_DRIVER = (sys.executable, "-B", str(Path(__file__).with_name("driver.py")))
@@ -357,6 +482,6 @@ INTERFACES = {
     "rpc": through_rpc,
     "python": through_package(PYTHON_DRIVER, python_has_method),
     "asyncio": through_package((*PYTHON_DRIVER, "aio"), python_has_method),
-    "go": through_package((os.environ["DRIVERS"] + "/go/driver",), go_has_method),
+    "go": through_go,
     "redis": through_redis,
 }

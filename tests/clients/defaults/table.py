@@ -3,18 +3,21 @@
 
     table.py TABLE TABLES_H PORT
 
-A cell is a row in one situation through one interface. It has its own keys, which one MessagePack-RPC connection
-creates and reads back. The node at PORT has two groups, and the clocks of shift_clocks.c.
+A cell is a row in one situation, with one kind of lock, through one interface. It has its own keys and locks, which
+MessagePack-RPC creates and reads back. The node at PORT has two groups, and the clocks of shift_clocks.c.
 """
 import itertools
 import os
 import re
 import sys
+import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from holders import SITUATIONS_OF_LOCKS, SLOW_SITUATIONS, Holder
 from interfaces import BARE_PROTOCOLS, HANG_SECONDS, HOUR_MS, INTERFACES, Call, methods_sent
 
 import lossy_proxy
@@ -22,6 +25,7 @@ import rpc
 
 SUPERSEDED = ("lost-lock", "old-variable")
 RERUN_SECONDS = 23 * 3600
+SLOW_CELLS_AT_ONCE = 24
 RUN = f"run{time.time_ns()}/"  # Begins all keys and locks. The latest cell sorts last, so no range reaches another.
 LITERALS = {"nil": None, "empty": "", "false": False, "0": 0}
 
@@ -39,6 +43,7 @@ class Difference:
 @dataclass
 class Row:
     situations: list
+    kinds: list
     before: str
     operation: str
     outcome: str
@@ -49,9 +54,10 @@ class Row:
     def common(self, situation):
         return ("fenced", self.before) if situation in SUPERSEDED else (self.outcome, self.after)
 
-    def expected(self, interface, situation):
+    def expected(self, interface, situation, kind):
         """Returns the outcome and the keys, and the differences that apply."""
-        differences = [d for d in self.differences if interface in d.interfaces and situation in (d.situations or self.situations)]
+        differences = [d for d in self.differences if interface in d.interfaces and
+                       {situation, f"{kind}s"}.intersection(d.situations or self.situations)]
         is_fenced = situation in SUPERSEDED and not any(d.outcome == "unfenced" for d in differences)
         result = self.common(situation if is_fenced else "plain")
         for d in differences:
@@ -59,6 +65,8 @@ class Row:
                 return ("absent", self.before), [d]
             if d.outcome != "unfenced" and (d.situations or not is_fenced):
                 result = d.outcome, self.before if d.keys == "same" else d.keys
+        if situation == "lock" and any(d.outcome == "unfenced" for d in differences):
+            result = f"{result[0]}, unfenced", result[1]
         return result, differences
 
 
@@ -70,7 +78,7 @@ def read_table(path):
         if not line or line.startswith("#"):
             continue
         if line.startswith("= "):
-            situations, of_section = columns[1].split(), []
+            situations, kinds, of_section = columns[1].split(), "".join(columns[2:]).split() or ["lock"], []
             latest = of_section
         elif line.startswith("- "):
             exempt.update(columns[0].split()[1:])
@@ -82,7 +90,8 @@ def read_table(path):
             assert differences[-1].reason, f"a reason is missing: {line}"
         else:
             before, operation, outcome, after = columns
-            rows.append(Row(situations, before, operation, outcome, before if after == "same" else after, list(of_section)))
+            rows.append(Row(situations, kinds, before, operation, outcome, before if after == "same" else after,
+                            list(of_section)))
             latest = rows[-1].differences
     return rows, differences, exempt
 
@@ -103,26 +112,39 @@ class Node:
     """The path that prepares and observes all cells."""
 
     def __init__(self, port):
-        self.port, self.connection = port, rpc.Conn(port)
+        self.port, self.of_thread = port, threading.local()
         tags = {self.call("kv.get", f"{{{tag}}}")["at"][0]: tag for tag in "abcdefghijklmnop"}
         self.near, self.far = [f"{{{tag}}}" for tag in tags.values()]
+        self.near_group = next(iter(tags))
         self.lease = self.acquire(f"{RUN}{self.near}lease", "observer")
         current, old = [self.acquire(RUN + self.far + name, "holder") for name in ("current", "old")]
         self.supersede(old[0])
         self.variables = {"variable": "{}:{}".format(*current), "old-variable": "{}:{}".format(*old)}
 
     def call(self, method, *params):
-        return rpc.text(self.connection.call(method, *params))
+        if not hasattr(self.of_thread, "connection"):
+            self.of_thread.connection = rpc.Conn(self.port)
+        return rpc.text(self.of_thread.connection.call(method, *params))
 
     def acquire(self, name, owner):
         reply = self.call("lock.acquire", name, {"owner": owner, "ttl_ms": 48 * HOUR_MS})
         assert reply["acquired"], reply
         return [name, reply["token"]]
 
+    def holder(self, name):
+        return next(iter(self.call("lock.info", name)["holders"]), None)
+
+    def release(self, name):
+        self.call("lock.release", name, self.holder(name)["token"])
+
+    def show(self, fence):
+        """Shows a token to both groups."""
+        self.call("kv.count", None, None, {"prefix": "none", "fence": fence})
+
     def supersede(self, name):
         """Passes a lock to a successor, which reads in both groups. The former holder is not told."""
-        self.call("lock.release", name, self.call("lock.info", name)["holders"][0]["token"])
-        self.call("kv.count", None, None, {"prefix": "none", "fence": self.acquire(name, "successor")})
+        self.release(name)
+        self.show(self.acquire(name, "successor"))
 
     def key(self, prefix, name):
         return prefix if name == "*" else prefix + (self.far if name == "z" else self.near) + name
@@ -159,8 +181,8 @@ class Node:
 class Cell:
     numbers = itertools.count()
 
-    def __init__(self, node, row, situation, interface):
-        self.node, self.row, self.situation, self.interface = node, row, situation, interface
+    def __init__(self, node, row, situation, kind, interface):
+        self.node, self.row, self.situation, self.kind, self.interface = node, row, situation, kind, interface
         self.prefix = f"{RUN}{next(self.numbers):05}/"
         node.create(self.prefix, row.before)
 
@@ -169,18 +191,14 @@ class Cell:
 
     def call(self):
         operation, name, value = re.fullmatch(r"(.*?)(?: (\w+)=(\w+))?", self.row.operation).groups()
-        verb, arguments = operation.split(" ", 1)
+        verb, _, arguments = operation.partition(" ")
         if verb == "txn":
             words = [[*map(self.word, step.split()), "-"][:3] for step in arguments.split(",")]
         else:
             words = [self.word(text) for text in arguments.split()]
-        call = Call(f"127.0.0.1:{self.node.port}", verb, words, {name: LITERALS[value]} if name else {})
+        call = Call(f"127.0.0.1:{self.node.port}", verb, words, {name: LITERALS.get(value, value)} if name else {})
         call.variable = self.node.variables.get(self.situation, "")
         call.loses_response = self.situation == "lost-response"
-        if self.situation in ("lock", "lost-lock"):
-            call.lock = f"{self.prefix}{self.node.far}lock"
-        if self.situation == "lost-lock":
-            call.when_locked = lambda: self.node.supersede(call.lock)
         if self.situation == "rerun":
             call.options["idem"] = self.prefix
         return call
@@ -191,6 +209,8 @@ class Cell:
         if uses_proxy:
             call.endpoints = "{}:{}".format(*lossy.listener.getsockname())
             lossy.proxy.lost_count = 0
+        if self.situation in SITUATIONS_OF_LOCKS:
+            return Holder(self.node, self.prefix, self.kind, self.interface, call).perform(self.situation)
         outcome = shortened(INTERFACES[self.interface](call))
         if uses_proxy and outcome != "absent" and lossy.proxy.lost_count == 0:
             return f"{outcome}, but no response was lost"
@@ -198,7 +218,7 @@ class Cell:
 
     def judge(self, outcome):
         got = outcome, self.node.observe(self.prefix)
-        want, differences = self.row.expected(self.interface, self.situation)
+        want, differences = self.row.expected(self.interface, self.situation, self.kind)
         common = self.row.common(self.situation)
         if got != common:
             for difference in differences:
@@ -206,7 +226,8 @@ class Cell:
         if got == want:
             return "common" if got == common else "absent" if outcome == "absent" else "explained"
         verdict = "a reason without a difference" if got == common else "a difference without a reason"
-        self.row.failures.append(f"{self.interface}, {self.situation}: {verdict}: got {' | '.join(got)}; want {' | '.join(want)}")
+        where = self.situation if self.kind == "lock" else f"{self.situation}, {self.kind}"
+        self.row.failures.append(f"{self.interface}, {where}: {verdict}: got {' | '.join(got)}; want {' | '.join(want)}")
         return "wrong"
 
 
@@ -230,14 +251,19 @@ def main(table, tables_h, port):
     node = Node(int(port))
     lossy = lossy_proxy.Link(Proxy(), ("127.0.0.1", 0), node.port)
     lossy.set("lossy")
-    verdicts, reruns = Counter(), []
+    verdicts, slow, reruns = Counter(), [], []
     for row in rows:
-        for situation, interface in itertools.product(row.situations, INTERFACES):
+        for situation, kind, interface in itertools.product(row.situations, row.kinds, INTERFACES):
             if situation == "rerun":
-                reruns.append((row, situation, interface))
-                continue
-            cell = Cell(node, row, situation, interface)
-            verdicts[cell.judge(cell.perform(lossy))] += 1
+                reruns.append((row, situation, kind, interface))
+            elif situation in SLOW_SITUATIONS:
+                slow.append((row, situation, kind, interface))
+            else:
+                cell = Cell(node, row, situation, kind, interface)
+                verdicts[cell.judge(cell.perform(lossy))] += 1
+    with ThreadPoolExecutor(SLOW_CELLS_AT_ONCE) as pool:
+        cells = [Cell(node, *coordinates) for coordinates in slow]
+        verdicts.update(map(Cell.judge, cells, pool.map(lambda cell: cell.perform(lossy), cells)))
     if reruns:  # They come last, because all TTLs and locks expire.
         cells = [Cell(node, *rerun) for rerun in reruns]
         firsts = [cell.perform(lossy) for cell in cells]
@@ -247,7 +273,8 @@ def main(table, tables_h, port):
             verdicts[cell.judge(second if second == first else f"{first}, then {second}")] += 1
 
     for row in rows:
-        report(f"{row.operation}, with {row.before or 'no key'}: {' '.join(row.situations)}", row.failures)
+        kinds = "" if row.kinds == ["lock"] else f" ({' '.join(row.kinds)})"
+        report(f"{row.operation}, with {row.before or 'no key'}: {' '.join(row.situations)}{kinds}", row.failures)
     report("each reason has its difference",
            [f"{interface}: a reason without a difference: {d.reason}"
             for d in differences for interface in d.interfaces if interface not in d.confirmed])

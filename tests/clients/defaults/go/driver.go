@@ -11,9 +11,12 @@ import (
 	"kvd"
 	"log"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 )
+
+const permits = 2
 
 var errRefused = errors.New("the condition is false")
 
@@ -60,6 +63,19 @@ func transact(ctx context.Context, kv *kvd.Client, words []string, options []kvd
 	return values, condition(result.Succeeded, err)
 }
 
+func firstVersion(ctx context.Context, kv *kvd.Client, prefix string) (values []any, err error) {
+	err = kv.Follow(ctx, prefix, func(version map[string]string) error {
+		for _, value := range version {
+			values = append(values, value)
+		}
+		return io.EOF
+	})
+	if errors.Is(err, io.EOF) {
+		return values, nil
+	}
+	return nil, err
+}
+
 // perform returns the values that were read.
 func perform(ctx context.Context, kv *kvd.Client, verb string, words []string, options []kvd.Option) ([]any, error) {
 	key := words[0]
@@ -68,7 +84,7 @@ func perform(ctx context.Context, kv *kvd.Client, verb string, words []string, o
 	}
 	switch verb {
 	case "get":
-		item, err := kv.Get(ctx, key)
+		item, err := kv.Get(ctx, key, options...)
 		return []any{item.Value}, err
 	case "put":
 		_, err := kv.Put(ctx, key, words[1], options...)
@@ -81,8 +97,11 @@ func perform(ctx context.Context, kv *kvd.Client, verb string, words []string, o
 		sum, err := kv.Incr(ctx, key, 1, options...)
 		return []any{sum}, err
 	case "update":
-		return nil, kv.Update(ctx, words, func(values map[string]string) error {
+		return nil, kv.Update(ctx, words[:1], func(values map[string]string) error {
 			values[key] += "1"
+			if len(words) > 1 {
+				delete(values, key)
+			}
 			return nil
 		})
 	case "range":
@@ -90,7 +109,7 @@ func perform(ctx context.Context, kv *kvd.Client, verb string, words []string, o
 		err := kv.Range(ctx, key, func(item kvd.Item) error {
 			items = append(items, item)
 			return nil
-		})
+		}, options...)
 		return valuesOf(items), err
 	case "snapshot":
 		items, _, err := kv.Snapshot(ctx, key)
@@ -101,6 +120,22 @@ func perform(ctx context.Context, kv *kvd.Client, verb string, words []string, o
 	case "del-prefix":
 		count, err := kv.DeletePrefix(ctx, key)
 		return []any{count}, err
+	case "watch", "next":
+		watch, err := kv.Watch(ctx, key, "")
+		if err != nil || verb == "watch" {
+			return nil, err
+		}
+		fmt.Println("waiting")
+		event, err := watch.Next(ctx)
+		return []any{event.Value}, err
+	case "follow":
+		return firstVersion(ctx, kv, key)
+	case "acquire":
+		lock, err := kv.Lock(ctx, key, time.Hour)
+		if err != nil {
+			return nil, err
+		}
+		return nil, lock.Release()
 	case "txn":
 		return transact(ctx, kv, words, options)
 	}
@@ -126,6 +161,8 @@ func describe(success string, err error) string {
 		return "refused"
 	case errors.Is(err, kvd.ErrFenced):
 		return "fenced"
+	case errors.Is(err, kvd.ErrDeadlock):
+		return "deadlock"
 	case errors.Is(err, kvd.ErrNotApplied):
 		return "not-applied"
 	case errors.Is(err, kvd.ErrUnknown):
@@ -134,32 +171,92 @@ func describe(success string, err error) string {
 	return "error " + err.Error()
 }
 
-func serve(input *bufio.Scanner, endpoints, lockName, option, verb string, words []string) string {
+// held is what a Lock and a Lease share.
+type held interface {
+	Context() context.Context
+	Lost() <-chan struct{}
+	Release() error
+}
+
+func acquire(ctx context.Context, kv *kvd.Client, text string) (held, error) {
+	parts := strings.Split(text, ":")
+	milliseconds, _ := strconv.Atoi(parts[2])
+	name, ttl := parts[1], time.Duration(milliseconds)*time.Millisecond
+	switch parts[0] {
+	case "semaphore":
+		return kv.Semaphore(ctx, name, permits, ttl)
+	case "election":
+		return kv.Campaign(ctx, name, "5", ttl)
+	case "lease":
+		return kv.Lease(ctx, name, ttl)
+	}
+	return kv.Lock(ctx, name, ttl)
+}
+
+func describeRelease(err error) string {
+	if errors.Is(err, kvd.ErrLockLost) && errors.Is(err, kvd.ErrUnknown) && !errors.Is(err, kvd.ErrNotApplied) {
+		return "lost"
+	}
+	return describe("applied", err)
+}
+
+func serve(input *bufio.Scanner, endpoints, locks, option, verb string, words []string) string {
 	ctx := context.Background()
 	kv, err := kvd.New(kvd.Config{Endpoints: endpoints, Timeout: time.Minute, Logger: log.New(io.Discard, "", 0)})
 	if err != nil {
 		return "error " + err.Error()
 	}
 	defer kv.Close()
-	if lockName != "-" {
-		lock, err := kv.Lock(ctx, lockName, time.Hour)
-		if err != nil {
-			return "error " + err.Error()
+	var outermost held
+	if locks != "-" {
+		for _, text := range strings.Split(locks, ",") {
+			lock, err := acquire(ctx, kv, text)
+			if err != nil {
+				return "error " + err.Error()
+			}
+			defer lock.Release()
+			if ctx = lock.Context(); outermost == nil {
+				outermost = lock
+			}
 		}
-		defer lock.Release()
-		ctx = lock.Context()
 		fmt.Println("locked")
-		input.Scan()
+		if input.Scan(); input.Text() == "lost" {
+			<-outermost.Lost()
+		}
 	}
+	switch {
+	case verb == "release":
+		return describeRelease(outermost.Release())
+	case option == "from=thread":
+		ctx = context.Background()
+	case option == "from=unfenced":
+		ctx, kv = context.Background(), kv.Unfenced()
+	case option == "from=released":
+		outermost.Release()
+		ctx = context.Background()
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return outcome(ctx, kv, option, verb, words)
+}
+
+func outcome(ctx context.Context, kv *kvd.Client, option, verb string, words []string) string {
 	if verb == "call" {
 		reply, err := call(ctx, kv, words[0], words[1])
 		return describe("reply "+string(reply), err)
 	}
 	var options []kvd.Option
-	if name, value, _ := strings.Cut(option, "="); name == "idem" {
+	switch name, value, _ := strings.Cut(option, "="); {
+	case name == "idem":
 		options = append(options, kvd.Idem(value))
-	} else if option == "if_rev=0" {
+	case option == "if_rev=0":
 		options = append(options, kvd.IfRev(0))
+	case option == "level=quorum":
+		options = append(options, kvd.Quorum())
+	case option == "level=stale":
+		options = append(options, kvd.Stale(time.Hour))
+	case option == "level=session":
+		kv = kv.Session("")
 	}
 	values, err := perform(ctx, kv, verb, words, options)
 	return describe("applied "+fmt.Sprintln(values...), err)
