@@ -129,28 +129,37 @@ static const char *next_step(enum kv_op op, int error, enum kv_outcome outcome)
     }
 }
 
+/* The remedy comes last, so that a command in it can be copied. */
 void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome,
                   char *text)
 {
-    char key[4 * KEY_SHOWN_MAX + 8] = "";
-    const char *method = rpc_method_name(call->request.method);
+    enum rpc_method method = call->request.method;
     const char *cause = call->last_cause;
-    bool needs_no_step =
-        (rpc_method_reads_keys(call->request.method) && error != KV_ECONNECT) ||
-        rpc_error_detail_parse(error, kv_bytes_str(cause)).cause == RPC_CAUSE_NO_VALUES;
+    char key[4 * KEY_SHOWN_MAX + 8] = "";
+    const char *rest, *step = next_step(call->op, error, outcome);
+    size_t condition_len;
 
-    if (call->request.key.len > 0) {
+    /* A transaction's `key` only routes it. The node names the key that has failed. */
+    if (call->request.key.len > 0 && method != RPC_KV_TXN) {
         key[0] = ' ';
         key_quote(call->request.key, key + 1);
     }
     if (cause[0] == '\0') {
         cause = kv_strerror(error);
     }
-    (void)snprintf(text, CLIENT_TEXT_MAX, "%s%s: %s: %s%s%s%s%s", method, key,
-                   kv_errname(error), cause, call->last != NULL ? " (" : "",
+    condition_len = rpc_error_condition_len(kv_bytes_str(cause));
+    rest = cause + condition_len;
+    if (outcome == KV_OUTCOME_UNKNOWN && call->last_error != KV_EUNKNOWN) {
+        rest = ""; /* It would describe a refused attempt, and not the earlier ones. */
+    } else if (rpc_error_has_remedy(kv_bytes_str(cause)) ||
+               (rpc_method_reads_keys(method) && error != KV_ECONNECT)) {
+        step = "";
+    }
+    (void)snprintf(text, CLIENT_TEXT_MAX, "%s%s: %s: %.*s%s%s%s%s%s",
+                   rpc_method_name(method), key, kv_errname(error), (int)condition_len,
+                   cause, call->last != NULL ? " (" : "",
                    call->last != NULL ? call->last->name : "",
-                   call->last != NULL ? ")" : "",
-                   needs_no_step ? "" : next_step(call->op, error, outcome));
+                   call->last != NULL ? ")" : "", rest, step);
 }
 
 const char *kv_version(void)

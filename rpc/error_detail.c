@@ -101,3 +101,29 @@ const char *rpc_cause_field(enum rpc_cause cause)
            : rpc_cause_is_stamp(cause)    ? "stamp"
                                           : "attempt";
 }
+
+size_t rpc_error_condition_len(struct kv_bytes text)
+{
+    for (size_t at = 0; at + 1 < text.len; at++) {
+        const uint8_t *p = text.data + at;
+
+        if (p[0] == ';' && p[1] == ' ') {
+            return at;
+        }
+        /* An apostrophe follows a letter. */
+        if ((p[0] == '"' || p[0] == '\'') && at > 0 && (p[-1] == ' ' || p[-1] == '$')) {
+            const uint8_t *end = memchr(p + 1, p[0], text.len - at - 1);
+
+            at = end != NULL ? (size_t)(end - text.data) : at;
+        }
+    }
+    return text.len;
+}
+
+bool rpc_error_has_remedy(struct kv_bytes text)
+{
+    size_t len = rpc_error_condition_len(text);
+
+    return len < text.len && !kv_bytes_equal(kv_bytes(text.data + len, text.len - len),
+                                             kv_bytes_str("; nothing was changed"));
+}

@@ -51,4 +51,10 @@ struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text);
 /* Returns the JSON field for the number of a cause, or NULL for RPC_CAUSE_OTHER. */
 const char *rpc_cause_field(enum rpc_cause cause);
 
+/* Texts for people have the form "CONDITION[; nothing was changed][; REMEDY]". A layer
+ * that passes one on adds a remedy only if there is none. If the layer's own call may
+ * have had an effect, it keeps only the condition. Quoted parts are not searched. */
+size_t rpc_error_condition_len(struct kv_bytes text);
+bool rpc_error_has_remedy(struct kv_bytes text);
+
 #endif

@@ -8,6 +8,7 @@
  * step that was served at another version, and restarts when the layout changes. */
 #include "server/redis/redis_walk_internal.h"
 
+#include "rpc/error_detail.h"
 #include "rpc/feature_level.h"
 #include "server/apply/fields.h"
 #include "server/node_parts.h"
@@ -223,13 +224,18 @@ void redis_walk_end(struct redis_walk *w, const struct rpc_reply *failed)
         return;
     }
     if (failed != NULL) {
-        struct rpc_reply reply = *failed;
+        struct resp_out out = {.buf = &s->fetched};
+        struct kv_bytes text = failed->error_detail;
 
         /* Earlier steps have deleted keys, so "not applied" would be wrong. */
         if (w->kind == WALK_DELETE && w->counts[0] > 0) {
-            reply.error = KV_EUNKNOWN;
+            resp_error(out,
+                       "UNKNOWN only some keys were deleted: %.*s; repeat the command",
+                       (int)rpc_error_condition_len(text),
+                       text.len > 0 ? (const char *)text.data : "");
+        } else {
+            redis_error(out, failed);
         }
-        redis_error((struct resp_out){.buf = &s->fetched}, &reply);
         s->walk = NULL;
         redis_walk_free(w);
         if (s->fetched.error != 0) {

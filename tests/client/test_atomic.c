@@ -137,15 +137,14 @@ static void sends_the_expected_requests_for_each_outcome(void **state)
          READS "all: DENIED \"kv.get \"bob\": DENIED: denied (" NODE1 ")\" runs=1\n"},
         {"v-e", 7,
          READS CHECK "\n"
-                     "all: DENIED \"kv.txn \"ann\": DENIED: denied (" NODE1
-                     ")\" runs=1\n"},
+                     "all: DENIED \"kv.txn: DENIED: denied (" NODE1 ")\" runs=1\n"},
         /* Inconsistent reads may have caused the nil put. */
         {"--n--e", 0,
          READS "1< kv.txn if ann rev = 0; if bob rev = 0;\nsleep 2\n" READS
                "1< kv.txn if ann rev = 0; if bob rev = 0;\n" REFUSED(
                    "INVALID", "a value is nil") " runs=2\n"},
         {"v-d", 0,
-         READS COMMIT "all: CLOSED unknown \"kv.txn \"ann\": CLOSED: the server closed "
+         READS COMMIT "all: CLOSED unknown \"kv.txn: CLOSED: the server closed "
                       "the connection (" NODE1 "); it may or may not have been "
                       "applied: read before you write again\" runs=1\n"},
     };

@@ -11,6 +11,8 @@
 #define SHOP "shop:kvd_hush@"
 #define FAILED(word, why) \
     "get: " word " \"kv.get \"k\": " word ": " why " (" NODE1 ")\"\n"
+#define ADVISED(word, why, remedy) \
+    "get: " word " \"kv.get \"k\": " word ": " why " (" NODE1 "); " remedy "\"\n"
 #define NO_CONNECTION(why)                                              \
     "get: CONNECT \"kv.get \"k\": CONNECT: " why " (" NODE1 ")"         \
     "; check that the cluster is running and the endpoints are correct" \
@@ -210,9 +212,9 @@ static void handshake_and_login_have_separate_timeouts(void **state)
     fx_advance(1000);
     get();
     fx_disconnect(1);
-    EXPECT(NO_CONNECTION(
-        "the server closed the connection during the TLS handshake; the node is "
-        "overloaded or runs without --tls"));
+    EXPECT(ADVISED("CONNECT",
+                   "the server closed the connection during the TLS handshake",
+                   "the node is overloaded or runs without --tls"));
     fx_advance(1000);
     node->connect_result = FX_HANGS;
     get();
@@ -265,19 +267,22 @@ static void explains_why_the_client_is_unauthenticated(void **state)
         {"s@", NULL,
          FAILED("DENIED", "log in first with a secret: kvctl login kvds://s@" NODE1)},
         {"", "node2",
-         FAILED(
+         ADVISED(
              "DENIED",
              "the certificate of kvd://prod/node/2 cannot be used to log in: it is a "
-             "node certificate; use a user or root certificate")},
+             "node certificate",
+             "use a user or root certificate")},
         {"", "root",
-         FAILED("DENIED",
-                "the certificate of kvd://prod/root cannot be used to log in: it was "
-                "revoked; create a new one with: kvctl cert root")},
+         ADVISED("DENIED",
+                 "the certificate of kvd://prod/root cannot be used to log in: it was "
+                 "revoked",
+                 "create a new one with: kvctl cert root")},
         {"", "ann",
-         FAILED(
+         ADVISED(
              "DENIED",
              "the certificate of ann predates kvctl user add or user cut, or the user "
-             "is unknown or a role; for a new one: kvctl cert user prod ann")},
+             "is unknown or a role",
+             "for a new one: kvctl cert user prod ann")},
     };
 
     (void)state;

@@ -162,6 +162,11 @@ static void error_text_has_request_node_cause_and_remedy(void **state)
         expect_text(rig, put, rows[i].format);
     }
     fake_server_script(rig->server,
+                       (struct fake_step){.action = FAKE_ERROR,
+                                          .code = KV_ENOLEADER,
+                                          .text = "why; see: kvctl check"});
+    expect_text(rig, put, "kv.put \"k\": NO_LEADER: why (%s); see: kvctl check");
+    fake_server_script(rig->server,
                        (struct fake_step){.action = FAKE_ERROR, .code = KV_EBUSY});
     expect_text(
         rig, get,
@@ -214,6 +219,16 @@ static void keeps_the_last_reported_outcome(void **state)
     options.sessions = KV_SESSIONS_ON;
     rig_client(rig, &options);
     assert_int_equal(rig_call(rig, put).error, 0); /* It has a session from now on. */
+    /* The refusal of a retry does not describe the call. */
+    fake_server_script(rig->server,
+                       (struct fake_step){.action = FAKE_ERROR, .code = KV_EUNKNOWN});
+    fake_server_script(
+        rig->server, (struct fake_step){.action = FAKE_ERROR,
+                                        .code = KV_ENOSPACE,
+                                        .text = "why; nothing was changed; try again"});
+    expect_text(rig, put,
+                "kv.put \"k\": UNKNOWN: why (%s); it may or may not have been applied: "
+                "read before you write again");
     put.deadline_ms = 1000;
     fake_server_script(
         rig->server,
