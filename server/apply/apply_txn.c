@@ -117,6 +117,7 @@ int apply_txn_list(struct txn_eval *e, const struct command *c, const struct par
     out->code = e->sum.code;
     out->is_lease_over = out->code == KV_EFENCED;
     if (rc != 0 || out->code != 0) {
+        out->vote.sums[p->list - RPC_TXN_THEN] = e->sum; /* For the error's text. */
         return rc == 0 && c->kind == COMMAND_KV_TXN ? write_and_take_back(e, c) : rc;
     }
     for (uint32_t i = 0; i < e->writes_count && rc == 0; i++) {

@@ -322,7 +322,7 @@ static int do_get(struct txn_eval *e, const struct rpc_txn_op *op,
     return rc;
 }
 
-static int do_incr(struct txn_eval *e, const struct rpc_txn_op *op,
+static int do_incr(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t place,
                    struct rpc_txn_result *out)
 {
     uint8_t *text = arena_alloc(e->scratch, NUMBER_BYTES_MAX);
@@ -340,10 +340,11 @@ static int do_incr(struct txn_eval *e, const struct rpc_txn_op *op,
     }
     if (found && !number_parse(row.value, &number)) {
         e->sum.code = KV_EBADREQUEST;
-        return 0;
-    }
-    if (__builtin_add_overflow(number, op->delta, &number)) {
+    } else if (__builtin_add_overflow(number, op->delta, &number)) {
         e->sum.code = KV_EOVERFLOW;
+    }
+    if (e->sum.code != 0) {
+        e->sum.failed_incr = place + 1;
         return 0;
     }
     out->number = number;
@@ -532,7 +533,7 @@ static int op_run(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
         return write_add(e, (struct txn_write){.key = op->key, .deletes = true},
                          &out->deleted);
     case RPC_TXN_INCR:
-        return do_incr(e, op, out);
+        return do_incr(e, op, place, out);
     case RPC_TXN_RANGE:
         if (op->is_wide) {
             return do_wide_range(e, op, out);

@@ -3,12 +3,18 @@
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "common/util/shell.h"
+#include "common/util/text.h"
 #include "server/apply/command.h"
 
 _Static_assert(PART_HEAD_BYTES + 3 * KV_TXN_OPS_MAX * PART_MEMBER_BYTES + 2 +
                        PART_LABEL_BYTES_MAX + PART_TXN_BYTES_MAX <=
                    KV_RUN_BYTES_MAX,
                "the largest DECIDE must fit in one parameter");
+
+enum {
+    KEY_SHOWN_BYTES = 160, /* Leaves room for the rest of an error's text. */
+};
 
 /* Indexes into this array are stored in Raft logs; do not reorder it. */
 static const int sum_codes[] = {0, KV_EBADREQUEST, KV_EOVERFLOW, KV_ETOOLARGE,
@@ -31,6 +37,34 @@ void txn_sum_add(struct txn_sum *io, const struct txn_sum *more)
     }
     io->bytes += more->bytes;
     io->items += more->items;
+}
+
+void txn_incr_error(struct kv_bytes body, enum rpc_txn_list list,
+                    const struct txn_sum *sum, struct rpc_error *out)
+{
+    const char *fault = sum->code == KV_EOVERFLOW ? "would overflow a 64-bit integer"
+                                                  : "is not a decimal 64-bit integer";
+    char key[KEY_SHOWN_BYTES];
+    struct txn_reader reader;
+    struct rpc_txn_op op = {0};
+    uint32_t count = txn_reader_at(&reader, body, list);
+
+    if (sum->failed_incr == 0 || sum->failed_incr > count) {
+        (void)rpc_error_set(
+            out, sum->code,
+            "a value that the %s branch increments %s; nothing was changed",
+            list == RPC_TXN_THEN ? "then" : "else", fault);
+        return;
+    }
+    for (uint32_t i = 0; i < sum->failed_incr; i++) {
+        txn_next_op(&reader, &op);
+    }
+    /* The whole key if possible, because keys often differ only at their end. */
+    if (strcmp(shell_quote(op.key, key, KEY_SHOWN_BYTES), "(...)") == 0) {
+        (void)text_quote(op.key, key);
+    }
+    (void)rpc_error_set(out, sum->code, "the value of key %s %s; nothing was changed",
+                        key, fault);
 }
 
 static uint8_t *sums_put(uint8_t *p, const struct txn_sum sums[2])
@@ -59,6 +93,7 @@ static void sums_read(struct fields *f, struct txn_sum out[2])
         out[i].code = f->bad ? 0 : sum_codes[code];
         out[i].bytes = fields_u32(f);
         out[i].items = fields_u32(f);
+        out[i].failed_incr = 0;
         f->bad = f->bad || out[i].bytes > TXN_RESULT_BYTES_MAX ||
                  out[i].items > KV_RANGE_ITEMS_MAX;
     }
@@ -176,8 +211,13 @@ bool part_member_next(struct kv_bytes *io, struct part_member *out)
 
 struct kv_bytes vote_encode(const struct vote *v, uint8_t out[PART_VOTE_BYTES])
 {
-    (void)sums_put(fields_put_u8(out, v->word), v->sums);
-    return kv_bytes(out, PART_VOTE_BYTES);
+    uint8_t *at = sums_put(fields_put_u8(out, v->word), v->sums);
+
+    if (v->sums[0].failed_incr != 0 || v->sums[1].failed_incr != 0) {
+        at = fields_put_u8(at, v->sums[0].failed_incr);
+        at = fields_put_u8(at, v->sums[1].failed_incr);
+    }
+    return kv_bytes(out, (size_t)(at - out));
 }
 
 bool vote_decode(struct kv_bytes bytes, struct vote *out)
@@ -187,5 +227,9 @@ bool vote_decode(struct kv_bytes bytes, struct vote *out)
 
     out->word = (enum vote_word)word;
     sums_read(&f, out->sums);
+    if (f.left > 0) {
+        out->sums[0].failed_incr = fields_u8(&f);
+        out->sums[1].failed_incr = fields_u8(&f);
+    }
     return !f.bad && f.left == 0 && word < VOTE_WORDS_COUNT;
 }

@@ -45,7 +45,7 @@ enum {
     PART_SUM_BYTES = 1 + 4 + 4,
     PART_HEAD_BYTES = PART_ID_BYTES + 3 * 8 + 1 + 1 + 2 * PART_SUM_BYTES + 2,
     PART_MEMBER_BYTES = 2 + 8 + 1,
-    PART_VOTE_BYTES = 1 + 2 * PART_SUM_BYTES,
+    PART_VOTE_BYTES = 1 + 2 * PART_SUM_BYTES + 2, /* At most. */
     PART_LABEL_HEAD_BYTES = 8 + 4 + 8 + 2 + 1,
     PART_LABEL_BYTES_MAX = PART_LABEL_HEAD_BYTES + KV_IDEM_BYTES_MAX,
     PART_MEMBERS_MAX = KV_GROUPS_MAX,
@@ -91,6 +91,9 @@ struct txn_sum {
      * lease of a put has ended). */
     int code;
     uint32_t bytes, items;
+    /* The position of a failed incr in the group's list, from 1; otherwise 0. Neither a
+     * part nor a receipt stores it. */
+    uint32_t failed_incr;
 };
 
 struct part_member {
@@ -159,10 +162,17 @@ uint8_t *part_member_put(uint8_t *p, const struct part_member *m);
 /* Removes the first member from *io. Returns false if there is none. */
 bool part_member_next(struct kv_bytes *io, struct part_member *out);
 
+/* A vote is u8 word and the sums as in a part. If an incr has failed, both sums' u8
+ * failed_incr follow, which needs LEVEL_FENCED_READS. */
 struct kv_bytes vote_encode(const struct vote *v, uint8_t out[PART_VOTE_BYTES]);
 KV_MUST_CHECK bool vote_decode(struct kv_bytes bytes, struct vote *out);
 
 /* Adds `more` to *io. Keeps the first error; sets KV_ETOOLARGE above a limit. */
 void txn_sum_add(struct txn_sum *io, const struct txn_sum *more);
+
+/* Sets the error for an incr in `list` of a valid body; sum->code is KV_EBADREQUEST or
+ * KV_EOVERFLOW. The text names the key, or the list if sum->failed_incr is 0. */
+void txn_incr_error(struct kv_bytes body, enum rpc_txn_list list,
+                    const struct txn_sum *sum, struct rpc_error *out);
 
 #endif

@@ -24,6 +24,23 @@ static void too_large_reply(struct request *req)
                 KV_LEASE_KEYS_MAX);
 }
 
+static void incr_error_reply(struct request *req, const struct apply_result *r)
+{
+    enum rpc_txn_list list = r->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+    struct txn_sum sum = r->vote.sums[list - RPC_TXN_THEN];
+    struct rpc_error error;
+
+    if (req->txn.len == 0) {
+        reply_error(req, r->code, "%s 64-bit integer; nothing was changed",
+                    r->code == KV_EOVERFLOW ? "the result would overflow a"
+                                            : "the key's value is not a decimal");
+        return;
+    }
+    sum.code = r->code; /* The result of a retry has no sums. */
+    txn_incr_error(req->txn, list, &sum, &error);
+    reply_error(req, error.code, "%s", error.text);
+}
+
 /* The write's session or idempotency key has refused it (apply_receipt_begin()). */
 static void receipt_refusal_reply(struct group *g, struct request *req,
                                   const struct apply_result *r)
@@ -64,21 +81,14 @@ static void error_reply(struct group *g, struct request *req,
         too_large_reply(req);
         return;
     case KV_EBADREQUEST:
-        /* Clients name a transaction by its first key, which may be another one. */
-        reply_error(req, KV_EBADREQUEST,
-                    "%s is not a decimal 64-bit integer; nothing was changed",
-                    req->txn.len > 0 ? "a value that the transaction increments"
-                                     : "the key's value");
+    case KV_EOVERFLOW:
+        incr_error_reply(req, r);
         return;
     case KV_EEXIST:
     case KV_ESESSION:
     case KV_EAGAIN:
     case KV_EBUSY:
         receipt_refusal_reply(g, req, r);
-        return;
-    case KV_EOVERFLOW:
-        reply_error(req, KV_EOVERFLOW,
-                    "the result would overflow a 64-bit integer; nothing was changed");
         return;
     case KV_ENOTFOUND: /* A slot has moved, or a key was locked or has changed. */
         g->stats.not_done++;

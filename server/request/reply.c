@@ -7,6 +7,8 @@
 
 #include "common/base/err.h"
 #include "common/util/buf.h"
+#include "rpc/error_detail.h"
+#include "rpc/feature_level.h"
 #include "rpc/result.h"
 #include "rpc/token.h"
 #include "server/cluster/change.h"
@@ -17,6 +19,10 @@
 #include "server/request/eval_request.h"
 #include "server/stages.h"
 #include "storage/failpoint.h"
+
+enum {
+    CONDITION_BYTES_MAX = 110, /* Of a quoted error, so that the remedy fits too. */
+};
 
 /* ---- encoding ---- */
 
@@ -69,14 +75,20 @@ static void encode_add(struct buf *b, const struct request *req,
     rpc_reply_result(b, req->rpc.msgid, req->rpc.method, &added);
 }
 
-static void encode_txn(struct buf *b, const struct rpc_request *q,
+static void encode_txn(struct buf *b, const struct request *req,
                        const struct reply_result *r)
 {
+    const struct rpc_request *q = &req->rpc;
     struct rpc_txn_more more = {0};
     uint8_t room[PART_VOTE_BYTES];
 
     if (result_shape_of(q->method) == &result_vote) {
-        more.vote = vote_encode(&r->vote, room);
+        struct vote vote = r->vote;
+
+        if (req->node->map.level < LEVEL_FENCED_READS) {
+            vote.sums[0].failed_incr = vote.sums[1].failed_incr = 0;
+        }
+        more.vote = vote_encode(&vote, room);
     }
     rpc_reply_txn_more(b, q->msgid, &r->at, r->succeeded, r->rev, r->results,
                        r->results_count, r->txn_more != NULL ? r->txn_more : &more);
@@ -112,7 +124,7 @@ static void encode_result(struct buf *b, struct request *req,
     } else if (kind == RPC_KIND_RUN) {
         encode_run(b, req, r);
     } else if (kind == RPC_KIND_PART || kind == RPC_KIND_KEYS) {
-        encode_txn(b, q, r);
+        encode_txn(b, req, r);
     } else if (kind == RPC_KIND_GROUP && rpc_method_changes_map(q->method)) {
         rpc_reply_change(b, q->msgid, &r->at, &req->change->told);
     } else if (shape == &result_add) {
@@ -340,13 +352,16 @@ static void send_error(struct request *req, const struct rpc_error *error)
         return;
     }
     if (hides_earlier_attempt(req, error->code)) {
+        size_t condition_len = rpc_error_condition_len(kv_bytes_str(error->text));
+
         rpc_error_set(
             &unknown, KV_EUNKNOWN,
-            "an earlier attempt may have %s. The last attempt: %s %s",
+            "the last attempt failed (%s %.*s), but an earlier one may have %s",
+            kv_err_word(error->code),
+            (int)KV_MIN(condition_len, (size_t)CONDITION_BYTES_MAX), error->text,
             result_shape_of(req->rpc.method) == &result_acquire
                 ? "acquired the lock; retry as the same owner, or release the lock"
-                : "been applied; read the key to find out",
-            kv_err_word(error->code), error->text);
+                : "been applied; read the key to find out");
         error = &unknown;
     }
     send_answer(req, error->code, &(struct answer){.error = error});

@@ -858,6 +858,27 @@ static bool share_is_in_doubt(const struct share *s)
     return s->error != 0 && kv_err_outcome(s->error) == KV_OUTCOME_UNKNOWN;
 }
 
+/* A DECIDE lacks the keys of other groups. If it has failed because of an incr there,
+ * its error names only the branch, and that group's vote has the key. */
+static void failed_incr_name(struct cross *x)
+{
+    const struct txn_sum unnamed = {.code = x->shares[0].error};
+    struct rpc_error error;
+
+    for (enum rpc_txn_list list = RPC_TXN_THEN; list <= RPC_TXN_ELSE; list++) {
+        txn_incr_error(x->shares[0].txn, list, &unnamed, &error);
+        for (uint32_t i = 1; i < x->shares_count; i++) {
+            const struct txn_sum *sum = &x->shares[i].vote.sums[list - RPC_TXN_THEN];
+
+            if (sum->code == unnamed.code && strcmp(x->text, error.text) == 0) {
+                txn_incr_error(x->shares[i].txn, list, sum, &error);
+                (void)snprintf(x->text, sizeof x->text, "%s", error.text);
+                return;
+            }
+        }
+    }
+}
+
 static void on_decision(struct cross *x)
 {
     struct share *own = x->shares;
@@ -865,6 +886,9 @@ static void on_decision(struct cross *x)
     if (share_is_in_doubt(own)) {
         decision_unknown(x);
         return;
+    }
+    if (own->error == KV_EBADREQUEST || own->error == KV_EOVERFLOW) {
+        failed_incr_name(x);
     }
     if (own->error != 0 || own->vote.word != VOTE_DONE) {
         attempt_abort(x, own);

@@ -236,11 +236,11 @@ static void every_refusal_of_a_repeated_acquire_is_unknown(void **state)
         leader_fails(0, KV_EUNKNOWN, "perhaps");
         advance_linked(20);
         trace_restart();
-        leader_fails(0, codes[i], "refused");
+        leader_fails(0, codes[i], "refused; try again");
         (void)snprintf(
             want, sizeof want,
-            "#%zu UNKNOWN an earlier attempt may have acquired the lock; retry as the "
-            "same owner, or release the lock. The last attempt: %s refused\n",
+            "#%zu UNKNOWN the last attempt failed (%s refused), but an earlier one may "
+            "have acquired the lock; retry as the same owner, or release the lock\n",
             i + 1, kv_err_word(codes[i]));
         assert_trace(want);
     }

@@ -220,7 +220,7 @@ static void a_vote_has_the_sums_of_both_lists(void **state)
     const struct rpc_txn_op ops[] = {
         op_on(RPC_TXN_PUT, "{a}2", "22"), op_on(RPC_TXN_RANGE, "{a}", "{a}~"),
         op_on(RPC_TXN_GET, "{a}2", ""), op_on(RPC_TXN_INCR, "{a}1", "")};
-    const struct txn_sum want[2] = {{0, 8 + 6, 2}, {KV_EBADREQUEST, 0, 0}};
+    const struct txn_sum want[2] = {{0, 8 + 6, 2, 0}, {KV_EBADREQUEST, 0, 0, 2}};
     struct apply_result r;
 
     (void)state;
@@ -581,12 +581,12 @@ static void a_failure_in_any_group_is_final(void **state)
         const char *counted;
         int code;
     } rows[] = {
-        {{KV_EOVERFLOW, 0, 0}, {0}, 0, "n", KV_EOVERFLOW},
-        {{0, TXN_RESULT_BYTES_MAX - 3, 0}, {0}, 0, "n", KV_ETOOLARGE},
-        {{0}, {KV_EBADREQUEST, 0, 0}, PART_FAILS, "n", KV_EBADREQUEST},
+        {{KV_EOVERFLOW, 0, 0, 0}, {0}, 0, "n", KV_EOVERFLOW},
+        {{0, TXN_RESULT_BYTES_MAX - 3, 0, 0}, {0}, 0, "n", KV_ETOOLARGE},
+        {{0}, {KV_EBADREQUEST, 0, 0, 0}, PART_FAILS, "n", KV_EBADREQUEST},
         {{0}, {0}, PART_FENCED, "n", KV_EFENCED},
         {{0}, {0}, 0, "word", KV_EBADREQUEST},
-        {{0, TXN_RESULT_BYTES_MAX - 4, 0}, {KV_EOVERFLOW, 0, 0}, 0, "n", 0},
+        {{0, TXN_RESULT_BYTES_MAX - 4, 0, 0}, {KV_EOVERFLOW, 0, 0, 0}, 0, "n", 0},
     };
 
     (void)state;

@@ -262,8 +262,8 @@ static void the_votes_determine_the_outcome(void **state)
         "rev=4 try=70.1.3 items=0,1,0\n"
         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
         "try=70.1.3\n"
-        "#3 OVERFLOW the result would overflow a 64-bit integer; nothing was "
-        "changed\n");
+        "#3 OVERFLOW a value that the then branch increments would overflow a 64-bit "
+        "integer; nothing was changed\n");
     step_size_set(0);
 }
 

@@ -123,17 +123,35 @@ static void a_compared_lock_is_of_the_first_slot(void **state)
     assert_get(1, "C1", "1");
 }
 
+static void assert_names(const char *transaction, const char *failed_key)
+{
+    const char *error = run(3, txn(transaction));
+
+    assert_has(error, "the value of key ");
+    assert_has(error, key(failed_key));
+}
+
 static void a_failure_in_any_group_changes_none(void **state)
 {
     (void)state;
     assert_txn(1, "put A2 x put B2 x", "then ok ok");
+    assert_names("del A1 del B1 incr B2 1", "B2");
+    assert_names("del A1 del B1 incr A2 1", "A2");
+    assert_names("del A1 incr A2 1", "A2");
+    assert_int_equal(last.reply.error, KV_EBADREQUEST);
+    assert_names("incr A1 1 incr C1 1 incr B1 9223372036854775807", "B1");
+    assert_int_equal(last.reply.error, KV_EOVERFLOW);
+    /* Only the deciding group knows the branch, and both fail in another group. */
+    assert_txn(1, "put B3 x", "then ok");
+    assert_names("if A1 = 100 then incr B2 1 else incr B3 1", "B2");
+    assert_names("if A1 = 7 then incr B2 1 else incr B3 1", "B3");
+    assert_names("if A1 = 7 then incr B2 1 else incr A2 1", "A2");
+    /* An older coordinator could not decode a vote that names the operation. */
+    for (uint32_t node = 1; node <= NODES; node++) {
+        the_net->nodes[node].node->map.level = LEVEL_FENCED_READS - 1;
+    }
     assert_has(run(3, txn("del A1 del B1 incr B2 1")),
-               "BAD_REQUEST a value that the transaction increments");
-    assert_has(run(3, txn("del A1 del B1 incr A2 1")),
-               "BAD_REQUEST a value that the transaction increments");
-    assert_has(run(3, txn("del A1 incr A2 1")),
-               "BAD_REQUEST a value that the transaction increments");
-    assert_has(run(3, txn("del A1 incr B1 9223372036854775807")), "OVERFLOW");
+               "BAD_REQUEST a value that the then branch increments");
     assert_txn(3, "get A1 get B1 else incr B2 1", "then 100 50");
 }
 

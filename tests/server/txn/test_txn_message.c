@@ -37,7 +37,7 @@ static void a_part_has_a_stable_encoding(void **state)
                      .rev = 7,
                      .flags = PART_FAILS | PART_FENCED,
                      .list = RPC_TXN_ELSE,
-                     .sums = {{KV_EOVERFLOW, 8, 9}, {KV_ETOOLARGE, 10, 11}},
+                     .sums = {{KV_EOVERFLOW, 8, 9, 0}, {KV_ETOOLARGE, 10, 11, 0}},
                      .members = kv_bytes(member, sizeof member),
                      .txn = body_of_ops(&get, 1, body)};
     struct kv_bytes bytes = kv_bytes(written, sizeof written);
@@ -139,8 +139,8 @@ static void every_decoded_part_encodes_to_the_same_bytes(void **state)
 
 static void a_vote_reads_as_it_was_written(void **state)
 {
-    struct vote back, v = {.sums = {{KV_EBADREQUEST, TXN_RESULT_BYTES_MAX, 1},
-                                    {0, 2, KV_RANGE_ITEMS_MAX}}};
+    struct vote back, v = {.sums = {{KV_EBADREQUEST, TXN_RESULT_BYTES_MAX, 1, 128},
+                                    {0, 2, KV_RANGE_ITEMS_MAX, 0}}};
 
     (void)state;
     for (v.word = VOTE_DONE; v.word < VOTE_WORDS_COUNT; v.word++) {
@@ -160,17 +160,17 @@ static void sums_have_the_limits_of_one_transaction(void **state)
         struct txn_sum more;
         int code;
     } rows[] = {
-        {{0, TXN_RESULT_BYTES_MAX - 1, KV_RANGE_ITEMS_MAX - 1}, 0},
-        {{0, TXN_RESULT_BYTES_MAX, 0}, KV_ETOOLARGE},
-        {{0, 0, KV_RANGE_ITEMS_MAX}, KV_ETOOLARGE},
-        {{0, UINT32_MAX, 0}, KV_ETOOLARGE},
-        {{0, 0, UINT32_MAX}, KV_ETOOLARGE},
-        {{KV_EOVERFLOW, 0, 0}, KV_EOVERFLOW},
+        {{0, TXN_RESULT_BYTES_MAX - 1, KV_RANGE_ITEMS_MAX - 1, 0}, 0},
+        {{0, TXN_RESULT_BYTES_MAX, 0, 0}, KV_ETOOLARGE},
+        {{0, 0, KV_RANGE_ITEMS_MAX, 0}, KV_ETOOLARGE},
+        {{0, UINT32_MAX, 0, 0}, KV_ETOOLARGE},
+        {{0, 0, UINT32_MAX, 0}, KV_ETOOLARGE},
+        {{KV_EOVERFLOW, 0, 0, 0}, KV_EOVERFLOW},
     };
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        struct vote back, v = {.sums = {{0, 1, 1}}};
+        struct vote back, v = {.sums = {{0, 1, 1, 0}}};
 
         txn_sum_add(&v.sums[0], &rows[i].more);
         assert_int_equal(v.sums[0].code, rows[i].code);
