@@ -22,10 +22,20 @@ enum {
     GROUP_MAX = 1023,
 };
 
+/* Of several values for one of these settings, the last counts. Any other option selects
+ * or restricts, so dropping one of its values would change what the command acts on. */
+static const ctl_bits settings =
+    CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(LEVEL) | CTL_BIT(R) | CTL_BIT(W) |
+    CTL_BIT(TTL) | CTL_BIT(IDEM_TTL) | CTL_BIT(WAIT) | CTL_BIT(STALE) | CTL_BIT(LEASE) |
+    CTL_BIT(TRIES) | CTL_BIT(BACKOFF) | CTL_BIT(EVERY) | CTL_BIT(FLIGHT) |
+    CTL_BIT(CLIENTS) | CTL_BIT(RATE) | CTL_BIT(DURATION) | CTL_BIT(WARMUP) |
+    CTL_BIT(KEYS) | CTL_BIT(SPREAD) | CTL_BIT(BYTES) | CTL_BIT(ROUTING) |
+    CTL_BIT(SEED) | CTL_BIT(SESSION) | CTL_BIT(NODES);
+
 /* An option that cannot be parsed. It is reported when the command is known. */
 struct mistake {
     const char *what; /* NULL: none. */
-    const char *word; /* For ctl_option_hint(). */
+    const char *word; /* For ctl_option_hint(); NULL if `what` has the remedy. */
     bool is_unknown;
 };
 
@@ -194,6 +204,7 @@ static struct mistake option_parse(struct ctl *ctl, const char *command,
     char **argv = line->argv;
     const char *text = argv[*at], *next = *at + 1 < line->argc ? argv[*at + 1] : NULL;
     const char *name = text + (text[1] == '-' ? 2 : 1), *wrong = NULL;
+    const char *earlier;
     size_t len = strcspn(name, "=");
     int found = option_find(name, len);
     bool is_long = text[1] == '-' || (len > 1 && found >= 0); /* Some write -timeout. */
@@ -207,6 +218,7 @@ static struct mistake option_parse(struct ctl *ctl, const char *command,
     }
     ctl->given |= (ctl_bits)1 << found;
     line->option_at[found] = *at;
+    earlier = ctl->values[found];
     if (!takes_value(found, command != NULL ? command : next)) {
         wrong = name[len] != '\0' ? "takes no value" : NULL;
     } else if (name[len] != '\0') {
@@ -217,6 +229,12 @@ static struct mistake option_parse(struct ctl *ctl, const char *command,
         ctl->values[found] = argv[++*at];
     }
     name = ctl_option_syntax[found].name;
+    if (earlier != NULL && (settings >> found & 1) == 0 &&
+        strcmp(earlier, ctl->values[found]) != 0) {
+        return (struct mistake){
+            .what =
+                ctl_text(ctl, "option --%s has two values; give it only once", name)};
+    }
     return (struct mistake){wrong != NULL ? ctl_text(ctl, "option --%s %s", name, wrong)
                                           : NULL,
                             name, false};
@@ -234,6 +252,9 @@ static int mistake_report(struct ctl *ctl, const struct ctl_line *line,
     bool is_read =
         ctl->command != NULL && suggest_one_of(ctl->command->name, " get range count ");
 
+    if (m.word == NULL) {
+        return ctl_fail(CTL_USAGE, "%s", m.what);
+    }
     /* etcdctl reads an old revision with this option. kvd has nothing to suggest. */
     if (is_read && m.is_unknown && suggest_one_of(m.word, " rev revision ")) {
         return ctl_fail(CTL_USAGE,

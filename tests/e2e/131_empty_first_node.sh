@@ -14,6 +14,7 @@ pids=()
 at() { echo "127.0.0.1:$(client_port "$1")"; }
 # on NODE COMMAND...: kvctl through that node.
 on() { "$BIN/kvctl" "${login[@]}" --timeout 60s --endpoints "$(at "$1")" "${@:2}"; }
+on_all() { "$BIN/kvctl" "${login[@]}" --timeout 60s --endpoints "$(at 1),$(at 2),$(at 3)" "$@"; }
 # start NODE PROGRAMS FLAG...
 start() {
   local tls=()
@@ -65,8 +66,8 @@ scenario() {
   says "so does check" 1 "$both_ways" on 1 check
   says "and the log" 0 "$both_ways" grep 'serving=no' "$home/log1"
   says "it refuses even stale reads" '[1-9]' '*another cluster*' on 1 --timeout 1s get own --level stale
-  is "kvctl with all endpoints uses the real cluster" hello on 1 --endpoints "$(at 1),$(at 2),$(at 3)" get greeting
-  says "also for check" 1 '*node 1 is*' on 1 --endpoints "$(at 1),$(at 2),$(at 3)" check
+  is "kvctl with all endpoints uses the real cluster" hello on_all get greeting
+  says "also for check" 1 '*node 1 is*' on_all check
   must stop 1
   ok "--standalone confirms it" "$BIN/kvd" --data-dir "$home/n1" --standalone
   start_first

@@ -107,7 +107,7 @@ must cluster start 3
 ok "a node with an empty disk does not count" within 60 prints 1 \
   "*node 3 is waiting: this data directory is empty*kvctl --* node replace 3*can lose 1 more node." ctl check
 ok "it knows no users, and refers them to root" within 60 prints '[34]' "*kvctl *status as root*" \
-  as_shop --endpoints "127.0.0.1:$(client_port 3)" --timeout 1s check
+  "$BIN/kvctl" --context "$CLUSTER_DIR/tls/user-shop" --endpoints "127.0.0.1:$(client_port 3)" --timeout 1s check
 ok "it is replaced through itself" within 60 ctl_at 3 node replace 3 --wait 1m
 ok "the cluster is then healthy" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
 must nodes_end

@@ -210,7 +210,7 @@ static int run_capture(struct box *box, const char *words)
     } else {
         assert_true(readlink("/proc/self/exe", own, sizeof own - 1) > 0);
     }
-    if (!box->without_endpoints) {
+    if (!box->without_endpoints && strstr(words, "--endpoints") == NULL) {
         argv[argc++] = (char *)"--endpoints";
         argv[argc++] = (char *)(uintptr_t)fake_server_endpoint(box->server);
     }
