@@ -3,7 +3,7 @@
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
-plan 30
+plan 32
 
 ok "three nodes start" up 3
 export KVCTL_ENDPOINTS
@@ -117,6 +117,11 @@ ok "after a gap in the history, the keys are read again" within 60 last_is "$wor
 is "without a state in between" $'3 old\n2 new' values "$work/lost"
 must stop
 
-exits "a command that fails ends the watch" 9 ctl --timeout 1m watch --state --prefix cfg/ -- sh -c 'exit 9'
+states "$work/rejected" --prefix new/ -- sh -c 'cat; exit 9'
+ok "a command's failure is reported" within 60 grep 'status 9' "$work/rejected.err"
+must deploy new/ 1 fixed
+ok "and the next state arrives" within 60 last_is "$work/rejected" "1 fixed"
+must stop
+exits "--count ends with the status of the last run" 9 ctl --timeout 1m watch --state --count 1 --prefix cfg/ -- sh -c 'exit 9'
 exits "options for changes are refused" 2 ctl watch --state --prev cfg
 done_testing

@@ -32,9 +32,9 @@ exits "a service without instances has status 1" 1 ctl service list web
 exits "a name with braces is refused" 2 ctl service list 'a}b'
 exits "an address with a newline is rejected" 2 ctl service join web $'a\nb'
 # shellcheck disable=SC2016
-"${kvctl[@]}" service follow web -- sh -c 'echo "[$(paste -sd" ")]" >> "$0"' "$work/heard" &
+"${kvctl[@]}" service follow web -- sh -c 'list=$(paste -sd" "); echo "[$list]" >> "$0"; [ -n "$list" ]' "$work/heard" &
 follower=$!
-ok "a follower receives the empty list" within 20 heard '[]'
+ok "a follower receives the empty list, which its command rejects" within 20 heard '[]'
 
 "${kvctl[@]}" service join web 10.0.0.7:80 --ttl 1h -- sleep 600 &
 first=$!

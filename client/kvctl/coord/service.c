@@ -578,7 +578,11 @@ static int command_run(struct follow *f)
         }
         ctl_loop_turn(f->list.ctl, SERVICE_PAUSE_MS);
     }
-    return c.status;
+    if (f->count == 0 || f->list.ctl->ended_by != 0) { /* No run follows. */
+        return c.status;
+    }
+    ctl_child_failure_say(&c);
+    return CTL_OK;
 }
 
 static void members_print_json(const struct follow *f)

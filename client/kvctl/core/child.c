@@ -451,7 +451,7 @@ static int orphans_handle(struct supervisor *s)
     }
     if (!s->has_warned) {
         ctl_say("%s has exited; waiting for %zu of its descendants. To leave a process "
-                "running, start it with setsid",
+                "running, start it with: " CTL_CHILD_DETACH,
                 s->child->words[0], count);
         s->has_warned = true;
     }
@@ -586,6 +586,14 @@ static void order_send(const struct ctl_child *c, struct order order)
 {
     if (c->supervisor != 0) {
         (void)send(c->channel, &order, sizeof order, MSG_NOSIGNAL);
+    }
+}
+
+void ctl_child_failure_say(const struct ctl_child *c)
+{
+    if (c->status != 0) {
+        ctl_say("%s failed with status %d; it runs again at the next change",
+                c->words[0], c->status);
     }
 }
 

@@ -20,6 +20,9 @@
 
 #include "client/kvctl/core/ctl.h"
 
+/* Starts a process that neither holds up nor inherits the locks around it. */
+#define CTL_CHILD_DETACH "KVCTL_FENCE= KVCTL_UNDER= setsid COMMAND"
+
 enum {
     CTL_CHILD_SIGNALED = 128, /* Plus the signal: the exit status, as in a shell. */
 };
@@ -53,6 +56,10 @@ bool ctl_child_poll(struct ctl_child *c, bool waits);
 
 /* For a caller that calls waitpid() itself: c->supervisor has been reaped. */
 void ctl_child_reaped(struct ctl_child *c);
+
+/* For a command that gets a complete state at each run, so that the next run makes up
+ * for a failed one. Reports a failure of the ended command. */
+void ctl_child_failure_say(const struct ctl_child *c);
 
 /* Passes a signal on to the command and its descendants. No SIGKILL follows. */
 void ctl_child_signal(const struct ctl_child *c, int signal);

@@ -193,7 +193,7 @@ static void keys_read(struct state_watch *w)
 
 /* ---- reporting ---- */
 
-/* Returns the command's status, or CTL_DATA after a message. */
+/* Returns CTL_OK, the status of the last run of --count, or CTL_DATA after a message. */
 static int command_run(struct state_watch *w, struct kv_view state)
 {
     struct ctl_child c = {.words = w->options->command, .variables = w->variables};
@@ -205,7 +205,11 @@ static int command_run(struct state_watch *w, struct kv_view state)
     while (!ctl_child_poll(&c, false)) {
         ctl_loop_turn(w->ctl, STATE_PAUSE_MS);
     }
-    return c.status;
+    if (w->reports_count == w->options->count) {
+        return c.status;
+    }
+    ctl_child_failure_say(&c);
+    return CTL_OK;
 }
 
 static void state_report(struct state_watch *w)
