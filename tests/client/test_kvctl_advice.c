@@ -22,6 +22,7 @@ static const char *completed(const char *options, const char *text)
     ctl = (struct ctl){0};
     arena_init(&ctl.arena, 1024, 0);
     assert_int_equal(ctl_args_parse(&ctl, argc, argv), CTL_OK);
+    ctl.endpoints = "h:1";
     advice_set_run(&ctl);
     (void)snprintf(out, sizeof out, "%s", ctl_advice(&ctl, text));
     advice_set_run(NULL);
@@ -39,14 +40,12 @@ static void each_command_gets_what_it_can_use(void **state)
             c->name, " rescue login context cert demo completion help version ");
         bool is_fenced =
             suggest_one_of(c->name, " put getset del touch cas incr txn import ");
-        bool inspects = suggest_one_of(
-            c->name, " get range count history locks waits status check top "
-                     "ping ring moves audit ");
+        bool has_dry_run = suggest_one_of(c->name, " import node group ");
 
-        assert_string_equal(got,
-                            textf("kvctl %s%s%s%s", is_local ? "" : "--context c ",
-                                  is_fenced ? "--fence l:1 " : "",
-                                  is_local || inspects ? "" : "--dry-run ", c->name));
+        assert_true(!has_dry_run || (c->options & CTL_BIT(DRY_RUN)) != 0);
+        assert_string_equal(got, textf("kvctl %s%s%s%s", is_local ? "" : "--context c ",
+                                       is_fenced ? "--fence l:1 " : "",
+                                       has_dry_run ? "--dry-run " : "", c->name));
         assert_true(!is_fenced || (c->options & CTL_BIT(FENCE)) != 0);
         assert_string_equal(completed("--timeout 1s", text), text);
     }
@@ -76,6 +75,21 @@ static void only_commands_are_completed(void **state)
         "the node's job (kvctl --secret-file 'a b' --endpoints kvds://u@h:1 moves), "
         "or: kvctl --secret-file 'a b' --endpoints kvds://u@h:1 --dry-run "
         "moves cancel s");
+}
+
+static void a_command_for_an_administrator_has_no_login(void **state)
+{
+    static const char grant[] = "grant it with: kvctl user allow ann admin";
+
+    (void)state;
+    assert_string_equal(completed("", grant), grant);
+    assert_string_equal(completed("--context ann --secret-file s --dry-run", grant),
+                        "grant it with: kvctl --endpoints h:1 user allow ann admin");
+    variable_set("KVCTL_CONTEXT", "ann");
+    assert_string_equal(completed("", "run kvctl status as root"),
+                        "run kvctl --endpoints h:1 status as root");
+    assert_string_equal(completed("", "To grant: kvctl user allow bob admin"),
+                        "To grant: kvctl --context ann user allow bob admin");
 }
 
 static void variables_are_written_out_without_secrets(void **state)
@@ -156,6 +170,7 @@ static void a_hint_is_the_typed_line_corrected(void **state)
 static const struct CMUnitTest tests[] = {
     WITH_BOX(each_command_gets_what_it_can_use),
     WITH_BOX(only_commands_are_completed),
+    WITH_BOX(a_command_for_an_administrator_has_no_login),
     WITH_BOX(variables_are_written_out_without_secrets),
     WITH_BOX(a_message_completes_its_format_and_not_its_arguments),
     WITH_BOX(a_hint_is_the_typed_line_corrected),

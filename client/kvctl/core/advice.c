@@ -57,6 +57,17 @@ static const struct command_row {
     {"version", EFFECT_LOCAL},        {"history", EFFECT_INSPECTS},
 };
 
+/* The commands that take --dry-run. */
+static const char *const dry_runs[] = {
+    "import",
+    "node",
+    "group",
+    "moves cancel",
+    "cluster set-replicas",
+    "cluster set-heal",
+    "cluster upgrade",
+};
+
 static const char program[] = "kvctl ";
 
 static const struct ctl *run;
@@ -71,14 +82,18 @@ static bool is_word_byte(char c)
     return isalnum((unsigned char)c) != 0 || c == '-' || c == '_';
 }
 
+static bool begins_with(const char *text, const char *words)
+{
+    size_t len = strlen(words);
+
+    return strncmp(text, words, len) == 0 && !is_word_byte(text[len]);
+}
+
 /* `text` follows "kvctl ". Prose, such as "kvctl cannot", has no row. */
 static enum effect effect_of(const char *text)
 {
     for (size_t i = 0; i < KV_ARRAY_COUNT(command_rows); i++) {
-        size_t len = strlen(command_rows[i].words);
-
-        if (strncmp(text, command_rows[i].words, len) == 0 &&
-            !is_word_byte(text[len])) {
+        if (begins_with(text, command_rows[i].words)) {
             return command_rows[i].effect;
         }
     }
@@ -172,8 +187,10 @@ static void variables_append(enum effect effect, struct buf *out)
     }
 }
 
-static void typed_append(enum effect effect, struct buf *out)
+static void typed_append(const char *command, struct buf *out)
 {
+    enum effect effect = effect_of(command);
+
     if (effect >= EFFECT_ROTATES) {
         url_append("context", run->values[CTL_OPT_CONTEXT], out);
         option_append("secret-file", run->values[CTL_OPT_SECRET_FILE], out);
@@ -182,8 +199,10 @@ static void typed_append(enum effect effect, struct buf *out)
     if (effect == EFFECT_FENCED) {
         option_append("fence", run->values[CTL_OPT_FENCE], out);
     }
-    if (effect >= EFFECT_CHANGES && ctl_has(run, CTL_OPT_DRY_RUN)) {
-        buf_printf(out, "--dry-run ");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(dry_runs); i++) {
+        if (ctl_has(run, CTL_OPT_DRY_RUN) && begins_with(command, dry_runs[i])) {
+            buf_printf(out, "--dry-run ");
+        }
     }
 }
 
@@ -199,14 +218,21 @@ void advice_program_append(const char *command, struct buf *out)
 }
 
 /* Appends "kvctl " with all the options for `command`. */
-static void program_complete(const char *command, bool is_format, struct buf *out)
+static void program_complete(const char *command, bool omits_login, bool is_format,
+                             struct buf *out)
 {
     struct buf words;
 
     buf_init(&words, out->max);
     advice_program_append(command, &words);
     if (run != NULL) {
-        typed_append(effect_of(command), &words);
+        typed_append(command, &words);
+    }
+    /* The options that name this run's cluster also name its login. */
+    if (omits_login && words.len > strlen(program)) {
+        buf_reset(&words);
+        buf_printf(&words, "%s", program);
+        option_append("endpoints", run->endpoints, &words);
     }
     for (size_t i = 0; i < words.len; i++) {
         if (is_format && words.data[i] == '%') {
@@ -259,6 +285,16 @@ static bool is_for_other_machine(const char *text, size_t at)
     return follows(text, at, " on node ") || follows(text, at, " on a member");
 }
 
+/* Returns true for a command that needs more permissions than this run has. */
+static bool is_for_admin(const char *text, size_t at)
+{
+    const char *command = text + at + strlen(program);
+    const char *after = command + strcspn(command, " ");
+
+    return follows(text, at, "grant it with: ") || begins_with(after, " as root") ||
+           begins_with(after, " as an administrator");
+}
+
 static bool begins_command(const char *text, size_t at)
 {
     return strncmp(text + at, program, strlen(program)) == 0 &&
@@ -270,8 +306,9 @@ void advice_complete(const char *text, bool is_format, struct buf *out)
 {
     for (size_t at = 0; text[at] != '\0';) {
         if (begins_command(text, at)) {
+            program_complete(text + at + strlen(program), is_for_admin(text, at),
+                             is_format, out);
             at += strlen(program);
-            program_complete(text + at, is_format, out);
         } else {
             size_t len = KV_MAX(quoted_len(text, at), (size_t)1);
 

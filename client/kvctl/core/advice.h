@@ -6,11 +6,11 @@
  *
  *   --context, --endpoints, --secret-file, KVCTL_CONTEXT,
  *   KVCTL_ENDPOINTS, KVD_CONF                              if it uses a cluster
- *   --dry-run                                              unless it only inspects
+ *   --dry-run                                              if it has a dry run
  *   --fence, KVCTL_FENCE                                   if it takes a fence to write
  *
  * A variable may have been set for one command only, so it is written out, without any
- * secret. A command that has no dry run gets the option too, and then refuses to run.
+ * secret. A command for an administrator gets the cluster's addresses, but no login.
  *
  * Only kvd's own words are searched for commands: the formats of ctl_say() and
  * ctl_text(), and the argument of ctl_advice(). tests/tidy/advice.py checks that every
