@@ -61,7 +61,8 @@ const struct ctl_command ctl_commands[] = {
      "A prefix or range is not deleted atomically, but in steps of up to 10,000 keys\n"
      "per Raft group, and --timeout applies to each step. kvctl then prints the\n"
      "number of deleted keys or, if interrupted, the --from option that resumes.\n"
-     "Exit status 1 if nothing was deleted.\n",
+     "Exit status 1 if nothing was deleted, and 5 if the cluster failed after some\n"
+     "keys were deleted.\n",
      "  kvctl del greeting\n"
      "  kvctl del --prefix user/\n"
      "  kvctl del --range a b             # from a up to, but excluding, b\n"
@@ -178,8 +179,9 @@ const struct ctl_command ctl_commands[] = {
      "\n"
      "With --state, prints all watched keys as one line of JSON, at the start and\n"
      "after each change, but never within a transaction. COMMAND gets that line on\n"
-     "stdin instead. States that pass while it runs are left out. --count N exits\n"
-     "after N states.\n",
+     "stdin instead. States that pass while it runs are left out. If it fails,\n"
+     "kvctl waits for the next state. --count N exits after N states, with the\n"
+     "status of the last run.\n",
      "  kvctl watch greeting\n"
      "  kvctl watch --prefix user/\n"
      "  kvctl watch --count 3 --pos greeting  # exit after 3 changes\n"
@@ -215,9 +217,9 @@ const struct ctl_command ctl_commands[] = {
      "Nested locks detect deadlocks through KVCTL_UNDER; the last waiter to join the\n"
      "cycle gives up.\n"
      "\n"
-     "kvctl exits with the status of COMMAND, but with 143 instead of 0 if the lock\n"
-     "was lost. Exit status 1 if --wait elapses or after a deadlock. See\n"
-     "docs/locks.md.\n",
+     "kvctl exits with the status of COMMAND, but with 143 instead of 0 and 5\n"
+     "instead of 4 if the lock was lost. Exit status 1 if --wait elapses or after a\n"
+     "deadlock. See docs/locks.md.\n",
      "  kvctl lock backup -- ./backup.sh\n"
      "  kvctl lock backup --wait 0 -- ./backup.sh  # fail if the lock is held\n"
      "  kvctl lock info backup\n",

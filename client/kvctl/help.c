@@ -19,7 +19,7 @@ const char *const help_statuses[CTL_DATA + 1] = {
     [CTL_CONNECT] = "cannot connect to any endpoint",
     [CTL_REFUSED] = "the request failed and was not applied",
     [CTL_UNKNOWN] =
-        "the outcome is unknown, or fewer than --w replicas confirmed the write",
+        "the outcome is unknown or partial, or fewer than --w replicas confirmed it",
     [CTL_AUTH] = "authentication failed or permission denied",
     [CTL_DATA] = "damaged data or I/O error",
 };
@@ -29,6 +29,9 @@ const char help_conventions[] =
     "number with the unit ms, s, m, h, d or w, as in 500ms or 1.5h; the default unit\n"
     "is seconds. Results go to stdout and all messages to stderr. If a signal stops\n"
     "kvctl as process 1 of a container, the exit status is 128 plus its number.\n"
+    "\n"
+    "An option that selects or restricts, such as --prefix, --endpoints or --fence,\n"
+    "cannot have two values. For a setting such as --timeout, the last one counts.\n"
     "\n"
     "If neither endpoints nor a context are given, kvctl tries these in order: the\n"
     "file cluster/endpoints of a local cluster (next to the build directory, then\n"

@@ -57,7 +57,8 @@ int ctl_run(int argc, char **argv)
         status = ctl.command->run(&ctl);
         cluster_find_report(&ctl, status);
     }
-    if (status == CTL_OK && ctl.is_short) {
+    if ((status == CTL_OK && ctl.is_short) ||
+        (status == CTL_REFUSED && ctl.has_effect)) {
         status = CTL_UNKNOWN;
     }
     if (ctl.client != NULL && ctl_token_save(&ctl) != CTL_OK && status == CTL_OK) {

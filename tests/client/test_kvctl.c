@@ -105,7 +105,7 @@ static void a_refusal_exits_4(void **state)
                                                        .says = refuse_after_a_minute});
     assert_int_equal(run_frozen(box, "put k v --timeout 1m"), 4);
     assert_message(box, "NO_LEADER: group 3 has no leader");
-    assert_message(box, "Try: kvctl status");
+    assert_message(box, "it was not applied: try again\n");
 }
 
 static void garble_after_a_minute(struct buf *b, const struct rpc_request *q)
@@ -122,7 +122,7 @@ static void an_unknown_outcome_exits_5(void **state)
     fake_server_script(box->server, (struct fake_step){.action = FAKE_SAYS,
                                                        .says = garble_after_a_minute});
     assert_int_equal(run_frozen(box, "incr n --timeout=60s"), 5);
-    assert_message(box, "Try: kvctl get n");
+    assert_message(box, "read before you write again\n");
     assert_int_equal(fake_server_requests(box->server, RPC_KV_INCR), 1);
 }
 
@@ -313,14 +313,12 @@ static void the_timeout_is_for_the_whole_command(void **state)
     struct rpc_options first, second;
 
     fake_server_put(box->server, "a", "1");
-    /* Under two locks, a get takes two requests. */
-    assert_int_equal(setenv("KVCTL_FENCE", "outer:1", 1), 0);
     fake_clock.step_ms = 100;
-    assert_int_equal(run_frozen(box, "get a --fence inner:2 --timeout 1m"), 0);
+    /* With --trace, a get takes two requests. */
+    assert_int_equal(run_frozen(box, "get a --trace --timeout 1m"), 0);
     fake_clock.step_ms = 0;
-    assert_int_equal(unsetenv("KVCTL_FENCE"), 0);
-    assert_true(fake_server_options_at(box->server, RPC_KV_GET, 0, &first));
-    assert_true(fake_server_options_at(box->server, RPC_KV_GET, 1, &second));
+    assert_true(fake_server_options_at(box->server, RPC_CLUSTER_STATUS, 0, &first));
+    assert_true(fake_server_options_at(box->server, RPC_KV_GET, 0, &second));
     /* The first request took several readings of the clock. */
     assert_true(second.deadline_ms < first.deadline_ms);
 }

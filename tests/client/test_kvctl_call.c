@@ -25,12 +25,6 @@ struct failure {
 };
 
 static const struct failure failures[] = {
-    /* Unknown: what is there now tells people more, after a write of one key. */
-    {KV_OP_PUT, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
-    {KV_OP_DEL, KV_ERR_CLOSED, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
-    {KV_OP_CAS, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
-    {KV_OP_INCR, KV_ERR_TIMEOUT, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
-    {KV_OP_GETSET, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 5, ". Try: kvctl get k"},
     {KV_OP_LOCK, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 4, ". Try: kvctl status"},
     {EVERY_OP, KV_ERR_UNKNOWN, KV_UNKNOWN, 1, 5, ""},
     /* Certainly not done. */
@@ -84,13 +78,14 @@ static void assert_failure(const struct failure *f, enum kv_op op, const char *t
                                 .sendings = f->sendings,
                                 .endpoint = "",
                                 .text = text};
+    const char *next = strstr(text, "; do this") != NULL ? "" : f->next;
     char got[256];
     char wanted[256];
 
     /* One mark ends a sentence. */
     (void)snprintf(wanted, sizeof wanted, "kvctl: %s%s%s\n",
                    f->status == CTL_AUTH ? "DENIED " : "", text,
-                   f->next + (text[strlen(text) - 1] == '?' && f->next[0] == '.'));
+                   next + (text[strlen(text) - 1] == '?' && next[0] == '.'));
     arena_init(&ctl.arena, 1024, 0);
     assert_int_equal(failure_print(&ctl, &r, got, sizeof got), f->status);
     arena_close(&ctl.arena);
@@ -121,6 +116,9 @@ static void each_error_has_a_status_and_a_next_step(void **state)
             if (is_meant) {
                 assert_failure(f, ops[k], "why");
                 assert_failure(f, ops[k], "why?");
+                assert_failure(f, ops[k], "why; do this");
+                assert_failure(f, ops[k], "why; nothing was changed");
+                assert_failure(f, ops[k], "key \"a; b\" is why");
             }
         }
     }

@@ -36,7 +36,7 @@ ok "a newer holder reads all groups under a nested lock" kvctl lock outer -- kvc
 before=$(state)
 must test -n "$before"
 
-refusal='acquire the lock again'
+refusal='FENCED.*KVCTL_FENCE binds this process'
 # is_refused WORDS...: the command is rejected under the former holder's lock, with and without two nested locks.
 is_refused() {
   KVCTL_FENCE=$former here kvctl "$@" 2>&1 | grep "$refusal" &&

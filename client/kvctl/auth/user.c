@@ -421,6 +421,7 @@ static int change_run(struct change *c)
         status = change_make(c);
     }
     if (status == CTL_OK) {
+        c->ctl->has_effect = true;
         change_print(c);
         status = change_wait(c, &s);
     }

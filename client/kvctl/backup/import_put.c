@@ -4,6 +4,7 @@
  * other, puts are pipelined. Two puts of one key are never in flight together, so the
  * last value in the file wins. */
 #include "client/kvctl/backup/import_parts.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
 #include "common/io/monotonic.h"
 
@@ -90,7 +91,7 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
         return;
     }
     /* The slot stays occupied, so that import_lines_done() excludes this line. */
-    import_line_wrong(im, failure_status(r), slot->line, ctl_advice(im->ctl, r->text));
+    import_line_wrong(im, failure_status(r), slot->line, ctl_result_text(im->ctl, r));
 }
 
 static uint64_t hash_of(struct kv_view key)
@@ -240,8 +241,9 @@ void import_unit_end(struct import *im)
         im->is_ended = false;
         import_pipeline_begin(im);
     } else {
+        im->ctl->has_effect = im->updates.is_unknown;
         im->status = ctl_fail(failure_status(failure), "%s: %s", im->name,
-                              ctl_advice(im->ctl, failure->text));
+                              ctl_result_text(im->ctl, failure));
     }
     kv_result_free(failure);
 }

@@ -329,6 +329,7 @@ static int restore_run(struct restore *re)
 
     if (status == CTL_OK) {
         status = cluster_close(re, &can_resume);
+        ctl->has_effect = can_resume;
     }
     if (status == CTL_OK && re->is_resumed) {
         ctl_say("resuming an interrupted restore of this backup");

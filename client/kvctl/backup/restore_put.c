@@ -91,12 +91,7 @@ static void slot_end(struct putter_slot *slot, const struct kv_result *r)
     struct putter *p = slot->putter;
 
     if (r->error != 0 && fails_first(p)) {
-        /* ctl_result_fail() would mistake the file name for the key. */
-        if (r->outcome == KV_UNKNOWN) {
-            p->status = ctl_fail(CTL_UNKNOWN, "%s", ctl_advice(p->ctl, r->text));
-        } else {
-            p->status = ctl_result_fail(p->ctl, r);
-        }
+        p->status = ctl_result_fail(p->ctl, r);
     }
     flight_end(&p->flight, slot->ticket, r);
     slot->next = p->free;

@@ -93,6 +93,7 @@ static void change_print(const struct ctl *ctl, struct kv_view key, const char *
 void update_count(struct updates *u, struct kv_view key, enum update_kind kind)
 {
     u->written += update_writes(kind);
+    u->ctl->has_effect = u->ctl->has_effect || (!u->is_dry_run && update_writes(kind));
     u->unchanged += kind == UPDATE_UNCHANGED;
     u->present += kind == UPDATE_PRESENT;
     if (u->is_dry_run && update_writes(kind)) {
@@ -139,6 +140,8 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
         bool is_present = up->put.has_if_rev && !r->swapped;
 
         update_count(u, up->put.key, is_present ? UPDATE_PRESENT : UPDATE_CHANGED);
+    } else if (r->outcome == KV_UNKNOWN) { /* Another put may have failed first. */
+        u->ctl->has_effect = true;
     }
     update_end(up, client, r);
     waiting_start(u, client);

@@ -10,6 +10,7 @@
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/terminal.h"
 #include "common/util/parse.h"
+#include "rpc/error_detail.h"
 
 enum {
     NS_PER_MS = 1000 * 1000,
@@ -418,11 +419,15 @@ int ctl_bench(struct ctl *ctl)
         return ctl_endpoints_wrong(ctl);
     }
     if (rc != 0) {
+        const char *text = r->error[0] != '\0' ? r->error : kv_strerror(rc);
+
         return ctl_fail(rc == KV_ERR_CONNECT  ? CTL_CONNECT
                         : rc == KV_ERR_DENIED ? CTL_AUTH
                                               : CTL_REFUSED,
-                        "%s. Try: kvctl status",
-                        r->error[0] != '\0' ? r->error : kv_strerror(rc));
+                        "%s%s", ctl_advice(ctl, text),
+                        rpc_error_has_remedy(kv_bytes_str(text))
+                            ? ""
+                            : ctl_text(ctl, ". Try: kvctl status"));
     }
     if (ctl->format == CTL_JSON) {
         json_report(&o, r);

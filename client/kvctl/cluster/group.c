@@ -142,6 +142,7 @@ static int plan_send(struct ctl *ctl, const struct plan *p, const char *again,
              ctl_left_ms(ctl) > 0);
     if (r->error == 0) {
         *out_epoch = r->epoch;
+        ctl->has_effect = !request.dry_run;
         result_print(ctl, p, r);
         kv_result_free(r);
         return CTL_OK;

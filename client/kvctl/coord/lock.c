@@ -457,6 +457,8 @@ static int lock_run(struct ctl_lock *l, const char *const *words)
     if (!l->is_lost && !lock_leave(l)) {
         lock_lose(l, "it was released while the command was running");
     }
+    /* The command may have written before the loss made its last request fail. */
+    l->ctl->has_effect = l->is_lost;
     return l->is_lost && status == 0 ? CTL_CHILD_SIGNALED + SIGTERM : status;
 }
 

@@ -259,6 +259,7 @@ static int dead_move(struct jobs *j, const struct job *job, uint64_t *io_count)
     status = job_transact(j, &txn, &is_done);
     if (is_done) {
         (*io_count)++;
+        j->ctl->has_effect = true;
     }
     return status;
 }

@@ -170,6 +170,7 @@ static int work_run(struct work *w, const struct work_keys *k, const struct job 
         return work_leave(w, attempts - 1, 0, &is_done);
     }
     j->runs_left--;
+    j->ctl->has_effect = true;
     status = job_run(j, job, attempts, &ended);
     if (status != CTL_OK || (ended != 0 && j->signal != 0)) { /* Refund the attempt. */
         int left = work_leave(w, attempts - 1, 0, &is_done);

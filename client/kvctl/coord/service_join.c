@@ -131,6 +131,7 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
     }
     if (ctl_error_is_final(r->error) || r->error == KV_ERR_FENCED) {
         if (!j->is_ending) {
+            j->ctl->has_effect = j->rev != 0; /* The instance has been registered. */
             j->status = ctl_result_fail(j->ctl, r);
         }
         j->is_ending = true;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <uv.h>
 
+#include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/level.h"
@@ -15,7 +16,7 @@
 #include "client/start.h"
 #include "common/util/address.h"
 #include "common/util/parse.h"
-#include "common/util/suggest.h"
+#include "rpc/error_detail.h"
 
 enum {
     RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
@@ -29,6 +30,8 @@ enum {
     RETRY_PAUSE_MS = 200,
     NS_PER_MS = 1000 * 1000,
 };
+
+static const char not_applied[] = "; it was not applied"; /* From libkv. */
 
 /* ---- the client ---- */
 
@@ -145,33 +148,24 @@ static int status_of(const struct kv_result *result)
     }
 }
 
-/* The command that shows more, for an error; with the key where `*out_key` is set. */
-static const char *next_of(struct ctl *ctl, const struct kv_result *result, int status,
-                           bool *out_key)
+/* Returns the command that shows more, for an error whose text has no remedy. */
+static const char *next_of(struct ctl *ctl, const struct kv_result *result, int status)
 {
-    enum rpc_method method = start_method(result->op);
-    bool writes_key =
-        rpc_method_is_write(method) && rpc_method_claims(method) == RPC_CLAIMS_KEY;
     bool is_mistake = result->error == KV_ERR_BAD_REQUEST ||
                       result->error == KV_ERR_OVERFLOW ||
                       result->error == KV_ERR_TOO_LARGE;
 
-    *out_key = false;
-    if ((status == CTL_UNKNOWN && !writes_key) || result->error == KV_ERR_FENCED ||
-        result->error == KV_ERR_CROSS_SLOT) {
-        return ""; /* Or the text says what to do. */
+    if (status == CTL_REFUSED && is_mistake && result->op == KV_OP_INCR) {
+        return ctl_text(ctl, ". Try: kvctl get %s", ctl_operand(ctl, ctl->words[0]));
     }
-    if (status == CTL_UNKNOWN ||
-        (status == CTL_REFUSED && is_mistake && result->op == KV_OP_INCR)) {
-        *out_key = true; /* What is there decides what to do. */
-        return ctl_text(ctl, ". Try: kvctl get ");
+    if (status == CTL_USAGE || (status == CTL_REFUSED && is_mistake)) {
+        return ". See: kvctl help";
     }
-    if (status == CTL_REFUSED && !is_mistake) {
-        return strstr(result->text, "kvctl status") != NULL
-                   ? ""
-                   : ctl_text(ctl, ". Try: kvctl status");
+    if (status == CTL_REFUSED && result->error != KV_ERR_FENCED &&
+        result->error != KV_ERR_CROSS_SLOT) {
+        return ctl_text(ctl, ". Try: kvctl status");
     }
-    return status == CTL_REFUSED || status == CTL_USAGE ? ". See: kvctl help" : "";
+    return "";
 }
 
 /* Returns true for a method that changes the cluster itself, or backs it up. */
@@ -190,22 +184,74 @@ static bool is_refusal(const struct kv_result *result, int status)
            result->error != KV_ERR_CLOSED;
 }
 
-/* What the server said, out of "METHOD: CODE: what it said (HOST:PORT)...". */
+/* Returns `text` without the clause that begins with `words`, if it has one. */
+static const char *clause_drop(struct ctl *ctl, const char *text, const char *words)
+{
+    const char *clause =
+        strstr(text + rpc_error_condition_len(kv_bytes_str(text)), words);
+    const char *next;
+
+    if (clause == NULL) {
+        return text;
+    }
+    next = strstr(clause + 1, "; ");
+    return ctl_text(ctl, "%.*s%s", (int)(clause - text), text,
+                    next != NULL ? next : "");
+}
+
+/* What the server said, out of "METHOD: CODE: CONDITION (HOST:PORT); REMEDY". */
 static const char *said_of(struct ctl *ctl, const char *text, const char *endpoint)
 {
-    const char *end = ctl_text(ctl, " (%s)", endpoint);
-    size_t len;
+    const char *address = ctl_text(ctl, " (%s)", endpoint);
+    size_t len, kept_len;
 
+    text = clause_drop(ctl, text, not_applied);
     for (int i = 0; i < 2; i++) {
         const char *colon = strstr(text, ": ");
 
         text = colon != NULL ? colon + 2 : text;
     }
-    len = strlen(text);
-    for (const char *at = text; (at = strstr(at, end)) != NULL; at++) {
-        len = (size_t)(at - text);
+    len = kept_len = rpc_error_condition_len(kv_bytes_str(text));
+    if (len >= strlen(address) &&
+        memcmp(text + len - strlen(address), address, strlen(address)) == 0) {
+        kept_len -= strlen(address);
     }
-    return ctl_text(ctl, "%.*s", (int)len, text);
+    return ctl_text(ctl, "%.*s%s", (int)kept_len, text, text + len);
+}
+
+/* The process may not know of the lock, so it cannot follow the node's advice to acquire
+ * that lock again. Returns NULL unless the refused token is from KVCTL_FENCE. */
+static const char *inherited_fence_text(struct ctl *ctl, const struct kv_result *result)
+{
+    const char *fence = getenv("KVCTL_FENCE");
+    const char *colon = fence != NULL ? strrchr(fence, ':') : NULL;
+
+    if (result->error != KV_ERR_FENCED || colon == NULL ||
+        !ctl_takes_fence(result->op) || ctl_has(ctl, CTL_OPT_FENCE)) {
+        return NULL;
+    }
+    return ctl_text(ctl,
+                    "%.*s; KVCTL_FENCE binds this process to the lock %s; start a "
+                    "process that must outlive the lock with: " CTL_CHILD_DETACH,
+                    (int)rpc_error_condition_len(kv_bytes_str(result->text)),
+                    result->text,
+                    ctl_quoted_bytes(ctl, kv_mem(fence, (size_t)(colon - fence))));
+}
+
+const char *ctl_result_text(struct ctl *ctl, const struct kv_result *result)
+{
+    const char *text = inherited_fence_text(ctl, result);
+
+    if (text != NULL) {
+        return text;
+    }
+    text = result->text;
+    if (ctl->has_effect) { /* These clauses would be taken for the whole command. */
+        text = clause_drop(ctl, text, not_applied);
+        text = clause_drop(ctl, text, "; nothing was changed");
+        text = clause_drop(ctl, text, "; it may or may not have been applied");
+    }
+    return ctl_advice(ctl, text);
 }
 
 static void refusal_print(struct ctl *ctl, const struct kv_result *result)
@@ -244,8 +290,7 @@ static int denial_print(struct ctl *ctl, const struct kv_result *result)
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
 {
     int status = status_of(result);
-    bool with_key = false;
-    const char *next;
+    const char *next = "";
     size_t len;
 
     if (result->error == KV_ERR_OTHER_CLUSTER) {
@@ -269,19 +314,14 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
         refusal_print(ctl, result);
         return status;
     }
-    next = next_of(ctl, result, status, &with_key);
-    /* Only for these commands is the first argument the key. */
-    if (with_key && ctl->command != NULL &&
-        !suggest_one_of(ctl->command->name, " put del cas incr getset touch ")) {
-        with_key = false;
-        next = "";
+    if (!rpc_error_has_remedy(kv_bytes_str(result->text))) {
+        next = next_of(ctl, result, status);
     }
     len = strlen(result->text);
     if (next[0] == '.' && len > 0 && result->text[len - 1] == '?') {
         next++; /* One mark ends a sentence. */
     }
-    return ctl_fail(status, "%s%s%s", ctl_advice(ctl, result->text), next,
-                    with_key ? ctl_operand(ctl, ctl->words[0]) : "");
+    return ctl_fail(status, "%s%s", ctl_result_text(ctl, result), next);
 }
 
 void ctl_deadline_renew(struct ctl *ctl)
@@ -434,6 +474,14 @@ static void trace_print(const struct kv_trace *t, uint64_t total_ns)
         t->disk_us / 1e3, t->peers_us / 1e3, t->apply_us / 1e3, t->answer_us / 1e3);
 }
 
+static bool has_effect(const struct kv_request *request, const struct kv_result *result)
+{
+    if (request->op == KV_OP_DELRANGE) {
+        return result->number > 0;
+    }
+    return rpc_method_is_write(start_method(request->op)) && !request->dry_run;
+}
+
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result)
 {
@@ -463,6 +511,7 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     if (status != CTL_OK) {
         return status;
     }
+    ctl->has_effect = ctl->has_effect || has_effect(&request, result);
     if (result->trace != NULL && ctl_has(ctl, CTL_OPT_TRACE)) {
         trace_print(result->trace, uv_hrtime() - begin_ns);
     }

@@ -42,6 +42,9 @@ bool ctl_error_is_final(int error);
 /* Prints the message for KV_ERR_OTHER_CLUSTER. Returns CTL_CONNECT. */
 int ctl_other_cluster_fail(void);
 
+/* Returns the text of a failed result as this run shows it, in ctl's arena. */
+const char *ctl_result_text(struct ctl *ctl, const struct kv_result *result);
+
 /* Prints the message for a failed result and returns its exit status. */
 int ctl_result_fail(struct ctl *ctl, const struct kv_result *result);
 

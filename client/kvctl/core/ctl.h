@@ -22,7 +22,7 @@ enum ctl_exit {
     CTL_USAGE = 2,   /* Wrong arguments. */
     CTL_CONNECT = 3, /* No endpoint can be reached. */
     CTL_REFUSED = 4, /* Certainly not applied. */
-    CTL_UNKNOWN = 5, /* The outcome is unknown; or --w is not known to be reached. */
+    CTL_UNKNOWN = 5, /* Unknown or partial; or --w is not known to be reached. */
     CTL_AUTH = 6,
     CTL_DATA = 7, /* Damaged data, an I/O error, out of memory. */
 };
@@ -82,6 +82,8 @@ struct ctl {
     int ended_by;               /* The signal that ended this run; 0: none. */
     bool is_long_running;       /* Set before ctl_open(): the client also uses the nodes
                                  * of the cluster map, so it outlives its endpoints. */
+    bool has_effect;            /* A step may have changed the cluster, so ctl_run()
+                                 * replaces CTL_REFUSED with CTL_UNKNOWN. */
     bool has_answer;            /* A call of ctl_call() has succeeded. */
     uint64_t retry_until;       /* Until then, in ms of uv_hrtime(), ctl_call() repeats
                                  * a call that was not applied, if has_answer. */

@@ -257,7 +257,7 @@ class Trial:
         if self.is_unservable and not (may_be_partial and got == 0):
             assert got == 4 or (got == 5 and may_be_partial), f"exit status {got}, although no node can serve"
             assert "rescue" not in self.errors, "kvctl suggests a rescue, although every group has a leader"
-            self._end_unserved(self.errors, before, got == 5 or "keys were confirmed deleted" in self.errors)
+            self._end_unserved(self.errors, before, got == 5)
         assert got in (status if isinstance(status, tuple) else [status]), f"exit status {got}, want {status}"
         return output
 
