@@ -5,6 +5,7 @@
 
 #include "client/kvctl/bench/commands.h"
 #include "client/kvctl/bench/load.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/out.h"
@@ -322,6 +323,13 @@ static void json_report(const struct load_options *o, const struct load_result *
     ctl_json_print(out);
 }
 
+static const char *error_text(struct ctl *ctl, int error, const char *text)
+{
+    const struct kv_result result = {.op = KV_OP_PUT, .error = error, .text = text};
+
+    return ctl_result_text(ctl, &result);
+}
+
 static void text_report(struct ctl *ctl, const struct load_options *o,
                         const struct load_result *r)
 {
@@ -368,7 +376,7 @@ static void text_report(struct ctl *ctl, const struct load_options *o,
                (unsigned long long)r->missed, o->rate);
     }
     if (r->error[0] != '\0') {
-        printf("first error: %s\n", r->error);
+        printf("first error: %s\n", error_text(ctl, r->errors[0].error, r->error));
     }
 }
 
@@ -424,7 +432,7 @@ int ctl_bench(struct ctl *ctl)
         return ctl_fail(rc == KV_ERR_CONNECT  ? CTL_CONNECT
                         : rc == KV_ERR_DENIED ? CTL_AUTH
                                               : CTL_REFUSED,
-                        "%s%s", ctl_advice(ctl, text),
+                        "%s%s", error_text(ctl, rc, text),
                         rpc_error_has_remedy(kv_bytes_str(text))
                             ? ""
                             : ctl_text(ctl, ". Try: kvctl status"));
