@@ -25,7 +25,7 @@ from ._errors import (
     TooLarge,
     Unavailable,
 )
-from ._lock import Reason
+from ._fences import Reason
 from ._requests import Level
 
 __version__ = "0.9.0"

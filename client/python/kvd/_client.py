@@ -12,9 +12,10 @@ from . import _lock
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, encode
 from ._errors import Cancelled
+from ._fences import Reason
 from ._follow import Changes, Follower, Versions
 from ._io import Blocking, Self, T, log, run
-from ._lock import Hold, Reason
+from ._lock import Hold
 from ._pages import Pages
 from ._requests import Level, Requests, SessionState, pages_of
 from ._transport import Transport

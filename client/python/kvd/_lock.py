@@ -15,7 +15,6 @@ from ._data import ABSENT, Data, Json, TxnResult, encode, milliseconds, present
 from ._errors import (Cancelled, Deadlock, Denied, Error, Fenced, LockLost, LockTimeout, NotApplied, RequestFenced,
                       Unavailable)
 from ._fences import Block, Lost, Scope, Unreleased, held_of, inherited_locks
-from ._fences import Reason as Reason
 from ._io import IO, Stopped, after, log, now
 from ._reply import Reply
 from ._requests import Change, Changes, Requests

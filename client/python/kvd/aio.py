@@ -11,9 +11,10 @@ from typing import Any, Generic, Literal, TypeVar
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, Json, encode
 from ._errors import Cancelled
+from ._fences import Reason
 from ._follow import Changes, Follower, Versions
 from ._io import IO, Flag, Job, Ready, Self, Sockets, T, after
-from ._lock import Fence, Hold, Reason
+from ._lock import Fence, Hold
 from ._pages import Pages
 from ._requests import Level, Requests, SessionState, pages_of
 from ._transport import Transport
