@@ -599,16 +599,18 @@ static void reports_each_malformed_reply(void **state)
     client_make(NODE1, 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const struct kv_bytes bytes = kv_bytes(rows[i].bytes, rows[i].len);
+        const char *remedy = strchr(rows[i].greeting, ';');
 
         node->has_manual_hello = true;
         get();
         fx_clear_trace();
         fx_deliver(1, bytes, 0);
-        (void)snprintf(
-            text, sizeof text,
-            "kv.get \"k\": CONNECT: %s (" NODE1
-            "); check that the cluster is running and the endpoints are correct",
-            rows[i].greeting);
+        if (remedy == NULL) {
+            remedy =
+                "; check that the cluster is running and the endpoints are correct";
+        }
+        (void)snprintf(text, sizeof text, "kv.get \"k\": CONNECT: %.*s (" NODE1 ")%s",
+                       (int)strcspn(rows[i].greeting, ";"), rows[i].greeting, remedy);
         assert_string_equal(kv_last_error(fx.client), text);
         node->has_manual_hello = false;
         fx_clear_trace();
