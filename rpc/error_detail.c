@@ -114,7 +114,9 @@ size_t rpc_error_condition_len(struct kv_bytes text)
         if ((p[0] == '"' || p[0] == '\'') && at > 0 && (p[-1] == ' ' || p[-1] == '$')) {
             const uint8_t *end = memchr(p + 1, p[0], text.len - at - 1);
 
-            at = end != NULL ? (size_t)(end - text.data) : at;
+            if (end != NULL) {
+                at = (size_t)(end - text.data);
+            }
         }
     }
     return text.len;

@@ -22,8 +22,8 @@ enum {
     GROUP_MAX = 1023,
 };
 
-/* Of several values for one of these settings, the last counts. Any other option selects
- * or restricts, so dropping one of its values would change what the command acts on. */
+/* Of several values for one of these settings, the last counts. Any other option
+ * selects or restricts, so dropping a value would change what the command acts on. */
 static const ctl_bits settings =
     CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(LEVEL) | CTL_BIT(R) | CTL_BIT(W) |
     CTL_BIT(TTL) | CTL_BIT(IDEM_TTL) | CTL_BIT(WAIT) | CTL_BIT(STALE) | CTL_BIT(LEASE) |

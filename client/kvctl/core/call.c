@@ -219,8 +219,8 @@ static const char *said_of(struct ctl *ctl, const char *text, const char *endpoi
     return ctl_text(ctl, "%.*s%s", (int)kept_len, text, text + len);
 }
 
-/* The process may not know of the lock, so it cannot follow the node's advice to acquire
- * that lock again. Returns NULL unless the refused token is from KVCTL_FENCE. */
+/* The process may not know of the lock, so it cannot follow the node's advice to
+ * acquire it again. Returns NULL unless the refused token is from KVCTL_FENCE. */
 static const char *inherited_fence_text(struct ctl *ctl, const struct kv_result *result)
 {
     const char *fence = getenv("KVCTL_FENCE");

@@ -193,7 +193,7 @@ static void keys_read(struct state_watch *w)
 
 /* ---- reporting ---- */
 
-/* Returns CTL_OK, the status of the last run of --count, or CTL_DATA after a message. */
+/* Returns CTL_OK, the status of --count's last run, or CTL_DATA after a message. */
 static int command_run(struct state_watch *w, struct kv_view state)
 {
     struct ctl_child c = {.words = w->options->command, .variables = w->variables};
