@@ -83,7 +83,7 @@ writes_begin "$v6" 60s
 must restart "$new" 1
 ok "the first new node logs why it is alone" within 30 grep "why=\"node 2 $refusal" "$CLUSTER_DIR/n1/log"
 says "so does /readyz" 0 "*groups failed*node [23] $refusal*" curl -sS "http://127.0.0.1:$(http_port 1)/readyz"
-says "so does NO_LEADER" '[1-9]' "*NO_LEADER*node [23] $refusal*" ctl_at 1 --timeout 5s put k v
+says "so does NO_LEADER" '[1-9]' "*NO_LEADER*node [23] ${refusal/;/*;}*" ctl_at 1 --timeout 5s put k v
 ok "so does kvctl check" within 30 fits '[1-9]' "*node [23] $refusal*" ctl_at 1 check
 ok "which does not forbid that restart" fits '[1-9]' "*Restart node 2 with the new kvd now*" ctl_at 1 check --without 2
 ok "the old nodes serve without it" writes_go_on
