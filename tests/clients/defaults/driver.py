@@ -86,6 +86,13 @@ async def perform(kv, verb, words, options):
         case "acquire":
             await done((await done(kv.lock(*words, wait=HANG_SECONDS))).release())
             return []
+        case "register" | "register-txn":
+            lease = await done(kv.lease(words[0], ttl=3600))
+            try:
+                await done(lease.put(*words) if verb == "register" else kv.txn(then=[op.put(*words, lease=lease)]))
+            finally:
+                await done(lease.release())
+            return []
         case "txn":
             return await transact(kv, words, options)
     raise NotImplementedError(verb)

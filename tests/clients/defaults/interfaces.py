@@ -84,6 +84,8 @@ def passing_tokens(send):
         return send(Call(call.endpoints, "acquire", [lock.kind, lock.name], {"owner": "holder", **options}))
 
     def interface(call):
+        if call.verb.startswith("register"):
+            return "absent"
         tokens = []
         for lock in call.locks:
             outcome = "absent" if lock.kind == "lease" else acquire(call, lock)

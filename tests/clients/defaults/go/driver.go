@@ -136,6 +136,18 @@ func perform(ctx context.Context, kv *kvd.Client, verb string, words []string, o
 			return nil, err
 		}
 		return nil, lock.Release()
+	case "register", "register-txn":
+		lease, err := kv.Lease(ctx, key, time.Hour)
+		if err != nil {
+			return nil, err
+		}
+		defer lease.Release()
+		if verb == "register" {
+			_, err = lease.Put(ctx, key, words[1])
+		} else {
+			_, err = kv.Txn(ctx, kvd.Txn{Then: []kvd.Op{kvd.OpPutLeased(key, words[1], lease)}})
+		}
+		return nil, err
 	case "txn":
 		return transact(ctx, kv, words, options)
 	}
