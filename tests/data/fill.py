@@ -4,13 +4,14 @@
     fill.py begin PORT            results that are soon forgotten, in each group
     fill.py many PORT             keys of one group, more than its log keeps
     fill.py all PORT              the rest; prints what clients must see afterwards
+    fill.py soon PORT             keys that expire in ten seconds
     fill.py more PORT             what kvd 0.2.0 added; prints read-only requests that a restored backup passes, too
     fill.py options PORT          the same for the TTL options and Redis effects of kvd 0.3.0
     fill.py leases PORT           leased keys, lock attempts and snapshots of kvd 0.4.0; prints what clients must see
     fill.py forget PORT           waits five minutes, until an attempt is forgotten; prints the same
     fill.py results PORT          the stored results of transactions of kvd 0.5.0; prints the same
     fill.py replay PORT FILE      writes whose effect a later level changes; prints the same, and writes to FILE
-                                  the retries whose values kvd 0.7.0 has not stored
+                                  the retries whose values are stored only from level 19 on
     fill.py acks PORT             the receipts of `ack_all` of kvd 0.7.0; prints what clients must see
     fill.py fences PORT FILE      makes a group forget fencing marks; prints the same, and writes that of level 18 to FILE
     fill.py lease PORT NAME       takes or renews a lock for a week; prints what clients must see
@@ -68,6 +69,9 @@ class Cluster:
                 return
             pause()
         raise SystemExit(f"{method} {params}: still not")
+
+    def level(self):
+        return self.call("cluster.status")["level"]
 
     def idem(self, name, **more):
         return {"idem": name, "stamp": self.stamp, **more}
@@ -177,9 +181,13 @@ def everything(c):
         found = c.call("kv.range", t, t + "~", {"limit": 10000})
         lines.insert(0, (f"every key has its value and revision, {t}", ["kv.range", t, t + "~", {"limit": 10000}],
                          {"items": found["items"], "more": False}))
-        c.call("kv.getset", t + "~ends soon", "x", {"ttl_ms": 10 * 1000})
     for line in lines:
         print(json.dumps(line))
+
+
+def soon(c):
+    for t in TAGS:
+        c.call("kv.getset", t + "~ends soon", "x", {"ttl_ms": 10 * 1000})
 
 
 def pending_keys(c, name):
@@ -338,7 +346,7 @@ def lines_write(path, lines):
 
 
 def lifetimes(c):
-    """Changes keys that have a TTL or a lease, without options, and yields what is left of their lifetimes."""
+    """Changes keys that have a TTL or a lease, and yields what is left of their lifetimes."""
     lock = "{b}replay"
     lease = [lock, c.call("lock.acquire", lock, {"owner": "o", "ttl_ms": 7 * DAY})["token"]]
     writes = {
@@ -348,6 +356,10 @@ def lifetimes(c):
         "txn": lambda key: ["kv.txn", [], [["incr", key, 1]], []],
         "cross": lambda key: ["kv.txn", [], [["incr", "replay/" + t, 1] for t in TAGS] + [["incr", key, 1]], []],
     }
+    if c.level() >= 19:
+        writes["dropping incr"] = lambda key: ["kv.incr", key, 1, {"keep_ttl": False}]
+        writes["dropping cas"] = lambda key: ["kv.cas", key, "1", "2", {"keep_ttl": False}]
+        writes["dropping txn"] = lambda key: ["kv.txn", [], [["incr", key, 1, None, False]], []]
     for name, write in writes.items():
         for kind, lifetime in (("ttl", {"ttl_ms": DAY}), ("lease", {"lease": lease})):
             key = f"{lock}/{name}/{kind}"
@@ -361,7 +373,8 @@ def lifetimes(c):
 
 def replay(c, path):
     lines, retries = list(lifetimes(c)), []
-    large = "x" * 5000  # A record of results holds 4,096 bytes.
+    large = "x" * 5000  # Below level 19, a record of results holds 4,096 bytes.
+    are_stored = c.level() >= 19
     for i, name in enumerate(("idem", "session")):
         key, counter = f"{{b}}replay/{name}", f"{{b}}replay/{name}/count"
         c.call("kv.put", key, large)
@@ -374,7 +387,7 @@ def replay(c, path):
             request.append({**c.session(j + 1, 1), "session": 6000} if i else c.idem(f"replay{j}", idem_ttl_ms=DAY))
             first = c.call(*request)
             want = {k: first[k] for k in ("rev", "value", "results") if k in first}
-            retries.append((f"a {request[0]} comes again", request, ["either", want, "UNKNOWN"]))
+            retries.append((f"a {request[0]} comes again", request, want if are_stored else ["either", want, "UNKNOWN"]))
         lines += [("each transaction was applied once", ["kv.get", counter, {"level": "stale"}], {"value": "2"}),
                   ("so was each getset", ["kv.get", key, {"level": "stale"}], {"value": "last", "rev": first["rev"]})]
     lines_write(path, retries)
@@ -429,7 +442,7 @@ def fences(c, path):
     def put(fence):
         return ["kv.put", key, "x", {"fence": fence}]
 
-    is_exact = c.call("cluster.status")["level"] >= 18
+    is_exact = c.level() >= 18
     held = use("{a}held", "first")
     former, successor = pass_on("{a}forgotten")
     for first in range(0, 10000, 200):  # A group keeps 10,000 marks.
@@ -507,7 +520,7 @@ def reshard(c):
                       {"value": answer["value"], "rev": answer["rev"], "repeated": True}))
 
     waiter = old_data.connect(c.port)
-    if c.call("cluster.status")["level"] >= 15:  # The handoff makes the leader repeat the waiter's attempt.
+    if c.level() >= 15:  # The handoff makes the leader repeat the waiter's attempt.
         c.call("lock.acquire", t + "awaited", {"owner": "holder", "ttl_ms": DAY})
         waiter.send("lock.acquire", [t + "awaited", {
             "owner": "waiter", "attempt": c.stamp * 1000, "wait_ms": 50000, "deadline_ms": 60000}])
@@ -562,20 +575,21 @@ def prepare(c, *pids):
             found = dict(re.findall(r'^kvd_(\w+){group="2"} (\d+)$', page.read().decode(), re.M))
         return [int(found[name]) for name in ("txn_open", "group_delta_bytes", "group_checkpoints_total")]
 
-    def send_and_wait(keys):
-        """Returns when a checkpoint of node 1 holds the transaction's prepared part."""
-        parts, _, checkpoints = metrics()
-        c.conn.conn.send("kv.txn", [[], [["put", key, "new"] for key in keys], [], {"deadline_ms": 60000}])
-        deadline = time.monotonic() + 3
+    def send_and_wait(keys, parts, deadline_ms):
+        """Returns whether a checkpoint of node 1 holds the transaction's part, as one of so many."""
+        checkpoints = metrics()[2]
+        c.conn.conn.send("kv.txn", [[], [["put", key, "new"] for key in keys], [], {"deadline_ms": deadline_ms}])
+        deadline = time.monotonic() + min(3, deadline_ms / 1000 + 0.1)
         while time.monotonic() < deadline:
             now = metrics()
-            if now[:2] == [parts + 1, 0] and now[2] > checkpoints:
-                return
-        raise SystemExit("the prepared part was not checkpointed in time; run make.sh again")
+            if now[:2] == [parts, 0] and now[2] > checkpoints:
+                return True
+        return False
 
     decided, undecided = pending_keys(c, "decided"), pending_keys(c, "undecided")
-    send_and_wait([decided[g] for g in (1, 2)])
-    send_and_wait([undecided[g] for g in (1, 2, 3)])
+    if not (send_and_wait([decided[g] for g in (1, 2)], 1, 60000) and
+            any(send_and_wait([undecided[g] for g in (1, 2, 3)], 2, 300) for _ in range(10))):
+        raise SystemExit("a prepared part was not checkpointed in time; run make.sh again")
     for pid in pids:
         os.kill(int(pid), signal.SIGKILL)
     for name, keys, want in (("decided", [decided[g] for g in (1, 2)], "new"), ("undecided", undecided.values(), "old")):
@@ -588,5 +602,5 @@ def prepare(c, *pids):
 if __name__ == "__main__":
     steps = {"begin": begin, "many": many, "all": everything, "more": more, "options": options, "results": results,
              "fences": fences, "leases": leases, "forget": forget, "reshard": reshard, "cancel": cancel,
-             "prepare": prepare, "replay": replay, "acks": acks, "lease": lease, "transact": transact}
+             "prepare": prepare, "replay": replay, "acks": acks, "lease": lease, "transact": transact, "soon": soon}
     steps[sys.argv[1]](Cluster(int(sys.argv[2])), *sys.argv[3:])

@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/data/make.sh - makes VERSION/three.tar.gz anew: the folders of three nodes.
 #
-#   make.sh OLD_KVD OLD_KVCTL [continuous|fences|previous|rescued|unrestored|six]
+#   make.sh OLD_KVD OLD_KVCTL [continuous|fences|interrupted|previous|rescued|unrestored|six]
 #
 # With a NAME, it makes VERSION/NAME.tar.gz instead; see make_continuous.sh and make_small.sh.
 # Nodes 2 and 3 never write their state out of memory: all of it is in their logs, but for
@@ -12,7 +12,7 @@
 # Env: PORT_BASE (22900).
 set -eu -o pipefail
 
-[ $# -eq 2 ] || [[ ${*:3} == @(continuous|fences|previous|rescued|unrestored|six) ]] || { sed -n '2,4s/^# *//p' "$0" >&2; exit 2; }
+[ $# -eq 2 ] || [[ ${*:3} == @(continuous|fences|interrupted|previous|rescued|unrestored|six) ]] || { sed -n '2,4s/^# *//p' "$0" >&2; exit 2; }
 # TTLs keep running while a node is down unless the boot id changes (server/times.h). A
 # random boot id in a private mount namespace stops them for every later reader. The wall
 # clock is set back because a restore refuses users who were created in the future.
@@ -27,8 +27,8 @@ cat /proc/sys/kernel/random/uuid > "$work/boot_id"
 mount --bind "$work/boot_id" /proc/sys/kernel/random/boot_id
 mkdir "$BIN"
 # Processes below faketime share a semaphore. A node gets its own, since it may hold the
-# semaphore when it is killed.
-printf '#!/bin/sh\nexec env -u FAKETIME_SHARED %q "$@"\n' "$(realpath "$1")" > "$BIN/kvd"
+# semaphore when it is killed. With faketime's monotonic fix, its timed waits would spin.
+printf '#!/bin/sh\nexec env -u FAKETIME_SHARED FAKETIME_FORCE_MONOTONIC_FIX=0 %q "$@"\n' "$(realpath "$1")" > "$BIN/kvd"
 chmod +x "$BIN/kvd"
 ln -s "$(realpath "$2")" "$BIN/kvctl"
 version=$("$BIN/kvd" --version | grep -oE '[0-9]+\.[0-9]+\.[0-9]+')
@@ -107,6 +107,8 @@ if [ $# -eq 3 ]; then
   exit
 fi
 
+# The last step needs node 1 as the leader, also on a busy machine.
+later+=" --election-timeout-ms 3000" soon+=" --election-timeout-ms 3000"
 up "$later"
 fill begin
 scripts/cluster.sh stop 1
@@ -155,9 +157,11 @@ if since 0.7.0; then
 fi
 
 fill all > "$work/requests.jsonl"
-began=$SECONDS # From here on the last keys have ten seconds.
 { ctl export || [ $? -eq 1 ]; } | grep -v '"ttl_ms"' > "$work/keys.jsonl"
 [ "$version" = 0.1.0 ] || ctl backup "$work/backup.jsonl" --fast
+[ "$version" = 0.1.0 ] || until_is 1 each leads_data_groups
+fill soon
+began=$SECONDS # From here on the last keys have ten seconds.
 until_is 0 each metric 1 group_delta_bytes
 for i in 2 3; do
   until_is "$(metric 1 group_applied_index | xargs)" metric $i group_applied_index

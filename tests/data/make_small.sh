@@ -129,6 +129,22 @@ make_rescued() {
   archive rescued 1
 }
 
+# A node that was killed during parallel commits. The release recovers it for the expected keys.
+make_interrupted() {
+  without_tls
+  NODES=1 up "$soon"
+  fill transact "$(< "$CLUSTER_DIR/n1/pid")"
+  scripts/cluster.sh kill 1
+  cp -a "$CLUSTER_DIR/n1/data" "$work/interrupted"
+  NODES=1 up "$soon"
+  keys_save
+  expect "no key is locked" '["kv.count", "pairs/", "pairs0"]' '{count: 60}'
+  scripts/cluster.sh kill 1
+  rm -r "$CLUSTER_DIR/n1/data"
+  mv "$work/interrupted" "$CLUSTER_DIR/n1/data"
+  archive interrupted 1
+}
+
 # A node that was bootstrapped for a restore of backup.jsonl.gz, which has not begun.
 make_unrestored() {
   without_tls

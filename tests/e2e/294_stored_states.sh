@@ -9,12 +9,16 @@ set -o pipefail
 
 # TIER ARCHIVE NODES GROUPS TLS CHECK: NODES and GROUPS are those of the flags.
 mapfile -t rows < <(grep -E "^(ci${KV_TEST_LONG:+|long}) " << 'END'
-long 0.2.0/six        6 4 0 survives_a_lost_zone
-long 0.6.0/fences     1 3 0 has_exact_fences
-ci   0.7.0/fences     1 3 0 has_exact_fences
-ci   0.7.0/previous   3 3 1 loses_no_results
-ci   0.7.0/rescued    3 3 0 fills_new_disks
-long 0.7.0/unrestored 1 3 1 takes_its_restore
+long 0.2.0/six         6 4 0 survives_a_lost_zone
+long 0.6.0/fences      1 3 0 has_exact_fences
+long 0.7.0/fences      1 3 0 has_exact_fences
+long 0.7.0/previous    3 3 1 loses_no_results
+long 0.7.0/rescued     3 3 0 fills_new_disks
+long 0.7.0/unrestored  1 3 1 takes_its_restore
+ci   0.8.0/fences      1 3 0 has_exact_fences
+ci   0.8.0/interrupted 1 3 0 has_no_locked_keys
+ci   0.8.0/previous    3 3 1 loses_no_results
+ci   0.8.0/rescued     3 3 0 fills_new_disks
 END
 )
 plan $((4 * ${#rows[@]}))
@@ -30,7 +34,7 @@ start() {
   local i
   cluster wipe && rm -rf "$data" && mkdir "$data" "$CLUSTER_DIR" &&
     tar xzf "tests/data/$archive.tar.gz" -C "$data" --no-same-owner || return
-  # A cluster raises itself from level 17.
+  # A cluster raises itself from the level of the release before.
   sed -i '/the level was not raised/d' "$data/requests.jsonl"
   echo "$nodes $groups $PORT_BASE" > "$CLUSTER_DIR/params"
   mapfile -t stored < <(find "$data" -maxdepth 1 -name 'n?' -printf '%P\n' | tr -d n)
@@ -74,6 +78,7 @@ upgrade() {
 survives_a_lost_zone() { cluster kill 1 4 && ctl export | diff - "$data/keys.jsonl"; }
 has_exact_fences() { requests 1 upgraded; }
 loses_no_results() { requests 1 retries && within 30 same_keys 1; }
+has_no_locked_keys() { [ "$(ctl del --prefix pairs/)" = 60 ]; }
 fills_new_disks() { within 30 same_keys 2 && within 30 same_keys 3; }
 takes_its_restore() {
   ! ctl --timeout 2s put early 1 && gzip -dc tests/data/0.7.0/backup.jsonl.gz | ctl restore - &&

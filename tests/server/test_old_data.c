@@ -73,6 +73,19 @@ enum {
     X(confirmed_mark, LEVEL_AGE, c->fence.confirmed_rev != 0)                         \
     X(reads, LEVEL_AGE, c->reads.len > 0)                                             \
     X(ack_all, LEVEL_AGE, c->session.ack_all)                                         \
+    X(preserves, LEVEL_RESULTS, c->preserves)                                         \
+    X(part_preserves, LEVEL_RESULTS,                                                  \
+      c->kind == COMMAND_TXN_PREPARE &&                                               \
+          (part_of(c->part).flags & PART_PRESERVES) != 0)                             \
+    X(parallel_prepare, LEVEL_RESULTS,                                                \
+      c->kind == COMMAND_TXN_PREPARE && part_of(c->part).members.len > 0)             \
+    X(deciding_end, LEVEL_RESULTS,                                                    \
+      c->kind == COMMAND_TXN_END && part_of(c->part).members.len > 0)                 \
+    X(incr_drops_ttl, LEVEL_RESULTS,                                                  \
+      c->kind == COMMAND_KV_INCR_TTL && c->ttl_ms == 0 && !c->keep_ttl)               \
+    X(cas_drops_ttl, LEVEL_RESULTS,                                                   \
+      c->kind == COMMAND_KV_CAS_TTL && c->ttl_ms == 0 && !c->keep_ttl)                \
+    X(txn_incr_drops_ttl, LEVEL_RESULTS, body.incr_drops_ttl)                         \
     /* Later levels do not log these locks. */                                        \
     X(snapshot_lock, LEVEL_ATTEMPTS,                                                  \
       f->level > LEVEL_ATTEMPTS ||                                                    \
@@ -101,7 +114,13 @@ enum command_part {
     X(lock_with_remainder, LEVEL_AGE, r->kind == ROW_LOCK && r->value.data[0] == 2)   \
     X(group_wide_session, LEVEL_AGE,                                                  \
       r->kind == ROW_RECEIPT && r->key.data[2] == 's' &&                              \
-          move_row_slot(r->kind, r->key) == MOVE_SLOT_GROUP)
+          move_row_slot(r->kind, r->key) == MOVE_SLOT_GROUP)                          \
+    X(large_record, LEVEL_RESULTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'v')   \
+    X(parallel_part, LEVEL_RESULTS,                                                   \
+      r->kind == ROW_TXN && r->key.data[0] == 'p' &&                                  \
+          part_of(r->value).members.len > 0)                                          \
+    X(parallel_decision, LEVEL_RESULTS,                                               \
+      r->kind == ROW_TXN && r->key.data[0] == 'd' && part_of(r->value).hash != 0)
 
 enum row_form {
 #define FORM_ENUM(name, since, test) FORM_##name,
@@ -160,7 +179,7 @@ static bool ids_contain(const struct ids *ids, const struct attempt_id *id)
 /* Fields inside the body of a command. */
 struct body {
     bool number, put_keep_ttl, incr_ttl, incr_keep_ttl; /* Of a transaction. */
-    bool lease, wide_range;
+    bool incr_drops_ttl, lease, wide_range;
     bool splice, unix_time, events; /* Of Redis commands. */
     bool moved_unix_time, moved_lease;
 };
@@ -181,6 +200,7 @@ static void txn_scan(struct body *b, struct kv_bytes txn)
 
         txn_next_op(&reader, &op);
         b->lease |= op.lease.token != 0;
+        b->incr_drops_ttl |= op.drops_ttl;
         b->wide_range |= op.is_wide;
         b->put_keep_ttl |= op.verb == RPC_TXN_PUT && op.keep_ttl;
         b->incr_ttl |= op.verb == RPC_TXN_INCR && !op.keep_ttl && op.ttl_ms != 0;
@@ -294,9 +314,11 @@ static void rows_count(struct found *f, struct store *s, group_id group)
             f->receipts[rows[i].key.data[2]]++; /* server/apply/apply_receipt.h */
         }
         for (uint32_t i = 0; kind == ROW_TXN && i < count; i++) {
-            /* Key prefixes: server/apply/apply_cross.c. */
-            ids_add(rows[i].key.data[0] == 'p' ? &f->prepared : &f->decided,
-                    rows[i].value);
+            uint8_t prefix = rows[i].key.data[0]; /* server/apply/apply_cross.c */
+
+            if (prefix == 'p' || prefix == 'd') {
+                ids_add(prefix == 'p' ? &f->prepared : &f->decided, rows[i].value);
+            }
         }
     }
     arena_close(&arena);
@@ -419,6 +441,7 @@ static struct found releases[] = {
     {.version = "0.5.0", .level = LEVEL_PROGRESS, .groups = 5},
     {.version = "0.6.0", .level = LEVEL_COALESCE, .groups = 5},
     {.version = "0.7.0", .level = LEVEL_AGE, .groups = 5},
+    {.version = "0.8.0", .level = LEVEL_RESULTS, .groups = 5},
 };
 static struct found *release; /* Of the running group of tests. */
 
@@ -429,6 +452,12 @@ static int release_read(void **state)
     if (release->level >= LEVEL_AGE) {
         single_read(release, "fences");
         single_read(release, "rescued");
+    }
+    if (release->level >= LEVEL_RESULTS) {
+        uint32_t prepared_count = release->prepared.count;
+
+        single_read(release, "interrupted");
+        release->prepared.count = prepared_count; /* Only `three` has a fixed number. */
     }
     *state = release;
     return 0;
