@@ -10,7 +10,7 @@ set -o pipefail
 
 new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/feature_level.h | tail -n 1)
 KV_TEST_RELEASES='' released_or_skip
-plan 43
+plan 42
 release=${releases[0]}
 old=${release_bin[$release]} old_level=${release_level[$release]}
 
@@ -93,7 +93,6 @@ refuses() {
   said=$(ctl cluster upgrade 2>&1)
   [[ $? -eq 4 && $said == *"node 2 runs $release"* ]] || ! echo "$said"
 }
-history_refused() { [[ $(ctl_at "$1" history talk 2>&1) == "kvctl: history needs feature level"*"cluster upgrade" ]]; }
 history_has() { ctl history foo | grep " $1 "; }
 upgrade() { ctl cluster upgrade && level "$new_level"; }
 old_ctl() { "$old/kvctl" --endpoints "$nodes" --timeout 60s "$@"; }
@@ -155,7 +154,6 @@ if [ "$new_level" -gt "$old_level" ]; then
 else
   ok "the mixed cluster is at level $old_level" level "$old_level"
 fi
-ok "an old node makes kvctl history ask for the upgrade" history_refused 2
 ok "draining needs no upgrade" within 30 ctl_at 2 node drain 3
 ok "node 2 is upgraded again" replace 2 "$BIN"
 ok "a cross-slot transaction needs no upgrade" within 30 two_slots

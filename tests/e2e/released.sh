@@ -16,8 +16,8 @@
 # Prints "VERSION COMMIT FEATURE_LEVEL" for each release that tests run, oldest first.
 released_table() {
   cat << 'END'
-0.6.0 2245f06c44eddaea30959938d9480816f0317ece 17
 0.7.0 c8bee20cda94813109af926e30d031bedee1280e 18
+0.8.0 9fac4c471c0fc8d1001662d5b235bee6caa5b342 19
 END
 }
 

@@ -127,7 +127,7 @@ done
 must on_all "systemctl start kvd.service"
 must within 60 on 1 "kvctl cluster set-w majority" # Some stored groups need all nodes.
 must within 60 on 1 "kvctl check --without 1"
-must test "$(running)" = "$old/1"
-rolls "upgrade from level 1" "$new"
+must test "$(running)" = "$old/$((old_level - 1))" # To which that release raises the stored level.
+rolls "upgrade from a lower level" "$new"
 rolls "its rollback" "$old"
 done_testing
