@@ -546,18 +546,7 @@ static void call_error_take(struct kv_call *call, const struct rpc_reply *reply)
 void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_client *c = call->client;
-    struct rpc_reply failure;
-    struct rpc_error error;
-    bool has_fill = (call->request.options.has & RPC_OPT(fill)) != 0;
 
-    if (rpc_reply_lacks_values(reply, call->request.method,
-                               has_fill || call->has_ops[reply->succeeded])) {
-        rpc_error_detail_format(
-            (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, reply->rev}, 0, &error);
-        failure = (struct rpc_reply){.error = error.code,
-                                     .error_detail = kv_bytes_str(error.text)};
-        reply = &failure;
-    }
     call = call->parent != NULL ? earlier_answered(call, reply) : call;
     if (call == NULL) {
         return;
@@ -718,10 +707,6 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     call->client = c;
     call->group = RING_NO_GROUP;
     call->op = from->op;
-    if (from->op == KV_OP_TXN && from->txn != NULL) {
-        call->has_ops[false] = from->txn->otherwise_count > 0;
-        call->has_ops[true] = from->txn->then_count > 0;
-    }
     call->callback = spec->callback;
     call->hook = spec->hook;
     call->ctx = spec->ctx;

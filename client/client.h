@@ -145,7 +145,6 @@ struct kv_call {
     struct kv_call *twin;      /* Of a read its hedge, and the other way round; NULL. */
     struct kv_call *earlier;   /* The list of its earlier sendings, latest first. */
     struct kv_call *parent;    /* Of an earlier sending; otherwise NULL. */
-    bool has_ops[2];           /* Of a transaction, indexed by `succeeded`. */
     uint32_t pause_ms;         /* The last one between two tries. */
     uint32_t heap_at;          /* Its place in client->heap. */
     uint32_t msgid;            /* Of this sending; the low bits are the slot. */
@@ -424,11 +423,7 @@ struct kv_client {
     uint32_t handles;     /* uv handles and lookups that must still call back. */
     uint32_t calls_count; /* Of the user. */
     uint64_t cluster;     /* The first one that a node named; 0: none yet. */
-    /* A hello has shown feature level 18, or a later node without a map. Nodes of 0.7.0
-     * can stay below that level, and then refuse options that libkv adds by itself.
-     * Delete this with their support. */
-    bool may_add_options;
-    uint64_t restore; /* The id that it has closed the cluster with; 0: none. */
+    uint64_t restore;     /* The id that it has closed the cluster with; 0: none. */
 
     struct kv_io *io;
     bool is_writer; /* In io->writers: calls wait to be written. */

@@ -9,13 +9,11 @@
 
 #include "client/auth.h"
 #include "client/share.h"
-#include "rpc/feature_level.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#define RELEASE_OLDEST  "0.7.0"
-#define RELEASE_RAISING "0.8.0"
+#define RELEASE_OLDEST "0.8.0"
 
 enum {
     /* An empty conn->in above this size is freed. */
@@ -44,9 +42,6 @@ static bool release_is_from(const struct rpc_reply *hello, const char *release)
 {
     char version[32];
 
-    if (hello->version.len == 0) {
-        return false;
-    }
     (void)snprintf(version, sizeof version, "%.*s", (int)hello->version.len,
                    (const char *)hello->version.data);
     return strverscmp(version, release) >= 0;
@@ -64,12 +59,6 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
         return false;
     }
     kv_session_time(c, reply->time_ms);
-    /* A node without a map reports no level, and a later release forms no cluster at a
-     * lower one. A node that does report a lower level may be unable to raise it. */
-    if (reply->cluster_level >= LEVEL_MIN ||
-        (reply->cluster_level == 0 && release_is_from(reply, RELEASE_RAISING))) {
-        c->may_add_options = true;
-    }
     if (!conn->is_failing) {
         (void)uv_timer_stop(&conn->timer);
     }
@@ -138,7 +127,6 @@ void kv_conn_open_member(struct kv_conn *conn)
     conn->is_suspect = false;
     conn->is_local = socket->is_local;
     conn->round_trip_ms = socket->round_trip_ms;
-    conn->client->may_add_options |= owner->may_add_options;
     if (owner->session.has_time) {
         hello.time_ms = conn->heard_at + owner->session.ahead_ms;
     }

@@ -415,8 +415,7 @@ struct kv_extension {
     /* For kv_incr() and kv_cas() without ttl_ms: 1 removes the key's TTL or lease. */
     uint64_t drop_ttl;
     /* For kv_range(): the page ends with the item at which its keys and values reach
-     * this size. At most 2 MiB, which is also the default; nodes of 0.7.0 accept
-     * 1 MiB. */
+     * this size. At most 2 MiB, which is also the default. */
     uint64_t limit_bytes;
 };
 
@@ -1131,8 +1130,7 @@ struct kv_trace {
     uint32_t apply_us;  /* Waiting until the log was applied. */
     uint32_t answer_us; /* Building the response. */
     /* For a get at KV_LEVEL_QUORUM: the group's voters, and during a change of the
-     * voters or of W also the former ones. Libraries before 0.7.0 lack these
-     * members. */
+     * voters or of W also the former ones. */
     const struct kv_quorum *quorums;
     size_t quorums_count;
 };

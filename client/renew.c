@@ -89,8 +89,7 @@ static void batch_send(struct renew_item *first)
     r->calls_count++;
 }
 
-/* Returns true for an error that one lease can cause for its whole batch. BAD_REQUEST
- * comes from a node of 0.7.0 that has not learned of its cluster's upgrade. */
+/* Returns true for an error that one lease can cause for its whole batch. */
 static bool may_concern_one(int error)
 {
     return error == KV_EFENCED || error == KV_EDENIED || error == KV_EBADREQUEST ||
@@ -159,14 +158,13 @@ static void batch_collect(struct renew_item *first)
 static void batches_send(struct renewal *r)
 {
     const struct map *map = r->client->route.map;
-    bool may_batch = map != NULL && r->client->may_add_options;
 
     for (size_t i = 0; i < r->count; i++) {
         struct kv_view name = r->leases[i].name;
 
         r->items[i].renewal = r;
         r->leases[i].error = KV_EUNKNOWN;
-        if (may_batch) {
+        if (map != NULL) {
             r->items[i].group = map_group_for_key(map, kv_bytes(name.data, name.len));
         }
     }
@@ -174,7 +172,7 @@ static void batches_send(struct renewal *r)
         if (p->is_assigned) {
             continue;
         }
-        if (may_batch) {
+        if (map != NULL) {
             batch_collect(p);
         }
         batch_send(p);

@@ -111,7 +111,7 @@ static bool may_ack_all(const struct kv_call *call)
 {
     struct kv_client *c = call->client;
 
-    return c->may_add_options && c->session.seq_next > SESSION_ALL_AFTER &&
+    return c->session.seq_next > SESSION_ALL_AFTER &&
            (method_rows[call->request.method].options & RPC_OPT(ack_all)) != 0 &&
            window_has_room(ring_find(&bucket_of(c, SESSION_ALL)->live, SESSION_ALL),
                            SESSION_ALL_WINDOW);
@@ -177,7 +177,7 @@ static void attempt_stamp(struct kv_call *call)
     struct kv_session *s = &call->client->session;
     uint64_t *of_slot;
 
-    if (!call->client->may_add_options || call->request.options.attempt != 0 ||
+    if (call->request.options.attempt != 0 ||
         (call->op != KV_OP_LOCK && call->op != KV_OP_LOCK_RELEASE)) {
         return;
     }
@@ -225,11 +225,11 @@ void kv_session_stamp(struct kv_call *call)
 
     if (!rpc_method_is_once(call->request.method)) {
         attempt_stamp(call);
-        if (call->may_be_partial && c->may_add_options) {
+        if (call->may_be_partial) {
             o->partial = true;
             o->has |= RPC_OPT(partial);
         }
-        if (o->limit_bytes != 0 && c->may_add_options) {
+        if (o->limit_bytes != 0) {
             o->has |= RPC_OPT(limit_bytes);
         }
         return;

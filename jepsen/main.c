@@ -174,7 +174,6 @@ static int run_main(int argc, char **argv)
         o.kvd_old = latest;
     }
     o.old_version = o.kvd_old != NULL ? release_of(o.kvd_old) : 0;
-    o.has_old_level = o.kvd_old != NULL;
     if (options_is_remote(&o)) {
         remote = remote_new(&o);
         if (remote == NULL) {

@@ -37,7 +37,6 @@ struct options {
     const char *kvd;            /* Program; NULL: beside this one. */
     const char *kvd_old;        /* A released kvd; NULL: none. */
     uint32_t old_version;       /* Its version (env/release.h), for options_finish(). */
-    bool has_old_level;         /* The cluster may run below LEVEL_RESULTS. */
     const char *indirect_links; /* "on", "off" or "auto" */
     const char *leaders;        /* "together", "spread" or "auto" */
     const char *kvd_args;

@@ -139,7 +139,7 @@ static int protocols_check(const struct options *o, const struct workload *w,
     }
     if (o->kvd_old != NULL && o->old_version < RELEASE_OLDEST) {
         snprintf(error, error_bytes,
-                 "--kvd-old %.120s: is a release before 0.7.0; give a later one",
+                 "--kvd-old %.120s: is a release before 0.8.0; give a later one",
                  o->kvd_old);
         return KV_EINVAL;
     }

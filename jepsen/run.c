@@ -329,8 +329,7 @@ static struct workers_options workers_options_of(struct run_loop *l, uint64_t se
                   .workers = r->o->concurrency,
                   .nodes = r->o->nodes,
                   .ops_per_key = r->o->ops_per_key,
-                  .deadline_ms = r->o->deadline_ms,
-                  .has_old_level = r->o->has_old_level},
+                  .deadline_ms = r->o->deadline_ms},
         .rate = r->o->rate,
         .deadline_ms = r->o->deadline_ms,
         .level = options_level(r->o) == KV_LEVEL_DEFAULT ? r->workload->level

@@ -41,7 +41,7 @@ enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_MIN = LEVEL_AGE, /* The highest level of kvd 0.7.0. */
+    LEVEL_MIN = LEVEL_RESULTS, /* The highest level of kvd 0.8.0. */
     LEVEL_NEWEST = LEVEL_FENCED_READS,
 };
 

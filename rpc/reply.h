@@ -419,13 +419,6 @@ KV_MUST_CHECK int rpc_reply_decode(struct rpc_decoder *d, struct kv_bytes messag
 KV_MUST_CHECK int rpc_reply_decode_tail(struct rpc_decoder *d, struct kv_bytes tail,
                                         enum rpc_method method, struct rpc_reply *out);
 
-/* True if a leader of 0.7.0 has answered a duplicate without the values that the first
- * attempt read; later ones fail with RPC_CAUSE_NO_VALUES. `is_expected` says that the
- * executed branch of a transaction has operations, or that a put has a fill token.
- * Delete it after release 0.8.0. */
-bool rpc_reply_lacks_values(const struct rpc_reply *r, enum rpc_method method,
-                            bool is_expected);
-
 /* The i-th of a list, i < count. */
 void rpc_reply_at_get(const struct rpc_reply *r, uint32_t i, struct rpc_at *out);
 void rpc_reply_item_get(const struct rpc_reply *r, uint32_t i, struct rpc_item *out);

@@ -395,23 +395,3 @@ int rpc_reply_decode(struct rpc_decoder *d, struct kv_bytes message,
     }
     return rc;
 }
-
-bool rpc_reply_lacks_values(const struct rpc_reply *r, enum rpc_method method,
-                            bool is_expected)
-{
-    if (!r->repeated) {
-        return false;
-    }
-    switch (method) {
-    case RPC_KV_TXN:
-        return is_expected && r->results.count == 0;
-    case RPC_KV_PUT:
-        return is_expected;
-    case RPC_KV_CAS:
-        return !r->swapped && !r->has_value && r->rev != 0;
-    case RPC_KV_GETSET:
-        return r->found && !r->has_value;
-    default:
-        return false;
-    }
-}

@@ -3,8 +3,7 @@
  *   u8 version, u64 id of the monotonic clock
  *   per group: u16 id, u64 term, u64 group time in ms, u64 monotonic time in ms
  *
- * The id has the bit TIMES_NO_ORIGIN if the clock has no origin. kvd 0.6.0 skips such a
- * group. */
+ * The id has the bit TIMES_NO_ORIGIN if the clock has no origin. */
 #include "server/times.h"
 
 #include "common/base/err.h"

@@ -10,7 +10,7 @@
 
 /* A version X.Y.Z as a number, with three decimal digits for each part. */
 enum {
-    RELEASE_OLDEST = 7000, /* That this kvd runs beside. */
+    RELEASE_OLDEST = 8000, /* That this kvd runs beside. */
 };
 
 /* Returns the version that follows the first `label` in `text`, or 0. */

@@ -12,7 +12,6 @@
 #include "jepsen/remote/survey.h"
 #include "jepsen/text.h"
 #include "common/base/duration.h"
-#include "rpc/feature_level.h"
 
 enum {
     REMOTE_REMOVE_MS = 60000,
@@ -67,7 +66,6 @@ static bool cluster_admit(struct remote *t, struct options *o)
     }
     o->nodes = t->surveyed.nodes_count;
     o->groups = t->survey.groups;
-    o->has_old_level = t->survey.level < LEVEL_RESULTS;
     if (options_finish(o, error, sizeof error) != 0) {
         return ctl_fail(false, "%s", error);
     }

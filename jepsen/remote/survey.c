@@ -5,6 +5,7 @@
 #include <uv.h>
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 
 enum {
     SURVEY_DEADLINE_MS = 10000,
@@ -157,7 +158,12 @@ int survey_take(struct login *login, struct observed *observed, struct survey *o
 int survey_admit(const struct survey *s, const struct workload *w,
                  char out_error[SURVEY_ERROR_BYTES])
 {
-    if (w->spans_groups && s->groups < 2) {
+    if (s->level != 0 && s->level < LEVEL_MIN) {
+        snprintf(out_error, SURVEY_ERROR_BYTES,
+                 "the checks need feature level %d, and the cluster has %u; run: kvctl "
+                 "cluster upgrade",
+                 LEVEL_MIN, s->level);
+    } else if (w->spans_groups && s->groups < 2) {
         snprintf(out_error, SURVEY_ERROR_BYTES,
                  "the workload %s needs two groups, and the cluster has one; use the "
                  "workload txn or bank",

@@ -52,16 +52,14 @@ static void look_make(struct work *w, int64_t how)
     workload_name(w, w->end, w->txn.is_spread ? "bank/%u0" : "{bank/%u}0", w->key);
 }
 
-static int64_t look_draw(const struct workload_state *s, struct work *w)
+static int64_t look_draw(struct work *w)
 {
     static const int64_t spread[] = {BY_GETS, BY_RANGE, BY_RANGE, BY_SNAPSHOT};
-    int64_t how;
 
     if (!w->txn.is_spread) {
         return (int64_t)prng_below(w->prng, 2);
     }
-    how = spread[prng_below(w->prng, KV_ARRAY_COUNT(spread))];
-    return how == BY_RANGE && s->setup.has_old_level ? BY_SNAPSHOT : how;
+    return spread[prng_below(w->prng, KV_ARRAY_COUNT(spread))];
 }
 
 static void bank_next(struct workload_state *s, struct work *w)
@@ -71,7 +69,7 @@ static void bank_next(struct workload_state *s, struct work *w)
 
     workload_lane(s, w);
     if (workload_is_reader(s, w->worker)) {
-        look_make(w, look_draw(s, w));
+        look_make(w, look_draw(w));
         return;
     }
     to += to >= from;

@@ -31,9 +31,9 @@ _Static_assert((int)SCAN_FIRST_RENAMED <= (int)WORKLOAD_MARKS_MAX, "a page has r
 
 /* ---- writes ---- */
 
-static bool is_renamed(const struct workload_state *s, int64_t key)
+static bool is_renamed(int64_t key)
 {
-    return key >= SCAN_FIRST_RENAMED && !s->setup.has_old_level;
+    return key >= SCAN_FIRST_RENAMED;
 }
 
 /* Gives the key its other name. The first transaction creates the key. */
@@ -112,7 +112,7 @@ static void write_make(struct workload_state *s, struct work *w)
 
     w->f = HISTORY_ADD;
     w->kind = HISTORY_INT;
-    if (is_complete && !s->setup.has_old_level && prng_below(w->prng, 8) == 0) {
+    if (is_complete && prng_below(w->prng, 8) == 0) {
         w->extra = s->relayed;
         workload_push(w, RELAY_ELEMENT);
         return;
@@ -150,10 +150,8 @@ static bool key_parse(const struct work *w, struct kv_view key, int64_t *out_num
         kv_mem(text + skip, key.len - skip - (text[key.len - 1] == '+')), out_number);
 }
 
-static enum work_step page_take(struct workload_state *s, struct work *w,
-                                const struct kv_result *r)
+static enum work_step page_take(struct work *w, const struct kv_result *r)
 {
-    bool is_marked = w->stage == 0 && !s->setup.has_old_level;
     char name[WORKLOAD_KEY_BYTES];
     int64_t key = 0;
 
@@ -162,7 +160,7 @@ static enum work_step page_take(struct workload_state *s, struct work *w,
             return WORK_BAD;
         }
         workload_push(w, key);
-        if (is_marked && i < SCAN_FIRST_RENAMED && !is_renamed(s, key)) {
+        if (w->stage == 0 && i < SCAN_FIRST_RENAMED && !is_renamed(key)) {
             workload_mark(w, HISTORY_MARK_READ, (uint32_t)key, r->items[i].rev);
         }
     }
@@ -170,7 +168,7 @@ static enum work_step page_take(struct workload_state *s, struct work *w,
         return r->more ? WORK_BAD : WORK_OK;
     }
     /* Pages are read at different times, so none may begin between a key's names. */
-    if (is_renamed(s, key + 1)) {
+    if (is_renamed(key + 1)) {
         workload_name(w, name, SCAN_BEGIN "%02" PRId64, key + 1);
         workload_text(w, name, strlen(name));
     } else {
@@ -201,7 +199,7 @@ static struct kv_request scan_request(struct workload_state *s, struct work *w)
     if (is_relay_write(w)) {
         return relay_request(w);
     }
-    if (w->f == HISTORY_ADD && is_renamed(s, w->extra)) {
+    if (w->f == HISTORY_ADD && is_renamed(w->extra)) {
         return rename_request(w);
     }
     if (w->f == HISTORY_ADD) {
@@ -223,14 +221,14 @@ static enum work_step scan_result(struct workload_state *s, struct work *w,
     }
     if (w->f == HISTORY_ADD) {
         s->written |= UINT64_C(1) << w->extra;
-        if (!is_renamed(s, w->extra)) {
+        if (!is_renamed(w->extra)) {
             workload_mark(w, HISTORY_MARK_WROTE, (uint32_t)w->extra, r->rev);
         }
         return WORK_OK;
     }
     w->kind = HISTORY_LIST;
     if (w->key == SCAN_RANGE) {
-        return page_take(s, w, r);
+        return page_take(w, r);
     }
     workload_push(w, r->number);
     return WORK_OK;

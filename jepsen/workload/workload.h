@@ -137,7 +137,6 @@ struct workload_setup {
     uint32_t nodes;
     uint32_t ops_per_key; /* About; then a fresh key. */
     uint32_t deadline_ms; /* Of an operation. */
-    bool has_old_level;   /* Only snapshot ranges and transactions read atomically. */
 };
 
 struct workload_state;

@@ -33,7 +33,7 @@ enum {
     DIAG_CREDENTIALS_MAX = 48,
     DIAG_RESOURCES_MAX = 16,
     DIAG_TEXT_MAX = 255,            /* Longer strings are truncated. */
-    DIAG_WAITING_MAX = 767,         /* The limit for `waiting` instead, since 0.7.0. */
+    DIAG_WAITING_MAX = 767,         /* The limit for `waiting` instead. */
     DIAG_SYNC_SLOW_US = 50000,      /* See sync_slow_ms. */
     DIAG_IMPAIRED_SILENT_MS = 5000, /* See struct diag_peer. */
     DIAG_ARENA_BYTES = 32 << 20,    /* Enough to decode and check the largest report. */
@@ -370,6 +370,6 @@ uint64_t diag_quantile_us(const struct diag_times *now, const struct diag_times 
                           uint32_t permille);
 
 /* Part of diag_peer.trouble for a node that is too old to link with. */
-#define DIAG_OUTDATED "runs a kvd before 0.7.0; restart it with this kvd"
+#define DIAG_OUTDATED "runs a kvd before 0.8.0; restart it with this kvd"
 
 #endif

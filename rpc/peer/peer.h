@@ -204,7 +204,7 @@ struct peer_state {
     uint32_t leader; /* Node id; 0: unknown. */
     raft_term term;
     raft_index applied;
-    uint64_t rev; /* Of `applied`, from LEVEL_RESULTS on; 0 is not sent. */
+    uint64_t rev; /* Of `applied`; 0 is not sent. */
 };
 void peer_state_encode(struct buf *b, const struct peer_state *states, uint32_t count);
 KV_MUST_CHECK int peer_state_decode(struct rpc_decoder *d, struct kv_bytes body,
@@ -329,7 +329,6 @@ struct peer_status {
     bool is_full;    /* Its disk is. */
     uint32_t groups_count;
     struct peer_status_group *groups;
-    bool has_reshard;      /* The rest is sent; kvd 0.7.0 omits it below level 12. */
     uint64_t stored_epoch; /* As cluster_map_stored_epoch(). */
     struct peer_status_move move;
     struct peer_status_point point; /* Sent if it has a stamp. */

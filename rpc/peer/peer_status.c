@@ -7,17 +7,15 @@
 #include "rpc/unpack.h"
 
 enum {
-    STATUS_ITEMS = 4,
-    GROUP_ITEMS = 8,
-    RESHARD_ITEMS = 2, /* More of each, with `has_reshard`. */
+    STATUS_ITEMS = 6,
+    GROUP_ITEMS = 10,
     MOVE_ITEMS = 7,
-    POINT_ITEMS = 3, /* They follow those of `has_reshard`. */
+    POINT_ITEMS = 3, /* They follow the STATUS_ITEMS. */
     DISK_ITEMS = 1,  /* The pair of checkpoint_ticket and commit_ms comes last. */
 };
 
-_Static_assert((1 + GROUP_ITEMS + RESHARD_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX +
-                       1 + STATUS_ITEMS + RESHARD_ITEMS + MOVE_ITEMS + POINT_ITEMS +
-                       DISK_ITEMS + 2 <=
+_Static_assert((1 + GROUP_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX + 1 +
+                       STATUS_ITEMS + MOVE_ITEMS + POINT_ITEMS + DISK_ITEMS + 2 <=
                    KV_PEER_NODES_MAX,
                "one node may lead all groups");
 
@@ -35,11 +33,9 @@ static void move_encode(struct buf *b, const struct peer_status_move *move)
 
 void peer_status_encode(struct buf *b, const struct peer_status *status)
 {
-    uint32_t more = status->has_reshard ? RESHARD_ITEMS : 0;
-    bool has_point = status->has_reshard && status->point.stamp != 0;
-    bool has_disk = status->has_reshard &&
-                    (status->checkpoint_ticket != 0 || status->commit_ms != 0);
-    uint32_t items = STATUS_ITEMS + more;
+    bool has_point = status->point.stamp != 0;
+    bool has_disk = status->checkpoint_ticket != 0 || status->commit_ms != 0;
+    uint32_t items = STATUS_ITEMS;
 
     KV_ASSERT(status->groups_count <= KV_GROUPS_MAX);
     if (has_point) {
@@ -56,7 +52,7 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
     for (uint32_t i = 0; i < status->groups_count; i++) {
         const struct peer_status_group *g = &status->groups[i];
 
-        pack_array(b, GROUP_ITEMS + more);
+        pack_array(b, GROUP_ITEMS);
         pack_uint(b, g->group);
         pack_uint(b, g->flags);
         pack_uint(b, g->w);
@@ -68,15 +64,11 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
         for (uint32_t k = 0; k < g->voters_count; k++) {
             pack_uint(b, g->voters[k]);
         }
-        if (status->has_reshard) {
-            pack_uint(b, g->version);
-            pack_uint(b, g->rev);
-        }
+        pack_uint(b, g->version);
+        pack_uint(b, g->rev);
     }
-    if (status->has_reshard) {
-        pack_uint(b, status->stored_epoch);
-        move_encode(b, &status->move);
-    }
+    pack_uint(b, status->stored_epoch);
+    move_encode(b, &status->move);
     if (has_point) {
         pack_uint(b, status->point.stamp);
         pack_uint(b, status->point.at_ms);
@@ -123,12 +115,11 @@ static bool disk_decode(const msgpack_object *o, struct peer_status *out)
            (out->checkpoint_ticket != 0 || out->commit_ms != 0);
 }
 
-static bool group_decode(const msgpack_object *o, bool has_reshard,
-                         struct peer_status_group *g)
+static bool group_decode(const msgpack_object *o, struct peer_status_group *g)
 {
     const msgpack_object *items = o->via.array.ptr;
 
-    if (!unpack_is_array(o, GROUP_ITEMS + (has_reshard ? RESHARD_ITEMS : 0)) ||
+    if (!unpack_is_array(o, GROUP_ITEMS) ||
         !unpack_u32(&items[0], KV_GROUPS_MAX - 1, &g->group) ||
         !unpack_u32(&items[1], UINT32_MAX, &g->flags) ||
         !unpack_u32(&items[2], RAFT_REPLICAS_MAX, &g->w) ||
@@ -136,11 +127,9 @@ static bool group_decode(const msgpack_object *o, bool has_reshard,
         !unpack_uint(&items[4], g->bytes, &g->copied) ||
         !unpack_u32(&items[5], UINT32_MAX, &g->age_ms) ||
         !unpack_u32(&items[6], UINT32_MAX, &g->still_ms) ||
-        !is_list(&items[7], RAFT_REPLICAS_MAX)) {
-        return false;
-    }
-    if (has_reshard && (!unpack_uint(&items[8], UINT64_MAX, &g->version) ||
-                        !unpack_uint(&items[9], UINT64_MAX, &g->rev))) {
+        !is_list(&items[7], RAFT_REPLICAS_MAX) ||
+        !unpack_uint(&items[8], UINT64_MAX, &g->version) ||
+        !unpack_uint(&items[9], UINT64_MAX, &g->rev)) {
         return false;
     }
     g->voters_count = items[7].via.array.size;
@@ -156,8 +145,7 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
                        struct peer_status *out)
 {
     msgpack_object_array list;
-    int rc = peer_unpack_list(
-        d, body, STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + DISK_ITEMS, &list);
+    int rc = peer_unpack_list(d, body, STATUS_ITEMS + POINT_ITEMS + DISK_ITEMS, &list);
     bool has_point;
 
     if (rc != 0) {
@@ -165,21 +153,15 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
     }
     *out = (struct peer_status){0};
     /* The length of the list tells which of the optional parts are present. */
-    if (list.size == STATUS_ITEMS + RESHARD_ITEMS + DISK_ITEMS ||
-        list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + DISK_ITEMS) {
+    if (list.size == STATUS_ITEMS + DISK_ITEMS ||
+        list.size == STATUS_ITEMS + POINT_ITEMS + DISK_ITEMS) {
         list.size -= DISK_ITEMS;
         if (!disk_decode(&list.ptr[list.size], out)) {
             return KV_EPROTO;
         }
     }
-    has_point = list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS;
-    out->has_reshard = has_point || list.size == STATUS_ITEMS + RESHARD_ITEMS;
-    if (!out->has_reshard && list.size != STATUS_ITEMS) {
-        return KV_EPROTO;
-    }
-    if (out->has_reshard &&
-        (!unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||
-         !move_decode(&list.ptr[5], &out->move))) {
+    has_point = list.size == STATUS_ITEMS + POINT_ITEMS;
+    if (!has_point && list.size != STATUS_ITEMS) {
         return KV_EPROTO;
     }
     if (has_point && !point_decode(&list.ptr[6], &out->point)) {
@@ -188,7 +170,9 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
     if (!unpack_uint(&list.ptr[0], UINT64_MAX, &out->epoch) ||
         !unpack_u32(&list.ptr[1], UINT32_MAX, &out->missed) ||
         !unpack_bool(&list.ptr[2], &out->is_full) ||
-        !is_list(&list.ptr[3], KV_GROUPS_MAX)) {
+        !is_list(&list.ptr[3], KV_GROUPS_MAX) ||
+        !unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||
+        !move_decode(&list.ptr[5], &out->move)) {
         return KV_EPROTO;
     }
     out->groups_count = list.ptr[3].via.array.size;
@@ -197,8 +181,7 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < out->groups_count; i++) {
-        if (!group_decode(&list.ptr[3].via.array.ptr[i], out->has_reshard,
-                          &out->groups[i])) {
+        if (!group_decode(&list.ptr[3].via.array.ptr[i], &out->groups[i])) {
             return KV_EPROTO;
         }
     }

@@ -23,10 +23,10 @@ static bool digests_fit(const struct peer_witness *w)
         return bytes >= PEER_PREVIEW_HEAD_BYTES && bytes <= PEER_PREVIEW_BYTES_MAX &&
                (bytes - PEER_PREVIEW_HEAD_BYTES) % PEER_PREVIEW_FINGERPRINT_BYTES == 0;
     }
-    if (w->verb == PEER_WITNESS_REPORT || w->verb == PEER_WITNESS_EARLY_REPORT) {
+    if (w->verb == PEER_WITNESS_REPORT) {
         return bytes == (size_t)w->count * PEER_WITNESS_DIGEST_BYTES;
     }
-    return bytes == 0;
+    return w->verb <= PEER_WITNESS_DISPUTE && bytes == 0;
 }
 
 int peer_witness_decode(struct rpc_decoder *d, struct kv_bytes body,

@@ -30,11 +30,8 @@ enum peer_witness_verb {
     PEER_WITNESS_ASK,     /* Report these entries as you reach them. */
     PEER_WITNESS_DISPUTE, /* The same; and check your rows, since our digests differ. */
     PEER_WITNESS_REPORT,
-    /* Only kvd 0.7.0 sends these two, and needs no answer. Delete them in 0.9.0. */
-    PEER_WITNESS_EARLY_ASK,
-    PEER_WITNESS_EARLY_REPORT,
-    /* From LEVEL_RESULTS on: the rows that these entries name, before their commit. */
-    PEER_WITNESS_PREVIEW,
+    /* The rows that these entries name, before their commit. 3 and 4 are unused. */
+    PEER_WITNESS_PREVIEW = 5,
 };
 
 struct peer_witness {

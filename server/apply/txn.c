@@ -48,8 +48,8 @@ static uint32_t list_count(const struct rpc_request *q, enum rpc_txn_list list)
     return q->method == RPC_KV_ADD ? list == RPC_TXN_THEN : q->txn[list].count;
 }
 
-static void list_op(const struct rpc_request *q, uint32_t level, enum rpc_txn_list list,
-                    uint32_t i, struct rpc_txn_op *out)
+static void list_op(const struct rpc_request *q, enum rpc_txn_list list, uint32_t i,
+                    struct rpc_txn_op *out)
 {
     if (q->method == RPC_KV_ADD) {
         *out = (struct rpc_txn_op){.verb = RPC_TXN_ADD,
@@ -58,8 +58,6 @@ static void list_op(const struct rpc_request *q, uint32_t level, enum rpc_txn_li
                                    .ttl_ms = q->options.ttl_ms};
     } else {
         rpc_txn_op_get(&q->txn[list], i, out);
-        /* Below that level a plain incr drops the TTL, and replicas know no other. */
-        out->drops_ttl = out->drops_ttl && level >= LEVEL_RESULTS;
         out->is_wide =
             out->verb == RPC_TXN_RANGE && !slot_holds_range(out->key, out->value);
     }
@@ -158,7 +156,6 @@ static int slot_add_prefix(struct slot_check *c, struct kv_bytes prefix)
 static int slot_add_op(struct slot_check *c, const struct rpc_txn_op *op)
 {
     c->shape.writes = c->shape.writes || txn_verb_writes(op->verb);
-    c->shape.drops_ttl = c->shape.drops_ttl || op->drops_ttl;
     if (op->is_wide) {
         slot_add_wide(c, op);
         return 0;
@@ -193,9 +190,8 @@ static size_t op_bytes(const struct rpc_txn_op *op)
 }
 
 /* Adds up the bytes and checks the slots of one list. */
-static int list_measure(const struct rpc_request *q, uint32_t level,
-                        enum rpc_txn_list list, struct slot_check *slots,
-                        size_t *io_bytes)
+static int list_measure(const struct rpc_request *q, enum rpc_txn_list list,
+                        struct slot_check *slots, size_t *io_bytes)
 {
     const struct rpc_txn_items *items = &q->txn[list];
     struct rpc_txn_compare compare;
@@ -208,7 +204,7 @@ static int list_measure(const struct rpc_request *q, uint32_t level,
             *io_bytes += compare_bytes(&compare);
             slot_add_compare(slots, &compare);
         } else {
-            list_op(q, level, list, i, &op);
+            list_op(q, list, i, &op);
             *io_bytes += op_bytes(&op);
             rc = slot_add_op(slots, &op);
         }
@@ -273,7 +269,7 @@ static uint8_t *write_op(uint8_t *p, const struct rpc_txn_op *op)
     KV_UNREACHABLE();
 }
 
-static uint8_t *write_list(uint8_t *p, const struct rpc_request *q, uint32_t level,
+static uint8_t *write_list(uint8_t *p, const struct rpc_request *q,
                            enum rpc_txn_list list)
 {
     const struct rpc_txn_items *items = &q->txn[list];
@@ -285,7 +281,7 @@ static uint8_t *write_list(uint8_t *p, const struct rpc_request *q, uint32_t lev
             rpc_txn_compare_get(items, i, &compare);
             p = write_compare(p, &compare);
         } else {
-            list_op(q, level, list, i, &op);
+            list_op(q, list, i, &op);
             p = write_op(p, &op);
         }
     }
@@ -308,7 +304,7 @@ static uint8_t *write_head(uint8_t *p, const struct rpc_request *q)
     return p;
 }
 
-int txn_encode(const struct rpc_request *q, uint32_t level, struct arena *arena,
+int txn_encode(const struct rpc_request *q, struct arena *arena,
                struct kv_bytes *out_body, struct txn_shape *out_shape,
                struct rpc_error *out_error)
 {
@@ -320,7 +316,7 @@ int txn_encode(const struct rpc_request *q, uint32_t level, struct arena *arena,
     int rc = 0;
 
     for (uint32_t l = 0; l < RPC_TXN_LISTS_COUNT && rc == 0; l++) {
-        rc = list_measure(q, level, (enum rpc_txn_list)l, &slots, &bytes);
+        rc = list_measure(q, (enum rpc_txn_list)l, &slots, &bytes);
     }
     if (rc == 0 && slots.shape.wide_count > 0) {
         rc = wide_check(&slots);
@@ -346,7 +342,7 @@ int txn_encode(const struct rpc_request *q, uint32_t level, struct arena *arena,
     }
     p = write_head(body, q);
     for (uint32_t l = 0; l < RPC_TXN_LISTS_COUNT; l++) {
-        p = write_list(p, q, level, (enum rpc_txn_list)l);
+        p = write_list(p, q, (enum rpc_txn_list)l);
     }
     KV_ASSERT(p == body + bytes);
     *out_body = kv_bytes(body, bytes);

@@ -42,7 +42,7 @@ struct txn_shape {
     struct kv_bytes key, other; /* That one, and the first of another slot, if any. */
     struct kv_bytes far_lock;   /* A lock that is compared in another slot, if any. */
     uint32_t wide_count;        /* Ranges that are not within one {tag}. */
-    bool has_items, has_lock, writes, drops_ttl;
+    bool has_items, has_lock, writes;
 };
 
 static inline bool txn_verb_writes(enum rpc_txn_verb verb)
@@ -53,15 +53,14 @@ static inline bool txn_verb_writes(enum rpc_txn_verb verb)
 /* Encodes the lists of a decoded request into `arena`, and finds its shape. A
  * range within one {tag} has that tag's slot. Any other range is wide: every group
  * reads all its keys between the bounds. kv.add becomes a transaction of one add.
- * `level` is the cluster's feature level.
  *
  * Returns 0; KV_EBADREQUEST (no operation and no compare, so no slot); KV_ECROSSSLOT
  * (a prefix without a {tag}; a wide range with a limit, or beside a write);
  * KV_ETOOLARGE (more than KV_REQUEST_BYTES_MAX in the log; a prefix without room for
  * its number; too many wide ranges); KV_ENOMEM. */
-KV_MUST_CHECK int txn_encode(const struct rpc_request *q, uint32_t level,
-                             struct arena *arena, struct kv_bytes *out_body,
-                             struct txn_shape *out_shape, struct rpc_error *out_error);
+KV_MUST_CHECK int txn_encode(const struct rpc_request *q, struct arena *arena,
+                             struct kv_bytes *out_body, struct txn_shape *out_shape,
+                             struct rpc_error *out_error);
 
 /* Encodes into `arena` the body that reads one wide range. No bound may be longer than
  * a key. Returns 0 or KV_ENOMEM. */

@@ -531,7 +531,7 @@ int txn_record_value_get(struct apply *a, const struct command *c, uint64_t rev,
     struct kv_bytes record;
     int rc;
 
-    /* Replicas compare the rows that an entry reads, and 0.7.0 reads none of these. */
+    /* Replicas compare the rows that an entry reads, and such an entry reads none. */
     if (!c->preserves) {
         return KV_ENOTFOUND;
     }

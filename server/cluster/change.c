@@ -42,7 +42,7 @@ static uint32_t level_supported(struct node *n, struct request *req)
         if (supported <= n->map.level && supported < level) {
             reply_error(
                 req, KV_EBADREQUEST,
-                "node %u runs 0.7.0 (feature level %u); restart it with the new kvd "
+                "node %u runs 0.8.0 (feature level %u); restart it with the new kvd "
                 "and try again, or if it is permanently down, add --without %u",
                 id, supported, id);
             return 0;

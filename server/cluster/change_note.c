@@ -47,9 +47,9 @@ enum answer change_ask_note(const struct asked *a)
     return change_describe(a, CHANGED, "the %s is recorded", map_note_name(note));
 }
 
-/* kvctl 0.6.0 sends cluster.open both when it has restored a backup and when it refuses
- * one, so a cluster that was bootstrapped closed waits again. It opens when that kvctl
- * records the restore, or by a cluster.open with MAP_AWAITS_RESTORE. */
+/* A cluster.open does not say whether the backup was restored or refused, so a cluster
+ * that was bootstrapped closed waits again. It opens when kvctl records the restore, or
+ * by a cluster.open with MAP_AWAITS_RESTORE. */
 static enum answer restore_end(const struct asked *a)
 {
     enum answer answer = a->m->closed == MAP_AWAITS_RESTORE ? NOTHING : CHANGED;

@@ -2,7 +2,6 @@
 #include "server/cluster/colocation.h"
 
 #include "common/base/duration.h"
-#include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/colocation_rule.h"
 #include "server/cluster/leader_cache.h"
@@ -41,8 +40,7 @@ static bool is_possible(const struct node *n)
     const struct map *m = &n->map;
     uint32_t holders = holders_count(m);
 
-    /* A node of 0.7.0 would return each group to the node that the map prefers. */
-    if (!n->map_known || m->level < LEVEL_RESULTS) {
+    if (!n->map_known) {
         return false;
     }
     for (uint32_t i = 0; i < m->groups_count; i++) {

@@ -291,7 +291,6 @@ void status_broadcast_frame(struct node *n, struct peer *p)
         return;
     }
     status.missed = heal_missed(n);
-    status.has_reshard = true;
     status.stored_epoch = cluster_map_stored_epoch(n);
     (void)own_move(n, &status.move);
     status.point = recovery_point_record(n);

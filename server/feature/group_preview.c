@@ -2,7 +2,6 @@
 #include "server/feature/group_preview.h"
 
 #include "raft/record.h"
-#include "rpc/feature_level.h"
 #include "server/apply/apply_preview.h"
 #include "server/feature/group_witness.h"
 #include "server/feature/witness_reads.h"
@@ -129,8 +128,7 @@ void group_preview_flush(struct group *g)
     /* The leader has already applied what it has announced as committed. */
     if (p->conditional <= g->commit ||
         p->conditional - first >= PEER_WITNESS_ENTRIES_MAX ||
-        g->role != RAFT_FOLLOWER || g->node->map.level < LEVEL_RESULTS ||
-        !group_witness_can_confirm(g)) {
+        g->role != RAFT_FOLLOWER || !group_witness_can_confirm(g)) {
         return;
     }
     preview_make(g, first, p->conditional + 1);

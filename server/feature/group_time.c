@@ -196,18 +196,6 @@ static int64_t wall_lead_ms(struct env *env)
     return ((int64_t)wall_us - (int64_t)steady_us) / US_PER_MS;
 }
 
-/* A node that is rolled back to kvd 0.7.0 could not read a history with times. Delete
- * this in the release after 0.8.0. */
-static bool may_store_times(const struct group *g)
-{
-    return g->node->map.level >= LEVEL_RESULTS;
-}
-
-uint64_t group_time_wall_now_ms(const struct group *g)
-{
-    return may_store_times(g) ? g->node->env->ops->wall_ms(g->node->env) : 0;
-}
-
 uint64_t group_time_wall_ms(const struct group *g, uint64_t time_ms)
 {
     int64_t wall_ms = (int64_t)time_ms + g->time_state->wall.ms;
@@ -236,7 +224,7 @@ void group_time_applying(struct group *g, const struct raft_entry *e)
             t->wall = measured;
         }
     }
-    g->history.time_ms = may_store_times(g) ? group_time_wall_ms(g, e->time_ms) : 0;
+    g->history.time_ms = group_time_wall_ms(g, e->time_ms);
 }
 
 void group_time_wall_resume(struct group *g, uint64_t wall_ms)

@@ -46,10 +46,8 @@ bool group_time_holds_command(const struct group *g, const struct command *c);
 bool group_time_keeps_idem(const struct group *g);
 
 /* Gives the history the Unix time at which the entry was proposed, by this machine's
- * wall clock; 0 below LEVEL_RESULTS. Call it for each entry in the order of the log. */
+ * wall clock. Call it for each entry in the order of the log. */
 void group_time_applying(struct group *g, const struct raft_entry *e);
-/* Returns that time for an entry that is proposed now. */
-uint64_t group_time_wall_now_ms(const struct group *g);
 /* Converts a recent group time to a Unix time. */
 uint64_t group_time_wall_ms(const struct group *g, uint64_t time_ms);
 /* After a start: an earlier process gave the last applied entry this Unix time. */

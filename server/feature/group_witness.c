@@ -2,12 +2,10 @@
  * and compares their digests. */
 #include "server/feature/group_witness.h"
 
-#include "rpc/feature_level.h"
 #include "server/cluster/desired_config.h"
 #include "server/feature/witness_reads.h"
 #include "server/feature/witness_rule.h"
 #include "server/group/group_internal.h"
-#include "server/legacy/old_digest.h"
 #include "server/lock/group_binding.h"
 #include "server/lock/group_fence.h"
 #include "server/peer/peers.h"
@@ -51,8 +49,6 @@ struct group_witness {
     struct witness_peer *peers;
     struct witness_reads reads;
     struct buf fingerprints; /* Of the entry that is being applied, at a leader. */
-    bool has_old_digest;     /* The next entry gets `old_digest`, which may be 0. */
-    uint32_t old_digest;
     /* The entries in doubt, in order. The other fields concern the first one. */
     struct doubt *first, *last;
     uint64_t retry_ms;    /* 0: nobody has been asked yet. */
@@ -101,7 +97,8 @@ static void digests_close(struct digests *d)
     *d = (struct digests){0};
 }
 
-/* Digests of kvd 0.7.0 are odd, so that the two kinds are never compared. */
+/* Below LEVEL_MIN, kvd 0.8.0 computes digests of another kind. They are odd, and must
+ * not count as dissent. Delete the last condition in the release after 0.9.0. */
 static bool digests_are_comparable(uint32_t a, uint32_t b)
 {
     return a != 0 && b != 0 && a % 2 == b % 2;
@@ -506,26 +503,6 @@ static void reads_release(struct group *g)
     }
 }
 
-bool group_witness_old_digest_fails(struct group *g, const struct raft_entry *entry)
-{
-    struct group_witness *w = g->witness_state;
-    int rc;
-
-    w->has_old_digest = g->node->map.level < LEVEL_RESULTS &&
-                        entry->type == RAFT_ENTRY_COMMAND &&
-                        command_is_conditional(entry->payload);
-    w->old_digest = 0;
-    /* A replica that is far behind abstains, and so catches up sooner. */
-    if (!w->has_old_digest || g->commit - entry->pos.index >= 2 * WITNESS_KEPT) {
-        return false;
-    }
-    rc = old_digest(&g->apply, entry, &w->old_digest);
-    if (rc != 0) {
-        group_apply_failed(g, rc, entry->pos.index);
-    }
-    return rc != 0;
-}
-
 static void reads_add(struct group *g, raft_index index, bool has_unlisted)
 {
     struct group_witness *w = g->witness_state;
@@ -549,7 +526,7 @@ void group_witness_applied(struct group *g, struct applied_entry *a)
         group_apply_failed(g, KV_ENOMEM, pos->index);
         return;
     }
-    digests_put(&w->own, pos->index, w->has_old_digest ? w->old_digest : digest);
+    digests_put(&w->own, pos->index, digest);
     reads_add(g, pos->index, a->result->has_unlisted_reads);
     /* A leader also tells the waiters of a lock, and a former leader may still have the
      * entry's request. */

@@ -30,9 +30,6 @@
 /* While an entry is in doubt, closes the batch before Redis commands, for reads that
  * wait, and before the followers would forget the entry's digest. */
 group_propose_fn group_witness_propose;
-/* While nodes of kvd 0.7.0 may run, computes their digest of the next entry. Returns
- * true if that has failed, and with it the replica. */
-bool group_witness_old_digest_fails(struct group *g, const struct raft_entry *entry);
 /* Keeps the entry's digest, and decides whether it is in doubt. */
 group_applied_fn group_witness_applied;
 /* Holds back the result of a conditional entry while any entry is in doubt. */

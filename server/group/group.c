@@ -213,7 +213,7 @@ static void history_begin_at(struct group *g)
     struct state_observer observer = {history_changing, &g->history, ROW_KV};
 
     /* The last entry's time is not known. A later one never overstates the history. */
-    g->history.time_ms = group_time_wall_now_ms(g);
+    g->history.time_ms = g->node->env->ops->wall_ms(g->node->env);
     history_reset(&g->history, group_rev(g));
     g->apply.history = &g->history;
     state_observe(g->st, &observer);

@@ -1,5 +1,4 @@
 /* server/group/group_command.c - translates a request into a log command. */
-#include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence.h"
@@ -40,14 +39,12 @@ uint16_t group_any_slot(const struct group *g)
 }
 
 /* Copies the TTL options of a cas or incr. Returns false if the plain kind of command
- * does what they ask for, which below LEVEL_RESULTS includes dropping the TTL. */
-static bool ttl_take(const struct group *g, const struct rpc_options *o,
-                     struct command *c)
+ * does what they ask for. */
+static bool ttl_take(const struct rpc_options *o, struct command *c)
 {
     c->ttl_ms = o->ttl_ms;
     c->keep_ttl = o->keep_ttl;
-    return o->ttl_ms != 0 || o->keep_ttl ||
-           ((o->has & RPC_OPT(keep_ttl)) != 0 && g->node->map.level >= LEVEL_RESULTS);
+    return o->ttl_ms != 0 || o->keep_ttl || (o->has & RPC_OPT(keep_ttl)) != 0;
 }
 
 void group_command_put(const struct group *g, const struct request *req,
@@ -83,7 +80,8 @@ void group_command_cas(const struct group *g, const struct request *req,
 {
     const struct rpc_request *q = &req->rpc;
 
-    if (ttl_take(g, &q->options, io)) {
+    (void)g;
+    if (ttl_take(&q->options, io)) {
         io->kind = COMMAND_KV_CAS_TTL;
     } else {
         io->kind = COMMAND_KV_CAS;
@@ -106,7 +104,8 @@ void group_command_getset(const struct group *g, const struct request *req,
 void group_command_incr(const struct group *g, const struct request *req,
                         struct command *io)
 {
-    if (ttl_take(g, &req->rpc.options, io)) {
+    (void)g;
+    if (ttl_take(&req->rpc.options, io)) {
         io->kind = COMMAND_KV_INCR_TTL;
     } else {
         io->kind = COMMAND_KV_INCR;
@@ -169,8 +168,7 @@ void group_command_of(const struct group *g, const struct request *req,
         KV_ASSERT(group_handlers[q->method].command != NULL);
         group_handlers[q->method].command(g, req, out);
     }
-    out->preserves =
-        g->node->map.level >= LEVEL_RESULTS && command_is(out->kind, COMMAND_PRESERVES);
+    out->preserves = command_is(out->kind, COMMAND_PRESERVES);
 }
 
 enum request_verdict group_command_propose(struct group *g, struct request *req,

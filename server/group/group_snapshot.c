@@ -339,7 +339,7 @@ static void install_done(struct group *g, const struct disk_job *job)
                   "group=%u the installed snapshot is not the requested one", g->id);
         return;
     }
-    g->history.time_ms = group_time_wall_now_ms(g);
+    g->history.time_ms = g->node->env->ops->wall_ms(g->node->env);
     history_disk_jump(g, from, rev_offset);
     history_reset(&g->history, group_rev(g));
     g->node->hooks->history_reset(g->node, g, true);

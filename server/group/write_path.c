@@ -137,10 +137,8 @@
 
 /* The next committed entry is not applied while one of these returns true. */
 #define APPLY_HOLDS(X)                                                                 \
-    /* Fetches its rows from the disk, which the next row reads too. */                \
-    X(group_cold_delays)                                                               \
-    /* Comes last, so that its digest is of the entry that is applied next. */         \
-    X(group_witness_old_digest_fails)
+    /* Fetches its rows from the disk. */ \
+    X(group_cold_delays)
 
 /* Each entry, just before it is applied. */
 #define APPLYING_OBSERVERS(X) \
@@ -286,8 +284,7 @@ bool write_path_holds(struct group *g)
 
 const char *write_path_late_remedy(const struct group *g)
 {
-    return group_raise_holds(g) ? GROUP_RAISE_REMEDY
-                                : "try again, or use a longer timeout";
+    return group_raise_holds(g) ? RAISE_REMEDY : "try again, or use a longer timeout";
 }
 
 enum request_verdict write_path_propose(struct group *g, struct request *req,

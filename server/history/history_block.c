@@ -15,8 +15,8 @@
  * u32 source offset, u32 length, all in the decoded batches, and in ascending order of
  * offset. The checksum and the size in the header include the references.
  *
- * Below feature level 19, the magics are "KVH1" and "KVH2", the header ends before the
- * times, and the batches have no times.
+ * Blocks from below feature level 19 are only read. Their magics are "KVH1" and "KVH2",
+ * the header ends before the times, and the batches have no times.
  *
  * Another format of the header or of the batches needs another magic. */
 #include "server/history/history_block.h"
@@ -329,21 +329,14 @@ bool history_block_decode(struct kv_bytes bytes, struct history_block *out)
 
 static int block_write(struct store *s, struct history_job *j)
 {
-    size_t header_bytes = history_block_header_bytes(&j->block);
-    uint8_t header[HISTORY_BLOCK_HEADER_BYTES];
-    uint8_t *stored;
-
     if (j->first_file != 0) {
         s->ops->history_trim(s, j->first_file);
     }
     if (j->data.len == 0) {
         return 0;
     }
-    stored = j->data.data + HISTORY_BLOCK_HEADER_BYTES - header_bytes;
-    header_encode(&j->block, stored + header_bytes, header);
-    memcpy(stored, header, header_bytes);
-    return s->ops->history_write(s, j->block.at,
-                                 kv_bytes(stored, header_bytes + j->block.bytes));
+    header_encode(&j->block, j->data.data + HISTORY_BLOCK_HEADER_BYTES, j->data.data);
+    return s->ops->history_write(s, j->block.at, buf_bytes(&j->data));
 }
 
 static int block_read(struct store *s, struct history_job *j)

@@ -17,7 +17,7 @@
 
 enum {
     HISTORY_BLOCK_HEADER_BYTES = 80,
-    HISTORY_BLOCK_OLD_HEADER_BYTES = 64,        /* Up to kvd 0.7.0. */
+    HISTORY_BLOCK_OLD_HEADER_BYTES = 64,        /* Below feature level 19. */
     HISTORY_BLOCK_BYTES_MAX = 80 * 1024 * 1024, /* More than the largest batch. */
 };
 
@@ -37,7 +37,7 @@ struct history_block {
     uint32_t bytes; /* After the header. */
     bool is_gap;    /* The batches are missing. */
     bool has_references;
-    bool is_old; /* It has the old header, and no times, so kvd 0.7.0 can read it. */
+    bool is_old; /* It has the old header, and no times. */
 };
 
 static inline size_t history_block_header_bytes(const struct history_block *b)

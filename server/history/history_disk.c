@@ -465,9 +465,7 @@ static void open_block_write(struct history_disk *d, struct chain *c)
         j->block = c->open;
         j->block.has_references = c->encoder.references.len > 0;
         j->block.bytes = (uint32_t)(j->data.len - HISTORY_BLOCK_HEADER_BYTES);
-        j->block.is_old = c->open.begin.time_ms == 0 && c->open.end.time_ms == 0;
-        j->block.at =
-            files_append(d, history_block_header_bytes(&j->block) + j->block.bytes);
+        j->block.at = files_append(d, j->data.len);
         chain_push(c, &j->block);
         write_submit(d, j);
     }

@@ -161,10 +161,8 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
             "use POST /v1/kv.get");
         return;
     }
-    s->request.has_fill = q->method == RPC_KV_PUT && (o->has & BIT(fill)) != 0;
-    s->request.is_conditional = s->request.has_fill || (o->has & BIT(if_rev)) != 0;
-    s->request.has_ops[false] = q->txn[RPC_TXN_ELSE].count > 0;
-    s->request.has_ops[true] = q->txn[RPC_TXN_THEN].count > 0;
+    s->request.is_conditional = (o->has & BIT(if_rev)) != 0 ||
+                                (q->method == RPC_KV_PUT && (o->has & BIT(fill)) != 0);
     if (q->method == RPC_KV_WATCH) {
         http_poll_begin(s, o);
     } else if (q->method == RPC_KV_RANGE && (o->has & BIT(token)) == 0) {
@@ -320,7 +318,7 @@ static bool error_is_final(const struct node *n, int code)
     bool is_about_request = code == KV_EBADREQUEST || code == KV_ETOOLARGE ||
                             code == KV_ECROSSSLOT || code == KV_EOVERFLOW;
 
-    return is_about_request && n->map_known && n->map.level >= LEVEL_RESULTS;
+    return is_about_request && n->map_known && n->map.level == LEVEL_NEWEST;
 }
 
 static void respond_error(struct http_session *s, const struct request *req, int code,
@@ -347,13 +345,10 @@ static void respond_error(struct http_session *s, const struct request *req, int
 }
 
 /* Handles the results that need more than a conversion. Returns false for others. */
-static bool result_handle(struct http_session *s, const struct request *req,
-                          struct kv_bytes tail)
+static bool result_handle(struct http_session *s, struct kv_bytes tail)
 {
     const struct http_request *r = &s->request;
     bool is_raw_get = r->is_raw && r->method == RPC_KV_GET;
-    bool may_lack_values = s->frontend->node->map.level < LEVEL_RESULTS &&
-                           (rpc_method_tells_values(r->method) || r->has_fill);
     struct rpc_reply reply;
 
     if (r->method == RPC_KV_WATCH) {
@@ -361,7 +356,7 @@ static bool result_handle(struct http_session *s, const struct request *req,
         http_wake(s);
         return true;
     }
-    if (!is_raw_get && !(r->is_raw && r->is_conditional) && !may_lack_values) {
+    if (!is_raw_get && !(r->is_raw && r->is_conditional)) {
         return false;
     }
     if (rpc_reply_decode_tail(&s->frontend->decoder, tail, r->method, &reply) != 0) {
@@ -369,13 +364,6 @@ static bool result_handle(struct http_session *s, const struct request *req,
                     "no memory for the response");
     } else if (is_raw_get) {
         respond_raw(s, &reply);
-    } else if (rpc_reply_lacks_values(&reply, r->method,
-                                      r->has_fill || r->has_ops[reply.succeeded])) {
-        struct rpc_error error;
-
-        rpc_error_detail_format(
-            (struct rpc_error_detail){RPC_CAUSE_NO_VALUES, reply.rev}, 0, &error);
-        respond_error(s, req, error.code, kv_bytes_str(error.text));
     } else if (r->is_raw && !reply.swapped) {
         int status = http_json_reply(r->method, tail, &s->frontend->body);
 
@@ -449,7 +437,7 @@ void http_call_reply(void *session, const struct request *req, struct kv_bytes r
                     "no memory for the response");
     } else if (code != 0) {
         respond_error(s, req, code, text);
-    } else if (result_handle(s, req, tail)) {
+    } else if (result_handle(s, tail)) {
         return;
     } else if (s->request.prefers_msgpack) {
         respond_msgpack(s, tail);

@@ -11,7 +11,6 @@
 #include "rpc/token.h"
 #include "server/cluster/bootstrap.h"
 #include "server/group/group.h"
-#include "server/legacy/raise_rule.h"
 #include "server/times.h"
 
 /* Returns the cluster id, or 0 after it has completed the request. */
@@ -51,23 +50,19 @@ void http_cluster_hello(struct http_session *s)
     uint8_t token[TOKEN_ONE_BYTES_MAX];
     char token_hex[2 * sizeof token + 1];
     char body[256];
-    /* A client keeps these for all nodes, of which some may be older. */
-    const char *all_take_options =
-        n->map_known && !raise_rule_is_due(n->map.level) ? "true" : "false";
     size_t token_bytes;
 
     if (cluster == 0) {
         return;
     }
-    /* The clients of 0.7.0 need `token`, `fail_fast` and `ack_all`. */
     token_bytes = token_make(cluster, 0, 1, token);
     *encoding_hex(kv_bytes(token, token_bytes), token_hex) = '\0';
     (void)snprintf(
         body, sizeof body,
         "{\"server\":\"kvd\",\"cluster\":\"%016llx\",\"token\":\"%s\","
-        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s,\"ack_all\":%s}\n",
+        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":true,\"ack_all\":true}\n",
         (unsigned long long)cluster, token_hex, (unsigned long long)times_latest_ms(n),
-        (unsigned long long)stamp_min_ms(n), all_take_options, all_take_options);
+        (unsigned long long)stamp_min_ms(n));
     http_respond(s, 200, HTTP_JSON_TYPE, kv_bytes_str(body));
 }
 

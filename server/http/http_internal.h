@@ -85,9 +85,7 @@ struct http_request {
     bool omits_body;        /* HEAD */
     bool is_chunked, keeps_alive, is_1_0;
     bool prefers_msgpack;   /* The result needs no conversion. */
-    bool has_fill;          /* It is a put with a fill token. */
     bool is_conditional;    /* It has the option if_rev or fill. */
-    bool has_ops[2];        /* Of a transaction, indexed by `succeeded`. */
     uint32_t scanned_bytes; /* Of the head or the body. */
     uint32_t last_four;     /* The last bytes scanned of the head. */
     uint32_t body_bytes;

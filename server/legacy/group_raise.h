@@ -7,9 +7,6 @@
 #include "server/group/group_internal.h"
 #include "server/legacy/raise_rule.h"
 
-#define GROUP_RAISE_REMEDY \
-    "writes need feature level 18; restart all nodes with this kvd"
-
 /* The next cluster map wakes the group. */
 static inline bool group_raise_holds(const struct group *g)
 {

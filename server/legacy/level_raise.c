@@ -57,7 +57,7 @@ static bool ask(struct node *n, uint32_t leader)
     struct buf b;
 
     rpc_request_init(&q, RPC_CLUSTER_UPGRADE, 0);
-    /* kvd 0.7.0 refuses while a node is down, unless the request excludes that node. */
+    /* kvd 0.8.0 refuses while a node is down, unless the request excludes that node. */
     q.node = absent_node(n);
     buf_init(&b, KV_REQUEST_BYTES_MAX);
     rpc_request_encode(&b, &q);

@@ -14,7 +14,7 @@
 void old_map_complete(struct map *m, const struct store_identity *id);
 
 /* Returns true for level 1. Such a map has no incarnations, and no node announces its
- * epoch or sends it: kvd 0.7.0 would then close its links again and again. */
+ * epoch or sends it: kvd 0.8.0 would then close its links again and again. */
 static inline bool old_map_is_first_format(uint32_t level)
 {
     return level < LEVEL_MEMBERS;

@@ -3,7 +3,7 @@
  * This kvd serves only at LEVEL_MIN and above. Until its map has that level, a node
  * proposes nothing but maps, so that the old release can still read all logs. The raise
  * needs only a majority of `meta`; otherwise one dead node would stop all writes. It
- * ends at LEVEL_MIN, so that the nodes can go back to kvd 0.7.0.
+ * ends at LEVEL_MIN, so that the nodes can go back to kvd 0.8.0.
  *
  * tests/server/legacy/test_raise_model.c checks these rules in every order of events.
  *
@@ -15,6 +15,8 @@
 #include <stdint.h>
 
 #include "rpc/feature_level.h"
+
+#define RAISE_REMEDY "writes need feature level 19; restart all nodes with this kvd"
 
 enum raise_step {
     RAISE_WAIT,
@@ -31,7 +33,7 @@ static inline bool raise_rule_is_due(uint32_t level)
 }
 
 /* `leader_level_max` is the highest level of the leader of `meta`, or 0 without a link
- * to it. kvd 0.7.0 raises the level only on request. */
+ * to it. kvd 0.8.0 raises the level only on request. */
 static inline enum raise_step raise_rule_step(uint32_t level, bool leads_meta,
                                               uint32_t leader_level_max)
 {

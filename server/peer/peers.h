@@ -68,7 +68,7 @@ bool peers_have_fixed_replicas(const struct node *n);
 /* Returns true if any peer has --initial-cluster-state restore. */
 bool peers_await_restore(const struct node *n);
 /* Returns standalone_would_bootstrap() of this node, or of a peer as it last reported
- * it. Releases before 0.7.0 do not report it. */
+ * it. */
 bool peers_bootstraps_alone(const struct node *n, uint32_t node);
 /* Closes all links soon, and ignores their frames from now on. */
 void peers_cut_all(struct node *n);
@@ -272,7 +272,7 @@ bool peers_auth(const struct node *n, uint32_t node, enum rpc_auth_state *out);
 /* Why it refuses us or we refuse it, "" when nothing is wrong. The text is valid until
  * the node's next event. */
 const char *peers_trouble(const struct node *n, uint32_t node);
-/* Returns peers_trouble() of a node that runs a kvd before 0.7.0, or NULL. */
+/* Returns peers_trouble() of a node that runs a kvd before 0.8.0, or NULL. */
 const char *peers_outdated(const struct node *n);
 /* Writes the ids of nodes of other clusters that have connected to this node recently.
  * Returns their number. */

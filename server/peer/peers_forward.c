@@ -1,6 +1,5 @@
 /* server/peer/peers_forward.c - requests passed on, and their answers. */
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "rpc/scan.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"
@@ -93,13 +92,12 @@ bool peers_forward_admit(struct node *n, uint32_t node, size_t bytes,
     return true;
 }
 
-/* Returns the output for a forward or a reply of so many bytes. A node of 0.7.0 accepts
- * neither on a control link. */
+/* Returns the output for a forward or a reply of so many bytes. */
 static struct buf *frames_of(const struct node *n, struct peer *p, bool may_overtake,
                              size_t bytes)
 {
     if (may_overtake && bytes <= FORWARD_SMALL_BYTES &&
-        ping_control_takes_small(n, p) && p->hello.level_max >= LEVEL_RESULTS) {
+        ping_control_takes_small(n, p)) {
         return &p->control_out.frames;
     }
     return &p->out.frames;

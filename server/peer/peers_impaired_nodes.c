@@ -3,7 +3,6 @@
  *
  * A node is impaired if most of the other voting nodes that report have an impaired
  * link to it. peers_impaired.c judges this node's own links. */
-#include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
@@ -70,10 +69,6 @@ static const struct peer_ping_link *failure_find(const struct node *n,
 {
     const struct peer_ping_link *link = report_find(n, by, node);
 
-    /* The demands of 0.7.0 never expire. Delete this with the support for it. */
-    if (by->hello.level_max < LEVEL_RESULTS) {
-        return NULL;
-    }
     return link != NULL && link->bytes_per_s >= DEMAND_MIN ? link : NULL;
 }
 

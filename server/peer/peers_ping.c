@@ -55,7 +55,7 @@ enum {
     STAMP_ECHO = 2
 };
 
-/* These figures travel in the flags, because a node of 0.7.0 refuses a longer PING. */
+/* These figures travel in the flags, because a peer refuses a PING of another size. */
 static uint16_t figures_encode(const struct node *n)
 {
     uint32_t steps = disk_latency_ms(n->disk) / PEERS_PING_DISK_STEP_MS;

@@ -1,7 +1,6 @@
 /* server/peer/peers_state.c - the STATE frame: group leaders, authentication mode and
  * user table revision. */
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/colocation.h"
 #include "server/condition.h"
@@ -138,7 +137,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
                                             .leader = group_leader_node(n->groups[i]),
                                             .term = status.term,
                                             .applied = status.applied};
-        if (n->map.level >= LEVEL_RESULTS && group_can_show(n->groups[i])) {
+        if (group_can_show(n->groups[i])) {
             states[count].rev = group_rev(n->groups[i]);
         }
         count++;

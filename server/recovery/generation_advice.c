@@ -1,7 +1,4 @@
-/* server/recovery/generation_advice.c - words a decision to wait, and a dry run.
- *
- * kvctl 0.6.0 shows only the first 255 bytes. Later data and losses therefore come
- * before the promise, whose verb comes last. */
+/* server/recovery/generation_advice.c - words a decision to wait, and a dry run. */
 #include "server/recovery/generation_advice.h"
 
 #include <stdarg.h>

@@ -57,7 +57,7 @@ struct redis_mget {
 bool redis_is_atomic_read(const struct redis_call *c)
 {
     if (c->is_write || c->s->is_quorum || c->s->max_age_ms > 0 || !c->n->map_known ||
-        c->n->map.level < LEVEL_RESULTS || c->a.count - 1 > KV_RANGE_ITEMS_MAX) {
+        c->a.count - 1 > KV_RANGE_ITEMS_MAX) {
         return false;
     }
     if (c->n->map.closed != 0) {

@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "server/node.h"
 #include "server/request/reply.h"
 
@@ -68,15 +67,13 @@ void admission_reply_late(struct request *req, uint64_t waiting_ms, const char *
 }
 
 /* A refused PREPARE or DECIDE aborts its transaction. A refused part of a range delete
- * would leave that half done. A coordinator of 0.7.0 would not send a part again with
- * more time. */
+ * would leave that half done. */
 bool admission_may_be_late(const struct request *req)
 {
     if (req->priority == PRIORITY_URGENT) {
         return false;
     }
-    return !req->is_part || (rpc_method_kind(req->rpc.method) == RPC_KIND_PART &&
-                             req->node->map.level >= LEVEL_RESULTS);
+    return !req->is_part || rpc_method_kind(req->rpc.method) == RPC_KIND_PART;
 }
 
 /* The txn.end of an aborted attempt outlives its transaction, so these can pile up at a

@@ -2,7 +2,6 @@
 #include "server/request/fanout.h"
 
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
 #include "server/peer/peers.h"
@@ -206,8 +205,7 @@ void fanout_attempt(struct fanout *f, struct arena *arena, struct kv_bytes until
     struct atomic_read *r = &f->retry.read;
 
     f->changed_len = 0;
-    f->is_atomic =
-        q->options.level == RPC_LINEARIZABLE && f->node->map.level >= LEVEL_RESULTS;
+    f->is_atomic = q->options.level == RPC_LINEARIZABLE;
     if (!f->is_atomic) {
         f->ops->start(f);
         return;

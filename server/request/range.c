@@ -5,7 +5,6 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "common/util/dlist.h"
-#include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/request/fanout.h"
@@ -404,18 +403,15 @@ static struct part_limits limits_next(const struct range *g, const struct range_
                                     KV_MIN(value_bytes, (uint32_t)KV_VALUE_BYTES_MAX)};
 }
 
-/* Sets the limits and the end of a part's read, as far as `level` allows them. A
- * part is always read from the begin: items from two moments of a group would have the
- * token lie about the first moment. */
+/* Sets the limits and the end of a part's read. A part is always read from the begin:
+ * items from two moments of a group would have the token lie about the first moment. */
 static void limits_apply(const struct range *g, struct part_limits limits,
-                         uint32_t level, struct rpc_request *q)
+                         struct rpc_request *q)
 {
     q->options.limit = limits.items;
     q->options.has |= RPC_OPT(limit);
     if (q->method == RPC_KV_RANGE) {
-        q->options.limit_bytes =
-            level >= LEVEL_RESULTS ? limits.bytes
-                                   : KV_MIN(limits.bytes, (uint32_t)KV_SCAN_BYTES_MAX);
+        q->options.limit_bytes = limits.bytes;
         q->options.has |= RPC_OPT(limit_bytes);
     }
     q->options.value_bytes = 0;
@@ -436,7 +432,7 @@ static bool part_prepare(void *state, void *part, struct rpc_request *q)
         return false;
     }
     p->limits = p->is_read ? limits_next(g, p) : p->limits;
-    limits_apply(g, p->limits, g->fanout.node->map.level, q);
+    limits_apply(g, p->limits, q);
     return true;
 }
 
@@ -580,7 +576,7 @@ static bool part_read(struct range *g, struct range_part *p, struct part_limits 
     struct group *group = node_group(g->fanout.node, p->base.group);
     struct reply_result rows = {.at = p->base.at};
 
-    limits_apply(g, limits, LEVEL_NEWEST, q);
+    limits_apply(g, limits, q);
     q->options.since = p->base.since;
     if (group == NULL ||
         g->arena.used_bytes >= 32768 * step_size(RANGE_DEFERRED_BYTES / 32768) ||
@@ -695,7 +691,7 @@ static void round_start(void *state)
         g->parts[i].limits = limits;
     }
     fanout_request(&g->fanout, &q);
-    limits_apply(g, limits, g->fanout.node->map.level, &q);
+    limits_apply(g, limits, &q);
     if (subrequest_template_init(g->fanout.node, &q, &g->arena, &g->first) != 0) {
         range_fail(g, KV_EBUSY, kv_bytes_str(RANGE_BUSY_TEXT));
         range_free(g);

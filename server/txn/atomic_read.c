@@ -225,8 +225,7 @@ void atomic_read_begin(struct atomic_read *r, uint32_t flags, atomic_read_ready 
     r->ready = ready;
     r->owner = owner;
     r->error.code = 0;
-    r->has_first_round = r->takes_claims || r->tries > DIRECT_TRIES_MAX ||
-                         (flags & ATOMIC_NEEDS_HOLDS) != 0;
+    r->has_first_round = r->takes_claims || r->tries > DIRECT_TRIES_MAX;
     for (uint32_t i = 0; i < r->parts_count; i++) {
         struct atomic_part *p = &r->parts[i];
 

@@ -77,7 +77,6 @@ enum {
     /* The previous attempt met an error or a moving slot. This one then takes no
      * claims, so that it delays no writer while it waits for an unavailable group. */
     ATOMIC_AFTER_ERROR = 1,
-    ATOMIC_NEEDS_HOLDS = 2, /* A first round must evaluate the compares. */
 };
 
 void atomic_read_init(struct atomic_read *r, struct node *n, uint64_t deadline_ms);

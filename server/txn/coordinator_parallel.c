@@ -13,7 +13,6 @@
  *
  * Source: after the parallel commits of CockroachDB, SIGMOD 2020. */
 #include "common/base/hash.h"
-#include "rpc/feature_level.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group.h"
 #include "server/request/quorum_rule.h"
@@ -40,7 +39,7 @@ bool cross_parallel_choose(struct cross *x)
     const struct node *n = x->node;
     uint64_t first_hash = 0;
 
-    if (!x->may_be_parallel || n->map.level < LEVEL_RESULTS) {
+    if (!x->may_be_parallel) {
         return false;
     }
     for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {

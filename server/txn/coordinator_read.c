@@ -1,6 +1,5 @@
 /* server/txn/coordinator_read.c - the phases of a cross-group transaction that only
  * reads. atomic_read.h explains why its result is one point in time. */
-#include "rpc/feature_level.h"
 #include "server/peer/peers.h"
 #include "server/request/admission.h"
 #include "server/request/reply.h"
@@ -54,15 +53,10 @@ static void bases_ready(void *owner)
 
 void cross_read_begin(struct cross *x, bool follows_error)
 {
-    uint32_t flags = follows_error ? ATOMIC_AFTER_ERROR : 0;
-
-    if (x->node->map.level < LEVEL_RESULTS && has_compares(x)) {
-        flags |= ATOMIC_NEEDS_HOLDS;
-    }
     x->tries++;
     cross_results_clear(x);
     cross_phase_begin(x, CROSS_BASES);
-    atomic_read_begin(&x->read, flags, bases_ready, x);
+    atomic_read_begin(&x->read, follows_error ? ATOMIC_AFTER_ERROR : 0, bases_ready, x);
 }
 
 /* ---- the read ---- */

@@ -169,14 +169,10 @@ enum request_verdict coordinator_request(struct node *n, struct request *req)
     struct rpc_error error = {0};
     struct txn_shape shape;
     uint32_t level = n->map_known ? n->map.level : (uint32_t)LEVEL_NEWEST;
-    int rc = txn_encode(&req->rpc, level, &req->arena, &req->txn, &shape, &error);
+    int rc = txn_encode(&req->rpc, &req->arena, &req->txn, &shape, &error);
 
     if (rc != 0) {
         reply_error(req, rc == KV_ENOMEM ? KV_EBUSY : rc, "%s", error.text);
-        return REQUEST_TAKEN;
-    }
-    /* This encoding depends on the feature level, which was only assumed. */
-    if (shape.drops_ttl && level_gate_admit_map(n, req) == REQUEST_TAKEN) {
         return REQUEST_TAKEN;
     }
     req->slot = shape.slot;
@@ -377,7 +373,7 @@ struct cross *cross_split(struct node *n, struct request *req)
         return NULL;
     }
     x->req = req;
-    x->flags = n->map.level >= LEVEL_RESULTS ? PART_PRESERVES : 0;
+    x->flags = PART_PRESERVES;
     x->drops_results = drops_results;
     x->results = space;
     x->routes = routes;

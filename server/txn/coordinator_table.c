@@ -3,6 +3,7 @@
 #include "common/base/err.h"
 #include "server/apply/txn_rule.h"
 #include "server/peer/peers.h"
+#include "server/legacy/raise_rule.h"
 #include "server/request/admission.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
@@ -283,6 +284,11 @@ void coordinator_submit(struct node *n, struct request *req)
 {
     struct cross *x = NULL;
 
+    /* A leader of kvd 0.8.0 would log the parts although the level is too low. */
+    if (req->is_write && raise_rule_is_due(n->map.level)) {
+        reply_error(req, KV_ENOLEADER, "group %u: " RAISE_REMEDY, req->group);
+        return;
+    }
     if (txn_is_long(req->txn) && !cross_shares_fit(n, req->txn)) {
         reply_error(req, KV_ETOOLARGE,
                     "the transaction has more than %d operations in one group",

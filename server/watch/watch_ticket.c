@@ -7,9 +7,9 @@
  * A ticket's snapshot begins after a poll with its number has arrived, and is thus
  * later than the client's request for the mark. Losing a ticket only delays the mark.
  *
- * In a position, a ticket has the form of a target that names only the meta group,
- * which nodes of 0.5.0 ignore. Its revision is the serial number, followed by one byte
- * for the time that the client has waited. */
+ * In a position, a ticket has the form of a target that names only the meta group. Its
+ * revision is the serial number, followed by one byte for the time that the client has
+ * waited. */
 #include "common/base/hash.h"
 #include "server/cluster/bootstrap.h"
 #include "server/watch/watch_mark_internal.h"

@@ -1,8 +1,6 @@
 /* tests/client/test_attempt.c - checks, pings and slow transfers, on a fake clock. */
 #include "tests/lib/client_fixture.h"
 
-#include "rpc/feature_level.h"
-
 #define ALL          NODE1 "," NODE2 "," NODE3
 #define GET(node)    #node "< kv.get k\n"
 #define UPLOAD(node) #node "< kv.put k (100000 bytes)\n"
@@ -160,7 +158,6 @@ static void a_long_wait_is_repeated_and_keeps_a_live_connection(void **state)
     struct kv_request lock = kv_lock(kv_str("l"), kv_str("me"));
 
     (void)state;
-    fx.level = LEVEL_MIN;
     fx.traces_fail_fast = true;
     client_make(KV_SESSIONS_ON);
     fx.traces_sockets = true;

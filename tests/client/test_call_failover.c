@@ -250,17 +250,14 @@ static void on_getset(struct kv_client *c, const struct kv_result *r, void *ctx)
 enum getset_reply {
     ORIGINAL,
     DUPLICATE,
-    DUPLICATE_OF_OLD_NODE,
 };
 
 static void reply_getset(uint32_t node, enum getset_reply kind)
 {
-    struct rpc_item old = {.value = kind == ORIGINAL ? kv_bytes_str("old")
-                                                     : kv_bytes(NULL, 0)};
+    struct rpc_item old = {.value = kv_bytes_str("old")};
     struct rpc_at at = fx_at(node);
     struct rpc_error error;
 
-    at.repeated = kind != ORIGINAL;
     if (kind == DUPLICATE) {
         rpc_error_detail_format((struct rpc_error_detail){RPC_CAUSE_NO_VALUES, 7}, 0,
                                 &error);
@@ -280,8 +277,8 @@ static void a_duplicate_without_values_waits_for_the_original(void **state)
     };
 
     (void)state;
-    for (uint32_t i = 0; i < 12; i++) {
-        uint32_t original = 1 + i % 2, fate = i / 2 % 3;
+    for (uint32_t i = 0; i < 6; i++) {
+        uint32_t original = 1 + i % 2, fate = i / 2;
         const char *got = NULL;
 
         client_make(TWO, 900);
@@ -291,7 +288,7 @@ static void a_duplicate_without_values_waits_for_the_original(void **state)
         fx_advance(1);
         fx_advance(300);
         fx_advance(1);
-        reply_getset(3 - original, i < 6 ? DUPLICATE : DUPLICATE_OF_OLD_NODE);
+        reply_getset(3 - original, DUPLICATE);
         assert_null(got);
         if (fate == ANSWERS) {
             reply_getset(original, ORIGINAL);

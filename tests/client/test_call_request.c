@@ -33,6 +33,10 @@ static void expect_heard(struct rig *rig, size_t i, struct rpc_request want)
         want.options.stamp = seen.stamp;
         want.options.has |= RPC_OPT_BIT(RPC_OPT_stamp);
     }
+    if (want.options.attempt == 0 && seen.attempt != 0) { /* So is an attempt. */
+        want.options.attempt = seen.attempt;
+        want.options.has |= RPC_OPT_BIT(RPC_OPT_attempt);
+    }
     rpc_request_encode(&b[1], &want);
     if (!kv_bytes_equal(buf_bytes(&b[0]), buf_bytes(&b[1]))) {
         fail_msg("row %zu: %s says something else", i, rpc_method_name(want.method));

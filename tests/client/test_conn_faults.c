@@ -145,12 +145,12 @@ static void greet_as(const char *version)
     fx_advance(1);
 }
 
-static void sends_nothing_to_a_node_before_0_7(void **state)
+static void sends_nothing_to_a_node_before_0_8(void **state)
 {
     (void)state;
-    greet_as("0.6.0");
+    greet_as("0.7.0");
     assert_non_null(strstr(fx.trace.text, "get: CONNECT"));
-    assert_non_null(strstr(fx.trace.text, "before 0.7.0; stop all nodes"));
+    assert_non_null(strstr(fx.trace.text, "before 0.8.0; stop all nodes"));
     assert_int_equal(node->pending_count, 0);
     greet_as("0.10.0");
     assert_int_equal(node->pending_count, 1);
@@ -688,7 +688,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(each_step_of_connecting_may_fail_again_and_again),
         WITH_FAKE_UV(connect_and_hello_each_have_the_timeout),
-        WITH_FAKE_UV(sends_nothing_to_a_node_before_0_7),
+        WITH_FAKE_UV(sends_nothing_to_a_node_before_0_8),
         WITH_FAKE_UV(uses_the_first_slow_connection_that_opens),
         WITH_FAKE_UV(keeps_slow_connections_until_the_deadline),
         WITH_FAKE_UV(closes_slow_connections_after_a_quick_one),

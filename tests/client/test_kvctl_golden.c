@@ -174,8 +174,8 @@ static bool is_own_name(const msgpack_object *o)
  * session of a write. */
 static void emit_options(struct buf *out, const msgpack_object *map, bool is_write)
 {
-    static const char *const left_out[] = {"session", "seq",     "ack",
-                                           "stamp",   "leaders", "fail_fast"};
+    static const char *const left_out[] = {
+        "session", "seq", "ack", "stamp", "leaders", "fail_fast", "ack_all", "attempt"};
     bool has_session = false;
     uint64_t ms = 0;
 

@@ -1,6 +1,5 @@
 /* tests/client/test_renew.c - kv_lock_renew(): batches, and the result of each
  * lease. */
-#include "rpc/feature_level.h"
 #include "rpc/reply.h"
 #include "rpc/waits.h"
 #include "tests/lib/fake_server_fixture.h"
@@ -41,12 +40,11 @@ static void says_by_token(struct buf *b, const struct rpc_request *q)
     }
 }
 
-static void cluster_prepare(struct cluster *c, uint32_t level)
+static void cluster_prepare(struct cluster *c)
 {
     struct kv_options options = cluster_options(c);
 
     for (uint32_t i = 0; i < NODES; i++) {
-        fake_server_level(c->servers[i], level);
         fake_server_script(c->servers[i],
                            (struct fake_step){.method = RPC_LOCK_KEEPALIVE,
                                               .action = FAKE_SAYS,
@@ -115,7 +113,7 @@ static void a_batch_has_one_group_17_leases_and_less_than_a_kib(void **state)
     struct renewing r;
     struct buf heard;
 
-    cluster_prepare(c, LEVEL_MIN);
+    cluster_prepare(c);
     leases_init(&r, "{t}", 2);
     assert_int_equal(renew(c, &r), 3);
     leases_init(&r, "lease/", 2);
@@ -136,7 +134,7 @@ static void no_lease_affects_the_result_of_another(void **state)
     struct cluster *c = *state;
     struct renewing r;
 
-    cluster_prepare(c, LEVEL_MIN);
+    cluster_prepare(c);
     for (uint64_t token = LOST; token <= ELSEWHERE; token++) {
         for (int i = 0; i < LEASES; i++) {
             leases_init(&r, "{t}", 2);
@@ -146,71 +144,12 @@ static void no_lease_affects_the_result_of_another(void **state)
     }
 }
 
-static void an_older_cluster_gets_one_keepalive_per_lease(void **state)
-{
-    struct cluster *c = *state;
-    struct renewing r;
-
-    cluster_prepare(c, LEVEL_MIN - 1);
-    leases_init(&r, "{t}", 2);
-    r.leases[3].token = LOST;
-    assert_int_equal(renew(c, &r), LEASES);
-}
-
-static void hello_encode(struct buf *b, const struct rpc_request *q, uint32_t level)
-{
-    rpc_reply_hello(b, q->msgid, &(struct rpc_at){.node = 1},
-                    &(struct rpc_hello){.server = kv_bytes_str("kvd"),
-                                        .version = kv_bytes_str(KV_VERSION_STRING),
-                                        .proto = RPC_PROTO,
-                                        .level = level});
-}
-
-static void says_old_level(struct buf *b, const struct rpc_request *q)
-{
-    hello_encode(b, q, LEVEL_MIN - 1);
-}
-
-static void says_no_level(struct buf *b, const struct rpc_request *q)
-{
-    hello_encode(b, q, 0);
-}
-
-/* Returns the keepalives that a client sends to nodes with such a hello. */
-static uint32_t renew_after_hello(struct cluster *c,
-                                  void (*says)(struct buf *,
-                                               const struct rpc_request *))
-{
-    struct renewing r;
-
-    for (uint32_t i = 0; i < NODES; i++) {
-        fake_server_script(c->servers[i], (struct fake_step){.method = RPC_HELLO,
-                                                             .action = FAKE_SAYS,
-                                                             .says = says,
-                                                             .times = FAKE_FOREVER});
-    }
-    cluster_prepare(c, LEVEL_MIN);
-    leases_init(&r, "{t}", 2);
-    return renew(c, &r);
-}
-
-/* Such a node may be unable to raise the level, while those of 0.7.0 serve. */
-static void a_new_node_below_level_18_enables_no_batches(void **state)
-{
-    assert_int_equal(renew_after_hello(*state, says_old_level), LEASES);
-}
-
-static void a_new_node_before_its_first_map_enables_batches(void **state)
-{
-    assert_int_equal(renew_after_hello(*state, says_no_level), 3);
-}
-
 static void freeing_the_client_fails_every_lease(void **state)
 {
     struct cluster *c = *state;
     struct renewing r = {0};
 
-    cluster_prepare(c, LEVEL_MIN);
+    cluster_prepare(c);
     leases_init(&r, "{t}", 2);
     assert_int_equal(kv_lock_renew(c->rig.client, r.leases, LEASES, on_renewed, &r), 0);
     kv_free(c->rig.client);
@@ -247,9 +186,6 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_CLUSTER(a_batch_has_one_group_17_leases_and_less_than_a_kib),
         WITH_CLUSTER(no_lease_affects_the_result_of_another),
-        WITH_CLUSTER(an_older_cluster_gets_one_keepalive_per_lease),
-        WITH_CLUSTER(a_new_node_below_level_18_enables_no_batches),
-        WITH_CLUSTER(a_new_node_before_its_first_map_enables_batches),
         WITH_CLUSTER(freeing_the_client_fails_every_lease),
         WITH_CLUSTER(invalid_leases_are_refused),
     };

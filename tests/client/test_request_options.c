@@ -516,7 +516,7 @@ static void range_deletes_and_each_slot_have_an_ack_of_their_own(void **state)
     assert_int_equal(sent_request(kv_del(kv_str(near))).options.ack, 2);
     assert_int_equal(sent_request(kv_delrange(k, k)).options.ack, 3);
     assert_int_equal(sent_request(kv_delrange(kv_str(near), k)).options.ack, 3);
-    assert_int_equal(sent_request(kv_lock_release(k, 1)).options.has, 0);
+    assert_int_equal(sent_request(kv_lock_release(k, 1)).options.has, RPC_OPT(attempt));
     assert_int_equal(sent_request(kv_put(k, k)).options.ack, 1);
     fx_reply_put(1);
     assert_int_equal(sent_request(kv_put(k, k)).options.ack, 5);

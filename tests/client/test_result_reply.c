@@ -279,6 +279,7 @@ static void on_seen(struct kv_client *c, const struct kv_result *r, void *ctx)
 
 static void each_reply_becomes_a_whole_result(void **state)
 {
+    struct kv_extension attempt = {.attempt = 9};
     const struct kv_view k = kv_str("k");
     const struct kv_txn_op op = {.op = KV_OP_GET, .key = k};
     const struct kv_txn txn = {.then = &op, .then_count = 1};
@@ -307,7 +308,8 @@ static void each_reply_becomes_a_whole_result(void **state)
         {kv_transact(&txn), say_no_results, " rev=67" AT},
         {kv_lock(k, k), say_held, " held=1 token=68 oldest=65 ttl_ms=69" AT},
         {kv_lock(k, k), say_the_only_one, " held=1 token=68 oldest=68 ttl_ms=69" AT},
-        {kv_lock(k, k), say_queued, " ttl_ms=70 place=2" AT},
+        {kv_extend(kv_lock(k, k), &attempt, sizeof attempt), say_queued,
+         " number=9 ttl_ms=70 place=2" AT},
         {kv_lock_keepalive(k, 1), say_keepalive, " ttl_ms=71" AT},
         {kv_lock_release(k, 1), say_released, " released=1" AT},
         {kv_lock_info(k), say_info,

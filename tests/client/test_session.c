@@ -1,7 +1,6 @@
 /* tests/client/test_session.c - writes that are sent again and done once, and what
  * tokens of sessions say. */
 #include "common/base/arena.h"
-#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/client/twice.h"
@@ -10,7 +9,8 @@
 
 enum {
     MANY = 300,
-    BRIEF_WRITES = 8, /* A session's first writes, which never have ack_all. */
+    UNDER_WAY = 128 + 32, /* Writes of one slot, and those with ack_all. */
+    BRIEF_WRITES = 8,     /* A session's first writes, which never have ack_all. */
     TIME_MS = 1000 * 1000,
 };
 
@@ -308,7 +308,6 @@ static void attempts_rise_and_a_lost_release_is_sent_again(void **state)
     struct kv_request acquire = kv_lock(kv_str("l"), kv_str("o"));
     struct kv_request release = kv_lock_release(kv_str("l"), 0);
 
-    fake_server_level(rig->server, LEVEL_MIN);
     release.owner = acquire.owner;
     (void)rig_call(rig, acquire);
     error_script(rig, KV_EUNKNOWN, NULL);
@@ -335,7 +334,6 @@ static void a_floor_in_the_future_raises_only_the_attempts_of_its_slot(void **st
     struct rig *rig = *state;
     struct kv_request raised = kv_lock(kv_str("l"), kv_str("o"));
 
-    fake_server_level(rig->server, LEVEL_MIN);
     (void)rig_call(rig, raised);
     error_script(rig, KV_ESESSION, "9000000000000000 is the latest forgotten attempt");
     (void)rig_call(rig, raised);
@@ -363,7 +361,6 @@ static void an_extension_carries_the_callers_attempt(void **state)
     struct kv_request acquire =
         kv_extend(kv_lock(kv_str("l"), kv_str("o")), &e.known, sizeof e);
 
-    fake_server_level(rig->server, LEVEL_MIN);
     error_script(rig, KV_ESESSION, "9 is the latest forgotten attempt");
     assert_int_equal(rig_call(rig, acquire).error, KV_ESESSION);
     assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 7);
@@ -377,29 +374,19 @@ static void an_extension_carries_the_callers_attempt(void **state)
     assert_non_null(strstr(kv_last_error(rig->client), "take an attempt"));
 }
 
-static void an_older_cluster_gets_no_attempt(void **state)
-{
-    struct rig *rig = *state;
-
-    fake_server_level(rig->server, LEVEL_MIN - 1);
-    (void)rig_call(rig, kv_lock(kv_str("l"), kv_str("o")));
-    assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 0);
-}
-
-static void a_count_is_partial_only_on_request_and_from_level_18(void **state)
+static void a_count_is_partial_only_on_request(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
 
-    for (uint32_t i = 0; i < 3; i++) {
-        struct kv_extension e = {.partial = i != 1};
+    for (uint32_t i = 0; i < 2; i++) {
+        struct kv_extension e = {.partial = i};
         struct rpc_options sent;
 
-        fake_server_level(rig->server, i == 0 ? LEVEL_MIN - 1 : LEVEL_MIN);
         rig_client(rig, &options);
         (void)rig_call(rig, kv_extend(kv_count(kv_nil(), kv_nil()), &e, sizeof e));
         assert_true(fake_server_options_at(rig->server, RPC_KV_COUNT, i, &sent));
-        assert_int_equal((sent.has & RPC_OPT(partial)) != 0, i == 2);
+        assert_int_equal((sent.has & RPC_OPT(partial)) != 0, i);
     }
 }
 
@@ -534,7 +521,7 @@ static void a_stamp_is_never_replaced_after_an_unknown_outcome(void **state)
 
 /* ---- many at once ---- */
 
-static void ack_is_the_oldest_of_the_slot_and_128_are_under_way(void **state)
+static void ack_is_the_oldest_of_the_slot_and_160_are_under_way(void **state)
 {
     struct rig *rig = *state;
     struct probe *probes = kv_mem_zalloc(MANY * sizeof *probes);
@@ -549,12 +536,12 @@ static void ack_is_the_oldest_of_the_slot_and_128_are_under_way(void **state)
         assert_int_equal(
             kv_start(rig->client, incr_request(), probe_on_done, &probes[i]), 0);
     }
-    while (fake_server_requests(rig->server, RPC_KV_INCR) < 128) {
+    while (fake_server_requests(rig->server, RPC_KV_INCR) < UNDER_WAY) {
         (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
     }
     for (uint32_t i = 0; i < 30 && probes[0].calls == 0; i++) {
         /* The answer to the oldest is still under way. */
-        assert_int_equal(fake_server_requests(rig->server, RPC_KV_INCR), 128);
+        assert_int_equal(fake_server_requests(rig->server, RPC_KV_INCR), UNDER_WAY);
         uv_sleep(1);
         (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
     }
@@ -564,7 +551,7 @@ static void ack_is_the_oldest_of_the_slot_and_128_are_under_way(void **state)
 
         assert_int_equal(probes[i].error, 0);
         assert_in_range(o.seq, 1, MANY);
-        assert_in_range(o.seq - o.ack, 0, 127);
+        assert_in_range(o.seq - o.ack, 0, UNDER_WAY - 1);
         assert_int_equal(seqs_seen[o.seq]++, 0);
         sum += probes[i].number;
     }
@@ -598,7 +585,6 @@ static void ack_all_covers_32_writes_and_further_ones_use_their_slot(void **stat
     struct probe probes[32 + 2] = {{0}};
     const char *keys[] = {"a", "b"};
 
-    fake_server_level(rig->server, LEVEL_MIN);
     brief_session_end(rig);
     fake_server_script(
         rig->server,
@@ -621,22 +607,11 @@ static void a_retry_keeps_ack_all(void **state)
 {
     struct rig *rig = *state;
 
-    fake_server_level(rig->server, LEVEL_MIN);
     brief_session_end(rig);
     error_script(rig, KV_EUNKNOWN, NULL);
     assert_int_equal(rig_call(rig, incr_request()).sendings, 2);
     assert_true(options_at(rig->server, BRIEF_WRITES).ack_all);
     assert_true(options_at(rig->server, BRIEF_WRITES + 1).ack_all);
-}
-
-static void an_older_cluster_gets_no_ack_all(void **state)
-{
-    struct rig *rig = *state;
-
-    fake_server_level(rig->server, LEVEL_MIN - 1);
-    brief_session_end(rig);
-    assert_int_equal(rig_call(rig, incr_request()).error, 0);
-    assert_false(options_at(rig->server, BRIEF_WRITES).ack_all);
 }
 
 /* Two slots that share a bucket of the client: each has its own oldest write. */
@@ -670,25 +645,25 @@ static void each_slot_has_an_ack_of_its_own(void **state)
 static void who_waits_for_a_number_ends_by_its_deadline(void **state)
 {
     struct rig *rig = *state;
-    struct probe *probes = kv_mem_zalloc(130 * sizeof *probes);
+    struct probe *probes = kv_mem_zalloc((UNDER_WAY + 2) * sizeof *probes);
     struct kv_request request = incr_request();
 
     assert_non_null(probes);
     fake_server_script(rig->server, (struct fake_step){.method = RPC_KV_INCR,
                                                        .action = FAKE_SILENT,
                                                        .times = FAKE_FOREVER});
-    for (uint32_t i = 0; i < 130; i++) {
+    for (uint32_t i = 0; i < UNDER_WAY + 2; i++) {
         request.deadline_ms =
-            i < 128 ? 600 : 100; /* All numbers are taken until then. */
+            i < UNDER_WAY ? 600 : 100; /* All numbers are taken until then. */
         assert_int_equal(kv_start(rig->client, request, probe_on_done, &probes[i]), 0);
     }
-    rig_run(rig, probes, 130);
+    rig_run(rig, probes, UNDER_WAY + 2);
     assert_int_equal(probes[0].outcome, KV_UNKNOWN);
-    assert_int_equal(probes[129].outcome, KV_NOT_DONE);
-    assert_int_equal(probes[129].error, KV_ERR_BUSY);
-    assert_non_null(
-        strstr(probes[129].text, "this client already has 128 writes in flight"));
-    assert_int_equal(probes[129].sendings, 0);
+    assert_int_equal(probes[UNDER_WAY + 1].outcome, KV_NOT_DONE);
+    assert_int_equal(probes[UNDER_WAY + 1].error, KV_ERR_BUSY);
+    assert_non_null(strstr(probes[UNDER_WAY + 1].text,
+                           "this client already has 128 writes in flight"));
+    assert_int_equal(probes[UNDER_WAY + 1].sendings, 0);
     kv_mem_free(probes);
 }
 
@@ -798,18 +773,16 @@ int main(int argc, char **argv)
         WITH_RIG(a_stamp_is_replaced_again_only_once_for_another_clock),
         WITH_RIG(each_slot_has_an_ack_of_its_own),
         WITH_RIG(a_stamp_is_never_replaced_after_an_unknown_outcome),
-        WITH_RIG(ack_is_the_oldest_of_the_slot_and_128_are_under_way),
+        WITH_RIG(ack_is_the_oldest_of_the_slot_and_160_are_under_way),
         WITH_RIG(who_waits_for_a_number_ends_by_its_deadline),
         WITH_RIG(an_idempotency_key_is_sent_instead_of_a_number),
         WITH_RIG(an_idempotency_key_is_checked),
         WITH_RIG(attempts_rise_and_a_lost_release_is_sent_again),
         WITH_RIG(a_floor_in_the_future_raises_only_the_attempts_of_its_slot),
         WITH_RIG(an_extension_carries_the_callers_attempt),
-        WITH_RIG(an_older_cluster_gets_no_attempt),
         WITH_RIG(ack_all_covers_32_writes_and_further_ones_use_their_slot),
         WITH_RIG(a_retry_keeps_ack_all),
-        WITH_RIG(an_older_cluster_gets_no_ack_all),
-        WITH_RIG(a_count_is_partial_only_on_request_and_from_level_18),
+        WITH_RIG(a_count_is_partial_only_on_request),
         WITH_RIG(leases_and_snapshots_are_refused_where_they_do_not_apply),
         WITH_RIG(a_token_says_what_was_seen_and_is_passed_on),
     };

@@ -123,12 +123,12 @@ def with_options(data, **changes):
 
 
 def as_older(data):
-    """Returns the response to hello as a node of 0.6.0 gives it, and other responses unchanged."""
+    """Returns the response to hello as a node of 0.7.0 gives it, and other responses unchanged."""
     if data.startswith(b"HTTP"):
         return page(404) if b'"stamp_min":' in data else data
     message = msgpack.unpackb(data, strict_map_key=False)
     if isinstance(message[-1], dict) and "version" in message[-1]:
-        message[-1]["version"] = "0.6.0"
+        message[-1]["version"] = "0.7.0"
     return msgpack.packb(message)
 
 
@@ -338,7 +338,7 @@ class Proxy:
             self.links.append(Link(self, (self.HOSTS[index], self.port), int(ports[index])))
 
     def older(self):
-        """Makes the nodes introduce themselves like those of 0.6.0."""
+        """Makes the nodes introduce themselves like those of 0.7.0."""
         self.is_older = True
 
     def patient(self):

@@ -118,11 +118,11 @@ static void an_old_kvd_before_0_7_is_refused(void **state)
 {
     (void)state;
     assert_int_equal(parse("--kvd-old", "old"), 0);
-    o.old_version = release_parse("kvd 0.7.0", "kvd ");
+    o.old_version = release_parse("kvd 0.8.0", "kvd ");
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
-    o.old_version = release_parse("kvd 0.6.0", "kvd ");
+    o.old_version = release_parse("kvd 0.7.0", "kvd ");
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
-    assert_non_null(strstr(error, "before 0.7.0"));
+    assert_non_null(strstr(error, "before 0.8.0"));
 }
 
 static void an_environment_is_checked(void **state)

@@ -164,6 +164,7 @@ static void a_workload_that_needs_another_cluster_is_refused(void **state)
         const char *reason; /* NULL: it is admitted. */
     } cases[] = {
         {"txn", {.groups = 1}, NULL},
+        {"txn", {.groups = 1, .level = 18}, "kvctl cluster upgrade"},
         {"txn-groups", {.groups = 2}, NULL},
         {"bank-groups", {.groups = 1}, "needs two groups"},
         {"watch", {.groups = 160}, NULL},

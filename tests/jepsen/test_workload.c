@@ -747,11 +747,6 @@ static void a_bank_of_any_groups_names_what_it_read_and_wrote(void **unused)
                  k.extension.snapshot != snapshot);
         assert_string_equal(k.name, "bank/1/");
     }
-    state.setup.has_old_level = true;
-    for (int i = 0; i < 20; i++) {
-        next_of(w, &k, HISTORY_READ);
-        assert_true(w->request(&state, &k).op == KV_OP_TXN || k.extension.snapshot);
-    }
     do {
         next_of(w, &k, HISTORY_READ);
     } while (w->request(&state, &k).op != KV_OP_TXN);

@@ -216,11 +216,10 @@ struct rpc_at fx_at(uint32_t node)
 struct rpc_hello fx_hello(uint32_t node)
 {
     return (struct rpc_hello){.server = kv_bytes_str("kvd"),
-                              .version = kv_bytes_str("0.7.0"),
+                              .version = kv_bytes_str("0.8.0"),
                               .proto = RPC_PROTO,
                               .node = node,
                               .cluster = FX_CLUSTER,
-                              .level = fx.level,
                               .time_ms = 1};
 }
 

@@ -82,7 +82,6 @@ struct client_fixture {
     struct kv_client *client;
     struct fx_node nodes[FX_NODES + 1];
     uint32_t second_node; /* Gets a second connection to any address; 0: none. */
-    uint32_t level;       /* The feature level in the replies to hello. */
     bool is_leaderless;   /* Maps name no leaders. */
     uint64_t now;         /* In ms. */
     struct {

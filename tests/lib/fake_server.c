@@ -215,7 +215,7 @@ static void answer(struct fake_conn *conn, const struct rpc_request *q, struct b
     } else if (q->method == RPC_HELLO && conn->auth.tls != NULL) {
         fake_auth_hello(&conn->auth, q,
                         (struct rpc_hello){.server = kv_bytes_str("kvd"),
-                                           .version = kv_bytes_str("0.7.0"),
+                                           .version = kv_bytes_str("0.8.0"),
                                            .proto = RPC_PROTO,
                                            .node = s->node,
                                            .cluster = s->store.cluster,
@@ -920,13 +920,6 @@ void fake_server_heard(struct fake_server *s, enum rpc_method method, struct buf
 {
     uv_mutex_lock(&s->lock);
     buf_append_bytes(out, s->heard[method]);
-    uv_mutex_unlock(&s->lock);
-}
-
-void fake_server_level(struct fake_server *s, uint32_t level)
-{
-    uv_mutex_lock(&s->lock);
-    s->store.level = level;
     uv_mutex_unlock(&s->lock);
 }
 

@@ -114,8 +114,6 @@ void fake_server_term(struct fake_server *s, uint64_t term);
 /* A range has at most so many items, whatever was asked; 0: as asked. */
 void fake_server_limit(struct fake_server *s, uint32_t items);
 
-/* The feature level that hello tells; none without it. */
-void fake_server_level(struct fake_server *s, uint32_t level);
 /* The cluster's time that hello tells; 1 without it. */
 void fake_server_time(struct fake_server *s, uint64_t time_ms);
 

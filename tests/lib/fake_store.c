@@ -282,12 +282,11 @@ void fake_store_answer(struct fake_store *s, const struct rpc_request *q,
                        const struct rpc_at *at, struct buf *b)
 {
     const struct rpc_hello hello = {.server = kv_bytes_str("kvd"),
-                                    .version = kv_bytes_str("0.7.0"),
+                                    .version = kv_bytes_str("0.8.0"),
                                     .proto = RPC_PROTO,
                                     .node = at->node,
                                     .cluster = s->cluster,
-                                    .time_ms = s->time_ms,
-                                    .level = s->level};
+                                    .time_ms = s->time_ms};
     struct rpc_error error = {0};
     bool deleted;
 

@@ -37,7 +37,6 @@ struct fake_store {
     uint64_t rev;
     uint64_t cluster;       /* What hello says. */
     uint64_t time_ms;       /* What hello says, 1. */
-    uint32_t level;         /* What hello says; 0: nothing. */
     uint32_t limit;         /* Of items in a range; 0: as asked. */
     uint64_t forgotten;     /* Watches may not begin behind lower revisions. */
     uint64_t watches_count; /* So far: their numbers. */

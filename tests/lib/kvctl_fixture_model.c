@@ -843,7 +843,7 @@ void model_start(struct fake_server *server)
     static const uint32_t leaders[MODEL_GROUPS] = {1, 1};
 
     (void)pthread_mutex_lock(&model_lock);
-    model = (struct model){.level = LEVEL_MIN,
+    model = (struct model){.level = LEVEL_AGE,
                            .epoch = 6,
                            .page = 1000,
                            .rev1 = 100,

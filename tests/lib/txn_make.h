@@ -38,7 +38,7 @@ static inline int txn_make(const struct rpc_txn *txn, struct arena *arena,
     assert_int_equal(message.error, 0);
     rc = rpc_request_decode(&decoder, buf_bytes(&message), &q, out_error);
     assert_int_equal(rc, 0);
-    rc = txn_encode(&q, LEVEL_NEWEST, arena, out_body, &shape, out_error);
+    rc = txn_encode(&q, arena, out_body, &shape, out_error);
     *out_slot = shape.slot;
     rpc_decoder_close(&decoder);
     buf_close(&params);

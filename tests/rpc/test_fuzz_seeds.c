@@ -451,10 +451,8 @@ static void reshard_seeds(void **state)
     const struct rpc_at at = {.group = 1, .version = 2};
     const struct rpc_job job = {.from = 2, .to = 1, .state = BYTES("copying")};
     struct peer_status_group group = {.group = 1, .version = 2, .rev = 3};
-    const struct peer_status status = {.groups_count = 1,
-                                       .groups = &group,
-                                       .has_reshard = true,
-                                       .move = {2, 1, 1, 3, 4, 5, 6}};
+    const struct peer_status status = {
+        .groups_count = 1, .groups = &group, .move = {2, 1, 1, 3, 4, 5, 6}};
     struct buf b;
 
     (void)state;

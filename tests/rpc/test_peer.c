@@ -341,13 +341,13 @@ struct body {
     uint8_t bytes[KV_RESPONSE_BYTES_MAX + 1];
 };
 
-static int news_of(struct body *b, uint32_t more, bool has_reshard)
+static int news_of(struct body *b, uint32_t more)
 {
     struct buf *out = &b->f->b;
     struct peer_status news;
     int rc;
 
-    pack_array(out, has_reshard ? 6 : 4);
+    pack_array(out, 6);
     pack_uint(out, UINT64_MAX);
     pack_uint(out, UINT32_MAX);
     pack_bool(out, true);
@@ -355,7 +355,7 @@ static int news_of(struct body *b, uint32_t more, bool has_reshard)
     for (uint32_t i = 0; i < KV_GROUPS_MAX; i++) {
         uint32_t voters = RAFT_REPLICAS_MAX + (i + 1 == KV_GROUPS_MAX ? more : 0);
 
-        pack_array(out, has_reshard ? 10 : 8);
+        pack_array(out, 10);
         pack_uint(out, i);
         pack_uint(out, UINT32_MAX);
         pack_uint(out, RAFT_REPLICAS_MAX);
@@ -367,22 +367,18 @@ static int news_of(struct body *b, uint32_t more, bool has_reshard)
         for (uint32_t k = 0; k < voters; k++) {
             pack_uint(out, UINT32_MAX - k);
         }
-        if (has_reshard) {
-            pack_uint(out, UINT64_MAX - 1);
-            pack_uint(out, UINT64_MAX - 2);
-        }
+        pack_uint(out, UINT64_MAX - 1);
+        pack_uint(out, UINT64_MAX - 2);
     }
-    if (has_reshard) {
-        pack_uint(out, UINT64_MAX - 3);
-        pack_array(out, 7);
-        pack_uint(out, UINT64_MAX - 4);
-        pack_uint(out, PEER_MOVE_STAGES_COUNT - 1);
-        pack_uint(out, PEER_MOVE_WAITS_COUNT - 1);
-        pack_uint(out, UINT32_MAX);
-        pack_uint(out, UINT64_MAX - 5);
-        pack_uint(out, UINT32_MAX - 1);
-        pack_uint(out, UINT32_MAX - 2);
-    }
+    pack_uint(out, UINT64_MAX - 3);
+    pack_array(out, 7);
+    pack_uint(out, UINT64_MAX - 4);
+    pack_uint(out, PEER_MOVE_STAGES_COUNT - 1);
+    pack_uint(out, PEER_MOVE_WAITS_COUNT - 1);
+    pack_uint(out, UINT32_MAX);
+    pack_uint(out, UINT64_MAX - 5);
+    pack_uint(out, UINT32_MAX - 1);
+    pack_uint(out, UINT32_MAX - 2);
     rc = peer_status_decode(&b->f->decoder, buf_bytes(out), &b->f->arena, &news);
     if (rc == 0) {
         peer_status_encode(&b->again, &news);
@@ -587,7 +583,7 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
     case PEER_HASHES:
         return hashes_of(b, more);
     case PEER_STATUS:
-        return news_of(b, more, false);
+        return news_of(b, more);
     case PEER_MAP:
         peer_map_encode(out, map);
         rc = peer_map_decode(d, buf_bytes(out), &map);
@@ -629,11 +625,6 @@ static void each_kind_of_body_has_its_limits(void **state)
         assert_true(b->again.len <= KV_PEER_BODY_BYTES_MAX);
         assert_int_not_equal(body_of(b, (enum peer_kind)kind, 1), 0);
     }
-    buf_reset(&b->f->b);
-    buf_reset(&b->again);
-    assert_int_equal(news_of(b, 0, true), 0);
-    test_assert_bytes(buf_bytes(&b->again), buf_bytes(&b->f->b));
-    assert_true(b->again.len <= KV_PEER_BODY_BYTES_MAX);
     buf_close(&b->again);
     free(b);
 }
@@ -893,7 +884,7 @@ static int status_again(struct fixture *f, const struct peer_status *sent,
 
 static void status_has_a_recovery_point_only_if_there_is_one(void **state)
 {
-    struct peer_status got, sent = {.has_reshard = true, .point = {3, 4, 5}};
+    struct peer_status got, sent = {.point = {3, 4, 5}};
     struct fixture *f = *state;
 
     assert_int_equal(status_again(f, &sent, &got), 0);
@@ -913,26 +904,23 @@ static void status_has_a_recovery_point_only_if_there_is_one(void **state)
 static void status_may_end_with_a_ticket_and_a_latency(void **state)
 {
     for (uint32_t i = 0; i < 8; i++) {
-        struct peer_status got, sent = {.has_reshard = true,
-                                        .point.stamp = i & 1,
+        struct peer_status got, sent = {.point.stamp = i & 1,
                                         .checkpoint_ticket = i & 2,
                                         .commit_ms = i & 4};
 
         assert_int_equal(status_again(*state, &sent, &got), 0);
-        assert_true(got.has_reshard);
         assert_int_equal(got.point.stamp, i & 1);
         assert_int_equal(got.checkpoint_ticket, i & 2);
         assert_int_equal(got.commit_ms, i & 4);
     }
 }
 
-static void status_has_the_fields_of_resharding_only_if_asked(void **state)
+static void status_has_the_fields_of_resharding(void **state)
 {
     struct peer_status_group group = {.group = 2, .version = 7, .rev = 8};
     struct peer_status got, sent = {.epoch = 1,
                                     .groups_count = 1,
                                     .groups = &group,
-                                    .has_reshard = true,
                                     .stored_epoch = 9,
                                     .move = {10, 1, 2, 11, 12, 13, 14}};
     struct fixture *f = *state;
@@ -949,7 +937,7 @@ static void status_has_the_fields_of_resharding_only_if_asked(void **state)
     for (uint32_t n = 0; spoil(buf_bytes(&whole), n, &f->b, field); n++) {
         assert_int_equal(decode_as(f, PEER_STATUS), KV_EPROTO);
     }
-    /* Five items; and four, whose group still has the two more. */
+    /* Without the last item, and without the last two. */
     for (uint8_t items = 4; items <= 5; items++) {
         buf_reset(&f->b);
         buf_append(&f->b, whole.data, whole.len - 8 - (items == 4));
@@ -962,13 +950,6 @@ static void status_has_the_fields_of_resharding_only_if_asked(void **state)
     assert_int_equal(status_again(f, &sent, &got), KV_EPROTO);
     sent.move = (struct peer_status_move){.id = 10, .wait = PEER_MOVE_WAITS_COUNT};
     assert_int_equal(status_again(f, &sent, &got), KV_EPROTO);
-
-    sent.has_reshard = false;
-    assert_int_equal(status_again(f, &sent, &got), 0);
-    assert_string_equal(test_print(&f->b),
-                        "[1, 0, false, [[2, 0, 0, 0, 0, 0, 0, []]]]");
-    assert_true(!got.has_reshard && got.stored_epoch == 0 && got.move.id == 0);
-    assert_true(got.groups[0].version == 0 && got.groups[0].rev == 0);
 }
 
 static const struct CMUnitTest tests[] = {
@@ -993,7 +974,7 @@ static const struct CMUnitTest tests[] = {
     TEST(states_come_back_as_they_were),
     TEST(status_has_a_recovery_point_only_if_there_is_one),
     TEST(status_may_end_with_a_ticket_and_a_latency),
-    TEST(status_has_the_fields_of_resharding_only_if_asked),
+    TEST(status_has_the_fields_of_resharding),
     TEST(bodies_of_wrong_shape_are_refused),
 };
 

@@ -24,7 +24,7 @@ static void a_body_is_decoded_only_within_its_limits(void **state)
         {{1, PEER_WITNESS_DISPUTE, 1, MOST, {digests, 0}}, 0},
         {{KV_GROUPS_MAX - 1, PEER_WITNESS_REPORT, INT64_MAX, 2, {digests, 8}}, 0},
         {{KV_GROUPS_MAX, PEER_WITNESS_ASK, 1, 1, {digests, 0}}, KV_EPROTO},
-        {{1, PEER_WITNESS_EARLY_REPORT, 1, 1, {digests, 0}}, KV_EPROTO},
+        {{1, PEER_WITNESS_PREVIEW - 1, 1, 1, {digests, 0}}, KV_EPROTO},
         {{1, PEER_WITNESS_PREVIEW, 1, 5, {digests, 12}}, 0},
         {{1, PEER_WITNESS_PREVIEW, 1, 1, {digests, 12 + 3 * 8}}, 0},
         {{1, PEER_WITNESS_PREVIEW, 1, 1, {digests, 4}}, KV_EPROTO},

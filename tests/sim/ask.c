@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
-#include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "tests/sim/shards.h"
 
@@ -159,10 +158,6 @@ void ask_finish(struct sim *s, struct sim_client *c, enum linear_outcome outcome
 {
     c->op.outcome = outcome;
     c->op.return_us = s->now_us;
-    /* A request with an unknown outcome can still be proposed after an upgrade. */
-    if (outcome != LINEAR_UNKNOWN && s->level_seen < LEVEL_RESULTS) {
-        c->op.keeps_ttl = false;
-    }
     s->counts.ops_ok += outcome == LINEAR_OK;
     s->counts.ops_fail += outcome == LINEAR_FAIL;
     s->counts.ops_unknown += outcome == LINEAR_UNKNOWN;

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
-#include "rpc/feature_level.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/wan.h"
 
@@ -36,10 +35,7 @@ void check_history(struct sim *s)
     uint32_t keys = s->swarm.keys + SIM_GROUPS_MAX + LARGE_KEYS;
     const struct linear_op **list;
 
-    /* Below this feature level, a cas removes the TTL. */
-    if (s->level_seen >= LEVEL_RESULTS) {
-        expiries_inherit(s);
-    }
+    expiries_inherit(s);
     list = kv_mem_zalloc((s->ops_count + 1) * sizeof *list);
     KV_ASSERT(list != NULL);
     for (uint32_t key = 0; key < keys && !sim_failed(s); key++) {

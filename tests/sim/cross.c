@@ -9,7 +9,6 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
-#include "rpc/feature_level.h"
 #include "rpc/resp.h"
 #include "server/txn/coordinator.h"
 #include "tests/sim/disks.h"
@@ -39,7 +38,7 @@ enum cross_action {
 
 struct crosser {
     enum cross_action action;
-    uint64_t token; /* Fencing token, or 0. */
+    uint64_t token;       /* Fencing token, or 0. */
     uint64_t inner_token; /* Of a second lock, which makes `token` an outer fence. */
     bool wants_inner;
     uint8_t under[RPC_UNDER_BYTES_MAX];
@@ -185,7 +184,7 @@ bool cross_reads_are_atomic(const struct sim *s, const struct sim_client *c)
 {
     const struct node *n = s->nodes[c->node].node;
 
-    return n != NULL && n->map_known && n->map.level >= LEVEL_RESULTS;
+    return n != NULL && n->map_known;
 }
 
 void cross_short_page_check(struct sim *s, const struct sim_client *c)

@@ -5,21 +5,13 @@
 
 #include <cmocka.h>
 
-#include "rpc/feature_level.h"
 #include "tests/sim/ask.h"
-
-enum {
-    OLD = LEVEL_RESULTS - 1,
-    NEW = LEVEL_RESULTS,
-};
 
 /* A put with a TTL, two writes that each replace the last value, and a get that finds
  * the key missing. */
 struct story {
     enum rpc_method method;      /* Of the two writes, */
-    enum linear_outcome outcome; /* their outcome, */
-    uint32_t level;              /* and the feature level when they end. */
-    uint32_t final_level;
+    enum linear_outcome outcome; /* and their outcome. */
     enum judge_number violated;
 };
 
@@ -44,7 +36,6 @@ static void story_check(const struct story *story)
     struct sim *s = kv_mem_zalloc(sizeof *s);
 
     assert_non_null(s);
-    s->level_seen = story->level;
     request(s, RPC_KV_PUT, LINEAR_WRITE, 1, LINEAR_OK);
     request(s, story->method, LINEAR_CAS, 2, story->outcome);
     request(s, story->method, LINEAR_CAS, 3, story->outcome);
@@ -52,7 +43,6 @@ static void story_check(const struct story *story)
                                        .outcome = LINEAR_UNKNOWN,
                                        .expected = 1,
                                        .value = 1});
-    s->level_seen = story->final_level;
     request(s, RPC_KV_GET, LINEAR_READ, 3, LINEAR_OK);
     request(s, RPC_KV_GET, LINEAR_READ, 0, LINEAR_OK);
     check_history(s);
@@ -61,15 +51,12 @@ static void story_check(const struct story *story)
     kv_mem_free(s);
 }
 
-static void only_a_cas_at_the_new_level_inherits_an_expiry(void **state)
+static void only_a_cas_inherits_an_expiry(void **state)
 {
     static const struct story stories[] = {
-        {RPC_KV_CAS, LINEAR_OK, NEW, NEW, JUDGE_NOTHING},
-        {RPC_KV_CAS, LINEAR_OK, OLD, OLD, JUDGE_LINEAR},
-        {RPC_KV_CAS, LINEAR_OK, OLD, NEW, JUDGE_LINEAR},
-        {RPC_KV_CAS, LINEAR_UNKNOWN, OLD, NEW, JUDGE_NOTHING},
-        {RPC_KV_CAS, LINEAR_UNKNOWN, OLD, OLD, JUDGE_LINEAR},
-        {RPC_KV_GETSET, LINEAR_OK, NEW, NEW, JUDGE_LINEAR},
+        {RPC_KV_CAS, LINEAR_OK, JUDGE_NOTHING},
+        {RPC_KV_CAS, LINEAR_UNKNOWN, JUDGE_NOTHING},
+        {RPC_KV_GETSET, LINEAR_OK, JUDGE_LINEAR},
     };
 
     (void)state;
@@ -81,7 +68,7 @@ static void only_a_cas_at_the_new_level_inherits_an_expiry(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(only_a_cas_at_the_new_level_inherits_an_expiry),
+        cmocka_unit_test(only_a_cas_inherits_an_expiry),
     };
 
     if (argc > 1) {

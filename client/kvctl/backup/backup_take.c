@@ -220,13 +220,12 @@ int backup_cluster_read(struct backup *b)
         return ctl_fail(CTL_REFUSED,
                         "the cluster is not bootstrapped yet. See: kvctl status");
     }
-    if (b->header.level < LEVEL_MIN) {
+    if (b->header.level < LEVEL_AGE) {
         return ctl_fail(
             CTL_REFUSED,
             "a backup needs feature level %d, but the cluster has %u; start "
-            "a majority of the nodes, and with nodes of 0.7.0 use their kvctl or "
-            "first run: kvctl cluster upgrade",
-            LEVEL_MIN, b->header.level);
+            "a majority of the nodes",
+            LEVEL_AGE, b->header.level);
     }
     return CTL_OK;
 }

@@ -9,7 +9,6 @@ enum {
     PAGE_KEYS_MIN = KV_RANGE_ITEMS_MAX / 128,
     /* The window counts keys, and allows this many bytes for each. */
     PAGE_BYTES_PER_KEY = 200,
-    PAGE_BYTES_MAX = 1024 * 1024, /* Nodes of 0.7.0 refuse a larger limit_bytes. */
 };
 
 void ctl_page_begin(struct ctl *ctl, struct kv_request request, struct ctl_page *out)
@@ -36,8 +35,7 @@ void ctl_page_begin(struct ctl *ctl, struct kv_request request, struct ctl_page 
         request.limit = step_size(w->size);
     }
     if (w->size < limits.max) {
-        out->extension.limit_bytes =
-            KV_MIN(w->size * PAGE_BYTES_PER_KEY, (uint32_t)PAGE_BYTES_MAX);
+        out->extension.limit_bytes = w->size * PAGE_BYTES_PER_KEY;
     }
     out->request = kv_extend(request, &out->extension, sizeof out->extension);
     out->ticket = window_send(w, w->size, monotonic_ms());

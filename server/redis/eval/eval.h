@@ -47,7 +47,7 @@ enum {
     EVAL_LOOSE =
         2, /* The batch names no key; the first key that it accesses sets the slot. */
     EVAL_FREES = 4, /* The batch only deletes. */
-    /* From LEVEL_RESULTS on: a read of any slots of the group, with a kvd.since
+    /* A read of any slots of the group, with a kvd.since
      * (server/feature/group_eval.h). */
     EVAL_ANY_SLOT = 8,
 };

@@ -483,14 +483,13 @@ static void an_add_is_a_transaction_of_one_operation(void **state)
     q.value = kv_bytes_str("job");
     q.options.ttl_ms = 77;
     arena_init(&arena, 4096, 0);
-    assert_int_equal(txn_encode(&q, LEVEL_NEWEST, &arena, &body, &shape, &error), 0);
+    assert_int_equal(txn_encode(&q, &arena, &body, &shape, &error), 0);
     expect_spelt(body, "b0 b1 b0 b7 h5 '{m}q/ w77 w3 'job");
     assert_true(shape.writes && !shape.has_lock && shape.other.len == 0);
     assert_int_equal(shape.slot, slot_of(kv_bytes_str("m")));
     arena.max_bytes = 1;
     q.value = kv_bytes(spelt, 100000);
-    assert_int_equal(txn_encode(&q, LEVEL_NEWEST, &arena, &body, &shape, &error),
-                     KV_ENOMEM);
+    assert_int_equal(txn_encode(&q, &arena, &body, &shape, &error), KV_ENOMEM);
     assert_string_equal(error.text, "out of memory for the transaction");
     arena_close(&arena);
 }

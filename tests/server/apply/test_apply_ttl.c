@@ -126,7 +126,7 @@ static struct apply_result txn(struct machine *m, const struct rpc_txn *t)
     assert_int_equal(rpc_decoder_init(&d), 0);
     assert_int_equal(rpc_request_decode(&d, buf_bytes(&message), &q, &error), 0);
     arena_reset(&m->keep);
-    assert_int_equal(txn_encode(&q, LEVEL_NEWEST, &m->keep, &c.txn, &shape, &error), 0);
+    assert_int_equal(txn_encode(&q, &m->keep, &c.txn, &shape, &error), 0);
     c.slot = shape.slot;
     {
         uint8_t body[4096];

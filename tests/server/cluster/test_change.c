@@ -486,7 +486,7 @@ static void the_level_follows_the_oldest_node(void **state)
     assert_int_equal(net->nodes[1].node->map.level, LEVEL_MIN);
     assert_int_equal(cluster_map_level_max(net->nodes[1].node), LEVEL_MIN);
     refused(net, RPC_CLUSTER_UPGRADE, 0,
-            "node 2 runs 0.7.0 (feature level 18); restart it with the new kvd and try "
+            "node 2 runs 0.8.0 (feature level 19); restart it with the new kvd and try "
             "again, or if it is permanently down, add --without 2");
     restart(net, 2, LEVEL_NEWEST);
     assert_int_equal(change(net, 3, RPC_CLUSTER_UPGRADE, 0, &a), 0);

@@ -104,10 +104,10 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
     expect("at once, epoch 21 level 20: the cluster would be at feature level 20\n");
     ask(UPGRADE, .node = 0);
     expect("epoch 21 level 20: the cluster is at feature level 20\n"
-           "map 21 level=19\n");
+           "map 21 level=20\n");
     fixture.peers[3].hello.level_max = LEVEL_MIN;
     ask(UPGRADE, .node = 0);
-    expect("KV_EBADREQUEST node 3 runs 0.7.0 (feature level 18); restart it with the "
+    expect("KV_EBADREQUEST node 3 runs 0.8.0 (feature level 19); restart it with the "
            "new kvd and try again, or if it is permanently down, add --without 3\n");
     is_down(3, 0);
     ask(UPGRADE, .node = 0);
@@ -117,7 +117,7 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
            "cluster upgrade --without 3\n");
     ask(UPGRADE, .node = 3);
     expect("epoch 21 level 20: the cluster is at feature level 20\n"
-           "map 21 level=19\n");
+           "map 21 level=20\n");
 }
 
 static void the_number_of_replicas_is_set_with_its_w(void **state)

@@ -146,7 +146,7 @@ static void a_cluster_is_bootstrapped_closed(void **state)
         assert_null(strstr(a.text, "already")); /* kvctl would skip its checks. */
         assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST,
                      "another backup");
-        /* kvctl 0.6.0 opens after refusing a backup, and adds a note after success. */
+        /* kvctl opens after refusing a backup, and adds a note after success. */
         assert_reply(net, with(RPC_CLUSTER_OPEN, "", 7), 0, "(id 0000000000000004)");
         net_run_ms(net, 500);
         assert_closed(net);

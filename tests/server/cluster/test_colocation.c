@@ -6,7 +6,6 @@
 
 #include <cmocka.h>
 
-#include "rpc/feature_level.h"
 #include "server/cluster/balance.h"
 #include "server/cluster/colocation.h"
 #include "server/cluster/handover.h"
@@ -138,20 +137,15 @@ static void one_setting_spreads_the_leaders_while_it_lasts(void **state)
     net_free(net);
 }
 
-static void leaders_are_spread_in_a_larger_cluster_and_beside_old_nodes(void **state)
+static void leaders_are_spread_in_a_larger_cluster(void **state)
 {
-    (void)state;
-    for (int is_old = 0; is_old <= 1; is_old++) {
-        struct net *net = cluster_new(is_old ? 3 : 4, 3);
+    struct net *net = cluster_new(4, 3);
 
-        if (is_old) {
-            net->nodes[3].config.level_max = LEVEL_RESULTS - 1;
-        }
-        net_start_ready(net);
-        net_run_ms(net, MOVES_MS);
-        assert_true(is_spread(net));
-        net_free(net);
-    }
+    (void)state;
+    net_start_ready(net);
+    net_run_ms(net, MOVES_MS);
+    assert_true(is_spread(net));
+    net_free(net);
 }
 
 static void a_node_with_lead_takes_all_groups(void **state)
@@ -308,7 +302,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_first_elections_have_one_winner),
         cmocka_unit_test(leaders_fail_over_together_and_do_not_return),
         cmocka_unit_test(one_setting_spreads_the_leaders_while_it_lasts),
-        cmocka_unit_test(leaders_are_spread_in_a_larger_cluster_and_beside_old_nodes),
+        cmocka_unit_test(leaders_are_spread_in_a_larger_cluster),
         cmocka_unit_test(a_node_with_lead_takes_all_groups),
         cmocka_unit_test(a_node_that_stops_has_one_successor),
         cmocka_unit_test(a_node_that_stops_tries_a_lagging_successor_only_once),

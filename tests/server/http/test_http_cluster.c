@@ -52,7 +52,7 @@ static void hello_has_a_token_and_the_stamps_that_groups_accept(void **state)
     assert_response(web_hear(net, c), 200, "'more':false");
 }
 
-static void hello_offers_options_once_all_nodes_take_them(void **state)
+static void hello_offers_options_that_the_node_takes(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -64,9 +64,6 @@ static void hello_offers_options_once_all_nodes_take_them(void **state)
     assert_response(
         web_call(net, c, "kv.put", "{'key':'k','value':'v','fail_fast':true}"), 503,
         "'outcome':'not_done','cut_off_ms':");
-    net->nodes[1].node->map.level = LEVEL_AGE - 1;
-    assert_response(web_call(net, c, "hello", "{}"), 200,
-                    "'fail_fast':false,'ack_all':false");
 }
 
 static void a_refused_stamp_names_the_slots_of_its_group(void **state)
@@ -99,5 +96,5 @@ static void a_refused_stamp_names_the_slots_of_its_group(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_request_for_another_cluster_has_no_effect),
                  REDIS_TEST(hello_has_a_token_and_the_stamps_that_groups_accept),
-                 REDIS_TEST(hello_offers_options_once_all_nodes_take_them),
+                 REDIS_TEST(hello_offers_options_that_the_node_takes),
                  REDIS_TEST(a_refused_stamp_names_the_slots_of_its_group))

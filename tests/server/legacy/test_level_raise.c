@@ -68,11 +68,34 @@ static void a_node_that_stops_at_the_bootstrap_does_not_lower_the_level(void **s
     net_free(net);
 }
 
+/* Other leaders would log the parts, which only nodes of LEVEL_MIN can read. */
+static void a_transaction_across_groups_is_refused_before_the_raise(void **state)
+{
+    const struct rpc_txn_op puts[] = {{.verb = RPC_TXN_PUT, .key = kv_bytes_str("a")},
+                                      {.verb = RPC_TXN_PUT, .key = kv_bytes_str("b")},
+                                      {.verb = RPC_TXN_PUT, .key = kv_bytes_str("c")}};
+    struct net *net = net_ready(1, 4);
+    struct net_answer answer;
+    struct rpc_request q;
+    struct buf packed;
+
+    (void)state;
+    buf_init(&packed, 4096);
+    rpc_txn_encode(&packed, &(struct rpc_txn){.ops = {puts}, .ops_count = {3}});
+    rpc_request_init(&q, RPC_KV_TXN, 0);
+    q.txn_packed = buf_bytes(&packed);
+    net->nodes[1].node->map.level = LEVEL_MIN - 1;
+    assert_int_equal(net_call_once(net, 1, &q, &answer), KV_ENOLEADER);
+    assert_non_null(strstr(answer.text, "writes need feature level 19"));
+    buf_close(&packed);
+    net_free(net);
+}
+
 /* Node 2 dials one of the others, and is dialed by one. */
-static void nodes_before_0_7_are_named_to_the_operator(void **state)
+static void nodes_before_0_8_are_named_to_the_operator(void **state)
 {
     static const char line[] =
-        "node 1 runs a kvd before 0.7.0; restart it with this kvd";
+        "node 1 runs a kvd before 0.8.0; restart it with this kvd";
     struct net *net = net_ready(NODES, 2);
     const struct node *self = net->nodes[2].node;
     struct readiness readiness;
@@ -89,7 +112,7 @@ static void nodes_before_0_7_are_named_to_the_operator(void **state)
     net_run_ms(net, 5000);
     assert_false(peers_is_up(self, 1) || peers_is_up(self, 3));
     assert_string_equal(peers_trouble(self, 1), line);
-    assert_non_null(strstr(peers_trouble(self, 3), "node 3 runs a kvd before 0.7.0"));
+    assert_non_null(strstr(peers_trouble(self, 3), "node 3 runs a kvd before 0.8.0"));
     assert_int_equal(net_lines(net, "node=2 refused=yes why=\"node 1 runs a kvd"), 1);
     assert_false(readiness_get(self, &readiness));
     assert_non_null(strstr(readiness.checks[READINESS_GROUPS].detail, line));
@@ -113,7 +136,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_old_level_is_raised_without_a_dead_node),
         cmocka_unit_test(a_node_that_stops_at_the_bootstrap_does_not_lower_the_level),
-        cmocka_unit_test(nodes_before_0_7_are_named_to_the_operator),
+        cmocka_unit_test(a_transaction_across_groups_is_refused_before_the_raise),
+        cmocka_unit_test(nodes_before_0_8_are_named_to_the_operator),
     };
 
     return cmocka_run_group_tests_name("server/level_raise", tests, NULL, NULL);

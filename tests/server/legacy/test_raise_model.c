@@ -1,6 +1,6 @@
 /* tests/server/legacy/test_raise_model.c - a model of the raise to LEVEL_MIN.
  *
- * Three nodes of kvd 0.6.0, or of 0.7.0, have a map of level 17. In every order, nodes
+ * Three nodes of kvd 0.7.0, or of 0.8.0, have a map of level 18. In every order, nodes
  * stop and start with the old or the current kvd, become the leader of `meta`, learn
  * maps, write, and take the steps of raise_rule.h. Proposals and requests are delayed
  * or lost, and an operator may run `kvctl cluster upgrade`. Raft is taken as correct: a
@@ -32,7 +32,7 @@ enum bug {
 
 static const char UNREADABLE[] = "a running node is sent what it cannot read";
 static const char EARLY[] = "a log has an entry above the cluster's level";
-static const char TOO_HIGH[] = "the way back to 0.7.0 ends without an operator";
+static const char TOO_HIGH[] = "the way back to 0.8.0 ends without an operator";
 static const char LOWERED[] = "the level falls";
 static const char STUCK[] = "a node with a leader of meta never takes writes";
 

@@ -307,7 +307,7 @@ static void each_refusal_says_why(void **state)
           .level_max = LEVEL_NEWEST + 1);
     assert_trace(
         "link 4 to 3: HELLO epoch=20 refused formed why=6\n"
-        "warn: peer=3 node=2 refused=yes why=\"node 3 runs a kvd before 0.7.0; restart "
+        "warn: peer=3 node=2 refused=yes why=\"node 3 runs a kvd before 0.8.0; restart "
         "it with this kvd\"\n"
         "refused +1\n"
         "link 5 to 3: HELLO epoch=20 refused formed why=6\n"

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "common/base/step_size.h"
-#include "rpc/feature_level.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_transcript.h"
 
@@ -202,20 +201,6 @@ static void values_beyond_a_snapshot_are_still_returned(void **state)
     assert_string_equal(hear(net, c, send_step(net, c, "exists k0 <127*k1 >")), ":128");
 }
 
-static void below_its_feature_level_mget_returns_all_values(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = NODES, .groups = GROUPS, .replicas = 3});
-    struct net_client *c;
-
-    (void)state;
-    net->nodes[3].config.level_max = LEVEL_RESULTS - 1;
-    net_start_ready(net);
-    c = net_connect(net, 1);
-    assert_asks(c, "set a 1\nset b 2\nset c 3\nmget c b a", "+OK +OK +OK *3 3 2 1");
-    net_free(net);
-}
-
 static void a_node_may_end_in_the_middle_of_a_read(void **state)
 {
     struct net *net = *state;
@@ -234,5 +219,4 @@ REDIS_TESTS_MAIN(REDIS_TEST(mget_shows_a_state_that_existed),
                  REDIS_TEST(other_types_and_expired_keys_read_as_in_one_slot),
                  REDIS_TEST(reads_of_10000_keys_and_pipelines_take_one_round_trip),
                  ALONE_TEST(values_beyond_a_snapshot_are_still_returned),
-                 cmocka_unit_test(below_its_feature_level_mget_returns_all_values),
                  REDIS_TEST(a_node_may_end_in_the_middle_of_a_read))

@@ -20,7 +20,7 @@ static void a_client_is_told_the_remedy(void **state)
     fx.map.level = LEVEL_MIN;
     start_led();
     ask("kv.touch [a 5]");
-    assert_trace("#1 BAD_REQUEST this needs feature level 20, the cluster has 18; run: "
+    assert_trace("#1 BAD_REQUEST this needs feature level 20, the cluster has 19; run: "
                  "kvctl cluster upgrade\n");
 }
 
@@ -65,7 +65,7 @@ static void the_first_map_decides_what_a_retry_gets(void **state)
     assert_trace(
         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
         "link 1 to 3: FORWARD 1 flags=0 left=450 kv.get [a {deadline_ms 500}]\n"
-        "#3 BAD_REQUEST this needs feature level 20, the cluster has 18; run: kvctl "
+        "#3 BAD_REQUEST this needs feature level 20, the cluster has 19; run: kvctl "
         "cluster upgrade\n");
     step_size_set(0);
 }

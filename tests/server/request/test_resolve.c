@@ -1,6 +1,5 @@
 /* tests/server/request/test_resolve.c - prefixes, idem without a stamp, and TTL
  * options. */
-#include "rpc/feature_level.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
@@ -277,34 +276,6 @@ static void updates_set_keep_or_remove_the_ttl(void **state)
     }
 }
 
-static void level_set(struct net *net, uint32_t level)
-{
-    for (uint32_t id = 1; id <= NODES; id++) {
-        net->nodes[id].node->map.level = level;
-    }
-}
-
-/* Nodes of 0.7.0 must be able to apply these entries, and do remove the TTL. */
-static void a_retry_is_recognized_across_the_level_that_keeps_ttls(void **state)
-{
-    static const char *const idems[] = {"0", "1", "2", "3"};
-    struct net *net = *state;
-
-    for (enum way way = 0; way < PUT_ACROSS_GROUPS; way++) {
-        assert_int_equal(net_put(net, 1, "n", "0"), 0);
-        level_set(net, LEVEL_RESULTS - 1);
-        for (enum keep_ttl keep = OMITTED; keep <= DROP; keep += DROP) {
-            (void)done(net, update_of(way, 5000, OMITTED));
-            (void)done(net, update_of(way, 0, keep));
-            assert_int_equal(done(net, request_of(RPC_KV_GET, "n")).reply.ttl_ms, 0);
-        }
-        (void)done(net, with_idem(update_of(way, 0, OMITTED), idems[way]));
-        level_set(net, LEVEL_RESULTS);
-        assert_true(done(net, with_idem(update_of(way, 0, OMITTED), idems[way]))
-                        .reply.repeated);
-    }
-}
-
 static void ttl_options_are_part_of_an_idempotent_request(void **state)
 {
     struct net *net = *state;
@@ -325,5 +296,4 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_prefix_narrows_the_bounds),
                  REDIS_TEST(a_key_without_a_stamp_lasts_a_day_by_default),
                  REDIS_TEST(the_stamp_suits_a_group_whose_time_lags),
                  REDIS_TEST(updates_set_keep_or_remove_the_ttl),
-                 REDIS_TEST(a_retry_is_recognized_across_the_level_that_keeps_ttls),
                  REDIS_TEST(ttl_options_are_part_of_an_idempotent_request))

@@ -123,7 +123,7 @@ static struct txn_shape shape_of(const struct rpc_txn *txn, struct arena *arena)
     assert_int_equal(arena_copy(arena, buf_bytes(&message), &kept), 0);
     assert_int_equal(rpc_decoder_init(&decoder), 0);
     assert_int_equal(rpc_request_decode(&decoder, kept, &q, &error), 0);
-    assert_int_equal(txn_encode(&q, LEVEL_NEWEST, arena, &body, &shape, &error), 0);
+    assert_int_equal(txn_encode(&q, arena, &body, &shape, &error), 0);
     assert_int_equal(txn_first_slot(body), shape.slot);
     rpc_decoder_close(&decoder);
     buf_close(&params);

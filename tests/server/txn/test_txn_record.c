@@ -52,29 +52,18 @@ static void assert_lacks_values(const char *words)
     assert_has(words, "is the rev of the first attempt");
 }
 
-static void level_set(uint32_t level)
-{
-    for (uint32_t node = 1; node <= NODES; node++) {
-        the_net->nodes[node].node->map.level = level;
-    }
-}
-
 static void a_retry_has_all_results_up_to_the_limit_or_fails(void **state)
 {
     static const char *const texts[] = {"get B2 del B2", "incr A1 1 get B2 del B2"};
-    const size_t limits[] = {TXN_RECORD_OLD_BYTES_MAX -
-                                 2 * (TXN_RECORD_ITEM_BYTES + strlen(key("B2"))),
-                             TXN_RECORD_BYTES_MAX};
     static struct txn_reply first;
     char text[32];
 
     (void)state;
-    for (uint32_t i = 0; i < 8; i++) {
-        uint32_t excess = i / 2 % 2;
+    for (uint32_t i = 0; i < 4; i++) {
+        uint32_t excess = i / 2;
         uint64_t since_ms = now_ms();
 
-        level_set(LEVEL_RESULTS - 1 + i / 4);
-        (void)snprintf(text, sizeof text, "put B2 *%zu", limits[i / 4] + excess);
+        (void)snprintf(text, sizeof text, "put B2 *%u", TXN_RECORD_BYTES_MAX + excess);
         assert_txn(1, text, "then ok");
         (void)snprintf(text, sizeof text, "%u", i);
         assert_has(run(1, once(text, txn(texts[i % 2]))), " *");
@@ -91,15 +80,14 @@ static void a_retry_has_all_results_up_to_the_limit_or_fails(void **state)
 static void a_retried_getset_or_cas_has_its_value_or_fails(void **state)
 {
     static const struct {
-        uint32_t level, bytes;
+        uint32_t bytes;
         bool is_stored;
     } rows[] = {
-        {LEVEL_RESULTS - 1, 100, false},
-        {LEVEL_RESULTS, 0, true},
-        {LEVEL_RESULTS, 100, true},
-        {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX - 1, true},
-        {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX, true},
-        {LEVEL_RESULTS, TXN_RECORD_BYTES_MAX + 1, false},
+        {0, true},
+        {100, true},
+        {TXN_RECORD_BYTES_MAX - 1, true},
+        {TXN_RECORD_BYTES_MAX, true},
+        {TXN_RECORD_BYTES_MAX + 1, false},
     };
     char idem[16], value[16];
 
@@ -107,7 +95,6 @@ static void a_retried_getset_or_cas_has_its_value_or_fails(void **state)
     for (uint32_t i = 0; i < 2 * KV_ARRAY_COUNT(rows); i++) {
         struct rpc_request q = on(i % 2 == 0 ? RPC_KV_GETSET : RPC_KV_CAS, "B2", "new");
 
-        level_set(rows[i / 2].level);
         (void)snprintf(idem, sizeof idem, "%u", i);
         (void)snprintf(value, sizeof value, "*%u", rows[i / 2].bytes);
         assert_string_equal(run(1, on(RPC_KV_PUT, "B2", value)), "ok");
@@ -217,6 +204,20 @@ static const struct rpc_txn_result *merged(struct command c, struct kv_bytes bod
                      0);
     p.txn = body;
     return txn_record_merge(&records, &p, &machine->keep);
+}
+
+/* Logs from below feature level 19 have such entries. */
+static void an_entry_without_preserves_stores_at_most_4_kib(void **state)
+{
+    (void)state;
+    for (uint32_t excess = 0; excess <= 1; excess++) {
+        struct command c = numbered(BODY("\1", GET("a")), 1 + excess, 1);
+        uint64_t rev;
+
+        value_put("a", 4096 - TXN_RECORD_ITEM_BYTES - strlen("a") + excess);
+        rev = machine_run(machine, &c).rev;
+        assert_int_equal(merged(c, c.txn, rev) == NULL, excess);
+    }
 }
 
 static void a_result_is_returned_only_for_its_own_operation(void **state)
@@ -375,6 +376,7 @@ int main(int argc, char **argv)
         CROSS_TEST(a_retried_getset_or_cas_has_its_value_or_fails),
         CROSS_TEST(a_retry_waits_for_a_part_that_only_reads),
         CROSS_TEST(results_survive_the_loss_of_a_participants_reply),
+        MACHINE_TEST(an_entry_without_preserves_stores_at_most_4_kib),
         MACHINE_TEST(a_result_is_returned_only_for_its_own_operation),
         MACHINE_TEST(records_of_an_earlier_use_are_ignored),
         MACHINE_TEST(records_go_when_crowded_out_acknowledged_or_expired),

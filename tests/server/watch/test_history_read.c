@@ -41,7 +41,7 @@ struct listing {
 
 static struct rpc_decoder decoder;
 
-static struct cluster cluster_start_at(uint32_t level, uint32_t nodes, uint64_t budget)
+static struct cluster cluster_start(uint32_t nodes, uint64_t budget)
 {
     struct net_options o = {.nodes = nodes, .groups = 1, .replicas = nodes};
     struct cluster c = {.net = net_new(&o)};
@@ -49,16 +49,10 @@ static struct cluster cluster_start_at(uint32_t level, uint32_t nodes, uint64_t 
     for (uint32_t id = 1; id <= nodes; id++) {
         c.net->nodes[id].config.history_bytes_max = 8192;
         c.net->nodes[id].config.history_disk_bytes = budget;
-        c.net->nodes[id].config.level_max = level;
     }
     net_start_ready(c.net);
     net_run_ms(c.net, 100);
     return c;
-}
-
-static struct cluster cluster_start(uint32_t nodes, uint64_t budget)
-{
-    return cluster_start_at(LEVEL_NEWEST, nodes, budget);
 }
 
 static void write_one(struct cluster *c, struct rpc_request *q)
@@ -273,40 +267,6 @@ static void a_replay_after_an_outage_does_not_overstate_the_history(void **state
     net_free(c.net);
 }
 
-/* A node that is rolled back to kvd 0.7.0 must still be able to resume watches. */
-static void files_keep_the_old_format_until_the_level_rises(void **state)
-{
-    static uint8_t file[64 * VALUE_BYTES];
-    struct cluster c = cluster_start_at(LEVEL_RESULTS - 1, 1, BUDGET_BYTES);
-    struct store *s = mem_store_base(c.net->nodes[1].store);
-    struct history_block block;
-    struct history_batch batch;
-    uint32_t count = 0;
-    size_t bytes;
-
-    (void)state;
-    put_many(&c, 20);
-    net_run_ms(c.net, CHECKPOINT_MS);
-    bytes = (size_t)mem_store_history_bytes(c.net->nodes[1].store);
-    assert_true(bytes <= sizeof file);
-    assert_int_equal(s->ops->history_read(s, (struct store_offset){1, 0}, file, bytes),
-                     0);
-    for (size_t at = 0; at < bytes; at += block.bytes) {
-        struct kv_bytes batches;
-
-        assert_true(history_block_decode(kv_bytes(file + at, bytes - at), &block));
-        assert_memory_equal(file + at + 8, "KVH1", 4);
-        at += HISTORY_BLOCK_OLD_HEADER_BYTES;
-        batches = kv_bytes(file + at, block.bytes);
-        while (history_batch_take(&batches, &batch)) {
-            assert_int_equal(batch.time_ms, 0);
-            count++;
-        }
-    }
-    assert_int_equal(count, c.count);
-    net_free(c.net);
-}
-
 static void a_page_ends_within_a_revision_at_the_change_that_fills_it(void **state)
 {
     enum {
@@ -406,7 +366,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_group_without_writes_stays_complete_after_a_restart),
         cmocka_unit_test(reports_the_time_of_the_last_forgotten_change),
         cmocka_unit_test(a_replay_after_an_outage_does_not_overstate_the_history),
-        cmocka_unit_test(files_keep_the_old_format_until_the_level_rises),
         cmocka_unit_test(a_page_ends_within_a_revision_at_the_change_that_fills_it),
         cmocka_unit_test(refuses_at_once_what_another_node_must_answer),
         cmocka_unit_test(pages_that_wait_for_the_disk_are_limited_and_end_in_time),
