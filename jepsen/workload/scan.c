@@ -196,6 +196,7 @@ static struct kv_request scan_request(struct workload_state *s, struct work *w)
     struct kv_view text = kv_mem(w->text, w->text_len);
     struct kv_request request;
 
+    (void)s;
     if (is_relay_write(w)) {
         return relay_request(w);
     }
