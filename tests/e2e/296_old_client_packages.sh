@@ -8,15 +8,20 @@
 . "$e2e/released.sh"
 
 clients_need_tools
-KV_TEST_RELEASES='' released_or_skip
-old=$(dirname "${release_bin[${releases[0]}]}")
+read -r release commit _ < <(released_table | tail -n 1)
+if ! git cat-file -e "$commit^{commit}" 2> /dev/null; then
+  plan 1
+  skip "the packages of $release" "commit ${commit:0:7} is not in the git history"
+  done_testing
+fi
+old=$work/$release
+mkdir "$old" && git -C "$checkout" archive "$commit" README.md docs client tests/clients tests/e2e | tar xf - -C "$old" || exit 1
 scenarios=$old/tests/clients
 plan $((12 + 3 * $(grep -c '^= ' "$scenarios/scenarios.txt")))
 
 ok "the release's Go program builds with its package" go_driver "$scenarios" "$old" "$work/old" || done_testing
 ok "and with the current one" go_driver "$scenarios" "$checkout" "$work/new" || done_testing
 NGROUPS=3 must up 3
-must ctl node drain 3 # The replies of cluster.map and cluster.status then have a new key.
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
 

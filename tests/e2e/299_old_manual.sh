@@ -11,14 +11,15 @@
 # Prints, separated by tabs: a script, a check of it that fails, and words of the changelog's step.
 differences() {
   cat << 'END'
-010	build/kvjepsen $pauses -- python3 docs/examples/counter.py (exit status 0)	A lock protects its block
-193	a larger one is refused with the alternatives	suggests an export instead of a backup
-476	the tests in python_test.py pass	block of a lost lock raises
+010	build/kvjepsen $pauses -- python3 docs/examples/counter.py (exit status 0)	prints the class's name
+476	the tests in python_test.py pass	`kvd.DELETE`
+476	the tests in python_fences_test.py pass	`kvd.RequestFenced`
 END
 }
 
-# 530 is left out, because it runs README's lost update until an update is lost.
-read -ra scripts <<< "${SCRIPTS:-010 193 246 289 297 300 343 400 460 468 470 472 473 476 477 536 537}"
+# 530 is left out, because it runs README's lost update until an update is lost. So is 472, whose scenarios
+# never release a lost lock; 296_old_client_packages.sh runs its examples.
+read -ra scripts <<< "${SCRIPTS:-010 193 246 289 297 300 343 400 460 468 470 473 476 477 536 537}"
 read -r release commit _ < <(released_table | tail -n 1)
 if ! git cat-file -e "$commit^{commit}" 2> /dev/null; then
   plan 1
