@@ -101,7 +101,7 @@ def methods_on_keys(path):
     text = Path(path).read_text().replace("\\\n", " ").split("#define RPC_METHOD_MAP")[1]
     rows = [[column.strip() for column in row.split(",")] for row in text.split(" X(")[1:]]
     return {name.strip('"') for _, name, _, _, claims, _, _, needs, *_ in rows
-            if (claims not in ("NONE", "LOCK") and needs != "NODE") or needs == "WATCH"}
+            if (claims not in ("NONE", "LOCK") and needs != "NODE") or needs in ("WATCH", "HISTORY")}
 
 
 def shortened(text):
