@@ -100,15 +100,22 @@ static void closing_a_group_completes_every_waiting_request(void **state)
 /* ---- a committed entry that cannot be applied ---- */
 
 static const struct store_ops *real;
+static const struct group *reader;
 static int next_get; /* What state_get returns once; 0: what is there. */
 
 static int failing_get(struct store *s, group_id group, uint8_t kind,
                        struct kv_bytes key, struct arena *arena, struct row *out)
 {
+    struct raft_status status;
     int rc = next_get;
 
+    group_raft_status(reader, &status);
+    /* A witness's preview reads the row before the entry is committed. */
+    if (rc == 0 || status.commit == group_applied(reader)) {
+        return real->state_get(s, group, kind, key, arena, out);
+    }
     next_get = 0;
-    return rc != 0 ? rc : real->state_get(s, group, kind, key, arena, out);
+    return rc;
 }
 
 static void each_apply_error_stops_the_node_the_replica_or_the_state(void **state)
@@ -138,6 +145,7 @@ static void each_apply_error_stops_the_node_the_replica_or_the_state(void **stat
         failing = *real;
         failing.state_get = failing_get;
         mem_store_base(f->mem)->ops = &failing;
+        reader = f->group;
         next_get = ways[i].code;
         (void)fake_submit(leader, fake_request(leader, RPC_KV_INCR, "b", NULL));
         fake_pass_ms(w, 200);
