@@ -143,7 +143,7 @@ tier_long() {
     stage mutants-sim - mutants-quick
   fi
   if part processes; then
-    stage build-released - released KV_TEST_RELEASES="0.6.0 0.7.0"
+    stage build-released - released KV_TEST_RELEASES="0.7.0 0.8.0"
     stage build-debug - MODE=debug server # For the failpoints.
     stage e2e - e2e KV_TEST_LONG=1
   fi

@@ -174,8 +174,8 @@
     X(REPLICA_ID_REUSED, "K82", "a replica's number comes twice", "")                  \
     X(LEARNER_PROMOTED_EARLY, "K83", "a replica votes before it has caught up", "")    \
     X(OLD_MAP_CHANGES_VOTERS, "K84", "an old map undoes a change of members", "")      \
-    X(RAISE_PASSES_MINIMUM, "K85", "an old cluster raises itself above level 18", "")  \
-    X(WRITE_BEFORE_RAISE, "", "a cluster below level 18 takes writes", "")             \
+    X(RAISE_PASSES_MINIMUM, "K85", "an old cluster raises itself above level 19", "")  \
+    X(WRITE_BEFORE_RAISE, "", "a cluster below level 19 takes writes", "")             \
     X(RESCUE_KEEPS_OFFSET, "K87", "a rescue without a new offset", "")                 \
     X(REPLICA_DROPPED_UNCONFIRMED, "K92",                                              \
       "a map alone, however old, makes a node forget a voter", "")                     \

@@ -589,30 +589,26 @@ static void the_log_grows_only_so_far_beyond_an_entry_in_doubt(void **state)
     assert_int_equal(group_propose(g, &own), 0);
 }
 
-static int old_level_setup(void **state)
+/* Below LEVEL_MIN, followers of kvd 0.8.0 agree on a digest of another kind. */
+static void odd_digests_outvote_no_leader(void **state)
 {
-    struct net *net =
-        net_new(&(struct net_options){.nodes = NODES, .groups = GROUPS, .replicas = 3});
+    static const uint8_t odd[PEER_WITNESS_DIGEST_BYTES] = {1};
+    struct net *net = *state;
+    struct group *g = node_group(net->nodes[1].node, group_named("A"));
+    struct net_client *c;
 
-    net->nodes[3].config.level_max = LEVEL_RESULTS - 1;
-    net_start_ready(net);
-    net_run_ms(net, 500);
-    *state = net;
-    tags_find(net);
-    assert_txn(1, "put A1 100", "then ok");
-    assert_int_equal(net->nodes[1].node->map.level, LEVEL_RESULTS - 1);
-    return 0;
-}
-
-static void the_old_digests_also_reveal_a_stale_row(void **state)
-{
-    const struct group *g = replica(1, "A");
-
-    (void)state;
-    assert_string_equal(run(1, on(RPC_KV_INCR, "A2", "")), "1");
-    assert_int_equal(group_witness_digest(g, group_applied(g)) % 2, 1); /* As 0.7.0. */
-    stale(1, ROW_KV, "A1", "7");
-    assert_retry_gets(on(RPC_KV_INCR, "A1", ""), "101");
+    checkpoint();
+    c = stop_at(hold_reports, within(60000, on(RPC_KV_INCR, "A1", "")));
+    assert_waits(c, 100);
+    for (uint32_t node = 2; node <= NODES; node++) {
+        group_witness_take(g, node,
+                           &(struct peer_witness){.verb = PEER_WITNESS_REPORT,
+                                                  .first = group_applied(g),
+                                                  .count = 1,
+                                                  .digests = {odd, sizeof odd}});
+    }
+    assert_ends(c, "101");
+    assert_only_damaged(0);
 }
 
 /* The client must be told a token that still has its lease of 300 ms. */
@@ -726,41 +722,39 @@ static void an_isolated_leader_ends_the_requests_that_wait(void **state)
     assert_false(group_leads(replica(1, "A")));
 }
 
-REDIS_TESTS_MAIN(
-    CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
-    CROSS_TEST(a_transaction_does_not_miss_a_row),
-    CROSS_TEST(a_stale_decider_tears_no_transaction),
-    CROSS_TEST(a_stale_vote_decides_nothing),
-    CROSS_TEST(a_missing_decision_aborts_no_participant),
-    CROSS_TEST(a_held_lock_is_not_granted_again),
-    CROSS_TEST(redis_effects_of_a_stale_row_are_skipped),
-    CROSS_TEST(a_flush_does_not_trust_a_stale_range),
-    CROSS_TEST(a_wrong_delta_is_noticed_by_the_next_hot_write),
-    CROSS_TEST(a_stale_follower_delays_nothing),
-    CROSS_TEST(two_replicas_settle_it_by_their_sums),
-    CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
-    CROSS_TEST(a_dissent_outlasts_the_digest_of_its_voter),
-    CROSS_TEST(an_overruled_replica_is_heard_again_for_later_entries),
-    CROSS_TEST(silence_releases_no_result),
-    CROSS_TEST(an_entry_in_doubt_delays_no_plain_write),
-    CROSS_TEST(a_value_in_doubt_is_neither_read_nor_evaluated),
-    CROSS_TEST(a_read_of_several_groups_shows_no_value_in_doubt),
-    CROSS_TEST(a_read_that_waits_for_a_witness_is_not_starved),
-    CROSS_TEST(a_result_in_doubt_ends_at_its_deadline),
-    CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
-    CROSS_TEST(a_former_leader_waits_too),
-    CROSS_TEST(an_entry_that_is_applied_after_the_deposal_is_in_doubt_too),
-    CROSS_TEST(a_retry_is_not_answered_from_an_earlier_leaders_entry),
-    CROSS_TEST(a_lone_write_needs_no_further_round_trip),
-    CROSS_TEST(previews_cover_each_kind_of_write),
-    CROSS_TEST(concurrent_writes_need_no_question),
-    CROSS_TEST(plain_writes_get_no_preview),
-    CROSS_TEST(the_log_grows_only_so_far_beyond_an_entry_in_doubt),
-    cmocka_unit_test_setup_teardown(the_old_digests_also_reveal_a_stale_row,
-                                    old_level_setup, cross_teardown),
-    CROSS_TEST(a_grant_that_is_held_back_keeps_its_lease),
-    CROSS_TEST(a_grant_that_is_released_meanwhile_is_not_repeated),
-    CROSS_TEST(a_replica_that_stops_ends_the_requests_that_wait),
-    CROSS_TEST(a_node_may_end_while_requests_wait),
-    CROSS_TEST(a_former_leader_answers_the_requests_that_wait),
-    CROSS_TEST(an_isolated_leader_ends_the_requests_that_wait))
+REDIS_TESTS_MAIN(CROSS_TEST(an_incr_is_not_answered_from_a_stale_row),
+                 CROSS_TEST(a_transaction_does_not_miss_a_row),
+                 CROSS_TEST(a_stale_decider_tears_no_transaction),
+                 CROSS_TEST(a_stale_vote_decides_nothing),
+                 CROSS_TEST(a_missing_decision_aborts_no_participant),
+                 CROSS_TEST(a_held_lock_is_not_granted_again),
+                 CROSS_TEST(redis_effects_of_a_stale_row_are_skipped),
+                 CROSS_TEST(a_flush_does_not_trust_a_stale_range),
+                 CROSS_TEST(a_wrong_delta_is_noticed_by_the_next_hot_write),
+                 CROSS_TEST(a_stale_follower_delays_nothing),
+                 CROSS_TEST(two_replicas_settle_it_by_their_sums),
+                 CROSS_TEST(a_stale_leader_of_two_replicas_gives_way),
+                 CROSS_TEST(a_dissent_outlasts_the_digest_of_its_voter),
+                 CROSS_TEST(an_overruled_replica_is_heard_again_for_later_entries),
+                 CROSS_TEST(silence_releases_no_result),
+                 CROSS_TEST(an_entry_in_doubt_delays_no_plain_write),
+                 CROSS_TEST(a_value_in_doubt_is_neither_read_nor_evaluated),
+                 CROSS_TEST(a_read_of_several_groups_shows_no_value_in_doubt),
+                 CROSS_TEST(a_read_that_waits_for_a_witness_is_not_starved),
+                 CROSS_TEST(a_result_in_doubt_ends_at_its_deadline),
+                 CROSS_TEST(a_preview_from_before_a_checkpoint_confirms_nothing),
+                 CROSS_TEST(a_former_leader_waits_too),
+                 CROSS_TEST(an_entry_that_is_applied_after_the_deposal_is_in_doubt_too),
+                 CROSS_TEST(a_retry_is_not_answered_from_an_earlier_leaders_entry),
+                 CROSS_TEST(a_lone_write_needs_no_further_round_trip),
+                 CROSS_TEST(previews_cover_each_kind_of_write),
+                 CROSS_TEST(concurrent_writes_need_no_question),
+                 CROSS_TEST(plain_writes_get_no_preview),
+                 CROSS_TEST(the_log_grows_only_so_far_beyond_an_entry_in_doubt),
+                 CROSS_TEST(odd_digests_outvote_no_leader),
+                 CROSS_TEST(a_grant_that_is_held_back_keeps_its_lease),
+                 CROSS_TEST(a_grant_that_is_released_meanwhile_is_not_repeated),
+                 CROSS_TEST(a_replica_that_stops_ends_the_requests_that_wait),
+                 CROSS_TEST(a_node_may_end_while_requests_wait),
+                 CROSS_TEST(a_former_leader_answers_the_requests_that_wait),
+                 CROSS_TEST(an_isolated_leader_ends_the_requests_that_wait))

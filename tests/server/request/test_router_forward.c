@@ -280,7 +280,7 @@ static void a_read_of_any_replica_tries_them_in_turn(void **state)
 
 /* ---- the raise to LEVEL_MIN ---- */
 
-static void only_a_leader_of_0_7_is_asked_to_raise_the_level(void **state)
+static void only_a_leader_of_0_8_is_asked_to_raise_the_level(void **state)
 {
     (void)state;
     fx.map.level = LEVEL_MIN - 1;
@@ -490,7 +490,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(every_refusal_of_a_repeated_acquire_is_unknown),
         CLIENT_TEST(a_read_of_any_replica_tries_them_in_turn),
         CLIENT_TEST(forward_false_returns_the_leader_instead_of_forwarding),
-        CLIENT_TEST(only_a_leader_of_0_7_is_asked_to_raise_the_level),
+        CLIENT_TEST(only_a_leader_of_0_8_is_asked_to_raise_the_level),
         CLIENT_TEST(without_a_map_errors_say_what_the_node_waits_for),
         CLIENT_TEST(a_closed_cluster_serves_its_restore_only),
         CLIENT_TEST(requests_waiting_for_a_leader_are_limited),

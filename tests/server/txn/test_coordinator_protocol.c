@@ -316,38 +316,6 @@ static void missing_results_are_reported_as_lost(void **state)
         "keys\n");
 }
 
-static void below_level_19_a_read_validates_in_a_second_round(void **state)
-{
-    (void)state;
-    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
-    begin();
-    self->map.level = LEVEL_RESULTS - 1; /* Compares need a round of their own. */
-    ask(READ_TWO "]");
-    goes_on();
-    votes(2, VOTE_DONE);
-    goes_on();
-    votes(2, VOTE_DONE, .value = "two");
-    assert_trace(
-        "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.read flags=0 list=0 "
-        "rev=0 items=1,1,0\n"
-        "link 101 to 1: FORWARD 2 flags=8002 left=4948 txn.read flags=0 list=1 "
-        "rev=211 items=1,1,0\n"
-        "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 "
-        "1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results "
-        "[{found true, rev 33, value two}]}\n");
-    ask(READ_TWO "]");
-    goes_on();
-    votes(2, VOTE_DONE);
-    goes_on();
-    trace_restart();
-    votes(2, VOTE_DONE, .sum = {.code = KV_ETOOLARGE});
-    assert_trace(
-        "#2 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
-        "items, replaces more than 16777216 bytes, or gives a lease more than 256 "
-        "keys; nothing was changed\n");
-    step_size_set(0);
-}
-
 static void a_recovered_decision_goes_to_groups_with_work(void **state)
 {
     uint8_t members[2 * PART_MEMBER_BYTES];
@@ -397,10 +365,10 @@ static void recognizes_attempts_of_older_terms(void **state)
     assert_false(coordinator_is_outdated(self, &(struct attempt_id){1, 4, 1}));
 }
 
-static void only_a_plain_read_goes_without_an_entry(void **state)
+static void a_read_needs_an_entry_only_for_w_or_idem(void **state)
 {
-    static const char *const options[] = {
-        "{}", "{w 1}", "{idem i, stamp 1700000101000}", "{fence [@70 1]}"};
+    static const char *const options[] = {"{}", "{fence [@70 1]}", "{w 1}",
+                                          "{idem i, stamp 1700000101000}"};
     char text[160];
 
     (void)state;
@@ -409,7 +377,7 @@ static void only_a_plain_read_goes_without_an_entry(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(options); i++) {
         (void)snprintf(text, sizeof text, READ_TWO " %s]", options[i]);
         ask(text);
-        assert_non_null(strstr(trace_buf, i == 0 ? " txn.read " : " txn.prepare "));
+        assert_non_null(strstr(trace_buf, i < 2 ? " txn.read " : " txn.prepare "));
         trace_clear();
     }
     step_size_set(0);
@@ -565,10 +533,9 @@ int main(int argc, char **argv)
         CLIENT_TEST(the_votes_determine_the_outcome),
         CLIENT_TEST(a_decision_is_resent_until_acknowledged),
         CLIENT_TEST(missing_results_are_reported_as_lost),
-        CLIENT_TEST(below_level_19_a_read_validates_in_a_second_round),
         CLIENT_TEST(a_recovered_decision_goes_to_groups_with_work),
         CLIENT_TEST(recognizes_attempts_of_older_terms),
-        CLIENT_TEST(only_a_plain_read_goes_without_an_entry),
+        CLIENT_TEST(a_read_needs_an_entry_only_for_w_or_idem),
         CLIENT_TEST(a_repeated_transaction_drops_its_parts),
         CLIENT_TEST(a_group_that_does_not_count_its_replicas_has_one),
         CLIENT_TEST(results_of_another_group_are_whole_or_called_lost),
