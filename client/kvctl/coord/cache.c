@@ -284,6 +284,7 @@ static int ask(struct cache *c, const struct kv_result **out)
     if (r->error == 0) {
         c->ctl->has_answer = true;
     } else if (c->ctl->has_answer && !ctl_error_is_final(r->error) &&
+               r->error != KV_ERR_FENCED &&
                monotonic_ms() + CACHE_RETRY_MS < c->wait_until) {
         uv_sleep(CACHE_RETRY_MS);
     } else {

@@ -12,6 +12,7 @@
 #include "client/kvctl/core/cause.h"
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/memory.h"
 #include "client/kvctl/core/out.h"
@@ -119,12 +120,15 @@ static const struct kv_result *page_read(struct state_watch *w,
     ctl_deadline_renew(w->ctl);
     request.deadline_ms = w->ctl->timeout_ms;
     request.level = KV_LEVEL_LINEARIZABLE; /* No page may be older than the token. */
-    w->status = ctl_wait(w->ctl, request, &r);
+    w->status = ctl_fence(w->ctl, &request);
+    if (w->status == CTL_OK) {
+        w->status = ctl_wait(w->ctl, request, &r);
+    }
     if (w->status != CTL_OK) {
         return NULL;
     }
     if (r->error != 0) {
-        if (ctl_error_is_final(r->error)) {
+        if (ctl_error_is_final(r->error) || r->error == KV_ERR_FENCED) {
             w->status = ctl_result_fail(w->ctl, r);
         } else if (!w->has_warned) {
             ctl_say_cause(r->text, "watch: cannot read the keys; retrying");
