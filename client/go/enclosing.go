@@ -263,7 +263,8 @@ func (c *Client) callFenced(ctx context.Context, q request, out any) (time.Time,
 	if errors.As(err, &failure) && failure.Code == "FENCED" && !failure.isLocal {
 		limited, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
-		err = c.explainRefusal(limited, failure, tokens, inherited)
+		leases, _ := q.params.leases()
+		err = c.explainRefusal(limited, failure, union(tokens, leases), inherited)
 	}
 	return sent, err
 }
@@ -273,8 +274,10 @@ func (c *Client) refusal(ctx context.Context, p params, tokens []any) *Error {
 	if failure := c.ended(ctx); failure != nil {
 		return failure
 	}
-	if failure := c.holds.refusal(tokens); failure != nil && !p.hasLease() {
-		return failure
+	if failure := c.holds.refusal(tokens); failure != nil {
+		if _, isLeased := p.leases(); !isLeased {
+			return failure
+		}
 	}
 	return nil
 }
@@ -364,12 +367,19 @@ func (p params) withFences(fences []any) params {
 	return out
 }
 
-// hasLease reports whether a write has the token of a lease, as a put or in a transaction's put.
-func (p params) hasLease() bool {
+// leases returns the tokens of a write's leased puts, and whether it writes nothing else.
+func (p params) leases() (tokens []any, areAll bool) {
+	if p["lease"] != nil {
+		return []any{p["lease"]}, true
+	}
+	areAll = true
 	for _, op := range append(p.entries("then"), p.entries("else")...) {
-		if len(op) > 3 && op[3][0] == '[' {
-			return true
+		var lease []json.RawMessage
+		if len(op) > 3 && json.Unmarshal(op[3], &lease) == nil && lease != nil {
+			tokens = append(tokens, tokenOf(lease))
+		} else if len(op) > 0 && string(op[0]) != `"get"` && string(op[0]) != `"range"` {
+			areAll = false
 		}
 	}
-	return p["lease"] != nil
+	return tokens, areAll && len(tokens) > 0
 }

@@ -29,7 +29,8 @@ type holder struct {
 
 	ctx         context.Context // For the program's work. It also ends with the loss of an outer lock.
 	unbind      context.CancelFunc
-	outerTokens []any // Those that enclosed the acquire.
+	outerTokens []any           // Those that enclosed the acquire.
+	values      context.Context // Provides the values of ctx.
 
 	mutex    sync.Mutex
 	failure  error // Of the last renewal.
@@ -172,13 +173,18 @@ func (h *holder) start(ctx context.Context, method string, p params) error {
 func (h *holder) protect(parent context.Context) {
 	locks := []enclosure{{holder: h}}
 	h.outerTokens, _ = inheritedLocks() // If they are malformed, no write carries them.
+	h.values = parent
+	// A chain of hand-over-hand locks must keep neither the contexts nor the tokens of released locks.
 	for _, outer := range h.client.enclosures(parent) {
-		if outer.Reason() != ErrReleased { // Otherwise a chain of hand-over-hand locks would grow without limit.
+		if outer.ctx == parent {
+			h.values = outer.values
+		}
+		if outer.Reason() != ErrReleased {
 			locks = append(locks, enclosure{outer.holder, true})
 			h.outerTokens = append(h.outerTokens, outer.held())
 		}
 	}
-	h.ctx, h.unbind = enclose(withValues{context.Background(), parent}, locks)
+	h.ctx, h.unbind = enclose(withValues{context.Background(), h.values}, locks)
 	h.client.holds.add(h)
 	go func() {
 		for h.life.Err() == nil {

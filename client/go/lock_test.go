@@ -112,6 +112,7 @@ func TestALostLockStopsWritesWithoutATokenUntilItsRelease(t *testing.T) {
 	want(t, errorOnly(c.Get(ctx, "k")), nil)
 	want(t, errorOnly(lease.Put(ctx, "k", "")), nil)
 	want(t, errorOnly(c.Txn(ctx, Txn{Then: []Op{OpPutLeased("k", "", lease)}})), nil)
+	want(t, errorOnly(c.Txn(ctx, Txn{Then: []Op{OpPut("k", "")}, Else: []Op{OpPutLeased("k", "", lease)}})), ErrFenced)
 	t.Setenv("KVCTL_FENCE", "")
 	want(t, put(ctx, c), ErrFenced)
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import gc
 import logging
 import os
 import subprocess
@@ -114,7 +115,8 @@ class Blocking(unittest.TestCase):
         for lost in 0, 1:
             with ends_lost(), kv.lock("outer", ttl=HOUR) as a, kv.election("inner", "me", ttl=HOUR) as b:
                 take_over((a, b)[lost])
-                self.assert_all_fenced()
+                with mock.patch("kvd._requests.Requests._find_lost"):  # Each request must reach the node.
+                    self.assert_all_fenced()
                 kept = (b, a)[lost]
                 self.assertRaises(kvd.Fenced, kept.put, "refused/own", "1")
                 self.assertIsNone(kept.lost_reason)
@@ -324,15 +326,19 @@ class Blocking(unittest.TestCase):
                     client._shared._transport.cluster = kv._shared._transport.cluster
                 self.assertRaises(kind, FENCED[name], client, "silent")
 
-    def test_a_block_that_has_ended_binds_another_thread_only_if_it_was_lost(self):
+    def test_a_block_that_has_ended_normally_binds_no_other_thread(self):
         with kv.lock("handed", ttl=HOUR):
             normal = contextvars.copy_context()
         with ends_lost(), kv.lock("handed", ttl=HOUR) as lock:
             lost = contextvars.copy_context()
             revoke(lock)
+        with self.assertRaises(TimeoutError), kv.lock("handed", ttl=HOUR):
+            failed = contextvars.copy_context()
+            raise TimeoutError
         with ThreadPoolExecutor() as pool:
             self.assertEqual(pool.submit(normal.run, tokens).result(), [])
-            self.assertIsInstance(pool.submit(lost.run, kv.put, "handed", "1").exception(), kvd.RequestFenced)
+            for context in lost, failed:
+                self.assertIsInstance(pool.submit(context.run, kv.put, "handed", "1").exception(), kvd.RequestFenced)
 
     def test_a_pool_that_has_started_within_a_lost_block_recovers(self):
         with ThreadPoolExecutor(1) as pool:
@@ -410,6 +416,41 @@ class Unreleased(unittest.TestCase):
             self.assertRaises(kvd.LockLost, lock.release)
             kv.put("around", "1")
         inherited.release()
+
+    def test_a_refused_token_stops_the_writes_of_other_threads(self):
+        with ends_lost(), kv.lock("told", ttl=HOUR) as lock, kv.lock("told/inner", ttl=HOUR) as inner:
+            take_over(lock)
+            self.assertRaises(kvd.RequestFenced, kv.put, "told", "1")
+            self.assertEqual((lock.lost_reason, inner.lost_reason), ("fenced", None))
+            self.assertRaises(kvd.RequestFenced, elsewhere, kv.put, "told", "1")
+
+    def test_a_transaction_passes_only_if_all_its_writes_are_leased(self):
+        with kv.lease("{leased}", ttl=HOUR) as lease, ends_lost(), kv.lock("leased", ttl=HOUR) as lock:
+            revoke(lock)
+            self.assertRaises(kvd.RequestFenced, lock.put, "leased", "1")
+            leased = op.put("{leased}", "1", lease=lease)
+            self.assertTrue(elsewhere(kv.txn, [], [op.get("leased"), leased]))
+            self.assertRaises(kvd.RequestFenced, elsewhere, kv.txn, [], [op.put("leased", "1")], [leased])
+
+    def test_a_lost_lock_that_the_program_drops_refuses_nothing(self):
+        lock = kv.lock("dropped", ttl=HOUR)
+        revoke(lock)
+        with contextlib.suppress(kvd.RequestFenced):
+            lock.put("dropped", "1")
+        self.assertIsNotNone(lock.lost_reason)
+        del lock
+        gc.collect()
+        kv.put("dropped", "2")
+
+    def test_a_refusal_names_a_lease_beside_an_inherited_token(self):
+        inherited, lease = kv.lock("blamed", ttl=HOUR), kv.lease("{blamed}", ttl=HOUR)
+        revoke(lease)
+        with mock.patch.dict(os.environ, KVCTL_FENCE=f"{inherited.name}:{inherited.token}"):
+            with self.assertRaises(kvd.RequestFenced) as raised:
+                lease.put("{blamed}", "1")
+        self.assertIn("'blamed' or '{blamed}'", raised.exception.message)
+        inherited.release()
+        lease.release()
 
     def test_a_lost_lease_and_a_parents_lock_refuse_nothing(self):
         lease, lock = kv.lease("{unbound}", ttl=HOUR), kv.lock("unbound", ttl=HOUR)

@@ -77,7 +77,7 @@ class Call:
         self._is_stream = isinstance(io, Nested)
         self._is_poll = self._is_stream or self._wait > 0
         # A node that is cut off from the others can serve such a request.
-        self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
+        self._is_local = (method == "kv.watch" or params.get("level") in ("stale", "session")) and "fence" not in params
         self._admission = transport.admissions.of(method, self._is_poll)
         self._turns: list[tuple[Gate, Turn]] = []
         self._parts = self._encode()
@@ -477,7 +477,9 @@ class Call:
             self._failure = Unavailable(reply["error"], self._describe(attempt, reply))
 
     def _describe(self, attempt: Attempt, reply: Reply) -> str:
-        message = self._scope.explain(reply["message"]) if self._scope and reply["error"] == "FENCED" else reply["message"]
+        message = reply["message"]
+        if self._scope and reply["error"] == "FENCED":
+            message = self._scope.explain(message, self._params)
         # The first key of a transaction need not be the one that has failed.
         key = b"" if self._method == "kv.txn" else first_key(self._params)[:KEY_BYTES_SHOWN]
         subject = f"{self._method} of {key.decode(errors='replace')!r}" if key else self._method

@@ -86,6 +86,7 @@ class Block:
         self.held, self.cluster, self.lost = held_of(name, token), cluster, lost
         self.outer = [block.held for block in entered_blocks()]  # Around the acquire.
         self.is_over = False  # The block has ended, and its release has shown whether the lock was lost.
+        self.has_failed = False  # An exception has ended it, so work that it handed over may still be running.
         self._is_void = False
 
     def enter(self, *, is_unfenced: bool) -> None:
@@ -112,7 +113,7 @@ class Block:
             return False
         if not self.is_over or self._thread is threading.current_thread():
             return True
-        return self.lost.reason != "released" and not _is_inherited_context()
+        return (self.has_failed or self.lost.reason != "released") and not _is_inherited_context()
 
 
 def _is_inherited_context() -> bool:
@@ -172,9 +173,12 @@ class Scope:
         """A token means nothing to another cluster."""
         return [block for block in self.blocks if block.cluster.id == self._cluster.id]
 
-    def flags(self) -> list[Lost]:
+    def renewed_blocks(self) -> list[Block]:
         """A forked child does not see its parent's renewals, so it relies on the cluster alone."""
-        return [block.lost for block in self._own_blocks() if block.lost.pid == os.getpid()]
+        return [block for block in self._own_blocks() if block.lost.pid == os.getpid()]
+
+    def flags(self) -> list[Lost]:
+        return [block.lost for block in self.renewed_blocks()]
 
     def check(self) -> None:
         for lost in self.flags():
@@ -186,7 +190,9 @@ class Scope:
         if self._is_unfenced:
             return
         for block in Unreleased.here().lost():
-            tokens = [params.get("fence"), params.get("lease"), *(params.get("under") or ())]
+            if all(_leases_of(params)):
+                return
+            tokens = [params.get("fence"), *(params.get("under") or ())]
             outer = block.outer + self.inherited()
             if block.cluster.id == self._cluster.id and all(held in outer for held in tokens if held):
                 raise RequestFenced("FENCED", f"{decode(block.held[0])!r} is lost ({block.lost.reason}); "
@@ -217,13 +223,19 @@ class Scope:
         held = [block.held for block in self._own_blocks()] + [held_of(name, token) for name, token in inherited]
         return {"under": held[:UNDER_MAX]} if held else {}
 
-    def explain(self, refusal: str) -> str:
+    def explain(self, refusal: str, params: Json) -> str:
         """The node advises acquiring the lock again, which a program cannot do for an inherited token."""
         if not self.inherited():
             return refusal
-        names = " or ".join(repr(decode(name)) for name, _ in self.fences())
+        names = " or ".join(repr(decode(name)) for name, _ in self.fences() + [held for held in _leases_of(params) if held])
         return (f"the token of {names} is refused, and KVCTL_FENCE passes {decode(self.inherited()[0][0])!r} to this program; "
                 "if the program must outlive that lock, start it with KVCTL_FENCE= in its environment")
+
+
+def _leases_of(params: Json) -> list[Held | None]:
+    """The lease of each write in a request, or None for a write without one."""
+    writes = [o for branch in ("then", "else") for o in params.get(branch) or () if o[0] not in ("get", "range")]
+    return [o[3] if len(o) > 3 and isinstance(o[3], (list, tuple)) else None for o in writes] or [params.get("lease")]
 
 
 def _parse_list(text: str) -> list[tuple[Data, int]]:

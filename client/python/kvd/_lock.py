@@ -196,6 +196,7 @@ class Hold:
 
     async def exit(self, cause: BaseException | None) -> None:
         if self.block:
+            self.block.has_failed = _is_failure(cause)
             self.block.leave()
         try:
             await self.give_up(cause if _is_failure(cause) else None)
@@ -292,7 +293,7 @@ class Fence:
         if self._block:
             self._block.lost.end("fenced", "the cluster has refused its token")
         message = f"{self.name!r} is no longer held with token {self.token}"
-        raise RequestFenced("FENCED", scope.explain(message) if own in scope.inherited() else message)
+        raise RequestFenced("FENCED", scope.explain(message, {}) if own in scope.inherited() else message)
 
     async def get(self, key: Data) -> str | None:
         """Returns a value or None while the lock is held, or raises Fenced. No former holder can write the key afterwards."""

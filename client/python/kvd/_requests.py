@@ -12,7 +12,7 @@ from . import op
 from ._call import Attempts, Call
 from ._data import (ABSENT, DELETE, Absent, Data, Delete, Item, Json, Snapshot, TxnResult, bytes_of, decode, encode, item_of,
                     key_ttl_ms, milliseconds, present, refuse_none, take_items)
-from ._errors import Conflict, NotApplied, Unavailable, unknown_after
+from ._errors import Conflict, Error, Fenced, NotApplied, Unavailable, unknown_after
 from ._fences import Block, Scope, entered_blocks
 from ._io import IO, Flag, Gate, Self, chance, now
 from ._pages import Pages, Window
@@ -169,9 +169,25 @@ class Requests:
                 stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:
             params["wait_ms"] = 30_000
-        return await Call(self._transport, self._io.within(scope), method, params, timeout or self._timeout,
-                          write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp, scope=scope if is_on_keys else None,
-                          attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
+        try:
+            return await Call(self._transport, self._io.within(scope), method, params, timeout or self._timeout,
+                              write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp, scope=scope if is_on_keys else None,
+                              attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
+        except Fenced:
+            if is_on_keys and not any(lost.is_set() for lost in scope.flags()):
+                await self._find_lost(scope)
+            raise
+
+    async def _find_lost(self, scope: Scope) -> None:
+        """A node does not say which token it has refused. The holder's other threads must not wait for the next renewal."""
+        for block in scope.renewed_blocks():
+            params = {"name": block.held[0], "token": block.held[1]}
+            try:
+                await Call(self._transport, self._io, "lock.keepalive", params, self._timeout).run()
+            except Fenced as error:
+                block.lost.end("fenced", str(error))
+            except Error:
+                return
 
     async def _write_if(self, method: str, key: Data, params: Json, if_rev: int | Absent) -> Json:
         refuse_none("if_rev", if_rev)
