@@ -35,7 +35,7 @@
     X(LEVEL_COALESCE, 17, "watch options coalesce, skip; TUNNEL; checkpoint turns")   \
     X(LEVEL_AGE, 18, "exact fences; long leases' remainders; TIME; drained nodes")    \
     X(LEVEL_RESULTS, 19, "incr and cas keep TTLs; results of 64 KiB; atomic ranges")  \
-    X(LEVEL_FENCED_READS, 20, "fences on all reads and watches; the permission history")
+    X(LEVEL_FENCED_READS, 20, "fenced read-only transactions; the permission history")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

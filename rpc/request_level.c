@@ -25,15 +25,6 @@ static const struct feature option_features[RPC_OPTIONS_COUNT] = {
     | ((since) != 0 ? RPC_OPT_BIT(RPC_OPT_##name) : 0)
 static const uint64_t gated_options = 0 RPC_OPTION_MAP(OPTION_IF_GATED);
 
-/* A node of kvd 0.8.0 takes one fence on a read, and none with a fill token. */
-static bool is_new_fenced_read(const struct rpc_request *q)
-{
-    uint64_t has = q->options.has;
-
-    return (has & RPC_OPT(fence)) != 0 && !rpc_method_is_write(q->method) &&
-           (has & (RPC_OPT(under) | RPC_OPT(fill_ms))) != 0;
-}
-
 static bool grants_history(const struct rpc_request *q)
 {
     const struct kv_bytes unbounded = {0};
@@ -49,9 +40,7 @@ uint32_t rpc_request_level(const struct rpc_request *q, const char **out_feature
 {
     struct feature f = method_features[q->method];
 
-    if (is_new_fenced_read(q)) {
-        f = (struct feature){LEVEL_FENCED_READS, "a fence on this read needs"};
-    } else if (grants_history(q)) {
+    if (grants_history(q)) {
         f = (struct feature){LEVEL_FENCED_READS, "the permission history needs"};
     }
     for (uint64_t options = q->options.has & gated_options; options != 0;

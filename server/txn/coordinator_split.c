@@ -88,10 +88,6 @@ static bool ranges_request(struct request *req)
                     "begin with the same {tag}");
         return false;
     }
-    if (o->fence_lock.len > 0) { /* The router checks the level. */
-        req->level = LEVEL_FENCED_READS;
-        req->level_feature = "a fence on this read needs";
-    }
     return true;
 }
 
@@ -137,7 +133,8 @@ static bool only_reads(const struct request *req, const struct txn_shape *s,
 {
     const struct rpc_options *o = &req->rpc.options;
 
-    /* A node of kvd 0.8.0 checks the fence of a transaction only in an entry. */
+    /* A node of kvd 0.8.0 checks the fence of a transaction only in an entry, and
+     * refuses one with a wide range either way. */
     if (level < LEVEL_FENCED_READS && o->fence_lock.len > 0 && s->wide_count == 0) {
         return false;
     }

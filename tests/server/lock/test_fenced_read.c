@@ -191,7 +191,7 @@ static void a_client_that_leaves_during_the_check_leaves_no_watch(void **state)
     assert_int_equal(stats.open, 0);
 }
 
-static void below_its_feature_level_a_read_is_logged_or_refused(void **state)
+static void below_its_feature_level_a_transaction_is_logged(void **state)
 {
     struct tokens tokens = locks_take();
     struct map *map = &the_net->nodes[1].node->map;
@@ -199,9 +199,11 @@ static void below_its_feature_level_a_read_is_logged_or_refused(void **state)
 
     (void)state;
     map->level = LEVEL_FENCED_READS - 1;
-    assert_has(run(1, nested(tokens, read_of(GET))), "kvctl cluster upgrade");
-    assert_has(run(1, nested(tokens, read_of(SNAPSHOT))), "kvctl cluster upgrade");
-    assert_succeeds(1, nested(tokens, read_of(TXN_OF_TWO_GROUPS)));
+    for (enum kind kind = 0; kind < KINDS; kind++) {
+        if (kind != TXN_WITH_SESSION) { /* A write would need a valid stamp. */
+            assert_succeeds(1, nested(tokens, read_of(kind)));
+        }
+    }
     before = revs_sum();
     assert_succeeds(1, nested(tokens, read_of(TXN_OF_TWO_GROUPS)));
     assert_true(revs_sum() > before);
@@ -214,4 +216,4 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_read_shuts_out_the_former_holders_of_all_its_locks
                  CROSS_TEST(a_transaction_may_compare_a_lock_and_read_any_range),
                  CROSS_TEST(a_get_that_waits_for_a_fill_is_checked_again),
                  CROSS_TEST(a_client_that_leaves_during_the_check_leaves_no_watch),
-                 CROSS_TEST(below_its_feature_level_a_read_is_logged_or_refused))
+                 CROSS_TEST(below_its_feature_level_a_transaction_is_logged))

@@ -232,9 +232,11 @@ NOT_CALLED(struct request *subrequest_create(struct node *n,
                                              void *owner),
            (void)n, (void)q, (void)deadline_ms, (void)done, (void)owner)
 NOT_CALLED(void snapshot_token_submit(struct node *n, const struct snapshot_keys *keys,
-                                      uint32_t count, uint64_t deadline_ms,
-                                      request_done *done, void *owner),
-           (void)n, (void)keys, (void)count, (void)deadline_ms, (void)done, (void)owner)
+                                      uint32_t count, const struct rpc_options *options,
+                                      uint64_t deadline_ms, request_done *done,
+                                      void *owner),
+           (void)n, (void)keys, (void)count, (void)options, (void)deadline_ms,
+           (void)done, (void)owner)
 
 void router_send_to(struct node *n, struct request *req, uint32_t leader)
 {
