@@ -320,3 +320,32 @@ uint32_t user_actions_within(struct kv_bytes permissions, struct kv_bytes begin,
     }
     return actions;
 }
+
+/* ---- advice ---- */
+
+bool user_prefix_is_word(struct kv_bytes prefix)
+{
+    for (size_t i = 0; i < prefix.len; i++) {
+        if (prefix.data[i] <= ' ' || prefix.data[i] > '~' ||
+            strchr("!\"#$&'()*;<>?[\\]`|~", prefix.data[i]) != NULL) {
+            return false;
+        }
+    }
+    return prefix.len <= USER_NAME_BYTES_MAX;
+}
+
+const char *user_prefix_advise(struct kv_bytes key, char out[USER_ADVICE_BYTES])
+{
+    const uint8_t *slash;
+
+    if (key.len == 0) {
+        out[0] = '\0';
+        return out;
+    }
+    slash = memrchr(key.data, '/', key.len);
+    if (slash != NULL) {
+        key.len = (size_t)(slash - key.data) + 1;
+    }
+    return shell_quote(user_prefix_is_word(key) ? key : kv_bytes_str("PREFIX"), out,
+                       USER_ADVICE_BYTES);
+}

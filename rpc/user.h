@@ -17,6 +17,7 @@
 #include <stdbool.h>
 
 #include "common/util/buf.h"
+#include "common/util/shell.h"
 #include "rpc/limits.h"
 
 #define USER_ROOT        "root"
@@ -170,5 +171,17 @@ struct rpc_auth {
     uint64_t authority_warn_ms;
     bool is_intermediate_first;
 };
+
+/* ---- advice ---- */
+
+enum {
+    USER_ADVICE_BYTES = SHELL_QUOTE_BYTES(USER_NAME_BYTES_MAX),
+};
+
+/* Returns true if the prefix is short and plain enough to be shown without quotes. */
+bool user_prefix_is_word(struct kv_bytes prefix);
+/* Returns `out` with the prefix to suggest for a permission on `key`, quoted for a
+ * shell: the key up to its last slash, or the placeholder PREFIX if that is no word. */
+const char *user_prefix_advise(struct kv_bytes key, char out[USER_ADVICE_BYTES]);
 
 #endif

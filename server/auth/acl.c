@@ -29,43 +29,18 @@ struct acl_check {
 
 /* ---- keys and ranges ---- */
 
-/* Returns true if the text is short and plain enough to be shown without quotes. */
-static bool is_word(struct kv_bytes text)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.data[i] <= ' ' || text.data[i] > '~' ||
-            strchr("!\"#$&'()*;<>?[\\]`|~", text.data[i]) != NULL) {
-            return false;
-        }
-    }
-    return text.len <= USER_NAME_BYTES_MAX;
-}
-
-/* Returns the prefix to suggest for a permission on `key`: up to its last slash. */
-static struct kv_bytes prefix_suggest(struct kv_bytes key)
-{
-    const uint8_t *slash = memrchr(key.data, '/', key.len);
-
-    if (slash != NULL) {
-        key.len = (size_t)(slash - key.data) + 1;
-    }
-    return is_word(key) ? key : kv_bytes_str("PREFIX");
-}
-
 static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_bytes key)
 {
     const char *action = user_action_word(lacking);
     char quoted[TEXT_QUOTE_BYTES];
-    char advised[SHELL_QUOTE_BYTES(USER_NAME_BYTES_MAX)] = "";
+    char advised[USER_ADVICE_BYTES];
     struct kv_bytes shown = key;
 
     *a->denied = key;
-    if (key.len > 0) {
-        (void)shell_quote(prefix_suggest(key), advised, sizeof advised);
-    }
+    (void)user_prefix_advise(key, advised);
     if (key.len == 0) {
         shown = kv_bytes_str("all keys");
-    } else if (!is_word(key)) {
+    } else if (!user_prefix_is_word(key)) {
         shown = kv_bytes_str(text_quote(key, quoted));
     }
     return rpc_error_set(
@@ -101,7 +76,7 @@ static bool part_next(const struct acl_check *a, uint32_t action, struct kv_byte
         if (kv_bytes_compare(permission.prefix, *io_last) > 0 &&
             (least.len == 0 || kv_bytes_compare(permission.prefix, least) < 0) &&
             (user_actions_within(one, begin, end) & action) != 0 &&
-            is_word(permission.prefix)) {
+            user_prefix_is_word(permission.prefix)) {
             least = permission.prefix;
         }
     }
