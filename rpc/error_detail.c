@@ -110,8 +110,10 @@ size_t rpc_error_condition_len(struct kv_bytes text)
         if (p[0] == ';' && p[1] == ' ') {
             return at;
         }
-        /* An apostrophe follows a letter. */
-        if ((p[0] == '"' || p[0] == '\'') && at > 0 && (p[-1] == ' ' || p[-1] == '$')) {
+        /* An apostrophe follows a letter. In a quoted word, it ends the quotes, is
+         * escaped, and is followed by new quotes. */
+        if ((p[0] == '"' || p[0] == '\'') && at > 0 &&
+            (p[-1] == ' ' || p[-1] == '$' || p[-1] == '\'')) {
             const uint8_t *end = memchr(p + 1, p[0], text.len - at - 1);
 
             if (end != NULL) {

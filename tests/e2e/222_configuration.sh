@@ -3,7 +3,7 @@
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
-plan 32
+plan 34
 
 ok "three nodes start" up 3
 export KVCTL_ENDPOINTS
@@ -78,6 +78,7 @@ config fenced/ 1 x > "$work/fenced.jsonl"
 must ctl import "$work/fenced.jsonl"
 must ctl lock l --wait 2m -- "$BIN/kvctl" import --flight 1 "$work/fenced.jsonl"
 exits "an unchanged key is fenced against earlier holders" 4 ctl put fenced/00001 late --fence "$fence"
+KVCTL_FENCE=$fence exits "whose watch of a state fails" 4 ctl --timeout 1m watch --state --prefix fenced/
 exits "whose import fails, although nothing differs" 4 ctl import "$work/fenced.jsonl" --fence "$fence"
 
 must ctl import "$work/big.jsonl"
@@ -123,5 +124,6 @@ must deploy new/ 1 fixed
 ok "and the next state arrives" within 60 last_is "$work/rejected" "1 fixed"
 must stop
 exits "--count ends with the status of the last run" 9 ctl --timeout 1m watch --state --count 1 --prefix cfg/ -- sh -c 'exit 9'
+exits "a command that is not found ends the watch" 127 ctl --timeout 1m watch --state --prefix cfg/ -- "$work/missing"
 exits "options for changes are refused" 2 ctl watch --state --prev cfg
 done_testing

@@ -581,8 +581,7 @@ static int command_run(struct follow *f)
     if (f->count == 0 || f->list.ctl->ended_by != 0) { /* No run follows. */
         return c.status;
     }
-    ctl_child_failure_say(&c);
-    return CTL_OK;
+    return ctl_child_failure_say(&c);
 }
 
 static void members_print_json(const struct follow *f)

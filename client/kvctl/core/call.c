@@ -223,10 +223,7 @@ static const char *said_of(struct ctl *ctl, const char *text, const char *endpoi
  * acquire it again. Returns NULL unless the refused token is from KVCTL_FENCE. */
 static const char *inherited_fence_text(struct ctl *ctl, const struct kv_result *result)
 {
-    const char *fence = getenv("KVCTL_FENCE");
-    const char *colon = fence != NULL ? strrchr(fence, ':') : NULL;
-
-    if (result->error != KV_ERR_FENCED || colon == NULL ||
+    if (result->error != KV_ERR_FENCED || ctl->fences == NULL ||
         !ctl_takes_fence(result->op) || ctl_has(ctl, CTL_OPT_FENCE)) {
         return NULL;
     }
@@ -234,8 +231,7 @@ static const char *inherited_fence_text(struct ctl *ctl, const struct kv_result 
                     "%.*s; KVCTL_FENCE binds this process to the lock %s; start a "
                     "process that must outlive the lock with: " CTL_CHILD_DETACH,
                     (int)rpc_error_condition_len(kv_bytes_str(result->text)),
-                    result->text,
-                    ctl_quoted_bytes(ctl, kv_mem(fence, (size_t)(colon - fence))));
+                    result->text, ctl_fence_names(ctl));
 }
 
 const char *ctl_result_text(struct ctl *ctl, const struct kv_result *result)

@@ -32,7 +32,6 @@
 #include "client/kvctl/core/out.h"
 
 enum {
-    CHILD_NOT_FOUND = 127, /* The exit status, as in a shell. */
     GRACE_MS_MAX = 5000,
     GRACE_LEASE_PART = 5,
     SCAN_MS = 50,       /* Between scans of /proc at first, */
@@ -200,7 +199,8 @@ static _Noreturn void command_exec(const struct ctl_child *c, char **env,
     }
     environ = env;
     (void)execvp(c->words[0], (char *const *)(uintptr_t)c->words);
-    _exit(ctl_fail(CHILD_NOT_FOUND, "cannot run %s: %s", c->words[0], strerror(errno)));
+    _exit(ctl_fail(CTL_CHILD_NOT_FOUND, "cannot run %s: %s", c->words[0],
+                   strerror(errno)));
 }
 
 int ctl_child_input(struct kv_view value)
@@ -589,12 +589,16 @@ static void order_send(const struct ctl_child *c, struct order order)
     }
 }
 
-void ctl_child_failure_say(const struct ctl_child *c)
+int ctl_child_failure_say(const struct ctl_child *c)
 {
+    if (c->status == CTL_CHILD_NOT_FOUND) {
+        return c->status;
+    }
     if (c->status != 0) {
         ctl_say("%s failed with status %d; it runs again at the next change",
                 c->words[0], c->status);
     }
+    return CTL_OK;
 }
 
 void ctl_child_signal(const struct ctl_child *c, int signal)

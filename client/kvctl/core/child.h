@@ -24,6 +24,7 @@
 #define CTL_CHILD_DETACH "KVCTL_FENCE= KVCTL_UNDER= setsid COMMAND"
 
 enum {
+    CTL_CHILD_NOT_FOUND = 127, /* The exit status, as in a shell. */
     CTL_CHILD_SIGNALED = 128, /* Plus the signal: the exit status, as in a shell. */
 };
 
@@ -58,8 +59,9 @@ bool ctl_child_poll(struct ctl_child *c, bool waits);
 void ctl_child_reaped(struct ctl_child *c);
 
 /* For a command that gets a complete state at each run, so that the next run makes up
- * for a failed one. Reports a failure of the ended command. */
-void ctl_child_failure_say(const struct ctl_child *c);
+ * for a failed one. Reports a failure of the ended command, and returns CTL_OK. Returns
+ * CTL_CHILD_NOT_FOUND instead if no state can help. */
+int ctl_child_failure_say(const struct ctl_child *c);
 
 /* Passes a signal on to the command and its descendants. No SIGKILL follows. */
 void ctl_child_signal(const struct ctl_child *c, int signal);

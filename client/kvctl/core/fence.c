@@ -149,6 +149,18 @@ int ctl_fence(struct ctl *ctl, struct kv_request *request)
     return CTL_OK;
 }
 
+const char *ctl_fence_names(struct ctl *ctl)
+{
+    const struct ctl_fences *f = ctl->fences;
+    const char *names = ctl_quoted_bytes(ctl, f->innermost.held.name);
+
+    for (size_t i = 0; i < f->outer_count; i++) {
+        names = ctl_text(ctl, "%s within %s", names,
+                         ctl_quoted_bytes(ctl, f->outer[i].name));
+    }
+    return names;
+}
+
 int ctl_lease(struct ctl *ctl, struct kv_extension *out)
 {
     struct kv_request probe = kv_get(kv_nil());

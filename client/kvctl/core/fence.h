@@ -36,6 +36,9 @@ bool ctl_takes_fence(enum kv_op op);
  * Returns CTL_OK, or a status after a message. */
 int ctl_fence(struct ctl *ctl, struct kv_request *request);
 
+/* Returns the locks whose tokens ctl_fence() has added, as in "inner within outer". */
+const char *ctl_fence_names(struct ctl *ctl);
+
 /* Sets the extension's lease to the lock of --fence, or else to the innermost enclosing
  * lock. Returns CTL_OK, or a status after a message. */
 int ctl_lease(struct ctl *ctl, struct kv_extension *out);

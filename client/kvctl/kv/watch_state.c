@@ -212,8 +212,7 @@ static int command_run(struct state_watch *w, struct kv_view state)
     if (w->reports_count == w->options->count) {
         return c.status;
     }
-    ctl_child_failure_say(&c);
-    return CTL_OK;
+    return ctl_child_failure_say(&c);
 }
 
 static void state_report(struct state_watch *w)
