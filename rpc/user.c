@@ -334,18 +334,22 @@ bool user_prefix_is_word(struct kv_bytes prefix)
     return prefix.len <= USER_NAME_BYTES_MAX;
 }
 
-const char *user_prefix_advise(struct kv_bytes key, char out[USER_ADVICE_BYTES])
+const char *user_permission_advise(uint32_t actions, struct kv_bytes key,
+                                   char out[USER_ADVICE_BYTES])
 {
-    const uint8_t *slash;
+    const uint8_t *slash = key.len > 0 ? memrchr(key.data, '/', key.len) : NULL;
+    char *end = out;
 
-    if (key.len == 0) {
-        out[0] = '\0';
-        return out;
+    for (uint32_t rest = actions; rest != 0; rest &= rest - 1) {
+        end = stpcpy(end, user_action_word(rest));
+        end = stpcpy(end, (rest & (rest - 1)) != 0 ? "," : ":");
     }
-    slash = memrchr(key.data, '/', key.len);
     if (slash != NULL) {
         key.len = (size_t)(slash - key.data) + 1;
     }
-    return shell_quote(user_prefix_is_word(key) ? key : kv_bytes_str("PREFIX"), out,
-                       USER_ADVICE_BYTES);
+    if (key.len > 0) {
+        (void)shell_quote(user_prefix_is_word(key) ? key : kv_bytes_str("PREFIX"), end,
+                          USER_ADVICE_BYTES - (size_t)(end - out));
+    }
+    return out;
 }

@@ -175,13 +175,16 @@ struct rpc_auth {
 /* ---- advice ---- */
 
 enum {
-    USER_ADVICE_BYTES = SHELL_QUOTE_BYTES(USER_NAME_BYTES_MAX),
+    USER_ADVICE_BYTES =
+        64 + SHELL_QUOTE_BYTES(USER_NAME_BYTES_MAX), /* With all actions. */
 };
 
 /* Returns true if the prefix is short and plain enough to be shown without quotes. */
 bool user_prefix_is_word(struct kv_bytes prefix);
-/* Returns `out` with the prefix to suggest for a permission on `key`, quoted for a
- * shell: the key up to its last slash, or the placeholder PREFIX if that is no word. */
-const char *user_prefix_advise(struct kv_bytes key, char out[USER_ADVICE_BYTES]);
+/* Returns `out` with a permission for `actions`, which must not be 0, on `key`, as a
+ * word for a shell. Its prefix is the key up to its last slash, or the placeholder
+ * PREFIX if that is no word. */
+const char *user_permission_advise(uint32_t actions, struct kv_bytes key,
+                                   char out[USER_ADVICE_BYTES]);
 
 #endif

@@ -37,7 +37,6 @@ static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_byt
     struct kv_bytes shown = key;
 
     *a->denied = key;
-    (void)user_prefix_advise(key, advised);
     if (key.len == 0) {
         shown = kv_bytes_str("all keys");
     } else if (!user_prefix_is_word(key)) {
@@ -46,10 +45,10 @@ static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_byt
     return rpc_error_set(
         a->error, KV_EDENIED,
         "user %.*s lacks the %s permission on %.*s; grant it with: kvctl user allow "
-        "%.*s %s:%s",
+        "%.*s %s",
         (int)a->name.len, (const char *)a->name.data, action, (int)shown.len,
-        (const char *)shown.data, (int)a->name.len, (const char *)a->name.data, action,
-        advised);
+        (const char *)shown.data, (int)a->name.len, (const char *)a->name.data,
+        user_permission_advise(lacking, key, advised));
 }
 
 static int need_key(const struct acl_check *a, uint32_t actions, struct kv_bytes key)
@@ -140,7 +139,7 @@ static int need_range(const struct acl_check *a, uint32_t actions,
     if ((user_actions_within(a->permissions, begin, end) & action) != 0) {
         return refuse_part(a, action, begin, end);
     }
-    return refuse_key(a, action, begin);
+    return refuse_key(a, lacking, begin);
 }
 
 /* ---- methods ---- */

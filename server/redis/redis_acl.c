@@ -57,18 +57,19 @@ void redis_refuse(struct redis_call *c, uint32_t action, struct kv_bytes name)
 {
     struct kv_bytes user = redis_user(c->s);
     const char *word = user_action_word(action);
-    char prefix[USER_ADVICE_BYTES];
+    char advised[USER_ADVICE_BYTES];
 
     audit_command(c->s->principal, c->command, action, name, KV_EDENIED);
     resp_error(c->out,
                "NOPERM user %.*s lacks the %s permission%s; grant it with: kvctl user "
-               "allow %.*s %s%s%s",
+               "allow %.*s %s",
                (int)user.len, (const char *)user.data, word,
                action == USER_ADMIN    ? ""
                : action == USER_DELETE ? " on some of these keys"
                                        : " on this channel",
-               (int)user.len, (const char *)user.data, word,
-               action == USER_ADMIN ? "" : ":", user_prefix_advise(name, prefix));
+               (int)user.len, (const char *)user.data,
+               action == USER_ADMIN ? word
+                                    : user_permission_advise(action, name, advised));
 }
 
 bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)

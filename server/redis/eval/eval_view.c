@@ -37,22 +37,22 @@ bool eval_may(struct eval *r, uint32_t actions, struct kv_bytes key)
 bool eval_needs(struct eval *r, uint32_t actions, struct kv_bytes key)
 {
     const struct eval_world *w = r->world;
-    char quoted[TEXT_QUOTE_BYTES], prefix[USER_ADVICE_BYTES];
-    const char *lacking;
+    char quoted[TEXT_QUOTE_BYTES], advised[USER_ADVICE_BYTES];
+    uint32_t lacking;
 
     if (eval_may(r, actions, key)) {
         eval_audit_key(r, key);
         return r->error == 0;
     }
     eval_audit_denied(r, key);
-    lacking = user_action_word(actions & ~user_actions_on(w->permissions, key));
+    lacking = actions & ~user_actions_on(w->permissions, key);
     eval_fail(
         r,
         "NOPERM user %.*s lacks the %s permission on %s; nothing was changed; grant it "
-        "with: kvctl user allow %.*s %s:%s",
-        (int)w->user.len, (const char *)w->user.data, lacking, text_quote(key, quoted),
-        (int)w->user.len, (const char *)w->user.data, lacking,
-        user_prefix_advise(key, prefix));
+        "with: kvctl user allow %.*s %s",
+        (int)w->user.len, (const char *)w->user.data, user_action_word(lacking),
+        text_quote(key, quoted), (int)w->user.len, (const char *)w->user.data,
+        user_permission_advise(lacking, key, advised));
     return false;
 }
 

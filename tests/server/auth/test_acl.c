@@ -237,6 +237,9 @@ static void refusals_say_what_to_do(void **state)
                "user allow shop admin");
     assert_has(over(net, c, RPC_KV_HISTORY, "shop/", "shop0").text,
                "user allow shop history:shop/");
+    user_put(net, "ann", "r:a");
+    assert_has(over(net, connect_as(net, 1, "ann"), RPC_KV_HISTORY, "b/", "b0").text,
+               "kvctl user allow ann read,watch,history:b/");
     user_put(net, "ann", "*: h:shop/");
     assert_string_equal(
         over(net, connect_as(net, 1, "ann"), RPC_KV_HISTORY, "", "").text,
