@@ -9,6 +9,7 @@
 #include "server/peer/peers.h"
 #include "server/request/admission.h"
 #include "server/request/cut_off.h"
+#include "server/request/level_gate.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/watch/watch_parts.h"
@@ -280,7 +281,8 @@ void history_read_submit(struct node *n, struct request *req)
 {
     const struct rpc_request *q = &req->rpc;
 
-    if (cut_off_admit(n, req, q->group) == REQUEST_TAKEN) {
+    if (level_gate_admit_map(n, req) == REQUEST_TAKEN ||
+        cut_off_admit(n, req, q->group) == REQUEST_TAKEN) {
         return;
     }
     if (q->group == NODE_META_GROUP) {
