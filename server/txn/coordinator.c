@@ -396,7 +396,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
         struct part p = {.id = x->id,
                          .age = x->age,
                          .rev = heat,
-                         .flags = x->flags | (s == alone ? PART_ALONE : 0),
+                         .flags = PART_PRESERVES | (s == alone ? PART_ALONE : 0),
                          .label = x->label,
                          .txn = s->txn};
         uint64_t options = RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under);
@@ -566,7 +566,7 @@ static void decision_send(struct cross *x)
     struct part p = {.id = x->id,
                      .hash = kv_hash64(whole.data, whole.len),
                      .age = x->age,
-                     .flags = x->flags,
+                     .flags = PART_PRESERVES,
                      .label = x->label,
                      .txn = x->shares[0].txn};
     uint64_t options;

@@ -67,7 +67,6 @@ struct cross {
     uint32_t attempt_timeout_ms;
     bool is_hurried;     /* The current PREPAREs have less time than the client. */
     bool is_patient;     /* The next ones will not. */
-    uint8_t flags;       /* Of every PREPARE and DECIDE. */
     struct share *first; /* Where the last attempt failed, or NULL. */
 
     /* The parallel order. */

@@ -370,7 +370,6 @@ struct cross *cross_split(struct node *n, struct request *req)
         return NULL;
     }
     x->req = req;
-    x->flags = PART_PRESERVES;
     x->drops_results = drops_results;
     x->results = space;
     x->routes = routes;
