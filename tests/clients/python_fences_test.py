@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import contextvars
-import gc
 import logging
 import os
 import subprocess
@@ -431,16 +430,6 @@ class Unreleased(unittest.TestCase):
             leased = op.put("{leased}", "1", lease=lease)
             self.assertTrue(elsewhere(kv.txn, [], [op.get("leased"), leased]))
             self.assertRaises(kvd.RequestFenced, elsewhere, kv.txn, [], [op.put("leased", "1")], [leased])
-
-    def test_a_lost_lock_that_the_program_drops_refuses_nothing(self):
-        lock = kv.lock("dropped", ttl=HOUR)
-        revoke(lock)
-        with contextlib.suppress(kvd.RequestFenced):
-            lock.put("dropped", "1")
-        self.assertIsNotNone(lock.lost_reason)
-        del lock
-        gc.collect()
-        kv.put("dropped", "2")
 
     def test_a_refusal_names_a_lease_beside_an_inherited_token(self):
         inherited, lease = kv.lock("blamed", ttl=HOUR), kv.lease("{blamed}", ttl=HOUR)

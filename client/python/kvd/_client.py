@@ -131,11 +131,9 @@ class Fence:
     update_many = _blocking(_lock.Fence.update_many)
 
 
-def _on_unreachable(hold: Hold) -> None:
-    if hold.lost.is_set():
-        hold.forget()  # Nothing can release it any more.
-    elif hold.is_own:
-        # Releasing it would break programs that take a lock for their lifetime and keep no reference.
+def _warn_unreachable(hold: Hold) -> None:
+    # Releasing it would break programs that take a lock for their lifetime and keep no reference.
+    if hold.is_own and not hold.lost.is_set():
         log.warning("%r is renewed until the process exits, but the program has no reference to it; "
                     "keep one, or end the wait with cancel= or kvd.aio", hold.name)
 
@@ -143,7 +141,7 @@ def _on_unreachable(hold: Hold) -> None:
 class _Holder:
     def __init__(self, hold: Hold) -> None:
         self._hold, self.name, self.token = hold, hold.name, hold.token
-        setattr(weakref.finalize(self, _on_unreachable, hold), "atexit", False)
+        setattr(weakref.finalize(self, _warn_unreachable, hold), "atexit", False)
 
     @property
     def lost(self) -> threading.Event:
