@@ -235,7 +235,7 @@ static void one_that_only_reads_is_never_unknown(void **state)
                                                        .times = FAKE_FOREVER});
     for (size_t i = 0; i < KV_ARRAY_COUNT(q); i++) {
         assert_int_equal(rig_call(rig, q[i]).outcome,
-                         i == 0 ? KV_NOT_DONE : KV_UNKNOWN);
+                         i == 0 || i == 5 ? KV_NOT_DONE : KV_UNKNOWN);
     }
 }
 

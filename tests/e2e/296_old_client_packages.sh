@@ -27,7 +27,7 @@ export KVCTL_ENDPOINTS
 
 manuals=$old
 must python_install
-ok "the release's example programs build with the current packages" programs_build tour election register cache
+ok "the release's example programs build with the current packages" programs_build tour election worker register cache changes ready
 is "its README's example runs" 8 in_subshell program py example
 has_value() { [ "$(kvctl get "$1")" = "$2" ]; }
 elects() {

@@ -8,11 +8,9 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/released.sh"
 
-# Prints, separated by tabs: a script, a check of it that fails, words of the changelog's step, and
-# "mostly" if the check can also pass.
+# Prints, separated by tabs: a script, a check of it that fails, and words of the changelog's step.
 differences() {
   cat << 'END'
-010	build/kvjepsen $pauses -- python3 docs/examples/counter.py (exit status 0)	prints the class's name	mostly
 476	the tests in python_test.py pass	`kvd.DELETE`
 476	the tests in python_fences_test.py pass	`kvd.RequestFenced`
 END
@@ -33,7 +31,9 @@ tree=$work/tree
 tree_make() {
   local released=(README.md docs tests/e2e tests/clients)
   mkdir "$tree" && git -C "$checkout" ls-files -z | tar cf - -C "$checkout" --null -T - | tar xf - -C "$tree" &&
-    (cd "$tree" && rm -r "${released[@]}") && git -C "$checkout" archive "$commit" "${released[@]}" | tar xf - -C "$tree"
+    (cd "$tree" && rm -r "${released[@]}") && git -C "$checkout" archive "$commit" "${released[@]}" | tar xf - -C "$tree" &&
+    # The counter prints the name of its exception, for which the changelog has a step.
+    sed -i 's/[.][.][.]Fenced[.][.][.]VALID/...LockLost...VALID/' "$tree/README.md"
 }
 
 # Prints the steps that the newest section of the changelog lacks.
@@ -50,8 +50,7 @@ differs_as_listed() {
   local log=$work/$1.log long=()
   [ "$1" != 010 ] || long=(KV_TEST_LONG=1) # Otherwise it omits some commands.
   env -u CLUSTER_DIR -u KV_TEST_LONG "${long[@]}" KV_TEST_NETNS=1 BIN="$built" "$tree/tests/e2e/$1"_*.sh > "$log" 2>&1
-  diff <(differences | awk -F '\t' -v n="$1" '$1 == n && !$4 { print $2 }') \
-    <(sed -n 's/^not ok [0-9]* - //p' "$log" | grep -vxFf <(differences | awk -F '\t' '$4 { print $2 }')) > "$work/diff" &&
+  diff <(differences | awk -F '\t' -v n="$1" '$1 == n { print $2 }') <(sed -n 's/^not ok [0-9]* - //p' "$log") > "$work/diff" &&
     [ "1..$(grep -cE '^(not )?ok [0-9]' "$log")" = "$(grep '^1\.\.' "$log")" ]
 }
 

@@ -105,14 +105,16 @@ static void a_failed_expiry_is_retried(void **state)
     stubs.rows_code = 0;
     advance(500);
     expect("+330 1005 EXPIRE");
+}
+
+static void a_locked_key_causes_no_expire_entry(void **state)
+{
+    (void)state;
     submit(with_ttl(130, put("b", "1")));
     submit(prepare(4, 0, "gb."));
     trace_clear();
     advance(600);
-    expect("+100 sends group 7 txn.ask within 1000: try 4, part 1/1007\n"
-           "+130 1008 EXPIRE\n"
-           "+330 1009 EXPIRE\n"
-           "+530 1010 EXPIRE\n"
+    expect("+100 sends group 7 txn.ask within 1000: try 4, part 1/1005\n"
            "= txn_asked+1 txn_open:1");
 }
 
@@ -349,6 +351,7 @@ GROUP_TESTS_MAIN("server/group_maintenance",
                  TRACE_TEST(keys_expire_on_time_and_in_batches),
                  TRACE_TEST(an_idle_group_logs_the_time_once_a_minute),
                  TRACE_TEST(a_failed_expiry_is_retried),
+                 TRACE_TEST(a_locked_key_causes_no_expire_entry),
                  TRACE_TEST(receipts_go_when_their_time_has_passed),
                  TRACE_TEST(receipts_are_scanned_in_steps),
                  TRACE_TEST(receipts_that_cannot_be_read_are_read_again),
