@@ -38,8 +38,8 @@ func otherCluster() *answer {
 }
 
 func lacksHello() *answer {
-	return &answer{failure: &Error{Code: "CONNECT", Message: "this address has no /v1/hello, so it is a node before 0.7.0 " +
-		"or a gateway without that path; upgrade the nodes, or let the gateway pass the path on"}}
+	return &answer{failure: &Error{Code: "CONNECT", Message: "this address has no /v1/hello; " +
+		"use a node's client port, or a gateway that passes the path on"}}
 }
 
 // identify returns the field cluster for requests to the line's address, or a refusal if the

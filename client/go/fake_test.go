@@ -250,7 +250,7 @@ func TestAnAddressWithoutHelloGetsNoRequest(t *testing.T) {
 		defer server.Close()
 		err := put(ctx, must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Second, Logger: make(lines)})))
 		want(t, err, ErrUnavailable)
-		want(t, strings.Contains(err.Error(), "before 0.7.0 or a gateway"), true)
+		want(t, strings.Contains(err.Error(), "has no /v1/hello"), true)
 	})
 }
 

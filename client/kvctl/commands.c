@@ -180,8 +180,8 @@ const struct ctl_command ctl_commands[] = {
      "With --state, prints all watched keys as one line of JSON, at the start and\n"
      "after each change, but never within a transaction. COMMAND gets that line on\n"
      "stdin instead. States that pass while it runs are left out. If it fails,\n"
-     "kvctl waits for the next state. --count N exits after N states, with the\n"
-     "status of the last run.\n",
+     "kvctl waits for the next state, unless the status is 127. --count N exits\n"
+     "after N states, with the status of the last run.\n",
      "  kvctl watch greeting\n"
      "  kvctl watch --prefix user/\n"
      "  kvctl watch --count 3 --pos greeting  # exit after 3 changes\n"
