@@ -25,7 +25,7 @@
 
 enum {
     CTL_CHILD_NOT_FOUND = 127, /* The exit status, as in a shell. */
-    CTL_CHILD_SIGNALED = 128, /* Plus the signal: the exit status, as in a shell. */
+    CTL_CHILD_SIGNALED = 128,  /* Plus the signal: the exit status, as in a shell. */
 };
 
 struct ctl_child {

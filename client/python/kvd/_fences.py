@@ -235,7 +235,7 @@ class Scope:
 def _leases_of(params: Json) -> list[Held | None]:
     """The lease of each write in a request, or None for a write without one."""
     writes = [o for branch in ("then", "else") for o in params.get(branch) or () if o[0] not in ("get", "range")]
-    return [o[3] if len(o) > 3 and isinstance(o[3], (list, tuple)) else None for o in writes] or [params.get("lease")]
+    return [list(o[3]) if len(o) > 3 and isinstance(o[3], (list, tuple)) else None for o in writes] or [params.get("lease")]
 
 
 def _parse_list(text: str) -> list[tuple[Data, int]]:
