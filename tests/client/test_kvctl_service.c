@@ -624,7 +624,7 @@ static void a_watch_that_is_refused_ends_follow(void **state)
                         "asked at 0\n");
 }
 
-static void a_command_gets_each_list_until_it_fails(void **state)
+static void a_command_gets_each_list_unless_it_cannot_run(void **state)
 {
     struct box *box = *state;
 
@@ -637,8 +637,9 @@ static void a_command_gets_each_list_until_it_fails(void **state)
         "| a\n"
         "| b\n"
         "asked at 0\n");
-    assert_string_equal(followed(box, EVENTS(NULL), "-- sh -c 'exit 9'"), "= 9\n"
-                                                                          "asked at\n");
+    assert_string_equal(followed(box, EVENTS(NULL), "-- sh -c 'exit 127'"),
+                        "= 127\n"
+                        "asked at\n");
 }
 
 static const struct CMUnitTest tests[] = {
@@ -655,7 +656,7 @@ static const struct CMUnitTest tests[] = {
     WITH_FROZEN_CLOCK(follow_prints_each_changed_list),
     WITH_FROZEN_CLOCK(failed_reads_are_reported_once_and_retried),
     WITH_FROZEN_CLOCK(a_watch_that_is_refused_ends_follow),
-    WITH_FROZEN_CLOCK(a_command_gets_each_list_until_it_fails),
+    WITH_FROZEN_CLOCK(a_command_gets_each_list_unless_it_cannot_run),
 };
 
 BOX_MAIN("client/kvctl_service", tests)
