@@ -502,7 +502,8 @@ const struct ctl_command ctl_commands[] = {
      "local cluster or the current context, a node's kvd.conf. If the local cluster\n"
      "is not that of the context, choose one with --context. With --context NAME,\n"
      "--endpoints may only select among the context's endpoints. The credentials of\n"
-     "KVCTL_CONTEXT are used only if all the endpoints belong to that context.\n",
+     "KVCTL_CONTEXT are used only if all the endpoints belong to that context. So are\n"
+     "those of the current context, by kvctl user.\n",
      "  kvctl context                 # list contexts; * marks the current one\n"
      "  kvctl context prod            # select a context\n"
      "  kvctl context prod/user-shop  # select a certificate directory\n"

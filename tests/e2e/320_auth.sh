@@ -4,7 +4,7 @@
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 70
+plan 71
 
 cd "$work" || exit 1
 port=$(client_port 1)
@@ -48,8 +48,13 @@ says "login takes a file as Windows saves it" 0 'kvctl now uses the context "sho
 is "only the owner can read the stored secret" "700 600" sh -c 'stat -c %a config/kvctl/shop config/kvctl/shop/secret | xargs'
 ok "the user writes under the permitted prefix" kvctl put shop/a 1
 says "a write outside the prefix is denied" 6 \
-  "*DENIED*kvctl user allow shop write:pay/" \
+  "*DENIED*kvctl *user allow shop write:pay/" \
   kvctl put pay/7 x
+grant=$(kvctl --context shop get pasted/a 2>&1 | sed 's/.*grant it with: //')
+must kvctl context prod
+ok "the suggested grant works for an administrator with a current context" eval "$grant"
+must kvctl user revoke shop read:pasted/
+must kvctl context shop
 says "a range is refused, not filtered" 6 \
   "*DENIED*kvctl range --prefix shop/" kvctl range
 says "so is a watch" 6 "kvctl: *DENIED*user shop lacks the * permission on pay/7*" kvctl watch pay/7

@@ -490,6 +490,13 @@ static int default_take(struct ctl *ctl, bool takes_current)
 
 /* ---- interface ---- */
 
+/* Users cannot be managed without a login, and a suggested grant names only endpoints.
+ * It thus runs with the login of the administrator who pastes it. */
+static bool needs_login(const struct ctl *ctl)
+{
+    return ctl->command != NULL && strcmp(ctl->command->name, "user") == 0;
+}
+
 int ctl_endpoints(struct ctl *ctl)
 {
     const char *given = ctl->values[CTL_OPT_ENDPOINTS];
@@ -505,6 +512,10 @@ int ctl_endpoints(struct ctl *ctl)
     }
     if (text != NULL) {
         status = url_take(ctl, text, given != NULL ? "--endpoints" : "KVCTL_ENDPOINTS");
+        if (status == CTL_OK && context == NULL && needs_login(ctl)) {
+            context = ctl_context_for_endpoints(ctl);
+            is_named = context != NULL;
+        }
         if (status == CTL_OK && is_named) {
             status = both_take(ctl, context);
         }
