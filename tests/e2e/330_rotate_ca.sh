@@ -84,7 +84,7 @@ step() {
 }
 
 must kvctl cert user "$prod" shop
-follow_begin saved --every 200ms --context "$prod/root"
+FOLLOW_CONTEXT=$prod/root follow_begin saved --every 200ms
 must points_go_on saved
 ok "step 1 adds a CA" step "^step 1 of 3"
 cp "$prod/ca.crt" "$tls/ca.crt"
@@ -103,7 +103,7 @@ ok "step 3 waits for clients with certificates of the old CA" within 30 step "no
 ok "no request of such a client has failed" bench_end old
 must points_go_on saved
 must follow_end saved # It has such a certificate too.
-follow_begin saved --every 200ms --context "$prod/root"
+FOLLOW_CONTEXT=$prod/root follow_begin saved --every 200ms
 ok "step 3 removes the old CA" within 30 step "^step 3 of 3"
 ok "each node reloads ca.crt" copy ca.crt 1 2 3
 ok "writes still continue" writes_continue "$prod/root"

@@ -9,8 +9,8 @@ declare -A follower=()
 
 # follow_begin NAME [OPTION...]: does not wait.
 follow_begin() {
-  local where=(--endpoints "$(endpoints)")
-  [ ! -f "$CLUSTER_DIR/tls/root/url" ] || where=(--context "$CLUSTER_DIR/tls/root")
+  local where=(--endpoints "$(endpoints)") context=${FOLLOW_CONTEXT:-$CLUSTER_DIR/tls/root}
+  [ ! -f "$context/url" ] || where=(--context "$context")
   touch "$work/$1.points"
   "$BIN/kvctl" "${where[@]}" backup "$work/$1/" --follow -o json "${@:2}" >> "$work/$1.points" 2>> "$work/$1.err" &
   follower[$1]=$!
