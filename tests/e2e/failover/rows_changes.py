@@ -49,7 +49,9 @@ def change(t: Trial, words: list[object], request: list[object], refused_in: tup
     if refusal:
         # kvctl adds the user's cluster to the command that the refusal suggests.
         own_cluster = r"kvctl\ --context\ \S+\ " if t.row.kind == "kvctl" else r"kvctl\ "
-        matches(output, re.escape(refusal).replace(r"kvctl\ ", own_cluster))
+        # libkv puts the node's address before the remedy.
+        pattern = re.escape(refusal).replace(r";\ ", r"( \(\S+\))?;\ ", 1)
+        matches(output, pattern.replace(r"kvctl\ ", own_cluster))
         equal(t.cluster.status()["epoch"], epoch)
         raise RightlyRefused
     return output
