@@ -114,7 +114,7 @@ static void a_read_level_is_checked(void **state)
     assert_int_equal(options_level(&o), KV_LEVEL_DEFAULT);
 }
 
-static void an_old_kvd_before_0_7_is_refused(void **state)
+static void an_old_kvd_before_0_8_is_refused(void **state)
 {
     (void)state;
     assert_int_equal(parse("--kvd-old", "old"), 0);
@@ -385,7 +385,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(numbers_have_bounds),
         cmocka_unit_test(workloads_beside_are_checked),
         cmocka_unit_test(a_read_level_is_checked),
-        cmocka_unit_test(an_old_kvd_before_0_7_is_refused),
+        cmocka_unit_test(an_old_kvd_before_0_8_is_refused),
         cmocka_unit_test(an_environment_is_checked),
         cmocka_unit_test(derives_what_was_not_given),
         cmocka_unit_test(splits_the_flags_for_kvd),

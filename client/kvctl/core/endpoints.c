@@ -490,6 +490,43 @@ static int default_take(struct ctl *ctl, bool takes_current)
 
 /* ---- interface ---- */
 
+static bool context_lists(struct ctl *ctl, const char *directory, const char *hosts)
+{
+    const char *text = context_file_text(ctl, ctl_text(ctl, "%s/url", directory), NULL);
+    struct kv_bytes rest = kv_bytes_str(hosts), item;
+    struct url url;
+    bool lists = false;
+
+    if (text != NULL && url_parse(kv_bytes_str(text), &url) == NULL) {
+        lists = true;
+        text = ctl_text(ctl, "%.*s", (int)url.hosts.len, (const char *)url.hosts.data);
+    }
+    while (lists && address_next(&rest, &item)) {
+        lists = list_has(text, item);
+    }
+    url_wipe(&url);
+    return lists;
+}
+
+static bool lacks_login(const struct ctl *ctl)
+{
+    return ctl->context == NULL && ctl->endpoints != NULL && ctl->url.user[0] == '\0';
+}
+
+/* Returns the current context if it lists the selected endpoints, and otherwise NULL. */
+static const char *current_for_endpoints(struct ctl *ctl)
+{
+    const char *current = context_current(ctl), *directory = NULL;
+
+    if (current == NULL || context_dir(ctl, current, &directory) != CTL_OK) {
+        return NULL;
+    }
+    if (context_lists(ctl, directory, ctl->endpoints)) {
+        return current;
+    }
+    return NULL;
+}
+
 /* Users cannot be managed without a login, and a suggested grant names only endpoints.
  * It thus runs with the login of the administrator who pastes it. */
 static bool needs_login(const struct ctl *ctl)
@@ -512,8 +549,9 @@ int ctl_endpoints(struct ctl *ctl)
     }
     if (text != NULL) {
         status = url_take(ctl, text, given != NULL ? "--endpoints" : "KVCTL_ENDPOINTS");
-        if (status == CTL_OK && context == NULL && needs_login(ctl)) {
-            context = ctl_context_for_endpoints(ctl);
+        if (status == CTL_OK && context == NULL && needs_login(ctl) &&
+            lacks_login(ctl)) {
+            context = current_for_endpoints(ctl);
             is_named = context != NULL;
         }
         if (status == CTL_OK && is_named) {
@@ -558,30 +596,11 @@ int ctl_endpoints_as(struct ctl *ctl, const char *context)
     return secret_take(ctl);
 }
 
-static bool context_lists(struct ctl *ctl, const char *directory, const char *hosts)
-{
-    const char *text = context_file_text(ctl, ctl_text(ctl, "%s/url", directory), NULL);
-    struct kv_bytes rest = kv_bytes_str(hosts), item;
-    struct url url;
-    bool lists = false;
-
-    if (text != NULL && url_parse(kv_bytes_str(text), &url) == NULL) {
-        lists = true;
-        text = ctl_text(ctl, "%.*s", (int)url.hosts.len, (const char *)url.hosts.data);
-    }
-    while (lists && address_next(&rest, &item)) {
-        lists = list_has(text, item);
-    }
-    url_wipe(&url);
-    return lists;
-}
-
 const char *ctl_context_for_endpoints(struct ctl *ctl)
 {
     const char *beside = ctl_text(ctl, "%s/%s", own_dir(ctl), local_context);
-    const char *current = context_current(ctl), *directory = NULL;
 
-    if (ctl->context != NULL || ctl->endpoints == NULL || ctl->url.user[0] != '\0') {
+    if (!lacks_login(ctl)) {
         return NULL;
     }
     if (context_lists(ctl, local_context, ctl->endpoints)) {
@@ -590,13 +609,7 @@ const char *ctl_context_for_endpoints(struct ctl *ctl)
     if (context_lists(ctl, beside, ctl->endpoints)) {
         return beside;
     }
-    if (current == NULL || context_dir(ctl, current, &directory) != CTL_OK) {
-        return NULL;
-    }
-    if (context_lists(ctl, directory, ctl->endpoints)) {
-        return current;
-    }
-    return NULL;
+    return current_for_endpoints(ctl);
 }
 
 const char *ctl_endpoints_first(void)
