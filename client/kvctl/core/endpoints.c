@@ -513,7 +513,7 @@ static bool lacks_login(const struct ctl *ctl)
     return ctl->context == NULL && ctl->endpoints != NULL && ctl->url.user[0] == '\0';
 }
 
-/* Returns the current context if it lists the selected endpoints, and otherwise NULL. */
+/* Returns the current context if it lists the selected endpoints, or NULL. */
 static const char *current_for_endpoints(struct ctl *ctl)
 {
     const char *current = context_current(ctl), *directory = NULL;
