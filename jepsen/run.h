@@ -32,6 +32,13 @@ enum {
     RUN_COMMAND_BYTES = 64 * 1024,
 };
 
+/* What the availability check made of a fault. */
+enum run_service {
+    RUN_SERVICE_UNJUDGED, /* No node had to serve, or the fault was too short. */
+    RUN_SERVICE_JUDGED,
+    RUN_SERVICE_MACHINE_TOO_SLOW, /* The machine may explain why service was bad. */
+};
+
 /* One fault from its beginning to its end; times since the run began. */
 struct run_fault {
     char kind[32];                 /* Name of the nemesis: "partition". */
@@ -53,7 +60,8 @@ struct run_fault {
     /* Until each lane had a write again that began after the fault did, the worst
      * lane; -1: that never happened before the fault ended. Without pauses. */
     double recover_ms;
-    double recover_end_ms; /* The same from the end of the fault on. */
+    double recover_end_ms;    /* The same from the end of the fault on. */
+    enum run_service service; /* Set by judge_run(). */
     /* Only in the run of a program. */
     uint32_t copy; /* The one copy that it affects, or 0. */
     struct nemesis_effect effect;
@@ -66,7 +74,7 @@ struct run_times {
 
 /* The verdict in words; see explain.h. */
 struct run_explanation {
-    char text[1024];
+    char text[4096];
     /* The rest describes one violation, and is zero where that is unknown. */
     char faults[1024];
     const struct verdict_anomaly *anomaly;
