@@ -14,6 +14,7 @@ SLOW_SITUATIONS = ("short-lease", "noticed-loss", "loss-meanwhile", "deadlock") 
 SITUATIONS_OF_LOCKS = ("lock", "lost-lock", "known-token", "default-lease", "contended", "revoked", *SLOW_SITUATIONS)
 SHORT_LEASE_MS = 3000
 POLL_SECONDS = 0.02
+CALLS_TO_SHOW_AN_ENTRY = 4
 WITHOUT_RENEWAL = ("libkv", *BARE_PROTOCOLS)
 
 
@@ -71,6 +72,14 @@ class Holder:
     lost_lock = revoked
 
     def known_token(self):
+        """A group also writes entries of its own now and then, so only an entry during every call is the call's."""
+        for _ in range(CALLS_TO_SHOW_AN_ENTRY):
+            outcome, has_logged = self.run_with_known_token()
+            if not has_logged:
+                return outcome
+        return f"{outcome}, logged"
+
+    def run_with_known_token(self):
         indexes = []
 
         def note_index():
@@ -84,7 +93,7 @@ class Holder:
 
         outcome = self.run(show_tokens)
         note_index()
-        return outcome if indexes[0] == indexes[-1] else f"{outcome}, logged"
+        return outcome, indexes[0] != indexes[-1]
 
     def default_lease(self):
         leases = []
