@@ -284,6 +284,11 @@ bool history_has_positions(const struct history *h)
     return false;
 }
 
+bool history_is_implied(const struct history_op *op)
+{
+    return op->text != NULL && strcmp(op->text, HISTORY_IMPLIED) == 0;
+}
+
 bool history_is_mismatch(const struct history_op *op)
 {
     return op->type == HISTORY_FAIL &&

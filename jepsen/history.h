@@ -196,6 +196,9 @@ struct history_mark history_mark_at(const struct history *h,
 /* Does any row have kvd's group and revision? Histories of other tools have none. */
 bool history_has_positions(const struct history *h);
 
+/* Is it an invocation that its file omits? */
+bool history_is_implied(const struct history_op *op);
+
 /* Did the operation fail without an error, like a cas that found another value? */
 bool history_is_mismatch(const struct history_op *op);
 uint64_t history_mismatches(const struct history *h);

@@ -14,14 +14,11 @@
 #define NONE     UINT32_MAX
 #define NONE_ROW HISTORY_NO_MATE
 
-enum {
-    TAIL_MAX = 8, /* Appends per key behind the longest read that get edges. */
-};
-
 /* A transaction that succeeded or may have. */
 struct txn {
-    uint64_t call; /* Row. */
-    uint64_t end;  /* Row of the success; NONE_ROW: unknown. */
+    uint64_t call;      /* Row. */
+    uint64_t end;       /* Row of the success; NONE_ROW: unknown. */
+    bool has_committed; /* It was acknowledged, or one of its elements was read. */
 };
 
 /* An append that was asked for. */
@@ -30,6 +27,8 @@ struct element {
     uint32_t key; /* Number of the key. */
     uint64_t call;
     uint32_t place;      /* In the key's order of versions; NONE: never seen. */
+    uint32_t previous;   /* The transaction's append to the key before it; NONE. */
+    uint32_t next_tail;  /* See list.tail. */
     bool is_last;        /* The transaction's last append to the key. */
     uint64_t seen_twice; /* Set once it was reported. */
 };
@@ -37,12 +36,12 @@ struct element {
 /* A list. The fields after `txn` are of the transaction that is being looked at. */
 struct list {
     uint32_t key;
-    const int64_t *longest;  /* Points into the history. */
-    uint32_t count;          /* Of the longest read. */
-    bool is_broken;          /* Its order cannot be relied on. */
-    uint32_t *order;         /* [count] element numbers; NONE: invented. */
-    uint32_t tail[TAIL_MAX]; /* Acknowledged elements that no read saw. */
-    uint32_t tail_count;
+    const int64_t *longest; /* Points into the history. */
+    uint32_t count;         /* Of the longest read. */
+    bool is_broken;         /* Its order cannot be relied on. */
+    uint32_t *order;        /* [count] element numbers; NONE: invented. */
+    uint32_t tail;     /* The first of the committed elements that no read saw; NONE. */
+    uint64_t tail_end; /* The first row that acknowledges one of them. */
 
     uint64_t mark;       /* Call of the transaction that the rest is about. */
     uint32_t last;       /* Element of its last append so far; NONE. */
@@ -145,7 +144,7 @@ static struct list *list_of(struct append *a, uint32_t key)
         }
     }
     a->lists[a->lists_count] =
-        (struct list){.key = key, .mark = NONE_ROW, .last = NONE};
+        (struct list){.key = key, .tail = NONE, .tail_end = NONE_ROW, .mark = NONE_ROW};
     return &a->lists[a->lists_count++];
 }
 
@@ -168,6 +167,7 @@ static void append_collect(struct append *a, const struct history_op *call,
                            uint32_t txn, const struct history_micro *m)
 {
     struct list *l = list_of(a, m->key);
+    uint32_t previous = NONE;
     uint64_t *at;
 
     if (l != NULL && a->elements_count == a->elements_cap) {
@@ -188,8 +188,9 @@ static void append_collect(struct append *a, const struct history_op *call,
                       call->index, m->element, m->key, a->elements[*at].call);
         return;
     }
-    if (l->mark == call->index && l->last != NONE) {
-        a->elements[l->last].is_last = false;
+    if (l->mark == call->index) {
+        previous = l->last;
+        a->elements[previous].is_last = false;
     }
     l->mark = call->index;
     l->last = (uint32_t)a->elements_count;
@@ -197,6 +198,7 @@ static void append_collect(struct append *a, const struct history_op *call,
                                                         .key = number_of(a, l),
                                                         .call = call->index,
                                                         .place = NONE,
+                                                        .previous = previous,
                                                         .is_last = true};
 }
 
@@ -268,7 +270,10 @@ static void collect(struct append *a)
         end = keys_end(a->h, call);
         if (end != HISTORY_FAIL) {
             txn = a->txns_count++;
-            a->txns[txn] = (struct txn){i, end == HISTORY_OK ? call->mate : NONE_ROW};
+            a->txns[txn] =
+                (struct txn){.call = i,
+                             .end = end == HISTORY_OK ? call->mate : NONE_ROW,
+                             .has_committed = end == HISTORY_OK};
         }
         while (a->rc == 0 && history_micro_next(a->h, &call->value, &at, &m)) {
             if (m.is_append) {
@@ -325,6 +330,16 @@ static void order_make(struct append *a, struct list *l)
             continue;
         }
         e->place = i;
+        if (e->txn != NONE) {
+            a->txns[e->txn].has_committed = true;
+        }
+        if (e->previous != NONE && a->elements[e->previous].place == NONE) {
+            l->is_broken = true;
+            blame(a, "own-order", l->key, (uint64_t[]){reader, e->call}, 2,
+                  "row %" PRIu64 " read element %" PRId64 " of list %" PRIu32
+                  " without the one that the same transaction appended before it",
+                  a->h->ops[reader].mate, l->longest[i], l->key);
+        }
         if (before != NULL && before->txn == NONE && e->txn != NONE &&
             a->txns[e->txn].end != NONE_ROW) {
             blame(a, "dirty-update", l->key,
@@ -364,16 +379,21 @@ static void other_order(struct append *a, struct list *l, uint64_t row,
     }
 }
 
-/* Acknowledged appends that no read saw stand behind the longest read. */
+/* Committed appends that no read saw follow the longest read. One that began after
+ * another of them had completed needs no edge: real time already orders it. */
 static void tails_make(struct append *a)
 {
     for (size_t i = 0; i < a->elements_count; i++) {
-        const struct element *e = &a->elements[i];
+        struct element *e = &a->elements[i];
         struct list *l = &a->lists[e->key];
 
-        if (e->place == NONE && e->txn != NONE && a->txns[e->txn].end != NONE_ROW &&
-            l->tail_count < TAIL_MAX) {
-            l->tail[l->tail_count++] = (uint32_t)i;
+        if (e->place != NONE || e->txn == NONE || !a->txns[e->txn].has_committed) {
+            continue;
+        }
+        if (e->call < l->tail_end || history_is_implied(&a->h->ops[e->call])) {
+            e->next_tail = l->tail;
+            l->tail = (uint32_t)i;
+            l->tail_end = KV_MIN(l->tail_end, a->txns[e->txn].end);
         }
     }
 }
@@ -381,10 +401,11 @@ static void tails_make(struct append *a)
 /* ---- within one transaction ---- */
 
 /* A read after the transaction's own reads and appends must fit them. */
-static bool fits_own(struct append *a, const struct list *l, uint32_t txn,
+static bool fits_own(struct append *a, const struct list *l,
                      const struct history_micro *m)
 {
     uint32_t own = l->appends;
+    uint32_t expected = l->last;
 
     if (m->ids_count < own ||
         (l->has_read &&
@@ -393,12 +414,13 @@ static bool fits_own(struct append *a, const struct list *l, uint32_t txn,
            memcmp(m->ids, l->read, l->read_count * sizeof *m->ids) != 0)))) {
         return false;
     }
-    for (uint32_t i = m->ids_count - own; i < m->ids_count; i++) {
-        const struct element *e = element_of(a, l, m->ids[i]);
+    for (uint32_t i = 1; i <= own; i++) {
+        const struct element *e = element_of(a, l, m->ids[m->ids_count - i]);
 
-        if (e == NULL || e->txn != txn) {
+        if (e == NULL || e - a->elements != expected) {
             return false;
         }
+        expected = e->previous;
     }
     return true;
 }
@@ -436,8 +458,8 @@ static void version_read(struct append *a, struct list *l, uint32_t txn, uint32_
         edge(a, txn, txn_at(a, l, count), CYCLES_RW);
         return;
     }
-    for (uint32_t i = 0; i < l->tail_count; i++) {
-        edge(a, txn, a->elements[l->tail[i]].txn, CYCLES_RW);
+    for (uint32_t i = l->tail; i != NONE; i = a->elements[i].next_tail) {
+        edge(a, txn, a->elements[i].txn, CYCLES_RW);
     }
 }
 
@@ -450,7 +472,7 @@ static void txn_read(struct append *a, struct list *l, uint32_t txn,
     if (!is_beginning) {
         other_order(a, l, row, m);
     }
-    if (!fits_own(a, l, txn, m)) {
+    if (!fits_own(a, l, m)) {
         blame(a, "internal", l->key, &row, 1,
               "row %" PRIu64 " read a value of list %" PRIu32 " that contradicts "
               "its own earlier reads and appends",
@@ -478,6 +500,7 @@ static void txn_append(struct append *a, struct list *l, uint32_t txn,
               a->txns[txn].end, l->key, m->element);
     }
     l->appends++;
+    l->last = e == NULL ? NONE : (uint32_t)(e - a->elements);
     if (!l->has_read || l->updates) {
         return;
     }
@@ -543,8 +566,9 @@ static void version_edges(struct append *a)
         for (uint32_t j = 1; j < l->count; j++) {
             edge(a, txn_at(a, l, j - 1), txn_at(a, l, j), CYCLES_WW);
         }
-        for (uint32_t j = 0; j < l->tail_count && l->count > 0; j++) {
-            edge(a, txn_at(a, l, l->count - 1), a->elements[l->tail[j]].txn, CYCLES_WW);
+        for (uint32_t j = l->tail; j != NONE && l->count > 0;
+             j = a->elements[j].next_tail) {
+            edge(a, txn_at(a, l, l->count - 1), a->elements[j].txn, CYCLES_WW);
         }
     }
 }
@@ -572,7 +596,7 @@ static void time_edges(struct append *a)
         if (op->type == HISTORY_INVOKE && keys_end(a->h, op) != HISTORY_FAIL) {
             KV_ASSERT(a->txns[t].call == i);
             edge(a, last[op->process], t, CYCLES_PROCESS);
-            if (op->text == NULL || strcmp(op->text, HISTORY_IMPLIED) != 0) {
+            if (!history_is_implied(op)) {
                 edge(a, moment, t, CYCLES_REALTIME);
             }
             last[op->process] = t++;

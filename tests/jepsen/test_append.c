@@ -11,6 +11,7 @@
 
 #include "jepsen/checker/append.h"
 #include "jepsen/format/read.h"
+#include "jepsen/text.h"
 #include "tests/lib/history_gen.h"
 
 enum {
@@ -194,6 +195,36 @@ static void names_cycles_of_time(void **state)
     expect(READ("1", "1", "[1]") ADD("0", "1", "1"), "G1c-realtime");
 }
 
+#define UNKNOWN(p, v) BEGIN(p, v) INFO(p, v)
+
+static void a_transaction_that_was_read_is_whole_and_in_order(void **state)
+{
+    char rows[4096] = "";
+
+    (void)state;
+    expect(UNKNOWN("0", "[[:append 1 1] [:append 2 1]]") READ("1", "1", "[1]")
+               READ("1", "2", "[]"),
+           "G-single-process");
+    expect(UNKNOWN("0", "[[:append 1 1] [:append 2 1]]") READ("1", "1", "[]")
+               READ("1", "2", "[]"),
+           "");
+    expect(UNKNOWN("0", "[[:append 1 1] [:append 1 2]]") READ("1", "1", "[2 1]"),
+           "own-order");
+    expect(ADD("0", "1", "1] [:append 1 2") READ("1", "1", "[2]"), "own-order");
+    expect(ALONE("0", "[[:append 1 1] [:r 1 nil] [:append 1 2]]",
+                 "[[:append 1 1] [:r 1 [2]] [:append 1 2]]"),
+           "own-order internal");
+    /* A lost append, after many that may follow the read. */
+    for (int i = 1; i <= 20; i++) {
+        text_add(rows, sizeof rows, BEGIN("%d", "[[:append 1 %d]]"), i, i);
+    }
+    text_add(rows, sizeof rows, ADD("0", "1", "21") READ("0", "1", "[]"));
+    for (int i = 1; i <= 20; i++) {
+        text_add(rows, sizeof rows, OK("%d", "[[:append 1 %d]]"), i, i);
+    }
+    expect(rows, "G-single-process");
+}
+
 static void shows_the_transactions_of_a_cycle(void **state)
 {
     struct read_error error;
@@ -318,6 +349,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(names_what_no_order_needs),
         cmocka_unit_test(names_cycles_of_data),
         cmocka_unit_test(names_cycles_of_time),
+        cmocka_unit_test(a_transaction_that_was_read_is_whole_and_in_order),
         cmocka_unit_test(shows_the_transactions_of_a_cycle),
         cmocka_unit_test(refuses_only_what_has_no_order),
     };
