@@ -81,7 +81,6 @@ services:
   partition-test:
     <<: *tool
     # The options are those of `make partition-test`.
-    entrypoint: [kvjepsen, --workload, register, --nemesis, partition, --rate-min, "1", --no-progress,
-      --long-partition, 15s, --recovery-max, 5s, --indirect-links, "on", --leaders, together]
+    entrypoint: [kvjepsen, --workload, register, --nemesis, guarantees, --rate-min, "1", --no-progress]
 
 volumes: {data1: {}, data2: {}, data3: {}, cuts: {}}

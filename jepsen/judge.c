@@ -82,6 +82,19 @@ static void judge_stats(struct run *r)
     }
 }
 
+/* Each fault of the list stands for a guarantee, so each must have an effect. */
+static void judge_listed(const struct run *r, struct verdict *v)
+{
+    for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        /* The probes have timeouts. */
+        if (!f->effective &&
+            stalls_overlap_ns(outages_stalls(r), f->begin_ns, f->begun_ns) == 0) {
+            verdict_doubt(v, "#%u (%s) was not confirmed: %s", f->number, f->text,
+                          f->why);
+        }
+    }
+}
+
 static void judge_nemesis(struct run *r)
 {
     struct verdict *v = run_verdict(r, "nemesis");
@@ -109,6 +122,9 @@ static void judge_nemesis(struct run *r)
         verdict_doubt(v, "%u of %u fault kinds never had an effect", s->kinds_unproven,
                       s->kinds);
     }
+    if (options_tests_guarantees(r->o)) {
+        judge_listed(r, v);
+    }
 }
 
 /* Returns why the history cannot show the service of the healthy nodes, or NULL. */
@@ -126,11 +142,20 @@ static const char *healthy_refusal(const struct run *r)
     return NULL;
 }
 
+/* Returns how long the healthy nodes may be slow after links were degraded. */
+static int64_t impaired_ns(const struct options *o)
+{
+    const uint32_t least_ms = options_tests_guarantees(o) ? NEMESIS_IMPAIRED_MS : 0;
+
+    return KV_MAX(o->recovery_max_ms, least_ms) * NS_PER_MS;
+}
+
 static void judge_availability(struct run *r)
 {
     struct verdict *v = run_verdict(r, "availability");
     struct availability_fault *faults =
         kv_mem_zalloc((r->faults_count + 1) * sizeof *faults);
+    bool is_stalled[RUN_FAULTS_MAX] = {false};
     const char *refusal = NULL;
     size_t count = 0;
 
@@ -139,13 +164,14 @@ static void judge_availability(struct run *r)
         return;
     }
     for (uint32_t i = 0; i < r->faults_count; i++) {
-        const struct run_fault *f = &r->faults[i];
+        struct run_fault *f = &r->faults[i];
         bool must_serve = f->serves_ns != 0 || f->healthy != 0;
         int64_t end_ns =
             f->ended || must_serve ? run_fault_end_ns(r, f) : r->times.heal_ns;
-        int64_t settled_ns = f->begin_ns + r->o->recovery_max_ms * NS_PER_MS;
+        int64_t settled_ns = f->begin_ns + impaired_ns(r->o);
         struct availability_fault *a;
 
+        f->service = RUN_SERVICE_UNJUDGED;
         if (!f->effective || end_ns <= f->begin_ns) {
             continue;
         }
@@ -154,7 +180,8 @@ static void judge_availability(struct run *r)
                                          .begin_ns = f->begin_ns,
                                          .end_ns = end_ns,
                                          .recover_ms = outages_recover_ms(r, f, false),
-                                         .serves_ns = f->serves_ns};
+                                         .serves_ns = f->serves_ns,
+                                         .out_is_stalled = &is_stalled[i]};
         /* A shorter rest of the fault has too few requests to judge. */
         if (f->healthy != 0 &&
             end_ns - settled_ns >= AVAILABILITY_PROMPT_MS * NS_PER_MS) {
@@ -162,10 +189,18 @@ static void judge_availability(struct run *r)
             a->serves_ns = refusal == NULL ? settled_ns : 0;
             a->healthy = f->healthy;
         }
+        if (a->serves_ns != 0) {
+            f->service = RUN_SERVICE_JUDGED;
+        }
     }
-    availability_check(&r->history, faults, count, &r->stalls, &r->pauses, v);
+    availability_check(&r->history, faults, count, outages_stalls(r), &r->pauses, v);
+    for (uint32_t i = 0; i < r->faults_count; i++) {
+        if (is_stalled[i]) {
+            r->faults[i].service = RUN_SERVICE_MACHINE_TOO_SLOW;
+        }
+    }
     outages_judge(r, v);
-    if (refusal != NULL) {
+    if (refusal != NULL && v->is_measured) {
         snprintf(v->text, sizeof v->text, "%s", refusal);
     }
     kv_mem_free(faults);
@@ -186,13 +221,27 @@ static void judge_health(struct run *r)
 
 /* ---- nodes ---- */
 
+/* Reports that kvd has missed a timeout of the harness after the faults. */
+static void lateness_add(const struct run *r, struct verdict *v, const char *kind,
+                         const char *text)
+{
+    if (run_ended_stalled(r)) {
+        verdict_doubt(v, "the machine was too slow: %s", text);
+    } else {
+        anomaly(v, kind, "%s", text);
+    }
+}
+
 static void judge_ending(const struct run *r, struct verdict *v)
 {
+    char text[JUDGE_LINE_BYTES];
+
     for (uint32_t i = 1; i <= r->o->nodes; i++) {
         if ((r->final_failed & ~r->damaged & CLUSTER_BIT(i)) != 0) {
-            anomaly(v, "no-final-read",
-                    "no final read through node %u succeeded after the faults ended",
-                    i);
+            snprintf(text, sizeof text,
+                     "no final read through node %u succeeded after the faults ended",
+                     i);
+            lateness_add(r, v, "no-final-read", text);
         }
     }
     if (r->cut_short[0] != '\0') {
@@ -203,12 +252,14 @@ static void judge_ending(const struct run *r, struct verdict *v)
 static void judge_nodes(struct run *r)
 {
     struct verdict *v = run_verdict(r, "nodes");
+    char text[JUDGE_LINE_BYTES];
     uint32_t starts = 0;
 
     if (!r->healed) {
-        anomaly(v, "not-healed",
-                "the cluster did not become ready after the faults ended: %s",
-                r->heal_why);
+        snprintf(text, sizeof text,
+                 "the cluster did not become ready after the faults ended: %s",
+                 r->heal_why);
+        lateness_add(r, v, "not-healed", text);
     }
     for (uint32_t i = 0; i < r->o->nodes; i++) {
         const struct cluster_node_info *n = &r->nodes[i];
@@ -223,7 +274,9 @@ static void judge_nodes(struct run *r)
                 i + 1, n->deaths);
         }
         if ((r->stops_late & CLUSTER_BIT(i + 1)) != 0) {
-            anomaly(v, "no-end", "node %u did not exit in time after SIGTERM", i + 1);
+            snprintf(text, sizeof text, "node %u did not exit in time after SIGTERM",
+                     i + 1);
+            lateness_add(r, v, "no-end", text);
         }
     }
     verdict_fact(v, "starts", starts);

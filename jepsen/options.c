@@ -68,7 +68,8 @@ static const struct option_row rows[] = {
      SCOPE_LOCAL},
     {"nemesis", OPTION_TEXT, AT(nemesis), 0, 0,
      "faults to inject, such as kill or partition:bridge,pause; none; swarm, "
-     "alone or before a list, for a random mixture; or round, which a program gets by "
+     "alone or before a list, for a random mixture; guarantees, the faults of "
+     "`make partition-test`; or round, which a program gets by "
      "default: crashes, errors, pauses and lost locks at its requests",
      SCOPE_LOCAL},
     {"copies", OPTION_U32, AT(copies), 1, COPIES_MAX,
@@ -154,7 +155,7 @@ static const struct option_row rows[] = {
      SCOPE_ANY},
     {"clean", OPTION_SECONDS, AT(clean_s), 0, 3600,
      "seconds of load before the first fault; half of a --time that is not longer, "
-     "and for a program 1, or 0 in its round",
+     "at most 4 for guarantees, and for a program 1, or 0 in its round",
      SCOPE_ANY},
     {"quiet", OPTION_SECONDS, AT(quiet_s), 0, 86400,
      "seconds of load after the faults have ended; a program has 30 to exit, or 10 "
@@ -170,7 +171,7 @@ static const struct option_row rows[] = {
      SCOPE_ANY},
     {"long-partition", OPTION_MS, AT(long_partition_ms), 0, 3600000,
      "milliseconds for which the leader of a key in use is cut off, before the faults "
-     "of --nemesis begin",
+     "of --nemesis begin, or as one of the faults of guarantees",
      SCOPE_LOCAL},
     {"rate", OPTION_U32, AT(rate), 1, 100000, "operations per second", SCOPE_WORKLOAD},
     {"rate-min", OPTION_U32, AT(rate_min), 0, 100000,
@@ -188,7 +189,8 @@ static const struct option_row rows[] = {
     {"recovery-max", OPTION_MS, AT(recovery_max_ms), 1, 3600000,
      "milliseconds for which a kind of operation may fail at a node that must tolerate "
      "the fault, be slow after links were degraded, or fail after a fault with "
-     "--bottleneck; a running cluster is judged only if this is given",
+     "--bottleneck; 5000 for guarantees; a running cluster is judged only if this is "
+     "given",
      SCOPE_WORKLOAD},
     {"read-level", OPTION_TEXT, AT(read_level), 0, 0,
      "consistency level of reads: linearizable, quorum, session or stale (default: "
@@ -301,6 +303,11 @@ bool options_is_plain(const struct options *o)
 bool options_is_temporary(const struct options *o)
 {
     return options_is_plain(o) && !options_has(o, "store") && !o->keep_data;
+}
+
+bool options_tests_guarantees(const struct options *o)
+{
+    return strcmp(o->nemesis, NEMESIS_GUARANTEES) == 0;
 }
 
 bool options_is_direct_only(const struct options *o)

@@ -116,6 +116,9 @@ bool options_is_plain(const struct options *o);
 /* Does it also leave no files, and print only the program's output and failures? */
 bool options_is_temporary(const struct options *o);
 
+/* Are the faults those of `make partition-test`? */
+bool options_tests_guarantees(const struct options *o);
+
 /* Does kvjepsen start the nodes with --disable-indirect-links? */
 bool options_is_direct_only(const struct options *o);
 /* Does it start them with --spread-leaders? */

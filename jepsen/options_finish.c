@@ -19,6 +19,13 @@ enum {
     BOTTLENECK_JUDGED_S = 10, /* After the last fault and --recovery-max. */
 };
 
+/* The defaults with the nemesis guarantees. */
+enum {
+    GUARANTEES_CLEAN_S = 4,
+    GUARANTEES_CLEAN_PARTS = 6,    /* The clean phase is at most one of so many. */
+    GUARANTEES_RECOVERY_MS = 5000, /* The promise of docs/guarantees.md. */
+};
+
 /* kvd's flags: ours, then those of the command line. */
 static int args_split(struct options *o, char *error, size_t error_bytes)
 {
@@ -215,6 +222,13 @@ static int beside_split(struct options *o, char *error, size_t error_bytes)
 
 static void defaults_derive(struct options *o)
 {
+    if (options_tests_guarantees(o) && !options_has(o, "clean")) {
+        o->clean_s =
+            KV_MIN(o->time_s / GUARANTEES_CLEAN_PARTS, (uint32_t)GUARANTEES_CLEAN_S);
+    }
+    if (options_tests_guarantees(o) && !options_has(o, "recovery-max")) {
+        o->recovery_max_ms = GUARANTEES_RECOVERY_MS;
+    }
     if (o->bottleneck != NULL && !options_has(o, "rate")) {
         o->rate = BOTTLENECK_RATE;
     }

@@ -5,10 +5,13 @@
 #include <stdlib.h>
 
 #include "common/base/duration.h"
+#include "jepsen/text.h"
 
 enum {
     UNTRIED_MS = 3000, /* So long without an operation in flight ends an outage. */
     NODE_IDS = 65,
+    BACKLOG_MS = 1000, /* A stall so shortly before a fault still delays requests. */
+    TIMED_OUT_PERCENT = 1,
 };
 
 /* The part of a history that is measured. */
@@ -303,6 +306,41 @@ double outages_recover_ms(const struct run *r, const struct run_fault *f, bool i
 
 /* ---- the verdict ---- */
 
+/* What the entries of one fault show. */
+struct judgement {
+    double stalled_ms; /* So much of an outage may be due to the machine. */
+    double longest_ms; /* Of the outages that were judged; -1: there is none. */
+    bool is_excused;   /* Only the machine may have made one too long. */
+    bool is_violated;
+};
+
+const struct stalls *outages_stalls(const struct run *r)
+{
+    static const struct stalls always = {.list = {{0, INT64_MAX}}, .count = 1};
+    /* kvd ends a request a little before its client's deadline. */
+    const int64_t late_ns = r->o->deadline_ms * NS_PER_MS * 9 / 10;
+    const struct history *h = &r->history;
+    uint64_t all = 0, timed_out = 0;
+
+    if (r->is_existing || r->workload->waits) {
+        return &r->stalls;
+    }
+    for (size_t i = 0; i < h->count && h->ops[i].time_ns < r->times.clean_ns; i++) {
+        const struct history_op *op = &h->ops[i];
+
+        if (op->type == HISTORY_INVOKE || op->mate == HISTORY_NO_MATE ||
+            op->f == HISTORY_FAULT || op->f == HISTORY_WATCH) {
+            continue;
+        }
+        all++;
+        if (availability_is_error(op) &&
+            op->time_ns - h->ops[op->mate].time_ns >= late_ns) {
+            timed_out++;
+        }
+    }
+    return 100 * timed_out > TIMED_OUT_PERCENT * all ? &always : &r->stalls;
+}
+
 static bool must_serve(const struct run *r, const struct run_fault *f, uint32_t node)
 {
     if (f == NULL) {
@@ -315,16 +353,16 @@ static bool must_serve(const struct run *r, const struct run_fault *f, uint32_t 
     return (f->tolerated & CLUSTER_BIT(node)) != 0;
 }
 
-/* Judges one entry, of which `what` says "no read succeeded through node 2". Returns
- * its longest outage. */
-static double outage_judge(const struct run *r, const struct run_fault *f,
-                           const struct outage *o, const char *what, struct verdict *v)
+/* Judges one entry, of which `what` says "no read succeeded through node 2". */
+static void outage_judge(const struct run *r, const struct run_fault *f,
+                         const struct outage *o, const char *what, struct judgement *j,
+                         struct verdict *v)
 {
     struct verdict_anomaly a = {.kind = "unavailable", .key = VERDICT_NO_KEY};
     const char *kind = f != NULL ? f->kind : "phase";
     const double begin_s = (double)begin_ns_of(r, f) / NS_PER_S;
 
-    if (o->longest_ms > r->o->recovery_max_ms) {
+    if (o->longest_ms - j->stalled_ms > r->o->recovery_max_ms) {
         a.ops[a.ops_count++] = o->row;
         if (r->history.ops[o->row].mate != HISTORY_NO_MATE) {
             a.ops[a.ops_count++] = r->history.ops[o->row].mate;
@@ -334,6 +372,9 @@ static double outage_judge(const struct run *r, const struct run_fault *f,
             "%s for %.0f ms of the fault %s that began at %.1f s; --recovery-max is %u",
             what, o->longest_ms, kind, begin_s, r->o->recovery_max_ms);
         verdict_add(v, &a);
+        j->is_violated = true;
+    } else if (o->gap_ms > r->o->recovery_max_ms && j->stalled_ms > 0) {
+        j->is_excused = true;
     } else if (o->gap_ms > r->o->recovery_max_ms) {
         verdict_doubt(
             v,
@@ -341,53 +382,38 @@ static double outage_judge(const struct run *r, const struct run_fault *f,
             "--recovery-max passed; lower --deadline or raise --rate",
             kind, begin_s);
     }
-    return o->longest_ms;
+    j->longest_ms = KV_MAX(j->longest_ms, o->longest_ms);
 }
 
-/* A node that serves some groups would hide that another group has no leader. Returns
- * the longest outage of a key, or -1. */
-static double keys_judge(const struct run *r, const struct run_fault *f,
-                         struct verdict *v)
+/* A node that serves some groups would hide that another group has no leader. */
+static void keys_judge(const struct run *r, const struct run_fault *f,
+                       struct judgement *j, struct verdict *v)
 {
     const struct window w = window_of(r, f->begin_ns, end_ns_of(r, f));
     struct outages keys, nodes;
-    double longest_ms = -1;
 
     if (f->tolerated == 0 || fails_over(r) || r->workload->waits) {
-        return -1;
+        return;
     }
     writes_measure(&w, f->tolerated, &keys, &nodes);
     for (const struct outage *o = keys.list; o < keys.list + keys.count; o++) {
         char what[96];
-        double ms;
 
         snprintf(what, sizeof what,
                  "no write to key %u succeeded through the nodes with a quorum",
                  r->history.ops[o->row].key);
-        ms = outage_judge(r, f, o, what, v);
-        longest_ms = KV_MAX(longest_ms, ms);
+        outage_judge(r, f, o, what, j, v);
     }
-    return longest_ms;
 }
 
-/* Returns the longest outage that was judged, or -1. */
-static double fault_judge(const struct run *r, const struct run_fault *f,
-                          struct verdict *v)
+static void nodes_judge(const struct run *r, const struct run_fault *f,
+                        struct judgement *j, struct verdict *v)
 {
-    double longest_ms = -1;
     struct outages all;
 
-    if (stalls_excluded_ms(&r->pauses, begin_ns_of(r, f), end_ns_of(r, f)) <=
-        r->o->recovery_max_ms) {
-        return -1;
-    }
-    if (f != NULL) {
-        longest_ms = keys_judge(r, f, v);
-    }
     outages_measure(r, f, &all);
     for (const struct outage *o = all.list; o < all.list + all.count; o++) {
         char node[24], what[96];
-        double ms;
 
         if (!must_serve(r, f, o->node)) {
             continue;
@@ -395,24 +421,56 @@ static double fault_judge(const struct run *r, const struct run_fault *f,
         snprintf(node, sizeof node, "node %u", o->node);
         snprintf(what, sizeof what, "no %s succeeded through %s", history_f_name(o->f),
                  o->node != 0 ? node : "any node");
-        ms = outage_judge(r, f, o, what, v);
-        longest_ms = KV_MAX(longest_ms, ms);
+        outage_judge(r, f, o, what, j, v);
     }
-    return longest_ms;
 }
 
-/* Did only pauses make a fault, or with NULL the fault phase, too short to judge? */
-static bool is_lost_to_pauses(const struct run *r, const struct run_fault *f)
+/* Judges a fault or, with NULL, the fault phase. Raises *io_longest_ms to the longest
+ * outage that it has judged. */
+static enum run_service fault_judge(const struct run *r, const struct run_fault *f,
+                                    const struct stalls *stalls, double *io_longest_ms,
+                                    struct verdict *v)
 {
     const int64_t begin_ns = begin_ns_of(r, f), end_ns = end_ns_of(r, f);
-    const uint32_t planned_ms = KV_MAX(r->o->fault_ms, r->o->long_partition_ms);
+    const int64_t from_ns = begin_ns - BACKLOG_MS * NS_PER_MS;
+    /* No outage includes the pauses, which are stalls too. */
+    const int64_t stalled_ns = stalls_overlap_ns(stalls, from_ns, end_ns) -
+                               stalls_overlap_ns(&r->pauses, begin_ns, end_ns);
+    struct judgement j = {.stalled_ms = (double)KV_MAX(stalled_ns, 0) / NS_PER_MS,
+                          .longest_ms = -1};
 
-    /* A pause also prolongs faults that were never meant to be judged. */
-    if (f != NULL && (f->tolerated == 0 || planned_ms <= r->o->recovery_max_ms)) {
-        return false;
+    if (end_ns - begin_ns <= r->o->recovery_max_ms * NS_PER_MS ||
+        (f != NULL && f->tolerated == 0)) {
+        return RUN_SERVICE_UNJUDGED;
     }
-    return (double)(end_ns - begin_ns) / NS_PER_MS > r->o->recovery_max_ms &&
-           stalls_excluded_ms(&r->pauses, begin_ns, end_ns) <= r->o->recovery_max_ms;
+    if (stalls_excluded_ms(&r->pauses, begin_ns, end_ns) <= r->o->recovery_max_ms) {
+        return RUN_SERVICE_MACHINE_TOO_SLOW;
+    }
+    if (f != NULL) {
+        keys_judge(r, f, &j, v);
+    }
+    nodes_judge(r, f, &j, v);
+    if (j.is_excused && !j.is_violated) {
+        return RUN_SERVICE_MACHINE_TOO_SLOW;
+    }
+    /* Clients that fail over could hide a node that serves nothing. */
+    if (j.longest_ms < 0 || (f != NULL && fails_over(r) && !j.is_violated)) {
+        return RUN_SERVICE_UNJUDGED;
+    }
+    *io_longest_ms = KV_MAX(*io_longest_ms, j.longest_ms);
+    return RUN_SERVICE_JUDGED;
+}
+
+static bool had_long_partition(const struct run *r)
+{
+    for (uint32_t i = 0; options_tests_guarantees(r->o) && i < r->faults_count; i++) {
+        const struct run_fault *f = &r->faults[i];
+
+        if (end_ns_of(r, f) - f->begin_ns > r->o->recovery_max_ms * NS_PER_MS) {
+            return true;
+        }
+    }
+    return r->o->long_partition_ms > r->o->recovery_max_ms;
 }
 
 /* Returns why no outage was judged. */
@@ -424,11 +482,11 @@ static const char *unjudged_reason(const struct run *r)
     if (fails_over(r)) {
         return "the clients of this workload fail over, so no node was judged";
     }
-    if (r->o->long_partition_ms > r->o->recovery_max_ms) {
+    if (had_long_partition(r)) {
         return "not judged: the long partition left no quorum, was not confirmed, or "
                "was cut short";
     }
-    if (r->o->long_partition_ms != 0) {
+    if (r->o->long_partition_ms != 0 || options_tests_guarantees(r->o)) {
         return "not judged: the run is too short; its longest partition must "
                "outlast --recovery-max";
     }
@@ -440,41 +498,59 @@ static const char *unjudged_reason(const struct run *r)
            "partial partition --indirect-links on";
 }
 
-void outages_judge(const struct run *r, struct verdict *v)
+/* Returns the longest outage that was judged, or -1. */
+static double faults_judge(struct run *r, struct verdict *v)
 {
+    const struct stalls *stalls = outages_stalls(r);
+    enum run_service phase = RUN_SERVICE_UNJUDGED;
     double longest_ms = -1;
-    bool was_paused = false;
 
-    for (uint32_t i = 0; !r->is_existing && i < r->faults_count; i++) {
-        double ms = fault_judge(r, &r->faults[i], v);
-
-        longest_ms = KV_MAX(longest_ms, ms);
-        if (is_lost_to_pauses(r, &r->faults[i])) {
-            was_paused = true;
-        }
-    }
     if (r->is_existing && options_has(r->o, "recovery-max")) {
-        longest_ms = fault_judge(r, NULL, v);
-        was_paused = is_lost_to_pauses(r, NULL);
-    } else if (fails_over(r)) {
-        longest_ms = -1;
-        was_paused = false;
+        phase = fault_judge(r, NULL, stalls, &longest_ms, v);
     }
-    if (longest_ms >= 0) {
-        verdict_fact(v, "outage_max_ms", longest_ms);
-    } else if (was_paused) {
+    /* The user has asked for this verdict. */
+    if (phase == RUN_SERVICE_MACHINE_TOO_SLOW) {
         verdict_doubt(
             v, "kvjepsen was paused for too much of the fault to judge availability; "
                "repeat the run");
     }
+    for (struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        if (r->is_existing) {
+            f->service = phase;
+        } else if (f->service == RUN_SERVICE_UNJUDGED) {
+            f->service = fault_judge(r, f, stalls, &longest_ms, v);
+        }
+    }
+    return longest_ms;
+}
+
+void outages_judge(struct run *r, struct verdict *v)
+{
+    const double longest_ms = faults_judge(r, v);
+    uint32_t slow = 0;
+
+    if (longest_ms >= 0) {
+        verdict_fact(v, "outage_max_ms", longest_ms);
+    }
     if (longest_ms >= 0 || v->valid != VERDICT_VALID) {
         v->is_measured = false;
     }
-    if (v->is_measured) {
-        snprintf(v->text, sizeof v->text, "%s", unjudged_reason(r));
-    } else if (longest_ms >= 0 && v->valid == VERDICT_VALID) {
+    if (v->valid != VERDICT_VALID) {
+        return;
+    }
+    for (uint32_t i = 0; i < r->faults_count; i++) {
+        slow += r->faults[i].service == RUN_SERVICE_MACHINE_TOO_SLOW;
+    }
+    if (longest_ms >= 0) {
         snprintf(v->text, sizeof v->text,
                  "the longest judged outage was %.0f ms; --recovery-max is %u",
                  longest_ms, r->o->recovery_max_ms);
+    } else if (v->is_measured && slow == 0) {
+        snprintf(v->text, sizeof v->text, "%s", unjudged_reason(r));
+    }
+    if (slow > 0) {
+        text_add(v->text, sizeof v->text,
+                 "%sthe machine was too slow to judge %u fault%s",
+                 v->text[0] != '\0' ? "; " : "", slow, slow > 1 ? "s" : "");
     }
 }

@@ -56,11 +56,16 @@ uint32_t outages_failing_count(const struct outages *all);
 double outages_recover_ms(const struct run *r, const struct run_fault *f,
                           bool is_after);
 
+/* Returns the times in which the machine may explain bad service: its stalls or, if
+ * requests already timed out before the first fault, the whole run. */
+const struct stalls *outages_stalls(const struct run *r);
+
 /* Adds the anomaly `unavailable` for each outage beyond --recovery-max at a node that
  * had to tolerate the fault, and for each key that had one at all those nodes. The
- * verdict is unknown if only a gap was that long, or if pauses left nothing to judge.
+ * verdict is unknown if only a gap was that long. A fault is not judged if the machine
+ * may explain either, or if pauses left too little of it. Sets each fault's `service`.
  * An existing cluster is judged as a whole, and only if the option was given. Clears
  * v->is_measured if that proves anything. */
-void outages_judge(const struct run *r, struct verdict *v);
+void outages_judge(struct run *r, struct verdict *v);
 
 #endif

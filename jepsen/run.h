@@ -145,6 +145,10 @@ struct verdict *run_verdict(struct run *r, const char *checker);
 /* Returns when the healing of a fault began, or 0 if it has not begun. */
 int64_t run_fault_end_ns(const struct run *r, const struct run_fault *f);
 
+/* Did the machine stall for at least half of the time from the end of the faults on?
+ * The waits for the nodes to recover and to exit then say little about kvd. */
+bool run_ended_stalled(const struct run *r);
+
 /* Returns the lane of a client's operation. */
 uint32_t run_lane_of(const struct run *r, const struct history_op *op);
 

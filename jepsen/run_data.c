@@ -71,6 +71,14 @@ int64_t run_fault_end_ns(const struct run *r, const struct run_fault *f)
     return f->ended ? f->end_ns : r->times.faults_ns;
 }
 
+bool run_ended_stalled(const struct run *r)
+{
+    const int64_t begin_ns = r->times.faults_ns, end_ns = r->times.final_ns;
+
+    return end_ns > begin_ns &&
+           2 * stalls_overlap_ns(&r->stalls, begin_ns, end_ns) >= end_ns - begin_ns;
+}
+
 uint32_t run_lane_of(const struct run *r, const struct history_op *op)
 {
     return (uint32_t)op->process % r->o->concurrency % r->o->keys;

@@ -36,7 +36,8 @@ struct local {
     /* The current or last job advances a task instead of running a step. */
     bool job_works;
     int64_t work_ns; /* Earliest time to advance the task again. */
-    /* While the nemesis prolongs a fault, the later steps move by as much. */
+    /* While the nemesis prolongs a fault, or begins a listed one late, the later steps
+     * move by as much. */
     bool is_schedule_held;
     int64_t held_ns, tick_ns;
     bool has_step;
@@ -46,6 +47,7 @@ struct local {
     /* The fault of the current step; NULL if it is not recorded. */
     struct run_fault *fault;
     struct stalls_meter meter;
+    pid_t pids[CLUSTER_NODES_MAX]; /* After the last job, which may restart nodes. */
     uint64_t accepted[CLUSTER_NODES_MAX]; /* Connections, at the last had_client(). */
 };
 
@@ -135,7 +137,8 @@ static bool has_long_faults(const struct options *o)
 {
     const uint32_t fault_ms = o->fault_ms != 0 ? o->fault_ms : options_period_ms(o) / 2;
 
-    return KV_MAX(fault_ms, o->long_partition_ms) >= o->recovery_max_ms;
+    return options_tests_guarantees(o) ||
+           KV_MAX(fault_ms, o->long_partition_ms) >= o->recovery_max_ms;
 }
 
 static void job_work(uv_work_t *job)
@@ -154,6 +157,12 @@ static void job_work(uv_work_t *job)
         has_long_faults(l->r->o)) {
         t->tolerated = nemesis_tolerated(t->nemesis);
     }
+    for (uint32_t i = 0; t->outcome.value[0] != '\0' && i < l->r->o->nodes; i++) {
+        struct cluster_node_info node;
+
+        cluster_node(t->cluster, i + 1, &node);
+        t->pids[i] = node.pid;
+    }
 }
 
 static void job_done(uv_work_t *job, int status)
@@ -164,6 +173,9 @@ static void job_done(uv_work_t *job, int status)
 
     (void)status; /* Jobs are never canceled. */
     t->job_runs = false;
+    for (uint32_t i = 0; t->outcome.value[0] != '\0' && i < l->r->o->nodes; i++) {
+        l->r->nodes[i].pid = t->pids[i];
+    }
     task_note(l, t->outcome.finished);
     task_note(l, t->outcome.finished_job);
     effects_note(l->r, t->nemesis);
@@ -187,8 +199,12 @@ static void job_done(uv_work_t *job, int status)
     if (f != NULL && t->step.begins) {
         f->begin_ns += t->outcome.prepared_ms * NS_PER_MS;
         f->begun_ns = run_now_ns(l);
-        /* Service during a long partition that never began would prove nothing. */
-        f->tolerated = t->step.wants_group && !t->outcome.effective ? 0 : t->tolerated;
+        if (t->step.is_listed) {
+            t->held_ns =
+                f->begin_ns - l->r->times.clean_ns - (int64_t)t->step.at_ms * NS_PER_MS;
+        }
+        /* Service during a partition that never began would prove nothing. */
+        f->tolerated = t->step.is_listed && !t->outcome.effective ? 0 : t->tolerated;
         f->healthy = t->outcome.healthy;
         f->effective = t->outcome.effective;
         f->is_pending = t->outcome.pending;
@@ -235,11 +251,13 @@ static void faults_tick(struct run_loop *l)
     struct run *r = l->r;
     int64_t ms = schedule_advance_ms(l);
     bool due = t->has_step && !t->is_schedule_held && (int64_t)t->step.at_ms <= ms;
+    const bool must_go_on = t->has_step && t->step.is_required &&
+                            r->cut_short[0] == '\0' && !l->are_clients_done;
 
     if (t->job_runs) {
         return;
     }
-    if (run_heal_begin(l)) {
+    if (!must_go_on && run_heal_begin(l)) {
         job_begin(l);
         return;
     }
@@ -249,7 +267,7 @@ static void faults_tick(struct run_loop *l)
         t->job_works = true;
         job_begin(l);
     } else if (due) {
-        if (t->step.wants_group && r->program == NULL &&
+        if (t->step.is_listed && r->program == NULL &&
             !run_group_in_use(r, &t->step.group) &&
             ms < (int64_t)t->step.at_ms +
                      KV_MIN(RUN_FRESH_KEY_MS, r->o->long_partition_ms / 4)) {
@@ -285,6 +303,37 @@ static bool nodes_start(struct cluster *c, const struct options *o)
     return auth_admit(c, RUN_READY_MS);
 }
 
+static struct nemesis_options nemesis_options_of(const struct run_loop *l)
+{
+    const struct local *t = l->state;
+    const struct options *o = l->r->o;
+    const uint64_t phase_ms = (o->time_s - o->clean_s) * (uint64_t)MS_PER_S;
+
+    return (struct nemesis_options){
+        .text = o->nemesis,
+        .seed = l->seed_nemesis,
+        .copies = l->r->program != NULL ? o->copies : 0,
+        .spares_copies = o->spares_copies,
+        .is_encrypted = o->secure,
+        .lacks_proxy = strcmp(o->env, "proxy") != 0,
+        .interval_ms = options_period_ms(o),
+        .fault_ms = o->fault_ms,
+        .replicas = o->replicas,
+        .write_quorum = o->write_quorum,
+        .lead = o->lead,
+        .long_partition_ms = o->long_partition_ms,
+        .late_ms = phase_ms * 2 / 3,
+        .has_indirect = l->r->has_indirect,
+        .has_bottleneck = o->bottleneck != NULL,
+        .nodes = o->nodes,
+        .groups = o->groups,
+        .recovery_max_ms = o->recovery_max_ms,
+        .phase_ms = phase_ms,
+        .lacks_disk = o->bare_disk,
+        .lacks_shapes = cluster_env(t->cluster) == CLUSTER_VETH,
+    };
+}
+
 static int cluster_begin(struct run_loop *l)
 {
     struct local *t = l->state;
@@ -305,21 +354,7 @@ static int cluster_begin(struct run_loop *l)
         .spreads_leaders = options_spreads_leaders(r->o),
         .kvd_args = r->o->args,
     };
-    struct nemesis_options no = {
-        .text = r->o->nemesis,
-        .seed = l->seed_nemesis,
-        .copies = r->program != NULL ? r->o->copies : 0,
-        .spares_copies = r->o->spares_copies,
-        .is_encrypted = r->o->secure,
-        .lacks_proxy = strcmp(r->o->env, "proxy") != 0,
-        .interval_ms = options_period_ms(r->o),
-        .fault_ms = r->o->fault_ms,
-        .replicas = r->o->replicas,
-        .write_quorum = r->o->write_quorum,
-        .long_partition_ms = r->o->long_partition_ms,
-        .has_bottleneck = r->o->bottleneck != NULL,
-        .late_ms = (r->o->time_s - r->o->clean_s) * (uint64_t)MS_PER_S * 2 / 3,
-    };
+    struct nemesis_options no;
 
     if (!cluster_env_of(r->o->env, &co.env)) {
         return KV_EINVAL; /* Already checked by options_finish(). */
@@ -329,8 +364,9 @@ static int cluster_begin(struct run_loop *l)
         return KV_EIO;
     }
     snprintf(r->env, sizeof r->env, "%s", cluster_env_name(t->cluster));
-    r->has_indirect = no.has_indirect =
+    r->has_indirect =
         cluster_has_indirect(t->cluster) || strcmp(r->o->indirect_links, "on") == 0;
+    no = nemesis_options_of(l);
     if (nemesis_open(t->cluster, &no, &t->nemesis, error) != 0) {
         snprintf(r->error, sizeof r->error, "nemesis %s: %s", r->o->nemesis, error);
         return KV_EIO;
@@ -413,6 +449,20 @@ static void local_open(struct run_loop *l)
     }
 }
 
+/* The seed decides this, and the faults of the list are relative to the leaders. */
+static void leaders_narrate(const struct run_loop *l)
+{
+    const struct options *o = l->r->o;
+    const bool are_spread =
+        o->replicas < o->nodes || (options_spreads_leaders(o) && o->lead == 0);
+
+    if (options_tests_guarantees(o) && o->groups > 1) {
+        narrate_line(&l->narrator, run_now_ns(l), "in this run, kvd %s",
+                     are_spread ? "spreads the leaders over the nodes"
+                                : "keeps the leaders together on one node");
+    }
+}
+
 static void local_tick(struct run_loop *l)
 {
     struct local *t = l->state;
@@ -424,6 +474,7 @@ static void local_tick(struct run_loop *l)
                   &l->r->pauses);
     if (l->phase == RUN_FAULTS && !t->has_begun) {
         t->has_begun = true;
+        leaders_narrate(l);
         t->has_step = nemesis_next(t->nemesis, &t->step);
     } else if (l->phase == RUN_FAULTS) {
         faults_tick(l);

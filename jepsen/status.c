@@ -154,7 +154,7 @@ void status_compare(struct run *r, struct cluster *c, uint32_t ms)
     verdict_fact(v, "replicas", count);
     if (silent != 0) {
         verdict_doubt(v, "node %u does not report its state", silent);
-    } else if (!same && v->valid == VERDICT_UNKNOWN) {
+    } else if (!same && v->valid == VERDICT_UNKNOWN && !run_ended_stalled(r)) {
         struct verdict_anomaly anomaly = {.kind = "stays-behind"};
 
         snprintf(anomaly.text, sizeof anomaly.text,

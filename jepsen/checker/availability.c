@@ -225,13 +225,15 @@ static void missed_add(const struct history *h, const struct availability_fault 
     verdict_add(v, &a);
 }
 
-/* Adds the requests that it has judged to *io_total. */
-static void healthy_check(const struct history *h, const struct availability_fault *f,
+/* Adds the requests that it has judged to *io_total. Returns false if it judges none,
+ * because stalls may explain why too many were missed. */
+static bool healthy_check(const struct history *h, const struct availability_fault *f,
                           const struct stalls *stalls, struct service *io_total,
                           struct verdict *v)
 {
     struct service kinds[HISTORY_F_COUNT] = {{0}};
-    const uint32_t before = io_total->all;
+    uint32_t all = 0, missed = 0;
+    bool is_violated = false, is_excused = false;
 
     services_count(h, f, stalls, kinds);
     for (const struct service *s = kinds; s < kinds + HISTORY_F_COUNT; s++) {
@@ -239,20 +241,25 @@ static void healthy_check(const struct history *h, const struct availability_fau
 
         if (s->missed - s->stalled > allowed) {
             missed_add(h, f, s, v);
+            is_violated = true;
         } else if (s->missed > allowed) {
-            verdict_doubt(
-                v,
-                "during %s, %u of %u %s operations failed or were late, but stalls "
-                "of this machine may explain %u; repeat the run on an idle machine",
-                f->kind, s->missed, s->all, history_f_name((enum history_f)(s - kinds)),
-                s->stalled);
+            is_excused = true;
         }
-        io_total->all += s->all;
-        io_total->missed += s->missed;
+        all += s->all;
+        missed += s->missed;
     }
-    if (io_total->all == before) {
+    if (all == 0) {
+        is_excused = stalls_overlap_ns(stalls, f->serves_ns, f->end_ns) > 0;
+    }
+    if (is_excused && !is_violated) {
+        return false;
+    }
+    if (all == 0) {
         verdict_doubt(v, "no request began at a healthy node during %s", f->kind);
     }
+    io_total->all += all;
+    io_total->missed += missed;
+    return true;
 }
 
 /* ---- all ---- */
@@ -287,11 +294,13 @@ void availability_check(const struct history *h,
         if (faults[i].serves_ns == 0) {
             continue;
         }
-        out->is_measured = false;
-        if (faults[i].healthy != 0) {
-            healthy_check(h, &faults[i], stalls, &total, out);
-        } else {
+        if (faults[i].healthy == 0) {
             service_check(h, &faults[i], pauses, out);
+            out->is_measured = false;
+        } else if (healthy_check(h, &faults[i], stalls, &total, out)) {
+            out->is_measured = false;
+        } else if (faults[i].out_is_stalled != NULL) {
+            *faults[i].out_is_stalled = true;
         }
     }
     if (total.all > 0 && out->valid == VERDICT_VALID) {

@@ -22,6 +22,8 @@ struct availability_fault {
     int64_t serves_ns; /* Requests from then on must succeed; 0: they need not. */
     /* Degraded links: only these nodes must serve, but promptly. A mask; else 0. */
     uint32_t healthy;
+    /* Set if stalls may explain their bad service, and so excuse it. May be NULL. */
+    bool *out_is_stalled;
 };
 
 enum {
@@ -47,10 +49,10 @@ double availability_gap_ms(const struct history *h, const struct stalls *pauses,
 
 /* Measures. Facts per kind: KIND_recover_p50_ms, _p99_ms, _max_ms, KIND_gap_max_ms,
  * KIND_never (faults in which writes did not succeed again). Invalid (`unavailable`) if
- * too many requests failed after a serves_ns, or were late at a `healthy` node. Unknown
- * if `stalls` can explain the latter, or without memory. Requests that `pauses` can
- * explain are not counted. *out is initialised here, and
- * is only measured if no fault has a serves_ns. */
+ * too many requests failed after a serves_ns, or were late at a `healthy` node and
+ * `stalls` cannot explain that. Unknown without memory. Requests that `pauses` can
+ * explain are not counted. *out is initialised here, and is only measured if no fault
+ * was judged. */
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
                         const struct stalls *stalls, const struct stalls *pauses,

@@ -79,13 +79,21 @@ static bool links_degrade(struct nemesis *n, const struct fault_grudge *links,
     return true;
 }
 
+static uint32_t node_pick(struct nemesis *n, struct nemesis_fault *f)
+{
+    if (strcmp(f->word, "leaders") == 0) { /* Only guarantees.c uses this target. */
+        return nemesis_leader(n, f);
+    }
+    return targets_any(&f->prng, CLUSTER_ALL(n->nodes));
+}
+
 static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
                            const struct degradation *d, struct nemesis_outcome *out)
 {
     const uint64_t begin_ms = monotonic_ms();
     const bool is_link = strncmp(f->word, "link", 4) == 0;
     const uint32_t all = CLUSTER_ALL(n->nodes);
-    const uint32_t node = targets_any(&f->prng, all);
+    const uint32_t node = node_pick(n, f);
     const uint32_t others = all & ~CLUSTER_BIT(node);
     const uint32_t peer = targets_any(&f->prng, others);
     const uint32_t peers = is_link ? CLUSTER_BIT(peer) : others;
@@ -101,7 +109,7 @@ static bool degraded_begin(struct nemesis *n, struct nemesis_fault *f,
         return nemesis_blame(out, "another fault is already degrading the links");
     }
     /* Together with another kind of fault, any request may legitimately be slow. */
-    if (n->plan.items_count == 1) {
+    if (n->plan.items_count <= 1) {
         out->healthy = tolerated_if_cut(n, &cut);
         out->prepared_ms = (uint32_t)(monotonic_ms() - begin_ms);
     }

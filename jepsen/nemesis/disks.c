@@ -211,6 +211,11 @@ static bool clock_begin(struct nemesis *n, struct nemesis_fault *f,
               cluster_up(n->c);
     offset_ms = (int64_t)1 << prng_between(&f->prng, CLOCK_SHIFT_MIN, CLOCK_SHIFT_MAX);
     offset_ms = prng_below(&f->prng, 2) == 0 ? offset_ms : -offset_ms;
+    /* Only guarantees.c uses this target. It includes the leader of every group. */
+    if (strcmp(f->word, "forward") == 0) {
+        f->mask = cluster_up(n->c);
+        offset_ms = (int64_t)1 << CLOCK_SHIFT_MAX;
+    }
     if (strobe) {
         strobe_ms = 1u << prng_below(&f->prng, STROBE_SHIFT_MAX + 1);
     }

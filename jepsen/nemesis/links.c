@@ -111,6 +111,21 @@ static bool reader_isolate(struct nemesis *n, struct nemesis_fault *f,
     return partition_cut(n, f, &g, out);
 }
 
+/* Cuts off a leader with the largest minority. Of three or four nodes it cuts off two,
+ * so that the leader keeps a follower. Only guarantees.c uses this shape. */
+static bool minority_isolate(struct nemesis *n, struct nemesis_fault *f,
+                             struct nemesis_outcome *out)
+{
+    uint32_t side = CLUSTER_BIT(nemesis_leader(n, f));
+    struct fault_grudge g = {{0}};
+
+    while (targets_count(side) < KV_MAX((n->nodes - 1) / 2, 2u)) {
+        side |= CLUSTER_BIT(targets_any(&f->prng, CLUSTER_ALL(n->nodes) & ~side));
+    }
+    targets_side_cut(&g, n->nodes, side, TARGETS_BOTH);
+    return partition_cut(n, f, &g, out);
+}
+
 static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
                             struct nemesis_outcome *out)
 {
@@ -121,6 +136,9 @@ static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
 
     if (strcmp(f->word, "reader") == 0 && n->nodes > 1) {
         return reader_isolate(n, f, out);
+    }
+    if (strcmp(f->word, "leaders-minority") == 0) {
+        return minority_isolate(n, f, out);
     }
     memcpy(shape, f->word, sizeof shape);
     way = way_split(shape);

@@ -12,10 +12,12 @@
 #include "jepsen/text.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/io/monotonic.h"
 #include "rpc/map.h"
 
 enum {
     METRICS_MS = 1000,
+    RECOVERED_MS = 10000, /* The longest wait before a fault of a list. */
 };
 
 static const struct nemesis_action *const actions[] = {
@@ -69,14 +71,11 @@ const struct nemesis_kind *nemesis_kind(uint32_t i)
 
 /* ---- for the actions ---- */
 
-uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f)
+static uint32_t leaders_find(struct nemesis *n, struct nemesis_fault *f)
 {
     uint32_t groups;
     uint32_t mask = 0;
 
-    if (strcmp(f->word, "leaders") != 0) {
-        return targets_nodes(&f->prng, n->nodes, f->word);
-    }
     if (f->group != 0) {
         mask = cluster_leaders(n->c, f->group);
     }
@@ -88,6 +87,21 @@ uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f)
         mask = cluster_leaders(n->c, cluster_group_id(n->c, at));
     }
     return mask;
+}
+
+uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f)
+{
+    if (strcmp(f->word, "leaders") == 0) {
+        return leaders_find(n, f);
+    }
+    return targets_nodes(&f->prng, n->nodes, f->word);
+}
+
+uint32_t nemesis_leader(struct nemesis *n, struct nemesis_fault *f)
+{
+    const uint32_t leaders = leaders_find(n, f);
+
+    return targets_any(&f->prng, leaders != 0 ? leaders : CLUSTER_ALL(n->nodes));
 }
 
 uint32_t nemesis_exchanged(const struct nemesis *n)
@@ -266,6 +280,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     n->nodes = cluster_size(c);
     n->replicas = o->replicas != 0 ? o->replicas : map_copies_default(n->nodes);
     n->write_quorum = o->write_quorum;
+    n->lead = KV_MAX(o->lead, 1u);
     n->late_ms = o->late_ms != 0 ? o->late_ms : UINT64_MAX;
     rc = plan_init(&n->plan, o, error);
     if (rc == 0) {
@@ -274,6 +289,9 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
     if (rc != 0) {
         kv_mem_free(n);
         return rc;
+    }
+    if (n->plan.guarantees.has_deposed) {
+        (void)nemesis_deposed.open(n); /* The list has checked what it needs. */
     }
     if (n->plan.is_round) {
         cluster_copies(c)->reads_requests = n->reads_requests;
@@ -324,7 +342,8 @@ bool nemesis_next(struct nemesis *n, struct nemesis_step *out)
         .kind = a->kind.name,
         .begins = begins,
         .fault = f->number,
-        .wants_group = begins && f->is_long,
+        .is_listed = begins && f->is_listed,
+        .is_required = f->is_required,
         .slot = (uint32_t)slot,
     };
     snprintf(out->value, sizeof out->value, ":%s", f->word);
@@ -365,7 +384,8 @@ static void fault_describe(const struct nemesis *n, const struct nemesis_fault *
     bool has_cut = out->text[0] != '\0';
     uint32_t mask = f->mask;
 
-    if (has_cut && (f->action->end == partition_end || f->begin_ms != 0)) {
+    if (has_cut && (f->action->end == partition_end || f->action == &nemesis_deposed ||
+                    f->begin_ms != 0)) {
         return;
     }
     if (f->action == &nemesis_rollback || mask == CLUSTER_ALL(n->nodes)) {
@@ -383,6 +403,17 @@ static void fault_describe(const struct nemesis *n, const struct nemesis_fault *
     }
 }
 
+/* Waits until the cluster has recovered from earlier faults, and returns how long that
+ * took. If it does not recover, the verdicts on the next fault say so. */
+static uint32_t recovery_wait_ms(struct nemesis *n)
+{
+    const uint64_t begin_ms = monotonic_ms();
+    const int rc = cluster_wait_ready(n->c, CLUSTER_ALL(n->nodes), RECOVERED_MS);
+
+    (void)rc;
+    return (uint32_t)(monotonic_ms() - begin_ms);
+}
+
 void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
                 struct nemesis_outcome *out)
 {
@@ -391,10 +422,13 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
     *out = (struct nemesis_outcome){.effective = false};
     KV_ASSERT(step->slot < PLAN_ITEMS_MAX && f->action != NULL);
     if (step->begins) {
+        const uint32_t waited_ms = step->is_listed ? recovery_wait_ms(n) : 0;
+
         n->sum.begun++;
         f->begun = true;
         f->group = step->group;
         out->effective = f->action->begin(n, f, out) && !out->pending;
+        out->prepared_ms += waited_ms;
         fault_describe(n, f, out);
         if (out->effective) {
             n->sum.effective++;

@@ -29,10 +29,13 @@ enum {
     NEMESIS_WORK_MS = 50, /* Between two turns of a task that has to wait. */
     /* The longest time for which kvd avoids a link after its last relapse. */
     NEMESIS_HOLD_DOWN_MS = 320000,
+    NEMESIS_IMPAIRED_MS = 10000, /* kvd promises to avoid a slow node within this. */
 };
 
 /* The text that selects a program's default faults; see round.h. */
 #define NEMESIS_ROUND "round"
+/* The text that selects the faults of `make partition-test`; see guarantees.h. */
+#define NEMESIS_GUARANTEES "guarantees"
 
 /* A row of the registry. */
 struct nemesis_kind {
@@ -55,10 +58,16 @@ struct nemesis_options {
     uint32_t fault_ms;          /* Of each fault, from its period's start; 0: drawn. */
     uint32_t replicas;          /* Of each group at first; 0: kvd's default. */
     uint32_t write_quorum;      /* Of the groups that own keys; 0: the majority. */
-    uint32_t long_partition_ms; /* Of a first fault before the periods; 0: none. */
+    uint32_t lead;              /* The node with --lead; 0: none. */
+    uint32_t long_partition_ms; /* Of the leader alone; 0: none, or the list's own. */
     uint64_t late_ms;    /* An upgrade from then on raises the level; 0: at the end. */
     bool has_indirect;   /* The nodes are expected to use indirect links. */
     bool has_bottleneck; /* nemesis_capacity_set() precedes the first step. */
+    /* Only for NEMESIS_GUARANTEES, which also needs `replicas`. */
+    uint32_t nodes, groups;
+    uint32_t recovery_max_ms;
+    uint64_t phase_ms;             /* The time for all faults. */
+    bool lacks_disk, lacks_shapes; /* See nemesis_kind. */
 };
 
 struct nemesis;
@@ -70,8 +79,11 @@ struct nemesis_step {
     const char *kind; /* Name in the registry; for shading in plots. */
     bool begins;      /* It begins a fault; false: it ends one. */
     char value[NEMESIS_VALUE_BYTES]; /* :value of the row before, as EDN. */
-    uint32_t fault;   /* Number of the fault, the same in its beginning and end. */
-    bool wants_group; /* The runner should set `group` before the step. */
+    uint32_t fault; /* Number of the fault, the same in its beginning and end. */
+    /* It belongs to a fixed list. It waits for a ready cluster, and the runner should
+     * set `group` before it, and delay the later steps if it begins late. */
+    bool is_listed;
+    bool is_required; /* The runner should carry it out even if its time is over. */
     uint32_t group;   /* The group that `leaders` means; 0: a random one. */
     uint32_t slot;    /* Ours: the fault's place in the table. */
 };

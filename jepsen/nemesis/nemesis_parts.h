@@ -79,6 +79,8 @@ struct nemesis {
     uint32_t nodes;
     uint32_t replicas;     /* Of each group, while no task is under way. */
     uint32_t write_quorum; /* 0: the majority. */
+    uint32_t lead;         /* The node that `deposed` cuts off, */
+    bool leads_long;       /* and whether it now has that role. */
     struct plan plan;
     struct nemesis_fault faults[PLAN_ITEMS_MAX]; /* By place in the plan. */
     struct nemesis_summary sum;
@@ -160,6 +162,9 @@ extern const struct nemesis_action nemesis_refusal;
 
 /* The nodes that f->word means; "leaders": of a group that f draws, as of now. */
 uint32_t nemesis_targets(struct nemesis *n, struct nemesis_fault *f);
+
+/* Returns one leader of the group that nemesis_targets() picks, or else any node. */
+uint32_t nemesis_leader(struct nemesis *n, struct nemesis_fault *f);
 
 /* Returns the nodes that do not have their own files, because of wipe or clone. */
 uint32_t nemesis_exchanged(const struct nemesis *n);

@@ -62,6 +62,21 @@ static const char *partial_open(struct nemesis *n)
     return n->nodes < 3 ? "at least 3 nodes" : NULL;
 }
 
+/* Cuts the link between a leader and one other node, which can then serve only through
+ * an indirect link. So its service is the probe. Only guarantees.c uses this shape. */
+static bool leader_link_cut(struct nemesis *n, struct nemesis_fault *f,
+                            struct nemesis_outcome *out)
+{
+    const uint32_t leader = nemesis_leader(n, f);
+    const uint32_t other =
+        targets_any(&f->prng, CLUSTER_ALL(n->nodes) & ~CLUSTER_BIT(leader));
+    struct fault_grudge g = {{0}};
+
+    g.from[leader] = 1u << other;
+    g.from[other] = 1u << leader;
+    return partition_cut(n, f, &g, out);
+}
+
 static bool partial_begin(struct nemesis *n, struct nemesis_fault *f,
                           struct nemesis_outcome *out)
 {
@@ -70,6 +85,9 @@ static bool partial_begin(struct nemesis *n, struct nemesis_fault *f,
     const char *shape = f->word;
     struct fault_grudge g;
 
+    if (strcmp(f->word, "leaders") == 0) {
+        return leader_link_cut(n, f, out);
+    }
     if (is_stale) {
         shape = "star";
     } else if (strcmp(f->word, "one-way") == 0) {

@@ -86,9 +86,9 @@ static int item_read(struct plan *p, const char *text, size_t len, char *error)
         p->swarm = true;
         return 0;
     }
-    if (strcmp(item, NEMESIS_ROUND) == 0) {
+    if (strcmp(item, NEMESIS_ROUND) == 0 || strcmp(item, NEMESIS_GUARANTEES) == 0) {
         snprintf(error, CLUSTER_ERROR_BYTES,
-                 NEMESIS_ROUND " has its own faults; give it alone, or name the kinds");
+                 "%s has its own faults; give it alone, or name the kinds", item);
         return KV_EINVAL;
     }
     for (uint32_t i = 0; (k = nemesis_kind(i)) != NULL; i++) {
@@ -116,18 +116,21 @@ static int item_read(struct plan *p, const char *text, size_t len, char *error)
     return KV_EINVAL;
 }
 
-static void long_partition_add(struct plan *p, uint32_t length_ms)
+/* Adds a fault that begins after the rest of the previous such fault. */
+static struct plan_fault *fixed_add(struct plan *p, const struct round_fault *next)
 {
     struct plan_fault *f = &p->faults[p->faults_count++];
 
-    *f = (struct plan_fault){.kind = kind_find("partition"),
-                             .number = ++p->numbers,
-                             .seed = prng_next(&p->prng),
-                             .word = "leaders",
-                             .end_ms = length_ms,
-                             .is_long = true};
-    /* The nodes must connect again before the next fault. */
-    p->first_ms = length_ms + p->interval_ms / 2;
+    *f = (struct plan_fault){
+        .kind = kind_find(next->kind),
+        .number = ++p->numbers,
+        .seed = prng_next(&p->prng),
+        .begin_ms = p->first_ms,
+        .end_ms = p->first_ms + next->length_ms,
+    };
+    snprintf(f->word, sizeof f->word, "%s", next->word);
+    p->first_ms = f->end_ms + next->rest_ms;
+    return f;
 }
 
 int plan_init(struct plan *p, const struct nemesis_options *o, char *error)
@@ -140,10 +143,20 @@ int plan_init(struct plan *p, const struct nemesis_options *o, char *error)
         .fault_ms = o->fault_ms,
         .has_program = o->copies > 0,
         .is_round = strcmp(text, NEMESIS_ROUND) == 0,
+        .is_guarantees = strcmp(text, NEMESIS_GUARANTEES) == 0,
     };
     prng_init(&p->prng, o->seed);
+    if (p->is_guarantees) {
+        guarantees_init(&p->guarantees, o, &p->prng);
+        return 0;
+    }
     if (o->long_partition_ms != 0) {
-        long_partition_add(p, o->long_partition_ms);
+        /* The nodes must connect again before the next fault. */
+        const struct round_fault alone = {"partition", "leaders",
+                                          .length_ms = o->long_partition_ms,
+                                          .rest_ms = p->interval_ms / 2};
+
+        fixed_add(p, &alone)->is_listed = true;
     }
     if (p->is_round) {
         round_init(&p->round, o);
@@ -198,18 +211,24 @@ static void fault_add(struct plan *p, const struct plan_item *item, uint64_t sta
 
 static void round_fault_add(struct plan *p)
 {
-    const struct round_fault *next = round_next(&p->round);
-    struct plan_fault *f = &p->faults[p->faults_count++];
+    struct round_fault next = *round_next(&p->round);
 
-    *f = (struct plan_fault){
-        .kind = kind_find(next->kind),
-        .number = ++p->numbers,
-        .seed = prng_next(&p->prng),
-        .begin_ms = p->first_ms,
-        .end_ms = p->first_ms + (p->fault_ms != 0 ? p->fault_ms : next->length_ms),
-    };
-    snprintf(f->word, sizeof f->word, "%s", next->word);
-    p->first_ms = f->end_ms + next->rest_ms;
+    if (p->fault_ms != 0) {
+        next.length_ms = p->fault_ms;
+    }
+    (void)fixed_add(p, &next);
+}
+
+static void guarantees_fault_add(struct plan *p)
+{
+    const struct round_fault *next = guarantees_next(&p->guarantees);
+
+    if (next != NULL) {
+        struct plan_fault *f = fixed_add(p, next);
+
+        f->is_listed = true;
+        f->is_required = f->number <= p->guarantees.count;
+    }
 }
 
 /* Draws up to PLAN_SWARM_MAX of the items; a quarter of the time none. */
@@ -240,6 +259,10 @@ static void period_begin(struct plan *p)
     p->faults_count = 0;
     if (p->is_round) {
         round_fault_add(p);
+        return;
+    }
+    if (p->is_guarantees) {
+        guarantees_fault_add(p);
         return;
     }
     if (p->swarm) {

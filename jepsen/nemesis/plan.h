@@ -5,6 +5,7 @@
  * quiet; or it begins with the period and lasts fault_ms. With "swarm" a period draws
  * one to three of the kinds, or, a quarter of the time, none. A long partition, if
  * there is one, comes first, and the periods begin half a period after its end.
+ * With "guarantees" each period is one fault of guarantees.h, which has its own.
  *
  * A short program should meet the same faults with every seed. So its first period has
  * each kind's first target and begins them at once, and a swarm leaves no period empty.
@@ -15,6 +16,7 @@
 #ifndef KV_JEPSEN_NEMESIS_PLAN_H
 #define KV_JEPSEN_NEMESIS_PLAN_H
 
+#include "jepsen/nemesis/guarantees.h"
 #include "jepsen/nemesis/nemesis.h"
 #include "jepsen/nemesis/round.h"
 #include "common/base/prng.h"
@@ -42,7 +44,7 @@ struct plan_fault {
     uint64_t end_ms;
     bool begun; /* Handed out, as the next. */
     bool ended;
-    bool is_long; /* The long partition. */
+    bool is_listed, is_required; /* See nemesis_step. */
 };
 
 struct plan {
@@ -52,9 +54,11 @@ struct plan {
     bool has_program;
     bool is_round;
     struct round round;
+    bool is_guarantees;
+    struct guarantees guarantees;
     uint32_t interval_ms;
     uint32_t fault_ms; /* 0: drawn. */
-    uint64_t first_ms; /* The start of the first period, or of the round's next. */
+    uint64_t first_ms; /* The start of the first period, or of a list's next. */
     struct prng prng;
     uint64_t period;                          /* Periods begun. */
     uint32_t numbers;                         /* Faults so far. */

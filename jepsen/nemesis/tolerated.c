@@ -107,7 +107,8 @@ static bool faults_are_modeled(const struct nemesis *n)
         const struct nemesis_action *a = f->action;
 
         if (f->begun && a->end != partition_end && a != &nemesis_tunnel &&
-            a != &nemesis_kill && a != &nemesis_term && a != &nemesis_pause) {
+            a != &nemesis_deposed && a != &nemesis_kill && a != &nemesis_term &&
+            a != &nemesis_pause) {
             return false;
         }
     }

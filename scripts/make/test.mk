@@ -239,16 +239,13 @@ cluster_option = $(if $(call given,$(1)),$(2) $(call quoted,$(call given,$(1))))
 PARTITION_CLUSTER = $(call cluster_option,NODES,--nodes) $(call cluster_option,NGROUPS,--groups) \
   $(call cluster_option,REPLICAS,--replicas) $(call cluster_option,LEAD,--lead) \
   $(if $(filter $(SECURE_ON),$(SECURE_WORD)),--secure)
-# The long partition takes a quarter of the run. docs/guarantees.md promises service within 5 s of a cut.
 .PHONY: partition-test
 partition-test: ## build kvjepsen and run a one-minute partition test on five nodes (PARTITION_SECONDS= PARTITION_SEED= PARTITION_ARGS=; NODES= NGROUPS= REPLICAS= LEAD= SECURE=1)
 	$(if $(filter-out $(SECURE_ON) $(SECURE_OFF),$(SECURE_WORD)),$(error SECURE=$(SECURE): use SECURE=1 for TLS and authentication, or omit it))
 	@scripts/deps.sh build
 	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
-	@exec $(O)/kvjepsen --workload register --nemesis partition --time $(PARTITION_SECONDS) \
-	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress \
-	  --long-partition $$(($(PARTITION_SECONDS) * 250)) --recovery-max 5000 --indirect-links on \
-	  --leaders together $(PARTITION_CLUSTER) $(PARTITION_ARGS)
+	@exec $(O)/kvjepsen --workload register --nemesis guarantees --time $(PARTITION_SECONDS) \
+	  $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress $(PARTITION_CLUSTER) $(PARTITION_ARGS)
 
 .PHONY: apps
 apps: all ## check that kvjepsen finds the bugs of small applications, and blames no corrected twin (T=name selects one)

@@ -59,10 +59,10 @@ static void kinds_are_measured_apart(void **state)
 {
     const int64_t ms[] = {10, 20, 220};
     const struct availability_fault faults[] = {
-        {"kill", 25 * MS, 100 * MS, 195, 0, 0},
-        {"partition", 100 * MS, 200 * MS, 40, 0, 0},
-        {"kill", 100 * MS, 200 * MS, 5, 0, 0},
-        {"kill", 200 * MS, 210 * MS, -1, 0, 0},
+        {"kill", 25 * MS, 100 * MS, 195, 0, 0, NULL},
+        {"partition", 100 * MS, 200 * MS, 40, 0, 0, NULL},
+        {"kill", 100 * MS, 200 * MS, 5, 0, 0, NULL},
+        {"kill", 200 * MS, 210 * MS, -1, 0, 0, NULL},
     };
     struct history h;
     struct verdict v;
@@ -87,7 +87,7 @@ static enum verdict_valid served_with(const struct stalls *pauses,
                                       int64_t serves_ms)
 {
     const struct availability_fault fault = {"sick",         MS, 300 * MS, 1,
-                                             serves_ms * MS, 0};
+                                             serves_ms * MS, 0,  NULL};
     enum verdict_valid valid;
     struct history h;
     struct verdict v;
@@ -137,7 +137,7 @@ static void each_node_must_serve_after_a_tolerated_fault(void **state)
  * Nodes 1 to 3 get a request in turn, one every 2 s: 100 each in the judged time. Those
  * of `node` are of the kind `f`, and the others are reads. */
 struct example {
-    enum verdict_valid verdict;
+    enum verdict_valid verdict; /* VERDICT_UNKNOWN stands for "not judged". */
     uint32_t node;
     enum history_f f;
     int64_t from_s; /* From then on, `count` requests of that node end like this: */
@@ -184,7 +184,7 @@ static void healthy_nodes_must_serve_each_kind_promptly(void **state)
         {VERDICT_VALID, 3, HISTORY_WRITE, 0, 100, HISTORY_FAIL, 1, 0, 0},
         {VERDICT_VALID, 2, HISTORY_WRITE, 0, 3, HISTORY_FAIL, 1, 0, 0},
         {VERDICT_VALID, 2, HISTORY_WRITE, 608, 2, HISTORY_FAIL, 1, 0, 0},
-        /* Stalls turn only the failures that they explain into doubt. */
+        /* Stalls excuse only the failures that they explain. */
         {VERDICT_UNKNOWN, 2, HISTORY_WRITE, 98, 2, HISTORY_FAIL, 1, 97, 105},
         {VERDICT_INVALID, 2, HISTORY_WRITE, 98, 4, HISTORY_FAIL, 1, 97, 105},
         {VERDICT_INVALID, 2, HISTORY_WRITE, 98, 2, HISTORY_FAIL, 1, 50, 60},
@@ -193,21 +193,28 @@ static void healthy_nodes_must_serve_each_kind_promptly(void **state)
         {VERDICT_INVALID, 2, HISTORY_WRITE, 14, 2, HISTORY_FAIL, 1, 1, 4},
         {VERDICT_UNKNOWN, 2, HISTORY_WRITE, 14, 2, HISTORY_FAIL, 1, 1, 6},
     };
-    const struct availability_fault fault = {
-        .kind = "far", .end_ns = 610000 * MS, .serves_ns = 10000 * MS, .healthy = 3};
+    bool is_stalled;
+    const struct availability_fault fault = {.kind = "far",
+                                             .end_ns = 610000 * MS,
+                                             .serves_ns = 10000 * MS,
+                                             .healthy = 3,
+                                             .out_is_stalled = &is_stalled};
     static struct stalls stalls;
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(examples); i++) {
         const struct example *e = &examples[i];
+        const bool is_excused = e->verdict == VERDICT_UNKNOWN;
         struct history h;
         struct verdict v;
 
         example_fill(&h, e);
+        is_stalled = false;
         stalls.count = 0;
         stalls_add(&stalls, e->stall_begin_s * 1000 * MS, e->stall_end_s * 1000 * MS);
         availability_check(&h, &fault, 1, &stalls, &no_stalls, &v);
-        if (v.valid != e->verdict || v.is_measured) {
+        if (v.valid != (is_excused ? VERDICT_VALID : e->verdict) ||
+            v.is_measured != is_excused || is_stalled != is_excused) {
             fail_msg("example %zu is %s: %s", i, verdict_label(&v), v.text);
         }
         verdict_close(&v);

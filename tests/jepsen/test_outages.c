@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "jepsen/judge.h"
 #include "jepsen/narrate.h"
 #include "jepsen/nemesis/targets.h"
 #include "jepsen/outages.h"
@@ -229,8 +230,8 @@ static void a_pause_is_no_outage_and_hides_none(void **state)
     static const struct scene scenes[] = {
         {16000, 1000, 15, 3000, 3100, HISTORY_FAIL, 0, 6000, "valid", "continued",
          "not run for 6.1 s"},
-        {16000, 1000, 15, 3000, 3100, HISTORY_FAIL, 0, 12000, "unknown", "continued",
-         "paused for too much"},
+        {16000, 1000, 15, 3000, 3100, HISTORY_FAIL, 0, 12000, "measured", "continued",
+         "machine was too slow"},
         {16000, 1000, 15, 1000, 16000, HISTORY_FAIL, 0, 6000, "invalid",
          "did not resume", "for 8900 ms"},
     };
@@ -261,6 +262,91 @@ static void writes_that_keep_failing_are_an_outage(void **state)
     }
 }
 
+/* All writes fail for 8 s of a fault that begins at 10 s. */
+static void a_slow_machine_excuses_only_what_it_can_explain(void **state)
+{
+    static const struct {
+        int64_t stall_begin_ms, stall_end_ms;
+        int64_t from_ms; /* Writes time out from then on. */
+        const char *verdict;
+        enum run_service service;
+    } examples[] = {
+        {0, 0, 10000, "invalid", RUN_SERVICE_JUDGED},
+        {11000, 13000, 10000, "invalid", RUN_SERVICE_JUDGED},
+        {1000, 8000, 10000, "invalid", RUN_SERVICE_JUDGED},
+        {11000, 15000, 10000, "measured", RUN_SERVICE_MACHINE_TOO_SLOW},
+        {0, 0, 5000, "measured", RUN_SERVICE_MACHINE_TOO_SLOW},
+        /* Stalls do not matter without an outage. */
+        {0, 40000, 18000, "valid", RUN_SERVICE_JUDGED},
+    };
+    static struct options o;
+    static struct run r;
+
+    (void)state;
+    options_init(&o);
+    o.nodes = o.keys = 2;
+    o.concurrency = 4;
+    o.recovery_max_ms = 5000;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(examples); i++) {
+        const struct scene s = {.deadline_ms = 1000,
+                                .writers = 15,
+                                .from_ms = examples[i].from_ms,
+                                .until_ms = 18000,
+                                .outcome = HISTORY_FAIL};
+        struct verdict *v;
+
+        assert_int_equal(run_open(&r, &o), 0);
+        scene_play(&r, &s);
+        stalls_add(&r.stalls, examples[i].stall_begin_ms * MS,
+                   examples[i].stall_end_ms * MS);
+        r.times.clean_ns = 10000 * MS;
+        r.times.faults_ns = 25000 * MS;
+        r.faults[r.faults_count++] =
+            (struct run_fault){.begin_ns = 10000 * MS, .tolerated = 3};
+        v = run_verdict(&r, "availability");
+        v->is_measured = true;
+        outages_judge(&r, v);
+        assert_string_equal(verdict_label(v), examples[i].verdict);
+        assert_int_equal(r.faults[0].service, examples[i].service);
+        run_close(&r);
+    }
+}
+
+static const char *label_of(const struct run *r, const char *checker)
+{
+    const struct verdict *v = r->verdicts;
+
+    while (strcmp(v->checker, checker) != 0) {
+        v++;
+    }
+    return verdict_label(v);
+}
+
+/* One fault is not confirmed, and the cluster misses every timeout after the faults. */
+static void a_slow_machine_excuses_probes_and_a_late_recovery(void **state)
+{
+    static struct options o;
+    static struct run r;
+
+    (void)state;
+    options_init(&o);
+    o.nemesis = NEMESIS_GUARANTEES;
+    o.nodes = o.concurrency = 1;
+    for (int is_slow = 0; is_slow <= 1; is_slow++) {
+        assert_int_equal(run_open(&r, &o), 0);
+        stalls_add(&r.stalls, 0, is_slow ? 9000 * MS : 0);
+        r.times = (struct run_times){.faults_ns = 3000 * MS, .final_ns = 9000 * MS};
+        r.nemesis = (struct nemesis_summary){.begun = 2, .effective = 1};
+        r.faults[r.faults_count++] =
+            (struct run_fault){.begin_ns = 1000 * MS, .begun_ns = 2000 * MS};
+        r.final_failed = r.stops_late = 1;
+        judge_run(&r);
+        assert_string_equal(label_of(&r, "nemesis"), is_slow ? "valid" : "unknown");
+        assert_string_equal(label_of(&r, "nodes"), is_slow ? "unknown" : "invalid");
+        run_close(&r);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -269,6 +355,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(waiting_for_a_lost_write_is_no_outage),
         cmocka_unit_test(a_pause_is_no_outage_and_hides_none),
         cmocka_unit_test(writes_that_keep_failing_are_an_outage),
+        cmocka_unit_test(a_slow_machine_excuses_only_what_it_can_explain),
+        cmocka_unit_test(a_slow_machine_excuses_probes_and_a_late_recovery),
     };
 
     if (argc > 1) {

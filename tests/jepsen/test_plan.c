@@ -6,6 +6,7 @@
 #include "jepsen/nemesis/plan.h"
 #include "jepsen/nemesis/targets.h"
 #include "jepsen/text.h"
+#include "jepsen/text.h"
 
 /* ---- plan ---- */
 
@@ -427,6 +428,94 @@ static void the_long_partition_precedes_the_periods(void **state)
     assert_in_range(p.faults[0].begin_ms, 9500, 9750);
 }
 
+static const struct nemesis_options minute = {.text = NEMESIS_GUARANTEES,
+                                              .nodes = 5,
+                                              .replicas = 5,
+                                              .groups = 4,
+                                              .has_indirect = true,
+                                              .recovery_max_ms = 5000,
+                                              .phase_ms = 56000};
+
+/* Lists the faults as "kind:word/seconds", and checks that they fit into the run. */
+static const char *list_of(const struct nemesis_options *o)
+{
+    static char text[1024];
+    char error[CLUSTER_ERROR_BYTES];
+    struct plan p;
+    bool begins;
+
+    text[0] = '\0';
+    assert_int_equal(plan_init(&p, o, error), 0);
+    while (plan_next(&p, &begins) == 0) {
+        const struct plan_fault *f = &p.faults[0];
+
+        assert_true(f->end_ms < o->phase_ms);
+        if (begins) {
+            text_add(text, sizeof text, "%s:%s/%u ", nemesis_kind(f->kind)->name,
+                     f->word, (uint32_t)(f->end_ms - f->begin_ms) / 1000);
+        }
+    }
+    return text;
+}
+
+/* The order of the words of `expected` does not matter. */
+static void list_expect(const struct nemesis_options *o, const char *expected)
+{
+    const char *list = list_of(o);
+    char word[PLAN_WORD_BYTES];
+
+    for (uint32_t i = 0; plan_word(expected, i, word); i++) {
+        if (strstr(list, word) == NULL || strlen(list) != strlen(expected) + 1) {
+            fail_msg("%s", list);
+        }
+    }
+}
+
+#define PARTITIONS "partition:leaders/7 partition:leaders-minority/7 partial:leaders/7"
+#define LAYER      "clock:forward/1 power:all/0"
+
+static void the_seed_only_shuffles_the_faults_of_the_guarantees(void **state)
+{
+    struct nemesis_options o = minute;
+    char first[1024];
+    bool differs = false;
+
+    (void)state;
+    snprintf(first, sizeof first, "%s", list_of(&o));
+    for (o.seed = 1; o.seed < 20; o.seed++) {
+        list_expect(&o, PARTITIONS " deposed:one/4 narrow:leaders/13 " LAYER);
+        differs = differs || strcmp(list_of(&o), first) != 0;
+    }
+    assert_true(differs);
+}
+
+static void the_faults_of_the_guarantees_fit_the_run(void **state)
+{
+    struct nemesis_options o = minute;
+
+    (void)state;
+    o.phase_ms = 13000;
+    list_expect(&o, "partition:leaders/2 partition:leaders-minority/2 "
+                    "partial:leaders/2 deposed:one/2");
+    o.phase_ms = 26000;
+    list_expect(&o, "partition:leaders/7 partition:leaders-minority/4 "
+                    "partial:leaders/4 deposed:one/4");
+    o.long_partition_ms = 15000;
+    list_expect(&o, "partition:leaders/15 partition:leaders-minority/2 "
+                    "partial:leaders/2 deposed:one/2");
+    o = minute;
+    o.phase_ms = 110000;
+    assert_int_equal(strlen(list_of(&o)), 2 * strlen(list_of(&minute)));
+    o.phase_ms = 30000;
+    o.write_quorum = 5;
+    o.lacks_disk = true;
+    list_expect(&o, PARTITIONS);
+    o = minute;
+    o.phase_ms = 6000;
+    o.nodes = o.replicas = 1;
+    list_expect(&o, LAYER);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -448,6 +537,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(pieces_of_a_stream_keep_their_order),
         cmocka_unit_test(a_healed_link_holds_nothing_back),
         cmocka_unit_test(the_long_partition_precedes_the_periods),
+        cmocka_unit_test(the_seed_only_shuffles_the_faults_of_the_guarantees),
+        cmocka_unit_test(the_faults_of_the_guarantees_fit_the_run),
     };
 
     if (argc > 1) {
