@@ -414,6 +414,16 @@
     X(TIME_PASSES_GRANT, "", "a group catches up although a TTL has begun since", "")  \
     X(TIME_NOT_AWAITED, "", "a rebooted leader does not wait for the others' time",    \
       "")                                                                              \
+    X(COMMIT_BELOW_W, "", "an entry is committed on W - 1 replicas", "")               \
+    X(QUORUM_READ_BELOW_R, "", "a quorum read asks R - 1 replicas", "")                \
+    X(LATE_FORWARD_NOT_APPLIED, "", "an unanswered write counts as not applied", "")   \
+    X(TXN_END_DROPS_WRITES, "", "a participant drops its committed writes", "")        \
+    X(TXN_RANGE_NOT_LOCKED, "", "a writing transaction does not lock a range", "")     \
+    X(WRITE_IGNORES_KEY_LOCKS, "", "writes of one key pass locks", "")                 \
+    X(COUNT_OMITS_FAILED_GROUP, "", "a count omits groups that do not answer", "")     \
+    X(TXN_IGNORES_FENCE, "", "a transaction's fence is ignored", "")                   \
+    X(OWN_VOTE_NOT_COUNTED, "", "a candidate does not count its own vote", "")         \
+    X(IMPAIRMENT_NOT_REPORTED, "", "a slow node keeps its leaders", "")                \
     X(VOTER_CAMPAIGNS, "", "a voter campaigns before its vote is durable", "kvd 0.4.0")
 
 #endif
