@@ -1,11 +1,15 @@
 #!/bin/bash
 # scripts/jepsen-bugs.sh - does kvjepsen bite? Runs kvds with planted bugs, prints a table.
 #
-#   jepsen-bugs.sh [BUG...]     those of the list below, by name or alias, or all
+#   jepsen-bugs.sh [BUG...]                each bug in its cell; by name or alias, or all
+#   jepsen-bugs.sh --guarantees [BUG...]   the bugs of README's guarantees, in make partition-test
 #
 # Each bug of tests/lib/bug_list.h has a cell in which kvjepsen has to find invalid what a kvd
 # with that bug does, within 5 minutes, the time until it starts to judge included. What
 # needs luck is tried with up to TRIES seeds in that time. Exit status 1: one was missed.
+#
+# With --guarantees, each bug gets RUNS (5) seeds, JOBS (2) at a time. It is missed unless four
+# of five runs are invalid for a reason that fits. PARTITION_ARGS adds options of kvjepsen.
 #
 # Env: BIN (build), KVD (BIN/mutants/kvd, from MODE=mutants), STORE (jepsen/store/bugs),
 #      SEED (61), TRIES (3), SOUND=1 (runs the cells without bugs: nothing may be found).
@@ -16,6 +20,7 @@ KVD=${KVD:-$BIN/mutants/kvd}
 STORE=${STORE:-jepsen/store/bugs}
 SEED=${SEED:-61}
 SOUND=${SOUND:-}
+RUNS=${RUNS:-5}
 LIMIT_SECONDS=300
 small='--delta-bytes 64K --checkpoint-ms 300 --log-window 64'
 
@@ -53,6 +58,35 @@ LEASE_REPLY_EARLY partition-leased leased partition 3 24 -
 SNAPSHOT_UNCHECKED partition-bank-groups bank-groups partition 3 24 -
 RANGE_UNCHECKED partition-scan scan partition 3 24 -
 COUNT_UNCHECKED partition-scan scan partition 3 24 -
+END
+}
+
+# bug guarantee
+guarantees() {
+  cat << 'END'
+COMMIT_BELOW_W durable writes
+LOG_NOT_SYNCED durable writes
+READ_UNCONFIRMED linearizable reads
+FOLLOWER_READ_BEFORE_APPLY linearizable reads
+QUORUM_READ_BELOW_R quorum reads
+QUORUM_READ_IGNORES_PENDING quorum reads
+RECEIPT_NOT_KEPT retries and outcomes
+LATE_FORWARD_NOT_APPLIED retries and outcomes
+TXN_END_DROPS_WRITES transactions
+WRITE_IGNORES_KEY_LOCKS transactions
+TXN_RANGE_NOT_LOCKED transactions
+RANGE_UNCHECKED ranges and counts
+COUNT_OMITS_FAILED_GROUP ranges and counts
+TXN_IGNORES_FENCE fencing tokens
+FENCE_MARK_NOT_RAISED fencing tokens
+LOG_TIME_FOLLOWS_WALL_CLOCK TTLs
+OVERWRITE_KEEPS_TTL TTLs
+WATCH_RESUME_SKIPS_REVISION watches
+WATCH_POSITION_AHEAD watches
+OWN_VOTE_NOT_COUNTED availability
+NO_INDIRECT_LINKS availability
+NO_LINK_IS_IMPAIRED a slow node
+IMPAIRMENT_NOT_REPORTED a slow node
 END
 }
 
@@ -103,27 +137,77 @@ one() {
   [ $rc -eq 1 ]
 }
 
+# partition_test BUG SEED: runs make partition-test without its build, into STORE/BUG/SEED.
+partition_test() {
+  local dir=$STORE/$1/$2
+  mkdir -p "$dir"
+  KVD_BUG=$([ -n "$SOUND" ] || echo "$1") MAKEFLAGS='' timeout -k 10 $((2 * LIMIT_SECONDS)) \
+    make -s partition-test SUB=: O="$BIN" PARTITION_SEED="$2" \
+    PARTITION_ARGS="--kvd '$KVD' --store '$dir' ${PARTITION_ARGS:-}" > "$dir/output" 2>&1 < /dev/null
+  rm -rf "$dir"/*/*/n*/data
+}
+
+# rate BUG GUARANTEE: a row of the table, from the bug's runs.
+rate() {
+  local seed fits output failed checkers='' explanation='' count=0
+  for seed in $(seq "$SEED" $((SEED + RUNS - 1))); do
+    output=$STORE/$1/$seed/output
+    failed=$(awk '/^  [a-z]/ && $2 == "invalid" { print $1 }' "$output")
+    checkers+=$failed$'\n'
+    # A wrong result must show in the history, not only in a crash or an outage.
+    case $2 in
+      availability | 'a slow node') fits=$(grep -x availability <<< "$failed") ;;
+      *) fits=$(grep -vxE 'availability|logs|nemesis|nodes|rate|state|stats' <<< "$failed") ;;
+    esac
+    [ -n "$fits" ] || continue
+    count=$((count + 1))
+    explanation=$(grep -A 2 '^  report ' "$output" | tail -n 1 | tr '|' /)
+  done
+  checkers=$(grep . <<< "$checkers" | sort | uniq -c | awk '{ printf "%s%s %d", (NR > 1 ? ", " : ""), $2, $1 }')
+  echo "| $2 | $1 | $count/$RUNS | $checkers | $explanation |"
+  if [ -n "$SOUND" ]; then [ $count -gt 0 ]; else [ $((5 * count)) -ge $((4 * RUNS)) ]; fi
+}
+
+# runs BUG GUARANTEE...: RUNS runs, JOBS at a time, and their row.
+runs() {
+  local seed
+  for seed in $(seq "$SEED" $((SEED + RUNS - 1))); do
+    [ $((seed - SEED)) -lt "${JOBS:-2}" ] || wait -n
+    partition_test "$1" "$seed" &
+  done
+  wait
+  rate "$1" "${*:2}"
+}
+
 [ -x "$KVD" ] || { echo "jepsen-bugs: no $KVD; make MODE=mutants server" >&2; exit 2; }
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 trap 'exit 143' TERM INT HUP
 missed=0 found=0
-echo "| bug | what is wrong | cell | what runs | time, runs | verdict | what the checkers said |"
-echo "|---|---|---|---|---|---|---|"
+if [ "${1:-}" = --guarantees ]; then
+  shift
+  list=guarantees row=runs
+  echo "| guarantee | bug | found | checkers that failed, in how many runs | explanation |"
+  echo "|---|---|---|---|---|"
+else
+  list=bugs row=one
+  echo "| bug | what is wrong | cell | what runs | time, runs | verdict | what the checkers said |"
+  echo "|---|---|---|---|---|---|---|"
+fi
 while read -r bug rest; do
   [ $# -eq 0 ] || [[ " $* " = *" $bug "* || " $* " = *" $(field "$bug" 2) "* ]] || continue
   # shellcheck disable=SC2086
-  if one "$bug" $rest; then
+  if $row "$bug" $rest; then
     found=$((found + 1))
   else
     missed=$((missed + 1))
   fi
-done < <(bugs)
+done < <($list)
 echo
 if [ -n "$SOUND" ]; then
   echo "$found of $((found + missed)) cells found something in a sound kvd"
   [ $found -eq 0 ]
 else
   echo "$found of $((found + missed)) bugs were found"
-  [ $missed -eq 0 ]
+  [ $missed -eq 0 ] && [ $found -gt 0 ]
 fi
