@@ -84,7 +84,7 @@ enum trigger_action copies_inspect(struct copies *copies, struct copy *copy,
         const struct trigger_sender sender = {
             .copy = number,
             .is_locked = claims_hold(&copy->claims, now_ms),
-            .previous_shape = &copy->previous_shape,
+            .past = &copy->past,
         };
 
         action = trigger_request(&copies->trigger, sender, &message->request, now_ms);
@@ -96,6 +96,8 @@ enum trigger_action copies_inspect(struct copies *copies, struct copy *copy,
     if (action == TRIGGER_FREEZE) {
         copy->is_frozen = true;
     }
+    copies->held_write = copies->trigger.race.write.number;
+    copies->held_until_ms = copies->trigger.race.end_ms;
     copies_unlock(copies);
     return action;
 }

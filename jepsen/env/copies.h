@@ -38,12 +38,12 @@ struct copy {
     _Atomic uint32_t cut; /* The nodes from which it is cut off, a mask. */
     /* So far. The proxy closes the connections from before one. */
     _Atomic uint32_t crashes;
-    char crash_text[TRIGGER_TEXT_BYTES + 16]; /* Of the latest; set before `crashes`. */
-    uint64_t crash_ns;                        /* Its monotonic_ns(); likewise. */
+    char crash_text[WIRE_TEXT_BYTES + 16]; /* Of the latest; set before `crashes`. */
+    uint64_t crash_ns;                     /* Its monotonic_ns(); likewise. */
     /* Set by the proxy. */
-    _Atomic bool is_frozen;  /* All its traffic waits, until the harness clears this. */
-    _Atomic uint64_t bytes;  /* That it has sent. */
-    uint64_t previous_shape; /* See trigger.h. */
+    _Atomic bool is_frozen; /* All its traffic waits, until the harness clears this. */
+    _Atomic uint64_t bytes; /* That it has sent. */
+    struct trigger_past past;
     struct claims claims;
 };
 
@@ -55,6 +55,8 @@ struct copies {
     pthread_mutex_t mutex;
     struct trigger trigger;
     struct copy list[COPIES_MAX];
+    /* The proxy's own copy of the trigger's hold, which it reads without the lock. */
+    uint64_t held_write, held_until_ms;
     /* Counted by the proxy. */
     _Atomic uint64_t held;    /* Connections and pieces of data that met a `cut`. */
     _Atomic uint64_t lost;    /* Responses that `loss` has dropped. */

@@ -218,7 +218,13 @@ void proxy_flow_add(struct net *n, struct stream *s, int side, const uint8_t *da
 /* When the first piece of a direction is due. */
 static uint64_t flow_due(struct net *n, const struct stream *s, int side)
 {
-    return link_due(link_of(n, s, side), s->flow[side].first->due_ns);
+    const uint64_t due_ns = link_due(link_of(n, s, side), s->flow[side].first->due_ns);
+
+    if (side == WIRE_CLIENT && s->held_write != 0 &&
+        s->held_write == n->copies->held_write) {
+        return KV_MAX(due_ns, n->copies->held_until_ms * NS_PER_MS);
+    }
+    return due_ns;
 }
 
 /* Must the first piece of a direction wait until its link changes? */

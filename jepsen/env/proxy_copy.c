@@ -74,6 +74,11 @@ static void copy_message_add(struct net *n, struct stream *s, enum wire_side sid
         }
     }
     switch (copies_inspect(n->copies, s->copy, side, m, net_now_ns() / NS_PER_MS)) {
+    case TRIGGER_DELAY:
+        s->held_write = m->request.number;
+        wire_expect(s->wire, &m->request);
+        copy_data_add(n, s, (int)side, m->bytes.data, m->bytes.len);
+        break;
     case TRIGGER_PASS:
     case TRIGGER_FREEZE:
         if (side == WIRE_CLIENT) {

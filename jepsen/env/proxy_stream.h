@@ -48,6 +48,7 @@ struct stream {
     struct copy *copy;   /* That has dialed; NULL: anyone else. */
     uint32_t crashes;    /* Of the copy, when it dialed. */
     struct wire *wire;   /* NULL: its messages are not read. */
+    uint64_t held_write; /* The number of its latest delayed request; 0: none. */
     bool has_dropped;    /* The trigger has dropped a response. */
     bool has_lost;       /* A response was dropped, so no later one may be delivered. */
     struct flow flow[2]; /* [0] from fd[0] to fd[1]. */

@@ -2,7 +2,6 @@
 #include "jepsen/env/trigger.h"
 
 #include <ctype.h>
-#include <stdio.h>
 
 #include "common/base/hash.h"
 
@@ -13,7 +12,8 @@ enum {
     BRIEF_MS = 1000, /* The length of a fault that no deadline determines. */
     SURVEY_MS = 600, /* For so long, a fault waits for a site that has had none. */
     RECENT_MS = 2500,
-    SHOWN_KEY_BYTES = 48,
+    HOLDS_MAX = 9, /* At each site, for one order. */
+    CHANGES_MAX = 3,
 };
 
 /* ---- sites ---- */
@@ -105,6 +105,8 @@ static bool is_target(const struct trigger *t, const struct trigger_site *site)
             return !t->order.prefers_writes || !trigger_knows(t, WIRE_WRITE);
         }
         return is_write;
+    case TRIGGER_RACE:
+        return is_write && site->has_read && site->holds < HOLDS_MAX;
     case TRIGGER_PAUSE:
         return is_write && site->is_locked;
     default:
@@ -179,18 +181,8 @@ void trigger_arm(struct trigger *t, struct trigger_order order, uint64_t now_ms)
     t->shot = (struct trigger_shot){0};
     t->armed_requests = t->requests;
     t->has_looped = false;
-}
-
-static void text_set(struct trigger_shot *shot, const struct wire_request *request)
-{
-    const int key_len = (int)KV_MIN(request->key_len, (uint32_t)SHOWN_KEY_BYTES);
-
-    snprintf(shot->text, sizeof shot->text, "%s%s%.*s", request->method,
-             key_len > 0 ? " " : "", key_len, (const char *)request->key);
-    for (char *p = shot->text; *p != '\0'; p++) {
-        if (!isalnum((unsigned char)*p) && strchr(" /.:_-{}", *p) == NULL) {
-            *p = '?';
-        }
+    for (uint32_t i = 0; i < t->sites_count; i++) {
+        t->sites[i].holds = 0;
     }
 }
 
@@ -202,6 +194,7 @@ static void fire(struct trigger *t, uint32_t copy, const struct wire_request *re
 
     *shot = (struct trigger_shot){
         .copy = copy,
+        .request = wire_text(request),
         .shape = shape_of(request),
         .call = request->call,
         .is_hidden = wait_ms > TRIGGER_DEADLINE_MS_MAX,
@@ -211,17 +204,36 @@ static void fire(struct trigger *t, uint32_t copy, const struct wire_request *re
     if (wait_ms == 0 || shot->is_hidden) {
         shot->end_ms = now_ms + BRIEF_MS;
     }
-    text_set(shot, request);
+}
+
+static enum trigger_action race_aim(struct trigger *t, struct trigger_sender sender,
+                                    const struct wire_request *request, uint64_t now_ms)
+{
+    struct trigger_site *site = &t->sites[request->site];
+
+    if (race_is_active(&t->race, now_ms) || !is_target(t, site) ||
+        !is_least_covered(t, site, now_ms)) {
+        return TRIGGER_PASS;
+    }
+    /* Some races need several writes, such as those that take the last free seats. */
+    race_begin(&t->race, sender.copy, &sender.past->reads, request,
+               1 + site->hits[TRIGGER_RACE] % CHANGES_MAX, now_ms);
+    site->hits[TRIGGER_RACE]++;
+    site->holds++;
+    return TRIGGER_DELAY;
 }
 
 /* Decides about a request while the trigger waits. */
-static enum trigger_action request_aim(struct trigger *t, uint32_t copy,
+static enum trigger_action request_aim(struct trigger *t, struct trigger_sender sender,
                                        struct wire_request *request, uint64_t now_ms)
 {
     const enum trigger_kind kind = t->order.kind;
     struct trigger_site *site = &t->sites[request->site];
     bool fires;
 
+    if (kind == TRIGGER_RACE) {
+        return race_aim(t, sender, request, now_ms);
+    }
     if (kind == TRIGGER_LOSS) {
         request->is_chosen =
             request->kind == WIRE_WRITE && is_least_covered(t, site, now_ms);
@@ -237,7 +249,10 @@ static enum trigger_action request_aim(struct trigger *t, uint32_t copy,
         return TRIGGER_PASS;
     }
     site->hits[kind]++;
-    fire(t, copy, request, now_ms);
+    fire(t, sender.copy, request, now_ms);
+    if (kind == TRIGGER_PAUSE) {
+        race_begin(&t->race, sender.copy, &sender.past->reads, request, 0, now_ms);
+    }
     return kind == TRIGGER_REFUSAL ? TRIGGER_REFUSE : TRIGGER_FREEZE;
 }
 
@@ -257,6 +272,12 @@ enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sen
     if (request->kind == WIRE_OTHER || request->kind == WIRE_RENEW) {
         return TRIGGER_PASS;
     }
+    /* A client that gets no response sends the write to the other nodes. */
+    if (race_is_retry(&t->race, request, now_ms)) {
+        request->site = t->race.write.site;
+        request->number = t->race.write.number;
+        return TRIGGER_DELAY;
+    }
     shape = shape_of(request);
     /* Reads do not identify their call, so all requests of the shape are refused. */
     if (is_striking(t, TRIGGER_REFUSAL, sender.copy, now_ms) &&
@@ -267,21 +288,24 @@ enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sen
     if (request->kind == WIRE_WAIT) {
         request->site = site_find(t, shape, 0);
     } else {
-        request->site = site_find(t, shape, *sender.previous_shape);
-        *sender.previous_shape = shape;
+        request->site = site_find(t, shape, sender.past->previous_shape);
+        sender.past->previous_shape = shape;
     }
+    request->number = ++t->requests;
+    race_reads_note(&sender.past->reads, request);
     site = &t->sites[request->site];
     site->kind = request->kind;
     site->is_locked = sender.is_locked;
+    site->has_read = sender.past->reads.count > 0;
     if (t->order.kind != TRIGGER_NONE && t->shot.copy == 0) {
-        action = request_aim(t, sender.copy, request, now_ms);
+        action = request_aim(t, sender, request, now_ms);
     }
     /* Waiting for a lock or a change repeats a request without any progress. */
     if (site->seen > t->armed_requests && request->kind != WIRE_WAIT &&
         request->kind != WIRE_ACQUIRE) {
         t->has_looped = true;
     }
-    site->seen = ++t->requests;
+    site->seen = request->number;
     site->seen_ms = now_ms;
     return action;
 }
@@ -295,6 +319,11 @@ enum trigger_action trigger_response(struct trigger *t, uint32_t copy,
 
     if (request->kind != WIRE_WRITE) {
         return TRIGGER_PASS;
+    }
+    race_response(&t->race, copy, response, now_ms);
+    /* If nobody else writes, further holds of this line would only take time. */
+    if (request->number == t->race.write.number && !t->race.has_rival) {
+        site->holds = HOLDS_MAX;
     }
     if (is_striking(t, TRIGGER_LOSS, copy, now_ms) && request->call == t->shot.call &&
         request->call != 0 && request->deadline_ms != 0) {

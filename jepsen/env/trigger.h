@@ -13,11 +13,10 @@
 #ifndef KV_JEPSEN_ENV_TRIGGER_H
 #define KV_JEPSEN_ENV_TRIGGER_H
 
-#include "jepsen/wire/wire.h"
+#include "jepsen/env/race.h"
 
 enum {
-    TRIGGER_SITES_MAX = 256, /* The last one stands for all further ones. */
-    TRIGGER_TEXT_BYTES = 80,
+    TRIGGER_SITES_MAX = 256,         /* The last one stands for all further ones. */
     TRIGGER_DEADLINE_MS_MAX = 31000, /* No fault outlasts a longer timeout. */
 };
 
@@ -26,6 +25,7 @@ enum trigger_kind {
     TRIGGER_CRASH,   /* Freezes a copy before a request, or after an applied write. */
     TRIGGER_LOSS,    /* Drops all responses to an applied write, until its deadline. */
     TRIGGER_REFUSAL, /* Refuses a read or write until its deadline. */
+    TRIGGER_RACE,    /* Holds writes that follow a read, one after another. */
     TRIGGER_PAUSE,   /* Freezes a copy before a write under a lock. */
     TRIGGER_KINDS,
 };
@@ -34,6 +34,7 @@ enum trigger_kind {
 enum trigger_action {
     TRIGGER_PASS,
     TRIGGER_FREEZE, /* Queue it, and hold all traffic of the copy. */
+    TRIGGER_DELAY,  /* Queue it, and hold its connection until race.end_ms. */
     TRIGGER_REFUSE, /* Answer the request instead of the node. */
     TRIGGER_DROP,
     TRIGGER_RESET, /* Drop it, and reset the connection. */
@@ -45,7 +46,9 @@ struct trigger_site {
     uint64_t seen_ms;
     enum wire_kind kind;
     bool is_locked;  /* At that request, the copy held a lock. */
+    bool has_read;   /* And it had read something. */
     bool has_effect; /* Its latest write has changed a key. */
+    uint32_t holds;  /* Since the trigger was armed. */
     uint32_t hits[TRIGGER_KINDS];
     uint32_t crashes_after;
 };
@@ -61,8 +64,7 @@ struct trigger_order {
 /* The request at which the trigger has fired. */
 struct trigger_shot {
     uint32_t copy; /* From 1; 0: it has not fired. */
-    /* "kv.put jobs/7", safe in a terminal and in HTML. */
-    char text[TRIGGER_TEXT_BYTES];
+    struct wire_text request;
     bool is_after; /* A crash follows the write. */
     uint64_t shape, call;
     /* A loss or refusal: */
@@ -75,6 +77,7 @@ struct trigger_shot {
 struct trigger {
     struct trigger_order order;
     struct trigger_shot shot;
+    struct race race; /* It outlasts the order. */
     struct trigger_site sites[TRIGGER_SITES_MAX];
     uint32_t sites_count;
     uint64_t requests;       /* So far, without those of the kinds OTHER and RENEW. */
@@ -83,17 +86,23 @@ struct trigger {
     bool has_looped; /* Since then, a site has occurred twice. */
 };
 
+/* What a copy has sent so far. It starts zeroed with each process. */
+struct trigger_past {
+    uint64_t previous_shape;
+    struct race_reads reads;
+};
+
 /* The copy that has sent a request. */
 struct trigger_sender {
     uint32_t copy; /* From 1. */
     bool is_locked;
-    uint64_t *previous_shape; /* The copy's own, which starts as 0 with each process. */
+    struct trigger_past *past;
 };
 
 /* Replaces the order, and forgets the shot. */
 void trigger_arm(struct trigger *t, struct trigger_order order, uint64_t now_ms);
 
-/* Sets request->site and request->is_chosen, which must return with the response. */
+/* Sets the request's site, number and is_chosen, which return with the response. */
 enum trigger_action trigger_request(struct trigger *t, struct trigger_sender sender,
                                     struct wire_request *request, uint64_t now_ms);
 enum trigger_action trigger_response(struct trigger *t, uint32_t copy,

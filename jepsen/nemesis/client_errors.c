@@ -20,14 +20,15 @@ static void call_judge(struct nemesis *n, struct nemesis_fault *f)
                      is_loss ? "write that changed a key" : "suitable request");
     } else if (shot.is_hidden) {
         clients_tell(f, "the timeout of %s is above 30 s, so a retry hid the fault",
-                     shot.text);
+                     shot.request.text);
     } else if (monotonic_ms() < shot.deadline_ms &&
                clients_copy(n, shot.copy)->root != 0) {
-        clients_tell(f, "%s had not timed out yet", shot.text);
+        clients_tell(f, "%s had not timed out yet", shot.request.text);
     } else {
         f->effect.count = 1;
-        clients_tell(f, "copy %u: %s was %s", shot.copy, shot.text,
-                     is_loss ? "applied, but its outcome is unknown" : "not applied");
+        clients_tell(f, "copy %u's %s was %s", shot.copy, shot.request.text,
+                     is_loss ? "applied, but kvjepsen dropped the responses"
+                             : "not applied, because kvjepsen refused it");
     }
     cluster_copies_changed(n->c);
 }

@@ -60,7 +60,7 @@ static void copy_crash(struct nemesis *n, struct nemesis_fault *f, uint32_t numb
     copies_lock(copies);
     claims = copy->claims;
     copy->claims.count = 0;
-    copy->previous_shape = 0;
+    copy->past = (struct trigger_past){0};
     copies_unlock(copies);
     copy->is_frozen = false;
     claims_release(n, &claims);
@@ -73,10 +73,10 @@ static void copy_crash(struct nemesis *n, struct nemesis_fault *f, uint32_t numb
 static void shot_crash(struct nemesis *n, struct nemesis_fault *f,
                        const struct trigger_shot *shot)
 {
-    char where[TRIGGER_TEXT_BYTES + 16];
+    char where[WIRE_TEXT_BYTES + 16];
 
     snprintf(where, sizeof where, " %s %s", shot->is_after ? "after" : "before",
-             shot->text);
+             shot->request.text);
     copy_crash(n, f, shot->copy, where);
 }
 

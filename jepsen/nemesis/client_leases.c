@@ -1,5 +1,6 @@
 /* jepsen/nemesis/client_leases.c - client-partition and client-pause, which keep a copy
- * of a user's program from renewing its leases. */
+ * of a user's program from renewing its leases, and make its writes late. */
+#include <inttypes.h>
 #include <string.h>
 
 #include "common/io/monotonic.h"
@@ -10,7 +11,8 @@
 enum {
     HOLDER_WAIT_MS = 12000,  /* A lock may be granted only after another lease. */
     LOCKLESS_CUT_MS = 11000, /* Outlasts the clients' default timeouts. */
-    LATE_WRITE_MS = 100,
+    HOLDS_MS_MAX = 10000,    /* After that, no further write is held. */
+    HOLDS_IDLE_MS = 2000,    /* Without a hold, in which rarer writes can occur. */
 };
 
 /* What a fault of a lock's holder becomes if there is none. */
@@ -312,6 +314,55 @@ static void writer_pause_work(struct nemesis *n, struct nemesis_fault *f)
     leases_await(n, f, shot.copy);
 }
 
+/* Lets the trigger hold the writes that follow a read, and then turns to the locks. */
+static void writes_hold_work(struct nemesis *n, struct nemesis_fault *f)
+{
+    const struct clients_aim aim = clients_aim(n);
+    const uint64_t now_ms = monotonic_ms();
+    const uint64_t held = aim.held - f->counted_before;
+
+    if (held > 0) {
+        clients_tell(f, "%" PRIu64 " %s held after a read", held,
+                     held == 1 ? "write was" : "writes were");
+    }
+    if (aim.is_holding) {
+        f->progress_ms = now_ms;
+    }
+    if (now_ms - f->begin_ms >= HOLDS_MS_MAX) {
+        (void)clients_disarm(n, f);
+    } else if (aim.has_target &&
+               (!aim.has_looped || now_ms - f->progress_ms < HOLDS_IDLE_MS)) {
+        return;
+    }
+    if (aim.is_holding) {
+        return;
+    }
+    if (held > 0 && !uses_locks(n)) {
+        (void)clients_disarm(n, f);
+        clients_hold(n, f, NULL);
+        return;
+    }
+    f->progress_ms = 0;
+    f->order.kind = TRIGGER_PAUSE;
+    clients_arm(n, f);
+    clients_hold(n, f, writer_pause_work);
+}
+
+/* Passes on the write at which the copy was frozen, while the copy is still stopped. It
+ * would find its call timed out, and close the connection first. */
+static void late_write_pass(struct nemesis *n, const struct nemesis_fault *f)
+{
+    struct copies *copies = cluster_copies(n->c);
+
+    copies_lock(copies);
+    race_release(&copies->trigger.race, n->leases.expired > 0, monotonic_ms());
+    copies_unlock(copies);
+    clients_thaw(n, f->effect.copy);
+    while (clients_aim(n).is_holding) {
+        nemesis_sleep_ms(NEMESIS_WORK_MS);
+    }
+}
+
 static bool pause_begin(struct nemesis *n, struct nemesis_fault *f,
                         struct nemesis_outcome *out)
 {
@@ -320,12 +371,12 @@ static bool pause_begin(struct nemesis *n, struct nemesis_fault *f,
     f->effect.symptom = NEMESIS_LONG_PAUSE;
     clients_tell(f, "no copy was paused");
     if (is_aimed(n, f) && strcmp(f->word, "writer") == 0) {
-        clients_begin(f, out,
-                      has_locks ? " of a lock's holder at its next write"
-                                : LOCKLESS_PAUSE);
-        f->order.kind = TRIGGER_PAUSE;
+        clients_begin(f, out, " of a copy at its writes");
+        f->counted_before = clients_aim(n).held;
+        f->progress_ms = f->begin_ms;
+        f->order.kind = TRIGGER_RACE;
         clients_arm(n, f);
-        clients_hold(n, f, writer_pause_work);
+        clients_hold(n, f, writes_hold_work);
         return true;
     }
     if (is_aimed(n, f)) {
@@ -357,9 +408,7 @@ static bool pause_end(struct nemesis *n, struct nemesis_fault *f,
         clients_thaw(n, shot.copy);
     }
     if (f->has_frozen) {
-        clients_thaw(n, f->effect.copy);
-        /* The copy would find its call timed out, and close the connection first. */
-        nemesis_sleep_ms(LATE_WRITE_MS);
+        late_write_pass(n, f);
     }
     copy_continue(f);
     return true;

@@ -84,6 +84,8 @@ struct clients_aim clients_aim(struct nemesis *n)
         .has_requests = copies->trigger.requests > 0,
         .has_target = trigger_has_target(&copies->trigger),
         .has_looped = copies->trigger.has_looped,
+        .is_holding = race_is_active(&copies->trigger.race, monotonic_ms()),
+        .held = copies->trigger.race.record.held,
     };
     copies_unlock(copies);
     return aim;

@@ -19,6 +19,8 @@ struct clients_aim {
     bool has_requests; /* The program has sent any. */
     bool has_target;
     bool has_looped;
+    bool is_holding; /* A write is held, or its response is expected. */
+    uint32_t held;   /* Writes so far. */
 };
 
 /* For nemesis_action.open. */

@@ -111,6 +111,20 @@ static uint32_t symptoms_add(const struct run *r, bool are_met, const char *open
     return added;
 }
 
+static void races_explain(const struct program *p, char *text, size_t bytes)
+{
+    if (p->races.held == 0) {
+        return;
+    }
+    text_add(text, bytes,
+             "Writes that were held after a read: %u, of which %u met a concurrent "
+             "change%s. ",
+             p->races.held, p->races.overtaken,
+             p->races.overtaken == 0 && p->copies == 1
+                 ? "; to find lost updates between processes, add --copies 2"
+                 : "");
+}
+
 void exposure_explain(const struct run *r, char *text, size_t bytes)
 {
     const bool is_exact = is_round(r) && reads_requests(r);
@@ -120,6 +134,7 @@ void exposure_explain(const struct run *r, char *text, size_t bytes)
     if (symptoms_add(r, true, "The program met:", text, bytes) == 0) {
         text_add(text, bytes, "The program may have noticed no fault. ");
     }
+    races_explain(r->program, text, bytes);
     if (!is_exact) {
         opening = "As far as kvjepsen can tell, it never met:";
     }

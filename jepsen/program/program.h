@@ -38,10 +38,11 @@ struct program_command {
 struct program {
     struct program_command commands[COPIES_MAX + 1]; /* The copies, then the check. */
     uint32_t copies;
-    uint32_t count;     /* Of `commands`. */
-    bool sees_traffic;  /* The network is the proxy. */
-    bool has_connected; /* A copy has connected to a node, or that is unknown. */
-    bool is_unreadable; /* A connection was opaque, and no request was read. */
+    uint32_t count;           /* Of `commands`. */
+    bool sees_traffic;        /* The network is the proxy. */
+    bool has_connected;       /* A copy has connected to a node, or that is unknown. */
+    bool is_unreadable;       /* A connection was opaque, and no request was read. */
+    struct race_record races; /* Its times count from the beginning of the run. */
 };
 
 struct run;

@@ -403,6 +403,18 @@ static void harness_check(struct runner *runner)
     }
 }
 
+static void races_note(struct run_loop *l)
+{
+    struct race_record *races = &l->r->program->races;
+
+    copies_lock(l->copies);
+    *races = l->copies->trigger.race.record;
+    copies_unlock(l->copies);
+    for (enum race_hazard hazard = 0; hazard < RACE_HAZARDS; hazard++) {
+        races->findings[hazard].ms -= l->begin_ns / NS_PER_MS;
+    }
+}
+
 static void runner_tick(struct run_loop *l)
 {
     struct runner *runner = l->clients_state;
@@ -435,6 +447,7 @@ static void runner_tick(struct run_loop *l)
         }
     }
     r->program->is_unreadable = l->copies->has_opaque && !l->copies->has_request;
+    races_note(l);
     /* A fault is announced after its probe, and the lines since its start follow it. */
     narrate_faults(&l->narrator, r, run_now_ns(l));
     output_narrate(&runner->output, narrate_complete_ns(&l->narrator, r));

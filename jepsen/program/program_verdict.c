@@ -11,6 +11,7 @@
 
 enum {
     FAULTS_NAMED_MAX = 3,
+    RECENT_MS = 2000, /* A program exits within this time of an error. */
 };
 
 static const char *plural(uint64_t count)
@@ -119,26 +120,91 @@ bool program_blames_cluster(const struct run *r)
 
 /* ---- the explanation ---- */
 
-/* Names the last faults that began before the program failed. */
-static void faults_before_add(const struct run *r, struct run_explanation *e)
+/* Has the fault made one call fail? Its effect then names that call. */
+static bool has_failed_call(const struct run_fault *f)
 {
+    return f->effect.count > 0 && (f->effect.symptom == NEMESIS_UNKNOWN ||
+                                   f->effect.symptom == NEMESIS_NOT_APPLIED);
+}
+
+/* Names the last faults that began before the program failed. The check fails after all
+ * faults, so then only those with a failed call say anything. */
+static void faults_before_add(const struct run *r, bool is_check,
+                              struct run_explanation *e)
+{
+    const char *opening = is_check ? "Failed calls, latest first:"
+                                   : "The faults before that, latest first:";
     uint32_t named = 0;
 
     for (uint32_t number = r->faults_count; number > 0 && named < FAULTS_NAMED_MAX;
          number--) {
         const struct run_fault *f = &r->faults[number - 1];
 
-        if (f->effective && f->begin_ns <= e->end_ns) {
-            ADD(e->faults, "%s #%u %s",
-                named == 0 ? "The faults before that, latest first:" : ";", number,
-                f->text);
-            if (f->effect.count > 0) {
-                ADD(e->faults, " (%s)", f->effect.text);
-            }
-            named++;
+        if (!f->effective || f->begin_ns > e->end_ns ||
+            (is_check && !has_failed_call(f))) {
+            continue;
+        }
+        ADD(e->faults, "%s #%u %s", named == 0 ? opening : ";", number,
+            has_failed_call(f) ? f->effect.text : f->text);
+        if (f->effect.count > 0 && !has_failed_call(f)) {
+            ADD(e->faults, " (%s)", f->effect.text);
+        }
+        named++;
+    }
+    if (named > 0 || !is_check) {
+        ADD(e->faults, named > 0 ? "." : "No fault had begun by then.");
+    }
+}
+
+/* Returns the held write that best explains a failure, or NULL. For a copy that is the
+ * latest one, and for the check the one with the worst hazard. */
+static const struct race_finding *finding_find(const struct program *p, bool is_check)
+{
+    const struct race_finding *best = NULL;
+
+    for (enum race_hazard hazard = 0; hazard < RACE_HAZARDS; hazard++) {
+        const struct race_finding *finding = &p->races.findings[hazard];
+
+        if (finding->text[0] != '\0' &&
+            (best == NULL || is_check || finding->ms > best->ms)) {
+            best = finding;
         }
     }
-    ADD(e->faults, named > 0 ? "." : "No fault had begun by then.");
+    return best;
+}
+
+/* Returns the fault whose failed call just preceded that time, or NULL. */
+static const struct run_fault *failed_call_find(const struct run *r, int64_t time_ns)
+{
+    for (uint32_t number = r->faults_count; number > 0; number--) {
+        const struct run_fault *f = &r->faults[number - 1];
+
+        if (has_failed_call(f) && f->begin_ns <= time_ns &&
+            time_ns <= run_fault_end_ns(r, f) + RECENT_MS * NS_PER_MS) {
+            return f;
+        }
+    }
+    return NULL;
+}
+
+/* Names the request that is the most likely cause. Returns true if the failure followed
+ * it so closely that no other fault needs to be named. */
+static bool request_explain(const struct run *r, bool is_check,
+                            struct run_explanation *e)
+{
+    const struct race_finding *finding = finding_find(r->program, is_check);
+    const struct run_fault *f = is_check ? NULL : failed_call_find(r, e->end_ns);
+    const int64_t held_ns = finding != NULL ? (int64_t)finding->ms * NS_PER_MS : 0;
+
+    if (f != NULL && held_ns <= f->begin_ns) {
+        ADD(e->text, " Just before that, %s.", f->effect.text);
+        return true;
+    }
+    if (finding == NULL) {
+        return false;
+    }
+    ADD(e->text, " At %.1f s, %s", (double)held_ns / NS_PER_S, finding->text);
+    return !is_check && e->end_ns <= held_ns + RECENT_MS * NS_PER_MS;
 }
 
 /* Is a crash a likely cause of this failure? */
@@ -154,9 +220,12 @@ static bool may_follow_crash(const struct run *r, const struct program_command *
 static void failure_explain(const struct run *r, const struct program_command *c,
                             struct run_explanation *e)
 {
-    if (c == check_find(r->program) && options_is_plain(r->o)) {
+    const bool is_check = c == check_find(r->program);
+
+    if (is_check &&
+        (options_is_plain(r->o) || finding_find(r->program, true) != NULL)) {
         ADD(e->text, "The check %s.", c->end);
-    } else if (c == check_find(r->program)) {
+    } else if (is_check) {
         ADD(e->text, "The check %s, after %u fault%s had met the program.", c->end,
             program_faults_met(r), plural(program_faults_met(r)));
     } else {
@@ -170,14 +239,16 @@ static void failure_explain(const struct run *r, const struct program_command *c
         ADD(e->text, " No copy connected to the cluster; " ENDPOINTS_ADVICE ".");
     }
     e->end_ns = c->end_ns;
-    if (c != check_find(r->program) && !options_is_plain(r->o)) {
-        faults_before_add(r, e);
+    if (options_is_plain(r->o) || request_explain(r, is_check, e)) {
+        return;
     }
+    faults_before_add(r, is_check, e);
     if (may_follow_crash(r, c)) {
-        ADD(e->text,
-            " kvjepsen had killed and restarted the program %u time%s; if it is not "
+        ADD(e->faults,
+            "%skvjepsen had killed and restarted the program %u time%s; if it is not "
             "meant to survive that, add --no-kill.",
-            exposure_count(r, NEMESIS_CRASH), plural(exposure_count(r, NEMESIS_CRASH)));
+            e->faults[0] != '\0' ? " " : "", exposure_count(r, NEMESIS_CRASH),
+            plural(exposure_count(r, NEMESIS_CRASH)));
     }
 }
 

@@ -170,40 +170,40 @@ static uint64_t number_get(const json_t *object, const char *name)
     return (uint64_t)json_integer_value(json_object_get(object, name));
 }
 
-/* Like ops_read() in rpc.c. */
-static bool ops_read(const json_t *ops, struct wire_request *request)
+static void ops_read(const json_t *ops, bool is_then, struct wire_request *request)
 {
     for (size_t i = 0; i < json_array_size(ops); i++) {
         const json_t *op = json_array_get(ops, i);
         enum rpc_txn_verb verb = RPC_TXN_GET;
-        bool writes;
 
         (void)rpc_txn_verb_find(bytes_of(json_array_get(op, 0)), &verb);
-        writes = verb != RPC_TXN_GET && verb != RPC_TXN_RANGE;
-        if (writes || request->key_len == 0) {
-            wire_key_set(request, bytes_of(json_array_get(op, 1)));
-        }
-        if (writes) {
-            return true;
-        }
+        wire_op_add(request, is_then, verb, bytes_of(json_array_get(op, 1)),
+                    bytes_of(json_array_get(op, 2)));
     }
-    return false;
 }
 
 static void params_read(enum rpc_method method, const json_t *params,
                         struct wire_request *request)
 {
-    static const char *const key_names[] = {"key", "name", "prefix", "begin"};
+    static const char *const key_names[] = {"key", "name", "prefix"};
     enum rpc_level level = RPC_LINEARIZABLE;
 
-    for (size_t i = 0; i < KV_ARRAY_COUNT(key_names) && request->key_len == 0; i++) {
-        wire_key_set(request, bytes_of(json_object_get(params, key_names[i])));
+    ops_read(json_object_get(params, "then"), true, request);
+    ops_read(json_object_get(params, "else"), false, request);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(key_names); i++) {
+        const struct kv_bytes key = bytes_of(json_object_get(params, key_names[i]));
+
+        if (key.len > 0) {
+            wire_key_add(request, key, strcmp(key_names[i], "prefix") == 0);
+        }
     }
-    request->writes_if_false = ops_read(json_object_get(params, "else"), request);
-    request->writes_if_true = ops_read(json_object_get(params, "then"), request);
-    wire_method_set(request, method,
-                    request->writes_if_true || request->writes_if_false,
-                    number_get(params, "wait_ms") > 0);
+    if (request->spans_count == 0) {
+        wire_range_add(request, bytes_of(json_object_get(params, "begin")),
+                       bytes_of(json_object_get(params, "end")));
+    }
+    wire_method_set(request, method, number_get(params, "wait_ms") > 0);
+    request->is_fenced = json_array_size(json_object_get(params, "fence")) > 0 ||
+                         json_array_size(json_object_get(params, "under")) > 0;
     wire_owner_set(request, bytes_of(json_object_get(params, "owner")));
     (void)method_find_level(bytes_of(json_object_get(params, "level")), &level);
     request->may_be_stale = level == RPC_STALE || level == RPC_SESSION;
@@ -226,6 +226,11 @@ static bool prefix_take(struct kv_bytes *path, const char *prefix)
     return true;
 }
 
+static bool url_has(const struct side *side, const char *part)
+{
+    return memmem(side->url.data, side->url.len, part, strlen(part)) != NULL;
+}
+
 static void http_request_read(void *state, struct wire_message *m)
 {
     const struct side *side = &((struct state *)state)->sides[WIRE_CLIENT];
@@ -243,8 +248,9 @@ static void http_request_read(void *state, struct wire_message *m)
         if (verb == HTTP_PUT || verb == HTTP_DELETE) {
             method = verb == HTTP_PUT ? RPC_KV_PUT : RPC_KV_DEL;
         }
-        wire_method_set(&m->request, method, false, false);
-        wire_key_set(&m->request, path);
+        wire_method_set(&m->request, method, false);
+        wire_key_add(&m->request, path, false);
+        m->request.is_fenced = url_has(side, "fence=") || url_has(side, "under=");
     } else if (verb == HTTP_POST && prefix_take(&path, METHOD_PATH)) {
         json_t *params = body_load(side);
 

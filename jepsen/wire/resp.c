@@ -27,8 +27,7 @@ static const char writes[] =
     " zrem zremrangebylex zremrangebyrank zremrangebyscore zunionstore ";
 /* The writes that reply nil only if they have changed nothing. SET depends on its
  * options, and a script or GETSET can reply nil after a change. */
-static const char nil_deniers[] =
-    " exec getdel getex lmove lpop rpop rpoplpush spop zadd ";
+static const char nil_deniers[] = " getdel getex lmove lpop rpop rpoplpush spop zadd ";
 
 struct state {
     struct {
@@ -36,6 +35,7 @@ struct state {
         uint64_t missing; /* Elements that the message still lacks. */
     } sides[2];
     bool is_in_multi;
+    struct wire_request queued; /* The sum of the commands since MULTI. */
 };
 
 /* One line, and the string that follows it. */
@@ -159,7 +159,7 @@ static bool set_denies_with_nil(const struct kv_bytes *args)
 static void extension_read(const struct kv_bytes *args, struct wire_request *request)
 {
     lower_copy(args[0], request->method);
-    wire_key_set(request, args[1]);
+    wire_key_add(request, args[1], false);
     if (strcmp(request->method, "lock") == 0) {
         request->kind = WIRE_ACQUIRE;
         request->denies_with_nil = true;
@@ -174,6 +174,56 @@ static void extension_read(const struct kv_bytes *args, struct wire_request *req
     }
 }
 
+/* Adds the keys of a command. A pattern stands for the prefix before its wildcard. */
+static void keys_read(const char *name, const struct kv_bytes *args,
+                      struct wire_request *request)
+{
+    size_t first = 1, last = 1, step = 1;
+
+    if (is_listed(" dbsize flushall flushdb keys scan ", name)) {
+        struct kv_bytes pattern = {0};
+        size_t len = 0;
+
+        for (size_t i = 1; i < ARGS_MAX; i++) {
+            if (is_word(args[i - 1], "keys") || is_word(args[i - 1], "match")) {
+                pattern = args[i];
+            }
+        }
+        while (len < pattern.len && strchr("*?[\\", pattern.data[len]) == NULL) {
+            len++;
+        }
+        wire_key_add(request, kv_bytes(pattern.data, len), true);
+        return;
+    }
+    if (is_listed(" eval evalsha ", name)) {
+        first = 3;
+        last = 2 + number_of(args[2]);
+    } else if (is_listed(" del exists mget mset msetnx unlink ", name)) {
+        last = ARGS_MAX;
+        step = is_listed(" mset msetnx ", name) ? 2 : 1;
+    }
+    for (size_t i = first; i <= last && i < ARGS_MAX && args[i].len > 0; i += step) {
+        wire_key_add(request, args[i], false);
+    }
+}
+
+/* A queued command takes effect with EXEC, which gets the keys of the writes, or else
+ * those of the reads. */
+static void command_queue(struct wire_request *queued, const struct kv_bytes *args,
+                          const struct wire_request *command)
+{
+    const bool is_write = is_listed(writes, command->method);
+
+    if (is_write && queued->kind != WIRE_WRITE) {
+        queued->kind = WIRE_WRITE;
+        queued->spans_count = 0;
+    }
+    if (is_write || queued->kind != WIRE_WRITE) {
+        keys_read(command->method, args, queued);
+    }
+    queued->is_fenced = queued->is_fenced || command->is_fenced;
+}
+
 static void command_read(struct state *s, const struct kv_bytes *args,
                          struct wire_request *request)
 {
@@ -184,8 +234,23 @@ static void command_read(struct state *s, const struct kv_bytes *args,
     if (is_listed(" multi exec discard reset ", name)) {
         s->is_in_multi = strcmp(name, "multi") == 0;
     }
-    /* A queued command takes effect with EXEC. */
-    if (s->is_in_multi || is_listed(housekeeping, name)) {
+    if (strcmp(name, "multi") == 0) {
+        s->queued = (struct wire_request){.kind = WIRE_READ,
+                                          .method = "exec",
+                                          .is_fenced = request->is_fenced,
+                                          .denies_with_nil = true};
+    }
+    if (is_listed(housekeeping, name)) {
+        return;
+    }
+    if (s->is_in_multi) {
+        command_queue(&s->queued, args, request);
+        return;
+    }
+    /* It is not refusable: without its EXEC, the node would go on queuing commands. */
+    if (was_in_multi) {
+        s->queued.is_fenced = s->queued.is_fenced || request->is_fenced;
+        *request = s->queued;
         return;
     }
     if (strcmp(name, "kvd") == 0) {
@@ -195,9 +260,8 @@ static void command_read(struct state *s, const struct kv_bytes *args,
     request->kind = is_listed(writes, name) ? WIRE_WRITE : WIRE_READ;
     request->denies_with_nil = strcmp(name, "set") == 0 ? set_denies_with_nil(args)
                                                         : is_listed(nil_deniers, name);
-    /* Without its EXEC, the node would go on queuing commands. */
-    request->is_refusable = !was_in_multi;
-    wire_key_set(request, is_listed(" eval evalsha ", name) ? args[3] : args[1]);
+    request->is_refusable = true;
+    keys_read(name, args, request);
 }
 
 static void resp_request_read(void *state, struct wire_message *m)
@@ -216,6 +280,7 @@ static void resp_request_read(void *state, struct wire_message *m)
     }
     if (is_word(args[0], "kvd") && is_word(args[1], "fence")) {
         args += FENCE_ARGS;
+        m->request.is_fenced = true;
     }
     if (is_word(args[0], "kvd") && is_word(args[1], "once")) {
         args += ONCE_ARGS;

@@ -15,7 +15,7 @@ struct state {
 
 /* ---- methods and results ---- */
 
-static enum wire_kind kind_of(enum rpc_method method, bool has_write_op)
+static enum wire_kind kind_of(enum rpc_method method, bool writes)
 {
     if (method == RPC_UNKNOWN) {
         return WIRE_OTHER;
@@ -34,7 +34,7 @@ static enum wire_kind kind_of(enum rpc_method method, bool has_write_op)
         return WIRE_WAIT;
     }
     if (method == RPC_KV_TXN) {
-        return has_write_op ? WIRE_WRITE : WIRE_READ;
+        return writes ? WIRE_WRITE : WIRE_READ;
     }
     if (rpc_method_claims(method) == RPC_CLAIMS_NONE) {
         return WIRE_OTHER;
@@ -42,10 +42,37 @@ static enum wire_kind kind_of(enum rpc_method method, bool has_write_op)
     return rpc_method_is_write(method) ? WIRE_WRITE : WIRE_READ;
 }
 
-void wire_method_set(struct wire_request *request, enum rpc_method method,
-                     bool has_write_op, bool waits)
+static bool has_write_op(const struct wire_request *request)
 {
-    request->kind = kind_of(method, has_write_op);
+    return request->writes_if_true || request->writes_if_false;
+}
+
+void wire_op_add(struct wire_request *request, bool is_then, enum rpc_txn_verb verb,
+                 struct kv_bytes key, struct kv_bytes end)
+{
+    const bool writes = verb != RPC_TXN_GET && verb != RPC_TXN_RANGE;
+
+    if (!writes && has_write_op(request)) {
+        return;
+    }
+    if (writes && !has_write_op(request)) {
+        request->spans_count = 0; /* The writes replace the reads. */
+    }
+    if (is_then) {
+        request->writes_if_true = request->writes_if_true || writes;
+    } else {
+        request->writes_if_false = request->writes_if_false || writes;
+    }
+    if (verb == RPC_TXN_RANGE) {
+        wire_range_add(request, key, end);
+    } else {
+        wire_key_add(request, key, false);
+    }
+}
+
+void wire_method_set(struct wire_request *request, enum rpc_method method, bool waits)
+{
+    request->kind = kind_of(method, has_write_op(request));
     if (request->kind == WIRE_READ && waits) {
         request->kind = WIRE_WAIT;
     }
@@ -130,24 +157,15 @@ static int rpc_scan(void *state, const struct wire *w, enum wire_side side,
     return scan_feed(&s->scans[side], bytes.data + seen, bytes.len - seen, out_len);
 }
 
-/* Returns true if the list has a write. Its key, or else the first key, becomes that of
- * the request. */
-static bool ops_read(const struct rpc_txn_items *ops, struct wire_request *request)
+static void ops_read(const struct rpc_txn_items *ops, bool is_then,
+                     struct wire_request *request)
 {
     for (uint32_t i = 0; i < ops->count; i++) {
         struct rpc_txn_op op;
-        bool writes;
 
         rpc_txn_op_get(ops, i, &op);
-        writes = op.verb != RPC_TXN_GET && op.verb != RPC_TXN_RANGE;
-        if (writes || request->key_len == 0) {
-            wire_key_set(request, op.key);
-        }
-        if (writes) {
-            return true;
-        }
+        wire_op_add(request, is_then, op.verb, op.key, op.value);
     }
-    return false;
 }
 
 static void rpc_request_read(void *state, struct wire_message *m)
@@ -162,16 +180,18 @@ static void rpc_request_read(void *state, struct wire_message *m)
     if (rc != 0 || q.type != RPC_REQUEST) {
         return;
     }
-    wire_key_set(request, q.key);
     if (q.method == RPC_KV_TXN) {
-        request->writes_if_false = ops_read(&q.txn[RPC_TXN_ELSE], request);
-        request->writes_if_true = ops_read(&q.txn[RPC_TXN_THEN], request);
-    } else if (q.key.len == 0) {
-        wire_key_set(request, q.begin.len > 0 ? q.begin : q.options.prefix_bytes);
+        ops_read(&q.txn[RPC_TXN_THEN], true, request);
+        ops_read(&q.txn[RPC_TXN_ELSE], false, request);
+    } else if (q.key.len > 0) {
+        wire_key_add(request, q.key, q.options.prefix);
+    } else if (q.options.prefix_bytes.len > 0) {
+        wire_key_add(request, q.options.prefix_bytes, true);
+    } else {
+        wire_range_add(request, q.begin, q.end);
     }
-    wire_method_set(request, q.method,
-                    request->writes_if_true || request->writes_if_false,
-                    q.options.wait_ms > 0);
+    wire_method_set(request, q.method, q.options.wait_ms > 0);
+    request->is_fenced = (q.options.has & RPC_TAKES_FENCES) != 0;
     wire_owner_set(request, q.options.owner);
     request->may_be_stale =
         q.options.level == RPC_STALE || q.options.level == RPC_SESSION;

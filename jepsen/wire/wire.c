@@ -2,6 +2,7 @@
 #include "jepsen/wire/wire_internal.h"
 
 #include <ctype.h>
+#include <stdio.h>
 
 #include "common/base/arena.h"
 
@@ -9,6 +10,7 @@ enum {
     MESSAGE_BYTES_MAX =
         32 * 1024 * 1024, /* A longer one makes the connection opaque. */
     PENDING_MAX = 4096,   /* So do more requests without a response. */
+    SHOWN_KEY_BYTES = 48,
 };
 
 struct input {
@@ -153,6 +155,39 @@ void wire_refuse(const struct wire *w, const struct wire_request *request,
     w->protocol->refuse(request, out);
 }
 
+/* ---- requests ---- */
+
+struct wire_text wire_text(const struct wire_request *request)
+{
+    const int key_len = (int)KV_MIN(request->key_len, (uint32_t)SHOWN_KEY_BYTES);
+    struct wire_text shown;
+
+    snprintf(shown.text, sizeof shown.text, "%s%s%.*s", request->method,
+             key_len > 0 ? " " : "", key_len, (const char *)request->key);
+    for (char *p = shown.text; *p != '\0'; p++) {
+        if (!isalnum((unsigned char)*p) && strchr(" /.:_-{}", *p) == NULL) {
+            *p = '?';
+        }
+    }
+    return shown;
+}
+
+static bool covers(const struct wire_span *outer, const struct wire_span *inner)
+{
+    return (outer->is_prefix ? inner->len >= outer->len : inner->len == outer->len) &&
+           memcmp(outer->bytes, inner->bytes, outer->len) == 0;
+}
+
+bool wire_touches(const struct wire_request *request, const struct wire_span *span)
+{
+    for (uint32_t i = 0; i < request->spans_count; i++) {
+        if (covers(&request->spans[i], span) || covers(span, &request->spans[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- for the protocols ---- */
 
 const struct wire_request *wire_oldest(const struct wire *w)
@@ -176,12 +211,36 @@ bool wire_answer(struct wire *w, uint32_t msgid, struct wire_message *m)
     return false;
 }
 
-void wire_key_set(struct wire_request *request, struct kv_bytes key)
+void wire_key_add(struct wire_request *request, struct kv_bytes key, bool is_prefix)
 {
-    request->key_len = (uint32_t)KV_MIN(key.len, sizeof request->key);
+    struct wire_span span = {.len = (uint8_t)KV_MIN(key.len, sizeof span.bytes),
+                             .is_prefix = is_prefix};
+
     if (key.len > 0) {
+        memcpy(span.bytes, key.data, span.len);
+    }
+    if (key.len > 0 && request->spans_count == 0) {
+        request->key_len = (uint32_t)KV_MIN(key.len, sizeof request->key);
         memcpy(request->key, key.data, request->key_len);
     }
+    if (request->spans_count < WIRE_SPANS_MAX) {
+        request->spans[request->spans_count++] = span;
+    }
+}
+
+void wire_range_add(struct wire_request *request, struct kv_bytes begin,
+                    struct kv_bytes end)
+{
+    size_t len = 0;
+
+    while (len < KV_MIN(begin.len, end.len) && begin.data[len] == end.data[len]) {
+        len++;
+    }
+    /* The range from "job/" to "job0" is that of the prefix "job/". */
+    if (len < begin.len && len + 1 == end.len && end.data[len] == begin.data[len] + 1) {
+        len++;
+    }
+    wire_key_add(request, kv_bytes(begin.data, len), true);
 }
 
 void wire_owner_set(struct wire_request *request, struct kv_bytes owner)

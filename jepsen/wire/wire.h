@@ -14,6 +14,9 @@
 enum {
     WIRE_METHOD_BYTES = 24,
     WIRE_KEY_BYTES = KV_LOCK_NAME_BYTES_MAX, /* A longer key is truncated. */
+    WIRE_SPAN_BYTES = 126,                   /* Likewise. */
+    WIRE_SPANS_MAX = 8,                      /* Further keys are ignored. */
+    WIRE_TEXT_BYTES = 80,
 };
 
 enum wire_side {
@@ -31,20 +34,31 @@ enum wire_kind {
     WIRE_RELEASE,
 };
 
+/* One key, or all keys with a prefix. A range is widened to its common prefix. */
+struct wire_span {
+    uint8_t bytes[WIRE_SPAN_BYTES];
+    uint8_t len;
+    bool is_prefix;
+};
+
 struct wire_request {
     enum wire_kind kind;
     char method[WIRE_METHOD_BYTES]; /* "kv.put" or "set" */
     uint8_t key[WIRE_KEY_BYTES];    /* The first key, or the name of the lock. */
     uint8_t owner[KV_LOCK_OWNER_BYTES_MAX];
     uint32_t key_len, owner_len;
+    struct wire_span spans[WIRE_SPANS_MAX]; /* What it writes, or else what it reads. */
+    uint32_t spans_count;
     uint64_t token;       /* Of a renewal or release; 0: none. */
     uint64_t call;        /* The same in all attempts of a write; 0: unidentified. */
     uint32_t deadline_ms; /* For how long the client retries; 0: it does not say. */
     uint32_t ttl_ms;      /* Of an acquire; 0: the default. */
     bool may_be_stale;    /* A read that names the level stale or session. */
+    bool is_fenced;       /* It carries a fencing token. */
     bool is_refusable;    /* wire_refuse() may answer it. */
     bool closes;          /* The node would close the connection after its response. */
     uint32_t site;        /* The caller's own; it returns with the response. */
+    uint64_t number;      /* Likewise. */
     bool is_chosen;       /* Likewise. */
     /* For the protocols' decoders. */
     uint32_t msgid;
@@ -63,6 +77,16 @@ struct wire_message {
     bool has_effect; /* A write may have changed a key, or an acquire was granted. */
     uint64_t token;  /* Of that grant. */
 };
+
+/* "kv.put jobs/7", safe in a terminal and in HTML. */
+struct wire_text {
+    char text[WIRE_TEXT_BYTES];
+};
+
+struct wire_text wire_text(const struct wire_request *request);
+
+/* Does one of the request's spans overlap this one? */
+bool wire_touches(const struct wire_request *request, const struct wire_span *span);
 
 struct wire;
 

@@ -31,14 +31,21 @@ const struct wire_request *wire_oldest(const struct wire *w);
  * protocol, to m->request. Returns false if there is none. */
 bool wire_answer(struct wire *w, uint32_t msgid, struct wire_message *m);
 
-void wire_key_set(struct wire_request *request, struct kv_bytes key);
+/* These add a span. The first one also sets the request's key. */
+void wire_key_add(struct wire_request *request, struct kv_bytes key, bool is_prefix);
+void wire_range_add(struct wire_request *request, struct kv_bytes begin,
+                    struct kv_bytes end);
+
 void wire_owner_set(struct wire_request *request, struct kv_bytes owner);
 
 /* ---- rpc.c, for HTTP, which has the same methods and results ---- */
 
-/* Sets the kind and the name. A transaction is a write only if `has_write_op`. */
-void wire_method_set(struct wire_request *request, enum rpc_method method,
-                     bool has_write_op, bool waits);
+/* Adds an operation of a transaction's `then` or `else`. Only a range has an `end`. */
+void wire_op_add(struct wire_request *request, bool is_then, enum rpc_txn_verb verb,
+                 struct kv_bytes key, struct kv_bytes end);
+
+/* Sets the kind and the name. Call it after wire_op_add(). */
+void wire_method_set(struct wire_request *request, enum rpc_method method, bool waits);
 
 /* Returns the `call` of a write with these options. */
 uint64_t wire_call(struct kv_bytes idem, uint64_t session, uint64_t seq);

@@ -19,7 +19,7 @@ twin_is_valid() { wait "$twin" || ! cat "$work/twin"; }
 # One run in five may miss a bug.
 finds() { "${apps[@]}" --bugs 1 --twins 0 "$@" || "${apps[@]}" --bugs 5 --twins 0 "$@"; }
 
-ok "a bug is found in Python, Go, C and shell" finds payments bank invoices backends
+ok "a bug is found in Python, Go, C and shell" finds payments likes bank invoices backends
 exits "a run that is invalid for another reason has not found its bug" 1 \
   "${apps[@]}" --bugs 1 --twins 0 --keep "$work/kept" --options='--nemesis none --time 1 --check false' backends
 ok "and is reported" grep -F 'invalid, but should be found' "$work/exits.out"

@@ -12,8 +12,8 @@ plan 17
 pauses=(--nemesis client-pause --copies 2 --time 1h)
 exits "a counter under a lock fails under pauses without the token" 1 \
   jepsen "${pauses[@]}" -- "$python" docs/examples/counter.py --unfenced
-ok "the verdict quotes the program, and says what was not judged" \
-  said 'twice". kvjepsen did not judge the program'
+quoted() { said 'twice". ' && said 'kvjepsen did not judge the program'; }
+ok "the verdict quotes the program, and says what was not judged" quoted
 twice() { sed -nE 's/.* put "counter" rev=[0-9]+ //p' "$latest/changes.log" | sort | uniq -d | grep .; }
 ok "changes.log has both writes of that value" twice
 ok "the timeline shows which copy held the lock" grep -E 'lock counter, held by copy [12],' "$latest/report.html"

@@ -275,12 +275,69 @@ static void stays_small_and_keeps_the_last_change_before_a_crash(void **state)
     assert_non_null(strstr(page, ">k (50000)<"));
 }
 
+/* After 43 crashes, a lost response ends at 4 s, and a partition follows. */
+static void failure_explain(bool is_check, int64_t ms)
+{
+    struct program *p = run.program;
+
+    options.nemesis = NEMESIS_ROUND;
+    p->has_connected = true;
+    p->count = is_check ? 2 : 1;
+    p->commands[0].state = PROGRAM_PASSED;
+    p->commands[p->count - 1] = (struct program_command){.name = "it",
+                                                         .end = "failed",
+                                                         .state = PROGRAM_FAILED,
+                                                         .end_ns = ms * NS_PER_MS};
+    run.faults_count = 0;
+    run.faults[run.faults_count++] = (struct run_fault){
+        .effective = true, .effect = {.symptom = NEMESIS_CRASH, .count = 43}};
+    run.faults[run.faults_count++] = (struct run_fault){
+        .effective = true,
+        .ended = true,
+        .begin_ns = 3000 * NS_PER_MS,
+        .end_ns = 4000 * NS_PER_MS,
+        .effect = {.symptom = NEMESIS_UNKNOWN, .count = 1, .text = "DROPPED"}};
+    run.faults[run.faults_count++] = (struct run_fault){
+        .text = "partition", .effective = true, .begin_ns = 4200 * NS_PER_MS};
+    run.verdicts[0].valid = VERDICT_INVALID;
+    run.explanation = (struct run_explanation){0};
+    assert_true(program_explain(&run));
+}
+
+static void the_conclusion_names_the_request_before_other_faults(void **state)
+{
+    struct race_finding *findings = run.program->races.findings;
+    const struct run_explanation *e = &run.explanation;
+
+    (void)state;
+    failure_explain(false, 4500);
+    assert_non_null(strstr(e->text, "DROPPED"));
+    assert_string_equal(e->faults, "");
+    failure_explain(false, 9000);
+    assert_null(strstr(e->text, "DROPPED"));
+    assert_non_null(strstr(e->faults, "#3 partition; #2 DROPPED"));
+
+    findings[RACE_UNFENCED] = (struct race_finding){.ms = 2000, .text = "UNFENCED"};
+    findings[RACE_SKEW] = (struct race_finding){.ms = 8500, .text = "SKEW"};
+    failure_explain(false, 9000);
+    assert_non_null(strstr(e->text, "8.5 s, SKEW"));
+    assert_string_equal(e->faults, "");
+    failure_explain(true, RUN_MS);
+    assert_null(strstr(e->text, "--no-kill"));
+    assert_null(strstr(e->faults, "partition"));
+    assert_non_null(strstr(e->faults, "#2 DROPPED"));
+    assert_non_null(strstr(e->faults, "--no-kill"));
+    report();
+    assert_non_null(line_find("id=\"explanation\"", "2.0 s, UNFENCED"));
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CASE(names_each_unpaired_change_and_what_followed_it),
+        CASE(the_conclusion_names_the_request_before_other_faults),
         CASE(prefers_a_crash_at_the_missing_write),
         CASE(names_a_fault_of_the_nodes_that_began_after_the_change),
         CASE(blames_no_change_after_the_failure),

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "common/base/prng.h"
+#include "jepsen/text.h"
 #include "jepsen/wire/wire.h"
 #include "rpc/msg.h"
 #include "server/redis/eval/eval_table.h"
@@ -218,6 +219,64 @@ static void redis_commands_are_classified(void **state)
     assert_true(m.request.kind == WIRE_WRITE && !m.request.is_refusable);
 }
 
+/* `expected` has each span and a space, with a star after a prefix. */
+static void spans_check(const char *expected, bool is_fenced)
+{
+    char spans[128] = "";
+
+    for (uint32_t i = 0; i < m.request.spans_count; i++) {
+        const struct wire_span *span = &m.request.spans[i];
+
+        text_add(spans, sizeof spans, "%.*s%s ", span->len, (const char *)span->bytes,
+                 span->is_prefix ? "*" : "");
+    }
+    assert_string_equal(spans, expected);
+    assert_int_equal(m.request.is_fenced, is_fenced);
+}
+
+static void http_requests_name_their_keys_and_fence(void **state)
+{
+    (void)state;
+    post("kv.count", "{\"prefix\":\"p/\",\"begin\":\"p/5\"}");
+    spans_check("p/* ", false);
+    post("kv.range", "{\"begin\":\"p/a\",\"end\":\"p/m\"}");
+    spans_check("p/* ", false);
+    post("kv.txn", "{\"then\":[[\"get\",\"a\"],[\"range\",\"p/\",\"p0\"]]}");
+    spans_check("a p/* ", false);
+    post("kv.txn", "{\"then\":[[\"get\",\"a\"],[\"del\",\"b\"],[\"get\",\"c\"]],"
+                   "\"else\":[[\"incr\",\"d\",1]],\"fence\":[\"l\",7]}");
+    spans_check("b d ", true);
+    buf_printf(&text, "DELETE /v1/kv/a?fence=[\"l\",7] HTTP/1.1\r\n\r\n");
+    text_send(WIRE_CLIENT);
+    spans_check("a ", true);
+}
+
+static void redis_commands_name_their_keys_and_fence(void **state)
+{
+    static const struct {
+        const char *words, *spans;
+        bool is_fenced;
+    } rows[] = {
+        {"MGET a b", "a b ", false},
+        {"KVD FENCE l 7 MSET a 1 b 2", "a b ", true},
+        {"EVAL script 2 a b c", "a b ", false},
+        {"KEYS p:*", "p:* ", false},
+        {"SCAN 0 MATCH p:?", "p:* ", false},
+        {"DBSIZE", "* ", false},
+        {"MULTI", "", false},
+        {"GET a", "", false},
+        {"SET b 1", "", false},
+        {"DEL c", "", false},
+        {"EXEC", "b c ", false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        command(rows[i].words, "+OK");
+        spans_check(rows[i].spans, rows[i].is_fenced);
+    }
+}
+
 static void nil_denies_only_a_conditional_write(void **state)
 {
     static const struct {
@@ -247,8 +306,10 @@ static void nil_denies_only_a_conditional_write(void **state)
         request_check(WIRE_WRITE, "a");
         assert_int_equal(m.has_effect, rows[i / 2].has_effect);
     }
+    command("MULTI", "+OK");
     command("EXEC", "*-1");
     assert_false(m.has_effect);
+    command("MULTI", "+OK");
     command("EXEC", "*1\r\n$-1");
     assert_true(m.has_effect);
     command("KVD LOCK l me 500", "$-1");
@@ -354,6 +415,8 @@ int main(int argc, char **argv)
         TEST(http_responses_are_paired_in_order),
         TEST(rpc_responses_are_paired_by_msgid),
         TEST(redis_commands_are_classified),
+        TEST(http_requests_name_their_keys_and_fence),
+        TEST(redis_commands_name_their_keys_and_fence),
         TEST(nil_denies_only_a_conditional_write),
         TEST(every_redis_write_of_kvd_is_known),
         TEST(a_push_message_answers_only_a_subscription),
