@@ -330,16 +330,10 @@ static int decision_put(struct apply *a, const struct part *p, raft_term term)
     struct part decision = {
         .id = p->id, .hash = term, .list = p->list, .members = p->members};
     struct row row = {.kind = ROW_TXN, .rev = a->entry_rev};
-    struct kv_bytes rest = p->members;
     uint8_t room[CROSS_KEY_BYTES];
-    bool has_work = false;
-    struct part_member m;
     uint8_t *value;
 
-    while (!has_work && part_member_next(&rest, &m)) {
-        has_work = txn_rule_has_work(&m, p->list);
-    }
-    if (!has_work) {
+    if (!txn_rule_stores_decision(p)) {
         return 0;
     }
     value = arena_alloc(&a->scratch, part_bytes(&decision));

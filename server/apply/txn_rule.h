@@ -7,7 +7,10 @@
 #ifndef KV_SERVER_APPLY_TXN_RULE_H
 #define KV_SERVER_APPLY_TXN_RULE_H
 
+#include "common/base/err.h"
 #include "server/apply/txn_message.h"
+
+/* ---- entries ---- */
 
 /* Wait-die: may a PREPARE or DECIDE wait for a conflicting lock? An attempt that holds
  * locks never waits for an older transaction, so waits form no cycle and the oldest
@@ -52,6 +55,126 @@ static inline bool txn_rule_has_work(const struct part_member *m,
                                      enum rpc_txn_list list)
 {
     return list != RPC_TXN_COMPARES && (m->lists >> list & 1) != 0;
+}
+
+/* True if the group that applies a DECIDE or a deciding END must store the decision,
+ * because another group has work and may still miss its END. */
+static inline bool txn_rule_stores_decision(const struct part *decision)
+{
+    struct kv_bytes others = decision->members;
+    struct part_member m;
+
+    while (part_member_next(&others, &m)) {
+        if (txn_rule_has_work(&m, decision->list)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- the coordinator ---- */
+
+/* What a coordinator knows about one group of an attempt. */
+struct txn_share {
+    bool has_work;  /* txn_rule_has_work() */
+    bool has_ended; /* The group has applied its END, or needs none. */
+    int error;      /* Of the group's latest reply. */
+};
+
+/* An attempt after its votes. The first share is that of the coordinator's group. */
+struct txn_attempt {
+    bool is_parallel;
+    uint32_t count;
+    struct txn_share shares[PART_MEMBERS_MAX];
+};
+
+/* Lists the indexes of the shares whose groups may have the decision, and returns their
+ * number. Each of these groups takes over if the coordinator gives up: any one of them
+ * may be the only one that has decided. */
+static inline uint32_t txn_rule_deciders(const struct txn_attempt *a,
+                                         uint16_t out_indexes[PART_MEMBERS_MAX])
+{
+    uint32_t count = 0;
+
+    for (uint16_t i = 0; i < a->count; i++) {
+        if (a->is_parallel ? a->shares[i].has_work : i == 0) {
+            out_indexes[count++] = i;
+        }
+    }
+    return count;
+}
+
+enum txn_outcome {
+    TXN_COMMITTED,
+    TXN_IN_DOUBT, /* The deciding groups must take over. */
+    TXN_ABORTED,
+};
+
+/* Judges the replies to the deciding ENDs of a parallel attempt. One END that has
+ * decided is enough. An abort needs the certainty that none has, or will. */
+static inline enum txn_outcome txn_rule_outcome(const struct txn_attempt *a)
+{
+    enum txn_outcome outcome = TXN_ABORTED;
+
+    for (uint32_t i = 0; i < a->count; i++) {
+        if (a->shares[i].has_ended) {
+            return TXN_COMMITTED;
+        }
+        if (kv_err_outcome(a->shares[i].error) == KV_OUTCOME_UNKNOWN) {
+            outcome = TXN_IN_DOUBT;
+        }
+    }
+    return outcome;
+}
+
+/* Returns the index of the first share that still needs its END, or a->count. Only in
+ * the latter case may the decisions be deleted. */
+static inline uint32_t txn_rule_first_unended(const struct txn_attempt *a)
+{
+    uint32_t i = 0;
+
+    while (i < a->count && a->shares[i].has_ended) {
+        i++;
+    }
+    return i;
+}
+
+/* False if no group has a decision to delete (txn_rule_stores_decision()). */
+static inline bool txn_rule_leaves_decisions(const struct txn_attempt *a)
+{
+    for (uint32_t i = 1; i < a->count; i++) {
+        if (a->shares[i].has_work) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- txn.ask ---- */
+
+/* True if the leader of `group` in `term` may still decide the attempt. `is_running`
+ * says that a coordinator on its node has not learned the outcome yet. The id has the
+ * term of the coordinator's group, which says nothing about another group. */
+static inline bool txn_rule_is_open(const struct attempt_id *id, uint32_t group,
+                                    uint64_t term, bool is_running)
+{
+    return is_running && (id->group != group || id->term == term);
+}
+
+/* How far a leader has applied its log. */
+struct txn_progress {
+    uint64_t term;
+    uint64_t applied_term, applied_index;
+    /* Its last index when it last took over an attempt in this term, or 0. */
+    uint64_t in_doubt_upto;
+};
+
+/* True if the state reflects every DECIDE in the log whose attempt is not open: the
+ * entries of earlier terms are applied, and so are those that a coordinator of this
+ * term abandoned with an unknown outcome. */
+static inline bool txn_rule_is_settled(const struct txn_progress *p)
+{
+    return p->applied_term == p->term && p->applied_index >= p->in_doubt_upto;
 }
 
 /* What a deciding group's leader knows when it serves txn.ask for a prepared part. */

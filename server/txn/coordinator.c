@@ -53,19 +53,32 @@ static struct group *group_of(const struct share *s)
     return g;
 }
 
-/* True if the share's group may store the decision. */
-static bool share_decides(const struct share *s)
+/* Fills in the input of the rules of txn_rule.h. */
+static void attempt_describe(const struct cross *x, struct txn_attempt *out)
 {
-    const struct cross *x = s->cross;
+    out->is_parallel = x->is_parallel;
+    out->count = x->shares_count;
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        const struct share *s = &x->shares[i];
 
-    return x->is_parallel ? txn_rule_has_work(&s->member, x->list) : s == x->shares;
+        out->shares[i] =
+            (struct txn_share){.has_work = txn_rule_has_work(&s->member, x->list),
+                               .has_ended = s->has_ended,
+                               .error = s->error};
+    }
 }
 
 /* The deciding groups finish an attempt that its coordinator gives up. */
 static void deciders_take_over(struct cross *x)
 {
-    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
-        struct group *g = share_decides(s) ? group_of(s) : NULL;
+    uint16_t deciders[PART_MEMBERS_MAX];
+    struct txn_attempt attempt;
+    uint32_t count;
+
+    attempt_describe(x, &attempt);
+    count = txn_rule_deciders(&attempt, deciders);
+    for (uint32_t i = 0; i < count; i++) {
+        struct group *g = group_of(&x->shares[deciders[i]]);
 
         if (g != NULL) {
             group_txn_in_doubt(g);
@@ -723,16 +736,16 @@ static void on_records(struct cross *x)
     }
 }
 
-static void on_ends(struct cross *x)
+static void on_ends(struct cross *x, const struct txn_attempt *attempt)
 {
-    bool has_row = false;
+    uint16_t deciders[PART_MEMBERS_MAX];
+    uint32_t count = 0;
 
-    /* A group stores the decision only if another one has work. */
-    for (uint32_t i = 1; i < x->shares_count; i++) {
-        has_row = has_row || txn_rule_has_work(&x->shares[i].member, x->list);
+    if (txn_rule_leaves_decisions(attempt)) {
+        count = txn_rule_deciders(attempt, deciders);
     }
-    for (struct share *s = x->shares; has_row && s < x->shares + x->shares_count; s++) {
-        struct group *g = share_decides(s) ? group_of(s) : NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        struct group *g = group_of(&x->shares[deciders[i]]);
 
         if (g != NULL) {
             group_txn_decision_applied(g, &x->id);
@@ -765,16 +778,6 @@ static void shares_end_retired(struct cross *x)
     }
 }
 
-static struct share *share_find_unended(struct cross *x)
-{
-    for (uint32_t i = 0; i < x->shares_count; i++) {
-        if (!x->shares[i].has_ended) {
-            return &x->shares[i];
-        }
-    }
-    return NULL;
-}
-
 /* Without a client, the timeout of txn.end depends on the rounds so far. */
 static uint64_t end_deadline_ms(const struct cross *x)
 {
@@ -789,14 +792,16 @@ static uint64_t end_deadline_ms(const struct cross *x)
 /* Sends txn.end to the participants that have not acknowledged it. */
 static void ends_send(struct cross *x)
 {
-    const struct share *unended;
     struct node *n = x->node;
     struct group *g = node_group(n, x->shares[0].member.group);
+    struct txn_attempt attempt;
+    uint32_t unended;
 
     shares_end_retired(x);
-    unended = share_find_unended(x);
-    if (unended == NULL) {
-        on_ends(x);
+    attempt_describe(x, &attempt);
+    unended = txn_rule_first_unended(&attempt);
+    if (unended == x->shares_count) {
+        on_ends(x, &attempt);
         return;
     }
     if (x->failed != NULL) { /* A decision is final, so the round is repeated. */
@@ -811,7 +816,7 @@ static void ends_send(struct cross *x)
             req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
             "the transaction is decided, but group %u has not applied its part yet and "
             "will do so later; see kvctl status",
-            unended->member.group);
+            x->shares[unended].member.group);
     }
     if (x->req == NULL && (g == NULL || group_leader_node(g) != n->config.id)) {
         deciders_take_over(x); /* A new leader finds the decision in its state. */
@@ -853,11 +858,6 @@ static void on_decided(struct cross *x)
     ends_send(x);
 }
 
-static bool share_is_in_doubt(const struct share *s)
-{
-    return s->error != 0 && kv_err_outcome(s->error) == KV_OUTCOME_UNKNOWN;
-}
-
 /* A DECIDE lacks the keys of other groups. If it has failed because of an incr there,
  * its error names only the branch, and that group's vote has the key. */
 static void failed_incr_name(struct cross *x)
@@ -883,7 +883,7 @@ static void on_decision(struct cross *x)
 {
     struct share *own = x->shares;
 
-    if (share_is_in_doubt(own)) {
+    if (kv_err_outcome(own->error) == KV_OUTCOME_UNKNOWN) {
         decision_unknown(x);
         return;
     }
@@ -903,22 +903,21 @@ static void on_decision(struct cross *x)
     on_decided(x);
 }
 
-/* One END that has decided is enough. An abort needs the certainty that none has. */
 static void on_parallel_decision(struct cross *x)
 {
-    bool is_in_doubt = false;
+    struct txn_attempt attempt;
 
-    for (const struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
-        if (s->has_ended) {
-            on_decided(x);
-            return;
-        }
-        is_in_doubt = is_in_doubt || share_is_in_doubt(s);
-    }
-    if (is_in_doubt) {
+    attempt_describe(x, &attempt);
+    switch (txn_rule_outcome(&attempt)) {
+    case TXN_COMMITTED:
+        on_decided(x);
+        return;
+    case TXN_IN_DOUBT:
         decision_unknown(x);
-    } else {
+        return;
+    case TXN_ABORTED:
         attempt_abort(x, x->shares);
+        return;
     }
 }
 

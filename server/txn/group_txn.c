@@ -102,14 +102,15 @@ static enum request_verdict whole_request(struct group *g, struct request *req)
 
 /* ---- txn.ask ---- */
 
-/* True if the state reflects every DECIDE in the log whose attempt is not open: the
- * entries of earlier terms are applied, and so are those that a coordinator of this
- * term abandoned with an unknown outcome. */
 static bool is_settled(const struct group *g)
 {
-    return state_meta_get(g->st)->applied.pos.term == g->term &&
-           (g->txn_state->term != g->term ||
-            group_applied(g) >= g->txn_state->in_doubt_upto);
+    const struct group_txn *c = g->txn_state;
+
+    return txn_rule_is_settled(&(struct txn_progress){
+        .term = g->term,
+        .applied_term = state_meta_get(g->st)->applied.pos.term,
+        .applied_index = group_applied(g),
+        .in_doubt_upto = c->term == g->term ? c->in_doubt_upto : 0});
 }
 
 static void serve_ask(struct group *g, struct request *req)
@@ -118,9 +119,8 @@ static void serve_ask(struct group *g, struct request *req)
     struct txn_asked asked = {
         .is_confirmed = true,
         .is_settled = is_settled(g),
-        /* The id has the term of the first group only. */
-        .is_open = (p.id.group != g->id || p.id.term == g->term) &&
-                   coordinator_is_open(g->node, &p.id),
+        .is_open = txn_rule_is_open(&p.id, g->id, g->term,
+                                    coordinator_is_open(g->node, &p.id)),
     };
     int rc;
 

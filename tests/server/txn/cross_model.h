@@ -594,7 +594,8 @@ static bool ask_at(const struct at *a, const struct leader *l)
         .is_confirmed = x->term <= l->term || !holds(a, RULE_CONFIRMED),
         .is_settled =
             l->in_doubt == 0 && (l->inherited == 0 || !holds(a, RULE_INHERITED)),
-        .is_open = x->term == l->term && (x->phase == VOTING || x->phase == DECIDING) &&
+        .is_open = txn_rule_is_open(&(struct attempt_id){.term = x->term}, 0, l->term,
+                                    x->phase == VOTING || x->phase == DECIDING) &&
                    holds(a, RULE_OPEN),
         .is_named = (l->decisions >> a->t & 1) != 0 && s->rev == s->held &&
                     has_work(a, a->g) && holds(a, RULE_NAMED)};

@@ -1,11 +1,14 @@
 /* tests/server/txn/test_parallel_model.c - a model of the attempts in which all groups
  * decide (server/txn/coordinator_parallel.c).
  *
- * Three groups have prepared one transaction. In term 1 they are led by the node of its
- * coordinator, and in term 2 by others. The model follows every order of messages,
- * commits, timeouts, elections with lost entries, queries, deletions of decisions and
- * backup barriers, and a crash of the coordinator at any point. Locks and receipts are
- * as for a delegated attempt, which test_coordinator_model.c covers.
+ * Three groups have prepared one transaction. In their first term they are led by the
+ * node of its coordinator, and in their second by others. The model follows every order
+ * of messages, commits, timeouts, elections with lost entries, queries, deletions of
+ * decisions and backup barriers, and a crash of the coordinator at any point. Locks and
+ * receipts are as for a delegated attempt, which test_coordinator_model.c covers.
+ *
+ * The decisions are those of server/apply/txn_rule.h, which kvd runs too. The BUG_*
+ * variants ignore one rule each, and tests/mutants.tsv plants bugs in the rules.
  * Tier: ci */
 #include "server/apply/txn_rule.h"
 #include "tests/server/model_search.h"
@@ -71,7 +74,7 @@ enum hold {
 };
 
 struct group {
-    uint8_t term; /* 0: the leader has crashed. */
+    uint8_t term; /* 1 or 2; see term_of(). 0: the leader has crashed. */
     uint8_t part;
     uint8_t log[LOG_MAX]; /* The entries that are not applied. */
     uint8_t unsettled;    /* So many of them precede an answer to txn.ask. */
@@ -111,6 +114,24 @@ static bool works(const struct at *a, int i)
     return (a->m->workers >> i & 1) != 0;
 }
 
+/* No two groups have the same Raft term. */
+static uint64_t term_of(int group, uint8_t term)
+{
+    return (uint64_t)(2 * group + term);
+}
+
+static struct part_member member_of(const struct at *a, int i)
+{
+    return (struct part_member){.lists = works(a, i) ? 1 << RPC_TXN_THEN : 0};
+}
+
+static bool has_work(const struct at *a, int i)
+{
+    struct part_member m = member_of(a, i);
+
+    return txn_rule_has_work(&m, RPC_TXN_THEN);
+}
+
 static uint8_t log_count(const struct group *g)
 {
     return (uint8_t)strnlen((const char *)g->log, LOG_MAX);
@@ -127,17 +148,51 @@ static bool log_add(struct group *g, enum entry entry)
     return true;
 }
 
-static bool all_have_ended(const struct at *a)
+/* ---- the coordinator ---- */
+
+/* Ordinary ENDs are repeated until they are acknowledged, so their replies need no
+ * state. */
+static void attempt_describe(const struct at *a, bool is_ending,
+                             struct txn_attempt *out)
 {
+    out->is_parallel = true;
+    out->count = GROUPS;
     for (int i = 0; i < GROUPS; i++) {
-        if (works(a, i) && a->w->groups[i].part == PREPARED) {
-            return false;
-        }
+        const struct group *g = &a->w->groups[i];
+
+        out->shares[i] = (struct txn_share){
+            .has_work = has_work(a, i),
+            .has_ended = is_ending ? !has_work(a, i) || g->part != PREPARED
+                                   : g->reply == REPLY_DONE,
+            .error = g->reply == REPLY_UNKNOWN   ? KV_EUNKNOWN
+                     : g->reply == REPLY_REFUSED ? KV_ETIMEOUT
+                                                 : 0};
     }
-    return true;
 }
 
-/* ---- the coordinator ---- */
+/* Returns a bit for each deciding group. */
+static unsigned deciders_of(const struct at *a)
+{
+    uint16_t indexes[PART_MEMBERS_MAX];
+    struct txn_attempt attempt;
+    unsigned bits = 0;
+    uint32_t count;
+
+    attempt_describe(a, false, &attempt);
+    count = txn_rule_deciders(&attempt, indexes);
+    for (uint32_t i = 0; i < count; i++) {
+        bits |= 1u << indexes[i];
+    }
+    return bits;
+}
+
+static bool all_have_ended(const struct at *a)
+{
+    struct txn_attempt attempt;
+
+    attempt_describe(a, true, &attempt);
+    return txn_rule_first_unended(&attempt) == GROUPS;
+}
 
 static bool decide(const struct at *a)
 {
@@ -146,8 +201,8 @@ static bool decide(const struct at *a)
     }
     a->w->phase = DECIDING;
     for (int i = 0; i < GROUPS; i++) {
-        a->w->groups[i].has_request = works(a, i);
-        a->w->groups[i].reply = works(a, i) ? REPLY_PENDING : REPLY_NONE;
+        a->w->groups[i].has_request = has_work(a, i);
+        a->w->groups[i].reply = has_work(a, i) ? REPLY_PENDING : REPLY_NONE;
     }
     return true;
 }
@@ -162,8 +217,12 @@ static void coordinator_end(struct world *w, enum phase phase)
 
 static void deciders_take_over(const struct at *a)
 {
-    for (struct group *g = a->w->groups; g < a->w->groups + GROUPS; g++) {
-        if (g->term == 1) {
+    unsigned deciders = deciders_of(a);
+
+    for (int i = 0; i < GROUPS; i++) {
+        struct group *g = &a->w->groups[i];
+
+        if (g->term == 1 && (deciders >> i & 1) != 0) {
             g->unsettled = a->m->bug == BUG_NOT_IN_DOUBT ? 0 : log_count(g);
             g->must_scan = a->m->bug != BUG_NO_TAKEOVER;
         }
@@ -173,18 +232,19 @@ static void deciders_take_over(const struct at *a)
 
 static bool conclude(const struct at *a)
 {
-    unsigned replies = 0;
+    struct txn_attempt attempt;
+    enum txn_outcome outcome;
 
     for (int i = 0; i < GROUPS; i++) {
-        replies |= 1u << a->w->groups[i].reply;
+        if (a->w->phase != DECIDING || a->w->groups[i].reply == REPLY_PENDING) {
+            return false;
+        }
     }
-    if (a->w->phase != DECIDING || (replies >> REPLY_PENDING & 1) != 0) {
-        return false;
-    }
-    if ((replies >> REPLY_DONE & 1) != 0) {
+    attempt_describe(a, false, &attempt);
+    outcome = txn_rule_outcome(&attempt);
+    if (outcome == TXN_COMMITTED) {
         coordinator_end(a->w, ENDING);
-    } else if ((replies >> REPLY_UNKNOWN & 1) != 0 &&
-               a->m->bug != BUG_ABORTS_IN_DOUBT) {
+    } else if (outcome == TXN_IN_DOUBT && a->m->bug != BUG_ABORTS_IN_DOUBT) {
         deciders_take_over(a);
     } else {
         a->w->is_denied = true;
@@ -195,20 +255,28 @@ static bool conclude(const struct at *a)
 
 static bool finish(const struct at *a)
 {
-    if (a->w->phase != ENDING ||
-        (!all_have_ended(a) && a->m->bug != BUG_FORGETS_EARLY)) {
+    bool is_early = a->m->bug == BUG_FORGETS_EARLY;
+    struct txn_attempt attempt;
+    unsigned deciders;
+
+    if (a->w->phase != ENDING || (!all_have_ended(a) && !is_early)) {
         return false;
     }
-    for (struct group *g = a->w->groups; g < a->w->groups + GROUPS; g++) {
-        g->may_forget =
-            g->may_forget ||
-            (g->term == 1 && (g->has_decision || a->m->bug == BUG_FORGETS_EARLY));
+    attempt_describe(a, true, &attempt);
+    deciders = txn_rule_leaves_decisions(&attempt) ? deciders_of(a) : 0;
+    for (int i = 0; i < GROUPS; i++) {
+        struct group *g = &a->w->groups[i];
+
+        if (g->term == 1 && (deciders >> i & 1) != 0 && (g->has_decision || is_early)) {
+            g->may_forget = true;
+        }
     }
     a->w->phase = GONE;
     return true;
 }
 
-/* Before the decision it aborts. Afterwards it gives up once it leads no longer. */
+/* Before the decision it aborts. Afterwards it may leave the ENDs to the groups at any
+ * time. */
 static bool give_up(const struct at *a)
 {
     if (a->w->phase == VOTED) {
@@ -216,7 +284,7 @@ static bool give_up(const struct at *a)
         a->w->phase = GONE;
         return true;
     }
-    if (a->w->phase != ENDING || a->w->groups[0].term == 1) {
+    if (a->w->phase != ENDING) {
         return false;
     }
     deciders_take_over(a);
@@ -276,14 +344,14 @@ static bool end_arrives(const struct at *a)
     for (int i = 0; i < GROUPS; i++) {
         is_sent = is_sent || (a->w->groups[i].resends && a->w->groups[i].term != 0);
     }
-    return is_sent && works(a, a->i) && a->g->part == PREPARED &&
+    return is_sent && has_work(a, a->i) && a->g->part == PREPARED &&
            log_add(a->g, ENTRY_END);
 }
 
 /* The coordinator's aborts may be lost. */
 static bool abort_arrives(const struct at *a)
 {
-    bool is_sent = a->w->is_denied || (a->w->phase == ENDING && !works(a, a->i));
+    bool is_sent = a->w->is_denied || (a->w->phase == ENDING && !has_work(a, a->i));
 
     return is_sent && a->g->part == PREPARED && log_add(a->g, ENTRY_ABORT);
 }
@@ -300,18 +368,26 @@ static void part_commit(const struct at *a)
     a->g->part = APPLIED;
 }
 
-static void deciding_end_apply(const struct at *a, uint64_t entry_term)
+static void deciding_end_apply(const struct at *a, uint8_t entry_term)
 {
-    static const uint8_t member[PART_MEMBER_BYTES];
-    struct part end = {.hash = 1, .members = kv_bytes(member, sizeof member)};
+    uint8_t others[(GROUPS - 1) * PART_MEMBER_BYTES], *at = others;
+    struct part end = {.hash = term_of(a->i, 1),
+                       .list = RPC_TXN_THEN,
+                       .members = kv_bytes(others, sizeof others)};
 
+    for (int distance = 1; distance < GROUPS; distance++) {
+        struct part_member m = member_of(a, (a->i + distance) % GROUPS);
+
+        at = part_member_put(at, &m);
+    }
     if (a->g->part != PREPARED ||
-        (!txn_rule_end_counts(&end, entry_term) && a->m->bug != BUG_ANY_TERM)) {
+        (!txn_rule_end_counts(&end, term_of(a->i, entry_term)) &&
+         a->m->bug != BUG_ANY_TERM)) {
         reply_send(a->g, REPLY_REFUSED);
         return;
     }
     part_commit(a);
-    a->g->has_decision = a->m->workers != 1 << a->i && a->m->bug != BUG_NO_DECISION;
+    a->g->has_decision = txn_rule_stores_decision(&end) && a->m->bug != BUG_NO_DECISION;
     reply_send(a->g, REPLY_DONE);
 }
 
@@ -338,17 +414,30 @@ static bool apply(const struct at *a)
     return true;
 }
 
+/* Indexes count from the applied entry. The unsettled entries of a second leader are
+ * those that it has inherited. */
+static bool is_settled(const struct group *g)
+{
+    return txn_rule_is_settled(
+        &(struct txn_progress){.term = g->term,
+                               .applied_term = g->unsettled > 0 ? 1 : g->term,
+                               .in_doubt_upto = g->term == 1 ? g->unsettled : 0});
+}
+
 /* The answers of one query come at different times, so they are collected. */
 static bool ask(const struct at *a, int distance)
 {
     int k = (a->i + distance) % GROUPS;
     const struct group *asked = &a->w->groups[k];
-    bool is_open = a->w->phase == VOTED || a->w->phase == DECIDING;
-    struct txn_asked answer = {.is_confirmed = asked->term != 0,
-                               .is_settled = asked->unsettled == 0,
-                               .is_open = is_open && asked->term == 1 &&
-                                          a->m->bug != BUG_NOT_OPEN,
-                               .is_named = asked->has_decision && works(a, a->i)};
+    const struct attempt_id id = {.group = 0, .term = term_of(0, 1)};
+    bool is_running = asked->term == 1 && a->w->phase <= DECIDING;
+    struct txn_asked answer = {
+        .is_confirmed = asked->term != 0,
+        .is_settled = is_settled(asked),
+        .is_open =
+            txn_rule_is_open(&id, (uint32_t)k, term_of(k, asked->term), is_running) &&
+            a->m->bug != BUG_NOT_OPEN,
+        .is_named = asked->has_decision && has_work(a, a->i)};
 
     if (a->g->part != PREPARED || a->g->term == 0 || !txn_rule_is_void(&answer)) {
         return false;
@@ -377,7 +466,7 @@ static bool scan(const struct at *a)
 {
     struct group *g = a->g;
 
-    if (!g->must_scan || g->unsettled > 0 || g->term == 0) {
+    if (!g->must_scan || !is_settled(g) || g->term == 0) {
         return false;
     }
     g->must_scan = false;
@@ -523,9 +612,9 @@ static void steps_add(struct model *m, const struct world *w)
 }
 
 static const struct model scenarios[] = {
-    {.workers = ALL, .elections_max = 1},      {.workers = ALL, .has_barrier = true},
-    {.workers = 3, .elections_max = GROUPS},   {.workers = 1, .elections_max = GROUPS},
-    {.workers = ALL, .elections_max = GROUPS},
+    {.workers = ALL, .elections_max = 1},    {.workers = ALL, .has_barrier = true},
+    {.workers = 3, .elections_max = GROUPS}, {.workers = 1, .elections_max = GROUPS},
+    {.workers = 6, .elections_max = 1},      {.workers = ALL, .elections_max = GROUPS},
 };
 
 static const char *model_run(enum bug bug, uint32_t *io_states)
