@@ -1,5 +1,7 @@
 /* tests/server/redis/test_redis_acl.c - Redis clients with authentication required.
  * Tier: test, asan-long */
+#include "common/base/step_size.h"
+#include "tests/lib/mem_store_parts.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
 
@@ -254,10 +256,53 @@ static void administrative_commands_need_the_admin_permission(void **state)
     assert_asks(boss, "script flush", "+OK");
 }
 
+static bool audit_has(const struct net_node *n, const char *text)
+{
+    for (const struct mem_audit_file *f = n->store->audit; f != NULL; f = f->next) {
+        if (f->len > 0 && memmem(f->data, f->len, text, strlen(text)) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The disks hang in an earlier write. Both INCRs therefore commit together, and the
+ * SETs after them are collected in one pass. */
+static void sets_are_not_audited_under_another_user(void **state)
+{
+    struct net *net = *state;
+    uint32_t node = leader_of(net, "n");
+    struct net_client *ann, *bob;
+
+    step_size_set(UINT32_MAX);
+    user_put(net, "ann", "rwU:");
+    user_put(net, "bob", "rw:");
+    ann = connect_tls(net, node, "ann");
+    bob = connect_tls(net, node, "bob");
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, true);
+    }
+    say(net, connect_tls(net, node, "bob"), "set n 0\n");
+    net_run_ms(net, 10);
+    say(net, ann, "incr n\nset ann1 1\nset ann2 1\nset ann3 1\n");
+    say(net, bob, "incr n\nset bob1 1\nset bob2 1\nset bob3 1\n");
+    net_run_ms(net, 10);
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net_hang(net, id, false);
+    }
+    assert_string_equal(hear(net, ann, 4), ":1 +OK +OK +OK");
+    assert_string_equal(hear(net, bob, 4), ":2 +OK +OK +OK");
+    net_run_ms(net, 1000);
+    assert_true(audit_has(&net->nodes[node], "ann3"));
+    assert_false(audit_has(&net->nodes[node], "bob3"));
+    step_size_set(0);
+}
+
 REDIS_TESTS_MAIN(AUTH_TEST(logins_count_from_their_place_in_a_pipeline),
                  AUTH_TEST(no_command_reaches_another_users_keys),
                  AUTH_TEST(each_command_needs_exactly_its_permissions),
                  AUTH_TEST(a_refused_unit_leaves_nothing),
+                 AUTH_TEST(sets_are_not_audited_under_another_user),
                  AUTH_TEST(scans_and_flushes_cover_only_permitted_keys),
                  AUTH_TEST(acl_check_cmd_tells_whether_a_command_would_be_denied),
                  AUTH_TEST(subscribers_hear_what_they_may_watch),

@@ -84,6 +84,37 @@ static void a_later_write_is_not_seen_without_an_earlier_one(void **state)
     assert_ends(count, "[3]");
 }
 
+static bool hold_acks_for_node_1(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    return f->head.kind == PEER_RAFT && f->head.to == 1;
+}
+
+static void on_ready(void *owner)
+{
+    *(bool *)owner = true;
+}
+
+/* A read would not notice the entry's commit as a change. Two reads could then see the
+ * writes to two groups in opposite orders. */
+static void an_uncommitted_entry_is_no_base_revision(void **state)
+{
+    struct net_client *writer =
+        stop_at(hold_acks_for_node_1, on(RPC_KV_PUT, "A1", "x"));
+    struct atomic_part part = {.group = group_named("A")};
+    struct atomic_read read;
+    bool is_ready = false;
+
+    atomic_read_init(&read, the_net->nodes[1].node, now_ms() + PATIENCE_MS);
+    read.parts = &part;
+    read.parts_count = 1;
+    atomic_read_begin(&read, 0, on_ready, &is_ready);
+    assert_true(is_ready);
+    net_release(*state);
+    assert_ends(writer, "ok");
+    assert_int_equal(part.since, last.reply.rev - 1);
+}
+
 static void a_range_waits_for_a_partly_applied_transaction(void **state)
 {
     struct net_client *writer = stop_at(hold_ends, txn("del A1 put B2 x"));
@@ -240,6 +271,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_client_cannot_choose_the_base_revision),
                  CROSS_TEST(every_read_takes_one_round_trip_and_no_entry),
                  CROSS_TEST(only_the_chosen_branch_counts_toward_the_limits),
                  CROSS_TEST(a_later_write_is_not_seen_without_an_earlier_one),
+                 CROSS_TEST(an_uncommitted_entry_is_no_base_revision),
                  CROSS_TEST(a_range_waits_for_a_partly_applied_transaction),
                  CROSS_TEST(a_page_depends_only_on_the_keys_up_to_its_last),
                  CROSS_TEST(a_transaction_depends_only_on_its_keys),

@@ -239,6 +239,25 @@ static void a_copy_of_a_slow_transaction_appends_nothing(void **state)
     assert_int_equal(stats(1, "A").proposals, proposals);
 }
 
+static void the_next_request_of_a_session_is_no_copy(void **state)
+{
+    struct rpc_request q = txn(ADD);
+    struct net_client *c, *next;
+    struct env *e = &the_net->nodes[1].env;
+
+    OPTION(q, session, 7);
+    OPTION(q, seq, 1);
+    OPTION(q, stamp, e->ops->wall_ms(e));
+    c = stop_at(hold_ends, q);
+    assert_waits(c, 300);
+    OPTION(q, seq, 2);
+    next = begin(1, q);
+    assert_waits(next, 10);
+    net_release(*state);
+    assert_ends(c, "then 101 51 1");
+    assert_ends(next, "then 102 52 2");
+}
+
 static void a_copy_takes_over_when_the_first_attempt_times_out(void **state)
 {
     struct rpc_request q = once("x", txn(ADD));
@@ -408,6 +427,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_younger_transaction_releases_its_locks_and_retries
                  CROSS_TEST(no_decision_waits_for_w),
                  CROSS_TEST(a_copy_is_answered_when_all_parts_have_ended),
                  CROSS_TEST(a_copy_of_a_slow_transaction_appends_nothing),
+                 CROSS_TEST(the_next_request_of_a_session_is_no_copy),
                  CROSS_TEST(a_copy_takes_over_when_the_first_attempt_times_out),
                  CROSS_TEST(an_overloaded_participant_refuses_a_transaction_at_once),
                  CROSS_TEST(a_copy_of_what_failed_fails_too),

@@ -102,6 +102,18 @@ static void a_failing_operation_changes_nothing(void **state)
     assert_txn(3, "get A1 get B1 get C1", "then 100 50 5");
 }
 
+static void only_the_chosen_branch_can_fail(void **state)
+{
+    (void)state;
+    assert_txn(1, "put C1 9223372036854775807", "then ok");
+    assert_has(run(1, txn("if A1 = 0 then put A1 x else incr B1 1 incr C1 1")),
+               "OVERFLOW");
+    assert_txn(3, "get A1 get B1", "then 100 50");
+    assert_int_equal(trips_of(txn("if A1 = 0 then incr C1 1 else incr A1 1 incr B1 1"),
+                              "else 101 51"),
+                     2);
+}
+
 static void a_fenced_transaction_lets_its_first_group_vote_last(void **state)
 {
     uint64_t token = lock_take("A");
@@ -459,6 +471,7 @@ REDIS_TESTS_MAIN(
     TOGETHER_TEST(a_transaction_takes_two_round_trips_with_its_revisions),
     TOGETHER_TEST(a_retry_gets_the_stored_results),
     TOGETHER_TEST(a_failing_operation_changes_nothing),
+    TOGETHER_TEST(only_the_chosen_branch_can_fail),
     TOGETHER_TEST(a_fenced_transaction_lets_its_first_group_vote_last),
     TOGETHER_TEST(transactions_on_the_same_keys_follow_after_one_round_trip),
     TOGETHER_TEST(a_read_gets_its_turn_between_such_transactions),

@@ -186,6 +186,41 @@ static void the_holder_is_the_oldest_other_part_that_shares_a_written_key(void *
     arena_close(&arena);
 }
 
+/* Returns the lowest written key from `begin` on, or empty bytes. */
+static struct kv_bytes uses_lowest_written(const struct uses *u, struct kv_bytes begin)
+{
+    struct kv_bytes lowest = {0};
+
+    for (int i = 0; i < KEYS; i++) {
+        if (u->of[i] == WRITTEN && kv_bytes_compare(keys[i], begin) >= 0 &&
+            (lowest.len == 0 || kv_bytes_compare(keys[i], lowest) < 0)) {
+            lowest = keys[i];
+        }
+    }
+    return lowest;
+}
+
+static void a_page_meets_the_lowest_key_that_a_part_may_write(void **state)
+{
+    struct prng r;
+
+    (void)state;
+    prng_init(&r, 29);
+    for (int round = 0; round < 100; round++) {
+        struct txn_locks l = {0};
+        struct uses uses;
+        uint8_t room[256];
+        struct part p = {.txn = random_txn(&r, &uses, room)};
+
+        assert_non_null(txn_locks_add(&l, &p));
+        for (int i = 0; i < KEYS; i++) {
+            assert_true(kv_bytes_equal(txn_locks_lowest_written(&l, keys[i]),
+                                       uses_lowest_written(&uses, keys[i])));
+        }
+        txn_locks_clear(&l);
+    }
+}
+
 static void a_try_is_known_by_all_of_its_id(void **state)
 {
     static const struct attempt_id others[] = {{2, 1, 1}, {1, 2, 1}, {1, 1, 2}};
@@ -240,6 +275,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_holder_is_the_oldest_other_part_that_shares_a_written_key),
+        cmocka_unit_test(a_page_meets_the_lowest_key_that_a_part_may_write),
         cmocka_unit_test(a_try_is_known_by_all_of_its_id),
         cmocka_unit_test(parts_claims_and_bytes_are_bounded),
     };
