@@ -3,6 +3,7 @@
 
 #include "server/group/group_internal.h"
 #include "server/request/subrequest.h"
+#include "server/txn/coordinator_internal.h"
 #include "server/txn/group_txn.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/shards.h"
@@ -11,6 +12,7 @@ enum {
     AMBUSH_DOOM_CALLS = 60, /* Environment calls; about the rest of an attempt. */
     AMBUSH_PAUSE_MS = 1500,
     AMBUSH_STALL_MS = 500,
+    AMBUSH_TRANSFER_MS = 300, /* At least, between two transfers. */
     AMBUSH_ECHO_DEADLINE_MS = 500,
     AMBUSH_JOB_MS = 100, /* Well below the delay of a FORGET. */
 };
@@ -23,10 +25,8 @@ static void crash(struct sim *s, uint32_t first, uint32_t node)
 }
 
 /* Stalls every log. Leaders stay and confirm reads, but commit nothing. */
-static void stall(struct sim *s)
+static void stall(struct sim *s, uint64_t us)
 {
-    uint64_t us = 1000 * (uint64_t)faults_draw_between(s, 100, AMBUSH_STALL_MS);
-
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         faults_stall_log(s, i, us);
     }
@@ -57,9 +57,14 @@ void ambush_prepared(struct sim *s, struct ambush *a, uint32_t node, uint32_t gr
                      struct kv_bytes part)
 {
     const struct sim_strengths *f = &s->swarm.f;
-    uint32_t first = operator_leader(s, part_of(part).id.group), dice;
+    struct attempt_id id = part_of(part).id;
+    uint32_t first = operator_leader(s, id.group), dice;
 
     late_save(s, a, group, part);
+    if (a->stall_us != 0 && attempt_id_equal(&id, &a->stalled) && !s->healed) {
+        stall(s, a->stall_us);
+        a->stall_us = 0;
+    }
     if (f->single_ms + f->ambush_ms == 0 || s->healed || s->now_us < a->next_us ||
         first == 0) {
         return;
@@ -78,7 +83,7 @@ void ambush_prepared(struct sim *s, struct ambush *a, uint32_t node, uint32_t gr
         s->nodes[first].paused_until_us = faults_until_us(s, AMBUSH_PAUSE_MS);
         sim_note(s, first, "paused during a transaction");
     } else if (dice < 8) {
-        stall(s);
+        stall(s, 1000 * (uint64_t)faults_draw_between(s, 100, AMBUSH_STALL_MS));
     } else if (part.len <= sizeof a->prepare) {
         a->echo = AMBUSH_AWAITS_END;
         a->group = group;
@@ -196,6 +201,89 @@ static void job_examine(struct sim *s, struct ambush *a)
     }
 }
 
+/* Returns the request of a leader's last entry if that is a PREPARE of a coordinator on
+ * the same node. Otherwise returns NULL. */
+static const struct request *prepare_find(const struct group *g)
+{
+    const struct request *req;
+
+    if (g == NULL || !group_is_leader(g) || g->proposed_count == 0) {
+        return NULL;
+    }
+    req = g->ring[g->last.index % g->options.limits.ring_max];
+    if (req == NULL || req->rpc.method != RPC_TXN_PREPARE ||
+        req->origin != REQ_FROM_INTERNAL || req->on_done == echo_done ||
+        req->on_done == late_done) {
+        return NULL;
+    }
+    return req;
+}
+
+/* True if each group of a parallel attempt has voted or has its PREPARE as the last
+ * entry, and if a group other than the first may decide. */
+static bool is_target(const struct cross *x)
+{
+    bool has_other_decider = false;
+
+    for (const struct share *p = x->shares; p < x->shares + x->shares_count; p++) {
+        const struct request *req = prepare_find(node_group(x->node, p->member.group));
+
+        if (!p->has_vote && (req == NULL || req->owner != p)) {
+            return false;
+        }
+        has_other_decider |= p != x->shares && p->member.lists != 0;
+    }
+    return x->is_parallel && has_other_decider;
+}
+
+/* The ENDs are proposed in the same turn as the last vote, so the transfer must begin
+ * while the PREPAREs are in the logs. Its group still votes, but refuses its END. A
+ * stall beyond the client's deadline then leaves the other groups' ENDs in doubt. */
+void ambush_turn(struct sim *s, struct ambush *a, const struct group *g)
+{
+    const struct request *prepare;
+    uint32_t place = 0;
+    uint64_t left_ms;
+    struct cross *x;
+
+    if (s->swarm.f.ambush_ms == 0 || s->healed || s->rescue != NULL ||
+        s->now_us < a->transfer_us) {
+        return;
+    }
+    prepare = prepare_find(g);
+    if (prepare == NULL) {
+        return;
+    }
+    x = ((const struct share *)prepare->owner)->cross;
+    if (!is_target(x)) {
+        return;
+    }
+    if (faults_coin(s)) { /* The first group has a role of its own. */
+        place = faults_draw_between(s, 0, x->shares_count - 1);
+    }
+    a->transfer_us = s->now_us + 1000 * (uint64_t)AMBUSH_TRANSFER_MS;
+    a->transfer_group = x->shares[place].member.group;
+    a->stalled = x->id;
+    a->stall_us = 0;
+    left_ms = prepare->deadline_ms - KV_MIN(prepare->deadline_ms, x->node->now_ms);
+    if (left_ms <= AMBUSH_STALL_MS && faults_draw_between(s, 0, 3) != 0) {
+        /* Few clients choose so short a deadline. No subrequest has a later one. */
+        x->req->deadline_ms = prepare->deadline_ms;
+        a->stall_us = 1000 * left_ms;
+    }
+}
+
+static void transfer_begin(struct sim *s, struct ambush *a)
+{
+    uint32_t node = operator_transfer_to(s, a->transfer_group, 0);
+
+    a->transfer_group = 0;
+    if (node != 0) {
+        s->counts.cross_handovers++;
+        sim_note(s, node, "transfers a group during a parallel commit");
+    }
+}
+
 void ambush_event(struct sim *s, struct ambush *a)
 {
     bool is_end;
@@ -205,6 +293,9 @@ void ambush_event(struct sim *s, struct ambush *a)
 
     if (s->shards != NULL && s->rescue == NULL && s->now_us >= a->job_us) {
         job_examine(s, a);
+    }
+    if (a->transfer_group != 0) {
+        transfer_begin(s, a);
     }
     is_end = a->echo == AMBUSH_END_IS_DUE;
     if (!is_end && a->echo != AMBUSH_PREPARE_IS_DUE) {

@@ -224,6 +224,7 @@ struct sim_swarm {
     X(cross_forgets)         \
     X(cross_edges)           \
     X(cross_ambushes)        \
+    X(cross_handovers)       \
     X(cross_crashes)         \
     X(groups_seeds)          \
     X(groups_seeds_moved)    \

@@ -407,6 +407,7 @@ void tries_turn(struct sim *s, uint32_t node)
 
         if (g != NULL) {
             read_claims_check(s, g);
+            ambush_turn(s, &s->tries->ambush, g);
         }
         for (const struct request *req = g == NULL ? NULL : g->waiting.txn_keys.head;
              req != NULL; req = req->next) {
