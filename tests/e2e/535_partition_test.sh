@@ -3,7 +3,7 @@
 # Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 8
+plan 9
 
 # partition_test SECONDS ARGS. SUB=true leaves out the build, which would disturb other scripts.
 partition_test() {
@@ -11,10 +11,13 @@ partition_test() {
 }
 jepsen() { "$BIN/kvjepsen" --store "$work/store" --rate 200 --rate-min 0 --no-progress "$@"; }
 
-says "the default settings pass the long partition" 0 '*availability valid*' partition_test 60 '--time 26'
-ok "which breaks connections between nodes" grep -q 'is=unreachable' "$work"/store/latest/n*/log
+says "the default settings pass all faults" 0 \
+  '*#1 clock*#2 partition*with two leaders*#6 narrow*#7 power*7, 7 confirmed*availability valid*' partition_test 60 ''
+ok "a partition breaks connections between nodes" grep -q 'is=unreachable' "$work"/store/latest/n*/log
 says "a slow failover is invalid" 2 '*availability invalid*no write to key*' \
-  partition_test 60 "--time 26 --kvd-args '--election-timeout-ms 8000'"
+  partition_test 30 "--kvd-args '--election-timeout-ms 8000'"
+says "faults that the cluster excludes are left out" 0 '*faults     2, *' \
+  partition_test 6 '--rate 200 --nodes 3 --write-quorum 3 --indirect-links off'
 says "a short run says that it cannot judge" 0 '*the run is too short*' partition_test 6 '--rate 200'
 
 long=(--nodes 3 --time 9 --clean 2 --long-partition 7s --recovery-max 5s)
