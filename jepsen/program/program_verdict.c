@@ -127,23 +127,27 @@ static bool has_failed_call(const struct run_fault *f)
                                    f->effect.symptom == NEMESIS_NOT_APPLIED);
 }
 
-/* Names the last faults that began before the program failed. The check fails after all
- * faults, so then only those with a failed call say anything. */
+/* Names the last faults that began before the program failed, and in any case the last
+ * failed call. The check fails after all faults, so then only failed calls count. */
 static void faults_before_add(const struct run *r, bool is_check,
                               struct run_explanation *e)
 {
     const char *opening = is_check ? "Failed calls, latest first:"
                                    : "The faults before that, latest first:";
+    bool has_named_call = false;
     uint32_t named = 0;
 
-    for (uint32_t number = r->faults_count; number > 0 && named < FAULTS_NAMED_MAX;
-         number--) {
+    for (uint32_t number = r->faults_count; number > 0; number--) {
         const struct run_fault *f = &r->faults[number - 1];
+        bool is_named = named < FAULTS_NAMED_MAX && !is_check;
 
-        if (!f->effective || f->begin_ns > e->end_ns ||
-            (is_check && !has_failed_call(f))) {
+        if (has_failed_call(f)) {
+            is_named = named < FAULTS_NAMED_MAX || !has_named_call;
+        }
+        if (!is_named || !f->effective || f->begin_ns > e->end_ns) {
             continue;
         }
+        has_named_call = has_named_call || has_failed_call(f);
         ADD(e->faults, "%s #%u %s", named == 0 ? opening : ";", number,
             has_failed_call(f) ? f->effect.text : f->text);
         if (f->effect.count > 0 && !has_failed_call(f)) {

@@ -275,7 +275,7 @@ static void stays_small_and_keeps_the_last_change_before_a_crash(void **state)
     assert_non_null(strstr(page, ">k (50000)<"));
 }
 
-/* After 43 crashes, a lost response ends at 4 s, and a partition follows. */
+/* After 43 crashes, a lost response ends at 4 s, and four partitions follow. */
 static void failure_explain(bool is_check, int64_t ms)
 {
     struct program *p = run.program;
@@ -297,8 +297,10 @@ static void failure_explain(bool is_check, int64_t ms)
         .begin_ns = 3000 * NS_PER_MS,
         .end_ns = 4000 * NS_PER_MS,
         .effect = {.symptom = NEMESIS_UNKNOWN, .count = 1, .text = "DROPPED"}};
-    run.faults[run.faults_count++] = (struct run_fault){
-        .text = "partition", .effective = true, .begin_ns = 4200 * NS_PER_MS};
+    for (int i = 0; i < 4; i++) {
+        run.faults[run.faults_count++] = (struct run_fault){
+            .text = "partition", .effective = true, .begin_ns = 4200 * NS_PER_MS};
+    }
     run.verdicts[0].valid = VERDICT_INVALID;
     run.explanation = (struct run_explanation){0};
     assert_true(program_explain(&run));
@@ -315,7 +317,7 @@ static void the_conclusion_names_the_request_before_other_faults(void **state)
     assert_string_equal(e->faults, "");
     failure_explain(false, 9000);
     assert_null(strstr(e->text, "DROPPED"));
-    assert_non_null(strstr(e->faults, "#3 partition; #2 DROPPED"));
+    assert_non_null(strstr(e->faults, "#4 partition; #2 DROPPED."));
 
     findings[RACE_UNFENCED] = (struct race_finding){.ms = 2000, .text = "UNFENCED"};
     findings[RACE_SKEW] = (struct race_finding){.ms = 8500, .text = "SKEW"};
