@@ -81,6 +81,6 @@ services:
   partition-test:
     <<: *tool
     # The options are those of `make partition-test`.
-    entrypoint: [kvjepsen, --workload, register, --nemesis, guarantees, --rate-min, "1", --no-progress]
+    entrypoint: [kvjepsen, --nemesis, guarantees, --rate-min, "1", --no-progress]
 
 volumes: {data1: {}, data2: {}, data3: {}, cuts: {}}

@@ -20,6 +20,10 @@ enum {
     CHECK_LINES_MAX = 16, /* Lines of the first anomaly that are listed. */
 };
 
+/* Jepsen's bank, which no workload of kvjepsen records. */
+static const struct workload bank_model = {
+    .name = "bank", .history = HISTORY_BANK, .checks = {WORKLOAD_CHECK_BANK}};
+
 /* What a run would have counted, out of the rows. */
 static void count_rows(struct run *r)
 {
@@ -63,7 +67,11 @@ static void names_show(struct run *r, const struct names *names)
     for (struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count; v++) {
         names_restore(names, v->text, sizeof v->text);
         for (uint32_t i = 0; i < v->anomalies_count; i++) {
-            names_restore(names, v->anomalies[i].text, sizeof v->anomalies[i].text);
+            struct verdict_anomaly *a = &v->anomalies[i];
+
+            names_restore(names, a->name, sizeof a->name);
+            names_restore(names, a->text, sizeof a->text);
+            names_restore(names, a->edges, sizeof a->edges);
         }
     }
 }
@@ -133,11 +141,15 @@ static int file_check(struct run *r, const char *path, struct read_source *sourc
         fprintf(err, ": %s\n", error.text);
         return SUMMARY_EXIT_HARNESS;
     }
+    if (source->has_steps && r->workload->history != HISTORY_MIXED) {
+        r->workload = &workload_mixed;
+    }
     count_rows(r);
     snprintf(r->env, sizeof r->env, "stored");
     r->is_foreign = r->history.count > 0 && !history_has_positions(&r->history);
     judge_history(r);
-    names_show(r, &source->names);
+    r->names = &source->names;
+    names_show(r, r->names);
     if (options_has(r->o, "store") && !run_store(r)) {
         fprintf(err, "kvjepsen: %s\n", r->error);
         return SUMMARY_EXIT_HARNESS;
@@ -208,6 +220,7 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
     int status;
 
     options_init(&o);
+    o.workload = workload_register.name;
     if (r == NULL || argc < 1 || strncmp(argv[0], "--", 2) == 0) {
         goto usage;
     }
@@ -241,12 +254,15 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
     }
     if (run_open(r, &o) != 0) {
         snprintf(error, sizeof error,
-                 "%.100s; use cas-register, list-append, set, set-full, counter, bank, "
-                 "unique-ids, or a name from: kvjepsen list",
+                 "%.100s; use cas-register, list-append, rw-register, set, set-full, "
+                 "counter, bank, unique-ids, or a name from: kvjepsen list",
                  r->error);
         goto usage;
     }
     r->allows_stale = allows_stale;
+    if (r->workload == &workload_bank) {
+        r->workload = &bank_model;
+    }
     status = file_check(r, path, &source, out, err);
     read_source_close(&source);
     run_close(r);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "jepsen/checker/words.h"
 #include "jepsen/text.h"
 #include "common/base/duration.h"
 
@@ -24,8 +25,7 @@ static const struct claim {
     {"replay", NULL, "The responses contradict the revisions that they report"},
     {"append", "no violation of strict serializability was found",
      "The transactions are not strictly serializable"},
-    {"versions", "the reported revisions are strictly serializable",
-     "The transactions are not strictly serializable"},
+    {"graph", "one serial order explains all results", NULL},
     {"set", "no element was lost, duplicated or invented",
      "A read of a set contradicts what was added"},
     {"counter", "every read of a counter was within what had been added",
@@ -35,10 +35,8 @@ static const struct claim {
     {"session", "no session read older data than it had seen",
      "A session guarantee was violated"},
     {"bank", "every read of the accounts had the right total", NULL},
-    {"watch", "no watch skipped, repeated or reordered an acknowledged change", NULL},
     {"leases", "no two owners held a lock within their leases", NULL},
     {"leased", "each leased key was found during its lease, and never after it", NULL},
-    {"scan", "every scan returned each key exactly once", NULL},
     {"marks", "every marked version of a watch was a consistent state", NULL},
 };
 
@@ -105,87 +103,73 @@ static int64_t value_of(const struct history *h, const struct history_op *op)
     return history_ints(h, &op->value)[op->value.count - 1];
 }
 
-static bool has_row(const struct verdict_anomaly *a, uint64_t row)
+/* Returns the completion of an operation of the anomaly that shows a later value than
+ * `read` does, before that read began, or NULL. Values repeat, so either the revisions
+ * must show the order, or every write of the value that was read must precede that
+ * operation. */
+static const struct history_op *witness_find(const struct history *h,
+                                             const struct verdict_anomaly *a,
+                                             const struct history_op *read)
 {
-    uint32_t at = 0;
-
-    while (at < a->ops_count && a->ops[at] != row) {
-        at++;
-    }
-    return at < a->ops_count;
-}
-
-/* Returns the completion of a write of the anomaly that had replaced the value of
- * `read` before that read began, or NULL. Values repeat, so either the revisions must
- * show the order, or every write of the value that was read must precede the returned
- * one. */
-static const struct history_op *missed_write_find(const struct history *h,
-                                                  const struct verdict_anomaly *a,
-                                                  const struct history_op *read)
-{
-    const struct history_op *missed = NULL;
+    const struct history_op *witness = NULL;
     bool has_existed = value_of(h, read) == HISTORY_NIL_INT;
     uint64_t written_until = 0; /* The last row at which that value may be written. */
 
     for (const struct history_op *call = h->ops; call < read; call++) {
         const struct history_op *end =
             call->mate == HISTORY_NO_MATE ? call : &h->ops[call->mate];
+        const bool writes = history_writes(h, call);
 
         if (call->type != HISTORY_INVOKE || call->key != read->key ||
-            !history_writes(h, call) || end->type == HISTORY_FAIL) {
+            end->type == HISTORY_FAIL) {
             continue;
         }
-        if (value_of(h, call) == value_of(h, read)) {
+        if (value_of(h, writes ? call : end) != value_of(h, read)) {
+            if (end->type == HISTORY_OK && end->index < read->mate &&
+                verdict_anomaly_has(a, end->index)) {
+                witness = end;
+            }
+        } else if (writes) {
             has_existed = true;
             written_until = KV_MAX(written_until,
                                    end->type == HISTORY_OK ? end->index : UINT64_MAX);
-        } else if (end->type == HISTORY_OK && end->index < read->mate &&
-                   has_row(a, end->index)) {
-            missed = end;
         }
     }
-    if (missed == NULL || !has_existed) {
+    if (witness == NULL || !has_existed) {
         return NULL;
     }
-    if (written_until <= missed->mate) {
-        return missed;
-    }
-    if (read->at_rev != 0 && read->group == missed->group &&
-        read->at_rev < missed->rev) {
-        return missed;
+    if (written_until <= witness->mate ||
+        (read->at_rev != 0 && read->group == witness->group &&
+         read->at_rev < witness->rev)) {
+        return witness;
     }
     return NULL;
 }
 
-static bool stale_read_explain(const struct history *h, const struct history_op *read,
-                               struct run_explanation *e)
+/* Replaces the search's description of an anomaly, if its last row is a stale read. */
+static void stale_read_describe(const struct history *h, struct verdict_anomaly *a)
 {
-    const struct history_op *write;
+    const struct history_op *read = &h->ops[a->shown_row], *witness;
+    struct verdict_anomaly stale = {.key = a->key, .shown_row = a->shown_row};
+    bool has_written;
 
     if (read->type != HISTORY_OK || read->f != HISTORY_READ) {
-        return false;
+        return;
     }
-    write = missed_write_find(h, e->anomaly, read);
+    witness = witness_find(h, a, read);
     /* The histories of other tools may lack nodes and times. */
-    if (write == NULL || h->ops[read->mate].node == 0 ||
-        h->ops[write->mate].node == 0 || h->ops[read->mate].time_ns <= write->time_ns) {
-        return false;
+    if (witness == NULL || h->ops[read->mate].node == 0 ||
+        h->ops[witness->mate].node == 0 ||
+        h->ops[read->mate].time_ns <= witness->time_ns) {
+        return;
     }
-    e->begin_ns = write->time_ns;
-    e->end_ns = read->time_ns;
-    e->node = h->ops[read->mate].node;
-    ADD(e->text,
-        "Stale read of key %u: node %u acknowledged a write of %" PRId64
-        " at %.3f s, but a read that began %.2f ms later through node %u ",
-        read->key, h->ops[write->mate].node, value_of(h, write),
-        (double)write->time_ns / NS_PER_S,
-        (double)(h->ops[read->mate].time_ns - write->time_ns) / NS_PER_MS, e->node);
-    if (value_of(h, read) == HISTORY_NIL_INT) {
-        ADD(e->text, "found no value.");
-    } else {
-        ADD(e->text, "returned the older value %" PRId64 ".", value_of(h, read));
-    }
-    return true;
+    has_written = history_writes(h, witness);
+    ADD(stale.kind, "%s", a->kind);
+    ADD(stale.name, "Stale read of key %u", a->key);
+    words_stale_read(h, witness, has_written,
+                     value_of(h, has_written ? &h->ops[witness->mate] : witness), read,
+                     value_of(h, read), &stale);
+    *a = stale;
 }
 
 /* ---- violations ---- */
@@ -261,24 +245,25 @@ static void checker_quote(const struct verdict *v, const char *text,
 }
 
 /* Explains the first anomaly of a verdict. */
-static void anomaly_explain(const struct run *r, const struct verdict *v,
+static void anomaly_explain(const struct run *r, struct verdict *v,
                             struct run_explanation *e)
 {
     const struct history *h = &r->history;
-    const struct verdict_anomaly *a = &v->anomalies[0];
+    struct verdict_anomaly *a = &v->anomalies[0];
     const bool has_rows = a->ops_count > 0 && a->shown_row < h->count;
-    bool is_stale = false;
 
-    *e = (struct run_explanation){.anomaly = a};
+    if (has_rows && strcmp(v->checker, "linear") == 0) {
+        stale_read_describe(h, a);
+    }
+    *e = (struct run_explanation){.anomaly = a, .node = a->node};
+    if (a->name[0] != '\0') {
+        ADD(e->text, "%s: %s.", a->name, a->text);
+    } else {
+        checker_quote(v, a->text, e);
+    }
     if (has_rows) {
         e->begin_ns = h->ops[a->ops[0]].time_ns;
         e->end_ns = h->ops[a->shown_row].time_ns;
-    }
-    if (has_rows && strcmp(v->checker, "linear") == 0) {
-        is_stale = stale_read_explain(h, &h->ops[a->shown_row], e);
-    }
-    if (!is_stale) {
-        checker_quote(v, a->text, e);
     }
     if (has_rows && r->times.faults_ns != 0) {
         faults_add(r, e);
@@ -299,10 +284,9 @@ static bool precedes(const struct verdict *a, const struct verdict *b)
 
 static void violation_explain(struct run *r)
 {
-    const struct verdict *first = NULL;
+    struct verdict *first = NULL;
 
-    for (const struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count;
-         v++) {
+    for (struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count; v++) {
         if (v->anomalies_count > 0 && (first == NULL || precedes(v, first))) {
             first = v;
         }
@@ -313,6 +297,9 @@ static void violation_explain(struct run *r)
     if (r->explanation.node != 0 && options_level(r->o) == KV_LEVEL_STALE) {
         ADD(r->explanation.text,
             " That is not linearizable, as expected with --read-level stale.");
+    } else if (r->explanation.node != 0 && r->workload == &workload_lockset_unfenced) {
+        ADD(r->explanation.text,
+            " That is expected, because this workload does not send its tokens.");
     }
 }
 

@@ -78,6 +78,7 @@ void handoffs_judge(struct run *r)
             to_newer++;
         }
     }
+    snprintf(v->text, sizeof v->text, "%zu completed", count);
     verdict_fact(v, "handoffs", (double)count);
     verdict_fact(v, "to_newer_group", (double)to_newer);
     verdict_fact(v, "to_older_group", (double)(count - to_newer));

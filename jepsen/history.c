@@ -263,6 +263,31 @@ uint32_t history_micro_pack(const struct history_micro *micros, uint32_t count,
     return n;
 }
 
+struct history_steps history_steps(const struct history *h, const struct history_op *op)
+{
+    const struct history_step *first =
+        (const struct history_step *)history_ints(h, &op->value);
+
+    if (op->value.kind != HISTORY_STEPS || first == NULL) {
+        return (struct history_steps){0};
+    }
+    return (struct history_steps){first, first + op->value.count / HISTORY_STEP_INTS};
+}
+
+const struct history_step *history_step_find(const struct history *h,
+                                             const struct history_op *op,
+                                             enum history_step_kind kind)
+{
+    const struct history_steps steps = history_steps(h, op);
+
+    for (const struct history_step *s = steps.begin; s != steps.end; s++) {
+        if (s->kind == kind) {
+            return s;
+        }
+    }
+    return NULL;
+}
+
 struct history_mark history_mark_at(const struct history *h,
                                     const struct history_op *op, uint32_t at)
 {
@@ -291,9 +316,25 @@ bool history_is_implied(const struct history_op *op)
 
 bool history_is_mismatch(const struct history_op *op)
 {
-    return op->type == HISTORY_FAIL &&
-           (op->text == NULL ? op->f == HISTORY_CAS
-                             : strcmp(op->text, HISTORY_MISMATCH) == 0);
+    if (op->type != HISTORY_FAIL) {
+        return false;
+    }
+    if (op->text == NULL) {
+        return op->f == HISTORY_CAS;
+    }
+    return strcmp(op->text, HISTORY_MISMATCH) == 0 ||
+           strcmp(op->text, HISTORY_FENCED) == 0;
+}
+
+bool history_is_reply(const struct history_op *op)
+{
+    return op->type == HISTORY_OK || history_is_mismatch(op);
+}
+
+bool history_f_may_write(enum history_f f)
+{
+    return f != HISTORY_READ && f != HISTORY_WATCH && f != HISTORY_QUORUM_READ &&
+           f != HISTORY_RANGE && f != HISTORY_COUNT && f != HISTORY_READ_TXN;
 }
 
 uint64_t history_mismatches(const struct history *h)
@@ -311,6 +352,9 @@ bool history_writes(const struct history *h, const struct history_op *op)
     struct history_micro m;
     uint32_t at = 0;
 
+    if (op->value.kind == HISTORY_STEPS) {
+        return history_step_find(h, op, STEP_WRITE) != NULL;
+    }
     while (op->value.kind == HISTORY_MICRO &&
            history_micro_next(h, &op->value, &at, &m)) {
         if (m.is_append) {
@@ -390,9 +434,20 @@ const char *history_type_name(enum history_type type)
     return names[type];
 }
 
+const char *history_step_name(enum history_step_kind kind)
+{
+    static const char *const names[] = {"r",     "w",      "if",    "ttl",
+                                        "count", "fence",  "grant", "scope",
+                                        "event", "expire", "prev",  "current"};
+
+    _Static_assert(KV_ARRAY_COUNT(names) == STEP_KINDS, "a name each");
+    KV_ASSERT((unsigned)kind < STEP_KINDS);
+    return names[kind];
+}
+
 const char *history_mark_name(enum history_mark_kind kind)
 {
-    static const char *const names[HISTORY_MARK_KINDS] = {"at", "r", "w"};
+    static const char *const names[HISTORY_MARK_KINDS] = {"at", "retry"};
 
     KV_ASSERT((unsigned)kind < HISTORY_MARK_KINDS);
     return names[kind];
@@ -400,17 +455,18 @@ const char *history_mark_name(enum history_mark_kind kind)
 
 const char *history_f_name(enum history_f f)
 {
-    static const char *const names[] = {"read",    "write",    "cas",      "add",
-                                        "txn",     "generate", "transfer", "watch",
-                                        "acquire", "release",  "fault"};
+    static const char *const names[] = {"read",    "write",    "cas",         "add",
+                                        "txn",     "generate", "transfer",    "watch",
+                                        "acquire", "release",  "quorum-read", "range",
+                                        "count",   "read-txn", "delete",      "fault"};
 
     _Static_assert(KV_ARRAY_COUNT(names) == HISTORY_F_COUNT, "a name per f");
     KV_ASSERT((unsigned)f < KV_ARRAY_COUNT(names));
     return names[f];
 }
 
-static const char *const workload_names[] = {"register", "set",  "counter", "append",
-                                             "unique",   "bank", "watch",   "lock"};
+static const char *const workload_names[] = {
+    "register", "set", "counter", "append", "unique", "bank", "watch", "lock", "mixed"};
 _Static_assert(KV_ARRAY_COUNT(workload_names) == HISTORY_WORKLOADS, "a name each");
 
 const char *history_workload_name(enum history_workload workload)
@@ -423,7 +479,7 @@ enum history_workload history_workload_find(const char *name)
 {
     static const char *const others[] = {"cas-register", "set-full",   "counter",
                                          "list-append",  "unique-ids", "bank",
-                                         "watch",        "lock"};
+                                         "watch",        "lock",       "rw-register"};
 
     _Static_assert(KV_ARRAY_COUNT(others) == HISTORY_WORKLOADS, "a name each");
     for (unsigned i = 0; i < HISTORY_WORKLOADS; i++) {

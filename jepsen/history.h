@@ -45,10 +45,16 @@ enum history_f {
     HISTORY_TXN,      /* list-append: micro-operations, see struct history_micro */
     HISTORY_GENERATE, /* unique ids: nil, completed with the id */
     HISTORY_TRANSFER, /* bank: list (from, to, amount) */
-    HISTORY_WATCH,    /* watch: list; what it holds is in checker/watch.h */
+    HISTORY_WATCH,    /* marks: list; what it holds is in checker/marks.h */
     HISTORY_ACQUIRE,  /* lock: the owner */
     HISTORY_RELEASE,  /* lock: the owner */
-    HISTORY_FAULT,    /* nemesis: `text` says which */
+    /* Only with steps, like any operation of the mixed workload. */
+    HISTORY_QUORUM_READ,
+    HISTORY_RANGE,
+    HISTORY_COUNT,
+    HISTORY_READ_TXN,
+    HISTORY_DELETE,
+    HISTORY_FAULT, /* nemesis: `text` says which */
     HISTORY_F_COUNT,
 };
 
@@ -60,8 +66,9 @@ enum history_workload {
     HISTORY_APPEND,   /* txn */
     HISTORY_UNIQUE,   /* generate */
     HISTORY_BANK,     /* transfer, read: list of balances */
-    HISTORY_WATCHES,  /* write, watch: lists, see checker/watch.h */
+    HISTORY_WATCHES,  /* write, watch: lists, see checker/marks.h */
     HISTORY_LOCKS,    /* acquire, release */
+    HISTORY_MIXED,    /* Any operation, with steps. */
     HISTORY_WORKLOADS,
 };
 
@@ -71,6 +78,7 @@ enum history_kind {
     HISTORY_PAIR,  /* ints[0], ints[1] */
     HISTORY_LIST,  /* ints[0..count) */
     HISTORY_MICRO, /* Packed micro-operations: history_micro_next(). */
+    HISTORY_STEPS, /* history_steps() */
     HISTORY_TEXT,  /* Only in nemesis rows. */
 };
 
@@ -84,15 +92,14 @@ struct history_value {
 
 enum history_mark_kind {
     HISTORY_MARK_AT,    /* A further group that took part, and its position. */
-    HISTORY_MARK_READ,  /* A key, and the revision that was found; 0: none. */
-    HISTORY_MARK_WROTE, /* A key, and the revision that it got. */
+    HISTORY_MARK_RETRY, /* The reply repeats the result of an earlier attempt. */
     HISTORY_MARK_KINDS,
 };
 
 /* A revision that the reply of a transaction names besides that of its row. */
 struct history_mark {
     enum history_mark_kind kind;
-    uint32_t id; /* Of the group or key. */
+    uint32_t id; /* Of the group. */
     uint64_t rev;
 };
 
@@ -128,6 +135,9 @@ struct history_op {
 /* The text of an operation that failed because its condition was false. */
 #define HISTORY_MISMATCH "did not match"
 
+/* The text of an operation that was refused because of its fencing token. */
+#define HISTORY_FENCED "fenced"
+
 /* The text of an invocation that its file omits. Its time is unknown. */
 #define HISTORY_IMPLIED "the invocation was not recorded"
 
@@ -139,6 +149,48 @@ struct history_micro {
     int64_t element;    /* append */
     const int64_t *ids; /* read: what the list held; points into the pool. */
     uint32_t ids_count; /* read */
+};
+
+/* The parts of an operation on registers. An invocation has the steps that were
+ * requested, and a completion those that the reply shows. `rev` is the revision of the
+ * value, or 0 if that is unknown. The value HISTORY_NIL_INT means that the key is
+ * absent. */
+enum history_step_kind {
+    STEP_READ,
+    STEP_WRITE, /* Each value is written to a key at most once. */
+    STEP_IF,    /* The operation has no effect unless the key has the value. */
+    STEP_TTL,   /* The write before this step expires after `value` ms. */
+    STEP_COUNT, /* Of the `rev` keys from `key` on, `value` exist. */
+    STEP_FENCE, /* The operation carries the token `value` of the lock `key`. */
+    STEP_GRANT, /* The lock `key` was granted with the token `value`. */
+    /* The steps of a watch. Its row's key is the number of the watcher. */
+    STEP_SCOPE,   /* It covers the keys [key, value); `rev` has the flags SCOPE_*. */
+    STEP_EVENT,   /* A put or a delete. */
+    STEP_EXPIRE,  /* An expiry, which arrived `value` ms after the invocation. */
+    STEP_PREV,    /* The previous value, according to the event before this step. */
+    STEP_CURRENT, /* It has passed every write that preceded the invocation. */
+    STEP_KINDS,
+};
+
+enum {
+    SCOPE_ONLY_PUTS = 1,
+    SCOPE_ONLY_DELETES = 2,
+    SCOPE_RESUMES = 4, /* It continues where the watcher's last success ended. */
+};
+
+enum {
+    HISTORY_COUNT_KEYS_MAX = 1024,
+    HISTORY_TAG_KEYS = 2, /* Keys with the same quotient are always in one group. */
+};
+
+struct history_step {
+    int64_t kind, key, value, rev;
+};
+
+#define HISTORY_STEP_INTS ((uint32_t)(sizeof(struct history_step) / sizeof(int64_t)))
+
+struct history_steps {
+    const struct history_step *begin, *end;
 };
 
 struct history {
@@ -189,6 +241,16 @@ size_t history_row_at(const struct history *h, int64_t time_ns);
 /* The integers of a value; valid until the next append. NULL when count is 0. */
 const int64_t *history_ints(const struct history *h, const struct history_value *v);
 
+/* Returns a row's steps, or none for another kind of value. They are valid until the
+ * next append. */
+struct history_steps history_steps(const struct history *h,
+                                   const struct history_op *op);
+
+/* Returns the row's first step of a kind, or NULL. */
+const struct history_step *history_step_find(const struct history *h,
+                                             const struct history_op *op,
+                                             enum history_step_kind kind);
+
 /* The at-th mark of a row, at < op->marks_count. */
 struct history_mark history_mark_at(const struct history *h,
                                     const struct history_op *op, uint32_t at);
@@ -203,7 +265,13 @@ bool history_is_implied(const struct history_op *op);
 bool history_is_mismatch(const struct history_op *op);
 uint64_t history_mismatches(const struct history *h);
 
-/* Is it a write, cas, add or transfer, or a txn that appends? */
+/* Is it a completion whose reads count: a success or a mismatch? */
+bool history_is_reply(const struct history_op *op);
+
+/* Can an operation of this kind change anything? */
+bool history_f_may_write(enum history_f f);
+
+/* Is it a write, cas, add or transfer, or has it an append or a step that writes? */
 bool history_writes(const struct history *h, const struct history_op *op);
 
 /* Reads the next micro-operation of a HISTORY_MICRO value. *at is 0 before the first.
@@ -214,14 +282,16 @@ bool history_micro_next(const struct history *h, const struct history_value *v,
 /* "invoke", "ok", "fail", "info". Static. */
 const char *history_type_name(enum history_type type);
 
-/* "at", "r", "w". Static. */
+/* "r", "w", "if" and so on. Static. */
+const char *history_step_name(enum history_step_kind kind);
+
+/* "at", "retry". Static. */
 const char *history_mark_name(enum history_mark_kind kind);
 
-/* "read", "write", "cas", "add", "txn", "generate", "transfer", "watch",
- * "acquire", "release", "fault". Static. */
+/* "read", "write", "cas" and so on. Static. */
 const char *history_f_name(enum history_f f);
 
-/* "register", "set", "counter", "append", "unique", "bank", "watch", "lock". Static. */
+/* "register", "set", "counter", "append", "unique", "bank" and so on. Static. */
 const char *history_workload_name(enum history_workload workload);
 
 /* Finds a workload by that name, or by the one that elle-cli gives it ("cas-register",

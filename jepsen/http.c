@@ -208,8 +208,11 @@ static bool write_take(json_t *body, struct http_answer *a)
     r->results = a->results;
     r->results_count = KV_MIN(json_array_size(results), (size_t)HTTP_TXN_OPS_MAX);
     for (size_t i = 0; i < r->results_count; i++) {
-        a->results[i].deleted =
-            json_is_true(json_object_get(json_array_get(results, i), "deleted"));
+        const json_t *result = json_array_get(results, i);
+
+        a->results[i].deleted = json_is_true(json_object_get(result, "deleted"));
+        a->results[i].rev =
+            (uint64_t)json_integer_value(json_object_get(result, "rev"));
     }
     return json_is_array(results) || json_is_boolean(json_object_get(body, "deleted"));
 }

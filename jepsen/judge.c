@@ -10,19 +10,16 @@
 #include "jepsen/checker/bank.h"
 #include "jepsen/checker/availability.h"
 #include "jepsen/checker/counter.h"
+#include "jepsen/checker/graph.h"
 #include "jepsen/checker/leased.h"
 #include "jepsen/checker/leases.h"
 #include "jepsen/checker/linear.h"
 #include "jepsen/checker/marks.h"
 #include "jepsen/checker/once.h"
 #include "jepsen/checker/replay.h"
-#include "jepsen/checker/scan.h"
 #include "jepsen/checker/session.h"
 #include "jepsen/checker/set.h"
-#include "jepsen/checker/spans.h"
 #include "jepsen/checker/unique.h"
-#include "jepsen/checker/versions.h"
-#include "jepsen/checker/watch.h"
 #include "jepsen/explain.h"
 #include "jepsen/handoffs.h"
 #include "jepsen/outages.h"
@@ -132,9 +129,6 @@ static const char *healthy_refusal(const struct run *r)
 {
     if (r->workload->retries || r->workload->knows_all) {
         return "the clients of this workload fail over, so no node was judged";
-    }
-    if (r->workload->waits) {
-        return "not judged: the clients of this workload wait on purpose";
     }
     if (r->o->deadline_ms < AVAILABILITY_PROMPT_MS) {
         return "not judged: that needs a --deadline of at least 1 s";
@@ -339,8 +333,7 @@ static void judge_logs(struct run *r)
 
 static struct bank_rules bank_rules(const struct run *r)
 {
-    struct bank_rules rules = {.total = r->is_foreign ? BANK_TOTAL_UNKNOWN
-                                                      : WORKLOAD_BANK_TOTAL,
+    struct bank_rules rules = {.total = BANK_TOTAL_UNKNOWN,
                                .allows_negative = r->o->negative_balances,
                                .allows_omissions = r->is_foreign};
 
@@ -389,23 +382,14 @@ static void check_run(struct run *r, enum workload_check check)
     case WORKLOAD_CHECK_BANK: /* Of all banks at once: each has the same total. */
         bank_check(&r->history, bank_rules(r), v);
         break;
-    case WORKLOAD_CHECK_WATCH:
-        watch_check(&r->history, v);
-        break;
-    case WORKLOAD_CHECK_VERSIONS:
-        versions_check(&r->history, v);
-        break;
-    case WORKLOAD_CHECK_SPANS:
-        spans_check(&r->history, v);
+    case WORKLOAD_CHECK_GRAPH:
+        graph_check(&r->history, v);
         break;
     case WORKLOAD_CHECK_LEASES:
         leases_check(&r->history, v);
         break;
     case WORKLOAD_CHECK_LEASED:
         leased_check(&r->history, v);
-        break;
-    case WORKLOAD_CHECK_SCAN:
-        scan_check(&r->history, v);
         break;
     case WORKLOAD_CHECK_MARKS:
         marks_check(&r->history, v);
@@ -417,17 +401,11 @@ static void check_run(struct run *r, enum workload_check check)
 
 /* ---- all ---- */
 
-static bool needs_positions(enum workload_check check)
-{
-    return check == WORKLOAD_CHECK_REPLAY || check == WORKLOAD_CHECK_VERSIONS ||
-           check == WORKLOAD_CHECK_SPANS;
-}
-
 void judge_history(struct run *r)
 {
     for (const enum workload_check *c = r->workload->checks; *c != WORKLOAD_CHECK_END;
          c++) {
-        if (!r->is_foreign || !needs_positions(*c)) {
+        if (!r->is_foreign || *c != WORKLOAD_CHECK_REPLAY) {
             check_run(r, *c);
         }
     }

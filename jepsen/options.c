@@ -235,7 +235,7 @@ _Static_assert(KV_ARRAY_COUNT(rows) <= 64, "a bit of options.given for each");
 void options_init(struct options *o)
 {
     *o = (struct options){
-        .workload = "register",
+        .workload = "mixed",
         .nemesis = "none",
         .copies = 1,
         .check_timeout_s = 60,

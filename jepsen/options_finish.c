@@ -21,6 +21,7 @@ enum {
 
 /* The defaults with the nemesis guarantees. */
 enum {
+    GUARANTEES_RATE = 400, /* So that five nodes leave a small machine time to spare. */
     GUARANTEES_CLEAN_S = 4,
     GUARANTEES_CLEAN_PARTS = 6,    /* The clean phase is at most one of so many. */
     GUARANTEES_RECOVERY_MS = 5000, /* The promise of docs/guarantees.md. */
@@ -225,6 +226,9 @@ static void defaults_derive(struct options *o)
     if (options_tests_guarantees(o) && !options_has(o, "clean")) {
         o->clean_s =
             KV_MIN(o->time_s / GUARANTEES_CLEAN_PARTS, (uint32_t)GUARANTEES_CLEAN_S);
+    }
+    if (options_tests_guarantees(o) && !options_has(o, "rate")) {
+        o->rate = GUARANTEES_RATE;
     }
     if (options_tests_guarantees(o) && !options_has(o, "recovery-max")) {
         o->recovery_max_ms = GUARANTEES_RECOVERY_MS;

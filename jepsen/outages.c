@@ -41,7 +41,7 @@ static bool fails_over(const struct run *r)
 
 static bool is_write(const struct history_op *op)
 {
-    return op->f != HISTORY_READ && op->f != HISTORY_WATCH;
+    return history_f_may_write(op->f);
 }
 
 static struct window window_of(const struct run *r, int64_t begin_ns, int64_t end_ns)
@@ -322,7 +322,7 @@ const struct stalls *outages_stalls(const struct run *r)
     const struct history *h = &r->history;
     uint64_t all = 0, timed_out = 0;
 
-    if (r->is_existing || r->workload->waits) {
+    if (r->is_existing) {
         return &r->stalls;
     }
     for (size_t i = 0; i < h->count && h->ops[i].time_ns < r->times.clean_ns; i++) {
@@ -392,7 +392,7 @@ static void keys_judge(const struct run *r, const struct run_fault *f,
     const struct window w = window_of(r, f->begin_ns, end_ns_of(r, f));
     struct outages keys, nodes;
 
-    if (f->tolerated == 0 || fails_over(r) || r->workload->waits) {
+    if (f->tolerated == 0 || fails_over(r)) {
         return;
     }
     writes_measure(&w, f->tolerated, &keys, &nodes);

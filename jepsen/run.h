@@ -17,6 +17,7 @@
 #include <stdint.h>
 
 #include "jepsen/env/cluster.h"
+#include "jepsen/format/names.h"
 #include "jepsen/history.h"
 #include "jepsen/nemesis/nemesis.h"
 #include "jepsen/observed.h"
@@ -111,6 +112,7 @@ struct run {
     struct verdict verdicts[RUN_VERDICTS_MAX];
     uint32_t verdicts_count;
     enum verdict_valid valid;  /* The worst of them. */
+    const struct names *names; /* Of a stored history's keys and values, or NULL. */
     bool is_foreign;           /* A stored history that lacks kvd's revisions. */
     bool allows_stale;         /* A read of a set may miss an element for a while. */
     bool is_existing;          /* kvjepsen has not started the cluster. */

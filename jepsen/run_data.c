@@ -116,7 +116,7 @@ static double recovery(const struct run *r, int64_t from_ns, int64_t until_ns)
         const struct history_op *op = &h->ops[i];
         uint32_t lane;
 
-        if (op->type != HISTORY_OK || op->f == HISTORY_READ || op->f == HISTORY_WATCH ||
+        if (op->type != HISTORY_OK || !history_f_may_write(op->f) ||
             h->ops[op->mate].time_ns < from_ns) {
             continue;
         }

@@ -2,9 +2,11 @@
 #include "jepsen/summary.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 #include "common/base/duration.h"
 #include "common/util/parse.h"
+#include "jepsen/coverage.h"
 #include "jepsen/outages.h"
 #include "jepsen/program/change_log.h"
 #include "jepsen/program/log.h"
@@ -32,6 +34,11 @@ void summary_verdicts(FILE *out, const struct run *r)
     for (uint32_t i = 0; i < r->verdicts_count; i++) {
         const struct verdict *v = &r->verdicts[i];
 
+        /* The closing lines of a run say what it has tested. */
+        if (v->text[0] == '\0' && r->program == NULL && r->times.faults_ns != 0) {
+            fprintf(out, "  %-10s %s\n", v->checker, verdict_label(v));
+            continue;
+        }
         fprintf(out, "  %-10s %-8s", v->checker, verdict_label(v));
         if (v->text[0] != '\0') {
             fprintf(out, " %.200s", v->text);
@@ -171,6 +178,35 @@ void summary_run(FILE *out, const struct run *r)
     summary_text(out, "  repeat     ", r->command);
 }
 
+static void edges_print(FILE *out, const char *edges)
+{
+    for (const char *end; (end = strchr(edges, '\n')) != NULL; edges = end + 1) {
+        char line[512];
+
+        snprintf(line, sizeof line, "%.*s", (int)(end - edges), edges);
+        fputs("- ", out);
+        text_wrap(out, 2, line);
+    }
+}
+
+static void coverage_print(FILE *out, const struct run *r)
+{
+    struct coverage_line line;
+
+    for (uint32_t i = 0; coverage_line(r, i, &line); i++) {
+        if (i == 0) {
+            fprintf(out, "\n%-20s %-40s %8s %7s\n", "Guarantee", "What was checked",
+                    "Times", "Faults");
+        }
+        if (line.times == 0) {
+            fprintf(out, "%-20s %s\n", line.name, line.text);
+        } else {
+            fprintf(out, "%-20s %-40s %8" PRIu64 " %7u\n", line.name, line.text,
+                    line.times, line.faults);
+        }
+    }
+}
+
 int summary_end(FILE *out, const struct run *r)
 {
     if (r->dir[0] != '\0') {
@@ -178,9 +214,13 @@ int summary_end(FILE *out, const struct run *r)
     }
     fputc('\n', out);
     text_wrap(out, 0, r->explanation.text);
+    if (r->explanation.anomaly != NULL) {
+        edges_print(out, r->explanation.anomaly->edges);
+    }
     if (r->explanation.faults[0] != '\0') {
         text_wrap(out, 0, r->explanation.faults);
     }
+    coverage_print(out, r);
     fprintf(out, "\n%s\n", verdict_word(r->valid));
     return r->valid == VERDICT_VALID ? 0 : r->valid == VERDICT_INVALID ? 1 : 2;
 }

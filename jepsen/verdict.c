@@ -82,6 +82,27 @@ void verdict_add(struct verdict *v, const struct verdict_anomaly *anomaly)
     snprintf(v->text, sizeof v->text, "%s", reason);
 }
 
+bool verdict_anomaly_has(const struct verdict_anomaly *a, uint64_t row)
+{
+    uint32_t at = 0;
+
+    while (at < a->ops_count && a->ops[at] != row) {
+        at++;
+    }
+    return at < a->ops_count;
+}
+
+void verdict_anomaly_show(struct verdict_anomaly *a, const struct history_op *op)
+{
+    if (a->ops_count + 2 > VERDICT_OPS_MAX || verdict_anomaly_has(a, op->index)) {
+        return;
+    }
+    a->ops[a->ops_count++] = op->index;
+    if (op->mate != HISTORY_NO_MATE) {
+        a->ops[a->ops_count++] = op->mate;
+    }
+}
+
 void verdict_doubt(struct verdict *v, const char *format, ...)
 {
     va_list args;

@@ -15,6 +15,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "jepsen/history.h"
 
 /* In order of weight, and the exit status of kvjepsen but for their order. */
 enum verdict_valid {
@@ -26,6 +27,7 @@ enum verdict_valid {
 enum {
     VERDICT_ANOMALIES_MAX = 64, /* More are counted, not kept. */
     VERDICT_OPS_MAX = 64,       /* Rows kept per anomaly. */
+    VERDICT_EDGES_MAX = 16,     /* Edges kept per cycle. */
 };
 
 #define VERDICT_NO_KEY UINT32_MAX
@@ -34,8 +36,16 @@ enum {
 /* One thing that is wrong, and the fewest rows that show it. */
 struct verdict_anomaly {
     char kind[32]; /* "stale-read", "G1c", "lost-element" ... */
+    char
+        name[64]; /* In words, to precede the text: "Stale read of key 3". May be "". */
     char text[512];
-    uint32_t key; /* VERDICT_NO_KEY: of several, as a circle of transactions. */
+    /* Of a cycle: a line per edge, and the invocations that it calls T1, T2 and so on.
+     * Edge i leads from path[i] to path[i + 1]. */
+    char edges[VERDICT_EDGES_MAX * 192];
+    uint64_t path[VERDICT_EDGES_MAX + 1];
+    uint32_t edges_count;
+    uint32_t node; /* That returned a wrong result; 0: unknown. */
+    uint32_t key;  /* VERDICT_NO_KEY: of several, as a circle of transactions. */
     uint64_t ops[VERDICT_OPS_MAX]; /* Indices of rows, ascending. */
     uint32_t ops_count;
     /* The first row at which the history shows it. verdict_add() replaces 0 by the last
@@ -72,6 +82,11 @@ void verdict_close(struct verdict *v);
  * anomalies are ordered by shown_row, whatever the order of the calls, and the first
  * one's text is the reason. Those beyond VERDICT_ANOMALIES_MAX are only counted. */
 void verdict_add(struct verdict *v, const struct verdict_anomaly *anomaly);
+
+/* Adds both rows of an operation to an anomaly, if it has room. */
+void verdict_anomaly_show(struct verdict_anomaly *a, const struct history_op *op);
+
+bool verdict_anomaly_has(const struct verdict_anomaly *a, uint64_t row);
 
 /* Makes a valid verdict unknown, with the reason; any other stays as it is. */
 void verdict_doubt(struct verdict *v, const char *format, ...) KV_PRINTF(2, 3);

@@ -19,6 +19,7 @@ enum {
     WORKER_FINAL_DEADLINE_MS = 5000,
     WORKER_FINAL_PAUSE_MS = 100, /* Before a final read is tried again. */
     WORKER_TEXT_BYTES = 200,
+    WORKER_BURST = 6,
     WORKER_ENDPOINTS_BYTES = (ADDRESS_HOST_BYTES + 10) * WORKERS_NODES_MAX,
     WORKER_TOKENS_PART = 3, /* Before one read of so many a token is taken over. */
 };
@@ -30,6 +31,8 @@ struct worker {
     struct workers *all;
     struct kv_client *client;
     struct redis_client *redis; /* In its place, for Redis and HTTP. */
+    struct kv_client
+        *roaming; /* Knows all nodes; for what a watch cannot do with those. */
     struct work work;
     struct kv_watch *watch;       /* Open, of an operation HISTORY_WATCH. */
     struct kv_watch_options poll; /* The same over HTTP; its position is in `pos`. */
@@ -40,6 +43,7 @@ struct worker {
     uint32_t id;        /* That node's id in the cluster. */
     int32_t process;    /* Grows by the number of workers after each info. */
     int32_t former;     /* The one before, until a read has taken it over; -1. */
+    uint64_t begin_ns;  /* Of the operation under way. */
     uint64_t end_ns;    /* Deadline of the operation under way. */
     uint64_t paused_ns; /* Begins nothing before. */
     uint64_t wake_ns;   /* Sleeps until then, between two requests; 0: does not. */
@@ -54,16 +58,15 @@ struct worker {
 static int marks_add(struct worker *w, const struct kv_result *r)
 {
     struct history *h = w->all->o.history;
-    bool is_atomic =
-        r->op == KV_OP_TXN || (r->op == KV_OP_RANGE && w->work.marks_count > 0);
     int rc = 0;
 
-    for (size_t i = 1; is_atomic && i < r->ats_count && rc == 0; i++) {
+    for (size_t i = 1; r->op == KV_OP_TXN && i < r->ats_count && rc == 0; i++) {
         rc = history_mark_add(
             h, (struct history_mark){HISTORY_MARK_AT, r->ats[i].group, r->ats[i].rev});
     }
-    for (uint32_t i = 0; i < w->work.marks_count && rc == 0; i++) {
-        rc = history_mark_add(h, w->work.marks[i]);
+    if (rc == 0 && r->repeated) {
+        rc = history_mark_add(
+            h, (struct history_mark){HISTORY_MARK_RETRY, r->at.group, r->at.rev});
     }
     return rc;
 }
@@ -117,6 +120,9 @@ static void worker_end(struct worker *w, enum history_type type,
         w->work.kind = HISTORY_NIL; /* Not half an answer. */
         w->work.ints_count = 0;
     }
+    if (type != HISTORY_OK && r == NULL && w->work.kind == HISTORY_STEPS) {
+        w->work.ints_count = 0; /* An error shows no step. */
+    }
     row_add(w, type, r, text);
     w->busy = false;
     all->busy--;
@@ -146,7 +152,14 @@ static void worker_end_error(struct worker *w, enum kv_result_outcome outcome,
     char text[WORKER_TEXT_BYTES];
 
     snprintf(text, sizeof text, "%s: %s", kv_errname(error), why);
-    worker_end(w, outcome == KV_NOT_DONE ? HISTORY_FAIL : HISTORY_INFO, NULL, text);
+    if (outcome != KV_NOT_DONE || w->work.may_be_applied) {
+        worker_end(w, HISTORY_INFO, NULL, text);
+    } else if (error == KV_ERR_FENCED) {
+        w->all->count.mismatch++;
+        worker_end(w, HISTORY_FAIL, NULL, HISTORY_FENCED);
+    } else {
+        worker_end(w, HISTORY_FAIL, NULL, text);
+    }
 }
 
 /* DENIED is an anomaly: the workers' user never loses a permission, and a node that may
@@ -173,7 +186,11 @@ static void worker_end_bad(struct worker *w, const struct kv_result *r)
 {
     struct workers *all = w->all;
 
-    if (all->bad[0] == '\0') {
+    if (all->bad[0] == '\0' && w->work.objection != NULL) {
+        snprintf(all->bad, sizeof all->bad,
+                 "invalid response to a %s through node %u: %s",
+                 history_f_name(w->work.f), w->id, w->work.objection);
+    } else if (all->bad[0] == '\0') {
         snprintf(all->bad, sizeof all->bad,
                  "%s of key %u through node %u: invalid response: \"%.*s\"",
                  history_f_name(w->work.f), w->work.key, w->id,
@@ -187,6 +204,17 @@ static void worker_end_bad(struct worker *w, const struct kv_result *r)
 }
 
 /* ---- one watch ---- */
+
+static struct kv_client *client_of(const struct worker *w)
+{
+    return w->work.f == HISTORY_WATCH && w->roaming != NULL ? w->roaming : w->client;
+}
+
+static enum work_step heard(struct worker *w, const struct kv_watch_batch *batch)
+{
+    w->work.elapsed_ms = (uint32_t)((uv_hrtime() - w->begin_ns) / NS_PER_MS);
+    return w->all->o.workload->heard(&w->all->state, &w->work, batch);
+}
 
 static void watch_over(struct worker *w, enum work_step step)
 {
@@ -210,7 +238,7 @@ static void worker_on_watch(struct kv_client *client, struct kv_watch *watch,
                             const struct kv_watch_batch *batch, void *ctx)
 {
     struct worker *w = ctx;
-    enum work_step step = w->all->o.workload->heard(&w->all->state, &w->work, batch);
+    enum work_step step = heard(w, batch);
 
     (void)client;
     (void)watch;
@@ -235,15 +263,13 @@ static void poll_send(struct worker *w, uint64_t now)
 static void poll_on_batch(const struct kv_watch_batch *batch, void *ctx)
 {
     struct worker *w = ctx;
-    struct workers *all = w->all;
 
     if (w->work.stage++ == 0 && w->poll.pos.len > 0) { /* As libkv does on resuming. */
-        w->poll_step = all->o.workload->heard(
-            &all->state, &w->work,
-            &(struct kv_watch_batch){.text = "", .pos = w->poll.pos});
+        w->poll_step =
+            heard(w, &(struct kv_watch_batch){.text = "", .pos = w->poll.pos});
     }
     if (w->poll_step == WORK_MORE) {
-        w->poll_step = all->o.workload->heard(&all->state, &w->work, batch);
+        w->poll_step = heard(w, batch);
     }
     memcpy(w->pos, batch->pos.data, batch->pos.len);
     w->poll.pos = kv_mem(w->pos, batch->pos.len);
@@ -251,7 +277,6 @@ static void poll_on_batch(const struct kv_watch_batch *batch, void *ctx)
 
 static void poll_on_result(struct worker *w, const struct kv_result *r)
 {
-    struct workers *all = w->all;
     uint64_t now = uv_hrtime();
 
     w->poll_step = WORK_MORE;
@@ -261,11 +286,10 @@ static void poll_on_result(struct worker *w, const struct kv_result *r)
     if (w->poll_step != WORK_MORE) {
         watch_over(w, w->poll_step);
     } else if (r->error != 0 || now >= w->end_ns) {
-        watch_over(w, all->o.workload->heard(
-                          &all->state, &w->work,
-                          r->error != 0 ? &(struct kv_watch_batch){.error = r->error,
-                                                                   .text = r->text}
-                                        : NULL));
+        watch_over(w,
+                   heard(w, r->error != 0 ? &(struct kv_watch_batch){.error = r->error,
+                                                                     .text = r->text}
+                                          : NULL));
     } else {
         poll_send(w, now);
     }
@@ -290,9 +314,9 @@ static void watch_begin(struct worker *w)
     w->wake_ns = uv_hrtime() + w->work.watch_ms * NS_PER_MS;
     all->sleeping++;
     error = w->work.is_consistent
-                ? kv_watch_start_consistent(w->client, &options, w->work.mark_now,
+                ? kv_watch_start_consistent(client_of(w), &options, w->work.mark_now,
                                             w->work.mark_ms, &w->watch)
-                : kv_watch_start(w->client, &options, &w->watch);
+                : kv_watch_start(client_of(w), &options, &w->watch);
     if (error != 0) {
         w->watch = NULL;
         watch_over(w, WORK_FAIL);
@@ -330,7 +354,7 @@ static void wake_due(struct workers *all, uint64_t now)
         struct worker *w = &all->list[i];
 
         if (w->wake_ns != 0 && w->wake_ns <= now && w->watch != NULL) {
-            watch_over(w, all->o.workload->heard(&all->state, &w->work, NULL));
+            watch_over(w, heard(w, NULL));
         } else if (w->wake_ns != 0 && w->wake_ns <= now) {
             w->wake_ns = 0;
             all->sleeping--;
@@ -370,7 +394,7 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
         }
         return;
     }
-    w->work.session = w->work.reads_first ? kv_token(w->client) : kv_nil();
+    w->work.session = w->work.reads_first ? kv_token(client_of(w)) : kv_nil();
     switch (all->o.workload->result(&all->state, &w->work, r)) {
     case WORK_OK:
         worker_end(w, HISTORY_OK, r, NULL);
@@ -407,15 +431,15 @@ static void worker_send(struct worker *w)
     }
     request.deadline_ms =
         w->end_ns <= now ? 1 : (uint32_t)((w->end_ns - now) / NS_PER_MS + 1);
-    if (w->redis != NULL) {
+    if (client_of(w) == NULL) {
         redis_client_start(w->redis, request);
         return;
     }
-    error = kv_start(w->client, request, worker_on_result, w);
+    error = kv_start(client_of(w), request, worker_on_result, w);
     if (error != 0 && w->work.is_settled) {
         worker_end(w, HISTORY_OK, NULL, NULL);
     } else if (error != 0) {
-        worker_end_error(w, KV_NOT_DONE, error, kv_last_error(w->client));
+        worker_end_error(w, KV_NOT_DONE, error, kv_last_error(client_of(w)));
     }
 }
 
@@ -430,11 +454,11 @@ static void worker_reset(struct worker *w)
     k->key = k->stage = 0;
     k->extra = 0;
     k->text_len = k->expected_len = 0;
-    k->marks_count = 0;
     k->token = 0;
+    k->objection = NULL;
     k->sleep_ms = 0;
     k->watch_ms = 0;
-    k->is_settled = k->reads_first = k->is_consistent = false;
+    k->is_settled = k->may_be_applied = k->reads_first = k->is_consistent = false;
 }
 
 /* Sometimes takes another worker's token; the read's value says whose. The client still
@@ -468,34 +492,48 @@ static void worker_begin(struct worker *w, uint64_t deadline_ms)
     }
     w->busy = true;
     w->all->busy++;
-    w->end_ns = uv_hrtime() + deadline_ms * NS_PER_MS;
+    w->begin_ns = uv_hrtime();
+    w->end_ns = w->begin_ns + deadline_ms * NS_PER_MS;
     row_add(w, HISTORY_INVOKE, NULL, NULL);
     worker_go_on(w);
 }
 
 /* ---- whose turn it is ---- */
 
+/* Operations of the mixed workload begin in bursts on one lane, so that they race each
+ * other. */
+static uint64_t burst_of(const struct workers *all)
+{
+    return all->o.workload->preset != NULL ? WORKER_BURST : 1;
+}
+
 /* A free worker, drawn at random; NULL when all are busy. */
 static struct worker *worker_free(struct workers *all)
 {
-    uint32_t n = all->o.setup.workers;
-    uint32_t at = (uint32_t)prng_below(&all->prng, n);
+    const uint32_t n = all->o.setup.workers, lanes = all->o.setup.keys;
+    const uint32_t at = (uint32_t)prng_below(&all->prng, n);
+    struct worker *other = NULL;
 
     for (uint32_t i = 0; i < n; i++) {
         struct worker *w = &all->list[(at + i) % n];
 
-        if (!w->busy) {
+        if (w->busy) {
+            continue;
+        }
+        if (burst_of(all) == 1 ||
+            w->number % lanes == all->begun / WORKER_BURST % lanes) {
             return w;
         }
+        other = w;
     }
-    return NULL;
+    return other;
 }
 
 /* Begins what is due. Time in which all workers are busy is not made up for: a burst
  * after a fault would tell nothing. */
 static void begin_due(struct workers *all, uint64_t now)
 {
-    uint64_t mean = NS_PER_S / all->o.rate;
+    const uint64_t mean = NS_PER_S / all->o.rate;
 
     while (all->next_ns <= now) {
         struct worker *w = worker_free(all);
@@ -504,7 +542,10 @@ static void begin_due(struct workers *all, uint64_t now)
             all->next_ns = now;
             return;
         }
-        all->next_ns += prng_between(&all->prng, 0, 2 * mean);
+        all->begun++;
+        if (all->begun % burst_of(all) == 0) {
+            all->next_ns += prng_between(&all->prng, 0, 2 * mean * burst_of(all));
+        }
         do { /* A new process reads first: that says whose token it goes on with. */
             worker_reset(w);
             all->o.workload->next(&all->state, &w->work);
@@ -599,12 +640,74 @@ static void endpoints_join(const struct workers *all, uint32_t node, char *out)
     }
 }
 
+static uint32_t connect_ms_of(const struct workers *all)
+{
+    return KV_MAX(all->o.deadline_ms / 2, (uint32_t)WORKER_CONNECT_MS);
+}
+
+/* Sets the endpoints and the credentials. */
+static void options_make(const struct workers *all, const char *endpoints,
+                         struct kv_options *out)
+{
+    kv_options_init(out);
+    out->endpoints = endpoints;
+    if (all->o.login != NULL) {
+        all->o.login(all->o.login_ctx, out);
+    }
+}
+
+static int redis_open(struct worker *w)
+{
+    const struct workers *all = w->all;
+    struct kv_options options;
+
+    options_make(all, all->o.endpoints[w->node - 1], &options);
+    return redis_client_new(
+        &(const struct redis_client_options){
+            .tls_dir = options.tls_dir,
+            .user = options.user,
+            .secret = options.secret,
+            .loop = all->o.loop,
+            .endpoint = options.endpoints,
+            .node = w->id,
+            .connect_ms = connect_ms_of(all),
+            .is_http = all->o.workload->speaks_http,
+            .on_result = worker_on_result,
+            .ctx = w,
+        },
+        &w->redis);
+}
+
+static int client_open(const struct worker *w, bool knows_all, bool retries,
+                       struct kv_client **out)
+{
+    const struct workers *all = w->all;
+    char endpoints[WORKER_ENDPOINTS_BYTES];
+    struct kv_options options;
+    int rc;
+
+    endpoints_join(all, w->node, endpoints);
+    options_make(all, knows_all ? endpoints : all->o.endpoints[w->node - 1], &options);
+    options.loop = all->o.loop;
+    options.deadline_ms = all->o.deadline_ms;
+    options.connect_ms = connect_ms_of(all);
+    options.retries = retries ? KV_RETRIES_UNLIMITED : 0;
+    if (!retries && (options.tls_dir != NULL || options.secret != NULL)) {
+        /* libkv then paces the handshakes after a fault. Without retries it shares no
+         * connection. */
+        options.beside = all->list[0].client;
+    }
+    options.routing = KV_ROUTE_ENDPOINTS;
+    options.seed = all->o.seed + w->number + 1;
+    rc = kv_new(&options, out);
+    return rc == 0 ? 0 : rc == KV_ERR_NO_MEMORY ? KV_ENOMEM : KV_EINVAL;
+}
+
 static int worker_open(struct workers *all, uint32_t number)
 {
-    char endpoints[WORKER_ENDPOINTS_BYTES];
+    const struct workload *load = all->o.workload;
+    const bool is_other_half = number / all->o.setup.keys / 2 % 2 == 1;
     struct worker *w = &all->list[number];
-    uint32_t connect_ms = KV_MAX(all->o.deadline_ms / 2, (uint32_t)WORKER_CONNECT_MS);
-    struct kv_options options;
     int rc;
 
     w->all = all;
@@ -615,46 +718,18 @@ static int worker_open(struct workers *all, uint32_t number)
     w->id = all->o.ids != NULL ? all->o.ids[w->node - 1] : w->node;
     snprintf(w->work.prefix, sizeof w->work.prefix, "%s",
              all->o.prefix != NULL ? all->o.prefix : "");
-    kv_options_init(&options);
-    options.endpoints = all->o.endpoints[w->node - 1];
-    if (all->o.workload->retries || all->o.workload->knows_all) {
-        endpoints_join(all, w->node, endpoints);
-        options.endpoints = endpoints;
+    if (load->speaks_redis || load->speaks_http) {
+        rc = redis_open(w);
+    } else {
+        rc = client_open(w, load->retries || load->knows_all,
+                         load->retries || (load->half_retry && is_other_half),
+                         &w->client);
     }
-    if (all->o.login != NULL) {
-        all->o.login(all->o.login_ctx, &options);
+    /* http.h has no ranges, with which the final watches begin. */
+    if (rc == 0 && (load->watches_roam || (load->speaks_http && load->watch != NULL))) {
+        rc = client_open(w, true, false, &w->roaming);
     }
-    if (all->o.workload->speaks_redis || all->o.workload->speaks_http) {
-        const struct redis_client_options redis = {
-            .tls_dir = options.tls_dir,
-            .user = options.user,
-            .secret = options.secret,
-            .loop = all->o.loop,
-            .endpoint = options.endpoints,
-            .node = w->id,
-            .connect_ms = connect_ms,
-            .is_http = all->o.workload->speaks_http,
-            .on_result = worker_on_result,
-            .ctx = w,
-        };
-
-        return redis_client_new(&redis, &w->redis);
-    }
-    options.loop = all->o.loop;
-    options.deadline_ms = all->o.deadline_ms;
-    options.connect_ms = connect_ms;
-    options.retries = 0;
-    if (all->o.workload->retries) {
-        options.retries = KV_RETRIES_UNLIMITED;
-    } else if (options.tls_dir != NULL || options.secret != NULL) {
-        /* libkv then paces the handshakes after a fault. Without retries it shares no
-         * connection. */
-        options.beside = all->list[0].client;
-    }
-    options.routing = KV_ROUTE_ENDPOINTS;
-    options.seed = all->o.seed + number + 1;
-    rc = kv_new(&options, &w->client);
-    return rc == 0 ? 0 : rc == KV_ERR_NO_MEMORY ? KV_ENOMEM : KV_EINVAL;
+    return rc;
 }
 
 int workers_open(struct workers *w, const struct workers_options *o)
@@ -667,6 +742,8 @@ int workers_open(struct workers *w, const struct workers_options *o)
     *w = (struct workers){.o = *o};
     prng_init(&w->prng, o->seed);
     workload_state_init(&w->state, &o->setup, &w->prng);
+    w->state.preset = o->workload->preset;
+    w->state.level = o->level;
     w->list = kv_mem_zalloc(o->setup.workers * sizeof *w->list);
     if (w->list == NULL) {
         return KV_ENOMEM;
@@ -741,6 +818,7 @@ void workers_close(struct workers *w)
     w->running = w->reading = w->idle_owed = false;
     for (uint32_t i = 0; w->list != NULL && i < w->o.setup.workers; i++) {
         kv_free(w->list[i].client);
+        kv_free(w->list[i].roaming);
         redis_client_free(w->list[i].redis);
         workload_work_close(&w->list[i].work);
     }

@@ -69,6 +69,7 @@ struct workers {
     bool idle_owed;        /* on_idle is still to come. */
     uint32_t busy;         /* Workers with an operation under way, */
     uint32_t sleeping;     /* of which so many sleep between two requests. */
+    uint64_t begun;        /* Operations, without the final reads. */
     uint64_t next_ns;      /* When the next operation is due. */
     uint64_t final_end_ns; /* Then final reads are given up. */
     uint32_t final_failed; /* Nodes of which a final read never succeeded, a mask:

@@ -157,6 +157,7 @@ rate() {
     # A wrong result must show in the history, not only in a crash or an outage.
     case $2 in
       availability | 'a slow node') fits=$(grep -x availability <<< "$failed") ;;
+      'durable writes') fits=$(grep -xE 'graph|nodes' <<< "$failed") ;; # Or nodes refuse their logs.
       *) fits=$(grep -vxE 'availability|logs|nemesis|nodes|rate|state|stats' <<< "$failed") ;;
     esac
     [ -n "$fits" ] || continue

@@ -46,6 +46,9 @@ power-no-journal set power 3 --kvd-args --journal-bytes=0
 rollback set rollback:holders-down 3
 wan large wan 3 --env proxy --time 8 --clean 0 --quiet 0 --interval 9 --fault-ms 8000 --rate 200 --deadline 5000
 swarm append swarm 5
+default-swarm mixed swarm 5 --rate 300
+default-reshard mixed groups,kill:one,partition:one 3 --interval 3 --rate 200
+default-six mixed partition:one,kill:one 6 --replicas 3 --rate 200
 narrow-kill append narrow,kill:one 3 --time 43 --interval 20 --rate 100
 once once kill:leaders 5 --deadline 5000
 queue queue kill:leaders 3 --deadline 5000
@@ -247,7 +250,7 @@ END
 # lock-set-unfenced and marks-ignored are left out, because their runs are expected to be invalid.
 reshard_matrix() {
   local workload nodes more
-  for workload in register set counter append ids txn bank once session watch watch-ring \
+  for workload in mixed register set counter append ids txn bank once session watch watch-ring \
     lock-set redis-register redis-counter http-register queue txn-groups bank-groups scan leased marks; do
     for nodes in 3 5; do
       case $workload-$nodes in
@@ -277,7 +280,7 @@ reshard_cell() {
   rc=$?
   printf '%-32s %-7s %3d s %4s handoffs  %s\n' "$1" \
     "$(case $rc in 0) echo valid ;; 1) echo INVALID ;; 2) echo UNKNOWN ;; *) echo ERROR ;; esac)" \
-    $((SECONDS - began)) "$(sed -n 's/.*handoffs[ =]\([0-9]\+\).*/\1/p' "$out")" \
+    $((SECONDS - began)) "$(sed -n 's/^  handoffs .* \([0-9]\+\) completed$/\1/p' "$out")" \
     "$([ $rc -eq 0 ] || grep -o "[^ ]*/$1/[^ /]*" "$out" | head -n 1)"
   [ $rc -eq 0 ]
 }
@@ -405,7 +408,7 @@ cells() {
 long() {
   local end n=0 bad=0 rc seed
   end=$(awk -v now="$(date +%s)" -v hours="${1:-1}" 'BEGIN { printf "%d", now + hours * 3600 }')
-  local -a workloads=(register set counter append ids txn bank once session lock-set watch
+  local -a workloads=(mixed register set counter append ids txn bank once session lock-set watch
     redis-register redis-counter http-register txn-groups bank-groups scan leased marks)
   RANDOM=$((SEED % 32768))
   while [ "$(date +%s)" -lt "$end" ]; do

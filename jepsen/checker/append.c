@@ -25,6 +25,7 @@ struct txn {
 struct element {
     uint32_t txn; /* NONE: it failed. */
     uint32_t key; /* Number of the key. */
+    int64_t id;
     uint64_t call;
     uint32_t place;      /* In the key's order of versions; NONE: never seen. */
     uint32_t previous;   /* The transaction's append to the key before it; NONE. */
@@ -70,43 +71,29 @@ struct append {
     int rc; /* First error; nothing goes on after it. */
 };
 
-/* Reports the operations that were invoked at `rows`; NONE_ROW is left out. */
-static void anomaly_add(struct append *a, struct verdict_anomaly *anomaly,
-                        const char *kind, const uint64_t *rows, uint32_t count)
-{
-    snprintf(anomaly->kind, sizeof anomaly->kind, "%s", kind);
-    for (uint32_t i = 0; i < count && anomaly->ops_count + 2 <= VERDICT_OPS_MAX; i++) {
-        if (rows[i] != NONE_ROW) {
-            anomaly->ops[anomaly->ops_count++] = rows[i];
-            if (a->h->ops[rows[i]].mate != NONE_ROW) {
-                anomaly->ops[anomaly->ops_count++] = a->h->ops[rows[i]].mate;
-            }
-        }
-    }
-    verdict_add(a->v, anomaly);
-}
-
 static void blame(struct append *a, const char *kind, uint32_t key,
                   const uint64_t *rows, uint32_t count, const char *format, ...)
     KV_PRINTF(6, 7);
 
-/* The completion of rows[0] shows the anomaly, unless one of the others fails later. */
+/* Reports the operations that were invoked at `rows`, up to a NONE_ROW. The completion
+ * of the first shows the anomaly, unless one of the others fails later. */
 static void blame(struct append *a, const char *kind, uint32_t key,
                   const uint64_t *rows, uint32_t count, const char *format, ...)
 {
     struct verdict_anomaly anomaly = {.key = key, .shown_row = a->h->ops[rows[0]].mate};
     va_list args;
 
-    for (uint32_t i = 1; i < count; i++) {
-        if (rows[i] != NONE_ROW &&
-            keys_end(a->h, &a->h->ops[rows[i]]) == HISTORY_FAIL) {
+    for (uint32_t i = 0; i < count && rows[i] != NONE_ROW; i++) {
+        verdict_anomaly_show(&anomaly, &a->h->ops[rows[i]]);
+        if (keys_end(a->h, &a->h->ops[rows[i]]) == HISTORY_FAIL) {
             anomaly.shown_row = KV_MAX(anomaly.shown_row, a->h->ops[rows[i]].mate);
         }
     }
     va_start(args, format);
     vsnprintf(anomaly.text, sizeof anomaly.text, format, args);
     va_end(args);
-    anomaly_add(a, &anomaly, kind, rows, count);
+    snprintf(anomaly.kind, sizeof anomaly.kind, "%s", kind);
+    verdict_add(a->v, &anomaly);
 }
 
 /* ---- tables ---- */
@@ -196,6 +183,7 @@ static void append_collect(struct append *a, const struct history_op *call,
     l->last = (uint32_t)a->elements_count;
     a->elements[a->elements_count++] = (struct element){.txn = txn,
                                                         .key = number_of(a, l),
+                                                        .id = m->element,
                                                         .call = call->index,
                                                         .place = NONE,
                                                         .previous = previous,
@@ -425,16 +413,37 @@ static bool fits_own(struct append *a, const struct list *l,
     return true;
 }
 
-static void edge(struct append *a, uint32_t from, uint32_t to, enum cycles_kind kind)
+static uint32_t node_of(const struct append *a, uint32_t txn)
 {
-    if (a->rc == 0 && from != NONE && to != NONE) {
-        a->rc = cycles_edge(&a->graph, from, to, kind);
-    }
+    return txn == NONE ? CYCLES_NO_ROW : (uint32_t)a->txns[txn].call;
 }
 
-static uint32_t txn_at(const struct append *a, const struct list *l, uint32_t place)
+/* Adds an edge from `txn`, which read or appended `before`, to the append of `next`. */
+static void edge_add(struct append *a, enum cycles_kind kind, uint32_t txn,
+                     int64_t before, const struct element *next)
 {
-    return l->order[place] == NONE ? NONE : a->elements[l->order[place]].txn;
+    cycles_edge(&a->graph, (struct cycles_edge){.from = node_of(a, txn),
+                                                .to = node_of(a, next->txn),
+                                                .key = a->lists[next->key].key,
+                                                .kind = (uint8_t)kind,
+                                                .is_unseen = next->place == NONE,
+                                                .before = before,
+                                                .after = next->id});
+}
+
+/* Adds edges to the appends that follow the first `count` elements of the list. */
+static void followers_link(struct append *a, const struct list *l, uint32_t count,
+                           enum cycles_kind kind, uint32_t txn)
+{
+    const int64_t before = count > 0 ? l->longest[count - 1] : HISTORY_NIL_INT;
+
+    if (count < l->count) {
+        edge_add(a, kind, txn, before, &a->elements[l->order[count]]);
+        return;
+    }
+    for (uint32_t i = l->tail; i != NONE; i = a->elements[i].next_tail) {
+        edge_add(a, kind, txn, before, &a->elements[i]);
+    }
 }
 
 /* The first read of a list in a transaction saw the version with `count` elements. */
@@ -452,15 +461,13 @@ static void version_read(struct append *a, struct list *l, uint32_t txn, uint32_
                   "from the transaction of row %" PRIu64,
                   a->txns[txn].end, l->key, e->call);
         }
-        edge(a, e->txn, txn, CYCLES_WR);
+        cycles_edge(&a->graph, (struct cycles_edge){.from = node_of(a, e->txn),
+                                                    .to = node_of(a, txn),
+                                                    .key = l->key,
+                                                    .kind = CYCLES_WR,
+                                                    .before = e->id});
     }
-    if (count < l->count) {
-        edge(a, txn, txn_at(a, l, count), CYCLES_RW);
-        return;
-    }
-    for (uint32_t i = l->tail; i != NONE; i = a->elements[i].next_tail) {
-        edge(a, txn, a->elements[i].txn, CYCLES_RW);
-    }
+    followers_link(a, l, count, CYCLES_RW, txn);
 }
 
 static void txn_read(struct append *a, struct list *l, uint32_t txn,
@@ -553,126 +560,22 @@ static void txns_judge(struct append *a)
     }
 }
 
-/* ---- edges of versions and of time ---- */
-
-static void version_edges(struct append *a)
-{
-    for (size_t i = 0; i < a->lists_count && a->rc == 0; i++) {
-        const struct list *l = &a->lists[i];
-
-        if (l->is_broken) {
-            continue;
-        }
-        for (uint32_t j = 1; j < l->count; j++) {
-            edge(a, txn_at(a, l, j - 1), txn_at(a, l, j), CYCLES_WW);
-        }
-        for (uint32_t j = l->tail; j != NONE && l->count > 0;
-             j = a->elements[j].next_tail) {
-            edge(a, txn_at(a, l, l->count - 1), a->elements[j].txn, CYCLES_WW);
-        }
-    }
-}
-
-/* Walks the history once: each success is a moment, moments follow each other, and what
- * begins comes after the last of them. */
-static void time_edges(struct append *a)
-{
-    uint32_t *last = kv_mem_realloc(NULL, (a->h->open_cap + 1) * sizeof *last);
-    uint32_t moment = NONE;
-    uint32_t next_moment = a->txns_count;
-    uint32_t t = 0;
-
-    if (last == NULL) {
-        a->rc = KV_ENOMEM;
-        return;
-    }
-    memset(last, 0xff, (a->h->open_cap + 1) * sizeof *last);
-    for (size_t i = 0; i < a->h->count && a->rc == 0; i++) {
-        const struct history_op *op = &a->h->ops[i];
-
-        if (op->f != HISTORY_TXN) {
-            continue;
-        }
-        if (op->type == HISTORY_INVOKE && keys_end(a->h, op) != HISTORY_FAIL) {
-            KV_ASSERT(a->txns[t].call == i);
-            edge(a, last[op->process], t, CYCLES_PROCESS);
-            if (!history_is_implied(op)) {
-                edge(a, moment, t, CYCLES_REALTIME);
-            }
-            last[op->process] = t++;
-        } else if (op->type == HISTORY_OK) {
-            edge(a, moment, next_moment, CYCLES_REALTIME);
-            edge(a, last[op->process], next_moment, CYCLES_REALTIME);
-            moment = next_moment++;
-        }
-    }
-    kv_mem_free(last);
-}
-
-static void cycle_report(void *ctx, const struct cycles_found *found)
-{
-    struct append *a = ctx;
-    struct verdict_anomaly anomaly = {
-        .text = "the transactions form a dependency cycle that is too large to show",
-        .key = VERDICT_NO_KEY,
-        .shown_row = found->row};
-    uint64_t rows[CYCLES_PATH_MAX];
-    size_t len = 0;
-
-    for (uint32_t i = 0; i < found->count; i++) {
-        rows[i] = a->txns[found->nodes[i]].call;
-        if (len < sizeof anomaly.text - 96) {
-            len += (size_t)snprintf(anomaly.text + len, sizeof anomaly.text - len,
-                                    "row %" PRIu64 " -%s-> ", rows[i],
-                                    cycles_kind_name(found->kinds[i]));
-        }
-    }
-    if (found->count > 0) {
-        snprintf(anomaly.text + len, sizeof anomaly.text - len, "row %" PRIu64,
-                 rows[0]);
-    }
-    anomaly_add(a, &anomaly, found->name, rows, found->count);
-}
-
-static int cycles_judge(struct append *a, uint64_t *out_components)
-{
-    uint64_t *rows = kv_mem_zalloc((a->txns_count + 1) * sizeof *rows);
-    int rc;
-
-    if (rows == NULL) {
-        return KV_ENOMEM;
-    }
-    for (uint32_t t = 0; t < a->txns_count; t++) {
-        rows[t] = a->txns[t].end != NONE_ROW ? a->txns[t].end : a->txns[t].call;
-    }
-    rc = cycles_find(&a->graph, rows, cycle_report, out_components, a);
-    kv_mem_free(rows);
-    return rc;
-}
-
 /* ---- all of it ---- */
 
-static uint64_t graph_judge(struct append *a)
+static int graph_judge(struct append *a)
 {
-    uint64_t components = 0;
-
-    if (a->rc == 0) {
-        version_edges(a);
+    for (const struct list *l = a->lists; l != a->lists + a->lists_count; l++) {
+        for (uint32_t i = 0; i < l->count && !l->is_broken; i++) {
+            followers_link(a, l, i + 1, CYCLES_WW, a->elements[l->order[i]].txn);
+        }
     }
-    if (a->rc == 0) {
-        time_edges(a);
-    }
-    if (a->rc == 0) {
-        a->rc = cycles_judge(a, &components);
-    }
-    return components;
+    return cycles_judge(&a->graph, a->v);
 }
 
 void append_check(const struct history *h, struct verdict *out)
 {
     struct append a = {.h = h, .v = out};
     uint64_t successes = 0;
-    uint64_t components;
 
     verdict_init(out, "append");
     arena_init(&a.arena, 1 << 20, 0);
@@ -681,7 +584,7 @@ void append_check(const struct history *h, struct verdict *out)
     pairs_init(&a.updates);
     pairs_init(&a.readers);
     a.txns = kv_mem_zalloc((h->count + 1) * sizeof *a.txns);
-    a.rc = a.txns == NULL || h->count >= NONE / 4 ? KV_ENOMEM : 0;
+    a.rc = a.txns == NULL || h->count >= CYCLES_ROWS_MAX ? KV_ENOMEM : 0;
     if (a.rc == 0) {
         collect(&a);
         reads_collect(&a);
@@ -689,7 +592,7 @@ void append_check(const struct history *h, struct verdict *out)
     for (uint32_t t = 0; t < a.txns_count; t++) {
         successes += a.txns[t].end != NONE_ROW;
     }
-    cycles_init(&a.graph, a.txns_count, (uint32_t)successes);
+    cycles_init(&a.graph, h);
     for (size_t i = 0; i < a.lists_count && a.rc == 0; i++) {
         order_make(&a, &a.lists[i]);
     }
@@ -697,7 +600,9 @@ void append_check(const struct history *h, struct verdict *out)
         tails_make(&a);
         txns_judge(&a);
     }
-    components = graph_judge(&a);
+    if (a.rc == 0) {
+        a.rc = graph_judge(&a);
+    }
     if (a.rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (successes == 0) {
@@ -706,8 +611,6 @@ void append_check(const struct history *h, struct verdict *out)
     verdict_fact(out, "txns", (double)a.txns_count);
     verdict_fact(out, "keys", (double)a.lists_count);
     verdict_fact(out, "appends", (double)a.elements_count);
-    verdict_fact(out, "edges", (double)a.graph.count);
-    verdict_fact(out, "components", (double)components);
     cycles_close(&a.graph);
     pairs_close(&a.numbers);
     pairs_close(&a.by_id);

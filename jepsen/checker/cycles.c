@@ -1,4 +1,4 @@
-/* jepsen/checker/cycles.c - cycles in a graph of transactions, and their names. */
+/* jepsen/checker/cycles.c - finds cycles in the dependency graph of a history. */
 #include "jepsen/checker/cycles.h"
 
 #include <stdio.h>
@@ -6,6 +6,8 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "jepsen/checker/keys.h"
+#include "jepsen/checker/words.h"
 
 #define NONE UINT32_MAX
 
@@ -18,37 +20,62 @@ enum {
 
 /* ---- the graph ---- */
 
-void cycles_init(struct cycles *c, uint32_t transactions, uint32_t moments)
+void cycles_init(struct cycles *c, const struct history *h)
 {
-    memset(c, 0, sizeof *c);
-    c->transactions = transactions;
-    c->moments = moments;
+    c->h = h;
+    buf_init(&c->edges, (size_t)UINT32_MAX * sizeof(struct cycles_edge));
 }
 
 void cycles_close(struct cycles *c)
 {
-    kv_mem_free(c->edges);
-    memset(c, 0, sizeof *c);
+    buf_close(&c->edges);
 }
 
-int cycles_edge(struct cycles *c, uint32_t from, uint32_t to, enum cycles_kind kind)
+void cycles_edge(struct cycles *c, struct cycles_edge edge)
 {
-    KV_ASSERT(from < c->transactions + c->moments && to < c->transactions + c->moments);
-    if (from == to) {
-        return 0;
+    if (edge.from != edge.to && edge.from != CYCLES_NO_ROW &&
+        edge.to != CYCLES_NO_ROW) {
+        buf_append(&c->edges, &edge, sizeof edge);
     }
-    if (c->count == c->cap) {
-        size_t cap = c->cap == 0 ? 1024 : c->cap * 2;
-        struct cycles_edge *bigger = kv_mem_realloc(c->edges, cap * sizeof *bigger);
+}
 
-        if (bigger == NULL) {
-            return KV_ENOMEM;
-        }
-        c->edges = bigger;
-        c->cap = cap;
+static void time_edge(struct cycles *c, uint32_t from, uint32_t to,
+                      enum cycles_kind kind)
+{
+    cycles_edge(c, (struct cycles_edge){.from = from, .to = to, .kind = (uint8_t)kind});
+}
+
+static int time_edges_add(struct cycles *c)
+{
+    const struct history *h = c->h;
+    uint32_t *last = kv_mem_realloc(NULL, (h->open_cap + 1) * sizeof *last);
+    uint32_t moment = NONE;
+
+    if (last == NULL) {
+        return KV_ENOMEM;
     }
-    c->edges[c->count++] = (struct cycles_edge){from, to, kind};
-    return 0;
+    memset(last, 0xff, (h->open_cap + 1) * sizeof *last);
+    for (uint32_t row = 0; row < h->count; row++) {
+        const struct history_op *op = &h->ops[row];
+        const struct history_op *end =
+            op->type == HISTORY_INVOKE ? keys_completion(h, op) : op;
+
+        if (op->f == HISTORY_FAULT || op->f == HISTORY_WATCH ||
+            (end != NULL && end->type == HISTORY_FAIL && !history_is_mismatch(end))) {
+            continue;
+        }
+        if (history_is_reply(op)) {
+            time_edge(c, moment, row, CYCLES_REALTIME);
+            time_edge(c, (uint32_t)op->mate, row, CYCLES_REALTIME);
+            moment = row;
+        } else if (op->type == HISTORY_INVOKE && op->f != HISTORY_QUORUM_READ) {
+            time_edge(c, last[op->process], row, CYCLES_PROCESS);
+            time_edge(c, history_is_implied(op) ? NONE : moment, row, CYCLES_REALTIME);
+            last[op->process] = row;
+        }
+    }
+    kv_mem_free(last);
+    return c->edges.error == 0 ? 0 : KV_ENOMEM;
 }
 
 /* Edges by their beginning: those of node n are [begin[n], begin[n + 1]). */
@@ -57,28 +84,46 @@ struct out_edges {
     struct out_edge {
         uint32_t to : 29;
         uint32_t kind : 3;
+        uint32_t index; /* In finder.edges. */
     } * edges;
 };
 
 struct finder {
-    struct cycles *c;
+    const struct history *h;
+    const struct cycles_edge *edges;
+    uint32_t edges_count;
     uint32_t nodes;
     struct out_edges out;
-    uint32_t *component;   /* Per node; numbered from 1 as they are found. */
-    uint32_t *local;       /* Per node: its number within the component searched. */
-    uint64_t steps;        /* Left for searching. */
-    const uint64_t *rows;  /* Per transaction. */
-    uint64_t row_max;      /* Later transactions are left out. */
-    cycles_report *report; /* NULL: components are only counted. */
-    void *ctx;
+    uint32_t *component; /* Per node; numbered from 1 as they are found. */
+    uint32_t *local;     /* Per node: its number within the component searched. */
+    uint64_t steps;      /* Left for searching. */
+    uint64_t row_max;    /* Later operations are left out. */
+    struct verdict *v;   /* NULL: components are only counted. */
     uint64_t components; /* With a cycle. */
     uint64_t first_row;  /* The lowest row of a reported cycle, or UINT64_MAX. */
 };
 
-/* A transaction without edges of its own is in no cycle. */
+static bool is_operation(const struct finder *f, uint32_t node)
+{
+    return f->h->ops[node].type == HISTORY_INVOKE;
+}
+
+/* Returns the row from which the history shows a node. */
+static uint64_t row_of(const struct finder *f, uint32_t node)
+{
+    const struct history_op *op = &f->h->ops[node];
+
+    if (is_operation(f, node) && op->mate != HISTORY_NO_MATE &&
+        history_is_reply(&f->h->ops[op->mate])) {
+        return op->mate;
+    }
+    return node;
+}
+
+/* An operation without edges of its own is in no cycle. */
 static bool is_left_out(const struct finder *f, const struct cycles_edge *e)
 {
-    return e->from < f->c->transactions && f->rows[e->from] > f->row_max;
+    return f->row_max != UINT64_MAX && row_of(f, e->from) > f->row_max;
 }
 
 static int out_edges_init(struct finder *f)
@@ -86,26 +131,26 @@ static int out_edges_init(struct finder *f)
     struct out_edges *o = &f->out;
 
     o->begin = kv_mem_zalloc((f->nodes + 2) * sizeof *o->begin);
-    o->edges = kv_mem_realloc(NULL, (f->c->count + 1) * sizeof *o->edges);
+    o->edges = kv_mem_realloc(NULL, ((size_t)f->edges_count + 1) * sizeof *o->edges);
     if (o->begin == NULL || o->edges == NULL) {
         return KV_ENOMEM;
     }
-    for (size_t i = 0; i < f->c->count; i++) {
-        if (!is_left_out(f, &f->c->edges[i])) {
-            o->begin[f->c->edges[i].from + 2]++;
+    for (uint32_t i = 0; i < f->edges_count; i++) {
+        if (!is_left_out(f, &f->edges[i])) {
+            o->begin[f->edges[i].from + 2]++;
         }
     }
     for (uint32_t n = 2; n < f->nodes + 2; n++) {
         o->begin[n] += o->begin[n - 1];
     }
-    for (size_t i = 0; i < f->c->count; i++) {
-        const struct cycles_edge *e = &f->c->edges[i];
+    for (uint32_t i = 0; i < f->edges_count; i++) {
+        const struct cycles_edge *e = &f->edges[i];
 
         if (is_left_out(f, e)) {
             continue;
         }
-        o->edges[o->begin[e->from + 1]++] =
-            (struct out_edge){.to = e->to & 0x1fffffff, .kind = e->kind & 7};
+        o->edges[o->begin[e->from + 1]++] = (struct out_edge){
+            .to = e->to & (CYCLES_ROWS_MAX - 1), .kind = e->kind & 7u, .index = i};
     }
     return 0;
 }
@@ -145,7 +190,7 @@ struct search {
     uint32_t stamp;
     uint32_t *seen;  /* Per place: stamp. */
     uint32_t *from;  /* Per place: the place before. */
-    uint8_t *by;     /* Per place: kind of the edge that led to it. */
+    uint32_t *by;    /* Per place: the edge that led to it. */
     uint32_t *queue; /* Places. */
     struct cycles_found best;
 };
@@ -181,44 +226,54 @@ static bool closes(const struct search *s, unsigned state)
            !(w->apart && (state & 16) != 0);
 }
 
-/* Writes down the path that ends at `place` and returns to its start by `kind`, if it
- * is the shortest so far. Moments are left out. */
-static void path_keep(struct search *s, uint32_t place, unsigned kind, uint32_t start)
+/* Extends `*io_next` backwards by `e`, if the two say one thing together. */
+static bool edges_merge(const struct cycles_edge *e, struct cycles_edge *io_next)
 {
-    struct cycles_found found = {.count = 0};
-    uint32_t transactions = s->f->c->transactions;
-    uint32_t count = 0;
-    uint32_t at = place;
-    unsigned next_kind = kind;
-
-    for (;;) {
-        uint32_t node = s->nodes[at / SEARCH_STATES];
-
-        if (node < transactions) {
-            if (count < CYCLES_PATH_MAX) {
-                found.nodes[count] = node;
-                found.kinds[count] = (enum cycles_kind)next_kind;
-            }
-            found.row = KV_MAX(found.row, s->f->rows[node]);
-            count++;
-        }
-        if (s->from[at] == NONE) {
-            break;
-        }
-        next_kind = s->by[at];
-        at = s->from[at];
+    if (e->kind >= CYCLES_PROCESS && io_next->kind >= CYCLES_PROCESS) {
+        io_next->kind = KV_MAX(e->kind, io_next->kind);
+    } else if (io_next->kind == CYCLES_WW && e->key == io_next->key &&
+               (e->kind == CYCLES_WW || e->kind == CYCLES_RW) &&
+               e->from != io_next->to) {
+        io_next->kind = e->kind;
+        io_next->before = e->before;
+    } else {
+        return false;
     }
-    KV_ASSERT(at / SEARCH_STATES == start);
+    io_next->from = e->from;
+    return true;
+}
+
+/* Writes down the path that ends at `place` and returns to its start by the edge
+ * `last`, if it is the shortest so far. */
+static void path_keep(struct search *s, uint32_t place, uint32_t last)
+{
+    struct cycles_edge backwards[VERDICT_EDGES_MAX], edge = s->f->edges[last];
+    uint32_t count = 0, kept;
+    uint64_t row = 0;
+
+    for (uint32_t at = place; at != NONE; at = s->from[at]) {
+        const struct cycles_edge *before =
+            s->from[at] == NONE ? NULL : &s->f->edges[s->by[at]];
+
+        row = KV_MAX(row, row_of(s->f, edge.from));
+        if (before != NULL && edges_merge(before, &edge)) {
+            continue;
+        }
+        if (count < VERDICT_EDGES_MAX) {
+            backwards[count] = edge;
+        }
+        count++;
+        edge = before != NULL ? *before : edge;
+    }
     if (s->best.count != 0 && s->best.count <= count) {
         return;
     }
-    found.count = KV_MIN(count, (uint32_t)CYCLES_PATH_MAX);
-    for (uint32_t i = 0; i < found.count; i++) { /* It was walked backwards. */
-        s->best.nodes[i] = found.nodes[found.count - 1 - i];
-        s->best.kinds[i] = found.kinds[found.count - 1 - i];
+    kept = KV_MIN(count, (uint32_t)VERDICT_EDGES_MAX);
+    for (uint32_t i = 0; i < kept; i++) {
+        s->best.edges[i] = backwards[kept - 1 - i];
     }
     s->best.count = count;
-    s->best.row = found.row;
+    s->best.row = row;
 }
 
 /* Seeks the shortest wanted cycle through local node `start`, breadth first. A cycle
@@ -257,14 +312,14 @@ static void search_from(struct search *s, uint32_t start)
                 continue;
             }
             if (s->f->local[to] == start && closes(s, next)) {
-                path_keep(s, place, kind, start);
+                path_keep(s, place, out->edges[i].index);
                 return;
             }
             next_place = s->f->local[to] * SEARCH_STATES + next;
             if (s->seen[next_place] != s->stamp) {
                 s->seen[next_place] = s->stamp;
                 s->from[next_place] = place;
-                s->by[next_place] = (uint8_t)kind;
+                s->by[next_place] = out->edges[i].index;
                 s->queue[tail++] = next_place;
             }
         }
@@ -279,7 +334,7 @@ static bool search_wanted(struct search *s, const struct wanted *w, const char *
     s->wanted = w;
     s->best.count = 0;
     for (uint32_t i = 0; i < s->count && starts < SEARCH_STARTS; i++) {
-        if (s->nodes[i] < s->f->c->transactions) {
+        if (is_operation(s->f, s->nodes[i])) {
             starts++;
             search_from(s, i);
         }
@@ -291,9 +346,8 @@ static bool search_wanted(struct search *s, const struct wanted *w, const char *
         return false;
     }
     snprintf(s->best.name, sizeof s->best.name, "%s%s", w->name, suffix);
-    s->best.count = KV_MIN(s->best.count, (uint32_t)CYCLES_PATH_MAX);
     s->f->first_row = KV_MIN(s->f->first_row, s->best.row);
-    s->f->report(s->f->ctx, &s->best);
+    words_report_cycle(s->f->h, &s->best, s->f->v);
     return true;
 }
 
@@ -323,7 +377,7 @@ static void search_all(struct search *s)
         }
     }
     if (!found) {
-        s->f->report(s->f->ctx, &none);
+        words_report_cycle(s->f->h, &none, s->f->v);
     }
 }
 
@@ -338,7 +392,7 @@ static int component_search(struct finder *f, uint32_t component, const uint32_t
     int rc = 0;
 
     f->components++;
-    if (f->report == NULL) {
+    if (f->v == NULL) {
         return 0;
     }
     s.seen = kv_mem_zalloc(places * sizeof *s.seen);
@@ -426,7 +480,7 @@ static int tarjan_from(struct finder *f, struct tarjan *t, uint32_t root)
     return rc;
 }
 
-/* Searches the transactions up to `row_max`, and sets f->components and
+/* Searches the operations up to `row_max`, and sets f->components and
  * f->first_row. */
 static int finder_run(struct finder *f, uint64_t row_max)
 {
@@ -447,7 +501,8 @@ static int finder_run(struct finder *f, uint64_t row_max)
     t.path = kv_mem_zalloc(bytes);
     t.stack = kv_mem_zalloc(bytes);
     if (f->component != NULL && f->local != NULL && t.order != NULL && t.low != NULL &&
-        t.next != NULL && t.path != NULL && t.stack != NULL && f->nodes < 1u << 29) {
+        t.next != NULL && t.path != NULL && t.stack != NULL &&
+        f->nodes < CYCLES_ROWS_MAX) {
         memset(f->local, 0xff, bytes);
         rc = out_edges_init(f);
     }
@@ -469,17 +524,14 @@ static int finder_run(struct finder *f, uint64_t row_max)
 }
 
 /* A component can span most of a history, and its shortest cycle can be a late one. So
- * this bisects for the lowest row up to which the transactions have a cycle, and
+ * this bisects for the lowest row up to which the operations have a cycle, and
  * reports that cycle unless the search of the whole graph in `f` has found it. */
 static int first_cycle_report(struct finder *f)
 {
-    struct finder probe = {.c = f->c, .nodes = f->nodes, .rows = f->rows};
-    uint64_t low = 0, high = 0;
+    struct finder probe = *f;
+    uint64_t low = 0, high = KV_MIN((uint64_t)f->nodes, f->first_row);
 
-    for (uint32_t t = 0; t < f->c->transactions; t++) {
-        high = KV_MAX(high, f->rows[t]);
-    }
-    high = KV_MIN(high, f->first_row);
+    probe.v = NULL;
     while (low < high) {
         const uint64_t middle = low + (high - low) / 2;
         const int rc = finder_run(&probe, middle);
@@ -499,27 +551,20 @@ static int first_cycle_report(struct finder *f)
     return finder_run(f, low);
 }
 
-int cycles_find(struct cycles *c, const uint64_t *rows, cycles_report *report,
-                uint64_t *out_components, void *ctx)
+int cycles_judge(struct cycles *c, struct verdict *v)
 {
-    struct finder f = {.c = c,
-                       .nodes = c->transactions + c->moments,
-                       .rows = rows,
-                       .report = report,
-                       .ctx = ctx};
-    const int rc = finder_run(&f, UINT64_MAX);
+    struct finder f = {.h = c->h, .nodes = (uint32_t)c->h->count, .v = v};
+    int rc = time_edges_add(c);
 
-    *out_components = f.components;
+    f.edges = (const struct cycles_edge *)c->edges.data;
+    f.edges_count = (uint32_t)(c->edges.len / sizeof *f.edges);
+    if (rc == 0) {
+        rc = finder_run(&f, UINT64_MAX);
+    }
+    verdict_fact(v, "edges", f.edges_count);
+    verdict_fact(v, "components", (double)f.components);
     if (rc != 0 || f.components == 0) {
         return rc;
     }
     return first_cycle_report(&f);
-}
-
-const char *cycles_kind_name(enum cycles_kind kind)
-{
-    static const char *const names[] = {"ww", "wr", "rw", "process", "realtime"};
-
-    KV_ASSERT((unsigned)kind < KV_ARRAY_COUNT(names));
-    return names[kind];
 }

@@ -1,9 +1,9 @@
-/* jepsen/checker/cycles.h - cycles in a graph of transactions, and their names.
+/* jepsen/checker/cycles.h - finds cycles in the dependency graph of a history.
  *
- * Nodes are transactions, and behind them moments of a clock, through which real-time
- * edges run: a transaction leads to the moment of its end, each moment to the next, and
- * a moment to the transactions that began after it and before the next. That is all of
- * "ended before it began" in three edges per transaction.
+ * The nodes are the history's rows. An invocation stands for its operation, and a
+ * completion for a moment in time: an operation leads to the moment of its end, each
+ * moment to the next, and a moment to the operations that began before the next one.
+ * Three edges per operation thus express all of "completed before the other began".
  *
  * Threads:  one.
  * Source:   Tarjan 1972; Adya 1999 (G0 to G2); Kingsbury and Alvaro, "Elle", 2020.
@@ -11,67 +11,61 @@
 #ifndef KV_JEPSEN_CHECKER_CYCLES_H
 #define KV_JEPSEN_CHECKER_CYCLES_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "common/util/buf.h"
+#include "jepsen/history.h"
+#include "jepsen/verdict.h"
 
-#include "common/base/check.h"
+#define CYCLES_NO_ROW UINT32_MAX
+
+enum {
+    CYCLES_ROWS_MAX = 1 << 29, /* Of a history. */
+};
 
 enum cycles_kind {
-    CYCLES_WW,       /* The next version of something. */
-    CYCLES_WR,       /* Read what the other wrote. */
-    CYCLES_RW,       /* Read what the other then replaced. */
-    CYCLES_PROCESS,  /* Came next in the same process. */
-    CYCLES_REALTIME, /* Ended before the other began; runs through moments. */
-    CYCLES_KINDS,
+    CYCLES_WW,       /* `from` wrote `before`, and `to` later wrote `after`. */
+    CYCLES_WR,       /* `from` wrote `before`, and `to` read it. */
+    CYCLES_RW,       /* `from` read `before`, and `to` later wrote `after`. */
+    CYCLES_PROCESS,  /* `to` came later in the same process. */
+    CYCLES_REALTIME, /* `from` completed before `to` began. */
 };
 
 struct cycles_edge {
-    uint32_t from, to;
-    enum cycles_kind kind;
+    uint32_t from, to; /* Invocations. */
+    uint32_t key;
+    uint8_t kind;
+    bool is_unseen;        /* No read or watch has reported `after`. */
+    int64_t before, after; /* Values of the key, or elements of the list. */
 };
 
 struct cycles {
-    uint32_t transactions; /* Nodes [0, transactions). */
-    uint32_t moments;      /* Nodes behind them. */
-    struct cycles_edge *edges;
-    size_t count, cap;
+    const struct history *h;
+    struct buf edges; /* Of struct cycles_edge. */
 };
 
-enum {
-    CYCLES_PATH_MAX = 32, /* Transactions of a cycle that are kept. */
-};
-
-/* One cycle: nodes[i] leads to nodes[i + 1] by kinds[i], the last to the first. */
+/* One cycle. Edges that continue each other are merged, such as those along one key. */
 struct cycles_found {
-    char name[32]; /* "G0", "G-single-realtime" ... */
-    uint32_t nodes[CYCLES_PATH_MAX];
-    enum cycles_kind kinds[CYCLES_PATH_MAX];
-    uint32_t count; /* Transactions; more than CYCLES_PATH_MAX are not kept. */
-    uint64_t row;   /* The highest row of its transactions; 0 if count is 0. */
+    char name[32];                               /* "G0", "G-single-realtime" ... */
+    struct cycles_edge edges[VERDICT_EDGES_MAX]; /* Consecutive ones. */
+    uint32_t count;                              /* With those that are not kept. */
+    uint64_t row; /* From which the history shows all of its operations. */
 };
 
-typedef void cycles_report(void *ctx, const struct cycles_found *found);
-
-void cycles_init(struct cycles *c, uint32_t transactions, uint32_t moments);
+void cycles_init(struct cycles *c, const struct history *h);
 void cycles_close(struct cycles *c);
 
-/* Adds an edge; one to itself is left out. Returns 0 or KV_ENOMEM. */
-KV_MUST_CHECK int cycles_edge(struct cycles *c, uint32_t from, uint32_t to,
-                              enum cycles_kind kind);
+/* Adds an edge, unless it leads to itself or an end is CYCLES_NO_ROW. cycles_judge()
+ * reports a lack of memory. */
+void cycles_edge(struct cycles *c, struct cycles_edge edge);
 
-/* Finds the strongly connected components, and in each the shortest cycles that it
- * looks for: G0 (ww), G1c (ww and wr), then one with rw: G-single (one), G-nonadjacent
- * (no two in a row), G2-item (any); with "-process" or "-realtime" where only such
- * edges close one. In large components it looks from a part of the nodes; a component
- * in which it finds none within its bounds is reported as "cycle", without nodes.
- * `rows` has, for each transaction, the row from which the history shows it. The cycle
- * that is complete at the lowest row is reported too.
- * *out_components: how many have a cycle. Returns 0 or KV_ENOMEM. */
-KV_MUST_CHECK int cycles_find(struct cycles *c, const uint64_t *rows,
-                              cycles_report *report, uint64_t *out_components,
-                              void *ctx);
-
-const char *cycles_kind_name(enum cycles_kind kind);
+/* Adds the edges of time, finds the strongly connected components, and reports the
+ * shortest cycles of each: G0 (ww), G1c (ww and wr), then one with rw: G-single (one),
+ * G-nonadjacent (no two in a row), G2-item (any); with "-process" or "-realtime" where
+ * only such edges close one. In large components it looks from a part of the nodes; a
+ * component in which it finds none within its bounds is reported as "cycle", without
+ * rows. The cycle that is complete at the lowest row is reported too.
+ *
+ * No edge of time leads to a quorum read, which is current only for its own key.
+ * Facts: edges, components (with a cycle). Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int cycles_judge(struct cycles *c, struct verdict *v);
 
 #endif

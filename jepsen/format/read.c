@@ -81,13 +81,18 @@ static int type_read(struct reading *r, const struct edn_node *n,
     return read_fail(r, ":type must be :invoke, :ok, :fail or :info");
 }
 
+static bool has_transactions(const struct reading *r)
+{
+    return r->workload == HISTORY_APPEND || r->workload == HISTORY_MIXED;
+}
+
 /* Returns the operation that :f names in any workload, or HISTORY_FAULT. */
 static enum history_f f_find(const struct reading *r, const struct edn_node *row)
 {
     const struct edn_node *value = edn_get(row, "value");
     enum history_f f = HISTORY_READ;
 
-    if (r->workload == HISTORY_APPEND && value != NULL && value->first != NULL &&
+    if (has_transactions(r) && value != NULL && value->first != NULL &&
         value->kind == EDN_LIST && value->first->kind == EDN_LIST) {
         return HISTORY_TXN; /* Elle ignores :f. */
     }
@@ -109,6 +114,7 @@ static bool workload_has(enum history_workload workload, enum history_f f)
         [HISTORY_BANK] = 1u << HISTORY_READ | 1u << HISTORY_TRANSFER,
         [HISTORY_WATCHES] = 1u << HISTORY_WRITE | 1u << HISTORY_WATCH,
         [HISTORY_LOCKS] = 1u << HISTORY_ACQUIRE | 1u << HISTORY_RELEASE,
+        [HISTORY_MIXED] = (1u << HISTORY_FAULT) - 1,
     };
 
     return (fs[workload] >> f & 1) != 0;
@@ -157,6 +163,15 @@ static size_t text_copy(const struct edn_node *n, char *out, size_t cap)
 }
 
 /* ---- processes ---- */
+
+/* Rows without one are those of a client that is new after each completion. */
+static const struct edn_node *process_of(const struct edn_node *row)
+{
+    static const struct edn_node anonymous = {.kind = EDN_NIL};
+    const struct edn_node *process = edn_get(row, "process");
+
+    return process != NULL ? process : &anonymous;
+}
 
 /* Returns the number that a :process has in the history, or NULL without memory.
  * It is PAIRS_NONE - 1 until process_assign() sets it. */
@@ -232,7 +247,7 @@ static int nemesis_read(struct reading *r, const struct edn_node *row,
     return row_append(r, op, HISTORY_TEXT);
 }
 
-/* [:at group rev], [:r key rev] or [:w key rev], of the row that was just added. */
+/* [:at group rev] or [:retry group rev], of the row that was just added. */
 static int mark_read(struct reading *r, const struct edn_node *n)
 {
     const struct edn_node *id = n->first == NULL ? NULL : n->first->next;
@@ -248,8 +263,7 @@ static int mark_read(struct reading *r, const struct edn_node *n)
             return history_mark_add(r->h, m);
         }
     }
-    return read_fail(
-        r, ":marks entries must be [:at group rev], [:r key rev] or [:w key rev]");
+    return read_fail(r, ":marks entries must be [:at group rev] or [:retry group rev]");
 }
 
 static int marks_read(struct reading *r, const struct edn_node *marks)
@@ -276,6 +290,7 @@ static int client_read(struct reading *r, const struct edn_node *row,
     const struct history_op *open = open_find(r->h, *number);
     const struct edn_node *error = edn_get(row, "error");
     const struct edn_node *marks = edn_get(row, "marks");
+    const struct edn_node *steps = edn_get(row, "steps");
     bool is_implied =
         open == NULL && op->type != HISTORY_INVOKE && op->f == HISTORY_TXN;
     enum history_kind kind = HISTORY_NIL;
@@ -286,12 +301,17 @@ static int client_read(struct reading *r, const struct edn_node *row,
         return 0;
     }
     if (*number >= HISTORY_PROCESSES_MAX) {
-        rc = process_assign(r, edn_get(row, "process"), number);
+        rc = process_assign(r, process_of(row), number);
     }
     op->process = (int32_t)(rc == 0 ? *number : 0);
     op->key = open == NULL ? 0 : open->key;
-    rc = rc != 0 ? rc : read_value(r, op, edn_get(row, "value"), &kind);
-    if (rc == 0 && is_implied && kind == HISTORY_MICRO) {
+    if (steps != NULL) {
+        op->key = (uint32_t)number_read(row, "key", UINT32_MAX);
+    }
+    rc = rc != 0
+             ? rc
+             : read_value(r, op, steps != NULL ? steps : edn_get(row, "value"), &kind);
+    if (rc == 0 && is_implied && kind != HISTORY_NIL) {
         rc = row_append(r,
                         &(struct history_op){.time_ns = op->time_ns,
                                              .process = op->process,
@@ -305,7 +325,8 @@ static int client_read(struct reading *r, const struct edn_node *row,
     }
     position_read(row, op);
     rc = rc != 0 ? rc : row_append(r, op, kind);
-    if (op->type == HISTORY_INFO) {
+    if (op->type == HISTORY_INFO ||
+        (op->type != HISTORY_INVOKE && edn_get(row, "process") == NULL)) {
         *number = PAIRS_NONE - 1; /* If it continues, then as a new process. */
     }
     return rc != 0 || marks == NULL ? rc : marks_read(r, marks);
@@ -313,18 +334,24 @@ static int client_read(struct reading *r, const struct edn_node *row,
 
 static int row_read(struct reading *r, const struct edn_node *row)
 {
-    const struct edn_node *process = edn_get(row, "process");
+    const struct edn_node *process = process_of(row);
     struct history_op op = {0};
     uint64_t *number;
 
-    if (row->kind != EDN_MAP || process == NULL) {
+    if (row->kind != EDN_MAP ||
+        (process->kind == EDN_NIL && edn_get(row, "type") == NULL)) {
         return read_fail(r, "a row is not a map with :process, :type, :f and :value");
+    }
+    if (edn_get(row, "steps") != NULL && r->numbers_taken.count == 0) {
+        r->workload = HISTORY_MIXED; /* Only kvjepsen writes this field. */
+        r->source->has_steps = true;
     }
     op.time_ns = time_read(r, row);
     op.node = node_read(row);
     op.f = f_find(r, row);
     if (edn_is(process, "nemesis") ||
-        (op.f == HISTORY_FAULT && (process->kind != EDN_INT || process->integer < 0))) {
+        (op.f == HISTORY_FAULT && process->kind != EDN_NIL &&
+         (process->kind != EDN_INT || process->integer < 0))) {
         return nemesis_read(r, row, &op);
     }
     if (type_read(r, edn_get(row, "type"), &op.type) != 0) {
@@ -333,7 +360,7 @@ static int row_read(struct reading *r, const struct edn_node *row)
     /* As in Jepsen, only the checkers of registers and transactions need every
      * operation. An operation of another workload shows that --workload is wrong. */
     if (op.f == HISTORY_FAULT && r->workload != HISTORY_REGISTER &&
-        r->workload != HISTORY_APPEND) {
+        !has_transactions(r)) {
         row_skip(r);
         return 0;
     }

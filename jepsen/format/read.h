@@ -22,6 +22,7 @@ struct read_error {
 struct read_source {
     struct names names;
     struct buf lines;      /* A uint64_t for each row: the line on which it ends. */
+    bool has_steps;        /* It is a history of the mixed workload. */
     uint64_t skipped;      /* Client rows that are not operations of the workload. */
     uint64_t skipped_line; /* The line of the first. */
 };

@@ -116,12 +116,58 @@ static int micro_read(struct reading *r, const struct edn_node *n)
     return rc;
 }
 
+/* [:r key value] or [:w key value] as in Elle, or any step of kvjepsen with its
+ * revision. */
+static int step_read(struct reading *r, const struct edn_node *n)
+{
+    const struct edn_node *key = n->first == NULL ? NULL : n->first->next;
+    const struct edn_node *value = key == NULL ? NULL : key->next;
+    const struct edn_node *rev = value == NULL ? NULL : value->next;
+    const enum history_step_kind kinds =
+        r->source->has_steps ? STEP_KINDS : STEP_WRITE + 1;
+    struct history_step s = {.value = HISTORY_NIL_INT};
+    int rc;
+
+    while (s.kind < kinds &&
+           !edn_is(n->first, history_step_name((enum history_step_kind)s.kind))) {
+        s.kind++;
+    }
+    if (rev != NULL) {
+        s.rev = rev->kind == EDN_INT && r->source->has_steps ? rev->integer : -1;
+    }
+    if (n->kind != EDN_LIST || s.kind == kinds || key == NULL || s.rev < 0 ||
+        n->count > 4 || (value == NULL && s.kind != STEP_READ)) {
+        return read_fail(
+            r, "a transaction's operations must be [:w key value] or [:r key value]; "
+               "check --workload");
+    }
+    rc = number_of(r, NAMES_KEY, key, &s.key);
+    if (rc == 0 && value != NULL && value->kind != EDN_NIL) {
+        rc = number_of(r, NAMES_VALUE, value, &s.value);
+    }
+    if ((s.kind == STEP_COUNT &&
+         (s.rev < 1 || s.rev > HISTORY_COUNT_KEYS_MAX || s.key + s.rev > UINT32_MAX)) ||
+        ((s.kind == STEP_TTL || s.kind == STEP_EXPIRE) &&
+         (s.value < 0 || s.value > INT32_MAX))) {
+        return read_fail(r, "the numbers of this :%s are out of range",
+                         history_step_name((enum history_step_kind)s.kind));
+    }
+    for (uint32_t i = 0; i < HISTORY_STEP_INTS && rc == 0; i++) {
+        rc = push(r, (const int64_t[]){s.kind, s.key, s.value, s.rev}[i]);
+    }
+    return rc;
+}
+
 static int micros_read(struct reading *r, const struct edn_node *list)
 {
     int rc = 0;
 
     for (const struct edn_node *n = list->first; n != NULL && rc == 0; n = n->next) {
-        rc = micro_read(r, n);
+        if (r->workload == HISTORY_MIXED) {
+            rc = step_read(r, n);
+        } else {
+            rc = micro_read(r, n);
+        }
     }
     return rc;
 }
@@ -190,7 +236,8 @@ static bool is_tuple(const struct reading *r, const struct history_op *op,
     enum edn_kind second;
 
     if (n->kind != EDN_LIST || n->count != 2 || edn_is_set(n) ||
-        r->workload == HISTORY_APPEND || r->workload == HISTORY_UNIQUE) {
+        r->workload == HISTORY_APPEND || r->workload == HISTORY_MIXED ||
+        r->workload == HISTORY_UNIQUE) {
         return false;
     }
     second = n->first->next->kind;
@@ -231,19 +278,19 @@ static int form_read(struct reading *r, const struct history_op *op,
     bool is_list = n->kind == EDN_LIST;
 
     *out_kind = HISTORY_LIST;
+    if (op->f == HISTORY_TXN || r->workload == HISTORY_MIXED) {
+        *out_kind = r->workload == HISTORY_MIXED ? HISTORY_STEPS : HISTORY_MICRO;
+        if (!is_list) {
+            return KV_EINVAL;
+        }
+        return micros_read(r, n);
+    }
     if (op->f == HISTORY_CAS) {
         *out_kind = HISTORY_PAIR;
         if (!is_list || n->count != 2) {
             return KV_EINVAL;
         }
         return pair_read(r, n);
-    }
-    if (op->f == HISTORY_TXN) {
-        *out_kind = HISTORY_MICRO;
-        if (!is_list) {
-            return KV_EINVAL;
-        }
-        return micros_read(r, n);
     }
     if (op->f == HISTORY_TRANSFER) {
         if (n->kind != EDN_MAP) {

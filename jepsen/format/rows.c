@@ -47,6 +47,15 @@ bool rows_are_keyed(const struct history *h, enum history_workload workload)
 
 /* ---- values ---- */
 
+static void nullable_write(FILE *out, int64_t value)
+{
+    if (value == HISTORY_NIL_INT) {
+        fputs("nil", out);
+    } else {
+        fprintf(out, "%" PRId64, value);
+    }
+}
+
 static void ints_write(FILE *out, const int64_t *ints, uint32_t count)
 {
     fputc('[', out);
@@ -78,6 +87,24 @@ static void micros_write(const struct writer *w, const struct history_value *v)
             ints_write(w->out, m.ids, m.ids_count);
             fputc(']', w->out);
         }
+    }
+    fputc(']', w->out);
+}
+
+/* [kind key value rev], without a revision of 0. */
+static void steps_write(const struct writer *w, const struct history_op *op)
+{
+    const struct history_steps steps = history_steps(w->h, op);
+
+    fputc('[', w->out);
+    for (const struct history_step *s = steps.begin; s != steps.end; s++) {
+        fprintf(w->out, "%s[:%s %" PRId64 " ", s == steps.begin ? "" : " ",
+                history_step_name((enum history_step_kind)s->kind), s->key);
+        nullable_write(w->out, s->value);
+        if (s->rev != 0) {
+            fprintf(w->out, " %" PRId64, s->rev);
+        }
+        fputc(']', w->out);
     }
     fputc(']', w->out);
 }
@@ -116,11 +143,7 @@ static void value_write(const struct writer *w, const struct history_op *op)
     case HISTORY_PAIR:
         for (int i = 0; i < 2; i++) {
             fputs(i == 0 ? "[" : " ", w->out);
-            if (ints[i] == HISTORY_NIL_INT) {
-                fputs("nil", w->out);
-            } else {
-                fprintf(w->out, "%" PRId64, ints[i]);
-            }
+            nullable_write(w->out, ints[i]);
         }
         fputc(']', w->out);
         break;
@@ -130,6 +153,9 @@ static void value_write(const struct writer *w, const struct history_op *op)
         } else {
             ints_write(w->out, ints, op->value.count);
         }
+        break;
+    case HISTORY_STEPS:
+        steps_write(w, op);
         break;
     case HISTORY_MICRO:
         micros_write(w, &op->value);
@@ -214,9 +240,13 @@ static void edn_write(struct writer *w, const struct history_op *op)
     if (op->process == HISTORY_NEMESIS) {
         nemesis_write(w, op);
     } else {
-        fprintf(w->out, ", :process %" PRId32 ", :f :%s, :value ", op->process,
-                history_f_name(op->f));
+        fprintf(w->out, ", :process %" PRId32 ", :f :%s, :%s ", op->process,
+                history_f_name(op->f),
+                op->value.kind == HISTORY_STEPS ? "steps" : "value");
         value_write(w, op);
+        if (op->value.kind == HISTORY_STEPS) {
+            fprintf(w->out, ", :key %" PRIu32, op->key);
+        }
         if (op->text != NULL) {
             fputs(", :error ", w->out);
             emit_string(w->out, op->text);

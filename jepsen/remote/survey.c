@@ -168,7 +168,8 @@ int survey_admit(const struct survey *s, const struct workload *w,
                  "the workload %s needs two groups, and the cluster has one; use the "
                  "workload txn or bank",
                  w->name);
-    } else if (w->watch != NULL && s->groups > SURVEY_WATCH_GROUPS_MAX) {
+    } else if (w->watch != NULL && w->speaks_http &&
+               s->groups > SURVEY_WATCH_GROUPS_MAX) {
         snprintf(out_error, SURVEY_ERROR_BYTES,
                  "the workload %s supports %d groups, and the cluster has %u; use "
                  "another workload",

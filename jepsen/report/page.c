@@ -67,10 +67,7 @@ const char page_style[] =
     "#interruptions td+td{width:31%}#interruptions div{line-height:1.2}\n"
     ".offset{font:11px ui-monospace,monospace;color:#666}\n"
     ".scroll{overflow:auto;max-height:70vh;border:1px solid #ddd}\n"
-    ".op text{font:10px sans-serif}.op rect{stroke:#fff;stroke-width:.5}\n"
-    ".op.ok rect{fill:#6DB6FE}.op.info rect{fill:#FFAA26}\n"
-    ".op.fail rect{fill:#FF6EB6}.op.mismatch rect{fill:#C5CDD5}\n"
-    ".op.marked rect{stroke:#C0392B;stroke-width:3}\n"
+    ".edges{display:block;white-space:pre-line;margin:6px 0 6px 18px}\n"
     ".small{color:#666;font-size:12px;margin:2px 0}#under{font-size:12px;margin:2px}\n"
     "@media(prefers-color-scheme:dark){body{background:#fff}}\n";
 

@@ -227,7 +227,7 @@ static void points_data(FILE *f, const struct history *h)
             if (!ends_as(op, outcome) || count++ % stride != 0) {
                 continue;
             }
-            report_value(h, op, value, sizeof value);
+            report_value(h, op, VERDICT_NO_KEY, value, sizeof value);
             fprintf(f, "%s[%.3f,%.3f,\"%s %s\",%" PRId32 ",%u,%u,%zu,\"%s\"]",
                     separator, begun_s(h, op), latency_ms(h, op),
                     report_outcome_name(outcome), history_f_name(op->f), op->process,

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "jepsen/coverage.h"
 #include "jepsen/handoffs.h"
 #include "jepsen/narrate.h"
 #include "jepsen/outages.h"
@@ -62,8 +63,48 @@ static void add_list(char *out, size_t bytes, const int64_t *ints, uint32_t coun
     text_add(out, bytes, "]");
 }
 
-void report_value(const struct history *h, const struct history_op *op, char *out,
-                  size_t bytes)
+static void add_steps(char *out, size_t bytes, const struct history *h,
+                      const struct history_op *op, uint32_t key)
+{
+    static const char *const verbs[STEP_KINDS] = {[STEP_READ] = "read",
+                                                  [STEP_WRITE] = "write",
+                                                  [STEP_IF] = "if",
+                                                  [STEP_EVENT] = "event"};
+    const struct history_steps steps = history_steps(h, op);
+    const struct history_step *fence = history_step_find(
+        h, op->type == HISTORY_INVOKE ? op : &h->ops[op->mate], STEP_FENCE);
+    int64_t kind = STEP_KINDS;
+
+    if (fence != NULL) {
+        text_add(out, bytes, "with token %" PRId64 "; ", fence->value);
+    }
+    for (const struct history_step *s = steps.begin; s != steps.end; s++) {
+        if (s->kind == STEP_FENCE || s->kind == STEP_PREV ||
+            (op->f == HISTORY_WATCH && s->key != key)) {
+            continue;
+        }
+        text_add(out, bytes, "%s",
+                 kind == STEP_KINDS ? ""
+                 : s->kind == kind  ? ", "
+                                    : "; ");
+        if (s->kind != kind) {
+            text_add(out, bytes, "%s ",
+                     verbs[s->kind] != NULL
+                         ? verbs[s->kind]
+                         : history_step_name((enum history_step_kind)s->kind));
+        }
+        kind = s->kind;
+        text_add(out, bytes, "%" PRId64, s->key);
+        if (s->value != HISTORY_NIL_INT) {
+            text_add(out, bytes, "=%" PRId64, s->value);
+        } else if (s->kind != STEP_READ || op->type != HISTORY_INVOKE) {
+            text_add(out, bytes, "=nil");
+        }
+    }
+}
+
+void report_value(const struct history *h, const struct history_op *op, uint32_t key,
+                  char *out, size_t bytes)
 {
     const struct history_value *v = &op->value;
     const int64_t *ints = history_ints(h, v);
@@ -83,19 +124,35 @@ void report_value(const struct history *h, const struct history_op *op, char *ou
         break;
     case HISTORY_MICRO:
         while (history_micro_next(h, v, &at, &micro)) {
+            text_add(out, bytes, "%s", out[0] != '\0' ? "; " : "");
             if (micro.is_append) {
-                text_add(out, bytes, "append %" PRId64 " ", micro.element);
-            } else if (!micro.is_nil) {
-                text_add(out, bytes, "r ");
+                text_add(out, bytes, "append %" PRId64 " to list %u", micro.element,
+                         micro.key);
+                continue;
+            }
+            text_add(out, bytes, "read list %u", micro.key);
+            if (op->type == HISTORY_OK) {
+                text_add(out, bytes, " = ");
                 add_list(out, bytes, micro.ids, micro.ids_count);
-                text_add(out, bytes, " ");
             }
         }
+        break;
+    case HISTORY_STEPS:
+        add_steps(out, bytes, h, op, key);
         break;
     case HISTORY_NIL:
     case HISTORY_TEXT:
         text_add(out, bytes, "nil");
         break;
+    }
+}
+
+void report_named_value(const struct run *r, const struct history_op *op, uint32_t key,
+                        char *out, size_t bytes)
+{
+    report_value(&r->history, op, key, out, bytes);
+    if (r->names != NULL) {
+        names_restore(r->names, out, bytes);
     }
 }
 
@@ -174,6 +231,13 @@ static void operations_write(FILE *f, const struct run *r)
             r->nemesis.effective);
 }
 
+static void edges_write(FILE *f, const struct verdict_anomaly *a)
+{
+    fputs("<span class=\"edges\">", f);
+    report_text(f, a->edges);
+    fputs("</span>", f);
+}
+
 static void head_write(FILE *f, const struct run *r, bool has_changes)
 {
     const char *valid = verdict_name(r->valid);
@@ -189,18 +253,23 @@ static void head_write(FILE *f, const struct run *r, bool has_changes)
             "id=\"explanation\">",
             valid, valid);
     report_text(f, r->explanation.text);
-    if (r->explanation.faults[0] != '\0') {
-        fputs("<br>", f);
-        report_text(f, r->explanation.faults);
-    }
     if (r->explanation.anomaly != NULL) {
+        edges_write(f, r->explanation.anomaly);
+    } else if (r->explanation.faults[0] != '\0') {
+        fputs("<br>", f);
+    }
+    report_text(f, r->explanation.faults);
+    if (r->explanation.anomaly != NULL && r->program != NULL) {
         fputs(" <a href=\"#anomalies\">Details</a>", f);
     }
     fputs("</p>\n<p class=\"small\">", f);
     report_text(f, r->begun);
     fputs(", ", f);
     report_text(f, r->env);
-    fprintf(f, ", %u nodes; ", r->o->nodes);
+    if (r->names == NULL) {
+        fprintf(f, ", %u nodes", r->o->nodes);
+    }
+    fputs("; ", f);
     if (r->program != NULL) {
         fprintf(f,
                 "%u faults, of which %u met the program. "
@@ -368,7 +437,7 @@ static void handoffs_write(FILE *f, const struct run *r)
 static void ops_write(FILE *f, const struct run *r, const struct verdict_anomaly *a)
 {
     const struct history *h = &r->history;
-    char value[128];
+    char value[REPORT_VALUE_BYTES];
 
     fputs("<table class=\"ops\"><tr><th class=\"n\">row</th><th "
           "class=\"n\">time</th><th class=\"n\">process</th><th "
@@ -382,7 +451,7 @@ static void ops_write(FILE *f, const struct run *r, const struct verdict_anomaly
             continue;
         }
         op = &h->ops[a->ops[i]];
-        report_value(h, op, value, sizeof value);
+        report_named_value(r, op, a->key, value, sizeof value);
         fprintf(
             f,
             "<tr><td class=\"n\">%" PRIu64 "</td><td class=\"n\">%.6f s</td>"
@@ -405,22 +474,46 @@ static void ops_write(FILE *f, const struct run *r, const struct verdict_anomaly
 static void anomaly_write(FILE *f, const struct run *r, const struct verdict *v,
                           const struct verdict_anomaly *a)
 {
-    fprintf(f, "<div class=\"anomaly\"><h2>%s: ", v->checker);
-    report_text(f, a->kind);
-    if (a->ops_count > 0 && a->key != VERDICT_NO_KEY) {
-        fprintf(f, ", key %u", a->key);
+    fputs("<div class=\"anomaly\"><h2>", f);
+    if (a->name[0] == '\0') {
+        fprintf(f, "%s: ", v->checker);
     }
-    fputs("</h2>\n<p>", f);
-    report_text(f, a->text);
-    fputs("</p>\n", f);
+    report_text(f, a->name[0] != '\0' ? a->name : a->kind);
+    fputs("</h2>\n", f);
+    if (a != r->explanation.anomaly || a->name[0] == '\0') {
+        fputs("<p>", f);
+        report_text(f, a->text);
+        edges_write(f, a);
+        fputs("</p>\n", f);
+    }
     if (a->ops_count > 0) {
-        fputs("<p class=\"small\">A minimal set of operations that shows the "
-              "anomaly:</p>\n",
+        timeline_write(f, r, a);
+        fputs("<details><summary class=\"small\">Their rows in the history</summary>",
               f);
         ops_write(f, r, a);
-        timeline_write(f, r, a, 0, 0);
+        fputs("</details>", f);
     }
     fputs("</div>\n", f);
+}
+
+static void coverage_write(FILE *f, const struct run *r)
+{
+    struct coverage_line line;
+    uint32_t i = 0;
+
+    for (; coverage_line(r, i, &line); i++) {
+        if (i == 0) {
+            fputs("<h2>Guarantees</h2>\n<table id=\"guarantees\">"
+                  "<tr><th>guarantee</th><th>what was checked</th>"
+                  "<th class=\"n\">times</th><th class=\"n\">faults</th></tr>\n",
+                  f);
+        }
+        fprintf(f,
+                "<tr><td>%s</td><td>%s</td><td class=\"n\">%" PRIu64
+                "</td><td class=\"n\">%u</td></tr>\n",
+                line.name, line.text, line.times, line.faults);
+    }
+    fputs(i > 0 ? "</table>\n" : "", f);
 }
 
 /* Writes the anomaly that the top of the page explains. */
@@ -461,26 +554,16 @@ static void anomalies_write(FILE *f, const struct run *r)
                     v->checker, v->anomalies_total, v->anomalies_count);
         }
     }
-    if (shown == 0 && r->history.count > 0) {
-        int64_t begin = r->faults_count > 0 ? r->faults[0].begin_ns - 5000000 : 0;
-
-        fputs(
-            "<h2>Operations</h2>\n"
-            "<p class=\"small\">No anomaly was found. These are the operations around "
-            "the start of the first fault.</p>\n",
-            f);
-        begin = KV_MAX(begin, 0);
-        timeline_write(f, r, NULL, begin, begin + 100 * INT64_C(1000000));
-    }
 }
 
 static void workload_write(FILE *f, const struct run *r)
 {
     head_write(f, r, false);
     conditions_write(f, r);
-    report_cluster_timeline(f, r, NULL);
-    faults_write(f, r);
     explained_write(f, r);
+    report_cluster_timeline(f, r, NULL);
+    coverage_write(f, r);
+    faults_write(f, r);
     verdicts_write(f, r);
     plot_write(f, r);
     report_cluster_tables(f, r);

@@ -1,7 +1,7 @@
 /* jepsen/report/report.h - the run as one page that needs nothing but itself.
  *
  * report.html holds verdict, facts, faults as shaded bands, latencies, quantiles, rate,
- * times to recover, and for each anomaly its operations and who did what around it. All
+ * times to recover, and for each anomaly its operations. All
  * pictures are SVG in the page, made here; the script only shows the operation under
  * the pointer, and the page is whole without it. index.html lists all runs of a store.
  *
@@ -23,6 +23,7 @@ enum {
     REPORT_LEFT = 64, /* Margins for the axes. */
     REPORT_BOTTOM = 28,
     REPORT_TOP = 8,
+    REPORT_VALUE_BYTES = 256,
     REPORT_POINTS_MAX = 20000, /* Of a kind; above, every second, third ... is drawn. */
 };
 
@@ -39,9 +40,14 @@ double report_seconds(int64_t ns);
 /* Text with &, <, > and quotes escaped. */
 void report_text(FILE *f, const char *text);
 
-/* An operation's value in a few characters: "3", "1 to 2", "[1 2 3 ...]". */
-void report_value(const struct history *h, const struct history_op *op, char *out,
-                  size_t bytes);
+/* An operation's value in a few characters: "3", "1 to 2", "key 3 = 5, put 4 = 6". Of a
+ * watch, it has only the last events of `key`. */
+void report_value(const struct history *h, const struct history_op *op, uint32_t key,
+                  char *out, size_t bytes);
+
+/* The same with the names that a stored history has instead of numbers. Escape it. */
+void report_named_value(const struct run *r, const struct history_op *op, uint32_t key,
+                        char *out, size_t bytes);
 
 /* How an operation ended. The report distinguishes mismatches from errors. */
 enum report_outcome {
@@ -79,8 +85,7 @@ void report_cluster_tables(FILE *f, const struct run *r);
  * I. */
 int report_row_middle(uint32_t row);
 
-/* Who did what around an anomaly, or between two times where `a` is NULL. */
-void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *a,
-                    int64_t begin_ns, int64_t end_ns);
+/* Draws the operations of an anomaly. */
+void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *a);
 
 #endif

@@ -12,6 +12,7 @@
 
 /* A workload is known by standing here. */
 static const struct workload *const workloads[] = {
+    &workload_mixed,
     &workload_register,
     &workload_set,
     &workload_counter,
@@ -187,11 +188,10 @@ void workload_push(struct work *w, int64_t v)
     w->ints[w->ints_count++] = v;
 }
 
-/* Puts bytes behind the first `at`. */
 static void bytes_set(struct work *w, char **text, size_t *cap, size_t *out_len,
-                      size_t at, struct kv_view v)
+                      struct kv_view v)
 {
-    size_t need = at + v.len + WORKLOAD_ROOM;
+    size_t need = v.len + WORKLOAD_ROOM;
 
     if (need > *cap) {
         char *grown = kv_mem_realloc(*text, need);
@@ -204,25 +204,19 @@ static void bytes_set(struct work *w, char **text, size_t *cap, size_t *out_len,
         *cap = need;
     }
     if (v.len > 0) {
-        memcpy(*text + at, v.data, v.len);
+        memcpy(*text, v.data, v.len);
     }
-    *out_len = at + v.len;
+    *out_len = v.len;
 }
 
 void workload_text(struct work *w, const void *data, size_t len)
 {
-    bytes_set(w, &w->text, &w->text_cap, &w->text_len, 0, kv_mem(data, len));
+    bytes_set(w, &w->text, &w->text_cap, &w->text_len, kv_mem(data, len));
 }
 
 void workload_expect(struct work *w, const void *data, size_t len)
 {
-    workload_expect_more(w, kv_mem(data, len), true);
-}
-
-void workload_expect_more(struct work *w, struct kv_view v, bool first)
-{
-    bytes_set(w, &w->expected, &w->expected_cap, &w->expected_len,
-              first ? 0 : w->expected_len, v);
+    bytes_set(w, &w->expected, &w->expected_cap, &w->expected_len, kv_mem(data, len));
 }
 
 bool workload_number(struct kv_view v, int64_t *out)
@@ -297,30 +291,6 @@ struct kv_request workload_txn_read(struct work *w)
     }
     t->txn = (struct kv_txn){.then = t->ops, .then_count = t->keys_count};
     return kv_transact(&t->txn);
-}
-
-struct kv_request workload_txn_write(struct work *w, uint32_t ops_count)
-{
-    struct work_txn *t = &w->txn;
-
-    for (uint32_t i = 0; i < t->keys_count; i++) {
-        t->compares[i] = (struct kv_compare){.what = KV_WHAT_REV,
-                                             .test = KV_TEST_EQ,
-                                             .key = kv_str(t->keys[i].name),
-                                             .rev = t->keys[i].rev};
-    }
-    t->txn = (struct kv_txn){.compares = t->compares,
-                             .compares_count = t->keys_count,
-                             .then = t->ops,
-                             .then_count = ops_count};
-    return kv_transact(&t->txn);
-}
-
-void workload_mark(struct work *w, enum history_mark_kind kind, uint32_t key,
-                   uint64_t rev)
-{
-    KV_ASSERT(w->marks_count < KV_ARRAY_COUNT(w->marks));
-    w->marks[w->marks_count++] = (struct history_mark){kind, key, rev};
 }
 
 void workload_work_close(struct work *w)

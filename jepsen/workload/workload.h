@@ -39,33 +39,31 @@ enum {
     WORKLOAD_CHECKERS_MAX = 8,
     WORKLOAD_ROOM = 128,   /* Bytes left behind a text, for a transaction's elements. */
     WORKLOAD_TXN_KEYS = 5, /* Of one transaction. */
-    WORKLOAD_MARKS_MAX = 64,           /* Keys whose revisions one row reports. */
-    WORKLOAD_BANK_TOTAL = 50,          /* In all accounts of a bank, always. */
     WORKLOAD_LARGE_BYTES = 256 * 1024, /* Of a value of the workload `large`. */
     WORKLOAD_WATCHERS = 15,
     WORKLOAD_OWNERS_MAX = 1024, /* One per worker. */
-    WORKLOAD_POS_BYTES = 2048,  /* Of a position; more groups than a run has. */
+    WORKLOAD_POS_BYTES = KV_TOKEN_BYTES_MAX,
+    MIXED_KEYS = 8,    /* Of a lane at one time. */
+    MIXED_OPS_MAX = 3, /* Of a transaction. */
+    MIXED_CONDITIONS_MAX = 2,
 };
 
 /* What checkers a workload wants; judge.c knows how to call them. */
 enum workload_check {
     WORKLOAD_CHECK_END = 0,
-    WORKLOAD_CHECK_LINEAR,   /* Register per key, against every order in time. */
-    WORKLOAD_CHECK_REPLAY,   /* Every reply in the order of its position. */
-    WORKLOAD_CHECK_SET,      /* set-full, stale reads are errors. */
-    WORKLOAD_CHECK_COUNTER,  /* Reads within what was added. */
-    WORKLOAD_CHECK_APPEND,   /* Cycles of list-append. */
-    WORKLOAD_CHECK_IDS,      /* No id twice. */
-    WORKLOAD_CHECK_ONCE,     /* In the end exactly what was acknowledged. */
-    WORKLOAD_CHECK_SESSION,  /* No client sees less than it was shown. */
-    WORKLOAD_CHECK_BANK,     /* Each look at all accounts adds up. */
-    WORKLOAD_CHECK_WATCH,    /* Each change is told once, in order, and whole. */
-    WORKLOAD_CHECK_VERSIONS, /* Cycles among revisions read and written. */
-    WORKLOAD_CHECK_SPANS,    /* Enough transactions had keys of several groups. */
-    WORKLOAD_CHECK_SCAN,     /* Each scan finds every key once. */
-    WORKLOAD_CHECK_LEASES,   /* No two owners hold a lock within their leases. */
-    WORKLOAD_CHECK_LEASED,   /* A leased key lives as long as its lease. */
-    WORKLOAD_CHECK_MARKS,    /* Each marked version is a state that existed. */
+    WORKLOAD_CHECK_LINEAR,  /* Register per key, against every order in time. */
+    WORKLOAD_CHECK_REPLAY,  /* Every reply in the order of its position. */
+    WORKLOAD_CHECK_SET,     /* set-full, stale reads are errors. */
+    WORKLOAD_CHECK_COUNTER, /* Reads within what was added. */
+    WORKLOAD_CHECK_APPEND,  /* Cycles of list-append. */
+    WORKLOAD_CHECK_IDS,     /* No id twice. */
+    WORKLOAD_CHECK_ONCE,    /* In the end exactly what was acknowledged. */
+    WORKLOAD_CHECK_SESSION, /* No client sees less than it was shown. */
+    WORKLOAD_CHECK_BANK,    /* Each look at all accounts adds up. */
+    WORKLOAD_CHECK_GRAPH,   /* One dependency graph of all steps. */
+    WORKLOAD_CHECK_LEASES,  /* No two owners hold a lock within their leases. */
+    WORKLOAD_CHECK_LEASED,  /* A leased key lives as long as its lease. */
+    WORKLOAD_CHECK_MARKS,   /* Each marked version is a state that existed. */
 };
 
 /* A key of a transaction, as its first request found it. */
@@ -73,7 +71,6 @@ struct work_key {
     char name[WORKLOAD_KEY_BYTES];
     uint64_t rev;   /* 0: it did not exist. */
     int64_t number; /* The workload's own: a balance. */
-    size_t at, len; /* bytes: where its value lies in `expected` or `text`. */
 };
 
 /* What a workload sends by kv.txn; the request points into it. */
@@ -83,7 +80,27 @@ struct work_txn {
     struct kv_txn_op ops[WORKLOAD_TXN_KEYS];
     struct work_key keys[WORKLOAD_TXN_KEYS];
     uint32_t keys_count;
-    bool is_spread; /* They share no {tag}. */
+};
+
+/* A condition or an operation in a request of the mixed workload. */
+struct mixed_part {
+    enum kv_op op;
+    uint32_t key, keys; /* A range or a count covers several. */
+    int64_t value;      /* To write or to compare with; HISTORY_NIL_INT: absent. */
+    uint64_t rev;       /* Of a condition's value, */
+    bool by_rev;        /* which it may compare instead. */
+    uint32_t ttl_ms;
+    char name[WORKLOAD_KEY_BYTES];
+    char text[WORKLOAD_KEY_BYTES]; /* The value, or the end of the range. */
+};
+
+struct mixed_plan {
+    struct mixed_part conditions[MIXED_CONDITIONS_MAX], ops[MIXED_OPS_MAX];
+    uint32_t conditions_count, ops_count;
+    uint32_t lock;
+    uint32_t limit; /* Of a range. */
+    bool is_snapshot;
+    bool is_resent; /* It is sent twice, with an idempotency key. */
 };
 
 /* One operation under way. The runner makes it zero but for worker, prng and prefix;
@@ -107,9 +124,11 @@ struct work {
     char *expected;                /* cas: what must be there; workload_expect(). */
     size_t expected_len, expected_cap; /* bytes */
     struct work_txn txn;
-    struct kv_extension extension;                 /* The request may point to it. */
-    struct history_mark marks[WORKLOAD_MARKS_MAX]; /* Set by result(), for its row. */
-    uint32_t marks_count;
+    struct kv_extension extension; /* The request may point to it. */
+    struct mixed_plan plan;
+    uint32_t elapsed_ms; /* During heard(), the time since the invocation. */
+    const char
+        *objection;    /* Static. What is wrong with the answer, if it is WORK_BAD. */
     uint64_t token;    /* Of a lock that was taken for the operation. */
     uint32_t sleep_ms; /* Set by result(): WORK_MORE waits so long before it goes on. */
     uint32_t watch_ms; /* HISTORY_WATCH: how long. */
@@ -120,7 +139,9 @@ struct work {
     uint32_t mark_ms;
     struct kv_view session; /* With reads_first, kv_token() during result(). */
     bool is_settled; /* Set by result(): it is done, whatever comes of the rest. */
-    bool failed;     /* No memory; the run ends as a harness error. */
+    bool
+        may_be_applied; /* Set by result(): a later error leaves the outcome unknown. */
+    bool failed;        /* No memory; the run ends as a harness error. */
 };
 
 enum work_step {
@@ -140,6 +161,7 @@ struct workload_setup {
 };
 
 struct workload_state;
+struct mixed_preset;
 
 struct workload {
     const char *name;              /* --workload NAME */
@@ -149,8 +171,9 @@ struct workload {
     enum history_f fs[4]; /* Operations that must succeed at least once... */
     uint32_t fs_count;
     bool retries;       /* Clients know all nodes, and send again what got no answer. */
+    bool half_retry;    /* Half of the clients retry, though they know only one node. */
+    bool watches_roam;  /* Watches use a further client, which knows all nodes. */
     bool knows_all;     /* Clients know all nodes, and send each request once. */
-    bool waits;         /* Its writes queue for a lock, or sleep on purpose. */
     bool passes_tokens; /* Before some reads a client is given another one's token; its
                          * process is the value that the read begins with. After an
                          * unknown outcome that is the client's own former process. */
@@ -159,6 +182,7 @@ struct workload {
     bool spans_groups;  /* Its transactions have keys of several groups. */
     bool takes_level;   /* Its reads are gets or ranges: --read-level is for them. */
     enum kv_level level; /* Of reads, where --read-level does not say another one. */
+    const struct mixed_preset *preset; /* NULL unless it is a preset of mixed.h. */
 
     /* Chooses the next operation of w->worker. */
     void (*next)(struct workload_state *s, struct work *w);
@@ -190,30 +214,37 @@ const struct workload *workload_find(const char *name);
 
 /* ---- state: lanes and keys ---- */
 
+/* What a lane last saw of a key. */
+struct mixed_known {
+    int64_t value;
+    uint64_t rev; /* 0: the key was absent. */
+};
+
+/* The last two tokens that were granted, or 0. */
+struct mixed_lock {
+    uint64_t current, former;
+};
+
 /* A lane: the key it works on now. */
 struct workload_lane {
     uint32_t key;
     uint32_t ops;     /* Begun on this key. */
     uint32_t ops_max; /* Then a fresh key: ops_per_key +- 10 %. */
     int64_t counter;  /* The workload's own, reset with the key: the next element. */
-};
-
-/* Where a watcher stands. */
-struct workload_place {
-    uint64_t revs[KV_GROUPS_MAX]; /* 0: not a group of its watch. */
-    size_t len;
-    uint8_t pos[WORKLOAD_POS_BYTES]; /* [len] */
+    struct mixed_known known[MIXED_KEYS];
+    uint32_t written; /* The key of the last acknowledged write. */
 };
 
 /* A client that watches, goes away, and goes on from its position at another node. */
 struct workload_watcher {
     bool is_busy;
-    bool is_slow;              /* Stays away for long. */
-    bool resumes;              /* Goes on from `at`. */
-    uint32_t refused;          /* Nodes in a row that do not keep it. */
-    uint64_t rest;             /* Away until so many operations were begun. */
-    struct workload_place at;  /* When its last operation ended. */
-    struct workload_place now; /* Of the one under way. */
+    bool is_last;        /* Its operation must reach `target`. */
+    uint32_t first, end; /* Its keys. */
+    uint32_t refused;    /* Nodes in a row that have discarded its position. */
+    uint64_t rest;       /* Away until so many operations were begun. */
+    uint64_t target[KV_GROUPS_MAX];
+    size_t pos_len; /* 0: it begins anew. */
+    uint8_t pos[WORKLOAD_POS_BYTES];
 };
 
 /* A copy of the bank of the workload `marks`. */
@@ -238,18 +269,16 @@ struct workload_state {
     struct workload_setup setup;
     struct workload_lane lanes[WORKLOAD_LANES_MAX];
     uint32_t keys_count; /* Keys ever used are 0..keys_count-1. */
-    uint64_t begun;      /* watch: operations. scan, marks: writes. */
-    uint64_t written;    /* scan: a mask of the keys that exist. */
-    int64_t relayed;     /* scan: the steps of the relay that were acknowledged. */
-    uint32_t
-        groups[WORKLOAD_LANES_MAX]; /* watch: by tag, the group of its last write. */
+    uint64_t begun;      /* mixed, leased: operations. marks: writes. */
+    const struct mixed_preset *preset;
+    enum kv_level level; /* Of gets. */
+    int64_t values;      /* mixed: the last value that was drawn. */
+    struct mixed_lock locks[WORKLOAD_LANES_MAX];
     struct workload_watcher watchers[WORKLOAD_WATCHERS];
     struct workload_follower followers[WORKLOAD_WATCHERS];
     int64_t bank[MARKS_VERSION_INTS]; /* marks: each account as writers last saw it. */
     uint64_t tried[MARKS_ACCOUNTS]; /* marks: the id of its last attempted transfer. */
     struct workload_owner owners[WORKLOAD_OWNERS_MAX];
-    uint64_t acked[KV_GROUPS_MAX]; /* watch: the last revision of a group that a writer
-                                    * knows of. */
 };
 
 /* Puts each lane onto a key of its own. */
@@ -289,9 +318,6 @@ void workload_push(struct work *w, int64_t v);
 void workload_text(struct work *w, const void *data, size_t len);
 void workload_expect(struct work *w, const void *data, size_t len);
 
-/* Adds to the expected bytes; `first` begins them anew. */
-void workload_expect_more(struct work *w, struct kv_view v, bool first);
-
 /* Reads a whole decimal int64. False when the bytes are none. */
 bool workload_number(struct kv_view v, int64_t *out);
 
@@ -305,14 +331,8 @@ void workload_micros(struct work *w, const struct history_micro *micros,
 
 /* ---- transactions ---- */
 
-/* A kv.txn that reads w->txn.keys, and one that changes nothing unless they all are as
- * they were then: `ops` are the caller's to fill, behind it. Both point into *w. */
+/* A kv.txn that reads w->txn.keys. It points into *w. */
 struct kv_request workload_txn_read(struct work *w);
-struct kv_request workload_txn_write(struct work *w, uint32_t ops_count);
-
-/* Reports in the operation's row that it read or wrote this revision of a key. */
-void workload_mark(struct work *w, enum history_mark_kind kind, uint32_t key,
-                   uint64_t rev);
 
 /* Gives the memory of a work back. */
 void workload_work_close(struct work *w);
@@ -330,22 +350,23 @@ extern const struct workload workload_append;
 extern const struct workload workload_ids; /* Both in ids.c. */
 extern const struct workload workload_revisions;
 extern const struct workload workload_queue;
-extern const struct workload workload_scan;
 extern const struct workload workload_large;
 extern const struct workload workload_leased;
-extern const struct workload workload_txn; /* Both in txn.c. */
-extern const struct workload workload_txn_groups;
-extern const struct workload workload_bank; /* Both in bank.c. */
-extern const struct workload workload_bank_groups;
 extern const struct workload workload_session;
-extern const struct workload workload_watch; /* All three in watch.c. */
-extern const struct workload workload_http_watch;
-extern const struct workload workload_watch_ring;
 extern const struct workload workload_marks; /* Both in marks.c. */
 extern const struct workload workload_marks_ignored;
 extern const struct workload workload_lock; /* Both in lock.c. */
 extern const struct workload workload_http_lock;
-extern const struct workload workload_lockset; /* Both in lockset.c. */
+extern const struct workload workload_mixed; /* It and its presets are in mixed.c. */
+extern const struct workload workload_txn;
+extern const struct workload workload_txn_groups;
+extern const struct workload workload_bank;
+extern const struct workload workload_bank_groups;
+extern const struct workload workload_scan;
+extern const struct workload workload_watch;
+extern const struct workload workload_watch_ring;
+extern const struct workload workload_http_watch;
+extern const struct workload workload_lockset;
 extern const struct workload workload_lockset_unfenced;
 
 #endif

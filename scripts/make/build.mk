@@ -24,7 +24,7 @@ TESTLIB_SRC := $(filter-out tests/lib/held.c tests/lib/probe.c $(FIXTURE_SRC),$(
 SIM_SRC     := $(filter-out tests/sim/%main.c tests/sim/test_%,$(wildcard tests/sim/*.c)) \
   client/kvctl/cluster/rescue_decide.c client/kvctl/backup/backup_merge.c \
   $(patsubst %,client/%.c,breaker budget failover jitter) \
-  jepsen/verdict.c $(patsubst %,jepsen/checker/%.c,append cycles keys pairs)
+  jepsen/text.c jepsen/verdict.c $(patsubst %,jepsen/checker/%.c,append cycles keys pairs words)
 # What libkv contains besides its own objects, so that it can be used alone.
 KVBASE_SRC  := $(wildcard rpc/*.c) $(IO_SRC) \
   $(filter-out %/crc32c.c %/heap.c %/memory_usage.c,$(TLS_SRC) $(UTIL_SRC) $(BASE_SRC))

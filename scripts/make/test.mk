@@ -244,14 +244,14 @@ partition-test: ## build kvjepsen and run a one-minute partition test on five no
 	$(if $(filter-out $(SECURE_ON) $(SECURE_OFF),$(SECURE_WORD)),$(error SECURE=$(SECURE): use SECURE=1 for TLS and authentication, or omit it))
 	@scripts/deps.sh build
 	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
-	@exec $(O)/kvjepsen --workload register --nemesis guarantees --time $(PARTITION_SECONDS) \
+	@exec $(O)/kvjepsen --nemesis guarantees --time $(PARTITION_SECONDS) \
 	  $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress $(PARTITION_CLUSTER) $(PARTITION_ARGS)
 
 .PHONY: apps
 apps: all ## check that kvjepsen finds the bugs of small applications, and blames no corrected twin (T=name selects one)
 	@BIN='$(O)' $(RUNG) -n apps -j 1 'tests/apps/run.py $(T)'
 
-.PHONY: jepsen jepsen-long jepsen-panic jepsen-disks jepsen-bugs
+.PHONY: jepsen jepsen-long jepsen-panic jepsen-disks jepsen-bugs jepsen-guarantees
 jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)
 	@BIN='$(O)' $(RUNG) -n $(call in_mode,jepsen) \
 	  $(foreach c,$(shell scripts/jepsen.sh names '$(T)'),'scripts/jepsen.sh cells ^$(c)$$')
@@ -269,3 +269,7 @@ jepsen-disks: all ## damage blocks of running clusters during transactions and r
 jepsen-bugs: all ## check that kvjepsen detects planted bugs (T=NAME selects one)
 	+@$(SUB) MODE=mutants server
 	@BIN='$(O)' KVD='$(BUILD)/mutants/kvd' scripts/jepsen-bugs.sh $(T)
+
+jepsen-guarantees: all ## check that partition-test detects the planted bugs of each guarantee (T=NAME RUNS=5 JOBS=2)
+	+@$(SUB) MODE=mutants server
+	@BIN='$(O)' KVD='$(BUILD)/mutants/kvd' scripts/jepsen-bugs.sh --guarantees $(T)

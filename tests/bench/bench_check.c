@@ -4,13 +4,15 @@
  *
  * linear: 100,000 operations of registers in the usual load (10 clients per key, half
  * only read, 200 to 2,000 operations per key, 1 % unknown), and the same with a bug.
- * replay: a million replies. append: 500,000 transactions. One line per round.
+ * replay: a million replies. append: 500,000 transactions. graph: 100,000 and a million
+ * operations of the mixed workload. One line per round.
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
 #include "jepsen/checker/append.h"
+#include "jepsen/checker/graph.h"
 #include "jepsen/checker/linear.h"
 #include "jepsen/checker/replay.h"
 #include "tests/lib/history_gen.h"
@@ -30,7 +32,7 @@ static void linear_default(const struct history *h, struct verdict *v)
 
 struct cell {
     const char *name;
-    bool is_append;
+    uint32_t (*generate)(struct history *h, const struct gen_options *o);
     struct gen_options options;
     void (*check)(const struct history *h, struct verdict *v);
 };
@@ -45,11 +47,7 @@ static void run(const struct cell *c, uint64_t seed)
 
     history_init(&h);
     o.seed = seed;
-    if (c->is_append) {
-        gen_append(&h, &o);
-    } else {
-        gen_register(&h, &o);
-    }
+    c->generate(&h, &o);
     start = now_s();
     c->check(&h, &v);
     spent = now_s() - start;
@@ -74,14 +72,17 @@ int main(int argc, char **argv)
                                       .values = 5,
                                       .unknown = 10};
     struct cell cells[] = {
-        {"linear, 200 per key", false, usual, linear_default},
-        {"linear, 2,000 per key", false, usual, linear_default},
-        {"linear, 10 % unknown", false, usual, linear_default},
-        {"linear, one key", false, usual, linear_default},
-        {"linear, stale reads", false, usual, linear_default},
-        {"replay", false, usual, replay_check},
-        {"append, 32 per list", true, usual, append_check},
-        {"append, lost writes", true, usual, append_check},
+        {"linear, 200 per key", gen_register, usual, linear_default},
+        {"linear, 2,000 per key", gen_register, usual, linear_default},
+        {"linear, 10 % unknown", gen_register, usual, linear_default},
+        {"linear, one key", gen_register, usual, linear_default},
+        {"linear, stale reads", gen_register, usual, linear_default},
+        {"replay", gen_register, usual, replay_check},
+        {"append, 32 per list", gen_append, usual, append_check},
+        {"append, lost writes", gen_append, usual, append_check},
+        {"graph", gen_mixed, usual, graph_check},
+        {"graph", gen_mixed, usual, graph_check},
+        {"graph, stale reads", gen_mixed, usual, graph_check},
     };
     long rounds = argc > 1 ? strtol(argv[1], NULL, 10) : 3;
 
@@ -93,7 +94,7 @@ int main(int argc, char **argv)
     cells[4].options.bug = GEN_STALE;
     cells[4].options.bug_rate = 1;
     cells[5].options.ops = 1000000;
-    for (size_t i = 6; i < KV_ARRAY_COUNT(cells); i++) {
+    for (size_t i = 6; i < 8; i++) {
         cells[i].options.ops = 500000;
         cells[i].options.keys = 10;
         cells[i].options.key_ops = 64; /* Half of them append. */
@@ -101,6 +102,9 @@ int main(int argc, char **argv)
     }
     cells[7].options.bug = GEN_LOSE;
     cells[7].options.bug_rate = 1;
+    cells[9].options.ops = cells[10].options.ops = 1000000;
+    cells[10].options.bug = GEN_STALE;
+    cells[10].options.bug_rate = 1;
     for (size_t i = 0; i < KV_ARRAY_COUNT(cells); i++) {
         for (long round = 1; round <= rounds; round++) {
             run(&cells[i], (uint64_t)round);

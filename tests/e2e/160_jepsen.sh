@@ -126,6 +126,6 @@ else
   ok "a browser shows verdict, points and faults" \
     looks_right "$good/report.html" valid '<rect class="band"' 'id="faults"'
   ok "and the operations of an anomaly" \
-    looks_right "$store/bad/latest/report.html" invalid ' marked"' 'class="anomaly"'
+    looks_right "$store/bad/latest/report.html" invalid 'class="op ok"' 'class="anomaly"'
 fi
 done_testing

@@ -73,7 +73,7 @@ ok "an isolated node is seen without a leader" report 'any(o["state"] == "no lea
 ok "the page has the timeline" grep -q '<rect class="fault"' jepsen/store/latest/report.html
 [ -z "${PICTURES:-}" ] || cp -rL jepsen/store/latest "$PICTURES/valid"
 exits "with stale reads it is invalid" 1 env EXTRA='--read-level stale' sh -ec "$example"
-ok "by the checker of linearizability" report '{"linear": "invalid"}.items() <= {v["checker"]: v["valid"] for v in run["verdicts"]}.items()'
+ok "by the checker of the history" report '{"graph": "invalid"}.items() <= {v["checker"]: v["valid"] for v in run["verdicts"]}.items()'
 [ -z "${PICTURES:-}" ] || cp -rL jepsen/store/latest "$PICTURES/invalid"
 is "no host keeps a rule" "" rules
 is "keys, revisions, cluster map and users are as before" "$(cat before)" snapshot

@@ -242,8 +242,13 @@ static void shows_the_transactions_of_a_cycle(void **state)
     assert_int_equal(v.anomalies[0].ops_count, 4);
     assert_int_equal(v.anomalies[0].ops[0], 2);
     assert_int_equal(v.anomalies[0].ops[2], 6);
-    assert_non_null(strstr(v.text, "-rw->"));
-    assert_non_null(strstr(v.text, "-realtime->"));
+    assert_string_equal(v.anomalies[0].name, "Stale read");
+    assert_string_equal(
+        v.anomalies[0].edges,
+        "T1, a transaction at row 2, precedes T2, because T1 completed before "
+        "T2 began.\n"
+        "T2, a transaction at row 6, precedes T1, because T2 read list 1 without "
+        "the element 1 before T1 appended 1 to list 1, which nobody saw.\n");
     verdict_close(&v);
     history_close(&h);
 }

@@ -8,14 +8,13 @@
 #include "jepsen/checker/append.h"
 #include "jepsen/checker/availability.h"
 #include "jepsen/checker/counter.h"
+#include "jepsen/checker/graph.h"
 #include "jepsen/checker/linear.h"
 #include "jepsen/checker/marks.h"
 #include "jepsen/checker/once.h"
 #include "jepsen/checker/replay.h"
 #include "jepsen/checker/set.h"
 #include "jepsen/checker/unique.h"
-#include "jepsen/checker/versions.h"
-#include "jepsen/checker/watch.h"
 #include "jepsen/explain.h"
 #include "jepsen/outages.h"
 #include "tests/jepsen/edn_test.h"
@@ -202,12 +201,22 @@ CASE_OF(append_blames_the_cycle_that_closes_first,
         HISTORY_APPEND, append_check, "G-single-realtime", 3,
         APPEND(ok, 1) LIST_BY(1, "[]") LIST_BY(2, "[]") LIST_BY(0, "[]"))
 
-#define SAW(key, rev) \
-        BALANCES_READ(":group 1 :at-rev 9 :marks [[:r " #key " " #rev "]]")
-#define SET(key, rev) MOVED(":group 1 :at-rev 9 :marks [[:w " #key " " #rev "]]")
-CASE_OF(versions_blames_the_cycle_that_closes_first,
-        HISTORY_BANK, versions_check, "G-single-realtime", 3,
-        SET(1, 5) SAW(1, 0) SAW(1, 0) SET(2, 6) SET(2, 6))
+#define STEPS(f, steps) \
+        ROW(0, invoke, ":f :" #f " :steps [" steps "]") \
+        ROW(0, ok, ":f :" #f " :steps [" steps "]")
+#define EVENTS(flags, events) \
+        ROW(1, invoke, ":f :watch :steps [[:scope 0 4 " #flags "]]") \
+        ROW(1, ok, ":f :watch :steps [" events "]")
+CASE_OF(graph_blames_the_first_stale_read,
+        HISTORY_MIXED, graph_check, "stale-read", 3,
+        STEPS(write, "[:w 1 1 5]") STEPS(read, "[:r 1 nil]") STEPS(read, "[:r 1 nil]")
+        STEPS(write, "[:w 2 2 6]") STEPS(write, "[:w 2 3 6]"))
+
+CASE_OF(graph_blames_the_first_event_beyond_a_missed_write,
+        HISTORY_MIXED, graph_check, "missed", 11,
+        EVENTS(0, "") STEPS(write, "[:w 1 1 5]") STEPS(write, "[:w 1 2 6]")
+        STEPS(write, "[:w 1 3 7]") EVENTS(4, "") EVENTS(4, "[:event 1 2 6]")
+        EVENTS(4, "[:event 1 3 7]"))
 /* clang-format on */
 
 /* ---- watches ---- */
@@ -223,25 +232,6 @@ static void op_add(struct history_op op, const int64_t *asked, uint32_t asked_co
     op.type = outcome;
     assert_int_equal(history_append(&run.history, &op, HISTORY_LIST, got, got_count),
                      0);
-}
-
-static void watch_blames_the_first_position_beyond_a_missed_write(void **state)
-{
-    const struct history_op write = {
-        .type = HISTORY_OK, .f = HISTORY_WRITE, .group = 1, .rev = 10};
-    const struct history_op watch = {.type = HISTORY_OK, .f = HISTORY_WATCH};
-    const int64_t put[WATCH_WRITE_INTS] = {1, 1, 0};
-    const int64_t positions[] = {8, 9, 10, 11, 12};
-
-    (void)state;
-    op_add(write, put, WATCH_WRITE_INTS, put, WATCH_WRITE_INTS);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(positions); i++) {
-        const int64_t scope[WATCH_SCOPE_INTS] = {0, 4, WATCH_ALL, 0, i > 0};
-        const int64_t note[] = {WATCH_TIME_OVER, 0, 1, 1, positions[i]};
-
-        op_add(watch, scope, WATCH_SCOPE_INTS, note, KV_ARRAY_COUNT(note));
-    }
-    expect(watch_check, "missed", 7);
 }
 
 static void marks_blames_the_version_that_forks_first(void **state)
@@ -343,8 +333,8 @@ int main(int argc, char **argv)
         CASE(append_blames_the_first_read_of_another_order),
         CASE(append_ignores_the_late_completion_of_a_writer),
         CASE(append_blames_the_cycle_that_closes_first),
-        CASE(versions_blames_the_cycle_that_closes_first),
-        CASE(watch_blames_the_first_position_beyond_a_missed_write),
+        CASE(graph_blames_the_first_stale_read),
+        CASE(graph_blames_the_first_event_beyond_a_missed_write),
         CASE(marks_blames_the_version_that_forks_first),
         CASE(availability_blames_the_first_failure_at_a_node),
         CASE(availability_blames_the_first_failure_beside_degraded_links),

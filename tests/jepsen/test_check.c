@@ -102,10 +102,8 @@ static void judges_banks(void **state)
 {
     static const struct example examples[] = {
         {"bank", READ("{0 60, 1 40}") READ("{0 55, 1 45}"), VALID, "total=100"},
-        {"bank-groups", READ("{0 60, 1 40}"), VALID, ""},
         {"bank", READ("{0 60, 1 40}") READ("{0 55, 1 40}"), INVALID, "95, not to 100"},
         {"bank --total 90", READ("{0 60, 1 40}"), INVALID, "100, not to 90"},
-        {"bank", READ("{0 60, 1 40} :group 1 :at-rev 5"), INVALID, "100, not to 50"},
         {"bank", READ("{1 100}") READ("{1 60, 5 40}") READ("[70 30]"), VALID, ""},
         {"bank", READ("{:a 60, :b 40}") DID("transfer", "{:from :a :to :b :amount 1}"),
          VALID, ""},
@@ -156,8 +154,16 @@ static void judges_transactions(void **state)
         {"list-append",
          DID("txn", "[[:append x :a]]") OP("r", "[[:r x]]", "[[:r x [:a]]]"), VALID,
          ""},
-        {"txn-groups", DID("txn", "[[:append 1 1]]") DID("txn", "[[:r 1 [1]]]"), VALID,
+        {"rw-register", DID("txn", "[[:w :x :a]]") DID("txn", "[[:r :x :a]]"), VALID,
          ""},
+        {"rw-register", DID("txn", "[[:w :x :a]]") DID("txn", "[[:r :x nil]]"), INVALID,
+         "T1 wrote :a to key :x"},
+        {"rw-register", DID("txn", "[[:append 1 1]]"), REFUSED, "must be [:w"},
+        {"rw-register", DID("txn", "[[:count 1 1 1]]"), REFUSED, "must be [:w"},
+        /* The steps of the mixed workload need no --workload. */
+        {"bank", DID("range", "nil :steps [[:r 1 7 5]]"), INVALID, "Invented value"},
+        {"txn", DID("count", "nil :steps [[:count 1 1 9999]]"), REFUSED,
+         "out of range"},
         {"append", DID("txn", "[[:append :x 1]]") DID("txn", "[[:r :x nil]]"), INVALID,
          ""},
         /* Without invocations, the read may have begun before the append. */

@@ -53,8 +53,11 @@ static void calls_a_read_stale_only_if_it_missed_a_later_write(void **state)
                    "10.00 ms later through node 3 returned the older value 1."},
         {"w1w2r3", "No order"},
         {"w1r2w2", "No order"},
-        {"w1u2r2r1", "No order"},
-        {"u1w2r1r2", "No order"},
+        {"w1u2r2r1",
+         "a read through node 3 returned the value 2 at 0.060 s, but a read that "
+         "began 10.00 ms later through node 4 returned the older value 1."},
+        {"u1w2r1r2", "returned the older value 2."},
+        {"u1u2r1r2r1", "No order"},
     };
 
     (void)state;
@@ -81,7 +84,7 @@ static void names_only_the_faults_of_that_time(void **state)
     expect(r.explanation.faults, "at that time: #2 cut.");
     r.faults[1].begin_ns = 65 * MS;
     explain_run(&r);
-    expect(r.explanation.faults, "ended 0.03 s earlier: #1 early.");
+    expect(r.explanation.faults, "ended 0.02 s earlier: #1 early.");
     run_close(&r);
 }
 

@@ -338,7 +338,6 @@ static void a_degraded_link_is_judged_after_the_time_to_recover(void **state)
 static void the_waiting_of_clients_is_not_judged(void **state)
 {
     (void)state;
-    assert_string_equal(degraded_label("lock-set", 1000, 12), "measured");
     assert_string_equal(degraded_label("queue", 1000, 12), "measured");
     assert_string_equal(degraded_label("set", 999, 12), "measured");
 }

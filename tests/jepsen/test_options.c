@@ -143,7 +143,7 @@ static void derives_what_was_not_given(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     assert_int_equal(o.replicas, 5);
     assert_int_equal(o.concurrency, 40);
-    assert_string_equal(o.name, "register-partition_one_kill");
+    assert_string_equal(o.name, "mixed-partition_one_kill");
     assert_string_equal(o.args[0], "--replicas");
     assert_string_equal(o.args[1], "5");
     assert_string_equal(o.args[2], "--journal-bytes");
@@ -188,15 +188,14 @@ static void says_the_command_that_repeats_a_run(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     options_command(&o, text, sizeof text);
     assert_string_equal(text,
-                        "kvjepsen --workload register --nemesis none --replicas 5 "
+                        "kvjepsen --workload mixed --nemesis none --replicas 5 "
                         "--kvd-args '--zone a' --concurrency 40 --seed 77 --keep-data");
     assert_int_equal(parse("--rate-min", "0"), 0);
     o.seed = 77;
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     options_command(&o, text, sizeof text);
-    assert_string_equal(text,
-                        "kvjepsen --workload register --nemesis none --replicas 5 "
-                        "--rate-min 0 --concurrency 40 --seed 77");
+    assert_string_equal(text, "kvjepsen --workload mixed --nemesis none --replicas 5 "
+                              "--rate-min 0 --concurrency 40 --seed 77");
 }
 
 static void transactions_over_groups_need_two_groups(void **state)
@@ -301,7 +300,7 @@ static void the_repeated_command_is_quoted_and_has_no_local_options(void **state
     o.nodes = 3;
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     options_command(&o, command, sizeof command);
-    assert_string_equal(command, "kvjepsen --workload register --context $'a\\377' "
+    assert_string_equal(command, "kvjepsen --workload mixed --context $'a\\377' "
                                  "--fault-start 'echo '\\''$X'\\''' --fault-heal 'a;b' "
                                  "--fault-ms 2500 --concurrency 24");
 }

@@ -73,7 +73,7 @@ static void refuses_rows_that_are_not_of_the_workload(void **state)
            ":type");
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :sleep, :value 1}", 1,
            ":f");
-    refuse(HISTORY_REGISTER, "{:type :invoke, :f :write, :value 1}", 1, ":process");
+    refuse(HISTORY_REGISTER, "{:f :write, :value 1}", 1, ":process");
     refuse(HISTORY_COUNTER, INVOKE, 1, ":f");
     refuse(HISTORY_COUNTER, "{:type :invoke, :process 0, :f :add, :value 1.5}", 1,
            "wrong type");

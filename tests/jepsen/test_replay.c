@@ -246,8 +246,8 @@ static void a_txn_that_only_reads_may_follow_a_write_at_its_revision(void **stat
 static void real_time_holds_in_each_group_that_a_reply_names(void **state)
 {
     (void)state;
-    BANK("valid", MOVED(AT(5) " :marks [[:at 2 9]]")
-                      BALANCES_READ(":group 2 :at-rev 9 :marks [[:at 1 5] [:r 2 1]]"));
+    BANK("valid", MOVED(AT(5) " :marks [[:at 2 9]]") BALANCES_READ(
+                      ":group 2 :at-rev 9 :marks [[:at 1 5] [:retry 2 1]]"));
     BANK("real-time",
          MOVED(AT(5) " :marks [[:at 2 9]]") BALANCES_READ(":group 2 :at-rev 8"));
     BANK("real-time",

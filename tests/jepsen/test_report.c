@@ -142,9 +142,8 @@ static void the_page_shows_verdict_faults_points_and_anomaly(void **state)
     assert_true(has("class=\"points fail\" d=\"M"));
     assert_true(has("class=\"points info\" d=\"M"));
     assert_true(has("key 3: read &quot;0&quot; &amp; not 1"));
-    assert_true(has("class=\"op ok marked\""));
-    assert_true(has("class=\"op info\""));
-    assert_true(has("UNKNOWN: &lt;gone&gt;"));
+    assert_true(has("class=\"op ok\""));
+    assert_false(has("class=\"op info\"")); /* It is not part of the anomaly. */
     assert_true(has("250 ms"));
     assert_true(has("not measured"));
     assert_false(has("http://"));
@@ -207,8 +206,13 @@ static void a_run_that_never_ended_is_listed_as_failed(void **state)
 
 static void a_circle_of_transactions_is_shown_whole(void **state)
 {
-    struct verdict_anomaly a = {
-        .kind = "G1c", .key = VERDICT_NO_KEY, .ops = {0, 1, 6, 7}, .ops_count = 4};
+    struct verdict_anomaly a = {.kind = "G1c",
+                                .key = VERDICT_NO_KEY,
+                                .ops = {0, 1, 6, 7},
+                                .ops_count = 4,
+                                .edges = "T1 <precedes> T2.\n",
+                                .path = {0, 6, 0},
+                                .edges_count = 2};
     char path[CLUSTER_PATH_BYTES + 32];
 
     (void)state;
@@ -219,9 +223,10 @@ static void a_circle_of_transactions_is_shown_whole(void **state)
     snprintf(path, sizeof path, "%s/report.html", run.dir);
     load(path);
     assert_true(has("<h2>append: G1c</h2>"));
-    assert_true(has("2 operations</p>"));
-    assert_true(has("class=\"op ok marked\""));
-    assert_true(has("class=\"op fail marked\""));
+    assert_true(has("T1 &lt;precedes&gt; T2."));
+    assert_true(has(">T1: ") && has(">T2: ") && has("marker-end"));
+    assert_true(has("class=\"op ok\""));
+    assert_true(has("class=\"op fail\""));
 }
 
 int main(int argc, char **argv)

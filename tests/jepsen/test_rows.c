@@ -242,11 +242,15 @@ static void marks_are_written_as_they_were_read(void **state)
     static const char rows[] =
         "{:index 0, :time 1, :type :invoke, :process 0, :f :read, :value nil}\n"
         "{:index 1, :time 2, :type :ok, :process 0, :f :read, :value {0 4, 1 6}, "
-        ":marks [[:at 2 7] [:r 5 0] [:w 6 9]]}\n"
+        ":marks [[:at 2 7] [:retry 6 9]]}\n"
         "{:index 2, :time 3, :type :invoke, :process 0, :f :read, :value nil}\n";
-    static const char *const bad[] = {"7",           "[7]",         "[[:x 1 1]]",
-                                      "[[:r 1]]",    "[[:r -1 1]]", "[[:w 1 -1]]",
-                                      "[[:w 1 nil]]"};
+    static const char *const bad[] = {"7",
+                                      "[7]",
+                                      "[[:x 1 1]]",
+                                      "[[:at 1]]",
+                                      "[[:at -1 1]]",
+                                      "[[:at 1 -1]]",
+                                      "[[:at 1 nil]]"};
     struct read_error error;
     struct history h;
     char row[100];
@@ -265,6 +269,22 @@ static void marks_are_written_as_they_were_read(void **state)
     }
 }
 
+static void steps_are_written_as_they_were_read(void **state)
+{
+    static const char rows[] =
+        "{:index 0, :time 1, :type :invoke, :process 0, :f :cas, "
+        ":steps [[:if 8 nil] [:w 8 3] [:ttl 8 50]], :key 1}\n"
+        "{:index 1, :time 2, :type :ok, :process 0, :f :cas, "
+        ":steps [[:if 8 nil] [:w 8 3 77]], :key 1}\n";
+    struct read_error error;
+    struct history h;
+
+    (void)state;
+    assert_int_equal(read_history(kv_bytes_str(rows), HISTORY_MIXED, &h, &error), 0);
+    expect(&h, HISTORY_MIXED, ROWS_EDN, rows);
+    history_close(&h);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -272,6 +292,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(what_a_nemesis_did_is_edn_or_a_string),
         cmocka_unit_test(transactions_are_vectors_of_micro_operations),
         cmocka_unit_test(one_set_is_bare_and_several_are_keyed),
+        cmocka_unit_test(steps_are_written_as_they_were_read),
         cmocka_unit_test(a_bank_speaks_of_accounts),
         cmocka_unit_test(each_key_gets_a_history_of_its_own),
         cmocka_unit_test(a_full_device_is_an_error),

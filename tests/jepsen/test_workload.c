@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "jepsen/workload/workload.h"
+#include "rpc/token.h"
 
 static struct prng prng;
 static struct workload_state state;
@@ -30,6 +31,7 @@ static struct work work_of(uint32_t worker)
 /* A worker's next operation that is an `f`. */
 static void next_of(const struct workload *w, struct work *k, enum history_f f)
 {
+    state.preset = w->preset;
     do {
         k->ints_count = 0;
         k->stage = 0;
@@ -103,6 +105,7 @@ static void every_workload_stays_under_the_longest_prefix(void **unused)
 
     for (uint32_t at = 0; (w = workload_at(at)) != NULL; at++) {
         (void)begin(unused);
+        state.preset = w->preset;
         for (uint32_t i = 0; i < 400; i++) {
             struct work k = work_of(i % setup.workers);
 
@@ -379,85 +382,6 @@ static void an_element_of_another_set_is_bad(void **unused)
     workload_work_close(&k);
 }
 
-/* ---- lock-set ---- */
-
-/* An add to the end; returns what its put carries as fence. */
-static uint64_t lockset_fence(const struct workload *w)
-{
-    struct kv_result held = {.held = true, .token = 77};
-    struct kv_result read = found("4 5");
-    struct work k = work_of(0);
-    struct kv_request q;
-    uint64_t token;
-
-    next_of(w, &k, HISTORY_ADD);
-    q = w->request(&state, &k);
-    assert_int_equal(q.op, KV_OP_LOCK);
-    assert_int_equal(w->result(&state, &k, &held), WORK_MORE);
-    k.stage = 1;
-    q = w->request(&state, &k);
-    assert_int_equal(q.op, KV_OP_GET);
-    token = q.fence_token;
-    assert_int_equal(w->result(&state, &k, &read), WORK_MORE);
-    assert_false(k.is_settled);
-    k.stage = 2;
-    q = w->request(&state, &k);
-    assert_int_equal(q.op, KV_OP_PUT);
-    assert_int_equal(q.fence_token, token);
-    assert_memory_equal(q.value.data, "4 5 ", 4);
-    assert_int_equal(w->result(&state, &k, &read), WORK_MORE);
-    assert_true(k.is_settled);
-    k.stage = 3;
-    q = w->request(&state, &k);
-    assert_int_equal(q.op, KV_OP_LOCK_RELEASE);
-    assert_int_equal(q.lock_token, 77);
-    assert_int_equal(w->result(&state, &k, &held), WORK_OK);
-    workload_work_close(&k);
-    return token;
-}
-
-static void an_add_under_a_lock_carries_its_token_where_it_is_fenced(void **unused)
-{
-    (void)unused;
-    assert_int_equal(lockset_fence(&workload_lockset), 77);
-    assert_int_equal(lockset_fence(&workload_lockset_unfenced), 0);
-}
-
-static void an_add_whose_lock_was_not_got_has_failed(void **unused)
-{
-    struct kv_result waits = {.place = 3};
-    struct work k = work_of(0);
-
-    (void)unused;
-    next_of(&workload_lockset, &k, HISTORY_ADD);
-    (void)workload_lockset.request(&state, &k);
-    assert_int_equal(workload_lockset.result(&state, &k, &waits), WORK_FAIL);
-    workload_work_close(&k);
-}
-
-static void some_clients_sleep_for_longer_than_their_lease(void **unused)
-{
-    struct kv_result held = {.held = true, .token = 77};
-    struct kv_result read = found(NULL);
-    uint32_t sleeps = 0;
-
-    (void)unused;
-    for (int i = 0; i < 400; i++) {
-        struct work k = work_of(0);
-        struct kv_request q;
-
-        next_of(&workload_lockset, &k, HISTORY_ADD);
-        q = workload_lockset.request(&state, &k);
-        (void)workload_lockset.result(&state, &k, &held);
-        k.stage = 1;
-        (void)workload_lockset.result(&state, &k, &read);
-        sleeps += k.sleep_ms > q.ttl_ms;
-        assert_true(k.sleep_ms == 0 || k.sleep_ms > q.ttl_ms);
-        workload_work_close(&k);
-    }
-    assert_in_range(sleeps, 1, 40);
-}
-
 /* ---- counter, ids ---- */
 
 static void a_counter_that_is_absent_is_zero(void **unused)
@@ -495,168 +419,7 @@ static void ids_of_two_generators_differ(void **unused)
     workload_work_close(&b);
 }
 
-/* ---- txn ---- */
-
-/* Answers a first request: list i of the transaction holds values[i]. */
-static struct kv_result lists_found(const char *const *values, uint32_t count,
-                                    struct kv_txn_result *results)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        results[i] = (struct kv_txn_result){.found = values[i] != NULL, .rev = 10 + i};
-        results[i].value = values[i] == NULL ? kv_nil() : kv_str(values[i]);
-    }
-    return (struct kv_result){
-        .succeeded = true, .results = results, .results_count = count};
-}
-
-/* A transaction [[:r 0] [:append 0 5] [:r 0] [:append 1 6]]. */
-static void mixed_txn(struct work *k)
-{
-    const struct history_micro micros[4] = {
-        {.key = 0, .is_nil = true},
-        {.is_append = true, .key = 0, .element = 5},
-        {.key = 0, .is_nil = true},
-        {.is_append = true, .key = 1, .element = 6},
-    };
-
-    workload_txn.next(&state, k); /* Its kind and lane; what it asks is replaced. */
-    workload_micros(k, micros, 4);
-    k->txn.keys_count = 2;
-    k->txn.keys[0] = (struct work_key){.name = "{txn/0}/0", .number = 0};
-    k->txn.keys[1] = (struct work_key){.name = "{txn/0}/1", .number = 1};
-}
-
-static void a_txn_puts_back_what_it_read_unless_it_changed(void **unused)
-{
-    const struct workload *w = &workload_txn;
-    const char *const values[2] = {"3 4", NULL};
-    struct kv_txn_result results[2];
-    struct work k = work_of(0);
-    struct kv_result r;
-    struct kv_request q;
-
-    (void)unused;
-    mixed_txn(&k);
-    q = w->request(&state, &k);
-    assert_int_equal(q.op, KV_OP_TXN);
-    assert_int_equal(q.txn->then_count, 2);
-    assert_int_equal(q.txn->then[1].op, KV_OP_GET);
-    r = lists_found(values, 2, results);
-    results[1].rev = 0;
-    assert_int_equal(w->result(&state, &k, &r), WORK_MORE);
-    k.stage++;
-    q = w->request(&state, &k);
-    assert_int_equal(q.txn->compares_count, 2);
-    assert_int_equal(q.txn->compares[0].what, KV_WHAT_REV);
-    assert_int_equal(q.txn->compares[0].rev, 10);
-    assert_int_equal(q.txn->compares[1].rev, 0);
-    assert_int_equal(q.txn->then_count, 2);
-    assert_true(view_is(q.txn->then[0].value, "3 4 5"));
-    assert_true(view_is(q.txn->then[1].value, "6"));
-    r = (struct kv_result){.succeeded = false};
-    assert_int_equal(w->result(&state, &k, &r), WORK_MORE); /* Read again. */
-    workload_work_close(&k);
-}
-
-static void a_txn_reads_what_it_appended_itself(void **unused)
-{
-    const struct workload *w = &workload_txn;
-    const char *const values[2] = {"3 4", "9"};
-    struct kv_txn_result results[2];
-    struct work k = work_of(0);
-    struct history h;
-    struct history_op op = {.process = 0, .type = HISTORY_INVOKE, .f = HISTORY_TXN};
-    struct history_micro m;
-    struct kv_result r;
-    uint32_t at = 0;
-
-    (void)unused;
-    history_init(&h);
-    mixed_txn(&k);
-    r = lists_found(values, 2, results);
-    assert_int_equal(w->result(&state, &k, &r), WORK_MORE);
-    k.stage++;
-    (void)w->request(&state, &k);
-    r = (struct kv_result){.succeeded = true};
-    assert_int_equal(w->result(&state, &k, &r), WORK_OK);
-    assert_int_equal(history_append(&h, &op, k.kind, k.ints, k.ints_count), 0);
-    assert_true(history_micro_next(&h, &h.ops[0].value, &at, &m));
-    assert_int_equal(m.ids_count, 2);
-    assert_true(history_micro_next(&h, &h.ops[0].value, &at, &m));
-    assert_true(m.is_append);
-    assert_true(history_micro_next(&h, &h.ops[0].value, &at, &m));
-    assert_int_equal(m.ids_count, 3);
-    assert_int_equal(m.ids[2], 5);
-    assert_true(history_micro_next(&h, &h.ops[0].value, &at, &m));
-    assert_int_equal(m.element, 6);
-    history_close(&h);
-    workload_work_close(&k);
-}
-
-/* ---- bank ---- */
-
-static void a_transfer_moves_what_is_there(void **unused)
-{
-    const struct workload *w = &workload_bank;
-    const char *const values[2] = {"7", NULL};
-    struct kv_txn_result results[2];
-    struct work k = work_of(0);
-    struct kv_result r;
-    struct kv_request q;
-
-    (void)unused;
-    next_of(w, &k, HISTORY_TRANSFER);
-    assert_int_not_equal(k.ints[0], k.ints[1]);
-    k.ints[2] = 5;
-    r = lists_found(values, 2, results);
-    results[1].rev = 0;
-    assert_int_equal(w->result(&state, &k, &r), WORK_MORE);
-    k.stage++;
-    q = w->request(&state, &k); /* The second account holds what all begin with. */
-    assert_int_equal(q.txn->compares_count, 2);
-    assert_true(view_is(q.txn->then[0].value, "2"));
-    assert_true(view_is(q.txn->then[1].value, "15"));
-    results[1].rev = 4;
-    results[1].found = true;
-    results[1].value = kv_str("1");
-    k.stage++;
-    assert_int_equal(w->result(&state, &k, &r), WORK_MORE);
-    k.stage++;
-    q = w->request(&state, &k);
-    assert_int_equal(q.txn->compares_count, 1);
-    assert_int_equal(q.txn->then[0].delta, -5);
-    assert_int_equal(q.txn->then[1].delta, 5);
-    results[0].value = kv_str("4"); /* Too little for it. */
-    k.stage++;
-    assert_int_equal(w->result(&state, &k, &r), WORK_FAIL);
-    workload_work_close(&k);
-}
-
-static void a_look_reads_all_accounts_of_its_bank(void **unused)
-{
-    const struct workload *w = &workload_bank;
-    const struct kv_item items[] = {
-        {.key = kv_str("{bank/0}/3"), .value = kv_str("8")}};
-    const struct kv_item other[] = {
-        {.key = kv_str("{bank/1}/3"), .value = kv_str("8")}};
-    struct kv_txn_result result = {.items = items, .items_count = 1};
-    struct work k = work_of(3); /* A reader. */
-    struct kv_result r = {.succeeded = true, .results = &result, .results_count = 1};
-
-    (void)unused;
-    do {
-        next_of(w, &k, HISTORY_READ);
-    } while (w->request(&state, &k).txn->then[0].op != KV_OP_RANGE);
-    k.key = 0;
-    memcpy(k.txn.keys[3].name, "{bank/0}/3", 11);
-    assert_int_equal(w->result(&state, &k, &r), WORK_OK);
-    assert_int_equal(k.ints_count, 5);
-    assert_int_equal(k.ints[3], 8);
-    assert_int_equal(k.ints[4], 10);
-    result.items = other;
-    assert_int_equal(w->result(&state, &k, &r), WORK_BAD);
-    workload_work_close(&k);
-}
+/* ---- final reads ---- */
 
 static void final_reads_cover_every_key_that_was_used(void **unused)
 {
@@ -678,83 +441,87 @@ static void final_reads_cover_every_key_that_was_used(void **unused)
     workload_work_close(&k);
 }
 
-/* ---- over groups ---- */
+/* ---- mixed; test_graph.c runs it on a store ---- */
 
-static void lists_of_any_groups_have_no_tag_and_a_lone_read_is_a_get(void **unused)
+static void only_a_workload_that_omits_its_tokens_sends_none(void **unused)
 {
-    const struct workload *w = &workload_txn_groups;
-    struct work k = work_of(3); /* A reader. */
-    struct kv_result r = found("3 4");
-    struct kv_request q;
-    uint32_t gets = 0;
+    const struct workload *both[] = {&workload_lockset, &workload_lockset_unfenced};
 
     (void)unused;
-    for (int i = 0; i < 200; i++) {
-        next_of(w, &k, HISTORY_TXN);
-        q = w->request(&state, &k);
-        assert_memory_equal(q.op == KV_OP_GET ? q.key.data : q.txn->then[0].key.data,
-                            "txn/", 4);
-        if (q.op == KV_OP_GET) {
-            gets++;
-            assert_int_equal(w->result(&state, &k, &r), WORK_OK);
-            assert_int_equal(k.ints[k.ints_count - 1], 4);
+    state.locks[0] = (struct mixed_lock){.current = 9, .former = 9};
+    for (size_t i = 0; i < KV_ARRAY_COUNT(both); i++) {
+        struct work k = work_of(0);
+
+        while (k.token == 0) {
+            next_of(both[i], &k, HISTORY_TXN);
         }
+        assert_int_equal(both[i]->request(&state, &k).fence_token, i == 0 ? 9 : 0);
+        workload_work_close(&k);
     }
-    assert_in_range(gets, 70, 130);
-    workload_work_close(&k);
-    assert_true(w->last(&state, 1, &k));
-    assert_true(view_is(w->request(&state, &k).txn->then[3].key, "txn/1/3"));
-    workload_work_close(&k);
 }
 
-static void mark_is(const struct history_mark *m, enum history_mark_kind kind,
-                    int64_t id, uint64_t rev)
+static void only_the_presets_for_one_slot_keep_to_one_tag(void **unused)
 {
-    assert_int_equal(m->kind, kind);
-    assert_int_equal(m->id, id);
-    assert_int_equal(m->rev, rev);
-}
-
-static void a_bank_of_any_groups_names_what_it_read_and_wrote(void **unused)
-{
-    const struct workload *w = &workload_bank_groups;
-    const char *const values[5] = {"7", "8", "9", "10", "16"};
-    struct kv_txn_result results[5];
-    struct work k = work_of(1); /* Of bank 1: accounts 5 to 9. */
-    struct kv_result r = lists_found(values, 2, results);
+    const struct workload *all[] = {&workload_txn, &workload_bank, &workload_txn_groups,
+                                    &workload_bank_groups};
 
     (void)unused;
-    next_of(w, &k, HISTORY_TRANSFER);
-    assert_int_equal(w->result(&state, &k, &r), WORK_MORE);
-    k.stage++;
-    assert_memory_equal(w->request(&state, &k).txn->then[1].key.data, "bank/1/", 7);
-    results[0].rev = 20;
-    results[1].rev = 30;
-    assert_int_equal(w->result(&state, &k, &r), WORK_OK);
-    assert_int_equal(k.marks_count, 3); /* The second account is not compared. */
-    mark_is(&k.marks[0], HISTORY_MARK_READ, 5 + k.ints[0], 10);
-    mark_is(&k.marks[1], HISTORY_MARK_WROTE, 5 + k.ints[0], 20);
-    mark_is(&k.marks[2], HISTORY_MARK_WROTE, 5 + k.ints[1], 30);
-    r.results_count = 1;
-    assert_int_equal(w->result(&state, &k, &r), WORK_BAD);
-    workload_work_close(&k);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(all); i++) {
+        struct work k = work_of(0);
+        uint32_t spanning = 0;
 
-    k = work_of(4); /* A reader. */
-    for (uint64_t snapshot = 0; snapshot < 2; snapshot++) {
-        do {
-            next_of(w, &k, HISTORY_READ);
-        } while (w->request(&state, &k).op != KV_OP_RANGE ||
-                 k.extension.snapshot != snapshot);
-        assert_string_equal(k.name, "bank/1/");
+        for (int round = 0; round < 50; round++) {
+            const struct kv_txn *t;
+
+            next_of(all[i], &k, HISTORY_TXN);
+            t = all[i]->request(&state, &k).txn;
+            spanning += memcmp(t->then[0].key.data, t->then[1].key.data,
+                               strlen("mixed/{00000000}")) != 0;
+        }
+        assert_true(all[i]->spans_groups ? spanning > 25 : spanning == 0);
+        workload_work_close(&k);
     }
-    do {
-        next_of(w, &k, HISTORY_READ);
-    } while (w->request(&state, &k).op != KV_OP_TXN);
-    assert_int_equal(w->request(&state, &k).txn->then_count, 5);
-    r = lists_found(values, 5, results);
-    assert_int_equal(w->result(&state, &k, &r), WORK_OK);
-    assert_int_equal(k.marks_count, 5);
-    mark_is(&k.marks[4], HISTORY_MARK_READ, 9, 14);
+}
+
+static void a_reply_that_contradicts_itself_is_bad(void **unused)
+{
+    const struct kv_item items[] = {
+        {kv_str("mixed/{00000000}/00000001"), kv_str("1"), 5, 0, 0},
+        {kv_str("mixed/{00000000}/00000000"), kv_str("2"), 6, 0, 0}};
+    const struct workload *w = &workload_mixed;
+    struct work k = work_of(0);
+
+    (void)unused;
+    do { /* The key is absent, as the condition demands. */
+        next_of(w, &k, HISTORY_CAS);
+    } while (k.plan.is_resent);
+    assert_int_equal(w->result(&state, &k, &(struct kv_result){.swapped = false}),
+                     WORK_BAD);
+    assert_true(w->last(&state, 0, &k));
+    assert_int_equal(
+        w->result(&state, &k, &(struct kv_result){.items = items, .items_count = 1}),
+        WORK_OK);
+    assert_int_equal(
+        w->result(&state, &k, &(struct kv_result){.items = items, .items_count = 2}),
+        WORK_BAD);
+    workload_work_close(&k);
+}
+
+static void a_position_must_not_go_back(void **unused)
+{
+    const struct workload *w = &workload_watch;
+    struct work k = work_of(setup.keys);
+    uint8_t pos[TOKEN_ONE_BYTES_MAX];
+
+    (void)unused;
+    next_of(w, &k, HISTORY_WATCH);
+    (void)w->watch(&state, &k);
+    for (uint64_t rev = 9; rev >= 8; rev--) {
+        const struct kv_watch_batch batch = {
+            .pos = kv_mem(pos, token_make(1, 1, rev, pos))};
+
+        assert_int_equal(w->heard(&state, &k, &batch), rev == 9 ? WORK_MORE : WORK_BAD);
+    }
     workload_work_close(&k);
 }
 
@@ -775,21 +542,13 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(a_list_that_is_none_is_bad, begin),
         cmocka_unit_test_setup(a_set_is_read_page_by_page, begin),
         cmocka_unit_test_setup(an_element_of_another_set_is_bad, begin),
-        cmocka_unit_test_setup(an_add_under_a_lock_carries_its_token_where_it_is_fenced,
-                               begin),
-        cmocka_unit_test_setup(an_add_whose_lock_was_not_got_has_failed, begin),
-        cmocka_unit_test_setup(some_clients_sleep_for_longer_than_their_lease, begin),
         cmocka_unit_test_setup(a_counter_that_is_absent_is_zero, begin),
         cmocka_unit_test_setup(ids_of_two_generators_differ, begin),
-        cmocka_unit_test_setup(a_txn_puts_back_what_it_read_unless_it_changed, begin),
-        cmocka_unit_test_setup(a_txn_reads_what_it_appended_itself, begin),
-        cmocka_unit_test_setup(a_transfer_moves_what_is_there, begin),
-        cmocka_unit_test_setup(a_look_reads_all_accounts_of_its_bank, begin),
         cmocka_unit_test_setup(final_reads_cover_every_key_that_was_used, begin),
-        cmocka_unit_test_setup(lists_of_any_groups_have_no_tag_and_a_lone_read_is_a_get,
-                               begin),
-        cmocka_unit_test_setup(a_bank_of_any_groups_names_what_it_read_and_wrote,
-                               begin),
+        cmocka_unit_test_setup(only_a_workload_that_omits_its_tokens_sends_none, begin),
+        cmocka_unit_test_setup(only_the_presets_for_one_slot_keep_to_one_tag, begin),
+        cmocka_unit_test_setup(a_reply_that_contradicts_itself_is_bad, begin),
+        cmocka_unit_test_setup(a_position_must_not_go_back, begin),
     };
 
     if (argc > 1) {

@@ -44,4 +44,9 @@ uint32_t gen_register(struct history *h, const struct gen_options *o);
 /* The same with transactions of appends and reads over lists. */
 uint32_t gen_append(struct history *h, const struct gen_options *o);
 
+/* The same for the mixed workload, with `keys` lanes and one group. GEN_LOSE drops one
+ * write of a transaction, GEN_TWICE ignores an idempotency key, and GEN_BLIND a
+ * condition or a fence. Needs ten clients per lane. */
+uint32_t gen_mixed(struct history *h, const struct gen_options *o);
+
 #endif
