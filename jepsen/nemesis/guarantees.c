@@ -11,14 +11,16 @@ enum {
 };
 
 /* The order of the list. `deposed` precedes the other partitions because its leader
- * needs options that only a start can give. The power failure follows the slow node,
- * and so ends the time for which the others avoid it. */
+ * needs options that only a start can give. The clocks jump when many keys have a TTL.
+ * The power failure follows the slow node, and so ends the time for which the others
+ * avoid it. */
 enum place {
-    CLOCK,
     DEPOSED,
     ALONE,
     MINORITY,
     PARTIAL,
+    FOLLOWERS,
+    CLOCK,
     SLOW,
     POWER,
 };
@@ -49,6 +51,9 @@ static void list_fill(struct round_fault *list, const struct nemesis_options *o)
                                        .rest_ms = REST_MS};
     list[MINORITY] = (struct round_fault){"partition", "leaders-minority",
                                           .length_ms = judged_ms, .rest_ms = REST_MS};
+    /* Beside a cut-off leader, its pending entries hide a quorum that is too small. */
+    list[FOLLOWERS] = (struct round_fault){"partition", "followers", .length_ms = 1500,
+                                           .rest_ms = 500};
     /* Otherwise the node that `deposed` needs might have no replica. */
     if (spares_node && o->replicas * o->groups >= o->nodes) {
         list[DEPOSED] = (struct round_fault){"deposed", "one", .length_ms = DEPOSED_MS,
@@ -89,7 +94,7 @@ static void partitions_shorten(struct round_fault *list, int64_t ms, bool is_giv
 
 static void list_fit(struct round_fault *list, const struct nemesis_options *o)
 {
-    static const enum place extras[] = {POWER, CLOCK, SLOW};
+    static const enum place extras[] = {POWER, CLOCK, FOLLOWERS, SLOW};
     int64_t left_ms = (int64_t)o->phase_ms;
 
     for (enum place i = DEPOSED; i <= PARTIAL; i++) {
@@ -114,7 +119,7 @@ void guarantees_init(struct guarantees *g, const struct nemesis_options *o,
     struct round_fault list[GUARANTEES_FAULTS_MAX] = {{0}};
 
     list_fill(list, o);
-    for (enum place i = CLOCK; i <= POWER && o->fault_ms != 0; i++) {
+    for (enum place i = DEPOSED; i <= POWER && o->fault_ms != 0; i++) {
         list[i].length_ms = o->fault_ms;
     }
     if (o->long_partition_ms != 0) {
@@ -130,7 +135,7 @@ void guarantees_init(struct guarantees *g, const struct nemesis_options *o,
     }
     *g = (struct guarantees){.left_ms = (int64_t)o->phase_ms,
                              .has_deposed = list[DEPOSED].kind != NULL};
-    for (enum place i = CLOCK; i <= POWER; i++) {
+    for (enum place i = DEPOSED; i <= POWER; i++) {
         if (list[i].kind != NULL) {
             g->faults[g->count++] = list[i];
         }

@@ -13,7 +13,7 @@
 #include "jepsen/nemesis/round.h"
 
 enum {
-    GUARANTEES_FAULTS_MAX = 7,
+    GUARANTEES_FAULTS_MAX = 8,
 };
 
 struct guarantees {

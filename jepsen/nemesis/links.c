@@ -126,6 +126,23 @@ static bool minority_isolate(struct nemesis *n, struct nemesis_fault *f,
     return partition_cut(n, f, &g, out);
 }
 
+/* Cuts off the largest minority without that leader. Only guarantees.c uses this
+ * shape. */
+static bool followers_isolate(struct nemesis *n, struct nemesis_fault *f,
+                              struct nemesis_outcome *out)
+{
+    const uint32_t followers =
+        CLUSTER_ALL(n->nodes) & ~CLUSTER_BIT(nemesis_leader(n, f));
+    struct fault_grudge g = {{0}};
+    uint32_t side = 0;
+
+    while (targets_count(side) < (n->nodes - 1) / 2) {
+        side |= CLUSTER_BIT(targets_any(&f->prng, followers & ~side));
+    }
+    targets_side_cut(&g, n->nodes, side, TARGETS_BOTH);
+    return partition_cut(n, f, &g, out);
+}
+
 static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
                             struct nemesis_outcome *out)
 {
@@ -139,6 +156,9 @@ static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
     }
     if (strcmp(f->word, "leaders-minority") == 0) {
         return minority_isolate(n, f, out);
+    }
+    if (strcmp(f->word, "followers") == 0) {
+        return followers_isolate(n, f, out);
     }
     memcpy(shape, f->word, sizeof shape);
     way = way_split(shape);

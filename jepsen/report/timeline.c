@@ -20,7 +20,6 @@ enum {
 
 static const char style[] =
     ".op text{font:12px sans-serif}.op .name{font-weight:bold}"
-    ".op .value{stroke:#fff;stroke-width:3;paint-order:stroke}"
     ".op.ok rect{fill:#6DB6FE}.op.info rect{fill:#FFAA26}"
     ".op.fail rect{fill:#FF6EB6}.op.mismatch rect{fill:#C5CDD5}";
 
@@ -103,11 +102,11 @@ static void op_write(FILE *f, const struct timeline *t, uint64_t row)
                        t->a->key, value, sizeof value);
     fprintf(f,
             "</text><rect x=\"%d\" y=\"%d\" width=\"%d\" height=\"%d\" rx=\"4\"/>"
-            "<text class=\"value\" x=\"%d\" y=\"%d\">",
+            "<text x=\"%d\" y=\"%d\">",
             x, y, end_x_of(t, row) - x, TIMELINE_BAR,
             KV_MAX(TIMELINE_LEFT,
-                   KV_MIN(x, REPORT_WIDTH - (int)strlen(value) * TIMELINE_CHAR)),
-            y - 4);
+                   KV_MIN(x + 6, REPORT_WIDTH - (int)strlen(value) * TIMELINE_CHAR)),
+            y + 15);
     report_text(f, value);
     fputs("</text></g>\n", f);
 }
@@ -123,9 +122,9 @@ static void edge_write(FILE *f, const struct timeline *t, uint64_t from, uint64_
         f,
         "<path class=\"violation\" marker-end=\"url(#arrow)\" d=\"M%d %dL%d %d\"/>\n",
         x_of(t, from) + (end_x_of(t, from) - x_of(t, from)) * share / 4,
-        y_of(t, from) + TIMELINE_BAR / 2,
+        y_of(t, from) + (leads_down ? TIMELINE_BAR : 0),
         x_of(t, to) + (end_x_of(t, to) - x_of(t, to)) * share / 4,
-        y_of(t, to) + TIMELINE_BAR / 2);
+        y_of(t, to) + (leads_down ? 0 : TIMELINE_BAR));
 }
 
 void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *a)

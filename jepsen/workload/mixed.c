@@ -4,7 +4,7 @@
 enum {
     TTL_MS_MIN = 20,
     TTL_MS_SHORT = 300,
-    TTL_MS_LONG = 10000,    /* So that some key has a TTL at any time. */
+    TTL_MS_LONG = 60000,    /* So that some key has a TTL at any time. */
     FORMER_TOKEN_ODDS = 25, /* In percent, of the operations with a token. */
 };
 
@@ -114,6 +114,18 @@ static void txn_draw(struct workload_state *s, const struct workload_lane *lane,
     }
 }
 
+/* Writes into one of two {tag}s and reads the range of the other. Two of these invite
+ * write skew. */
+static void skew_draw(struct workload_state *s, struct work *w)
+{
+    const uint32_t first = w->key * MIXED_KEYS;
+    const uint32_t offset = (uint32_t)prng_below(w->prng, 2 * HISTORY_TAG_KEYS);
+
+    write_add(s, w, first + offset, happens(w, s->preset->delete_odds));
+    read_add(w, KV_OP_RANGE, first + (offset < HISTORY_TAG_KEYS ? HISTORY_TAG_KEYS : 0),
+             HISTORY_TAG_KEYS);
+}
+
 static void parts_draw(struct workload_state *s, const struct workload_lane *lane,
                        struct work *w)
 {
@@ -146,7 +158,12 @@ static void parts_draw(struct workload_state *s, const struct workload_lane *lan
                   w->plan.conditions[0].rev != 0 && happens(w, s->preset->delete_odds));
         break;
     case HISTORY_TXN:
-        txn_draw(s, lane, w);
+        if (happens(w,
+                    w->token != 0 ? 2 * s->preset->skew_odds : s->preset->skew_odds)) {
+            skew_draw(s, w);
+        } else {
+            txn_draw(s, lane, w);
+        }
         break;
     default: /* A stale read is most likely just after a write. */
         if (happens(w, 50)) {
@@ -249,7 +266,8 @@ const struct workload workload_mixed = {
                                            .condition_odds = 30,
                                            .read_odds = 45,
                                            .delete_odds = 30,
-                                           .fence_odds = 15,
+                                           .skew_odds = 25,
+                                           .fence_odds = 25,
                                            .ttl_odds = 20,
                                            .resend_odds = 8,
                                            .watchers = 5},

@@ -26,6 +26,9 @@ struct mixed_preset {
     uint8_t condition_odds;       /* Of each of a transaction's two conditions. */
     uint8_t read_odds;            /* That a step of a writing transaction reads. */
     uint8_t delete_odds;          /* That a write of a transaction or a cas deletes. */
+    /* That a transaction has the shape of write skew; twice these with a token, which
+     * rules out a parallel commit. */
+    uint8_t skew_odds;
     uint8_t fence_odds, ttl_odds, resend_odds;
     uint8_t watchers;
     bool has_one_tag;  /* The keys of a set share a slot. */

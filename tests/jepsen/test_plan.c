@@ -483,7 +483,8 @@ static void the_seed_only_shuffles_the_faults_of_the_guarantees(void **state)
     (void)state;
     snprintf(first, sizeof first, "%s", list_of(&o));
     for (o.seed = 1; o.seed < 20; o.seed++) {
-        list_expect(&o, PARTITIONS " deposed:one/4 narrow:leaders/13 " LAYER);
+        list_expect(&o, PARTITIONS
+                    " partition:followers/1 deposed:one/4 narrow:leaders/13 " LAYER);
         differs = differs || strcmp(list_of(&o), first) != 0;
     }
     assert_true(differs);
@@ -504,12 +505,12 @@ static void the_faults_of_the_guarantees_fit_the_run(void **state)
     list_expect(&o, "partition:leaders/15 partition:leaders-minority/2 "
                     "partial:leaders/2 deposed:one/2");
     o = minute;
-    o.phase_ms = 110000;
+    o.phase_ms = 114000;
     assert_int_equal(strlen(list_of(&o)), 2 * strlen(list_of(&minute)));
     o.phase_ms = 30000;
     o.write_quorum = 5;
     o.lacks_disk = true;
-    list_expect(&o, PARTITIONS);
+    list_expect(&o, PARTITIONS " partition:followers/1");
     o = minute;
     o.phase_ms = 6000;
     o.nodes = o.replicas = 1;
