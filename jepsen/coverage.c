@@ -73,6 +73,11 @@ static uint64_t quorum_reads(const struct run *r, const struct history_op *end)
     return level_of(r, end) == KV_LEVEL_QUORUM;
 }
 
+static uint64_t session_reads(const struct run *r, const struct history_op *end)
+{
+    return r->workload->passes_tokens && level_of(r, end) == KV_LEVEL_SESSION;
+}
+
 static uint64_t retries(const struct run *r, const struct history_op *end)
 {
     return has_mark(r, end, HISTORY_MARK_RETRY);
@@ -99,8 +104,18 @@ static uint64_t ranges(const struct run *r, const struct history_op *end)
 
 static uint64_t old_tokens(const struct run *r, const struct history_op *end)
 {
-    return end->text != NULL && strcmp(end->text, HISTORY_FENCED) == 0 &&
-           steps_count(r, &r->history.ops[end->mate], STEP_FENCE) > 0;
+    const struct history_step *fence =
+        history_step_find(&r->history, &r->history.ops[end->mate], STEP_FENCE);
+
+    return fence != NULL && fence->rev != 0 && end->text != NULL &&
+           strcmp(end->text, HISTORY_FENCED) == 0;
+}
+
+static uint64_t ttls(const struct run *r, const struct history_op *end)
+{
+    return end->type == HISTORY_OK
+               ? steps_count(r, &r->history.ops[end->mate], STEP_TTL)
+               : 0;
 }
 
 static uint64_t expiries(const struct run *r, const struct history_op *end)
@@ -146,7 +161,7 @@ static bool is_tolerated(const struct run_fault *f)
 
 /* ---- all ---- */
 
-#define NOT_SENT "not tested: no such operation of this workload succeeded"
+#define NOT_SENT "not tested: no such request succeeded in this run"
 
 static const struct guarantee {
     const char *name, *checked, *unchecked;
@@ -157,7 +172,10 @@ static const struct guarantee {
     {"fsync", "a write was kept across a power loss",
      "not tested: no node lost power during writes", writes, is_power_loss},
     {"Linearizable reads", "a read saw all acknowledged writes", NOT_SENT, reads, NULL},
-    {"Quorum reads", "a read of R replicas saw them too", NOT_SENT, quorum_reads, NULL},
+    {"Quorum reads", "R replicas had all acknowledged writes", NOT_SENT, quorum_reads,
+     NULL},
+    {"Session reads", "a read saw what its session had seen",
+     "not tested: that needs --workload session", session_reads, NULL},
     {"Three outcomes", "a failed write had no effect", "not tested: no write failed",
      failed_writes, NULL},
     {"Exactly-once writes", "a retry was not applied again",
@@ -168,13 +186,12 @@ static const struct guarantee {
      commits_across_groups, NULL},
     {"Ranges and counts", "a result showed one point in time", NOT_SENT, ranges, NULL},
     {"Fencing tokens", "a former holder was refused",
-     "not tested: no request had an old token", old_tokens, NULL},
+     "not tested: no request with an old token was refused", old_tokens, NULL},
     {"Watches", "a change arrived once, and in order", NOT_SENT, events, NULL},
-    {"TTLs", "a key expired, and not early", "not tested: no watcher saw a key expire",
-     expiries, NULL},
-    {"Wall clocks", "nor did it while a wall clock was wrong",
-     "not tested: no key expired while a wall clock was wrong", expiries,
-     is_clock_jump},
+    {"TTLs", "a watch saw a key expire, and not early",
+     "not tested: no watcher saw a key expire", expiries, NULL},
+    {"Wall clocks", "a TTL was kept beside a wrong clock",
+     "not tested: no TTL was set while a wall clock was wrong", ttls, is_clock_jump},
     {"Availability", "a majority served during a long fault",
      "not tested: no tolerated fault outlasted --recovery-max", successes,
      is_tolerated},

@@ -54,6 +54,7 @@ static struct claim claim_of(const struct verdict *v)
 
 static void scope_add(const struct run *r, struct run_explanation *e)
 {
+    const uint64_t count = r->count.ok + r->count.fail + r->count.info;
     const char *noun = "partition";
 
     for (uint32_t i = 0; i < r->faults_count; i++) {
@@ -61,8 +62,8 @@ static void scope_add(const struct run *r, struct run_explanation *e)
             noun = "fault";
         }
     }
-    ADD(e->text, "%sIn %" PRIu64 " operations", e->text[0] != '\0' ? " " : "",
-        r->count.ok + r->count.fail + r->count.info);
+    ADD(e->text, "%sIn %" PRIu64 " operation%s", e->text[0] != '\0' ? " " : "", count,
+        count == 1 ? "" : "s");
     if (r->nemesis.effective > 0) {
         ADD(e->text, " under %u %s%s", r->nemesis.effective, noun,
             r->nemesis.effective > 1 ? "s" : "");

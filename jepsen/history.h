@@ -161,7 +161,7 @@ enum history_step_kind {
     STEP_IF,    /* The operation has no effect unless the key has the value. */
     STEP_TTL,   /* The write before this step expires after `value` ms. */
     STEP_COUNT, /* Of the `rev` keys from `key` on, `value` exist. */
-    STEP_FENCE, /* The operation carries the token `value` of the lock `key`. */
+    STEP_FENCE, /* It has the token `value` of the lock `key`; `rev` 1: an old one. */
     STEP_GRANT, /* The lock `key` was granted with the token `value`. */
     /* The steps of a watch. Its row's key is the number of the watcher. */
     STEP_SCOPE,   /* It covers the keys [key, value); `rev` has the flags SCOPE_*. */

@@ -604,7 +604,7 @@ void append_check(const struct history *h, struct verdict *out)
         a.rc = graph_judge(&a);
     }
     if (a.rc != 0) {
-        verdict_doubt(out, "out of memory");
+        verdict_doubt(out, "the dependencies exceed the checker's memory");
     } else if (successes == 0) {
         verdict_doubt(out, "no transaction succeeded");
     }

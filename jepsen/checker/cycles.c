@@ -12,6 +12,7 @@
 #define NONE UINT32_MAX
 
 enum {
+    EDGES_SPARE = 8 << 20,
     SEARCH_STARTS = 256,       /* Nodes of a component from which cycles are sought. */
     SEARCH_STATES = 32,        /* What a path has met so far, see struct wanted. */
     SEARCH_NODES_MAX = 200000, /* Of a component: those that are looked at. */
@@ -20,10 +21,15 @@ enum {
 
 /* ---- the graph ---- */
 
+size_t cycles_edges_max(const struct history *h)
+{
+    return KV_MIN(EDGES_SPARE + 4 * (h->count + h->pool_count), (size_t)UINT32_MAX);
+}
+
 void cycles_init(struct cycles *c, const struct history *h)
 {
     c->h = h;
-    buf_init(&c->edges, (size_t)UINT32_MAX * sizeof(struct cycles_edge));
+    buf_init(&c->edges, cycles_edges_max(h) * sizeof(struct cycles_edge));
 }
 
 void cycles_close(struct cycles *c)

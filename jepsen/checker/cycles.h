@@ -50,6 +50,10 @@ struct cycles_found {
     uint64_t row; /* From which the history shows all of its operations. */
 };
 
+/* Returns the most edges that a history may have. Only thousands of concurrent
+ * operations on one key need more. */
+size_t cycles_edges_max(const struct history *h);
+
 void cycles_init(struct cycles *c, const struct history *h);
 void cycles_close(struct cycles *c);
 

@@ -19,6 +19,8 @@ struct reader {
     int64_t value;
     uint32_t call;
     uint32_t next; /* Of the same version. */
+    bool
+        may_be_later; /* It may have seen the effect of a write in the gap after that version. */
 };
 
 /* What the graph adds to a version. */
@@ -56,6 +58,7 @@ struct graph {
 struct window {
     uint32_t first, last; /* NONE: there is none. */
     bool is_first_a_gap;  /* What it saw lies in the gap after that version. */
+    bool may_be_later;    /* See struct reader; of the last version. */
 };
 
 static uint32_t index_of(const struct graph *g, const struct version *version)
@@ -104,23 +107,25 @@ static struct window window_find(const struct graph *g, const struct versions_ke
                                  bool is_present)
 {
     const int64_t end_ns = g->end == g->call ? INT64_MAX : g->end->time_ns;
-    struct window window = {NONE, NONE, false};
+    struct window window = {.first = NONE, .last = NONE};
 
     for (uint32_t place =
              versions_current_place(&g->all, key, (uint32_t)g->call->index);
          ; place++) {
         const struct version *version = versions_at(&g->all, place), *next;
         const bool is_open = is_gap_open(g, key, place);
-        const bool may_vanish = versions_may_expire(&g->all, version, end_ns) ||
-                                (is_open && key->unknown_absence_row < end_row(g));
+        const bool hides_put = is_open && key->unknown_put_row < end_row(g);
+        const bool hides_absence = is_open && key->unknown_absence_row < end_row(g);
+        const bool may_vanish =
+            hides_absence || versions_may_expire(&g->all, version, end_ns);
         const bool matches = is_present == (version->value != HISTORY_NIL_INT);
 
-        if (matches || (is_open && (is_present ? key->unknown_put_row < end_row(g)
-                                               : may_vanish))) {
+        if (matches || (is_present ? hides_put : is_open && may_vanish)) {
             if (window.first == NONE) {
                 window = (struct window){.first = place, .is_first_a_gap = !matches};
             }
             window.last = place;
+            window.may_be_later = is_present ? hides_put : hides_absence;
         }
         if (place + 1 == key->end) {
             return window;
@@ -136,10 +141,11 @@ static struct window window_find(const struct graph *g, const struct versions_ke
 
 /* The operation follows the write of `first`, and precedes the writes after `last`. */
 static void read_add(struct graph *g, const struct version *first,
-                     const struct version *last, int64_t value)
+                     const struct version *last, int64_t value, bool may_be_later)
 {
     struct extra *extra = &g->extras[index_of(g, last)];
-    const struct reader reader = {value, (uint32_t)g->call->index, extra->readers};
+    const struct reader reader = {value, (uint32_t)g->call->index, extra->readers,
+                                  may_be_later};
 
     if (first != NULL) {
         cycles_edge(&g->cycles, (struct cycles_edge){.from = first->writer,
@@ -158,7 +164,7 @@ static void window_add(struct graph *g, struct window window, bool is_present)
 
     /* A count sees no value, so any but nil will do. */
     read_add(g, window.is_first_a_gap ? NULL : first, versions_at(&g->all, window.last),
-             is_present ? 0 : HISTORY_NIL_INT);
+             is_present ? 0 : HISTORY_NIL_INT, window.may_be_later);
     fence_note(g, g->fence, first->key, 2 * window.first + 1, 2 * window.last + 1);
 }
 
@@ -241,7 +247,7 @@ static const struct version *read_judge(struct graph *g, const struct history_st
         stale_blame(g, versions_at(&g->all, version->newer), s->value);
         return NULL;
     }
-    read_add(g, version, version, s->value);
+    read_add(g, version, version, s->value, false);
     if (version->place != NONE) {
         fence_note(g, g->fence, version->key, 2 * version->place + 1,
                    2 * version->place + 1);
@@ -282,9 +288,28 @@ static void count_judge(struct graph *g, const struct history_step *s)
 
 static void follow_note(struct graph *g, uint32_t earlier, uint32_t later)
 {
-    if (earlier != later && pairs_put(&g->follows, earlier, later, 0) != 0) {
+    if (g->follows.count >= cycles_edges_max(g->h)) {
         g->rc = KV_ENOMEM;
+    } else if (earlier != later && g->rc == 0) {
+        g->rc = pairs_put(&g->follows, earlier, later, 0);
     }
+}
+
+/* Adds a delete without a reply. It follows the values up to the first absence or gap,
+ * where it may have happened without a trace. */
+static void delete_add(struct graph *g, const struct version *deletion)
+{
+    const struct versions_key *key = versions_key(&g->all, deletion->key);
+    uint32_t place = versions_current_place(&g->all, key, (uint32_t)g->call->index);
+
+    if (versions_at(&g->all, place)->value == HISTORY_NIL_INT) {
+        return;
+    }
+    while (!is_gap_open(g, key, place) &&
+           versions_at(&g->all, place + 1)->value != HISTORY_NIL_INT) {
+        place++;
+    }
+    follow_note(g, g->all.order[place], index_of(g, deletion));
 }
 
 /* Adds a write. `read` is the version that its operation has read before, or NONE. */
@@ -323,7 +348,9 @@ static void follow_link(struct graph *g, const struct version *earlier,
                                .to = later->writer,
                                .key = later->key,
                                .kind = CYCLES_WW,
-                               .is_unseen = later->place == NONE && !later->is_observed,
+                               .is_unseen = later->place == NONE &&
+                                            !later->is_observed &&
+                                            later->value != HISTORY_NIL_INT,
                                .before = earlier->value,
                                .after = later->value};
 
@@ -331,6 +358,10 @@ static void follow_link(struct graph *g, const struct version *earlier,
     edge.kind = CYCLES_RW;
     for (uint32_t i = g->extras[index_of(g, earlier)].readers; i != NONE;
          i = readers[i].next) {
+        if (later->place == NONE &&
+            (readers[i].may_be_later || readers[i].value == later->value)) {
+            continue;
+        }
         edge.from = readers[i].call;
         edge.before = readers[i].value;
         cycles_edge(&g->cycles, edge);
@@ -374,7 +405,9 @@ static void access_add(struct graph *g, const struct history_step *s)
     const bool is_first = use->call != g->call->index;
     const struct version *version = NULL;
 
-    if (s->kind == STEP_WRITE) {
+    if (s->kind == STEP_WRITE && s->value == HISTORY_NIL_INT && g->end == g->call) {
+        delete_add(g, versions_find_delete(&g->all, s, g->call));
+    } else if (s->kind == STEP_WRITE) {
         version = versions_find(&g->all, s);
         if (version != NULL && !version->is_blamed) {
             write_add(g, version, is_first ? NONE : use->version);
@@ -559,7 +592,7 @@ void graph_check(const struct history *h, struct verdict *out)
         rc = graph_judge(&g);
     }
     if (rc != 0) {
-        verdict_doubt(out, "out of memory");
+        verdict_doubt(out, "the dependencies exceed the checker's memory");
     }
     versions_close(&g.all);
     cycles_close(&g.cycles);

@@ -25,8 +25,8 @@
 #include "jepsen/verdict.h"
 
 /* Initializes *out. Reports stale-read, wrong-count, internal, G1b, and the anomalies
- * of the headers above. The verdict is unknown if no operation succeeded. Takes O(n log
- * n). */
+ * of the headers above. The verdict is unknown if no operation succeeded. The time is
+ * O(n log n), without revisions times the number of concurrent writes of a key. */
 void graph_check(const struct history *h, struct verdict *out);
 
 #endif

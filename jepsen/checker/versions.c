@@ -38,6 +38,13 @@ struct version *versions_find(const struct versions *all, const struct history_s
     return at == PAIRS_NONE ? NULL : &all->all[at];
 }
 
+const struct version *versions_find_delete(const struct versions *all,
+                                           const struct history_step *s,
+                                           const struct history_op *call)
+{
+    return &all->all[pairs_find(&all->by_deleter, (uint64_t)s->key, call->index)];
+}
+
 struct version *versions_at(const struct versions *all, uint32_t place)
 {
     return &all->all[all->order[place]];
@@ -148,12 +155,15 @@ static int write_collect(struct versions *all, struct versions_key *key,
     if (all->all[key->last_write].writer == row) {
         all->all[key->last_write].is_intermediate = true;
     }
+    if (s->value == HISTORY_NIL_INT && keys_end(all->h, call) != HISTORY_INFO) {
+        return 0; /* Its reply shows what it did. */
+    }
     if (s->value == HISTORY_NIL_INT) {
-        if (keys_end(all->h, call) == HISTORY_INFO) {
-            key->unknown_deletes++;
-            key->unknown_absence_row = KV_MIN(key->unknown_absence_row, row);
+        key->unknown_deletes++;
+        if (version_add(all, s->key, s->value, row) == NULL) {
+            return KV_ENOMEM;
         }
-        return 0;
+        return pairs_put(&all->by_deleter, key->key, row, all->count - 1);
     }
     if (versions_find(all, s) != NULL) {
         verdict_doubt(all->v,
@@ -305,8 +315,10 @@ static void gaps_note(struct versions *all)
 
         if (x->writer != CYCLES_NO_ROW && x->rev == 0 &&
             keys_end(all->h, &all->h->ops[x->writer]) != HISTORY_FAIL) {
-            key->unknown_put_row = KV_MIN(key->unknown_put_row, x->writer);
-            if (x->ttl_ms != 0) {
+            if (x->value != HISTORY_NIL_INT) {
+                key->unknown_put_row = KV_MIN(key->unknown_put_row, x->writer);
+            }
+            if (x->value == HISTORY_NIL_INT || x->ttl_ms != 0) {
                 key->unknown_absence_row = KV_MIN(key->unknown_absence_row, x->writer);
             }
         }
@@ -407,6 +419,7 @@ int versions_open(struct versions *all, const struct history *h, struct verdict 
     pairs_init(&all->by_key);
     pairs_init(&all->by_value);
     pairs_init(&all->by_rev);
+    pairs_init(&all->by_deleter);
     all->has_committed = kv_mem_zalloc(h->count + 1);
     if (all->has_committed == NULL || h->count >= CYCLES_ROWS_MAX) {
         return KV_ENOMEM;
@@ -429,6 +442,7 @@ void versions_close(struct versions *all)
     pairs_close(&all->by_key);
     pairs_close(&all->by_value);
     pairs_close(&all->by_rev);
+    pairs_close(&all->by_deleter);
     kv_mem_free(all->order);
     kv_mem_free(all->has_committed);
 }

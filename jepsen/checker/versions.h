@@ -21,8 +21,8 @@ struct version {
     int64_t value; /* HISTORY_NIL_INT: the key is absent. */
     uint64_t rev;  /* 0: unknown. */
     uint32_t key;
-    /* The invocation. The initial state, an expiry and a delete without a reply have
-     * none. */
+    /* The invocation. The initial state and an expiry have none, nor has a deletion
+     * that only a watch shows. */
     uint32_t writer;
     uint32_t seen_row; /* The first completion that shows it. */
     uint32_t place;    /* In versions.order; VERSIONS_NONE without a revision. */
@@ -58,7 +58,7 @@ struct versions {
     bool has_revisions; /* Otherwise the history is another tool's, and has no order. */
     bool has_events;
     struct buf all_buf, keys_buf;
-    struct pairs by_key, by_value, by_rev;
+    struct pairs by_key, by_value, by_rev, by_deleter;
 };
 
 /* Collects and orders the versions. It reports to `v` what needs no order:
@@ -75,6 +75,11 @@ const struct versions_key *versions_key(const struct versions *all, int64_t key)
 /* Returns the version that a step names, by its value or, for an absence, by its
  * revision. NULL if there is none. */
 struct version *versions_find(const struct versions *all, const struct history_step *s);
+
+/* Returns the version, without a revision, of a delete whose outcome is unknown. */
+const struct version *versions_find_delete(const struct versions *all,
+                                           const struct history_step *s,
+                                           const struct history_op *call);
 
 struct version *versions_at(const struct versions *all, uint32_t place);
 

@@ -198,16 +198,22 @@ static void mixed_next(struct workload_state *s, struct work *w)
     struct workload_lane *lane = workload_lane(s, w);
     const uint32_t lock = (uint32_t)(lane - s->lanes);
     const struct mixed_lock *tokens = &s->locks[lock];
+    /* At a node without a leader, the other readers mostly wait. */
+    const bool keeps_to_quorums =
+        is_reader && lock == 1 && s->preset->weights[HISTORY_QUORUM_READ] > 0;
 
     s->begun++;
     if (s->preset->keeps_keys) {
         lane->ops = 0;
     }
     w->kind = HISTORY_STEPS;
-    if (is_reader && mixed_watch_next(s, w)) {
+    if (is_reader && !keeps_to_quorums && mixed_watch_next(s, w)) {
         return;
     }
     w->f = kind_draw(s, w, !is_reader);
+    if (keeps_to_quorums) {
+        w->f = HISTORY_QUORUM_READ;
+    }
     w->plan = (struct mixed_plan){.lock = lock};
     if (w->f == HISTORY_RELEASE && tokens->current == 0) {
         w->f = HISTORY_ACQUIRE;
@@ -216,13 +222,13 @@ static void mixed_next(struct workload_state *s, struct work *w)
         w->token = tokens->current;
         return;
     }
-    if (happens(w, s->preset->fence_odds)) {
+    if (!keeps_to_quorums && happens(w, s->preset->fence_odds)) {
         const bool is_former = happens(w, FORMER_TOKEN_ODDS);
 
         w->token = is_former ? tokens->former : tokens->current;
     }
     if (w->token != 0) {
-        mixed_step(w, STEP_FENCE, lock, (int64_t)w->token, 0);
+        mixed_step(w, STEP_FENCE, lock, (int64_t)w->token, w->token != tokens->current);
     }
     w->plan.is_resent = happens(w, is_reader ? 0 : s->preset->resend_odds);
     parts_draw(s, lane, w);
@@ -253,7 +259,7 @@ const struct workload workload_mixed = {
     .name = "mixed",
     .what = "all kinds of reads and writes, with locks, TTLs, retries and watchers",
     .preset = &(const struct mixed_preset){.weights = {[HISTORY_READ] = 25,
-                                                       [HISTORY_QUORUM_READ] = 20,
+                                                       [HISTORY_QUORUM_READ] = 10,
                                                        [HISTORY_RANGE] = 25,
                                                        [HISTORY_COUNT] = 15,
                                                        [HISTORY_READ_TXN] = 15,
@@ -358,7 +364,7 @@ const struct workload workload_lockset = {
 
 const struct workload workload_lockset_unfenced = {
     .name = "lock-set-unfenced",
-    .what = "lock-set without the fencing token; expected to lose updates",
+    .what = "lock-set without the fencing token; expected to be invalid",
     .preset = &(const struct mixed_preset){LOCK_PRESET, .omits_tokens = true},
     LOCK_WORKLOAD,
 };

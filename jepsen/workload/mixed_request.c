@@ -227,7 +227,7 @@ static bool range_take(struct workload_state *s, struct work *w,
             return false;
         }
     }
-    return taken == r->items_count;
+    return taken == r->items_count && (w->plan.limit == 0 || taken <= w->plan.limit);
 }
 
 static bool op_take(struct workload_state *s, struct work *w,
@@ -255,7 +255,7 @@ static enum work_step mismatch_take(struct workload_state *s, struct work *w,
     bool differs = false;
 
     w->objection = "it reports a false condition, but the keys that it read satisfy it";
-    if (w->f == HISTORY_CAS && w->plan.conditions[0].by_rev) {
+    if (w->f == HISTORY_CAS && w->plan.conditions[0].by_rev && found->rev != 0) {
         return found->rev != w->plan.conditions[0].rev
                    ? WORK_FAIL
                    : WORK_BAD; /* It has no value. */

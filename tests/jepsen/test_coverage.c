@@ -19,7 +19,7 @@ static int begin(void **state)
         OP(2000, ok, read, "[:r 0 nil]", ":steps [[:r 0 1 5]]")
         OP(3000, ok, txn, "[:w 0 2]", ":steps [[:w 0 2 6]] :marks [[:at 2 9]]")
         OP(4000, ok, txn, "[:w 0 nil]", ":steps [[:r 0 nil]]")
-        OP(5000, fail, write, "[:fence 1 1] [:w 0 3]", ":steps [] :error \"fenced\"")
+        OP(5000, fail, write, "[:fence 1 1 1] [:w 0 3]", ":steps [] :error \"fenced\"")
         OP(6000, info, write, "[:w 0 4]", ":steps []")
         OP(7000, ok, watch, "[:scope 0 4]", ":steps [[:event 0 2 6] [:expire 0 1 7]]");
     /* clang-format on */

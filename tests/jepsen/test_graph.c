@@ -121,6 +121,22 @@ EXAMPLES(a_transaction_without_a_reply_is_whole_once_it_is_seen,
      UNKNOWN(1, "[:w 0 1] [:w 1 2]") DO(2, "[:r 0 1 5] [:r 1 nil]")},
     {"stale-read", "",
      DO(2, "[:w 1 3 4]") UNKNOWN(1, "[:if 1 nil] [:w 0 1]") DO(2, "[:r 0 1 5]")},
+    {"G-single", "T2 read 3 from key 1 before T1 deleted key 1",
+     DO(2, "[:w 1 3 4]") UNKNOWN(1, "[:w 0 1] [:w 1 nil]")
+     DO(2, "[:r 0 1 5] [:r 1 3 4]")},
+    {"valid", "",
+     DO(2, "[:w 1 3 4]") UNKNOWN(1, "[:w 0 1] [:w 1 nil]")
+     DO(2, "[:r 0 1 5] [:r 1 nil]")},
+    /* A count may have seen its second write, which may also be gone again. */
+    {"valid", "",
+     UNKNOWN(1, "[:w 0 1] [:w 1 2]") AS(count, 2, "[:count 0 2 2]")
+     DO(2, "[:w 1 3 9] [:r 0 1 5]")},
+    {"valid", "",
+     UNKNOWN(1, "[:w 0 1] [:w 1 2] [:ttl 1 20]") AT_MS(500)
+     DO(2, "[:r 0 1 5] [:r 1 nil]")},
+    {"valid", "",
+     UNKNOWN(1, "[:w 0 1] [:w 1 2]") UNKNOWN(3, "[:w 1 nil]")
+     DO(2, "[:r 0 1 5] [:r 1 nil]")},
     /* Its second write may have been overwritten, unless a watch shows otherwise. */
     {"valid", "",
      UNKNOWN(1, "[:w 0 1] [:w 1 2]") DO(2, "[:r 0 1 5]") DO(2, "[:w 1 3 9]")},
@@ -278,9 +294,10 @@ static void accepts_a_correct_store_and_finds_each_bug(void **state)
             .clients = 20,
             .keys = 1 + (uint32_t)(seed % 2),
             .key_ops = 300,
-            .unknown = seed % 7 == 0 ? 200 : 20,
+            .unknown = seed % 5 < 2 ? 200 : 20,
             .bug = seed % 3 != 0 ? GEN_NONE : 1 + seed / 3 % (GEN_BUGS - 1),
-            .bug_rate = 200};
+            .bug_rate = 200,
+            .lacks_watchers = seed % 3 == 1};
         struct history h, elle;
         struct verdict v;
 

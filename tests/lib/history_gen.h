@@ -33,7 +33,8 @@ struct gen_options {
     uint32_t unknown;  /* Operations per thousand without an answer. */
     uint32_t bug_rate; /* Operations per thousand that meet the bug. */
     enum gen_bug bug;
-    uint32_t txn_max; /* append: micro-operations per transaction. */
+    bool lacks_watchers; /* mixed */
+    uint32_t txn_max;    /* append: micro-operations per transaction. */
 };
 
 /* Appends the history of registers (a third each of reads, writes, cas; half of the

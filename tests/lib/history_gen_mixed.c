@@ -64,6 +64,7 @@ struct store {
     const struct gen_options *o;
     struct history *h;
     struct prng prng;
+    struct mixed_preset preset;
     struct workload_state state;
     struct client *clients;
     struct cell *cells;
@@ -424,7 +425,11 @@ uint32_t gen_mixed(struct history *h, const struct gen_options *o)
     KV_ASSERT(s->clients != NULL && s->cells != NULL && s->changes != NULL);
     prng_init(&s->prng, o->seed);
     workload_state_init(&s->state, &setup, &s->prng);
-    s->state.preset = workload_mixed.preset;
+    s->preset = *workload_mixed.preset;
+    if (o->lacks_watchers) {
+        s->preset.watchers = 0;
+    }
+    s->state.preset = &s->preset;
     for (uint32_t i = 0; i < o->clients; i++) {
         s->clients[i] = (struct client){.process = (int32_t)i,
                                         .work = {.worker = i, .prng = &s->prng}};
