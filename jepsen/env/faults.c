@@ -4,12 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/power.h"
-#include "jepsen/env/socket.h"
 #include "common/base/bytes.h"
 #include "common/base/err.h"
 
@@ -291,66 +289,20 @@ int fault_clock(struct cluster *c, uint32_t node, int64_t offset_ms, uint32_t st
     return 0;
 }
 
-/* Finds "clock" in the answer to `hello`, a MessagePack map, and reads its integer. */
-static bool hello_clock(const uint8_t *answer, size_t len, int64_t *out_ms)
-{
-    static const uint8_t key[] = {0xa5, 'c', 'l', 'o', 'c', 'k', 0xcf};
-    const uint8_t *at = memmem(answer, len, key, sizeof key);
-
-    if (at == NULL || (size_t)(answer + len - at) < sizeof key + 8) {
-        return false;
-    }
-    *out_ms = (int64_t)kv_get_u64be(at + sizeof key);
-    return true;
-}
-
-/* Asks hello over an open connection. */
-static int hello_ask(int fd, uint64_t end_ns, int64_t *out_ms)
-{
-    static const uint8_t ask[] = {0x94, 0, 1, 0xa5, 'h', 'e', 'l', 'l', 'o', 0x90};
-    uint8_t answer[2048];
-    size_t len = 0;
-    int rc = socket_write(fd, ask, sizeof ask, end_ns);
-
-    while (rc == 0 && len < sizeof answer) {
-        size_t got = 0;
-
-        rc = socket_read(fd, answer + len, sizeof answer - len, end_ns, &got);
-        len += got;
-        if (rc == 0 && hello_clock(answer, len, out_ms)) {
-            return 0;
-        }
-        if (rc == 0 && got == 0) {
-            return KV_ECONNECT;
-        }
-    }
-    return rc != 0 ? rc : KV_EPROTO;
-}
-
-static int64_t wall_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_REALTIME, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
 int fault_clock_offset(struct cluster *c, uint32_t node, int64_t *out_offset_ms)
 {
-    uint64_t end_ns = net_now_ns() + CLOCK_ASK_MS * 1000000ull;
-    int64_t before_ms = wall_ms();
-    int64_t theirs_ms = 0;
-    int fd = -1;
-    int rc = socket_connect(c->host_seen[node], NET_PORT_CLIENT, end_ns, &fd);
+    struct layer_control *l = layer_of(c, node);
+    char text[512];
 
-    if (rc == 0) {
-        rc = hello_ask(fd, end_ns, &theirs_ms);
-        (void)close(fd);
+    if (l == NULL) {
+        return KV_EINVAL;
     }
-    if (rc == 0) {
-        *out_offset_ms = theirs_ms - (before_ms + wall_ms()) / 2;
+    /* The node reads its wall clock for the header Date. */
+    if (cluster_http(c, node, "/livez", text, sizeof text, CLOCK_ASK_MS) < 0) {
+        return KV_ECONNECT;
     }
-    return rc;
+    *out_offset_ms = atomic_load(&l->clock_added_ms);
+    return 0;
 }
 
 /* ---- all ---- */

@@ -126,8 +126,8 @@ KV_MUST_CHECK int fault_power(struct cluster *c, uint32_t mask, uint32_t keep_pp
 KV_MUST_CHECK int fault_clock(struct cluster *c, uint32_t node, int64_t offset_ms,
                               uint32_t strobe_ms);
 
-/* The node's wall clock minus ours, as its client port's `hello` tells; in ms. 0, or
- * KV_ECONNECT, KV_ETIMEOUT, KV_EPROTO. */
+/* Makes the node read its wall clock, and gets the offset that the disk layer has
+ * added. 0, KV_ECONNECT, or KV_EINVAL without that layer. */
 KV_MUST_CHECK int fault_clock_offset(struct cluster *c, uint32_t node,
                                      int64_t *out_offset_ms);
 

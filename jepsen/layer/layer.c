@@ -735,9 +735,10 @@ static void clock_shift(struct timespec *t)
     uint32_t strobe = atomic_load(&g.control->clock_strobe_ms);
     int64_t ns;
 
-    if (offset == 0 || (strobe != 0 && now_us() / 1000 / strobe % 2 == 0)) {
-        return;
+    if (strobe != 0 && now_us() / 1000 / strobe % 2 == 0) {
+        offset = 0;
     }
+    atomic_store(&g.control->clock_added_ms, offset);
     ns = t->tv_nsec + offset % 1000 * 1000000;
     t->tv_sec += offset / 1000;
     if (ns < 0) {

@@ -52,6 +52,8 @@ struct layer_control {
     /* The harness's again; see limits.c. 0: no limit. */
     _Atomic uint32_t write_bytes_per_s;
     _Atomic uint32_t cpu_percent; /* Of one core. */
+    /* The layer's: what it added to the latest reading of the wall clock. */
+    _Atomic int64_t clock_added_ms;
 };
 
 enum layer_kind {

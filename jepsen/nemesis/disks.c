@@ -1,7 +1,6 @@
 /* jepsen/nemesis/disks.c - power, slow-disk, full-disk, clock: the disk layer's. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
@@ -12,9 +11,8 @@ enum {
     SLOW_SYNC_US = 100000,
     SEEN_STEP_MS = 50,
     SEEN_MS = 3000,        /* For a sync or a refused write to come along. */
-    CLOCK_SLACK_MS = 250,  /* Of what hello tells, on a busy machine. */
-    CLOCK_SHIFT_MIN = 9,   /* 2^9 ms: more than the slack ... */
-    CLOCK_SHIFT_MAX = 18,  /* ... to 2^18 ms, 262 s. */
+    CLOCK_SHIFT_MIN = 9,   /* From 2^9 ms */
+    CLOCK_SHIFT_MAX = 18,  /* to 2^18 ms, 262 s. */
     STROBE_SHIFT_MAX = 10, /* 1 ms to 1 s. */
     STROBE_LOOKS = 60,
 };
@@ -186,8 +184,8 @@ static bool clock_look(struct nemesis *n, uint32_t node, int64_t offset_ms, bool
 
     for (int i = 0; i < (strobe ? STROBE_LOOKS : 3); i++) {
         if (fault_clock_offset(n->c, node, &seen_ms) == 0) {
-            shifted = shifted || llabs(seen_ms - offset_ms) <= CLOCK_SLACK_MS;
-            straight = straight || llabs(seen_ms) <= CLOCK_SLACK_MS;
+            shifted = shifted || seen_ms == offset_ms;
+            straight = straight || seen_ms == 0;
         }
         if (shifted && (straight || !strobe)) {
             return true;

@@ -422,8 +422,12 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
     *out = (struct nemesis_outcome){.effective = false};
     KV_ASSERT(step->slot < PLAN_ITEMS_MAX && f->action != NULL);
     if (step->begins) {
-        const uint32_t waited_ms = step->is_listed ? recovery_wait_ms(n) : 0;
+        uint32_t waited_ms = 0;
 
+        /* A power failure needs no leader, and a slow node recovers for seconds. */
+        if (step->is_listed && f->action != &nemesis_power) {
+            waited_ms = recovery_wait_ms(n);
+        }
         n->sum.begun++;
         f->begun = true;
         f->group = step->group;

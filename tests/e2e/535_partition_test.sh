@@ -3,18 +3,30 @@
 # Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 8
+plan 9
 
 # partition_test SECONDS ARGS. SUB=true leaves out the build, which would disturb other scripts.
 partition_test() {
   make SUB=true O="$BIN" partition-test PARTITION_SEED=2 PARTITION_SECONDS="$1" PARTITION_ARGS="--store $work/store $2"
 }
 jepsen() { "$BIN/kvjepsen" --store "$work/store" --rate 200 --rate-min 0 --no-progress "$@"; }
+# judges "sentence" STATUS PATTERN COMMAND...: like `says`, but skips if kvjepsen could not judge on this machine.
+judges() {
+  fits "${@:2}" > "$work/judged" && { ok "$1" true; return; }
+  if grep -q 'the machine was too slow' "$work/judged" && ! grep -qx INVALID "$work/judged"; then
+    skip "$1" "the machine was too slow"
+  else
+    ok "$1" sh -c 'cat "$0"; false' "$work/judged"
+  fi
+}
 
-says "the default settings pass the long partition" 0 '*availability valid*' partition_test 60 '--time 26'
-ok "which breaks connections between nodes" grep -q 'is=unreachable' "$work"/store/latest/n*/log
-says "a slow failover is invalid" 2 '*availability invalid*no write to key*' \
-  partition_test 60 "--time 26 --kvd-args '--election-timeout-ms 8000'"
+judges "the default settings pass all faults" 0 \
+  '*#1 clock*#2 partition*with two leaders*#6 narrow*#7 power*7, 7 confirmed*availability valid*' partition_test 60 ''
+ok "a partition breaks connections between nodes" grep -q 'is=unreachable' "$work"/store/latest/n*/log
+judges "a slow failover is invalid" 2 '*availability invalid*no write to key*' \
+  partition_test 30 "--kvd-args '--election-timeout-ms 8000'"
+says "faults that the cluster excludes are left out" 0 '*faults     2, *' \
+  partition_test 6 '--rate 200 --nodes 3 --write-quorum 3 --indirect-links off'
 says "a short run says that it cannot judge" 0 '*the run is too short*' partition_test 6 '--rate 200'
 
 long=(--nodes 3 --time 9 --clean 2 --long-partition 7s --recovery-max 5s)

@@ -156,6 +156,8 @@ async function failing(tab) {
     cluster('kill', '2');
     await tab.sees('#verdict.bad', /Node 1 cannot reach a majority/);
     await tab.sees('#place', /without a leader/);
+    await tab.sees('#effects:not([hidden])', /^\d consequences.*no leader.*node 3 is/);
+    await tab.sees('#findings', /^(?!.*(no leader|node 3 is)).*cut off from the majority/);
   });
   await test('no node responds: the page reports that and the age of its data', async () => {
     cluster('kill', '1');
