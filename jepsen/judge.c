@@ -83,11 +83,16 @@ static void judge_stats(struct run *r)
 static void judge_listed(const struct run *r, struct verdict *v)
 {
     for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        const int64_t stalled_ns =
+            stalls_overlap_ns(outages_stalls(r), f->begin_ns, f->begun_ns);
+
         /* The probes have timeouts. */
-        if (!f->effective &&
-            stalls_overlap_ns(outages_stalls(r), f->begin_ns, f->begun_ns) == 0) {
+        if (!f->effective && 2 * stalled_ns < f->begun_ns - f->begin_ns) {
             verdict_doubt(v, "#%u (%s) was not confirmed: %s", f->number, f->text,
                           f->why);
+        } else if (!f->effective && v->valid == VERDICT_VALID) {
+            snprintf(v->text, sizeof v->text, "the machine was too slow to confirm #%u",
+                     f->number);
         }
     }
 }

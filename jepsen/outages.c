@@ -322,7 +322,8 @@ const struct stalls *outages_stalls(const struct run *r)
     const struct history *h = &r->history;
     uint64_t all = 0, timed_out = 0;
 
-    if (r->is_existing) {
+    /* Without stalls, timeouts are kvd's own. */
+    if (4 * stalls_overlap_ns(&r->stalls, 0, r->times.clean_ns) <= r->times.clean_ns) {
         return &r->stalls;
     }
     for (size_t i = 0; i < h->count && h->ops[i].time_ns < r->times.clean_ns; i++) {
@@ -353,6 +354,12 @@ static bool must_serve(const struct run *r, const struct run_fault *f, uint32_t 
     return (f->tolerated & CLUSTER_BIT(node)) != 0;
 }
 
+/* The mixed workload draws some kinds so rarely that their gaps say nothing. */
+static bool is_frequent(const struct run *r, enum history_f f)
+{
+    return r->workload->preset == NULL || f == HISTORY_WRITE || f == HISTORY_TXN;
+}
+
 /* Judges one entry, of which `what` says "no read succeeded through node 2". */
 static void outage_judge(const struct run *r, const struct run_fault *f,
                          const struct outage *o, const char *what, struct judgement *j,
@@ -361,6 +368,7 @@ static void outage_judge(const struct run *r, const struct run_fault *f,
     struct verdict_anomaly a = {.kind = "unavailable", .key = VERDICT_NO_KEY};
     const char *kind = f != NULL ? f->kind : "phase";
     const double begin_s = (double)begin_ns_of(r, f) / NS_PER_S;
+    const double unserved_ms = is_frequent(r, o->f) ? o->gap_ms : o->longest_ms;
 
     if (o->longest_ms - j->stalled_ms > r->o->recovery_max_ms) {
         a.ops[a.ops_count++] = o->row;
@@ -373,9 +381,10 @@ static void outage_judge(const struct run *r, const struct run_fault *f,
             what, o->longest_ms, kind, begin_s, r->o->recovery_max_ms);
         verdict_add(v, &a);
         j->is_violated = true;
-    } else if (o->gap_ms > r->o->recovery_max_ms && j->stalled_ms > 0) {
+    } else if (unserved_ms > r->o->recovery_max_ms &&
+               unserved_ms - j->stalled_ms <= r->o->recovery_max_ms) {
         j->is_excused = true;
-    } else if (o->gap_ms > r->o->recovery_max_ms) {
+    } else if (unserved_ms > r->o->recovery_max_ms) {
         verdict_doubt(
             v,
             "during the fault %s at %.1f s, the clients were waiting or idle when "

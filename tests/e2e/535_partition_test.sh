@@ -21,7 +21,7 @@ judges() {
 }
 
 judges "the default settings pass all faults" 0 \
-  '*#1 clock*#2 partition*with two leaders*#6 narrow*#7 power*7, 7 confirmed*availability valid*' partition_test 60 ''
+  '*#1 partition*with two leaders*#6 clock*#7 narrow*#8 power*8, 8 confirmed*availability valid*' partition_test 60 ''
 ok "a partition breaks connections between nodes" grep -q 'is=unreachable' "$work"/store/latest/n*/log
 judges "a slow failover is invalid" 2 '*availability invalid*no write to key*' \
   partition_test 30 "--kvd-args '--election-timeout-ms 8000'"

@@ -275,7 +275,9 @@ static void a_slow_machine_excuses_only_what_it_can_explain(void **state)
         {11000, 13000, 10000, "invalid", RUN_SERVICE_JUDGED},
         {1000, 8000, 10000, "invalid", RUN_SERVICE_JUDGED},
         {11000, 15000, 10000, "measured", RUN_SERVICE_MACHINE_TOO_SLOW},
-        {0, 0, 5000, "measured", RUN_SERVICE_MACHINE_TOO_SLOW},
+        /* Requests time out before the fault. */
+        {1000, 8000, 5000, "measured", RUN_SERVICE_MACHINE_TOO_SLOW},
+        {0, 0, 5000, "invalid", RUN_SERVICE_JUDGED},
         /* Stalls do not matter without an outage. */
         {0, 40000, 18000, "valid", RUN_SERVICE_JUDGED},
     };
