@@ -205,9 +205,13 @@ static void worker_end_bad(struct worker *w, const struct kv_result *r)
 
 /* ---- one watch ---- */
 
+/* Returns NULL for a request over Redis or HTTP. */
 static struct kv_client *client_of(const struct worker *w)
 {
-    return w->work.f == HISTORY_WATCH && w->roaming != NULL ? w->roaming : w->client;
+    const bool roams =
+        w->work.f == HISTORY_WATCH || (w->work.f == HISTORY_RANGE && w->redis != NULL);
+
+    return roams && w->roaming != NULL ? w->roaming : w->client;
 }
 
 static enum work_step heard(struct worker *w, const struct kv_watch_batch *batch)
@@ -725,7 +729,7 @@ static int worker_open(struct workers *all, uint32_t number)
                          load->retries || (load->half_retry && is_other_half),
                          &w->client);
     }
-    /* http.h has no ranges, with which the final watches begin. */
+    /* http.h has no ranges, which the final reads and watches need. */
     if (rc == 0 && (load->watches_roam || (load->speaks_http && load->watch != NULL))) {
         rc = client_open(w, true, false, &w->roaming);
     }
