@@ -31,8 +31,7 @@ struct worker {
     struct workers *all;
     struct kv_client *client;
     struct redis_client *redis; /* In its place, for Redis and HTTP. */
-    struct kv_client
-        *roaming; /* Knows all nodes; for what a watch cannot do with those. */
+    struct kv_client *roaming;  /* Knows all nodes; see client_of(). */
     struct work work;
     struct kv_watch *watch;       /* Open, of an operation HISTORY_WATCH. */
     struct kv_watch_options poll; /* The same over HTTP; its position is in `pos`. */
