@@ -18,6 +18,10 @@
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/descendants.h"
 
+enum {
+    SEARCHES_MAX = 2, /* For one connection. */
+};
+
 struct copies *copies_new(void)
 {
     struct copies *copies = mmap(NULL, sizeof *copies, PROT_READ | PROT_WRITE,
@@ -235,9 +239,10 @@ struct copy *copies_find_owner(struct copies *copies, struct copies_sockets *kno
     if (inode == 0) {
         return NULL;
     }
-    /* One search finds all connections of a burst. */
+    /* One search finds all connections of a burst. It misses a socket that moves to
+     * another descriptor meanwhile, as those of libkv do once they are connected. */
     owner = known_find(known, inode);
-    if (owner == NULL) {
+    for (int i = 0; owner == NULL && i < SEARCHES_MAX; i++) {
         sockets_search(copies, known);
         owner = known_find(known, inode);
     }
