@@ -3,6 +3,18 @@
 
 #include <stdio.h>
 
+#include "common/base/duration.h"
+
+/* Does the request certainly access its span? Ranges are widened and long keys are
+ * truncated. A transaction, a script or a command with several keys may skip some. */
+static bool is_exact(const struct wire_request *request)
+{
+    return request->spans_count == 1 && !request->spans[0].is_prefix &&
+           request->spans[0].len < WIRE_SPAN_BYTES &&
+           strcmp(request->method, "kv.txn") != 0 &&
+           strstr(request->method, "eval") == NULL;
+}
+
 void race_reads_note(struct race_reads *reads, const struct wire_request *request)
 {
     if (request->kind == WIRE_WRITE) {
@@ -16,7 +28,10 @@ void race_reads_note(struct race_reads *reads, const struct wire_request *reques
         reads->has_written = false;
     }
     for (uint32_t i = 0; i < request->spans_count; i++) {
-        reads->ring[reads->count++ % RACE_READS_MAX] = request->spans[i];
+        struct wire_span *read = &reads->ring[reads->count++ % RACE_READS_MAX];
+
+        *read = request->spans[i];
+        read->is_exact = is_exact(request);
     }
 }
 
@@ -38,6 +53,11 @@ void race_begin(struct race *r, uint32_t copy, const struct race_reads *reads,
                        .record = r->record};
     if (changes > 0) {
         r->record.held++;
+        r->record.hold.ms = now_ms;
+        snprintf(r->record.hold.text, sizeof r->record.hold.text,
+                 "kvjepsen held copy %u's %s for up to %.1f s, which can exceed a "
+                 "client's timeout.",
+                 copy, wire_text(write).text, (double)length_ms / MS_PER_S);
     }
     for (uint64_t i = oldest; i < reads->count; i++) {
         const struct wire_span *read = &reads->ring[i % RACE_READS_MAX];
@@ -92,11 +112,12 @@ static void rival_note(struct race *r, uint32_t copy, const struct wire_request 
     }
     r->hazard = wire_touches(&r->write, changed) ? RACE_LOST_UPDATE : RACE_SKEW;
     snprintf(r->if_applied.text, sizeof r->if_applied.text,
-             "kvjepsen held copy %u's %s until copy %u's %s%s had changed what copy %u "
+             "kvjepsen held copy %u's %s until copy %u's %s%s %s changed what copy %u "
              "had read, and the held write was still applied. If it depends on that "
              "read, it needs a comparison.",
              r->copy, wire_text(&r->write).text, copy,
-             copy == r->copy ? "concurrent " : "", wire_text(write).text, r->copy);
+             copy == r->copy ? "concurrent " : "", wire_text(write).text,
+             changed->is_exact && is_exact(write) ? "had" : "may have", r->copy);
     if (--r->changes_left == 0) {
         r->end_ms = now_ms;
     }

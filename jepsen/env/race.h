@@ -43,6 +43,7 @@ struct race_record {
         uint64_t ms;
         char text[RACE_TEXT_BYTES]; /* Sentences for people; "": there is none. */
     } findings[RACE_HAZARDS];       /* The latest of each kind. */
+    struct race_finding hold;       /* The latest hold; it may outlast a timeout. */
 };
 
 /* The latest race. It starts zeroed. */

@@ -410,6 +410,7 @@ static void races_note(struct run_loop *l)
     copies_lock(l->copies);
     *races = l->copies->trigger.race.record;
     copies_unlock(l->copies);
+    races->hold.ms -= l->begin_ns / NS_PER_MS;
     for (enum race_hazard hazard = 0; hazard < RACE_HAZARDS; hazard++) {
         races->findings[hazard].ms -= l->begin_ns / NS_PER_MS;
     }

@@ -160,16 +160,23 @@ static void faults_before_add(const struct run *r, bool is_check,
     }
 }
 
+static bool precedes(const struct race_finding *finding, int64_t time_ns)
+{
+    return finding->text[0] != '\0' && (int64_t)finding->ms * NS_PER_MS <= time_ns;
+}
+
 /* Returns the held write that best explains a failure, or NULL. For a copy that is the
  * latest one, and for the check the one with the worst hazard. */
-static const struct race_finding *finding_find(const struct program *p, bool is_check)
+static const struct race_finding *finding_find(const struct program *p,
+                                               const struct program_command *failed)
 {
+    const bool is_check = failed == check_find(p);
     const struct race_finding *best = NULL;
 
     for (enum race_hazard hazard = 0; hazard < RACE_HAZARDS; hazard++) {
         const struct race_finding *finding = &p->races.findings[hazard];
 
-        if (finding->text[0] != '\0' &&
+        if (precedes(finding, failed->end_ns) &&
             (best == NULL || is_check || finding->ms > best->ms)) {
             best = finding;
         }
@@ -177,14 +184,18 @@ static const struct race_finding *finding_find(const struct program *p, bool is_
     return best;
 }
 
-/* Returns the fault whose failed call just preceded that time, or NULL. */
-static const struct run_fault *failed_call_find(const struct run *r, int64_t time_ns)
+/* Returns the fault that made a call of that copy fail just before its end, or NULL. */
+static const struct run_fault *failed_call_find(const struct run *r,
+                                                const struct program_command *failed)
 {
+    const uint32_t copy = (uint32_t)(failed - r->program->commands) + 1;
+
     for (uint32_t number = r->faults_count; number > 0; number--) {
         const struct run_fault *f = &r->faults[number - 1];
 
-        if (has_failed_call(f) && f->begin_ns <= time_ns &&
-            time_ns <= run_fault_end_ns(r, f) + RECENT_MS * NS_PER_MS) {
+        if (has_failed_call(f) && f->effect.copy == copy &&
+            f->begin_ns <= failed->end_ns &&
+            failed->end_ns <= run_fault_end_ns(r, f) + RECENT_MS * NS_PER_MS) {
             return f;
         }
     }
@@ -193,22 +204,30 @@ static const struct run_fault *failed_call_find(const struct run *r, int64_t tim
 
 /* Names the request that is the most likely cause. Returns true if the failure followed
  * it so closely that no other fault needs to be named. */
-static bool request_explain(const struct run *r, bool is_check,
+static bool request_explain(const struct run *r, const struct program_command *failed,
                             struct run_explanation *e)
 {
-    const struct race_finding *finding = finding_find(r->program, is_check);
-    const struct run_fault *f = is_check ? NULL : failed_call_find(r, e->end_ns);
+    const bool is_check = failed == check_find(r->program);
+    const struct race_finding *finding = finding_find(r->program, failed);
+    const struct race_finding *hold = &r->program->races.hold;
+    const struct run_fault *f = is_check ? NULL : failed_call_find(r, failed);
     const int64_t held_ns = finding != NULL ? (int64_t)finding->ms * NS_PER_MS : 0;
 
     if (f != NULL && held_ns <= f->begin_ns) {
         ADD(e->text, " Just before that, %s.", f->effect.text);
         return true;
     }
-    if (finding == NULL) {
-        return false;
+    if (finding != NULL) {
+        ADD(e->text, " At %.1f s, %s", (double)held_ns / NS_PER_S, finding->text);
+        if (!is_check && e->end_ns <= held_ns + RECENT_MS * NS_PER_MS) {
+            return true;
+        }
     }
-    ADD(e->text, " At %.1f s, %s", (double)held_ns / NS_PER_S, finding->text);
-    return !is_check && e->end_ns <= held_ns + RECENT_MS * NS_PER_MS;
+    if (precedes(hold, e->end_ns) && (finding == NULL || hold->ms > finding->ms) &&
+        !precedes(hold, e->end_ns - (RACE_HOLD_MS_MAX + RECENT_MS) * NS_PER_MS)) {
+        ADD(e->text, " At %.1f s, %s", (double)hold->ms / MS_PER_S, hold->text);
+    }
+    return false;
 }
 
 /* Is a crash a likely cause of this failure? */
@@ -226,8 +245,7 @@ static void failure_explain(const struct run *r, const struct program_command *c
 {
     const bool is_check = c == check_find(r->program);
 
-    if (is_check &&
-        (options_is_plain(r->o) || finding_find(r->program, true) != NULL)) {
+    if (is_check && (options_is_plain(r->o) || finding_find(r->program, c) != NULL)) {
         ADD(e->text, "The check %s.", c->end);
     } else if (is_check) {
         ADD(e->text, "The check %s, after %u fault%s had met the program.", c->end,
@@ -243,7 +261,7 @@ static void failure_explain(const struct run *r, const struct program_command *c
         ADD(e->text, " No copy connected to the cluster; " ENDPOINTS_ADVICE ".");
     }
     e->end_ns = c->end_ns;
-    if (options_is_plain(r->o) || request_explain(r, is_check, e)) {
+    if (options_is_plain(r->o) || request_explain(r, c, e)) {
         return;
     }
     faults_before_add(r, is_check, e);

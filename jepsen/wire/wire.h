@@ -39,6 +39,7 @@ struct wire_span {
     uint8_t bytes[WIRE_SPAN_BYTES];
     uint8_t len;
     bool is_prefix;
+    bool is_exact; /* The caller's own. */
 };
 
 struct wire_request {

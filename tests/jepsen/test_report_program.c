@@ -276,7 +276,7 @@ static void stays_small_and_keeps_the_last_change_before_a_crash(void **state)
 }
 
 /* After 43 crashes, a lost response ends at 4 s, and four partitions follow. */
-static void failure_explain(bool is_check, int64_t ms)
+static void failure_explain(bool is_check, int64_t ms, uint32_t dropped_copy)
 {
     struct program *p = run.program;
 
@@ -297,6 +297,7 @@ static void failure_explain(bool is_check, int64_t ms)
         .begin_ns = 3000 * NS_PER_MS,
         .end_ns = 4000 * NS_PER_MS,
         .effect = {.symptom = NEMESIS_UNKNOWN, .count = 1, .text = "DROPPED"}};
+    run.faults[1].effect.copy = dropped_copy;
     for (int i = 0; i < 4; i++) {
         run.faults[run.faults_count++] = (struct run_fault){
             .text = "partition", .effective = true, .begin_ns = 4200 * NS_PER_MS};
@@ -312,25 +313,58 @@ static void the_conclusion_names_the_request_before_other_faults(void **state)
     const struct run_explanation *e = &run.explanation;
 
     (void)state;
-    failure_explain(false, 4500);
+    failure_explain(false, 4500, 1);
     assert_non_null(strstr(e->text, "DROPPED"));
     assert_string_equal(e->faults, "");
-    failure_explain(false, 9000);
+    failure_explain(false, 9000, 1);
     assert_null(strstr(e->text, "DROPPED"));
     assert_non_null(strstr(e->faults, "#4 partition; #2 DROPPED."));
 
     findings[RACE_UNFENCED] = (struct race_finding){.ms = 2000, .text = "UNFENCED"};
     findings[RACE_SKEW] = (struct race_finding){.ms = 8500, .text = "SKEW"};
-    failure_explain(false, 9000);
+    failure_explain(false, 9000, 1);
     assert_non_null(strstr(e->text, "8.5 s, SKEW"));
     assert_string_equal(e->faults, "");
-    failure_explain(true, RUN_MS);
+    failure_explain(true, RUN_MS, 1);
     assert_null(strstr(e->text, "--no-kill"));
     assert_null(strstr(e->faults, "partition"));
     assert_non_null(strstr(e->faults, "#2 DROPPED"));
     assert_non_null(strstr(e->faults, "--no-kill"));
     report();
     assert_non_null(line_find("id=\"explanation\"", "2.0 s, UNFENCED"));
+}
+
+static void another_copys_call_explains_no_failure(void **state)
+{
+    (void)state;
+    failure_explain(false, 4500, 2);
+    assert_null(strstr(run.explanation.text, "DROPPED"));
+    assert_non_null(strstr(run.explanation.faults, "#4 partition"));
+    report();
+}
+
+static void a_later_write_explains_no_failure(void **state)
+{
+    (void)state;
+    run.program->races.findings[RACE_SKEW] =
+        (struct race_finding){.ms = 9100, .text = "HELD"};
+    run.program->races.hold = (struct race_finding){.ms = 9050, .text = "HELD"};
+    failure_explain(false, 9000, 1);
+    assert_null(strstr(run.explanation.text, "HELD"));
+    assert_non_null(strstr(run.explanation.faults, "#4 partition"));
+    report();
+}
+
+static void a_recent_hold_is_named_without_a_finding(void **state)
+{
+    (void)state;
+    run.program->races.hold = (struct race_finding){.ms = 7000, .text = "HELD"};
+    failure_explain(false, 9000, 1);
+    assert_non_null(strstr(run.explanation.text, "7.0 s, HELD"));
+    assert_non_null(strstr(run.explanation.faults, "#4 partition"));
+    failure_explain(false, 12000, 1);
+    assert_null(strstr(run.explanation.text, "HELD"));
+    report();
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
@@ -340,6 +374,9 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(names_each_unpaired_change_and_what_followed_it),
         CASE(the_conclusion_names_the_request_before_other_faults),
+        CASE(another_copys_call_explains_no_failure),
+        CASE(a_later_write_explains_no_failure),
+        CASE(a_recent_hold_is_named_without_a_finding),
         CASE(prefers_a_crash_at_the_missing_write),
         CASE(names_a_fault_of_the_nodes_that_began_after_the_change),
         CASE(blames_no_change_after_the_failure),

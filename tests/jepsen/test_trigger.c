@@ -276,6 +276,34 @@ static void a_write_is_held_until_its_read_is_outdated(void **state)
     }
 }
 
+static void only_a_match_of_single_keys_is_a_certain_change(void **state)
+{
+    static const struct {
+        const char *read, *method;
+        uint32_t keys;
+        const char *words;
+    } rows[] = {
+        {"a/1", "put", 1, "a/1 had changed"},
+        {"a/", "put", 1, "a/1 may have changed"},
+        {"a/1", "del", 2, "a/1 may have changed"},
+        {"a/1", "kv.txn", 1, "a/1 may have changed"},
+        {"a/1", "evalsha", 1, "a/1 may have changed"},
+    };
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct wire_request rival = request_of(WIRE_WRITE, "a/1");
+
+        setup(state);
+        holds_arm();
+        (void)held_after(rows[i].read, "b");
+        snprintf(rival.method, sizeof rival.method, "%s", rows[i].method);
+        rival.spans_count = rows[i].keys;
+        assert_int_equal(send_as(2, &rival), TRIGGER_PASS);
+        respond_to(2, &rival, true);
+        assert_non_null(strstr(t.race.if_applied.text, rows[i].words));
+    }
+}
+
 static void only_the_reads_of_the_step_or_the_key_end_a_hold(void **state)
 {
     (void)state;
@@ -303,6 +331,7 @@ static void a_hold_covers_retries_but_no_earlier_or_blind_write(void **state)
     now_ms = RACE_HOLD_MS_MAX;
     respond_to(1, &retry, true);
     assert_string_equal(t.race.record.findings[RACE_LOST_UPDATE].text, "");
+    assert_non_null(strstr(t.race.record.hold.text, "copy 1's put a for up to 2.5 s"));
     /* Nobody else has written. */
     assert_false(trigger_has_target(&t));
 }
@@ -420,6 +449,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(a_refusal_outlasts_only_a_usual_timeout, setup),
         cmocka_unit_test_setup(a_pause_waits_for_a_write_under_a_lock, setup),
         cmocka_unit_test_setup(a_write_is_held_until_its_read_is_outdated, setup),
+        cmocka_unit_test_setup(only_a_match_of_single_keys_is_a_certain_change, setup),
         cmocka_unit_test_setup(only_the_reads_of_the_step_or_the_key_end_a_hold, setup),
         cmocka_unit_test_setup(a_hold_covers_retries_but_no_earlier_or_blind_write,
                                setup),
