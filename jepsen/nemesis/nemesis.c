@@ -427,6 +427,8 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
         /* A power failure needs no leader, and a slow node recovers for seconds. */
         if (step->is_listed && f->action != &nemesis_power) {
             waited_ms = recovery_wait_ms(n);
+        } else if (step->is_listed) {
+            n->has_degraded = false; /* A restart ends each hold-down. */
         }
         n->sum.begun++;
         f->begun = true;
