@@ -131,6 +131,7 @@ static int file_check(struct run *r, const char *path, struct read_source *sourc
                       FILE *out, FILE *err)
 {
     struct read_error error;
+    bool is_elles;
 
     if (read_history_file(path, r->workload->history, &r->history, source, &error) !=
         0) {
@@ -148,13 +149,15 @@ static int file_check(struct run *r, const char *path, struct read_source *sourc
     snprintf(r->env, sizeof r->env, "stored");
     r->is_foreign = r->history.count > 0 && !history_has_positions(&r->history);
     judge_history(r);
+    snprintf(r->command, sizeof r->command, "kvjepsen check %s", path);
     r->names = &source->names;
     names_show(r, r->names);
     if (options_has(r->o, "store") && !run_store(r)) {
         fprintf(err, "kvjepsen: %s\n", r->error);
         return SUMMARY_EXIT_HARNESS;
     }
-    fprintf(out, "%s  %s\n", path, r->workload->name);
+    is_elles = r->workload->history == HISTORY_MIXED && !source->has_steps;
+    fprintf(out, "%s  %s\n", path, is_elles ? "rw-register" : r->workload->name);
     summary_verdicts(out, r);
     notes_print(out, r, source);
     return summary_end(out, r);

@@ -198,7 +198,7 @@ static const struct guarantee {
     {"Slow nodes", "the others served beside a slow node",
      "not tested: no node was slow for long enough", successes, is_slow_node},
     {"Resharding", "a request succeeded while slots moved",
-     "not tested: that needs --nemesis groups", successes, is_resharding},
+     "not tested: kvjepsen added and removed no group", successes, is_resharding},
 };
 
 /* Counts the tests that completed in [begin_ns, end_ns). */

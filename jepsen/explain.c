@@ -25,7 +25,7 @@ static const struct claim {
     {"replay", NULL, "The responses contradict the revisions that they report"},
     {"append", "no violation of strict serializability was found",
      "The transactions are not strictly serializable"},
-    {"graph", "one serial order explains all results", NULL},
+    {"graph", "no violation was found", NULL},
     {"set", "no element was lost, duplicated or invented",
      "A read of a set contradicts what was added"},
     {"counter", "every read of a counter was within what had been added",

@@ -69,7 +69,7 @@ LOG_NOT_SYNCED durable writes
 READ_UNCONFIRMED linearizable reads
 FOLLOWER_READ_BEFORE_APPLY linearizable reads
 QUORUM_READ_BELOW_R quorum reads
-QUORUM_READ_IGNORES_PENDING quorum reads
+QUORUM_READ_BY_KEY_REVISION quorum reads
 RECEIPT_NOT_KEPT retries and outcomes
 LATE_FORWARD_NOT_APPLIED retries and outcomes
 TXN_END_DROPS_WRITES transactions

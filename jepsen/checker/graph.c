@@ -34,6 +34,7 @@ struct key_use {
     uint32_t call;    /* The last operation that has used the key, */
     int64_t value;    /* its value within that operation, */
     uint32_t version; /* and the version with that value, or NONE. */
+    uint32_t read;    /* The version that it read first, or NONE. */
     /* Without revisions: the first of the versions that were seen so far and are not
      * known to be superseded. */
     uint32_t latest;
@@ -238,7 +239,7 @@ static const struct version *read_judge(struct graph *g, const struct history_st
     if (version->writer == call || version->is_intermediate) {
         versions_blame(
             &g->all, version->writer == call ? "future-read" : "G1b",
-            "Dirty read of key", s->key, call, version->writer,
+            "Uncommitted value of key", s->key, call, version->writer,
             "%s returned %s, which was not the result of an earlier transaction",
             words_operation(g->h, g->call).text, words_value(s->value).text);
         return NULL;
@@ -427,6 +428,9 @@ static void access_add(struct graph *g, const struct history_step *s)
     use->call = (uint32_t)g->call->index;
     use->value = s->value;
     use->version = version == NULL ? NONE : index_of(g, version);
+    if (is_first) {
+        use->read = s->kind == STEP_WRITE ? NONE : use->version;
+    }
 }
 
 /* Selects an operation. Returns false unless it has a reply or is known to have
@@ -497,6 +501,23 @@ static void latest_update(struct graph *g, const struct version *version,
     }
 }
 
+/* An operation that has read one write of a transaction follows all of them. So what it
+ * has read of their keys is no older. */
+static void siblings_infer(struct graph *g, const struct version *read)
+{
+    const struct history_steps steps = history_steps(g->h, &g->h->ops[read->writer]);
+
+    for (const struct history_step *s = steps.begin; s != steps.end; s++) {
+        const struct key_use *use = s->kind == STEP_WRITE ? use_of(g, s->key) : NULL;
+        const struct version *sibling = use != NULL ? versions_find(&g->all, s) : NULL;
+
+        if (sibling != NULL && !sibling->is_intermediate &&
+            use->call == g->call->index && use->read != NONE) {
+            follow_note(g, index_of(g, sibling), use->read);
+        }
+    }
+}
+
 static void order_infer(struct graph *g, const struct history_op *op)
 {
     const struct history_steps steps = history_steps(g->h, g->end);
@@ -505,7 +526,13 @@ static void order_infer(struct graph *g, const struct history_op *op)
         const struct version *version =
             is_access(g, s) ? versions_find(&g->all, s) : NULL;
 
-        if (version != NULL && !version->is_blamed && !version->is_intermediate) {
+        if (version == NULL || version->is_blamed || version->is_intermediate) {
+            continue;
+        }
+        if (op == g->call && version->writer != op->index) {
+            siblings_infer(g, version);
+        }
+        if (!history_is_implied(g->call)) {
             latest_update(g, version, op);
         }
     }
@@ -540,7 +567,7 @@ static int graph_judge(struct graph *g)
         if (op == g->call) {
             operation_add(g);
         }
-        if (!g->all.has_revisions && !history_is_implied(g->call)) {
+        if (!g->all.has_revisions) {
             order_infer(g, op);
         }
     }

@@ -14,7 +14,8 @@
  *   writes then lie in the first gap of their keys' orders that no watch has excluded,
  *   or later.
  * - Elle's rw-register histories have no revisions. A version there follows the one
- *   that its transaction read, and those that were seen before that transaction began.
+ *   that its transaction read, those that were seen before that transaction began, and
+ *   the other writes of a transaction that one of its readers has read from.
  *
  * Threads: any; the history is only read.
  * Source:  Adya 1999; Kingsbury and Alvaro, "Elle", 2020. */

@@ -158,7 +158,8 @@ static void edge_describe(const struct history *h, const struct cycles_edge *e,
         ADD(a->edges, "T%u completed before T%u began", x, y);
         break;
     }
-    ADD(a->edges, "%s.\n", e->is_unseen ? ", which nobody saw" : "");
+    ADD(a->edges, "%s.\n",
+        e->is_unseen ? ", a write that no read or watch has shown" : "");
 }
 
 /* Does the cycle show one write of an operation without another? */

@@ -365,9 +365,11 @@ static int row_read(struct reading *r, const struct edn_node *row)
         return 0;
     }
     if (!workload_has(r->workload, op.f)) {
-        return read_fail(r,
-                         ":f is not an operation of the workload %s; check --workload",
-                         history_workload_name(r->workload));
+        return read_fail(r, ":f is not an operation of the workload %s; %s",
+                         history_workload_name(r->workload),
+                         op.f == HISTORY_TXN
+                             ? "give --workload list-append or rw-register"
+                             : "check --workload");
     }
     number = process_find(r, process);
     return number == NULL ? KV_ENOMEM : client_read(r, row, &op, number);

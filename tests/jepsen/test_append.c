@@ -248,7 +248,8 @@ static void shows_the_transactions_of_a_cycle(void **state)
         "T1, a transaction at row 2, precedes T2, because T1 completed before "
         "T2 began.\n"
         "T2, a transaction at row 6, precedes T1, because T2 read list 1 without "
-        "the element 1 before T1 appended 1 to list 1, which nobody saw.\n");
+        "the element 1 before T1 appended 1 to list 1, a write that no read or "
+        "watch has shown.\n");
     verdict_close(&v);
     history_close(&h);
 }
