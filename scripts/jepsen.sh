@@ -34,7 +34,7 @@ SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
 matrix() {
   cat << 'END'
 partition register partition 5
-partition-quick register partition 3 --rate 300
+partition-quick mixed partition 3 --rate 300
 partition-veth register partition 5 --env veth
 partition-txn txn partition 5
 kill set kill 5

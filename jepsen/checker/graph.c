@@ -1,5 +1,4 @@
-/* jepsen/checker/graph.c - builds the dependency graph of a history of steps; see
- * graph.h. */
+/* jepsen/checker/graph.c - builds the dependency graph of a history of steps. */
 #include "jepsen/checker/graph.h"
 
 #include <inttypes.h>

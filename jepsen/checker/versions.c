@@ -1,5 +1,4 @@
-/* jepsen/checker/versions.c - collects and orders the versions of keys; see
- * versions.h. */
+/* jepsen/checker/versions.c - collects and orders the versions of keys. */
 #include "jepsen/checker/versions.h"
 
 #include <inttypes.h>

@@ -1,5 +1,4 @@
-/* jepsen/checker/versions.h - the versions of each key in a history of steps, and their
- * order.
+/* jepsen/checker/versions.h - the versions of each key, and their order.
  *
  * Values are unique, so each read and each event names its write. kvd reports the
  * revision of a value, which orders the versions of a key. The order can have gaps: a

@@ -1,5 +1,4 @@
-/* jepsen/checker/watch.h - checks that watches report the versions of their keys in
- * order.
+/* jepsen/checker/watch.h - checks that watches report each key's versions in order.
  *
  * A watch consists of an operation without SCOPE_RESUMES, and of the watcher's
  * following ones with that flag. For each key, its events must be consecutive versions.

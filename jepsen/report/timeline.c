@@ -1,5 +1,4 @@
-/* jepsen/report/timeline.c - draws the operations of an anomaly, and the edges between
- * them.
+/* jepsen/report/timeline.c - draws the operations and edges of an anomaly.
  *
  * Each operation is a bar from its invocation to its completion. The axis has the order
  * of those rows rather than their times, so that a short operation is as visible as one

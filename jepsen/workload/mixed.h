@@ -1,5 +1,4 @@
-/* jepsen/workload/mixed.h - the mixed workload, and the workloads that are presets of
- * it.
+/* jepsen/workload/mixed.h - the mixed workload and its presets.
  *
  * Each lane works on a set of MIXED_KEYS keys, and regularly moves to a new set. Two
  * keys share a {tag}, so a set spans up to four groups. The lane also has a lock. An

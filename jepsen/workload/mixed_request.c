@@ -1,5 +1,4 @@
-/* jepsen/workload/mixed_request.c - translates a plan to its request, and the reply to
- * steps. */
+/* jepsen/workload/mixed_request.c - from a plan to a request, and a reply to steps. */
 #include "jepsen/workload/mixed.h"
 
 #include <inttypes.h>

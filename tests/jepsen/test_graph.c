@@ -1,5 +1,4 @@
-/* tests/jepsen/test_graph.c - each anomaly of the mixed workload and of rw-register,
- * and its words.
+/* tests/jepsen/test_graph.c - each anomaly of a history of steps, and its words.
  * Tier: test, asan-long, no-tsan */
 #include <string.h>
 

@@ -1,5 +1,4 @@
-/* tests/lib/history_gen_mixed.c - runs the mixed workload on a tiny store; see
- * history_gen.h. */
+/* tests/lib/history_gen_mixed.c - runs the mixed workload on a tiny store. */
 #include "tests/lib/history_gen.h"
 
 #include <inttypes.h>
