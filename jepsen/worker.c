@@ -115,7 +115,8 @@ static void worker_end(struct worker *w, enum history_type type,
     struct workers *all = w->all;
 
     KV_ASSERT(w->busy);
-    if (type != HISTORY_OK && w->work.f == HISTORY_READ) {
+    if (type != HISTORY_OK && w->work.f == HISTORY_READ &&
+        w->work.kind != HISTORY_STEPS) {
         w->work.kind = HISTORY_NIL; /* Not half an answer. */
         w->work.ints_count = 0;
     }

@@ -199,7 +199,7 @@ static void mixed_next(struct workload_state *s, struct work *w)
     const uint32_t lock = (uint32_t)(lane - s->lanes);
     const struct mixed_lock *tokens = &s->locks[lock];
     /* At a node without a leader, the other readers mostly wait. */
-    const bool keeps_to_quorums =
+    const bool needs_no_leader =
         is_reader && lock == 1 && s->preset->weights[HISTORY_QUORUM_READ] > 0;
 
     s->begun++;
@@ -207,12 +207,12 @@ static void mixed_next(struct workload_state *s, struct work *w)
         lane->ops = 0;
     }
     w->kind = HISTORY_STEPS;
-    if (is_reader && !keeps_to_quorums && mixed_watch_next(s, w)) {
+    if (is_reader && !needs_no_leader && mixed_watch_next(s, w)) {
         return;
     }
     w->f = kind_draw(s, w, !is_reader);
-    if (keeps_to_quorums) {
-        w->f = HISTORY_QUORUM_READ;
+    if (needs_no_leader) {
+        w->f = s->level > KV_LEVEL_QUORUM ? HISTORY_READ : HISTORY_QUORUM_READ;
     }
     w->plan = (struct mixed_plan){.lock = lock};
     if (w->f == HISTORY_RELEASE && tokens->current == 0) {
@@ -222,7 +222,7 @@ static void mixed_next(struct workload_state *s, struct work *w)
         w->token = tokens->current;
         return;
     }
-    if (!keeps_to_quorums && happens(w, s->preset->fence_odds)) {
+    if (!needs_no_leader && happens(w, s->preset->fence_odds)) {
         const bool is_former = happens(w, FORMER_TOKEN_ODDS);
 
         w->token = is_former ? tokens->former : tokens->current;
