@@ -413,6 +413,14 @@ static void keys_judge(const struct run *r, const struct run_fault *f,
                  r->history.ops[o->row].key);
         outage_judge(r, f, o, what, j, v);
     }
+    /* Of many kinds of writes, each is tried too rarely to show all of an outage. */
+    for (uint32_t i = 0; i < nodes.count && r->workload->preset != NULL; i++) {
+        char what[96];
+
+        snprintf(what, sizeof what, "no kind of write succeeded through node %u",
+                 nodes.list[i].node);
+        outage_judge(r, f, &nodes.list[i], what, j, v);
+    }
 }
 
 static void nodes_judge(const struct run *r, const struct run_fault *f,

@@ -17,9 +17,8 @@
 struct reader {
     int64_t value;
     uint32_t call;
-    uint32_t next; /* Of the same version. */
-    bool
-        may_be_later; /* It may have seen the effect of a write in the gap after that version. */
+    uint32_t next;     /* Of the same version. */
+    bool may_be_later; /* It may have seen a write in the gap after that version. */
 };
 
 /* What the graph adds to a version. */

@@ -63,18 +63,28 @@ static const char *partial_open(struct nemesis *n)
 }
 
 /* Cuts the link between a leader and one other node, which can then serve only through
- * an indirect link. So its service is the probe. Only guarantees.c uses this shape. */
+ * an indirect link. So its service is the probe. From four nodes on, every node loses a
+ * link, so that no change of leader hides the cut. Only guarantees.c uses this
+ * shape. */
 static bool leader_link_cut(struct nemesis *n, struct nemesis_fault *f,
                             struct nemesis_outcome *out)
 {
-    const uint32_t leader = nemesis_leader(n, f);
-    const uint32_t other =
-        targets_any(&f->prng, CLUSTER_ALL(n->nodes) & ~CLUSTER_BIT(leader));
+    uint32_t left = CLUSTER_ALL(n->nodes), node = nemesis_leader(n, f), other = 0;
     struct fault_grudge g = {{0}};
 
-    g.from[leader] = 1u << other;
-    g.from[other] = 1u << leader;
-    return partition_cut(n, f, &g, out);
+    for (;;) {
+        left &= ~CLUSTER_BIT(node);
+        if (left != 0) { /* An odd node shares the partner of the pair before it. */
+            other = targets_any(&f->prng, left);
+        }
+        left &= ~CLUSTER_BIT(other);
+        g.from[node] |= 1u << other;
+        g.from[other] |= 1u << node;
+        if (left == 0 || n->nodes == 3) {
+            return partition_cut(n, f, &g, out);
+        }
+        node = targets_any(&f->prng, left);
+    }
 }
 
 static bool partial_begin(struct nemesis *n, struct nemesis_fault *f,

@@ -23,7 +23,7 @@ judges() {
 judges "the default settings pass all faults" 0 \
   '*#1 partition*with two leaders*#6 clock*#7 narrow*#8 power*8, 8 confirmed*availability valid*' partition_test 60 ''
 ok "a partition breaks connections between nodes" grep -q 'is=unreachable' "$work"/store/latest/n*/log
-judges "a slow failover is invalid" 2 '*availability invalid*no write to key*' \
+judges "a slow failover is invalid" 2 '*availability invalid*no * succeeded through*' \
   partition_test 30 "--kvd-args '--election-timeout-ms 8000'"
 says "faults that the cluster excludes are left out" 0 '*faults     2, *' \
   partition_test 6 '--rate 200 --nodes 3 --write-quorum 3 --indirect-links off'
